@@ -143,6 +143,11 @@ $(OUT)/obj/%.o: %.c $(OUT)/flags
 	$(if $(V),,@echo "  CC    $(@:$(OUT)/%=%)")
 	$(Q)$(CC) $(ALL_CFLAGS) $(if $(filter $(lto_layers:%=lib/%/%),$<),$(LTO)) -MMD -MP -c -o $@ $<
 
+# Files that are a part of an object (lib/base/embed.h). Linking as a whole would lose their names.
+embedded := $(shell grep -H '^EMBED' $(lib_sources) | sed 's/\.c:.*"\(.*\)".*/.o:\1/')
+$(foreach rule,$(embedded),$(eval $(OUT)/obj/$(rule)) \
+	$(eval $(OUT)/obj/$(firstword $(subst :, ,$(rule))): private LTO :=))
+
 # The list of members is a prerequisite: a source that goes away must leave the archive.
 $(OUT)/lib/%.members: FORCE
 	@mkdir -p $(@D)

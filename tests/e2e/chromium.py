@@ -1,5 +1,7 @@
 """A page in Debian's chromium, for the tests that look at one."""
 
+import os
+import shutil
 from contextlib import contextmanager
 
 from selenium import webdriver
@@ -10,16 +12,27 @@ from selenium.webdriver.chrome.service import Service
 @contextmanager
 def page(path):
     options = Options()
-    options.binary_location = "/usr/bin/chromium"
-    # A container has no user namespaces for the sandbox, and the page is our own.
-    for argument in ("--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
-                     "--window-size=1400,900"):
+    options.binary_location = shutil.which("chromium")
+    for argument in ("--headless=new", "--disable-gpu", "--disable-dev-shm-usage", "--window-size=1400,900",
+                     "--disable-quic", "--no-first-run", "--disable-background-networking",
+                     "--disable-component-update", "--disable-sync",
+                     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"):
         options.add_argument(argument)
+    if os.geteuid() == 0:  # it refuses to start for root otherwise
+        options.add_argument("--no-sandbox")
     options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
-    browser = webdriver.Chrome(options=options, service=Service("/usr/bin/chromedriver"))
+    browser = webdriver.Chrome(options=options, service=Service(shutil.which("chromedriver")))
     try:
-        browser.get("file://" + path)
+        browser.get(path if "://" in path else "file://" + path)
         yield browser
         print("complaints:", len(browser.get_log("browser")))
     finally:
         browser.quit()
+
+
+def emulate(browser, width=1400, height=900, scheme="light"):
+    """A screen of that size, which is a phone's where it is narrow."""
+    browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride",
+                            {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600})
+    browser.execute_cdp_cmd("Emulation.setEmulatedMedia",
+                            {"features": [{"name": "prefers-color-scheme", "value": scheme}]})
