@@ -137,9 +137,12 @@ void node_io_membership(void *self, const struct membership *latest)
     say_configuration(n, latest);
 }
 
-static void io_stepped(void *self, const struct raft_event *event)
+static void io_stepped(void *self, const struct raft_event *event, const struct raft_update *update,
+                       int status)
 {
     struct node *n = self;
+    (void)update;
+    (void)status;
     if (n->replica) /* not yet while it is being made */
         stages_stepped(&n->stages, replica_raft(n->replica), event->now_us);
 }

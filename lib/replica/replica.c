@@ -144,7 +144,7 @@ int replica_step(struct replica *c, struct raft_event *event, struct entry **att
     int code = raft_step(c->raft, event, &u);
     bool removed_changed = (c->removed = raft_removed(c->raft)) != was_removed;
     if (c->io.stepped)
-        c->io.stepped(c->io.self, event);
+        c->io.stepped(c->io.self, event, &u, code);
     c->wake_us = u.wake_us;
     c->contradicted |= u.contradicted;
     if (u.proposed_first > 0)

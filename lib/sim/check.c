@@ -284,8 +284,11 @@ void sim_check_started(struct sim_node *n)
     raft_remember(n->before, r);
 }
 
-void sim_check_stepped(void *self, const struct raft_event *event)
+void sim_check_stepped(void *self, const struct raft_event *event, const struct raft_update *u,
+                       int status)
 {
+    (void)u;
+    (void)status;
     struct sim_node *n = self;
     struct sim *s = n->sim;
     const struct raft *r = replica_raft(n->replica);

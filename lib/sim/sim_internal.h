@@ -657,7 +657,8 @@ bool sim_older_excuses(const struct sim *s, const struct raft *leader, raft_id p
 /* All that the node has, and all that is committed, is on a majority without it. */
 bool sim_check_is_held_without(const struct sim *s, const struct raft *leader,
                                const struct sim_node *n);
-void sim_check_stepped(void *self, const struct raft_event *event);
+void sim_check_stepped(void *self, const struct raft_event *event, const struct raft_update *u,
+                       int status);
 void sim_check_written(struct sim_node *n, const struct entry *e);
 void sim_check_started(struct sim_node *n);
 void sim_check_reply(struct sim_node *n, const struct raft_message *request,
