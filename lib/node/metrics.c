@@ -2,11 +2,13 @@
  * /metrics: Prometheus' text format, version 0.0.4. Gauges and counters are a table of name, kind,
  * help and value.
  */
+#include <math.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
+#include "lib/base/usage.h"
 #include "lib/base/version.h"
 #include "lib/node/node_internal.h"
 
@@ -80,12 +82,14 @@ static void operations(const struct node *n, struct buf *out)
 
 struct metric {
     const char *name, *kind, *help;
-    double value;
+    double value; /* NAN: not known, and left out */
 };
 
 static void metrics(struct buf *out, const struct metric *table, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
+        if (isnan(table[i].value))
+            continue;
         head(out, table[i].name, table[i].kind, table[i].help);
         buf_printf(out, "%s %.17g\n", table[i].name, table[i].value);
     }
@@ -262,6 +266,43 @@ static void network(const struct node *n, struct buf *out)
     metrics(out, table, sizeof(table) / sizeof(table[0]));
 }
 
+static void health(struct node *n, struct buf *out)
+{
+    const struct raft_configuration *c =
+        n->replica ? raft_configuration_latest(replica_raft(n->replica)) : NULL;
+    uint32_t voters = 0, up = 0;
+    for (uint32_t i = 0; c && i < c->count; i++) {
+        if (c->members[i].flags & RAFT_VOTER) {
+            voters++;
+            up += presence_counts(n, c->members[i].id);
+        }
+    }
+    const struct metric table[] = {
+        {"raftkv_ready", "gauge", "1 where /readyz says 200", node_ready(n, NULL)},
+        {"raftkv_voters", "gauge", "members that vote", voters},
+        {"raftkv_voters_up", "gauge", "those that the leader can count on; 0 without a leader",
+         node_leader(n) ? up : 0},
+    };
+    metrics(out, table, sizeof(table) / sizeof(table[0]));
+}
+
+/* Under the names that Prometheus' own libraries give them. */
+static void process(struct buf *out)
+{
+    struct usage u = usage_now();
+    const struct metric table[] = {
+        {"process_cpu_seconds_total", "counter", "CPU time, user and system", u.cpu_seconds},
+        {"process_resident_memory_bytes", "gauge", "memory in use", u.resident_bytes},
+        {"process_virtual_memory_bytes", "gauge", "address space in use", u.virtual_bytes},
+        {"process_threads", "gauge", "threads", u.threads},
+        {"process_open_fds", "gauge", "open file descriptors", u.descriptors},
+        {"process_max_fds", "gauge", "limit of open file descriptors", u.descriptors_max},
+        {"process_start_time_seconds", "gauge", "start of the process, since 1970",
+         u.started_seconds},
+    };
+    metrics(out, table, sizeof(table) / sizeof(table[0]));
+}
+
 void http_metrics(struct node *n, struct http_request *r)
 {
     struct buf body;
@@ -281,5 +322,7 @@ void http_metrics(struct node *n, struct http_request *r)
         consensus(n, &body);
     storage(n, &body);
     network(n, &body);
+    health(n, &body);
+    process(&body);
     reply_send(n, r, &reply);
 }

@@ -1,0 +1,74 @@
+# Alerts for Prometheus. Each cluster is a job whose name begins with raftkv.
+groups:
+  - name: raftkv
+    rules:
+      - alert: RaftKVDown
+        expr: up{job=~"raftkv.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped. If it runs, see --allowed-hosts."
+      - alert: RaftKVNoLeader
+        expr: count by (job) (up{job=~"raftkv.*"}) unless on (job) raftkv_raft_has_leader == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No member of {{ $labels.job }} reports a leader. Start members until a majority answers."
+      - alert: RaftKVVoterMissing
+        expr: max by (job) ((raftkv_voters - raftkv_voters_up) and raftkv_raft_has_leader == 1) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} lacks a voter. Stop no other; raftkv-ctl doctor says what helps."
+      - alert: RaftKVNotReady
+        expr: raftkv_ready == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is not ready; /readyz?verbose says why."
+      - alert: RaftKVManyElections
+        expr: max by (job) (changes(raftkv_raft_term[15m])) > 5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} keeps electing. Look at network and disks, or raise --election-timeout."
+      - alert: RaftKVStateDiffers
+        expr: raftkv_state_diverged + raftkv_state_disputed_index > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} finds that members have different data. Run raftkv-check replicas."
+      - alert: RaftKVCannotWrite
+        expr: raftkv_disk_full + raftkv_flush_failing + raftkv_raft_stalled > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write to its disk; its log says why."
+      - alert: RaftKVDiskLow
+        expr: raftkv_disk_free_bytes < raftkv_kv_file_bytes + 4 * raftkv_disk_reserve_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is short of room for a snapshot. Free some, or delete keys."
+      - alert: RaftKVDiskSlow
+        expr: rate(raftkv_persist_seconds_sum[5m]) / rate(raftkv_persist_seconds_count[5m]) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} takes over 100 ms on average to sync its log."
+      - alert: RaftKVTimeouts
+        expr: rate(raftkv_timeouts_total[5m]) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests at {{ $labels.instance }} keep running into their deadlines."
+      - alert: RaftKVManyConnections
+        expr: raftkv_connections > 0.9 * raftkv_connections_limit
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is close to --max-connections."
+      - alert: RaftKVRestarts
+        expr: changes(process_start_time_seconds{job=~"raftkv.*"}[15m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps restarting; its log says why."

@@ -1,0 +1,135 @@
+# For promtool test rules. All is well for half an hour; then each alert comes at its minute, and not before.
+rule_files: [../../deploy/monitoring/alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="raftkv",instance="a"}', values: 1x29 0+0x60}
+      - {series: 'up{job="other",instance="a"}', values: 0+0x90}
+    alert_rule_test:
+      - {alertname: RaftKVDown, eval_time: 31m}
+      - alertname: RaftKVDown
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: warning}
+            exp_annotations: {summary: "a cannot be scraped. If it runs, see --allowed-hosts."}
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="raftkv",instance="a"}', values: 1x90}
+      - {series: 'raftkv_raft_has_leader{job="raftkv",instance="a"}', values: 1x29 stale}
+      - {series: 'up{job="other",instance="a"}', values: 0+0x90}
+    alert_rule_test:
+      - {alertname: RaftKVNoLeader, eval_time: 30m}
+      - alertname: RaftKVNoLeader
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: critical}
+            exp_annotations: {summary: "No member of raftkv reports a leader. Start members until a majority answers."}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_voters{job="raftkv",instance="a"}', values: 3x90}
+      - {series: 'raftkv_voters_up{job="raftkv",instance="a"}', values: 3x29 2x60}
+      - {series: 'raftkv_raft_has_leader{job="raftkv",instance="a"}', values: 1x90}
+    alert_rule_test:
+      - {alertname: RaftKVVoterMissing, eval_time: 34m}
+      - alertname: RaftKVVoterMissing
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: warning}
+            exp_annotations: {summary: "raftkv lacks a voter. Stop no other; raftkv-ctl doctor says what helps."}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_ready{job="raftkv",instance="a"}', values: 1x29 0+0x60}
+    alert_rule_test:
+      - {alertname: RaftKVNotReady, eval_time: 34m}
+      - alertname: RaftKVNotReady
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: warning}
+            exp_annotations: {summary: "a is not ready; /readyz?verbose says why."}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_raft_term{job="raftkv",instance="a"}', values: 1x29 2+1x60}
+    alert_rule_test:
+      - {alertname: RaftKVManyElections, eval_time: 35m}
+      - alertname: RaftKVManyElections
+        eval_time: 36m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: warning}
+            exp_annotations: {summary: "raftkv keeps electing. Look at network and disks, or raise --election-timeout."}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_state_diverged{job="raftkv",instance="a"}', values: 0+0x29 1x60}
+      - {series: 'raftkv_state_disputed_index{job="raftkv",instance="a"}', values: 0+0x90}
+    alert_rule_test:
+      - {alertname: RaftKVStateDiffers, eval_time: 29m}
+      - alertname: RaftKVStateDiffers
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: critical}
+            exp_annotations: {summary: "a finds that members have different data. Run raftkv-check replicas."}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_disk_full{job="raftkv",instance="a"}', values: 0+0x90}
+      - {series: 'raftkv_flush_failing{job="raftkv",instance="a"}', values: 0+0x29 1x60}
+      - {series: 'raftkv_raft_stalled{job="raftkv",instance="a"}', values: 0+0x90}
+    alert_rule_test:
+      - {alertname: RaftKVCannotWrite, eval_time: 30m}
+      - alertname: RaftKVCannotWrite
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: critical}
+            exp_annotations: {summary: "a cannot write to its disk; its log says why."}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_disk_free_bytes{job="raftkv",instance="a"}', values: 1256x29 1255x60}
+      - {series: 'raftkv_kv_file_bytes{job="raftkv",instance="a"}', values: 1000x90}
+      - {series: 'raftkv_disk_reserve_bytes{job="raftkv",instance="a"}', values: 64x90}
+    alert_rule_test:
+      - {alertname: RaftKVDiskLow, eval_time: 34m}
+      - alertname: RaftKVDiskLow
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: warning}
+            exp_annotations: {summary: "a is short of room for a snapshot. Free some, or delete keys."}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_persist_seconds_sum{job="raftkv",instance="a"}', values: 0+9x29 361+100x60}
+      - {series: 'raftkv_persist_seconds_count{job="raftkv",instance="a"}', values: 0+100x90}
+    alert_rule_test:
+      - {alertname: RaftKVDiskSlow, eval_time: 39m}
+      - alertname: RaftKVDiskSlow
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: warning}
+            exp_annotations: {summary: "a takes over 100 ms on average to sync its log."}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_timeouts_total{job="raftkv",instance="a"}', values: 0+1x29 100+100x60}
+    alert_rule_test:
+      - {alertname: RaftKVTimeouts, eval_time: 39m}
+      - alertname: RaftKVTimeouts
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: warning}
+            exp_annotations: {summary: "Requests at a keep running into their deadlines."}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_connections{job="raftkv",instance="a"}', values: 90x29 91x60}
+      - {series: 'raftkv_connections_limit{job="raftkv",instance="a"}', values: 100x90}
+    alert_rule_test:
+      - {alertname: RaftKVManyConnections, eval_time: 34m}
+      - alertname: RaftKVManyConnections
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: warning}
+            exp_annotations: {summary: "a is close to --max-connections."}
+  - interval: 1m
+    input_series:
+      - {series: 'process_start_time_seconds{job="raftkv",instance="a"}', values: 1x29 1800+60x60}
+    alert_rule_test:
+      - {alertname: RaftKVRestarts, eval_time: 31m}
+      - alertname: RaftKVRestarts
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: warning}
+            exp_annotations: {summary: "a keeps restarting; its log says why."}
