@@ -1,7 +1,11 @@
 /*
  * raftkv-check: is it correct? The table of commands; each has a file of its own.
  */
+#include <string.h>
+
 #include "cmd/raftkv-check/check.h"
+#include "lib/base/complete.h"
+#include "lib/run/fault.h"
 
 /* jemalloc's: what runs one cluster after another had better keep its pages, and clear them
  * itself. */
@@ -25,6 +29,16 @@ static const struct program_command *const commands[] = {
 static const char footer[] = "Exit codes: 0 done, 2 usage, 9 a check was violated, 10 a check "
                              "was inconclusive, 70 internal\nerror.\n";
 
+static void complete(struct completion *c, const char *what)
+{
+    (void)what;
+    if (c->command != &run_command || !c->option || strcmp(c->option->name, "faults") != 0)
+        return;
+    complete_behind(c, ",+");
+    for (unsigned i = 0; fault_at(i); i++)
+        complete_offer(c, slice_str(fault_at(i)->name), fault_at(i)->summary);
+}
+
 int main(int argc, char **argv)
 {
     static const struct program program = {
@@ -32,6 +46,7 @@ int main(int argc, char **argv)
         .summary = "Checks that Raft, and this program's Raft, keeps what it promises.",
         .commands = commands,
         .footer = footer,
+        .complete = complete,
     };
     return program_main(&program, argc, argv);
 }

@@ -34,6 +34,10 @@ extern const struct ctl_command put_command, get_command, delete_command, batch_
     scan_command, member_command, leader_command, status_command, node_command, health_command,
     doctor_command, fault_command, backup_command;
 
+/* ---- complete.c ---- */
+
+void ctl_complete(struct ctl *c, struct completion *to, const char *what);
+
 /* ---- input.c ---- */
 
 /* All of a file, or of standard input (-), into `out`, whose maximum is one byte more than may

@@ -6,7 +6,7 @@
 
 #include "cmd/raftkv-ctl/ctl.h"
 
-enum { TIMEOUT_DEFAULT_MS = 5000, TIMEOUT_MAX_MS = 60000 };
+enum { TIMEOUT_DEFAULT_MS = 5000, TIMEOUT_COMPLETE_MS = 500, TIMEOUT_MAX_MS = 60000 };
 
 static const struct program_command *const commands[] = {
     &put_command.command,    &get_command.command,
@@ -96,6 +96,22 @@ static int run(const struct program_command *command, int argc, const char *cons
     return status;
 }
 
+/* Somebody waits at the keyboard: any node's answer will do, and soon none. */
+static void complete(struct completion *to, const char *what)
+{
+    struct err err;
+    struct ctl c = {.timeout_ms =
+                        timeout_ms == TIMEOUT_DEFAULT_MS ? TIMEOUT_COMPLETE_MS : timeout_ms};
+    struct client_options options = {
+        .endpoints = endpoints, .timeout_ms = (uint32_t)c.timeout_ms, .consistency = "stale"};
+    if (client_new(&options, &c.client, &err) != 0)
+        return;
+    client_reply_init(&c.reply);
+    ctl_complete(&c, to, what);
+    client_reply_release(&c.reply);
+    client_free(c.client);
+}
+
 int main(int argc, char **argv)
 {
     static const struct program program = {
@@ -108,6 +124,7 @@ int main(int argc, char **argv)
         .footer = footer,
         .meant = meant,
         .run = run,
+        .complete = complete,
     };
     return program_main(&program, argc, argv);
 }

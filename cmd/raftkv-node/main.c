@@ -10,6 +10,7 @@
 
 #include "cmd/raftkv-node/restore.h"
 #include "lib/base/buf.h"
+#include "lib/base/complete.h"
 #include "lib/base/err.h"
 #include "lib/base/limits.h"
 #include "lib/base/log.h"
@@ -480,8 +481,17 @@ static int flush_output(void)
     return err_exit_status(ERR_IO);
 }
 
+static bool completed(int argc, char **argv)
+{
+    const struct program_command serve = {.options = options, .option_count = OPTION_COUNT};
+    const struct program_command restore = restore_command(), *commands[] = {&restore, NULL};
+    return complete_main(&(struct program){.commands = commands, .otherwise = &serve}, argc, argv);
+}
+
 int main(int argc, char **argv)
 {
+    if (completed(argc, argv))
+        return flush_output();
     const char **operands = mem_calloc((size_t)argc + 1, sizeof(*operands));
     bool seen[OPTION_COUNT] = {false}, help = false;
     static struct node_options node;

@@ -28,6 +28,15 @@ static const struct opt_set command = {
         "7 the disk is\nfull, 70 the file is damaged or no backup, or an I/O error.\n",
 };
 
+struct program_command restore_command(void)
+{
+    return (struct program_command){.name = RESTORE_COMMAND,
+                                    .usage = command.usage,
+                                    .summary = command.summary,
+                                    .options = command.options,
+                                    .option_count = command.option_count};
+}
+
 static int parse(int argc, char **argv, const char **file, bool *help, struct err *err)
 {
     const char **operands = mem_calloc((size_t)argc + 1, sizeof(*operands));

@@ -261,7 +261,7 @@ static int assign(const struct opt *o, const char *text, bool lasts, const char 
     return code < 0 ? bad_value(o, where, text, err) : 0;
 }
 
-static bool takes_value(const struct opt *o)
+bool opt_takes_value(const struct opt *o)
 {
     return o->type != OPT_FLAG && o->type != OPT_ASK;
 }
@@ -352,7 +352,7 @@ static int take_option(struct parser *p, const struct opt *o, const char *value,
 {
     if (p->seen)
         p->seen[o - p->set->options] = true;
-    if (!takes_value(o)) {
+    if (!opt_takes_value(o)) {
         if (value)
             return err_set(p->err, ERR_USAGE, "%s takes no value", as);
         *(bool *)o->value = true;
@@ -417,7 +417,7 @@ static int take_letters(struct parser *p, const char *arg, bool *help)
             return err_set(p->err, ERR_USAGE, "unknown option '%s' (see %s --help)",
                            at == arg + 1 && at[1] ? shown(arg, text) : as, p->set->program);
         }
-        if (takes_value(o))
+        if (opt_takes_value(o))
             return take_option(p, o, at[1] ? at + 1 : NULL, as);
         int code = take_option(p, o, NULL, as);
         if (code < 0)
@@ -498,7 +498,7 @@ char *opt_help(const struct opt_set *set)
             put_words(&words, o);
             argument = (const char *)words.data;
         }
-        put_option(&b, o->letter, o->name, takes_value(o) ? argument : NULL);
+        put_option(&b, o->letter, o->name, opt_takes_value(o) ? argument : NULL);
         buf_append_str(&b, o->help);
         if (o->fallback)
             buf_printf(&b, " (default: %s)", o->fallback);

@@ -62,6 +62,7 @@ int opt_environment(const struct opt_set *set, bool *seen, struct err *err);
 int opt_assign(const struct opt_set *set, const char *name, const char *text, const char *where,
                struct err *err);
 const struct opt *opt_find(const struct opt_set *set, const char *name);
+bool opt_takes_value(const struct opt *o);
 /* The text of --help; the caller frees it with mem_free. */
 char *opt_help(const struct opt_set *set);
 

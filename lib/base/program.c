@@ -8,6 +8,7 @@
 
 #include "lib/base/buf.h"
 #include "lib/base/check.h"
+#include "lib/base/complete.h"
 #include "lib/base/mem.h"
 #include "lib/base/stdfd.h"
 #include "lib/base/version.h"
@@ -121,9 +122,9 @@ static int print_program_help(const struct opt_set *set)
     return status;
 }
 
-static const struct program_command *find_command(const char *name)
+const struct program_command *program_find(const struct program *program, const char *name)
 {
-    for (const struct program_command *const *c = running->commands; *c; c++)
+    for (const struct program_command *const *c = program->commands; *c; c++)
         if (strcmp((*c)->name, name) == 0)
             return *c;
     return NULL;
@@ -221,6 +222,8 @@ int program_main(const struct program *program, int argc, char **argv)
     struct err err;
     running = program;
     arguments = argv;
+    if (complete_main(program, argc, argv))
+        return finish(EXIT_DONE);
     set.option_count =
         join_options(options, program->options, program->option_count, &version_option, 1);
     if (program->otherwise) {
@@ -250,7 +253,7 @@ int program_main(const struct program *program, int argc, char **argv)
         return EXIT_USAGE;
     }
     argv += argc - rest;
-    const struct program_command *command = find_command(argv[0]);
+    const struct program_command *command = program_find(program, argv[0]);
     if (!command && strcmp(argv[0], "help") == 0)
         return print_program_help(&set);
     if (!command)

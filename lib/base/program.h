@@ -37,6 +37,8 @@ struct program_command {
     int (*run)(int operand_count, const char *const *operands);
 };
 
+struct completion;
+
 struct program {
     const char *name;          /* "raftkv-ctl" */
     const char *summary;       /* one sentence */
@@ -53,7 +55,11 @@ struct program {
     /* Runs a command whose operands were counted; NULL: its own `run`. */
     int (*run)(const struct program_command *command, int operand_count,
                const char *const *operands);
+    /* Offers what a word of --help such as "KEY" stands for (complete.h); NULL: nothing. */
+    void (*complete)(struct completion *c, const char *what);
 };
+
+const struct program_command *program_find(const struct program *program, const char *name);
 
 /* The path of the program of that name in the directory of the running one; false: that directory
  * is not known, or the path too long. */

@@ -1,5 +1,6 @@
 /* Options from the command line and a configuration file: refused by name, or within their range.
  * The first byte chooses. */
+#include "lib/base/complete.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/json/api.h"
@@ -48,6 +49,20 @@ static void check_values(void)
     FUZZ_CHECK(v.mode == 0 || v.mode == 1);
 }
 
+/* Whatever was typed, the answer is lines of text. */
+static void check_completion(int count, char **words)
+{
+    static const struct program_command key = {
+        .name = "key", .usage = "[options] a ID | b [DIR…] | KEY --port N FILE"};
+    static const struct program_command *const commands[] = {&key, NULL};
+    static const struct program program = {
+        .options = options, .option_count = COUNT - 1, .commands = commands};
+    char *answer = complete_answer(&program, count, words);
+    for (const char *at = answer; *at; at++)
+        FUZZ_CHECK(*at == '\n' || (at[1] && (*at == '\t' || (unsigned char)*at >= ' ')));
+    mem_free(answer);
+}
+
 /* Arguments are cut at newlines. */
 static void fuzz_line(struct slice text)
 {
@@ -66,6 +81,7 @@ static void fuzz_line(struct slice text)
     if (code != 0)
         fuzz_check_error(code, ERR_USAGE, &err);
     FUZZ_CHECK(operand_count >= 0 && operand_count < argc);
+    check_completion(argc - 1, argv + 1);
     mem_free(line);
 }
 

@@ -1,0 +1,101 @@
+/* What only raftkv-ctl can offer to a shell: keys, members, faults. Failures offer nothing. */
+#include "lib/base/complete.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cmd/raftkv-ctl/ctl.h"
+#include "lib/json/api_faults.h"
+
+enum { KEYS_OFFERED = 200, FAULTS_MAX = 256 };
+
+/* Whether there are more. */
+static bool offer_page(struct ctl *c, struct completion *to, const struct client_scan *scan)
+{
+    struct api_page page;
+    struct err err;
+    if (client_scan(c->client, scan, &c->reply, &page, &err) != 0)
+        return false;
+    for (size_t i = 0; i < page.count; i++)
+        complete_offer(to, slice_of(page.items[i].key.data, page.items[i].key.len), NULL);
+    bool more = page.next != NULL;
+    api_page_release(&page);
+    return more;
+}
+
+/* Of many, the first and the last ones: a shell inserts what all offers begin with. */
+static void offer_keys(struct ctl *c, struct completion *to)
+{
+    struct client_scan scan = {
+        .prefix = slice_str(to->part), .limit = KEYS_OFFERED / 2, .keys_only = true};
+    scan.reverse = offer_page(c, to, &scan);
+    if (scan.reverse)
+        offer_page(c, to, &scan);
+}
+
+static void offer_members(struct ctl *c, struct completion *to)
+{
+    struct api_status s;
+    struct err err;
+    if (look_at_status(c, "/members", &s, &err) != 0)
+        return;
+    for (uint32_t i = 0; i < s.member_count; i++)
+        complete_offer(to, slice_str(s.members[i].name), NULL);
+}
+
+static void offer_kinds(struct ctl *c, struct completion *to)
+{
+    (void)c;
+    for (int kind = 0; kind < API_FAULT_KINDS; kind++)
+        complete_offer(to, slice_str(api_fault_kind_name((enum api_fault_kind)kind)), NULL);
+}
+
+static void offer_settings(struct ctl *c, struct completion *to)
+{
+    complete_behind(to, "=");
+    if (strncmp(to->word, "peer=", 5) == 0)
+        offer_members(c, to);
+    for (int i = 0; strncmp(to->word, "point=", 6) == 0 && i < API_FAULT_POINTS; i++)
+        complete_offer(to, slice_str(api_fault_point_name((enum api_fault_point)i)), NULL);
+}
+
+static void offer_faults(struct ctl *c, struct completion *to)
+{
+    static struct api_fault list[FAULTS_MAX];
+    size_t count = FAULTS_MAX;
+    struct err err;
+    char id[24];
+    if (client_fetch_from(c->client, 0, "/faults", &c->reply, &err) != 0 ||
+        api_faults_decode(slice_of(c->reply.body.data, c->reply.body.len), list, &count, &err) != 0)
+        return;
+    for (size_t i = 0; i < count; i++) {
+        snprintf(id, sizeof(id), "%" PRIu64, list[i].id);
+        complete_offer(to, slice_str(id), api_fault_kind_name(list[i].kind));
+    }
+}
+
+/* The first row that fits counts. */
+static const struct {
+    const char *what;
+    const struct ctl_command *of; /* NULL: any */
+    void (*offer)(struct ctl *c, struct completion *to);
+} offers[] = {
+    {"KIND", &fault_command, offer_kinds},
+    {"NAME=VALUE", &fault_command, offer_settings},
+    {"ID", &fault_command, offer_faults},
+    {"ID", NULL, offer_members},
+    {"KEY", NULL, offer_keys},
+    {"PREFIX", NULL, offer_keys},
+};
+
+void ctl_complete(struct ctl *c, struct completion *to, const char *what)
+{
+    for (size_t i = 0; i < sizeof(offers) / sizeof(offers[0]); i++) {
+        if (strcmp(offers[i].what, what) == 0 &&
+            (!offers[i].of || &offers[i].of->command == to->command)) {
+            offers[i].offer(c, to);
+            return;
+        }
+    }
+}

@@ -1,0 +1,241 @@
+#include "lib/base/complete.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/hash.h"
+#include "lib/base/mem.h"
+
+enum { OFFERS_BYTES = 4 << 20 };
+
+struct line {
+    const struct program *program;
+    struct completion c;
+    bool ended; /* by -- */
+};
+
+/* ---- offers ---- */
+
+static bool printable(struct slice text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t byte = text.data[i];
+        if (byte < ' ' || byte == 0x7f || (i > 0 && text.data[i - 1] == 0xc2 && byte < 0xa0))
+            return false;
+    }
+    return utf8_valid(text.data, text.len);
+}
+
+void complete_offer(struct completion *c, struct slice text, const char *meaning)
+{
+    size_t typed = strlen(c->part);
+    struct slice before = slice_of(c->word, (size_t)(c->part - c->word));
+    if (text.len == 0 || text.len < typed || memcmp(text.data, c->part, typed) != 0 ||
+        (text.data[0] == '-' && !c->dashes) || !printable(before) || !printable(text))
+        return;
+    buf_printf(&c->offers, "%.*s%.*s%s%s\n", (int)before.len, c->word, (int)text.len,
+               (const char *)text.data, meaning ? "\t" : "", meaning ? meaning : "");
+}
+
+void complete_behind(struct completion *c, const char *separators)
+{
+    for (const char *at; (at = strpbrk(c->part, separators)) != NULL;)
+        c->part = at + 1;
+}
+
+/* `what` is as --help has it: "FILE", "KEY", "transfer". */
+static void offer_for(struct line *l, const char *what)
+{
+    if (islower((unsigned char)what[0]))
+        complete_offer(&l->c, slice_str(what), NULL);
+    else if (strstr(what, "FILE") || strstr(what, ".json"))
+        l->c.kind = "files";
+    else if (strstr(what, "DIR"))
+        l->c.kind = "directories";
+    else if (l->program->complete)
+        l->program->complete(&l->c, what);
+}
+
+/* ---- options ---- */
+
+/* Those of the command, then the global ones; NULL behind the last. */
+static const struct opt *option_at(const struct line *l, size_t i)
+{
+    const struct program_command *command = l->c.command ? l->c.command : l->program->otherwise;
+    size_t own = command ? command->option_count : 0;
+    if (command && i < own)
+        return &command->options[i];
+    return i - own < l->program->option_count ? &l->program->options[i - own] : NULL;
+}
+
+/* The option that takes a value in "--name", "--name=value", "-o" or "-vovalue", and that value. */
+static const struct opt *option_in(const struct line *l, const char *word, const char **value)
+{
+    bool by_name = word[1] == '-';
+    for (const char *at = word + 1 + by_name; *at; at++) {
+        size_t len = by_name ? strcspn(at, "=") : 1;
+        const struct opt *o;
+        for (size_t i = 0; (o = option_at(l, i)) != NULL; i++) {
+            bool same = by_name ? slice_compare(slice_of(at, len), slice_str(o->name)) == 0
+                                : o->letter == *at;
+            if (same && opt_takes_value(o)) {
+                *value = at[len] ? at + len + by_name : NULL;
+                return o;
+            }
+        }
+        if (by_name)
+            break;
+    }
+    return NULL;
+}
+
+static void offer_value(struct line *l)
+{
+    const struct opt *o = l->c.option;
+    l->c.dashes = true;
+    for (const char *const *word = o->words; word && *word; word++)
+        complete_offer(&l->c, slice_str(*word), NULL);
+    if (!o->words && o->argument)
+        offer_for(l, o->argument);
+}
+
+static void offer_options(struct line *l)
+{
+    const struct opt *o;
+    char name[128];
+    l->c.dashes = true;
+    for (size_t i = 0; (o = option_at(l, i)) != NULL; i++) {
+        snprintf(name, sizeof(name), "--%s", o->name);
+        if (o->type != OPT_ASK)
+            complete_offer(&l->c, slice_str(name), o->help);
+    }
+    complete_offer(&l->c, slice_str("--help"), "show the help");
+    if (!l->c.command)
+        complete_offer(&l->c, slice_str("--version"), "show the version");
+}
+
+/* ---- operands ---- */
+
+/* What follows the operands so far in one form of a usage, "add KIND [NAME=VALUE…]"; or NULL. */
+static const char *next_in_form(const struct completion *c, char *form)
+{
+    int at = 0;
+    for (char *what; (what = strtok_r(form, " []", &form)) != NULL;) {
+        char *repeats = strstr(what, "…");
+        if (strncmp(what, "--", 2) == 0)
+            strtok_r(form, " []", &form);
+        if (strncmp(what, "--", 2) == 0 || strcmp(what, "options") == 0)
+            continue;
+        if (repeats)
+            *repeats = '\0';
+        if (repeats || at == c->operand_count)
+            return what;
+        if (islower((unsigned char)what[0]) && strcmp(what, c->operands[at]) != 0)
+            break;
+        at++;
+    }
+    return NULL;
+}
+
+static void offer_operand(struct line *l)
+{
+    char *usage = mem_strdup(l->c.command->usage), *rest = usage;
+    const char *offered = "";
+    l->c.dashes = l->ended;
+    for (char *form; !l->c.kind && (form = strsep(&rest, "|")) != NULL;) {
+        const char *what = next_in_form(&l->c, form);
+        if (what && strcmp(what, offered) != 0) {
+            offer_for(l, what);
+            offered = what;
+        }
+    }
+    mem_free(usage);
+}
+
+/* ---- the line ---- */
+
+/* A word before the one that is typed; false: nothing can follow. */
+static bool take_word(struct line *l, const char *word)
+{
+    struct completion *c = &l->c;
+    const char *value = NULL;
+    if (c->option) {
+        value = word;
+    } else if (!l->ended && strcmp(word, "--") == 0) {
+        l->ended = true;
+    } else if (!l->ended && word[0] == '-' && word[1]) {
+        c->option = option_in(l, word, &value);
+    } else if (c->command) {
+        c->operands[c->operand_count++] = word;
+    } else {
+        c->command = program_find(l->program, word);
+        l->ended = false;
+        return c->command != NULL;
+    }
+    if (c->option && value) {
+        struct opt_set one = {.options = c->option, .option_count = 1};
+        opt_assign(&one, c->option->name, value, "", NULL);
+        c->option = NULL;
+    }
+    return true;
+}
+
+static void offer(struct line *l)
+{
+    struct completion *c = &l->c;
+    bool dashed = !c->option && !l->ended && c->word[0] == '-';
+    const char *value = NULL;
+    const struct opt *o = dashed ? option_in(l, c->word, &value) : NULL;
+    if (value) {
+        c->option = o;
+        c->part = value;
+    }
+    if (c->option) {
+        offer_value(l);
+    } else if (dashed) {
+        offer_options(l);
+    } else if (c->command) {
+        offer_operand(l);
+    } else {
+        for (const struct program_command *const *p = l->program->commands; *p; p++)
+            complete_offer(c, slice_str((*p)->name), (*p)->summary);
+        if (l->program->otherwise)
+            offer_options(l);
+    }
+}
+
+char *complete_answer(const struct program *program, int count, char **words)
+{
+    struct line l = {.program = program};
+    struct opt_set globals = {.env_prefix = program->env_prefix,
+                              .options = program->options,
+                              .option_count = program->option_count};
+    bool *seen = mem_calloc(program->option_count + 1, sizeof(*seen)), known = true;
+    struct buf answer;
+    opt_environment(&globals, seen, NULL);
+    mem_free(seen);
+    l.c.word = l.c.part = count > 0 ? words[count - 1] : "";
+    l.c.operands = mem_calloc((size_t)count + 1, sizeof(*l.c.operands));
+    buf_init(&l.c.offers, OFFERS_BYTES);
+    for (int i = 0; known && i < count - 1; i++)
+        known = take_word(&l, words[i]);
+    if (known)
+        offer(&l);
+    buf_init(&answer, OFFERS_BYTES + 16);
+    buf_printf(&answer, "%s\n", l.c.kind ? l.c.kind : "words");
+    buf_append(&answer, l.c.offers.data, l.c.offers.len);
+    buf_release(&l.c.offers);
+    mem_free(l.c.operands);
+    return (char *)buf_take(&answer, NULL);
+}
+
+bool complete_main(const struct program *program, int argc, char **argv)
+{
+    if (argc < 2 || strcmp(argv[1], COMPLETE_COMMAND) != 0)
+        return false;
+    char *answer = complete_answer(program, argc - 2, argv + 2);
+    fputs(answer, stdout);
+    mem_free(answer);
+    return true;
+}
