@@ -58,7 +58,7 @@ sanitizer := $(sanitize_$(VARIANT))
 OUT := $(if $(filter release,$(VARIANT)),$(BUILD),$(BUILD)/$(VARIANT))
 
 # --- flags
-modules := libcurl jansson libmicrohttpd libnghttp2 libuv sqlite3 libbsd libxxhash nettle
+modules := libcurl jansson libmicrohttpd libnghttp2 libuv sqlite3 libbsd libxxhash nettle libsystemd
 WARNINGS := -Wall -Wextra -Werror -Wconversion -Wshadow -Wstrict-prototypes -Wmissing-prototypes \
 	-Wvla -Wformat=2 -Wno-format-zero-length -Wcast-qual
 CFLAGS ?= -O2 -g
@@ -116,7 +116,7 @@ e2e_files := $(wildcard $(patsubst %,tests/e2e/%.bats,faults members cluster dis
 	bad_http ctl check_replicas))
 e2e_files += $(filter-out $(e2e_files),$(sort $(wildcard tests/e2e/*.bats)))
 shell_files := $(sort $(wildcard cmd/*.sh tests/*.sh tests/*/*.sh tests/*/*.bash \
-	tests/e2e/*.bats examples/*.sh examples/*/*.sh .ci/run))
+	tests/*/*.bats deploy/*/*.bash debian/*rm debian/*inst examples/*.sh examples/*/*.sh .ci/run))
 man_pages := $(wildcard man/*.[17])
 
 archive := $(OUT)/lib/libraftkv.a
@@ -275,28 +275,9 @@ soak:
 include tests/lint/lint.mk
 -include tests/fuzz/fuzz.mk
 include tests/museum/museum.mk
+-include deploy/install.mk
 
 # --- the rest
-to = $(DESTDIR)$(PREFIX)
-doc = $(to)/share/doc/raftkv
-completions = $(to)/share/bash-completion/completions
-page_of = $(to)/share/man/man$(patsubst .%,%,$(suffix $(1)))/$(notdir $(1))
-install: all
-	install -d '$(to)/bin' '$(to)/share/man/man1' '$(to)/share/man/man7' '$(completions)' \
-		'$(doc)/examples' '$(doc)/scenarios' '$(to)/share/raftkv'
-	install $(binaries) '$(to)/bin'
-	install -m 644 lib/node/raftkv.proto '$(to)/share/raftkv'
-	install examples/*.sh '$(doc)/examples'
-	install -m 644 tests/scenarios/*.txt '$(doc)/scenarios'
-	$(foreach page,$(man_pages),install -m 644 $(page) '$(call page_of,$(page))' &&) true
-	@set -e; umask 022; for program in $(programs); do \
-		cmd/completion.sh $(OUT)/bin/$$program >'$(completions)/'$$program; done
-
-uninstall:
-	rm -f $(programs:%='$(to)/bin/%') $(programs:%='$(completions)/%') \
-		$(foreach page,$(man_pages),'$(call page_of,$(page))')
-	rm -rf '$(doc)' '$(to)/share/raftkv'
-
 format:
 	clang-format -i $(sources) $(headers)
 

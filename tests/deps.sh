@@ -6,7 +6,7 @@ set -eu
 packages=(
     build-essential gcc make pkg-config binutils
     libjansson-dev libmicrohttpd-dev libnghttp2-dev libuv1-dev libcurl4-openssl-dev libsqlite3-dev
-    libbsd-dev libxxhash-dev nettle-dev libisal-dev libjemalloc-dev
+    libbsd-dev libxxhash-dev nettle-dev libisal-dev libjemalloc-dev libsystemd-dev
     curl jq
 )
 [ "${1:-}" != all ] || packages+=(
@@ -14,23 +14,29 @@ packages=(
     chromium chromium-driver python3-selenium
     protobuf-compiler-grpc python3-grpcio python3-protobuf nghttp2-client
     shellcheck cppcheck clang-format clang-tidy strace procps iproute2
+    bash-completion zsh fish python3-pexpect systemd
 )
 
 root=()
 [ "$(id -u)" -eq 0 ] || root=(sudo)
 
-# Proxies that tests put before a cluster. They are unpacked below build, not installed: Debian starts what it installs.
-fetch_proxies() {
+# Servers that tests put beside a cluster are unpacked below build, not installed: Debian starts what it installs.
+unpack() { # DIRECTORY FILE_IN_IT PACKAGE…
     local to package
-    to=$(cd "$(dirname "$0")/.." && pwd)/build/proxies
-    [ ! -e "$to/usr/sbin/varnishd" ] || return 0
+    to=$(cd "$(dirname "$0")/.." && pwd)/build/$1
+    [ ! -e "$to/$2" ] || return 0
     mkdir -p "$to/packages/partial"
     "${root[@]}" apt-get install -qq -y --no-install-recommends --download-only -o Dir::Cache::archives="$to/packages" \
-        haproxy nginx-light varnish >/dev/null || return 1
+        --reinstall "${@:3}" >/dev/null || return 1
     for package in "$to"/packages/*.deb; do
         dpkg-deb -x "$package" "$to"
     done
     "${root[@]}" rm -r "$to/packages"
+}
+
+fetch_servers() {
+    unpack proxies usr/sbin/varnishd haproxy nginx-light varnish || echo "deps: no proxies: tests with them are skipped" >&2
+    unpack prometheus usr/bin/prometheus prometheus || echo "deps: no Prometheus: tests with it are skipped" >&2
 }
 
 missing=()
@@ -40,7 +46,7 @@ for package in "${packages[@]}"; do
 done
 if [ ${#missing[@]} -eq 0 ]; then
     echo "deps: all ${#packages[@]} packages are installed"
-    [ "${1:-}" != all ] || fetch_proxies || echo "deps: no proxies: tests with them are skipped" >&2
+    [ "${1:-}" != all ] || fetch_servers
     exit 0
 fi
 
@@ -52,4 +58,4 @@ echo "deps: installing ${missing[*]}"
 "${root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get update -q
 "${root[@]}" env DEBIAN_FRONTEND=noninteractive \
     apt-get install -q -y --no-install-recommends "${missing[@]}"
-[ "${1:-}" != all ] || fetch_proxies || echo "deps: no proxies: tests with them are skipped" >&2
+[ "${1:-}" != all ] || fetch_servers

@@ -1,12 +1,17 @@
-# What `make install` puts where, and what the shell's completion makes of it.
-# shellcheck disable=SC2030,SC2031,SC2154
+# What `make install` puts where, and what shells, systemd and Prometheus make of it. The package: tests/deploy.
+# shellcheck disable=SC2030,SC2031,SC2154,SC2016
 load helper
 
-# complete WORD…: what bash would offer for the last of the words, in one line, sorted.
-complete_words() {
-    local COMPREPLY=() COMP_WORDS=("$@") COMP_CWORD=$(($# - 1))
-    "_${1//-/_}"
-    printf '%s\n' "${COMPREPLY[@]}" | sort | paste -sd' ' -
+# An installation of the programs under test.
+setup_file() {
+    export INSTALLED=$BATS_FILE_TMPDIR/usr PATH=$PATH:$REPO/build/prometheus/usr/bin
+    env -u MAKEFLAGS -u MAKELEVEL -u VARIANT make -s -C "$REPO" install-files PREFIX="$INSTALLED"
+    ln -s "$RAFTKV_BIN" "$INSTALLED/bin"
+}
+
+teardown() {
+    [ -z "${helper_pid:-}" ] || { kill -KILL "$helper_pid" && wait "$helper_pid"; } 2>/dev/null || true
+    end_test
 }
 
 @test "make install: programs, man pages and completions below DESTDIR and PREFIX" {
@@ -29,56 +34,192 @@ complete_words() {
         run "$root/opt/raftkv/share/doc/raftkv/examples/lock.sh" job echo locked
         assert_output locked
     )
+    grep -q '^ExecStart=/opt/raftkv/bin/raftkv-node ' "$root/opt/raftkv/lib/systemd/system/raftkv@.service"
     assert_equal "$(ls "$root")" opt
     run "$root/opt/raftkv/bin/raftkv-check" scenario "$root/opt/raftkv/share/doc/raftkv/scenarios/learner-stands.txt"
     assert_success
-    assert_equal "$(ls "$root/opt/raftkv")" $'bin\nshare'
+    assert_equal "$(ls "$root/opt/raftkv")" $'bin\nlib\nshare'
     env -u MAKEFLAGS -u MAKELEVEL -u VARIANT make -s -C "$REPO" uninstall PREFIX=/opt/raftkv DESTDIR="$root"
     assert_equal "$(find "$root" -type f)" ''
 }
 
-@test "completion of raftkv-ctl: commands, what follows them, their options" {
-    cd "$BATS_TEST_TMPDIR"
-    eval "$("$REPO/cmd/completion.sh" "$RAFTKV_BIN/raftkv-ctl")"
-    assert_equal "$(complete_words raftkv-ctl le)" leader
-    assert_equal "$(complete_words raftkv-ctl s)" 'scan status'
-    assert_equal "$(complete_words raftkv-ctl --out)" --output
-    assert_equal "$(complete_words raftkv-ctl --if)" ''
-    assert_equal "$(complete_words raftkv-ctl put --if)" '--if-absent --if-version'
-    assert_equal "$(complete_words raftkv-ctl --timeout 1s scan --k)" --keys-only
-    assert_equal "$(complete_words raftkv-ctl put k --end)" --endpoints
-    assert_equal "$(complete_words raftkv-ctl member '')" 'add list promote remove replace'
-    assert_equal "$(complete_words raftkv-ctl leader '')" transfer
-    touch value.json
-    assert_equal "$(complete_words raftkv-ctl put k --file val)" value.json
-    assert_equal "$(complete_words raftkv-ctl get k --timeout '')" ''
-    assert_equal "$(complete_words raftkv-ctl -o '')" 'json text'
-    assert_equal "$(complete_words raftkv-ctl --consistency = st)" stale
+# ---- completion
+
+offers() { # EXPECTED PROGRAM WORD…
+    assert_equal "$("$RAFTKV_BIN/raftkv-$2" __complete "${@:3}" | sed '1{/^words$/d}' | cut -f1 | sort | paste -sd' ')" "$1"
 }
 
-@test "completion of raftkv-ctl: members and keys, of the cluster that it would ask" {
-    eval "$("$REPO/cmd/completion.sh" "$RAFTKV_BIN/raftkv-ctl")"
+@test "completion: commands, what follows them, options, their values; files only where they fit" {
+    offers leader ctl le
+    offers 'scan status' ctl s
+    offers --output ctl --out
+    offers '' ctl --if
+    offers '--if-absent --if-version' ctl put --if
+    offers --keys-only ctl --timeout 1s scan --k
+    offers --endpoints ctl put k --end
+    offers 'add list promote remove replace' ctl member ''
+    offers '' ctl member list ''
+    offers transfer ctl leader ''
+    offers files ctl put k --file val
+    offers '' ctl put k ''
+    offers '' ctl get k --timeout ''
+    offers '' ctl nonsense ''
+    offers 'json text' ctl -o ''
+    offers leader ctl -ojson le
+    offers --consistency=stale ctl --consistency=st
+    offers 'disk-error disk-full disk-stall' ctl fault add disk
+    offers point=before-apply ctl fault add crash after=2 point=before-a
+    offers --data-dir node --data
+    offers --standby node --port 1 --st
+    offers --version node --v
+    offers 'lease linearizable' node --read-mode l
+    offers directories node restore --data-dir ''
+    offers files node restore --data-dir d ''
+    offers directories check data a b ''
+    offers kill,slow+transfer check run --faults kill,slow+transf
+    offers '--key-file --key-order --key-prefix --keys' bench --key
+    offers compare bench com
+    offers '--help --worse' bench compare --
+    offers files bench compare a ''
+    offers '' bench compare a b ''
+}
+
+@test "completion: members, faults and keys of the cluster that the command would ask" {
+    local key nobody
+    start_node node1 --enable-faults
+    wait_ready node1
+    for key in --output=json $'a\e[2J' $'a\nb' $'a\xc2\x9b' $'a\xff' plain; do
+        ctl put -- "$key" 1
+    done
+    export RAFTKV_ENDPOINTS RAFTKV_TIMEOUT=30s
+    RAFTKV_ENDPOINTS=$(url_of node1)
+    offers node1 ctl leader transfer ''
+    offers peer=node1 ctl fault add drop peer=
+    offers "$(ctl fault add clock-offset offset_ms=1 | cut -d' ' -f1)" ctl fault clear ''
+    offers plain ctl put ''
+    offers '--output=json plain' ctl delete -- plain ''
+    put_many node1 many/a 1 300
+    ctl put many/z 1
+    ctl get many/z
+    run "$RAFTKV_BIN/raftkv-ctl" __complete scan many
+    assert_line many/z # or the shell would go on to many/a
+    assert_equal ${#lines[@]} 201
+    free_port nobody
+    RAFTKV_ENDPOINTS=127.0.0.1:$nobody
+    offers node1 ctl --endpoints "$(url_of node1)" member remove ''
+    RAFTKV_TIMEOUT='' offers '' ctl get ''
+}
+
+@test "completion in bash, zsh and fish: whatever a key is called, the program gets just that" {
     start_node node1
     wait_ready node1
-    ctl put 'user/a b' 1
-    ctl put user/c 2
-    export RAFTKV_ENDPOINTS PATH=$RAFTKV_BIN:$PATH
-    RAFTKV_ENDPOINTS=$(url_of node1)
-    assert_equal "$(complete_words raftkv-ctl leader transfer '')" node1
-    assert_equal "$(complete_words raftkv-ctl get us)" 'user/a b user/c'
+    cd "$BATS_TEST_TMPDIR"
+    /usr/bin/python3 -B "$REPO/tests/e2e/shells.py" "$INSTALLED" "$(url_of node1)"
 }
 
-@test "completion of raftkv-node: its options" {
-    cd "$BATS_TEST_TMPDIR"
-    eval "$("$REPO/cmd/completion.sh" "$RAFTKV_BIN/raftkv-node")"
-    assert_equal "$(complete_words raftkv-node --data)" --data-dir
-    assert_equal "$(complete_words raftkv-node --port 1 --st)" --standby
+# ---- systemd
+
+@test "units: systemd finds no fault in them, and little that is exposed" {
+    local unit
+    for unit in "$INSTALLED"/lib/systemd/system/raftkv{,@}.service; do
+        run systemd-analyze verify --man=no --recursive-errors=no "$unit"
+        assert_success
+        refute_output --partial raftkv
+        systemd-analyze security --offline=yes --threshold=20 "$unit"
+    done
 }
 
-@test "completion of raftkv-bench: its options, and those of compare" {
+told() { # LINE, as often as TIMES
+    [ "$(grep -cxE "$1" told)" -ge "${2:-1}" ]
+}
+
+@test "systemd is told: ready without a cluster, then what the node does; if it does not listen, the node serves on" {
     cd "$BATS_TEST_TMPDIR"
-    eval "$("$REPO/cmd/completion.sh" "$RAFTKV_BIN/raftkv-bench")"
-    assert_equal "$(complete_words raftkv-bench --key)" '--key-file --key-order --key-prefix --keys'
-    assert_equal "$(complete_words raftkv-bench com)" compare
-    assert_equal "$(complete_words raftkv-bench compare --)" '--help --worse'
+    local unix='from socket import *; s = socket(AF_UNIX, SOCK_DGRAM)' all
+    python3 -uc "$unix; s.bind('notify')
+while True: print(s.recv(4096).decode())" >told 3>&- &
+    helper_pid=$!
+    wait_until "$E2E_WAIT_SECONDS" test -S notify
+    prepare_node node1
+    prepare_node node2
+    all=node1=$(url_of node1),node2=$(url_of node2)
+    NOTIFY_SOCKET=$PWD/notify start_node node1 --cluster "$all"
+    wait_until "$E2E_WAIT_SECONDS" told READY=1
+    curl -fsS "$(url_of node1)/livez"
+    wait_until "$E2E_WAIT_SECONDS" told 'STATUS=not ready: .*node2.*'
+    wait_until "$E2E_WAIT_SECONDS" told WATCHDOG=1 2
+    NOTIFY_SOCKET=$PWD/notify run -70 "$NODE_PROGRAM" --port "$(port_of node1)" # taken: never ready
+    start_node node2 --cluster "$all"
+    wait_until "$E2E_WAIT_SECONDS" told 'STATUS=(leader|follower)'
+    assert_equal "$(grep -c READY told)" 1
+
+    kill -STOP "$helper_pid"
+    wait_until "$E2E_WAIT_SECONDS" process_stopped "$helper_pid"
+    run python3 -c "while True: $unix; s.sendto(b'', MSG_DONTWAIT, 'notify')"
+    assert_output --partial BlockingIOError
+    local end=$((SECONDS + 2)) # over a second: it has had something to tell
+    while [ $SECONDS -le $end ]; do
+        ctl --timeout 30s put k v
+    done
+    stop_node node1
+}
+
+# ---- Prometheus
+
+@test "process metrics are what the kernel says" {
+    local before=$EPOCHSECONDS
+    start_standby node1
+    http GET node1 /metrics
+    pause_node node1
+    cd "/proc/$(pid_of node1)"
+    near() { awk -v name="$1" -v want="$2" -v by="$3" '$1 == name { print; ok = ($2 - want) ^ 2 <= by ^ 2 } END { exit !ok }' <<<"$http_body"; }
+    local resident=$(($(ps -o rss= "$(pid_of node1)") * 1024))
+    near process_resident_memory_bytes $resident $((resident / 4))
+    near process_open_fds "$(find fd -type l | wc -l)" 2
+    near process_max_fds "$(awk '/open files/ { print $4 }' limits)" 0
+    near process_threads "$(awk '/^Threads/ { print $2 }' status)" 1
+    near process_cpu_seconds_total "$(awk '{ print ($14 + $15) / 100 }' stat)" 0.1
+    near process_start_time_seconds "$before" $((EPOCHSECONDS - before + 1))
+    near raftkv_ready 0 0
+}
+
+@test "alerts: each has a test, and comes when it should" {
+    command -v promtool || skip "no Prometheus: make deps"
+    promtool test rules "$REPO/tests/deploy/alerts.yml"
+    assert_equal "$(grep -oP 'alertname: \K\w+' "$REPO/tests/deploy/alerts.yml" | sort -u)" \
+        "$(grep -oP 'alert: \K\w+' "$INSTALLED/share/raftkv/alerts.yml" | sort)"
+}
+
+finds() { # QUERY
+    curl -s "127.0.0.1:$port/api/v1/query" --data-urlencode "query=$1" | grep -q '"result":\[{'
+}
+
+@test "Prometheus scrapes a cluster: every panel and rule has its data, and members that die are noticed" {
+    command -v prometheus || skip "no Prometheus: make deps"
+    local port query queries name
+    cd "$BATS_TEST_TMPDIR"
+    start_cluster 3
+    curl -s "$(leader_url)/metrics" | promtool check metrics
+    cp "$INSTALLED"/share/raftkv/{prometheus.yml,alerts.yml,dashboard.json} .
+    promtool check config prometheus.yml
+    sed -i "s/:5001/:$(port_of node1)/; s/:5002/:$(port_of node2)/; s/:5003/:$(port_of node3)/; s/15s/1s/
+        1i global: {evaluation_interval: 500ms}" prometheus.yml
+    free_port port
+    prometheus --config.file=prometheus.yml --storage.tsdb.path=tsdb --web.listen-address="127.0.0.1:$port" 3>&- &
+    helper_pid=$!
+    wait_until "$E2E_WAIT_SECONDS" finds 'sum(raftkv_voters_up) == 9'
+    mapfile -t queries < <(jq -r '.panels[].targets[].expr' dashboard.json | sed 's/$job/raftkv/g; s/$__rate_interval/1m/g')
+    [ ${#queries[@]} -ge 20 ]
+    for query in "${queries[@]}" $(grep -ohE '(raftkv|process)_\w+' alerts.yml | sort -u); do
+        wait_until "$E2E_WAIT_SECONDS" finds "$query"
+    done
+    wait_until "$E2E_WAIT_SECONDS" finds 'absent(ALERTS{alertname!~"RaftKVDisk.*"})' # the disk is this machine's
+    kill_node node1
+    for name in Down VoterMissing; do
+        wait_until "$E2E_WAIT_SECONDS" finds "ALERTS{alertname='RaftKV$name'}"
+    done
+    kill_node node2
+    for name in NoLeader NotReady; do
+        wait_until "$E2E_WAIT_SECONDS" finds "ALERTS{alertname='RaftKV$name'}"
+    done
 }

@@ -1,0 +1,80 @@
+#include "lib/node/service.h"
+
+#include <pthread.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <systemd/sd-daemon.h>
+
+#include "lib/node/node_internal.h"
+
+enum { STATUS_BYTES = 1024 };
+
+/* sd_notify waits while systemd does not read, so it has a thread, which lives as long as the
+ * process. */
+static struct {
+    pthread_mutex_t mutex;
+    pthread_cond_t news;
+    char status[STATUS_BYTES]; /* "": told already */
+    bool started;
+} teller = {.mutex = PTHREAD_MUTEX_INITIALIZER, .news = PTHREAD_COND_INITIALIZER};
+
+static void *tell(void *unused)
+{
+    char status[STATUS_BYTES];
+    for (bool ready_told = false;;) {
+        pthread_mutex_lock(&teller.mutex);
+        while (!teller.status[0])
+            pthread_cond_wait(&teller.news, &teller.mutex);
+        memcpy(status, teller.status, sizeof(status));
+        teller.status[0] = '\0';
+        pthread_mutex_unlock(&teller.mutex);
+        if (sd_notifyf(0, "%sWATCHDOG=1\nSTATUS=%s", ready_told ? "" : "READY=1\n", status) > 0)
+            ready_told = true;
+    }
+    return unused;
+}
+
+static bool start_teller(void)
+{
+    pthread_t thread;
+    sigset_t all, before;
+    sigfillset(&all); /* signals are the loop's business */
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    bool started = pthread_create(&thread, NULL, tell, NULL) == 0;
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (started) {
+        pthread_setname_np(thread, "service");
+        pthread_detach(thread);
+    }
+    return started;
+}
+
+/* One line: the role, and the first complaint of /readyz?verbose. */
+static void describe(struct node *n, char out[STATUS_BYTES])
+{
+    struct buf checks;
+    buf_init(&checks, NODE_ADMIN_BODY);
+    bool ready = node_ready(n, &checks);
+    const char *line = strstr((const char *)checks.data, ready ? "[!]" : "[-]");
+    const char *why = line ? line + 3 : "";
+    if (!ready)
+        why += strcspn(why, " "); /* the name of the check */
+    why += strspn(why, " ");
+    snprintf(out, STATUS_BYTES, "%s%s%.*s",
+             ready ? raft_state_name(raft_state(replica_raft(n->replica))) : "not ready",
+             *why ? ": " : "", (int)strcspn(why, "\r\n"), why);
+    buf_release(&checks);
+}
+
+void service_look(struct node *n)
+{
+    if (!getenv("NOTIFY_SOCKET"))
+        return;
+    teller.started = teller.started || start_teller();
+    pthread_mutex_lock(&teller.mutex);
+    describe(n, teller.status);
+    pthread_cond_signal(&teller.news);
+    pthread_mutex_unlock(&teller.mutex);
+}

@@ -1,0 +1,16 @@
+/*
+ * What a node tells systemd (sd_notify(3)), if that has started it.
+ *
+ * It is READY when it listens, with or without a cluster: members wait for each other, and a boot
+ * must not wait for other machines. STATUS says whether it serves. The watchdog hears of the loop
+ * alone: a restart brings no majority back, and mends no disk.
+ */
+#ifndef RAFTKV_NODE_SERVICE_H
+#define RAFTKV_NODE_SERVICE_H
+
+struct node;
+
+/* On the loop's thread, once a second from the moment that the node listens. Never waits. */
+void service_look(struct node *n);
+
+#endif
