@@ -31,6 +31,8 @@ static const struct {
     [API_FAULT_CLOCK_RATE] = {"clock-rate", BIT(PPM), 0},
     [API_FAULT_CRASH] = {"crash", BIT(POINT), BIT(AFTER)},
     [API_FAULT_NAMES] = {"names", 0, 0},
+    [API_FAULT_ISOLATE] = {"isolate", 0, 0},
+    [API_FAULT_PAUSE] = {"pause", 0, 0},
 };
 
 static const char *const files[] = {"raft.db", "kv.db", NULL};

@@ -26,6 +26,8 @@ enum api_fault_kind {
     API_FAULT_CLOCK_RATE,
     API_FAULT_CRASH,
     API_FAULT_NAMES,
+    API_FAULT_ISOLATE,
+    API_FAULT_PAUSE,
     API_FAULT_KINDS
 };
 

@@ -49,15 +49,42 @@ static void peer_names(const struct node *n, struct buf *out)
 
 /* ---- requests ---- */
 
+static bool path_begins(const struct http_request *r, const char *prefix)
+{
+    return r->path.len >= strlen(prefix) && memcmp(r->path.data, prefix, strlen(prefix)) == 0;
+}
+
+bool faults_admit(struct node *n, struct http_request *r)
+{
+    bool observes = r->path.len == 1 || path_begins(r, "/debug/") || path_begins(r, "/faults") ||
+                    path_begins(r, "/metrics") || path_begins(r, "/livez");
+    if (faults_have(n->faults, API_FAULT_PAUSE) && !observes) {
+        reply_failure(n, r, ERR_SHUTTING_DOWN, "%s is stopped by a fault", n->options.name);
+        return false;
+    }
+    if (faults_have(n->faults, API_FAULT_ISOLATE) &&
+        (routes_member(n, r) || request_forwarded(r))) {
+        reply_failure(n, r, ERR_NO_LEADER, "%s is cut off by a fault", n->options.name);
+        return false;
+    }
+    return true;
+}
+
+bool faults_enabled(struct node *n, struct http_request *r)
+{
+    if (!n->faults) {
+        reply_failure(n, r, ERR_FORBIDDEN,
+                      "faults are not enabled here: start the node with --enable-faults");
+    }
+    return n->faults != NULL;
+}
+
 /* false: answered. */
 static bool enabled(struct node *n, struct http_request *r)
 {
     struct err err = {0};
-    if (!n->faults) {
-        reply_failure(n, r, ERR_FORBIDDEN,
-                      "faults are not enabled here: start the node with --enable-faults");
+    if (!faults_enabled(n, r))
         return false;
-    }
     if (parse_query(r, NULL, 0, &err) != 0) {
         reply_failure(n, r, err.code, "%s", err.text);
         return false;

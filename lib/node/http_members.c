@@ -199,9 +199,7 @@ static const struct member_address *find_leaving(const struct node *n, const cha
     return NULL;
 }
 
-/* {id} is a name or a member id. 0: not found, and answered. `leaving`: one that is being removed
- * counts. */
-static raft_id find_member(struct node *n, struct http_request *r, struct slice raw, bool leaving)
+raft_id http_member_find(struct node *n, struct http_request *r, struct slice raw, bool leaving)
 {
     const struct membership *m = replica_membership(n->replica);
     struct buf text;
@@ -382,7 +380,7 @@ void http_member_replace(struct node *n, struct http_request *r, struct slice id
 {
     uint64_t deadline_us;
     raft_id replaced;
-    if (leads(n, r, &deadline_us) && (replaced = find_member(n, r, id, false)) != 0)
+    if (leads(n, r, &deadline_us) && (replaced = http_member_find(n, r, id, false)) != 0)
         ask_newcomer(n, r, replaced, deadline_us);
 }
 
@@ -398,7 +396,7 @@ static void change_member(struct node *n, struct http_request *r, struct slice r
         reply_err(n, r, &err, OUTCOME_NOT_APPLIED);
         return;
     }
-    raft_id id = find_member(n, r, raw, kind == RAFT_REMOVE);
+    raft_id id = http_member_find(n, r, raw, kind == RAFT_REMOVE);
     if (id == 0)
         return;
     change.id = id;
@@ -461,7 +459,7 @@ void http_leader_post(struct node *n, struct http_request *r)
         return;
     }
     if (q.to[0]) {
-        to = find_member(n, r, slice_str(q.to), false);
+        to = http_member_find(n, r, slice_str(q.to), false);
         if (to == 0)
             return;
     }

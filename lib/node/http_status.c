@@ -1,24 +1,19 @@
 /*
- * What operators ask: status, health, debugging.
+ * What operators ask: status and health.
  */
 #include <stdio.h>
 #include <string.h>
 
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
-#include "lib/base/mem.h"
 #include "lib/base/version.h"
 #include "lib/node/node_internal.h"
 
-enum {
-    STATUS_TRACE = RAFT_TRACE_MAX + RAFT_TRACE_OLDER_MAX,
-    STATUS_LOG_TAIL = 100,
-    STATUS_ASK_MS = 1000, /* for the leader to say what it knows */
-};
+enum { STATUS_ASK_MS = 1000 }; /* for the leader to say what it knows */
 
 /* ---- status ---- */
 
-static const char *role_of(const struct raft_configuration *c, const struct raft_member *m)
+const char *member_role(const struct raft_configuration *c, const struct raft_member *m)
 {
     if (!c->joint)
         return m->flags & RAFT_VOTER ? "voter" : "learner";
@@ -154,7 +149,7 @@ static void fill_status(const struct node *n, struct api_status *s)
         out->id = m->addresses[i].id;
         snprintf(out->name, sizeof(out->name), "%s", m->addresses[i].name);
         snprintf(out->url, sizeof(out->url), "%s", node_address(n, out->id)->url);
-        out->role = role_of(&m->configuration, &m->configuration.members[i]);
+        out->role = member_role(&m->configuration, &m->configuration.members[i]);
         member_seen(n, views, view_count, now_us, out);
         if (m->configuration.members[i].flags & RAFT_VOTER) {
             voters++;
@@ -466,111 +461,5 @@ void http_health(struct node *n, struct http_request *r)
     buf_append_str(&body, "]}");
     buf_release(&problems);
     reply.status = serves ? 200 : 503;
-    reply_send(n, r, &reply);
-}
-
-/* ---- debugging ---- */
-
-static const char *name_of(void *node, raft_id id)
-{
-    const char *name = node_member_name(node, id);
-    return *name ? name : NULL;
-}
-
-void http_debug_raft(struct node *n, struct http_request *r)
-{
-    struct raft_progress_view views[RAFT_MEMBERS_MAX];
-    static const char *const states[] = {"probe", "pipeline", "snapshot"};
-    struct buf body;
-    struct reply reply = {.status = 200, .body = &body};
-    if (!no_query(n, r))
-        return;
-    buf_init(&body, NODE_ADMIN_BODY);
-    if (!n->replica) {
-        buf_append_str(&body, "{\"state\":\"forming\"}");
-        reply_send(n, r, &reply);
-        return;
-    }
-    const struct raft *raft = replica_raft(n->replica);
-    buf_printf(
-        &body,
-        "{\"state\":\"%s\",\"term\":%llu,\"vote\":\"%s\",\"leader\":\"%s\",\"commit\":%llu,"
-        "\"last\":%llu,\"durable\":%llu,\"snapshot\":%llu,\"first\":%llu,\"applied\":%llu,"
-        "\"leader_ready\":%s,\"stalled\":%s,\"runs_left\":%u,\"progress\":[",
-        raft_state_name(raft_state(raft)), (unsigned long long)raft_term_current(raft),
-        node_member_name(n, raft_vote(raft)), node_member_name(n, raft_leader(raft)),
-        (unsigned long long)raft_commit_index(raft), (unsigned long long)raft_last_index(raft),
-        (unsigned long long)raft_durable_index(raft), (unsigned long long)raft_snapshot_index(raft),
-        (unsigned long long)raft_first_index(raft),
-        (unsigned long long)replica_applied_index(n->replica),
-        raft_leader_ready(raft) ? "true" : "false", replica_stalled(n->replica) ? "true" : "false",
-        raft_runs_left(raft));
-    uint32_t count = raft_progress(raft, views);
-    for (uint32_t i = 0; i < count; i++) {
-        buf_printf(
-            &body,
-            "%s{\"name\":\"%s\",\"state\":\"%s\",\"match\":%llu,\"next\":%llu,\"inflight\":%u}",
-            i ? "," : "", node_member_name(n, views[i].id), states[views[i].state],
-            (unsigned long long)views[i].match, (unsigned long long)views[i].next,
-            views[i].inflight);
-    }
-    buf_append_str(&body, "]}");
-    reply_send(n, r, &reply);
-}
-
-void http_debug_log(struct node *n, struct http_request *r)
-{
-    static const char *const kinds[] = {"normal", "noop", "configuration"};
-    struct buf body;
-    struct reply reply = {.status = 200, .body = &body};
-    raft_index last, first;
-    bool any = false;
-    if (!no_query(n, r))
-        return;
-    buf_init(&body, NODE_ADMIN_BODY);
-    buf_append_str(&body, "{\"entries\":[");
-    last = n->replica ? raft_last_index(replica_raft(n->replica)) : 0;
-    first = last > STATUS_LOG_TAIL ? last - STATUS_LOG_TAIL + 1 : 1;
-    for (raft_index i = first; n->replica && i <= last; i++) {
-        const struct entry *e = replica_log_entry(n->replica, i);
-        raft_term term = raft_term_at(replica_raft(n->replica), i);
-        if (term == 0)
-            continue;
-        buf_printf(&body, "%s{\"index\":%llu,\"term\":%llu", any ? "," : "", (unsigned long long)i,
-                   (unsigned long long)term);
-        if (e)
-            buf_printf(&body, ",\"kind\":\"%s\",\"bytes\":%u", kinds[e->kind], e->size);
-        buf_append_byte(&body, '}');
-        any = true;
-    }
-    buf_append_str(&body, "]}");
-    reply_send(n, r, &reply);
-}
-
-void http_debug_trace(struct node *n, struct http_request *r)
-{
-    struct raft_trace *trace = mem_calloc(STATUS_TRACE, sizeof(*trace));
-    struct buf body;
-    struct reply reply = {.status = 200, .body = &body};
-    uint32_t count =
-        n->replica ? raft_trace_read(replica_raft(n->replica), 0, trace, STATUS_TRACE) : 0;
-    char line[512];
-    if (!no_query(n, r)) {
-        mem_free(trace);
-        return;
-    }
-    buf_init(&body, NODE_ADMIN_BODY);
-    buf_append_str(&body, "{\"decisions\":[");
-    for (uint32_t i = 0; i < count; i++) {
-        raft_trace_format(&trace[i], line, sizeof(line), name_of, n);
-        buf_printf(&body,
-                   "%s{\"number\":%llu,\"at_us\":%llu,\"term\":%llu,\"decision\":", i ? "," : "",
-                   (unsigned long long)trace[i].number, (unsigned long long)trace[i].now_us,
-                   (unsigned long long)trace[i].term);
-        json_quote(slice_str(line), &body);
-        buf_append_byte(&body, '}');
-    }
-    buf_append_str(&body, "]}");
-    mem_free(trace);
     reply_send(n, r, &reply);
 }

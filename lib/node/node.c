@@ -68,6 +68,12 @@ const char *node_member_name(const struct node *n, raft_id id)
 
 static void stop_look(struct node *n, uint64_t now_us);
 
+/* The core is told no time, and nothing is handed to it. */
+static bool paused(const struct node *n)
+{
+    return n->faults && faults_have(n->faults, API_FAULT_PAUSE) && n->phase != NODE_STOPPING;
+}
+
 void node_wake(struct node *n)
 {
     if (n->replica)
@@ -77,7 +83,7 @@ void node_wake(struct node *n)
 static void tick_due(void *argument)
 {
     struct node *n = argument;
-    if (n->replica) {
+    if (n->replica && !paused(n)) {
         uint64_t now_us = clock_now_us();
         room_tick(n, now_us);
         replica_tick(n->replica, now_us, clock_wall_ms());
@@ -89,7 +95,7 @@ static void tick_due(void *argument)
 static void turn_ends(void *argument)
 {
     struct node *n = argument;
-    if (n->replica) {
+    if (n->replica && !paused(n)) {
         uint64_t now_us = clock_now_us();
         room_turn(n, now_us);
         replica_turn(n->replica, now_us, clock_wall_ms());
@@ -122,6 +128,8 @@ static void second_passed(void *argument)
     struct node *n = argument;
     uint64_t now_us = clock_now_us();
     loop_timer_at(n->second, now_us + NODE_SECOND_US);
+    if (paused(n))
+        return;
     room_look(n, now_us);
     if (n->replica && raft_leader_ready(replica_raft(n->replica)) && !n->expired_asked &&
         !replica_installing(n->replica)) {
@@ -451,6 +459,7 @@ static void node_stop(struct node *n)
     if (n->server)
         http_server_quiesce(n->server); /* nobody new, however long the rest takes */
     grpc_quiesce(n);
+    survey_stop(n);
     forming_stop(n);
     replica_free(n->replica);
     n->replica = NULL;

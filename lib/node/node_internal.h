@@ -14,7 +14,9 @@
  *   read_cache.c    answers to GETs that are kept
  *   read_state.c    what reads do on the state machine's thread
  *   http_batch.c    /batch
- *   http_status.c   status, health, debugging
+ *   http_status.c   status, health
+ *   http_debug.c    /debug: the inside of this member; survey.c: that of all
+ *   http_page.c     the live page, of the files in page/
  *   http_members.c  changes of members and of leadership
  *   http_faults.c   /faults
  *   http_backup.c   /backup
@@ -210,6 +212,7 @@ struct node {
     struct stages stages;
     uint64_t peer_requests_pending;
     struct forwards *forwards; /* forward.c */
+    struct survey *survey;     /* survey.c; NULL until somebody looks */
 };
 
 /* ---- node.c ---- */
@@ -234,6 +237,7 @@ void node_peer_failed(void *node, const struct peer_asked *asked, int code,
                       const struct peer_refusal *refusal);
 
 /* ---- routes.c ---- */
+bool request_writes(const struct http_request *r);
 bool routes_member(void *node, const struct http_request *head);
 bool routes_probe(void *node, const struct http_request *head);
 size_t routes_body_max(void *node, const struct http_request *head, struct http_reply *refuse);
@@ -308,11 +312,25 @@ void http_members(struct node *n, struct http_request *r);
 void http_livez(struct node *n, struct http_request *r);
 void http_readyz(struct node *n, struct http_request *r);
 void http_health(struct node *n, struct http_request *r);
+const char *member_role(const struct raft_configuration *c, const struct raft_member *m);
+void reply_members(struct node *n, struct http_request *r); /* as this node knows them */
+bool node_ready(struct node *n, struct buf *why); /* the checks of /readyz, a line each if `why` */
+
+/* ---- http_debug.c ---- */
+typedef void debug_view(struct node *n, struct buf *out); /* appends a JSON object */
+debug_view debug_raft, debug_trace;
 void http_debug_raft(struct node *n, struct http_request *r);
 void http_debug_log(struct node *n, struct http_request *r);
 void http_debug_trace(struct node *n, struct http_request *r);
-void reply_members(struct node *n, struct http_request *r); /* as this node knows them */
-bool node_ready(struct node *n, struct buf *why); /* the checks of /readyz, a line each if `why` */
+
+/* ---- survey.c ---- */
+void http_survey_raft(struct node *n, struct http_request *r);
+void http_survey_trace(struct node *n, struct http_request *r);
+void http_survey_relay(struct node *n, struct http_request *r, struct slice member);
+void survey_stop(struct node *n);
+
+/* ---- http_page.c ---- */
+void http_page(struct node *n, struct http_request *r);
 
 /* ---- grpc.c ---- */
 int grpc_start(struct node *n, struct err *err);
@@ -320,6 +338,9 @@ void grpc_look(struct node *n); /* who watches this node's health is told */
 void grpc_quiesce(struct node *n);
 
 /* ---- http_members.c ---- */
+/* {id} is a name or a member id. 0: not found, and answered. `leaving`: one that is being removed
+ * counts. */
+raft_id http_member_find(struct node *n, struct http_request *r, struct slice raw, bool leaving);
 void http_members_add(struct node *n, struct http_request *r);
 void http_member_remove(struct node *n, struct http_request *r, struct slice id);
 void http_member_promote(struct node *n, struct http_request *r, struct slice id);
@@ -426,6 +447,9 @@ void http_backup_end(struct node *n, struct http_request *r);
 void backup_flushed(struct node *n, raft_index index); /* a flush has ended there */
 
 /* ---- http_faults.c ---- */
+/* false: answered, since faults are not enabled; since one keeps this request from the node. */
+bool faults_enabled(struct node *n, struct http_request *r);
+bool faults_admit(struct node *n, struct http_request *r);
 void http_faults_get(struct node *n, struct http_request *r);
 void http_faults_post(struct node *n, struct http_request *r);
 void http_faults_clear(struct node *n, struct http_request *r);

@@ -63,6 +63,13 @@ static const struct route routes[] = {
     {HTTP_POST, "/raft/message", BODY_PEER, true, http_peer_message, NULL},
     {HTTP_GET, "/raft/hello", BODY_NONE, true, http_peer_hello, NULL},
     {HTTP_POST, "/raft/snapshot", BODY_CHUNK, true, http_peer_snapshot, NULL},
+    {HTTP_GET, "/", BODY_NONE, true, http_page, NULL},
+    {HTTP_GET, "/debug/cluster", BODY_NONE, true, http_survey_raft, NULL},
+    {HTTP_GET, "/debug/cluster/trace", BODY_NONE, true, http_survey_trace, NULL},
+    {HTTP_GET, "/debug/members/{id}/kv", BODY_NONE, false, NULL, http_survey_relay},
+    {HTTP_POST, "/debug/members/{id}/batch", BODY_BATCH, false, NULL, http_survey_relay},
+    {HTTP_POST, "/debug/members/{id}/faults", BODY_SMALL, false, NULL, http_survey_relay},
+    {HTTP_DELETE, "/debug/members/{id}/faults", BODY_NONE, false, NULL, http_survey_relay},
 };
 static const size_t route_count = sizeof(routes) / sizeof(routes[0]);
 
@@ -93,7 +100,7 @@ static bool path_matches(const char *pattern, struct slice path, struct slice *w
     return i == path.len;
 }
 
-static bool is_write(const struct http_request *r)
+bool request_writes(const struct http_request *r)
 {
     return r->method != HTTP_GET && r->method != HTTP_HEAD;
 }
@@ -127,7 +134,7 @@ bool routes_probe(void *node, const struct http_request *head)
     bool other_method;
     const struct route *route = route_find(head, &with, &other_method);
     (void)node;
-    return route && route->before_cluster && !is_write(head);
+    return route && route->before_cluster && !request_writes(head);
 }
 
 /* --max-value-size is for what clients send. What a leader has accepted, by its own option, is an
@@ -324,7 +331,7 @@ static void reply_other_method(struct node *n, struct http_request *r)
                                         [HTTP_POST] = "POST",
                                         [HTTP_DELETE] = "DELETE"};
     struct api_error e = {.code = ERR_METHOD_NOT_ALLOWED,
-                          .outcome = is_write(r) ? OUTCOME_NOT_APPLIED : OUTCOME_NONE};
+                          .outcome = request_writes(r) ? OUTCOME_NOT_APPLIED : OUTCOME_NONE};
     struct buf body, allow;
     struct reply reply = {.status = 405, .body = &body};
     struct slice with;
@@ -356,7 +363,7 @@ void routes_refusal(void *node, struct http_request *r, int status, const char *
 {
     struct node *n = node;
     struct api_error e = {.code = ERR_BAD_REQUEST,
-                          .outcome = is_write(r) ? OUTCOME_NOT_APPLIED : OUTCOME_NONE};
+                          .outcome = request_writes(r) ? OUTCOME_NOT_APPLIED : OUTCOME_NONE};
     struct slice with;
     bool other_method;
     const struct route *route = route_find(r, &with, &other_method);
@@ -382,7 +389,7 @@ void routes_refusal(void *node, struct http_request *r, int status, const char *
         break;
     case 503:
         e.code = ERR_SHUTTING_DOWN;
-        if (is_write(r) && http_request_handed(r))
+        if (request_writes(r) && http_request_handed(r))
             e.outcome = OUTCOME_UNKNOWN; /* it may have been proposed */
         break;
     default: break; /* 400 and the like */
@@ -404,7 +411,7 @@ void routes_handle(void *node, struct http_request *r)
         reply_no_route(n, r, other_method);
         return;
     }
-    if (!admit(n, r, route))
+    if (!admit(n, r, route) || (n->faults && !faults_admit(n, r)))
         return;
     if (route->plain)
         route->plain(n, r);
@@ -421,7 +428,7 @@ static struct hist *client_waits(struct node *n, const struct http_request *r)
     struct slice with;
     bool other_method;
     const struct route *route = route_find(r, &with, &other_method);
-    return route && route - routes < NODE_OPS && !(is_write(r) && request_forwarded(r))
+    return route && route - routes < NODE_OPS && !(request_writes(r) && request_forwarded(r))
                ? &n->meters.client[route - routes]
                : NULL;
 }
@@ -518,7 +525,7 @@ void reply_failure(struct node *n, struct http_request *r, int code, const char 
     va_start(ap, fmt);
     err_vset(&err, code, fmt, ap);
     va_end(ap);
-    reply_err(n, r, &err, is_write(r) ? OUTCOME_NOT_APPLIED : OUTCOME_NONE);
+    reply_err(n, r, &err, request_writes(r) ? OUTCOME_NOT_APPLIED : OUTCOME_NONE);
 }
 
 void reply_answer(struct node *n, struct http_request *r, const struct replica_answer *a)

@@ -405,6 +405,8 @@ bool raft_leader_ready(const struct raft *r);       /* leads, and its no-op is c
 uint64_t raft_lease_until_us(const struct raft *r); /* 0: no lease */
 uint64_t raft_leader_contact_us(
     const struct raft *r); /* when a follower last heard its leader; 0: never */
+/* When it stands for election unless a leader is heard before; 0: it leads, or may not stand. */
+uint64_t raft_election_due_us(const struct raft *r);
 raft_id raft_transfer_target(const struct raft *r); /* 0: no transfer runs */
 /* Leads, but proposes nothing: a transfer runs, or it is stalled or fenced and about to step
  * down. */
@@ -465,9 +467,10 @@ struct raft_trace {
 };
 
 /* Copies the newest `max` decisions after `after` (0: from the oldest kept), oldest first; returns
- * how many. Of appends that a follower took, only those among the last RAFT_TRACE_MAX are kept. */
+ * how many. Of the routine of replication, only those among the last RAFT_TRACE_MAX are kept. */
 uint32_t raft_trace_read(const struct raft *r, uint64_t after, struct raft_trace *out,
                          uint32_t max);
+const char *raft_trace_kind(const struct raft_trace *t); /* its name in trace_table.h */
 /* Writes the sentence, NUL-terminated, cut if need be; returns its full length. `name` turns an id
  * into a name, may be NULL (hex). */
 size_t raft_trace_format(const struct raft_trace *t, char *out, size_t out_bytes,

@@ -5,11 +5,18 @@
 
 #include "lib/raft/raft_internal.h"
 
+/* What goes on for ever under load or on a bad line, and must not push elections out. */
+static const bool routine[TRACE_DECISIONS] = {
+    [TRACE_APPEND_TAKEN] = true, [TRACE_APPEND_GAP] = true,  [TRACE_REPLIES_FULL] = true,
+    [TRACE_PIPELINE] = true,     [TRACE_PROBE] = true,       [TRACE_REFUSAL_STALE] = true,
+    [TRACE_APPEND_LOST] = true,  [TRACE_UNREACHABLE] = true, [TRACE_COMPACTED] = true,
+};
+
 void raft_trace_add(struct raft *r, enum raft_decision decision, raft_id peer, uint64_t a,
                     uint64_t b, uint64_t c, uint64_t d)
 {
     struct raft_trace *t = &r->traces[r->trace_number % RAFT_TRACE_MAX];
-    if (r->trace_number >= RAFT_TRACE_MAX && t->decision != TRACE_APPEND_TAKEN)
+    if (r->trace_number >= RAFT_TRACE_MAX && !routine[t->decision])
         r->older_traces[r->trace_older++ % RAFT_TRACE_OLDER_MAX] = *t;
     t->number = ++r->trace_number;
     t->now_us = r->now_us;
@@ -51,6 +58,14 @@ static const char *const sentences[] = {"nothing",
                                         RAFT_TRACE_TABLE(SENTENCE_)
 #undef SENTENCE_
 };
+
+const char *raft_trace_kind(const struct raft_trace *t)
+{
+#define KIND_(name, sentence) #name,
+    static const char *const kinds[] = {"NONE", RAFT_TRACE_TABLE(KIND_)};
+#undef KIND_
+    return kinds[t->decision < TRACE_DECISIONS ? t->decision : TRACE_NONE];
+}
 
 struct text {
     char *out;

@@ -209,6 +209,11 @@ bool raft_leader_ready(const struct raft *r)
     return r->state == RAFT_LEADER && r->commit >= r->noop;
 }
 
+uint64_t raft_election_due_us(const struct raft *r)
+{
+    return r->state != RAFT_LEADER && raft_election_eligible(r) ? r->election_due_us : 0;
+}
+
 uint64_t raft_leader_contact_us(const struct raft *r)
 {
     return r->contact_us;

@@ -28,8 +28,7 @@ struct faults {
     struct active list[FAULTS_MAX]; /* in the order of their ids */
     size_t count;
     uint64_t last_id;
-    /* How many there are of a sort, looked at without the mutex. */
-    atomic_uint network, crashes;
+    atomic_uint kinds; /* in force, a bit each; looked at without the mutex */
 };
 
 /* ---- disks ---- */
@@ -97,16 +96,17 @@ static bool is_network(const struct api_fault *f)
 /* With the mutex held: everything but rules of the VFS follows the table as a whole. */
 static void table_changed(struct faults *f)
 {
-    unsigned network = 0, crashes = 0, names = 0;
-    for (size_t i = 0; i < f->count; i++) {
-        network += is_network(&f->list[i].fault);
-        crashes += f->list[i].fault.kind == API_FAULT_CRASH;
-        names += f->list[i].fault.kind == API_FAULT_NAMES;
-    }
-    atomic_store(&f->network, network);
-    atomic_store(&f->crashes, crashes);
+    unsigned kinds = 0;
+    for (size_t i = 0; i < f->count; i++)
+        kinds |= 1U << f->list[i].fault.kind;
+    atomic_store(&f->kinds, kinds);
     act_on_clocks(f);
-    names_silence(names > 0);
+    names_silence(faults_have(f, API_FAULT_NAMES));
+}
+
+bool faults_have(struct faults *f, enum api_fault_kind kind)
+{
+    return atomic_load_explicit(&f->kinds, memory_order_relaxed) & 1U << kind;
 }
 
 /* `what`: "fault added", "fault cleared", "fault hit". */
@@ -217,8 +217,9 @@ size_t faults_count(struct faults *f)
 struct http_fate faults_fate(void *faults, const char *url)
 {
     struct faults *f = faults;
-    struct http_fate fate = {0};
-    if (atomic_load_explicit(&f->network, memory_order_relaxed) == 0)
+    struct http_fate fate = {.lost = faults_have(f, API_FAULT_ISOLATE) ||
+                                     faults_have(f, API_FAULT_PAUSE)};
+    if (!faults_have(f, API_FAULT_DROP) && !faults_have(f, API_FAULT_DELAY))
         return fate;
     const char *peer = f->peer_at(f->argument, url);
     pthread_mutex_lock(&f->mutex);
@@ -251,7 +252,7 @@ static _Noreturn void crash(const struct api_fault *f)
 void faults_pass(struct faults *f, enum api_fault_point point)
 {
     struct api_fault hit = {0};
-    if (atomic_load_explicit(&f->crashes, memory_order_relaxed) == 0)
+    if (!faults_have(f, API_FAULT_CRASH))
         return;
     pthread_mutex_lock(&f->mutex);
     for (size_t i = 0; i < f->count && hit.id == 0; i++) {

@@ -2,6 +2,7 @@
  * Faults of a running node (--enable-faults): what is in force, and where it acts.
  *
  *   drop, delay                what goes out to peers: asked by the HTTP client for each call
+ *   isolate, pause             the same; what comes in, and the time of the core, are the node's
  *   fsync-…, disk-…            rules of the fault VFS (lib/store/fault_vfs.h)
  *   clock-…                    lib/base/clock.h
  *   crash                      fault_point, on the thread that passes it
@@ -36,6 +37,7 @@ int faults_remove(struct faults *f, uint64_t id); /* ERR_NOT_FOUND */
 void faults_clear(struct faults *f);
 size_t faults_list(struct faults *f, struct api_fault out[FAULTS_MAX]); /* oldest first */
 size_t faults_count(struct faults *f);                                  /* NULL: 0 */
+bool faults_have(struct faults *f, enum api_fault_kind kind);
 
 /* Loop thread: an http_fate_of; `faults` is a struct faults. */
 struct http_fate faults_fate(void *faults, const char *url);

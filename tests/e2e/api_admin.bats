@@ -150,7 +150,7 @@ END
 @test "unknown paths are 404, other methods 405" {
     local node method
     for node in "$LEADER" "$FOLLOWER"; do
-        printf '%s\n' / /nowhere /kv2 /status/ /Status /kvv/a /members/ /members/a/b /debug \
+        printf '%s\n' /nowhere /kv2 /status/ /Status /kvv/a /members/ /members/a/b /debug \
             /debug/ /debug/nothing /raft /raft/ //kv/a /kv%2Fa /.. /metrics/x /batch/ /batches |
             all_refused 404 not_found "$node" GET
         printf '%s\n' /members/x/y/promote /members//promote /members/x/demote |

@@ -11,12 +11,13 @@ enum { APPENDS = 1000 };
 
 static void elections_outlast_appends(void)
 {
+    const enum raft_decision routine[] = {TRACE_APPEND_TAKEN, TRACE_PIPELINE, TRACE_COMPACTED};
     struct raft *r = mem_zalloc(sizeof(*r));
     struct raft_trace out[RAFT_TRACE_MAX + RAFT_TRACE_OLDER_MAX];
 
     raft_trace_add(r, TRACE_CAMPAIGNS, 0, 0, 0, 0, 0);
     for (uint64_t i = 0; i < APPENDS; i++)
-        raft_trace_add(r, TRACE_APPEND_TAKEN, 1, i, 1, i + 1, i);
+        raft_trace_add(r, routine[i % 3], 1, i, 1, i + 1, i);
     uint32_t count = raft_trace_read(r, 0, out, RAFT_TRACE_MAX + RAFT_TRACE_OLDER_MAX);
     CHECK_EQ(count, RAFT_TRACE_MAX + 1);
     CHECK_EQ(out[0].decision, TRACE_CAMPAIGNS);

@@ -1,0 +1,96 @@
+/* What can be done to members that run with --enable-faults, and experiments that are made of it. */
+
+/** @type {Record<string, {label: string, state: string, why: string, fields?: (view: View) => object}>} */
+const FAULTS = {
+    pause: {label: 'Stop', state: 'stopped',
+        why: 'It sends nothing and takes nothing. The others can only notice its silence.'},
+    isolate: {label: 'Cut off', state: 'cut off',
+        why: 'It runs on and clients reach it, but no message gets through between it and other members.'},
+    'fsync-delay': {label: 'Slow', state: 'slowed down',
+        why: 'Its disk takes long for each write. A majority of quicker members commits without it.',
+        // Two such writes in a row are no stall yet.
+        fields: view => ({file: 'raft.db', delay_ms: Math.ceil(view.election_timeout_ms * 0.4)})},
+};
+
+const EXPERIMENT_KEY = utf8('raft-demo');
+
+/** What stands before a path that is meant for this member.
+ * @param {Member} m */
+const routeTo = m => m.id === recording.self ? '' : `debug/members/${m.id}/`;
+
+/** @param {Member} m @param {string} kind */
+function inflict(m, kind) {
+    const {fields} = FAULTS[kind];
+    return call('POST', `${routeTo(m)}faults`, {kind, ...fields && fields(m.view)});
+}
+
+/** @param {Member} m */
+const heal = m => call('DELETE', `${routeTo(m)}faults`);
+
+/** @param {Member} m */
+const takesFaults = m => Boolean(selfNow().view.faults && m.view.faults && !m.error);
+
+function leaderNow() {
+    const leader = leaderOf(membersNow());
+    if (!leader)
+        throw new Error('Nobody leads just now. Wait for the election, or heal some members.');
+    return leader;
+}
+
+/** Each says what to look for.
+ * @type {Record<string, () => Promise<string>>} */
+const EXPERIMENTS = {
+    async 'Write a key'() {
+        const done = await writeKey(keyRoute(), EXPERIMENT_KEY, utf8(new Date().toLocaleTimeString()));
+        return `${done} Find it at the end of the logs below.`;
+    },
+    async 'Stop the leader'() {
+        const leader = leaderNow();
+        await inflict(leader, 'pause');
+        return `${leader.name} sends no more heartbeats: watch the timers of the others run out. The election itself takes a few milliseconds. To see it slowly, choose the line "${leader.name} is stopped", then press Step or Play.`;
+    },
+    async 'Write to a cut-off leader'() {
+        const leader = leaderNow();
+        if (membersNow().filter(votes).length === 1)
+            throw new Error('A single voter is a majority by itself: this needs more members.');
+        await inflict(leader, 'isolate');
+        report('outcome', () => writeKey(routeTo(leader), EXPERIMENT_KEY, utf8('written at a cut-off leader')));
+        return `${leader.name} adds the write to its log, but cannot commit it alone. Once the others have elected a leader, compare the logs. Then heal ${leader.name}, and see which entry stays.`;
+    },
+    async 'Stop a majority'() {
+        const voters = membersNow().filter(votes), leader = leaderOf(voters);
+        const first = voters.sort((a, b) => Number(a === leader) - Number(b === leader));
+        await Promise.all(first.slice(0, Math.floor(voters.length / 2) + 1).filter(runs).map(m => inflict(m, 'pause')));
+        return 'The rest cannot know whether the others are stopped or go on without them, so they decide nothing. Try to write; then heal one member and try again.';
+    },
+    async 'Heal all'() {
+        await Promise.all(membersNow().filter(takesFaults).map(heal));
+        return 'Members that were away learn the current term, and get the entries that they have missed.';
+    },
+};
+
+/** They act on the present, whatever time is shown.
+ * @param {string} id */
+function faultButtons(id) {
+    return membersNow().some(m => m.id === id && takesFaults(m)) && [
+        ...Object.entries(FAULTS).map(([kind, {label}]) => button(label, 'fault', `${id} ${kind}`)),
+        button('Heal', 'fault', id)];
+}
+
+function showExperiments() {
+    show('experiments', selfNow().view.faults
+        ? [el('b', {}, 'Try:'), ...Object.keys(EXPERIMENTS).map(name => button(name, 'experiment', name))]
+        : el('span', {class: 'dim'}, 'Members that run with --enable-faults can be stopped, cut off and slowed down here.'));
+}
+
+actions.experiment = name => {
+    goTo(LIVE);
+    report('lesson', EXPERIMENTS[name]);
+};
+
+actions.fault = argument => {
+    const [id, kind] = argument.split(' '), m = membersNow().find(member => member.id === id);
+    goTo(LIVE);
+    if (m && !suffers(m, kind))
+        report('lesson', () => (kind ? inflict(m, kind) : heal(m)).then(() => ''));
+};

@@ -1,0 +1,162 @@
+/* Asks the node while the page can be seen, and shows one moment of what was recorded. */
+
+const LIVE = Infinity;
+const POLL_MS = 250, READING_MS = 2500; // a replay rests so long at each line of the story
+const STORY_LINES = 150;
+
+let recording = new Recording();
+let cursor = LIVE;
+let replay = 0; // its timer
+let unanswered = false;
+
+const membersNow = () => lastOf(recording.frames).members;
+const selfNow = () => membersNow().filter(m => m.id === recording.self)[0];
+const story = () => storyLines(recording.happenings, $('detail').checked);
+const stops = () => story().map(line => line.happening.at);
+
+/** @param {number} at */
+function timeOfDay(at, exact = false) {
+    const date = new Date(at + recording.wallOffset), time = date.toTimeString().slice(0, 8);
+    if (date.toDateString() !== new Date().toDateString())
+        return `${date.toDateString().slice(4, 10)} ${time}`;
+    return exact ? `${time}.${String(date.getMilliseconds()).padStart(3, '0')}` : time;
+}
+
+/** @param {Telling} telling */
+const sentence = ({what, why}) => [el('b', {}, what), ' ', el('span', {class: 'dim'}, why)];
+
+/** @param {boolean} moved the cursor has, and the list follows it */
+function showStory(moved) {
+    const list = $('story'), atEnd = list.scrollTop + list.clientHeight >= list.scrollHeight - 40;
+    const all = story(), past = all.filter(line => line.happening.at <= cursor).length;
+    const lines = all.slice(Math.max(past - STORY_LINES, 0), past + STORY_LINES);
+    // The steps reach every line, so the tab key need not.
+    show('story', lines.map(({happening: h, times}) => el('li', {class: h.at > cursor ? 'future' : ''},
+        el('button', {'data-do': 'seek', 'data-with': h.at, tabindex: -1, 'aria-current': String(h.at === cursor)},
+            el('time', {}, timeOfDay(h.at, true)), el('span', {}, sentence(h), times > 1 && ` (${times} times)`)))));
+    const next = list.querySelector('.future');
+    if (moved && next instanceof HTMLElement)
+        list.scrollTop = next.offsetTop - list.clientHeight * 0.6;
+    else if (moved || (cursor === LIVE && atEnd))
+        list.scrollTop = list.scrollHeight;
+}
+
+/** @param {Member[]} members @param {number} at */
+function showHeadline(members, at) {
+    const self = selfNow(), others = membersNow().filter(m => m !== self);
+    const [style, text] = unanswered && cursor === LIVE
+        ? ['bad', `${self.name}, which serves this page, has not answered since ${timeOfDay(recording.end)}.`]
+        : recording.covers(at) ? headline(members, self)
+            : ['warn', `The page was not watching then. Members and logs are shown as of ${timeOfDay(recording.frames[recording.frameIndex(at)].at)}.`];
+    show('headline', el('span', {class: style}, text),
+        unanswered && others.length > 0 && [' Watch from', ...others.flatMap(m => [' ', linkTo(m)])]);
+    show('where', `${recording.cluster ? `cluster ${recording.cluster.slice(0, 8)}, ` : ''}seen from ${self.name}`);
+    document.title = `${style === 'good' || cursor !== LIVE ? '' : '⚠ '}${self.name} · RaftKV`;
+}
+
+/** @param {number} at @param {Happening | undefined} happening */
+function showTime(at, happening) {
+    const slider = $('time');
+    slider.min = String(-Math.ceil((recording.end - recording.begin) / POLL_MS) * POLL_MS);
+    slider.max = '0';
+    slider.value = String(at - recording.end);
+    slider.setAttribute('aria-valuetext', cursor === LIVE ? 'live' : timeOfDay(at));
+    show('clock', timeOfDay(at));
+    show('play', cursor === LIVE || replay ? 'Pause' : 'Play');
+    show('caption', happening ? sentence(happening) : 'This is the past. Step goes on to the next thing that happens.');
+    $('caption').hidden = cursor === LIVE;
+    $('live').setAttribute('aria-pressed', String(cursor === LIVE));
+    document.body.classList.toggle('past', cursor !== LIVE || unanswered);
+}
+
+function render(moved = false) {
+    if (recording.frames.length === 0) {
+        show('headline', unanswered ? 'This node does not answer.' : 'Asking the members …');
+        return;
+    }
+    const at = cursor === LIVE ? recording.end : cursor, {load} = recording.frames[recording.frameIndex(at)];
+    const members = recording.membersAt(at), happening = recording.happenings.find(h => h.at === cursor);
+    showHeadline(members, at);
+    showTime(at, happening);
+    showLane(recording);
+    showRing(members, at, recording.covers(at) ? happening : undefined, Boolean(load && load.commits));
+    showMembers(members, at);
+    showExperiments();
+    showStory(moved);
+    showLogs(members);
+    showCurves(recording, at);
+    showKeyRoutes();
+}
+
+/* ---- moving in time ---- */
+
+/** @param {number} at @param {number} [restMs] plays on after so long */
+function goTo(at, restMs) {
+    clearTimeout(replay);
+    cursor = at;
+    replay = restMs && at !== LIVE ? setTimeout(playOn, restMs) : 0;
+    render(true);
+}
+
+const nextStop = () => stops().find(at => at > cursor) || LIVE;
+
+/* Twice as fast as life, so that it ends in the present. */
+function playOn() {
+    const frame = recording.frames.find(f => f.at > cursor), next = frame ? frame.at : LIVE;
+    if (nextStop() <= next)
+        goTo(nextStop(), READING_MS);
+    else
+        goTo(next, POLL_MS / 2);
+}
+
+actions.live = () => goTo(LIVE);
+actions.seek = at => goTo(Number(at));
+actions.forth = () => goTo(nextStop());
+actions.back = () => goTo(lastOf(stops().filter(at => at < cursor)) || Math.min(cursor, recording.begin));
+actions.play = () => cursor === LIVE || replay ? goTo(Math.min(cursor, recording.end)) : playOn();
+
+$('time').oninput = () =>
+    goTo($('time').value === '0' ? LIVE : Math.max(recording.end + Number($('time').value), recording.begin));
+$('detail').onchange = () => render(true);
+
+document.onclick = ({target}) => {
+    const pressed = target instanceof Element && target.closest('button');
+    if (pressed && pressed.dataset.do && recording.frames.length > 0)
+        actions[pressed.dataset.do](pressed.dataset.with || '');
+};
+
+/* ---- watching ---- */
+
+async function look() {
+    /** @type {Survey | undefined} */
+    const survey = await call('GET', 'debug/cluster', undefined, GAP_MS).catch(() => undefined);
+    unanswered = !survey;
+    if (!survey)
+        return;
+    if (!recording.continuedBy(survey)) {
+        recording = new Recording();
+        cursor = LIVE;
+    }
+    recording.addFrame(survey);
+    if (recording.frames.length === 1)
+        listKeys();
+    if (!recording.complete) {
+        const asking = recording;
+        asking.complete = true;
+        call('GET', 'debug/cluster/trace').then(traces => traces.self === asking.self && asking.addDecisions(traces),
+            () => { asking.complete = false; });
+    }
+}
+
+async function watch() {
+    try {
+        if (!document.hidden) {
+            await look();
+            render();
+        }
+    } finally {
+        setTimeout(watch, POLL_MS);
+    }
+}
+
+watch();

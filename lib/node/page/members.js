@@ -1,0 +1,154 @@
+/* The members: in one sentence, as a picture, and each with its numbers. */
+
+/** @param {Member} m */
+function stateOf(m) {
+    if (!runs(m))
+        return m.error ? 'no answer' : 'stopped';
+    return m.view.state === 'follower' && m.role === 'learner' ? 'learner' : m.view.state.replace('_', '-');
+}
+
+/** What keeps it from serving, in the words of /readyz.
+ * @param {Member} m */
+const troublesOf = m => m.view.checks.split('\n').filter(line => /^\[-\](?!leader no leader)/.test(line))
+    .map(line => line.slice(3).replace(' ', ': '));
+
+/** Whether a leader has heard this member lately.
+ * @param {Member} leader @param {Member} m */
+function heardBy(leader, m) {
+    const {progress, now_us, election_timeout_ms} = leader.view;
+    if (m === leader)
+        return true;
+    if (!connected(leader) || (!m.error && !connected(m)))
+        return false;
+    if (!now_us || progress.length === 0) // of an earlier release, or elected since the frame
+        return !m.error && m.view.term === leader.view.term;
+    return progress.some(p => p.name === m.name && now_us - (p.contact_us || 0) < election_timeout_ms * 1000);
+}
+
+/** @param {Member[]} members @param {Member} self @returns {[string, string]} class and sentence */
+function headline(members, self) {
+    const leader = leaderOf(members), voters = members.filter(votes), needed = Math.floor(voters.length / 2) + 1;
+    if (self.role === 'none')
+        return ['warn', `${self.name} is not a member of a cluster.`];
+    if (!leader) {
+        const there = voters.filter(connected).length;
+        if (there >= needed)
+            return ['warn', 'No leader is in sight. Writes must wait until a majority has elected one.'];
+        return ['bad', `No leader is in sight: ${there} of ${voters.length} voters can be reached, and a majority is ${needed}. Nothing is written without one.`];
+    }
+    const heard = voters.filter(m => heardBy(leader, m)).length, spare = heard - needed;
+    const leads = `${leader.name} leads term ${leader.view.term}`;
+    if (spare < 0)
+        return ['bad', `${leader.name} believes that it leads term ${leader.view.term}, but hears no majority: it can commit nothing.`];
+    const troubled = members.filter(m => runs(m) && troublesOf(m).length > 0).map(m => m.name);
+    const margin = voters.length === 1 ? `${leads}, as the only voter.`
+        : `${leads}, with ${heard} of ${voters.length} voters. A majority is ${needed}, so ${spare || 'no more'} may fail.`;
+    if (troubled.length > 0)
+        return ['warn', `${leads}. Not ready: ${troubled.join(', ')}.`];
+    return [heard === voters.length ? 'good' : 'warn', margin];
+}
+
+/** Milliseconds until it stands for election, or NaN.
+ * @param {Member} m @param {number} at */
+function timeLeft(m, at) {
+    if (!runs(m) || m.view.state === 'leader' || !m.view.election_us)
+        return NaN;
+    return Math.max((m.view.election_us - m.view.now_us) / 1000 - Math.max(at - m.at, 0), 0);
+}
+
+/* ---- the picture ---- */
+
+const RING_RADIUS = 116, BODY_RADIUS = 42;
+
+/** @typedef {{x: number, y: number, scale: number}} Place */
+
+/** @param {number} i @param {number} count @returns {Place} */
+function placeOf(i, count) {
+    if (count === 1)
+        return {x: 0, y: 0, scale: 1.5};
+    const angle = 2 * Math.PI * (i + (count % 2 ? 0 : -0.5)) / count;
+    const lowest = Math.cos(Math.PI / count), down = count % 2 ? (1 - lowest) / 2 : 0;
+    return {x: RING_RADIUS * Math.sin(angle), y: RING_RADIUS * (down - Math.cos(angle)), scale: Math.min(1, 4 / count)};
+}
+
+/** @param {Place} from @param {Place} to @param {string} style @param {string} label */
+function drawArrow(from, to, style, label) {
+    const dx = to.x - from.x, dy = to.y - from.y, margin = (BODY_RADIUS + 11) * from.scale;
+    const tip = Math.hypot(dx, dy) - margin, degrees = Math.atan2(dy, dx) * 180 / Math.PI;
+    const beside = Math.abs(dy) < 1 ? -10 : 4;
+    return el('g', {},
+        el('g', {transform: `translate(${from.x} ${from.y}) rotate(${degrees})`},
+            el('path', {class: `line ${style}`, d: `M${margin} 0H${tip}`}),
+            el('path', {class: `line ${style.replace('beat', '')}`, d: `M${tip - 7} -5l7 5l-7 5`})),
+        from.scale > 0.7 && el('text', {class: 'label', x: from.x + dx / 2, y: from.y + dy / 2 + beside}, label));
+}
+
+/** @param {Member} m @param {Place} place @param {number} at */
+function drawMember(m, {x, y, scale}, at) {
+    const share = timeLeft(m, at) / (2 * m.view.election_timeout_ms) || 0;
+    const style = !runs(m) ? 'away' : m.view.state === 'leader' ? 'leads' : '';
+    return el('g', {class: `${termColour(m.view.term)} ${style}`, transform: `translate(${x} ${y}) scale(${scale})`},
+        el('circle', {class: 'body', r: BODY_RADIUS}),
+        el('circle', {class: 'timer', r: BODY_RADIUS + 5, pathLength: 1, 'stroke-dasharray': `${share} 1`,
+            transform: 'rotate(-90)'}),
+        el('text', {class: 'name', y: -10}, m.name.length > 8 ? `…${m.name.slice(-6)}` : m.name),
+        el('text', {y: 7}, stateOf(m)),
+        el('text', {y: 22}, m.view.term > 0 && `term ${m.view.term}`),
+        suffers(m, 'isolate') && el('circle', {class: 'wall', r: BODY_RADIUS + 12}));
+}
+
+/** @param {Member[]} members @param {number} at @param {Happening | undefined} happening @param {boolean} writes */
+function showRing(members, at, happening, writes) {
+    const places = members.map((_, i) => placeOf(i, members.length));
+    const arrows = members.flatMap((from, i) => members.map((to, k) => {
+        if (i === k)
+            return undefined;
+        if (happening && happening.arrow) {
+            const [sender, receiver, label] = happening.arrow;
+            return from.name === sender && (receiver === '*' ? votes(to) : receiver === to.name) &&
+                drawArrow(places[i], places[k], '', connected(from) && connected(to) ? label : '✕ lost');
+        }
+        const progress = from.view.progress.find(p => p.name === to.name);
+        const label = progress && progress.state === 'snapshot' ? 'snapshot'
+            : writes || to.view.last < from.view.last ? 'entries' : 'heartbeats';
+        return from.view.state === 'leader' && heardBy(from, to) &&
+            drawArrow(places[i], places[k], `beat ${termColour(from.view.term)}`, label);
+    }));
+    show('ring', members.map((m, i) => drawMember(m, places[i], at)), arrows);
+}
+
+/* ---- numbers ---- */
+
+/** @param {Member} m @param {Member | undefined} leader */
+function lagOf(m, leader) {
+    const progress = leader && leader !== m && leader.view.progress.find(p => p.name === m.name);
+    if (!leader || !progress)
+        return '';
+    if (progress.match === 0)
+        return 'lag unknown';
+    const lag = leader.view.last - progress.match;
+    return `lag ${lag.toLocaleString('en')}`;
+}
+
+/** @param {Member} m */
+const linkTo = m => /^https?:/i.test(m.url) ? el('a', {href: m.url}, m.name) : m.name;
+
+/** @param {Member[]} members @param {number} at */
+function showMembers(members, at) {
+    const leader = leaderOf(members);
+    show('members', members.map(m => {
+        const {term, vote, faults, commit, now_us} = m.view, left = timeLeft(m, at);
+        const notes = m.error ? [m.error] : [...troublesOf(m), ...(faults || []).filter(f => f.kind !== 'pause')
+            .map(f => f.kind in FAULTS ? FAULTS[f.kind].state : `fault: ${f.kind}`)];
+        const facts = [term > 0 && `commit ${commit}`, lagOf(m, leader),
+            left >= 0 && `election in ${(left / 1000).toFixed(1)} s`,
+            term > 0 && !now_us && 'an earlier release, which tells less'];
+        return el('div', {class: `member ${runs(m) ? termColour(term) : ''}`, role: 'group', 'aria-label': m.name},
+            el('b', {}, linkTo(m), ` ${stateOf(m)}`),
+            el('span', {class: 'dim'}, (m.role === 'incoming' || m.role === 'outgoing') && `, ${m.role}`),
+            el('p', {class: 'dim'}, term > 0 && `${m.error ? 'last seen in ' : ''}term ${term} · voted for ${vote || 'nobody'}`),
+            el('p', {class: 'dim'}, facts.filter(Boolean).join(' · ')),
+            el('div', {class: 'row'}, faultButtons(m.id)),
+            el('p', {class: 'bad'}, notes.join(' · ')));
+    }));
+}

@@ -1,0 +1,166 @@
+/*
+ * What happens, as sentences for people who have not read about Raft: the decisions of the cores
+ * (lib/raft/trace_table.h says what their numbers mean), and what differs between two frames.
+ */
+
+/**
+ * @typedef {object} Telling
+ * @property {string} what
+ * @property {string} [why]
+ * @property {Partial<View>} [effect] on the member's view
+ * @property {[string, string, string]} [arrow] from, to (* for all voters), label
+ * @property {boolean} [detail] shown only on demand
+ * @property {boolean} [chapter] what is told after it is no repetition of what was before
+ * @property {boolean} [settled] of all members at once: the next frame shows it best
+ * @property {number} [committedFrom]
+ *
+ * @typedef {Telling & {at: number, member: string}} Happening
+ * @typedef {{me: string, peer: string, term: number, a: number, b: number, c: number, d: number}} Facts
+ */
+
+const PRE_CANDIDATE = 1, VOTE_WON = 1, VOTE_LOST = 2;
+
+/** @type {Record<string, (facts: Facts) => Telling>} */
+const TELLINGS = {
+    STARTS: ({me, term, b}) => ({
+        what: `${me} starts as a follower.`, chapter: true,
+        why: `Its disk remembers term ${term} and the log up to entry ${b}.`}),
+    LEADER_SILENT: ({me, peer, a}) => ({
+        what: `${me}'s election timer runs out.`, effect: {leader: '', election_us: 1},
+        why: `It has not heard its leader ${peer} for ${duration(a / 1000)}. Timers have random lengths, so that one member is first.`}),
+    PRE_VOTE_STARTS: ({me, a}) => ({
+        what: `${me} asks who would vote for it in term ${a}.`,
+        why: 'This pre-vote binds nobody, so a member that cannot win disturbs nobody.',
+        effect: {state: 'pre_candidate', leader: ''}, arrow: [me, '*', 'would you?']}),
+    PRE_VOTE_GRANTED: ({me, peer}) => ({
+        what: `${me} would vote for ${peer}.`, arrow: [me, peer, 'I would'],
+        why: `It hears no leader either, and ${peer}'s log is not behind its own.`}),
+    CAMPAIGNS: ({me, term, c}) => ({
+        what: `${me} begins term ${term}, votes for itself and asks for votes.`,
+        why: c ? 'Its leader has asked it to take over.' : 'A majority would vote for it.',
+        effect: {state: 'candidate', term, vote: me, leader: ''}, arrow: [me, '*', 'vote for me']}),
+    LATER_TERM: ({me, peer, term, b}) => ({
+        what: `${me} learns of term ${b} from ${peer}.`,
+        why: `It leaves term ${term}: a later term always overrules an earlier one.`,
+        effect: {state: 'follower', term: b, vote: '', leader: ''}, arrow: [peer, me, `term ${b}`]}),
+    VOTE_GRANTED: ({me, peer, term}) => ({
+        what: `${me} votes for ${peer}.`, effect: {vote: peer}, arrow: [me, peer, 'my vote'],
+        why: `Its one vote of term ${term} was free, and ${peer}'s log is not behind its own.`}),
+    VOTE_PROMISED: ({me, peer}) => ({
+        what: `${me} refuses ${peer} its vote.`, arrow: [me, peer, 'no'],
+        why: 'It leads, or has heard a leader or has started less than an election timeout ago.'}),
+    VOTE_GIVEN: ({me, peer, a}) => ({
+        what: `${me} refuses ${peer} its vote.`, arrow: [me, peer, 'no'],
+        why: `It has only one in term ${a}, and that is taken.`}),
+    VOTE_BEHIND: ({me, peer}) => ({
+        what: `${me} refuses ${peer} its vote.`, arrow: [me, peer, 'no'],
+        why: `${peer}'s log is behind its own, and might lack a committed entry.`}),
+    VOTE_COUNTED: ({me, peer, a, b, c}) => ({
+        what: `${me} counts a ${a ? 'yes' : 'no'} from ${peer} in its ${c === PRE_CANDIDATE ? 'pre-vote' : 'election'}.`,
+        why: b === VOTE_WON ? 'That makes a majority.' : b === VOTE_LOST ? 'It cannot get a majority, and gives up.' : '',
+        effect: b === VOTE_LOST ? {state: 'follower'} : {}, detail: b !== VOTE_LOST}),
+    LEADS: ({me, term, a}) => ({
+        what: `${me} is the leader of term ${term}.`, chapter: true,
+        why: `A majority has voted for it. It adds entry ${a}, a no-op that changes no key, and sends it to the others.`,
+        effect: {state: 'leader', leader: me, last: a, terms: [{first: a, term}]}, arrow: [me, '*', 'I lead']}),
+    FOLLOWS: ({me, peer, term}) => ({
+        what: `${me} follows ${peer}.`, why: `It has heard from it as the leader of term ${term}.`,
+        effect: {state: 'follower', leader: peer, term}, arrow: [peer, me, 'I lead']}),
+    READY: ({me, a}) => ({
+        what: `${me} serves clients.`, settled: true,
+        why: `A majority has its entry ${a}, so that one and all before it are committed.`}),
+    NO_QUORUM: ({me, a}) => ({
+        what: `${me} steps down.`, effect: {state: 'follower', leader: ''},
+        why: `No majority has answered it for ${duration(a / 1000)}: it can commit nothing, and there may be a new leader.`}),
+    LEADS_NO_MORE: ({me, term}) => ({
+        what: `${me} has ended leading term ${term}.`, effect: {state: 'follower', leader: ''}, detail: true}),
+    TRUNCATES: ({me, peer, a, b, c, d}) => ({
+        what: `${me} throws away its ${entryRange(a, b)}.`, effect: {last: a - 1},
+        why: `Its entry ${a} is of term ${c}, that of its leader ${peer} of term ${d}. Nothing committed goes, and no client was told that it is done.`}),
+    PROBE: ({me, peer, d}) => ({
+        what: `${me} goes back to entry ${d} for ${peer}.`, arrow: [me, peer, `from ${d}`],
+        why: 'A follower takes entries only where they fit the end of what it shares with the leader.'}),
+    SNAPSHOT_NEEDED: ({me, peer, a}) => ({
+        what: `${me} offers ${peer} a snapshot, a copy of all keys.`, arrow: [me, peer, 'snapshot'],
+        why: `${peer} needs entry ${a}, which has been cut from the log to save room.`}),
+    INSTALLED: ({me, a}) => ({what: `${me} has installed a snapshot.`, why: `It stands for the log up to entry ${a}.`}),
+    STALLED: ({me, a}) => a ? {what: `${me}'s disk stands still.`, why: 'A member that cannot write must not lead.'}
+        : {what: `${me}'s disk moves again.`},
+    TRANSFER: ({me, peer}) => ({
+        what: `${me} hands over to ${peer}.`, why: `It adds no entries, so that ${peer} can catch up.`}),
+    TIMEOUT_NOW: ({me, peer}) => ({
+        what: `${me} tells ${peer} to begin an election at once.`, arrow: [me, peer, 'take over'],
+        why: 'That spares the wait for a timer.'}),
+    CONFIGURATION: ({me, a, b, c, d}) => ({
+        what: `${me} now counts ${b} voters among ${d} members.`,
+        why: `Entry ${a} says so.${c ? ` Until the change ends, decisions also need a majority of the ${c} old voters.` : ''}`}),
+    PROMOTES: ({me, peer}) => ({what: `${me} makes ${peer} a voter.`, why: 'It has caught up with the log.'}),
+};
+
+/* Told in the core's own words, and yet no details. */
+const ALARMS = ['TWO_LEADERS', 'FENCED', 'OWES', 'LOST', 'VOTE_OWED', 'APPEND_CONTRADICTS', 'REMOVED', 'RETIRES',
+    'ROLLBACK', 'TRANSFER_FAILED'];
+
+/** @param {string} me @param {Decision} decision @returns {Telling} */
+function tellDecision(me, {kind, peer, term, decision, numbers: [a, b, c, d]}) {
+    return kind in TELLINGS ? TELLINGS[kind]({me, peer: peer || 'a former member', term, a, b, c, d})
+        : {what: `${me}:`, why: decision, detail: !ALARMS.includes(kind)};
+}
+
+/** @param {Member} before @param {Member} m @returns {Telling[]} */
+function tellFaults(before, m) {
+    const had = before.view.faults || [], faults = m.view.faults || [];
+    /** @type {Telling[]} */
+    const told = faults.filter(f => !had.some(h => h.id === f.id)).map(({kind}) => kind in FAULTS
+        ? {what: `${m.name} is ${FAULTS[kind].state}.`, why: FAULTS[kind].why}
+        : {what: `${m.name} is given the fault ${kind}.`});
+    if (had.length > 0 && faults.length === 0)
+        told.push({what: `${m.name} is healed.`, why: 'It goes on with what it knows.'});
+    return told.map(telling => ({...telling, effect: {faults}, chapter: true}));
+}
+
+/** @param {Member} leader @param {number} from @returns {Telling} */
+function tellCommit({name, view}, from) {
+    const have = view.progress.filter(p => p.match >= view.commit).map(p => p.name).sort();
+    return {what: `${name} commits ${entryRange(from, view.commit)}.`, committedFrom: from,
+        why: `A majority has ${from === view.commit ? 'it' : 'them'} on disk: ${have.join(', ')}.`};
+}
+
+/** @param {Member} before @param {Member} m @param {Frame} earlier @returns {Telling | undefined} */
+function tellChange(before, m, earlier) {
+    const was = before.view, is = m.view, leader = leaderOf(earlier.members);
+    if (Boolean(m.error) !== Boolean(before.error))
+        return {what: `${m.name} ${m.error ? 'does not answer this page' : 'answers again'}.`, why: m.error, chapter: true};
+    if (is.state === 'leader' && is.term === was.term && is.commit > was.commit)
+        return tellCommit(m, was.commit + 1);
+    if (is.state === 'leader' && is.last > Math.max(was.last, is.commit)) {
+        return {what: `${m.name} has added ${entryRange(Math.max(was.last, is.commit) + 1, is.last)} to its log.`,
+            why: 'It waits for a majority to have the same.'};
+    }
+    if (leader && was.leader !== leader.name && was.commit < leader.view.commit && is.commit > was.commit)
+        return {what: `${m.name} catches up, to entry ${is.commit}.`, why: 'Its leader sends what it has missed.'};
+    return undefined;
+}
+
+/**
+ * The lines of the story: what repeats itself within a chapter is counted.
+ * @param {Happening[]} happenings @param {boolean} details
+ */
+function storyLines(happenings, details) {
+    /** @type {{happening: Happening, times: number}[]} */
+    const lines = [];
+    /** @type {Map<string, {times: number}>} */
+    const told = new Map();
+    for (const happening of happenings.filter(h => details || !h.detail)) {
+        if (happening.chapter || details)
+            told.clear();
+        const words = happening.what + happening.why, same = told.get(words);
+        if (same) {
+            same.times++;
+        } else {
+            lines.push({happening, times: 1});
+            told.set(words, lastOf(lines));
+        }
+    }
+    return lines;
+}

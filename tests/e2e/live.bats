@@ -1,0 +1,82 @@
+# The live page, and the calls that it is made of.
+# shellcheck disable=SC2016,SC2030,SC2031,SC2154,SC2317
+load helper
+load api
+load cluster
+
+visit() { # VISIT NODE [ARGUMENT]
+    HOME=$BATS_TEST_TMPDIR /usr/bin/python3 -B "$REPO/tests/e2e/live_page.py" "$1" "$(url_of "$2")" "${@:3}"
+}
+
+surveyed() { # NODE FILTER [JQ_ARGUMENT…]
+    http GET "$1" /debug/cluster && jq -e "${@:2}" <<<"$http_body" >/dev/null
+}
+
+@test "a learner stops the leader, steps through the election, and sees a write thrown away" {
+    three_nodes --enable-faults --election-timeout 2s
+    visit learner "$LEADER"
+}
+
+@test "an operator finds no faults to inflict, and keys that stay text" {
+    three_nodes --election-timeout 2s
+    visit operator "$FOLLOWER" "$(pid_of "$FOLLOWER")"
+    post "$FOLLOWER" "/debug/members/$LEADER/faults" '{"kind":"pause"}'
+    refused 403 forbidden not_applied
+}
+
+@test "one call tells of all members, also of those that hang or are gone" {
+    NODE_PROGRAM=$RAFTKV_TEST_BIN/raftkv-node start_cluster 3
+    put node1 'a%FF' value
+    wait_until 30 surveyed node1 '[.members[].view.entries[] | select(.key_base64 == "Yf8=")] | length == 3'
+    http GET node1 /debug/cluster/trace
+    holds 'any(.members[].view.decisions[]?; .kind == "STARTS")'
+    pause_node node2
+    kill_node node3
+    wait_until 30 surveyed node1 '[.members[] | select(.view == null and .error != null).name] | sort == ["node2", "node3"]'
+    stop_node node1 # while it waits for node2
+}
+
+@test "all who look share one round of questions" {
+    local began rounds
+    start_cluster 3
+    began=$(now_ms)
+    rounds=$(curl -sf "$(url_of node1)/debug/cluster#[1-200]" | jq .now_us | sort -u | wc -l)
+    [ "$rounds" -ge 1 ] && [ "$rounds" -le $((($(now_ms) - began) / 200 + 1)) ]
+}
+
+@test "a node without a cluster has its page, too" {
+    start_standby alone
+    http GET alone /
+    replied 200
+    [[ $(http_header Content-Security-Policy) == "default-src 'none';"*"frame-ancestors 'none'"* ]]
+    surveyed alone '.members | map([.name, .role, .view.state]) == [["alone", "none", "forming"]]'
+}
+
+@test "leaders that are paused or isolated through another member are replaced, and lose nothing" {
+    local kind
+    NODE_PROGRAM=$RAFTKV_TEST_BIN/raftkv-node start_cluster 3 --enable-faults
+    begin_load -s
+    for kind in pause isolate; do
+        await_acks 50
+        find_roles
+        post "$FOLLOWER" "/debug/members/$LEADER/faults" "{\"kind\":\"$kind\"}"
+        replied 200
+        wait_until 30 other_leads "$LEADER"
+        await_acks 50
+        wait_until 30 surveyed "$LEADER" '.self as $me | ([.members[].view.term] | max) > (.members[] | select(.id == $me).view.term)'
+        http GET "$FOLLOWER" "/debug/members/$LEADER/kv?consistency=stale&limit=1"
+        if [ $kind = pause ]; then refused 503 shutting_down; else holds '.items | length == 1'; fi
+        http DELETE "$FOLLOWER" "/debug/members/$LEADER/faults"
+        replied 200
+        wait_ready
+    done
+    end_load
+    verify_load
+    same_everywhere
+    post node1 /debug/members/nobody/faults '{"kind":"pause"}'
+    refused 404 not_found not_applied
+    post node2 /faults '{"kind":"pause"}'
+    stop_node node2
+    post node1 /debug/members/node2/batch '{"ops":[{"op":"delete","key":"a"}]}'
+    refused 503 no_leader not_applied
+}

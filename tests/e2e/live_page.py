@@ -1,0 +1,182 @@
+"""Uses the live page in Debian's chromium as a person does: live_page.py VISIT URL [ARGUMENT].
+
+With PICTURES, a directory, it leaves screenshots there.
+"""
+
+import json
+import os
+import re
+import signal
+import sys
+import urllib.parse
+import urllib.request
+
+from selenium.common.exceptions import TimeoutException
+from selenium.webdriver.common.by import By
+from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.support.wait import WebDriverWait
+
+from chromium import emulate, page
+
+visit, url = sys.argv[1:3]
+
+
+def find(selector):
+    return browser.find_element(By.CSS_SELECTOR, selector)
+
+
+def texts(selector, attribute="textContent"):
+    return browser.execute_script("return [...document.querySelectorAll(arguments[0])].map(e => e[arguments[1]])",
+                                  selector, attribute)
+
+
+def until(condition):
+    return WebDriverWait(browser, int(os.environ["E2E_WAIT_SECONDS"]), 0.1).until(lambda _: condition())
+
+
+def sees(selector, pattern, attribute="textContent"):
+    try:
+        return until(lambda: re.search(pattern, "\n".join(texts(selector, attribute))))
+    except TimeoutException:
+        sys.exit(f"{selector} lacks {pattern}: {texts(selector, attribute)} {browser.get_log('browser')}")
+
+
+def press(label, member=None):
+    """By keyboard."""
+    within = f"//*[@aria-label='{member}']" if member else ""
+    browser.find_element(By.XPATH, f"{within}//button[.='{label}']").send_keys(Keys.ENTER)
+
+
+def enter(selector, text):
+    find(selector).clear()
+    find(selector).send_keys(text)
+
+
+def picture(name, width=1400, scheme="light"):
+    emulate(browser, width, 1600 if width > 600 else 3200, scheme)
+    browser.execute_script("render(true); scrollTo(0, 0)")
+    assert browser.execute_script("return document.documentElement.scrollWidth") <= width, name
+    if "PICTURES" in os.environ:
+        browser.save_screenshot(f"{os.environ['PICTURES']}/{name}.png")
+    emulate(browser)
+
+
+def kv(method, key, value=None, query=""):
+    request = urllib.request.Request(f"{url}/kv/{urllib.parse.quote(key, safe='')}{query}", value, method=method)
+    with urllib.request.urlopen(request) as answer:
+        return answer.read()
+
+
+def leader(voters=3):
+    return sees("#headline", rf"(\w+) leads term \d+, with {voters} of 3 voters")[1]
+
+
+def learner():
+    """Of the leader's page, which must outlive what is done to the leader."""
+    old = leader()
+    sees("#members", r"lag 0 · election in \d\.\d s")
+    press("Write a key")
+    sees("#lesson", "Written")
+    sees("#logs .entry", "(applied, put raft-demo\n?(.*\n)*.*){3}", "title")
+    picture("calm")
+    press("Stop the leader")
+    new = leader(2)
+    assert new != old
+    sees("#story", f"{old} is stopped.*timer runs out.*would vote for {new}.*{new} begins term.*votes for {new}"
+                   f".*{new} is the leader.*{new} serves clients")
+    press("Write a key")
+    sees("#lesson", "Written")
+
+    def step_to(button, words):
+        for _ in range(100):
+            press(button)
+            if words in find("#caption").text:
+                return
+        sys.exit(f"no step says: {words}")
+
+    step_to("◂ Step", f"{old} is stopped")
+    step_to("Step ▸", f"{new} begins term")
+    sees(f"[aria-label={new}]", f"{new} candidate.*voted for {new}")
+    sees("#ring", "vote for me")
+    picture("election", scheme="dark")
+    press("Play")
+    until(lambda: f"{new} begins term" not in find("#caption").text)
+    find("#time").send_keys(Keys.HOME)
+    assert leader() == old
+    press("Heal", old)
+    sees("#story", f"{old} is healed.*{old} follows")
+
+    old = leader()
+    press("Write to a cut-off leader")
+    assert leader(2) != old
+    lost = sees("#logs .entry", r"entry (\d+), term \d+, on disk, put raft-demo", "title")[1]
+    sees("#logs .entry", rf"entry {lost}, term \d+, applied, no-op", "title")
+    picture("cut-off")
+    picture("phone", 360, "dark")
+    press("Heal all")
+    sees("#story", f"{old} throws away its entry {lost}")
+    sees("#outcome", "Not done|Unknown whether")
+
+    leader()
+    press("Slow", old)
+    sees(f"[aria-label={old}]", "slowed down")
+    press("Stop a majority")
+    sees("#headline", "No leader is in sight: 1 of 3")
+    press("Heal all")
+    leader()
+
+
+def operator():
+    """Without faults. The argument is the pid of the node that serves the page."""
+    markup = b"</script><img src=x onerror=\"document.title='run'\">"
+    odd = {markup: markup, b"..": b"dots", b"\xff\x00\\x41": bytes(range(256)), "a\u202eb".encode(): b"one\r\ntwo",
+           "é +&#?%".encode(): b"C:\\x41\n", b"long" * 1024: b""}
+    for key, value in odd.items():
+        kv("PUT", key, value)
+    leader()
+    assert not texts("#members button, #experiments button")
+    press("List")
+    until(lambda: len(texts("#keys button")) == len(odd))
+    assert {markup.decode(), r"a\xE2\x80\xAEb"} < set(texts("#keys button"))
+    sees("#logs", "put </script><img")
+    for i, key in enumerate(sorted(odd)):  # what is opened and written again stays the same
+        browser.find_elements(By.CSS_SELECTOR, "#keys button")[i].send_keys(Keys.ENTER)
+        sees("#outcome", f"^{len(odd[key])} bytes")
+        press("Write")
+        version = int(sees("#outcome", r"Written: a majority has entry (\d+)")[1])
+        assert json.loads(kv("GET", key))["version"] == version and kv("GET", key, query="?raw") == odd[key], key
+    assert not texts("img") and "RaftKV" in browser.title
+    picture("keys", 360)
+
+    enter("#key", ".")
+    press("Read")
+    sees("#outcome", "no such key")
+    enter("#key", "..")
+    press("Delete")
+    browser.switch_to.alert.accept()
+    sees("#outcome", "Deleted")
+    for i in range(12):
+        kv("PUT", f"p/{i:02}".encode(), b"v")
+    enter("#prefix", "p/" + Keys.ENTER)
+    sees("#keys button", "^p/00\n(.*\n)*p/09$")
+    press("Next page")
+    sees("#keys button", "^p/10\np/11$")
+    until(lambda: kv("PUT", b"k", b"v") and re.search(r"entries committed [1-9].*write waits.*?median \d", texts("#curves")[0]))
+
+    os.kill(int(sys.argv[3]), signal.SIGSTOP)
+    sees("#headline", r"has not answered since .* Watch from node\d node\d")
+    os.kill(int(sys.argv[3]), signal.SIGCONT)
+    leader()
+
+
+def upgrade():
+    leader()
+    sees("#members", r"term \d.*an earlier release")
+
+
+with page(url) as browser:
+    globals()[visit]()
+    errors = [line for line in browser.get_log("browser") if line["source"] != "network"]
+    assert not errors, errors
+    assert all(name.startswith(url) for name in
+               browser.execute_script("return performance.getEntriesByType('resource').map(r => r.name)"))
