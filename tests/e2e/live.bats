@@ -4,10 +4,6 @@ load helper
 load api
 load cluster
 
-visit() { # VISIT NODE [ARGUMENT]
-    HOME=$BATS_TEST_TMPDIR /usr/bin/python3 -B "$REPO/tests/e2e/live_page.py" "$1" "$(url_of "$2")" "${@:3}"
-}
-
 surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     http GET "$1" /debug/cluster && jq -e "${@:2}" <<<"$http_body" >/dev/null
 }
@@ -41,7 +37,8 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     start_cluster 3
     began=$(now_ms)
     rounds=$(curl -sf "$(url_of node1)/debug/cluster#[1-200]" | jq .now_us | sort -u | wc -l)
-    [ "$rounds" -ge 1 ] && [ "$rounds" -le $((($(now_ms) - began) / 200 + 1)) ]
+    [ "$rounds" -ge 1 ]
+    [ "$rounds" -le $((($(now_ms) - began) / 200 + 1)) ]
 }
 
 @test "a node without a cluster has its page, too" {

@@ -13,23 +13,32 @@ compat=$BATS_TEST_DIRNAME/../compat
     python3 "$compat/surface.py" "$RAFTKV_BIN"
 }
 
-# Replaced one by one under load: no write fails, and what clients saw was linearizable.
-upgrade_from() { # COMMIT
-    local name old status=0 check
+start_release() { # COMMIT
+    local old status=0
     old=$("$compat/release.sh" "$1" "$BATS_TEST_DIRNAME/../../build/releases") || status=$?
     [ "$status" -ne 3 ] || skip "this clone does not have $1"
     [ "$status" -eq 0 ]
     NODE_PROGRAM=$old/raftkv-node start_cluster 3
+}
+
+upgrade_node() { # NAME
+    stop_node "$1"
+    sed -zi "1s|.*|$RAFTKV_BIN/raftkv-node|" "$(node_dir "$1")/command"
+    restart_node "$1"
+    wait_ready "$1"
+}
+
+# Replaced one by one under load: no write fails, and what clients saw was linearizable.
+upgrade_from() { # COMMIT
+    local name check
+    start_release "$1"
     begin_load -s
     "$RAFTKV_BIN/raftkv-check" run --endpoints "$(endpoints)" --faults none --rate 300 --clients 4 --time 12s \
         >"$BATS_TEST_TMPDIR/verdict" 2>&1 3>&- &
     check=$!
     for name in node1 node2 node3; do
         await_acks 300
-        stop_node "$name"
-        sed -zi "1s|.*|$RAFTKV_BIN/raftkv-node|" "$(node_dir "$name")/command"
-        restart_node "$name"
-        wait_ready "$name"
+        upgrade_node "$name"
         await_acks 300
     done
     wait "$check" || fail_with "$(<"$BATS_TEST_TMPDIR/verdict")"
@@ -41,4 +50,10 @@ upgrade_from() { # COMMIT
 
 @test "a rolling upgrade from c87eca1 under load" {
     upgrade_from c87eca1
+}
+
+@test "the live page shows members of c87eca1" {
+    start_release c87eca1
+    upgrade_node node1
+    visit upgrade node1
 }

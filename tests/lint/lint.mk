@@ -4,9 +4,9 @@ lint_out := $(BUILD)/lint
 lint_cflags = -std=c11 $(DEFINES) -DRAFTKV_TEST_VFS $(WARNINGS) $(PKG_CFLAGS)
 
 .PHONY: lint lint-layers lint-pure lint-words lint-format lint-shell lint-clang lint-cppcheck \
-	lint-tidy lint-conformance lint-man
+	lint-tidy lint-conformance lint-man lint-scripts
 lint: lint-layers lint-pure lint-words lint-format lint-shell lint-clang lint-cppcheck lint-tidy \
-	lint-conformance lint-man
+	lint-conformance lint-man lint-scripts
 
 lint-layers:
 	@tests/lint/layers.sh
@@ -21,6 +21,8 @@ lint-format:
 		sed -n 's/^\([^ :]*\):[0-9]*:.*/format: \1 (see clang-format -i)/p' $(lint_out).format | uniq >&2; false; }
 lint-shell:
 	@shellcheck -x $(shell_files)
+lint-scripts:
+	@tests/lint/scripts.sh
 lint-conformance:
 	+@$(submake) VARIANT=san units && BUILD=$(BUILD)/san tests/lint/conformance.sh
 lint-man: $(binaries)

@@ -47,7 +47,7 @@ const EXPERIMENTS = {
     async 'Stop the leader'() {
         const leader = leaderNow();
         await inflict(leader, 'pause');
-        return `${leader.name} sends no more heartbeats: watch the timers of the others run out. The election itself takes a few milliseconds. To see it slowly, choose the line "${leader.name} is stopped", then press Step or Play.`;
+        return `${leader.name} sends no more heartbeats: watch the timers of the others run out. The election itself takes a few milliseconds. Replay shows it slowly.`;
     },
     async 'Write to a cut-off leader'() {
         const leader = leaderNow();
@@ -77,9 +77,12 @@ function faultButtons(id) {
         button('Heal', 'fault', id)];
 }
 
+const lastFault = () => lastOf(recording.happenings.filter(h => h.effect && h.effect.faults));
+
 function showExperiments() {
     show('experiments', selfNow().view.faults
-        ? [el('b', {}, 'Try:'), ...Object.keys(EXPERIMENTS).map(name => button(name, 'experiment', name))]
+        ? [el('b', {}, 'Try:'), ...Object.keys(EXPERIMENTS).map(name => button(name, 'experiment', name)),
+            lastFault() && button('Replay', 'replay', lastFault().at)]
         : el('span', {class: 'dim'}, 'Members that run with --enable-faults can be stopped, cut off and slowed down here.'));
 }
 

@@ -33,7 +33,8 @@ function drawEntry(view, index, known) {
     if (index > view.last)
         return undefined;
     const run = view.terms.find(r => r.first <= index), term = run ? run.term : 0;
-    const text = index < view.first ? 'snapshot' : entryText(known.find(e => e.index === index && e.term === term));
+    const text = index < view.first ? 'snapshot' : index === 1 ? 'members'
+        : entryText(known.find(e => e.index === index && e.term === term));
     const committed = index <= view.commit, applied = index <= view.applied;
     const state = applied ? 'applied' : committed ? 'committed' : index <= view.durable ? 'on disk' : 'not on disk yet';
     const title = [`entry ${index}`, term && `term ${term}`, state, text].filter(Boolean).join(', ');

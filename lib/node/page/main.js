@@ -1,7 +1,7 @@
 /* Asks the node while the page can be seen, and shows one moment of what was recorded. */
 
 const LIVE = Infinity;
-const POLL_MS = 250, READING_MS = 2500; // a replay rests so long at each line of the story
+const POLL_MS = 250, READING_MS = 4000; // a replay rests so long at each line of the story
 const STORY_LINES = 150;
 
 let recording = new Recording();
@@ -111,6 +111,7 @@ function playOn() {
 
 actions.live = () => goTo(LIVE);
 actions.seek = at => goTo(Number(at));
+actions.replay = at => goTo(Number(at), READING_MS);
 actions.forth = () => goTo(nextStop());
 actions.back = () => goTo(lastOf(stops().filter(at => at < cursor)) || Math.min(cursor, recording.begin));
 actions.play = () => cursor === LIVE || replay ? goTo(Math.min(cursor, recording.end)) : playOn();

@@ -124,9 +124,10 @@ function lagOf(m, leader) {
     const progress = leader && leader !== m && leader.view.progress.find(p => p.name === m.name);
     if (!leader || !progress)
         return '';
-    if (progress.match === 0)
+    const has = progress.match || m.view.commit; // a new leader knows nothing of those that it has not heard
+    if (has === 0 && m.error)
         return 'lag unknown';
-    const lag = leader.view.last - progress.match;
+    const lag = Math.max(leader.view.last - has, 0);
     return `lag ${lag.toLocaleString('en')}`;
 }
 

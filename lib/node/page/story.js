@@ -31,7 +31,7 @@ const TELLINGS = {
     PRE_VOTE_STARTS: ({me, a}) => ({
         what: `${me} asks who would vote for it in term ${a}.`,
         why: 'This pre-vote binds nobody, so a member that cannot win disturbs nobody.',
-        effect: {state: 'pre_candidate', leader: ''}, arrow: [me, '*', 'would you?']}),
+        effect: {state: 'pre_candidate', leader: '', election_us: 0}, arrow: [me, '*', 'would you?']}),
     PRE_VOTE_GRANTED: ({me, peer}) => ({
         what: `${me} would vote for ${peer}.`, arrow: [me, peer, 'I would'],
         why: `It hears no leader either, and ${peer}'s log is not behind its own.`}),
@@ -44,7 +44,7 @@ const TELLINGS = {
         why: `It leaves term ${term}: a later term always overrules an earlier one.`,
         effect: {state: 'follower', term: b, vote: '', leader: ''}, arrow: [peer, me, `term ${b}`]}),
     VOTE_GRANTED: ({me, peer, term}) => ({
-        what: `${me} votes for ${peer}.`, effect: {vote: peer}, arrow: [me, peer, 'my vote'],
+        what: `${me} votes for ${peer}.`, effect: {vote: peer, election_us: 0}, arrow: [me, peer, 'my vote'],
         why: `Its one vote of term ${term} was free, and ${peer}'s log is not behind its own.`}),
     VOTE_PROMISED: ({me, peer}) => ({
         what: `${me} refuses ${peer} its vote.`, arrow: [me, peer, 'no'],
