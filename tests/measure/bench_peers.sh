@@ -5,10 +5,11 @@
 # sends one body). Reads come first, so that none runs beside what writes leave to be done. etcd has no reads by lease, its others stand there.
 # "constant" sends one reply to whatever comes (tests/tools/constant.c): what load and kernel leave to any node.
 # Usage: tests/measure/bench_peers.sh [SECONDS [DIRECTORY]]; ROUNDS: how many (5); RESULTS: where the figures go as JSON lines;
+# WORK=grpc: only this node's gRPC, beside its HTTP and etcd, all by h2load and with one key.
 # RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh; peers take the ports from RAFTKV_PORT+20 on.
 set -eu
 
-seconds=${1:-5} rounds=${ROUNDS:-5}
+seconds=${1:-5} rounds=${ROUNDS:-5} work=${WORK:-all}
 # shellcheck source=tests/measure/nodes.bash
 . "$(dirname "$0")/nodes.bash"
 results=${RESULTS:-$dir/results}
@@ -29,7 +30,6 @@ fi
 
 peer_pids=()
 peer_base=$((base + 20))
-# shellcheck disable=SC2034 # for nodes.bash
 grpc_base=$((base + 10))
 
 await() { # COMMAND...: until it succeeds
@@ -77,8 +77,6 @@ ours() { # NODES
     fi
     wrk_run "put $1x64" raftkv PUT 64 ''
     wrk_run "put $1x1" raftkv PUT 1 ''
-    h2load_run "get $1x64" 'raftkv gRPC' "$(grpc_url)/Get" "$dir/range" 64
-    h2load_run "put $1x64" 'raftkv gRPC' "$(grpc_url)/Put" "$dir/put" 64
     if [ "$1" -eq 1 ]; then
         wrk_run "batches of 100 1x64" raftkv POST 64 ''
     else
@@ -87,8 +85,16 @@ ours() { # NODES
     stop_nodes
 }
 
-grpc_url() { # the leader's
-    echo "http://127.0.0.1:$((grpc_base + ${url##*:} - base))/raftkv.v1.RaftKVService"
+ours_grpc() { # NODES
+    start_nodes "$1"
+    local service=http://127.0.0.1:$((grpc_base + ${url##*:} - base))/raftkv.v1.RaftKVService
+    await curl -sf -X PUT -d "$value" "$url/kv/key100"
+    grpc_run "get $1x64" raftkv "$service/Get" "$dir/range" 64
+    h2load_run "get $1x64" 'raftkv HTTP' -c64 --h1 "$url/kv/key100"
+    grpc_run "put $1x64" raftkv "$service/Put" "$dir/put" 64
+    h2load_run "put $1x64" 'raftkv HTTP' -c64 --h1 -H ':method: PUT' -d "$dir/value" "$url/kv/key100"
+    stop_nodes
+    rm -r "${dir:?}/$1"-n?
 }
 
 constant() { # behind ours 3
@@ -112,10 +118,13 @@ grpc() { # FILE FIELDS: a frame with that message
     } >"$1"
 }
 
-h2load_run() { # WORK SYSTEM URL FILE CONNECTIONS
+grpc_run() { # WORK SYSTEM URL FILE CONNECTIONS
+    h2load_run "$1" "$2" -c"$5" -d "$4" -H 'content-type: application/grpc' -H 'te: trailers' "$3"
+}
+
+h2load_run() { # WORK SYSTEM ARGUMENT...
     local out
-    out=$(h2load -c"$5" -m1 -t1 -D "$seconds" --log-file="$dir/h2load" -d "$4" -H 'content-type: application/grpc' \
-        -H 'te: trailers' "$3")
+    out=$(h2load -m1 -t1 -D "$seconds" --log-file="$dir/h2load" "${@:3}")
     grep -q ' 0 failed, 0 errored, 0 timeout' <<<"$out" || { echo "$out" >&2; exit 1; }
     # Start in us, status, time in us: only what ended within the time.
     # shellcheck disable=SC2046
@@ -164,9 +173,9 @@ theirs_etcd() { # NODES
     [ "$1" -eq 1 ] || await etcd_leads_first
     h2load -c1 -n1 -d "$dir/put" -H 'content-type: application/grpc' -H 'te: trailers' \
         "$url/Put" >"$dir/answer"
-    h2load_run "get $1x64" etcd "$url/Range" "$dir/range" 64
-    h2load_run "put $1x64" etcd "$url/Put" "$dir/put" 64
-    h2load_run "put $1x1" etcd "$url/Put" "$dir/put" 1
+    grpc_run "get $1x64" etcd "$url/Range" "$dir/range" 64
+    grpc_run "put $1x64" etcd "$url/Put" "$dir/put" 64
+    [ "$work" = grpc ] || grpc_run "put $1x1" etcd "$url/Put" "$dir/put" 1
     stop_peers
     rm -rf "$dir"/etcd-*
 }
@@ -199,10 +208,18 @@ stop_all() {
 trap stop_all EXIT
 
 value=$(printf 'x%.0s' {1..100})
+printf %s "$value" >"$dir/value"
 grpc "$dir/put" $'\x0a\x06key100\x12\x64'"$value"
 grpc "$dir/range" $'\x0a\x06key100'
 for ((round = 1; round <= rounds; round++)); do
     echo "round $round of $rounds" >&2
+    if [ "$work" = grpc ]; then
+        for count in 1 3; do
+            ours_grpc $count
+            theirs_etcd $count
+        done
+        continue
+    fi
     ours 1
     theirs_redis
     theirs_etcd 1
@@ -218,7 +235,7 @@ def median: sort | .[(length - 1) / 2 | floor];
 def ratios($a; $b): [range([$a, $b | length] | min) as $i | $a[$i] / $b[$i]];
 def shown: (. * 100 | round) / 100;
 [ ["work", "system", "rate/s", "P50 ms", "P99 ms", "raftkv is x", "least", "most"] ] + [
-    (group_by(.work)[] | . as $rows | ($rows | map(select(.system == "raftkv") | .rate)) as $ours
+    (group_by(.work)[] | select(any(.system == "raftkv")) | . as $rows | ($rows | map(select(.system == "raftkv") | .rate)) as $ours
         | group_by(.system)[] | (map(.rate)) as $theirs | ratios($ours; $theirs) as $r
         | [.[0].work, .[0].system, (map(.rate) | median | round), (map(.p50_ms) | median | shown), (map(.p99_ms) | median | shown)]
         + (if .[0].system == "raftkv" or ($r | length) == 0 then ["", "", ""] else
