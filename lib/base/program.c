@@ -36,6 +36,11 @@ bool program_beside(const char *name, char *out, size_t bytes)
     return true;
 }
 
+char *const *program_arguments(void)
+{
+    return arguments;
+}
+
 bool operand_is_literal(const char *operand)
 {
     bool behind = false;

@@ -65,6 +65,9 @@ const struct program_command *program_find(const struct program *program, const 
  * is not known, or the path too long. */
 bool program_beside(const char *name, char *out, size_t bytes);
 
+/* The words of the command line, ended by NULL; NULL without program_main. */
+char *const *program_arguments(void);
+
 /* Whether it stood after --, where nothing has a meaning of its own. */
 bool operand_is_literal(const char *operand);
 

@@ -1,188 +1,142 @@
-/* One page without anything from elsewhere: curves over time, percentile curves, the table. */
+/* A measurement as a page: the main figures, curves over time and by percentile, the table. */
+#include <inttypes.h>
 #include <math.h>
-#include <stdlib.h>
-#include <string.h>
 
-#include "lib/base/html.h"
+#include "lib/base/chart.h"
 #include "lib/base/mem.h"
-#include "lib/base/version.h"
-#include "lib/bench/chart.h"
 #include "lib/bench/report.h"
 #include "lib/bench/text.h"
 
-enum {
-    TIME_TICKS = 10,
-    NINES = 5,
-    STEPS_A_NINE = 20,
-    PERCENTILE_POINTS = NINES * STEPS_A_NINE + 1
-};
+enum { NINES = 5, STEPS_A_NINE = 20, PERCENTILE_POINTS = NINES * STEPS_A_NINE + 1 };
+enum curve { ANSWERED, FAILED, P50, P95, P99, SLOWEST, CURVES };
 
-static void label_seconds(double x, char *out, size_t bytes)
+_Static_assert((int)BENCH_OPS <= (int)CHART_LINES, "each operation has a curve");
+
+static void put_chart(FILE *out, const struct chart *c)
 {
-    snprintf(out, bytes, "%.4g s", x);
+    html_between(out, "<section><h2>", c->title, "</h2>\n");
+    chart_put(out, c);
+    fputs("</section>\n", out);
 }
 
-static void label_rate(double y, char *out, size_t bytes)
+static double value_of(const struct figures_row *row, enum curve curve)
 {
-    snprintf(out, bytes, "%.0f/s", y);
+    const uint64_t values[CURVES] = {row->answered, row->errors + row->unknown,
+                                     row->p50_us,   row->p95_us,
+                                     row->p99_us,   row->max_us};
+    if (curve >= P50)
+        return row->answered > 0 ? (double)values[curve] : NAN;
+    /* The moment that is left after the last second says nothing about a rate. */
+    bool tells = row->seconds > (row->from_s > 0 ? 0.1 : 0);
+    return tells ? (double)values[curve] / row->seconds : NAN;
 }
 
-/* x counts nines: 0 is 0 %, 1 is 90 %, 2 is 99 %, … */
-static void label_nines(double x, char *out, size_t bytes)
+static void put_over_time(FILE *out, const struct bench_result *r, const char *title,
+                          enum curve first, enum curve last)
 {
-    snprintf(out, bytes, "%.6g%%", 100 * (1 - pow(10, -x)));
-}
-
-/* The power of ten at or above; below if `down`. */
-static double decade(double us, bool down)
-{
-    double power = us >= 1 ? log10(us) : 0;
-    return pow(10, down ? floor(power) : ceil(power));
-}
-
-static void latency_axis(struct chart *c, double low, double high)
-{
-    c->y_log = true;
-    c->y_min = decade(low, true);
-    c->y_max = decade(high, false);
-    if (c->y_max <= c->y_min)
-        c->y_max = c->y_min * 10;
-    c->y_label = text_latency;
-}
-
-static void time_axis(struct chart *c, const struct bench_result *r)
-{
+    static const char *const names[CURVES] = {"answered", "errors and unknown", "P50", "P95", "P99",
+                                              "max"};
     const struct bench_report *b = r->report;
-    const struct figures_row *last = b->row_count ? &b->rows[b->row_count - 1] : NULL;
-    c->x_max = last ? last->from_s + last->seconds : 1;
-    c->x_ticks = TIME_TICKS;
-    c->x_label = label_seconds;
-    c->band_from = (double)(r->options->ramp_ms + r->options->warmup_ms) / 1e3;
-    c->band_to = c->band_from + (double)b->measured_us / 1e6;
-    if (c->band_to > c->x_max)
-        c->band_to = c->x_max;
-}
-
-static double middle(const struct figures_row *row)
-{
-    return row->from_s + row->seconds / 2;
-}
-
-static double rate_of(const struct figures_row *row, uint64_t count)
-{
-    return row->seconds > 0 ? (double)count / row->seconds : 0;
-}
-
-static void put_rates(FILE *out, const struct bench_result *r, struct chart_point *points)
-{
-    const struct bench_report *b = r->report;
-    struct chart c = {.title = "Answers and failures a second", .y_max = 1, .y_label = label_rate};
-    time_axis(&c, r);
-    for (size_t i = 0; i < b->row_count; i++) {
-        const struct figures_row *row = &b->rows[i];
-        points[i] = (struct chart_point){middle(row), rate_of(row, row->answered)};
-        points[b->row_count + i] =
-            (struct chart_point){middle(row), rate_of(row, row->errors + row->unknown)};
-        c.y_max = fmax(c.y_max, fmax(points[i].y, points[b->row_count + i].y));
+    struct chart_point *points = mem_calloc(CURVES * b->row_count + 1, sizeof(*points));
+    struct chart_span before = {.to = (double)(r->options->ramp_ms + r->options->warmup_ms) / 1e3,
+                                .shades = true};
+    struct chart c = {.title = title,
+                      .y = first >= P50 ? CHART_MICROSECONDS : CHART_RATE,
+                      .x_to = 0.01,
+                      .spans = &before,
+                      .span_count = 1,
+                      .shade = before.to > 0 ? "ramp and warm-up, not counted" : NULL};
+    for (enum curve curve = first; curve <= last; curve++) {
+        struct chart_point *line = points + curve * b->row_count;
+        for (size_t i = 0; i < b->row_count; i++) {
+            const struct figures_row *row = &b->rows[i];
+            line[i] = (struct chart_point){row->from_s + row->seconds / 2, value_of(row, curve)};
+            c.x_to = fmax(c.x_to, row->from_s + row->seconds);
+        }
+        c.lines[c.line_count++] = (struct chart_line){names[curve], line, b->row_count};
     }
-    c.lines[0] = (struct chart_line){"answered", points, b->row_count};
-    c.lines[1] = (struct chart_line){"errors and unknown", points + b->row_count, b->row_count};
-    c.line_count = 2;
-    chart_put(out, &c);
+    put_chart(out, &c);
+    mem_free(points);
 }
 
-static void put_latencies(FILE *out, const struct bench_result *r, struct chart_point *points)
-{
-    static const char *const names[] = {"P50", "P95", "P99", "max"};
-    const struct bench_report *b = r->report;
-    struct chart c = {.title = "Latency over time", .line_count = 4};
-    double low = INFINITY, high = 1;
-    size_t counts = 0;
-    time_axis(&c, r);
-    for (size_t i = 0; i < b->row_count; i++) {
-        const struct figures_row *row = &b->rows[i];
-        const uint64_t us[] = {row->p50_us, row->p95_us, row->p99_us, row->max_us};
-        if (row->answered == 0)
-            continue;
-        for (size_t k = 0; k < 4; k++)
-            points[k * b->row_count + counts] = (struct chart_point){middle(row), (double)us[k]};
-        low = fmin(low, (double)us[0]);
-        high = fmax(high, (double)us[3]);
-        counts++;
-    }
-    for (size_t k = 0; k < 4; k++)
-        c.lines[k] = (struct chart_line){names[k], points + k * b->row_count, counts};
-    latency_axis(&c, counts ? low : 1, high);
-    chart_put(out, &c);
-}
-
+/* A curve ends where the answers are too few to tell: a thousand reach to 99.9 %. */
 static void put_percentiles(FILE *out, const struct bench_result *r)
 {
-    static struct chart_point points[FIGURES_ALL + 1][PERCENTILE_POINTS];
-    struct chart c = {.title = "Latency by percentile, measured time",
-                      .x_max = NINES,
-                      .x_ticks = NINES,
-                      .x_label = label_nines};
-    struct figures_op *f = mem_alloc(sizeof(*f));
-    double low = INFINITY, high = 1;
+    struct chart_point points[BENCH_OPS][PERCENTILE_POINTS];
+    struct chart c = {
+        .title = "Latency by percentile", .x = CHART_NINES, .y = CHART_MICROSECONDS, .x_to = 1};
     for (unsigned op = 0; op < BENCH_OPS; op++) {
-        figures_of(&r->report->figures, op, f);
-        if (f->latency.count == 0)
+        const struct hist *h = &r->report->figures.ops[op].latency;
+        if (h->count == 0)
             continue;
-        for (unsigned i = 0; i < PERCENTILE_POINTS; i++) {
+        double reach = fmin(log10((double)h->count), NINES);
+        size_t count = (size_t)ceil(reach * STEPS_A_NINE) + 1;
+        for (size_t i = 0; i < count; i++) {
             double nines = (double)i / STEPS_A_NINE;
-            double us = (double)hist_quantile(&f->latency, 1 - pow(10, -nines));
-            points[op][i] = (struct chart_point){nines, us};
-            low = fmin(low, us);
-            high = fmax(high, us);
+            points[op][i] =
+                (struct chart_point){nines, (double)hist_quantile(h, 1 - pow(10, -nines))};
         }
-        c.lines[c.line_count++] =
-            (struct chart_line){figures_op_name(op), points[op], PERCENTILE_POINTS};
+        c.x_to = fmax(c.x_to, ceil(reach));
+        c.lines[c.line_count++] = (struct chart_line){figures_op_name(op), points[op], count};
     }
-    latency_axis(&c, c.line_count ? low : 1, high);
-    chart_put(out, &c);
-    mem_free(f);
+    put_chart(out, &c);
 }
 
-static const char style[] =
-    "body{font:15px/1.4 sans-serif;margin:2em auto;max-width:70em;padding:0 1em}"
-    "svg{width:100%}polyline{fill:none;stroke-width:2}line{stroke:#ddd}"
-    ".band{fill:#1a5fb4;fill-opacity:.06}.tick,.name{font-size:12px}.tick{fill:#555}"
-    "polyline.l0{stroke:#1a5fb4}polyline.l1{stroke:#a51d2d}polyline.l2{stroke:#986a00}"
-    "polyline.l3{stroke:#26703e}polyline.l4{stroke:#613583}"
-    "text.l0{fill:#1a5fb4}text.l1{fill:#a51d2d}text.l2{fill:#986a00}text.l3{fill:#26703e}"
-    "text.l4{fill:#613583}pre{background:#f4f4f4;padding:1em;overflow:auto}";
-
-/* The text that the terminal shows, escaped. */
-static void put_text(FILE *out, const struct bench_result *r)
+static void put_latency(FILE *out, const char *name, const struct hist *h, uint64_t us)
 {
-    char *text = NULL;
-    size_t bytes = 0;
-    FILE *memory = open_memstream(&text, &bytes);
-    if (!memory)
-        return;
-    report_text(memory, r);
-    if (fclose(memory) == 0) {
-        fputs("<pre>", out);
-        html_put(out, text);
-        fputs("</pre>\n", out);
-    }
-    free(text);
+    char text[TEXT_LATENCY_BYTES];
+    text_latency((double)us, text, sizeof(text));
+    html_tile(out, name, "%s", h->count > 0 ? text : "-");
+}
+
+static void put_figures(FILE *out, const struct bench_report *b)
+{
+    struct figures_op *f = mem_alloc(sizeof(*f));
+    figures_of(&b->figures, FIGURES_ALL, f);
+    fputs("<dl class=\"tiles\">", out);
+    html_tile(out, "answers a second", "%.0f", figures_rate(f, b->measured_us));
+    put_latency(out, "median latency", &f->latency, hist_quantile(&f->latency, 0.5));
+    put_latency(out, "P99", &f->latency, hist_quantile(&f->latency, 0.99));
+    put_latency(out, "slowest", &f->latency, f->latency.max_us);
+    html_tile(out, "errors", "%" PRIu64, figures_errors(f));
+    html_tile(out, "unknown outcomes", "%" PRIu64, figures_unknown(f));
+    fputs("</dl>\n", out);
+    mem_free(f);
+    if (b->why[0])
+        html_between(out, "<p class=\"bad\">It ended early: ", b->why, "</p>\n");
+    if (b->rate_missed)
+        fputs("<p class=\"warn\">The rate that was asked for was not kept.</p>\n", out);
+    if (b->limited_by_us)
+        fputs("<p class=\"warn\">raftkv-bench itself was the limit.</p>\n", out);
+}
+
+static void put_head(FILE *out, const struct bench_result *r)
+{
+    static const enum html_tone tones[] = {
+        [SLO_HELD] = HTML_GOOD, [SLO_INCONCLUSIVE] = HTML_UNSURE, [SLO_VIOLATED] = HTML_BAD};
+    char title[128], verdict[32];
+    enum slo_verdict worst = SLO_HELD;
+    for (unsigned i = 0; i < r->slo->count; i++)
+        worst = r->slo->list[i].verdict > worst ? r->slo->list[i].verdict : worst;
+    snprintf(title, sizeof(title), "Benchmark of workload %s", r->options->workload.name);
+    snprintf(verdict, sizeof(verdict), "SLO %s", slo_verdict_word(worst));
+    html_begin(out, &(struct html_page){.title = title,
+                                        .verdict = r->slo->count > 0 ? verdict : NULL,
+                                        .tone = tones[worst],
+                                        .style = chart_style()});
 }
 
 void report_html(FILE *out, const struct bench_result *r)
 {
-    struct chart_point *points = mem_calloc(4 * r->report->row_count + 1, sizeof(*points));
-    fputs(
-        "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n<title>raftkv-bench: ",
-        out);
-    html_put(out, r->options->workload.name);
-    fprintf(out, "</title>\n<style>%s</style></head><body>\n<h1>raftkv-bench %s</h1>\n", style,
-            RAFTKV_VERSION);
-    put_text(out, r);
-    put_rates(out, r, points);
-    put_latencies(out, r, points);
+    struct html_draft text;
+    put_head(out, r);
+    put_figures(out, r->report);
+    put_over_time(out, r, "Answers and failures a second", ANSWERED, FAILED);
+    put_over_time(out, r, "Latency over time", P50, SLOWEST);
     put_percentiles(out, r);
-    fputs("</body></html>\n", out);
-    mem_free(points);
+    fputs("<section><h2>All figures</h2><div class=\"scroll\"><pre class=\"terminal\">", out);
+    report_text(html_draft_open(&text), r);
+    html_draft_put(&text, out);
+    fputs("</pre></div></section>\n", out);
+    html_end(out);
 }

@@ -95,8 +95,14 @@ one_node() {
     grep -qE '^ +[0-9.]+ 0\.5[0-9]* +[0-9]+ +[0-9.]+$' f.hdr
     grep -q '^#\[Max     = ' f.hdr
     [ -s f.hdr.put ] && [ -s f.hdr.get ] && [ ! -e f.hdr.scan ]
-    [ "$(grep -c '<svg' f.html)" -eq 3 ] && grep -q '</html>' f.html
-    [ "$(grep -c '<polyline class="l0" points="[0-9]' f.html)" -eq 3 ]
+    grep -q '</html>' f.html
+    HOME=$BATS_TEST_TMPDIR run /usr/bin/python3 -B "$REPO/tests/e2e/report_page.py" "$PWD/f.html"
+    assert_success
+    assert_line --regexp '^command: raftkv-bench .*--html f.html$'
+    assert_line 'Answers and failures a second: in the chart'
+    assert_line 'Latency over time: in the chart'
+    assert_line 'Latency by percentile: in the chart'
+    assert_line 'complaints: 0'
     run ! grep -qE 'src=|href=|<script|https?:' f.html
     run bench -w put -n 10 --csv /nonexistent/f.csv
     assert_failure 2
