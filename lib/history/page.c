@@ -1,107 +1,42 @@
 /*
- * A history as a page: a row for each process, a bar for each operation from its call to its
- * return. Complete in itself: no scripts, nothing from elsewhere; a policy in its head sees to it.
- * Bars stand by the order of events, not by the clock, so that what matters is not crowded into a
- * pixel.
+ * A history as a page. A violation comes first: a sentence, and the few operations that show it.
+ * Then all that led up to it. A process has a row, an operation a bar from its call to its return.
+ * Bars stand by the order of events, not by the clock: each event is a line of a grid, and the
+ * browser moves the lines apart until every bar has room for its text.
  */
 #include <inttypes.h>
-#include <stdarg.h>
-#include <stdio.h>
 #include <string.h>
 
-#include "lib/base/hash.h"
+#include "lib/base/embed.h"
+#include "lib/base/html.h"
 #include "lib/base/mem.h"
 #include "lib/history/check_internal.h"
 #include "lib/history/proof.h"
 
-enum { BARS_MAX = 2000, EVENT_PX = 18, ROW_PX = 30, LABEL_PX = 110, TEXT_BYTES = 1 << 16 };
+EMBED(history_css, "lib/history/page.css");
 
-static const char head[] =
-    "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n"
-    "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; "
-    "style-src 'unsafe-inline'\">\n<title>";
-
-static const char style[] =
-    "</title>\n<style>\n"
-    "body{font:14px/1.4 sans-serif;margin:16px;color:#222;background:#fff}\n"
-    ".time{position:relative;border-top:1px solid #ccc}\n"
-    ".scroll{overflow-x:auto;padding-bottom:90px}\n"
-    ".row{position:absolute;left:0;right:0;height:30px;border-bottom:1px solid #eee}\n"
-    ".row b{position:sticky;left:0;background:#fff;padding:0 6px;font-weight:normal;color:#666;"
-    "line-height:30px;z-index:2}\n"
-    ".op{position:absolute;height:22px;box-sizing:border-box;border:1px solid "
-    "#999;border-radius:3px;"
-    "background:#e4e4e4;font-size:12px;line-height:20px;padding:0 3px;cursor:default}\n"
-    ".op>i{display:block;overflow:hidden;white-space:nowrap;font-style:normal}\n"
-    ".fits{background:#d3ecd3;border-color:#5a9a5a}\n"
-    ".unknown{border-right:3px dashed #999}\n"
-    ".shows{border:2px solid #b00;line-height:18px}\n"
-    ".impossible{background:#e02020;border-color:#800;color:#fff}\n"
-    ".op>span{display:none;position:fixed;bottom:12px;left:16px;max-width:90%;z-index:9;"
-    "background:#222;color:#fff;padding:6px 8px;border-radius:4px;white-space:pre-wrap;"
-    "line-height:1.4}\n"
-    ".op:hover,.op:focus{z-index:8}\n.op:hover>span,.op:focus>span{display:block}\n"
-    ".end{position:absolute;top:0;bottom:0;border-left:2px dashed #b00}\n"
-    ".legend span{display:inline-block;position:static;margin-right:14px}\n"
-    "</style></head><body>\n";
+enum { BARS_MAX = 2000, LISTED_MAX = 10000, ROWS_IN_SIGHT = 6, TEXT_BYTES = 1 << 16 };
 
 struct page {
+    FILE *out;
     const struct history_part *part;
-    const struct history_proof *proof; /* NULL: nothing is violated */
-    uint32_t *ops;                     /* those that are shown, in the order of their calls */
-    uint32_t count;
-    uint64_t *positions; /* of the shown events, sorted */
-    uint32_t position_count;
-    uint64_t *processes; /* sorted: a row each */
-    uint32_t process_count;
-    struct buf text; /* of one operation */
-    struct buf *out;
-    int code; /* of the first thing that did not fit */
+    const struct history_report *report;
+    const struct history_proof *proof;          /* NULL: nothing is violated */
+    const struct history_operation *impossible; /* NULL: none is known */
+    uint32_t until;                             /* the position where the page ends */
+    struct buf text;
 };
 
-static const struct history_operation *operation(const struct page *g, uint32_t i)
+struct grid {
+    uint64_t positions[2 * BARS_MAX], processes[BARS_MAX]; /* sorted */
+    uint32_t position_count, process_count;
+    uint32_t top; /* the process in the first row, by its place */
+};
+
+static const struct history_operation *operation(const struct page *g, uint32_t op)
 {
-    return &g->part->history->operations[g->ops[i]];
+    return &g->part->history->operations[op];
 }
-
-/* ---- writing ---- */
-
-static void put(struct page *g, const char *text)
-{
-    if (g->code == 0)
-        g->code = buf_append_str(g->out, text);
-}
-
-__attribute__((format(printf, 2, 3))) static void putf(struct page *g, const char *fmt, ...)
-{
-    char text[256];
-    va_list ap;
-    va_start(ap, fmt);
-    vsnprintf(text, sizeof(text), fmt, ap);
-    va_end(ap);
-    put(g, text);
-}
-
-/* What is not UTF-8 is shown as question marks. */
-static void put_escaped(struct page *g, const char *text)
-{
-    bool valid = utf8_valid(text, strlen(text));
-    for (; *text; text++) {
-        switch (*text) {
-        case '&': put(g, "&amp;"); break;
-        case '<': put(g, "&lt;"); break;
-        case '>': put(g, "&gt;"); break;
-        case '"': put(g, "&quot;"); break;
-        case '\'': put(g, "&#39;"); break;
-        default:
-            if (g->code == 0)
-                g->code = buf_append_byte(g->out, (uint8_t)*text < 0x80 || valid ? (uint8_t)*text
-                                                                                 : (uint8_t)'?');
-        }
-    }
-}
-
-/* ---- what is shown ---- */
 
 static bool in_proof(const struct page *g, uint32_t op)
 {
@@ -116,36 +51,145 @@ static bool in_proof(const struct page *g, uint32_t op)
     return g->proof && low < g->proof->count && g->proof->ops[low] == op;
 }
 
-/* The smallest set, and then what is nearest before the moment, and a few after it. */
-static void choose(struct page *g)
+/* Good until the next call. */
+static const char *text_of(struct page *g, const struct history_operation *op)
 {
-    const struct history_part *p = g->part;
-    uint32_t until = g->proof ? g->proof->until : HISTORY_NEVER;
-    uint32_t behind = 0, room = BARS_MAX, first_behind = p->count;
-    bool *chosen = mem_calloc(p->count + UINT64_C(1), sizeof(*chosen));
-    for (uint32_t i = p->count; i > 0 && room > 0; i--)
-        if (in_proof(g, p->ops[i - 1]) && room > BARS_MAX / 2) {
-            chosen[i - 1] = true;
-            room--;
-        }
-    while (first_behind > 0 && p->history->operations[p->ops[first_behind - 1]].call >= until)
-        first_behind--;
-    for (uint32_t i = first_behind; i < p->count && behind < BARS_MAX / 10 && room > 0; i++) {
-        chosen[i] = true;
-        behind++;
-        room--;
-    }
-    for (uint32_t i = first_behind; i > 0 && room > 0; i--)
-        if (!chosen[i - 1]) {
-            chosen[i - 1] = true;
-            room--;
-        }
-    g->ops = mem_alloc((p->count + UINT64_C(1)) * sizeof(*g->ops));
-    for (uint32_t i = 0; i < p->count; i++)
-        if (chosen[i])
-            g->ops[g->count++] = p->ops[i];
-    mem_free(chosen);
+    buf_clear(&g->text);
+    (void)history_operation_text(g->part->history, op, &g->text); /* it cuts what is long */
+    return (const char *)g->text.data;
 }
+
+static void put_operation(struct page *g, const struct history_operation *op)
+{
+    html_between(g->out, "<code>", text_of(g, op), "</code>");
+}
+
+/* Without its place in the log, and without the key if there is only one. */
+static void put_briefly(struct page *g, const struct history_operation *op)
+{
+    static const char no_key[] = " \"\"";
+    struct history_operation brief = *op;
+    bool keyless = g->part->key_count == 1 && op->kind != HISTORY_BATCH;
+    brief.version = brief.index = 0;
+    brief.key = keyless ? 0 : op->key;
+    const char *text = text_of(g, &brief), *key = keyless ? strstr(text, no_key) : NULL;
+    fputs("<code>", g->out);
+    if (key)
+        html_put_slice(g->out, slice_of(text, (size_t)(key - text)));
+    html_between(g->out, "", key ? key + strlen(no_key) : text, "</code>");
+}
+
+/* ---- the sentence ---- */
+
+/* Where the value that the impossible operation found can have come from. */
+struct source {
+    uint32_t value;
+    bool exists;   /* a write of it was called in time, or it is "absent" */
+    uint32_t over; /* the position by which all these writes had returned */
+};
+
+static uint32_t value_after(const struct history_operation *op)
+{
+    return op->kind == HISTORY_DELETE ? 0 : op->value;
+}
+
+static bool replaces_value(const struct history_operation *op)
+{
+    return op->kind == HISTORY_PUT || op->kind == HISTORY_CAS || op->kind == HISTORY_DELETE;
+}
+
+/* false: it found no single value, or values come about in other ways too. */
+static bool find_source(const struct page *g, struct source *s)
+{
+    const struct history_operation *bad = g->impossible;
+    *s = (struct source){.value = bad->kind == HISTORY_CAS ? bad->expect : bad->value};
+    s->exists = s->value == 0;
+    for (uint32_t i = 0; i < g->part->count; i++) {
+        const struct history_operation *op = operation(g, g->part->ops[i]);
+        if (op == bad || op->call > bad->ret || history_is_read(op))
+            continue;
+        if (!replaces_value(op))
+            return false;
+        if (op->key == bad->key && value_after(op) == s->value) {
+            s->exists = true;
+            s->over = op->ret > s->over ? op->ret : s->over;
+        }
+    }
+    return bad->kind == HISTORY_GET || bad->kind == HISTORY_CAS;
+}
+
+/* One that wrote or read a later value, and returned before the impossible one was called. */
+static const struct history_operation *find_witness(const struct page *g, const struct source *s)
+{
+    const struct history_operation *bad = g->impossible;
+    bool versions = g->report->method == METHOD_INDEX && bad->kind == HISTORY_GET && bad->version;
+    for (uint32_t i = g->proof->count; i-- > 0;) {
+        const struct history_operation *op = operation(g, g->proof->ops[i]);
+        bool later = op->call >= s->over || (versions && op->version > bad->version);
+        if ((replaces_value(op) || op->kind == HISTORY_GET) && op->key == bad->key &&
+            value_after(op) != s->value && later && op->ret < bad->call)
+            return op;
+    }
+    return NULL;
+}
+
+/* An append that a get lacks, though it had returned and nothing can have replaced it since. */
+static const struct history_operation *find_missed(const struct page *g)
+{
+    const struct history_operation *bad = g->impossible;
+    const struct intern *values = &g->part->history->values;
+    uint32_t replaced = 0;
+    if (bad->kind != HISTORY_GET)
+        return NULL;
+    for (uint32_t i = 0; i < g->part->count; i++) {
+        const struct history_operation *op = operation(g, g->part->ops[i]);
+        if (op->call < bad->ret && !history_is_read(op) && op->kind != HISTORY_APPEND)
+            replaced = op->ret > replaced ? op->ret : replaced;
+    }
+    struct slice read = bad->value ? intern_get(values, bad->value) : slice_str("");
+    for (uint32_t i = g->proof->count; i-- > 0;) {
+        const struct history_operation *op = operation(g, g->proof->ops[i]);
+        if (op->kind != HISTORY_APPEND || op->key != bad->key || op->value == 0 ||
+            op->call < replaced || op->ret > bad->call)
+            continue;
+        struct slice added = intern_get(values, op->value);
+        if (!memmem(read.data, read.len, added.data, added.len))
+            return op;
+    }
+    return NULL;
+}
+
+/* What the process of the impossible operation did, and if possible the operation that proves it. */
+static const char *diagnose(const struct page *g, const struct history_operation **witness)
+{
+    static const char otherwise[] = "got an answer that no order of the operations explains";
+    struct source source;
+    if (!find_source(g, &source)) {
+        *witness = find_missed(g);
+        return *witness ? "missed an append" : otherwise;
+    }
+    if (!source.exists)
+        return "saw a value that nobody had written by then";
+    *witness = find_witness(g, &source);
+    return *witness ? "saw a state that was already gone" : otherwise;
+}
+
+static void put_sentence(struct page *g)
+{
+    const struct history_operation *witness = NULL;
+    if (!g->impossible) {
+        fputs("No order of these operations explains all their answers", g->out);
+        return;
+    }
+    fprintf(g->out, "Process %" PRIu32 " %s: ", g->impossible->process, diagnose(g, &witness));
+    put_briefly(g, g->impossible);
+    if (!witness)
+        return;
+    fprintf(g->out, " began after process %" PRIu32 " had finished ", witness->process);
+    put_briefly(g, witness);
+}
+
+/* ---- bars ---- */
 
 static uint32_t sort_unique(uint64_t *numbers, uint32_t count)
 {
@@ -157,21 +201,6 @@ static uint32_t sort_unique(uint64_t *numbers, uint32_t count)
             numbers[n++] = numbers[i];
     mem_free(spare);
     return n;
-}
-
-static void lay_out(struct page *g)
-{
-    g->positions = mem_alloc((g->count * UINT64_C(2) + 1) * sizeof(*g->positions));
-    g->processes = mem_alloc((g->count + UINT64_C(1)) * sizeof(*g->processes));
-    for (uint32_t i = 0; i < g->count; i++) {
-        const struct history_operation *op = operation(g, i);
-        g->positions[g->position_count++] = op->call;
-        if (op->ret != HISTORY_NEVER)
-            g->positions[g->position_count++] = op->ret;
-        g->processes[g->process_count++] = op->process;
-    }
-    g->position_count = sort_unique(g->positions, g->position_count);
-    g->process_count = sort_unique(g->processes, g->process_count);
 }
 
 /* How many of the sorted numbers are smaller. */
@@ -188,119 +217,193 @@ static uint32_t rank_of(const uint64_t *numbers, uint32_t count, uint64_t n)
     return low;
 }
 
-/* ---- bars ---- */
-
-static uint32_t x_of(const struct page *g, uint32_t position)
+static void lay_out(const struct page *g, const uint32_t *ops, uint32_t count, struct grid *grid)
 {
-    return LABEL_PX + rank_of(g->positions, g->position_count, position) * EVENT_PX;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct history_operation *op = operation(g, ops[i]);
+        grid->positions[grid->position_count++] = op->call;
+        if (op->ret < g->until)
+            grid->positions[grid->position_count++] = op->ret;
+        grid->processes[i] = op->process;
+    }
+    grid->position_count = sort_unique(grid->positions, grid->position_count);
+    grid->process_count = sort_unique(grid->processes, count);
+    if (g->impossible && grid->process_count > ROWS_IN_SIGHT)
+        grid->top = rank_of(grid->processes, grid->process_count, g->impossible->process);
+}
+
+/* Grid lines count from 1, and the first column has the names. */
+static uint32_t column_of(const struct grid *grid, uint32_t position)
+{
+    return 2 + rank_of(grid->positions, grid->position_count, position);
+}
+
+static uint32_t row_of(const struct grid *grid, uint64_t process)
+{
+    uint32_t place = rank_of(grid->processes, grid->process_count, process);
+    return 1 + (place < grid->top ? place + grid->process_count : place) - grid->top;
 }
 
 static void put_details(struct page *g, const struct history_operation *op)
 {
-    buf_clear(&g->text);
-    if (history_operation_text(g->part->history, op, &g->text) != 0)
-        (void)buf_append_str(&g->text, "…");
-    put(g, "<span>");
-    put_escaped(g, (const char *)g->text.data);
-    putf(g, "\nprocess %" PRIu32 ", called in line %" PRIu32, op->process, op->call_line);
+    fputs("<span>", g->out);
+    put_operation(g, op);
+    fprintf(g->out, "\nprocess %" PRIu32 ", called in line %" PRIu32, op->process, op->call_line);
     if (op->call_ns)
-        putf(g, " at %" PRIu64 " ns", op->call_ns);
+        fprintf(g->out, " at %" PRIu64 " ns", op->call_ns);
     if (op->outcome == HISTORY_UNKNOWN)
-        put(g, "\nnever returned, or did not know");
+        fputs("\nnever returned, or did not know", g->out);
     else
-        putf(g, "\nreturned in line %" PRIu32, op->return_line);
+        fprintf(g->out, "\nreturned in line %" PRIu32, op->return_line);
     if (op->outcome != HISTORY_UNKNOWN && op->return_ns)
-        putf(g, " at %" PRIu64 " ns", op->return_ns);
-    put(g, "</span>");
+        fprintf(g->out, " at %" PRIu64 " ns", op->return_ns);
+    fputs("</span>", g->out);
 }
 
-static void put_bar(struct page *g, uint32_t i)
+/* The bar of the first of `ops`. One without an end gives way to the next of its process. */
+static void put_bar(struct page *g, const struct grid *grid, const uint32_t *ops, uint32_t count)
 {
-    const struct history_operation *op = operation(g, i);
-    bool unknown = op->ret == HISTORY_NEVER;
-    uint32_t until = g->proof ? g->proof->until : HISTORY_NEVER;
-    uint32_t x = x_of(g, op->call);
-    uint32_t end = unknown ? LABEL_PX + (g->position_count + 1) * EVENT_PX : x_of(g, op->ret);
-    uint32_t row = rank_of(g->processes, g->process_count, op->process);
-    bool impossible = g->proof && g->ops[i] == g->proof->breaks;
-    bool fits = !impossible && (unknown ? op->call : op->ret) < until;
-    putf(g,
-         "<div class=\"op%s%s%s%s\" tabindex=\"0\" data-line=\"%" PRIu32 "\" style=\"left:%" PRIu32
-         "px;width:%" PRIu32 "px;top:%" PRIu32 "px\"><i>",
-         unknown ? " unknown" : "", fits ? " fits" : "", in_proof(g, g->ops[i]) ? " shows" : "",
-         impossible ? " impossible" : "", op->call_line, x, end > x ? end - x : EVENT_PX / 2,
-         row * ROW_PX + 4);
-    put(g, history_kind_name(op->kind));
-    put(g, "</i>");
+    const struct history_operation *op = operation(g, ops[0]);
+    bool open = op->ret >= g->until;
+    bool judged = g->impossible || g->report->verdict == VERDICT_LINEARIZABLE;
+    uint32_t end = op->ret;
+    for (uint32_t i = 1; i < count && end == HISTORY_NEVER; i++)
+        if (operation(g, ops[i])->process == op->process)
+            end = operation(g, ops[i])->call;
+    fprintf(g->out,
+            "<div class=\"op%s%s%s\" tabindex=\"0\" data-line=\"%" PRIu32
+            "\" style=\"grid-area:%" PRIu32 "/%" PRIu32 "/auto/%" PRIu32 "\">",
+            op->ret == HISTORY_NEVER ? " unknown" : "", in_proof(g, ops[0]) ? " shows" : "",
+            op == g->impossible ? " impossible"
+            : open              ? " open"
+            : judged            ? " fits"
+                                : "",
+            op->call_line, row_of(grid, op->process), column_of(grid, op->call),
+            column_of(grid, end));
+    put_briefly(g, op);
     put_details(g, op);
-    put(g, "</div>\n");
+    fputs("</div>\n", g->out);
 }
 
-static void put_time_line(struct page *g)
+static void put_bars(struct page *g, const char *name, const uint32_t *ops, uint32_t count)
 {
-    uint32_t width = LABEL_PX + (g->position_count + 3) * EVENT_PX;
-    putf(g,
-         "<div class=\"scroll\"><div class=\"time\" style=\"height:%" PRIu32 "px;width:%" PRIu32
-         "px\">\n",
-         g->process_count * ROW_PX, width);
-    for (uint32_t row = 0; row < g->process_count; row++)
-        putf(g, "<div class=\"row\" style=\"top:%" PRIu32 "px\"><b>process %" PRIu64 "</b></div>\n",
-             row * ROW_PX, g->processes[row]);
-    if (g->proof && g->proof->breaks != HISTORY_NO_ID)
-        putf(g, "<div class=\"end\" style=\"left:%" PRIu32 "px\"></div>\n",
-             x_of(g, g->proof->until - 1));
-    for (uint32_t i = 0; i < g->count; i++)
-        put_bar(g, i);
-    put(g, "</div></div>\n");
+    struct grid *grid = mem_zalloc(sizeof(*grid));
+    lay_out(g, ops, count, grid);
+    fprintf(g->out,
+            "<div class=\"scroll%s\"><div class=\"time %s\" style=\"grid-template-columns:"
+            "var(--names) repeat(%" PRIu32 ",auto)%s\">\n",
+            g->proof ? " from-end" : "", name, grid->position_count - (g->impossible != NULL),
+            g->impossible ? " 1rem" : "");
+    for (uint32_t i = 0; i < grid->process_count; i++)
+        fprintf(g->out,
+                "<div class=\"row\" style=\"grid-row:%" PRIu32 "\"><b>%" PRIu64 "</b></div>\n",
+                row_of(grid, grid->processes[i]), grid->processes[i]);
+    for (uint32_t i = 0; i < count; i++)
+        put_bar(g, grid, ops + i, count - i);
+    if (g->impossible)
+        fprintf(g->out, "<div class=\"end\" style=\"grid-area:1/-2/%" PRIu32 "\"></div>\n",
+                grid->process_count + 1);
+    fputs("</div></div>\n", g->out);
+    mem_free(grid);
 }
 
-/* ---- around them ---- */
-
-static void put_summary(struct page *g, const struct history_report *report, const char *title)
+/* Draws the last operations before the end of the page, and the impossible one however early it was
+ * called. Returns how many. */
+static uint32_t put_last(struct page *g, const char *name, const uint32_t *ops, uint32_t count)
 {
-    put(g, "<h1>");
-    put_escaped(g, title);
-    put(g, "</h1>\n<p id=\"result\">");
+    uint32_t chosen[BARS_MAX], first = BARS_MAX;
+    uint32_t room = BARS_MAX - (g->impossible != NULL);
+    for (uint32_t i = count; i-- > 0;) {
+        const struct history_operation *op = operation(g, ops[i]);
+        if (op == g->impossible || (room > 0 && op->call < g->until)) {
+            chosen[--first] = ops[i];
+            room -= op != g->impossible;
+        }
+    }
+    put_bars(g, name, chosen + first, BARS_MAX - first);
+    return BARS_MAX - first;
+}
+
+/* ---- sections ---- */
+
+static void put_violation(struct page *g)
+{
+    const struct history_proof *proof = g->proof;
+    fputs("<section><p class=\"lead\" id=\"why\">", g->out);
+    put_sentence(g);
+    fputs(".</p>\n", g->out);
+    put_last(g, "proof", proof->ops, proof->count);
+    fprintf(g->out,
+            "<p class=\"dim\">Time runs to the right. Each operation must seem to take effect at "
+            "one moment within its bar%s, and there are no such moments for these.",
+            g->report->method == METHOD_INDEX ? ", in the order of the log" : "");
+    if (g->impossible)
+        fputs(" Up to the dashed line the history is linearizable.", g->out);
+    fprintf(g->out,
+            "</p>\n<details%s><summary>%s that shows it: %" PRIu32 " operation%s</summary>\n"
+            "<table><tr><th>line<th>process<th>operation</tr>\n",
+            proof->count <= ROWS_IN_SIGHT ? " open" : "",
+            proof->smallest ? "The smallest set" : "A set", proof->count,
+            proof->count == 1 ? "" : "s");
+    for (uint32_t i = 0; i < proof->count && i < LISTED_MAX; i++) {
+        const struct history_operation *op = operation(g, proof->ops[i]);
+        fprintf(g->out, "<tr><td>%" PRIu32 "<td>%" PRIu32 "<td class=\"long%s", op->call_line,
+                op->process, op == g->impossible ? " bad\">✗ " : "\">");
+        put_operation(g, op);
+        fputs("</tr>\n", g->out);
+    }
+    fprintf(g->out, "</table>%s<p class=\"dim\">In the whole history, the method “%s” noticed",
+            proof->count > LISTED_MAX ? "<p>… --json has the rest.</p>" : "",
+            history_method_name(g->report->method));
+    html_between(g->out, ": ", g->report->why, ".</p></details></section>\n");
+}
+
+static void put_part(struct page *g)
+{
     buf_clear(&g->text);
     (void)history_part_text(g->part, &g->text);
-    put_escaped(g, (const char *)g->text.data);
-    switch (report->verdict) {
-    case VERDICT_VIOLATED:
-        putf(g, ": not linearizable, by %s: ", history_method_name(report->method));
-        put_escaped(g, report->why);
-        break;
-    case VERDICT_LINEARIZABLE: put(g, ": linearizable, as is the whole history"); break;
-    default: put(g, ": inconclusive, nothing is violated so far"); break;
-    }
-    putf(g, "</p>\n<p>%" PRIu32 " of its %" PRIu32 " operations are shown. ", g->count,
-         g->part->count);
-    if (g->proof && g->proof->breaks != HISTORY_NO_ID)
-        put(g, "The dashed line ends the longest prefix that is linearizable: with the return that "
-               "stands there it is no longer.");
-    put(g, "</p>\n<p class=\"legend\"><span class=\"op fits\">in the linearizable prefix</span>");
+    html_between(g->out, "<section><h2>What happened to ", (const char *)g->text.data,
+                 g->impossible ? " until then</h2>\n" : "</h2>\n");
+    fputs("<p class=\"legend\"><span class=\"op fits\">linearizable so far</span>", g->out);
     if (g->proof)
-        put(g, "<span class=\"op impossible\">its return is impossible</span>"
-               "<span class=\"op shows\">of the smallest set that shows it</span>"
-               "<span class=\"op\">not over at that moment</span>");
-    put(g, "<span class=\"op unknown\">outcome unknown</span></p>\n");
+        fputs("<span class=\"op shows\">shows the violation</span>"
+              "<span class=\"op impossible\">impossible</span>"
+              "<span class=\"op open\">still under way</span>",
+              g->out);
+    fputs("<span class=\"op open unknown\">outcome unknown</span></p>\n", g->out);
+    uint32_t shown = put_last(g, "all", g->part->ops, g->part->count);
+    fprintf(g->out,
+            "<p class=\"dim\">%" PRIu32 " of %" PRIu32 " operations are shown%s. "
+            "Point at a bar or tap it for details.</p></section>\n",
+            shown, g->part->count, g->proof ? "" : ", from the largest part of the history");
 }
 
 int history_page(const struct history_part *p, const struct history_report *report,
                  const struct history_proof *proof, const char *title, struct buf *out)
 {
-    struct page g = {.part = p, .proof = proof, .out = out};
+    static const struct html_page heads[] = {
+        [VERDICT_LINEARIZABLE] = {.verdict = "linearizable", .tone = HTML_GOOD},
+        [VERDICT_VIOLATED] = {.verdict = "not linearizable", .tone = HTML_BAD},
+        [VERDICT_OPEN] = {.verdict = "inconclusive", .tone = HTML_UNSURE},
+        [VERDICT_UNFIT] = {.verdict = "inconclusive", .tone = HTML_UNSURE},
+    };
+    struct html_page head = heads[report->verdict];
+    struct html_draft draft;
+    struct page g = {.part = p, .report = report, .proof = proof, .until = HISTORY_NEVER};
+    if (proof && proof->breaks != HISTORY_NO_ID) {
+        g.impossible = operation(&g, proof->breaks);
+        g.until = proof->until;
+    }
+    g.out = html_draft_open(&draft);
     buf_init(&g.text, TEXT_BYTES);
-    choose(&g);
-    lay_out(&g);
-    put(&g, head);
-    put_escaped(&g, title);
-    put(&g, style);
-    put_summary(&g, report, title);
-    put_time_line(&g);
-    put(&g, "</body></html>\n");
+    head.title = basename(title);
+    head.style = history_css;
+    html_begin(g.out, &head);
+    if (proof)
+        put_violation(&g);
+    if (!proof || proof->count < p->count)
+        put_part(&g);
+    html_end(g.out);
     buf_release(&g.text);
-    mem_free(g.ops);
-    mem_free(g.positions);
-    mem_free(g.processes);
-    return g.code;
+    return html_draft_append(&draft, out);
 }

@@ -3,27 +3,32 @@
 import sys
 
 from selenium.webdriver.common.action_chains import ActionChains
-from selenium.webdriver.common.by import By
 
-from chromium import page
+from report_page import find, on_phone, report, rgb, right, texts
 
-with page(sys.argv[1]) as browser:
-    bars = browser.find_elements(By.CSS_SELECTOR, ".op[data-line]")
-    counts = [len(browser.find_elements(By.CSS_SELECTOR, f".{kind}[data-line]"))
-              for kind in ("fits", "shows")]
-    print(f"bars {len(bars)}, fits {counts[0]}, shows {counts[1]}")
+with report(sys.argv[1]) as browser:
+    print(*texts(browser, "#why"))
+    print("proof:", "; ".join(texts(browser, ".proof .op > code")))
+    bars = find(browser, ".all .op")
+    print(f"bars {len(bars)}, fits {len(find(browser, '.all .fits'))}, "
+          f"shows {len(find(browser, '.all .shows'))}")
+    assert browser.execute_script(
+        "return [...document.querySelectorAll('.op')].every(b => b.scrollWidth <= b.clientWidth)"
+    ), "a text is wider than its bar"
 
-    bad = browser.find_element(By.CSS_SELECTOR, ".impossible[data-line]")
-    red, green, blue = (int(part) for part in
-                        bad.value_of_css_property("background-color").split("(")[1].rstrip(")")
-                        .split(",")[:3])
-    others = [bar for bar in bars if bar != bad]
-    right = all(bar.rect["x"] + bar.rect["width"] <= bad.rect["x"] for bar in others)
+    bad, = find(browser, ".all .impossible")
+    red, green, blue = rgb(bad)
+    last = all(right(bar.rect) <= bad.rect["x"] for bar in bars[-10:] if bar != bad)
     print(f"impossible: line {bad.get_attribute('data-line')}, "
           f"{'red' if red > 180 and green < 80 and blue < 80 else 'not red'}, "
-          f"{'right of all that returned before' if right else 'in the wrong place'}")
+          f"{'right of all that returned before' if last else 'in the wrong place'}")
 
-    details = bad.find_element(By.TAG_NAME, "span")
+    details, = find(bad, "span")
     print("hidden before:", not details.is_displayed())
     ActionChains(browser).move_to_element(bad).perform()
     print(details.text)
+
+    on_phone(browser)
+    places = [bar.rect for bar in find(browser, ".time .impossible")]
+    assert places[0]["y"] < 750 and all(0 <= p["x"] and right(p) <= 390 for p in places), \
+        f"the page does not open at the violation: {places}"

@@ -1,0 +1,44 @@
+# raftkv-check history --html: the sentence that explains a violation, and the page of a long history.
+# shellcheck disable=SC2030,SC2031,SC2154
+load helper
+
+setup() {
+    cd "$BATS_TEST_TMPDIR" || return
+}
+
+# Operations one after the other, each a word PROCESS:OP[:VALUE[:END]], into page.html.
+page_of() {
+    printf '%s\n' "$@" | jq -cR 'split(":") as [$p, $op, $value, $how] | {process: ($p | tonumber), $op, key: "k"} |
+        . + {type: "invoke"} + if $op == "get" or $value == null then {} else {$value} end,
+        . + {type: ($how // "ok")} + if $op == "get" then {$value} else {} end' >history.json
+    "$RAFTKV_TEST_BIN/raftkv-check" history --html page.html history.json
+}
+
+@test "history page: the sentence says what went wrong, and no more than is known" {
+    local operations want
+    while IFS='|' read -r operations want; do
+        # shellcheck disable=SC2086
+        run page_of $operations
+        assert_failure 9
+        run sed -n '/id="why"/ { s/<[^>]*>//g; s/&quot;//g; s/&gt;/>/g; p }' page.html
+        assert_output "Process 2 $want."
+    done <<'END'
+1:put:a 2:get|saw a state that was already gone: get -> absent began after process 1 had finished put a
+1:put:a 3:delete 2:get:a|saw a state that was already gone: get -> a began after process 3 had finished delete
+1:put:a 1:put:b:info 3:get:b 2:get:a|saw a state that was already gone: get -> a began after process 3 had finished get -> b
+1:put:a 2:get:b 1:put:b|saw a value that nobody had written by then: get -> b
+1:append:a 3:append:b 2:get:a|missed an append: get -> a began after process 3 had finished append b
+1:append:a 3:append:b 2:get:ba|got an answer that no order of the operations explains: get -> ba
+END
+}
+
+@test "history page: a long history opens at its violation, on a phone too" {
+    run page_of '1:put:<i>' 3:put:{1..3000} '2:get:<i>' 3:put:{a..z}
+    assert_failure 9
+    HOME=$PWD run /usr/bin/python3 -B "$REPO/tests/e2e/history_page.py" "$PWD/page.html"
+    assert_success
+    assert_line 'result: not linearizable'
+    assert_line --regexp '^proof: put "<i>"; put "[0-9]+"; get -> "<i>"$'
+    assert_line --partial 'bars 2000, fits 1999'
+    assert_line 'complaints: 0'
+}
