@@ -15,9 +15,11 @@
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 #include "lib/base/text_file.h"
+#include "lib/scenario/page.h"
 #include "lib/scenario/scenario.h"
 
-static bool rewrite, verbose;
+static bool rewrite, verbose, play;
+static const char *page_path;
 
 static const struct opt options[] = {
     {
@@ -32,6 +34,19 @@ static const struct opt options[] = {
         .type = OPT_FLAG,
         .value = &verbose,
         .help = "print each script with what is decided in it",
+    },
+    {
+        .name = "play",
+        .type = OPT_FLAG,
+        .value = &play,
+        .help = "step through the script, and try commands of your own",
+    },
+    {
+        .name = "html",
+        .type = OPT_STRING,
+        .value = &page_path,
+        .argument = "FILE",
+        .help = "write a page that draws the messages as arrows",
     },
 };
 
@@ -141,6 +156,152 @@ static int run_script(const char *path, struct totals *totals, struct err *err)
     return code;
 }
 
+/* ---- --play and --html ---- */
+
+struct audience {
+    struct scenario_page *page; /* NULL: none */
+    struct buf state;           /* the table that was printed last */
+    char *typed;                /* getline's */
+    size_t typed_room;
+    bool runs_on; /* without asking */
+};
+
+static void print_indented(struct slice lines, const char *indent)
+{
+    for (size_t i = 0; i < lines.len; i++)
+        printf("%s%c", i == 0 || lines.data[i - 1] == '\n' ? indent : "", lines.data[i]);
+}
+
+static void on_prose(void *argument, struct slice lines)
+{
+    struct audience *a = argument;
+    if (a->page)
+        scenario_page_prose(a->page, lines);
+    if (play)
+        printf("%.*s%s", (int)lines.len, (const char *)lines.data,
+               lines.data[lines.len - 1] == '\n' ? "" : "\n");
+}
+
+static void on_step(void *argument, const struct scenario_step *step)
+{
+    struct audience *a = argument;
+    if (a->page)
+        scenario_page_step(a->page, step);
+    if (!play)
+        return;
+    printf("%.*s\n", (int)step->command.len, (const char *)step->command.data);
+    print_indented(step->said, "    ");
+    if (step->prepares)
+        return;
+    if (!step->tabulates && slice_compare(step->state, slice_of(a->state.data, a->state.len)) != 0)
+        print_indented(step->state, "    | ");
+    buf_clear(&a->state);
+    (void)buf_append(&a->state, step->state.data, step->state.len);
+}
+
+static const char *on_ask(void *argument, struct slice next, const char *complaint)
+{
+    struct audience *a = argument;
+    if (a->runs_on)
+        return "";
+    fflush(stdout);
+    if (complaint)
+        fprintf(stderr, "%s\n", complaint);
+    if (isatty(STDIN_FILENO))
+        fprintf(stderr, "[Enter: %.*s%s] ", (int)next.len, (const char *)next.data,
+                next.len > 0 ? "" : "the end");
+    a->runs_on = getline(&a->typed, &a->typed_room, stdin) < 0;
+    if (a->runs_on)
+        return "";
+    a->typed[strcspn(a->typed, "\r\n")] = '\0';
+    a->runs_on = strcmp(a->typed, "c") == 0;
+    return a->runs_on ? "" : strcmp(a->typed, "q") == 0 ? NULL : a->typed;
+}
+
+/* Takes `page` and `fd`. */
+static int write_page(struct scenario_page *page, int fd, struct err *err)
+{
+    struct buf text;
+    buf_init(&text, SCENARIO_PAGE_BYTES);
+    int code = scenario_page_finish(page, &text);
+    if (code != 0)
+        err_set(err, code, "the page would have more than %d bytes", SCENARIO_PAGE_BYTES);
+    else if (write_all(fd, &text) != 0)
+        code = err_errno(err, ERR_IO, errno, "cannot write %s", page_path);
+    if (close(fd) != 0 && code == 0)
+        code = err_errno(err, ERR_IO, errno, "cannot write %s", page_path);
+    buf_release(&text);
+    return code;
+}
+
+static int perform(const char *path, struct slice text, struct scenario_result *result,
+                   struct err *err)
+{
+    int fd = page_path ? open(page_path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666) : -1;
+    if (page_path && fd < 0)
+        return err_errno(err, ERR_USAGE, errno, "cannot write %s", page_path);
+    struct audience a = {.page = page_path ? scenario_page_new(path) : NULL};
+    struct scenario_viewer viewer = {on_prose, on_step, play ? on_ask : NULL, &a};
+    buf_init(&a.state, SCENARIO_FILE_BYTES);
+    if (play && isatty(STDIN_FILENO))
+        fputs("Enter runs the next command, c all the rest, q quits. Or type a command of\n"
+              "raftkv-scenario(7), such as: messages, crash NODE, run 2s\n\n",
+              stderr);
+    int code = scenario_play(path, text, &viewer, result, err);
+    int written = a.page ? write_page(a.page, fd, err) : 0;
+    buf_release(&a.state);
+    free(a.typed);
+    return written != 0 ? written : code;
+}
+
+/* What is expected does not count here. A rehearsal finds a mistake in the script before anybody
+ * has stepped up to it, and before a page is overwritten. */
+static int show_script(const char *path)
+{
+    struct buf text;
+    struct scenario_result rehearsal, result;
+    struct err err;
+    scenario_result_init(&rehearsal);
+    scenario_result_init(&result);
+    int code = read_file(path, &text, &err);
+    if (code == 0)
+        code = scenario_run(path, slice_of(text.data, text.len), &rehearsal, &err);
+    if (code == 0)
+        code = perform(path, slice_of(text.data, text.len), &result, &err);
+    if (code == 0 && page_path)
+        printf("%s: %" PRIu32 " %s drawn\n", page_path, result.commands,
+               result.commands == 1 ? "command" : "commands");
+    int status = result.breach[0] != '\0' ? EXIT_VIOLATED : EXIT_DONE;
+    if (status == EXIT_VIOLATED)
+        printf("%s\n", result.breach);
+    buf_release(&text);
+    scenario_result_release(&rehearsal);
+    scenario_result_release(&result);
+    return code != 0 ? command_failed(&scenario_command, &err) : status;
+}
+
+static bool same_file(const char *one, const char *other)
+{
+    struct stat a, b;
+    return stat(one, &a) == 0 && stat(other, &b) == 0 && a.st_dev == b.st_dev &&
+           a.st_ino == b.st_ino;
+}
+
+static int run_shown(int count, const char *const *paths)
+{
+    const char *option = play ? "--play" : "--html";
+    if (count > 1)
+        return command_usage(&scenario_command, "%s shows one FILE, not %d", option, count);
+    if (rewrite || verbose)
+        return command_usage(&scenario_command, "%s and %s exclude each other", option,
+                             rewrite ? "--rewrite" : "--verbose");
+    if (page_path && same_file(page_path, paths[0]))
+        return command_usage(&scenario_command, "--html would overwrite the script");
+    return show_script(paths[0]);
+}
+
+/* ---- the command ---- */
+
 static int run_scenario(int count, const char *const *paths);
 
 const struct program_command scenario_command = {
@@ -159,6 +320,8 @@ static int run_scenario(int count, const char *const *paths)
 {
     struct totals totals = {0};
     int status = EXIT_DONE;
+    if (play || page_path)
+        return run_shown(count, paths);
     for (int i = 0; i < count; i++) {
         struct err err;
         if (run_script(paths[i], &totals, &err) == 0)

@@ -107,7 +107,7 @@ struct cluster_node {
 
 struct cluster;
 
-/* Who watches. Both may be NULL. */
+/* Who watches. Each may be NULL. */
 struct cluster_observer {
     /* Something does not hold. `fatal`: nothing that comes after makes sense; verbs do nothing
      * from then on. */
@@ -116,6 +116,8 @@ struct cluster_observer {
      * start. `status` is what raft_step said of the event. */
     void (*stepped)(void *argument, struct cluster *c, raft_id id, const struct raft_event *event,
                     int status);
+    /* A message is about to be given to its receiver, or the network has lost it. */
+    void (*carried)(void *argument, const struct raft_message *m, bool lost);
     void *argument;
 };
 

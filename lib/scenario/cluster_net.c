@@ -34,6 +34,12 @@ static bool lost(const struct cluster *c, const struct raft_message *m)
            (m->type == RAFT_PRE_VOTE && c->favoured && m->from != c->favoured);
 }
 
+static void tell_carried(const struct cluster *c, const struct raft_message *m, bool is_lost)
+{
+    if (c->observer.carried)
+        c->observer.carried(c->observer.argument, m, is_lost);
+}
+
 static void enqueue(struct cluster *c, struct cluster_packet packet)
 {
     if (c->packet_count == c->packet_room) {
@@ -73,6 +79,8 @@ void cluster_send(struct cluster *c, struct cluster_node *n, const struct raft_m
     bool unlucky = c->loss_percent > 0 && prng_chance(&c->prng, c->loss_percent, 100);
     if (m->type == RAFT_SEND_SNAPSHOT || (!lost(c, m) && !unlucky))
         enqueue(c, packet);
+    else
+        tell_carried(c, m, true);
 }
 
 /* ---- delivering ---- */
@@ -119,6 +127,7 @@ void cluster_note_waiting(struct cluster *c, struct cluster_node *n, struct raft
 static void deliver_snapshot(struct cluster *c, const struct raft_message *m)
 {
     struct cluster_node *sender = &c->nodes[m->from], *n = &c->nodes[m->to];
+    tell_carried(c, m, !sender->raft || lost(c, m) || !n->raft);
     if (!sender->raft)
         return;
     if (lost(c, m) || !n->raft || raft_term_current(n->raft) > m->term) {
@@ -147,6 +156,7 @@ void cluster_deliver(struct cluster *c, struct cluster_packet packet)
         deliver_snapshot(c, &packet.m);
         return;
     }
+    tell_carried(c, &packet.m, !n->raft);
     if (!n->raft)
         return;
     cluster_note_waiting(c, n, &packet.m);
@@ -270,8 +280,10 @@ void cluster_settle(struct cluster *c)
         }
         struct cluster_packet packet;
         dequeue(c, i, &packet);
-        if (is_lost && packet.m.type != RAFT_SEND_SNAPSHOT)
+        if (is_lost && packet.m.type != RAFT_SEND_SNAPSHOT) {
+            tell_carried(c, &packet.m, true);
             continue;
+        }
         cluster_deliver(c, packet);
         if (++delivered > SETTLE_MAX) {
             cluster_end(c, "the messages never come to an end: %s",

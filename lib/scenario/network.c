@@ -15,6 +15,7 @@ void scenario_deliver_all(struct scenario *s, const struct scenario_command *c)
 static void lose(struct scenario *s, const struct cluster_packet *packet)
 {
     const struct raft_message *m = &packet->m;
+    scenario_carried(s, m, true);
     scenario_show_message(s, "lost: ", m);
     if (m->type == RAFT_SEND_SNAPSHOT && s->cluster->nodes[m->from].raft)
         cluster_snapshot_sent(s->cluster, m->from, m->to, false, 0);

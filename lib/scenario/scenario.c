@@ -18,11 +18,10 @@ struct reader {
     uint32_t line; /* number of the last one taken */
 };
 
-/* The next line with its newline, left where it is; empty: the end. */
-static struct slice peek(const struct reader *r)
+struct slice scenario_first_line(struct slice text)
 {
-    const uint8_t *end = r->rest.len > 0 ? memchr(r->rest.data, '\n', r->rest.len) : NULL;
-    return slice_of(r->rest.data, end ? (size_t)(end - r->rest.data) + 1 : r->rest.len);
+    const uint8_t *end = text.len > 0 ? memchr(text.data, '\n', text.len) : NULL;
+    return slice_of(text.data, end ? (size_t)(end - text.data) + 1 : text.len);
 }
 
 static void take(struct reader *r, struct slice line)
@@ -31,7 +30,7 @@ static void take(struct reader *r, struct slice line)
     r->line++;
 }
 
-static struct slice trim(struct slice line)
+struct slice scenario_trim(struct slice line)
 {
     while (line.len > 0 && isspace(line.data[line.len - 1]))
         line.len--;
@@ -44,7 +43,8 @@ static struct slice trim(struct slice line)
 
 static bool is_indented(struct slice line)
 {
-    return line.len > 0 && (line.data[0] == ' ' || line.data[0] == '\t') && trim(line).len > 0;
+    return line.len > 0 && (line.data[0] == ' ' || line.data[0] == '\t') &&
+           scenario_trim(line).len > 0;
 }
 
 /* ---- one command ---- */
@@ -54,8 +54,8 @@ static int take_expected(struct reader *r, struct buf *raw, struct buf *expected
 {
     struct slice line;
     int code = 0;
-    while (code == 0 && is_indented(line = peek(r))) {
-        struct slice text = trim(line);
+    while (code == 0 && is_indented(line = scenario_first_line(r->rest))) {
+        struct slice text = scenario_trim(line);
         take(r, line);
         code = buf_append(raw, line.data, line.len);
         if (code == 0)
@@ -86,7 +86,7 @@ static int append_indented(struct buf *out, const struct buf *lines)
 static void note_difference(struct scenario *s, struct slice command, const struct buf *expected)
 {
     struct scenario_result *result = s->result;
-    struct slice text = trim(command);
+    struct slice text = scenario_trim(command);
     if (result->differences++ == 0)
         (void)buf_printf(&result->diff, "--- %s\n+++ what was decided\n", s->file);
     (void)buf_printf(&result->diff, "@@ %s:%" PRIu32 ": %.*s\n", s->file, s->line, (int)text.len,
@@ -96,7 +96,7 @@ static void note_difference(struct scenario *s, struct slice command, const stru
 }
 
 /* After the end of a cluster nothing is run until the next one begins. */
-static void run(struct scenario *s, const struct scenario_command *command)
+void scenario_run_command(struct scenario *s, const struct scenario_command *command)
 {
     buf_clear(&s->out);
     s->line = command->line;
@@ -115,7 +115,14 @@ static int finish_command(struct scenario *s, const struct scenario_command *com
         return err_set(err, ERR_BAD_REQUEST,
                        "%s:%" PRIu32 ": nothing is expected of what is done quietly", s->file,
                        command->line + 1);
-    run(s, command);
+    if (!command->verb->prepares)
+        scenario_pause(s, scenario_trim(line));
+    if (s->quit)
+        return 0;
+    if (s->viewer)
+        scenario_play_command(s, command, scenario_trim(line));
+    else
+        scenario_run_command(s, command);
     bool same = command->quietly || slice_compare(slice_of(expected->data, expected->len),
                                                   slice_of(s->out.data, s->out.len)) == 0;
     if (same)
@@ -130,7 +137,7 @@ static int run_command(struct scenario *s, struct reader *r, struct slice line, 
     struct buf raw, expected;
     buf_init(&raw, SCENARIO_FILE_BYTES + 1);
     buf_init(&expected, SCENARIO_FILE_BYTES + 1);
-    int code = scenario_parse(s->names, r->line, trim(line), command, err);
+    int code = scenario_parse(s->names, r->line, scenario_trim(line), command, err);
     if (code == 0)
         code = take_expected(r, &raw, &expected);
     if (code == 0)
@@ -143,24 +150,36 @@ static int run_command(struct scenario *s, struct reader *r, struct slice line, 
 
 /* ---- the file ---- */
 
+static void tell_prose(const struct scenario *s, const uint8_t *from, const uint8_t *to)
+{
+    if (s->viewer && from != to)
+        s->viewer->prose(s->viewer->argument, slice_of(from, (size_t)(to - from)));
+}
+
 static int run_lines(struct scenario *s, struct slice text, struct err *err)
 {
     struct reader r = {.rest = text};
-    while (r.rest.len > 0) {
-        struct slice line = peek(&r);
+    const uint8_t *prose = text.data;
+    while (r.rest.len > 0 && !s->quit) {
+        struct slice line = scenario_first_line(r.rest);
         take(&r, line);
         if (is_indented(line))
             return err_set(err, ERR_BAD_REQUEST, "%s:%" PRIu32 ": no command stands above this",
                            s->file, r.line);
         int code = buf_append(&s->result->text, line.data, line.len);
-        if (code == 0 && trim(line).len > 0 && line.data[0] != '#')
+        if (code == 0 && scenario_trim(line).len > 0 && line.data[0] != '#') {
+            tell_prose(s, prose, line.data);
             code = run_command(s, &r, line, err);
+            prose = r.rest.data;
+        }
         if (code == ERR_TOO_LARGE)
             return err_set(err, ERR_BAD_REQUEST, "%s:%" PRIu32 ": the file becomes too large",
                            s->file, r.line);
         if (code != 0)
             return code;
     }
+    tell_prose(s, prose, r.rest.data);
+    scenario_pause(s, slice_str(""));
     return 0;
 }
 
@@ -180,7 +199,13 @@ void scenario_result_release(struct scenario_result *result)
 int scenario_run(const char *file, struct slice text, struct scenario_result *result,
                  struct err *err)
 {
-    struct scenario s = {.file = file, .result = result};
+    return scenario_play(file, text, NULL, result, err);
+}
+
+int scenario_play(const char *file, struct slice text, const struct scenario_viewer *viewer,
+                  struct scenario_result *result, struct err *err)
+{
+    struct scenario s = {.file = file, .result = result, .viewer = viewer};
     if (text.len > SCENARIO_FILE_BYTES)
         return err_set(err, ERR_BAD_REQUEST, "%s: a script has %d bytes at most", file,
                        SCENARIO_FILE_BYTES);

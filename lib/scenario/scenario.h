@@ -30,6 +30,8 @@ enum {
     SCENARIO_FILE_BYTES = 1 << 20,
     SCENARIO_OUTPUT_BYTES = 8 << 20, /* of a file as it would be rewritten, and of a difference */
     SCENARIO_BREACH_BYTES = 320,
+    SCENARIO_MESSAGES_MAX = 400, /* of a step */
+    SCENARIO_FIELDS_BYTES = 128,
 };
 
 struct scenario_result {
@@ -47,5 +49,45 @@ void scenario_result_release(struct scenario_result *result);
  * ERR_TOO_LARGE. */
 int scenario_run(const char *file, struct slice text, struct scenario_result *result,
                  struct err *err);
+
+/* ---- with an audience ---- */
+
+/* A message that arrived, or was lost. */
+struct scenario_message {
+    uint32_t from, to; /* ids */
+    const char *type;
+    char fields[SCENARIO_FIELDS_BYTES]; /* "term 2, granted" */
+    bool reply, heartbeat, lost;
+    size_t said_from, said_to; /* the part of `said` that its receiver decided */
+};
+
+/* A command that has run. */
+struct scenario_step {
+    struct slice command;
+    bool quietly;
+    bool begins;        /* a cluster */
+    bool prepares;      /* nothing has happened in it yet */
+    bool tabulates;     /* it is `state` */
+    struct slice said;  /* what it brought about, a line each */
+    struct slice state; /* the table of `state` after it */
+    const struct cluster *cluster;
+    struct scenario_message messages[SCENARIO_MESSAGES_MAX];
+    uint32_t message_count;
+    uint64_t left_out; /* idle heartbeats of a long step, and messages that found no room */
+};
+
+struct scenario_viewer {
+    void (*prose)(void *argument, struct slice lines); /* comments and empty lines, as they stand */
+    void (*step)(void *argument, const struct scenario_step *step);
+    /* May be NULL. Called before the command `next`, and at the end with an empty one. Returns a
+     * command to run first, "" to go on, or NULL to stop. `complaint` says why the last answer was
+     * refused, or is NULL. */
+    const char *(*ask)(void *argument, struct slice next, const char *complaint);
+    void *argument;
+};
+
+/* As scenario_run, and tells the viewer. */
+int scenario_play(const char *file, struct slice text, const struct scenario_viewer *viewer,
+                  struct scenario_result *result, struct err *err);
 
 #endif

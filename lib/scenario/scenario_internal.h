@@ -122,6 +122,12 @@ struct scenario {
     const struct scenario_command *proposal;
     struct scenario_value *values;
     uint32_t value_count;
+
+    const struct scenario_viewer *viewer; /* NULL: nobody looks */
+    struct scenario_step *step;           /* of the command that runs, for the viewer */
+    struct scenario_message *carried;     /* the last of its messages; NULL: that was left out */
+    uint32_t typed;                       /* commands of the viewer so far */
+    bool quit;
 };
 
 /* A line of what the command that runs has brought about. */
@@ -131,6 +137,21 @@ void scenario_put(struct scenario *s, const char *fmt, ...) __attribute__((forma
 const char *scenario_name(const struct scenario *s, raft_id id); /* "nobody" for 0 */
 struct cluster_observer scenario_observer(struct scenario *s);
 
+/* ---- scenario.c ---- */
+
+struct slice scenario_first_line(struct slice text); /* with its newline */
+struct slice scenario_trim(struct slice line);
+void scenario_run_command(struct scenario *s, const struct scenario_command *command);
+
+/* ---- play.c ---- */
+
+void scenario_carried(void *argument, const struct raft_message *m, bool lost);
+/* Runs it, and tells the viewer. */
+void scenario_play_command(struct scenario *s, const struct scenario_command *command,
+                           struct slice text);
+/* Runs the viewer's commands until it goes on, or quits. */
+void scenario_pause(struct scenario *s, struct slice next);
+
 /* ---- show.c ---- */
 
 void scenario_show_state(struct scenario *s, const struct scenario_command *command);
@@ -139,6 +160,8 @@ void scenario_show_applied(struct scenario *s, const struct scenario_command *co
 void scenario_show_configuration(struct scenario *s, const struct scenario_command *command);
 void scenario_show_progress(struct scenario *s, const struct scenario_command *command);
 void scenario_show_messages(struct scenario *s, const struct scenario_command *command);
+/* "term 2, after (3,2), 1 entry, commit 3" */
+void scenario_put_fields(struct scenario *s, const struct raft_message *m);
 /* "a -> b append: term 2, after (3,2), 1 entry, commit 3" */
 void scenario_show_message(struct scenario *s, const char *before, const struct raft_message *m);
 

@@ -197,8 +197,9 @@ static void put_append(struct scenario *s, const struct raft_message *m)
     scenario_put(s, ", commit %" PRIu64, m->commit);
 }
 
-static void put_body(struct scenario *s, const struct raft_message *m)
+void scenario_put_fields(struct scenario *s, const struct raft_message *m)
 {
+    scenario_put(s, "term %" PRIu64, m->term);
     switch (m->type) {
     case RAFT_PRE_VOTE:
     case RAFT_VOTE:
@@ -235,9 +236,9 @@ static void put_body(struct scenario *s, const struct raft_message *m)
 
 void scenario_show_message(struct scenario *s, const char *before, const struct raft_message *m)
 {
-    scenario_put(s, "%s%s -> %s %s: term %" PRIu64, before, scenario_name(s, m->from),
-                 scenario_name(s, m->to), raft_message_name(m->type), m->term);
-    put_body(s, m);
+    scenario_put(s, "%s%s -> %s %s: ", before, scenario_name(s, m->from), scenario_name(s, m->to),
+                 raft_message_name(m->type));
+    scenario_put_fields(s, m);
     scenario_put(s, "\n");
 }
 

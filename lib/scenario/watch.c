@@ -146,6 +146,8 @@ static void stepped(void *argument, struct cluster *c, raft_id id, const struct 
         scenario_say(s, "%s: commit index is %" PRIu64, scenario_name(s, id), commit);
     s->commit[id] = commit;
     tell_reads(s, n);
+    if (event->type == RAFT_MESSAGE && s->carried)
+        s->carried->said_to = s->out.len;
     for (uint32_t i = 0; i < n->update.message_count; i++)
         s->heartbeats += n->update.messages[i].type == RAFT_HEARTBEAT;
 }
@@ -162,5 +164,6 @@ static void breached(void *argument, const char *text, bool fatal)
 
 struct cluster_observer scenario_observer(struct scenario *s)
 {
-    return (struct cluster_observer){.breached = breached, .stepped = stepped, .argument = s};
+    return (struct cluster_observer){
+        .breached = breached, .stepped = stepped, .carried = scenario_carried, .argument = s};
 }

@@ -221,3 +221,83 @@ END
     assert_equal "$status" 70
     [[ $stderr == 'raftkv-check: cannot write the output: '* ]]
 }
+
+own_script() {
+    printf '%s\n' '# <b>Mine</b>' '#' '# <script>x</script> & ü' 'cluster a b c' 'log c terms 1' 'cut a > c' \
+        'timeout a' 'deliver a b' 'deliver b a' 'drop a b' '# The end.' >own.txt
+}
+
+@test "--play: Enter runs one command, q quits, c or the end of the input runs the rest" {
+    own_script
+    run scenario --play own.txt <<<$'\n\nq'
+    assert_success
+    assert_line '    a: asks who would vote for us in term 2, log to (1,1)'
+    assert_line --regexp '^    \| a +pre_candidate +1 '
+    refute_line 'deliver a b'
+    run scenario --play own.txt <<<$'c\nq'
+    assert_success
+    assert_line '# The end.'
+    assert_output "$(scenario --play own.txt </dev/null)"
+    assert_output "$(scenario --play - <own.txt)"
+}
+
+@test "--play: typed commands change the course, and wrong ones change nothing" {
+    own_script
+    run scenario --play own.txt <<<'crash b'
+    assert_success
+    assert_line '    lost: a -> b pre_vote: term 2, log to (1,1)'
+    run --separate-stderr scenario --play own.txt <<<$'crash z\ncluster x\nlog a terms 1 2\nquietly'
+    assert_success
+    assert_output "$(scenario --play own.txt </dev/null)"
+    [[ $stderr == *"no node is called 'z'"*'only the script'*'before anything happens'* ]]
+    echo 'cluster a b c' >bare.txt
+    run scenario --play bare.txt <<<$'elect b\npropose b x'
+    assert_line '    b: proposes x as entry 3 of term 2'
+}
+
+@test "--html: arrows from sender to receiver, with what was decided; comments stay text" {
+    own_script
+    scenario --html "it's.html" own.txt
+    HOME=$BATS_TEST_TMPDIR run /usr/bin/python3 -B "$REPO/tests/e2e/scenario_page.py" "$PWD/it's.html"
+    assert_success
+    assert_line 'title: <b>Mine</b>'
+    assert_line "command: raftkv-check scenario --html 'it'\\''s.html' own.txt"
+    assert_line 'a -x c pre_vote | lost: term 2, log to (1,1)'
+    assert_line "a -> b pre_vote | term 2, log to (1,1) | b: a's log (1,1) would do in term 2: pre-vote granted"
+    assert_line --partial 'b -> a pre_vote_reply | term 2, granted | a: as pre_candidate: b grants'
+    assert_line 'a -x b vote | lost: term 2, log to (1,1)'
+    assert_line 'roles: follower follower follower pre-candidate candidate'
+    assert_line 'prose: <script>x</script> & ü The end.'
+    assert_line 'complaints: 0'
+}
+
+@test "--play and --html: every script, with sanitizers; a minute of heartbeats is counted, not drawn" {
+    local file
+    printf '%s\n' 'cluster a b c' 'elect a' 'run 60s' >long.txt
+    for file in "$REPO"/tests/scenarios/*.txt long.txt; do
+        "$RAFTKV_TEST_BIN/raftkv-check" scenario --play --html page.html "$file" </dev/null >played
+        grep -q 'class="arrow' page.html
+        run ! grep -vxFf played "$file"
+    done
+    grep -qE 'Not drawn: 2[0-9]{3} more heartbeats' page.html
+}
+
+@test "--play and --html: what cannot be shown is refused, and no file is harmed" {
+    local args want
+    echo kept >page.html
+    printf '%s\n' 'cluster a' 'state' 'fly a' >wrong.txt
+    while IFS='|' read -r args want; do
+        # shellcheck disable=SC2086
+        run --separate-stderr scenario $args </dev/null
+        assert_usage "$want"
+    done <<'END'
+--play figure-7.txt changed.txt|--play shows one FILE, not 2
+--html page.html --rewrite changed.txt|--html and --rewrite exclude each other
+--html ./changed.txt changed.txt|would overwrite the script
+--play --html no/page.html changed.txt|cannot write no/page.html
+--play --html page.html wrong.txt|wrong.txt:3: no command is called 'fly'
+END
+    [ "$(cat page.html)" = kept ]
+    run scenario --html /dev/full changed.txt
+    assert_failure 70
+}
