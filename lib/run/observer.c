@@ -13,16 +13,13 @@
 #include "lib/net/http_client.h"
 #include "lib/net/loop.h"
 
-enum { EVERY_US = 20000, TIMEOUT_MS = 400, REPLY_BYTES_MAX = 64 << 10, LEADERS_MAX = 4096 };
+enum { EVERY_US = 20000, TIMEOUT_MS = 400, REPLY_BYTES_MAX = 64 << 10, LEADERS_MAX = 16384 };
 
 struct asked {
     struct observer *observer;
     unsigned place;
-    bool waits; /* for a reply */
-};
-
-struct first_seen {
-    uint64_t term, at_us;
+    bool waits;                  /* for a reply */
+    struct observer_leader *led; /* the last time that it led; NULL */
 };
 
 struct observer {
@@ -36,7 +33,7 @@ struct observer {
     struct asked asked[FLEET_NODES_MAX];
     pthread_mutex_t lock; /* of all below */
     struct observer_view view;
-    struct first_seen seen[LEADERS_MAX]; /* terms grow */
+    struct observer_leader seen[LEADERS_MAX];
     unsigned seen_count;
 };
 
@@ -83,9 +80,14 @@ static void note_leader(struct observer *o, unsigned place, const struct answer 
         o->view.led_us = now;
         memcpy(o->view.leader, a->name, sizeof(o->view.leader));
     }
-    uint64_t last = o->seen_count ? o->seen[o->seen_count - 1].term : 0;
-    if (a->ready && a->term > last && o->seen_count < LEADERS_MAX)
-        o->seen[o->seen_count++] = (struct first_seen){a->term, now};
+    struct observer_leader *led = o->asked[place].led;
+    if (led && led->term == a->term && now - led->to_us < TIMEOUT_MS * UINT64_C(1000)) {
+        led->to_us = now;
+    } else if (a->ready && o->seen_count < LEADERS_MAX) {
+        led = o->asked[place].led = &o->seen[o->seen_count++];
+        *led = (struct observer_leader){.term = a->term, .from_us = now, .to_us = now};
+        memcpy(led->name, a->name, sizeof(led->name));
+    }
     pthread_mutex_unlock(&o->lock);
 }
 
@@ -211,8 +213,26 @@ uint64_t observer_leader_after(struct observer *o, uint64_t term)
 {
     uint64_t at = 0;
     pthread_mutex_lock(&o->lock);
-    for (unsigned i = o->seen_count; i-- > 0 && o->seen[i].term > term;)
-        at = o->seen[i].at_us;
+    for (unsigned i = 0; i < o->seen_count && at == 0; i++)
+        if (o->seen[i].term > term)
+            at = o->seen[i].from_us;
     pthread_mutex_unlock(&o->lock);
     return at;
+}
+
+struct observer_leader *observer_leaders(struct observer *o, uint64_t began_us, size_t *count)
+{
+    pthread_mutex_lock(&o->lock);
+    struct observer_leader *leaders = mem_calloc(o->seen_count + 1u, sizeof(*leaders));
+    *count = 0;
+    for (unsigned i = 0; i < o->seen_count; i++) {
+        struct observer_leader led = o->seen[i];
+        if (led.to_us < began_us)
+            continue;
+        led.from_us = led.from_us > began_us ? led.from_us - began_us : 0;
+        led.to_us -= began_us;
+        leaders[(*count)++] = led;
+    }
+    pthread_mutex_unlock(&o->lock);
+    return leaders;
 }
