@@ -3,7 +3,7 @@
 # requires that the test named with it finds it, for the reason named with it. First the same tests
 # must hold on the source as it is.
 #
-#     BUGS="18 54"     only those classes or patches (18, 07a, 07a-majority-of-the-union)
+#     BUGS="18 54"     only those classes or patches (18, 07a, 07a-majority-of-the-union), each with its story
 #     JOBS=2           bugs at a time
 #     BUILD=build      below it: museum/ for the copies, reports/museum.txt for the table
 #     SECONDS_MAX=120  for one run of a test
@@ -141,6 +141,15 @@ count_events() {
     echo "$found"
 }
 
+# What a test said, from where it names the failure; or else its end.
+excerpt() { # FILE EXPECT
+    if failing_lines "$1" | grep -aqF -- "$2"; then
+        failing_lines "$1" | grep -aF -m 1 -B 4 -A 24 -- "$2"
+    else
+        failing_lines "$1" | tail -n 12
+    fi | grep -avE '^1\.\.[0-9]+$'
+}
+
 # Runs COMMAND in the tree where we are, and says what came of it.
 catch() { # COMMAND EXPECT
     local words status began ran events seed output=$room/$name.out
@@ -164,6 +173,11 @@ catch() { # COMMAND EXPECT
         status=caught
     fi
     row "$status" "${events:--}" "${seed:--}" $built $ran "$1" "$2"
+    {
+        printf '\nThe test "%s" holds without the bug. With it: %s.\n' "$1" "$status"
+        [ "$2 $status" != 'runs for ever caught' ] || echo '    It never ends.'
+        excerpt "$output" "$2" | sed 's/^/    /'
+    } >>"$room/$name.told.out"
 }
 
 one() { # PATCH
@@ -326,5 +340,39 @@ table() {
         }'
 }
 
-table | tee "$report"
-exit "${PIPESTATUS[0]}"
+paragraph() { # HEADING TEXT
+    printf '\n%s\n' "$1"
+    fold -s -w 76 <<<"$2" | sed 's/ *$//; s/^/    /'
+}
+
+story() { # PATCH
+    local name script
+    name=$(basename "$1" .patch)
+    printf '\n==== Bug %s: %s\n' "${name%%-*}" "$(sed -n "s/^${name:0:2}\t//p" "$museum/classes.tsv")"
+    paragraph 'What goes wrong' "$(header "$1" Bug)"
+    paragraph 'Who had it' "$(header "$1" Origin)"
+    script=$(header "$1" Caught-by | sed -n 's/^scenario //p' | head -n 1)
+    if [ -n "$script" ]; then
+        printf '\nThe situation\n'
+        sed -nE '/^#/!q; s/^#$//p; s/^# /    /p' "$top/$script"
+    fi
+    printf '\nThe change that puts it back (- is right, + is wrong)\n'
+    sed -nE '/^--- /,$ { /^--- /d; s|^\+\+\+ b/||; s/^@@.*/  …/; s/^/    /p }' "$1"
+    if [ -e "$room/$name.told.out" ]; then
+        cat "$room/$name.told.out"
+    else
+        paragraph "It $(cut -f 2 "$room/results/$name")" "$(tail -n 12 "$room/$name.out")"
+    fi
+    [ -z "$script" ] ||
+        printf '\nTo step through it without the bug\n    raftkv-check scenario --play %s\n' "$script"
+}
+
+table >"$report"
+status=$?
+if [ -z "${BUGS:-}" ]; then
+    cat "$report"
+else
+    for patch in "${chosen[@]}"; do story "$patch"; done
+    tail -n 2 "$report"
+fi
+exit $status
