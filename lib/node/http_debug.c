@@ -42,8 +42,11 @@ static void put_command(const struct entry *e, struct buf *out)
     buf_printf(out, ",\"op\":\"%s\",\"keys\":%u,\"key_bytes\":%zu,",
                first.op == COMMAND_PUT ? "put" : "delete",
                c.op == COMMAND_BATCH ? c.write_count : 1, first.key.len);
-    if (first.key.len > DEBUG_KEY_BYTES)
+    if (first.key.len > DEBUG_KEY_BYTES) {
         first.key.len = DEBUG_KEY_BYTES;
+        for (int i = 0; i < 3 && (first.key.data[first.key.len] & 0xC0) == 0x80; i++)
+            first.key.len--; /* not inside a character: text stays text */
+    }
     json_bytes_member("key", first.key, out);
 }
 
@@ -175,14 +178,15 @@ static void put_progress(const struct node *n, const struct raft *raft, struct b
     static const char *const states[] = {"probe", "pipeline", "snapshot"};
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
     uint32_t count = raft_progress(raft, views);
+    const struct raft_configuration *c = &replica_membership(n->replica)->configuration;
     buf_append_str(out, ",\"progress\":[");
     for (const struct raft_progress_view *v = views; v < views + count; v++) {
         put_comma(out);
         buf_printf(out,
                    "{\"name\":\"%s\",\"state\":\"%s\",\"match\":%" PRIu64 ",\"next\":%" PRIu64
-                   ",\"inflight\":%u,\"contact_us\":%" PRIu64 "}",
+                   ",\"inflight\":%u,\"contact_us\":%" PRIu64 ",\"role\":\"%s\"}",
                    node_member_name(n, v->id), states[v->state], v->match, v->next, v->inflight,
-                   v->last_contact_us);
+                   v->last_contact_us, member_role(c, &(struct raft_member){.flags = v->flags}));
     }
     buf_append_str(out, "],");
 }

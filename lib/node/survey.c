@@ -46,7 +46,7 @@ struct respondent {
 struct round {
     struct node *node;
     const struct subject *subject;
-    struct respondent respondents[RAFT_MEMBERS_MAX]; /* in the order of the configuration */
+    struct respondent respondents[RAFT_MEMBERS_MAX];
     struct http_request *waiters[SURVEY_WAITERS];
     size_t waiter_count; /* 0: no round runs */
     struct loop_timer *patience;
@@ -59,6 +59,25 @@ struct survey {
     struct round rounds[SUBJECTS];
     unsigned relays;
 };
+
+/* Its own, or one that nobody needs any more; NULL while former members owe answers in all those. */
+static struct respondent *respondent_for(struct round *o, raft_id id)
+{
+    const struct raft_configuration *c = &replica_membership(o->node->replica)->configuration;
+    struct respondent *spare = NULL;
+    for (struct respondent *p = o->respondents; p < o->respondents + RAFT_MEMBERS_MAX; p++) {
+        if (p->id == id)
+            return p;
+        if (p->pending_us == 0 && !raft_configuration_find(c, p->id))
+            spare = p;
+    }
+    if (spare) {
+        spare->id = id;
+        spare->trouble.code = 0;
+        buf_clear(&spare->view);
+    }
+    return spare;
+}
 
 /* ---- the answer ---- */
 
@@ -74,12 +93,12 @@ static void put_member(struct round *o, const struct member_address *a, const ch
         buf_printf(out, ",\"asked_us\":%" PRIu64 ",\"view\":", clock_now_us());
         o->subject->here(o->node, out);
         buf_printf(out, ",\"answered_us\":%" PRIu64, clock_now_us());
-    } else if (p->id == a->id && p->view.len > 0 &&
+    } else if (p && p->view.len > 0 &&
                (clock_now_us() - p->answered_us) / 1000 < SURVEY_TIMEOUT_MS) {
         buf_printf(out, ",\"asked_us\":%" PRIu64 ",\"view\":%s,\"answered_us\":%" PRIu64,
                    p->asked_us, (const char *)p->view.data, p->answered_us);
     } else {
-        bool known = p->id == a->id && p->trouble.code != 0;
+        bool known = p && p->trouble.code != 0;
         buf_append_str(out, ",\"view\":null,");
         json_bytes_member("error", slice_str(known ? p->trouble.text : "no answer yet"), out);
     }
@@ -98,14 +117,14 @@ static void make_answer(struct round *o)
     for (uint32_t i = 0; c && i < c->count; i++) {
         buf_append_str(&o->answer, i > 0 ? "," : "");
         put_member(o, node_address(n, c->members[i].id), member_role(c, &c->members[i]),
-                   &o->respondents[i]);
+                   respondent_for(o, c->members[i].id));
     }
     if (!c || !raft_configuration_find(c, n->id)) {
         struct member_address self = {.id = n->id};
         snprintf(self.name, sizeof(self.name), "%s", n->options.name);
         snprintf(self.url, sizeof(self.url), "%s", n->options.advertise);
         buf_append_str(&o->answer, c && c->count > 0 ? "," : "");
-        put_member(o, &self, "none", &(struct respondent){0});
+        put_member(o, &self, "none", NULL);
     }
     o->ended_us = clock_now_us();
     buf_printf(&o->answer, "],\"now_us\":%" PRIu64 "}", o->ended_us);
@@ -180,11 +199,11 @@ static void view_came(void *respondent, const struct http_result *result)
     round_look(p->round);
 }
 
-static void ask(struct respondent *p, raft_id id)
+static void ask(struct respondent *p)
 {
     const struct node *n = p->round->node;
     char url[LIMIT_URL_BYTES + 32];
-    snprintf(url, sizeof(url), "%s%s", node_address(n, id)->url, p->round->subject->path);
+    snprintf(url, sizeof(url), "%s%s", node_address(n, p->id)->url, p->round->subject->path);
     struct http_call call = {.method = HTTP_GET,
                              .url = url,
                              .headers = &(struct http_header){"RaftKV-Cluster", n->header_cluster},
@@ -192,11 +211,6 @@ static void ask(struct respondent *p, raft_id id)
                              .timeout_ms = SURVEY_TIMEOUT_MS,
                              .reply_max = SURVEY_VIEW_BYTES,
                              .idempotent = true};
-    if (p->id != id) {
-        p->id = id;
-        p->trouble.code = 0;
-        buf_clear(&p->view);
-    }
     p->pending_us = clock_now_us();
     http_client_call(n->survey->client, &call, view_came, p);
 }
@@ -207,9 +221,11 @@ static void round_begin(struct round *o)
     const struct membership *m = n->replica ? replica_membership(n->replica) : NULL;
     o->begun_us = clock_now_us();
     loop_timer_at(o->patience, o->begun_us + SURVEY_PATIENCE_US);
-    for (uint32_t i = 0; m && i < m->configuration.count; i++)
-        if (m->addresses[i].id != n->id && o->respondents[i].pending_us == 0)
-            ask(&o->respondents[i], m->addresses[i].id);
+    for (uint32_t i = 0; m && i < m->configuration.count; i++) {
+        struct respondent *p = respondent_for(o, m->addresses[i].id);
+        if (p && p->id != n->id && p->pending_us == 0)
+            ask(p);
+    }
     round_look(o);
 }
 

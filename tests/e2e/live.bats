@@ -24,12 +24,29 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     NODE_PROGRAM=$RAFTKV_TEST_BIN/raftkv-node start_cluster 3
     put node1 'a%FF' value
     wait_until 30 surveyed node1 '[.members[].view.entries[] | select(.key_base64 == "Yf8=")] | length == 3'
+    put node1 "$(printf '%%E2%%82%%AC%.0s' {1..14})" value
+    wait_until 30 surveyed node1 'any(.members[].view.entries[]?; .key == "€" * 13 and .key_bytes == 42)'
     http GET node1 /debug/cluster/trace
     holds 'any(.members[].view.decisions[]?; .kind == "STARTS")'
     pause_node node2
     kill_node node3
     wait_until 30 surveyed node1 '[.members[] | select(.view == null and .error != null).name] | sort == ["node2", "node3"]'
     stop_node node1 # while it waits for node2
+}
+
+@test "the removal of a member that hangs hides no other" {
+    local names
+    start_cluster 3 --election-timeout 2s
+    http GET node1 /debug/cluster
+    mapfile -t names < <(jq -r '.members[].name' <<<"$http_body")
+    ctl leader transfer "${names[2]}"
+    wait_until 30 surveyed "${names[2]}" 'all(.members[]; .view.leader == $name)' --arg name "${names[2]}"
+    pause_node "${names[0]}"
+    wait_until 30 surveyed "${names[2]}" '.members[0].answered_us < .members[1].asked_us' # a question is out
+    http DELETE "${names[2]}" "/members/${names[0]}"
+    wait_until 30 surveyed "${names[2]}" '.members | length == 2'
+    holds '.members[0].error != "no answer yet"'
+    kill_node "${names[0]}"
 }
 
 @test "all who look share one round of questions" {

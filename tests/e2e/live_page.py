@@ -113,6 +113,8 @@ def learner():
     sees("#logs .entry", rf"entry {lost}, term \d+, applied, no-op", "title")
     picture("cut-off")
     picture("phone", 360, "dark")
+    browser.execute_script("render(true); $('story').style.height = '8rem'")  # still follows when it shrinks
+    until(lambda: browser.execute_script("const s = $('story'); return s.scrollHeight - s.scrollTop - s.clientHeight < 2"))
     press("Heal all")
     sees("#story", f"{old} throws away its entry {lost}")
     sees("#outcome", "Not done|Unknown whether")
@@ -125,6 +127,30 @@ def learner():
     press("Heal all")
     leader()
 
+    me = sees("#where", r"seen from (\w+)")[1]  # removed, and does not learn of it
+    press("Cut off", me)
+    at = find(f"[aria-label={leader(2)}] a").get_attribute("href")
+    urllib.request.urlopen(urllib.request.Request(f"{at}members/{me}", method="DELETE")).close()
+    sees("#headline", f"with 2 of 2 voters.* {me}, which serves this page, is not among")
+
+
+def rare_moments():
+    """What takes hours to come, or is over too soon to be caught, is handed to the page's functions."""
+    got = browser.execute_script("""
+        const times = (...decisions) => storyLines(decisions.map(([at, kind, a]) =>
+            ({...tellDecision('a', {kind, peer: 'b', term: 2, numbers: [a]}), at})), false).map(line => line.times);
+        const member = (name, role, view, error) => ({id: name, name, role, error, view: {...EMPTY_VIEW, ...view}});
+        const joint = [member('a', 'voter', {state: 'leader'}), member('b', 'voter'),
+            member('c', 'outgoing', {}, 'gone'), member('d', 'incoming', {}, 'gone')];
+        const frame = (at, commit, error) => ({at, members: [member('a', 'voter', {state: 'leader', commit}, error)]});
+        const back = frame(250, 9000);
+        new Recording().compare(frame(0, 5, 'gone'), back);
+        return {stalls: times([1, 'STALLED', 1], [2, 'STALLED', 0], [3, 'STALLED', 1]),
+            asks: times(...[0, 1000, 3600000].map(at => [at, 'PRE_VOTE_STARTS', 3])),
+            joint: headline(joint, joint[0])[1], commits: String(back.load.commits)};""")
+    assert got == {"stalls": [1, 1, 1], "asks": [2, 1], "commits": "NaN",
+                   "joint": "a leads term 0, with 2 of 3 voters. A majority is 2, so no more may fail."}, got
+
 
 def operator():
     """Without faults. The argument is the pid of the node that serves the page."""
@@ -134,10 +160,12 @@ def operator():
     for key, value in odd.items():
         kv("PUT", key, value)
     leader()
+    rare_moments()
     assert not texts("#members button, #experiments button")
     press("List")
     until(lambda: len(texts("#keys button")) == len(odd))
     assert {markup.decode(), r"a\xE2\x80\xAEb"} < set(texts("#keys button"))
+    sees("#keys caption", r"As of .* \d\d:\d\d")
     sees("#logs", "put </script><img")
     for i, key in enumerate(sorted(odd)):  # what is opened and written again stays the same
         browser.find_elements(By.CSS_SELECTOR, "#keys button")[i].send_keys(Keys.ENTER)

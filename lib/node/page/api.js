@@ -7,7 +7,7 @@
  *     key_bytes: number}} Entry
  * @typedef {{number: number, at_us: number, term: number, decision: string, kind: string,
  *     peer: string, numbers: number[]}} Decision
- * @typedef {{name: string, state: string, match: number, contact_us?: number}} Progress
+ * @typedef {{name: string, state: string, match: number, contact_us?: number, role?: string}} Progress
  * @typedef {{id: number, kind: string}} Fault
  * @typedef {[number, number][]} Waits
  * @typedef {typeof EMPTY_VIEW} View

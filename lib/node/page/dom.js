@@ -79,6 +79,9 @@ const rounded = n => Number(n.toPrecision(3)).toLocaleString('en');
 /** @param {number} ms */
 const duration = ms => ms < 1000 ? `${rounded(ms)} ms` : `${rounded(ms / 1000)} s`;
 
+/** @param {number} n @param {string} noun */
+const counted = (n, noun) => `${n} ${noun}${n === 1 ? '' : 's'}`;
+
 /** @param {number} first @param {number} last */
 const entryRange = (first, last) => first === last ? `entry ${last}` : `entries ${first} to ${last}`;
 

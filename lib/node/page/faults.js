@@ -7,7 +7,7 @@ const FAULTS = {
     isolate: {label: 'Cut off', state: 'cut off',
         why: 'It runs on and clients reach it, but no message gets through between it and other members.'},
     'fsync-delay': {label: 'Slow', state: 'slowed down',
-        why: 'Its disk takes long for each write. A majority of quicker members commits without it.',
+        why: 'Its disk takes long for each write. Commits wait for it only if no majority is quicker.',
         // Two such writes in a row are no stall yet.
         fields: view => ({file: 'raft.db', delay_ms: Math.ceil(view.election_timeout_ms * 0.4)})},
 };
@@ -47,6 +47,8 @@ const EXPERIMENTS = {
     async 'Stop the leader'() {
         const leader = leaderNow();
         await inflict(leader, 'pause');
+        if (tally(membersNow(), m => m.id !== leader.id && connected(m)).spare < 0)
+            return `Without ${leader.name} no majority is left, so nobody can be elected until a member is back.`;
         return `${leader.name} sends no more heartbeats: watch the timers of the others run out. The election itself takes a few milliseconds. Replay shows it slowly.`;
     },
     async 'Write to a cut-off leader'() {

@@ -27,12 +27,13 @@ async function listKeys(cursor) {
         return;
     listing = page;
     $('more').disabled = !listing.next;
-    show('keys', listing.items.length === 0 ? el('caption', {class: 'dim'}, page.failure || 'No such keys.')
-        : el('tr', {}, ['Key', 'Value', 'Version'].map(name => el('th', {}, name))),
-    listing.items.map((item, i) => el('tr', {},
-        el('td', {}, button(escaped(item, 'key', KEY_SHOWN), 'open', i)),
-        el('td', {}, escaped(item, 'value', KEY_SHOWN)),
-        el('td', {}, String(item.version)))));
+    const found = listing.items.length > 0, when = new Date().toString().slice(4, 24);
+    show('keys', el('caption', {class: 'dim'}, page.failure || (!found && 'No such keys.'), ` As of ${when}; List asks again.`),
+        found && el('tr', {}, ['Key', 'Value', 'Version'].map(name => el('th', {}, name))),
+        listing.items.map((item, i) => el('tr', {},
+            el('td', {}, button(escaped(item, 'key', KEY_SHOWN), 'open', i)),
+            el('td', {}, escaped(item, 'value', KEY_SHOWN)),
+            el('td', {}, String(item.version)))));
 }
 
 /** Into the editor, with escapes where its fields would hide or change a byte.

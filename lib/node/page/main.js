@@ -8,6 +8,7 @@ let recording = new Recording();
 let cursor = LIVE;
 let replay = 0; // its timer
 let unanswered = false;
+let storyEnd = 0; // where the list was scrolled to its end: a change of its size must not end the following
 
 const membersNow = () => lastOf(recording.frames).members;
 const selfNow = () => membersNow().filter(m => m.id === recording.self)[0];
@@ -27,7 +28,7 @@ const sentence = ({what, why}) => [el('b', {}, what), ' ', el('span', {class: 'd
 
 /** @param {boolean} moved the cursor has, and the list follows it */
 function showStory(moved) {
-    const list = $('story'), atEnd = list.scrollTop + list.clientHeight >= list.scrollHeight - 40;
+    const list = $('story'), atEnd = list.scrollTop >= Math.min(storyEnd, list.scrollHeight - list.clientHeight) - 40;
     const all = story(), past = all.filter(line => line.happening.at <= cursor).length;
     const lines = all.slice(Math.max(past - STORY_LINES, 0), past + STORY_LINES);
     // The steps reach every line, so the tab key need not.
@@ -35,19 +36,22 @@ function showStory(moved) {
         el('button', {'data-do': 'seek', 'data-with': h.at, tabindex: -1, 'aria-current': String(h.at === cursor)},
             el('time', {}, timeOfDay(h.at, true)), el('span', {}, sentence(h), times > 1 && ` (${times} times)`)))));
     const next = list.querySelector('.future');
-    if (moved && next instanceof HTMLElement)
+    storyEnd = Infinity;
+    if (moved && next instanceof HTMLElement) {
         list.scrollTop = next.offsetTop - list.clientHeight * 0.6;
-    else if (moved || (cursor === LIVE && atEnd))
+    } else if (moved || (cursor === LIVE && atEnd)) {
         list.scrollTop = list.scrollHeight;
+        storyEnd = list.scrollTop;
+    }
 }
 
 /** @param {Member[]} members @param {number} at */
 function showHeadline(members, at) {
     const self = selfNow(), others = membersNow().filter(m => m !== self);
     const [style, text] = unanswered && cursor === LIVE
-        ? ['bad', `${self.name}, which serves this page, has not answered since ${timeOfDay(recording.end)}.`]
+        ? ['bad', `${self.name}, which serves this page, has not answered since ${timeOfDay(recording.end)}. All below is as it was then.`]
         : recording.covers(at) ? headline(members, self)
-            : ['warn', `The page was not watching then. Members and logs are shown as of ${timeOfDay(recording.frames[recording.frameIndex(at)].at)}.`];
+            : ['warn', `The page has no recording of that time. Members and logs are shown as of ${timeOfDay(recording.frames[recording.frameIndex(at)].at)}.`];
     show('headline', el('span', {class: style}, text),
         unanswered && others.length > 0 && [' Watch from', ...others.flatMap(m => [' ', linkTo(m)])]);
     show('where', `${recording.cluster ? `cluster ${recording.cluster.slice(0, 8)}, ` : ''}seen from ${self.name}`);
@@ -154,6 +158,8 @@ async function watch() {
         if (!document.hidden) {
             await look();
             render();
+        } else {
+            document.title = 'Not watching · RaftKV'; // or the lack of a warning would be good news
         }
     } finally {
         setTimeout(watch, POLL_MS);

@@ -16,7 +16,7 @@ const troublesOf = m => m.view.checks.split('\n').filter(line => /^\[-\](?!leade
  * @param {Member} leader @param {Member} m */
 function heardBy(leader, m) {
     const {progress, now_us, election_timeout_ms} = leader.view;
-    if (m === leader)
+    if (m.name === leader.name)
         return true;
     if (!connected(leader) || (!m.error && !connected(m)))
         return false;
@@ -25,27 +25,43 @@ function heardBy(leader, m) {
     return progress.some(p => p.name === m.name && now_us - (p.contact_us || 0) < election_timeout_ms * 1000);
 }
 
+/** The members by the leader's list: that of the node that serves the page may be behind.
+ * @param {Member} leader @param {Member[]} members @returns {Member[]} */
+function ledBy(leader, members) {
+    const led = leader.view.progress.flatMap(({name, role}) =>
+        role ? {...members.find(m => m.name === name) || {...leader, error: 'not in sight'}, name, role} : []);
+    return led.length > 0 ? led : members;
+}
+
+/** While voters change, the old and the new ones each need a majority: of those that are worse off.
+ * @param {Member[]} members @param {(m: Member) => boolean} isThere */
+const tally = (members, isThere) => ['outgoing', 'incoming'].map(without => {
+    const voters = members.filter(m => votes(m) && m.role !== without);
+    const there = voters.filter(isThere).length, needed = Math.floor(voters.length / 2) + 1;
+    return {there, all: voters.length, needed, spare: there - needed};
+}).sort((a, b) => a.spare - b.spare)[0];
+
 /** @param {Member[]} members @param {Member} self @returns {[string, string]} class and sentence */
 function headline(members, self) {
-    const leader = leaderOf(members), voters = members.filter(votes), needed = Math.floor(voters.length / 2) + 1;
+    const leader = leaderOf(members), listed = leader ? ledBy(leader, members) : members;
     if (self.role === 'none')
         return ['warn', `${self.name} is not a member of a cluster.`];
-    if (!leader) {
-        const there = voters.filter(connected).length;
-        if (there >= needed)
-            return ['warn', 'No leader is in sight. Writes must wait until a majority has elected one.'];
-        return ['bad', `No leader is in sight: ${there} of ${voters.length} voters can be reached, and a majority is ${needed}. Nothing is written without one.`];
-    }
-    const heard = voters.filter(m => heardBy(leader, m)).length, spare = heard - needed;
-    const leads = `${leader.name} leads term ${leader.view.term}`;
+    const {there, all, needed, spare} = tally(listed, leader ? m => heardBy(leader, m) : connected);
+    if (!leader && spare >= 0)
+        return ['warn', 'No leader is in sight. Writes must wait until a majority has elected one.'];
+    if (!leader)
+        return ['bad', `No leader is in sight: ${there} of ${counted(all, 'voter')} can be reached, and a majority is ${needed}. Nothing is written without one.`];
     if (spare < 0)
         return ['bad', `${leader.name} believes that it leads term ${leader.view.term}, but hears no majority: it can commit nothing.`];
-    const troubled = members.filter(m => runs(m) && troublesOf(m).length > 0).map(m => m.name);
-    const margin = voters.length === 1 ? `${leads}, as the only voter.`
-        : `${leads}, with ${heard} of ${voters.length} voters. A majority is ${needed}, so ${spare || 'no more'} may fail.`;
+    const leads = `${leader.name} leads term ${leader.view.term}`;
+    const troubled = listed.filter(m => runs(m) && troublesOf(m).length > 0).map(m => m.name);
     if (troubled.length > 0)
         return ['warn', `${leads}. Not ready: ${troubled.join(', ')}.`];
-    return [heard === voters.length ? 'good' : 'warn', margin];
+    const margin = all === 1 ? `${leads}, as the only voter.`
+        : `${leads}, with ${there} of ${all} voters. A majority is ${needed}, so ${spare || 'no more'} may fail.`;
+    if (!listed.some(m => m.name === self.name))
+        return ['warn', `${margin} ${self.name}, which serves this page, is not among its members.`];
+    return [there === all ? 'good' : 'warn', margin];
 }
 
 /** Milliseconds until it stands for election, or NaN.

@@ -36,6 +36,16 @@ function waitsSince(before, now) {
     return now.flatMap(([us, count]) => count === had.get(us) ? [] : [[us, count - (had.get(us) || 0)]]);
 }
 
+/** NaN where a leader may have been out of sight: what it did then is not of this moment.
+ * @param {Member[]} before @param {Member[]} now */
+function commitsSince(before, now) {
+    const leader = leaderOf(now);
+    if (leader ? !before.some(m => m.id === leader.id && !m.error) : now.some(m => m.error))
+        return NaN;
+    const [had, has] = [before, now].map(members => Math.max(...members.map(m => m.view.commit)));
+    return Math.max(has - had, 0);
+}
+
 class Recording {
     constructor() {
         this.self = '';
@@ -109,8 +119,9 @@ class Recording {
             return;
         this.self = survey.self;
         this.cluster = survey.cluster;
-        if (Math.abs(Date.now() - at - this.wallOffset) > GAP_MS)
-            this.wallOffset = Date.now() - at;
+        const late = Date.now() - at - this.wallOffset; // the answer that came quickest tells best
+        if (late < 0 || late > GAP_MS)
+            this.wallOffset += late;
         const members = survey.members.map(m => {
             const before = earlier && earlier.members.find(b => b.id === m.id);
             if (!m.view)
@@ -129,8 +140,7 @@ class Recording {
 
     /** @param {Frame} earlier @param {Frame} frame */
     compare(earlier, frame) {
-        const [had, has] = [earlier, frame].map(f => Math.max(...f.members.map(m => m.view.commit)));
-        frame.load = {commits: Math.max(has - had, 0), reads: [], writes: [], ms: frame.at - earlier.at};
+        frame.load = {commits: commitsSince(earlier.members, frame.members), reads: [], writes: [], ms: frame.at - earlier.at};
         for (const m of frame.members) {
             const before = earlier.members.find(b => b.id === m.id);
             if (!before)

@@ -19,6 +19,7 @@
  */
 
 const PRE_CANDIDATE = 1, VOTE_WON = 1, VOTE_LOST = 2;
+const REPETITION_MS = 30000; // what comes again after a longer time is news
 
 /** @type {Record<string, (facts: Facts) => Telling>} */
 const TELLINGS = {
@@ -64,7 +65,7 @@ const TELLINGS = {
         why: `A majority has voted for it. It adds entry ${a}, a no-op that changes no key, and sends it to the others.`,
         effect: {state: 'leader', leader: me, last: a, terms: [{first: a, term}]}, arrow: [me, '*', 'I lead']}),
     FOLLOWS: ({me, peer, term}) => ({
-        what: `${me} follows ${peer}.`, why: `It has heard from it as the leader of term ${term}.`,
+        what: `${me} follows ${peer}.`, why: `It has heard from it as the leader of term ${term}.`, chapter: true,
         effect: {state: 'follower', leader: peer, term}, arrow: [peer, me, 'I lead']}),
     READY: ({me, a}) => ({
         what: `${me} serves clients.`, settled: true,
@@ -85,15 +86,15 @@ const TELLINGS = {
         why: `${peer} needs entry ${a}, which has been cut from the log to save room.`}),
     INSTALLED: ({me, a}) => ({what: `${me} has installed a snapshot.`, why: `It stands for the log up to entry ${a}.`}),
     STALLED: ({me, a}) => a ? {what: `${me}'s disk stands still.`, why: 'A member that cannot write must not lead.'}
-        : {what: `${me}'s disk moves again.`},
+        : {what: `${me}'s disk moves again.`, chapter: true},
     TRANSFER: ({me, peer}) => ({
-        what: `${me} hands over to ${peer}.`, why: `It adds no entries, so that ${peer} can catch up.`}),
+        what: `${me} hands over to ${peer}.`, why: `It adds no entries, so that ${peer} can catch up.`, chapter: true}),
     TIMEOUT_NOW: ({me, peer}) => ({
         what: `${me} tells ${peer} to begin an election at once.`, arrow: [me, peer, 'take over'],
         why: 'That spares the wait for a timer.'}),
     CONFIGURATION: ({me, a, b, c, d}) => ({
-        what: `${me} now counts ${b} voters among ${d} members.`,
-        why: `Entry ${a} says so.${c ? ` Until the change ends, decisions also need a majority of the ${c} old voters.` : ''}`}),
+        what: `${me} now counts ${counted(b, 'voter')} among ${counted(d, 'member')}.`,
+        why: `Entry ${a} says so.${c ? ` Until the change ends, decisions also need a majority of the ${counted(c, 'old voter')}.` : ''}`}),
     PROMOTES: ({me, peer}) => ({what: `${me} makes ${peer} a voter.`, why: 'It has caught up with the log.'}),
 };
 
@@ -109,7 +110,8 @@ function tellDecision(me, {kind, peer, term, decision, numbers: [a, b, c, d]}) {
 
 /** @param {Member} before @param {Member} m @returns {Telling[]} */
 function tellFaults(before, m) {
-    const had = before.view.faults || [], faults = m.view.faults || [];
+    const restarted = before.view.started_us !== m.view.started_us;
+    const had = (!restarted && before.view.faults) || [], faults = m.view.faults || [];
     /** @type {Telling[]} */
     const told = faults.filter(f => !had.some(h => h.id === f.id)).map(({kind}) => kind in FAULTS
         ? {what: `${m.name} is ${FAULTS[kind].state}.`, why: FAULTS[kind].why}
@@ -121,7 +123,7 @@ function tellFaults(before, m) {
 
 /** @param {Member} leader @param {number} from @returns {Telling} */
 function tellCommit({name, view}, from) {
-    const have = view.progress.filter(p => p.match >= view.commit).map(p => p.name).sort();
+    const have = view.progress.filter(p => p.match >= view.commit && p.role !== 'learner').map(p => p.name).sort();
     return {what: `${name} commits ${entryRange(from, view.commit)}.`, committedFrom: from,
         why: `A majority has ${from === view.commit ? 'it' : 'them'} on disk: ${have.join(', ')}.`};
 }
@@ -133,9 +135,10 @@ function tellChange(before, m, earlier) {
         return {what: `${m.name} ${m.error ? 'does not answer this page' : 'answers again'}.`, why: m.error, chapter: true};
     if (is.state === 'leader' && is.term === was.term && is.commit > was.commit)
         return tellCommit(m, was.commit + 1);
-    if (is.state === 'leader' && is.last > Math.max(was.last, is.commit)) {
+    // It may have stepped down since.
+    if ((is.state === 'leader' || (was.state === 'leader' && is.term === was.term)) && is.last > Math.max(was.last, is.commit)) {
         return {what: `${m.name} has added ${entryRange(Math.max(was.last, is.commit) + 1, is.last)} to its log.`,
-            why: 'It waits for a majority to have the same.'};
+            why: 'Nothing is committed until a majority has the same.'};
     }
     if (leader && was.leader !== leader.name && was.commit < leader.view.commit && is.commit > was.commit)
         return {what: `${m.name} catches up, to entry ${is.commit}.`, why: 'Its leader sends what it has missed.'};
@@ -147,18 +150,19 @@ function tellChange(before, m, earlier) {
  * @param {Happening[]} happenings @param {boolean} details
  */
 function storyLines(happenings, details) {
-    /** @type {{happening: Happening, times: number}[]} */
+    /** @type {{happening: Happening, times: number, until: number}[]} */
     const lines = [];
-    /** @type {Map<string, {times: number}>} */
+    /** @type {Map<string, {times: number, until: number}>} */
     const told = new Map();
     for (const happening of happenings.filter(h => details || !h.detail)) {
         if (happening.chapter || details)
             told.clear();
         const words = happening.what + happening.why, same = told.get(words);
-        if (same) {
+        if (same && happening.at - same.until < REPETITION_MS) {
             same.times++;
+            same.until = happening.at;
         } else {
-            lines.push({happening, times: 1});
+            lines.push({happening, times: 1, until: happening.at});
             told.set(words, lastOf(lines));
         }
     }
