@@ -319,7 +319,8 @@ static bool set_up(struct grpc_server *s)
     grpc_frames(s->callbacks);
     /* Its own GOAWAY would let a call be done that it then tells to have been refused. */
     nghttp2_option_set_stream_reset_rate_limit(s->option, UINT64_MAX, UINT64_MAX);
-    nghttp2_option_set_max_deflate_dynamic_table_size(s->option, 4096);
+    /* Else each connection keeps its last STREAMS_MAX streams, for priorities that gRPC has not. */
+    nghttp2_option_set_no_closed_streams(s->option, 1);
     return true;
 }
 

@@ -99,29 +99,35 @@ bool protobuf_next(struct slice *rest, uint32_t number, struct slice *message)
 
 /* ---- writing ---- */
 
-static int put_varint(uint64_t v, struct buf *out)
+/* Returns its length. */
+static size_t put_varint(uint64_t v, uint8_t *bytes)
 {
-    uint8_t bytes[VARINT_BYTES];
     size_t len = 0;
     while (v >= 0x80) {
         bytes[len++] = (uint8_t)(v | 0x80);
         v >>= 7;
     }
     bytes[len++] = (uint8_t)v;
+    return len;
+}
+
+/* A field's tag, and its value or length. */
+static int put_tagged(uint32_t number, enum wire wire, uint64_t v, struct buf *out)
+{
+    uint8_t bytes[2 * VARINT_BYTES];
+    size_t len = put_varint((uint64_t)number << 3 | wire, bytes);
+    len += put_varint(v, bytes + len);
     return buf_append(out, bytes, len);
 }
 
 static int put_number(uint32_t number, uint64_t v, struct buf *out)
 {
-    int code = put_varint((uint64_t)number << 3 | WIRE_VARINT, out);
-    return code ? code : put_varint(v, out);
+    return put_tagged(number, WIRE_VARINT, v, out);
 }
 
 int protobuf_nest(uint32_t number, struct slice message, struct buf *out)
 {
-    int code = put_varint((uint64_t)number << 3 | WIRE_BYTES, out);
-    if (code == 0)
-        code = put_varint(message.len, out);
+    int code = put_tagged(number, WIRE_BYTES, message.len, out);
     return code ? code : buf_append(out, message.data, message.len);
 }
 

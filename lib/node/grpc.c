@@ -136,13 +136,14 @@ static const struct http_bridge bridge = {bridge_header, bridge_gone, bridge_rep
 static void pass_timeout(struct grpc_request *r)
 {
     uint64_t us = r->call->timeout_us;
+    if (us == 0 || strncmp(r->method->path, "/kv", 3) != 0)
+        return;
     uint64_t ms = (us - (us / 20 < ANSWER_US ? us / 20 : ANSWER_US)) / 1000;
     bool asks = memchr(r->target.data, '?', r->target.len);
-    if (r->call->timeout_us > 0 && strncmp(r->method->path, "/kv", 3) == 0)
-        r->target_full |= buf_printf(&r->target, "%ctimeout=%" PRIu64 "ms", asks ? '&' : '?',
-                                     ms < 1                     ? 1
-                                     : ms > NODE_TIMEOUT_MAX_MS ? NODE_TIMEOUT_MAX_MS
-                                                                : ms) != 0;
+    r->target_full |= buf_printf(&r->target, "%ctimeout=%" PRIu64 "ms", asks ? '&' : '?',
+                                 ms < 1                     ? 1
+                                 : ms > NODE_TIMEOUT_MAX_MS ? NODE_TIMEOUT_MAX_MS
+                                                            : ms) != 0;
 }
 
 static void cut_target(struct grpc_request *r)
@@ -169,7 +170,6 @@ static void call_method(struct node *n, struct grpc_call *call, const struct grp
     r->method = m;
     buf_init(&r->target, GRPC_TARGET_BYTES);
     buf_append_str(&r->target, m->path);
-    grpc_header(r, "Host", "127.0.0.1");
     int code = m->ask(r, &err);
     pass_timeout(r);
     cut_target(r);
