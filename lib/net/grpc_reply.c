@@ -57,10 +57,18 @@ static nghttp2_nv header(const char *name, const char *value)
                         .flags = NGHTTP2_NV_FLAG_NONE};
 }
 
+/* Of literals in lower case, which nghttp2 need not copy. */
+static nghttp2_nv fixed_header(const char *name, const char *value)
+{
+    nghttp2_nv h = header(name, value);
+    h.flags = NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE;
+    return h;
+}
+
 static size_t trailers_of(const struct grpc_end *end, nghttp2_nv *out)
 {
     size_t count = 0;
-    out[count++] = header("grpc-status", end ? end->status : "0");
+    out[count++] = end ? header("grpc-status", end->status) : fixed_header("grpc-status", "0");
     if (!end)
         return count;
     if (end->message[0])
@@ -104,8 +112,8 @@ static ssize_t on_out(nghttp2_session *session, int32_t id, uint8_t *to, size_t 
 /* Headers, then what is in `out`, as far as the client takes it. */
 static void begin(struct grpc_stream *s)
 {
-    nghttp2_nv headers[2 + 2 + TRAILERS_MAX] = {header(":status", "200"),
-                                                header("content-type", "application/grpc")};
+    nghttp2_nv headers[2 + 2 + TRAILERS_MAX] = {fixed_header(":status", "200"),
+                                                fixed_header("content-type", "application/grpc")};
     nghttp2_data_provider data = {.source.ptr = s, .read_callback = on_out};
     size_t count = 2;
     bool alone = s->answered && s->out.len == 0;
@@ -183,7 +191,7 @@ static struct grpc_end *end_of(const struct grpc_answer *answer)
 static bool has_room_for(const struct grpc_connection *c, const struct buf *body)
 {
     uint64_t all = c->server->answer_bytes, own = c->answer_bytes;
-    if (!body || body->len < WRITE_BYTES || all == 0)
+    if (!body || body->len < SMALL_BYTES || all == 0)
         return true;
     uint64_t max = body->len < LIMIT_HTTP_PACE_BYTES ? 2 * (uint64_t)ANSWERS_BYTES : ANSWERS_BYTES;
     return all + body->len <= max && (own == 0 || own + body->len <= max - all);

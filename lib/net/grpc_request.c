@@ -115,7 +115,7 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
     }
     count_in(s);
     grpc_pace(s, s->in.len);
-    if (s->server->body_bytes > BODIES_BYTES)
+    if (s->in.len >= SMALL_BYTES && s->server->body_bytes > BODIES_BYTES)
         grpc_refuse(s, GRPC_UNAVAILABLE, "too many bytes of requests are on their way here");
     return 0;
 }
@@ -169,8 +169,6 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
 {
     struct grpc_connection *c = user;
     c->spoken = true;
-    if (frame->hd.type == NGHTTP2_RST_STREAM)
-        count_reset(c);
     if ((frame->hd.type != NGHTTP2_DATA && frame->hd.type != NGHTTP2_HEADERS) ||
         !(frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
         return 0;
@@ -196,10 +194,13 @@ static int on_close(nghttp2_session *session, int32_t id, uint32_t code, void *u
 {
     struct grpc_connection *c = user;
     struct grpc_stream *s = stream_of(session, id);
-    (void)code;
     if (!s)
         return 0;
     nghttp2_session_set_stream_user_data(session, id, NULL);
+    /* Not the frames count: some clients reset every call after its end, and a client's error makes
+     * nghttp2 reset one by itself. */
+    if (code != NGHTTP2_NO_ERROR || !s->answered)
+        count_reset(c);
     grpc_used(c);
     grpc_stream_leave(s);
     return 0;

@@ -22,7 +22,7 @@ enum {
     CONNECTION_WINDOW = 16 << 20,
     BODIES_BYTES = 256 << 20,  /* of requests that are not whole, all together … */
     ANSWERS_BYTES = 256 << 20, /* … and of answers that are not taken */
-    WRITE_BYTES = 1024,        /* more than a write's answer has */
+    SMALL_BYTES = 1024,        /* less always has room: a health check, a write's answer */
     OUT_BYTES = 256 << 10,     /* handed to a socket at a time … */
     KEPT_BYTES = 16 << 10,     /* … and the room that is kept for the next time */
     FRAMES_MAX = 2000,         /* without data, that wait for a full socket */

@@ -154,15 +154,17 @@ static void reply_absent(struct client_request *c)
     reply_send(c->node, c->http, &reply);
 }
 
-/* Whether the answer is the one that is remembered. */
+/* Whether the answer is the one that is remembered. All pending reads may come in one turn, each for a
+ * copy: beyond a bound they go to the state machine, which answers a few at a time. */
 static bool recall(struct client_request *c)
 {
     struct read_answer a = {.raw = c->raw};
-    if (c->op != NODE_GET)
+    if (c->op != NODE_GET || c->node->recalled_bytes >= NODE_RECALLED_BYTES)
         return false;
     buf_clear(&c->body);
     c->recalled = read_cache_find(c->node->cache, slice_of(c->key.data, c->key.len), &a, &c->body);
     if (c->recalled) {
+        c->node->recalled_bytes += c->body.len;
         c->code = 0;
         c->version = a.version;
         c->timestamp_ms = a.timestamp_ms;
@@ -251,6 +253,7 @@ void http_kv_turn(struct node *n)
         STAILQ_REMOVE_HEAD(&n->recalled, link);
         w->done(w);
     }
+    n->recalled_bytes = 0;
 }
 
 void client_request_read(struct client_request *c)

@@ -65,6 +65,7 @@ enum {
     NODE_PENDING_BYTES = 128 << 20,
     NODE_PENDING_WRITES = 16384,
     NODE_PENDING_READS = 65536,
+    NODE_RECALLED_BYTES = 16 << 20, /* copied from the read cache in one turn */
     NODE_SCAN_LIMIT = 1000,
     NODE_SCAN_BYTES = 1 << 20,
     NODE_ADMIN_BODY = 4 << 20, /* of what operators ask, at most */
@@ -155,6 +156,7 @@ struct node {
     struct replica *replica; /* NULL until there is a cluster */
     struct read_cache *cache;
     struct work_list recalled;    /* reads of this turn that the cache has answered */
+    size_t recalled_bytes;        /* of their answers */
     struct client_requests reads; /* with the state machine … */
     uint64_t reads_since_us;      /* … which has answered none since */
     struct loop_timer *read_look;

@@ -52,6 +52,38 @@ grpc_calls() { # WHAT ADDRESS…
     grpc_calls together "${grpc[0]}"
 }
 
+@test "deadlines and metadata" {
+    start_speaking node1
+    grpc_calls deadlines "${grpc[0]}"
+}
+
+@test "a write that is sent to every member is applied once" {
+    start_speaking node1 node2 node3
+    grpc_calls repeated "${grpc[@]}"
+}
+
+@test "bounds: a turn copies 16 MiB from the read cache, however many reads are due" {
+    start_speaking node1
+    grpc_calls burst "${grpc[0]}"
+    run curl -s "$(url_of node1)/metrics"
+    assert_line 'raftkv_read_cache_hits_total 168'
+}
+
+@test "bounds: resets of calls that have ended do not count" {
+    start_speaking node1
+    grpc_calls resets "${grpc[0]}"
+}
+
+@test "bounds: a client whose calls are cut short by the thousand is sent away" {
+    start_speaking node1
+    grpc_calls cut_short "${grpc[0]}"
+}
+
+@test "bounds: large requests that stand still leave room for small ones" {
+    start_speaking node1
+    grpc_calls stalled "${grpc[0]}"
+}
+
 @test "an idle client makes room for a new one" {
     options=(--max-connections 20)
     start_speaking node1

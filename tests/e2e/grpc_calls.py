@@ -2,6 +2,7 @@
 # protoc, as users have it.
 import concurrent.futures
 import socket
+import struct
 import sys
 import threading
 import time
@@ -37,6 +38,49 @@ class Client:
             return self.stubs[name](METHODS[name][0](**fields), timeout=timeout)
 
         return call
+
+
+DATA, HEADERS, RESET, SETTINGS, PING, GOAWAY, WINDOW = 0, 1, 3, 4, 6, 7, 8
+
+
+class Frames:
+    """A connection that is spoken to frame by frame, for what a library leaves to chance."""
+
+    def __init__(self, address):
+        host, port = address.split(":")
+        self.file = socket.create_connection((host, int(port)), timeout=30).makefile("rwb")
+        self.file.write(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+        self.send(SETTINGS, 0, b"")
+        self.stream = -1
+
+    def send(self, kind, stream, payload, flags=0):
+        self.file.write(len(payload).to_bytes(3, "big") + struct.pack(">BBI", kind, flags, stream) + payload)
+
+    def begin(self, method):
+        self.stream += 2
+        texts = (":method", "POST"), (":scheme", "http"), (":authority", "node")
+        texts += (":path", "/raftkv.v1.RaftKVService/" + method), ("content-type", "application/grpc")
+        block = "".join("\0%c%s%c%s" % (len(name), name, len(value), value) for name, value in texts)
+        self.send(HEADERS, self.stream, block.encode(), flags=4)
+        return self.stream
+
+    def call(self, method, **fields):
+        message = METHODS[method][0](**fields).SerializeToString()
+        self.send(DATA, self.begin(method), struct.pack(">BI", 0, len(message)) + message, flags=1)
+        return self.stream
+
+    def until(self, kind, count=1):
+        self.file.flush()
+        while count:
+            head = self.file.read(9)
+            payload = self.file.read(int.from_bytes(head[:3], "big"))
+            assert kind == GOAWAY or head[3] != GOAWAY, "sent away"
+            count -= head[3] == kind
+        return payload
+
+    def settle(self):
+        self.send(PING, 0, bytes(8))
+        self.until(PING)
 
 
 def fails(status, call, *arguments, **fields):
@@ -113,6 +157,72 @@ def together(address):
 
     with concurrent.futures.ThreadPoolExecutor(500) as pool:
         assert list(pool.map(count, range(500))) == [b"%d" % i for i in range(500)]
+
+
+def burst(address):
+    """400 reads of a value that the cache has become due in one turn."""
+    kv, line = Client(address), Frames(address)
+    kv.Put(key=b"k", value=bytes(100000))
+    index = kv.Get(key=b"k").index
+    for _ in range(400):
+        line.call("Get", key=b"k", consistency=pb.STALE, min_index=index + 3)
+    line.settle()
+    for _ in range(3):  # more than the node may write by itself meanwhile
+        kv.Put(key=b"other")
+    line.until(HEADERS, 400)
+
+
+def resets(address):
+    """Some versions of grpc-js reset each call after its end."""
+    line = Frames(address)
+    for _ in range(6):
+        ended = [line.call("Get", key=b"k") for _ in range(500)]
+        line.until(HEADERS, 2 * len(ended))
+        for stream in ended:
+            line.send(RESET, stream, bytes(4))
+    line.call("Get", key=b"k")
+    line.until(HEADERS, 2)
+
+
+def cut_short(address):
+    """By the client, or by the node for a window that overflows."""
+    for kind, payload in (RESET, bytes(4)), (WINDOW, b"\x7f\xff\xff\xff"):
+        line = Frames(address)
+        for _ in range(5000):
+            line.send(kind, line.call("Get", key=b"k", min_index=10**9), payload)
+        assert line.until(GOAWAY)[4:8] == struct.pack(">I", 11)  # ENHANCE_YOUR_CALM
+
+
+def stalled(address):
+    """Requests that stand still have all the room there is."""
+    kv, line = Client(address), Frames(address)
+    line.until(SETTINGS)
+    line.send(SETTINGS, 0, b"", flags=1)
+    for _ in range(256):
+        stream = line.begin("Put")
+        for _ in range(64):
+            line.send(DATA, stream, bytes(16384))
+        line.settle()
+    fails(grpc.StatusCode.UNAVAILABLE, kv.Put, key=b"k", value=bytes(10000))
+    assert not kv.Get(key=b"k").found
+
+
+def deadlines(address):
+    kv = Client(address)
+    fails(grpc.StatusCode.DEADLINE_EXCEEDED, kv.Get, key=b"k", min_index=10**9, timeout=0.2)
+    put, request = kv.stubs["Put"], pb.PutRequest(key=b"k")
+    # A year is more than a node waits. Metadata are not headers of the HTTP API.
+    assert put(request, timeout=365 * 86400, metadata=[("trace-bin", b"\0\xff"), ("if-match", '"99"')]).version
+
+
+def repeated(*addresses):
+    """Leader and followers tell the same of a write that is sent to each."""
+    clients = [Client(address) for address in addresses]
+    for seq, method in enumerate(("Put", "Delete"), 1):
+        first, *later = [getattr(kv, method)(key=b"\xff/..", client="c", seq=seq) for kv in clients]
+        assert first.version and not first.replayed
+        first.replayed = True
+        assert later == [first] * len(later), (first, later)
 
 
 def crowd(address, places):
