@@ -115,6 +115,11 @@ static bool majority_is_missing(struct voters v)
     return v.missing > v.all / 2;
 }
 
+static bool majority_is_here(struct voters v)
+{
+    return v.all - v.missing > v.all / 2;
+}
+
 static void list_missing(const struct recovery *r, const struct membership *m, struct buf *out)
 {
     for (uint32_t i = 0; i < m->configuration.count; i++)
@@ -127,8 +132,11 @@ static void tell_loss(const struct recovery *r, const struct data_directory *new
     const struct membership *m = &newest->latest;
     struct voters v = count_voters(r, m, RAFT_VOTER);
     struct buf names;
-    bool lost = majority_is_missing(v) && (!m->configuration.joint ||
-                                           majority_is_missing(count_voters(r, m, RAFT_VOTER_OLD)));
+    struct voters old = m->configuration.joint ? count_voters(r, m, RAFT_VOTER_OLD) : v;
+    /* Either side of a change may have gone on alone: the old one without it, the new one after it. */
+    if (majority_is_missing(old) || majority_is_here(v))
+        v = old;
+    bool lost = majority_is_missing(v);
     buf_init(&names, ERR_TEXT_BYTES);
     list_missing(r, m, &names);
     const char *missing = names.len ? (const char *)names.data : "nobody";
@@ -143,9 +151,8 @@ static void tell_loss(const struct recovery *r, const struct data_directory *new
              "missing: %s. %" PRIu32 " of %" PRIu32 " voters are here, so nothing that was "
              "acknowledged is lost%s",
              missing, v.all - v.missing, v.all,
-             v.all - v.missing > v.all / 2
-                 ? ". Start these nodes again as before: no new cluster is needed"
-                 : "");
+             majority_is_here(v) ? ". Start these nodes again as before: no new cluster is needed"
+                                 : "");
     buf_release(&names);
 }
 

@@ -46,7 +46,7 @@ static void test_newest(void)
     snprintf(text, sizeof(text), "the newest is %s", paths[1]);
     found_sound(&f, "two directories");
     found_fact(&f, text, "a later term counts more than a longer log");
-    found_fact(&f, "nothing is lost", "a majority is there");
+    found_fact(&f, "nothing that was acknowledged is lost", "a majority is there");
     found_release(&f);
     find_recover(paths, 1, NULL, &f);
     found_fact(&f, "a majority of the 3 voters. What they acknowledged after entry 90 is lost",
@@ -104,10 +104,32 @@ static void test_damaged(void)
     found_release(&f);
 }
 
+/* From node1 and node2 to node1 … node3, or the other way; only node1 is left. */
+static void test_amid_a_change(uint8_t third)
+{
+    const struct dir_plan plan = {.seed = SEED, .last = 90, .applied = 60};
+    const char *path = make_dir("joint", &plan, 0);
+    struct membership m = make_membership(3, 7);
+    struct found f;
+    m.configuration.joint = true;
+    m.configuration.members[0].flags = m.configuration.members[1].flags =
+        RAFT_VOTER | RAFT_VOTER_OLD;
+    m.configuration.members[2].flags = third;
+    struct entry *e = make_configuration(&m, 90, 100);
+    verify_set_entry(path, e);
+    verify_set_u64(path, "raft.db", "term", 100);
+    entry_unref(e);
+    find_recover(&path, 1, NULL, &f);
+    found_fact(&f, "after entry 90 is lost", "one side of a change may have gone on alone");
+    found_release(&f);
+}
+
 int main(void)
 {
     test_newest();
     test_written();
     test_damaged();
+    test_amid_a_change(RAFT_VOTER);
+    test_amid_a_change(RAFT_VOTER_OLD);
     return done();
 }
