@@ -34,19 +34,19 @@ static const struct opt options[] = {
 
 struct shown {
     uint64_t at_us;
-    bool any;
+    const char *what; /* NULL: the line is empty */
 };
 
 static void show(void *self, const char *what, uint64_t done, uint64_t bytes)
 {
     struct shown *s = self;
     uint64_t now_us = clock_now_us();
-    if (now_us < s->at_us + SHOW_US && done < bytes)
+    if (now_us < s->at_us + SHOW_US && what == s->what)
         return;
     s->at_us = now_us;
-    s->any = true;
+    s->what = what;
     if (bytes > 0)
-        fprintf(stderr, "\r\033[K%s: %" PRIu64 " of %" PRIu64 " MiB", what, done / MIB,
+        fprintf(stderr, "\r\033[K%s: %" PRIu64 " of %" PRIu64 " MiB", what, (done + MIB - 1) / MIB,
                 (bytes + MIB - 1) / MIB);
     else
         fprintf(stderr, "\r\033[K%s", what);
@@ -54,15 +54,15 @@ static void show(void *self, const char *what, uint64_t done, uint64_t bytes)
 
 static void clear(struct shown *s)
 {
-    if (s->any)
+    if (s->what)
         fputs("\r\033[K", stderr);
-    s->any = false;
+    s->what = NULL;
 }
 
-static void note(void *self, const char *text)
+static void note(void *self, const struct err *what)
 {
     clear(self);
-    ctl_note("%s", text);
+    ctl_note("%s", what->text);
 }
 
 static void print_result(const struct ctl *c, const struct backup_result *r)
@@ -104,7 +104,7 @@ static int run_backup(struct ctl *c, int argc, const char *const *argv)
     if (code == 0)
         print_result(c, &result);
     if (code == 0 && keep > 0)
-        code = backup_keep(argv[0], result.facts.cluster_id, keep, note, &shown, &err);
+        code = backup_keep(&how, &result, keep, &err);
     mem_free(result.path);
     return code ? ctl_failed(c, code, &err, NULL) : EXIT_DONE;
 }

@@ -1,30 +1,26 @@
 /*
- * /backup: a copy of the state for somebody who is no member. Its client names an index that lies
- * ahead, at which all members are asked for their digests too, asks until the copy is there, and
- * then for one piece after the other.
+ * /backup: the state for somebody who is no member. Its client names an index that lies ahead, at
+ * which all members are asked for their digests too, asks until the state is held there, and then
+ * for one piece after the other.
  *
- *   NONE --asked--> DUE --a flush ends at its index--> OPENING -> COPYING -> READY
- *     '<-- nobody asks any more, the index is past, or a member needs the copy's place --'
+ *   NONE --asked--> DUE --a flush ends at its index--> OPENING -> READY
+ *     '<-- nobody asks any more, the index is past, or the WAL lacks room to grow --'
  *
- * The read transaction of which the copy is made is opened on the flusher's thread, so no flush
- * comes between it and that index. All else is the helper's (snapshots.c), whom members come first
- * with.
+ * The source (store/backup.h) is opened on the flusher's thread, so no flush comes between it and
+ * that index. Pieces are read by the helper (snapshots.c).
  */
 #include <inttypes.h>
 #include <stddef.h>
-#include <string.h>
 
-#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
-#include "lib/base/mem.h"
 #include "lib/node/snapshots_internal.h"
+#include "lib/store/backup.h"
 
 enum {
     BACKUP_PIECE = 1 << 20,
-    BACKUP_KEEP_US = 60000000, /* a copy that nobody asks for is there for so long … */
-    BACKUP_ASK_US =
-        10000000, /* … unless another one is wanted, or it was fetched, or not made yet */
+    BACKUP_KEEP_US = 60000000, /* a state that nobody asks for is held for so long … */
+    BACKUP_ASK_US = 5000000,   /* … unless another one is wanted, or it is not there yet */
 };
 
 static struct backup *of_work(struct work *w, size_t offset)
@@ -32,84 +28,70 @@ static struct backup *of_work(struct work *w, size_t offset)
     return (struct backup *)((char *)w - offset);
 }
 
-/* ---- the helper's thread ---- */
-
-void backup_run_take(struct snapshots *s)
+static uint64_t bytes_of(const struct backup *b)
 {
-    struct backup *b = &s->backup;
-    b->code = snapshot_take_backup(s->node->dir, b->source.source, &b->cancelled, &s->stop.set,
-                                   &b->info, &b->err);
+    return backup_source_bytes(b->held.source);
 }
+
+/* ---- the helper's thread ---- */
 
 void backup_run_read(struct snapshots *s)
 {
-    struct backup_piece *p = &s->backup.piece;
-    size_t len = BACKUP_PIECE;
+    struct backup *b = &s->backup;
+    struct backup_piece *p = &b->piece;
+    uint64_t left = bytes_of(b) - p->offset;
+    size_t len = left < BACKUP_PIECE ? (size_t)left : BACKUP_PIECE;
     buf_init(&p->data, BACKUP_PIECE);
     p->code = buf_reserve(&p->data, len);
     if (p->code == 0)
-        p->code =
-            snapshot_read(s->node->dir, SNAPSHOT_BACKUP, p->offset, p->data.data, &len, &p->err);
+        p->code = backup_source_read(b->held.source, p->offset, p->data.data, len, &p->err);
     p->data.len = p->code == 0 ? len : 0;
 }
 
-/* ---- the copy ---- */
+/* ---- the state that is held ---- */
 
-static void cancel(struct backup *b)
+static bool at_work(const struct backup *b)
 {
-    __atomic_store_n(&b->cancelled, true, __ATOMIC_RELAXED);
+    return b->stage == BACKUP_OPENING || b->piece.reading;
 }
 
-static void forget(struct snapshots *s)
+void backup_drop(struct snapshots *s)
 {
-    if (s->backup.stage == BACKUP_READY)
-        snapshots_delete(s, DELETE_COPY, SNAPSHOT_BACKUP);
-    s->backup.stage = BACKUP_NONE;
-}
-
-static void copied(struct work *w)
-{
-    struct backup *b = of_work(w, offsetof(struct backup, work));
-    struct snapshots *s = b->snapshots;
-    if (b->code == ERR_CORRUPT) /* our own file */
-        node_fatal(s->node, &b->err);
-    if (b->code == 0) {
-        b->stage = BACKUP_READY;
-        b->fetched = false;
-        log_info("backup to be fetched", "index=%" PRIu64 " bytes=%" PRIu64, b->index,
-                 b->info.bytes);
-    } else {
-        b->stage = BACKUP_FAILED;
-        log_warn("no copy for a backup", "index=%" PRIu64 " what=\"%s\"", b->index, b->err.text);
-    }
+    struct backup *b = &s->backup;
+    b->discard = at_work(b);
     if (b->discard)
-        forget(s);
+        return;
+    backup_source_close(b->held.source);
+    b->held.source = NULL;
+    b->stage = BACKUP_NONE;
+}
+
+static void fail(struct backup *b)
+{
+    b->stage = BACKUP_FAILED;
+    log_warn("backup given up", "index=%" PRIu64 " what=\"%s\"", b->index, b->held.err.text);
 }
 
 static void opened(struct work *w)
 {
-    struct backup *b = of_work(w, offsetof(struct backup, source.work));
-    struct snapshots *s = b->snapshots;
-    b->code = b->source.code;
-    b->err = b->source.err;
-    if (b->code == 0 && (b->source.index != b->index || b->discard || !s->helper)) {
-        snapshot_source_close(b->source.source);
-        b->stage = BACKUP_NONE; /* a flush was faster */
-    } else if (b->code == 0) {
-        b->stage = BACKUP_COPYING;
-        snapshots_help(s, &b->work, HELPER_BACKUP_TAKE, copied);
-    } else {
-        copied(&b->work);
-    }
+    struct backup *b = of_work(w, offsetof(struct backup, held.work));
+    int code = b->held.code;
+    b->stage = BACKUP_READY;
+    if (code == ERR_CORRUPT) /* our own file */
+        node_fatal(b->snapshots->node, &b->held.err);
+    if (b->discard || code == ERR_AGAIN || (code == 0 && b->held.index != b->index))
+        backup_drop(b->snapshots); /* who asks again begins anew */
+    else if (code)
+        fail(b);
+    else
+        log_info("backup to be fetched", "index=%" PRIu64 " bytes=%" PRIu64, b->index, bytes_of(b));
 }
 
 static void open_source(struct backup *b)
 {
-    __atomic_store_n(&b->cancelled, false, __ATOMIC_RELAXED);
-    b->discard = false;
-    b->source.work.done = opened;
+    b->held.work.done = opened;
     b->stage =
-        machine_post_source(b->snapshots->node->machine, &b->source) ? BACKUP_OPENING : BACKUP_NONE;
+        machine_post_source(b->snapshots->node->machine, &b->held) ? BACKUP_OPENING : BACKUP_NONE;
 }
 
 void backup_flushed(struct node *n, raft_index index)
@@ -123,45 +105,37 @@ void backup_flushed(struct node *n, raft_index index)
         b->stage = BACKUP_NONE;
 }
 
-static bool at_work(const struct backup *b)
+static raft_index flushed(const struct node *n)
 {
-    return b->stage == BACKUP_OPENING || b->stage == BACKUP_COPYING;
+    struct machine_figures machine;
+    machine_figures(n->machine, &machine);
+    return machine.flushed;
 }
 
-/* A copy that is being made ends soon; its place is free when the helper is. */
-void backup_drop(struct snapshots *s)
+/* It costs room only while something is written. */
+static void spare_room(struct snapshots *s)
 {
-    cancel(&s->backup);
-    if (at_work(&s->backup))
-        s->backup.discard = true;
-    else
-        forget(s);
-}
-
-void backup_yield(struct snapshots *s)
-{
-    if (at_work(&s->backup))
-        cancel(&s->backup);
-}
-
-static bool unused(const struct backup *b, uint64_t now_us, bool wanted)
-{
-    bool waits = b->stage != BACKUP_READY || b->fetched || wanted;
-    return now_us > b->used_us + (waits ? BACKUP_ASK_US : BACKUP_KEEP_US);
+    struct backup *b = &s->backup;
+    if (b->stage != BACKUP_READY || at_work(b) || flushed(s->node) == b->index ||
+        snapshots_room(s, 0))
+        return;
+    backup_drop(s);
+    err_set(&b->held.err, ERR_DISK_FULL,
+            "this node's disk has no room for what is written during a backup");
+    fail(b);
 }
 
 void backup_look(struct snapshots *s, uint64_t now_us)
 {
-    struct backup *b = &s->backup;
-    if (b->stage != BACKUP_NONE && !b->piece.request && unused(b, now_us, false))
+    const struct backup *b = &s->backup;
+    if (now_us > b->used_us + (b->stage == BACKUP_READY ? BACKUP_KEEP_US : BACKUP_ASK_US))
         backup_drop(s);
-    if (at_work(b) && !snapshots_room(s, 0))
-        cancel(b);
+    spare_room(s);
 }
 
 void backup_leave(struct snapshots *s)
 {
-    cancel(&s->backup);
+    backup_drop(s);
     s->backup.piece.request = NULL; /* the server answers it */
 }
 
@@ -169,43 +143,29 @@ void backup_leave(struct snapshots *s)
 
 static void reply_stage(struct node *n, struct http_request *r)
 {
-    static const char *const names[] = {[BACKUP_DUE] = "waiting",
-                                        [BACKUP_OPENING] = "copying",
-                                        [BACKUP_COPYING] = "copying",
-                                        [BACKUP_READY] = "ready"};
     const struct backup *b = &n->snapshots->backup;
+    bool ready = b->stage == BACKUP_READY;
     struct buf body;
     struct reply reply = {.status = 200, .body = &body};
     buf_init(&body, 256);
     buf_printf(&body, "{\"index\":%" PRIu64 ",\"state\":\"%s\",\"bytes\":%" PRIu64 "}", b->index,
-               names[b->stage], b->stage == BACKUP_READY ? b->info.bytes : 0);
+               ready ? "ready" : "waiting", ready ? bytes_of(b) : 0);
     reply_send(n, r, &reply);
 }
 
-/* The copy that there is goes first. */
-static bool has_room(const struct snapshots *s)
-{
-    uint64_t expected = snapshots_expected(s);
-    uint64_t had = s->backup.stage == BACKUP_READY ? s->backup.info.bytes : 0;
-    return snapshots_room(s, expected > had ? expected - had : 0);
-}
-
 /* false: answered. */
-static bool may_begin(struct node *n, struct http_request *r, raft_index index,
-                      const struct machine_figures *machine)
+static bool may_begin(struct node *n, struct http_request *r, raft_index index)
 {
-    struct snapshots *s = n->snapshots;
-    struct backup *b = &s->backup;
-    if (machine->flushed > index) {
+    const struct snapshots *s = n->snapshots;
+    const struct backup *b = &s->backup;
+    bool wanted = b->stage == BACKUP_DUE || b->stage == BACKUP_READY;
+    if (flushed(n) > index) {
         reply_failure(n, r, ERR_CONFLICT,
                       "this node's state is past index %" PRIu64 ": ask for a later one", index);
-    } else if (at_work(b) || (b->stage != BACKUP_NONE && b->stage != BACKUP_FAILED && !b->fetched &&
-                              !unused(b, clock_now_us(), true))) {
+    } else if (at_work(b) || (wanted && clock_now_us() < b->used_us + BACKUP_ASK_US)) {
         reply_failure(n, r, ERR_OVERLOADED, "another backup is being fetched from this node");
     } else if (s->taking || s->receive.stage != RECEIVE_IDLE) {
         reply_failure(n, r, ERR_OVERLOADED, "this node is busy with a snapshot for a member");
-    } else if (!has_room(s)) {
-        reply_failure(n, r, ERR_DISK_FULL, "this node's disk has no room for a copy of the state");
     } else {
         return true;
     }
@@ -216,33 +176,18 @@ static void begin(struct node *n, struct http_request *r, raft_index index)
 {
     struct snapshots *s = n->snapshots;
     struct backup *b = &s->backup;
-    struct machine_figures machine;
-    machine_figures(n->machine, &machine);
-    if (!may_begin(n, r, index, &machine))
+    if (!may_begin(n, r, index))
         return;
-    forget(s);
+    backup_drop(s);
     b->snapshots = s;
     b->index = index;
     b->used_us = clock_now_us();
     b->stage = BACKUP_DUE;
-    if (machine.flushed == index)
+    if (flushed(n) == index)
         open_source(b);
     else
         machine_end_at(n->machine, index);
     reply_stage(n, r);
-}
-
-static void ask(struct node *n, struct http_request *r, raft_index index)
-{
-    struct backup *b = &n->snapshots->backup;
-    if (b->stage == BACKUP_NONE || b->index != index) {
-        begin(n, r, index);
-    } else if (b->stage == BACKUP_FAILED) {
-        b->stage = BACKUP_NONE;
-        reply_err(n, r, &b->err, OUTCOME_NONE);
-    } else {
-        reply_stage(n, r);
-    }
 }
 
 static void piece_read(struct work *w)
@@ -256,12 +201,13 @@ static void piece_read(struct work *w)
     p->request = NULL;
     p->reading = false;
     b->used_us = clock_now_us();
-    b->fetched |= p->code == 0 && p->offset + p->data.len == b->info.bytes;
     if (r && p->code == 0)
         reply_send(n, r, &reply);
     else if (r)
         reply_err(n, r, &p->err, OUTCOME_NONE);
     buf_release(&p->data);
+    if (b->discard)
+        backup_drop(b->snapshots);
 }
 
 static void read_piece(struct node *n, struct http_request *r, raft_index index, uint64_t offset)
@@ -269,9 +215,9 @@ static void read_piece(struct node *n, struct http_request *r, raft_index index,
     struct snapshots *s = n->snapshots;
     struct backup *b = &s->backup;
     if (b->stage != BACKUP_READY || b->index != index) {
-        reply_failure(n, r, ERR_NOT_FOUND, "there is no copy of the state at %" PRIu64, index);
-    } else if (offset >= b->info.bytes) {
-        reply_failure(n, r, ERR_BAD_REQUEST, "the copy has %" PRIu64 " bytes", b->info.bytes);
+        reply_failure(n, r, ERR_NOT_FOUND, "the state at index %" PRIu64 " is not held", index);
+    } else if (offset >= bytes_of(b)) {
+        reply_failure(n, r, ERR_BAD_REQUEST, "the backup has %" PRIu64 " bytes", bytes_of(b));
     } else if (b->piece.reading) {
         reply_failure(n, r, ERR_OVERLOADED, "another piece is being read");
     } else {
@@ -279,6 +225,26 @@ static void read_piece(struct node *n, struct http_request *r, raft_index index,
         b->piece.request = r;
         b->piece.offset = offset;
         snapshots_help(s, &b->piece.work, HELPER_BACKUP_READ, piece_read);
+    }
+}
+
+static void serve(struct node *n, struct http_request *r, raft_index index, bool piece,
+                  uint64_t offset)
+{
+    struct backup *b = &n->snapshots->backup;
+    bool known = b->stage != BACKUP_NONE && b->index == index;
+    spare_room(n->snapshots);
+    if (known)
+        b->used_us = clock_now_us();
+    if (known && b->stage == BACKUP_FAILED) {
+        b->stage = BACKUP_NONE;
+        reply_err(n, r, &b->held.err, OUTCOME_NONE);
+    } else if (piece) {
+        read_piece(n, r, index, offset);
+    } else if (known) {
+        reply_stage(n, r);
+    } else {
+        begin(n, r, index);
     }
 }
 
@@ -310,12 +276,7 @@ void http_backup(struct node *n, struct http_request *r)
         reply_failure(n, r, ERR_NO_LEADER,
                       "this node's state differs from that of a majority; ask another");
     } else {
-        if (index == n->snapshots->backup.index)
-            n->snapshots->backup.used_us = clock_now_us();
-        if (piece)
-            read_piece(n, r, index, offset);
-        else
-            ask(n, r, index);
+        serve(n, r, index, piece, offset);
     }
 }
 
@@ -328,7 +289,7 @@ void http_backup_end(struct node *n, struct http_request *r)
     bool piece;
     int code = parse(r, &index, &piece, &offset, &err);
     if (code == 0 && piece)
-        code = err_set(&err, ERR_BAD_REQUEST, "offset: a copy goes as a whole");
+        code = err_set(&err, ERR_BAD_REQUEST, "offset: a backup goes as a whole");
     if (code != 0) {
         reply_err(n, r, &err, OUTCOME_NOT_APPLIED);
         return;

@@ -64,7 +64,6 @@ static bool helper_batch(void *self, struct work_list *list)
         case HELPER_RECEIVE: snapshots_run_receive(s, &s->receive); break;
         case HELPER_VERIFY: snapshots_run_verify(s, &s->receive); break;
         case HELPER_DELETE: run_deletion(s, (struct snapshot_deletion *)w); break;
-        case HELPER_BACKUP_TAKE: backup_run_take(s); break;
         case HELPER_BACKUP_READ: backup_run_read(s); break;
         }
         done_post_one(s->node->done, w);
@@ -372,7 +371,8 @@ static uint64_t wal_growth(const struct machine_figures *f)
     return f->overlay_bytes + (pages < f->kv_bytes ? pages : f->kv_bytes);
 }
 
-uint64_t snapshots_expected(const struct snapshots *s)
+/* Bytes of a copy made now. */
+static uint64_t snapshots_expected(const struct snapshots *s)
 {
     struct machine_figures figures;
     machine_figures(s->node->machine, &figures);
@@ -411,7 +411,6 @@ static void take(struct snapshots *s)
 {
     if (s->taking || copy_in_use(s))
         return;
-    backup_yield(s);
     delete_copy(s);
     if (!snapshots_room(s, snapshots_expected(s))) {
         take_told(s, err_set(&s->take_err, ERR_DISK_FULL, "no room for a copy of the state"));

@@ -22,7 +22,7 @@
  *
  * - snapshots.c: taking, sending, the helper's thread
  * - snapshots_receive.c: receiving, installing
- * - http_backup.c: a copy for somebody who is no member
+ * - http_backup.c: the state for somebody who is no member
  */
 #ifndef RAFTKV_NODE_SNAPSHOTS_INTERNAL_H
 #define RAFTKV_NODE_SNAPSHOTS_INTERNAL_H
@@ -72,7 +72,6 @@ enum helper_kind {
     HELPER_RECEIVE,
     HELPER_VERIFY,
     HELPER_DELETE,
-    HELPER_BACKUP_TAKE,
     HELPER_BACKUP_READ
 };
 
@@ -115,7 +114,6 @@ enum backup_stage {
     BACKUP_NONE,
     BACKUP_DUE,
     BACKUP_OPENING,
-    BACKUP_COPYING,
     BACKUP_READY,
     BACKUP_FAILED /* whoever asks for that index is told why */
 };
@@ -131,19 +129,13 @@ struct backup_piece {
 };
 
 struct backup {
-    struct work work; /* COPYING */
     struct snapshots *snapshots;
     enum backup_stage stage;
     raft_index index;
     uint64_t used_us; /* somebody asked for it last */
-    bool fetched;     /* up to its end */
-    bool discard;     /* what is being made */
-    volatile bool cancelled;
-    struct machine_source source;
-    struct snapshot_info info;
+    bool discard;     /* as soon as no other thread works with it */
+    struct machine_source held;
     struct backup_piece piece;
-    int code;
-    struct err err;
 };
 
 struct snapshots {
@@ -173,18 +165,15 @@ struct snapshots {
 /* snapshots.c: hands a work to the helper's thread. */
 void snapshots_help(struct snapshots *s, struct work *w, int kind, void (*done)(struct work *));
 void snapshots_delete(struct snapshots *s, enum deletion what, uint64_t number);
-uint64_t snapshots_expected(const struct snapshots *s); /* bytes of a copy made now */
 /* A copy of so many bytes leaves the log its room, also while it is made. */
 bool snapshots_room(const struct snapshots *s, uint64_t bytes);
 
 /* http_backup.c, on the helper's thread */
-void backup_run_take(struct snapshots *s);
 void backup_run_read(struct snapshots *s);
 /* … and on the loop's */
 void backup_look(struct snapshots *s, uint64_t now_us); /* once a second */
-void backup_yield(struct snapshots *s); /* a copy for a member is due: none is made for others */
-void backup_drop(struct snapshots *s);  /* the copy goes, or what is being made */
-void backup_leave(struct snapshots *s); /* the node stops */
+void backup_drop(struct snapshots *s);                  /* the state that is held is given up */
+void backup_leave(struct snapshots *s);                 /* the node stops */
 
 /* snapshots_receive.c, on the helper's thread */
 void snapshots_run_receive(struct snapshots *s, struct snapshot_receive *r);

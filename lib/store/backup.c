@@ -14,7 +14,8 @@ static int file_open(const char *path, uint64_t *bytes, sqlite3 **db, struct err
     struct stat st;
     bool empty = false;
     if (stat(path, &st) != 0)
-        return err_errno(err, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, errno, "%s", path);
+        return err_errno(err, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, errno, "%s: cannot open",
+                         path);
     if (!S_ISREG(st.st_mode))
         return err_set(err, ERR_CORRUPT, "%s: not a file", path);
     *bytes = (uint64_t)st.st_size;
@@ -22,6 +23,20 @@ static int file_open(const char *path, uint64_t *bytes, sqlite3 **db, struct err
     if (code == 0 && empty)
         code = err_set(err, ERR_CORRUPT, "%s: an empty file", path);
     return code ? code : sq_open_immutable(path, db, err);
+}
+
+/* Such a file is of a node that was killed, or runs, and may lack its newest rows. */
+static int refuse_wal(sqlite3 *db, const char *path, struct err *err)
+{
+    enum { AT_WRITING = 18, HAS_WAL = 2 };
+    uint8_t writing = 0;
+    int code = page_sum_read_raw(db, AT_WRITING, &writing, 1, err);
+    if (code == 0 && writing == HAS_WAL)
+        code = err_set(err, ERR_CORRUPT,
+                       "%s: not a backup, but a database with a WAL; raftkv-check recover reads "
+                       "whole data directories",
+                       path);
+    return code;
 }
 
 static int facts_take(const char *path, const struct kv_head *head, struct backup_facts *out,
@@ -79,10 +94,14 @@ static int look(const char *path, bool all, struct backup_facts *out, struct err
     struct kv_head *head = mem_zalloc(sizeof(*head));
     sqlite3 *db = NULL;
     int code = file_open(path, &out->bytes, &db, err);
+    if (code == 0)
+        code = refuse_wal(db, path, err);
     if (code == 0 && all)
         code = pages_prove(db, path, out->bytes, err);
     if (code == 0)
-        code = all ? kv_file_prove(db, head, err) : head_read(db, head, err);
+        code = head_read(db, head, err);
+    if (code == 0 && all && !kv_file_is_whole(db, head))
+        code = kv_file_prove(db, head, err);
     if (code == 0)
         code = facts_take(path, head, out, err);
     sq_close(db);

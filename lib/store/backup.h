@@ -1,5 +1,5 @@
 /*
- * A backup: the state as of one index in one file, as snapshot_take writes it (kv_store.h), under
+ * A backup: the state as of one index in one file, a kv.N.db without a WAL (kv_store.h), under
  * whatever name. sqlite3 reads it; what writes to it breaks the checksums of its pages.
  */
 #ifndef RAFTKV_STORE_BACKUP_H
@@ -9,7 +9,7 @@
 
 #include "lib/base/err.h"
 #include "lib/base/hash.h"
-#include "lib/kv/command.h"
+#include "lib/store/kv_store.h"
 
 /* What it says of itself. */
 struct backup_facts {
@@ -27,5 +27,20 @@ int backup_read(const char *path, struct backup_facts *out, struct err *err);
 /* Reads all of it: each byte counts. ERR_CORRUPT says what is wrong. Nothing is written, nor made
  * beside it. */
 int backup_prove(const char *path, struct backup_facts *out, struct err *err);
+
+/*
+ * The state of a node as a backup, without a copy. A checkpoint moves all into the file, and a read
+ * transaction keeps later ones from touching it: until the source is closed, flushes stay in the WAL.
+ * Opened on the writer's thread, then used by one thread at a time.
+ */
+struct backup_source;
+/* ERR_AGAIN: an older reader is in the way. Else the errors of kv_writer_checkpoint. */
+int backup_source_open(struct data_dir *dir, uint64_t generation, struct kv_writer *w,
+                       struct backup_source **out, raft_index *index, struct err *err);
+uint64_t backup_source_bytes(const struct backup_source *s);
+/* Within its bytes. Damage is passed on, for backup_prove to find. */
+int backup_source_read(struct backup_source *s, uint64_t offset, uint8_t *out, size_t len,
+                       struct err *err);
+void backup_source_close(struct backup_source *s); /* NULL is fine */
 
 #endif

@@ -30,6 +30,9 @@ int kv_rows_verify(sqlite3 *db, const struct kv_head *head, struct err *err);
 /* All that the file says of itself: SQLite's structure, order, number and digest of the rows, the
  * sessions. `head` is filled in; ERR_CORRUPT names the file. */
 int kv_file_prove(sqlite3 *db, struct kv_head *head, struct err *err);
+/* The same in one pass (kv_walk.h), for a file without a WAL whose checksums were found right. false:
+ * kv_file_prove must say. */
+bool kv_file_is_whole(sqlite3 *db, const struct kv_head *head);
 /* What its column batch_existed holds; borrowed. */
 struct slice kv_session_batch(const struct session *s);
 uint32_t kv_session_crc(const struct session *s);
@@ -44,5 +47,9 @@ int kv_sessions_read(sqlite3 *db, struct session **out, size_t *out_count, struc
  * without anything is ERR_CORRUPT too. */
 int kv_file_check(sqlite3 *db, struct err *err);
 int kv_cache_set(sqlite3 *db, int kib, struct err *err);
+/* snapshot.c: a connection in a read transaction, to be closed also after an error. */
+int kv_file_view(struct data_dir *dir, uint64_t generation, sqlite3 **db, struct err *err);
+/* Makes page 1 that of a copy, which has no WAL. */
+void kv_page_without_wal(uint8_t first[PAGE_BYTES]);
 
 #endif

@@ -4,6 +4,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/store/kv_file_internal.h"
+#include "lib/store/kv_walk.h"
 
 /* In order, or they would not be found by their keys. */
 int kv_rows_verify(sqlite3 *db, const struct kv_head *head, struct err *err)
@@ -63,4 +64,41 @@ int kv_file_prove(sqlite3 *db, struct kv_head *head, struct err *err)
     mem_free(sessions);
     sq_meta_close(&meta);
     return code;
+}
+
+static bool read_pages(void *db, uint64_t offset, void *out, size_t len)
+{
+    return page_sum_read_raw(db, offset, out, len, NULL) == 0;
+}
+
+static uint32_t number_or_0(sqlite3 *db, const char *sql)
+{
+    int64_t number = 0;
+    return sq_integer(db, sql, &number, NULL) == 0 ? (uint32_t)number : 0;
+}
+
+static bool sessions_are_whole(sqlite3 *db)
+{
+    struct session *sessions = NULL;
+    size_t count;
+    char result[8];
+    bool whole =
+        sq_text(db, "PRAGMA integrity_check(sessions)", result, sizeof(result), NULL) == 0 &&
+        strcmp(result, "ok") == 0 && kv_sessions_read(db, &sessions, &count, NULL) == 0;
+    mem_free(sessions);
+    return whole;
+}
+
+#define ROOT_OF(table) "SELECT rootpage FROM sqlite_schema WHERE name = '" table "'"
+
+bool kv_file_is_whole(sqlite3 *db, const struct kv_head *head)
+{
+    struct kv_walk file = {.read = read_pages,
+                           .self = db,
+                           .pages = number_or_0(db, "PRAGMA page_count"),
+                           .roots = {number_or_0(db, ROOT_OF("kv")),
+                                     number_or_0(db, ROOT_OF("meta")),
+                                     number_or_0(db, ROOT_OF("sessions"))}};
+    return kv_walk(&file) && file.keys == head->keys && digest_equal(file.digest, head->digest) &&
+           sessions_are_whole(db);
 }

@@ -161,19 +161,6 @@ void snapshot_cancel(struct snapshot_cancel *c);
  * that. One at a time. */
 int snapshot_take(struct data_dir *dir, uint64_t generation, const volatile bool *cancelled,
                   const volatile bool *hurried, struct snapshot_info *info, struct err *err);
-/*
- * The same for somebody who is no member, in two steps, so that the state is that of one chosen
- * index. The source is opened between two flushes, on the flusher's thread; the copy is made of it,
- * and it is closed, on any other. The copy is read and deleted as the one of SNAPSHOT_BACKUP, in the
- * place of an index, and there is one at a time. Its `crc` is not known.
- */
-enum { SNAPSHOT_BACKUP = 0 };
-int snapshot_source_open(struct data_dir *dir, uint64_t generation, struct sqlite3 **source,
-                         raft_index *index, struct err *err);
-void snapshot_source_close(struct sqlite3 *source); /* of which no copy is made */
-int snapshot_take_backup(struct data_dir *dir, struct sqlite3 *source,
-                         const volatile bool *cancelled, const volatile bool *hurried,
-                         struct snapshot_info *info, struct err *err);
 /* What it comes to, about: much that is free in the file is left out. */
 uint64_t snapshot_bytes(uint64_t file_bytes, uint64_t free_bytes);
 /* Reads one of ours, for sending. `len` in: room, out: bytes read (0 at the end). ERR_NOT_FOUND. */

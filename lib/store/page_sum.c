@@ -170,25 +170,40 @@ static void look_at_block(const uint8_t *block, sqlite3_int64 at, sqlite3_int64 
             wrong(self, number_at(at + i));
 }
 
+static sqlite3_file *file_of(sqlite3 *db)
+{
+    sqlite3_file *file = NULL;
+    int code = sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &file);
+    ASSERT(code == SQLITE_OK && file && file->pMethods == &methods);
+    return real(file);
+}
+
+static int result_of(sqlite3 *db, int code, struct err *err)
+{
+    if (code == SQLITE_OK || code == SQLITE_IOERR_SHORT_READ)
+        return 0;
+    return err_set(err, ERR_IO, "%s: %s (%d)", sqlite3_db_filename(db, "main"),
+                   sqlite3_errstr(code), code);
+}
+
+int page_sum_read_raw(sqlite3 *db, uint64_t offset, void *out, size_t len, struct err *err)
+{
+    sqlite3_file *file = file_of(db);
+    return result_of(db, file->pMethods->xRead(file, out, (int)len, (sqlite3_int64)offset), err);
+}
+
 int page_sum_scan(sqlite3 *db, void (*wrong)(void *self, uint64_t number), void *self,
                   struct err *err)
 {
-    sqlite3_file *file = NULL;
+    sqlite3_file *file = file_of(db);
     sqlite3_int64 bytes = 0;
     uint8_t *block = mem_alloc(SCAN_BYTES);
-    int code = sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &file);
-    ASSERT(code == SQLITE_OK && file && file->pMethods == &methods);
-    code = file->pMethods->xFileSize(file, &bytes);
-    for (sqlite3_int64 at = 0; code == SQLITE_OK && at < bytes; at += SCAN_BYTES) {
-        code = real(file)->pMethods->xRead(real(file), block, SCAN_BYTES, at);
-        if (code == SQLITE_IOERR_SHORT_READ)
-            code = SQLITE_OK;
-        if (code == SQLITE_OK)
+    int code = result_of(db, file->pMethods->xFileSize(file, &bytes), err);
+    for (sqlite3_int64 at = 0; code == 0 && at < bytes; at += SCAN_BYTES) {
+        code = page_sum_read_raw(db, (uint64_t)at, block, SCAN_BYTES, err);
+        if (code == 0)
             look_at_block(block, at, bytes, wrong, self);
     }
     mem_free(block);
-    if (code != SQLITE_OK)
-        return err_set(err, ERR_IO, "%s: %s (%d)", sqlite3_db_filename(db, "main"),
-                       sqlite3_errstr(code), code);
-    return 0;
+    return code;
 }

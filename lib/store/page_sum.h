@@ -13,6 +13,7 @@
 
 #include <sqlite3.h>
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 #include "lib/base/err.h"
@@ -33,6 +34,10 @@ const char *page_sum_vfs(bool shared);
  * ERR_IO: it could not be read. */
 int page_sum_scan(sqlite3 *db, void (*wrong)(void *self, uint64_t number), void *self,
                   struct err *err);
+
+/* Bytes of that file as they are. Another descriptor would take SQLite's locks along when it is
+ * closed. Past the end there are zeros. */
+int page_sum_read_raw(sqlite3 *db, uint64_t offset, void *out, size_t len, struct err *err);
 
 /* The page for which this thread last got SQLITE_IOERR_DATA. */
 uint64_t page_sum_wrong_page(void);

@@ -5,10 +5,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
+#include "lib/store/backup.h"
 #include "lib/store/inspect.h"
 #include "lib/store/kv_file_internal.h"
 #include "lib/store/log_store_internal.h"
@@ -20,15 +22,17 @@ enum { GENERATION = 2 }; /* raft.db is made with 1, of which there is no file */
 
 /* ---- the file ---- */
 
-struct bad_pages {
-    uint64_t count, first;
+struct proved {
+    const char *path;
+    struct stat before;
+    struct backup_facts facts;
 };
 
-static void page_is_bad(void *self, uint64_t number)
+static int prove(struct proved *file, struct err *err)
 {
-    struct bad_pages *bad = self;
-    if (bad->count++ == 0)
-        bad->first = number;
+    if (stat(file->path, &file->before) != 0)
+        file->before = (struct stat){0}; /* the proof says why */
+    return backup_prove(file->path, &file->facts, err);
 }
 
 static int file_open(const char *path, struct plain_file *f, struct err *err)
@@ -39,47 +43,15 @@ static int file_open(const char *path, struct plain_file *f, struct err *err)
     return err_errno(err, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, errno, "%s: cannot open", path);
 }
 
-/* One that says that it has a WAL is of a node that was killed, or runs, and may lack its newest
- * rows. */
-static int refuse_wal(const char *path, struct err *err)
+/* The next backup may take its name, or be copied over it, between the proof and our copy. */
+static int refuse_changed(const char *file, const struct stat *proved, struct err *err)
 {
-    enum { AT_WRITING = 18, HAS_WAL = 2 };
-    struct plain_file f;
-    uint8_t head[AT_WRITING + 1] = {0};
-    size_t len = sizeof(head);
-    int code = file_open(path, &f, err);
-    if (code == 0)
-        code = plain_read(&f, 0, head, &len, err);
-    if (code == 0 && head[AT_WRITING] == HAS_WAL)
-        code = err_set(err, ERR_CORRUPT,
-                       "%s: not a backup, but a database with a WAL; raftkv-check recover reads "
-                       "whole data directories",
-                       path);
-    plain_close(&f);
-    return code;
-}
-
-static int prove(const char *file, struct kv_head *head, struct err *err)
-{
-    struct bad_pages bad = {0};
-    sqlite3 *db = NULL;
-    bool empty = false;
-    int code = refuse_wal(file, err);
-    if (code == 0)
-        code = sq_format_probe(file, &kv_format, &empty, err);
-    if (code == 0 && empty)
-        code = err_set(err, ERR_CORRUPT, "%s: an empty file", file);
-    if (code == 0)
-        code = sq_open_immutable(file, &db, err);
-    if (code == 0)
-        code = page_sum_scan(db, page_is_bad, &bad, err);
-    if (code == 0 && bad.count > 0)
-        code = err_set(err, ERR_CORRUPT, "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG, file,
-                       bad.first);
-    if (code == 0)
-        code = kv_file_prove(db, head, err);
-    sq_close(db);
-    return code;
+    struct stat now;
+    if (stat(file, &now) == 0 && now.st_ino == proved->st_ino && now.st_size == proved->st_size &&
+        now.st_mtim.tv_sec == proved->st_mtim.tv_sec &&
+        now.st_mtim.tv_nsec == proved->st_mtim.tv_nsec)
+        return 0;
+    return err_set(err, ERR_IO, "%s: it has changed while it was read", file);
 }
 
 /* ---- the directory ---- */
@@ -213,16 +185,18 @@ static int kv_change(struct data_dir *dir, uint64_t generation, const struct res
     return code;
 }
 
-static int kv_copy(const char *file, struct data_dir *dir, struct err *err)
+static int kv_copy(const struct proved *file, struct data_dir *dir, struct err *err)
 {
     char name[KV_NAME_BYTES];
     struct plain_file f = {.fd = -1};
     kv_file_name(GENERATION, name);
     int code = kv_store_clean(dir, 1, NULL, err); /* what an earlier try has left */
     if (code == 0)
-        code = file_open(file, &f, err);
+        code = file_open(file->path, &f, err);
     if (code == 0)
         code = plain_copy(&f, dir, name, err);
+    if (code == 0)
+        code = refuse_changed(file->path, &file->before, err);
     if (code == 0)
         code = plain_open(&f, dir, name, true, err);
     if (code == 0)
@@ -240,10 +214,10 @@ static raft_index begin_at(raft_index after)
     return now_us > least && now_us < INDEX_MAX / 2 ? now_us : least;
 }
 
-static int fill(const char *file, struct data_dir *dir, struct log_store *log, raft_id id,
-                const struct kv_head *head, struct restored *r, struct err *err)
+static int fill(const struct proved *file, struct data_dir *dir, struct log_store *log, raft_id id,
+                struct restored *r, struct err *err)
 {
-    raft_term term = head->applied_term + 1;
+    raft_term term = file->facts.term + 1;
     struct membership m = first_membership(id, r->begins, LOG_STORE_UNNAMED, LOG_STORE_UNNAMED);
     int code = kv_copy(file, dir, err);
     if (code == 0)
@@ -258,18 +232,19 @@ static int fill(const char *file, struct data_dir *dir, struct log_store *log, r
 
 int restore_state(const char *file, const char *dir, struct restored *out, struct err *err)
 {
-    struct kv_head *head = mem_zalloc(sizeof(*head));
+    struct proved proved = {.path = file};
     struct log_store_state state = {0};
     struct log_store *log = NULL;
     struct data_dir *d = NULL;
     int code = restore_refuse_data(dir, err);
     if (code == 0)
-        code = prove(file, head, err);
-    *out = (struct restored){.from_cluster = head->cluster_id,
+        code = prove(&proved, err);
+    *out = (struct restored){.from_cluster = proved.facts.cluster_id,
                              .cluster_id = {.hi = random_id(), .lo = random_id()},
-                             .after = head->applied,
-                             .begins = begin_at(head->applied),
-                             .keys = head->keys};
+                             .after = proved.facts.index,
+                             .begins = begin_at(proved.facts.index),
+                             .keys = proved.facts.keys,
+                             .generation = GENERATION};
     if (code == 0 && out->begins >= INDEX_MAX)
         code = err_set(err, ERR_TOO_LARGE, "%s: its indexes are at their end", file);
     if (code == 0)
@@ -281,10 +256,9 @@ int restore_state(const char *file, const char *dir, struct restored *out, struc
     if (code == 0 && state.has_cluster)
         code = has_data(dir, RESTORED_NODE, err);
     if (code == 0)
-        code = fill(file, d, log, state.member_id, head, out, err);
+        code = fill(&proved, d, log, state.member_id, out, err);
     int closed = log_store_close(log, code ? NULL : err);
     data_dir_close(d);
-    mem_free(head);
     return code ? code : closed;
 }
 

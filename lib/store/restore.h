@@ -30,6 +30,7 @@ struct restored {
     raft_index after;  /* the state is that at this index of the former cluster … */
     raft_index begins; /* … and at this one of the new cluster */
     uint64_t keys;
+    uint64_t generation; /* of its kv.N.db */
 };
 
 /*

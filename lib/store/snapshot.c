@@ -30,10 +30,8 @@ static int cancelled_error(struct err *err)
     return err_set(err, ERR_AGAIN, "work on a snapshot was cancelled");
 }
 
-int snapshot_source_open(struct data_dir *dir, uint64_t generation, sqlite3 **db, raft_index *index,
-                         struct err *err)
+int kv_file_view(struct data_dir *dir, uint64_t generation, sqlite3 **db, struct err *err)
 {
-    struct sq_meta meta = {0};
     char name[KV_NAME_BYTES];
     kv_file_name(generation, name);
     char *path = data_dir_join(dir, name);
@@ -45,21 +43,7 @@ int snapshot_source_open(struct data_dir *dir, uint64_t generation, sqlite3 **db
         code = sq_exec(*db, "BEGIN", err);
     if (code == 0)
         code = kv_file_check(*db, err); /* its first read begins the transaction's view */
-    if (code == 0)
-        code = sq_meta_open(&meta, *db, err);
-    if (code == 0)
-        code = sq_meta_u64(&meta, "applied_index", index, err);
-    sq_meta_close(&meta);
-    if (code) {
-        sq_close(*db);
-        *db = NULL;
-    }
     return code;
-}
-
-void snapshot_source_close(sqlite3 *db)
-{
-    sq_close(db);
 }
 
 /* No journal and no sync: the file counts only once it is whole, and is synced then. */
@@ -161,9 +145,15 @@ static int copy_state(sqlite3 *from, struct plain_file *file, const char *path,
 /* Bytes 18 and 19 of the copy say, as those of the original do, that it has a WAL
  * (https://www.sqlite.org/fileformat2.html#file_format_version_numbers). It has none, and gets one
  * when it is opened as kv.<generation>.db. */
-static int make_plain(struct plain_file *f, struct err *err)
+void kv_page_without_wal(uint8_t first[PAGE_BYTES])
 {
     enum { AT_WRITING = 18, ROLLBACK_JOURNAL = 1 };
+    first[AT_WRITING] = first[AT_WRITING + 1] = ROLLBACK_JOURNAL;
+    page_sum_set(first, 1);
+}
+
+static int make_plain(struct plain_file *f, struct err *err)
+{
     uint8_t page[PAGE_BYTES];
     size_t len = sizeof(page);
     int code = plain_read(f, 0, page, &len, err);
@@ -171,8 +161,7 @@ static int make_plain(struct plain_file *f, struct err *err)
         return code;
     if (len != sizeof(page))
         return err_set(err, ERR_CORRUPT, "%s: the copy has no page", f->path);
-    page[AT_WRITING] = page[AT_WRITING + 1] = ROLLBACK_JOURNAL;
-    page_sum_set(page, 1);
+    kv_page_without_wal(page);
     return plain_write(f, 0, page, sizeof(page), err);
 }
 
@@ -226,67 +215,42 @@ static void snapshot_name(raft_index index, char out[KV_NAME_BYTES])
     snprintf(out, KV_NAME_BYTES, "snapshot.%" PRIu64 ".db", index);
 }
 
-/* Into SNAPSHOT_TEMPORARY, which stays open. */
-static int copy(struct data_dir *dir, sqlite3 *from, const volatile bool *cancelled,
-                struct plain_file *f, struct snapshot_info *info, struct err *err)
-{
-    int code = store_delete(dir, SNAPSHOT_TEMPORARY, cancelled, err);
-    if (code == 0)
-        code = plain_open(f, dir, SNAPSHOT_TEMPORARY, true, err);
-    if (code == 0)
-        code = copy_state(from, f, f->path, cancelled, err);
-    sq_close(from); /* the WAL may begin anew */
-    if (code == 0)
-        code = make_plain(f, err);
-    return code ? code : copy_read(f->path, info, err);
-}
-
-/* The copy gets its name, or goes. */
-static int copy_end(struct data_dir *dir, struct plain_file *f, int code, raft_index index,
-                    const volatile bool *hurried, struct err *err)
-{
-    char name[KV_NAME_BYTES];
-    plain_close(f);
-    snapshot_name(index, name);
-    if (code == 0)
-        code = data_dir_rename(dir, SNAPSHOT_TEMPORARY, name, err);
-    if (code == 0)
-        code = data_dir_sync(dir, err);
-    if (code)
-        store_delete(dir, SNAPSHOT_TEMPORARY, hurried, NULL);
-    return code;
-}
-
 int snapshot_take(struct data_dir *dir, uint64_t generation, const volatile bool *cancelled,
                   const volatile bool *hurried, struct snapshot_info *info, struct err *err)
 {
+    char *path = data_dir_join(dir, SNAPSHOT_TEMPORARY), name[KV_NAME_BYTES];
     struct plain_file f = {.fd = -1};
     struct snapshot_info *taken = mem_zalloc(sizeof(*taken));
     sqlite3 *from = NULL;
-    raft_index index;
-    int code = snapshot_source_open(dir, generation, &from, &index, err);
+    int code = store_delete(dir, SNAPSHOT_TEMPORARY, cancelled, err);
     if (code == 0)
-        code = copy(dir, from, cancelled, &f, taken, err);
+        code = kv_file_view(dir, generation, &from, err);
+    if (code == 0)
+        code = plain_open(&f, dir, SNAPSHOT_TEMPORARY, true, err);
+    if (code == 0)
+        code = copy_state(from, &f, path, cancelled, err);
+    sq_close(from);
+    if (code == 0)
+        code = make_plain(&f, err);
+    if (code == 0)
+        code = copy_read(path, taken, err);
     if (code == 0)
         code = snapshot_checksum(&f, cancelled, &taken->bytes, &taken->crc, err);
     if (code == 0)
         code = plain_sync(&f, err);
-    code = copy_end(dir, &f, code, taken->index, hurried, err);
+    plain_close(&f);
+    snapshot_name(taken->index, name);
+    if (code == 0)
+        code = data_dir_rename(dir, SNAPSHOT_TEMPORARY, name, err);
+    if (code == 0)
+        code = data_dir_sync(dir, err);
     if (code == 0)
         *info = *taken;
+    else
+        store_delete(dir, SNAPSHOT_TEMPORARY, hurried, NULL);
     mem_free(taken);
+    mem_free(path);
     return code;
-}
-
-/* Neither CRC nor sync: who fetches it proves all of it, and a crash ends it. */
-int snapshot_take_backup(struct data_dir *dir, sqlite3 *from, const volatile bool *cancelled,
-                         const volatile bool *hurried, struct snapshot_info *info, struct err *err)
-{
-    struct plain_file f = {.fd = -1};
-    int code = copy(dir, from, cancelled, &f, info, err);
-    if (code == 0)
-        code = plain_size(&f, &info->bytes, err);
-    return copy_end(dir, &f, code, SNAPSHOT_BACKUP, hurried, err);
 }
 
 int snapshot_read(struct data_dir *dir, raft_index index, uint64_t offset, uint8_t *out,

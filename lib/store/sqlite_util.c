@@ -115,12 +115,12 @@ int sq_open(const char *path, int flags, sqlite3 **db, struct err *err)
 
 static int open_immutable(const char *path, const char *vfs, sqlite3 **db, struct err *err)
 {
-    /* In a URI, the characters %, ? and # of a path have to be escaped. */
+    /* In a URI, the characters %, ? and # of a path have to be escaped, and // begins a host. */
     size_t len = strlen(path), at = 0;
     char *uri = mem_alloc(len * 3 + 32);
     at += (size_t)sprintf(uri, "file:");
     for (size_t i = 0; i < len; i++) {
-        if (strchr("%?#", path[i]))
+        if (strchr("%?#/", path[i]))
             at += (size_t)sprintf(uri + at, "%%%02x", (unsigned)(unsigned char)path[i]);
         else
             uri[at++] = path[i];

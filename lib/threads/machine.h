@@ -55,12 +55,12 @@ struct machine_expired {
     char ids[COMMAND_EXPIRE_MAX][COMMAND_CLIENT_BYTES + 1];
 };
 
-/* The state in the file, as the last flush left it, to be copied: no flush comes in between. */
+/* The state in the file, as the last flush left it, for a backup: no flush comes in between. */
 struct machine_source {
     struct work work;
     uint64_t generation;
-    struct sqlite3 *source; /* result: see snapshot_source_open */
-    raft_index index;       /* of that state */
+    struct backup_source *source; /* result: see backup_source_open */
+    raft_index index;             /* of that state */
     int code;
     struct err err;
 };

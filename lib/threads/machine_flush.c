@@ -169,8 +169,7 @@ static void flush_succeeded(struct machine *m)
 /* Where this flush ended. */
 static void note_digest(struct machine *m)
 {
-    m->figures.digest = (struct machine_digest){.rows = m->digest,
-                                                .sessions = memtable_sessions_digest(m->memtable)};
+    m->figures.digest = (struct machine_digest){.rows = m->digest, .sessions = m->sessions_digest};
     m->digests[m->digests_next++ % MACHINE_DIGESTS] =
         (struct digest_point){.index = m->memtable_last, .value = m->figures.digest};
 }
@@ -192,8 +191,8 @@ static void flush_next(struct work *w)
             m->memtable_last = memtable_last_index(m->memtable);
             kv_writer_calm(m->writer, !m->more_frozen && !m->closing);
             flush_send(m, m->flusher, FLUSHER_FLUSH, FLUSH_WRITING);
-        } else if (m->failures > 0 || gives_wal(m)) {
-            /* A checkpoint failed, and what it was to move is still there; or to give room back. */
+        } else if (m->failures > 0 || m->checkpointed < m->figures.flushed || gives_wal(m)) {
+            /* A checkpoint failed, or a reader was in its way; or to give room back. */
             flush_send(m, m->flusher, FLUSHER_CHECKPOINT, FLUSH_CHECKPOINTING);
         } else {
             flush_end(m, (uint64_t)m->options.pace_ms * 1000);
@@ -203,15 +202,16 @@ static void flush_next(struct work *w)
         if (m->flush_code != 0) {
             flush_failed(m);
         } else {
-            m->figures.flushes++;
-            m->figures.keys = m->keys;
-            m->figures.flushed = m->memtable_last;
-            note_digest(m);
-            m->options.flushed(m->options.argument, m->memtable_last, m->digest);
+            m->sessions_digest = memtable_sessions_digest(m->memtable);
             flush_send(m, m->machine, MACHINE_FLUSHED, FLUSH_DROPPING);
         }
         break;
-    case FLUSH_DROPPING:
+    case FLUSH_DROPPING: /* told only now that the reader is in the way of no checkpoint */
+        m->figures.flushes++;
+        m->figures.keys = m->keys;
+        m->figures.flushed = m->memtable_last;
+        note_digest(m);
+        m->options.flushed(m->options.argument, m->memtable_last, m->digest);
         m->options.dropped(m->options.argument, m->overlay_left);
         flush_send(m, m->flusher, FLUSHER_CHECKPOINT, FLUSH_CHECKPOINTING);
         break;

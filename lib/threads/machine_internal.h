@@ -82,7 +82,7 @@ struct machine {
     raft_index memtable_last;
     raft_index checkpointed;
     struct digest digest;                         /* of the rows */
-    struct digest sessions_digest;                /* as the state was opened */
+    struct digest sessions_digest;                /* as the state was opened, or flushed last */
     struct digest_point digests[MACHINE_DIGESTS]; /* where the last flushes ended; a ring */
     uint32_t digests_next;
     uint64_t keys;

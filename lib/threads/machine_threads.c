@@ -6,6 +6,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/store/backup.h"
 #include "lib/threads/machine_internal.h"
 
 enum {
@@ -258,8 +259,8 @@ bool machine_flusher_batch(void *self, struct work_list *list)
             break;
         case FLUSHER_SOURCE: {
             struct machine_source *s = (struct machine_source *)w;
-            s->code =
-                snapshot_source_open(m->options.dir, s->generation, &s->source, &s->index, &s->err);
+            s->code = backup_source_open(m->options.dir, s->generation, m->writer, &s->source,
+                                         &s->index, &s->err);
             break;
         }
         case FLUSHER_CLUSTER: with_room(m, set_cluster); break;

@@ -20,6 +20,7 @@ enum {
 struct fetch {
     const struct backup_options *options;
     struct api_status status;
+    struct replicas_options how;
     struct replicas replicas; /* members that answer */
     struct backup_file file;
     struct replica *source;
@@ -37,7 +38,27 @@ static void progress(const struct fetch *f, const char *what, uint64_t done, uin
         f->options->progress(f->options->self, what, done, bytes);
 }
 
+static bool stopped(const struct fetch *f)
+{
+    return f->options->stop && f->options->stop(f->options->self);
+}
+
 /* ---- members ---- */
+
+/* Of one cluster only, once that is known. */
+static int connect_to(const struct fetch *f, const char *endpoints, struct client **out,
+                      struct err *err)
+{
+    char cluster[HEX128_BYTES];
+    struct client_options how = {
+        .endpoints = endpoints,
+        .timeout_ms = f->options->timeout_ms,
+        .consistency = "linearizable",
+        .cluster = f->status.has_cluster ? hex128(f->status.cluster, cluster) : f->options->cluster,
+        .stop = f->options->stop,
+        .argument = f->options->self};
+    return client_new(&how, out, err);
+}
 
 static const struct api_member *member_of(const struct api_status *s, raft_id id)
 {
@@ -54,10 +75,8 @@ static bool votes(const struct api_member *m)
 
 static int ask_cluster(struct fetch *f, struct err *err)
 {
-    struct client_options how = {.endpoints = f->options->endpoints,
-                                 .timeout_ms = f->options->timeout_ms};
     struct client *client = NULL;
-    int code = client_new(&how, &client, err);
+    int code = connect_to(f, f->options->endpoints, &client, err);
     if (code == 0)
         code = client_read(client, "/status", &f->replicas.reply, err);
     if (code == 0)
@@ -79,11 +98,9 @@ static int connect_members(struct fetch *f, struct err *err)
     struct buf urls;
     buf_init(&urls, strlen(f->options->endpoints) + sizeof(f->status.members));
     buf_append_str(&urls, f->options->endpoints);
-    for (uint32_t i = 0; i < f->status.member_count; i++)
+    for (uint32_t i = 0; i < f->status.member_count && !f->options->only_endpoints; i++)
         buf_printf(&urls, ",%s", f->status.members[i].url);
-    struct client_options how = {.endpoints = (const char *)urls.data,
-                                 .timeout_ms = f->options->timeout_ms};
-    int code = client_new(&how, &f->replicas.client, err);
+    int code = connect_to(f, (const char *)urls.data, &f->replicas.client, err);
     buf_release(&urls);
     if (code == 0)
         f->replicas.all =
@@ -128,13 +145,25 @@ static int count_voters(struct fetch *f, struct err *err)
     size_t answer = 0;
     for (size_t i = 0; i < r->count; i++)
         answer += votes(member_of(&f->status, r->all[i].node.id));
-    r->needed = f->options->alone ? 1 : f->voters / 2 + 1;
-    if (answer >= r->needed || f->options->alone)
+    if (answer > f->voters / 2 || f->options->alone)
         return r->count > 0 ? 0 : err_set(err, ERR_UNREACHABLE, "%s", r->why.text);
     return err_set(err, ERR_NO_LEADER,
                    "%zu of %zu voting members answer%s, so none can say whether a backup is right: "
                    "%s; --without-majority does without",
                    answer, f->voters, answer == 1 ? "s" : "", r->why.text);
+}
+
+/* What members have applied may be less than what was acknowledged; what a read sees is not. */
+static int ask_acknowledged(struct fetch *f, struct err *err)
+{
+    const struct client_scan any = {.limit = 1, .keys_only = true};
+    struct replicas *r = &f->replicas;
+    int code = client_scan(r->client, &any, &r->reply, NULL, err);
+    if (code)
+        return err_prefix(
+            err, "no majority says what was acknowledged (--without-majority does without)");
+    r->least = r->reply.index;
+    return 0;
 }
 
 /* ---- the copy ---- */
@@ -173,19 +202,19 @@ static int ask_copy(void *fetch, uint64_t index, struct err *err)
     snprintf(target, sizeof(target), "/backup?index=%" PRIu64, index);
     int code = replicas_get(&f->replicas, f->source, target, err);
     if (code == ERR_NOT_FOUND)
-        return err_set(err, ERR_METHOD_NOT_ALLOWED,
-                       "%s (%s) makes no backups: its release is an older one",
+        return err_set(err, ERR_NO_LEADER, "%s (%s) makes no backups: its release is an older one",
                        f->source->node.name, f->source->url);
     if (code)
         return code;
     f->asked = index;
-    progress(f, strcmp(f->state, "copying") == 0 ? "the member copies" : "choosing an index", 0, 0);
+    progress(f, "choosing an index", 0, 0);
     return json_flat_object(slice_of(reply->body.data, reply->body.len), state_member, f, err);
 }
 
 /* The digest of most must be a majority's. */
-static int take_agreement(struct fetch *f, struct err *err)
+static bool is_agreed(void *fetch)
 {
+    struct fetch *f = fetch;
     const struct replicas *r = &f->replicas;
     const struct replica *agreed = replicas_agree(r, &f->same);
     f->agreed = agreed->digest;
@@ -193,8 +222,19 @@ static int take_agreement(struct fetch *f, struct err *err)
         if (r->all[i].has_digest && !votes(member_of(&f->status, r->all[i].node.id)) &&
             digest_equal(r->all[i].digest, f->agreed))
             f->same--;
-    if (f->same > f->voters / 2 || f->options->alone)
+    return f->same > f->voters / 2 || (f->options->alone && f->source->has_digest);
+}
+
+static int take_agreement(struct fetch *f, struct err *err)
+{
+    const struct replicas *r = &f->replicas;
+    if (is_agreed(f))
         return 0;
+    for (size_t i = 0; i < r->count; i++)
+        if (r->all[i].silent)
+            return err_set(err, ERR_UNREACHABLE,
+                           "%s (%s) has stopped answering, and no majority confirms the state",
+                           r->all[i].node.name, r->all[i].url);
     return err_set(err, ERR_CORRUPT,
                    "no majority agrees on the state at index %" PRIu64
                    ": raftkv-check replicas shows how members differ",
@@ -206,6 +246,8 @@ static int choose_index(struct fetch *f, struct err *err)
     struct replicas *r = &f->replicas;
     r->deadline_us = clock_now_us() + CHOOSE_US;
     r->why = (struct err){0};
+    for (size_t i = 0; i < r->count; i++)
+        r->all[i].silent = false;
     f->index = replicas_digests(r);
     if (f->index == 0)
         return err_set(err, r->why.code ? r->why.code : ERR_TIMEOUT, "%s", r->why.text);
@@ -217,7 +259,7 @@ static bool goes_on(const struct fetch *f, int code)
 {
     bool passes = code == ERR_UNREACHABLE || code == ERR_TIMEOUT || code == ERR_OVERLOADED ||
                   code == ERR_SHUTTING_DOWN;
-    return passes && clock_now_us() < f->moved_us + f->patience_us;
+    return passes && !stopped(f) && clock_now_us() < f->moved_us + f->patience_us;
 }
 
 static int await_copy(struct fetch *f, struct err *err)
@@ -226,9 +268,7 @@ static int await_copy(struct fetch *f, struct err *err)
     f->moved_us = clock_now_us();
     while ((code = ask_copy(f, f->index, err)) == 0 ? strcmp(f->state, "ready") != 0
                                                     : goes_on(f, code)) {
-        if (code == 0 && strcmp(f->state, "copying") == 0)
-            f->moved_us = clock_now_us();
-        if (code == 0 && clock_now_us() > f->moved_us + PATIENCE_US)
+        if (code == 0 && clock_now_us() > f->moved_us + f->patience_us)
             return err_set(err, ERR_TIMEOUT, "%s (%s) does not come to index %" PRIu64,
                            f->source->node.name, f->source->url, f->index);
         replicas_pause();
@@ -271,6 +311,8 @@ static int prove(struct fetch *f, struct backup_facts *facts, struct err *err)
     int code = backup_file_sync(&f->file, err);
     if (code == 0)
         code = backup_prove(f->file.path, facts, err);
+    if (code == ERR_CORRUPT)
+        err_prefix(err, "what %s (%s) sent", f->source->node.name, f->source->url);
     if (code)
         return code;
     if (!digest_equal(facts->cluster_id, f->status.cluster) || facts->index != f->index)
@@ -298,22 +340,22 @@ static int try_source(struct fetch *f, struct backup_facts *facts, struct err *e
     return code ? code : prove(f, facts, err);
 }
 
-/* The copy was gone, or was not to be had just now. */
+/* Its member has given the state up, or was past it. */
 static bool is_worth_another(int code)
 {
-    return code == ERR_NOT_FOUND || code == ERR_CONFLICT || code == ERR_AGAIN ||
-           code == ERR_OVERLOADED;
+    return code == ERR_NOT_FOUND || code == ERR_CONFLICT;
 }
 
 static int fetch_from(struct fetch *f, size_t at, struct backup_facts *facts, struct err *err)
 {
     int code;
+    bool last = at + 1 == f->replicas.count;
     f->moved_us = clock_now_us();
-    f->patience_us = at + 1 < f->replicas.count ? TURN_US : PATIENCE_US;
+    f->patience_us = last ? PATIENCE_US : TURN_US;
     f->source = &f->replicas.all[at];
     for (unsigned try = 1;; try++) {
         code = try_source(f, facts, err);
-        bool waits = code == ERR_OVERLOADED && clock_now_us() < f->moved_us + f->patience_us;
+        bool waits = (code == ERR_OVERLOADED || last) && goes_on(f, code);
         if (!waits && (!is_worth_another(code) || try >= TRIES))
             return code;
         replicas_pause();
@@ -323,21 +365,23 @@ static int fetch_from(struct fetch *f, size_t at, struct backup_facts *facts, st
 /* What is wrong with our own disk no other member can help. */
 static bool is_ours(const struct fetch *f, const struct err *err)
 {
-    return strncmp(err->text, f->file.path, strlen(f->file.path)) == 0 && err->code != ERR_CORRUPT;
+    return strncmp(err->text, f->file.path, strlen(f->file.path)) == 0;
 }
 
 static int fetch_from_any(struct fetch *f, struct backup_facts *facts, struct err *err)
 {
     int code = count_voters(f, err);
+    if (code == 0 && !f->options->alone)
+        code = ask_acknowledged(f, err);
     if (code)
         return code;
     for (size_t at = 0; at < f->replicas.count; at++) {
         code = fetch_from(f, at, facts, err);
-        if (code == 0 || is_ours(f, err) || at + 1 == f->replicas.count)
-            return code;
-        f->options->note(f->options->self, err->text);
+        if (code == 0 || is_ours(f, err) || stopped(f) || at + 1 == f->replicas.count)
+            break;
+        f->options->note(f->options->self, err);
     }
-    return code;
+    return code == ERR_NOT_FOUND ? ERR_UNREACHABLE : code;
 }
 
 static void name_file(struct fetch *f)
@@ -355,6 +399,9 @@ int backup_fetch(const struct backup_options *options, struct backup_result *out
 {
     struct fetch *f = mem_zalloc(sizeof(*f));
     f->options = options;
+    f->how = (struct replicas_options){.stop = options->stop, .argument = options->self};
+    f->replicas.options = &f->how;
+    f->replicas.suffice = is_agreed;
     f->replicas.chosen = ask_copy;
     f->replicas.self = f;
     client_reply_init(&f->replicas.reply);

@@ -2,7 +2,7 @@
  * Fetching a backup from a cluster that serves.
  *
  * An index ahead of all members is chosen, where each keeps the digest of its state (replicas.h),
- * and one of them a copy (GET /backup). The copy comes in pieces, into a file beside the one that is
+ * and one of them the state (GET /backup). That comes in pieces, into a file beside the one that is
  * wanted, and gets that one's name once it is synced, proved by its own means (store/backup.h), and
  * its digest is the one of a majority. Before that nothing of that name is touched.
  *
@@ -20,13 +20,17 @@
 
 struct backup_options {
     const char *endpoints; /* URL,URL,…; of these, the first that can is asked for the copy */
+    const char *cluster;   /* its id; NULL: that of the first endpoint that answers */
     uint32_t timeout_ms;   /* of each request */
     const char *path;      /* the file, or … */
     bool is_directory;     /* … one for it, where its name is made of date and index */
     bool alone;            /* fewer than a majority may answer */
+    bool only_endpoints;   /* no member is looked for where it says that it lives */
     /* `done` of `bytes` have come; 0 of 0: what is said is all there is. NULL: nobody looks. */
     void (*progress)(void *self, const char *what, uint64_t done, uint64_t bytes);
-    void (*note)(void *self, const char *text);
+    /* What went wrong, and was got round. */
+    void (*note)(void *self, const struct err *what);
+    bool (*stop)(void *self); /* asked often; true: it fails soon. Or NULL */
     void *self;
 };
 
@@ -61,11 +65,9 @@ void backup_file_close(struct backup_file *f); /* what has not got its name is d
 
 enum { BACKUP_NAME_BYTES = 64 };
 void backup_name(uint64_t wall_ms, raft_index index, char out[BACKUP_NAME_BYTES]);
-/* false: not all of it is such a name. */
-bool backup_name_index(const char *name, raft_index *index);
-/* Deletes what is older than the newest `keep` whole ones of this cluster. Damaged ones do not count,
- * and are told. Files of other names, or of other clusters, stay. */
-int backup_keep(const char *directory, struct digest cluster, uint64_t keep,
-                void (*note)(void *self, const char *text), void *self, struct err *err);
+/* Deletes this cluster's backups but `made` and the newest whole ones, `keep` in all. Damaged ones do
+ * not count, and are noted. Files of other names, or of other clusters, stay. */
+int backup_keep(const struct backup_options *options, const struct backup_result *made,
+                uint64_t keep, struct err *err);
 
 #endif

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "lib/base/mem.h"
+#include "lib/store/write_pace.h"
 #include "lib/verify/backup.h"
 
 enum { WRITE_BACK_BYTES = 4 << 20 };
@@ -36,9 +37,13 @@ static int lock(struct backup_file *f, struct err *err)
         if (f->fd < 0)
             return fail(f, "open", err);
         if (flock(f->fd, LOCK_EX | LOCK_NB) != 0) {
+            int code =
+                errno == EWOULDBLOCK
+                    ? err_set(err, ERR_LOCKED, "%s: another backup is being written there", f->path)
+                    : fail(f, "lock", err);
             close(f->fd);
             f->fd = -1;
-            return err_set(err, ERR_LOCKED, "%s: another backup is being written there", f->path);
+            return code;
         }
     } while (!is_still_there(f));
     return 0;
@@ -50,6 +55,9 @@ int backup_file_open(struct backup_file *f, const char *path, bool is_directory,
     struct stat st;
     bool exists = stat(path, &st) == 0;
     *f = (struct backup_file){.fd = -1};
+    if (!*path || strcmp(path, "-") == 0)
+        return err_set(err, ERR_USAGE,
+                       "want the name of a file: a backup is read again to prove it");
     if (is_directory && !exists)
         return err_errno(err, ERR_USAGE, errno, "%s", path);
     if (is_directory && !S_ISDIR(st.st_mode))
@@ -81,13 +89,14 @@ int backup_file_begin(struct backup_file *f, uint64_t bytes, struct err *err)
 }
 
 /* One sync of the whole would hold up those of a node on the same disk. While this part is on its way
- * the next one comes. */
-static void write_back(const struct backup_file *f, uint64_t at)
+ * the next one comes. Who waits is told an error instead of the sync. */
+static int write_out(const struct backup_file *f, uint64_t at, struct err *err)
 {
-    if (at >= WRITE_BACK_BYTES)
-        sync_file_range(f->fd, (off_t)(at - WRITE_BACK_BYTES), WRITE_BACK_BYTES,
-                        SYNC_FILE_RANGE_WAIT_BEFORE);
+    errno = at > 0 ? write_back(f->fd, (off_t)(at - WRITE_BACK_BYTES), WRITE_BACK_BYTES) : 0;
+    if (errno != 0)
+        return fail(f, "write", err);
     sync_file_range(f->fd, (off_t)at, WRITE_BACK_BYTES, SYNC_FILE_RANGE_WRITE);
+    return 0;
 }
 
 int backup_file_write(struct backup_file *f, const void *data, size_t len, struct err *err)
@@ -101,7 +110,7 @@ int backup_file_write(struct backup_file *f, const void *data, size_t len, struc
         f->written += n > 0 ? (uint64_t)n : 0;
     }
     if (f->written / WRITE_BACK_BYTES > before)
-        write_back(f, before * WRITE_BACK_BYTES);
+        return write_out(f, before * WRITE_BACK_BYTES, err);
     return 0;
 }
 

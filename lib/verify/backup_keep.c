@@ -24,7 +24,8 @@ void backup_name(uint64_t wall_ms, raft_index index, char out[BACKUP_NAME_BYTES]
     snprintf(out + len, BACKUP_NAME_BYTES - len, "%" PRIu64 ".db", index);
 }
 
-bool backup_name_index(const char *name, raft_index *index)
+/* false: not all of it is such a name. */
+static bool name_index(const char *name, raft_index *index)
 {
     char digits[24];
     for (const char *p = DATE; *p; p++, name++)
@@ -63,9 +64,9 @@ static int list(const char *directory, struct kept **out, size_t *count, struct 
         return err_errno(err, ERR_IO, errno, "%s", directory);
     while ((entry = readdir(d)) != NULL) {
         struct kept k;
-        if (strlen(entry->d_name) >= sizeof(k.name) || !backup_name_index(entry->d_name, &k.index))
+        if (strlen(entry->d_name) >= sizeof(k.name) || !name_index(entry->d_name, &k.index))
             continue;
-        strcpy(k.name, entry->d_name);
+        memcpy(k.name, entry->d_name, strlen(entry->d_name) + 1);
         if (*count == room)
             *out = mem_realloc(*out, sizeof(**out) * (room = room ? 2 * room : 16));
         (*out)[(*count)++] = k;
@@ -76,12 +77,13 @@ static int list(const char *directory, struct kept **out, size_t *count, struct 
     return 0;
 }
 
-int backup_keep(const char *directory, struct digest cluster, uint64_t keep,
-                void (*note)(void *self, const char *text), void *self, struct err *err)
+int backup_keep(const struct backup_options *options, const struct backup_result *made,
+                uint64_t keep, struct err *err)
 {
+    const char *directory = options->path;
     struct kept *all;
     size_t count;
-    uint64_t whole = 0;
+    uint64_t whole = 1; /* the one that was made */
     int code = list(directory, &all, &count, err);
     for (size_t i = 0; i < count && code == 0; i++) {
         struct backup_facts facts;
@@ -90,11 +92,11 @@ int backup_keep(const char *directory, struct digest cluster, uint64_t keep,
         char *path = mem_alloc(room);
         snprintf(path, room, "%s/%s", directory, all[i].name);
         bool readable = backup_read(path, &facts, &line) == 0;
-        bool ours =
-            readable && digest_equal(facts.cluster_id, cluster) && facts.index == all[i].index;
+        bool ours = readable && digest_equal(facts.cluster_id, made->facts.cluster_id) &&
+                    facts.index == all[i].index && strcmp(path, made->path) != 0;
         if (!readable || (ours && whole < keep && backup_prove(path, &facts, &line) != 0)) {
             err_prefix(&line, "not counted, and left there");
-            note(self, line.text);
+            options->note(options->self, &line);
         } else if (ours && whole < keep) {
             whole++;
         } else if (ours && unlink(path) != 0) {

@@ -18,7 +18,7 @@ enum {
     LEAD_MAX = 1 << 20,   /* … doubled each time that a node was past it */
     REACH_US = 2000000,   /* no longer is waited for nodes to come to it … */
     DIGEST_US = 10000000, /* … and for the flush there */
-    SPARE_US = 1000000,   /* … and for those that need not tell */
+    SPARE_US = 300000,    /* … and for those that need not tell */
 };
 
 /* ---- asking ---- */
@@ -148,11 +148,20 @@ enum round {
     ROUND_ENDED,   /* there is no use in another one */
 };
 
+/* false: it has not answered, and is needed. */
+static bool ask_or_spare(struct replicas *r, struct replica *x, uint64_t digest_at)
+{
+    if (x->silent || replicas_ask(r, x, digest_at) == 0)
+        return true;
+    x->silent = r->suffice != NULL;
+    return x->silent;
+}
+
 static bool highest_applied(struct replicas *r, uint64_t *index)
 {
-    *index = 0;
+    *index = r->least;
     for (size_t i = 0; i < r->count; i++) {
-        if (replicas_ask(r, &r->all[i], 0) != 0)
+        if (!ask_or_spare(r, &r->all[i], 0))
             return false;
         if (r->all[i].node.applied > *index)
             *index = r->all[i].node.applied;
@@ -160,12 +169,13 @@ static bool highest_applied(struct replicas *r, uint64_t *index)
     return true;
 }
 
-static bool enough(const struct replicas *r, uint64_t waited_us)
+/* Then it was not chosen too far ahead: who lacks it is behind. */
+static bool is_reached(const struct replicas *r, uint64_t index)
 {
-    size_t told = 0;
     for (size_t i = 0; i < r->count; i++)
-        told += r->all[i].has_digest;
-    return r->needed > 0 && told >= r->needed && waited_us > SPARE_US;
+        if (r->all[i].node.applied >= index)
+            return true;
+    return false;
 }
 
 /* Asks those that have not told yet. */
@@ -173,12 +183,16 @@ static enum round ask_digests(struct replicas *r, uint64_t index, uint64_t since
 {
     uint64_t waited_us = clock_now_us() - since_us;
     enum round round = ROUND_DONE;
-    for (size_t i = 0; i < r->count && !enough(r, waited_us); i++) {
+    if (r->suffice && waited_us > SPARE_US && r->suffice(r->self))
+        return round;
+    for (size_t i = 0; i < r->count; i++) {
         struct replica *x = &r->all[i];
         if (x->has_digest)
             continue;
-        if (replicas_ask(r, x, index) != 0)
+        if (!ask_or_spare(r, x, index))
             return ROUND_FAILED;
+        if (x->silent)
+            continue;
         if (x->node.digest_index == index) {
             x->digest = x->node.digest;
             x->has_sessions = x->node.has_sessions_digest;
@@ -190,7 +204,7 @@ static enum round ask_digests(struct replicas *r, uint64_t index, uint64_t since
         if (x->node.digest_index > index ||
             (x->node.applied > index && (first || waited_us > DIGEST_US)))
             return ROUND_PASSED;
-        if (x->node.applied < index && waited_us > REACH_US)
+        if (x->node.applied < index && waited_us > REACH_US && !is_reached(r, index))
             return ROUND_TOO_FAR;
         err_set(&r->why, ERR_TIMEOUT,
                 "%s: no digest of the state at %" PRIu64 " came; applied up to %" PRIu64, x->url,

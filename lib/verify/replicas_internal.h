@@ -17,6 +17,7 @@ struct replica {
     bool has_sessions;    /* false: a node of an earlier release */
     struct digest sessions;
     bool has_digest;
+    bool silent; /* it did not answer, and others were enough: not asked any more */
 };
 
 struct replicas {
@@ -28,7 +29,9 @@ struct replicas {
     size_t count;
     struct client_reply reply;
     struct err why; /* of the last that could not be done */
-    size_t needed;  /* digests, where not all are; 0: all */
+    uint64_t least; /* no lower index is chosen */
+    /* Whether the digests that were told will do. NULL: all are needed, and none falls silent. */
+    bool (*suffice)(void *self);
     /* May be NULL. Told each index that is tried, as soon as all are asked for theirs there.
      * ERR_CONFLICT: it is past already; another error, which is `why`, ends the search. */
     int (*chosen)(void *self, uint64_t index, struct err *err);

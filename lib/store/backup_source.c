@@ -1,0 +1,60 @@
+/* The file of a state that serves, held still; see backup.h. */
+#include <string.h>
+
+#include "lib/base/mem.h"
+#include "lib/store/backup.h"
+#include "lib/store/kv_file_internal.h"
+
+struct backup_source {
+    sqlite3 *db; /* in a read transaction */
+    uint64_t bytes;
+};
+
+int backup_source_open(struct data_dir *dir, uint64_t generation, struct kv_writer *w,
+                       struct backup_source **out, raft_index *index, struct err *err)
+{
+    sqlite3 *db = NULL;
+    int64_t pages = 0;
+    *index = 0;
+    int code = kv_writer_checkpoint(w, index, err);
+    if (code == 0 && *index == 0)
+        code = err_set(err, ERR_AGAIN, "a reader keeps the last flush out of the file");
+    if (code == 0)
+        code = kv_file_view(dir, generation, &db, err);
+    if (code == 0)
+        code = sq_integer(db, "PRAGMA page_count", &pages, err);
+    if (code) {
+        sq_close(db);
+        return code;
+    }
+    *out = mem_alloc(sizeof(**out));
+    **out = (struct backup_source){.db = db, .bytes = (uint64_t)pages * PAGE_BYTES};
+    return 0;
+}
+
+uint64_t backup_source_bytes(const struct backup_source *s)
+{
+    return s->bytes;
+}
+
+int backup_source_read(struct backup_source *s, uint64_t offset, uint8_t *out, size_t len,
+                       struct err *err)
+{
+    uint8_t first[PAGE_BYTES];
+    int code = page_sum_read_raw(s->db, offset, out, len, err);
+    if (code || offset >= PAGE_BYTES)
+        return code;
+    code = page_sum_read_raw(s->db, 0, first, sizeof(first), err);
+    if (code == 0 && page_sum_is_right(first, 1)) { /* else it must stay wrong */
+        kv_page_without_wal(first);
+        memcpy(out, first + offset, len < PAGE_BYTES - offset ? len : PAGE_BYTES - offset);
+    }
+    return code;
+}
+
+void backup_source_close(struct backup_source *s)
+{
+    if (s)
+        sq_close(s->db);
+    mem_free(s);
+}

@@ -1,0 +1,225 @@
+#include "lib/store/kv_walk.h"
+
+#include <string.h>
+
+#include "lib/base/mem.h"
+#include "lib/store/kv_store.h"
+#include "lib/store/page_sum.h"
+
+enum {
+    USABLE = PAGE_BYTES - PAGE_SUM_BYTES,
+    LOCAL_MAX = (USABLE - 12) * 64 / 255 - 23, /* bytes of a record in its cell */
+    LOCAL_MIN = (USABLE - 12) * 32 / 255 - 23,
+    LINK = 4, /* bytes of a page's number */
+    INNER = 2,
+    LEAF = 10,
+    AT_FREE_LIST = 32,
+    LOCK_PAGE = 0x40000000 / PAGE_BYTES + 1,
+    DEPTH_MAX = 20,
+    AHEAD = 32, /* pages read at once, where they follow each other */
+    RECORD_MAX = 32 << 20,
+};
+
+struct walker {
+    struct kv_walk *file;
+    bool wrong;
+    uint8_t *used; /* a bit a page */
+    uint32_t used_count;
+    bool has_rows;       /* this tree is table kv */
+    unsigned leaf_depth; /* 0: not known yet */
+    struct buf record, last_key;
+    uint32_t first, count; /* of the pages in … */
+    uint8_t window[AHEAD][PAGE_BYTES];
+};
+
+/* false: now or earlier, something did not hold. */
+static bool need(struct walker *w, bool holds)
+{
+    w->wrong |= !holds;
+    return holds && !w->wrong;
+}
+
+/* ---- bytes, taken from the front of a slice ---- */
+
+static struct slice take(struct walker *w, struct slice *from, uint64_t len)
+{
+    struct slice taken = {.data = from->data, .len = need(w, len <= from->len) ? (size_t)len : 0};
+    from->data += taken.len;
+    from->len -= taken.len;
+    return taken;
+}
+
+static uint64_t take_number(struct walker *w, struct slice *from, uint64_t len)
+{
+    struct slice bytes = take(w, from, len);
+    uint64_t number = 0;
+    for (size_t i = 0; i < bytes.len; i++)
+        number = number << 8 | bytes.data[i];
+    return number;
+}
+
+/* Those of lengths and types have four bytes at most. */
+static uint64_t take_varint(struct walker *w, struct slice *from)
+{
+    uint64_t number = 0, byte = 0x80;
+    for (int i = 0; byte & 0x80 && need(w, i < 4); i++) {
+        byte = take_number(w, from, 1);
+        number = number << 7 | (byte & 0x7f);
+    }
+    return number;
+}
+
+/* ---- records ---- */
+
+static struct slice take_blob(struct walker *w, struct slice *types, struct slice *from)
+{
+    uint64_t type = take_varint(w, types);
+    return take(w, from, need(w, type >= 12 && type % 2 == 0) ? (type - 12) / 2 : 0);
+}
+
+static uint64_t take_integer(struct walker *w, struct slice *types, struct slice *from)
+{
+    static const uint8_t lengths[] = {0, 1, 2, 3, 4, 6, 8};
+    uint64_t type = take_varint(w, types);
+    if (type == 8 || type == 9)
+        return type - 8;
+    uint8_t len = type < sizeof(lengths) ? lengths[type] : 0;
+    need(w, len > 0 && from->len > 0 && from->data[0] < 0x80); /* none of ours is negative */
+    return take_number(w, from, len);
+}
+
+static void add_row(struct walker *w, struct slice record)
+{
+    struct slice types = take(w, &record, record.len > 0 ? record.data[0] : 0);
+    struct row row = {0};
+    take(w, &types, 1);
+    row.key = take_blob(w, &types, &record);
+    row.version = take_integer(w, &types, &record);
+    row.timestamp_ms = take_integer(w, &types, &record);
+    row.value = take_blob(w, &types, &record);
+    if (!need(w, types.len == 0 && record.len == 0 &&
+                     slice_compare(slice_of(w->last_key.data, w->last_key.len), row.key) < 0))
+        return;
+    buf_clear(&w->last_key);
+    need(w, buf_append(&w->last_key, row.key.data, row.key.len) == 0);
+    w->file->digest = digest_add(w->file->digest, kv_row_digest(&row));
+    w->file->keys++;
+}
+
+/* ---- pages ---- */
+
+static bool use(struct walker *w, uint64_t page)
+{
+    if (!need(w, page >= 1 && page <= w->file->pages && !(w->used[page / 8] & 1U << page % 8)))
+        return false;
+    w->used[page / 8] |= (uint8_t)(1U << page % 8);
+    w->used_count++;
+    return true;
+}
+
+/* Good until the next one is asked for; empty if something is wrong. */
+static struct slice use_and_read(struct walker *w, uint64_t page)
+{
+    if (use(w, page) && (page < w->first || page - w->first >= w->count)) {
+        uint64_t left = w->file->pages - page + 1;
+        w->count = page == w->first + w->count && left >= AHEAD ? AHEAD : 1;
+        w->first = (uint32_t)page;
+        need(w, w->file->read(w->file->self, (page - 1) * PAGE_BYTES, w->window,
+                              (size_t)w->count * PAGE_BYTES));
+    }
+    return w->wrong ? slice_of(w->window[0], 0) : slice_of(w->window[page - w->first], USABLE);
+}
+
+static void keep_part(struct walker *w, struct slice part)
+{
+    need(w, buf_append(&w->record, part.data, part.len) == 0);
+}
+
+static struct slice take_record(struct walker *w, struct slice *cell)
+{
+    uint64_t len = take_varint(w, cell);
+    if (len <= LOCAL_MAX)
+        return take(w, cell, len);
+    uint64_t local = LOCAL_MIN + (len - LOCAL_MIN) % (USABLE - LINK);
+    buf_clear(&w->record);
+    keep_part(w, take(w, cell, local <= LOCAL_MAX ? local : LOCAL_MIN));
+    uint64_t next = take_number(w, cell, LINK);
+    while (!w->wrong && w->record.len < len) {
+        struct slice page = use_and_read(w, next);
+        uint64_t left = len - w->record.len;
+        next = take_number(w, &page, LINK);
+        keep_part(w, take(w, &page, left < page.len ? left : page.len));
+    }
+    need(w, next == 0);
+    return slice_of(w->record.data, w->record.len);
+}
+
+/* In a table without rowids inner pages have rows, too. */
+static void walk_tree(struct walker *w, uint64_t number, unsigned depth)
+{
+    uint8_t page[USABLE];
+    struct slice head = use_and_read(w, number);
+    if (!need(w, depth <= DEPTH_MAX))
+        return;
+    head.data = memcpy(page, head.data, USABLE);
+    take(w, &head, 3);
+    uint64_t cells = take_number(w, &head, 2);
+    take(w, &head, 3);
+    bool inner = page[0] == INNER;
+    uint64_t rightmost = inner ? take_number(w, &head, LINK) : 0;
+    if (!inner && w->leaf_depth == 0)
+        w->leaf_depth = depth;
+    need(w, inner || (page[0] == LEAF && depth == w->leaf_depth));
+    need(w, cells > 0 || (!inner && depth == 1));
+    for (uint64_t i = 0; i < cells && !w->wrong; i++) {
+        struct slice cell = slice_of(page, USABLE);
+        take(w, &cell, take_number(w, &head, 2));
+        if (inner)
+            walk_tree(w, take_number(w, &cell, LINK), depth + 1);
+        struct slice record = take_record(w, &cell);
+        if (w->has_rows && !w->wrong)
+            add_row(w, record);
+    }
+    if (inner)
+        walk_tree(w, rightmost, depth + 1);
+}
+
+static void walk_free_list(struct walker *w)
+{
+    struct slice page = use_and_read(w, 1);
+    take(w, &page, AT_FREE_LIST);
+    uint64_t next = take_number(w, &page, LINK);
+    uint64_t used_then = w->used_count + take_number(w, &page, 4);
+    while (next != 0 && !w->wrong) {
+        page = use_and_read(w, next);
+        next = take_number(w, &page, LINK);
+        for (uint64_t leaves = take_number(w, &page, 4); leaves > 0 && !w->wrong; leaves--)
+            use(w, take_number(w, &page, LINK));
+    }
+    need(w, w->used_count == used_then);
+}
+
+bool kv_walk(struct kv_walk *file)
+{
+    struct walker *w = mem_zalloc(sizeof(*w));
+    w->file = file;
+    w->used = mem_zalloc(file->pages / 8 + 1);
+    buf_init(&w->record, RECORD_MAX);
+    buf_init(&w->last_key, LIMIT_KEY_BYTES);
+    file->digest = (struct digest){0};
+    file->keys = 0;
+    if (file->pages >= LOCK_PAGE)
+        use(w, LOCK_PAGE);
+    walk_free_list(w);
+    for (size_t i = 0; i < KV_WALK_TREES; i++) {
+        w->has_rows = i == 0;
+        w->leaf_depth = 0;
+        walk_tree(w, file->roots[i], 1);
+    }
+    bool whole = need(w, w->used_count == file->pages);
+    buf_release(&w->record);
+    buf_release(&w->last_key);
+    mem_free(w->used);
+    mem_free(w);
+    return whole;
+}

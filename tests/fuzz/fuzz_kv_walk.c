@@ -1,0 +1,40 @@
+/* A small file of the state with bytes changed: three bytes of input are place and value of one. */
+#include "lib/store/kv_walk.h"
+#include "lib/store/page_sum.h"
+#include "tests/fuzz/fuzz.h"
+
+enum { PAGES = 9, CELL = 16 };
+
+#define ROW(key) 7, 5, 14, 9, 8, 14, key, 'v'
+
+/* Page 2 is the root of kv, over 5 and 6, whose row goes on in 7; 8 lists 9 as free. */
+static const uint8_t whole[PAGES][PAGE_BYTES] = {
+    {[35] = 8, [39] = 2},
+    {2, [4] = 1, [11] = 6, [13] = CELL, [CELL + 3] = 5, ROW('b')},
+    {10},
+    {10},
+    {10, [4] = 1, [9] = CELL, [CELL] = ROW('a')},
+    {10, [4] = 1, [9] = CELL, [CELL] = 0x88, 0, 6, 14, 9, 8, 0x8f, 0x7e, 'c',
+     [CELL + 2 + 488 + 3] = 7},
+    {0},
+    {[7] = 1, [11] = 9},
+};
+
+static bool read_pages(void *bytes, uint64_t offset, void *out, size_t len)
+{
+    FUZZ_CHECK(offset % PAGE_BYTES == 0 && offset + len <= sizeof(whole));
+    memcpy(out, (const uint8_t *)bytes + offset, len);
+    return true;
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    static uint8_t bytes[sizeof(whole)];
+    struct kv_walk file = {.read = read_pages, .self = bytes, .pages = PAGES, .roots = {2, 3, 4}};
+    memcpy(bytes, whole, sizeof(whole));
+    for (size_t at = 0; at + 3 <= size; at += 3)
+        bytes[((size_t)data[at] << 8 | data[at + 1]) % sizeof(bytes)] = data[at + 2];
+    bool is_whole = kv_walk(&file);
+    FUZZ_CHECK(size >= 3 || (is_whole && file.keys == 3));
+    return 0;
+}
