@@ -43,6 +43,8 @@ static void print_found(FILE *out, const struct run_report *r)
         fprintf(out, "end check      %s\n", r->workload);
     if (r->replicas[0])
         fprintf(out, "replicas       %s\n", r->replicas);
+    if (r->backups[0])
+        fprintf(out, "backups        %s\n", r->backups);
     if (r->proxied)
         fprintf(out,
                 "links          %" PRIu64 " connections, %" PRIu64 " MiB, %" PRIu64
@@ -146,6 +148,8 @@ void run_print_json(FILE *out, const struct run_options *o, const struct run_rep
     put_text(out, "end_check", r->workload);
     fputc(',', out);
     put_text(out, "replicas", r->replicas);
+    fputc(',', out);
+    put_text(out, "backups", r->backups);
     fputc(',', out);
     put_text(out, "why", r->why);
     fprintf(out, ",\"result\":\"%s\",", run_verdict_word(r->verdict));

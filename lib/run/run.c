@@ -136,8 +136,10 @@ static bool load_and_faults(struct run *r, struct err *err)
         load_stop(&r->load);
         return false;
     }
+    run_backups_start(r);
     run_drive(r);
     bool healed = !r->fleet.interrupted && !r->fleet.failed && run_heal(r);
+    run_backups_stop(r);
     load_stop(&r->load);
     bool whole = healed && load_finish(&r->load, FINISH_MS);
     if (healed && !whole && !r->fleet.interrupted)
@@ -192,7 +194,7 @@ static void judge_workload(struct run *r, bool whole)
     bool good = tally_judge(t);
     snprintf(report->workload, sizeof(report->workload),
              "%llu acknowledged, %llu lost or twice; %llu unknown, %llu of them applied",
-             (unsigned long long)t->acknowledged, (unsigned long long)(t->lost + t->twice),
+             (unsigned long long)t->acknowledged, (unsigned long long)t->lost + t->twice,
              (unsigned long long)t->unknown, (unsigned long long)t->unknown_applied);
     if (!good)
         run_judge(report, RUN_VIOLATED, "%s: %s", r->options->workload->name, t->why);
@@ -281,6 +283,7 @@ int run_execute(const struct run_options *options, struct run_report *report, st
         directory_erase(r->dir);
     else
         leave_directory(r);
+    mem_free(r->backups);
     mem_free(r);
     return code;
 }

@@ -71,6 +71,7 @@ struct run_report {
     char history[RUN_TEXT_BYTES];  /* how it was judged: "4 of 10 keys by …" */
     char workload[RUN_TEXT_BYTES]; /* what its end check found */
     char replicas[RUN_TEXT_BYTES]; /* what their comparison found */
+    char backups[RUN_TEXT_BYTES];  /* how many were taken and restored */
     uint64_t recovery_us;          /* from healing to the first success after it */
     bool proxied;
     struct proxy_figures proxy;

@@ -2,6 +2,7 @@
 #ifndef RAFTKV_RUN_RUN_INTERNAL_H
 #define RAFTKV_RUN_RUN_INTERNAL_H
 
+#include "lib/history/history.h"
 #include "lib/run/run.h"
 #include "lib/run/schedule.h"
 
@@ -13,6 +14,7 @@ struct run {
     struct recorder recorder;
     struct load load;
     struct schedule schedule;
+    struct run_backups *backups; /* mem_free; NULL: none are taken */
     char dir[RUN_TEXT_BYTES];
     char history_path[RUN_TEXT_BYTES + 16];
     uint64_t began_us; /* of load and schedule */
@@ -32,6 +34,10 @@ void run_drive(struct run *r);
 bool run_heal(struct run *r);
 /* run_compare.c: the state of all members at one index. */
 void run_compare(struct run *r);
+/* run_backups.c: taken between the first two calls, and restored by the third. */
+void run_backups_start(struct run *r);
+void run_backups_stop(struct run *r);
+void run_backups_judge(struct run *r, struct history *h);
 /* run_verdict.c: the history, from the file. */
 void run_judge_history(struct run *r);
 

@@ -86,6 +86,7 @@ static void judge(struct run *r, struct history *h)
                   "%" PRIu32 " parts of the history could not be judged within %d s and %d MiB",
                   found.open, TIME_MS / 1000, MEMORY_MIB);
     history_parts_release(&parts);
+    run_backups_judge(r, h);
 }
 
 void run_judge_history(struct run *r)
