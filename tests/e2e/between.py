@@ -5,15 +5,20 @@
 HOW: refuse-conditions      each conditional write is refused, and no node is asked
      refuse-writes:FROM:TO  from the FROMth second after the first write to the TOth, each write is refused
      silent:PREFIX          a GET of what begins so is never answered; says "asked" when one comes
+     break:TEXT             the first answer to a request with TEXT breaks off in its middle; says each request
+     hold:TEXT:FILE         a request with TEXT waits until FILE is there; says "asked" when one comes
+     replace:OLD:NEW        in answers, the regular expression OLD becomes NEW, filled up with blanks
 """
 import asyncio
 import json
+import os
 import re
 import sys
 import time
 
 how, first, nodes = sys.argv[1].split(':'), int(sys.argv[2]), [int(port) for port in sys.argv[3:]]
 first_write = None
+broken = set()
 
 
 async def message(reader):
@@ -50,10 +55,22 @@ async def serve(reader, writer, port):
             if how[0] == 'silent' and head.startswith(b'GET ' + how[1].encode()):
                 print('asked', flush=True)
                 await asyncio.Event().wait()
+            if how[0] == 'hold' and how[1].encode() in head:
+                print('asked', flush=True)
+                while not os.path.exists(how[2]):
+                    await asyncio.sleep(0.02)
             said = answer(head)
             if not said:
                 node.write(head + body)
                 said = b''.join(await message(node_reader))
+            if how[0] == 'break':
+                print(head.split(b' ')[1].decode(), flush=True)
+                if how[1].encode() in head and port not in broken:
+                    broken.add(port)
+                    writer.write(said[:len(said) // 2])
+                    break
+            if how[0] == 'replace':
+                said = re.sub(how[1].encode(), lambda m: m.expand(how[2].encode()).ljust(len(m[0])), said)
             writer.write(said)
             await writer.drain()
     except (asyncio.IncompleteReadError, ConnectionError):

@@ -1,0 +1,390 @@
+# raftkv-ctl backup and raftkv-check backup; and all three of backup, restore and recover, killed at every step.
+# shellcheck disable=SC2016,SC2030,SC2031,SC2154,SC2317
+load helper
+load api
+load cluster
+
+setup() {
+    load_setup
+    mkdir "$BATS_TEST_TMPDIR/out"
+    cd "$BATS_TEST_TMPDIR/out" || return
+}
+
+check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
+backup_from() { "$RAFTKV_BIN/raftkv-ctl" --endpoints "$1" backup "${@:2}"; } # URL…
+rows() { sqlite3 -readonly "$1" 'SELECT hex(key), version, timestamp, hex(sha3(value)) FROM kv'; }
+
+one_node() { # [FLAG…]
+    start_node node1 "$@"
+    wait_ready
+    put_many node1 k 1 20
+}
+
+three_pieces() {
+    local key
+    for key in a b c; do
+        head -c 800000 /dev/urandom | ctl put "large-$key" -
+    done
+}
+
+# Sets $via, where NODE is reached through between.py, and $heard, the file of what that says.
+between() { # HOW NODE
+    local port
+    free_port port
+    via=http://127.0.0.1:$port heard=$BATS_TEST_TMPDIR/between.$port
+    python3 "$REPO/tests/e2e/between.py" "$1" "$port" "$(port_of "$2")" >"$heard" 3>&- 4>&- &
+    echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
+    wait_until "$E2E_WAIT_SECONDS" grep -q ready "$heard"
+}
+
+# A backup into b.db that stands before its request with TEXT, until go_on.
+held_backup() { # TEXT NODE
+    between "hold:$1:$BATS_TEST_TMPDIR/go" "$2"
+    backup_from "$via" --timeout 60s b.db >../said 2>&1 3>&- &
+    held=$!
+    wait_until "$E2E_WAIT_SECONDS" grep -q asked "$heard"
+}
+
+go_on() { # sets status and output
+    touch "$BATS_TEST_TMPDIR/go"
+    status=0
+    wait "$held" || status=$?
+    output=$(<../said)
+}
+
+flushed() { # NODE INDEX
+    http GET "$1" "/node?digest_at=$2" && holds ".digest.index == $2"
+}
+
+injected() { # CALLS WHAT COMMAND…
+    ASAN_OPTIONS=${ASAN_OPTIONS:-}:detect_leaks=0 strace -f -o ../calls -e "trace=$1" -e "inject=$1:$2" "${@:3}"
+}
+
+@test "backup: from any member under load, with all that was acknowledged, and sqlite3 reads it" {
+    local name
+    start_cluster 3
+    begin_load -c 4
+    for name in node1 node2 node3; do
+        await_acks 50
+        ctl put last "$name"
+        backup_from "$(url_of "$name")" -o json "/$PWD/a 100%?.db" >../said
+        jq -e --arg name "$name" '.from == $name and .same >= 2 and .voters == 3' ../said
+        assert_equal "$(sqlite3 -readonly ./*.db "SELECT value FROM kv WHERE key = CAST('last' AS BLOB)")" "$name"
+        run -0 check backup ./*.db
+        assert_output --partial "$(jq -r '"at index \(.index), \(.keys) keys, digest \(.digest)"' ../said)"
+    done
+    end_load
+    assert_equal "$(stat -c '%a %n' -- *)" '600 a 100%?.db'
+}
+
+@test "backup: members that say they have applied less than was acknowledged are not believed" {
+    local old
+    one_node
+    old=$(ctl put last old)
+    wait_until "$E2E_WAIT_SECONDS" flushed node1 "$old"
+    between "replace:(\"applied\".)[0-9]+:\\g<1>$old" node1
+    ctl put last new
+    backup_from "$via" b.db
+    assert_equal "$(sqlite3 -readonly b.db "SELECT value FROM kv WHERE key = CAST('last' AS BLOB)")" new
+}
+
+@test "backup: progress on a terminal, and nowhere else" {
+    one_node
+    three_pieces
+    run -0 python3 -c 'import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) != 0)' \
+        "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup b.db </dev/null
+    assert_output --regexp $'fetching: 0 of 3 MiB.*proving: 3 of 3 MiB\r\e\\[Kb.db: 23 keys'
+    run -0 --separate-stderr ctl backup b.db
+    assert_equal "$stderr" ''
+}
+
+@test "backup: goes on where it was after a broken connection" {
+    one_node
+    three_pieces
+    between break:offset=1048576 node1
+    backup_from "$via" b.db
+    assert_equal "$(sed -n 's/.*offset=//p' "$heard" | xargs)" '0 1048576 1048576 2097152'
+}
+
+@test "backup: what is written meanwhile is not in it, and reaches the node's file afterwards" {
+    local key
+    one_node
+    three_pieces
+    ctl backup before.db
+    held_backup offset=1048576 node1
+    run -4 ctl backup b.db
+    assert_output --partial 'another backup is being written there'
+    for key in a b c; do
+        wait_until "$E2E_WAIT_SECONDS" flushed node1 "$(head -c 800000 /dev/urandom | ctl put "large-$key" -)"
+    done
+    [ ! -e b.db ]
+    go_on
+    assert_success
+    cmp before.db b.db
+    wal_is_moved() { [ "$(rows "file:$(data_dir_of node1)/kv.1.db?immutable=1")" != "$(rows b.db)" ]; }
+    wait_until "$E2E_WAIT_SECONDS" wal_is_moved
+}
+
+@test "backup: its member is stopped, or killed, in the middle" {
+    local signal
+    one_node
+    three_pieces
+    for signal in TERM KILL; do
+        rm -f ../go
+        held_backup offset=1048576 node1
+        wait_until "$E2E_WAIT_SECONDS" flushed node1 "$(ctl put last "$signal")"
+        kill_node node1 "$signal"
+        [ "$signal" = KILL ] || check backup "$(data_dir_of node1)/kv.1.db"
+        restart_node node1
+        wait_ready
+        go_on
+        assert_success
+        assert_output --partial '24 keys'
+    done
+}
+
+@test "backup: a member may go while the index is chosen, but a majority is needed" {
+    local first second third
+    start_cluster 3
+    first=$(leader)
+    read -r second third < <(followers | xargs)
+    put_many "$first" k 1 20
+    held_backup 'GET /kv' "$first"
+    kill_node "$second"
+    go_on
+    assert_success
+    assert_output --partial 'the same on 2 of 3 members'
+    kill_node "$third"
+    run -4 ctl backup none.db
+    assert_output --partial '1 of 3 voting members answers'
+    assert_equal "$(ls)" b.db
+    run -0 ctl backup --without-majority alone.db
+    assert_output --partial 'the same on 1 of 3 members'
+    assert_equal "$(rows alone.db)" "$(rows b.db)"
+}
+
+@test "backup: a member whose rows were altered, or that has diverged, is named and passed over" {
+    start_cluster 3
+    wait_until "$E2E_WAIT_SECONDS" flushed node1 "$(ctl put k right)"
+    stop_node node1
+    "$RAFTKV_TEST_TOOLS/kv-sql" "$(data_dir_of node1)/kv.1.db" "UPDATE kv SET value=x'58'"
+    restart_node node1
+    wait_ready
+    run -0 ctl backup b.db
+    assert_output --regexp 'what node1 .* sent: .*rows do not agree with its digest.*from node2'
+    ctl put k again # now its digest differs, too
+    run -0 ctl backup b.db
+    assert_output --partial 'from node2, the same on 2 of 3'
+    stop_node node3
+    run -70 ctl --timeout 30s backup none.db
+    assert_output --partial 'no majority agrees'
+    assert_equal "$(ls)" b.db
+}
+
+@test "backup: a file that is whole, but not the state that members tell, is none" {
+    one_node
+    between 'replace:("value".")[0-9a-f]{8}:\g<1>01234567' node1
+    ctl backup b.db
+    run backup_from "$via" none.db
+    assert_output --partial 'is not that of the majority'
+    assert_failure 70
+    assert_equal "$(ls)" b.db
+}
+
+@test "backup: members of the last release confirm one, and say that they send none" {
+    local old status=0
+    old=$("$REPO/tests/compat/release.sh" c87eca1 "$REPO/build/releases") || status=$?
+    [ "$status" -ne 3 ] || skip "this clone does not have that release"
+    NODE_PROGRAM=$old/raftkv-node start_cluster 3
+    put_many node1 k 1 20
+    run -4 ctl backup b.db
+    assert_output --partial 'its release is an older one'
+    stop_node node3
+    sed -zi "1s|.*|$RAFTKV_BIN/raftkv-node|" "$(node_dir node3)/command"
+    restart_node node3
+    wait_ready
+    run -0 ctl backup b.db
+    assert_output --regexp '20 keys .* from node3'
+}
+
+@test "backup: a disk that is full, or fails, leaves the older file as it was" {
+    local call error exit
+    one_node --max-value-size 16MiB
+    head -c 9000000 /dev/zero | ctl --timeout 60s put large -
+    echo older >b.db
+    while read -r call error exit; do
+        run injected "$call" "error=$error" "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup b.db
+        assert_output --partial 'b.db.raftkv-part: cannot'
+        assert_failure "$exit"
+        assert_equal "$(ls) $(<b.db)" 'b.db older'
+    done <<'CASES'
+fallocate ENOSPC 7
+pwrite64 EDQUOT 7
+sync_file_range EIO 70
+fsync EIO 70
+CASES
+}
+
+@test "backup: a node with a full disk sends one, but gives it up if it keeps room from writes" {
+    one_node --enable-faults
+    three_pieces
+    held_backup offset=1048576 node1
+    wait_until "$E2E_WAIT_SECONDS" flushed node1 "$(ctl put k more)"
+    ctl fault add disk-full
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'backup given up' "$(log_of node1)"
+    go_on
+    assert_failure 7
+    assert_equal "$(ls)" ''
+    ctl fault clear
+    ctl backup b.db
+    ctl fault add disk-full
+    ctl backup full.db
+    cmp b.db full.db
+}
+
+@test "backup --keep: the newest whole ones stay, and what is not ours" {
+    local made=() i foreign
+    start_node other
+    wait_ready
+    foreign=$(ctl -o json backup --keep 1 . | jq -r .file)
+    stop_node other
+    one_node
+    touch notes.db
+    for i in 0 1 2 3; do
+        ctl put k "$i"
+        [ "$i" -ne 3 ] || printf x | dd of="${made[2]}" bs=1 seek=5000 conv=notrunc status=none
+        made+=("$(ctl -o json backup --keep 2 . 2>../said | jq -r .file)")
+    done
+    grep -F "not counted, and left there: ${made[2]}" ../said
+    assert_equal "$(ls ./*)" "$(ls ./notes.db "$foreign" "${made[@]:1}")"
+    # The clock was wrong once: the one that was just made stays all the same.
+    mv "${made[3]}" "${made[3]/raftkv-2/raftkv-3}"
+    check backup "$(ctl -o json backup --keep 1 . | jq -r .file)"
+}
+
+@test "backup: what is no place for one, and requests that are none" {
+    local query
+    one_node
+    run -2 ctl backup .
+    run -2 ctl backup ''
+    run -2 ctl backup -
+    run -2 ctl backup --keep 2 nowhere
+    assert_equal "$(ls -A)" ''
+    for query in '' index=0 index=x 'index=1&offset=-1'; do
+        http GET node1 "/backup?$query"
+        refused 400 bad_request
+    done
+    ctl backup b.db
+    http GET node1 '/backup?index=1'
+    refused 409 conflict
+    http GET node1 '/backup?index=1&offset=0'
+    refused 404 not_found
+    http GET node1 '/backup?index=1000'
+    holds '.state == "waiting"'
+    http GET node1 '/backup?index=1001'
+    refused 429 overloaded
+    http DELETE node1 '/backup?index=1000'
+    http GET node1 '/backup?index=1001'
+    replied 200
+}
+
+@test "check backup: every flipped byte is refused, and what restore refuses" {
+    local file
+    one_node
+    ctl backup b.db
+    python3 "$REPO/tests/e2e/flipped.py" "$RAFTKV_BIN/raftkv-check" b.db
+    head -c -4096 b.db >short
+    cat b.db b.db >long
+    cp "$(data_dir_of node1)/kv.1.db" running
+    touch empty
+    mkfifo pipe
+    for file in short long running empty pipe; do
+        run -9 check backup b.db "$file"
+        run -70 "$RAFTKV_BIN/raftkv-node" restore --data-dir new "$file"
+    done
+    run -10 check backup missing
+}
+
+@test "restore: a file that the next backup replaces after its proof is not taken" {
+    local restore status=0
+    one_node
+    ctl backup b.db
+    ctl put k later
+    ctl backup next.db
+    injected '?mkdir,?mkdirat' signal=STOP:when=1 "$RAFTKV_BIN/raftkv-node" restore --data-dir new b.db >../said 2>&1 3>&- &
+    restore=$!
+    wait_until "$E2E_WAIT_SECONDS" grep -qs 'stopped by SIGSTOP' ../calls
+    mv next.db b.db
+    kill -CONT "$(awk 'NR == 1 { print $1 }' ../calls)"
+    wait "$restore" || status=$?
+    assert_equal "$status $(<../said)" '70 raftkv-node: restore: b.db: it has changed while it was read'
+}
+
+@test "check run: backups are taken under faults, and restore to what was committed" {
+    run -0 check run --time 6s --seed 3 --rate 300 --faults transfer --workload batch --report report
+    assert_line --regexp '^backups +[1-9][0-9]* taken in [0-9]+ tries, [1-9][0-9]* restored to what was committed$'
+    check backup report/backup*.db
+}
+
+# ---- kill -9
+
+# Before each call that changes a file, one run each; JUDGE looks at what is left, and clears it away.
+# Of writes of pages only every seventh, unless RAFTKV_POINTS is set.
+killed_at_every_step() { # LEAST JUDGE COMMAND…
+    local call nth step kills=0
+    for call in mkdir mkdirat pwrite64 ftruncate fallocate fsync fdatasync rename renameat renameat2 unlink unlinkat; do
+        step=1
+        [[ $call != pwrite64 || -n ${RAFTKV_POINTS:-} ]] || step=7
+        for ((nth = 1; ; nth += step)); do
+            injected "?$call" "signal=KILL:when=$nth" "${@:3}" >../said 2>&1 || grep -q 'killed by SIGKILL' ../calls
+            echo "before $call number $nth"
+            "$2"
+            grep -q 'killed by SIGKILL' ../calls || break
+            kills=$((kills + 1))
+        done
+    done
+    [ "$kills" -ge "$1" ]
+}
+
+@test "kill -9 at every step of a backup: the older file or the whole new one" {
+    one_node
+    ctl backup ../older.db
+    three_pieces
+    ctl backup ../newer.db
+    old_or_new() {
+        cmp -s b.db ../older.db || cmp -s b.db ../newer.db || fail_with 'half a file'
+        cp ../older.db b.db
+    }
+    cp ../older.db b.db
+    killed_at_every_step 6 old_or_new "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup b.db
+    assert_equal "$(ls)" b.db
+}
+
+# There is a whole member, or none, and then the command makes one.
+member_or_none() {
+    "${command[@]}" >../said 2>&1 || grep -q 'data of a restored node already' ../said || fail_with "$(<../said)"
+    check data new >../said || fail_with "$(<../said)"
+    assert_equal "$(rows new/kv.2.db)" "$wanted"
+    rm -r new
+}
+
+@test "kill -9 at every step of a restore: no member or a whole one" {
+    one_node
+    ctl backup b.db
+    wanted=$(rows b.db) command=("$RAFTKV_BIN/raftkv-node" restore --data-dir new b.db)
+    killed_at_every_step 15 member_or_none "${command[@]}"
+}
+
+@test "kill -9 at every step of recover: no member or a whole one, and the survivor is untouched" {
+    local before
+    one_node
+    kill_node node1
+    cp -r "$(data_dir_of node1)" survivor
+    restart_node node1
+    wait_ready
+    ctl backup b.db
+    before=$(sha256sum survivor/*)
+    wanted=$(rows b.db) command=("$RAFTKV_BIN/raftkv-check" recover --temp-dir . --write new survivor)
+    killed_at_every_step 25 member_or_none "${command[@]}"
+    assert_equal "$(sha256sum survivor/*)" "$before"
+}

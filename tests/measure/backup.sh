@@ -1,0 +1,88 @@
+#!/usr/bin/env bash
+# A backup under load and its restore, each against a synced copy of the same file; what writers notice
+# of the backup; and whether every wrong byte of a small one is refused.
+# Usage: tests/measure/backup.sh [NODES [DIRECTORY]]; KEYS (1300000), with values of 700 bytes: a GiB;
+# RATE: writes a second (5000; 0: all that 64 connections can); RAFTKV_BIN, RAFTKV_PORT: as with
+# tests/measure/figures.sh. DIRECTORY needs room for NODES + 3 times the state.
+set -eu
+
+count=${1:-3} keys=${KEYS:-1300000} rate=${RATE:-5000}
+# shellcheck source=tests/measure/nodes.bash
+. "$(dirname "$0")/nodes.bash" 0 "${2:-}"
+
+# Prints the seconds that it took, and the MiB that it had at most.
+timed() { # COMMAND…
+    python3 -c 'import resource, subprocess, sys, time
+began = time.monotonic()
+subprocess.run(sys.argv[1:], stdout=subprocess.DEVNULL, check=True)
+print(time.monotonic() - began, resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss // 1024)' "$@"
+}
+
+copy() { timed dd if="$dir/backup.db" of="$dir/copy.db" bs=1M conv=fsync status=none; }
+backup() { timed "$bin/raftkv-ctl" --endpoints "$url" backup "$dir/$1"; }
+restore() { timed "$bin/raftkv-node" restore --data-dir "$dir/restored" "$dir/backup.db"; }
+nothing() { timed sleep 8; }
+
+median() { # COMMAND…: of three runs
+    for _ in 1 2 3; do
+        "$@"
+        rm -rf "$dir/copy.db" "$dir/restored"
+        sync -f "$dir"
+    done | sort -n | sed -n 2p
+}
+
+# Adds the writes a second and the ms of the slowest, from a second before it until a second after.
+under_load() { # COMMAND…
+    local writer took limit=()
+    [ "$rate" -eq 0 ] || limit=(--rate "$rate")
+    "$bin/raftkv-bench" --endpoints "$url" --target leader -w put -c 64 --keys 100000 --value-size 100 "${limit[@]}" \
+        --time 10m -o json >"$dir/load.json" 2>"$dir/load.log" &
+    writer=$!
+    sleep 1
+    took=$("$@") || took=
+    sleep 1
+    kill -TERM "$writer"
+    wait "$writer" || true
+    [ -n "$took" ] && echo "$took $(jq -r '.operations.put | "\(.rate) \(.max_us / 1000)"' "$dir/load.json")"
+}
+
+fill() { # KEYS
+    python3 -c 'import sys, time, urllib.error, urllib.request
+op = b"{\"op\":\"put\",\"key\":\"fill%09d\",\"value\":\"" + b"x" * 700 + b"\"}"
+first, keys = 0, int(sys.argv[2])
+while first < keys:
+    body = b"{\"ops\":[%s]}" % b",".join(op % key for key in range(first, min(first + 1000, keys)))
+    try:
+        urllib.request.urlopen(urllib.request.Request(sys.argv[1] + "/batch", body, {"Content-Type": "application/json"}))
+        first += 1000
+    except urllib.error.HTTPError as error:
+        if error.code not in (429, 503, 504):
+            raise
+        time.sleep(0.1)' "$url" "$1"
+}
+
+export no_proxy=127.0.0.1
+start_nodes "$count"
+fill 1
+backup small.db >/dev/null
+fill "$keys"
+await_leader $((base + 1))
+backup backup.db >/dev/null
+copied=$(median copy)
+at_rest=$(median backup copy.db)
+alone=$(under_load nothing)
+loaded=$(median under_load backup copy.db)
+copied_loaded=$(median under_load copy)
+stop_nodes
+restored=$(median restore)
+
+echo "$copied $at_rest $alone $loaded $copied_loaded $restored" |
+    awk -v keys="$keys" -v bytes="$(stat -c %s "$dir/backup.db")" 'NF != 18 { exit 1 } {
+    printf "%d keys, %d MiB; a copy takes %.2f s, under load %.2f s\n", keys, bytes / 2^20, $1, $13
+    printf "backup at rest:    %.2f s, %.2f of the speed of a copy\n", $3, $1 / $3
+    printf "backup under load: %.2f s, %.2f of the speed of a copy, %.2f of one under load (wanted: 0.5)\n", $9, $1 / $9, $13 / $9
+    printf "writes meanwhile:  %.2f of %d a second (wanted: 0.8)\n", $11 / $7, $7
+    printf "slowest write:     %.2f of 100 ms; without a backup %.2f, beside a copy %.2f\n", $12 / 100, $8 / 100, $16 / 100
+    printf "restore:           %.2f s, %.2f copies (wanted: under 3); memory %.2f of 200 MiB\n", $17, $17 / $1, $18 / 200
+}'
+python3 "$(dirname "$0")/../e2e/flipped.py" "$bin/raftkv-check" "$dir/small.db"
