@@ -87,6 +87,7 @@ int data_dir_open(const char *path, struct data_dir **out, struct err *err)
     int code = 0;
     d->fd = d->lock_fd = -1;
     atomic_init(&d->quota_left, UINT64_MAX);
+    atomic_init(&d->log_quota_left, UINT64_MAX);
     bool made = mkdir(path, 0700) == 0;
     if (!made && errno != EEXIST) {
         code = err_errno(err, ERR_IO, errno, "%s: cannot create the data directory", path);
@@ -149,11 +150,28 @@ static uint64_t quota_left(int fd, int type, unsigned id)
     return limit > q.dqb_curspace ? limit - q.dqb_curspace : 0;
 }
 
+static uint64_t quotas_left(int fd)
+{
+    uint64_t user = quota_left(fd, USRQUOTA, geteuid());
+    uint64_t group = quota_left(fd, GRPQUOTA, getegid());
+    return user < group ? user : group;
+}
+
 void data_dir_ask_quota(struct data_dir *d)
 {
-    uint64_t user = quota_left(d->fd, USRQUOTA, geteuid());
-    uint64_t group = quota_left(d->fd, GRPQUOTA, getegid());
-    atomic_store(&d->quota_left, user < group ? user : group);
+    /* To close any other kind of descriptor takes SQLite's locks away. */
+    int log_fd = openat(d->fd, "raft.db", O_PATH | O_CLOEXEC);
+    atomic_store(&d->quota_left, quotas_left(d->fd));
+    if (log_fd >= 0) {
+        atomic_store(&d->log_quota_left, quotas_left(log_fd));
+        close(log_fd);
+    }
+}
+
+static uint64_t free_under(const struct statvfs *v, uint64_t quota)
+{
+    uint64_t bytes = (uint64_t)v->f_bavail * v->f_frsize;
+    return bytes < quota ? bytes : quota;
 }
 
 int data_dir_free_bytes(const struct data_dir *d, uint64_t *bytes, struct err *err)
@@ -161,12 +179,7 @@ int data_dir_free_bytes(const struct data_dir *d, uint64_t *bytes, struct err *e
     struct statvfs v;
     if (fstatvfs(d->fd, &v) != 0)
         return err_errno(err, ERR_IO, errno, "%s: statvfs", d->path);
-    uint64_t quota = atomic_load(&d->quota_left);
-    *bytes = (uint64_t)v.f_bavail * v.f_frsize;
-    if (*bytes > quota)
-        *bytes = quota;
-    if (fault_rules_full())
-        *bytes = 0;
+    *bytes = fault_rules_full() ? 0 : free_under(&v, atomic_load(&d->quota_left));
     return 0;
 }
 
@@ -176,7 +189,7 @@ uint64_t data_dir_log_free_bytes(const struct data_dir *d)
     char *path = data_dir_join(d, "raft.db");
     bool there = statvfs(path, &v) == 0;
     mem_free(path);
-    return there ? (uint64_t)v.f_bavail * v.f_frsize : UINT64_MAX / 2;
+    return there ? free_under(&v, atomic_load(&d->log_quota_left)) : UINT64_MAX / 2;
 }
 
 uint64_t data_dir_disk_bytes(const struct data_dir *d)

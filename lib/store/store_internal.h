@@ -19,7 +19,7 @@ struct data_dir {
     int lock_fd;
     /* Goes up when kv.db has something new for its reader: a flush, a complete checkpoint. */
     atomic_uint_fast64_t kv_epoch;
-    atomic_uint_fast64_t quota_left; /* bytes, when that was last asked */
+    atomic_uint_fast64_t quota_left, log_quota_left; /* bytes, when that was last asked */
 };
 
 /* The path of a name in it; mem_free. An absolute path stays as it is, here and in all that take a

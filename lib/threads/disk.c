@@ -12,8 +12,9 @@
 enum {
     DISK_GROUP_MAX = 1024,       /* writes of one transaction */
     DISK_CHECKPOINT_PAGES = 250, /* each is a pause of the log: short ones rather than rare ones */
-    DISK_QUOTA_US = 1000000,     /* between two questions for it */
-    DISK_RETRY_MS = 50,          /* while the disk is full */
+    DISK_QUOTA_US = 20000, /* between two questions for it: a few MiB can be written meanwhile */
+    DISK_IDLE_US = 500000, /* without writes, too: all are refused until it is seen to be raised */
+    DISK_RETRY_MS = 50,    /* while the disk is full */
 };
 
 struct disk {
@@ -306,7 +307,8 @@ int disk_start(struct log_store *store, struct done_queue *done,
                struct disk **out, struct err *err)
 {
     struct disk *d = mem_zalloc(sizeof(*d));
-    struct worker_options options = {.name = "raftkv-disk", .batch = disk_batch, .self = d};
+    struct worker_options options = {
+        .name = "raftkv-disk", .batch = disk_batch, .self = d, .idle_us = DISK_IDLE_US};
     d->store = store;
     d->done = done;
     d->fatal = fatal;

@@ -89,6 +89,28 @@ struct worker {
     struct work_list posted; /* the loop's: not handed over yet */
 };
 
+static struct timespec from_now(uint64_t us)
+{
+    struct timespec until;
+    clock_gettime(CLOCK_MONOTONIC, &until);
+    until.tv_sec += (time_t)(us / 1000000);
+    until.tv_nsec += (long)(us % 1000000) * 1000;
+    if (until.tv_nsec >= 1000000000) {
+        until.tv_sec++;
+        until.tv_nsec -= 1000000000;
+    }
+    return until;
+}
+
+/* False: it has been idle for long enough. */
+static bool wait_for_more(struct worker *w)
+{
+    if (w->options.idle_us == 0)
+        return pthread_cond_wait(&w->more, &w->mutex) == 0;
+    struct timespec until = from_now(w->options.idle_us);
+    return pthread_cond_timedwait(&w->more, &w->mutex, &until) == 0;
+}
+
 static void *worker_main(void *argument)
 {
     struct worker *w = argument;
@@ -97,7 +119,7 @@ static void *worker_main(void *argument)
         struct work_list list = STAILQ_HEAD_INITIALIZER(list);
         pthread_mutex_lock(&w->mutex);
         while (STAILQ_EMPTY(&w->queue) && !w->stopping && !again)
-            pthread_cond_wait(&w->more, &w->mutex);
+            again = !wait_for_more(w);
         STAILQ_CONCAT(&list, &w->queue);
         bool stop = w->stopping;
         pthread_mutex_unlock(&w->mutex);
@@ -119,9 +141,9 @@ int worker_start(const struct worker_options *options, struct worker **out, stru
     sigset_t all, before;
     w->options = *options;
     pthread_mutex_init(&w->mutex, NULL);
-    pthread_cond_init(&w->more, NULL);
     pthread_condattr_init(&monotonic);
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+    pthread_cond_init(&w->more, &monotonic);
     pthread_cond_init(&w->end, &monotonic);
     pthread_condattr_destroy(&monotonic);
     STAILQ_INIT(&w->queue);
@@ -166,15 +188,8 @@ static void ask_to_end(struct worker *w)
 
 bool worker_finish(struct worker *w, uint64_t timeout_us)
 {
-    struct timespec until;
+    struct timespec until = from_now(timeout_us);
     ask_to_end(w);
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_sec += (time_t)(timeout_us / 1000000);
-    until.tv_nsec += (long)(timeout_us % 1000000) * 1000;
-    if (until.tv_nsec >= 1000000000) {
-        until.tv_sec++;
-        until.tv_nsec -= 1000000000;
-    }
     pthread_mutex_lock(&w->mutex);
     while (!w->ended && pthread_cond_timedwait(&w->end, &w->mutex, &until) == 0) {
     }

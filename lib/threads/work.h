@@ -43,6 +43,7 @@ struct worker_options {
      * work to the done queue. True: call again even if nothing comes. */
     bool (*batch)(void *self, struct work_list *list);
     void *self;
+    uint64_t idle_us; /* not 0: `batch` is also called when nothing has come for so long */
 };
 int worker_start(const struct worker_options *options, struct worker **out, struct err *err);
 void worker_post(struct worker *w,

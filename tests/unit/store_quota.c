@@ -3,6 +3,7 @@
 #include <linux/filter.h>
 #include <linux/seccomp.h>
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stddef.h>
 #include <sys/prctl.h>
 #include <sys/quota.h>
@@ -10,13 +11,15 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
+#include "lib/threads/disk.h"
 #include "tests/support/cases.h"
 #include "tests/unit/store.h"
 
 enum { MIB = 1 << 20, NONE = -1, PASSED_ON = -2 };
 
 static int answers = NONE; /* USRQUOTA or GRPQUOTA; NONE: as a file system without quotas */
-static struct dqblk quota;
+static atomic_uint_fast64_t quota_limit, quota_used;
 
 /* Before libc's. */
 long syscall(long number, ...)
@@ -34,7 +37,8 @@ long syscall(long number, ...)
     }
     if ((int)a[1] != (int)QCMD((unsigned)Q_GETQUOTA, answers))
         return -1;
-    *(struct dqblk *)a[3] = quota;
+    *(struct dqblk *)a[3] =
+        (struct dqblk){.dqb_bhardlimit = quota_limit / 1024, .dqb_curspace = quota_used};
     return 0;
 }
 
@@ -43,7 +47,8 @@ static uint64_t free_bytes(int type, uint64_t limit, uint64_t used)
     struct data_dir *dir;
     uint64_t bytes = 0;
     answers = type;
-    quota = (struct dqblk){.dqb_bhardlimit = limit / 1024, .dqb_curspace = used};
+    quota_limit = limit;
+    quota_used = used;
     REQUIRE(data_dir_open(store_fresh_path("quota"), &dir, NULL) == 0);
     data_dir_ask_quota(dir);
     CHECK_EQ(data_dir_free_bytes(dir, &bytes, NULL), 0);
@@ -59,6 +64,38 @@ static void bounds(void)
     CHECK_EQ(free_bytes(GRPQUOTA, 10 * MIB, 4 * MIB), 6 * MIB);
     CHECK_EQ(free_bytes(USRQUOTA, 10 * MIB, 11 * MIB), 0);
     CHECK(free_bytes(USRQUOTA, 0, 4 * MIB) > 10 * MIB); /* used, and not bounded */
+}
+
+static bool comes_to(struct data_dir *dir, uint64_t expected)
+{
+    uint64_t bytes = 0, until_us = clock_now_us() + 20000000;
+    while (data_dir_free_bytes(dir, &bytes, NULL) == 0 && bytes != expected &&
+           clock_now_us() < until_us)
+        usleep(1000);
+    return bytes == expected;
+}
+
+/* A node without room refuses all writes, so none wakes the disk's thread. */
+static void raised(void)
+{
+    struct data_dir *dir;
+    struct log_store *store;
+    struct log_store_state state;
+    struct disk *disk;
+    answers = USRQUOTA;
+    quota_limit = 4 * MIB;
+    quota_used = 3 * MIB;
+    REQUIRE(data_dir_open(store_fresh_path("raised"), &dir, NULL) == 0);
+    REQUIRE(log_store_open(dir, "node1", &store, &state, NULL) == 0);
+    data_dir_ask_quota(dir);
+    CHECK(comes_to(dir, MIB));
+    CHECK_EQ(data_dir_log_free_bytes(dir), MIB); /* it may be a link to another disk */
+    REQUIRE(disk_start(store, NULL, NULL, NULL, NULL, &disk, NULL) == 0);
+    quota_limit = 10 * MIB;
+    CHECK(comes_to(dir, 7 * MIB));
+    disk_stop(disk);
+    CHECK_EQ(log_store_close(store, NULL), 0);
+    data_dir_close(dir);
 }
 
 /* As systemd sets one for services that name the calls they may make: who asks for a quota dies. */
@@ -91,5 +128,6 @@ static void under_a_filter(void)
 static const struct test_case cases[] = {
     {"a filter of system calls", under_a_filter},
     {"what a quota leaves", bounds},
+    {"one that is raised is noticed without a write", raised},
 };
 CASES_MAIN(cases)
