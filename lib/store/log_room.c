@@ -15,14 +15,15 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/store/log_store_internal.h"
 
 enum {
     ROOM_KEPT = 8192,  /* pages, 32 MiB: taken again and again by a log that is cut as it grows */
     ROOM_WORTH = 2048, /* pages that are worth a slice */
-    ROOM_CALLS = 256,  /* to the file system in a slice, about: writes wait meanwhile … */
-    ROOM_SLICE = 8192, /* … and pages that it gives back, 32 MiB: each takes time as well */
+    /* Writes wait meanwhile. One hole takes microseconds, or on a busy disk tens of milliseconds. */
+    ROOM_SLICE_US = 10000,
     TRUNK_LEAVES = LOG_PAGE_BYTES / 4 - 2,
     AT_FIRST_TRUNK = 32, /* in the header of the file, with the number of free pages after it */
 };
@@ -59,20 +60,23 @@ bool log_store_has_room(const struct log_store *s)
     return !s->failed && !r->unable && r->free > ROOM_KEPT + ROOM_WORTH + r->given;
 }
 
-/* The leaves of one trunk, neighbours together. Number of calls, or -1. */
-static int punch(const struct log_room *r, uint32_t *pages, uint32_t count)
+/* The leaves of one trunk from `leaf` on, neighbours together: one hole, and more while there is
+ * time. */
+static bool punch(struct log_room *r, uint32_t *pages, uint32_t count, uint64_t until_us)
 {
-    int calls = 0;
     qsort(pages, count, sizeof(pages[0]), compare_pages);
-    for (uint32_t i = 0, n; i < count; i += n) {
-        for (n = 1; i + n < count && pages[i + n] == pages[i] + n; n++) {
-        }
+    while (r->leaf < count) {
+        uint32_t first = pages[r->leaf], n = 1;
+        while (r->leaf + n < count && pages[r->leaf + n] == first + n)
+            n++;
         if (fallocate(r->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-                      (off_t)(pages[i] - 1) * LOG_PAGE_BYTES, (off_t)n * LOG_PAGE_BYTES) != 0)
-            return -1;
-        calls++;
+                      (off_t)(first - 1) * LOG_PAGE_BYTES, (off_t)n * LOG_PAGE_BYTES) != 0)
+            return false;
+        r->leaf += n;
+        if (clock_now_us() >= until_us)
+            break;
     }
-    return calls;
+    return true;
 }
 
 /* From the end of what the last slice did, or from the first pages that are not kept, towards the
@@ -85,10 +89,12 @@ static bool give(struct log_room *r)
         return false;
     uint32_t trunk = get_be32(page + AT_FIRST_TRUNK), left = get_be32(page + AT_FIRST_TRUNK + 4);
     uint32_t kept = left > ROOM_KEPT ? left - ROOM_KEPT : 0;
-    if (r->resume == 0 || r->resume > kept)
+    if (r->resume == 0 || r->resume > kept) {
         r->resume = r->top = kept;
-    uint32_t pages = 0;
-    for (int calls = 0; trunk && left > r->given && calls < ROOM_CALLS && pages < ROOM_SLICE;) {
+        r->leaf = 0;
+    }
+    uint64_t until_us = clock_now_us() + ROOM_SLICE_US;
+    for (bool late = false; trunk && left > r->given && !late;) {
         if (pread(r->fd, page, sizeof(page), (off_t)(trunk - 1) * LOG_PAGE_BYTES) != sizeof(page))
             return false;
         uint32_t count = get_be32(page + 4);
@@ -99,11 +105,13 @@ static bool give(struct log_room *r)
                 r->top = left; /* the beginning of a trunk */
             for (uint32_t i = 0; i < count; i++)
                 leaves[i] = get_be32(page + 8 + (size_t)4 * i);
-            int made = punch(r, leaves, count);
-            if (made < 0)
+            r->resume = left;
+            if (!punch(r, leaves, count, until_us))
                 return false;
-            calls += made;
-            pages += count;
+            if (r->leaf < count)
+                return true;
+            late = clock_now_us() >= until_us;
+            r->leaf = 0;
             r->resume = left - count - 1;
         }
         left -= count + 1;

@@ -18,6 +18,7 @@ struct log_room {
     uint32_t pages;       /* of the file, as of the last checkpoint */
     uint32_t free, given; /* pages: see log_room.c */
     uint32_t top, resume; /* of the pass that is being made */
+    uint32_t leaf;        /* so many of the trunk at `resume` are done */
 };
 
 struct log_store {

@@ -2,8 +2,11 @@
  * raft.db gives the room of what was cut back to the file system, and stays whole: what is written
  * then finds its place, also behind a start.
  */
+#include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include "lib/base/mem.h"
 #include "lib/store/store_internal.h"
@@ -19,6 +22,16 @@ struct fixture {
     struct log_store_state state;
     raft_index last;
 };
+
+static unsigned hole_us, holes;
+
+/* Before libc's: a disk that takes its time for each hole. */
+int fallocate(int fd, int mode, off_t offset, off_t len)
+{
+    holes++;
+    usleep(hole_us);
+    return (int)syscall(SYS_fallocate, fd, mode, offset, len);
+}
 
 static void open_store(struct fixture *f)
 {
@@ -114,6 +127,33 @@ static void gives_back(void)
     data_dir_close(f.dir);
 }
 
+/* Writes wait for a slice, and a leader whose write waits for long gives up its office. */
+static void slow_holes(void)
+{
+    struct fixture f = {0};
+
+    REQUIRE(data_dir_open(store_fresh_path("slow"), &f.dir, NULL) == 0);
+    open_store(&f);
+    write_entries(&f, 60, LARGE);
+    cut(&f, f.last - 1);
+    while (log_store_compacting(f.store))
+        REQUIRE(log_store_compact_slice(f.store, NULL) == 0);
+    hole_us = 25000;
+    for (unsigned slices = 0; log_store_has_room(f.store); slices++) {
+        holes = 0;
+        REQUIRE(log_store_give_room(f.store, NULL) == 0);
+        CHECK(holes <= 1);
+        REQUIRE(slices < 1000);
+        write_entries(&f, 1, 10000);
+    }
+    hole_us = 0;
+    CHECK(on_disk(&f) < 40 * MIB);
+    close_store(&f);
+    open_store(&f);
+    close_store(&f);
+    data_dir_close(f.dir);
+}
+
 #ifdef RAFTKV_TEST_VFS
 static void end_by(struct fixture *f, const char *rule)
 {
@@ -150,6 +190,7 @@ static void starts_without_room(void)
 
 static const struct test_case cases[] = {
     {"what is cut is given back", gives_back},
+    {"on a slow disk, a hole at a time", slow_holes},
 #ifdef RAFTKV_TEST_VFS
     {"a start that has no room", starts_without_room},
 #endif
