@@ -137,14 +137,33 @@ void node_io_membership(void *self, const struct membership *latest)
     say_configuration(n, latest);
 }
 
+static void say_stall(const struct node *n, bool begins)
+{
+    const struct raft *raft = replica_raft(n->replica);
+    if (!begins) {
+        log_info("stall over", "applied=%llu",
+                 (unsigned long long)replica_applied_index(n->replica));
+        return;
+    }
+    log_warn("stalled",
+             "last=%llu durable=%llu applied=%llu what=\"the disk or the state machine has "
+             "finished nothing for an election timeout\"",
+             (unsigned long long)raft_last_index(raft),
+             (unsigned long long)raft_durable_index(raft),
+             (unsigned long long)replica_applied_index(n->replica));
+}
+
 static void io_stepped(void *self, const struct raft_event *event, const struct raft_update *update,
                        int status)
 {
     struct node *n = self;
     (void)update;
     (void)status;
-    if (n->replica) /* not yet while it is being made */
-        stages_stepped(&n->stages, replica_raft(n->replica), event->now_us);
+    if (!n->replica) /* not yet while it is being made */
+        return;
+    stages_stepped(&n->stages, replica_raft(n->replica), event->now_us);
+    if (event->type == RAFT_STALL)
+        say_stall(n, event->ok);
 }
 
 /* Elections that nobody wins follow each other every second: the first is said. */

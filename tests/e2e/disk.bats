@@ -65,8 +65,10 @@ one_disk() {
     [ "$(metric_of "$old" raftkv_raft_stalled)" = 1 ]
     # It leads no more, and stands for nothing while it cannot write.
     [ "$(curl -s "$(url_of "$old")/node" | jq -r .state)" != leader ]
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'stalled.* durable=' "$(log_of "$old")"
     disk "$old"
     wait_ready "$old"
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'stall over' "$(log_of "$old")"
     await_acks 50
     end_load
     verify_load
