@@ -19,6 +19,8 @@ enum {
     PACE_ROWS = 128,      /* written between two rests, well under a millisecond of work */
     PACE_RESTS = 2,       /* a rest is so often as long as the work before it */
     PACE_SLICE_US = 1000, /* and after each slice that went to the disk */
+    WAL_KEPT_BYTES = 64 << 20,
+    WAL_STEP_BYTES = 64 << 20,
 };
 
 struct kv_writer {
@@ -49,10 +51,7 @@ static int count_frames(void *argument, sqlite3 *db, const char *name, int frame
 
 static int configure(struct kv_writer *w, struct err *err)
 {
-    int code = sq_exec(w->db,
-                       "PRAGMA synchronous=NORMAL; PRAGMA secure_delete=OFF; "
-                       "PRAGMA journal_size_limit=67108864",
-                       err);
+    int code = sq_exec(w->db, "PRAGMA synchronous=NORMAL; PRAGMA secure_delete=OFF", err);
     if (code == 0)
         code = kv_cache_set(w->db, LIMIT_WRITER_CACHE_KIB, err);
     return code;
@@ -447,6 +446,16 @@ static void give_wal(struct kv_writer *w)
         show(w);
 }
 
+/* While a copy of the state is made the WAL may grow to gigabytes. To cut them off at once would hold up the syncs of raft.db, so each flush cuts off a step. */
+static int begin_flush(struct kv_writer *w, struct err *err)
+{
+    char sql[80];
+    uint64_t bytes = atomic_load(&w->wal_room);
+    snprintf(sql, sizeof(sql), "PRAGMA journal_size_limit=%" PRIu64 "; BEGIN IMMEDIATE",
+             bytes > WAL_KEPT_BYTES + WAL_STEP_BYTES ? bytes - WAL_STEP_BYTES : WAL_KEPT_BYTES);
+    return sq_exec(w->db, sql, err);
+}
+
 int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest *digest,
                     uint64_t *keys, struct err *err)
 {
@@ -461,7 +470,7 @@ int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest
     head->cluster_time_ms = memtable_cluster_time_ms(m);
     head->membership = *memtable_membership(m);
     write_pace_begin(atomic_load(&w->calm) ? PACE_SLICE_US : 0);
-    code = sq_exec(w->db, "BEGIN IMMEDIATE", err);
+    code = begin_flush(w, err);
     if (code == 0)
         code = rows_flush(w, head, m, err);
     for (uint32_t i = 0; code == 0 && i < memtable_session_count(m); i++) {

@@ -820,6 +820,34 @@ static void test_prepare(void)
     data_dir_close(dir);
 }
 
+/* As large as it gets while a copy of the state is made. */
+static void test_wal_shrinks_in_steps(void)
+{
+    static const uint64_t left_mib[] = {136, 72, 64, 64};
+    const char *path = store_fresh_path("steps");
+    struct kv_rig rig;
+    struct state_options options = kv_rig_options();
+    struct prng prng;
+    struct kv k;
+    raft_index checkpointed;
+    prng_seed(&prng, 7);
+    kv_rig_init(&rig, &options);
+    must(kv_open(&k, path, NULL) == 0);
+    for (size_t i = 0; i <= sizeof(left_mib) / sizeof(left_mib[0]); i++) {
+        store_apply_random(&rig, &prng, 10);
+        must(flush(&k, state_freeze(rig.state), NULL) == 0);
+        kv_rig_flush(&rig);
+        if (i == 0)
+            store_cut_file(path, "kv.1.db-wal", 200 << 20);
+        else
+            is_u64(store_file_bytes(path, "kv.1.db-wal") >> 20, left_mib[i - 1],
+                   "a large WAL shrinks by a step");
+        must(kv_writer_checkpoint(k.writer, &checkpointed, NULL) == 0);
+    }
+    kv_close(&k);
+    kv_rig_release(&rig);
+}
+
 int main(void)
 {
     test_prepare();
@@ -831,6 +859,7 @@ int main(void)
     test_checkpoint_beside_another();
     test_reads_fail();
     test_wal_stays_small();
+    test_wal_shrinks_in_steps();
     test_every_call_fails();
     test_opening_fails();
     test_random();
