@@ -1,156 +1,197 @@
 /*
- * A run as one HTML page without anything from elsewhere: answers a second as a curve, faults as
- * bands, and what was found. All text is escaped.
+ * A run as a page: answers a second, and below them who led when and which fault was on. A long run
+ * is shown as a whole, and then piece by piece.
  */
 #include <inttypes.h>
+#include <math.h>
 #include <stdlib.h>
+#include <string.h>
 
-#include "lib/base/html.h"
-#include "lib/base/version.h"
+#include "lib/base/chart.h"
+#include "lib/base/mem.h"
 #include "lib/run/run.h"
 
 enum {
-    WIDTH = 1000,
-    HEIGHT = 260,
-    LEFT = 60,
-    BAND_ROW = 14, /* height of a fault's name */
-    BAND_ROWS = 3, /* names one below the other, so that neighbours stay apart */
-    TICKS = 10,
+    WHOLE_SECONDS_MAX = 150,
+    PIECES_MAX = 60,
+    LANES_SECONDS_MAX = 900, /* beyond it a fault is about a pixel: only the pieces have lanes */
+    GAP_US_MIN = 250000,     /* a light load has shorter ones all the time */
+};
+enum { LEADER_COLOUR = 2, GAP_COLOUR = 3, FAULT_COLOUR = 1 };
+
+struct lane_name {
+    char text[LIMIT_NAME_BYTES + sizeof(" leads")];
 };
 
-static uint64_t answers(const struct run_report *r, size_t second)
+static double seconds(uint64_t us)
 {
-    return (uint64_t)r->stats.seconds[second].counts[STATS_OK] +
-           r->stats.seconds[second].counts[STATS_UNMET];
+    return (double)us / 1e6;
 }
 
-static double span_s(const struct run_report *r)
+static int by_lane(const void *a, const void *b)
 {
-    return r->stats.second_count > 0 ? (double)r->stats.second_count : 1;
+    return strverscmp(((const struct chart_span *)a)->lane, ((const struct chart_span *)b)->lane);
 }
 
-static double x_of(const struct run_report *r, double seconds)
+/* Returns how many there are. `names` has room for a name for each leader. */
+static size_t fill_spans(const struct run_report *r, struct chart_span *spans,
+                         struct lane_name *names)
 {
-    return LEFT + seconds / span_s(r) * (WIDTH - LEFT);
-}
-
-static void put_bands(FILE *out, const struct run_report *r)
-{
-    for (uint32_t i = 0; i < r->event_count; i++) {
-        const struct run_event *e = &r->events[i];
-        double from = x_of(r, (double)e->from_us / 1e6), to = x_of(r, (double)e->to_us / 1e6);
-        fprintf(out, "<rect class=\"band\" x=\"%.1f\" y=\"0\" width=\"%.1f\" height=\"%d\"><title>",
-                from, to - from > 1 ? to - from : 1, HEIGHT);
-        html_put(out, e->name);
-        fputs(": ", out);
-        html_put(out, e->text);
-        fprintf(out, "</title></rect><text class=\"name\" x=\"%.1f\" y=\"%d\">", from + 2,
-                HEIGHT + BAND_ROW * (2 + (int)(i % BAND_ROWS)));
-        html_put(out, e->name);
-        fputs("</text>\n", out);
+    size_t count = 0;
+    for (size_t i = 0; i < r->leader_count; i++) {
+        const struct observer_leader *l = &r->leaders[i];
+        snprintf(names[i].text, sizeof(names[i].text), "%s leads", l->name);
+        spans[count++] = (struct chart_span){.from = seconds(l->from_us),
+                                             .to = seconds(l->to_us),
+                                             .lane = names[i].text,
+                                             .number = l->term,
+                                             .colour = LEADER_COLOUR};
     }
+    qsort(spans, count, sizeof(*spans), by_lane);
+    for (uint32_t i = 0; i < r->event_count; i++)
+        spans[count++] = (struct chart_span){.from = seconds(r->events[i].from_us),
+                                             .to = seconds(r->events[i].to_us),
+                                             .lane = r->events[i].name,
+                                             .detail = r->events[i].text,
+                                             .number = i + 1,
+                                             .colour = FAULT_COLOUR,
+                                             .shades = true};
+    for (size_t i = 0; i < r->stats.gap_count; i++)
+        if (r->stats.gaps[i].to_us - r->stats.gaps[i].from_us >= GAP_US_MIN)
+            spans[count++] = (struct chart_span){.from = seconds(r->stats.gaps[i].from_us),
+                                                 .to = seconds(r->stats.gaps[i].to_us),
+                                                 .lane = "gap in writes",
+                                                 .colour = GAP_COLOUR};
+    return count;
 }
 
-static void put_axes(FILE *out, const struct run_report *r, uint64_t most)
+/* Those that touch the chart. */
+static void put_faults(FILE *out, const struct run_report *r, const struct chart *c)
 {
-    size_t step = r->stats.second_count / TICKS + 1;
-    for (size_t s = 0; s < r->stats.second_count; s += step)
-        fprintf(out, "<text class=\"tick\" x=\"%.1f\" y=\"%d\">%zu s</text>\n", x_of(r, (double)s),
-                HEIGHT + BAND_ROW, s);
-    for (int i = 0; i <= 2; i++)
-        fprintf(out,
-                "<text class=\"tick\" x=\"0\" y=\"%d\">%" PRIu64
-                "/s</text><line x1=\"%d\" x2=\"%d\" y1=\"%d\" y2=\"%d\"/>\n",
-                HEIGHT - i * (HEIGHT - 20) / 2 - 2, most * (uint64_t)i / 2, LEFT, WIDTH,
-                HEIGHT - i * (HEIGHT - 20) / 2, HEIGHT - i * (HEIGHT - 20) / 2);
-}
-
-static void put_curve(FILE *out, const struct run_report *r)
-{
-    uint64_t most = 1;
-    for (size_t i = 0; i < r->stats.second_count; i++)
-        most = answers(r, i) > most ? answers(r, i) : most;
-    fprintf(out, "<svg viewBox=\"0 0 %d %d\" role=\"img\">\n", WIDTH,
-            HEIGHT + BAND_ROW * (BAND_ROWS + 2));
-    put_bands(out, r);
-    put_axes(out, r, most);
-    fputs("<polyline points=\"", out);
-    for (size_t i = 0; i < r->stats.second_count; i++)
-        fprintf(out, "%.1f,%.1f ", x_of(r, (double)i + 0.5),
-                HEIGHT - (double)answers(r, i) / (double)most * (HEIGHT - 20));
-    fputs("\"/>\n", out);
-    /* A row below the curve: how many tenths of each second had an answer. */
-    for (size_t i = 0; i < r->stats.second_count; i++)
-        fprintf(out,
-                "<rect class=\"up\" x=\"%.1f\" y=\"%d\" width=\"%.2f\" height=\"4\" "
-                "fill-opacity=\"%.1f\"/>\n",
-                x_of(r, (double)i), HEIGHT - 2, (WIDTH - LEFT) / span_s(r),
-                stats_slots(&r->stats, i) / (double)STATS_SLOTS_A_SECOND);
-    fputs("</svg>\n", out);
-}
-
-static void put_events(FILE *out, const struct run_report *r)
-{
-    fputs("<table><tr><th>at<th>for<th>fault<th>longest gap<th>new leader<th>what</tr>\n", out);
+    bool any = false;
     for (uint32_t i = 0; i < r->event_count; i++) {
         const struct run_event *e = &r->events[i];
-        fprintf(out, "<tr><td>%.1f s<td>%.1f s<td>", (double)e->from_us / 1e6,
-                (double)(e->to_us - e->from_us) / 1e6);
+        if (seconds(e->to_us) <= c->x_from || seconds(e->from_us) >= c->x_to)
+            continue;
+        if (!any)
+            fputs("<div class=\"scroll\"><table><tr><th>no.<th>fault<th>at<th>for<th>longest gap"
+                  "<th>new leader<th>what was done</tr>\n",
+                  out);
+        any = true;
+        fprintf(out, "<tr><td>%" PRIu32 "<td>", i + 1);
         html_put(out, e->name);
-        fprintf(out, "<td>%" PRIu64 " ms<td>", e->gap_us / 1000);
+        fprintf(out, "<td>%.1f s<td>%.1f s<td>%" PRIu64 " ms<td>", seconds(e->from_us),
+                seconds(e->to_us - e->from_us), e->gap_us / 1000);
         if (e->leader_us > 0)
-            fprintf(out, "%" PRIu64 " ms", e->leader_us / 1000);
+            fprintf(out, "after %" PRIu64 " ms", e->leader_us / 1000);
         else
-            fputs("the same", out);
-        fputs("<td>", out);
-        html_put(out, e->text);
-        fputs("</tr>\n", out);
+            fputs("none", out);
+        html_between(out, "<td class=\"long\">", e->text, "</tr>\n");
     }
-    fputs("</table>\n", out);
+    if (any)
+        fputs("</table></div>\n", out);
 }
 
-static const char style[] =
-    "body{font:15px/1.4 sans-serif;margin:2em auto;max-width:70em;padding:0 1em}"
-    "svg{width:100%}polyline{fill:none;stroke:#1a5fb4;stroke-width:2}"
-    "line{stroke:#ddd}.band{fill:#e5a50a;fill-opacity:.25}.up{fill:#26a269}"
-    ".name,.tick{font-size:11px;fill:#555}pre{background:#f4f4f4;padding:1em;overflow:auto}"
-    "td,th{text-align:left;padding:.2em .8em .2em 0;vertical-align:top}"
-    ".violated{color:#a51d2d}.ok{color:#26703e}.inconclusive{color:#865e00}";
-
-/* The text that the terminal shows, escaped. */
-static void put_text(FILE *out, const struct run_options *o, const struct run_report *r)
+static void put_whole(FILE *out, struct chart c)
 {
-    char *text = NULL;
-    size_t bytes = 0;
-    FILE *memory = open_memstream(&text, &bytes);
-    if (!memory)
-        return;
-    run_print_text(memory, o, r);
-    if (fclose(memory) == 0) {
-        fputs("<pre>", out);
-        html_put(out, text);
-        fputs("</pre>\n", out);
+    if (c.x_to > LANES_SECONDS_MAX) {
+        c.span_count = 0;
+        c.shade = NULL;
     }
-    free(text);
+    chart_put(out, &c);
+}
+
+static void put_pieces(FILE *out, const struct run_report *r, const struct chart *whole)
+{
+    struct chart c = *whole;
+    int minutes = (int)ceil(whole->x_to / 60 / PIECES_MAX);
+    for (int from = 0; from * 60.0 + 1 <= whole->x_to; from += minutes) {
+        c.x_from = from * 60.0;
+        c.x_to = (from + minutes) * 60.0;
+        fprintf(out, "<details><summary>Minute %d to %d</summary>\n", from, from + minutes);
+        chart_put(out, &c);
+        put_faults(out, r, &c);
+        fputs("</details>\n", out);
+    }
+}
+
+static void put_course(FILE *out, const struct run_report *r)
+{
+    size_t count = (size_t)(r->measured_us / 1000000); /* whole seconds */
+    struct chart_point *points = mem_calloc(2 * count + 1, sizeof(*points));
+    struct lane_name *names = mem_calloc(r->leader_count + 1, sizeof(*names));
+    struct chart_span *spans =
+        mem_calloc(r->leader_count + r->event_count + r->stats.gap_count + 1, sizeof(*spans));
+    for (size_t i = 0; i < count; i++) {
+        points[i].x = points[count + i].x = (double)i + 0.5;
+        if (i >= r->stats.second_count)
+            continue;
+        const uint32_t *counts = r->stats.seconds[i].counts;
+        points[i].y = counts[STATS_OK] + counts[STATS_UNMET];
+        points[count + i].y = counts[STATS_FAILED] + counts[STATS_UNKNOWN];
+    }
+    struct chart c = {
+        .title = "Answers, leaders and faults",
+        .x_to = seconds(r->measured_us),
+        .lines = {{"answered", points, count}, {"failed or unknown", points + count, count}},
+        .line_count = 2,
+        .spans = spans,
+        .span_count = fill_spans(r, spans, names),
+        .shade = r->event_count > 0 ? "a fault is on" : NULL,
+    };
+    html_between(out, "<section><h2>", c.title, "</h2>\n");
+    put_whole(out, c);
+    fputs("<p class=\"dim\">A leader's bar shows its term, a fault's bar its number. Two leaders "
+          "overlap while the older one has not noticed that it was replaced.</p>\n",
+          out);
+    if (c.x_to > WHOLE_SECONDS_MAX)
+        put_pieces(out, r, &c);
+    else
+        put_faults(out, r, &c);
+    fputs("</section>\n", out);
+    mem_free(spans);
+    mem_free(names);
+    mem_free(points);
+}
+
+static void put_figures(FILE *out, const struct run_report *r)
+{
+    const struct stats *s = &r->stats;
+    fputs("<dl class=\"tiles\">", out);
+    html_tile(out, "answers", "%" PRIu64, s->totals[STATS_OK] + s->totals[STATS_UNMET]);
+    html_tile(out, "failed", "%" PRIu64, s->totals[STATS_FAILED]);
+    html_tile(out, "unknown outcomes", "%" PRIu64, s->totals[STATS_UNKNOWN]);
+    html_tile(out, "faults", "%" PRIu32, r->event_count);
+    html_tile(out, "available", "%.1f %%", stats_availability(s, r->measured_us));
+    html_tile(out, "longest gap", "%" PRIu64 " ms", stats_longest_gap_us(s, 0, UINT64_MAX) / 1000);
+    fputs("</dl>\n", out);
 }
 
 void run_print_page(FILE *out, const struct run_options *o, const struct run_report *r)
 {
-    const char *word = run_verdict_word(r->verdict);
+    static const enum html_tone tones[] = {
+        [RUN_HOLDS] = HTML_GOOD, [RUN_VIOLATED] = HTML_BAD, [RUN_INCONCLUSIVE] = HTML_UNSURE};
+    char title[RUN_TEXT_BYTES];
+    struct html_draft text;
+    struct run_report rest = *r;
+    snprintf(title, sizeof(title), "Run of workload %s, seed %" PRIu64, o->workload->name, o->seed);
+    html_begin(out, &(struct html_page){.title = title,
+                                        .verdict = run_verdict_word(r->verdict),
+                                        .tone = tones[r->verdict],
+                                        .style = chart_style()});
+    if (r->why[0])
+        html_between(out, "<section class=\"lead\">", r->why, "</section>\n");
+    if (r->measured_us > 0) {
+        put_figures(out, r);
+        put_course(out, r);
+        rest.event_count = 0; /* they have their table */
+    }
     fprintf(out,
-            "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n"
-            "<title>raftkv-check run, seed %" PRIu64
-            ": %s</title>\n<style>%s</style></head><body>\n"
-            "<h1 class=\"%s\">%s</h1>\n<p>raftkv-check %s run: workload ",
-            o->seed, word, style, word, word, RAFTKV_VERSION);
-    html_put(out, o->workload->name);
-    fprintf(out, ", seed %" PRIu64 ", %" PRIu32 " clients, %" PRIu32 " keys. ", o->seed, o->clients,
-            o->keys);
-    html_put(out, r->why);
-    fputs("</p>\n<h2>Answers a second, and faults</h2>\n", out);
-    put_curve(out, r);
-    put_events(out, r);
-    fputs("<h2>All that was found</h2>\n", out);
-    put_text(out, o, r);
-    fputs("</body></html>\n", out);
+            "<section><h2>What was found, with %" PRIu32 " clients on %" PRIu32
+            " keys</h2><div class=\"scroll\"><pre class=\"terminal\">",
+            o->clients, o->keys);
+    run_print_text(html_draft_open(&text), o, &rest);
+    html_draft_put(&text, out);
+    fputs("</pre></div></section>\n", out);
+    html_end(out);
 }

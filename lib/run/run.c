@@ -39,6 +39,7 @@ void run_report_release(struct run_report *r)
 {
     stats_release(&r->stats);
     mem_free(r->events);
+    mem_free(r->leaders);
 }
 
 /* ---- the directory ---- */
@@ -181,6 +182,8 @@ static void finish_events(struct run *r)
     struct observer_view view;
     observer_view(r->observer, &view);
     r->report->terms = view.term;
+    r->report->leaders =
+        observer_leaders(r->observer, r->recorder.began_us, &r->report->leader_count);
 }
 
 static void judge_workload(struct run *r, bool whole)

@@ -12,6 +12,7 @@
 #include <stdio.h>
 
 #include "lib/run/fault.h"
+#include "lib/run/observer.h"
 #include "lib/run/proxy.h"
 #include "lib/run/stats.h"
 #include "lib/run/workload.h"
@@ -68,6 +69,8 @@ struct run_report {
     uint64_t measured_us; /* of load and faults; what comes after is for healing and checks */
     struct run_event *events;
     uint32_t event_count;
+    struct observer_leader *leaders;
+    size_t leader_count;
     char history[RUN_TEXT_BYTES];  /* how it was judged: "4 of 10 keys by …" */
     char workload[RUN_TEXT_BYTES]; /* what its end check found */
     char replicas[RUN_TEXT_BYTES]; /* what their comparison found */

@@ -53,7 +53,8 @@ nothing_left() {
     HOME=$BATS_TEST_TMPDIR run /usr/bin/python3 -B "$REPO/tests/e2e/run_page.py" "$PWD/report/report.html"
     assert_success
     assert_line 'result: ok'
-    assert_line 'curve: in the chart'
+    assert_line 'Answers, leaders and faults: in the chart'
+    assert_line 'a leader for each term: True'
     assert_line 'bands as faults: True'
     assert_line 'in order of time: True'
     assert_line 'named: True'

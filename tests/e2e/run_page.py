@@ -2,26 +2,25 @@
 
 import sys
 
-from selenium.webdriver.common.by import By
+from report_page import find, report, right, tell_curves, texts
 
-from chromium import page
+with report(sys.argv[1]) as browser:
+    tell_curves(browser)
+    curve = find(browser, "polyline")[0].rect
+    assert curve["width"] > 500 and curve["height"] > 20, curve
 
-with page(sys.argv[1]) as browser:
-    print("result:", browser.find_element(By.TAG_NAME, "h1").text)
-
-    chart = browser.find_element(By.TAG_NAME, "svg").rect
-    curve = browser.find_element(By.TAG_NAME, "polyline").rect
-    inside = (chart["x"] <= curve["x"] and chart["y"] <= curve["y"]
-              and curve["x"] + curve["width"] <= chart["x"] + chart["width"]
-              and curve["y"] + curve["height"] <= chart["y"] + chart["height"])
-    print("curve:", "in the chart" if inside and curve["width"] > 500 and curve["height"] > 50
-          else f"{curve} in {chart}")
-
-    bands = browser.find_elements(By.CSS_SELECTOR, "rect.band")
-    rows = browser.find_elements(By.CSS_SELECTOR, "table tr")[1:]
-    print("bands as faults:", len(bands) == len(rows) > 0)
-    lefts = [band.rect["x"] for band in bands]
+    # (from, to, number, lane), in the order of time
+    bars = sorted((bar.rect["x"], right(bar.rect), int(*texts(bar, "i")), *texts(lane, "b"))
+                  for lane in find(browser, ".lane") for bar in find(lane, "span:has(i)"))
+    leaders = [bar for bar in bars if bar[3].endswith(" leads")]
+    faults = [bar for bar in bars if bar not in leaders]
+    rows = [texts(row, "td") for row in find(browser, "table tr")[1:]]
+    lefts = [band.rect["x"] for band in find(browser, ".band")]
+    print("bands as faults:", len(rows) > 0 and lefts == [bar[0] for bar in faults])
     print("in order of time:", lefts == sorted(lefts))
-    names = [band.find_element(By.TAG_NAME, "title").get_attribute("textContent").split(":")[0]
-             for band in bands]
-    print("named:", names == [row.find_elements(By.TAG_NAME, "td")[2].text for row in rows])
+    print("named:", [bar[2:] for bar in faults] == [(int(row[0]), row[1]) for row in rows])
+
+    terms = {bar[2] for bar in leaders}
+    changes = sum(row[5].startswith("after") for row in rows)
+    print("a leader for each term:", len({bar[2:] for bar in leaders}) == len(terms) > changes)
+    assert sum(bar[1] - bar[0] for bar in leaders) > 50, leaders
