@@ -253,6 +253,7 @@ static void set_up(struct wire *w, const struct wire_request *request, struct cu
     SET(CURLOPT_PREREQFUNCTION, on_send);
     SET(CURLOPT_PREREQDATA, w);
     SET(CURLOPT_WRITEFUNCTION, on_body);
+    SET(CURLOPT_BUFFERSIZE, 256L << 10); /* each read costs a poll, too */
     SET(CURLOPT_WRITEDATA, w);
     SET(CURLOPT_HEADERFUNCTION, on_header);
     SET(CURLOPT_HEADERDATA, w);

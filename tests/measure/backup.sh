@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # A backup under load and its restore, each against a synced copy of the same file; what writers notice
 # of the backup; and whether every wrong byte of a small one is refused.
-# Usage: tests/measure/backup.sh [NODES [DIRECTORY]]; KEYS (1300000), with values of 700 bytes: a GiB;
-# RATE: writes a second (5000; 0: all that 64 connections can); RAFTKV_BIN, RAFTKV_PORT: as with
+# Usage: tests/measure/backup.sh [NODES [DIRECTORY]], one node by default; KEYS (1300000), with values of 700 bytes: a GiB;
+# RATES: writes a second ("5000 0"; 0: all that 64 connections can); RAFTKV_BIN, RAFTKV_PORT: as with
 # tests/measure/figures.sh. DIRECTORY needs room for NODES + 3 times the state.
 set -eu
 
-count=${1:-3} keys=${KEYS:-1300000} rate=${RATE:-5000}
+count=${1:-1} keys=${KEYS:-1300000}
 # shellcheck source=tests/measure/nodes.bash
 . "$(dirname "$0")/nodes.bash" 0 "${2:-}"
 
@@ -21,7 +21,7 @@ print(time.monotonic() - began, resource.getrusage(resource.RUSAGE_CHILDREN).ru_
 copy() { timed dd if="$dir/backup.db" of="$dir/copy.db" bs=1M conv=fsync status=none; }
 backup() { timed "$bin/raftkv-ctl" --endpoints "$url" backup "$dir/$1"; }
 restore() { timed "$bin/raftkv-node" restore --data-dir "$dir/restored" "$dir/backup.db"; }
-nothing() { timed sleep 8; }
+nothing() { timed sleep 5; }
 
 median() { # COMMAND…: of three runs
     for _ in 1 2 3; do
@@ -70,19 +70,19 @@ await_leader $((base + 1))
 backup backup.db >/dev/null
 copied=$(median copy)
 at_rest=$(median backup copy.db)
-alone=$(under_load nothing)
-loaded=$(median under_load backup copy.db)
-copied_loaded=$(median under_load copy)
-stop_nodes
 restored=$(median restore)
-
-echo "$copied $at_rest $alone $loaded $copied_loaded $restored" |
-    awk -v keys="$keys" -v bytes="$(stat -c %s "$dir/backup.db")" 'NF != 18 { exit 1 } {
-    printf "%d keys, %d MiB; a copy takes %.2f s, under load %.2f s\n", keys, bytes / 2^20, $1, $13
+echo "$copied $at_rest $restored" | awk -v keys="$keys" -v bytes="$(stat -c %s "$dir/backup.db")" 'NF != 6 { exit 1 } {
+    printf "%d keys, %d MiB; a copy takes %.2f s\n", keys, bytes / 2^20, $1
+    printf "restore:           %.2f s, %.2f copies (wanted: under 3); memory %.2f of 200 MiB\n", $5, $5 / $1, $6 / 200
     printf "backup at rest:    %.2f s, %.2f of the speed of a copy\n", $3, $1 / $3
-    printf "backup under load: %.2f s, %.2f of the speed of a copy, %.2f of one under load (wanted: 0.5)\n", $9, $1 / $9, $13 / $9
-    printf "writes meanwhile:  %.2f of %d a second (wanted: 0.8)\n", $11 / $7, $7
-    printf "slowest write:     %.2f of 100 ms; without a backup %.2f, beside a copy %.2f\n", $12 / 100, $8 / 100, $16 / 100
-    printf "restore:           %.2f s, %.2f copies (wanted: under 3); memory %.2f of 200 MiB\n", $17, $17 / $1, $18 / 200
 }'
+for rate in ${RATES:-5000 0}; do
+    echo "$copied $(under_load nothing) $(median under_load backup copy.db) $(median under_load copy)" | awk 'NF != 14 { exit 1 } {
+        printf "under %d writes a second:\n", $5
+        printf "  backup:          %.2f s, %.2f of the speed of a copy, %.2f of one under that load (wanted: 0.5)\n", $7, $1 / $7, $11 / $7
+        printf "  writes keep:     %.2f of their rate (wanted: 0.8), beside a copy %.2f\n", $9 / $5, $13 / $5
+        printf "  slowest write:   %.2f of 100 ms, without a backup %.2f, beside a copy %.2f\n", $10 / 100, $6 / 100, $14 / 100
+    }'
+done
+stop_nodes
 python3 "$(dirname "$0")/../e2e/flipped.py" "$bin/raftkv-check" "$dir/small.db"
