@@ -21,7 +21,7 @@ static const char *const format_words[] = {"auto", "json", "jepsen", "edn", NULL
 static const char *const method_words[] = {"auto", "index", "zones", "search", NULL};
 
 static int format_word, method_word;
-static uint64_t time_ms, memory_bytes = UINT64_C(2) << 30;
+static uint64_t time_ms, shorten_ms = 10000, memory_bytes = UINT64_C(2) << 30;
 static const char *page_path, *json_path;
 
 static const struct opt options[] = {
@@ -51,6 +51,15 @@ static const struct opt options[] = {
         .help = "time for each file; 0: any",
         .max = UINT64_MAX / 2,
         .fallback = "0",
+    },
+    {
+        .name = "shorten",
+        .type = OPT_DURATION,
+        .value = &shorten_ms,
+        .argument = "DUR",
+        .help = "time to find the moment and the smallest set of a violation; 0: any",
+        .max = UINT64_MAX / 2,
+        .fallback = "10s",
     },
     {
         .name = "memory",
@@ -98,10 +107,15 @@ const struct program_command history_command = {
 
 static uint64_t deadline_us;
 
+static uint64_t deadline_after(uint64_t ms)
+{
+    return ms > 0 && ms < UINT64_MAX / 2000 ? clock_now_us() + ms * 1000 : UINT64_MAX;
+}
+
 static bool time_is_up(void *argument)
 {
     (void)argument;
-    return time_ms > 0 && clock_now_us() >= deadline_us;
+    return clock_now_us() >= deadline_us;
 }
 
 /* ---- reading ---- */
@@ -189,6 +203,7 @@ struct checked { /* a file */
     struct history_report report;
     struct history_proof proof;
     const char *ended_by; /* the limit: "--time" */
+    const char *shortening_ended_by;
     uint32_t unknown;
 };
 
@@ -266,6 +281,14 @@ static void print_violation(const struct checked *c)
     (void)history_part_text(p, &text);
     printf("%s, by %s: %s\n", (const char *)text.data, history_method_name(c->report.method),
            c->report.why);
+    buf_release(&text);
+}
+
+static void print_proof(const struct checked *c)
+{
+    const struct history_part *p = &c->parts.parts[c->report.violated];
+    struct buf text;
+    buf_init(&text, TEXT_BYTES);
     printf("%s%" PRIu32 " of its %" PRIu32 " operations, which no order explains:\n",
            c->proof.smallest ? "" : "at most ", c->proof.count, p->count);
     uint32_t left_out = c->proof.count > SHOWN_MAX ? c->proof.count - SHOWN_MAX : 0;
@@ -276,6 +299,11 @@ static void print_violation(const struct checked *c)
     if (c->proof.breaks != HISTORY_NO_ID)
         printf("Up to the return in line %" PRIu32 " it is linearizable, with it (*) no longer.\n",
                c->history.operations[c->proof.breaks].return_line);
+    else
+        printf("%s ended the search for the moment at which it stops being linearizable.\n",
+               c->shortening_ended_by);
+    if (!c->proof.smallest)
+        printf("%s ended the shortening: fewer operations may show it.\n", c->shortening_ended_by);
     buf_release(&text);
 }
 
@@ -336,6 +364,8 @@ static void write_json_proof(const struct checked *c)
         fprintf(json_file, "%s%" PRIu32, i > 0 ? "," : "",
                 c->history.operations[c->proof.ops[i]].call_line);
     fprintf(json_file, "]");
+    if (c->shortening_ended_by)
+        fprintf(json_file, ",\"shortening_ended_by\":\"%s\"", c->shortening_ended_by);
 }
 
 static void write_json(const struct checked *c)
@@ -370,10 +400,23 @@ static void judge(struct checked *c)
         c->unknown += c->history.operations[i].outcome == HISTORY_UNKNOWN;
     history_parts_init(&c->parts, &c->history);
     history_judge(&c->parts, &c->limits, &c->report);
-    if (c->report.verdict == VERDICT_VIOLATED)
-        history_prove(&c->parts.parts[c->report.violated], c->report.method, &c->limits, &c->proof);
     if (c->report.verdict == VERDICT_OPEN)
         c->ended_by = c->report.out_of_memory ? "--memory" : "--time";
+}
+
+/* The verdict is out before this begins. */
+static void shorten(struct checked *c)
+{
+    uint64_t own_us = deadline_after(shorten_ms);
+    const char *time_limit = own_us < deadline_us ? "--shorten" : "--time";
+    deadline_us = own_us < deadline_us ? own_us : deadline_us;
+    fflush(stdout);
+    history_prove(&c->parts.parts[c->report.violated], c->report.method, &c->limits, &c->proof);
+    if (!c->proof.smallest || c->proof.breaks == HISTORY_NO_ID)
+        c->shortening_ended_by = time_is_up(NULL) ? time_limit : "--memory";
+    if (json_file != stdout)
+        print_proof(c);
+    fflush(stdout);
 }
 
 static int say(struct checked *c)
@@ -382,8 +425,6 @@ static int say(struct checked *c)
     if (c->report.verdict == VERDICT_UNFIT)
         return command_usage(&history_command, "%s: --method %s does not fit: %s", c->path,
                              history_method_name(c->report.method), c->report.why);
-    if (json_file)
-        write_json(c);
     if (json_file != stdout) {
         print_counts(c);
         if (c->report.verdict == VERDICT_VIOLATED)
@@ -391,6 +432,10 @@ static int say(struct checked *c)
         if (c->ended_by)
             printf("inconclusive: %s ended it, nothing is violated so far\n", c->ended_by);
     }
+    if (c->report.verdict == VERDICT_VIOLATED)
+        shorten(c);
+    if (json_file)
+        write_json(c);
     if (page_path && c->parts.count > 0 && write_page(c, &err) != 0)
         return command_failed(&history_command, &err);
     switch (c->report.verdict) {
@@ -405,7 +450,7 @@ static int check_file(const char *path)
     struct checked c = {.path = path};
     struct err err;
     int status;
-    deadline_us = clock_now_us() + time_ms * 1000;
+    deadline_us = deadline_after(time_ms);
     history_init(&c.history);
     enum read_end end = read_history(path, &c.history, &c.format, &err);
     if (end == READ_FAILED) {

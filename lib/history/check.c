@@ -12,7 +12,6 @@
 enum {
     ROUND_STEPS = 20000, /* of each search in the first round … */
     ROUND_GROWTH = 8,    /* … and so many times more in each that follows */
-    SLICE_STEPS = 20000, /* between looks at the clock */
     RADIX_BITS = 11,
 };
 
@@ -29,6 +28,42 @@ enum history_verdict verdict_why(char *why, enum history_verdict verdict, const 
     vsnprintf(why, HISTORY_WHY_BYTES, fmt, ap);
     va_end(ap);
     return verdict;
+}
+
+bool limits_stop(const struct history_limits *limits)
+{
+    return limits->stop && limits->stop(limits->argument);
+}
+
+uint64_t limits_memory_left(const struct history_limits *limits, const struct history *h,
+                            uint64_t others)
+{
+    if (limits->memory_bytes == 0)
+        return UINT64_MAX;
+    uint64_t used = history_bytes(h) + others;
+    return used < limits->memory_bytes ? limits->memory_bytes - used : 0;
+}
+
+/* ---- values ---- */
+
+static bool has_piece(const struct history *h, uint32_t value, uint32_t piece, bool at_end)
+{
+    if (value == 0)
+        return false;
+    struct slice whole = intern_get(&h->values, value), p = intern_get(&h->values, piece);
+    return p.len == 0 ||
+           (p.len <= whole.len &&
+            memcmp(whole.data + (at_end ? whole.len - p.len : 0), p.data, p.len) == 0);
+}
+
+bool value_begins_with(const struct history *h, uint32_t value, uint32_t prefix)
+{
+    return prefix == 0 || has_piece(h, value, prefix, false);
+}
+
+bool value_ends_with(const struct history *h, uint32_t value, uint32_t suffix)
+{
+    return has_piece(h, value, suffix, true);
 }
 
 /* ---- sorting ---- */
@@ -101,9 +136,9 @@ enum history_verdict history_judge_part(const struct history_part *p, enum histo
         return check_zones(p, why);
     struct search *s = search_new(p);
     enum history_verdict verdict = search_run(s, steps, bytes_max);
-    search_free(s);
     if (verdict == VERDICT_VIOLATED)
-        verdict_why(why, verdict, "no order of these operations explains what was replied");
+        search_why(s, why);
+    search_free(s);
     return verdict;
 }
 
@@ -117,11 +152,6 @@ struct judge {
     struct search **searches;
     uint32_t search_count;
 };
-
-static bool stopped(const struct judge *j)
-{
-    return j->limits->stop && j->limits->stop(j->limits->argument);
-}
 
 static void found(struct judge *j, enum history_verdict verdict, uint32_t part,
                   enum history_method method)
@@ -162,23 +192,13 @@ static bool fast_methods(struct judge *j)
         } else {
             j->searched[j->search_count++] = i;
         }
-        if (i % 64 == 0 && stopped(j)) {
+        if (i % 64 == 0 && limits_stop(j->limits)) {
             j->report->verdict = VERDICT_OPEN;
             j->report->open = j->parts->count - i - 1 + j->search_count;
             return false;
         }
     }
     return true;
-}
-
-/* What one search may have, if the others and the history have `others`. */
-static uint64_t memory_left(const struct judge *j, uint64_t others)
-{
-    uint64_t max = j->limits->memory_bytes;
-    if (max == 0)
-        return UINT64_MAX;
-    uint64_t used = history_bytes(j->parts->parts[0].history) + others;
-    return used < max ? max - used : 0;
 }
 
 /* One search within its round. False: nothing more is to be done. */
@@ -193,16 +213,20 @@ static bool turn(struct judge *j, uint32_t k, uint64_t steps, uint64_t *bytes)
     enum history_verdict v = VERDICT_OPEN;
     for (uint64_t done = 0; done < steps && v == VERDICT_OPEN; done += SLICE_STEPS) {
         uint64_t before = search_bytes(s), steps_before = search_steps(s);
-        v = search_run(s, SLICE_STEPS, memory_left(j, *bytes - before));
+        v = search_run(
+            s, SLICE_STEPS,
+            limits_memory_left(j->limits, j->parts->parts[part].history, *bytes - before));
         *bytes = *bytes + search_bytes(s) - before;
         j->report->steps += search_steps(s) - steps_before;
-        if (v == VERDICT_OPEN && (search_is_full(s) || stopped(j))) {
+        if (v == VERDICT_OPEN && (search_is_full(s) || limits_stop(j->limits))) {
             j->report->out_of_memory = search_is_full(s);
             return false;
         }
     }
     if (v == VERDICT_OPEN)
         return true;
+    if (v == VERDICT_VIOLATED)
+        search_why(s, j->report->why);
     *bytes -= search_bytes(s);
     search_free(s);
     j->searches[k] = NULL;
@@ -211,7 +235,6 @@ static bool turn(struct judge *j, uint32_t k, uint64_t steps, uint64_t *bytes)
     if (v == VERDICT_LINEARIZABLE)
         return true;
     found(j, v, part, METHOD_SEARCH);
-    verdict_why(j->report->why, v, "no order of these operations explains what was replied");
     return false;
 }
 

@@ -26,8 +26,8 @@ enum history_verdict {
 
 enum { HISTORY_WHY_BYTES = 200 };
 
-/* A set of operations, looked at until a moment: what returns at `until` or later has not returned,
- * what is called then is not there. */
+/* A set of operations, looked at until a moment: what returns at `until` or later has not returned
+ * and is of unknown outcome, what is called then is not there. */
 struct history_part {
     struct history *history; /* values may be added to it */
     const uint32_t *ops;     /* indexes of operations, in the order of their calls; borrowed */
@@ -42,6 +42,14 @@ struct history_part {
 static inline uint32_t part_return(const struct history_part *p, const struct history_operation *op)
 {
     return op->outcome == HISTORY_OK && op->ret < p->until ? op->ret : HISTORY_NEVER;
+}
+
+/* What a delete has told so far. */
+static inline enum history_existed part_existed(const struct history_part *p,
+                                                const struct history_operation *op)
+{
+    bool told = op->kind == HISTORY_DELETE && part_return(p, op) != HISTORY_NEVER;
+    return told ? (enum history_existed)op->existed : HISTORY_MAY_EXIST;
 }
 
 /* Whether an operation of the part is to be judged: called in time, and no read without return. */
@@ -60,7 +68,8 @@ struct search *search_new(const struct history_part *p); /* `p` must outlive it 
 void search_free(struct search *s);
 /* VERDICT_OPEN: the steps are used up, or memory over `bytes_max` would be needed. */
 enum history_verdict search_run(struct search *s, uint64_t steps, uint64_t bytes_max);
-bool search_is_full(const struct search *s); /* it was the memory */
+void search_why(const struct search *s, char *why); /* after VERDICT_VIOLATED */
+bool search_is_full(const struct search *s);        /* it was the memory */
 uint64_t search_bytes(const struct search *s);
 uint64_t search_steps(const struct search *s);
 

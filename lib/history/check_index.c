@@ -265,6 +265,7 @@ static enum history_verdict replay(struct index_check *c)
     for (uint32_t i = 0; i < c->sorted_count; i++) {
         struct index_write *w = &c->writes[i];
         const struct history_operation *op = &c->part->history->operations[w->op];
+        enum history_existed existed = part_existed(c->part, op);
         bool first = i == 0 || c->writes[i - 1].key != w->key;
         uint32_t before = first ? 0 : c->writes[i - 1].value;
         if (!first && c->writes[i - 1].version == w->version)
@@ -278,16 +279,14 @@ static enum history_verdict replay(struct index_check *c)
         if (op->kind == HISTORY_CAS && before != op->expect)
             return contradiction(c, w->key, believed(first ? NULL : w - 1, op->expect), op,
                                  "was done, but its key had another value at its index");
-        if (op->kind == HISTORY_DELETE && op->existed == HISTORY_EXISTED && before == 0 &&
-            want_there(c, i))
+        if (existed == HISTORY_EXISTED && before == 0 && want_there(c, i))
             continue;
-        if (op->kind == HISTORY_DELETE && op->existed == HISTORY_EXISTED && before == 0)
+        if (existed == HISTORY_EXISTED && before == 0)
             return contradiction(c, w->key, HISTORY_NO_ID, op,
                                  "deleted something, but its key was absent at its index");
-        if (op->kind == HISTORY_DELETE && op->existed == HISTORY_WAS_ABSENT && before != 0 &&
-            want_before(c, i, 0))
+        if (existed == HISTORY_WAS_ABSENT && before != 0 && want_before(c, i, 0))
             continue;
-        if (op->kind == HISTORY_DELETE && op->existed == HISTORY_WAS_ABSENT && before != 0)
+        if (existed == HISTORY_WAS_ABSENT && before != 0)
             return contradiction(c, w->key, 0, op,
                                  "deleted nothing, but its key was there at its index");
         if (op->kind == HISTORY_APPEND) {
@@ -450,7 +449,7 @@ static enum history_verdict place(struct index_check *c, uint32_t i, uint64_t lo
         return check_scan(c, op);
     }
     uint64_t version = c->versions[i];
-    if (version == 0 && op->outcome == HISTORY_OK) { /* a delete of what was absent */
+    if (version == 0 && part_existed(c->part, op) == HISTORY_WAS_ABSENT) {
         c->places[i] = place_by_value(c, op->key, 0, low);
         if (c->places[i] == UINT64_MAX)
             v = contradiction(c, op->key, 0, op, "deleted nothing, but its key was there then");

@@ -7,20 +7,33 @@
  * What keeps it short:
  * - A read that agrees with the state is taken at once: the state stays, and an order that takes it
  *   later stays one if it is moved here. So only writes are branched over.
- * - A set of operations with a state is seen once. It is kept as a fingerprint of 128 bits: with
- * 10^9 of them the odds that any two are taken for one are 10^-21.
- * - Operations of unknown outcome are tried last, equal ones as one, and only if something that may
- *   come next notices them: a linearization without those that nobody notices is one, too. Since
- *   they do not return, they may stand directly before who notices them. (With one key; a scan may
- *   need several of them, and of a batch one key may be overwritten before another is noticed.)
+ * - Values that nobody looks for are one value, and of operations that do the same only the one
+ *   that returns first is tried: in an order that explains all, two such can change places.
+ * - A value is not overwritten while it is needed, unless it can be written again in time.
+ * - An operation of unknown outcome is tried only if something that may come next notices it: a
+ *   linearization without those that nobody notices is one, too. Since they do not return, they may
+ *   stand directly before who notices them. (Not so a batch: one of its keys may be overwritten
+ *   before another is noticed.)
+ * - No dead end is entered twice (search_dead_ends.c).
+ * - An early wrong move may take very long to be found out, and no order of trying moves avoids
+ *   that in all histories. So the search begins anew with another order, after ever longer attempts.
+ *   The dead ends are kept.
  */
-#include <string.h>
+#include <inttypes.h>
 
-#include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/history/search_internal.h"
 
-enum { SEEN_AT_FIRST = 1 << 8 };
+/* The moves from a state are tried in passes. A move is direct if it is the operation whose return
+ * comes next, or makes what that one needs. */
+enum { BY_GROUP = 1, DIRECT = 2, INDIRECT = 4, ANY = DIRECT | INDIRECT, PASSES_MAX = 4 };
+
+static const uint8_t attempts[][PASSES_MAX + 1] = {
+    {DIRECT, BY_GROUP | DIRECT, INDIRECT, BY_GROUP | INDIRECT},
+    {ANY, BY_GROUP | DIRECT, BY_GROUP | INDIRECT},
+    {DIRECT, INDIRECT, BY_GROUP | DIRECT, BY_GROUP | INDIRECT},
+};
+enum { ATTEMPTS = sizeof(attempts) / sizeof(attempts[0]), FIRST_STEPS_AN_OPERATION = 200 };
 
 /* ---- fingerprints ---- */
 
@@ -32,57 +45,14 @@ static uint64_t mix(uint64_t x) /* splitmix64 */
     return x ^ x >> 31;
 }
 
-enum member_type { MEMBER_SLOT, MEMBER_OPERATION, MEMBER_UNKNOWN };
+enum member_type { MEMBER_SLOT, MEMBER_OPERATION, MEMBER_GROUP, MEMBER_STEP };
 
-static void toggle(struct search *s, enum member_type type, uint32_t which, uint32_t value)
+static void toggle(struct fingerprint *f, enum member_type type, uint32_t which, uint32_t value)
 {
     uint64_t x = ((uint64_t)which << 32 | value);
     uint64_t salt = UINT64_C(0x632be59bd9b4e019) * (type + UINT64_C(1));
-    s->now.a ^= mix(x ^ salt);
-    s->now.b ^= mix(mix(x + salt) + UINT64_C(0x2545f4914f6cdd1d));
-}
-
-static bool is_free(const struct fingerprint *f)
-{
-    return f->a == 0 && f->b == 0;
-}
-
-static struct fingerprint *place_of(const struct search *s, struct fingerprint f)
-{
-    uint64_t at = f.a & s->seen_mask;
-    while (!is_free(&s->seen[at]) && (s->seen[at].a != f.a || s->seen[at].b != f.b))
-        at = (at + 1) & s->seen_mask;
-    return &s->seen[at];
-}
-
-static bool grow_seen(struct search *s, uint64_t bytes_max)
-{
-    uint64_t old_count = s->seen_mask + 1, more = old_count * 2 * sizeof(*s->seen);
-    if (s->bytes + more > bytes_max)
-        return false;
-    struct fingerprint *old = s->seen;
-    s->seen = mem_calloc(old_count * 2, sizeof(*s->seen));
-    s->seen_mask = old_count * 2 - 1;
-    for (uint64_t i = 0; i < old_count; i++)
-        if (!is_free(&old[i]))
-            *place_of(s, old[i]) = old[i];
-    mem_free(old);
-    s->bytes += more / 2;
-    return true;
-}
-
-/* Whether this set with this state is new. */
-static bool remember(struct search *s)
-{
-    struct fingerprint f = s->now;
-    if (is_free(&f))
-        f.a = 1;
-    struct fingerprint *place = place_of(s, f);
-    if (!is_free(place))
-        return false;
-    *place = f;
-    s->seen_count++;
-    return true;
+    f->a ^= mix(x ^ salt);
+    f->b ^= mix(mix(x + salt) + UINT64_C(0x2545f4914f6cdd1d));
 }
 
 /* ---- effects on the state ---- */
@@ -96,8 +66,8 @@ static void set_slot(struct search *s, uint32_t slot, uint32_t value)
         s->bytes += s->undo_room * sizeof(*s->undo);
     }
     s->undo[s->undo_count++] = (struct search_pair){slot, s->slots[slot]};
-    toggle(s, MEMBER_SLOT, slot, s->slots[slot]);
-    toggle(s, MEMBER_SLOT, slot, value);
+    toggle(&s->now, MEMBER_SLOT, slot, s->slots[slot]);
+    toggle(&s->now, MEMBER_SLOT, slot, value);
     s->slots[slot] = value;
 }
 
@@ -105,8 +75,8 @@ static void undo_to(struct search *s, uint32_t undo_count)
 {
     while (s->undo_count > undo_count) {
         struct search_pair p = s->undo[--s->undo_count];
-        toggle(s, MEMBER_SLOT, p.slot, s->slots[p.slot]);
-        toggle(s, MEMBER_SLOT, p.slot, p.value);
+        toggle(&s->now, MEMBER_SLOT, p.slot, s->slots[p.slot]);
+        toggle(&s->now, MEMBER_SLOT, p.slot, p.value);
         s->slots[p.slot] = p.value;
     }
 }
@@ -144,9 +114,7 @@ static void apply(struct search *s, const struct search_effect *e)
     case HISTORY_PUT:
     case HISTORY_CAS: set_slot(s, e->slot, e->value); break;
     case HISTORY_DELETE: set_slot(s, e->slot, 0); break;
-    case HISTORY_APPEND:
-        set_slot(s, e->slot, history_concat(s->part->history, s->slots[e->slot], e->value));
-        break;
+    case HISTORY_APPEND: set_slot(s, e->slot, search_appended(s, e)); break;
     case HISTORY_BATCH:
         for (uint32_t i = 0; i < e->pair_count; i++)
             set_slot(s, s->pairs[e->pairs + i].slot, s->pairs[e->pairs + i].value);
@@ -155,178 +123,308 @@ static void apply(struct search *s, const struct search_effect *e)
     }
 }
 
-/* ---- the list ---- */
+/* ---- the lists ---- */
 
-static void take_out(struct search *s, uint32_t node)
+static bool is_call(uint32_t node)
 {
-    s->next[s->previous[node]] = s->next[node];
-    s->previous[s->next[node]] = s->previous[node];
+    return node % NODES == NODE_CALL;
 }
 
-static void put_back(struct search *s, uint32_t node)
+static const struct search_op *op_at(const struct search *s, uint32_t node)
 {
-    s->next[s->previous[node]] = node;
-    s->previous[s->next[node]] = node;
+    return &s->ops[node / NODES];
 }
 
-static void push(struct search *s, enum search_frame_type type, uint32_t which, uint32_t undo)
+/* The call last, so that its next is one that is still there. */
+static void take(struct search *s, uint32_t op)
 {
-    ASSERT(s->frame_count <= s->part->count);
-    s->frames[s->frame_count++] = (struct search_frame){
-        .which = which, .undo = undo, .window = s->window, .type = (uint8_t)type};
-}
-
-static void lift(struct search *s, uint32_t op)
-{
-    take_out(s, op * 2 + 1); /* first, so that the call's next is one that is still there */
-    take_out(s, op * 2);
-    toggle(s, MEMBER_OPERATION, op, 0);
-    s->left--;
-}
-
-static void pop(struct search *s)
-{
-    const struct search_frame *f = &s->frames[--s->frame_count];
-    undo_to(s, f->undo);
-    if (f->type == FRAME_UNKNOWN) {
-        struct search_group *g = &s->groups[f->which];
-        toggle(s, MEMBER_UNKNOWN, f->which, --g->used);
-        return;
+    for (uint32_t node = (op + 1) * NODES; node-- > op * NODES;) {
+        s->next[s->previous[node]] = s->next[node];
+        s->previous[s->next[node]] = s->previous[node];
     }
-    put_back(s, f->which * 2);
-    put_back(s, f->which * 2 + 1);
-    toggle(s, MEMBER_OPERATION, f->which, 0);
-    s->left++;
+    toggle(&s->now, MEMBER_OPERATION, op, 0);
+    s->taken[s->taken_count++] = op;
 }
 
-/* Takes all reads that agree; how many there were. */
-static uint32_t settle(struct search *s)
+static void put_back(struct search *s)
 {
-    uint32_t taken = 0;
-    for (uint32_t node = s->next[s->head]; node != s->head && node % 2 == 0; node = s->next[node]) {
-        const struct search_effect *e = &s->ops[node / 2].effect;
-        if (!only_reads(e) || !agrees(s, e))
-            continue;
-        push(s, FRAME_FORCED, node / 2, s->undo_count);
-        lift(s, node / 2);
-        taken++;
+    uint32_t op = s->taken[--s->taken_count];
+    for (uint32_t node = op * NODES; node < (op + 1) * NODES; node++) {
+        s->next[s->previous[node]] = node;
+        s->previous[s->next[node]] = node;
     }
-    return taken;
+    toggle(&s->now, MEMBER_OPERATION, op, 0);
 }
 
-/* ---- unknown outcomes ---- */
+/* ---- levels ---- */
 
-static bool notices(const struct search *s, const struct search_effect *e)
+/* Takes all reads that agree. */
+static void settle(struct search *s)
 {
-    bool looks = e->kind == HISTORY_CAS || e->kind == HISTORY_APPEND ||
-                 (e->kind == HISTORY_DELETE && e->existed != HISTORY_MAY_EXIST);
-    return looks && agrees(s, e);
+    uint32_t node = s->next[s->head];
+    for (; is_call(node); node = s->next[node])
+        if (only_reads(&op_at(s, node)->effect) && agrees(s, &op_at(s, node)->effect))
+            take(s, node / NODES);
+    s->level->urgent = node / NODES;
+    s->level->print = s->now;
 }
 
-static bool group_left(const struct search *s, const struct search_group *g)
+static void enter(struct search *s, uint32_t group)
 {
-    return g->used < g->count && s->calls[g->first + g->used] < s->window;
+    *++s->level = (struct search_level){.entered = s->steps,
+                                        .group = group,
+                                        .taken_count = s->taken_count,
+                                        .undo_count = s->undo_count};
+    if (group != HISTORY_NO_ID)
+        s->groups[group].used++;
 }
 
-/* Whether something that may come next depends on the state. Reads that do have been taken. */
-static bool may_be_noticed(const struct search *s)
+static void leave(struct search *s)
 {
-    for (uint32_t node = s->next[s->head]; node != s->head && node % 2 == 0; node = s->next[node])
-        if (notices(s, &s->ops[node / 2].effect))
+    const struct search_level *l = s->level--;
+    undo_to(s, l->undo_count);
+    while (s->taken_count > l->taken_count)
+        put_back(s);
+    if (l->group != HISTORY_NO_ID)
+        s->groups[l->group].used--;
+}
+
+/* The slot that the last move wrote, and the value that it had before. Not of a batch. */
+static struct search_pair overwritten(const struct search *s)
+{
+    return s->undo[s->level->undo_count];
+}
+
+/* ---- moves that need not be tried ---- */
+
+static bool group_left(const struct search_group *g, uint32_t before)
+{
+    return g->used < g->count && g->members[g->used].call < before;
+}
+
+/* Whether the last move overwrote what is still needed, and nothing can write that in time. */
+static bool strands_a_reader(struct search *s)
+{
+    if (s->part->several_keys)
+        return false;
+    uint32_t value = overwritten(s).value, at = search_value_at(s, 0, value);
+    if (at == HISTORY_NO_ID || value == s->slots[0] || s->values[at].appended)
+        return false;
+    uint32_t reader = s->next[value_head(s, at, NODE_READER)];
+    uint32_t writer = s->next[value_head(s, at, NODE_WRITER)];
+    if (reader > s->head || (writer < s->head && op_at(s, writer)->call < op_at(s, reader)->ret))
+        return false;
+    struct search_group *first = search_groups_with(s, value), *end = first;
+    for (; end < s->groups + s->group_count && end->members->effect.value == value; end++)
+        if (group_left(end, op_at(s, reader)->ret))
+            return false;
+    for (; first < end; first++)
+        first->missed = s->steps;
+    return true;
+}
+
+/* Whether one that does the same may come next, and returns before `op`. */
+static bool has_earlier_twin(const struct search *s, const struct search_op *op)
+{
+    for (uint32_t node = s->next[s->head]; is_call(node); node = s->next[node]) {
+        const struct search_op *other = op_at(s, node);
+        if ((other->ret < op->ret || (other->ret == op->ret && other < op)) &&
+            effect_order(&other->effect, &op->effect) == 0)
             return true;
-    for (uint32_t g = 0; g < s->group_count; g++)
-        if (notices(s, &s->groups[g].effect) && group_left(s, &s->groups[g]))
-            return true;
+    }
     return false;
 }
 
-/* ---- steps ---- */
-
-static void start_over(struct search *s)
+/* What a scan saw in a slot; HISTORY_NO_ID: it does not cover it. */
+static uint32_t scanned(const struct search *s, const struct search_effect *e, uint32_t slot)
 {
-    s->at = s->next[s->head];
-    s->group = UINT32_MAX;
+    uint32_t at = e->pair_count > 0 ? slot - s->pairs[e->pairs].slot : 0;
+    return at < e->pair_count ? s->pairs[e->pairs + at].value : HISTORY_NO_ID;
 }
 
-/* What was chosen leads somewhere new, and the search goes on from there; or it is undone. */
-static void accept(struct search *s, bool worth)
+/* Whether the last move is of use to this, which is not taken at once. */
+static bool notices(const struct search *s, const struct search_effect *e)
 {
-    if (worth && remember(s)) {
-        start_over(s);
-        return;
+    struct search_pair was = overwritten(s);
+    if (e->kind == HISTORY_SCAN)
+        return scanned(s, e, was.slot) == s->slots[was.slot];
+    bool looks = e->kind == HISTORY_CAS || e->kind == HISTORY_APPEND ||
+                 (e->existed == HISTORY_EXISTED && was.value == 0);
+    return looks && e->slot == was.slot && agrees(s, e);
+}
+
+static bool may_be_noticed(const struct search *s)
+{
+    for (uint32_t node = s->next[s->head]; is_call(node); node = s->next[node])
+        if (notices(s, &op_at(s, node)->effect))
+            return true;
+    for (uint32_t g = 0; g < s->group_count; g++) {
+        const struct search_op *op = s->groups[g].members;
+        if (op->call < s->ops[s->level->urgent].ret && notices(s, &op->effect))
+            return true;
     }
-    while (s->frames[s->frame_count - 1].type == FRAME_FORCED)
-        pop(s);
-    pop(s);
+    return false;
 }
 
-static void try_operation(struct search *s, uint32_t op)
+/* Whether the unnoticed moves have led back to a state on their way, or were made from the same
+ * level before, in another order and to the same end. */
+static bool repeats(struct search *s)
 {
-    const struct search_effect *e = &s->ops[op].effect;
-    s->at = s->next[op * 2];
+    const struct search_level *l = s->level;
+    struct fingerprint moves = s->now;
+    for (; l->unnoticed > 0; l--) {
+        if (l[-1].print.a == s->now.a && l[-1].print.b == s->now.b)
+            return true;
+        struct fingerprint one = {0};
+        toggle(&one, MEMBER_GROUP, l->group, 0);
+        moves.a += one.a; /* a group may come twice */
+        moves.b += one.b;
+    }
+    if (!s->part->several_keys || s->level->unnoticed < 2)
+        return false;
+    toggle(&moves, MEMBER_STEP, (uint32_t)(l->entered >> 32), (uint32_t)l->entered);
+    if (dead_ends_have(s, moves))
+        return true;
+    dead_ends_add(s, moves, s->steps);
+    return false;
+}
+
+/* ---- moves ---- */
+
+static bool is_direct(const struct search *s, const struct search_effect *e)
+{
+    const struct search_effect *urgent = &s->ops[s->level->urgent].effect;
+    if (urgent->kind == HISTORY_SCAN)
+        return scanned(s, urgent, e->slot) == e->value && s->slots[e->slot] != e->value;
+    if (agrees(s, urgent) || e->slot != urgent->slot)
+        return e == urgent;
+    uint32_t needed = effect_needs(urgent);
+    if (needed == HISTORY_NO_ID) /* anything but what is there */
+        return e->value != s->slots[e->slot];
+    if (!s->by_bytes)
+        return e->value == needed;
+    const struct history *h = s->part->history;
+    uint32_t now = s->slots[e->slot],
+             made = e->kind == HISTORY_APPEND ? search_appended(s, e) : e->value;
+    bool on_the_way = now != VALUE_UNREAD && value_begins_with(h, needed, now);
+    return made != VALUE_UNREAD && value_begins_with(h, needed, made) && (made != 0 || !on_the_way);
+}
+
+static bool in_pass(const struct search *s, const struct search_effect *e, unsigned pass)
+{
     if (only_reads(e) || !agrees(s, e))
-        return;
-    push(s, FRAME_CHOSEN, op, s->undo_count);
-    lift(s, op);
+        return false;
+    if (s->level->unnoticed > 0 && !s->part->several_keys && !notices(s, e))
+        return false;
+    return (pass & ANY) == ANY || is_direct(s, e) == ((pass & DIRECT) != 0);
+}
+
+/* Tries the next operation of a pass, in the order of returns. False: there is none. */
+static bool try_operation(struct search *s, unsigned pass)
+{
+    uint64_t best = UINT64_MAX;
+    for (uint32_t node = s->next[s->head]; is_call(node); node = s->next[node]) {
+        uint64_t rank = (uint64_t)op_at(s, node)->ret << 32 | node;
+        if (rank >= s->level->from && rank < best && in_pass(s, &op_at(s, node)->effect, pass))
+            best = rank;
+    }
+    if (best == UINT64_MAX)
+        return false;
+    const struct search_op *op = op_at(s, (uint32_t)best);
+    s->level->from = best + 1;
+    if (has_earlier_twin(s, op))
+        return true;
+    enter(s, HISTORY_NO_ID);
+    take(s, (uint32_t)best / NODES);
+    apply(s, &op->effect);
+    settle(s);
+    if (strands_a_reader(s) || dead_ends_have(s, s->now))
+        leave(s);
+    return true;
+}
+
+/* The same of groups. One that is used up is tried too, to see whether it is missed. */
+static bool try_group(struct search *s, unsigned pass)
+{
+    if (s->level->from == s->group_count)
+        return false;
+    uint32_t which = (uint32_t)s->level->from++, before = s->ops[s->level->urgent].ret;
+    struct search_group *g = &s->groups[which];
+    const struct search_effect *e = &g->members->effect;
+    if (g->members->call > before || !in_pass(s, e, pass) || has_earlier_twin(s, g->members))
+        return true;
+    bool left = group_left(g, before), worth = true;
+    enter(s, which);
     apply(s, e);
     settle(s);
-    accept(s, true);
-}
-
-static void try_group(struct search *s, uint32_t which)
-{
-    struct search_group *g = &s->groups[which];
-    s->group = which + 1;
-    if (!group_left(s, g) || !agrees(s, &g->effect))
-        return;
-    push(s, FRAME_UNKNOWN, which, s->undo_count);
-    toggle(s, MEMBER_UNKNOWN, which, g->used++);
-    apply(s, &g->effect);
-    bool taken = settle(s) > 0;
-    accept(s, taken || s->part->several_keys || may_be_noticed(s));
+    if (s->taken_count == s->level->taken_count) {
+        s->level->unnoticed = s->level[-1].unnoticed + 1;
+        worth = (e->kind == HISTORY_BATCH || may_be_noticed(s)) && !repeats(s);
+    }
+    worth = worth && !strands_a_reader(s) && !dead_ends_have(s, s->now);
+    if (worth && !left)
+        g->missed = s->steps;
+    if (!worth || !left)
+        leave(s);
+    return true;
 }
 
 /* False: nothing is left to be tried. */
-static bool backtrack(struct search *s)
+static bool step(struct search *s)
 {
-    while (s->frame_count > 0 && s->frames[s->frame_count - 1].type == FRAME_FORCED)
-        pop(s);
-    if (s->frame_count == 0)
+    struct search_level *l = s->level;
+    unsigned pass = attempts[s->attempt % ATTEMPTS][l->pass];
+    s->steps++;
+    if (pass == 0 && l == s->levels)
         return false;
-    struct search_frame f = s->frames[s->frame_count - 1];
-    pop(s);
-    s->window = f.window;
-    s->at = f.type == FRAME_CHOSEN ? s->next[f.which * 2] : s->head;
-    s->group = f.type == FRAME_CHOSEN ? UINT32_MAX : f.which + 1;
+    if (pass == 0) {
+        if (l->unnoticed == 0) /* else not all moves were tried */
+            dead_ends_add(s, s->now, l->entered);
+        leave(s);
+    } else if (!(pass & BY_GROUP ? try_group(s, pass) : try_operation(s, pass))) {
+        l->pass++;
+        l->from = 0;
+    }
     return true;
+}
+
+static void begin_attempt(struct search *s, uint32_t attempt)
+{
+    while (s->level > s->levels)
+        leave(s);
+    *s->level = (struct search_level){.entered = s->steps};
+    settle(s);
+    s->attempt = attempt;
+    s->attempt_ends = s->steps + s->steps / 2 +
+                      (uint64_t)s->all_count * (FIRST_STEPS_AN_OPERATION + s->group_count);
 }
 
 enum history_verdict search_run(struct search *s, uint64_t steps, uint64_t bytes_max)
 {
-    if (!s->begun) {
-        s->begun = true;
-        settle(s);
-        start_over(s);
-    }
-    for (; s->left > 0; steps--, s->steps++) {
-        if (steps == 0)
+    if (s->unwritten)
+        return VERDICT_VIOLATED;
+    for (uint64_t first = s->steps; s->taken_count < s->op_count;) {
+        s->full = s->bytes > bytes_max || !dead_ends_reserve(s, bytes_max);
+        if (s->full || s->steps - first >= steps)
             return VERDICT_OPEN;
-        if (s->seen_count > s->seen_mask / 2 && !grow_seen(s, bytes_max)) {
-            s->full = true;
-            return VERDICT_OPEN;
-        }
-        if (s->group == UINT32_MAX && s->at != s->head && s->at % 2 == 0) {
-            try_operation(s, s->at / 2);
-        } else if (s->group == UINT32_MAX) {
-            s->window = s->ops[s->at / 2].ret;
-            s->group = 0;
-        } else if (s->group < s->group_count) {
-            try_group(s, s->group);
-        } else if (!backtrack(s)) {
+        if (s->steps > s->attempt_ends)
+            begin_attempt(s, s->attempt + 1);
+        if (!step(s))
             return VERDICT_VIOLATED;
-        }
     }
     return VERDICT_LINEARIZABLE;
+}
+
+void search_why(const struct search *s, char *why)
+{
+    const struct search_op *op = s->unwritten;
+    if (op)
+        verdict_why(why, VERDICT_VIOLATED, "the %s of line %" PRIu32 " %s what nobody had written",
+                    history_kind_name(op->effect.kind), op->line,
+                    op->effect.kind == HISTORY_CAS ? "found" : "read");
+    else
+        verdict_why(why, VERDICT_VIOLATED,
+                    "no order of these operations explains what was replied");
 }
 
 struct search *search_new(const struct history_part *p)
@@ -334,24 +432,17 @@ struct search *search_new(const struct history_part *p)
     struct search *s = mem_zalloc(sizeof(*s));
     s->part = p;
     search_set_up(s);
-    s->seen = mem_calloc(SEEN_AT_FIRST, sizeof(*s->seen));
-    s->seen_mask = SEEN_AT_FIRST - 1;
-    s->bytes += SEEN_AT_FIRST * sizeof(*s->seen);
+    begin_attempt(s, 0);
     return s;
 }
 
 void search_free(struct search *s)
 {
-    mem_free(s->ops);
-    mem_free(s->groups);
-    mem_free(s->calls);
-    mem_free(s->pairs);
-    mem_free(s->slots);
-    mem_free(s->next);
-    mem_free(s->previous);
-    mem_free(s->frames);
-    mem_free(s->undo);
-    mem_free(s->seen);
+    void *const arrays[] = {s->ops,      s->groups, s->pairs,      s->value_names, s->values,
+                            s->by_bytes, s->next,   s->previous,   s->slots,       s->undo,
+                            s->taken,    s->levels, s->dead.table, s->dead.reasons};
+    for (size_t i = 0; i < sizeof(arrays) / sizeof(arrays[0]); i++)
+        mem_free(arrays[i]);
     mem_free(s);
 }
 

@@ -5,7 +5,6 @@
  */
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "lib/base/mem.h"
 #include "lib/history/index_internal.h"
@@ -87,13 +86,14 @@ static enum history_verdict take_operation(struct index_check *c, uint32_t i, bo
     const struct history_operation *op = operation(c, i);
     if (op->kind == HISTORY_DIFFERS)
         return unfit(c, op, "index");
-    if (op->outcome == HISTORY_OK && (op->version || op->index))
+    bool returned = part_return(c->part, op) != HISTORY_NEVER;
+    if (returned && (op->version || op->index))
         *bears = true;
     if (op->kind == HISTORY_SCAN && op->index == 0)
         return unfit(c, op, "index");
     if (history_is_read(op))
         return VERDICT_LINEARIZABLE;
-    if (op->outcome == HISTORY_UNKNOWN)
+    if (!returned)
         add_unknown(c, i);
     else if (op->version)
         add_writes(c, i, index_place(op->version));
@@ -195,7 +195,7 @@ void index_share_out(struct index_check *c)
     }
     for (uint32_t i = 0; i < c->write_count; i++) {
         struct index_write *w = &c->writes[i];
-        if (c->part->history->operations[w->op].outcome != HISTORY_UNKNOWN)
+        if (part_return(c->part, &c->part->history->operations[w->op]) != HISTORY_NEVER)
             continue;
         struct index_unknown *first = first_of(c, w->key, w->value);
         if (!same_unknown(c, first, w->key, w->value) || !first->alike)
@@ -262,15 +262,6 @@ static int unknown_order(const void *a, const void *b)
     return (x->call > y->call) - (x->call < y->call);
 }
 
-static bool ends_with(const struct history *h, uint32_t value, uint32_t suffix)
-{
-    if (value == 0)
-        return false;
-    struct slice whole = intern_get(&h->values, value), end = intern_get(&h->values, suffix);
-    return whole.len >= end.len &&
-           (end.len == 0 || memcmp(whole.data + whole.len - end.len, end.data, end.len) == 0);
-}
-
 /* The first that was not placed and may have written the value; NULL. */
 static struct index_unknown *writer_of(struct index_check *c, const struct observation *o)
 {
@@ -283,7 +274,7 @@ static struct index_unknown *writer_of(struct index_check *c, const struct obser
     for (uint32_t i = 0; i < c->unknown_count; i++) {
         struct index_unknown *u = &c->unknown[i];
         if (u->key == o->key && !u->placed && u->kind == HISTORY_APPEND &&
-            ends_with(c->part->history, o->value, u->value))
+            value_ends_with(c->part->history, o->value, u->value))
             return u;
     }
     return NULL;

@@ -1,241 +1,278 @@
-/* The smallest set of operations that shows a violation: delta debugging (Zeller and Hildebrandt,
- * 2002) over what may be left out. */
-#include <string.h>
-
+/*
+ * The moment of a violation, by halving, and a set of operations that shows it, by leaving out
+ * (delta debugging: Zeller and Hildebrandt, 2002).
+ *
+ * A trial that runs out of steps says nothing. Whatever depends on one is tried again in the next
+ * round, which has more steps, so that a hard trial does not take the time of the easy ones.
+ */
 #include "lib/base/check.h"
-#include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/history/check_internal.h"
 #include "lib/history/proof.h"
+#include "lib/history/sources_internal.h"
 
-enum { TRIAL_STEPS = 1000000 };
+enum { FIRST_STEPS = 100000, FIRST_STEPS_AN_OPERATION = 20, ROUND_GROWTH = 8 };
 
 struct minimiser {
-    const struct history_part *part;
+    struct history_part part; /* until the earliest return with which it is known to be violated */
     enum history_method method;
     const struct history_limits *limits;
-    uint32_t until;
-    uint32_t *all; /* what may matter, in the order of calls */
-    bool *keep;
+    uint64_t steps; /* of a trial in this round */
+    bool more_steps_help;
+    bool
+        by_values; /* indexes could not tell in some trial: it may have missed what only they show */
+    uint64_t *returns;  /* part_returns of the whole */
+    uint32_t good, bad; /* it is linearizable with so many of them, and violated with so many */
+    struct sources *sources;
+    uint32_t *set; /* places in the part, in order: violated, and each has its sources */
     uint32_t count;
-    uint32_t *chosen; /* those of `all` that are kept */
-    uint64_t *read;   /* a set of key << 32 | value + 1 that is read; 0: free */
-    uint64_t read_mask;
+    bool *in;      /* by place: what is tried */
+    uint32_t *ops; /* room for a trial */
 };
 
-static bool out_of_time(const struct minimiser *m)
+static const struct history_operation *operation(const struct minimiser *m, uint32_t place)
 {
-    return m->limits->stop && m->limits->stop(m->limits->argument);
+    return &m->part.history->operations[m->part.ops[place]];
 }
 
-static const struct history_operation *operation(const struct minimiser *m, uint32_t i)
+static uint64_t memory_left(const struct minimiser *m)
 {
-    return &m->part->history->operations[m->all[i]];
+    return limits_memory_left(m->limits, m->part.history,
+                              m->sources ? sources_bytes(m->sources) : 0);
 }
 
-static bool violated(const struct minimiser *m, const uint32_t *ops, uint32_t count, uint32_t until)
+static bool at_limit(const struct minimiser *m)
+{
+    return limits_stop(m->limits) || memory_left(m) == 0;
+}
+
+/* Indexes count only if they are what found the violation. */
+static enum history_verdict trial(struct minimiser *m, const struct history_part *p)
 {
     char why[HISTORY_WHY_BYTES];
-    struct history_part part = *m->part;
-    part.ops = ops;
-    part.count = count;
-    part.until = until;
-    uint64_t bytes = m->limits->memory_bytes ? m->limits->memory_bytes : UINT64_MAX;
-    return history_judge_part(&part, m->method, TRIAL_STEPS, bytes, why) == VERDICT_VIOLATED;
+    enum history_verdict v = m->method == METHOD_INDEX ? check_index(p, why) : VERDICT_UNFIT;
+    m->by_values = m->by_values || (m->method == METHOD_INDEX && v == VERDICT_UNFIT);
+    if (v == VERDICT_UNFIT)
+        v = check_zones(p, why);
+    if (v != VERDICT_UNFIT)
+        return v;
+    struct search *s = search_new(p);
+    do
+        v = search_run(s, SLICE_STEPS, memory_left(m));
+    while (v == VERDICT_OPEN && search_steps(s) < m->steps && !search_is_full(s) && !at_limit(m));
+    if (v == VERDICT_OPEN && !search_is_full(s))
+        m->more_steps_help = true;
+    search_free(s);
+    return v;
 }
 
 /* ---- the moment ---- */
 
-/* Prefixes of linearizable histories are linearizable, so the first return that breaks it can be
- * found by halving. */
-static void find_moment(struct minimiser *m, struct history_proof *proof)
+static bool moment_is_known(const struct minimiser *m)
 {
-    uint32_t count;
-    uint64_t *returns = part_returns(m->part, &count);
-    uint32_t low = 0, high = count; /* with returns[0 … high) it is violated */
-    proof->until = m->until;
-    proof->breaks = HISTORY_NO_ID;
-    while (low + 1 < high && !out_of_time(m)) {
-        uint32_t middle = low + (high - low) / 2;
-        if (violated(m, m->part->ops, m->part->count, (uint32_t)(returns[middle - 1] >> 32) + 1))
-            high = middle;
-        else
+    return m->good + 1 == m->bad;
+}
+
+/* Prefixes of linearizable histories are linearizable. True: the part ends earlier now. */
+static bool find_moment(struct minimiser *m)
+{
+    uint32_t until = m->part.until;
+    for (uint32_t low = m->good; low + 1 < m->bad && !at_limit(m);) {
+        uint32_t middle = low + (m->bad - low) / 2;
+        struct history_part prefix = m->part;
+        prefix.until = (uint32_t)(m->returns[middle - 1] >> 32) + 1;
+        enum history_verdict v = trial(m, &prefix);
+        if (v == VERDICT_LINEARIZABLE)
+            m->good = middle;
+        if (v == VERDICT_VIOLATED) {
+            m->bad = middle;
+            m->part.until = prefix.until;
+        } else {
             low = middle;
-    }
-    if (high > 0 && low + 1 >= high) {
-        uint32_t until = (uint32_t)(returns[high - 1] >> 32) + 1;
-        if (violated(m, m->part->ops, m->part->count, until)) {
-            proof->breaks = m->part->ops[(uint32_t)returns[high - 1]];
-            proof->until = until;
         }
     }
-    m->until = proof->until;
-    mem_free(returns);
+    return m->part.until != until;
 }
 
-/* ---- what must stay ---- */
-
-static uint64_t *read_slot(struct minimiser *m, uint32_t key, uint32_t value)
+static bool returns_last(const struct minimiser *m, uint32_t place)
 {
-    uint64_t member = (uint64_t)key << 32 | (value + UINT64_C(1));
-    uint64_t at = (member * UINT64_C(0x9e3779b97f4a7c15) >> 20) & m->read_mask;
-    while (m->read[at] && m->read[at] != member)
-        at = (at + 1) & m->read_mask;
-    return &m->read[at];
+    return part_return(&m->part, operation(m, place)) == m->part.until - 1;
 }
 
-enum { ANY_VALUE = UINT32_MAX - 1 }; /* what depends on whatever stands before it */
-
-static void note_read(struct minimiser *m, uint32_t key, uint32_t value)
+/* The set may end before any prefix that was found violated. True: it does, and so does the part now. */
+static bool end_with_set(struct minimiser *m)
 {
-    *read_slot(m, key, value) = (uint64_t)key << 32 | (value + UINT64_C(1));
-}
-
-static void note_reads(struct minimiser *m, const struct history_operation *op)
-{
-    const struct history_item *items = m->part->history->items + op->items;
-    switch ((enum history_kind)op->kind) {
-    case HISTORY_GET: note_read(m, op->key, op->value); break;
-    case HISTORY_CAS: note_read(m, op->key, op->expect); break;
-    case HISTORY_DELETE:
-        if (op->existed != HISTORY_MAY_EXIST)
-            note_read(m, op->key, ANY_VALUE);
-        break;
-    case HISTORY_APPEND:
-    case HISTORY_DIFFERS: note_read(m, op->key, ANY_VALUE); break;
-    case HISTORY_SCAN:
-        /* Absent keys are not listed: a scan holds on to every delete. */
-        note_read(m, 0, 0);
-        for (uint32_t i = 0; i < op->item_count; i++)
-            note_read(m, items[i].key, items[i].value);
-        break;
-    default: break;
+    uint32_t until = 0;
+    for (uint32_t i = 0; i < m->count; i++) {
+        uint32_t ret = part_return(&m->part, operation(m, m->set[i]));
+        if (ret != HISTORY_NEVER && ret >= until)
+            until = ret + 1;
     }
-}
-
-static bool write_is_read(struct minimiser *m, uint32_t key, uint32_t value)
-{
-    return *read_slot(m, key, value) || *read_slot(m, key, ANY_VALUE) ||
-           (value == 0 && *read_slot(m, 0, 0));
-}
-
-static bool is_read(struct minimiser *m, const struct history_operation *op)
-{
-    const struct history_item *items = m->part->history->items + op->items;
-    if (history_is_read(op))
+    if (until == m->part.until)
         return false;
-    if (op->kind != HISTORY_BATCH)
-        return op->kind == HISTORY_APPEND ? true : write_is_read(m, op->key, op->value);
-    for (uint32_t i = 0; i < op->item_count; i++)
-        if (write_is_read(m, items[i].key, items[i].value))
+    m->part.until = until;
+    while (m->bad > 1 && m->returns[m->bad - 2] >> 32 >= until - 1)
+        m->bad--;
+    m->good = m->good < m->bad ? m->good : 0;
+    return true;
+}
+
+/* Of returns with the same time it takes the smallest set to tell which one is to blame. */
+static uint32_t breaking_operation(const struct minimiser *m, bool smallest)
+{
+    uint32_t last = 0, count = 0;
+    for (uint32_t i = 0; i < m->count; i++) {
+        uint32_t place = m->set[i];
+        if (returns_last(m, place) &&
+            (count++ == 0 || operation(m, place)->return_line > operation(m, last)->return_line))
+            last = place;
+    }
+    return moment_is_known(m) && (count == 1 || smallest) ? m->part.ops[last] : HISTORY_NO_ID;
+}
+
+/* ---- the set ---- */
+
+/* Judges those of the set that are `in`. If they are violated, they are the set from now on. */
+static enum history_verdict try_subset(struct minimiser *m)
+{
+    struct history_part p = m->part;
+    bool reaches_moment = false;
+    p.ops = m->ops;
+    p.count = 0;
+    for (uint32_t i = 0; i < m->count; i++) {
+        if (!m->in[m->set[i]])
+            continue;
+        m->ops[p.count++] = m->part.ops[m->set[i]];
+        reaches_moment = reaches_moment || returns_last(m, m->set[i]);
+    }
+    if (moment_is_known(m) && !m->by_values && !reaches_moment)
+        return VERDICT_LINEARIZABLE;
+    enum history_verdict v = p.count == m->count ? VERDICT_VIOLATED : trial(m, &p);
+    if (v != VERDICT_VIOLATED)
+        return v;
+    m->count = 0;
+    for (uint32_t i = 0; m->count < p.count; i++)
+        if (m->in[m->set[i]])
+            m->set[m->count++] = m->set[i];
+    return v;
+}
+
+/* Takes an operation in, with its sources and theirs. False: a limit came first. */
+static bool take_in(struct minimiser *m, uint32_t place)
+{
+    uint32_t *waiting = m->ops, waiting_count = 0, count;
+    m->in[place] = true;
+    waiting[waiting_count++] = place;
+    while (waiting_count > 0 && !at_limit(m)) {
+        const uint32_t *sources = sources_of(m->sources, waiting[--waiting_count], &count);
+        for (uint32_t i = 0; i < count; i++) {
+            if (!m->in[sources[i]])
+                waiting[waiting_count++] = sources[i];
+            m->in[sources[i]] = true;
+        }
+    }
+    return waiting_count == 0;
+}
+
+/* Most violations lie in what returned last: twice as much of that is tried each time. */
+static void begin_set(struct minimiser *m)
+{
+    if (m->sources)
+        sources_free(m->sources);
+    m->sources = sources_new(&m->part);
+    m->count = 0;
+    uint32_t returned = 0;
+    for (uint32_t i = 0; i < m->part.count; i++) {
+        m->in[i] = false;
+        returned += part_return(&m->part, operation(m, i)) != HISTORY_NEVER;
+        if (part_has(&m->part, operation(m, i)))
+            m->set[m->count++] = i;
+    }
+    for (uint32_t n = 1; n <= returned && take_in(m, (uint32_t)m->returns[returned - n]); n++)
+        if ((n & (n - 1)) == 0 && try_subset(m) == VERDICT_VIOLATED)
+            return;
+}
+
+static bool lacks_source(struct minimiser *m, uint32_t place)
+{
+    uint32_t count;
+    const uint32_t *sources = sources_of(m->sources, place, &count);
+    for (uint32_t i = 0; i < count; i++)
+        if (!m->in[sources[i]])
             return true;
     return false;
 }
 
-static uint32_t read_count(const struct minimiser *m)
+/* Tries the set without a run of it, and without all that lose a source by that. */
+static enum history_verdict leave_out(struct minimiser *m, uint32_t from, uint32_t to)
 {
-    uint64_t most = 1;
+    enum { BETWEEN_LOOKS = 64 };
     for (uint32_t i = 0; i < m->count; i++)
-        most += operation(m, i)->item_count + UINT64_C(2);
-    return (uint32_t)most;
-}
-
-/* Puts back what may not be left out beside what is kept. */
-static void restore(struct minimiser *m)
-{
-    memset(m->read, 0, (m->read_mask + 1) * sizeof(*m->read));
-    for (uint32_t i = 0; i < m->count; i++)
-        if (m->keep[i])
-            note_reads(m, operation(m, i));
+        m->in[m->set[i]] = i < from || i >= to;
     for (bool more = true; more;) {
         more = false;
         for (uint32_t i = 0; i < m->count; i++) {
-            if (m->keep[i] || !is_read(m, operation(m, i)))
-                continue;
-            m->keep[i] = more = true;
-            note_reads(m, operation(m, i));
+            if (i % BETWEEN_LOOKS == 0 && at_limit(m))
+                return VERDICT_OPEN;
+            if (m->in[m->set[i]] && lacks_source(m, m->set[i])) {
+                m->in[m->set[i]] = false;
+                more = true;
+            }
         }
     }
+    return try_subset(m);
 }
 
-/* ---- leaving out ---- */
-
-static uint32_t choose(struct minimiser *m)
+/* Runs of half the length each time. True: without any one that is left it is linearizable. */
+static bool shrink(struct minimiser *m)
 {
-    uint32_t n = 0;
-    for (uint32_t i = 0; i < m->count; i++)
-        if (m->keep[i])
-            m->chosen[n++] = m->all[i];
-    return n;
-}
-
-static void forget_left_out(struct minimiser *m)
-{
-    uint32_t n = choose(m);
-    memcpy(m->all, m->chosen, n * sizeof(*m->all));
-    memset(m->keep, true, n * sizeof(*m->keep));
-    m->count = n;
-}
-
-/* Whether it is still violated without those from `from` to `to` that may be left out. */
-static bool leave_out(struct minimiser *m, uint32_t from, uint32_t to)
-{
-    memset(m->keep, true, m->count * sizeof(*m->keep));
-    memset(m->keep + from, false, (to - from) * sizeof(*m->keep));
-    restore(m);
-    uint32_t n = choose(m);
-    if (n == m->count || !violated(m, m->chosen, n, m->until))
-        return false;
-    forget_left_out(m);
-    return true;
-}
-
-static void shrink(struct minimiser *m, struct history_proof *proof)
-{
-    for (uint32_t size = m->count / 2; size > 0;) {
-        bool smaller = false;
-        for (uint32_t from = 0; from < m->count && !out_of_time(m);) {
-            uint32_t to = m->count - from > size ? from + size : m->count;
-            if (leave_out(m, from, to))
-                smaller = true;
-            else
-                from = to;
+    for (uint32_t size = (m->count + 1) / 2; !at_limit(m); size = (size + 1) / 2) {
+        uint32_t before = m->count;
+        bool sure = true;
+        for (uint32_t from = 0; from < m->count;) {
+            enum history_verdict v = leave_out(m, from, from + size);
+            if (v == VERDICT_OPEN && at_limit(m))
+                return false;
+            sure = sure && v != VERDICT_OPEN;
+            from += v == VERDICT_VIOLATED ? 0 : size;
         }
-        if (out_of_time(m))
-            return;
-        if (size == 1 && !smaller)
-            break;
-        size = size > 1 ? size / 2 : 1;
-        if (size > m->count)
-            size = m->count;
+        if (size == 1 && m->count == before)
+            return sure;
     }
-    proof->smallest = true;
+    return false;
 }
 
 void history_prove(const struct history_part *p, enum history_method method,
                    const struct history_limits *limits, struct history_proof *proof)
 {
-    struct minimiser m = {.part = p, .method = method, .limits = limits, .until = p->until};
-    *proof = (struct history_proof){0};
-    find_moment(&m, proof);
-    struct history_part seen = *p;
-    seen.until = m.until;
-    m.all = mem_alloc((p->count + UINT64_C(1)) * sizeof(*m.all));
-    m.chosen = mem_alloc((p->count + UINT64_C(1)) * sizeof(*m.chosen));
-    m.keep = mem_alloc(p->count + UINT64_C(1));
-    for (uint32_t i = 0; i < p->count; i++)
-        if (part_has(&seen, &p->history->operations[p->ops[i]]))
-            m.all[m.count++] = p->ops[i];
-    m.read_mask = 15;
-    while (m.read_mask < read_count(&m) * UINT64_C(2))
-        m.read_mask = m.read_mask * 2 + 1;
-    m.read = mem_calloc(m.read_mask + 1, sizeof(*m.read));
-    shrink(&m, proof);
-    mem_free(m.read);
-    mem_free(m.keep);
-    mem_free(m.chosen);
-    proof->ops = m.all;
-    proof->count = m.count;
+    struct minimiser m = {.part = *p, .method = method, .limits = limits};
+    m.returns = part_returns(p, &m.bad);
+    ASSERT(m.bad > 0); /* only a reply can be wrong */
+    m.part.until = (uint32_t)(m.returns[m.bad - 1] >> 32) + 1;
+    m.steps = FIRST_STEPS + (uint64_t)p->count * FIRST_STEPS_AN_OPERATION;
+    m.set = mem_calloc(p->count, sizeof(*m.set));
+    m.ops = mem_calloc(p->count, sizeof(*m.ops));
+    m.in = mem_calloc(p->count, sizeof(*m.in));
+    bool smallest = false, again;
+    do {
+        m.more_steps_help = false;
+        if (find_moment(&m) || !m.sources) {
+            begin_set(&m);
+            smallest = false;
+        }
+        smallest = smallest || shrink(&m);
+        again = end_with_set(&m) || m.more_steps_help;
+        m.steps *= m.more_steps_help ? ROUND_GROWTH : 1;
+    } while (again && !(smallest && moment_is_known(&m)) && !at_limit(&m));
+    *proof = (struct history_proof){.ops = m.ops, .count = m.count, .smallest = smallest};
+    proof->breaks = breaking_operation(&m, smallest);
+    proof->until = proof->breaks == HISTORY_NO_ID ? HISTORY_NEVER : m.part.until;
+    for (uint32_t i = 0; i < m.count; i++)
+        proof->ops[i] = p->ops[m.set[i]];
+    sources_free(m.sources);
+    mem_free(m.returns);
+    mem_free(m.set);
+    mem_free(m.in);
 }
 
 void history_proof_release(struct history_proof *proof)

@@ -4,9 +4,8 @@
  * page.
  *
  * Operations are only left out, never changed, and only so that the rest is a history that a
- * linearizable system would have allowed if it allowed the whole: reads at will; a write only if
- * nothing that stays has read its value or depends on what stands before it (an append, a failed
- * compare-and-set, a delete that tells whether something was there).
+ * linearizable system would have allowed if it allowed the whole: reads at will, a write only together
+ * with all that may have seen it (sources_internal.h).
  */
 #ifndef RAFTKV_HISTORY_PROOF_H
 #define RAFTKV_HISTORY_PROOF_H
@@ -19,11 +18,10 @@ struct history_proof {
     uint32_t breaks; /* the operation with whose return the history stops to be linearizable; or
                         HISTORY_NO_ID: not found out */
     uint32_t until;  /* position after that return; HISTORY_NEVER */
-    bool smallest;   /* none of them can be left out, as far as could be told in time */
+    bool smallest;   /* none of them can be left out; false: a limit ended the shortening */
 };
 
-/* `p` is violated by this method. `stop` as in struct history_limits: when it says so, the proof is
- * what was found so far. */
+/* `p` is violated by this method. When a limit is reached, the proof is what was found so far. */
 void history_prove(const struct history_part *p, enum history_method method,
                    const struct history_limits *limits, struct history_proof *proof);
 void history_proof_release(struct history_proof *proof);

@@ -1,8 +1,11 @@
-/* The search: what setting it up and running it share. */
+/* The search: what its files share. */
 #ifndef RAFTKV_HISTORY_SEARCH_INTERNAL_H
 #define RAFTKV_HISTORY_SEARCH_INTERNAL_H
 
 #include "lib/history/check_internal.h"
+
+/* Stands for all values that no operation reads or expects: nothing can tell them apart. */
+enum { VALUE_UNREAD = UINT32_MAX - 1 };
 
 struct fingerprint { /* of a set of operations and a state: the sum (xor) of its members' */
     uint64_t a, b;
@@ -21,60 +24,132 @@ struct search_effect {
     uint32_t pairs, pair_count;
 };
 
-/* An operation that returned. */
 struct search_op {
     struct search_effect effect;
     uint32_t call, ret;
+    uint32_t line;
 };
 
 /* Operations of unknown outcome that do the same: the one called first can do all that the others
  * can, so they are used in the order of their calls. */
 struct search_group {
-    struct search_effect effect;
-    uint32_t first, count; /* in `calls` */
-    uint32_t used;
+    const struct search_op *members;
+    uint32_t count, used;
+    uint64_t missed; /* the last step that might have led further had fewer been used */
 };
 
-enum search_frame_type { FRAME_CHOSEN, FRAME_FORCED, FRAME_UNKNOWN };
+/* A value of a slot that some operation reads or expects. */
+struct search_value {
+    uint32_t first_write; /* the earliest call of what writes it; HISTORY_NEVER */
+    bool appended;        /* an append may make it */
+};
 
-struct search_frame {
-    uint32_t which; /* operation, or group */
-    uint32_t undo;  /* length of the undo stack before it */
-    uint32_t window;
-    uint8_t type; /* enum search_frame_type */
+/* A state on the way from the beginning: the move that led to it, and which is tried next. */
+struct search_level {
+    struct fingerprint print;
+    uint64_t entered; /* the step */
+    uint64_t from;    /* the moves of this pass that rank lower have been tried */
+    uint32_t group;   /* that moved; HISTORY_NO_ID: an operation that returned did */
+    uint32_t taken_count, undo_count; /* before the move */
+    uint32_t urgent;                  /* the operation whose return is the first that is left */
+    uint32_t unnoticed; /* moves of groups in a row, up to this one, that nothing has seen yet */
+    uint8_t pass;
+};
+
+/* States from which no order leads to the end. */
+struct dead_ends {
+    struct dead_end *table; /* a power of two of them */
+    uint64_t room, count;
+    uint32_t *reasons;
+    uint64_t reason_count, reason_room;
+};
+
+/* An operation that returned has these nodes in doubly linked lists, until it is linearized. */
+enum search_node {
+    NODE_CALL, /* these two in the list of all calls and returns, in order */
+    NODE_RETURN,
+    NODE_WRITER, /* in the list of those that write its value, by call */
+    NODE_READER, /* in the list of those that need the value that it needs, by return */
+    NODES,
 };
 
 struct search {
     const struct history_part *part;
-    struct search_op *ops;
-    uint32_t op_count;
+    struct search_op *ops; /* those that returned, then those of unknown outcome */
+    uint32_t op_count, all_count;
     struct search_group *groups;
     uint32_t group_count;
-    uint32_t *calls; /* of the groups' members */
     struct search_pair *pairs;
     uint32_t pair_count, pair_room;
+    uint64_t *value_names; /* slot << 32 | value, in order */
+    struct search_value *values;
+    uint32_t value_count;
+    uint32_t *by_bytes; /* if there are appends: the values in the order of their bytes */
+    const struct search_op *unwritten; /* saw what nobody had written; NULL */
+    uint32_t *next, *previous;         /* by node: operation * NODES + enum search_node */
+    uint32_t head;                     /* of calls and returns; those of the values follow */
+
     uint32_t *slots; /* the state: slot -> value */
-    uint32_t slot_count;
-    /* Calls and returns in order, as a list: node 2i is the call of operation i, 2i+1 its return,
-     * `head` stands before all. What is linearized is not in it. */
-    uint32_t *next, *previous;
-    uint32_t head;
-    uint32_t left; /* operations that are not linearized */
-    struct search_frame *frames;
-    uint32_t frame_count;
     struct search_pair *undo;
     uint32_t undo_count, undo_room;
+    uint32_t *taken; /* the operations that are linearized */
+    uint32_t taken_count;
     struct fingerprint now;
-    struct fingerprint *seen; /* a table, a power of two of them; {0, 0}: free */
-    uint64_t seen_mask, seen_count;
-    uint32_t at;     /* the node that is tried next */
-    uint32_t group;  /* the group that is tried next; UINT32_MAX: not yet */
-    uint32_t window; /* position of the first return that is left */
+    struct search_level *levels, *level; /* the first, and the one that it is at */
+    struct dead_ends dead;
+    uint32_t attempt;
+    uint64_t attempt_ends; /* with this step */
     uint64_t steps, bytes;
-    bool begun, full;
+    bool full;
 };
 
-/* Operations, groups, slots and the list. */
+/* The head of a value's list of NODE_WRITER or NODE_READER. */
+static inline uint32_t value_head(const struct search *s, uint32_t value, enum search_node list)
+{
+    return s->head + 1 + value * 2 + (list == NODE_READER);
+}
+
+/* The one value that it needs, or that it leaves whatever was there; HISTORY_NO_ID. */
+static inline uint32_t effect_needs(const struct search_effect *e)
+{
+    if (e->kind == HISTORY_GET)
+        return e->value;
+    if (e->kind == HISTORY_CAS)
+        return e->expect;
+    return e->existed == HISTORY_WAS_ABSENT ? 0 : HISTORY_NO_ID;
+}
+
+static inline uint32_t effect_writes(const struct search_effect *e)
+{
+    bool writes = e->kind == HISTORY_PUT || e->kind == HISTORY_CAS || e->kind == HISTORY_DELETE;
+    return writes && e->value != effect_needs(e) ? e->value : HISTORY_NO_ID;
+}
+
+/* ---- search_set_up.c ---- */
+
+/* Operations, values, groups, slots and the lists. */
 void search_set_up(struct search *s);
+void *search_array(struct search *s, uint64_t count, size_t size); /* of zeros; counts its bytes */
+/* Where the groups begin whose effect has this value. */
+struct search_group *search_groups_with(const struct search *s, uint32_t value);
+int effect_order(const struct search_effect *x, const struct search_effect *y);
+
+/* ---- search_values.c ---- */
+
+/* Finds the values and `unwritten`, and lets writes of other values write VALUE_UNREAD. */
+void search_find_values(struct search *s);
+/* Its place in `values`; HISTORY_NO_ID. */
+uint32_t search_value_at(const struct search *s, uint32_t slot, uint32_t value);
+/* What an append makes of the state. */
+uint32_t search_appended(const struct search *s, const struct search_effect *e);
+
+/* ---- search_dead_ends.c ---- */
+
+/* Room for one more; false: the search would have more than `bytes_max`. */
+bool dead_ends_reserve(struct search *s, uint64_t bytes_max);
+/* It is one whenever the groups that were missed after step `since` are used as much as now. */
+void dead_ends_add(struct search *s, struct fingerprint f, uint64_t since);
+/* If it is one, the groups that make it so are missed in this step. */
+bool dead_ends_have(struct search *s, struct fingerprint f);
 
 #endif

@@ -5,6 +5,12 @@
 #include "lib/base/mem.h"
 #include "lib/history/search_internal.h"
 
+void *search_array(struct search *s, uint64_t count, size_t size)
+{
+    s->bytes += (count + 1) * size;
+    return mem_calloc(count + 1, size);
+}
+
 /* ---- slots ---- */
 
 struct key_slot {
@@ -70,8 +76,10 @@ static void set_scan(struct search *s, const struct key_slot *list,
 static struct search_effect effect_of(struct search *s, const struct key_slot *list,
                                       const struct history_operation *op)
 {
-    struct search_effect e = {
-        .kind = op->kind, .existed = op->existed, .value = op->value, .expect = op->expect};
+    struct search_effect e = {.kind = op->kind,
+                              .existed = (uint8_t)part_existed(s->part, op),
+                              .value = op->value,
+                              .expect = op->expect};
     if (op->kind == HISTORY_SCAN) {
         set_scan(s, list, op, &e);
     } else if (op->kind == HISTORY_BATCH) {
@@ -87,17 +95,27 @@ static struct search_effect effect_of(struct search *s, const struct key_slot *l
     return e;
 }
 
+static void add_operations(struct search *s, const struct key_slot *list, bool returned)
+{
+    const struct history_part *p = s->part;
+    for (uint32_t i = 0; i < p->count; i++) {
+        const struct history_operation *op = &p->history->operations[p->ops[i]];
+        uint32_t ret = part_return(p, op);
+        if (part_has(p, op) && (ret != HISTORY_NEVER) == returned)
+            s->ops[s->all_count++] =
+                (struct search_op){effect_of(s, list, op), op->call, ret, op->call_line};
+    }
+}
+
 /* ---- unknown outcomes ---- */
 
-struct unknown {
-    struct search_effect effect;
-    uint32_t call;
-};
-
-static int effect_order(const struct search_effect *x, const struct search_effect *y)
+/* VALUE_UNREAD first: where any value will do, that one is missed least. */
+int effect_order(const struct search_effect *x, const struct search_effect *y)
 {
-    const uint32_t a[] = {x->kind, x->slot, x->value, x->expect, x->pairs};
-    const uint32_t b[] = {y->kind, y->slot, y->value, y->expect, y->pairs};
+    if (x->value != y->value)
+        return x->value > y->value ? -1 : 1;
+    const uint32_t a[] = {x->kind, x->slot, x->expect, x->existed, x->pairs, x->pair_count};
+    const uint32_t b[] = {y->kind, y->slot, y->expect, y->existed, y->pairs, y->pair_count};
     for (size_t i = 0; i < sizeof(a) / sizeof(a[0]); i++)
         if (a[i] != b[i])
             return a[i] < b[i] ? -1 : 1;
@@ -106,115 +124,93 @@ static int effect_order(const struct search_effect *x, const struct search_effec
 
 static int unknown_order(const void *a, const void *b)
 {
-    const struct unknown *x = a, *y = b;
+    const struct search_op *x = a, *y = b;
     int order = effect_order(&x->effect, &y->effect);
     return order ? order : (x->call > y->call) - (x->call < y->call);
 }
 
-/* Those that nobody can have noticed are left out: a put or compare-and-set of a value that was
- * neither read nor expected, where all that is noticed of a key are its values. */
-static bool *noticed_values(const struct search *s)
+static void make_groups(struct search *s)
 {
-    const struct history_part *p = s->part;
-    bool *noticed = mem_calloc(p->history->values.count, sizeof(*noticed));
-    for (uint32_t i = 0; i < p->count; i++) {
-        const struct history_operation *op = &p->history->operations[p->ops[i]];
-        bool values_only = op->kind == HISTORY_GET || op->kind == HISTORY_PUT ||
-                           op->kind == HISTORY_CAS ||
-                           (op->kind == HISTORY_DELETE && op->existed == HISTORY_MAY_EXIST);
-        if (!values_only) {
-            mem_free(noticed);
-            return NULL;
-        }
-        if (op->kind == HISTORY_GET && part_has(p, op))
-            noticed[op->value] = true;
-        if (op->kind == HISTORY_CAS)
-            noticed[op->expect] = true;
-    }
-    return noticed;
-}
-
-static void make_groups(struct search *s, struct unknown *unknown, uint32_t count)
-{
-    if (count > 0)
-        qsort(unknown, count, sizeof(*unknown), unknown_order);
-    struct search_group *last = NULL;
-    s->groups = mem_calloc(count + UINT64_C(1), sizeof(*s->groups));
-    s->calls = mem_calloc(count + UINT64_C(1), sizeof(*s->calls));
+    struct search_op *unknown = s->ops + s->op_count;
+    uint32_t count = s->all_count - s->op_count;
+    qsort(unknown, count, sizeof(*unknown), unknown_order);
+    s->groups = search_array(s, count, sizeof(*s->groups));
     for (uint32_t i = 0; i < count; i++) {
-        s->calls[i] = unknown[i].call;
-        if (last && effect_order(&last->effect, &unknown[i].effect) == 0) {
-            last->count++;
-            continue;
-        }
-        last = &s->groups[s->group_count++];
-        *last = (struct search_group){.effect = unknown[i].effect, .first = i, .count = 1};
+        if (i == 0 || effect_order(&unknown[i - 1].effect, &unknown[i].effect) != 0)
+            s->groups[s->group_count++].members = &unknown[i];
+        s->groups[s->group_count - 1].count++;
     }
 }
 
-static void set_operations(struct search *s)
+struct search_group *search_groups_with(const struct search *s, uint32_t value)
 {
-    const struct history_part *p = s->part;
-    struct key_slot *list = key_slots(p);
-    struct unknown *unknown = mem_alloc((p->count + UINT64_C(1)) * sizeof(*unknown));
-    bool *noticed = noticed_values(s);
-    uint32_t unknown_count = 0;
-    s->ops = mem_alloc((p->count + UINT64_C(1)) * sizeof(*s->ops));
-    for (uint32_t i = 0; i < p->count; i++) {
-        const struct history_operation *op = &p->history->operations[p->ops[i]];
-        uint32_t ret = part_return(p, op);
-        if (!part_has(p, op))
-            continue;
-        if (ret != HISTORY_NEVER)
-            s->ops[s->op_count++] = (struct search_op){effect_of(s, list, op), op->call, ret};
-        else if (!noticed || noticed[op->value])
-            unknown[unknown_count++] = (struct unknown){effect_of(s, list, op), op->call};
+    uint32_t low = 0, high = s->group_count;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        if (s->groups[middle].members->effect.value > value)
+            low = middle + 1;
+        else
+            high = middle;
     }
-    make_groups(s, unknown, unknown_count);
-    mem_free(noticed);
-    mem_free(unknown);
-    mem_free(list);
+    return s->groups + low;
 }
 
-/* ---- the list ---- */
+/* ---- the lists ---- */
 
-static void make_list(struct search *s)
+static void link_last(struct search *s, uint32_t head, uint32_t node)
+{
+    s->previous[node] = s->previous[head];
+    s->next[node] = head;
+    s->next[s->previous[head]] = node;
+    s->previous[head] = node;
+}
+
+static void link_event(struct search *s, uint32_t node)
+{
+    const struct search_effect *e = &s->ops[node / NODES].effect;
+    bool call = node % NODES == NODE_CALL;
+    enum search_node list = call ? NODE_WRITER : NODE_READER;
+    uint32_t value = search_value_at(s, e->slot, call ? effect_writes(e) : effect_needs(e));
+    link_last(s, s->head, node);
+    if (value != HISTORY_NO_ID)
+        link_last(s, value_head(s, value, list), node / NODES * NODES + list);
+}
+
+static void make_lists(struct search *s)
 {
     uint32_t count = s->op_count * 2, at = 0;
     uint64_t *events = mem_alloc((count + UINT64_C(1)) * sizeof(*events));
     uint64_t *spare = mem_alloc((count + UINT64_C(1)) * sizeof(*spare));
     for (uint32_t i = 0; i < s->op_count; i++) {
-        events[at++] = (uint64_t)s->ops[i].call << 32 | (i * 2);
-        events[at++] = (uint64_t)s->ops[i].ret << 32 | (i * 2 + 1);
+        events[at++] = (uint64_t)s->ops[i].call << 32 | (i * NODES + NODE_CALL);
+        events[at++] = (uint64_t)s->ops[i].ret << 32 | (i * NODES + NODE_RETURN);
     }
     sort_numbers(events, spare, count);
-    s->head = count;
-    s->next = mem_alloc((count + UINT64_C(1)) * sizeof(*s->next));
-    s->previous = mem_alloc((count + UINT64_C(1)) * sizeof(*s->previous));
-    uint32_t last = s->head;
-    for (uint32_t i = 0; i < count; i++) {
-        uint32_t node = (uint32_t)events[i];
-        s->next[last] = node;
-        s->previous[node] = last;
-        last = node;
-    }
-    s->next[last] = s->head;
-    s->previous[s->head] = last;
+    s->head = s->op_count * NODES + NODE_RETURN; /* so that it ends a run of calls */
+    uint32_t nodes = value_head(s, s->value_count, NODE_WRITER);
+    s->next = search_array(s, nodes, sizeof(*s->next));
+    s->previous = search_array(s, nodes, sizeof(*s->previous));
+    for (uint32_t node = 0; node < nodes; node++)
+        s->next[node] = s->previous[node] = node;
+    for (uint32_t i = 0; i < count; i++)
+        link_event(s, (uint32_t)events[i]);
     mem_free(events);
     mem_free(spare);
 }
 
 void search_set_up(struct search *s)
 {
-    set_operations(s);
-    make_list(s);
-    s->left = s->op_count;
-    s->slot_count = s->part->key_count;
-    s->slots = mem_calloc(s->slot_count + UINT64_C(1), sizeof(*s->slots));
-    uint64_t frames = (uint64_t)s->part->count + 1;
-    s->frames = mem_alloc(frames * sizeof(*s->frames));
-    s->bytes += (s->part->count + UINT64_C(1)) * (sizeof(*s->ops) + 4 * sizeof(*s->next) +
-                                                  sizeof(*s->frames) + sizeof(*s->calls)) +
-                s->group_count * sizeof(*s->groups) + s->pair_room * sizeof(*s->pairs) +
-                s->slot_count * sizeof(*s->slots);
+    struct key_slot *list = key_slots(s->part);
+    s->ops = search_array(s, s->part->count, sizeof(*s->ops));
+    add_operations(s, list, true);
+    s->op_count = s->all_count;
+    add_operations(s, list, false);
+    mem_free(list);
+    s->bytes += s->pair_room * sizeof(*s->pairs);
+    search_find_values(s);
+    make_groups(s);
+    make_lists(s);
+    s->slots = search_array(s, s->part->key_count, sizeof(*s->slots));
+    s->taken = search_array(s, s->op_count, sizeof(*s->taken));
+    s->level = s->levels = search_array(s, s->all_count + UINT64_C(1), sizeof(*s->levels));
 }

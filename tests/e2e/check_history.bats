@@ -132,6 +132,23 @@ END
     assert_line --partial 'kv.txt: linearizable'
 }
 
+@test "history: a violation is printed before it is shortened, and a limit that ends the shortening is named" {
+    local file=$BATS_TEST_TMPDIR/hard.json line out pid
+    # The last get is wrong at a glance; whether the one before it is takes all subsets of the appends.
+    jq -nc '(("invoke", "ok") as $type | range(40) | {process: ., $type, op: "append", key: "k", value: "\(.);"}),
+        (("7;", "never") | {process: 0, type: ("invoke", "ok"), op: "get", key: "k", value: .})' >"$file"
+    exec {out}< <(exec "$RAFTKV_BIN/raftkv-check" history --shorten 1m "$file")
+    pid=$!
+    read -r -t 30 -u "$out" line
+    read -r -t 30 -u "$out" line
+    kill "$pid"
+    assert_equal "$line" 'key "k", by search: the get of line 83 read what nobody had written'
+    run check history --shorten 100ms --json "$BATS_TEST_TMPDIR/result" "$file"
+    assert_failure 9
+    assert_line -- '--shorten ended the search for the moment at which it stops being linearizable.'
+    assert_equal "$(jq -c '[.breaks_at_line, .shortening_ended_by]' "$BATS_TEST_TMPDIR/result")" '[null,"--shorten"]'
+}
+
 @test "history: indexes in the replies are used, and say more than values" {
     write_history lost.json <<'END'
 {"process":0,"type":"invoke","op":"put","key":"k","value":"a"}

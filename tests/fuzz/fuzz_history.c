@@ -4,7 +4,7 @@
 #include "lib/history/proof.h"
 #include "tests/fuzz/fuzz.h"
 
-enum { TEXT_MAX = 1 << 20, STEPS = 1000, SHOWN = 100, JUDGED_MAX = 40 };
+enum { TEXT_MAX = 1 << 20, STEPS = 1000, LOOKS = 50, SHOWN = 100, JUDGED_MAX = 40 };
 
 static int parse(struct history *h, enum history_format format, struct slice text, size_t piece,
                  struct err *err)
@@ -27,18 +27,35 @@ static int parse(struct history *h, enum history_format format, struct slice tex
     return code;
 }
 
+static bool enough(void *looks)
+{
+    return ++*(uint32_t *)looks > LOOKS;
+}
+
+static void judge_part(const struct history_part *p, enum history_method method)
+{
+    char why[HISTORY_WHY_BYTES];
+    uint32_t looks = 0;
+    const struct history_limits limits = {.stop = enough, .argument = &looks};
+    struct history_proof proof;
+    if (history_judge_part(p, method, STEPS, TEXT_MAX, why) != VERDICT_VIOLATED)
+        return;
+    history_prove(p, method, &limits, &proof);
+    FUZZ_CHECK(proof.count > 0 && proof.count <= p->count);
+    history_proof_release(&proof);
+}
+
 static void judge(struct history *h)
 {
     struct history_parts parts;
     struct buf text;
-    char why[HISTORY_WHY_BYTES];
     buf_init(&text, TEXT_MAX);
     for (uint32_t i = 0; i < h->count && i < SHOWN; i++)
         FUZZ_CHECK(history_operation_text(h, &h->operations[i], &text) == 0);
     history_parts_init(&parts, h);
     for (uint32_t i = 0; i < parts.count; i++)
-        if (parts.parts[i].count <= JUDGED_MAX)
-            history_judge_part(&parts.parts[i], METHOD_SEARCH, STEPS, TEXT_MAX, why);
+        for (int m = 0; m < METHOD_COUNT && parts.parts[i].count <= JUDGED_MAX; m++)
+            judge_part(&parts.parts[i], (enum history_method)m);
     history_parts_release(&parts);
     buf_release(&text);
 }

@@ -218,18 +218,17 @@ static bool at_once(void *argument)
     return true;
 }
 
-/* Ten writers at once, and a read that needs them all in another order than they can be: long. */
+/* Many appends at once, and a read of one alone: the search goes through all their subsets. */
 static void make_hard(void)
 {
+    enum { WRITERS = 40 };
     char words[1024] = "";
     size_t at = 0;
-    for (int round = 0; round < 2; round++) {
-        for (int p = 0; p < 9; p++)
-            at += (size_t)snprintf(words + at, sizeof(words) - at, "%dappend:k=%c ", p, 'a' + p);
-        for (int p = 0; p < 9; p++)
-            at += (size_t)snprintf(words + at, sizeof(words) - at, "%dok ", p);
-    }
-    snprintf(words + at, sizeof(words) - at, "1get:k 1ok=nothing");
+    for (int p = 0; p < WRITERS; p++)
+        at += (size_t)snprintf(words + at, sizeof(words) - at, "%cappend:k=%d. ", '0' + p, p);
+    for (int p = 0; p < WRITERS; p++)
+        at += (size_t)snprintf(words + at, sizeof(words) - at, "%cok ", '0' + p);
+    snprintf(words + at, sizeof(words) - at, "1get:k 1ok=7.");
     set_up(words);
 }
 
@@ -318,7 +317,17 @@ static void keeps_the_smallest(void)
         /* another key is not there at all */
         {"1put:a=x 1ok 1put:k=x 1ok 2get:k 2ok=-", "3 5", 6},
         /* a put whose value is read stays, or the read alone would be the violation */
-        {"1put:k=a 1ok 1delete:k 1ok 1put:k=a 1ok 1delete:k 1ok 2get:k 2ok=a", "1 5 7 9", 10},
+        {"1put:k=a 1ok 1delete:k 1ok 1put:k=a 1ok 1delete:k 1ok 2get:k 2ok=a", "5 7 9", 10},
+        /* two that may each have seen the other go together */
+        {"1put:k=a 1ok 1cas:k>a=b 2cas:k>b=a 1ok 2ok 1put:k=c 1ok 3get:k 3ok=-", "7 9", 10},
+        {"1cas:k>-=a 1ok@1 1put:k=c 1ok@3 1delete:k 1ok@4+ 1put:k=d 1ok@5 1get:k 1ok=c@3", "3 7 9",
+         10},
+        /* appends that nobody saw go, too */
+        {"1put:k=a 1ok 1append:k=x 2append:k=y 1ok 2ok 3get:k 3ok=a", "1 4 7", 8},
+        /* what a write will be told counts from its return on: its version, and what it deleted */
+        {"1cas:k>a=b 2put:k=x 2ok@1 2put:k=y 2ok@2 2put:k=a 2ok@3 1ok@4 2get:k 2ok=y@2", "4 6 9",
+         10},
+        {"1put:k=a 1ok 2delete:k 3get:k 3ok=- 2ok!", "1 3", 6},
     };
     for (size_t i = 0; i < sizeof(proofs) / sizeof(proofs[0]); i++) {
         struct history_proof proof;
@@ -333,6 +342,48 @@ static void keeps_the_smallest(void)
         tear_down();
     }
     case_row_done();
+}
+
+static bool after_some_looks(void *left)
+{
+    return --*(int *)left < 0;
+}
+
+/* The get of line 100 is a violation at a glance. The moment is earlier, but too hard to find. */
+static void names_no_moment_on_a_guess(void)
+{
+    int looks = 40;
+    const struct history_limits limits[] = {{.stop = after_some_looks, .argument = &looks},
+                                            {.memory_bytes = 1 << 20},
+                                            {.stop = at_once}};
+    make_hard();
+    add_word("1get:k", 100);
+    add_word("1ok=never", 101);
+    history_parts_release(&parts);
+    history_parts_init(&parts, &h);
+    REQUIRE(judge(&limits[1]) == VERDICT_VIOLATED);
+    CHECK_EQ(report.steps, 0);
+    CHECK(strstr(report.why, "the get of line 100 read what nobody had written"));
+    for (size_t i = 0; i < sizeof(limits) / sizeof(limits[0]); i++) {
+        struct history_proof proof;
+        history_prove(&parts.parts[report.violated], report.method, &limits[i], &proof);
+        CHECK_EQ(proof.breaks, HISTORY_NO_ID);
+        CHECK_EQ(proof.smallest, limits[i].stop != at_once);
+        CHECK_EQ(proof.count, proof.smallest ? 1 : h.count);
+        history_proof_release(&proof);
+    }
+    tear_down();
+}
+
+static void blames_the_right_one_of_a_moment(void)
+{
+    struct history_proof proof;
+    set_up("1put:k=a 1ok 1get:k 2get:k 3get:k 1ok=a 2ok=- 3ok=a");
+    h.operations[1].ret = h.operations[2].ret = h.operations[3].ret;
+    prove(&proof);
+    CHECK_EQ(proof.breaks, 2);
+    history_proof_release(&proof);
+    tear_down();
 }
 
 static uint32_t count_of(const char *text, const char *part)
@@ -375,6 +426,8 @@ static const struct test_case cases[] = {
     {"limits leave it open", limits_leave_it_open},
     {"a search goes on where it was", search_goes_on_where_it_was},
     {"rounds are fair", rounds_are_fair},
+    {"no moment is named on a guess", names_no_moment_on_a_guess},
+    {"of returns at one moment the wrong one is blamed", blames_the_right_one_of_a_moment},
     {"the smallest set is what is needed", keeps_the_smallest},
     {"the page shows it, escaped", page_shows_it},
 };

@@ -1,6 +1,6 @@
 /*
  * The three methods against each other and against brute force: random small histories, right ones
- * and ones with something changed in a reply, and larger ones with one reply that cannot be.
+ * and ones with something changed in a reply, with what is shown of their violations; larger ones with one reply that cannot be; and crowded right ones.
  *
  *     RAFTKV_SEED=N         another first seed
  *     RAFTKV_HISTORIES=N    so many small histories (30000)
@@ -14,10 +14,11 @@
 #include "lib/base/prng.h"
 #include "lib/history/check.h"
 #include "lib/history/proof.h"
+#include "tests/support/history_brute.h"
 #include "tests/support/history_maker.h"
 #include "tests/unit/tap.h"
 
-enum { SMALL_MAX = 8, PLANTED = 1000, SEARCH_STEPS = 10000000 };
+enum { PLANTED = 1000, SEARCH_STEPS = 10000000 };
 
 static uint64_t first_seed = 1, history_count = 30000;
 
@@ -111,124 +112,6 @@ static void take(struct history *h, const struct maker_options *options, enum in
     must(t.code == 0);
 }
 
-/* ---- brute force ---- */
-
-/* Every order of the operations that real time allows, one after the other. Written for nothing but
- * to be plainly right; versions count only where `versions` says so, and then there is one key. */
-struct brute {
-    const struct history *h;
-    const struct history_part *part;
-    bool versions;
-    bool used[SMALL_MAX];
-};
-
-enum { KEYS_MAX = 64, VERSION_OPEN = -1 };
-
-struct state {
-    uint32_t value[KEYS_MAX];
-    int64_t version; /* of the one key; VERSION_OPEN: of an operation of unknown outcome */
-    int64_t last;
-};
-
-static bool scan_holds(const struct brute *b, const struct history_operation *op,
-                       const struct state *s)
-{
-    for (uint32_t k = 0; k < b->part->key_count; k++) {
-        uint32_t key = b->part->keys[k], seen = 0;
-        for (uint32_t i = 0; i < op->item_count; i++)
-            if (b->h->items[op->items + i].key == key)
-                seen = b->h->items[op->items + i].value;
-        if (seen != s->value[key])
-            return false;
-    }
-    return true;
-}
-
-static bool version_holds(const struct brute *b, const struct history_operation *op,
-                          struct state *s)
-{
-    if (!b->versions || op->version == 0 || op->outcome == HISTORY_UNKNOWN)
-        return true;
-    int64_t v = (int64_t)op->version;
-    if (op->kind != HISTORY_GET)
-        return v > s->last;
-    if (s->version == VERSION_OPEN && v > s->last)
-        s->version = s->last = v;
-    return s->version == v;
-}
-
-static bool does(const struct brute *b, const struct history_operation *op, struct state *s)
-{
-    uint32_t *now = &s->value[op->key];
-    if (!version_holds(b, op, s))
-        return false;
-    if (!history_is_read(op)) {
-        s->version = op->version ? (int64_t)op->version : VERSION_OPEN;
-        s->last = op->version ? (int64_t)op->version : s->last;
-    }
-    switch ((enum history_kind)op->kind) {
-    case HISTORY_GET: return *now == op->value;
-    case HISTORY_DIFFERS: return *now != op->expect;
-    case HISTORY_SCAN: return scan_holds(b, op, s);
-    case HISTORY_PUT: *now = op->value; return true;
-    case HISTORY_APPEND: *now = history_concat(b->part->history, *now, op->value); return true;
-    case HISTORY_CAS:
-        if (*now != op->expect)
-            return false;
-        *now = op->value;
-        return true;
-    case HISTORY_DELETE:
-        if (op->existed != HISTORY_MAY_EXIST && (op->existed == HISTORY_EXISTED) != (*now != 0))
-            return false;
-        *now = 0;
-        return true;
-    case HISTORY_BATCH:
-        for (uint32_t i = 0; i < op->item_count; i++)
-            s->value[b->h->items[op->items + i].key] = b->h->items[op->items + i].value;
-        return true;
-    }
-    return false;
-}
-
-static bool may_come(const struct brute *b, uint32_t i)
-{
-    const struct history_operation *op = &b->h->operations[b->part->ops[i]];
-    for (uint32_t k = 0; k < b->part->count; k++) {
-        const struct history_operation *other = &b->h->operations[b->part->ops[k]];
-        if (!b->used[k] && k != i && other->outcome == HISTORY_OK && other->ret < op->call)
-            return false;
-    }
-    return true;
-}
-
-static bool brute_force(struct brute *b, const struct state *s)
-{
-    bool done = true;
-    for (uint32_t i = 0; i < b->part->count; i++)
-        done = done && (b->used[i] || b->h->operations[b->part->ops[i]].outcome == HISTORY_UNKNOWN);
-    if (done)
-        return true;
-    for (uint32_t i = 0; i < b->part->count; i++) {
-        struct state next = *s;
-        if (b->used[i] || !may_come(b, i) || !does(b, &b->h->operations[b->part->ops[i]], &next))
-            continue;
-        b->used[i] = true;
-        bool found = brute_force(b, &next);
-        b->used[i] = false;
-        if (found)
-            return true;
-    }
-    return false;
-}
-
-static bool by_brute_force(const struct history *h, const struct history_part *p, bool versions)
-{
-    struct brute b = {.h = h, .part = p, .versions = versions && !p->several_keys};
-    struct state s = {.last = 0};
-    must(p->count <= SMALL_MAX && h->keys.count <= KEYS_MAX);
-    return brute_force(&b, &s);
-}
-
 /* ---- small histories ---- */
 
 struct mix {
@@ -266,6 +149,18 @@ static const struct mix mixes[] = {
       [HISTORY_DELETE] = 1,
       [HISTORY_SCAN] = 2,
       [HISTORY_BATCH] = 2}},
+    {"all of all",
+     NO_INDEXES,
+     2,
+     2,
+     400,
+     {[HISTORY_GET] = 4,
+      [HISTORY_PUT] = 3,
+      [HISTORY_CAS] = 2,
+      [HISTORY_DELETE] = 2,
+      [HISTORY_APPEND] = 1,
+      [HISTORY_SCAN] = 2,
+      [HISTORY_BATCH] = 1}},
     {"indexes",
      INDEXES,
      1,
@@ -330,10 +225,10 @@ struct tally {
     uint64_t fit[METHOD_COUNT];
 };
 
-/* A get's reply becomes that of another moment, or of no moment. */
-static void change_reply(struct history *h, enum change change, struct prng *prng)
+/* A get's reply becomes that of another moment, or of no moment. Which get; HISTORY_NO_ID. */
+static uint32_t change_reply(struct history *h, enum change change, struct prng *prng)
 {
-    uint32_t gets[SMALL_MAX], count = 0, writes[SMALL_MAX], write_count = 0;
+    uint32_t gets[BRUTE_MAX], count = 0, writes[BRUTE_MAX], write_count = 0;
     for (uint32_t i = 0; i < h->count; i++) {
         const struct history_operation *op = &h->operations[i];
         if (op->kind == HISTORY_GET && op->outcome == HISTORY_OK)
@@ -342,12 +237,13 @@ static void change_reply(struct history *h, enum change change, struct prng *prn
             writes[write_count++] = i;
     }
     if (count == 0 || write_count == 0 || change == CHANGE_NOTHING)
-        return;
+        return HISTORY_NO_ID;
     struct history_operation *get = &h->operations[gets[prng_below(prng, count)]];
     const struct history_operation *put = &h->operations[writes[prng_below(prng, write_count)]];
     if (change == CHANGE_VERSION)
         get->version = put->version;
     get->value = prng_chance(prng, 1, 8) ? 0 : put->value;
+    return (uint32_t)(get - h->operations);
 }
 
 static void disagree(struct tally *t, const struct history_part *p, uint64_t seed, const char *mix,
@@ -367,15 +263,84 @@ static void disagree(struct tally *t, const struct history_part *p, uint64_t see
     }
 }
 
+/* ---- what is shown of a violation ---- */
+
+/* Whether nothing else of the set can have seen what operation `i` did, by kinds and values alone. */
+static bool stands_alone(const struct history_part *set, uint32_t i)
+{
+    const struct history_operation *op = &set->history->operations[set->ops[i]];
+    for (uint32_t k = 0; k < set->count && !history_is_read(op); k++) {
+        const struct history_operation *other = &set->history->operations[set->ops[k]];
+        uint32_t saw = other->kind == HISTORY_GET ? other->value : other->expect;
+        bool saw_another = (other->kind == HISTORY_GET || other->kind == HISTORY_CAS) &&
+                           op->kind != HISTORY_BATCH && saw != op->value &&
+                           (op->version == 0 || op->version != other->version);
+        if (other->kind == HISTORY_APPEND || (k != i && other->kind != HISTORY_PUT && !saw_another))
+            return false;
+    }
+    return true;
+}
+
+/* Brute force knows only some of what indexes tell. */
+static bool is_violated(const struct history_part *p, enum history_method method)
+{
+    char why[HISTORY_WHY_BYTES];
+    return !by_brute_force(p, false) ||
+           (method == METHOD_INDEX && check_index(p, why) == VERDICT_VIOLATED);
+}
+
+/* NULL: it has none. `changed` is the one reply that is wrong. */
+static const char *flaw_of(const struct history_proof *proof, struct history_part p,
+                           enum history_method method, uint32_t changed)
+{
+    if (!proof->smallest || proof->breaks == HISTORY_NO_ID)
+        return "the proof is not finished";
+    p.until = p.history->operations[proof->breaks].ret;
+    if (is_violated(&p, method))
+        return "it is violated before the moment";
+    p.until++;
+    if (method != METHOD_INDEX && !is_violated(&p, method)) /* indexes may tell of the set alone */
+        return "it is not violated at the moment";
+    p.ops = proof->ops;
+    p.count = proof->count;
+    if (!is_violated(&p, method))
+        return "the set is not violated";
+    bool blamed = false;
+    for (uint32_t i = 0; i < p.count; i++) {
+        uint32_t others[BRUTE_MAX];
+        struct history_part less = p;
+        less.ops = others;
+        less.count--;
+        for (uint32_t k = 0; k < less.count; k++)
+            others[k] = p.ops[k + (k >= i)];
+        if (stands_alone(&p, i) && is_violated(&less, method))
+            return "an operation can be left out of the set";
+        blamed = blamed || p.ops[i] == changed;
+    }
+    return blamed ? NULL : "the set has right replies only";
+}
+
+static const char *prove(const struct history_part *p, enum history_method method, uint32_t changed)
+{
+    const struct history_limits limits = {0};
+    struct history_proof proof;
+    history_prove(p, method, &limits, &proof);
+    const char *flaw = flaw_of(&proof, *p, method, changed);
+    history_proof_release(&proof);
+    return flaw;
+}
+
+/* ---- verdicts ---- */
+
 /* With several keys the index method looks at the order of writes of different keys too, and where
  * gets bear indexes at those, and not at what values alone would allow: then it may only err on the
  * side of a violation. */
-static void judge_part(struct history *h, const struct history_part *p, const struct mix *mix,
-                       uint64_t seed, bool changed, struct tally *t)
+static void judge_part(const struct history_part *p, const struct mix *mix, uint64_t seed,
+                       uint32_t changed, struct tally *t)
 {
     char why[HISTORY_WHY_BYTES];
-    bool allowed = by_brute_force(h, p, false);
-    bool with_versions = mix->indexes != NO_INDEXES ? by_brute_force(h, p, true) : allowed;
+    bool allowed = by_brute_force(p, false);
+    bool with_versions = mix->indexes != NO_INDEXES ? by_brute_force(p, true) : allowed;
     t->parts++;
     t->violated += !with_versions;
     for (int m = 0; m < METHOD_COUNT; m++) {
@@ -390,8 +355,11 @@ static void judge_part(struct history *h, const struct history_part *p, const st
                 ? found && !wanted
                 : found != wanted)
             disagree(t, p, seed, mix->name, history_method_name((enum history_method)m));
-        if (v == VERDICT_VIOLATED && !changed)
+        if (v == VERDICT_VIOLATED && changed == HISTORY_NO_ID)
             disagree(t, p, seed, mix->name, "what a linearizable store did is violated");
+        const char *flaw = v == VERDICT_VIOLATED ? prove(p, (enum history_method)m, changed) : NULL;
+        if (flaw)
+            disagree(t, p, seed, mix->name, flaw);
         if (v == VERDICT_OPEN)
             disagree(t, p, seed, mix->name, "the search did not end");
     }
@@ -404,7 +372,7 @@ static void small_history(uint64_t seed, const struct mix *mix, struct tally *t)
     struct prng prng;
     prng_seed(&prng, seed);
     struct maker_options options = {.seed = seed,
-                                    .operations = 2 + (uint32_t)prng_below(&prng, SMALL_MAX - 1),
+                                    .operations = 2 + (uint32_t)prng_below(&prng, BRUTE_MAX - 1),
                                     .processes = 2 + (uint32_t)prng_below(&prng, 3),
                                     .keys = mix->keys,
                                     .unknown = mix->unknown,
@@ -413,16 +381,16 @@ static void small_history(uint64_t seed, const struct mix *mix, struct tally *t)
     memcpy(options.weights, mix->weights, sizeof(options.weights));
     enum change change = (enum change)prng_below(&prng, CHANGE_COUNT);
     take(&h, &options, mix->indexes);
-    change_reply(&h,
-                 mix->indexes != NO_INDEXES ? change
-                 : change == CHANGE_VERSION ? CHANGE_VALUE
-                                            : change,
-                 &prng);
+    uint32_t changed = change_reply(&h,
+                                    mix->indexes != NO_INDEXES ? change
+                                    : change == CHANGE_VERSION ? CHANGE_VALUE
+                                                               : change,
+                                    &prng);
     history_parts_init(&parts, &h);
     t->histories++;
     for (uint32_t i = 0; i < parts.count; i++)
         if (parts.parts[i].count > 0)
-            judge_part(&h, &parts.parts[i], mix, seed, change != CHANGE_NOTHING, t);
+            judge_part(&parts.parts[i], mix, seed, changed, t);
     history_parts_release(&parts);
     history_release(&h);
 }
@@ -433,7 +401,7 @@ static void test_small(void)
         struct tally t = {0};
         for (uint64_t i = 0; i < history_count / MIXES; i++)
             small_history(first_seed + i * MIXES + m, &mixes[m], &t);
-        is_u64(t.disagree, 0, "%s: brute force and the methods agree", mixes[m].name);
+        is_u64(t.disagree, 0, "%s: brute force agrees with verdicts and proofs", mixes[m].name);
         ok(t.violated > t.parts / 50 && t.violated < t.parts,
            "%s: some are linearizable and some are not", mixes[m].name);
         ok(t.fit[METHOD_SEARCH] == t.parts, "%s: the search fits all", mixes[m].name);
@@ -512,6 +480,53 @@ static void test_planted(void)
     }
 }
 
+/* ---- many at once, many of unknown outcome ---- */
+
+/* What the search leaves untried must not be the only order that there is. */
+static void test_crowded(void)
+{
+    static const struct maker_options crowds[] = {
+        {.operations = 900,
+         .processes = 8,
+         .unknown = 150,
+         .weights = {[HISTORY_GET] = 2, [HISTORY_PUT] = 2, [HISTORY_DELETE] = 1}},
+        {.operations = 600,
+         .processes = 30,
+         .unknown = 20,
+         .weights = {[HISTORY_GET] = 2, [HISTORY_PUT] = 2, [HISTORY_CAS] = 1}},
+        {.operations = 900,
+         .processes = 10,
+         .unknown = 100,
+         .values = 10,
+         .weights = {[HISTORY_GET] = 2, [HISTORY_PUT] = 1, [HISTORY_CAS] = 2}},
+        {.operations = 200,
+         .processes = 4,
+         .unknown = 100,
+         .weights = {[HISTORY_GET] = 3, [HISTORY_PUT] = 3, [HISTORY_APPEND] = 1}},
+    };
+    for (size_t c = 0; c < sizeof(crowds) / sizeof(crowds[0]); c++) {
+        uint64_t decided = 0, count = 1 + history_count / 3000;
+        for (uint64_t seed = first_seed; seed < first_seed + count; seed++) {
+            char why[HISTORY_WHY_BYTES];
+            struct maker_options options = crowds[c];
+            struct history h;
+            struct history_parts parts;
+            options.seed = seed;
+            options.keys = 1;
+            take(&h, &options, NO_INDEXES);
+            history_parts_init(&parts, &h);
+            enum history_verdict v =
+                history_judge_part(&parts.parts[1], METHOD_SEARCH, SEARCH_STEPS, UINT64_MAX, why);
+            decided += v == VERDICT_LINEARIZABLE;
+            if (v != VERDICT_LINEARIZABLE)
+                diag("seed %" PRIu64 ": %s", seed, v == VERDICT_OPEN ? "undecided" : why);
+            history_parts_release(&parts);
+            history_release(&h);
+        }
+        is_u64(decided, count, "crowd %zu: the search finds an order for each right history", c);
+    }
+}
+
 static uint64_t number(const char *name, uint64_t fallback)
 {
     const char *text = getenv(name);
@@ -527,5 +542,6 @@ int main(void)
          first_seed, history_count);
     test_small();
     test_planted();
+    test_crowded();
     return done();
 }
