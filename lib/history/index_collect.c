@@ -32,8 +32,8 @@ static void add_write(struct index_check *c, uint32_t i, uint32_t key, uint32_t 
         c->write_room = c->write_room + c->write_room / 2 + 16;
         c->writes = mem_realloc(c->writes, c->write_room * sizeof(*c->writes));
     }
-    c->writes[c->write_count++] =
-        (struct index_write){.version = version, .key = key, .value = value, .op = c->part->ops[i]};
+    c->writes[c->write_count++] = (struct index_write){
+        .version = version, .key = key, .value = value, .op = c->part->ops[i], .place_in_part = i};
     c->versions[i] = version;
 }
 
@@ -143,22 +143,25 @@ static void mark_placed(struct index_check *c, uint32_t place_in_part)
             c->unknown[i].placed = true;
 }
 
-/* One that was found to stand after this place, with nothing of the key between, stands here. */
+/* One that was found to stand after this place, with nothing of the key between, stands here. Not so one key of a batch. */
 static bool move_down(struct index_check *c, uint32_t key, uint32_t value, uint64_t place)
 {
     uint32_t behind = index_write_behind(c, key, place);
     if (behind == c->sorted_count)
         return false;
     struct index_write *w = &c->writes[behind];
-    if (w->key != key || w->value != value || w->version % 2 == 0)
+    if (w->key != key || w->value != value || w->version % 2 == 0 ||
+        operation(c, w->place_in_part)->item_count > 1)
         return false;
-    w->version = place;
+    w->version = c->versions[w->place_in_part] = place;
     c->changed = true;
     return true;
 }
 
 bool index_infer(struct index_check *c, uint32_t key, uint32_t value, uint64_t place)
 {
+    if (place == 0) /* there is no room before the beginning */
+        return false;
     if (move_down(c, key, value, place))
         return true;
     struct index_unknown *u = first_of(c, key, value);
@@ -203,6 +206,7 @@ void index_share_out(struct index_check *c)
         struct index_unknown *u = first + first->taken++;
         u->placed = true;
         w->op = c->part->ops[u->place_in_part];
+        w->place_in_part = u->place_in_part;
         c->versions[u->place_in_part] = w->version;
     }
 }

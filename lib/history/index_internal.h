@@ -18,7 +18,7 @@ static inline uint64_t index_shown(uint64_t place)
 struct index_write {
     uint64_t version;    /* its place */
     uint32_t key, value; /* value: what the key has from there on */
-    uint32_t op;
+    uint32_t op, place_in_part;
     bool explained; /* what stands before it has just been found out */
     bool appended;  /* the value is what an append made of what was there */
 };
