@@ -5,6 +5,7 @@
  * left.
  *
  * What keeps it short:
+ * - A read of what nobody had written, or of what was certainly overwritten, needs no step at all.
  * - A read that agrees with the state is taken at once: the state stays, and an order that takes it
  *   later stays one if it is moved here. So only writes are branched over.
  * - Values that nobody looks for are one value, and of operations that do the same only the one
@@ -401,7 +402,7 @@ static void begin_attempt(struct search *s, uint32_t attempt)
 
 enum history_verdict search_run(struct search *s, uint64_t steps, uint64_t bytes_max)
 {
-    if (s->unwritten)
+    if (s->wrong)
         return VERDICT_VIOLATED;
     for (uint64_t first = s->steps; s->taken_count < s->op_count;) {
         s->full = s->bytes > bytes_max || !dead_ends_reserve(s, bytes_max);
@@ -417,11 +418,11 @@ enum history_verdict search_run(struct search *s, uint64_t steps, uint64_t bytes
 
 void search_why(const struct search *s, char *why)
 {
-    const struct search_op *op = s->unwritten;
+    const struct search_op *op = s->wrong;
     if (op)
-        verdict_why(why, VERDICT_VIOLATED, "the %s of line %" PRIu32 " %s what nobody had written",
+        verdict_why(why, VERDICT_VIOLATED, "the %s of line %" PRIu32 " %s what %s",
                     history_kind_name(op->effect.kind), op->line,
-                    op->effect.kind == HISTORY_CAS ? "found" : "read");
+                    op->effect.kind == HISTORY_CAS ? "found" : "read", s->wrong_value);
     else
         verdict_why(why, VERDICT_VIOLATED,
                     "no order of these operations explains what was replied");

@@ -46,13 +46,13 @@ static bool at_limit(const struct minimiser *m)
     return limits_stop(m->limits) || memory_left(m) == 0;
 }
 
-/* Indexes count only if they are what found the violation. */
+/* The order of the log is as good as any. But indexes that go wrong count only if they are what found the violation. */
 static enum history_verdict trial(struct minimiser *m, const struct history_part *p)
 {
     char why[HISTORY_WHY_BYTES];
-    enum history_verdict v = m->method == METHOD_INDEX ? check_index(p, why) : VERDICT_UNFIT;
+    enum history_verdict v = check_index(p, why);
     m->by_values = m->by_values || (m->method == METHOD_INDEX && v == VERDICT_UNFIT);
-    if (v == VERDICT_UNFIT)
+    if (v == VERDICT_UNFIT || (v == VERDICT_VIOLATED && m->method != METHOD_INDEX))
         v = check_zones(p, why);
     if (v != VERDICT_UNFIT)
         return v;

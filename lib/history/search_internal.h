@@ -41,6 +41,7 @@ struct search_group {
 /* A value of a slot that some operation reads or expects. */
 struct search_value {
     uint32_t first_write; /* the earliest call of what writes it; HISTORY_NEVER */
+    uint32_t last_return; /* the latest return of what writes or may append it */
     bool appended;        /* an append may make it */
 };
 
@@ -85,9 +86,10 @@ struct search {
     struct search_value *values;
     uint32_t value_count;
     uint32_t *by_bytes; /* if there are appends: the values in the order of their bytes */
-    const struct search_op *unwritten; /* saw what nobody had written; NULL */
-    uint32_t *next, *previous;         /* by node: operation * NODES + enum search_node */
-    uint32_t head;                     /* of calls and returns; those of the values follow */
+    const struct search_op *wrong; /* saw a value that cannot have been there; NULL */
+    const char *wrong_value;       /* why not */
+    uint32_t *next, *previous;     /* by node: operation * NODES + enum search_node */
+    uint32_t head;                 /* of calls and returns; those of the values follow */
 
     uint32_t *slots; /* the state: slot -> value */
     struct search_pair *undo;
@@ -136,8 +138,10 @@ int effect_order(const struct search_effect *x, const struct search_effect *y);
 
 /* ---- search_values.c ---- */
 
-/* Finds the values and `unwritten`, and lets writes of other values write VALUE_UNREAD. */
+/* Finds the values, and lets writes of other values write VALUE_UNREAD. */
 void search_find_values(struct search *s);
+/* Looks for one that is `wrong`, along the list of calls and returns. */
+void search_glance(struct search *s);
 /* Its place in `values`; HISTORY_NO_ID. */
 uint32_t search_value_at(const struct search *s, uint32_t slot, uint32_t value);
 /* What an append makes of the state. */

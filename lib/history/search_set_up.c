@@ -210,6 +210,7 @@ void search_set_up(struct search *s)
     search_find_values(s);
     make_groups(s);
     make_lists(s);
+    search_glance(s);
     s->slots = search_array(s, s->part->key_count, sizeof(*s->slots));
     s->taken = search_array(s, s->op_count, sizeof(*s->taken));
     s->level = s->levels = search_array(s, s->all_count + UINT64_C(1), sizeof(*s->levels));

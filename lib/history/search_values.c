@@ -81,37 +81,60 @@ static uint64_t hash_end(uint64_t hash, struct slice bytes, size_t len)
     return (hash ^ bytes.data[bytes.len - len]) * UINT64_C(0x100000001b3);
 }
 
-/* Marks the values that end with what is appended to their slot. One too many does no harm. */
-static void mark_appended(struct search *s)
+static uint64_t hash_append(const struct search *s, const struct search_effect *e)
+{
+    struct slice bytes = bytes_of(s, e->value);
+    uint64_t hash = name_of(e->slot, 0);
+    for (size_t len = 1; len <= bytes.len; len++)
+        hash = hash_end(hash, bytes, len);
+    return hash;
+}
+
+static void raise_to(uint32_t *number, uint32_t least)
+{
+    *number = *number > least ? *number : least;
+}
+
+/* Marks the values that end with what is appended to their slot; `ends` is the set of the appends'
+ * hashes. One too many does no harm. */
+static void mark_appended(struct search *s, const uint64_t *ends, uint32_t count)
+{
+    uint32_t *last_return = mem_calloc(count, sizeof(*last_return)), longest = 0;
+    for (const struct search_op *op = s->ops; op < s->ops + s->all_count; op++) {
+        if (op->effect.kind != HISTORY_APPEND)
+            continue;
+        raise_to(&last_return[find_number(ends, count, hash_append(s, &op->effect))], op->ret);
+        raise_to(&longest, (uint32_t)bytes_of(s, op->effect.value).len);
+    }
+    for (uint32_t i = 0; i < s->value_count; i++) {
+        struct slice bytes = bytes_of(s, (uint32_t)s->value_names[i]);
+        uint64_t hash = s->value_names[i] >> 32 << 32;
+        for (size_t len = 0; len <= bytes.len && len <= longest; len++) {
+            hash = len > 0 ? hash_end(hash, bytes, len) : hash;
+            uint32_t at = find_number(ends, count, hash);
+            if (at == HISTORY_NO_ID)
+                continue;
+            s->values[i].appended = true;
+            raise_to(&s->values[i].last_return, last_return[at]);
+        }
+    }
+    mem_free(last_return);
+}
+
+static void note_appends(struct search *s)
 {
     uint64_t *ends = mem_alloc((s->all_count + UINT64_C(1)) * sizeof(*ends));
     uint32_t count = 0;
-    size_t longest = 0;
-    for (uint32_t i = 0; i < s->all_count; i++) {
-        const struct search_effect *e = &s->ops[i].effect;
-        if (e->kind != HISTORY_APPEND)
-            continue;
-        struct slice bytes = bytes_of(s, e->value);
-        uint64_t hash = name_of(e->slot, 0);
-        for (size_t len = 1; len <= bytes.len; len++)
-            hash = hash_end(hash, bytes, len);
-        ends[count++] = hash;
-        longest = bytes.len > longest ? bytes.len : longest;
-    }
-    count = make_set(ends, count);
-    if (count > 0)
+    for (uint32_t i = 0; i < s->all_count; i++)
+        if (s->ops[i].effect.kind == HISTORY_APPEND)
+            ends[count++] = hash_append(s, &s->ops[i].effect);
+    if (count > 0) {
+        mark_appended(s, ends, make_set(ends, count));
         s->by_bytes = search_array(s, s->value_count, sizeof(*s->by_bytes));
-    for (uint32_t i = 0; count > 0 && i < s->value_count; i++) {
-        s->by_bytes[i] = (uint32_t)s->value_names[i];
-        struct slice bytes = bytes_of(s, s->by_bytes[i]);
-        uint64_t hash = s->value_names[i] >> 32 << 32;
-        for (size_t len = 0; len <= bytes.len && len <= longest && !s->values[i].appended; len++) {
-            hash = len > 0 ? hash_end(hash, bytes, len) : hash;
-            s->values[i].appended = find_number(ends, count, hash) != HISTORY_NO_ID;
-        }
-    }
-    if (count > 0)
+        for (uint32_t i = 0; i < s->value_count; i++)
+            s->by_bytes[i] = (uint32_t)s->value_names[i];
         qsort_r(s->by_bytes, s->value_count, sizeof(*s->by_bytes), bytes_order, s);
+    }
     mem_free(ends);
 }
 
@@ -140,42 +163,62 @@ uint32_t search_appended(const struct search *s, const struct search_effect *e)
 
 /* ---- writes ---- */
 
-static void note_write(struct search *s, uint32_t call, uint32_t slot, uint32_t *value)
+static void note_write(struct search *s, const struct search_op *op, uint32_t slot, uint32_t *value)
 {
     uint32_t at = search_value_at(s, slot, *value);
-    if (at != HISTORY_NO_ID && call < s->values[at].first_write)
-        s->values[at].first_write = call;
-    if (at == HISTORY_NO_ID && *value != 0 && !(s->by_bytes && may_grow_into_one(s, *value)))
+    if (at != HISTORY_NO_ID) {
+        if (op->call < s->values[at].first_write)
+            s->values[at].first_write = op->call;
+        raise_to(&s->values[at].last_return, op->ret);
+    } else if (*value != 0 && !(s->by_bytes && may_grow_into_one(s, *value))) {
         *value = VALUE_UNREAD;
-}
-
-static bool is_written(const struct search *s, uint32_t ret, uint32_t slot, uint32_t value)
-{
-    const struct search_value *v = &s->values[search_value_at(s, slot, value)];
-    return v->appended || v->first_write < ret;
-}
-
-static bool saw_only_written(const struct search *s, const struct search_op *op)
-{
-    const struct search_effect *e = &op->effect;
-    for (uint32_t k = 0; e->kind == HISTORY_SCAN && k < e->pair_count; k++)
-        if (!is_written(s, op->ret, s->pairs[e->pairs + k].slot, s->pairs[e->pairs + k].value))
-            return false;
-    return effect_needs(e) == HISTORY_NO_ID || is_written(s, op->ret, e->slot, effect_needs(e));
+    }
 }
 
 void search_find_values(struct search *s)
 {
     collect_values(s);
-    mark_appended(s);
+    note_appends(s);
     for (uint32_t i = 0; i < s->all_count; i++) {
         struct search_effect *e = &s->ops[i].effect;
         if (effect_writes(e) != HISTORY_NO_ID)
-            note_write(s, s->ops[i].call, e->slot, &e->value);
+            note_write(s, &s->ops[i], e->slot, &e->value);
         for (uint32_t k = e->pairs; e->kind == HISTORY_BATCH && k < e->pairs + e->pair_count; k++)
-            note_write(s, s->ops[i].call, s->pairs[k].slot, &s->pairs[k].value);
+            note_write(s, &s->ops[i], s->pairs[k].slot, &s->pairs[k].value);
     }
-    for (uint32_t i = 0; i < s->op_count && !s->unwritten; i++)
-        if (!saw_only_written(s, &s->ops[i]))
-            s->unwritten = &s->ops[i];
+}
+
+/* ---- what is wrong at a glance ---- */
+
+static void look_at(struct search *s, const struct search_op *op, struct search_pair seen,
+                    const uint32_t *overwritten)
+{
+    const struct search_value *v = &s->values[search_value_at(s, seen.slot, seen.value)];
+    bool written = v->appended || v->first_write < op->ret;
+    if (written && v->last_return >= overwritten[seen.slot])
+        return;
+    s->wrong = op;
+    s->wrong_value = written ? "had been overwritten before its call" : "nobody had written";
+}
+
+void search_glance(struct search *s)
+{
+    /* By slot: what returned before this position has been overwritten by now. */
+    uint32_t *overwritten = mem_calloc(s->part->key_count + UINT64_C(1), sizeof(*overwritten));
+    for (uint32_t node = s->next[s->head]; node != s->head && !s->wrong; node = s->next[node]) {
+        const struct search_op *op = &s->ops[node / NODES];
+        const struct search_effect *e = &op->effect;
+        bool call = node % NODES == NODE_CALL;
+        if (call && effect_needs(e) != HISTORY_NO_ID)
+            look_at(s, op, (struct search_pair){e->slot, effect_needs(e)}, overwritten);
+        if (!call && effect_writes(e) != HISTORY_NO_ID)
+            raise_to(&overwritten[e->slot], op->call);
+        for (uint32_t k = e->pairs; k < e->pairs + e->pair_count; k++) {
+            if (call && e->kind == HISTORY_SCAN)
+                look_at(s, op, s->pairs[k], overwritten);
+            if (!call && e->kind == HISTORY_BATCH)
+                raise_to(&overwritten[s->pairs[k].slot], op->call);
+        }
+    }
+    mem_free(overwritten);
 }

@@ -127,6 +127,7 @@ static void add_sight(struct sources *s, uint32_t place, struct sight seen)
     uint32_t overwritten = 0; /* is what returned before this position */
     uint32_t appended = 0;    /* the last return of an append that may have made it */
     size_t before = s->place_count;
+    bool names_append = false;
     s->sights++;
     for (const struct write *w = first; w < end; w++) {
         if (!w->appends && w->ret < op->call)
@@ -139,8 +140,9 @@ static void add_sight(struct sources *s, uint32_t place, struct sight seen)
         bool named = seen.version != 0 && seen.version == w->version;
         if (w->place != place && (named || (w->ret > overwritten && fits(h, w, &seen))))
             add_source(s, w);
+        names_append = names_append || (named && w->appends && seen.value != 0);
     }
-    seen.appended = seen.appended || (appended > 0 && s->place_count == before);
+    seen.appended = seen.appended || names_append || (appended > 0 && s->place_count == before);
     while (end > first && (seen.appended || s->place_count == before)) {
         const struct write *w = --end;
         bool lacking = seen.other ? s->place_count == before : s->taken[w->value] != s->sights;

@@ -110,7 +110,7 @@ enum { LIN = VERDICT_LINEARIZABLE, BAD = VERDICT_VIOLATED, UNFIT = VERDICT_UNFIT
 struct row {
     const char *words;
     int index, zones, search;
-    const char *why; /* in the complaint of index or zones */
+    const char *why; /* in the complaint of a method */
 };
 
 static const struct row rows[] = {
@@ -135,6 +135,8 @@ static const struct row rows[] = {
     {"1cas:k>-=a 1ok 2cas:k>-=b 2ok", UNFIT, UNFIT, BAD, ""},
     {"1append:k=a 1ok 1append:k=b 1ok 2get:k 2ok=ab", UNFIT, UNFIT, LIN, ""},
     {"1append:k=a 1ok 1append:k=b 1ok 2get:k 2ok=ba", UNFIT, UNFIT, BAD, ""},
+    {"1append:k=a 1ok 1delete:k 1ok 2get:k 2ok=a", UNFIT, UNFIT, BAD, "had been overwritten"},
+    {"1cas:k>a=b 1ok 1put:k=a 1ok", UNFIT, UNFIT, BAD, "found what nobody had written"},
     /* by index */
     {"1put:k=a 1ok@3 1put:k=b 1ok@4 2get:k 2ok=b@4", LIN, LIN, LIN, ""},
     {"1put:k=a 1ok@3 1put:k=b 1ok@4 2get:k 2ok=a@3", BAD, BAD, BAD, "is stale"},
@@ -165,6 +167,9 @@ static const struct row rows[] = {
     {"1put:k=a 1info 3delete:k 3ok@4+ 3get:k 3ok=-%4", LIN, UNFIT, LIN, ""},
     {"1put:k=a 1info 2put:k=b 2info 3delete:k 3ok@4+ 4get:k 4ok=b@6", LIN, UNFIT, LIN, ""},
     {"3delete:k 3ok@4+ 1put:k=a 1info", UNFIT, UNFIT, BAD, ""},
+    /* what is inferred obeys real time, also when it is moved down or stands before all */
+    {"1get:k 1ok=a%3 2cas:k>-=a 2info 3delete:k 3ok@6+", UNFIT, UNFIT, BAD, ""},
+    {"1get:k 2cas:k>a=a 3cas:k>b=a 1ok=b 1cas:k>a=b 1ok@2 4put:k=b", UNFIT, UNFIT, BAD, ""},
     {"3delete:k 3ok@4+", BAD, UNFIT, BAD, "deleted something"},
 };
 
