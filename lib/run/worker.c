@@ -70,6 +70,45 @@ static void worker_release(struct worker *w)
     buf_release(&w->value);
 }
 
+/* ---- what no history holds: timestamps, and the order of a scan ---- */
+
+static void judge_stamp(struct worker *w, uint64_t version, uint64_t timestamp_ms)
+{
+    uint64_t first = stamps_first(w->load->stamps, version, timestamp_ms);
+    if (first != timestamp_ms)
+        load_refused_wrongly(
+            w->load, "version %" PRIu64 " was told with the timestamps %" PRIu64 " and %" PRIu64,
+            version, first, timestamp_ms);
+}
+
+/* Of a put that was done. */
+static void judge_stored(struct worker *w)
+{
+    struct api_item item;
+    if (api_item_decode(slice_of(w->reply.body.data, w->reply.body.len), &item, NULL) != 0)
+        return;
+    judge_stamp(w, item.version, item.timestamp_ms);
+    api_item_release(&item);
+}
+
+/* `before` is the page that it follows; NULL. */
+static void judge_page(struct worker *w, const struct api_page *before, const struct api_page *page)
+{
+    const struct buf *last =
+        before && before->count > 0 ? &before->items[before->count - 1].key : NULL;
+    for (size_t i = 0; i < page->count; i++) {
+        const struct buf *key = &page->items[i].key;
+        if (last &&
+            slice_compare(slice_of(last->data, last->len), slice_of(key->data, key->len)) >= 0)
+            load_refused_wrongly(w->load,
+                                 "a scan at index %" PRIu64
+                                 " has its keys out of order, at item %zu of a page",
+                                 w->reply.index, i + 1);
+        judge_stamp(w, page->items[i].version, page->items[i].timestamp_ms);
+        last = key;
+    }
+}
+
 /* ---- operations ---- */
 
 /* Each operation moves the client's next turn: they lie evenly, with some spread. */
@@ -124,6 +163,7 @@ static enum record_end read_key(struct worker *w, struct slice key)
     if (buf_append(&w->value, item.value.data, item.value.len) != 0)
         end = RECORD_FAIL;
     w->version = item.version;
+    judge_stamp(w, item.version, item.timestamp_ms);
     api_item_release(&item);
     return end;
 }
@@ -160,6 +200,8 @@ enum record_end worker_put(struct worker *w, struct slice key, struct slice valu
     struct record_result result = {0};
     invoke(w, &call);
     int code = client_put(w->client, key, value, CONDITION_NONE, 0, &w->reply, NULL);
+    if (code == 0)
+        judge_stored(w);
     take_version(w, &result);
     return end_call(w, &call, record_end_of(true, code, &w->reply), &result);
 }
@@ -187,6 +229,10 @@ enum record_end worker_batch(struct worker *w, struct slice ops)
     invoke(w, &call);
     int code = client_batch(w->client, slice_of(body.data, body.len), &w->reply, NULL);
     buf_release(&body);
+    struct api_batch_reply done;
+    if (code == 0 &&
+        api_batch_reply_decode(slice_of(w->reply.body.data, w->reply.body.len), &done, NULL) == 0)
+        judge_stamp(w, done.version, done.timestamp_ms);
     take_version(w, &result);
     return end_call(w, &call, record_end_of(true, code, &w->reply), &result);
 }
@@ -211,6 +257,8 @@ static enum record_end write_read(struct worker *w, const struct record_call *ca
     int code =
         client_put(w->client, call->key, value, w->present ? CONDITION_VERSION : CONDITION_ABSENT,
                    w->version, &w->reply, NULL);
+    if (code == 0)
+        judge_stored(w);
     take_version(w, &result);
     result.unmet = code == ERR_PRECONDITION_FAILED;
     refusal.has_named = result.has_version;
@@ -244,6 +292,8 @@ enum record_end worker_scan(struct worker *w, struct slice prefix, struct api_pa
     memset(page, 0, sizeof(*page));
     invoke(w, &call);
     int code = client_scan(w->client, &scan, &w->reply, page, NULL);
+    if (code == 0)
+        judge_page(w, NULL, page);
     /* Of several pages each has an index of its own: no one moment. */
     enum record_end end =
         code == 0 && page->next ? RECORD_FAIL : record_end_of(false, code, &w->reply);
@@ -255,20 +305,20 @@ bool worker_scan_all(struct worker *w, struct slice prefix,
                      void (*each)(struct worker *w, const struct api_item *item))
 {
     struct client_scan scan = {.prefix = prefix, .limit = LIMIT_PAGE_ITEMS};
-    char *cursor = NULL;
-    bool good = true, more = true;
-    while (good && more) {
+    struct api_page before = {0};
+    bool good;
+    do {
         struct api_page page = {0};
-        scan.cursor = cursor;
+        scan.cursor = before.next;
         good = client_scan(w->client, &scan, &w->reply, &page, NULL) == 0;
+        if (good)
+            judge_page(w, &before, &page);
         for (size_t i = 0; good && i < page.count; i++)
             each(w, &page.items[i]);
-        mem_free(cursor);
-        cursor = good && page.next ? mem_strdup(page.next) : NULL;
-        more = cursor != NULL;
-        api_page_release(&page);
-    }
-    mem_free(cursor);
+        api_page_release(&before);
+        before = page;
+    } while (good && before.next);
+    api_page_release(&before);
     return good;
 }
 
@@ -278,12 +328,14 @@ void load_init(struct load *l)
 {
     pthread_mutex_init(&l->lock, NULL);
     tally_init(&l->tally);
+    l->stamps = stamps_new();
     l->workers = mem_calloc(l->clients, sizeof(l->workers[0]));
 }
 
 void load_release(struct load *l)
 {
     mem_free(l->workers);
+    stamps_free(l->stamps);
     tally_release(&l->tally);
     pthread_mutex_destroy(&l->lock);
 }

@@ -14,6 +14,7 @@
 #include "lib/client/client.h"
 #include "lib/run/fleet.h"
 #include "lib/run/record.h"
+#include "lib/run/stamps.h"
 #include "lib/run/tally.h"
 
 enum {
@@ -50,6 +51,7 @@ struct load {
     uint64_t seed;
     char prefix[32]; /* of all keys */
     struct tally tally;
+    struct stamps *stamps;
     atomic_bool stop;
     pthread_mutex_t lock;                 /* of the next two */
     char why[LOAD_WHY_BYTES];             /* the first violation that a client saw; "": none */
