@@ -340,7 +340,9 @@ void load_release(struct load *l)
     pthread_mutex_destroy(&l->lock);
 }
 
-static void keep_first(struct load *l, char why[LOAD_WHY_BYTES], const char *fmt, va_list ap)
+__attribute__((format(printf, 3, 0))) static void keep_first(struct load *l,
+                                                             char why[LOAD_WHY_BYTES],
+                                                             const char *fmt, va_list ap)
 {
     pthread_mutex_lock(&l->lock);
     if (!why[0])

@@ -212,6 +212,20 @@ connected() { # N: to n1, besides us
     [ "$status" -eq 10 ]
     grep -q '^raftkv-bench: interrupted$' errors
     jq -e '.ended_early == "interrupted" and .operations.put.answered > 0 and .measured_s < 60' result.json
+    jq -e '.thread_cpu + .thread_waited > 0' result.json
+}
+
+@test "bench: it knows when it waits for a core" {
+    local core hog
+    [ -e /proc/self/schedstat ] || skip "this kernel does not tell how long a thread waits"
+    one_node
+    core=$(awk -F '[\t,-]' '/^Cpus_allowed_list/ { print $2 }' /proc/self/status)
+    taskset -c "$core" timeout 60 yes >/dev/null 3>&- 4>&- &
+    hog=$!
+    run --separate-stderr taskset -c "$core" nice -n 5 "$RAFTKV_BIN/raftkv-bench" -w get -c 16 --time 1s -o json
+    kill "$hog"
+    assert_success
+    jq -e '.thread_cpu < 0.9 and .thread_waited >= 0.1 and .limited_by_bench' <<<"$output"
 }
 
 @test "bench: what is wrong with the command line is named" {

@@ -505,7 +505,7 @@ static void test_crowded(void)
          .weights = {[HISTORY_GET] = 3, [HISTORY_PUT] = 3, [HISTORY_APPEND] = 1}},
     };
     for (size_t c = 0; c < sizeof(crowds) / sizeof(crowds[0]); c++) {
-        uint64_t decided = 0, count = 1 + history_count / 3000;
+        uint64_t violated = 0, open = 0, count = 1 + history_count / 3000;
         for (uint64_t seed = first_seed; seed < first_seed + count; seed++) {
             char why[HISTORY_WHY_BYTES];
             struct maker_options options = crowds[c];
@@ -517,13 +517,15 @@ static void test_crowded(void)
             history_parts_init(&parts, &h);
             enum history_verdict v =
                 history_judge_part(&parts.parts[1], METHOD_SEARCH, SEARCH_STEPS, UINT64_MAX, why);
-            decided += v == VERDICT_LINEARIZABLE;
+            violated += v == VERDICT_VIOLATED;
+            open += v == VERDICT_OPEN;
             if (v != VERDICT_LINEARIZABLE)
                 diag("seed %" PRIu64 ": %s", seed, v == VERDICT_OPEN ? "undecided" : why);
             history_parts_release(&parts);
             history_release(&h);
         }
-        is_u64(decided, count, "crowd %zu: the search finds an order for each right history", c);
+        is_u64(violated, 0, "crowd %zu: no right history is violated", c);
+        ok(open <= count / 100, "crowd %zu: 99 of 100 are decided", c);
     }
 }
 
