@@ -53,11 +53,28 @@ static void offer_kinds(struct ctl *c, struct completion *to)
 
 static void offer_settings(struct ctl *c, struct completion *to)
 {
-    complete_behind(to, "=");
-    if (strncmp(to->word, "peer=", 5) == 0)
-        offer_members(c, to);
-    for (int i = 0; strncmp(to->word, "point=", 6) == 0 && i < API_FAULT_POINTS; i++)
-        complete_offer(to, slice_str(api_fault_point_name((enum api_fault_point)i)), NULL);
+    struct api_fault f;
+    struct err err;
+    char begins[64];
+    if (api_fault_begin(&f, to->operands[1], &err) != 0)
+        return;
+    for (int field = 0; field < API_FAULT_FIELDS; field++) {
+        const char *const *words;
+        const char *name = api_fault_field_name(f.kind, (enum api_fault_field)field, &words);
+        if (!name)
+            continue;
+        snprintf(begins, sizeof(begins), "%s=", name);
+        if (strncmp(to->word, begins, strlen(begins)) != 0) {
+            complete_offer(to, slice_str(begins), NULL);
+            continue;
+        }
+        complete_behind(to, "=");
+        if (field == API_FAULT_PEER)
+            offer_members(c, to);
+        for (; words && *words; words++)
+            complete_offer(to, slice_str(*words), NULL);
+        return;
+    }
 }
 
 static void offer_faults(struct ctl *c, struct completion *to)

@@ -57,6 +57,7 @@ _raftkv() {
     for offer in "${answer[@]:1}"; do
         offer=${offer%%$'\t'*}
         offer=${offer#"$kept"}
+        [[ $offer != *= ]] || compopt -o nospace
         _raftkv_quote
         COMPREPLY+=("$offer")
     done

@@ -1,7 +1,7 @@
 #compdef raftkv-node raftkv-ctl raftkv-check raftkv-bench
 # zsh completion for RaftKV. The programs say what fits.
 
-local -a answer plain explained expl
+local -a answer plain explained expl suffix
 local offer quote=$compstate[quote]
 local typed=${(Q)${:-$quote$PREFIX$quote}}
 answer=("${(@f)$(${${(Q)words[1]}/#\~\//$HOME/} __complete "${(@Q)words[2,CURRENT-1]}" "$typed" 2>/dev/null)}")
@@ -15,9 +15,10 @@ words)
             explained+=("${offer/$'\t'/:}")
         else
             plain+=("$offer")
+            [[ $offer != *= ]] || suffix=(-S '')
         fi
     done
-    _describe argument explained || _wanted values expl value compadd -a plain
+    _describe argument explained || _wanted values expl value compadd "$suffix[@]" -a plain
     ;;
 *) return 1 ;;
 esac

@@ -65,6 +65,13 @@ const char *api_fault_point_name(enum api_fault_point point)
     return points[point];
 }
 
+const char *api_fault_field_name(enum api_fault_kind kind, enum api_fault_field field,
+                                 const char *const **words)
+{
+    *words = fields[field].words;
+    return (kinds[kind].needs | kinds[kind].may) & 1U << field ? fields[field].name : NULL;
+}
+
 bool api_fault_has(const struct api_fault *f, enum api_fault_field field)
 {
     return f->given & 1U << field;

@@ -19,7 +19,7 @@ CASES = [  # typed before Tab, and the last argument then
     ("ctl --consistency=st", "--consistency=stale"),
     ("ctl --consistency st", "stale"),
     (f"ctl --endpoints {url} leader transfer ", "node1"),
-    ("ctl fault add drop peer=", "peer=node1"),
+    ("ctl fault add drop pee\t", "peer=node1"),
     ("ctl get a", ODD),
     ("ctl get 'a", ODD),
     ('ctl get "a', ODD),
