@@ -14,6 +14,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/version.h"
 #include "lib/node/node_internal.h"
+#include "lib/node/service.h"
 #include "lib/store/restore.h"
 
 enum {
@@ -144,6 +145,7 @@ static void second_passed(void *argument)
     presence_look(n, now_us);
     addresses_look(n, now_us);
     grpc_look(n);
+    service_look(n);
     peer_transport_look_up(n->transport);
 }
 

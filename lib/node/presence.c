@@ -11,7 +11,6 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/node/node_internal.h"
-#include "lib/node/service.h"
 
 enum {
     PRESENCE_ALONE_TIMEOUTS = 3, /* election timeouts without a leader: more than an election */
@@ -248,7 +247,6 @@ static void say_alone(struct node *n, uint64_t now_us)
 void presence_look(struct node *n, uint64_t now_us)
 {
     const struct raft *raft = n->replica ? replica_raft(n->replica) : NULL;
-    service_look(n);
     if (!raft || n->phase == NODE_STOPPING || replica_removed(n->replica))
         return;
     if (raft_state(raft) == RAFT_LEADER)

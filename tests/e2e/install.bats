@@ -68,6 +68,7 @@ offers() { # EXPECTED PROGRAM WORD…
     offers leader ctl -ojson le
     offers --consistency=stale ctl --consistency=st
     offers 'disk-error disk-full disk-stall' ctl fault add disk
+    offers 'delay_ms= file=' ctl fault add fsync-delay ''
     offers point=before-apply ctl fault add crash after=2 point=before-a
     offers --data-dir node --data
     offers --standby node --port 1 --st
@@ -162,6 +163,49 @@ while True: print(s.recv(4096).decode())" >told 3>&- &
         ctl --timeout 30s put k v
     done
     stop_node node1
+}
+
+system_calls() { # NAME or @GROUP…
+    local name
+    for name; do
+        # shellcheck disable=SC2046
+        case $name in
+        @*) system_calls $(systemd-analyze syscall-filter "$name" | awk 'NR > 1 && $1 != "#"') ;;
+        *) echo "$name" ;;
+        esac
+    done
+}
+
+@test "units: a node that joins by name and snapshot, leads and is backed up makes no forbidden call" {
+    [ "$RAFTKV_BIN" = "$REPO/build/bin" ] || skip "sanitizers make calls of their own"
+    local unit=$INSTALLED/lib/systemd/system/raftkv.service
+    cd "$BATS_TEST_TMPDIR"
+    start_node old
+    wait_ready old
+    ctl put k v
+    ctl backup first
+    stop_node old
+    prepare_node node1
+    "$NODE_PROGRAM" restore --data-dir "$(data_dir_of node1)" first # whoever joins it needs a snapshot
+    start_node node1
+    printf '#!/bin/sh\nexec strace -D -f -o trace "$RAFTKV_BIN/raftkv-node" "$@"\n' >traced
+    chmod +x traced
+    NOTIFY_SOCKET=$PWD/none NODE_PROGRAM=./traced start_node node2 --join "localhost:$(port_of node1)"
+    wait_ready node1 node2
+    wait_until "$E2E_WAIT_SECONDS" ctl leader transfer node2
+    ctl put k w
+    ctl --endpoints "$(url_of node2)" backup second
+    curl -s "$(url_of node2)/metrics" | grep -x 'raftkv_snapshots_installed_total [1-9]'
+    stop_node node2
+    wait_until "$E2E_WAIT_SECONDS" grep -q exit_group trace
+    system_calls "$(sed -n 's/^SystemCallFilter=~//p' "$unit")" >denied
+    system_calls "$(sed -n 's/^SystemCallFilter=@/@/p' "$unit")" | grep -vxFf denied >allowed
+    grep -oP '^SystemCallFilter=\K\w+' "$unit" >>allowed
+    [ "$(id -u)" -ne 0 ] || echo fchown >>allowed # SQLite, but only as root
+    sed -nE 's/^[0-9]+ +([a-z0-9_]+)\(.*/\1/p' trace | sort -u >called
+    grep -x accept4 called
+    assert_equal "$(grep -vxFf allowed called)" ''
+    assert_equal "$(grep -oP 'socket\(\KAF_\w+' trace | grep -vxFf <(grep ^RestrictAddr "$unit" | tr '= ' '\n'))" ''
 }
 
 # ---- Prometheus
