@@ -230,8 +230,8 @@ static void judge_all(struct run *r, bool whole)
         run_judge(r->report, RUN_INCONCLUSIVE, "%s", err.text);
     else if (!fleet_interrupted(&r->fleet))
         run_judge_history(r);
-    if (r->load.refused_wrongly[0]) /* after the history: what was read may have been wrong */
-        run_judge(r->report, RUN_VIOLATED, "%s", r->load.refused_wrongly);
+    if (r->load.told_wrongly[0]) /* after the history: what was read may have been wrong */
+        run_judge(r->report, RUN_VIOLATED, "%s", r->load.told_wrongly);
     if (r->report->stats.totals[STATS_OK] == 0)
         run_judge(r->report, RUN_INCONCLUSIVE, "nothing was answered");
     judge_interruption(r);

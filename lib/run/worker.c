@@ -76,7 +76,7 @@ static void judge_stamp(struct worker *w, uint64_t version, uint64_t timestamp_m
 {
     uint64_t first = stamps_first(w->load->stamps, version, timestamp_ms);
     if (first != timestamp_ms)
-        load_refused_wrongly(
+        load_told_wrongly(
             w->load, "version %" PRIu64 " was told with the timestamps %" PRIu64 " and %" PRIu64,
             version, first, timestamp_ms);
 }
@@ -100,10 +100,10 @@ static void judge_page(struct worker *w, const struct api_page *before, const st
         const struct buf *key = &page->items[i].key;
         if (last &&
             slice_compare(slice_of(last->data, last->len), slice_of(key->data, key->len)) >= 0)
-            load_refused_wrongly(w->load,
-                                 "a scan at index %" PRIu64
-                                 " has its keys out of order, at item %zu of a page",
-                                 w->reply.index, i + 1);
+            load_told_wrongly(w->load,
+                              "a scan at index %" PRIu64
+                              " has its keys out of order, at item %zu of a page",
+                              w->reply.index, i + 1);
         judge_stamp(w, page->items[i].version, page->items[i].timestamp_ms);
         last = key;
     }
@@ -244,7 +244,7 @@ static void judge_refusal(struct worker *w, struct slice key, struct refusal *re
     refusal->has_after = worker_get(w, key) == RECORD_OK;
     refusal->after = w->version;
     if (!refusal_fits(refusal, why))
-        load_refused_wrongly(w->load, "%.*s: %s", (int)key.len, (const char *)key.data, why);
+        load_told_wrongly(w->load, "%.*s: %s", (int)key.len, (const char *)key.data, why);
 }
 
 /* A write on the condition that the key is as the last get found it. */
@@ -358,11 +358,11 @@ void load_violated(struct load *l, const char *fmt, ...)
     va_end(ap);
 }
 
-void load_refused_wrongly(struct load *l, const char *fmt, ...)
+void load_told_wrongly(struct load *l, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    keep_first(l, l->refused_wrongly, fmt, ap);
+    keep_first(l, l->told_wrongly, fmt, ap);
     va_end(ap);
 }
 

@@ -53,9 +53,9 @@ struct load {
     struct tally tally;
     struct stamps *stamps;
     atomic_bool stop;
-    pthread_mutex_t lock;                 /* of the next two */
-    char why[LOAD_WHY_BYTES];             /* the first violation that a client saw; "": none */
-    char refused_wrongly[LOAD_WHY_BYTES]; /* the first condition that held, and was refused */
+    pthread_mutex_t lock;              /* of the next two */
+    char why[LOAD_WHY_BYTES];          /* the first violation that a client saw; "": none */
+    char told_wrongly[LOAD_WHY_BYTES]; /* the first wrong refusal, timestamp or order of a scan */
     struct worker *workers;
     uint32_t started;
 };
@@ -69,8 +69,7 @@ bool load_finish(struct load *l, uint32_t ms);
 int load_start(struct load *l, struct err *err);
 void load_stop(struct load *l); /* waits for all */
 void load_violated(struct load *l, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-void load_refused_wrongly(struct load *l, const char *fmt, ...)
-    __attribute__((format(printf, 2, 3)));
+void load_told_wrongly(struct load *l, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 /* ---- for the workloads ---- */
 

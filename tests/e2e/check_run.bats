@@ -200,6 +200,26 @@ between() {
     done
 }
 
+@test "run: a scan out of order and a wrong timestamp are found" {
+    start_cluster 1
+    between 'replace:\[(\{"key"[^}]*\}),(\{"key"[^}]*\}):[\2,\1'
+    run check run --endpoints "$between_url" --time 1s --workload set
+    assert_failure 9
+    assert_line --regexp '^result +VIOLATED: a scan at index [0-9]+ has its keys out of order'
+    between 'replace:("value"[^}]*"timestamp".)\d:\g<1>9'
+    run check run --endpoints "$between_url" --time 1s --workload append
+    assert_failure 9
+    assert_line --regexp '^result +VIOLATED: version [0-9]+ was told with the timestamps'
+}
+
+@test "run: the read that an append is based on is in the history, and one key is one part" {
+    start_cluster 1
+    run check run --endpoints "$(url_of node1)" --time 1s --workload append --clients 1 --report kept
+    assert_success
+    jq -es 'map(select(.type == "invoke").op) | join(" ") | test("get append") and (test("append append") | not)' kept/history.jsonl
+    assert_line --regexp "^history .* in $(jq -s 'map(.key) | unique | length' kept/history.jsonl) parts"
+}
+
 @test "run: an outage of writes is a gap though reads are answered" {
     start_cluster 1
     between refuse-writes:0.5:2.5
