@@ -238,6 +238,7 @@ test-all:
 		run 'tests/run/faults.sh $(BUILD)/bin/raftkv-check 8s 1' \
 		museum '$(MAKE) --no-print-directory museum' \
 		debian13 'tests/compat/debian13.sh $(BUILD)' \
+		package 'tests/deploy/package.sh $(BUILD)' \
 		asan '$(MAKE) --no-print-directory asan' \
 		ubsan '$(MAKE) --no-print-directory ubsan' \
 		tsan '$(MAKE) --no-print-directory tsan' \
@@ -290,7 +291,7 @@ help:
 	@echo 'make deps         install with apt-get what builds and tests need; before demo, all or install what those do'
 	@echo 'make demo         the tour on three nodes'
 	@echo 'make test         lint, unit tests (address and undefined sanitizers), end-to-end tests'
-	@echo 'make test-all     the long version: a clang build, each sanitizer, soak'
+	@echo 'make test-all     the long version: a clang build, each sanitizer, the Debian package, soak'
 	@echo 'make sim          the simulator for SIM_TIME=60s'
 	@echo 'make bench        raftkv-bench on one node and three, BENCH_TIME=10s each; figures in $(BUILD)/bench'
 	@echo 'make bench-peers  the same work on this node, etcd and Redis, in turn (ROUNDS=5); skipped without them'

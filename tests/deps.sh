@@ -15,6 +15,7 @@ packages=(
     protobuf-compiler-grpc python3-grpcio python3-protobuf nghttp2-client
     shellcheck cppcheck clang-format clang-tidy strace procps iproute2
     bash-completion zsh fish python3-pexpect systemd
+    lintian mmdebstrap buildah systemd-container python3-kubernetes python3-yaml
 )
 
 root=()

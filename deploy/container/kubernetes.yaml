@@ -1,0 +1,99 @@
+# Three members, as an example: see raftkv-service(7). Clients in the namespace ask http://raftkv:5001.
+apiVersion: v1
+kind: Service
+metadata:
+  name: raftkv
+spec:
+  selector: {app: raftkv}
+  ports: [{name: http, port: 5001}]
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: raftkv-members
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # members are ready only after they have found each other
+  selector: {app: raftkv}
+  ports: [{name: http, port: 5001}]
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: raftkv
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: raftkv}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: raftkv
+spec:
+  replicas: 3 # those of --cluster
+  serviceName: raftkv-members
+  podManagementPolicy: Parallel # the first would wait for the others for ever
+  minReadySeconds: 10
+  selector:
+    matchLabels: {app: raftkv}
+  template:
+    metadata:
+      labels: {app: raftkv}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 5001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: raftkv}
+      containers:
+        - name: raftkv
+          image: raftkv:0.1.0 # where you have pushed it
+          env:
+            - name: POD
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+          args:
+            - --node-id=$(POD)
+            - --advertise=http://$(POD).raftkv-members:5001
+            - --cluster=raftkv-0=http://raftkv-0.raftkv-members:5001,
+              raftkv-1=http://raftkv-1.raftkv-members:5001,
+              raftkv-2=http://raftkv-2.raftkv-members:5001
+            - --allowed-hosts=raftkv, raftkv.$(NAMESPACE), raftkv.$(NAMESPACE).svc,
+              raftkv.$(NAMESPACE).svc.cluster.local
+          ports: [{name: http, containerPort: 5001}]
+          startupProbe: # a start may have to read all data: up to an hour
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 2
+            failureThreshold: 1800
+          livenessProbe:
+            httpGet: {path: /livez, port: http}
+            timeoutSeconds: 5
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 2
+          resources:
+            requests: {cpu: 250m, memory: 512Mi}
+            limits: {memory: 1Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts: [{name: data, mountPath: /var/lib/raftkv}]
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 10Gi}

@@ -1,0 +1,53 @@
+#!/usr/bin/env bash
+# Builds the container image, and with it the Debian package, in a bare Debian 12. Then lintian looks at the package, and
+# machines.bats runs both. Needs root and Debian's package mirror, but no daemon; installs nothing on this machine.
+#
+#     package.sh [BUILD]    the package is left in BUILD/package
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+if [ "$(id -u)" -ne 0 ]; then
+    echo "package: SKIPPED: throw-away machines need root"
+    exit 0
+fi
+ROOM=$(realpath -m "${1:-build}/package")
+export ROOM
+# shellcheck disable=SC2016 # apt-get fills it in
+mirror=$(apt-get indextargets --format '$(SITE)' 'Created-By: Packages' 'Label: Debian' | sed -n 1p)
+
+buildah() { unshare --mount buildah --root "$ROOM/storage" --runroot "$ROOM/run" --storage-driver vfs "$@"; }
+
+debian() { # DIRECTORY [OPTION…]; it is kept for the next run
+    [ ! -e "$1" ] || return 0
+    rm -rf "$1.new"
+    unshare --mount mmdebstrap --quiet --variant=minbase "${@:2}" bookworm "$1.new" "$mirror"
+    mv "$1.new" "$1"
+}
+
+build() {
+    local container
+    debian "$ROOM/base"
+    container=$(buildah from scratch)
+    buildah add --quiet "$container" "$ROOM/base" /
+    buildah config --env PATH=/usr/sbin:/usr/bin:/sbin:/bin "$container"
+    buildah commit --quiet --rm "$container" base
+    buildah build --isolation chroot --pull-never --build-arg BASE=localhost/base \
+        -f deploy/container/Containerfile -t raftkv .
+    buildah inspect --type image raftkv | jq .OCIv1.config >"$ROOM/image.json"
+    mv "$(buildah mount "$(buildah from --pull-never raftkv)")" "$ROOM/image"
+    cp "$ROOM"/image/usr/src/raftkv_*.deb "$ROOM"
+    rm -r "$ROOM"/{storage,run}
+}
+
+mkdir -p "$ROOM"
+rm -rf "$ROOM"/{storage,run,source,image,raftkv_*}
+echo "package: building, see $ROOM/log"
+build >"$ROOM/log"
+git ls-files -co --exclude-standard | tar -cf - -T - | tar -xf - -C "$ROOM" --one-top-level=source
+(cd "$ROOM" && dpkg-source -b source)
+lintian --allow-root --fail-on error,warning --display-info "$ROOM"/raftkv_*.{deb,dsc}
+
+# Machines have no way out, so they get beforehand what the package depends on.
+needed=systemd,dbus,curl,$(dpkg-deb -f "$ROOM"/raftkv_*.deb Depends | sed -E 's/ [(|][^,]*//g; s/ //g')
+MACHINE=$ROOM/machine-$(cksum <<<"$needed" | cut -d' ' -f1)
+debian "$MACHINE" --include="$needed"
+MACHINE=$MACHINE unshare --net --mount bats --tap tests/deploy/machines.bats
