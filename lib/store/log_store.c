@@ -175,20 +175,24 @@ static int end(struct log_store *s, const struct change *c, int code, struct err
     return 0;
 }
 
+/* Writes wait for a slice, and each of its pages may have to come from a busy disk. */
+enum { SLICE_BYTES = 512 << 10 };
+
 /* Deleting a large value reads all of it, so a slice is bounded by bytes too. Where rows are small
  * in the mean, that is not worth looking at each. */
-static int slice_end(struct log_store *s, raft_index first, raft_index *until, struct err *err)
+static int slice_end(struct log_store *s, raft_index first, uint64_t bytes_max, raft_index *until,
+                     struct err *err)
 {
     enum { UNEVEN = 8 }; /* a slice may have so much more than the mean */
     uint32_t pages = s->room.pages > s->room.free ? s->room.pages - s->room.free : 0;
     uint64_t bytes = 0, used = (uint64_t)pages * LOG_PAGE_BYTES;
     raft_index last = *until;
-    if (used / (s->last - first + 1) * (last - first + 1) * UNEVEN <= LIMIT_COMPACT_BYTES)
+    if (used / (s->last - first + 1) * (last - first + 1) * UNEVEN <= bytes_max)
         return 0;
     sq_bind_u64(s->sizes, 1, first);
     sq_bind_u64(s->sizes, 2, last);
     int code = 0;
-    while (bytes < LIMIT_COMPACT_BYTES && (code = sq_row(s->sizes, err)) == 0) {
+    while (bytes < bytes_max && (code = sq_row(s->sizes, err)) == 0) {
         *until = sq_column_u64(s->sizes, 0);
         bytes += sq_column_u64(s->sizes, 1);
     }
@@ -198,8 +202,9 @@ static int slice_end(struct log_store *s, raft_index first, raft_index *until, s
     return code == ERR_NOT_FOUND ? 0 : code;
 }
 
-/* Deletes about `rows` rows that are not needed any more. */
-static int slice_delete(struct log_store *s, struct change *c, uint64_t rows, struct err *err)
+/* Deletes about `rows` rows that are not needed any more; of large ones enough to keep ahead of the bytes `written`. */
+static int slice_delete(struct log_store *s, struct change *c, uint64_t rows, uint64_t written,
+                        struct err *err)
 {
     if (!c->garbage)
         return 0;
@@ -215,7 +220,9 @@ static int slice_delete(struct log_store *s, struct change *c, uint64_t rows, st
     raft_index until = c->garbage;
     if (c->garbage - first >= rows)
         until = first + rows - 1;
-    code = slice_end(s, first, &until, err);
+    uint64_t bytes = SLICE_BYTES + 2 * written;
+    code =
+        slice_end(s, first, bytes < LIMIT_COMPACT_BYTES ? bytes : LIMIT_COMPACT_BYTES, &until, err);
     sq_bind_u64(s->cut, 1, until);
     if (code == 0)
         code = sq_done(s->cut, err);
@@ -262,7 +269,7 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
                     struct err *err)
 {
     struct change c;
-    uint64_t entries = 0;
+    uint64_t entries = 0, bytes = 0;
     int code = begin(s, &c, err);
     for (size_t i = 0; i < count && code == 0; i++) {
         const struct log_write *w = &writes[i];
@@ -288,6 +295,8 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
         if (code == 0 && w->set_cluster)
             code = sq_meta_set_digest(&s->meta, "cluster_id", w->cluster_id, err);
         entries += w->entry_count;
+        for (size_t k = 0; k < w->entry_count; k++)
+            bytes += w->entries[k]->size;
     }
     if (code == 0)
         code = hard_state_store(s, &c, err);
@@ -297,7 +306,7 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
     if (rows > LIMIT_COMPACT_ROWS_MAX)
         rows = LIMIT_COMPACT_ROWS_MAX;
     if (code == 0)
-        code = slice_delete(s, &c, rows, err);
+        code = slice_delete(s, &c, rows, bytes, err);
     return end(s, &c, code, err);
 }
 
@@ -350,7 +359,7 @@ int log_store_compact_slice(struct log_store *s, struct err *err)
     struct change c;
     int code = begin(s, &c, err);
     if (code == 0)
-        code = slice_delete(s, &c, LIMIT_COMPACT_ROWS_MAX, err);
+        code = slice_delete(s, &c, LIMIT_COMPACT_ROWS_MAX, 0, err);
     return end(s, &c, code, err);
 }
 

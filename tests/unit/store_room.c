@@ -155,6 +155,25 @@ static void slow_holes(void)
 }
 
 #ifdef RAFTKV_TEST_VFS
+/* To delete a large value reads it page by page, and what is old is in no cache. */
+static void deletes_in_proportion(void)
+{
+    struct fixture f = {0};
+
+    REQUIRE(data_dir_open(store_fresh_path("share"), &f.dir, NULL) == 0);
+    open_store(&f);
+    write_entries(&f, 300, 60000);
+    cut(&f, f.last - 1);
+    uint64_t reads = test_vfs_calls("read");
+    write_entries(&f, 1, 100);
+    REQUIRE(log_store_compact_slice(f.store, NULL) == 0);
+    CHECK(test_vfs_calls("read") - reads < 500);
+    write_entries(&f, 5, 2 * LARGE); /* large writes still delete more than they add */
+    CHECK(!log_store_compacting(f.store));
+    close_store(&f);
+    data_dir_close(f.dir);
+}
+
 static void end_by(struct fixture *f, const char *rule)
 {
     REQUIRE(test_vfs_rules(rule, NULL) == 0);
@@ -192,6 +211,7 @@ static const struct test_case cases[] = {
     {"what is cut is given back", gives_back},
     {"on a slow disk, a hole at a time", slow_holes},
 #ifdef RAFTKV_TEST_VFS
+    {"a small write deletes little", deletes_in_proportion},
     {"a start that has no room", starts_without_room},
 #endif
 };
