@@ -393,7 +393,7 @@ static enum history_verdict place_get(struct index_check *c, const struct histor
 static enum history_verdict check_scan(struct index_check *c, const struct history_operation *op)
 {
     const struct history_part *p = c->part;
-    const struct history_item *items = p->history->items + op->items;
+    const struct history_item *items = op->item_count > 0 ? p->history->items + op->items : NULL;
     uint32_t from, to, next = 0, found = 0;
     keys_with_prefix(p->history, p->keys, p->key_count, op->key, &from, &to);
     for (uint32_t k = from; k < to; k++) {

@@ -317,6 +317,8 @@ enum history_verdict index_collect(struct index_check *c)
     enum history_verdict v = VERDICT_LINEARIZABLE;
     struct observations seen = {0};
     bool bears = false;
+    c->unknown_room = 1;
+    c->unknown = mem_calloc(c->unknown_room, sizeof(*c->unknown));
     c->versions = mem_calloc(c->part->count + UINT64_C(1), sizeof(*c->versions));
     for (uint32_t i = 0; i < c->part->count && v == VERDICT_LINEARIZABLE; i++)
         if (part_has(c->part, operation(c, i)))
@@ -327,8 +329,7 @@ enum history_verdict index_collect(struct index_check *c)
         return v;
     for (uint32_t i = 0; i < c->unknown_count; i++)
         c->appends_unknown = c->appends_unknown || c->unknown[i].kind == HISTORY_APPEND;
-    if (c->unknown_count > 0)
-        qsort(c->unknown, c->unknown_count, sizeof(*c->unknown), unknown_order);
+    qsort(c->unknown, c->unknown_count, sizeof(*c->unknown), unknown_order);
     index_sort_writes(c);
     if (c->unknown_count > 0)
         observe_all(c, &seen);
