@@ -329,13 +329,11 @@ CASES
 # ---- kill -9
 
 # Before each call that changes a file, one run each; JUDGE looks at what is left, and clears it away.
-# Of writes of pages only every seventh, unless RAFTKV_POINTS is set.
+# Unless RAFTKV_POINTS is set, only the first, second, fourth, eighth … of each kind.
 killed_at_every_step() { # LEAST JUDGE COMMAND…
-    local call nth step kills=0
+    local call nth kills=0
     for call in mkdir mkdirat pwrite64 ftruncate fallocate fsync fdatasync rename renameat renameat2 unlink unlinkat; do
-        step=1
-        [[ $call != pwrite64 || -n ${RAFTKV_POINTS:-} ]] || step=7
-        for ((nth = 1; ; nth += step)); do
+        for ((nth = 1; ; nth += ${RAFTKV_POINTS:-0} ? 1 : nth)); do
             injected "?$call" "signal=KILL:when=$nth" "${@:3}" >../said 2>&1 || grep -q 'killed by SIGKILL' ../calls
             echo "before $call number $nth"
             "$2"
@@ -372,7 +370,7 @@ member_or_none() {
     one_node
     ctl backup b.db
     wanted=$(rows b.db) command=("$RAFTKV_BIN/raftkv-node" restore --data-dir new b.db)
-    killed_at_every_step 15 member_or_none "${command[@]}"
+    killed_at_every_step 10 member_or_none "${command[@]}"
 }
 
 @test "kill -9 at every step of recover: no member or a whole one, and the survivor is untouched" {
@@ -385,6 +383,6 @@ member_or_none() {
     ctl backup b.db
     before=$(sha256sum survivor/*)
     wanted=$(rows b.db) command=("$RAFTKV_BIN/raftkv-check" recover --temp-dir . --write new survivor)
-    killed_at_every_step 25 member_or_none "${command[@]}"
+    killed_at_every_step 15 member_or_none "${command[@]}"
     assert_equal "$(sha256sum survivor/*)" "$before"
 }

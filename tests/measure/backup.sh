@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # A backup under load and its restore, each against a synced copy of the same file; what writers notice
 # of the backup; and whether every wrong byte of a small one is refused.
-# Usage: tests/measure/backup.sh [NODES [DIRECTORY]], one node by default; KEYS (1300000), with values of 700 bytes: a GiB;
+# Usage: tests/measure/backup.sh [NODES [DIRECTORY]], one node by default; KEYS (1350000), with values of 700 bytes: a GiB;
 # RATES: writes a second ("5000 0"; 0: all that 64 connections can); RAFTKV_BIN, RAFTKV_PORT: as with
 # tests/measure/figures.sh. DIRECTORY needs room for NODES + 3 times the state.
 set -eu
 
-count=${1:-1} keys=${KEYS:-1300000}
+count=${1:-1} keys=${KEYS:-1350000}
 # shellcheck source=tests/measure/nodes.bash
 . "$(dirname "$0")/nodes.bash" 0 "${2:-}"
 
