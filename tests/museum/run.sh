@@ -264,16 +264,18 @@ awk -F'\t' -v patches="${patches[*]##*/}" '
     }' "$museum/classes.tsv" "$museum/absent.tsv" >&2 || bad=1
 [ $bad = 0 ] || exit 1
 
-chosen=()
-for patch in "${patches[@]}"; do
-    name=$(basename "$patch" .patch)
-    for bug in ${BUGS:-$name}; do
-        [[ $bug =~ ^[0-9]$ ]] && bug=0$bug
-        if [ "$bug" = "$name" ] || [ "$bug" = "${name%%-*}" ] || [ "$bug" = "${name:0:2}" ]; then
-            chosen+=("$patch")
-            break
-        fi
+chosen=() # by their places among the patches, so each once
+[ -n "${BUGS:-}" ] || chosen=("${patches[@]}")
+for bug in ${BUGS:-}; do
+    [[ $bug =~ ^[0-9]$ ]] && bug=0$bug
+    known=
+    for i in "${!patches[@]}"; do
+        name=${patches[i]##*/}
+        case $bug in
+        "${name%.patch}" | "${name%%-*}" | "${name:0:2}") chosen[i]=${patches[i]} known=yes ;;
+        esac
     done
+    [ -n "$known" ] || die "no such bug: $bug"
 done
 [ ${#chosen[@]} -gt 0 ] || die "no such bug: ${BUGS:-}"
 

@@ -1,0 +1,74 @@
+# The story that the bug museum tells, in a museum of one bug whose program is a shell script.
+load helper
+
+setup() {
+    cd "$BATS_TEST_TMPDIR" || return
+    mkdir -p lib cmd examples man tests/museum
+    cp "$REPO/tests/museum/run.sh" tests/museum
+    printf '01\tToo few votes\n' >tests/museum/classes.tsv
+    touch tests/museum/absent.tsv
+    printf '# Two stand for election.\ncluster 3\n# Later.\n' >tests/split.txt
+    printf 'build/bin/raftkv-check: cmd/check\n\tinstall -D $< $@\n' >Makefile
+    printf '#!/bin/sh\ngrep -q majority lib/rule || { echo two leaders; exit 9; }\n' >cmd/check
+    echo majority >lib/rule
+    cat >tests/museum/01-votes.patch <<'END'
+Bug: 50% of the votes elect.
+Origin: RaftKV
+Class: 01
+Caught-by: scenario tests/split.txt
+Expect: two leaders
+
+--- a/lib/rule
++++ b/lib/rule
+@@ -1 +1 @@
+-majority
++half
+END
+}
+
+tell() {
+    BUGS=${1:-1} BUILD=$PWD/build tests/museum/run.sh
+}
+
+@test "museum: the story has the bug, the situation, the change and what the test said" {
+    run tell
+    assert_success
+    assert_output --partial '==== Bug 01: Too few votes
+
+What goes wrong
+    50% of the votes elect.
+
+Who had it
+    RaftKV
+
+The situation
+    Two stand for election.
+
+The change that puts it back (- is right, + is wrong)
+    lib/rule
+      …
+    -majority
+    +half
+
+The test "scenario tests/split.txt" holds without the bug. With it: caught.
+    two leaders
+
+To step through it without the bug
+    raftkv-check scenario --play tests/split.txt
+
+1 of 1 bugs caught'
+}
+
+@test "museum: a bug that escapes, does not apply or does not exist is not told as caught" {
+    sed -i 's/^+half/+a majority/' tests/museum/01-votes.patch
+    run tell
+    assert_failure 1
+    assert_line --partial 'With it: NOT CAUGHT.'
+    echo the majority >lib/rule
+    run tell
+    assert_failure 1
+    assert_line 'It does not apply'
+    run tell '1 99'
+    assert_failure 1
+    assert_output 'museum: no such bug: 99'
+}
