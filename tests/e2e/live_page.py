@@ -147,9 +147,34 @@ def rare_moments():
         new Recording().compare(frame(0, 5, 'gone'), back);
         return {stalls: times([1, 'STALLED', 1], [2, 'STALLED', 0], [3, 'STALLED', 1]),
             asks: times(...[0, 1000, 3600000].map(at => [at, 'PRE_VOTE_STARTS', 3])),
+            learner: headline([joint[0], member('e', 'learner', {}, 'gone')], joint[0]),
             joint: headline(joint, joint[0])[1], commits: String(back.load.commits)};""")
     assert got == {"stalls": [1, 1, 1], "asks": [2, 1], "commits": "NaN",
+                   "learner": ["warn", "a leads term 0, as the only voter. It does not hear 1 learner: e."],
                    "joint": "a leads term 0, with 2 of 3 voters. A majority is 2, so no more may fail."}, got
+
+
+def late_answers():
+    """The first traces lack every view, and the answer to a Read is held back."""
+    browser.execute_script("""
+        const real = call, held = new Promise(resolve => { window.release = resolve; });
+        window.traces = 0;
+        call = async (method, path, ...rest) => {
+            const answer = await real(method, path, ...rest);
+            if (path.includes('limit=1&'))
+                await held;
+            if (path.endsWith('trace') && ++window.traces === 1)
+                answer.members.forEach(m => { m.view = null; });
+            return answer;
+        };
+        recording.complete = false;""")
+    until(lambda: browser.execute_script("return traces > 1"))
+    enter("#key", "..")
+    press("Read")
+    enter("#value", "typed")
+    browser.execute_script("release()")
+    sees("#outcome", "you have typed since")
+    assert texts("#value", "value") == ["typed"]
 
 
 def operator():
@@ -176,6 +201,7 @@ def operator():
     assert not texts("img") and "RaftKV" in browser.title
     picture("keys", 360)
 
+    late_answers()
     enter("#key", ".")
     press("Read")
     sees("#outcome", "no such key")

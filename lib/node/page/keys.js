@@ -8,6 +8,7 @@ const KEYS_A_PAGE = 10, KEY_SHOWN = 200;
 /** @type {{items: Item[], next: string | null}} */
 let listing = {items: [], next: null};
 let listings = 0;
+let edits = 0; // all that is done in the editor: an answer that comes late must not undo it
 
 /** What stands before a path, for the member that is chosen, or for one that can answer. */
 function keyRoute() {
@@ -49,7 +50,10 @@ function openItem(item) {
 
 /** @param {Uint8Array} key */
 async function readKey(key) {
+    const turn = ++edits;
     const {items: [item]} = await call('GET', `${keyRoute()}kv?limit=1&prefix=${hex(key, '%')}`);
+    if (turn !== edits)
+        return 'The answer is not shown, because you have typed since. Read asks again.';
     return item && bytesOf(item, 'key').length === key.length ? openItem(item) : 'There is no such key.';
 }
 
@@ -76,9 +80,12 @@ $('search').onsubmit = event => {
     listKeys();
 };
 
+$('editor').oninput = () => { edits++; };
+
 $('editor').onsubmit = event => {
     const op = event.submitter ? event.submitter.getAttribute('value') : 'get';
     event.preventDefault();
+    edits++;
     if (op === 'get')
         report('outcome', () => readKey(typed('key')));
     else if (op === 'put')

@@ -2,7 +2,7 @@
 
 const LIVE = Infinity;
 const POLL_MS = 250, READING_MS = 4000; // a replay rests so long at each line of the story
-const STORY_LINES = 150;
+const STORY_LINES = 150, TRACE_TRIES = 6;
 
 let recording = new Recording();
 let cursor = LIVE;
@@ -132,6 +132,19 @@ document.onclick = ({target}) => {
 
 /* ---- watching ---- */
 
+/** Fetches the decisions that were missed. The node keeps a trace that comes late for the next question.
+ * @param {Recording} asking */
+async function catchUp(asking, tries = TRACE_TRIES) {
+    asking.complete = true;
+    /** @type {Survey | undefined} */
+    const traces = await call('GET', 'debug/cluster/trace').catch(() => { asking.complete = false; });
+    if (!traces || traces.self !== asking.self)
+        return;
+    asking.addDecisions(traces);
+    if (tries > 1 && traces.members.some(t => !t.view && membersNow().some(m => m.id === t.id && !m.error)))
+        setTimeout(catchUp, 2 * POLL_MS, asking, tries - 1);
+}
+
 async function look() {
     /** @type {Survey | undefined} */
     const survey = await call('GET', 'debug/cluster', undefined, GAP_MS).catch(() => undefined);
@@ -145,12 +158,8 @@ async function look() {
     recording.addFrame(survey);
     if (recording.frames.length === 1)
         listKeys();
-    if (!recording.complete) {
-        const asking = recording;
-        asking.complete = true;
-        call('GET', 'debug/cluster/trace').then(traces => traces.self === asking.self && asking.addDecisions(traces),
-            () => { asking.complete = false; });
-    }
+    if (!recording.complete)
+        catchUp(recording);
 }
 
 async function watch() {

@@ -61,6 +61,9 @@ function headline(members, self) {
         : `${leads}, with ${there} of ${all} voters. A majority is ${needed}, so ${spare || 'no more'} may fail.`;
     if (!listed.some(m => m.name === self.name))
         return ['warn', `${margin} ${self.name}, which serves this page, is not among its members.`];
+    const unheard = listed.filter(m => m.role === 'learner' && !heardBy(leader, m)).map(m => m.name);
+    if (unheard.length > 0)
+        return ['warn', `${margin} It does not hear ${counted(unheard.length, 'learner')}: ${unheard.join(', ')}.`];
     return [there === all ? 'good' : 'warn', margin];
 }
 
