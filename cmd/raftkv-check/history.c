@@ -318,8 +318,8 @@ static int write_page(const struct checked *c, struct err *err)
     for (uint32_t i = 1; !violated && i < c->parts.count; i++)
         if (c->parts.parts[i].count > c->parts.parts[shown].count)
             shown = i;
-    int code = history_page(&c->parts.parts[shown], &c->report, violated ? &c->proof : NULL,
-                            c->path, &page);
+    int code = history_page(c->parts.count > 0 ? &c->parts.parts[shown] : NULL, &c->report,
+                            violated ? &c->proof : NULL, c->path, &page);
     if (code != 0) {
         err_set(err, code, "the page would have more than %d bytes", PAGE_BYTES);
     } else {
@@ -436,7 +436,7 @@ static int say(struct checked *c)
         shorten(c);
     if (json_file)
         write_json(c);
-    if (page_path && c->parts.count > 0 && write_page(c, &err) != 0)
+    if (page_path && write_page(c, &err) != 0)
         return command_failed(&history_command, &err);
     switch (c->report.verdict) {
     case VERDICT_LINEARIZABLE: return EXIT_DONE;
@@ -506,6 +506,11 @@ static int run_history(int count, const char *const *paths)
 {
     if (page_path && count > 1)
         return command_usage(&history_command, "--html shows one FILE, not %d", count);
+    if (page_path && text_file_same(page_path, paths[0]))
+        return command_usage(&history_command, "--html would overwrite the history");
+    for (int i = 0; json_path && i < count; i++)
+        if (text_file_same(json_path, paths[i]))
+            return command_usage(&history_command, "--json would overwrite the history");
     int status = json_path ? open_json() : EXIT_DONE;
     if (status != EXIT_DONE)
         return status;

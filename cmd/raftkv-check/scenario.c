@@ -280,13 +280,6 @@ static int show_script(const char *path)
     return code != 0 ? command_failed(&scenario_command, &err) : status;
 }
 
-static bool same_file(const char *one, const char *other)
-{
-    struct stat a, b;
-    return stat(one, &a) == 0 && stat(other, &b) == 0 && a.st_dev == b.st_dev &&
-           a.st_ino == b.st_ino;
-}
-
 static int run_shown(int count, const char *const *paths)
 {
     const char *option = play ? "--play" : "--html";
@@ -295,7 +288,7 @@ static int run_shown(int count, const char *const *paths)
     if (rewrite || verbose)
         return command_usage(&scenario_command, "%s and %s exclude each other", option,
                              rewrite ? "--rewrite" : "--verbose");
-    if (page_path && same_file(page_path, paths[0]))
+    if (page_path && text_file_same(page_path, paths[0]))
         return command_usage(&scenario_command, "--html would overwrite the script");
     return show_script(paths[0]);
 }

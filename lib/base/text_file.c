@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "lib/base/check.h"
@@ -226,4 +227,11 @@ int text_file_whole(const char *path, size_t max, struct buf *out, struct err *e
     code = text_file_rest(&f, max, out, err);
     text_file_close(&f);
     return code;
+}
+
+bool text_file_same(const char *one, const char *other)
+{
+    struct stat a, b;
+    return stat(one, &a) == 0 && stat(other, &b) == 0 && a.st_dev == b.st_dev &&
+           a.st_ino == b.st_ino;
 }

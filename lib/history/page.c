@@ -59,6 +59,13 @@ static const char *text_of(struct page *g, const struct history_operation *op)
     return (const char *)g->text.data;
 }
 
+static const char *part_text(struct page *g)
+{
+    buf_clear(&g->text);
+    (void)history_part_text(g->part, &g->text);
+    return (const char *)g->text.data;
+}
+
 static void put_operation(struct page *g, const struct history_operation *op)
 {
     html_between(g->out, "<code>", text_of(g, op), "</code>");
@@ -338,7 +345,8 @@ static void put_violation(struct page *g)
             "one moment within its bar%s, and there are no such moments for these.",
             g->report->method == METHOD_INDEX ? ", in the order of the log" : "");
     if (g->impossible)
-        fputs(" Up to the dashed line the history is linearizable.", g->out);
+        html_between(g->out, " Up to the dashed line the history of ", part_text(g),
+                     " is linearizable. Other keys may have gone wrong earlier.");
     fprintf(g->out,
             "</p>\n<details%s><summary>%s that shows it: %" PRIu32 " operation%s</summary>\n"
             "<table><tr><th>line<th>process<th>operation</tr>\n",
@@ -360,9 +368,7 @@ static void put_violation(struct page *g)
 
 static void put_part(struct page *g)
 {
-    buf_clear(&g->text);
-    (void)history_part_text(g->part, &g->text);
-    html_between(g->out, "<section><h2>What happened to ", (const char *)g->text.data,
+    html_between(g->out, "<section><h2>What happened to ", part_text(g),
                  g->impossible ? " until then</h2>\n" : "</h2>\n");
     fputs("<p class=\"legend\"><span class=\"op fits\">linearizable so far</span>", g->out);
     if (g->proof)
@@ -401,7 +407,9 @@ int history_page(const struct history_part *p, const struct history_report *repo
     html_begin(g.out, &head);
     if (proof)
         put_violation(&g);
-    if (!proof || proof->count < p->count)
+    if (!p || p->count == 0)
+        fputs("<section class=\"lead\">No operation was checked.</section>\n", g.out);
+    else if (!proof || proof->count < p->count)
         put_part(&g);
     html_end(g.out);
     buf_release(&g.text);

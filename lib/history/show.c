@@ -6,11 +6,10 @@
 
 enum { SHOWN_BYTES = 48, SHOWN_ITEMS = 8 };
 
-static int put_bytes(struct buf *out, struct slice s)
+static int put_quoted(struct buf *out, struct slice s)
 {
     int code = buf_append_byte(out, '"');
-    size_t shown = s.len > SHOWN_BYTES ? SHOWN_BYTES : s.len;
-    for (size_t i = 0; i < shown && code == 0; i++) {
+    for (size_t i = 0; i < s.len && code == 0; i++) {
         uint8_t c = s.data[i];
         if (c == '"' || c == '\\')
             code = buf_printf(out, "\\%c", c);
@@ -19,11 +18,21 @@ static int put_bytes(struct buf *out, struct slice s)
         else
             code = buf_append_byte(out, c);
     }
+    return code == 0 ? buf_append_byte(out, '"') : code;
+}
+
+/* Of what is long, both ends: keys, and values that grow by appends, begin alike. */
+static int put_bytes(struct buf *out, struct slice s)
+{
+    const size_t half = SHOWN_BYTES / 2;
+    if (s.len <= SHOWN_BYTES)
+        return put_quoted(out, s);
+    int code = put_quoted(out, slice_of(s.data, half));
     if (code == 0)
-        code = buf_append_byte(out, '"');
-    if (code == 0 && shown < s.len)
-        code = buf_printf(out, "… (%zu bytes)", s.len);
-    return code;
+        code = buf_append_str(out, "…");
+    if (code == 0)
+        code = put_quoted(out, slice_of(s.data + s.len - half, half));
+    return code == 0 ? buf_printf(out, " (%zu bytes)", s.len) : code;
 }
 
 static int put_value(const struct history *h, uint32_t value, struct buf *out)

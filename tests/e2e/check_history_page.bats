@@ -42,3 +42,40 @@ END
     assert_line --partial 'bars 2000, fits 1999'
     assert_line 'complaints: 0'
 }
+
+@test "history page: long values that begin alike can be told apart" {
+    local same
+    same=$(printf 'x%.0s' {1..60})
+    run page_of "1:put:${same}old" "1:put:${same}new" "2:get:${same}old"
+    run grep 'id="why"' page.html
+    assert_output --regexp 'get .*xold.* \(63 bytes\).*put .*xnew'
+}
+
+@test "history page: it does not vouch for other keys, which may have gone wrong earlier" {
+    run page_of 1:put:a 2:get
+    { head -n 2 history.json; sed 's/"k"/"other"/' history.json; tail -n 2 history.json; } >two.json
+    run "$RAFTKV_TEST_BIN/raftkv-check" history --html page.html two.json
+    run grep -o 'Up to the dashed line.*' page.html
+    assert_output --partial 'the history of key &quot;k&quot; is linearizable. Other keys may'
+}
+
+@test "history page: with nothing to draw, the page of an earlier verdict does not stay" {
+    page_of 1:put:a:fail
+    grep -q 'No operation was checked' page.html
+    page_of 1:put:{1..9000}
+    run "$RAFTKV_TEST_BIN/raftkv-check" history --time 1ms --html page.html history.json
+    assert_failure 10
+    grep -q 'id="verdict".*>inconclusive' page.html
+}
+
+@test "history page: neither it nor --json is written over the history" {
+    local option
+    page_of 1:put:a
+    cp history.json kept.json
+    for option in --html --json; do
+        run "$RAFTKV_TEST_BIN/raftkv-check" history $option ./history.json history.json
+        assert_failure 2
+        assert_output --partial "$option would overwrite the history"
+        cmp history.json kept.json
+    done
+}
