@@ -118,14 +118,26 @@ grpc() { # FILE FIELDS: a frame with that message
     } >"$1"
 }
 
+data_bytes() { # of all answers, from what h2load prints
+    sed -n 's/^traffic:.*(\([0-9]*\)) data$/\1/p'
+}
+
+# An error has HTTP status 200 too, but no message. No answer is shorter than the first: the numbers in them only grow.
 grpc_run() { # WORK SYSTEM URL FILE CONNECTIONS
-    h2load_run "$1" "$2" -c"$5" -d "$4" -H 'content-type: application/grpc' -H 'te: trailers' "$3"
+    local call=(-d "$4" -H 'content-type: application/grpc' -H 'te: trailers' "$3") first all count
+    first=$(h2load -n1 "${call[@]}" | data_bytes)
+    h2load_run "$1" "$2" -c"$5" "${call[@]}"
+    all=$(data_bytes <"$dir/summary")
+    count=$(sed -n 's/^requests:.* \([0-9]*\) succeeded.*/\1/p' "$dir/summary")
+    if ((first == 0 || count == 0 || all < count * first)); then
+        echo "bench-peers: $1, $2: calls failed: $count answers have $all bytes, the first had $first" >&2
+        exit 1
+    fi
 }
 
 h2load_run() { # WORK SYSTEM ARGUMENT...
-    local out
-    out=$(h2load -m1 -t1 -D "$seconds" --log-file="$dir/h2load" "${@:3}")
-    grep -q ' 0 failed, 0 errored, 0 timeout' <<<"$out" || { echo "$out" >&2; exit 1; }
+    h2load -m1 -t1 -D "$seconds" --log-file="$dir/h2load" "${@:3}" >"$dir/summary"
+    grep -q ' 0 failed, 0 errored, 0 timeout' "$dir/summary" || { cat "$dir/summary" >&2; exit 1; }
     # Start in us, status, time in us: only what ended within the time.
     # shellcheck disable=SC2046
     result "$1" "$2" $(cut -f3 "$dir/h2load" | sort -n | awk -v seconds="$seconds" '
