@@ -39,6 +39,8 @@ void grpc_stream_leave(struct grpc_stream *s)
 {
     TAILQ_REMOVE(&s->connection->streams, s, link);
     s->connection->answer_bytes -= s->out_counted;
+    s->connection->lasting -= s->lasting;
+    s->server->lasting -= s->lasting;
     s->connection = NULL;
     if (!s->handed || s->answered)
         stream_free(s);
@@ -112,7 +114,7 @@ static ssize_t on_out(nghttp2_session *session, int32_t id, uint8_t *to, size_t 
 /* Headers, then what is in `out`, as far as the client takes it. */
 static void begin(struct grpc_stream *s)
 {
-    nghttp2_nv headers[2 + 2 + TRAILERS_MAX] = {fixed_header(":status", "200"),
+    nghttp2_nv headers[2 + 2 + TRAILERS_MAX] = {fixed_header(":status", s->foreign ? "415" : "200"),
                                                 fixed_header("content-type", "application/grpc")};
     nghttp2_data_provider data = {.source.ptr = s, .read_callback = on_out};
     size_t count = 2;
@@ -177,9 +179,9 @@ static struct grpc_end *end_of(const struct grpc_answer *answer)
     struct grpc_end *end = mem_alloc(sizeof(*end));
     snprintf(end->status, sizeof(end->status), "%d", answer->status);
     shown(answer->message, end->message);
-    end->trailer_count =
-        answer->trailer_count < TRAILERS_MAX ? answer->trailer_count : TRAILERS_MAX;
-    for (size_t i = 0; i < end->trailer_count; i++) {
+    size_t count = answer->trailer_count < TRAILERS_MAX ? answer->trailer_count : TRAILERS_MAX;
+    end->trailer_count = count;
+    for (size_t i = 0; i < count; i++) {
         plain(answer->trailers[i].name, end->trailers[i].name, sizeof(end->trailers[i].name));
         plain(answer->trailers[i].value, end->trailers[i].value, sizeof(end->trailers[i].value));
     }
@@ -199,8 +201,12 @@ static bool has_room_for(const struct grpc_connection *c, const struct buf *body
 
 void grpc_reply(struct grpc_call *call, const struct grpc_answer *answer)
 {
-    static const struct grpc_answer full = {
-        .status = GRPC_UNAVAILABLE, .message = "clients take too slowly what they were sent"};
+    static const struct grpc_trailer overloaded = {"raftkv-error", "overloaded"};
+    static const struct grpc_answer full = {.status = GRPC_UNAVAILABLE,
+                                            .message =
+                                                "clients take too slowly what they were sent",
+                                            .trailers = &overloaded,
+                                            .trailer_count = 1};
     struct grpc_stream *s = (struct grpc_stream *)call;
     ASSERT(s->handed && !s->answered);
     s->answered = true;
@@ -242,13 +248,48 @@ bool grpc_gone(const struct grpc_call *call)
     return !((const struct grpc_stream *)call)->connection;
 }
 
+static void drop_request(struct grpc_stream *s)
+{
+    buf_release(&s->in);
+    s->call.message = slice_of(s->in.data, 0);
+    s->server->body_bytes -= s->in_counted;
+    s->in_counted = 0;
+}
+
+static int refusal_code(enum grpc_status status)
+{
+    switch (status) {
+    case GRPC_UNAVAILABLE: return ERR_OVERLOADED;
+    case GRPC_RESOURCE_EXHAUSTED: return ERR_TOO_LARGE;
+    case GRPC_DEADLINE_EXCEEDED: return ERR_TIMEOUT;
+    default: return ERR_BAD_REQUEST;
+    }
+}
+
 void grpc_refuse(struct grpc_stream *s, enum grpc_status status, const char *why)
 {
     if (s->refused)
         return;
     s->refused = s->handed = true;
-    buf_release(&s->in);
-    s->server->body_bytes -= s->in_counted;
-    s->in_counted = 0;
-    grpc_reply(&s->call, &(struct grpc_answer){.status = status, .message = why});
+    drop_request(s);
+    const struct grpc_trailer trailers[] = {{"raftkv-error", err_name(refusal_code(status))},
+                                            {"raftkv-outcome", "not_applied"}};
+    grpc_reply(&s->call,
+               &(struct grpc_answer){
+                   .status = status, .message = why, .trailers = trailers, .trailer_count = 2});
+}
+
+bool grpc_keep(struct grpc_call *call)
+{
+    struct grpc_stream *s = (struct grpc_stream *)call;
+    struct grpc_connection *c = s->connection;
+    if (!c || s->server->lasting >= (c->lasting > 0 ? LASTING_SHARED : LASTING_MAX)) {
+        grpc_refuse(s, GRPC_UNAVAILABLE, "too many streams are open");
+        return false;
+    }
+    drop_request(s);
+    s->lasting = true;
+    c->lasting++;
+    s->server->lasting++;
+    return true;
 }

@@ -120,6 +120,16 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
     return 0;
 }
 
+/* A client that streams, as for reflection, does not end its request before it hears something. */
+static void headers_ended(struct grpc_stream *s)
+{
+    s->foreign = !s->post || !s->grpc;
+    if (s->foreign)
+        grpc_refuse(s, GRPC_UNIMPLEMENTED, "this port speaks gRPC alone: POST, application/grpc");
+    else if (!s->server->options.has(s->method))
+        grpc_refuse(s, GRPC_UNIMPLEMENTED, "there is no such method");
+}
+
 /* One message, as all calls of this server take. */
 static void request_ended(struct grpc_stream *s)
 {
@@ -127,10 +137,6 @@ static void request_ended(struct grpc_stream *s)
     s->ended = true;
     if (s->refused)
         return;
-    if (!s->post || !s->grpc) {
-        grpc_refuse(s, GRPC_UNIMPLEMENTED, "this port speaks gRPC alone: POST, application/grpc");
-        return;
-    }
     if (s->in.len < PREFIX_BYTES) {
         grpc_refuse(s, GRPC_INVALID_ARGUMENT, "the request has no message");
         return;
@@ -169,11 +175,12 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
 {
     struct grpc_connection *c = user;
     c->spoken = true;
-    if ((frame->hd.type != NGHTTP2_DATA && frame->hd.type != NGHTTP2_HEADERS) ||
-        !(frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
+    if (frame->hd.type != NGHTTP2_DATA && frame->hd.type != NGHTTP2_HEADERS)
         return 0;
     struct grpc_stream *s = stream_of(session, frame->hd.stream_id);
-    if (s)
+    if (s && frame->hd.type == NGHTTP2_HEADERS)
+        headers_ended(s);
+    if (s && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
         request_ended(s);
     return 0;
 }
@@ -185,7 +192,10 @@ static int on_sent(nghttp2_session *session, const nghttp2_frame *frame, void *u
     if (frame->hd.type != NGHTTP2_HEADERS || !(frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
         return 0;
     struct grpc_stream *s = stream_of(session, frame->hd.stream_id);
-    if (s && !s->ended)
+    if (!s)
+        return 0;
+    s->told = true;
+    if (!s->ended)
         nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, s->id, NGHTTP2_NO_ERROR);
     return 0;
 }
@@ -199,7 +209,7 @@ static int on_close(nghttp2_session *session, int32_t id, uint32_t code, void *u
     nghttp2_session_set_stream_user_data(session, id, NULL);
     /* Not the frames count: some clients reset every call after its end, and a client's error makes
      * nghttp2 reset one by itself. */
-    if (code != NGHTTP2_NO_ERROR || !s->answered)
+    if (code != NGHTTP2_NO_ERROR || !s->told)
         count_reset(c);
     grpc_used(c);
     grpc_stream_leave(s);

@@ -3,8 +3,8 @@
  * and writes the frames; what stands in a message is its user's business.
  *
  * Loop thread only. A call is handed over once its request is whole, and ends with grpc_reply; one
- * that streams is sent messages with grpc_send before that. A client that goes or cancels is seen
- * by grpc_gone: replies to it go nowhere.
+ * that streams is kept by grpc_keep and sent messages with grpc_send before that. A client that goes
+ * or cancels is seen by grpc_gone: replies to it go nowhere.
  *
  * Bounded: connections, calls of each, headers, messages, bytes that are on their way both ways,
  * resets and settings in a row, connections that do nothing or take nothing. Over a limit a call
@@ -39,7 +39,7 @@ enum grpc_status {
 
 struct grpc_call {
     const char *method;   /* "/package.Service/Method" */
-    struct slice message; /* the request's; valid until the reply */
+    struct slice message; /* the request's; valid until the reply, or grpc_keep */
     uint64_t received_us; /* CLOCK_BOOTTIME */
     uint64_t timeout_us;  /* as the client says it; 0: it does not */
     void *user;           /* the handler's own */
@@ -59,6 +59,8 @@ struct grpc_answer {
 };
 
 void grpc_reply(struct grpc_call *call, const struct grpc_answer *answer);
+/* For a call that lasts as long as its client likes. false: there are too many, and it is answered. */
+bool grpc_keep(struct grpc_call *call);
 /* One more message of a stream; `body` is taken. false: its client takes them too slowly. */
 bool grpc_send(struct grpc_call *call, struct buf *body);
 bool grpc_gone(const struct grpc_call *call);
@@ -67,7 +69,8 @@ struct grpc_server_options {
     const char *host; /* numeric address */
     uint16_t port;    /* 0: any free one */
     unsigned connections_max;
-    size_t message_max; /* bytes of a request's message */
+    size_t message_max;              /* bytes of a request's message */
+    bool (*has)(const char *method); /* calls of others are not handed over */
     void (*handle)(void *self, struct grpc_call *call);
     void *self;
 };

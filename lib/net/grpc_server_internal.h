@@ -27,7 +27,9 @@ enum {
     KEPT_BYTES = 16 << 10,     /* … and the room that is kept for the next time */
     FRAMES_MAX = 2000,         /* without data, that wait for a full socket */
     IN_BYTES = 64 << 10,
-    CALLS_MAX = 100000, /* at once, of all connections */
+    CALLS_MAX = 100000,              /* at once, of all connections */
+    LASTING_MAX = CALLS_MAX / 2,     /* of them, by grpc_keep … */
+    LASTING_SHARED = CALLS_MAX / 10, /* … and beyond so many, one for each connection */
     /* Calls that a connection may cancel at once, and then a second. */
     RESETS_BURST = 1000,
     RESETS_RATE = 200,
@@ -55,7 +57,7 @@ struct grpc_server {
     nghttp2_option *option;
     struct grpc_connections connections; /* the longest idle first … */
     struct grpc_connections dirty;       /* … and those with something for their sockets */
-    unsigned connection_count, pending;
+    unsigned connection_count, pending, lasting;
     uint64_t body_bytes, answer_bytes;
     bool quiet;   /* GOAWAY was said */
     bool stopped; /* freed with the last call that the handler has */
@@ -79,6 +81,7 @@ struct grpc_connection {
     uint64_t told_us;      /* nothing is left to say: its client closes it, or we do */
     uint64_t used_us;      /* a call began or ended */
     uint64_t resets_us;    /* when all of them are forgotten */
+    unsigned lasting;      /* of its calls */
     bool leaving;          /* GOAWAY was said: what begins now is not done */
     bool spoken;           /* a frame came */
     bool dirty;            /* has something for its socket */
@@ -95,7 +98,9 @@ struct grpc_stream {
     size_t headers;  /* bytes of them */
     uint64_t due_us; /* of the next part of the request, then of the answer being taken */
     size_t due_at;
-    bool post, grpc, handed, answered, refused, begun, ended;
+    bool post, grpc, handed, lasting, answered, refused, begun, ended;
+    bool foreign;       /* it is no gRPC */
+    bool told;          /* its status has gone out */
     struct buf in, out; /* the request as it comes; messages that are to be sent … */
     size_t out_at;      /* … from here on */
     size_t out_counted, in_counted;
@@ -120,7 +125,7 @@ void grpc_frames(nghttp2_session_callbacks *callbacks);
 void grpc_leave(struct grpc_connection *c, uint32_t why);
 
 /* ---- grpc_reply.c ---- */
-/* By the server itself, before anybody has the call. */
+/* By the server itself: nothing was done. */
 void grpc_refuse(struct grpc_stream *s, enum grpc_status status, const char *why);
 /* Of what goes one way, and does not stand still. */
 void grpc_pace(struct grpc_stream *s, size_t at);

@@ -193,19 +193,25 @@ void grpc_header(struct grpc_request *r, const char *name, const char *value)
 
 /* ---- life ---- */
 
+static const char health_check[] = "/grpc.health.v1.Health/Check";
+static const char health_watch[] = "/grpc.health.v1.Health/Watch";
+
+static bool has(const char *method)
+{
+    return grpc_method_find(method) || strcmp(method, health_check) == 0 ||
+           strcmp(method, health_watch) == 0;
+}
+
 static void handle(void *node, struct grpc_call *call)
 {
     struct node *n = node;
     const struct grpc_method *m = grpc_method_find(call->method);
     if (m)
         call_method(n, call, m);
-    else if (strcmp(call->method, "/grpc.health.v1.Health/Check") == 0)
+    else if (strcmp(call->method, health_check) == 0)
         grpc_health_check(n, call);
-    else if (strcmp(call->method, "/grpc.health.v1.Health/Watch") == 0)
-        grpc_health_watch(n, call);
     else
-        grpc_reply(call, &(struct grpc_answer){.status = GRPC_UNIMPLEMENTED,
-                                               .message = "there is no such method"});
+        grpc_health_watch(n, call);
 }
 
 int grpc_start(struct node *n, struct err *err)
@@ -215,6 +221,7 @@ int grpc_start(struct node *n, struct err *err)
                                           .connections_max = (unsigned)n->options.connections_max,
                                           .message_max =
                                               n->options.value_bytes_max + GRPC_PREFIX_BYTES,
+                                          .has = has,
                                           .handle = handle,
                                           .self = n};
     return n->options.grpc_port ? grpc_server_start(n->loop, &options, &n->grpc, err) : 0;

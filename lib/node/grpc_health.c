@@ -80,7 +80,7 @@ void grpc_health_check(struct node *n, struct grpc_call *call)
 void grpc_health_watch(struct node *n, struct grpc_call *call)
 {
     bool known;
-    if (!read_service(call, &known))
+    if (!read_service(call, &known) || !grpc_keep(call))
         return;
     struct health_watch *w = mem_zalloc(sizeof(*w));
     *w = (struct health_watch){.call = call, .known = known};
@@ -90,9 +90,12 @@ void grpc_health_watch(struct node *n, struct grpc_call *call)
 
 static void watch_end(struct node *n, struct health_watch *w)
 {
+    const struct grpc_trailer error = {"raftkv-error", err_name(ERR_SHUTTING_DOWN)};
     TAILQ_REMOVE(&n->health_watches, w, link);
     grpc_reply(w->call, &(struct grpc_answer){.status = GRPC_UNAVAILABLE,
-                                              .message = "this node shuts down"});
+                                              .message = "this node shuts down",
+                                              .trailers = &error,
+                                              .trailer_count = 1});
     mem_free(w);
 }
 

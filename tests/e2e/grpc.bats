@@ -84,6 +84,26 @@ grpc_calls() { # WHAT ADDRESS…
     grpc_calls stalled "${grpc[0]}"
 }
 
+@test "bounds: a read finds no room beside untaken answers, and is told why" {
+    start_speaking node1
+    grpc_calls untaken "${grpc[0]}"
+}
+
+@test "bounds: watches leave places for other clients" {
+    start_speaking node1
+    grpc_calls watchers "${grpc[0]}"
+}
+
+@test "bounds: watches keep no room for requests" {
+    start_speaking node1
+    grpc_calls large_watches "${grpc[0]}"
+}
+
+@test "an unknown method is refused before its request ends" {
+    start_speaking node1
+    grpc_calls reflection "${grpc[0]}"
+}
+
 @test "an idle client makes room for a new one" {
     options=(--max-connections 20)
     start_speaking node1
@@ -114,6 +134,16 @@ grpc_calls() { # WHAT ADDRESS…
     wait "$writes"
 }
 
+@test "a leader killed under writes that are sent again: none is applied twice" {
+    start_speaking node1 node2 node3
+    grpc_calls once "$BATS_TEST_TMPDIR/killed" "${grpc[@]}" 3>&- 4>&- &
+    local writes=$!
+    wait_until "$E2E_WAIT_SECONDS" key_there c/15
+    kill_node "$(leader)"
+    touch "$BATS_TEST_TMPDIR/killed"
+    wait "$writes"
+}
+
 key_there() {
     [ "$(curl -s "$(url_of node1)/kv?prefix=$1&limit=1" | jq '.items | length')" = 1 ]
 }
@@ -123,6 +153,7 @@ key_there() {
     start_speaking node1
     host=http://${grpc[0]}
     run nghttp -nv "$host/"
+    assert_output --partial ':status: 415'
     assert_output --partial 'grpc-status: 12'
     run nghttp -nv -d /dev/null -H 'content-type: application/grpc' "$host/raftkv.v1.RaftKVService/Get"
     assert_output --partial 'grpc-status: 3'

@@ -1,6 +1,8 @@
 # What a client that speaks gRPC sees: grpc_calls.py WHAT ADDRESS... (see grpc.bats). Needs raftkv_pb2 beside it, made by
 # protoc, as users have it.
 import concurrent.futures
+import os
+import queue
 import socket
 import struct
 import sys
@@ -56,10 +58,10 @@ class Frames:
     def send(self, kind, stream, payload, flags=0):
         self.file.write(len(payload).to_bytes(3, "big") + struct.pack(">BBI", kind, flags, stream) + payload)
 
-    def begin(self, method):
+    def begin(self, method, service="/raftkv.v1.RaftKVService/"):
         self.stream += 2
         texts = (":method", "POST"), (":scheme", "http"), (":authority", "node")
-        texts += (":path", "/raftkv.v1.RaftKVService/" + method), ("content-type", "application/grpc")
+        texts += (":path", service + method), ("content-type", "application/grpc")
         block = "".join("\0%c%s%c%s" % (len(name), name, len(value), value) for name, value in texts)
         self.send(HEADERS, self.stream, block.encode(), flags=4)
         return self.stream
@@ -186,10 +188,12 @@ def resets(address):
 
 def cut_short(address):
     """By the client, or by the node for a window that overflows."""
-    for kind, payload in (RESET, bytes(4)), (WINDOW, b"\x7f\xff\xff\xff"):
+    reset, overflow = (RESET, bytes(4)), (WINDOW, b"\x7f\xff\xff\xff")
+    waits, answered = {"method": "Get", "key": b"k", "min_index": 10**9}, {"method": "GetNodeInfo"}
+    for (kind, payload), call in (reset, waits), (overflow, waits), (reset, answered):
         line = Frames(address)
         for _ in range(5000):
-            line.send(kind, line.call("Get", key=b"k", min_index=10**9), payload)
+            line.send(kind, line.call(**call), payload)
         assert line.until(GOAWAY)[4:8] == struct.pack(">I", 11)  # ENHANCE_YOUR_CALM
 
 
@@ -203,8 +207,55 @@ def stalled(address):
         for _ in range(64):
             line.send(DATA, stream, bytes(16384))
         line.settle()
-    fails(grpc.StatusCode.UNAVAILABLE, kv.Put, key=b"k", value=bytes(10000))
+    told = fails(grpc.StatusCode.UNAVAILABLE, kv.Put, key=b"k", value=bytes(10000))
+    assert told == {"raftkv-error": "overloaded", "raftkv-outcome": "not_applied"}, told
     assert not kv.Get(key=b"k").found
+
+
+def untaken(address):
+    """Each connection takes half of the room that is left for answers, and reads none."""
+    kv, lines = Client(address), [Frames(address) for _ in range(10)]
+    kv.Put(key=b"k", value=bytes(1 << 20))
+    for i, line in enumerate(lines):
+        line.until(HEADERS, len([line.call("Get", key=b"k") for _ in range((128 >> i) + 1)]))
+    assert fails(grpc.StatusCode.UNAVAILABLE, kv.Get, key=b"k") == {"raftkv-error": "overloaded"}
+    assert kv.Put(key=b"k").version
+
+
+def watchers(address):
+    """Who has a watch gets no other while there are many; who has none does."""
+    kv, lines = Client(address), [Frames(address) for _ in range(10)]
+    for line in lines:
+        for _ in range(1000):
+            line.send(DATA, line.begin("Watch", "/grpc.health.v1.Health/"), bytes(5), flags=1)
+        line.until(DATA, 1000)
+    watch = kv.channel.unary_stream("/grpc.health.v1.Health/Watch")
+    first = watch(b"")
+    assert next(first) == b"\x08\x01"
+    assert fails(grpc.StatusCode.UNAVAILABLE, next, watch(b""))["raftkv-error"] == "overloaded"
+    for stream in 1, 3:
+        lines[0].send(RESET, stream, bytes(4))
+    lines[0].settle()
+    assert next(watch(b"")) == b"\x08\x01"
+
+
+def large_watches(address):
+    """Their requests together are more than there is room for."""
+    kv, watches = Client(address), []
+    request = pb.GetRequest(key=b"s" * (1 << 20)).SerializeToString()  # field 1 is the service
+    for _ in range(257):
+        watches.append(kv.channel.unary_stream("/grpc.health.v1.Health/Watch")(request))
+        assert next(watches[-1]) == b"\x08\x03"
+    assert kv.Put(key=b"k", value=bytes(1 << 20)).version
+
+
+def reflection(address):
+    """Tools ask for it first, and keep their side of the call open."""
+    kv, requests = Client(address), queue.Queue()
+    requests.put(b"\x3a\x01*")
+    ask = kv.channel.stream_stream("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo")
+    fails(grpc.StatusCode.UNIMPLEMENTED, next, ask(iter(requests.get, None), timeout=20))
+    requests.put(None)
 
 
 def deadlines(address):
@@ -294,6 +345,43 @@ def writes(*addresses):
     assert len(done) > 100, len(done)
     assert set(done) <= there, "acknowledged, and lost"
     assert there <= set(done) | set(unknown), "told as not applied, and there"
+
+
+def once(killed, *addresses):
+    """Writes are sent from node to node until two answers have come; the file `killed` appears when the leader is dead.
+    One that is applied twice gets another version."""
+    clients = [Client(address) for address in addresses]
+    end, failures = time.monotonic() + 120, []
+
+    def answer(at, method, **fields):
+        while time.monotonic() < end:
+            try:
+                return getattr(clients[at % len(clients)], method)(**fields)
+            except grpc.RpcError as error:
+                assert error.code().name in ("UNAVAILABLE", "UNKNOWN", "DEADLINE_EXCEEDED"), error
+                failures.append(error.code())
+                at += 1
+        raise AssertionError("no answer")
+
+    def count(worker):
+        key, version, seq, after = b"c/%d" % worker, 0, 0, 0
+        while after < len(clients):
+            after += os.path.exists(killed)
+            seq += 1
+            # With the condition, a second application is seen even if nobody heard of the first: as ABORTED.
+            write = dict(key=key, value=b"%d" % seq, if_version=version, client="c%d" % worker, seq=seq)
+            version = answer(worker + seq, "Put", **write).version
+            again = answer(worker + seq + 1, "Put", **write)
+            assert (again.version, again.replayed) == (version, True), (version, again)
+        got = answer(worker, "Get", key=key)
+        assert (got.value, got.version) == (b"%d" % seq, version), (seq, version, got)
+
+    early = dict(key=b"early", client="early", seq=1)
+    before = answer(0, "Put", **early).version
+    with concurrent.futures.ThreadPoolExecutor(16) as pool:
+        list(pool.map(count, range(16)))
+    assert answer(0, "Put", **early).version == before == answer(0, "Get", key=b"early").version
+    assert failures
 
 
 globals()[sys.argv[1]](*sys.argv[2:])

@@ -5,6 +5,7 @@
  */
 #include <arpa/inet.h>
 #include <netinet/in.h>
+#include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -34,9 +35,16 @@ static void answer(struct grpc_call *call)
     }
 }
 
+static bool has(const char *method)
+{
+    return !strchr(method, '?');
+}
+
 static void handle(void *self, struct grpc_call *call)
 {
     (void)self;
+    if (call->message.len % 3 == 2 && !grpc_keep(call))
+        return;
     if (holds && held_count < HELD_MAX)
         held[held_count++] = call;
     else
@@ -61,8 +69,11 @@ static void look(void *self)
 
 static void start(void)
 {
-    struct grpc_server_options options = {
-        .host = "127.0.0.1", .connections_max = 10, .message_max = 10000, .handle = handle};
+    struct grpc_server_options options = {.host = "127.0.0.1",
+                                          .connections_max = 10,
+                                          .message_max = 10000,
+                                          .has = has,
+                                          .handle = handle};
     FUZZ_CHECK(loop_new(&loop, NULL) == 0);
     FUZZ_CHECK(grpc_server_start(loop, &options, &server, NULL) == 0);
     FUZZ_CHECK((again = loop_wake_new(loop, ignore, NULL)) != NULL);
