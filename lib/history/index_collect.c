@@ -198,7 +198,9 @@ void index_share_out(struct index_check *c)
     }
     for (uint32_t i = 0; i < c->write_count; i++) {
         struct index_write *w = &c->writes[i];
-        if (part_return(c->part, &c->part->history->operations[w->op]) != HISTORY_NEVER)
+        const struct history_operation *op = operation(c, w->place_in_part);
+        /* What an append made may be the value of a put, but it is none of them. */
+        if (part_return(c->part, op) != HISTORY_NEVER || op->kind == HISTORY_APPEND)
             continue;
         struct index_unknown *first = first_of(c, w->key, w->value);
         if (!same_unknown(c, first, w->key, w->value) || !first->alike)
@@ -266,13 +268,19 @@ static int unknown_order(const void *a, const void *b)
     return (x->call > y->call) - (x->call < y->call);
 }
 
-/* The first that was not placed and may have written the value; NULL. */
+/* The first that was not placed and may have written the whole value; NULL. */
 static struct index_unknown *writer_of(struct index_check *c, const struct observation *o)
 {
     struct index_unknown *first = first_of(c, o->key, o->value);
     for (; same_unknown(c, first, o->key, o->value); first++)
         if (!first->placed && first->kind != HISTORY_APPEND)
             return first;
+    return NULL;
+}
+
+/* The same of appends. */
+static struct index_unknown *appender_of(struct index_check *c, const struct observation *o)
+{
     if (!c->appends_unknown)
         return NULL;
     for (uint32_t i = 0; i < c->unknown_count; i++) {
@@ -294,7 +302,8 @@ static enum history_verdict place_unknown(struct index_check *c, const struct ob
             continue;
         if (before && before->version == seen->version && before->key == seen->key)
             continue; /* another value would be noticed where gets are placed */
-        struct index_unknown *u = writer_of(c, seen);
+        struct index_unknown *u = writer_of(c, seen), *append = appender_of(c, seen);
+        u = u ? u : append;
         if (!u && before && before->version == seen->version)
             continue; /* a batch that was found by another of its keys */
         if (!u)
@@ -302,9 +311,9 @@ static enum history_verdict place_unknown(struct index_check *c, const struct ob
                                "line %" PRIu32 " read version %" PRIu64
                                ", which no operation wrote",
                                seen->line, index_shown(seen->version));
-        bool alike = u->kind != HISTORY_APPEND;
+        bool alike = true;
         bool several = candidates(c, seen->key, seen->value, &alike) > 1;
-        c->guessed = c->guessed || u->kind == HISTORY_APPEND || (several && !alike);
+        c->guessed = c->guessed || append || (several && !alike);
         u->placed = true;
         add_writes(c, u->place_in_part, seen->version);
         mark_placed(c, u->place_in_part);

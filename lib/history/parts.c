@@ -124,11 +124,12 @@ static void tie_operation(struct ties *t, const struct history_operation *op, bo
 
 static void tie_all(struct ties *t)
 {
-    bool scans = false;
+    bool ties = false;
     bool *prefix_seen = mem_calloc(t->h->keys.count, sizeof(*prefix_seen));
-    for (uint32_t i = 0; i < t->h->count && !scans; i++)
-        scans = t->h->operations[i].kind == HISTORY_SCAN;
-    if (scans)
+    for (uint32_t i = 0; i < t->h->count && !ties; i++)
+        ties =
+            t->h->operations[i].kind == HISTORY_SCAN || t->h->operations[i].kind == HISTORY_BATCH;
+    if (ties) /* else each part has one key */
         qsort_r(t->sorted, t->key_count, sizeof(*t->sorted), key_order, &t->h->keys);
     for (uint32_t i = 0; i < t->h->count; i++)
         if (history_matters(&t->h->operations[i]))

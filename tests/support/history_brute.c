@@ -28,7 +28,10 @@ static bool scan_holds(const struct brute *b, const struct history_operation *op
         for (uint32_t i = 0; i < op->item_count; i++)
             if (b->h->items[op->items + i].key == key)
                 seen = b->h->items[op->items + i].value;
-        if (seen != s->value[key])
+        struct slice name = intern_get(&b->h->keys, key), prefix = intern_get(&b->h->keys, op->key);
+        bool covered =
+            name.len >= prefix.len && slice_compare(slice_of(name.data, prefix.len), prefix) == 0;
+        if (seen != (covered ? s->value[key] : 0))
             return false;
     }
     return true;

@@ -171,6 +171,11 @@ static const struct row rows[] = {
     {"1get:k 1ok=a%3 2cas:k>-=a 2info 3delete:k 3ok@6+", UNFIT, UNFIT, BAD, ""},
     {"1get:k 2cas:k>a=a 3cas:k>b=a 1ok=b 1cas:k>a=b 1ok@2 4put:k=b", UNFIT, UNFIT, BAD, ""},
     {"3delete:k 3ok@4+", BAD, UNFIT, BAD, "deleted something"},
+    /* an append and a put, both of unknown outcome, may make the same value */
+    {"1put:k=a 1ok@1 2append:k=b 1get:k 1ok=ab@2 3put:k=ab", UNFIT, UNFIT, LIN, "is not clear"},
+    {"2put:k=ab 1get:k 1ok=z@1 3put:k=z 1get:k 1ok=ab@2 1put:k=a 1ok@3 4append:k=b 1get:k 1ok=ab@4 "
+     "5put:k=x 1cas:k>x=y 1ok@6",
+     UNFIT, UNFIT, BAD, "what nobody had written"},
 };
 
 static void methods_know_their_rules(void)
