@@ -21,9 +21,9 @@ enum {
 
 /* lib/store */
 enum {
-    LIMIT_COMPACT_ROWS_MIN = 64,  /* log rows that a write deletes beside its own work: twice … */
-    LIMIT_COMPACT_ROWS_MAX = 512, /* … what it writes, within these bounds */
-    LIMIT_COMPACT_BYTES = 16 << 20, /* … and so many bytes, about */
+    LIMIT_COMPACT_ROWS_MIN = 64,  /* log rows that a write deletes beside its own work, at least */
+    LIMIT_COMPACT_ROWS_MAX = 512, /* log rows that an idle disk deletes at once */
+    LIMIT_COMPACT_BYTES = 16 << 20, /* deleted between two tries of a write without room */
     LIMIT_LOG_CACHE_KIB = 4096,     /* page cache of raft.db */
     LIMIT_LOG_MARK_BYTES = 4 << 20, /* how exactly a start knows where the log's bytes are */
     LIMIT_WRITER_CACHE_KIB = 16384, /* … of the writing connection of kv.db */

@@ -175,9 +175,6 @@ static int end(struct log_store *s, const struct change *c, int code, struct err
     return 0;
 }
 
-/* Writes wait for a slice, and each of its pages may have to come from a busy disk. */
-enum { SLICE_BYTES = 512 << 10 };
-
 /* Deleting a large value reads all of it, so a slice is bounded by bytes too. Where rows are small
  * in the mean, that is not worth looking at each. */
 static int slice_end(struct log_store *s, raft_index first, uint64_t bytes_max, raft_index *until,
@@ -220,9 +217,7 @@ static int slice_delete(struct log_store *s, struct change *c, uint64_t rows, ui
     raft_index until = c->garbage;
     if (c->garbage - first >= rows)
         until = first + rows - 1;
-    uint64_t bytes = SLICE_BYTES + 2 * written;
-    code =
-        slice_end(s, first, bytes < LIMIT_COMPACT_BYTES ? bytes : LIMIT_COMPACT_BYTES, &until, err);
+    code = slice_end(s, first, LOG_SLICE_BYTES + 2 * written, &until, err);
     sq_bind_u64(s->cut, 1, until);
     if (code == 0)
         code = sq_done(s->cut, err);
@@ -265,6 +260,14 @@ static int hard_state_store(struct log_store *s, const struct change *c, struct 
     return code;
 }
 
+/* How many rows a write deletes. There is no upper bound: a disk that is never idle deletes only so, and has to keep up, also where large entries follow small ones. */
+static uint64_t rows_beside(uint64_t entries, uint64_t bytes)
+{
+    enum { SMALL_ROW_BYTES = 256 };
+    uint64_t rows = bytes / SMALL_ROW_BYTES > 2 * entries ? bytes / SMALL_ROW_BYTES : 2 * entries;
+    return rows > LIMIT_COMPACT_ROWS_MIN ? rows : LIMIT_COMPACT_ROWS_MIN;
+}
+
 int log_store_write(struct log_store *s, const struct log_write *writes, size_t count,
                     struct err *err)
 {
@@ -300,13 +303,8 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
     }
     if (code == 0)
         code = hard_state_store(s, &c, err);
-    uint64_t rows = 2 * entries;
-    if (rows < LIMIT_COMPACT_ROWS_MIN)
-        rows = LIMIT_COMPACT_ROWS_MIN;
-    if (rows > LIMIT_COMPACT_ROWS_MAX)
-        rows = LIMIT_COMPACT_ROWS_MAX;
     if (code == 0)
-        code = slice_delete(s, &c, rows, bytes, err);
+        code = slice_delete(s, &c, rows_beside(entries, bytes), bytes, err);
     return end(s, &c, code, err);
 }
 

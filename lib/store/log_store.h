@@ -126,6 +126,9 @@ struct log_write {
 int log_store_write(struct log_store *s, const struct log_write *writes, size_t count,
                     struct err *err);
 
+/* Writes wait for a slice, and each of its pages may have to come from a busy disk. */
+enum { LOG_SLICE_BYTES = 512 << 10 };
+
 /* The log up to `index` is no longer needed: the new base (durable at once, with the membership at
  * `index`); the rows go in slices. Reading below the base is ERR_NOT_FOUND from now on. */
 int log_store_compact(struct log_store *s, raft_index index, raft_term term,

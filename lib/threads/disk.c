@@ -80,9 +80,11 @@ static void make_room(struct disk *d)
 {
     struct err err = {0};
     int code = cut(d, &err);
-    if (code == 0 && log_store_compacting(d->store))
+    unsigned slices = LIMIT_COMPACT_BYTES / LOG_SLICE_BYTES;
+    while (code == 0 && slices-- > 0 && log_store_compacting(d->store) &&
+           !atomic_load(&d->stopping))
         code = log_store_compact_slice(d->store, &err);
-    else if (code == 0 && log_store_has_room(d->store))
+    if (code == 0 && log_store_has_room(d->store))
         code = log_store_give_room(d->store, &err);
     if (code != 0 && code != ERR_DISK_FULL)
         d->fatal(d->argument, &err);

@@ -481,7 +481,7 @@ static void test_cutting_beside_writes(void)
 {
     static const struct {
         unsigned written, cut;
-    } cases[] = {{1, 64}, {100, 200}, {600, 512}};
+    } cases[] = {{1, 64}, {100, 200}, {400, 800}};
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;

@@ -11,6 +11,7 @@
 #include "lib/base/mem.h"
 #include "lib/store/store_internal.h"
 #include "lib/store/test_vfs.h"
+#include "lib/threads/disk.h"
 #include "tests/support/cases.h"
 #include "tests/unit/store.h"
 
@@ -24,11 +25,14 @@ struct fixture {
 };
 
 static unsigned hole_us, holes;
+static struct log_store *watched;
+static struct log_store_figures at_first_hole;
 
 /* Before libc's: a disk that takes its time for each hole. */
 int fallocate(int fd, int mode, off_t offset, off_t len)
 {
-    holes++;
+    if (holes++ == 0 && watched)
+        log_store_figures(watched, &at_first_hole);
     usleep(hole_us);
     return (int)syscall(SYS_fallocate, fd, mode, offset, len);
 }
@@ -154,6 +158,48 @@ static void slow_holes(void)
     data_dir_close(f.dir);
 }
 
+static void write_together(struct fixture *f, unsigned count, size_t bytes)
+{
+    struct entry **entries = mem_alloc(count * sizeof(struct entry *));
+    struct log_write w = {.hard_state = true, .term = 1, .entries = entries, .entry_count = count};
+    bool done;
+
+    for (unsigned i = 0; i < count; i++)
+        entries[i] = store_entry(++f->last, 1, bytes);
+    REQUIRE(log_store_write(f->store, &w, 1, NULL) == 0);
+    REQUIRE(log_store_checkpoint(f->store, &done, NULL) == 0);
+    for (unsigned i = 0; i < count; i++)
+        entry_unref(entries[i]);
+    mem_free(entries);
+}
+
+/* A disk that is never idle deletes only beside writes, and the slower it is, the larger they are. */
+static void deletes_keep_up(void)
+{
+    static const struct {
+        const char *name;
+        unsigned old_count, old_bytes, count, bytes;
+    } loads[] = {
+        {"many", 3000, 100, 2000, 100},
+        {"large", 20, LARGE, 20, LARGE},
+        {"large-after-small", 3000, 100, 1, LARGE},
+    };
+
+    for (size_t i = 0; i < sizeof(loads) / sizeof(loads[0]); i++) {
+        struct fixture f = {0};
+
+        REQUIRE(data_dir_open(store_fresh_path(loads[i].name), &f.dir, NULL) == 0);
+        open_store(&f);
+        write_together(&f, loads[i].old_count, loads[i].old_bytes);
+        cut(&f, f.last);
+        write_together(&f, loads[i].count, loads[i].bytes);
+        if (log_store_compacting(f.store))
+            case_fail("%s: the log grows", loads[i].name);
+        close_store(&f);
+        data_dir_close(f.dir);
+    }
+}
+
 #ifdef RAFTKV_TEST_VFS
 /* To delete a large value reads it page by page, and what is old is in no cache. */
 static void deletes_in_proportion(void)
@@ -170,6 +216,47 @@ static void deletes_in_proportion(void)
     CHECK(test_vfs_calls("read") - reads < 500);
     write_entries(&f, 5, 2 * LARGE); /* large writes still delete more than they add */
     CHECK(!log_store_compacting(f.store));
+    close_store(&f);
+    data_dir_close(f.dir);
+}
+
+static void written(struct work *w)
+{
+    loop_stop(((struct disk_cluster *)w)->owner);
+}
+
+/* A write that finds no room waits for holes. */
+static void full_disk_hurries(void)
+{
+    struct fixture f = {0};
+    struct loop *loop;
+    struct done_queue *queue;
+    struct disk *disk;
+
+    REQUIRE(data_dir_open(store_fresh_path("hurry"), &f.dir, NULL) == 0);
+    open_store(&f);
+    write_entries(&f, 51, LARGE);
+    cut(&f, f.last);
+    REQUIRE(loop_new(&loop, NULL) == 0);
+    REQUIRE(done_queue_new(loop, &queue, NULL) == 0);
+    for (int i = 0; i < 30; i++)
+        REQUIRE(log_store_compact_slice(f.store, NULL) == 0);
+    struct disk_cluster write = {.work = {.kind = DISK_CLUSTER, .done = written},
+                                 .owner = loop,
+                                 .entry = store_entry(f.last + 1, 1, 100)};
+    holes = 0;
+    watched = f.store;
+    REQUIRE(test_vfs_rules("raft.db write full count=1", NULL) == 0);
+    REQUIRE(disk_start(f.store, queue, NULL, NULL, NULL, &disk, NULL) == 0);
+    worker_post(disk_worker(disk), &write.work);
+    worker_flush(disk_worker(disk));
+    loop_run(loop);
+    disk_stop(disk);
+    watched = NULL;
+    CHECK_EQ(at_first_hole.last, f.last); /* before the second try */
+    entry_unref(write.entry);
+    done_queue_free(queue);
+    loop_free(loop);
     close_store(&f);
     data_dir_close(f.dir);
 }
@@ -210,8 +297,10 @@ static void starts_without_room(void)
 static const struct test_case cases[] = {
     {"what is cut is given back", gives_back},
     {"on a slow disk, a hole at a time", slow_holes},
+    {"deleting keeps up with any write", deletes_keep_up},
 #ifdef RAFTKV_TEST_VFS
     {"a small write deletes little", deletes_in_proportion},
+    {"a full disk gets its room back quickly", full_disk_hurries},
     {"a start that has no room", starts_without_room},
 #endif
 };
