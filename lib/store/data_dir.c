@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "lib/base/check.h"
@@ -141,8 +142,6 @@ static uint64_t quota_left(int fd, int type, unsigned id)
 {
     enum { BLOCK_BYTES = 1024 };
     struct dqblk q;
-    if (prctl(PR_GET_SECCOMP) != 0)
-        return UINT64_MAX; /* there may be one, but a filter may kill who asks: systemd's do */
     if (syscall(SYS_quotactl_fd, fd, QCMD((unsigned)Q_GETQUOTA, type), id, &q) != 0 ||
         q.dqb_bhardlimit == 0)
         return UINT64_MAX; /* there is none */
@@ -157,8 +156,29 @@ static uint64_t quotas_left(int fd)
     return user < group ? user : group;
 }
 
+/* A filter of system calls may kill who asks, so a child goes first. It names no file, and so waits for no disk. */
+static bool survives_asking(void)
+{
+    int status = -1;
+    if (prctl(PR_GET_SECCOMP) == 0)
+        return true;
+    pid_t child = fork();
+    if (child == 0) {
+        prctl(PR_SET_DUMPABLE, 0UL);
+        (void)quotas_left(-1);
+        _exit(0);
+    }
+    while (child > 0 && waitpid(child, &status, 0) < 0 && errno == EINTR) {
+    }
+    return status == 0;
+}
+
 void data_dir_ask_quota(struct data_dir *d)
 {
+    if (d->quota_call == QUOTA_UNTRIED)
+        d->quota_call = survives_asking() ? QUOTA_SAFE : QUOTA_DEADLY;
+    if (d->quota_call == QUOTA_DEADLY)
+        return;
     /* To close any other kind of descriptor takes SQLite's locks away. */
     int log_fd = openat(d->fd, "raft.db", O_PATH | O_CLOEXEC);
     atomic_store(&d->quota_left, quotas_left(d->fd));

@@ -20,6 +20,7 @@ struct data_dir {
     /* Goes up when kv.db has something new for its reader: a flush, a complete checkpoint. */
     atomic_uint_fast64_t kv_epoch;
     atomic_uint_fast64_t quota_left, log_quota_left; /* bytes, when that was last asked */
+    enum { QUOTA_UNTRIED, QUOTA_SAFE, QUOTA_DEADLY } quota_call; /* settled at the start */
 };
 
 /* The path of a name in it; mem_free. An absolute path stays as it is, here and in all that take a

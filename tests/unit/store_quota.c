@@ -98,19 +98,21 @@ static void raised(void)
     data_dir_close(dir);
 }
 
-/* As systemd sets one for services that name the calls they may make: who asks for a quota dies. */
-static void under_a_filter(void)
+/* As systemd sets one for services that name the calls they may make. */
+static void under_a_filter(unsigned deadly_call, bool sees_quota)
 {
     struct sock_filter calls[] = {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
-        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_quotactl_fd, 0, 1),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, deadly_call, 0, 1),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_KILL_PROCESS),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
     };
     struct sock_fprog program = {.len = sizeof(calls) / sizeof(calls[0]), .filter = calls};
     struct data_dir *dir;
     int status = 0;
-    answers = PASSED_ON;
+    answers = sees_quota ? USRQUOTA : PASSED_ON;
+    quota_limit = 4 * MIB;
+    quota_used = 3 * MIB;
     REQUIRE(data_dir_open(store_fresh_path("filter"), &dir, NULL) == 0);
     pid_t child = fork();
     if (child == 0) {
@@ -118,15 +120,22 @@ static void under_a_filter(void)
                         prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program) == 0;
         if (filtered)
             data_dir_ask_quota(dir);
-        _exit(!filtered);
+        uint64_t bytes = 0;
+        _exit(!filtered || data_dir_free_bytes(dir, &bytes, NULL) || (bytes == MIB) != sees_quota);
     }
     REQUIRE(waitpid(child, &status, 0) == child);
     CHECK(WIFEXITED(status) && WEXITSTATUS(status) == 0);
     data_dir_close(dir);
 }
 
+static void filters(void)
+{
+    under_a_filter(SYS_quotactl_fd, false);
+    under_a_filter(SYS_quotactl, true);
+}
+
 static const struct test_case cases[] = {
-    {"a filter of system calls", under_a_filter},
+    {"a filter of system calls", filters},
     {"what a quota leaves", bounds},
     {"one that is raised is noticed without a write", raised},
 };
