@@ -235,6 +235,7 @@ test-all:
 		same 'tests/sim/same.sh 20 $(BUILD)/bin/raftkv-check $(BUILD)/clang/bin/raftkv-check' \
 		e2e '$(MAKE) --no-print-directory e2e' \
 		kills 'RAFTKV_POINTS=10000 RAFTKV_BIN=$(abspath $(BUILD))/bin bats -f every.step tests/e2e/backup.bats' \
+		memory 'RAFTKV_BIN=$(BUILD)/bin tests/measure/catch_up.sh' \
 		run 'tests/run/faults.sh $(BUILD)/bin/raftkv-check 8s 1' \
 		museum '$(MAKE) --no-print-directory museum' \
 		debian13 'tests/compat/debian13.sh $(BUILD)' \

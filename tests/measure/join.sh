@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # A member joins a cluster that has gigabytes and goes on taking writes: how long until it votes, and
-# the longest time in which nobody's write was acknowledged. The load goes on for 10 s behind that.
+# the longest time in which nobody's write was acknowledged. Also the longest wait for /livez, changes of
+# leader, and each node's snapshots and peak memory. Load and probes go on through the clean-up: for
+# AFTER seconds (10) once it votes.
 # Usage: tests/measure/join.sh [NODES [DIRECTORY]]; SIZE: bytes of the state (3000000000); RATE: writes of
 # 1,000 bytes a second (3000); RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh. All members share the
 # disk of DIRECTORY, which needs room for NODES + 3 times SIZE: /dev/shm, if there is so much memory,
@@ -18,17 +20,44 @@ load=$bin/../tests/tools/load
 
 now_ms() { echo $((${EPOCHREALTIME/./} / 1000)); }
 
+# Fifty times a second on one connection, so a pause may be 20 ms longer than the wait that it causes.
+probe() { # I
+    curl -s --rate 50/s -w '%{stderr}%{http_code} %{time_total}\n' \
+        "http://127.0.0.1:$((base + $1))/livez#[1-1000000]" >/dev/null 2>"$dir/livez$1" &
+    pids[joiner + $1]=$!
+}
+
+longest_wait() { # I; before its first answer a node may not have listened yet
+    awk 'NF < 2 { next }
+        $1 == 200 { answers++ }
+        answers { failed += $1 != 200; if ($2 > most) most = $2 }
+        END { if (answers) printf "%.0f ms (%d answers, %d failed)", most * 1000, answers, failed; else printf "unknown" }' "$dir/livez$1"
+}
+
+leaderships() { # NODES
+    local i sum=0
+    for ((i = 1; i <= $1; i++)); do
+        sum=$((sum + $(metric_of $i raft_leaderships_total)))
+    done
+    echo $sum
+}
+
+joiner=$((count + 1))
+require_port $joiner
 start_nodes "$count"
-"$bin/raftkv-bench" --endpoints "$url" --target leader -w put --key-order sequential --value-size 60000 \
-    --keys $((size / 60000)) -n $((size / 60000)) -c 16 --timeout 30s >"$dir/fill"
+fill_bytes "$size"
 await_leader $((base + 1))
 "$load" write -c 64 -r "$rate" -v 1000 "$dir/writes" "$url" >"$dir/load" &
 writer=$!
+pids[0]=$!
 sleep 2
+leader=$((${url##*:} - base)) led=$(leaderships "$count")
+probe $leader
 began=$(now_ms)
-"$bin/raftkv-node" --node-id joiner --port $((base + count + 1)) --data-dir "$dir/joiner" --join "$url" \
+"$bin/raftkv-node" --node-id joiner --port $((base + joiner)) --data-dir "$dir/joiner" --join "$url" \
     2>"$dir/joiner.log" &
-pids+=($!)
+pids[joiner]=$!
+probe $joiner
 until curl -sf --max-time 1 "$url/status" | jq -e '.members[] | select(.name == "joiner" and .role == "voter")' >"$dir/answer"; do
     [ $(($(now_ms) - began)) -lt 600000 ] || {
         echo "join: no vote after 10 minutes" >&2
@@ -37,9 +66,10 @@ until curl -sf --max-time 1 "$url/status" | jq -e '.members[] | select(.name == 
     sleep 0.1
 done
 joined=$(now_ms)
-sleep 10
+sleep "${AFTER:-10}"
 kill -TERM "$writer"
 wait "$writer"
+unset 'pids[0]'
 awk -v nodes="$count" -v seconds=$(((joined - began) / 1000)) -v ran=$((($(now_ms) - began) / 1000 + 2)) '
     { for (i = 1; i <= NF; i++) { split($i, pair, "="); got[pair[1]] = pair[2] } }
     END {
@@ -47,3 +77,11 @@ awk -v nodes="$count" -v seconds=$(((joined - began) / 1000)) -v ran=$((($(now_m
             nodes, seconds, got["acknowledged"] / ran, got["gap_ms"]
         if (got["unknown"] + got["failed"] > 0) printf "%d unknown, %d failed\n", got["unknown"], got["failed"]
     }' "$dir/load"
+echo "longest wait for /livez: leader n$leader $(longest_wait $leader), joiner $(longest_wait $joiner)"
+echo "changes of leader: $(($(leaderships $joiner) - led))"
+for ((i = 1; i <= joiner; i++)); do
+    [ $i = $joiner ] && name=joiner || name=n$i
+    echo "$name: peak memory $(peak_mib $i) MiB;" \
+        "snapshots: $(metric_of $i snapshots_sent_total) sent, $(metric_of $i snapshots_installed_total) installed"
+done
+echo "snapshots begun: $(cat "$dir"/*.log | grep -c 'snapshot to be sent')"

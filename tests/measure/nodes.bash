@@ -68,16 +68,38 @@ start_node() { # I
     pids[$1]=$!
 }
 
+# Whoever listens there would be taken for our node, and get the load.
+require_port() { # I
+    if grep -qsE ":$(printf %04X $((base + $1))) 0+:0000 0A" /proc/net/tcp /proc/net/tcp6; then
+        echo "port $((base + $1)) is in use: set RAFTKV_PORT" >&2
+        exit 1
+    fi
+}
+
 start_nodes() { # NODES
     local i
     nodes=$1 list=
     for ((i = 1; i <= nodes; i++)); do
+        require_port $i
         list+=${list:+,}n$i=http://127.0.0.1:$((base + i))
     done
     for ((i = 1; i <= nodes; i++)); do
         start_node $i
     done
     await_leader $((base + 1))
+}
+
+fill_bytes() { # BYTES: of large values, through the leader
+    "$bin/raftkv-bench" --endpoints "$url" --target leader -w put --key-order sequential --value-size 60000 \
+        --keys $(($1 / 60000)) -n $(($1 / 60000)) -c 16 --timeout 30s >"$dir/fill"
+}
+
+peak_mib() { # I: the most memory that its process has had
+    awk '$1 == "VmHWM:" { print int($2 / 1024) }' "/proc/${pids[$1]}/status"
+}
+
+metric_of() { # I NAME
+    curl -sf --max-time 30 "http://127.0.0.1:$((base + $1))/metrics" | grep -oP "^raftkv_$2 \K.*"
 }
 
 stop_nodes() {
