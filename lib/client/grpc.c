@@ -209,13 +209,13 @@ static void tell_error(const struct call *call, struct wire_reply *reply, struct
 {
     const struct wire_grpc *g = &reply->grpc;
     bool repeated = g->status == STATUS_UNAVAILABLE;
+    bool refused = (repeated && g->error[0]) || strcmp(g->outcome, "not_applied") == 0;
     struct api_error e = {
         .code = error_code(g), .has_version = g->has_version, .version = g->version};
     e.retryable = repeated || e.code == ERR_TIMEOUT || e.code == ERR_DISK_FULL;
     snprintf(e.message, sizeof(e.message), "%s", g->message);
     if (call->kind != CALL_READ)
-        e.outcome = repeated || strcmp(g->outcome, "not_applied") == 0 ? OUTCOME_NOT_APPLIED
-                                                                       : OUTCOME_UNKNOWN;
+        e.outcome = refused ? OUTCOME_NOT_APPLIED : OUTCOME_UNKNOWN;
     reply->exchange.status = err_http_status(e.code);
     buf_clear(json);
     ASSERT(api_error_encode(&e, json) == 0);

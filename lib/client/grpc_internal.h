@@ -2,8 +2,9 @@
  * Calls by gRPC: what is asked for as a message of raftkv.proto, and what came as HTTP would have
  * told it, so that the rest of the client knows no difference.
  *
- * A status is believed as client libraries do, which know no trailers of ours: after UNAVAILABLE
- * they send a write again, so it must not have been applied.
+ * A node's status is believed as client libraries do: after UNAVAILABLE they send a write again, so
+ * it must not have been applied, whatever stands beside it. Without the trailer raftkv-error it is a
+ * proxy's, which may have lost the node after passing the write on.
  */
 #ifndef RAFTKV_CLIENT_GRPC_INTERNAL_H
 #define RAFTKV_CLIENT_GRPC_INTERNAL_H

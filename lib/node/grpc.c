@@ -106,10 +106,12 @@ static int answer(const struct grpc_request *r, const struct http_reply *reply, 
         return r->method->absent(reply, out);
     int code = reply->status < 300 ? r->method->answer(reply, out, &err)
                                    : api_error_decode(body_of(reply), e, &err);
-    if (code != 0)
+    if (code != 0) {
         *e = (struct api_error){.code = ERR_INTERNAL};
-    if (code != 0)
         snprintf(e->message, sizeof(e->message), "HTTP status %d: %.400s", reply->status, err.text);
+    }
+    if (r->method->http != HTTP_GET && e->outcome == OUTCOME_NONE)
+        e->outcome = OUTCOME_UNKNOWN; /* nobody has said that it was not applied */
     return e->code;
 }
 

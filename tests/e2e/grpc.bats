@@ -7,16 +7,24 @@ setup() {
     protoc --python_out="$BATS_TEST_TMPDIR" -I "$REPO/lib/node" raftkv.proto
 }
 
-start_speaking() { # NAME…: a cluster of them with $options; sets grpc, the addresses
+start_speaking() { # NAME…: a cluster of them with $options, and $between between them; sets grpc, the addresses
     local name port list=
+    local -A url
     grpc=()
     for name; do
         prepare_node "$name"
-        list=$list,$name=$(url_of "$name")
+        port=$(port_of "$name")
+        if [ -n "${between:-}" ]; then
+            free_port port
+            python3 -B "$REPO/tests/e2e/between.py" "$between" "$port" "$(port_of "$name")" 3>&- 4>&- &
+            echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
+        fi
+        url[$name]=http://127.0.0.1:$port
+        list=$list,$name=${url[$name]}
     done
     for name; do
         free_port port
-        start_node "$name" --grpc-port "$port" --cluster "${list#,}" "${options[@]}"
+        start_node "$name" --grpc-port "$port" --advertise "${url[$name]}" --cluster "${list#,}" "${options[@]}"
         grpc+=("127.0.0.1:$port")
     done
     wait_ready "$@"
@@ -60,6 +68,11 @@ grpc_calls() { # WHAT ADDRESS…
 @test "a write that is sent to every member is applied once" {
     start_speaking node1 node2 node3
     grpc_calls repeated "${grpc[@]}"
+}
+
+@test "a forwarded write whose reply cannot be read has an unknown outcome" {
+    between='replace:(garbled|precondition_failed)":x' start_speaking node1 node2
+    grpc_calls garbled "${grpc[@]}"
 }
 
 @test "bounds: a turn copies 16 MiB from the read cache, however many reads are due" {

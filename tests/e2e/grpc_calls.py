@@ -276,6 +276,15 @@ def repeated(*addresses):
         assert later == [first] * len(later), (first, later)
 
 
+def garbled(*addresses):
+    """The leader's replies about this key are no JSON when they reach the follower."""
+    kv = next(kv for kv in map(Client, addresses) if kv.GetNodeInfo().state != "leader")
+    for write, fields, there in (kv.Put, {}, True), (kv.Put, {"if_absent": True}, True), (kv.Delete, {}, False):
+        told = fails(grpc.StatusCode.UNKNOWN, write, key=b"garbled", **fields)
+        assert told == {"raftkv-error": "internal", "raftkv-outcome": "unknown"}, told
+        assert kv.Get(key=b"garbled").found == there
+
+
 def crowd(address, places):
     """The longest idle client goes for a new one, and is told so."""
     host, port = address.split(":")

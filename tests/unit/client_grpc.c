@@ -92,7 +92,7 @@ static void is_told_errors(void)
         int code;
     } rows[] = {
         {14, "no_leader", "not_applied", VERDICT_RETRY, ERR_NO_LEADER},
-        {14, "", "", VERDICT_RETRY, ERR_NO_LEADER},
+        {14, "", "", VERDICT_LOST, ERR_NO_LEADER}, /* a proxy that has lost its node */
         /* Libraries repeat it, whatever we say beside it. */
         {14, "shutting_down", "unknown", VERDICT_RETRY, ERR_SHUTTING_DOWN},
         {4, "timeout", "unknown", VERDICT_LOST, ERR_TIMEOUT},
