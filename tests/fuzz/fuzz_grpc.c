@@ -12,6 +12,7 @@
 #include "lib/net/grpc_server.h"
 #include "lib/net/loop.h"
 #include "tests/fuzz/fuzz.h"
+#include "tests/fuzz/grpc_call.h"
 
 enum { HELD_MAX = 1000 };
 
@@ -20,7 +21,7 @@ static struct loop_wake *again;
 static struct grpc_server *server;
 static struct grpc_call *held[HELD_MAX];
 static size_t held_count;
-static bool holds, came;
+static bool holds, came, handled;
 
 static void answer(struct grpc_call *call)
 {
@@ -43,8 +44,14 @@ static bool has(const char *method)
 static void handle(void *self, struct grpc_call *call)
 {
     (void)self;
-    if (call->message.len % 3 == 2 && !grpc_keep(call))
-        return;
+    handled = true;
+    if (call->message.len % 3 == 2) {
+        struct buf empty;
+        if (!grpc_keep(call))
+            return;
+        buf_init(&empty, 0);
+        FUZZ_CHECK(grpc_send(call, &empty));
+    }
     if (holds && held_count < HELD_MAX)
         held[held_count++] = call;
     else
@@ -71,7 +78,7 @@ static void start(void)
 {
     struct grpc_server_options options = {.host = "127.0.0.1",
                                           .connections_max = 10,
-                                          .message_max = 10000,
+                                          .message_max = 32,
                                           .has = has,
                                           .handle = handle};
     FUZZ_CHECK(loop_new(&loop, NULL) == 0);
@@ -85,11 +92,9 @@ static void say(int fd, const void *bytes, size_t len)
     FUZZ_CHECK(send(fd, bytes, len, MSG_NOSIGNAL) == (ssize_t)len);
 }
 
-int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+static void visit(const uint8_t *data, size_t size)
 {
     static const char beginning[] = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0";
-    if (!loop)
-        start();
     uint8_t choice = fuzz_choose(&data, &size);
     struct sockaddr_in to = {.sin_family = AF_INET,
                              .sin_port = htons(grpc_server_port(server)),
@@ -107,5 +112,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         answer(held[--held_count]);
     FUZZ_CHECK(grpc_server_pending(server) == 0 && grpc_server_connections(server) == 0);
     close(fd);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    if (!loop) {
+        static const uint8_t seed[] = "\1" GRPC_CALL("\6", "\1", "x");
+        start();
+        visit(seed, sizeof(seed) - 1);
+        FUZZ_CHECK(handled); /* else nothing behind nghttp2 is tested */
+    }
+    visit(data, size);
     return 0;
 }

@@ -11,6 +11,7 @@
 #include "lib/json/peer.h"
 #include "lib/kv/command.h"
 #include "lib/kv/entry.h"
+#include "tests/fuzz/grpc_call.h"
 
 static const char *directory;
 static const char *target;
@@ -269,11 +270,11 @@ static void file_seeds(void)
 
 static void grpc_seeds(void)
 {
-    static const char call[] = "\0\0\x1e\1\4\0\0\0\1\x83\x86\4\7/S/Call\x0f\x10\x10"
-                               "application/grpc\0\0\7\0\1\0\0\0\1\0\0\0\0\2hi";
+    static const char once[] = GRPC_CALL("\6", "\1", "x"), kept[] = GRPC_CALL("\7", "\2", "hi");
     begin("fuzz_grpc");
-    seed('\1', call, sizeof(call) - 1);
-    seed('\3', call, sizeof(call) - 1);
+    seed('\1', once, sizeof(once) - 1);
+    seed('\1', kept, sizeof(kept) - 1);
+    seed('\3', kept, sizeof(kept) - 1);
     begin("fuzz_protobuf");
     seed('\x08', "\x96\1\x10\0\x18\1\x22\2\0\xff\x2a\1x", 13);
 }

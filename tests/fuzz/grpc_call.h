@@ -1,0 +1,12 @@
+/* The frames of one call. nghttp2 is not instrumented, so the fuzzer does not find its way to a
+ * valid call by itself. */
+#ifndef RAFTKV_TESTS_FUZZ_GRPC_CALL_H
+#define RAFTKV_TESTS_FUZZ_GRPC_CALL_H
+
+#define GRPC_HEADERS_FRAME                                                                         \
+    "\0\0\x32\1\4\0\0\0\1\x83\x86\1\1n\4\7/S/Call\0\14grpc-timeout\0029S\x0f\x10\20application/"   \
+    "grpc"
+#define GRPC_CALL(frame_len, message_len, message)                                                 \
+    GRPC_HEADERS_FRAME "\0\0" frame_len "\0\1\0\0\0\1\0\0\0\0" message_len message
+
+#endif
