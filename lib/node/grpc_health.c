@@ -77,17 +77,6 @@ void grpc_health_check(struct node *n, struct grpc_call *call)
     grpc_reply(call, &(struct grpc_answer){.status = GRPC_OK, .body = &body});
 }
 
-void grpc_health_watch(struct node *n, struct grpc_call *call)
-{
-    bool known;
-    if (!read_service(call, &known) || !grpc_keep(call))
-        return;
-    struct health_watch *w = mem_zalloc(sizeof(*w));
-    *w = (struct health_watch){.call = call, .known = known};
-    TAILQ_INSERT_TAIL(&n->health_watches, w, link);
-    watch_tell(w, health_now(n));
-}
-
 static void watch_end(struct node *n, struct health_watch *w)
 {
     const struct grpc_trailer error = {"raftkv-error", err_name(ERR_SHUTTING_DOWN)};
@@ -97,6 +86,20 @@ static void watch_end(struct node *n, struct health_watch *w)
                                               .trailers = &error,
                                               .trailer_count = 1});
     mem_free(w);
+}
+
+void grpc_health_watch(struct node *n, struct grpc_call *call)
+{
+    bool known;
+    if (!read_service(call, &known) || !grpc_keep(call))
+        return;
+    struct health_watch *w = mem_zalloc(sizeof(*w));
+    *w = (struct health_watch){.call = call, .known = known};
+    TAILQ_INSERT_TAIL(&n->health_watches, w, link);
+    if (n->phase == NODE_STOPPING) /* the stop would wait for it */
+        watch_end(n, w);
+    else
+        watch_tell(w, health_now(n));
 }
 
 void grpc_look(struct node *n)

@@ -132,6 +132,12 @@ grpc_calls() { # WHAT ADDRESS…
     grep -qx StatusCode.UNAVAILABLE "$BATS_TEST_TMPDIR/told"
 }
 
+@test "a late watch does not hold up a stop" {
+    start_speaking node1
+    grpc_calls late_watch "${grpc[0]}" "$(pid_of node1)"
+    wait_exit node1
+}
+
 @test "a leader killed and stopped under calls: nothing acknowledged is lost, nothing refused is done" {
     start_speaking node1 node2 node3
     grpc_calls writes "${grpc[@]}" 3>&- 4>&- &

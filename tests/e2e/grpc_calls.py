@@ -3,6 +3,7 @@
 import concurrent.futures
 import os
 import queue
+import signal
 import socket
 import struct
 import sys
@@ -314,6 +315,18 @@ def health(address):
         print([status for status in told])
     except grpc.RpcError as error:
         print(error.code())
+
+
+def late_watch(address, pid):
+    """Its request ends when the node has begun to stop."""
+    line = Frames(address)
+    stream = line.begin("Watch", "/grpc.health.v1.Health/")
+    line.settle()
+    os.kill(int(pid), signal.SIGTERM)
+    line.until(GOAWAY)
+    line.send(DATA, stream, bytes(5), flags=1)
+    line.until(HEADERS)
+    assert line.file.read() == b"", "the watch is kept"
 
 
 def writes(*addresses):
