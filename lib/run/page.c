@@ -181,6 +181,11 @@ void run_print_page(FILE *out, const struct run_options *o, const struct run_rep
                                         .style = chart_style()});
     if (r->why[0])
         html_between(out, "<section class=\"lead\">", r->why, "</section>\n");
+    if (r->not_linearizable)
+        fputs(
+            "<section>To see the operations that show it, run this in the directory of this page: "
+            "<code>raftkv-check history --html history.html history.jsonl</code></section>\n",
+            out);
     if (r->measured_us > 0) {
         put_figures(out, r);
         put_course(out, r);

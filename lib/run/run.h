@@ -63,7 +63,7 @@ struct run_event {
 struct run_report {
     enum run_verdict verdict;
     char why[RUN_WHY_BYTES]; /* if not RUN_HOLDS */
-    bool interrupted;
+    bool interrupted, not_linearizable;
     char dir[RUN_TEXT_BYTES]; /* history, logs, data; "": deleted */
     struct stats stats;
     uint64_t measured_us; /* of load and faults; what comes after is for healing and checks */

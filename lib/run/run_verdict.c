@@ -79,7 +79,8 @@ static void judge(struct run *r, struct history *h)
     history_parts_init(&parts, h);
     history_judge(&parts, &limits, &found);
     describe(report, h, &parts, &found);
-    if (found.verdict == VERDICT_VIOLATED)
+    report->not_linearizable = found.verdict == VERDICT_VIOLATED;
+    if (report->not_linearizable)
         run_judge(report, RUN_VIOLATED, "the history is not linearizable: %s", found.why);
     else if (found.verdict != VERDICT_LINEARIZABLE)
         run_judge(report, RUN_INCONCLUSIVE,

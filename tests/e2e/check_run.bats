@@ -121,6 +121,7 @@ nothing_left() {
     # The words that follow depend on which read is met first.
     assert_line --regexp '^result +VIOLATED: the history is not linearizable: '
     assert_line "The same schedule of faults again: --seed $seed"
+    grep -q 'history --html history.html history.jsonl' "stale-$seed/report.html"
     run check history "stale-$seed/history.jsonl"
     assert_failure 9
     jq -e '.result == "violated" and (.why | contains("linearizable"))' "stale-$seed/report.json"
@@ -174,6 +175,7 @@ END
     run check run --endpoints "$(endpoints)" --time 2s --seed 3 --report report
     assert_failure 9
     assert_line --regexp '^result +VIOLATED: the replicas differ: .* of two clusters'
+    run ! grep -q 'history --html' report/report.html
     run check history report/history.jsonl
     assert_success
 }
