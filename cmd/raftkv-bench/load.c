@@ -12,6 +12,7 @@
 #include "cmd/raftkv-bench/command.h"
 #include "lib/base/limits.h"
 #include "lib/base/prng.h"
+#include "lib/base/text_file.h"
 #include "lib/bench/report.h"
 #include "lib/bench/text.h"
 
@@ -444,6 +445,19 @@ static int check_file(const char *option, const char *path)
     return 0;
 }
 
+/* After check_file, so that the reports exist. */
+static int check_files_differ(void)
+{
+    const char *const names[] = {"key-file", "history", "csv", "hdr", "html"};
+    const char *const paths[] = {keys_file, history_path, csv_path, hdr_path, html_path};
+    for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++)
+        for (size_t k = 0; k < i; k++)
+            if (paths[i] && paths[k] && text_file_same(paths[i], paths[k]))
+                return command_usage(&load_command, "--%s would overwrite the file of --%s",
+                                     names[i], names[k]);
+    return 0;
+}
+
 static int parse_output(void)
 {
     struct err err;
@@ -454,7 +468,7 @@ static int parse_output(void)
         status = check_file("hdr", hdr_path);
     if (status == 0)
         status = check_file("html", html_path);
-    return status;
+    return status == 0 ? check_files_differ() : status;
 }
 
 static int parse(struct bench_options *o)

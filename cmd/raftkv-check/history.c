@@ -502,15 +502,33 @@ static int close_json(void)
     return command_failed(&history_command, &err);
 }
 
+/* One of `paths`, or a file that begins with operations: in `--json *.json` the first is such. */
+static bool is_history(const char *path, int count, const char *const *paths)
+{
+    struct history h;
+    enum history_format format;
+    struct err ignored;
+    for (int i = 0; i < count; i++)
+        if (text_file_same(path, paths[i]))
+            return true;
+    if (!text_file_filled(path))
+        return false;
+    deadline_us = 0; /* its first piece is enough */
+    history_init(&h);
+    (void)read_history(path, &h, &format, &ignored);
+    bool any = h.event_count > 0;
+    history_release(&h);
+    return any;
+}
+
 static int run_history(int count, const char *const *paths)
 {
     if (page_path && count > 1)
         return command_usage(&history_command, "--html shows one FILE, not %d", count);
-    if (page_path && text_file_same(page_path, paths[0]))
-        return command_usage(&history_command, "--html would overwrite the history");
-    for (int i = 0; json_path && i < count; i++)
-        if (text_file_same(json_path, paths[i]))
-            return command_usage(&history_command, "--json would overwrite the history");
+    if (page_path && is_history(page_path, count, paths))
+        return command_usage(&history_command, "--html would overwrite the history %s", page_path);
+    if (json_path && strcmp(json_path, "-") != 0 && is_history(json_path, count, paths))
+        return command_usage(&history_command, "--json would overwrite the history %s", json_path);
     int status = json_path ? open_json() : EXIT_DONE;
     if (status != EXIT_DONE)
         return status;

@@ -280,6 +280,17 @@ static int show_script(const char *path)
     return code != 0 ? command_failed(&scenario_command, &err) : status;
 }
 
+/* In `--html *.txt` the first script stands where the page should. */
+static bool holds_no_page(const char *path)
+{
+    FILE *file = text_file_filled(path) ? fopen(path, "re") : NULL;
+    if (!file)
+        return false;
+    int first = fgetc(file);
+    fclose(file);
+    return first != '<';
+}
+
 static int run_shown(int count, const char *const *paths)
 {
     const char *option = play ? "--play" : "--html";
@@ -290,6 +301,9 @@ static int run_shown(int count, const char *const *paths)
                              rewrite ? "--rewrite" : "--verbose");
     if (page_path && text_file_same(page_path, paths[0]))
         return command_usage(&scenario_command, "--html would overwrite the script");
+    if (page_path && holds_no_page(page_path))
+        return command_usage(&scenario_command, "--html would overwrite %s, which is not a page",
+                             page_path);
     return show_script(paths[0]);
 }
 

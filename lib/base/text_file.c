@@ -229,9 +229,15 @@ int text_file_whole(const char *path, size_t max, struct buf *out, struct err *e
     return code;
 }
 
+bool text_file_filled(const char *path)
+{
+    struct stat st;
+    return strcmp(path, "-") != 0 && stat(path, &st) == 0 && S_ISREG(st.st_mode) && st.st_size > 0;
+}
+
 bool text_file_same(const char *one, const char *other)
 {
     struct stat a, b;
     return stat(one, &a) == 0 && stat(other, &b) == 0 && a.st_dev == b.st_dev &&
-           a.st_ino == b.st_ino;
+           a.st_ino == b.st_ino && S_ISREG(a.st_mode);
 }

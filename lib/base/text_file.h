@@ -44,7 +44,10 @@ int text_file_rest(struct text_file *f, size_t max, struct buf *out, struct err 
 /* Opens, reads and closes a file as a whole. */
 int text_file_whole(const char *path, size_t max, struct buf *out, struct err *err);
 
-/* Whether both paths lead to one file that exists. */
+/* Whether it is a regular file, and not empty. "-" is none. */
+bool text_file_filled(const char *path);
+
+/* Whether both paths lead to one regular file that exists. */
 bool text_file_same(const char *one, const char *other);
 
 #endif

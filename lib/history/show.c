@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "lib/base/hash.h"
 #include "lib/history/proof.h"
 
 enum { SHOWN_BYTES = 48, SHOWN_ITEMS = 8 };
@@ -21,7 +22,7 @@ static int put_quoted(struct buf *out, struct slice s)
     return code == 0 ? buf_append_byte(out, '"') : code;
 }
 
-/* Of what is long, both ends: keys, and values that grow by appends, begin alike. */
+/* Of what is long, both ends, and a checksum for those that differ only in between. */
 static int put_bytes(struct buf *out, struct slice s)
 {
     const size_t half = SHOWN_BYTES / 2;
@@ -32,7 +33,9 @@ static int put_bytes(struct buf *out, struct slice s)
         code = buf_append_str(out, "…");
     if (code == 0)
         code = put_quoted(out, slice_of(s.data + s.len - half, half));
-    return code == 0 ? buf_printf(out, " (%zu bytes)", s.len) : code;
+    return code == 0
+               ? buf_printf(out, " (%zu bytes, crc %08" PRIx32 ")", s.len, crc32c(0, s.data, s.len))
+               : code;
 }
 
 static int put_value(const struct history *h, uint32_t value, struct buf *out)

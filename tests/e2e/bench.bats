@@ -249,6 +249,8 @@ connected() { # N: to n1, besides us
 --slo put.p99|--slo: 'put.p99': want METRIC<VALUE
 --preload 5 --keys 3|--preload: more than --keys, 3
 --key-file nonexistent|nonexistent: No such file
+--key-file k --csv ./k|--csv would overwrite the file of --key-file
+--history both --html both|--html would overwrite the file of --history
 --key-file x --keys 3|--key-file says what --keys would
 -t 9 -c 3|--threads: more than --clients
 -c 0|-c: '0' is not a whole number from 1

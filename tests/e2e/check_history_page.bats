@@ -48,7 +48,9 @@ END
     same=$(printf 'x%.0s' {1..60})
     run page_of "1:put:${same}old" "1:put:${same}new" "2:get:${same}old"
     run grep 'id="why"' page.html
-    assert_output --regexp 'get .*xold.* \(63 bytes\).*put .*xnew'
+    assert_output --regexp 'get .*xold.* \(63 bytes, crc [0-9a-f]{8}\).*put .*xnew'
+    run page_of "1:put:${same}old$same" "1:put:${same}new$same" "2:get:${same}old$same"
+    [ "$(grep 'id="why"' page.html | grep -o 'crc [0-9a-f]*' | sort -u | wc -l)" -eq 2 ]
 }
 
 @test "history page: it does not vouch for other keys, which may have gone wrong earlier" {
@@ -76,6 +78,10 @@ END
         run "$RAFTKV_TEST_BIN/raftkv-check" history $option ./history.json history.json
         assert_failure 2
         assert_output --partial "$option would overwrite the history"
+        run "$RAFTKV_TEST_BIN/raftkv-check" history $option history.json kept.json # its FILE was forgotten
+        assert_failure 2
         cmp history.json kept.json
+        "$RAFTKV_TEST_BIN/raftkv-check" history $option result history.json
+        "$RAFTKV_TEST_BIN/raftkv-check" history $option result history.json # a result may be replaced
     done
 }

@@ -284,7 +284,7 @@ own_script() {
 
 @test "--play and --html: what cannot be shown is refused, and no file is harmed" {
     local args want
-    echo kept >page.html
+    echo '<p>kept' >page.html
     printf '%s\n' 'cluster a' 'state' 'fly a' >wrong.txt
     while IFS='|' read -r args want; do
         # shellcheck disable=SC2086
@@ -294,10 +294,11 @@ own_script() {
 --play figure-7.txt changed.txt|--play shows one FILE, not 2
 --html page.html --rewrite changed.txt|--html and --rewrite exclude each other
 --html ./changed.txt changed.txt|would overwrite the script
+--html wrong.txt changed.txt|would overwrite wrong.txt, which is not a page
 --play --html no/page.html changed.txt|cannot write no/page.html
 --play --html page.html wrong.txt|wrong.txt:3: no command is called 'fly'
 END
-    [ "$(cat page.html)" = kept ]
+    [ "$(cat page.html)" = '<p>kept' ]
     run scenario --html /dev/full changed.txt
     assert_failure 70
 }
