@@ -62,6 +62,9 @@ static inline bool part_has(const struct history_part *p, const struct history_o
 enum history_verdict check_index(const struct history_part *p, char *why);
 enum history_verdict check_zones(const struct history_part *p, char *why);
 
+/* Whether these operations, by their places in the part, are a linearization of it in this order. */
+bool check_order(const struct history_part *p, const uint32_t *order, uint32_t count);
+
 /* A search that can be interrupted: each call goes on for `steps` more. */
 struct search;
 struct search *search_new(const struct history_part *p); /* `p` must outlive it */

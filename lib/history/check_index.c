@@ -482,6 +482,35 @@ static enum history_verdict sweep(struct index_check *c)
     return v;
 }
 
+/* ---- the order that was found ---- */
+
+/* At one place the writes come first, then what read them in the order of the calls. */
+static int place_order(const void *a, const void *b, void *argument)
+{
+    const struct index_check *c = argument;
+    uint32_t x = *(const uint32_t *)a, y = *(const uint32_t *)b;
+    if (c->places[x] != c->places[y])
+        return c->places[x] < c->places[y] ? -1 : 1;
+    if (c->versions[x] != c->versions[y])
+        return c->versions[x] > c->versions[y] ? -1 : 1;
+    return (x > y) - (x < y);
+}
+
+/* Nothing passes on the strength of what was inferred. */
+static enum history_verdict confirm(struct index_check *c)
+{
+    const struct history_part *p = c->part;
+    uint32_t *order = mem_alloc((p->count + UINT64_C(1)) * sizeof(*order)), count = 0;
+    for (uint32_t i = 0; i < p->count; i++)
+        if (c->places[i] || part_return(p, &p->history->operations[p->ops[i]]) != HISTORY_NEVER)
+            order[count++] = i;
+    qsort_r(order, count, sizeof(*order), place_order, c);
+    bool holds = check_order(p, order, count);
+    mem_free(order);
+    return holds ? VERDICT_LINEARIZABLE
+                 : verdict_why(c->why, VERDICT_UNFIT, "the order of the indexes is not confirmed");
+}
+
 enum history_verdict check_index(const struct history_part *p, char *why)
 {
     struct index_check c = {.part = p, .why = why};
@@ -492,6 +521,8 @@ enum history_verdict check_index(const struct history_part *p, char *why)
         c.places = mem_calloc(p->count + UINT64_C(1), sizeof(*c.places));
         v = sweep(&c);
     }
+    if (v == VERDICT_LINEARIZABLE)
+        v = confirm(&c);
     if (v == VERDICT_VIOLATED && c.guessed)
         v = verdict_why(why, VERDICT_UNFIT,
                         "which of several operations of unknown outcome was read is not clear");

@@ -15,7 +15,7 @@
 #include "tests/support/history_brute.h"
 #include "tests/unit/tap.h"
 
-enum { KEYS = 3, VALUES = 5, SEARCH_STEPS = 10000000, SHOWN = 3 };
+enum { KEYS = 3, VALUES = 5, SEARCH_STEPS = 10000000, SHOWN = 3, PERMUTED_MAX = 4 };
 
 /* The id of each is its place + 1. */
 static const char *const keys[KEYS] = {"kk", "k", "j"};
@@ -26,6 +26,7 @@ struct store {
     struct prng prng;
     uint32_t kinds, key_count, value_count, unknown;
     bool indexes, gets_bear_index;
+    bool terse;    /* some replies leave out a version that they need not bear */
     uint32_t liar; /* the process that gets a wrong reply, if there is such a one */
     uint64_t index, ns;
     struct history_item state[KEYS + 1];
@@ -70,7 +71,7 @@ static struct history_item told(struct store *s, const struct history_event *e, 
     struct history_item item = {key, s->state[key].value, s->state[key].version};
     if (e->process == s->liar)
         item.value = draw(s, s->value_count + 1);
-    item.version = item.value ? item.version : 0;
+    item.version = item.value && !(s->terse && draw(s, 2)) ? item.version : 0;
     return item;
 }
 
@@ -112,7 +113,7 @@ static void serve(struct store *s, struct history_event *e)
     case HISTORY_DELETE:
         if (draw(s, 4) != 0)
             e->existed = seen.value ? HISTORY_EXISTED : HISTORY_WAS_ABSENT;
-        if (s->indexes || e->existed != HISTORY_WAS_ABSENT) /* else it counts as a read */
+        if ((s->indexes && !s->terse) || e->existed != HISTORY_WAS_ABSENT) /* else it is a read */
             set(s, e, e->key, 0);
         break;
     case HISTORY_BATCH:
@@ -143,6 +144,7 @@ static void make(struct store *s, uint64_t seed)
     s->unknown = draw(s, 4);
     s->index = s->indexes = draw(s, 2);
     s->gets_bear_index = draw(s, 2);
+    s->terse = draw(s, 3) == 0;
     s->h.fail_is_differs = !s->indexes;
     uint32_t count = 3 + draw(s, BRUTE_MAX - 2), called = 0, open = 0;
     s->liar = draw(s, count * 2);
@@ -197,7 +199,7 @@ static const char *flaw_of(const struct store *s, const struct history_part *p,
 {
     char why[HISTORY_WHY_BYTES];
     switch (history_judge_part(p, method, SEARCH_STEPS, UINT64_MAX, why)) {
-    case VERDICT_UNFIT: return NULL;
+    case VERDICT_UNFIT: return strstr(why, "not confirmed") ? "a wrong order was found" : NULL;
     case VERDICT_OPEN: return "undecided";
     case VERDICT_LINEARIZABLE: return allowed ? NULL : "a violation passes";
     case VERDICT_VIOLATED: break;
@@ -205,6 +207,17 @@ static const char *flaw_of(const struct store *s, const struct history_part *p,
     if (s->liar >= s->h.count || (allowed && method != METHOD_INDEX))
         return "a right history is blamed";
     return flaw_of_proof(s, *p, method);
+}
+
+/* Whether check_order takes any sequence that begins so, even one that has an operation twice. */
+static bool some_order_holds(const struct history_part *p, uint32_t *order, uint32_t count)
+{
+    bool holds = check_order(p, order, count);
+    for (uint32_t i = 0; i < p->count && count < p->count && !holds; i++) {
+        order[count] = i;
+        holds = some_order_holds(p, order, count + 1);
+    }
+    return holds;
 }
 
 static void show(const struct store *s, const struct history_part *p, const char *flaw,
@@ -224,7 +237,7 @@ static void show(const struct store *s, const struct history_part *p, const char
 
 int main(void)
 {
-    uint64_t count = 20000, flaws = 0, violated = 0, unsorted = 0;
+    uint64_t count = 20000, flaws = 0, violated = 0, unsorted = 0, misjudged = 0;
     const char *asked = getenv("RAFTKV_HISTORIES");
     must(!asked || opt_parse_uint(asked, &count) == 0);
     for (uint64_t seed = 0; seed < count; seed++) {
@@ -237,6 +250,8 @@ int main(void)
                 unsorted += strcmp(keys[p->keys[k - 1] - 1], keys[p->keys[k] - 1]) >= 0;
             bool allowed = by_brute_force(p, false);
             violated += !allowed;
+            uint32_t order[PERMUTED_MAX] = {0};
+            misjudged += p->count <= PERMUTED_MAX && some_order_holds(p, order, 0) != allowed;
             for (int m = 0; m < METHOD_COUNT && p->count > 0; m++) {
                 const char *flaw = flaw_of(&s, p, (enum history_method)m, allowed);
                 if (flaw && flaws++ < SHOWN)
@@ -247,6 +262,7 @@ int main(void)
         history_release(&s.h);
     }
     is_u64(flaws, 0, "brute force agrees with verdicts and proofs");
+    is_u64(misjudged, 0, "an order is confirmed exactly where brute force finds one");
     is_u64(unsorted, 0, "the keys of a part are in order");
     ok(violated > count / 50 && violated < count / 2, "some are linearizable and some are not");
     return done();
