@@ -131,7 +131,7 @@ enum history_verdict history_judge_part(const struct history_part *p, enum histo
                                         uint64_t steps, uint64_t bytes_max, char *why)
 {
     if (method == METHOD_INDEX)
-        return check_index(p, why);
+        return check_index(p, &(struct history_limits){0}, why);
     if (method == METHOD_ZONES)
         return check_zones(p, why);
     struct search *s = search_new(p);
@@ -161,15 +161,21 @@ static void found(struct judge *j, enum history_verdict verdict, uint32_t part,
     j->report->method = method;
 }
 
-/* Whether index or zones settled the part. */
+/* Whether index or zones settled the part, or reached a limit. */
 static bool settled(struct judge *j, uint32_t i)
 {
     const struct history_limits *limits = j->limits;
+    const struct history_part *p = &j->parts->parts[i];
     for (uint32_t m = METHOD_INDEX; m < METHOD_SEARCH; m++) {
         if (limits->forced && limits->method != m)
             continue;
-        enum history_verdict v =
-            history_judge_part(&j->parts->parts[i], (enum history_method)m, 0, 0, j->report->why);
+        enum history_verdict v = m == METHOD_INDEX ? check_index(p, limits, j->report->why)
+                                                   : check_zones(p, j->report->why);
+        if (v == VERDICT_OPEN) {
+            j->report->open++;
+            j->report->out_of_memory = limits_memory_left(limits, p->history, 0) == 0;
+            return true;
+        }
         if (v == VERDICT_UNFIT && !limits->forced)
             continue;
         if (v != VERDICT_LINEARIZABLE)
@@ -194,7 +200,7 @@ static bool fast_methods(struct judge *j)
         }
         if (i % 64 == 0 && limits_stop(j->limits)) {
             j->report->verdict = VERDICT_OPEN;
-            j->report->open = j->parts->count - i - 1 + j->search_count;
+            j->report->open += j->parts->count - i - 1 + j->search_count;
             return false;
         }
     }

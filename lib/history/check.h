@@ -59,7 +59,9 @@ static inline bool part_has(const struct history_part *p, const struct history_o
 }
 
 /* Each fills `why` (HISTORY_WHY_BYTES) for VERDICT_VIOLATED and VERDICT_UNFIT. */
-enum history_verdict check_index(const struct history_part *p, char *why);
+struct history_limits;
+enum history_verdict check_index(const struct history_part *p, const struct history_limits *limits,
+                                 char *why);
 enum history_verdict check_zones(const struct history_part *p, char *why);
 
 /* Whether these operations, by their places in the part, are a linearization of it in this order. */

@@ -251,8 +251,12 @@ static void want_all_shown(struct index_check *c)
             shown[count++] = p->ops[i];
     }
     qsort_r(shown, count, sizeof(*shown), index_order, p->history->operations);
-    for (uint32_t i = 0; i < count; i++)
-        want_shown(c, &p->history->operations[shown[i]], touched);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct history_operation *op = &p->history->operations[shown[i]];
+        if (op->kind == HISTORY_SCAN && limits_stop(c->limits))
+            break;
+        want_shown(c, op, touched);
+    }
     mem_free(touched);
     mem_free(shown);
 }
@@ -290,6 +294,8 @@ static enum history_verdict replay(struct index_check *c)
             return contradiction(c, w->key, 0, op,
                                  "deleted nothing, but its key was there at its index");
         if (op->kind == HISTORY_APPEND) {
+            if (limits_memory_left(c->limits, c->part->history, 0) == 0)
+                return VERDICT_OPEN;
             w->value = history_concat(c->part->history, before, op->value);
             w->appended = c->appends = true;
         }
@@ -315,6 +321,8 @@ static enum history_verdict replay_all(struct index_check *c)
             want_reads(c);
         if (v == VERDICT_LINEARIZABLE && c->unknown_count > 0 && !found_more(c))
             want_all_shown(c);
+        if (v == VERDICT_LINEARIZABLE && c->unknown_count > 0 && limits_stop(c->limits))
+            return VERDICT_OPEN;
     } while (v == VERDICT_LINEARIZABLE && found_more(c));
     return v;
 }
@@ -446,7 +454,7 @@ static enum history_verdict place(struct index_check *c, uint32_t i, uint64_t lo
         c->places[i] = index_place(op->index);
         if (c->places[i] < low)
             return too_late(c, op, c->places[i], low);
-        return check_scan(c, op);
+        return limits_stop(c->limits) ? VERDICT_OPEN : check_scan(c, op);
     }
     uint64_t version = c->versions[i];
     if (version == 0 && part_existed(c->part, op) == HISTORY_WAS_ABSENT) {
@@ -511,9 +519,10 @@ static enum history_verdict confirm(struct index_check *c)
                  : verdict_why(c->why, VERDICT_UNFIT, "the order of the indexes is not confirmed");
 }
 
-enum history_verdict check_index(const struct history_part *p, char *why)
+enum history_verdict check_index(const struct history_part *p, const struct history_limits *limits,
+                                 char *why)
 {
-    struct index_check c = {.part = p, .why = why};
+    struct index_check c = {.part = p, .limits = limits, .why = why};
     enum history_verdict v = index_collect(&c);
     if (v == VERDICT_LINEARIZABLE)
         v = replay_all(&c);

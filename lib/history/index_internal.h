@@ -36,6 +36,7 @@ struct index_unknown {
 
 struct index_check {
     const struct history_part *part;
+    const struct history_limits *limits;
     struct index_write *writes; /* by key, then version */
     uint32_t write_count, write_room;
     uint32_t sorted_count;         /* the writes that have been sorted */

@@ -50,7 +50,7 @@ static bool at_limit(const struct minimiser *m)
 static enum history_verdict trial(struct minimiser *m, const struct history_part *p)
 {
     char why[HISTORY_WHY_BYTES];
-    enum history_verdict v = check_index(p, why);
+    enum history_verdict v = check_index(p, m->limits, why);
     m->by_values = m->by_values || (m->method == METHOD_INDEX && v == VERDICT_UNFIT);
     if (v == VERDICT_UNFIT || (v == VERDICT_VIOLATED && m->method != METHOD_INDEX))
         v = check_zones(p, why);

@@ -254,6 +254,28 @@ static void limits_leave_it_open(void)
     tear_down();
 }
 
+static void limits_end_the_index_method(void)
+{
+    const struct history_limits time = {.stop = at_once}, memory = {.memory_bytes = 1};
+    const struct {
+        const char *words;
+        const struct history_limits *limits;
+        enum history_verdict verdict;
+    } limited[] = {
+        {"1put:k=a 1ok@1 2delete:k 1get:k 1ok=-%2", &time, VERDICT_OPEN},
+        {"1put:k=a 1ok@1 1scan:k 1ok[k=a]%1", &time, VERDICT_OPEN},
+        {"1append:k=a 1ok@1", &memory, VERDICT_OPEN},
+        {"1append:k=a 1ok@1 1get:j 1ok=a@2", &memory, VERDICT_VIOLATED},
+    };
+    for (size_t i = 0; i < sizeof(limited) / sizeof(limited[0]); i++) {
+        set_up(limited[i].words);
+        CHECK_EQ(judge(limited[i].limits), limited[i].verdict);
+        CHECK_EQ(report.out_of_memory, limited[i].limits == &memory);
+        CHECK_EQ(report.open, 1);
+        tear_down();
+    }
+}
+
 static void search_goes_on_where_it_was(void)
 {
     set_up("1cas:k>-=a 2cas:k>a=b 3cas:k>b=c 4cas:k>c=d 1ok 2ok 3ok 4ok 1get:k 1ok=d");
@@ -434,6 +456,7 @@ static const struct test_case cases[] = {
     {"the fastest method that can tell is chosen for each key", chooses_the_fastest},
     {"scans tie keys together", scans_tie_keys},
     {"limits leave it open", limits_leave_it_open},
+    {"limits end the index method too", limits_end_the_index_method},
     {"a search goes on where it was", search_goes_on_where_it_was},
     {"rounds are fair", rounds_are_fair},
     {"no moment is named on a guess", names_no_moment_on_a_guess},

@@ -286,7 +286,8 @@ static bool is_violated(const struct history_part *p, enum history_method method
 {
     char why[HISTORY_WHY_BYTES];
     return !by_brute_force(p, false) ||
-           (method == METHOD_INDEX && check_index(p, why) == VERDICT_VIOLATED);
+           (method == METHOD_INDEX &&
+            check_index(p, &(struct history_limits){0}, why) == VERDICT_VIOLATED);
 }
 
 /* NULL: it has none. `changed` is the one reply that is wrong. */
