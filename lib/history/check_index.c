@@ -66,7 +66,7 @@ static const struct index_write *write_at(const struct index_check *c, uint32_t 
 static uint64_t next_version(const struct index_check *c, uint32_t key, uint64_t version)
 {
     uint32_t behind = index_write_behind(c, key, version);
-    if (behind < c->write_count && c->writes[behind].key == key)
+    if (behind < c->sorted_count && c->writes[behind].key == key)
         return c->writes[behind].version;
     return UINT64_MAX;
 }
@@ -208,32 +208,34 @@ static int index_order(const void *a, const void *b, void *argument)
 }
 
 /* A key that is shown otherwise than the log has it was written by an operation of unknown outcome:
- * what is absent bears no version that would have told. Once for each key, since what is found
- * explains what is shown later. */
+ * what is absent bears no version that would have told. What is found explains what is shown later,
+ * so the key waits for the next round; after a plain delete, only until its next write. */
 static void want_value(struct index_check *c, uint32_t k, uint32_t seen, uint64_t index,
-                       bool *touched)
+                       uint64_t *waits_until)
 {
     uint32_t key = c->part->keys[k];
     const struct index_write *w = write_at(c, key, index_place(index));
-    if (touched[k] || (w ? w->value : 0) == seen)
+    if (index_place(index) < waits_until[k] || (w ? w->value : 0) == seen)
         return;
-    touched[k] = true;
-    index_infer(c, key, seen, index_place(index) - 1);
+    bool plain = index_infer(c, key, seen, index_place(index) - 1) && seen == 0 && !c->appends &&
+                 !c->part->several_keys;
+    waits_until[k] = plain ? next_version(c, key, index_place(index)) : UINT64_MAX;
 }
 
-static void want_shown(struct index_check *c, const struct history_operation *op, bool *touched)
+static void want_shown(struct index_check *c, const struct history_operation *op,
+                       uint64_t *waits_until)
 {
     const struct history_part *p = c->part;
     uint32_t from, to;
     keys_with_prefix(p->history, p->keys, p->key_count, op->key, &from, &to);
     if (op->kind == HISTORY_GET) { /* of those with this prefix, the key itself is the first */
-        want_value(c, from, op->value, op->index, touched);
+        want_value(c, from, op->value, op->index, waits_until);
         return;
     }
     for (uint32_t k = from; k < to; k++) {
         const struct history_item *item = item_of(c, op, p->keys[k]);
         if (!item || item->version == 0)
-            want_value(c, k, item ? item->value : 0, op->index, touched);
+            want_value(c, k, item ? item->value : 0, op->index, waits_until);
     }
 }
 
@@ -242,7 +244,7 @@ static void want_all_shown(struct index_check *c)
 {
     const struct history_part *p = c->part;
     uint32_t *shown = mem_alloc((p->count + UINT64_C(1)) * sizeof(*shown)), count = 0;
-    bool *touched = mem_calloc(p->key_count + UINT64_C(1), sizeof(*touched));
+    uint64_t *waits_until = mem_calloc(p->key_count + UINT64_C(1), sizeof(*waits_until));
     for (uint32_t i = 0; i < p->count; i++) {
         const struct history_operation *op = &p->history->operations[p->ops[i]];
         bool shows = op->kind == HISTORY_SCAN ||
@@ -255,9 +257,9 @@ static void want_all_shown(struct index_check *c)
         const struct history_operation *op = &p->history->operations[shown[i]];
         if (op->kind == HISTORY_SCAN && limits_stop(c->limits))
             break;
-        want_shown(c, op, touched);
+        want_shown(c, op, waits_until);
     }
-    mem_free(touched);
+    mem_free(waits_until);
     mem_free(shown);
 }
 

@@ -407,6 +407,18 @@ static void names_no_moment_on_a_guess(void)
     tear_down();
 }
 
+/* Each round of the index method has one look at the clock. */
+static void finds_lost_deletes_at_once(void)
+{
+    int looks = 4;
+    const struct history_limits limits = {.stop = after_some_looks, .argument = &looks};
+    set_up("1put:k=a 1ok@1 2delete:k 1get:k 1ok=-%2 1put:k=a 1ok@3 3delete:k 1get:k 1ok=-%4 "
+           "1put:k=a 1ok@5 4delete:k 1get:k 1ok=-%6 1put:k=a 1ok@7 5delete:k 1get:k 1ok=-%8");
+    CHECK_EQ(judge(&limits), VERDICT_LINEARIZABLE);
+    CHECK_EQ(report.parts[METHOD_INDEX], 1);
+    tear_down();
+}
+
 static void blames_the_right_one_of_a_moment(void)
 {
     struct history_proof proof;
@@ -460,6 +472,7 @@ static const struct test_case cases[] = {
     {"a search goes on where it was", search_goes_on_where_it_was},
     {"rounds are fair", rounds_are_fair},
     {"no moment is named on a guess", names_no_moment_on_a_guess},
+    {"deletes of unknown outcome are found in one round", finds_lost_deletes_at_once},
     {"of returns at one moment the wrong one is blamed", blames_the_right_one_of_a_moment},
     {"the smallest set is what is needed", keeps_the_smallest},
     {"the page shows it, escaped", page_shows_it},
