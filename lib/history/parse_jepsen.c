@@ -13,7 +13,7 @@
 
 enum { WORDS_BEFORE_LEVEL = 3 };
 
-static const char logger[] = "jepsen.util";
+static const char *const loggers[] = {"jepsen.util", "jepsen.print"}; /* by version of Jepsen */
 
 static struct slice skip_blanks(struct slice s)
 {
@@ -41,12 +41,12 @@ static bool is_operation(struct slice s)
 }
 
 /* What is behind "jepsen.util - ", "jepsen.util: " or "jepsen.util "; nothing: it is not there. */
-static struct slice behind_logger(struct slice line)
+static struct slice behind_logger(struct slice line, const char *logger)
 {
-    const uint8_t *at = memmem(line.data, line.len, logger, sizeof(logger) - 1);
+    const uint8_t *at = memmem(line.data, line.len, logger, strlen(logger));
     if (!at)
         return slice_of(line.data, 0);
-    at += sizeof(logger) - 1;
+    at += strlen(logger);
     struct slice rest = slice_of(at, (size_t)(line.data + line.len - at));
     if (rest.len > 0 && rest.data[0] == ':')
         rest = slice_of(rest.data + 1, rest.len - 1);
@@ -106,6 +106,10 @@ int history_parse_jepsen(struct history_parser *p, struct slice bytes, bool last
                           p->line == 1 ? ", nor is it JSON or EDN" : "");
     }
     p->is_log = true;
-    struct slice told = behind_logger(line);
-    return is_operation(told) ? read_operation(p, told, ends, err) : 0;
+    for (size_t i = 0; i < sizeof(loggers) / sizeof(loggers[0]); i++) {
+        struct slice told = behind_logger(line, loggers[i]);
+        if (is_operation(told))
+            return read_operation(p, told, ends, err);
+    }
+    return 0;
 }

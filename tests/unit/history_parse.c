@@ -161,6 +161,8 @@ static void reads_edn_and_logs(void)
          "2020-03-03 13:46:42,041{GMT}\tINFO\t[jepsen worker 0] jepsen.util: 0\t:ok\t:read\t3\n"
          "2020-03-03 13:46:42,041{GMT}\tINFO\t[main] jepsen.util: :nemesis\t:info\t:stop\tnil\n",
          "get \"register\" -> \"3\""},
+        {"INFO\t[jepsen worker 0] jepsen.print: 0\t:invoke\t:write\t3\n",
+         "put \"register\" \"3\", outcome unknown"},
         {"INFO [2023-01-30 20:00:09,733] jepsen worker 0 - jepsen.util 0\t:invoke\t:write\t3\n",
          "put \"register\" \"3\", outcome unknown"},
     };
