@@ -77,14 +77,20 @@ static uint32_t number_or_0(sqlite3 *db, const char *sql)
     return sq_integer(db, sql, &number, NULL) == 0 ? (uint32_t)number : 0;
 }
 
-static bool sessions_are_whole(sqlite3 *db)
+static bool says_ok(sqlite3 *db, const char *sql)
+{
+    char result[8];
+    return sq_text(db, sql, result, sizeof(result), NULL) == 0 && strcmp(result, "ok") == 0;
+}
+
+static bool small_tables_are_whole(sqlite3 *db)
 {
     struct session *sessions = NULL;
     size_t count;
-    char result[8];
-    bool whole =
-        sq_text(db, "PRAGMA integrity_check(sessions)", result, sizeof(result), NULL) == 0 &&
-        strcmp(result, "ok") == 0 && kv_sessions_read(db, &sessions, &count, NULL) == 0;
+    bool whole = says_ok(db, "PRAGMA integrity_check(sqlite_schema)") &&
+                 says_ok(db, "PRAGMA integrity_check(meta)") &&
+                 says_ok(db, "PRAGMA integrity_check(sessions)") &&
+                 kv_sessions_read(db, &sessions, &count, NULL) == 0;
     mem_free(sessions);
     return whole;
 }
@@ -100,5 +106,5 @@ bool kv_file_is_whole(sqlite3 *db, const struct kv_head *head)
                                      number_or_0(db, ROOT_OF("meta")),
                                      number_or_0(db, ROOT_OF("sessions"))}};
     return kv_walk(&file) && file.keys == head->keys && digest_equal(file.digest, head->digest) &&
-           sessions_are_whole(db);
+           small_tables_are_whole(db);
 }

@@ -10,10 +10,14 @@ enum {
     USABLE = PAGE_BYTES - PAGE_SUM_BYTES,
     LOCAL_MAX = (USABLE - 12) * 64 / 255 - 23, /* bytes of a record in its cell */
     LOCAL_MIN = (USABLE - 12) * 32 / 255 - 23,
-    LINK = 4, /* bytes of a page's number */
+    LINK = 4,      /* bytes of a page's number */
+    BLOCK_MIN = 4, /* bytes of a free block; fewer are fragments */
     INNER = 2,
     LEAF = 10,
+    AT_RESERVED = 20,
     AT_FREE_LIST = 32,
+    AT_VACUUM = 52,
+    AT_VACUUM_STEPS = 64,
     LOCK_PAGE = 0x40000000 / PAGE_BYTES + 1,
     DEPTH_MAX = 20,
     AHEAD = 32, /* pages read at once, where they follow each other */
@@ -154,6 +158,40 @@ static struct slice take_record(struct walker *w, struct slice *cell)
     return slice_of(w->record.data, w->record.len);
 }
 
+/* What of a page is for cells: SQLite writes by what the page says of it. */
+struct space {
+    const uint8_t *page;
+    uint64_t left; /* bytes that nothing has claimed */
+    uint8_t claimed[USABLE];
+};
+
+static struct slice from_offset(struct walker *w, const struct space *s, uint64_t at)
+{
+    struct slice rest = slice_of(s->page, USABLE);
+    take(w, &rest, at);
+    return rest;
+}
+
+static void claim(struct walker *w, struct space *s, uint64_t at, uint64_t len)
+{
+    if (!need(w, at <= USABLE && len <= USABLE - at && !memchr(s->claimed + at, 1, len)))
+        return;
+    memset(s->claimed + at, 1, len);
+    s->left -= len;
+}
+
+static void claim_free_blocks(struct walker *w, struct space *s, uint64_t at)
+{
+    while (at != 0 && !w->wrong) {
+        struct slice block = from_offset(w, s, at);
+        uint64_t next = take_number(w, &block, 2);
+        uint64_t len = take_number(w, &block, 2);
+        need(w, len >= BLOCK_MIN && (next == 0 || next >= at + len + BLOCK_MIN));
+        claim(w, s, at, len);
+        at = next;
+    }
+}
+
 /* In a table without rowids inner pages have rows, too. */
 static void walk_tree(struct walker *w, uint64_t number, unsigned depth)
 {
@@ -162,31 +200,48 @@ static void walk_tree(struct walker *w, uint64_t number, unsigned depth)
     if (!need(w, depth <= DEPTH_MAX))
         return;
     head.data = memcpy(page, head.data, USABLE);
-    take(w, &head, 3);
+    struct space space = {.page = page, .left = USABLE};
+    take(w, &head, 1);
+    claim_free_blocks(w, &space, take_number(w, &head, 2));
     uint64_t cells = take_number(w, &head, 2);
-    take(w, &head, 3);
+    uint64_t content = take_number(w, &head, 2);
+    uint64_t fragments = take_number(w, &head, 1);
     bool inner = page[0] == INNER;
     uint64_t rightmost = inner ? take_number(w, &head, LINK) : 0;
+    need(w, USABLE - head.len + 2 * cells <= content);
+    claim(w, &space, 0, content);
     if (!inner && w->leaf_depth == 0)
         w->leaf_depth = depth;
     need(w, inner || (page[0] == LEAF && depth == w->leaf_depth));
     need(w, cells > 0 || (!inner && depth == 1));
     for (uint64_t i = 0; i < cells && !w->wrong; i++) {
-        struct slice cell = slice_of(page, USABLE);
-        take(w, &cell, take_number(w, &head, 2));
+        uint64_t at = take_number(w, &head, 2);
+        struct slice cell = from_offset(w, &space, at);
         if (inner)
             walk_tree(w, take_number(w, &cell, LINK), depth + 1);
         struct slice record = take_record(w, &cell);
+        claim(w, &space, at, USABLE - cell.len - at);
         if (w->has_rows && !w->wrong)
             add_row(w, record);
     }
+    need(w, space.left == fragments);
     if (inner)
         walk_tree(w, rightmost, depth + 1);
 }
 
-static void walk_free_list(struct walker *w)
+static void need_number(struct walker *w, struct slice page, size_t at, size_t len, uint64_t number)
+{
+    take(w, &page, at);
+    need(w, take_number(w, &page, len) == number);
+}
+
+/* The layout that is assumed here, and the free pages. */
+static void walk_header(struct walker *w)
 {
     struct slice page = use_and_read(w, 1);
+    need_number(w, page, AT_RESERVED, 1, PAGE_SUM_BYTES);
+    need_number(w, page, AT_VACUUM, 4, 0);
+    need_number(w, page, AT_VACUUM_STEPS, 4, 0);
     take(w, &page, AT_FREE_LIST);
     uint64_t next = take_number(w, &page, LINK);
     uint64_t used_then = w->used_count + take_number(w, &page, 4);
@@ -210,7 +265,7 @@ bool kv_walk(struct kv_walk *file)
     file->keys = 0;
     if (file->pages >= LOCK_PAGE)
         use(w, LOCK_PAGE);
-    walk_free_list(w);
+    walk_header(w);
     for (size_t i = 0; i < KV_WALK_TREES; i++) {
         w->has_rows = i == 0;
         w->leaf_depth = 0;

@@ -1,8 +1,8 @@
 /*
  * The trees of a file of the state, read once and without SQLite, which needs three passes for the same
  * (https://www.sqlite.org/fileformat2.html, 1.5 to 2.1). Checksums say that each page is one that SQLite
- * wrote; this says that they belong together: each has one use, leaves are equally deep, keys are in
- * order. No I/O of its own; any bytes may come.
+ * wrote; this says that they belong together: each page, and each byte of it, has one use, leaves are
+ * equally deep, keys are in order. No I/O of its own; any bytes may come.
  */
 #ifndef RAFTKV_STORE_KV_WALK_H
 #define RAFTKV_STORE_KV_WALK_H

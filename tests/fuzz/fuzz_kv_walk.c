@@ -3,19 +3,20 @@
 #include "lib/store/page_sum.h"
 #include "tests/fuzz/fuzz.h"
 
-enum { PAGES = 9, CELL = 16 };
+enum { PAGES = 9, END = PAGE_BYTES - PAGE_SUM_BYTES, LONG = END - (2 + 488 + 4) };
 
-#define ROW(key) 7, 5, 14, 9, 8, 14, key, 'v'
+#define AT(offset) (offset) / 256, (offset) % 256
+#define ROW(key)   7, 5, 14, 9, 8, 14, key, 'v'
 
 /* Page 2 is the root of kv, over 5 and 6, whose row goes on in 7; 8 lists 9 as free. */
 static const uint8_t whole[PAGES][PAGE_BYTES] = {
-    {[35] = 8, [39] = 2},
-    {2, [4] = 1, [11] = 6, [13] = CELL, [CELL + 3] = 5, ROW('b')},
-    {10},
-    {10},
-    {10, [4] = 1, [9] = CELL, [CELL] = ROW('a')},
-    {10, [4] = 1, [9] = CELL, [CELL] = 0x88, 0, 6, 14, 9, 8, 0x8f, 0x7e, 'c',
-     [CELL + 2 + 488 + 3] = 7},
+    {[20] = PAGE_SUM_BYTES, [35] = 8, [39] = 2},
+    {2, [4] = 1, AT(END - 12), [11] = 6, AT(END - 12), [END - 9] = 5, ROW('b')},
+    {10, [5] = AT(END)},
+    {10, [5] = AT(END)},
+    {10, AT(END - 4), 0, 1, AT(END - 12), 0, AT(END - 12), [END - 12] = ROW('a'), [END - 1] = 4},
+    {10, [4] = 1, AT(LONG), 0, AT(LONG), [LONG] = 0x88, 0, 6, 14, 9, 8, 0x8f, 0x7e, 'c',
+     [END - 1] = 7},
     {0},
     {[7] = 1, [11] = 9},
 };

@@ -53,9 +53,11 @@ static void judge(const struct world *w, bool *quickly, bool *by_sqlite)
     struct kv_head head = {0};
     struct sq_meta meta = {0};
     sqlite3 *db;
-    must(sq_open_immutable(w->path, &db, NULL) == 0);
-    *quickly = sq_meta_open(&meta, db, NULL) == 0 && kv_head_read(&meta, &head, NULL) == 0 &&
-               kv_file_is_whole(db, &head);
+    *quickly = *by_sqlite = false;
+    if (sq_open_immutable(w->path, &db, NULL) != 0)
+        return;
+    *quickly = kv_file_check(db, NULL) == 0 && sq_meta_open(&meta, db, NULL) == 0 &&
+               kv_head_read(&meta, &head, NULL) == 0 && kv_file_is_whole(db, &head);
     sq_meta_close(&meta);
     *by_sqlite = kv_file_prove(db, &head, NULL) == 0;
     sq_close(db);
@@ -104,6 +106,29 @@ static void test_old_pages(const struct world *w, struct image old, struct image
        refused, unlike);
 }
 
+/* A bit that was wrong before the checksum was made, in what the first pages say of themselves. */
+static void test_wrong_heads(const struct world *w, struct image image)
+{
+    enum { PAGES = 12, FILE_HEAD = 100, PAGE_HEAD = 14 };
+    unsigned refused = 0, passed = 0;
+    for (size_t number = 1; number <= PAGES; number++) {
+        uint8_t *page = image.bytes + (number - 1) * PAGE_BYTES;
+        for (size_t at = 0; at < PAGE_HEAD + (number == 1 ? FILE_HEAD : 0U); at++) {
+            bool quickly, by_sqlite;
+            page[at] ^= 4;
+            page_sum_set(page, number);
+            save(w, image);
+            judge(w, &quickly, &by_sqlite);
+            refused += !by_sqlite;
+            passed += quickly && !by_sqlite;
+            page[at] ^= 4;
+            page_sum_set(page, number);
+        }
+    }
+    ok(refused > 50 && passed == 0, "SQLite refuses %u wrong bits; %u of them pass", refused,
+       passed);
+}
+
 int main(void)
 {
     struct state_options options = kv_rig_options();
@@ -116,6 +141,7 @@ int main(void)
     must(kv_writer_open(w.dir, 1, &(struct digest){.lo = 1}, &w.writer, NULL) == 0);
     flush_some(&w, 0);
     struct image old = test_held(&w, 3);
+    test_wrong_heads(&w, old);
     for (unsigned deletes_of_4 = 0; deletes_of_4 < 3; deletes_of_4++) {
         struct image now = test_held(&w, deletes_of_4);
         test_old_pages(&w, old, now);
