@@ -14,11 +14,10 @@
 enum {
     CALL_MS_MAX = 5000,
     PAUSE_MS = 20,
-    LEAD_FIRST = 16,      /* entries that the index is chosen ahead, once it has to be … */
-    LEAD_MAX = 1 << 20,   /* … doubled each time that a node was past it */
-    REACH_US = 2000000,   /* no longer is waited for nodes to come to it … */
-    DIGEST_US = 10000000, /* … and for the flush there */
-    SPARE_US = 300000,    /* … and for those that need not tell */
+    LEAD_FIRST = 16,    /* entries that the index is chosen ahead, once it has to be … */
+    LEAD_MAX = 1 << 20, /* … doubled each time that a node was past it */
+    REACH_US = 2000000, /* no longer is waited for nodes to come to it … */
+    SPARE_US = 300000,  /* … and for those that need not tell */
 };
 
 /* ---- asking ---- */
@@ -201,8 +200,8 @@ static enum round ask_digests(struct replicas *r, uint64_t index, uint64_t since
             continue;
         }
         round = ROUND_FAILED; /* not all, so far */
-        if (x->node.digest_index > index ||
-            (x->node.applied > index && (first || waited_us > DIGEST_US)))
+        /* Its flushes will say whether it heard in time: one at a later index is no quicker. */
+        if (x->node.digest_index > index || (first && x->node.applied > index))
             return ROUND_PASSED;
         if (x->node.applied < index && waited_us > REACH_US && !is_reached(r, index))
             return ROUND_TOO_FAR;

@@ -88,6 +88,21 @@ injected() { # CALLS WHAT COMMAND…
     assert_equal "$(sqlite3 -readonly b.db "SELECT value FROM kv WHERE key = CAST('last' AS BLOB)")" new
 }
 
+@test "backup: waits for a slow flush at its index, though later writes are applied" {
+    local index
+    one_node --enable-faults
+    post node1 /faults '{"kind":"disk-stall","file":"kv.db"}'
+    index=$(ctl put last old)
+    held_backup /backup node1
+    ctl put last new
+    touch ../go
+    sleep 11 # how slow the disk is
+    ctl fault clear
+    go_on
+    assert_success
+    assert_output --regexp "index ${index}[^0-9]"
+}
+
 @test "backup: progress on a terminal, and nowhere else" {
     one_node
     three_pieces
