@@ -2,11 +2,12 @@
 # A backup under load and its restore, each against a synced copy of the same file; what writers notice
 # of the backup; and whether every wrong byte of a small one is refused.
 # Usage: tests/measure/backup.sh [NODES [DIRECTORY]], one node by default; KEYS (1350000), with values of 700 bytes: a GiB;
-# RATES: writes a second ("5000 0"; 0: all that 64 connections can); RAFTKV_BIN, RAFTKV_PORT: as with
-# tests/measure/figures.sh. DIRECTORY needs room for NODES + 3 times the state.
+# RATES: writes a second ("5000 0"; 0: all that 64 connections can); RUNS (1): each figure is the median of so many;
+# RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh.
+# DIRECTORY needs room for NODES + 3 times the state.
 set -eu
 
-count=${1:-1} keys=${KEYS:-1350000}
+count=${1:-1} keys=${KEYS:-1350000} runs=${RUNS:-1}
 # shellcheck source=tests/measure/nodes.bash
 . "$(dirname "$0")/nodes.bash" 0 "${2:-}"
 
@@ -23,12 +24,15 @@ backup() { timed "$bin/raftkv-ctl" --endpoints "$url" backup "$dir/$1"; }
 restore() { timed "$bin/raftkv-node" restore --data-dir "$dir/restored" "$dir/backup.db"; }
 nothing() { timed sleep 5; }
 
-median() { # COMMAND…: of three runs
-    for _ in 1 2 3; do
-        "$@"
+median() { # COMMAND…; prints nothing if a run fails
+    local run all=()
+    for ((run = 0; run < runs; run++)); do
+        echo "$SECONDS s: $*" >&2
+        all[run]=$("$@") || return
         rm -rf "$dir/copy.db" "$dir/restored"
-        sync -f "$dir"
-    done | sort -n | sed -n 2p
+        sync "$dir"
+    done
+    printf '%s\n' "${all[@]}" | sort -n | sed -n "$(((runs + 1) / 2))p"
 }
 
 # Adds the writes a second and the ms of the slowest, from a second before it until a second after.
@@ -36,7 +40,7 @@ under_load() { # COMMAND…
     local writer took limit=()
     [ "$rate" -eq 0 ] || limit=(--rate "$rate")
     "$bin/raftkv-bench" --endpoints "$url" --target leader -w put -c 64 --keys 100000 --value-size 100 "${limit[@]}" \
-        --time 10m -o json >"$dir/load.json" 2>"$dir/load.log" &
+        --time 5m -o json >"$dir/load.json" 2>"$dir/load.log" &
     writer=$!
     sleep 1
     took=$("$@") || took=
@@ -66,6 +70,7 @@ start_nodes "$count"
 fill 1
 backup small.db >/dev/null
 fill "$keys"
+echo "$SECONDS s: filled" >&2
 await_leader $((base + 1))
 backup backup.db >/dev/null
 copied=$(median copy)
