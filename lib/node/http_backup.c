@@ -19,6 +19,7 @@
 
 enum {
     BACKUP_PIECE = 1 << 20,
+    BACKUP_SPARE = 32 << 20,   /* bytes of room that are left to writes, the largest one too */
     BACKUP_KEEP_US = 60000000, /* a state that nobody asks for is held for so long … */
     BACKUP_ASK_US = 5000000,   /* … unless another one is wanted, or it is not there yet */
 };
@@ -112,12 +113,17 @@ static raft_index flushed(const struct node *n)
     return machine.flushed;
 }
 
+/* The replica also knows of a quota, and of a log on a disk of its own. */
+static bool has_room(const struct snapshots *s)
+{
+    return snapshots_room(s, BACKUP_SPARE) && replica_room(s->node->replica) == PEER_ROOM;
+}
+
 /* It costs room only while something is written. */
 static void spare_room(struct snapshots *s)
 {
     struct backup *b = &s->backup;
-    if (b->stage != BACKUP_READY || at_work(b) || flushed(s->node) == b->index ||
-        snapshots_room(s, 0))
+    if (b->stage != BACKUP_READY || at_work(b) || flushed(s->node) == b->index || has_room(s))
         return;
     backup_drop(s);
     err_set(&b->held.err, ERR_DISK_FULL,

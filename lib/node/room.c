@@ -33,12 +33,14 @@ static uint64_t above(uint64_t a, uint64_t b)
     return a > b ? a - b : 0;
 }
 
-/* What is not in kv.db yet needs it twice. The WAL's file keeps its room from flush to flush. */
+/* What is not in kv.db yet needs it twice. The WAL's file keeps its room from flush to flush.
+ * What a backup or a copy keeps in the WAL takes of that, and needs its place in kv.db besides:
+ * without it neither the WAL nor the log could ever be cut. */
 static uint64_t flush_needs(const struct machine_figures *m)
 {
     uint64_t pages = min_u64((uint64_t)m->memtable_rows * ROOM_PAGE, m->kv_bytes);
     uint64_t wal = m->overlay_bytes + pages;
-    return m->overlay_bytes + above(wal, m->kv_wal_room);
+    return m->kv_owed_bytes + m->overlay_bytes + above(m->wal_bytes + wal, m->kv_wal_room);
 }
 
 /* At once, and once for what is committed now. */

@@ -376,7 +376,7 @@ static uint64_t snapshots_expected(const struct snapshots *s)
 {
     struct machine_figures figures;
     machine_figures(s->node->machine, &figures);
-    return snapshot_bytes(figures.kv_bytes, figures.kv_free_bytes);
+    return snapshot_bytes(figures.kv_bytes + figures.kv_owed_bytes, figures.kv_free_bytes);
 }
 
 /* A copy that fills the disk would take the log's room. */
@@ -384,7 +384,8 @@ bool snapshots_room(const struct snapshots *s, uint64_t bytes)
 {
     struct machine_figures figures;
     machine_figures(s->node->machine, &figures);
-    return s->node->disk_free >= bytes + wal_growth(&figures) + NODE_DISK_RESERVE;
+    return s->node->disk_free >=
+           bytes + figures.kv_owed_bytes + wal_growth(&figures) + NODE_DISK_RESERVE;
 }
 
 /* Those for whom it is made may have gone meanwhile, and so may the room. */

@@ -35,7 +35,7 @@ struct kv_writer {
     int wal_frames;      /* after the last commit, not in the file yet or not known to be */
     bool failed;         /* an error but for a full disk: no more writes, no more syncs */
     /* Any thread may read these, and set the last. */
-    atomic_uint_fast64_t file_bytes, wal_bytes, free_bytes, wal_room;
+    atomic_uint_fast64_t file_bytes, wal_bytes, free_bytes, wal_room, owed_bytes;
     atomic_bool calm, scarce, given_up;
     bool settled; /* nothing is in the WAL */
 };
@@ -95,8 +95,13 @@ static void show(struct kv_writer *w)
 {
     enum { WAL_HEADER = 32, FRAME_HEADER = 24 };
     uint64_t frames = (uint64_t)w->wal_frames;
-    atomic_store(&w->file_bytes, data_dir_file_bytes(w->dir, w->name));
-    int64_t free_pages = 0;
+    uint64_t file_bytes = data_dir_file_bytes(w->dir, w->name);
+    atomic_store(&w->file_bytes, file_bytes);
+    int64_t pages = 0, free_pages = 0;
+    if (sq_integer(w->db, "PRAGMA page_count", &pages, NULL) == 0) {
+        uint64_t whole = (uint64_t)pages * PAGE_BYTES;
+        atomic_store(&w->owed_bytes, whole > file_bytes ? whole - file_bytes : 0);
+    }
     char wal[KV_NAME_BYTES + sizeof("-wal")];
     snprintf(wal, sizeof(wal), "%s-wal", w->name);
     atomic_store(&w->wal_room, data_dir_file_bytes(w->dir, wal));
@@ -222,6 +227,11 @@ uint64_t kv_writer_file_bytes(const struct kv_writer *w)
 uint64_t kv_writer_wal_room(const struct kv_writer *w)
 {
     return atomic_load(&w->wal_room);
+}
+
+uint64_t kv_writer_owed_bytes(const struct kv_writer *w)
+{
+    return atomic_load(&w->owed_bytes);
 }
 
 uint64_t kv_writer_free_bytes(const struct kv_writer *w)

@@ -222,6 +222,7 @@ void machine_figures(struct machine *m, struct machine_figures *out)
         out->kv_bytes = kv_writer_file_bytes(m->writer);
         out->wal_bytes = kv_writer_wal_bytes(m->writer);
         out->kv_free_bytes = kv_writer_free_bytes(m->writer);
+        out->kv_owed_bytes = kv_writer_owed_bytes(m->writer);
         out->kv_wal_room = kv_writer_wal_room(m->writer);
     }
 }

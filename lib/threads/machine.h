@@ -74,7 +74,7 @@ struct machine_figures {
     uint64_t overlay_bytes, overlay_rows, sessions, keys;
     uint32_t frozen, memtable_rows; /* those of the largest memtable */
     struct machine_digest digest;   /* of the state at `flushed` */
-    uint64_t kv_bytes, wal_bytes, kv_free_bytes, kv_wal_room;
+    uint64_t kv_bytes, wal_bytes, kv_free_bytes, kv_wal_room, kv_owed_bytes;
     uint64_t flushes, flush_failures;
     bool flush_failing;
 };

@@ -137,6 +137,26 @@ teardown() {
     [ "$(free_mib)" -gt 100 ]
 }
 
+@test "a backup that nobody fetches leaves room for what was written meanwhile" {
+    local index
+    small_disk 300
+    start_node node1 --data-dir "$small/data"
+    wait_ready
+    index=$(ctl put k v)
+    is_held() { http GET node1 "/backup?index=$index" && holds '.state == "ready"'; }
+    wait_until "$E2E_WAIT_SECONDS" is_held
+    fill_until_given_up() {
+        index=$((index + 1))
+        head -c 1000000 /dev/zero | curl -s -X PUT --data-binary @- "$(url_of node1)/kv/$index-[1-8]" >/dev/null
+        grep -q 'backup given up' "$(log_of node1)"
+    }
+    wait_until 50 fill_until_given_up
+    all_is_moved() { http GET node1 /node && holds ".index.last == $(metric_of node1 raftkv_checkpointed_index)"; }
+    wait_until "$E2E_WAIT_SECONDS" all_is_moved
+    wait_until "$E2E_WAIT_SECONDS" put_done node1
+    run -1 grep 'flush failed' "$(log_of node1)"
+}
+
 @test "a node that clients fill keeps its reserve, and can be read, emptied and started again" {
     local keys i
     small_disk 300
