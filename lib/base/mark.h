@@ -22,7 +22,6 @@
     X(STOPS_TRANSFER, "a leader is deposed while it hands over")                                   \
     X(WITHHELD_WAITS, "a stalled leader waits for a successor's log")                              \
     X(TRANSFER_TIMEOUT, "a transfer takes too long, and the leader goes on")                       \
-    X(TRANSFER_TARGET, "the target of a transfer loses its vote")                                  \
     X(ROLLED_BACK, "a configuration is rolled back")                                               \
     X(ROLLED_BACK_JOINT, "a joint configuration is rolled back")                                   \
     /* reads */                                                                                    \
@@ -32,6 +31,7 @@
     X(READ_ANEW, "a lease ends while a read is on its way, which is read anew")                    \
     /* disks and snapshots */                                                                      \
     X(WRITES_FULL, "more writes wait for the disk than can be told apart")                         \
+    X(REPLIES_FULL, "as many replies wait for the disk as can")                                    \
     X(LOST_ENTRIES, "a follower has lost what it had acknowledged")                                \
     X(TAIL_KEPT, "a snapshot is installed, and the log behind it stays")                           \
     X(INSTALL_OVERTAKEN, "the log overtakes a snapshot that is to be installed")                   \
@@ -43,6 +43,9 @@
     X(SESSION_EXPIRES, "a session's time is over")                                                 \
     X(SESSION_REPLAYS, "a write comes again, and gets its first answer")                           \
     X(SESSION_BEHIND, "a write comes after a later one of its client")                             \
+    X(RESTORED, "a backup is restored")                                                            \
+    X(FENCED, "a node whose state has diverged is fenced")                                         \
+    X(UNFENCED, "a snapshot heals a node that was fenced")                                         \
     X(PAGE_FULL, "a scan ends before its range does")
 
 enum mark {

@@ -194,7 +194,6 @@ static const char *check_leader(const struct raft *r)
             "commit index is advanced where it can be");
     REQUIRE(!raft_leader_ready(r) || !raft_latest(r)->joint || raft_latest(r)->index > r->commit,
             "a committed joint configuration is left");
-    REQUIRE(majorities_answer(r), "majorities of both configurations answer for reads");
     REQUIRE(r->handover_due_us == 0 || r->stalled || r->fenced, "a sound leader goes on leading");
     REQUIRE(r->transfer_to == 0 || raft_configuration_is_voter(raft_latest(r), r->transfer_to),
             "leadership goes to a voter");
@@ -233,7 +232,10 @@ const char *raft_invariant(const struct raft *r)
 {
     const char *broken = check_runs(&r->terms);
     broken = broken ? broken : check_each_configuration(&r->configurations);
-    return broken ? broken : check_relations(r);
+    broken = broken ? broken : check_relations(r);
+    REQUIRE(broken || r->state != RAFT_LEADER || majorities_answer(r),
+            "majorities of both configurations answer for reads");
+    return broken;
 }
 
 /* ---- a step ---- */
@@ -326,14 +328,19 @@ static const char *check_same_term(const struct raft *before, const struct raft 
     return NULL;
 }
 
-void raft_remember(struct raft *past, const struct raft *r)
+void raft_remember_numbers(struct raft *past, const struct raft *r)
 {
-    const struct raft_configurations *all = &r->configurations;
     memcpy(past, r, offsetof(struct raft, writes));
     for (uint32_t i = 0; i < r->follower_count; i++) {
         past->followers[i].id = r->followers[i].id;
         past->followers[i].match = r->followers[i].match;
     }
+}
+
+void raft_remember(struct raft *past, const struct raft *r)
+{
+    const struct raft_configurations *all = &r->configurations;
+    raft_remember_numbers(past, r);
     past->configurations.count = all->count;
     for (uint32_t i = 0; i < all->count; i++)
         memcpy(&past->configurations.items[i], &all->items[i], configuration_bytes(&all->items[i]));

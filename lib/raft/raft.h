@@ -449,11 +449,13 @@ const char *raft_invariant(const struct raft *r);
  * leader a term, … `before` is a copy of the core, or what raft_remember() kept of it. */
 const char *raft_invariant_step(const struct raft *before, const struct raft *after);
 /* Both, for who asks after every step: `before` is what raft_remember() kept of the state before,
- * of which raft_invariant() held; what is in it and has not changed is not looked at once more. */
+ * of which raft_invariant() held; what is in it and has not changed is not looked at once more.
+ * Whether majorities stand behind reads is left to the caller, who sees them being served. */
 const char *raft_invariant_next(const struct raft *before, const struct raft *after);
 /* Keeps in `past`, of raft_size() bytes, as much of a core as that takes: its numbers, its
  * configurations, its terms. */
 void raft_remember(struct raft *past, const struct raft *r);
+void raft_remember_numbers(struct raft *past, const struct raft *r); /* its log is as it was */
 
 /* A decision, as in a line that states it: "vote: candidate's log (5,3) is behind ours (7,3):
  * refused". */

@@ -130,10 +130,8 @@ void raft_transfer_led(struct raft *r)
 /* The target is no voter any more. */
 void raft_transfer_check(struct raft *r)
 {
-    if (r->transfer_to != 0 && !is_target(r, r->transfer_to)) {
-        MARK(TRANSFER_TARGET);
+    if (r->transfer_to != 0 && !is_target(r, r->transfer_to))
         finish(r, ERR_CONFLICT);
-    }
 }
 
 /* The leader of our term asks us to campaign, without waiting and without pre-vote, since it wants

@@ -11,6 +11,12 @@
 
 enum { SIM_ADMIN_US = 150000, SIM_ADMIN_TRIES = 100 };
 
+static const char *const verbs[] = {[RAFT_ADD_LEARNER] = "add",
+                                    [RAFT_PROMOTE] = "promote",
+                                    [RAFT_REMOVE] = "remove",
+                                    [RAFT_REPLACE] = "replace",
+                                    [RAFT_MOVE] = "move"};
+
 void sim_admin_job(struct sim *s, const struct raft_change *change, bool until_done)
 {
     if (s->job_count == SIM_ADMIN_JOBS)
@@ -20,11 +26,11 @@ void sim_admin_job(struct sim *s, const struct raft_change *change, bool until_d
         sim_push(s, s->now_us, SIM_ADMIN, 0, 0);
 }
 
-static struct member_address address_of(raft_id id)
+static struct member_address address_of(raft_id id, uint32_t port)
 {
     struct member_address a = {.id = id};
     snprintf(a.name, sizeof(a.name), "n%" PRIu64, id);
-    snprintf(a.url, sizeof(a.url), "http://n%" PRIu64, id);
+    snprintf(a.url, sizeof(a.url), "http://n%" PRIu64 ":%u", id, port);
     return a;
 }
 
@@ -63,13 +69,33 @@ static bool is_welcome(const struct sim_node *newcomer, const struct membership 
            raft_configuration_find(&m->configuration, newcomer->id);
 }
 
+/* An operator's mistake: the name or the address of a member, which only its replacement may have.
+ * It is made for a configuration that does not exist, so nothing comes of it in either case. */
+static void ask_as_another(struct sim_node *n, struct raft_change change,
+                           struct member_address address)
+{
+    const struct membership *m = replica_membership(n->replica);
+    const struct member_address *other =
+        &m->addresses[prng_below(&n->sim->admin, m->configuration.count)];
+    if (membership_by_id(m, address.id) || n->ledger.stopping)
+        return;
+    if (prng_chance(&n->sim->admin, 1, 2))
+        memcpy(address.name, other->name, sizeof(address.name));
+    else
+        memcpy(address.url, other->url, sizeof(address.url));
+    bool taken = other->id != change.id;
+    change.configuration_index = UINT64_MAX;
+    int code = replica_change(n->replica, &change, &address, sim_clock(n), NULL);
+    SIM_MUST(n, (code == ERR_BAD_REQUEST) == taken,
+             "is wrong about whether a name or address is taken");
+}
+
 /* Whether it needs no further try. */
 static bool ask(struct sim *s, struct sim_job *job)
 {
     raft_id leader = sim_leader(s);
     struct sim_node *n = &s->nodes[leader];
     raft_id added = job->change.kind == RAFT_REPLACE ? job->change.new_id : job->change.id;
-    struct member_address address = address_of(added);
     bool adds = job->change.kind == RAFT_ADD_LEARNER || job->change.kind == RAFT_REPLACE;
     struct err err = {0};
     if (leader == 0 || !sim_runs(n))
@@ -82,14 +108,23 @@ static bool ask(struct sim *s, struct sim_job *job)
                          added);
         return true;
     }
+    if (adds)
+        ask_as_another(n, job->change, address_of(added, 0));
     raft_index before = raft_configuration_latest(r)->index;
-    int code = replica_change(n->replica, &job->change, adds ? &address : NULL, sim_clock(n), &err);
+    bool moves = job->change.kind == RAFT_MOVE; /* to the port with the number of its entry */
+    struct member_address address = address_of(added, moves ? (uint32_t)raft_last_index(r) + 1 : 0);
+    int code = replica_change(n->replica, &job->change, adds || moves ? &address : NULL,
+                              sim_clock(n), &err);
     if (code == 0)
         note_taken(s, job, r, before);
     sim_node_after(n);
-    sim_note(s, leader, "is asked for change %d of n%" PRIu64 ": %s", job->change.kind,
-             job->change.id, code ? err.text : "taken");
-    return code != ERR_NO_LEADER && code != ERR_CONFLICT && job->taken == 0;
+    sim_note(s, leader, "is asked to %s n%" PRIu64 ": %s", verbs[job->change.kind], job->change.id,
+             code ? err.text : "taken");
+    SIM_MUST(n, code != 0 || !n->ledger.stopping, "changes the members while it stops");
+    if (code == ERR_CONFLICT) /* made for another configuration, perhaps */
+        job->change.configuration_index = 0;
+    return code != ERR_SHUTTING_DOWN && code != ERR_NO_LEADER && code != ERR_CONFLICT &&
+           job->taken == 0;
 }
 
 /* An operator waits until the change is committed, and asks again when it was rolled back. */
@@ -118,10 +153,30 @@ void sim_admin_event(struct sim *s)
     if (over || (!job->until_done && ++job->tries == SIM_ADMIN_TRIES))
         memmove(&s->jobs[0], &s->jobs[1], --s->job_count * sizeof(s->jobs[0]));
     if (s->job_count > 0)
-        sim_push(s, s->now_us + SIM_ADMIN_US, SIM_ADMIN, 0, 0);
+        sim_push(s, sim_draw(&s->admin, s->now_us, SIM_ADMIN_US), SIM_ADMIN, 0, 0);
 }
 
 /* ---- what became of it ---- */
+
+void sim_admin_committed(struct sim *s, const struct membership *m)
+{
+    uint32_t *ports = s->model.ports;
+    raft_index index = m->configuration.index;
+    for (size_t i = 0; i < s->accepted_count; i++) {
+        const struct sim_accepted *a = &s->accepted[i];
+        if (a->change.kind == RAFT_MOVE && a->index == index &&
+            sim_check_is_committed(s, index, a->term))
+            ports[a->change.id] = (uint32_t)index;
+    }
+    for (raft_id id = 1; id <= s->node_count; id++) {
+        const struct member_address *has = membership_by_id(m, id),
+                                    want = address_of(id, ports[id]);
+        ports[id] = has ? ports[id] : 0;
+        SIM_MUST(&s->nodes[id],
+                 !has || (strcmp(has->name, want.name) == 0 && strcmp(has->url, want.url) == 0),
+                 "stands in the log with another address than it was given");
+    }
+}
 
 static bool names(const struct raft_change *change, raft_id id)
 {
@@ -134,7 +189,8 @@ static bool is_superseded(const struct sim *s, const struct sim_accepted *a)
 {
     for (size_t i = 0; i < s->accepted_count; i++) {
         const struct sim_accepted *b = &s->accepted[i];
-        if (b->index <= a->index || !sim_check_is_committed(s, b->index, b->term))
+        if (b->change.kind == RAFT_MOVE || b->index <= a->index ||
+            !sim_check_is_committed(s, b->index, b->term))
             continue;
         if (names(&b->change, a->change.id) ||
             (a->change.kind == RAFT_REPLACE && b->change.id == a->change.new_id))
@@ -150,17 +206,14 @@ void sim_admin_end(struct sim *s)
     for (size_t i = 0; i < s->accepted_count; i++) {
         const struct sim_accepted *a = &s->accepted[i];
         bool leaves = a->change.kind == RAFT_REPLACE || a->change.kind == RAFT_REMOVE;
-        if (!sim_check_is_committed(s, a->index, a->term) || is_superseded(s, a))
+        if (a->change.kind == RAFT_MOVE || !sim_check_is_committed(s, a->index, a->term) ||
+            is_superseded(s, a))
             continue;
         if (leaves == (raft_configuration_find(c, a->change.id) != NULL))
             sim_violated(s,
                          "n%" PRIu64 " is %s member, and the change at %" PRIu64
                          " that was to %s it was taken",
-                         a->change.id, leaves ? "still a" : "no", a->index,
-                         a->change.kind == RAFT_REPLACE   ? "replace"
-                         : a->change.kind == RAFT_REMOVE  ? "remove"
-                         : a->change.kind == RAFT_PROMOTE ? "promote"
-                                                          : "add");
+                         a->change.id, leaves ? "still a" : "no", a->index, verbs[a->change.kind]);
     }
 }
 

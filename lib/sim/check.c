@@ -54,13 +54,20 @@ void sim_check_written(struct sim_node *n, const struct entry *e)
         grow_known(c);
     struct sim_known *k = find_known(c, e->index, e->term);
     if (k->index == 0) {
-        *k = (struct sim_known){.index = e->index, .term = e->term, .crc = e->crc};
+        *k = (struct sim_known){
+            .index = e->index, .at_us = n->sim->now_us, .term = e->term, .crc = e->crc};
         c->known_count++;
     } else if (k->crc != e->crc) {
         sim_violated(n->sim,
                      "Log Matching: n%" PRIu64 " has another entry %" PRIu64 " of term %" PRIu64,
                      n->id, e->index, e->term);
     }
+}
+
+uint64_t sim_check_age_us(const struct sim *s, raft_index index, raft_term term)
+{
+    const struct sim_known *k = find_known(&s->check, index, term);
+    return k->index > 0 ? s->now_us - k->at_us : 0;
 }
 
 static bool on_disk(const struct sim_node *n, raft_index index, raft_term term)
@@ -77,6 +84,8 @@ static void check_leader(struct sim_node *n, const struct raft *r)
     struct sim_check *c = &s->check;
     raft_term term = raft_term_current(r);
     s->result->elections++;
+    sim_fault_leads(n);
+    sim_note(s, n->id, "leads term %" PRIu64, term);
     c->leaders = sim_room(c->leaders, &c->leaders_room, term + 1, sizeof(c->leaders[0]));
     if (c->leaders[term] != 0 && c->leaders[term] != n->id)
         sim_violated(s, "Election Safety: n%" PRIu64 " and n%" PRIu64 " lead term %" PRIu64,
@@ -99,7 +108,8 @@ static bool on_majority(const struct sim *s, const struct raft_configuration *c,
         if (!(c->members[i].flags & flag))
             continue;
         voters++;
-        durable += on_disk(&s->nodes[c->members[i].id], index, term);
+        durable += on_disk(&s->nodes[c->members[i].id], index, term) ||
+                   sim_older_had(s, c->members[i].id, index);
     }
     return voters == 0 || durable > voters / 2;
 }
@@ -172,7 +182,8 @@ static void check_committed(struct sim_node *n, const struct raft *r, bool leads
     size_t room = c->committed_room;
     if (leads && commit > c->commit)
         check_commit(n, r, commit);
-    note_members(s, r);
+    if (leads)
+        note_members(s, r);
     c->committed = sim_room(c->committed, &room, commit + 1, sizeof(c->committed[0]));
     c->committed_in =
         sim_room(c->committed_in, &c->committed_room, commit + 1, sizeof(c->committed_in[0]));
@@ -185,6 +196,7 @@ static void check_committed(struct sim_node *n, const struct raft *r, bool leads
                 sim_violated(s, "n%" PRIu64 " takes %" PRIu64 " for committed, and no leader did",
                              n->id, i);
             c->committed[i].term = term;
+            c->committed[i].at_us = s->now_us;
             c->committed_in[i] = raft_term_current(r);
         } else if (c->committed[i].term != term) {
             sim_violated(s,
@@ -287,8 +299,6 @@ void sim_check_started(struct sim_node *n)
 void sim_check_stepped(void *self, const struct raft_event *event, const struct raft_update *u,
                        int status)
 {
-    (void)u;
-    (void)status;
     struct sim_node *n = self;
     struct sim *s = n->sim;
     const struct raft *r = replica_raft(n->replica);
@@ -319,7 +329,16 @@ void sim_check_stepped(void *self, const struct raft_event *event, const struct 
     }
     if (event->type == RAFT_MESSAGE && event->message->type == RAFT_VOTE_REPLY)
         check_lost(n, r);
-    raft_remember(n->before, r);
+    witness_step(n, event, u, status);
+    audit_step(n, event, u);
+    if (s->prompt & witness_bit(n->id))
+        sim_calm_stepped(n, event, u);
+    if (sim_has(s, SIM_WITH_AMBUSHES))
+        sim_fault_ambush(n, event, u);
+    if (u->persist > 0 || event->snapshot)
+        raft_remember(n->before, r);
+    else
+        raft_remember_numbers(n->before, r);
 }
 
 /* ---- promises ---- */
@@ -340,6 +359,16 @@ void sim_check_reply(struct sim_node *n, const struct raft_message *request,
         !on_disk(n, m->match_index, raft_term_at(r, m->match_index)))
         sim_violated(n->sim, "n%" PRIu64 " acknowledges %" PRIu64 ", which is not on its disk",
                      n->id, m->match_index);
+    if (m->type == RAFT_APPEND_REPLY && m->accepted) {
+        SIM_MUST(n,
+                 m->term == request->term && m->term == raft_term_current(r) &&
+                     m->match_index <= request->prev_index + request->entry_count,
+                 "acknowledges more than it was sent, or in another term");
+        SIM_MUST(n, d->term >= m->term || m->match_index == 0,
+                 "acknowledges entries in a term that is not on its disk");
+    }
+    SIM_MUST(n, m->promise_us <= n->election_us,
+             "promises its vote for longer than it will keep it");
     /* Rounds begin anew with each term: what the asking leader had begun says nothing of another
      * leader's, though it be the same node. */
     if (m->round > 0 && m->term != request->term)

@@ -16,7 +16,6 @@
 #include "lib/sim/sim_internal.h"
 
 enum {
-    SIM_CALL_US = 2000, /* client to node, at most */
     SIM_CALL_LOST = 2,
     SIM_BACK_OFF_US = 60000,
     SIM_REST_US = 2000000,
@@ -24,23 +23,6 @@ enum {
     SIM_AWAY_US = 5000000,  /* longer than its session lives: a leader looks every second */
     SIM_LATE_US = 15000000, /* a request may lie in a stopped node's socket; sessions live longer */
 };
-
-void sim_key_text(uint32_t key, char out[SIM_KEY_BYTES])
-{
-    ASSERT(key < 100);
-    out[0] = 'k';
-    out[1] = (char)('0' + key / 10);
-    out[2] = (char)('0' + key % 10);
-    out[3] = '\0';
-}
-
-void sim_value_make(uint64_t record, uint8_t *out, uint32_t bytes)
-{
-    ASSERT(bytes >= sizeof(record));
-    memcpy(out, &record, sizeof(record));
-    for (uint32_t i = sizeof(record); i < bytes; i++)
-        out[i] = (uint8_t)(record * 31 + i);
-}
 
 /* ---- tries ---- */
 
@@ -78,7 +60,7 @@ static void later(struct sim *s, const struct sim_op *op, enum sim_event_kind ki
 
 static uint64_t call_us(struct sim *s)
 {
-    return sim_draw(&s->client, 20, SIM_CALL_US);
+    return sim_draw(&s->client, 20, s->plan.call_us);
 }
 
 /* ---- from the node back to the client ---- */
@@ -98,16 +80,29 @@ static void answer_client(struct sim *s, struct sim_op *op)
         later(s, op, SIM_ANSWER, s->now_us + call_us(s));
 }
 
+/* The leader's answer to a forwarded write does not come, for one reason or another. */
+static void forward_fails(struct sim *s, struct sim_op *op, bool sent)
+{
+    static const int codes[] = {ERR_TIMEOUT, ERR_UNREACHABLE, ERR_IO};
+    struct replica_answer *a = &op->answer;
+    bool passed_on = replica_forward_outcome(sent, codes[prng_below(&s->errors, 3)], 0, a);
+    SIM_MUST(&s->nodes[op->forwarder],
+             !passed_on && a->retryable == !sent &&
+                 a->outcome == (sent ? OUTCOME_UNKNOWN : OUTCOME_NOT_APPLIED),
+             "is wrong about what may have become of a write that it forwarded");
+}
+
 static void respond(struct sim *s, struct sim_op *op)
 {
     uint64_t at_us;
     op->held = false;
+    sim_calm_answered(s, op);
     if (op->forwarder == 0) {
         answer_client(s, op);
         return;
     }
     if (!sim_net_latency(s, op->at, op->forwarder, &at_us)) {
-        replica_forward_outcome(true, ERR_TIMEOUT, 0, &op->answer);
+        forward_fails(s, op, true);
         at_us = s->now_us + SIM_MARGIN_US;
     }
     later(s, op, SIM_PASSED_ON, at_us);
@@ -120,8 +115,9 @@ void sim_client_answer(void *self, struct replica_request *r, const struct repli
     struct sim_op *op = (struct sim_op *)r;
     if (op->generation == 0 || !op->held || op->at != n->id)
         sim_violated(s, "n%" PRIu64 " answers a request twice", n->id);
+    audit_answer(n, op, a);
     op->answer = *a;
-    if (n->dying) /* the connection breaks */
+    if (n->dying && !n->ledger.stopping) /* the connection breaks */
         unknown(op, &s->model.records[op->record]);
     respond(s, op);
 }
@@ -130,6 +126,7 @@ void sim_client_read_done(struct sim_node *n, struct sim_op *op)
 {
     if (op->generation == 0 || !op->held || op->at != n->id)
         sim_violated(n->sim, "n%" PRIu64 " answers a read twice", n->id);
+    audit_read_served(n, op);
     memset(&op->answer, 0, sizeof(op->answer));
     respond(n->sim, op);
 }
@@ -138,6 +135,7 @@ void sim_client_lost(struct sim_node *n, struct sim_op *op)
 {
     if (op->generation == 0 || !op->held || op->at != n->id)
         sim_violated(n->sim, "n%" PRIu64 " has a read that was answered", n->id);
+    n->ledger.reads--;
     unknown(op, &n->sim->model.records[op->record]);
     respond(n->sim, op);
 }
@@ -152,7 +150,7 @@ static void forward(struct sim_node *n, struct sim_op *op, raft_id leader)
     op->forwarder_life = n->life;
     if (!sim_net_latency(s, n->id, leader, &at_us)) {
         bool sent = prng_chance(&s->client, 1, 2); /* else it could not even connect */
-        replica_forward_outcome(sent, ERR_TIMEOUT, 0, &op->answer);
+        forward_fails(s, op, sent);
         later(s, op, SIM_PASSED_ON, s->now_us + SIM_MARGIN_US);
         return;
     }
@@ -160,64 +158,14 @@ static void forward(struct sim_node *n, struct sim_op *op, raft_id leader)
     later(s, op, SIM_FORWARDED, at_us);
 }
 
-static void batch_make(const struct sim_record *r, struct slice value, struct buf *writes)
-{
-    for (uint32_t i = 0; i < r->span; i++) {
-        char key[SIM_KEY_BYTES];
-        bool deletes = r->deletes >> i & 1;
-        sim_key_text(r->key + i, key); /* ascending, as a command wants them */
-        struct command_write w = {
-            .op = deletes ? COMMAND_DELETE : COMMAND_PUT,
-            .key = slice_str(key),
-            .value = deletes ? slice_of(NULL, 0) : value,
-        };
-        ASSERT(command_write_append(writes, &w) == 0);
-    }
-}
-
-/* "c17": written from the end on. */
-static struct slice session_text(uint32_t session, char out[COMMAND_CLIENT_BYTES + 1])
-{
-    size_t at = COMMAND_CLIENT_BYTES;
-    for (; session > 0; session /= 10)
-        out[--at] = (char)('0' + session % 10);
-    out[--at] = 'c';
-    return slice_of(&out[at], COMMAND_CLIENT_BYTES - at);
-}
-
 static void write_here(struct sim_node *n, struct sim_op *op, const struct sim_record *r)
 {
-    char key[SIM_KEY_BYTES], client[COMMAND_CLIENT_BYTES + 1];
-    uint8_t value[SIM_VALUE_BYTES];
-    struct command command = {
-        .op = r->kind == SIM_PUT ? COMMAND_PUT : COMMAND_DELETE,
-        .condition = r->condition,
-        .expected = r->expected,
-    };
-    sim_key_text(r->key, key);
-    command.key = slice_str(key);
-    if (r->session > 0) {
-        command.client = session_text(r->session, client);
-        command.seq = r->seq;
-    }
-    if (r->kind != SIM_DELETE) {
-        ASSERT(r->value_bytes <= sizeof(value));
-        sim_value_make(op->record, value, r->value_bytes);
-        command.value = slice_of(value, r->value_bytes);
-    }
-    struct buf writes;
-    buf_init(&writes, (size_t)SIM_SPAN_MAX * (sizeof(value) + 64));
-    if (r->kind == SIM_BATCH) {
-        batch_make(r, command.value, &writes);
-        command = (struct command){.op = COMMAND_BATCH,
-                                   .client = command.client,
-                                   .seq = command.seq,
-                                   .write_count = r->span,
-                                   .writes = slice_of(writes.data, writes.len)};
-    }
+    struct sim_command made;
+    sim_command_make(&made, r, op->record);
     op->held = true;
-    replica_write_request(n->replica, &op->replica, &command, sim_clock(n));
-    buf_release(&writes);
+    replica_write_request(n->replica, &op->replica, &made.command, sim_clock(n));
+    audit_command(n, op, &made.command);
+    buf_release(&made.writes);
 }
 
 static void call_write(struct sim_node *n, struct sim_op *op, bool forwarded)
@@ -232,8 +180,12 @@ static void call_write(struct sim_node *n, struct sim_op *op, bool forwarded)
         respond(n->sim, op);
         return;
     }
-    switch (replica_route_write(n->replica, SIM_KEY_BYTES + r->value_bytes, r->kind == SIM_DELETE,
-                                forwarded, &leader, &op->answer)) {
+    size_t bytes = sim_key(r->key).len + r->value_bytes;
+    bool deletes = sim_only_deletes(r);
+    enum replica_route route =
+        replica_route_write(n->replica, bytes, deletes, forwarded, &leader, &op->answer);
+    audit_route(n, bytes, deletes, forwarded, route, &op->answer);
+    switch (route) {
     case REPLICA_HERE: write_here(n, op, r); break;
     case REPLICA_FORWARD: forward(n, op, leader); break;
     case REPLICA_REFUSE: respond(n->sim, op); break;
@@ -248,7 +200,9 @@ static void call_read(struct sim_node *n, struct sim_op *op)
     op->replica.min_index = r->min_index;
     op->replica.max_stale_us = r->max_stale_us;
     op->held = true;
-    op->called_us = n->sim->now_us;
+    op->commit = n->sim->check.commit;
+    op->last = raft_last_index(replica_raft(n->replica));
+    n->ledger.reads++;
     replica_read_request(n->replica, &op->replica, sim_clock(n));
 }
 
@@ -270,6 +224,7 @@ static void call(struct sim *s, struct sim_op *op, bool forwarded)
         later(s, op, forwarded ? SIM_FORWARDED : SIM_CALL, n->paused_until_us);
         return;
     }
+    op->called_us = s->now_us;
     op->replica.received_us = sim_clock(n);
     op->replica.deadline_us = sim_clock(n) + s->plan.timeout_us;
     if (sim_kind_writes(r->kind))
@@ -285,7 +240,7 @@ static void passed_on(struct sim *s, struct sim_op *op)
     if (n->life != op->forwarder_life) {
         unknown(op, &s->model.records[op->record]);
     } else if (!sim_runs(n)) {
-        later(s, op, SIM_PASSED_ON, n->paused_until_us);
+        later(s, op, SIM_PASSED_ON, sim_resumes_us(n));
         return;
     }
     answer_client(s, op);
@@ -308,7 +263,7 @@ static void wake(struct sim *s, struct sim_client *c, uint64_t at_us)
  * plan does nothing but what nobody waits for any more. */
 static uint64_t rest_us(const struct sim *s, const struct sim_client *c)
 {
-    if (c->unanswered == 0)
+    if (c->unanswered == 0 || !s->only_writes)
         return 0;
     uint64_t us = s->plan.timeout_us << (c->unanswered < 6 ? c->unanswered : 6);
     return us < SIM_REST_US ? us : SIM_REST_US;
@@ -317,6 +272,7 @@ static uint64_t rest_us(const struct sim *s, const struct sim_client *c)
 static void idle(struct sim *s, struct sim_client *c)
 {
     c->record = c->op_generation = 0;
+    c->turn++;
     if (c->number == SIM_PROBE && c->only == 0)
         return;
     wake(s, c, s->now_us + rest_us(s, c) + sim_draw(&s->client, 0, 2 * s->plan.think_us));
@@ -342,7 +298,7 @@ static void try(struct sim *s, struct sim_client *c)
     op->record = c->record;
     op->at = c->node;
     c->op_generation = op->generation;
-    wake(s, c, s->now_us + s->plan.timeout_us + SIM_MARGIN_US + 2 * SIM_CALL_US);
+    wake(s, c, s->now_us + s->plan.timeout_us + SIM_MARGIN_US + 2 * s->plan.call_us);
     if (sim_chance(&s->client, SIM_CALL_LOST) && !s->calm)
         op_free(s, op);
     else
@@ -370,7 +326,7 @@ static void give_up(struct sim *s, struct sim_client *c, bool failed)
  * with that it would be a new client, and be served. Somebody stays, and wants to be served. */
 static bool goes_away(struct sim *s, const struct sim_client *c, const struct sim_record *r)
 {
-    return c->doubt && c->number > 1 && r->session > 0 && r->seq > 1 && !s->only_writes &&
+    return c->doubt && c->number > 1 && r->session > 0 && r->seq > 1 && !s->calm &&
            sim_has(s, SIM_WITH_RETURNS) && prng_chance(&s->returns, 1, 8);
 }
 
@@ -381,7 +337,7 @@ static uint64_t away_us(struct sim *s)
     uint64_t life_us = 1000 * s->plan.session_ttl_ms;
     return prng_chance(&s->returns, 1, 2)
                ? life_us + SIM_AWAY_US
-               : sim_draw(&s->returns, life_us - SIM_AWAY_US / 2, SIM_AWAY_US);
+               : sim_draw(&s->returns, life_us - sim_min(life_us, SIM_AWAY_US / 2), SIM_AWAY_US);
 }
 
 static void again(struct sim *s, struct sim_client *c, bool may_be_applied)
@@ -408,16 +364,14 @@ static void draw_condition(struct sim *s, struct sim_record *r)
     const struct sim_versions *v = &s->model.keys[r->key];
     uint64_t version =
         v->count > 0 && v->items[v->count - 1].record > 0 ? v->items[v->count - 1].index : 0;
-    bool right = prng_chance(&s->client, 3, 4);
+    bool right = prng_chance(&s->client, 2, 3);
     if (!sim_has(s, SIM_WITH_CONDITIONS) || !sim_chance(&s->client, s->plan.condition_share))
         return;
-    if (version == 0 && r->kind == SIM_PUT) {
-        r->condition = CONDITION_ABSENT;
-    } else {
-        r->condition = CONDITION_VERSION;
-        r->expected = version + (right ? 0 : 1);
-        r->expected += r->expected == 0;
-    }
+    uint64_t last = v->count > 0 ? v->items[v->count - 1].index : 1; /* of a delete, perhaps */
+    const uint64_t near[] = {0, last - 1, last, last + 1, last + (UINT64_C(1) << 32)};
+    r->expected = right ? version : near[prng_below(&s->client, 5)];
+    r->expected += r->expected == 0 && r->kind == SIM_DELETE;
+    r->condition = r->expected == 0 ? CONDITION_ABSENT : CONDITION_VERSION;
 }
 
 /* From a generator of its own, and without conditions, which batches have not. */
@@ -426,13 +380,13 @@ static void draw_batch(struct sim *s, struct sim_record *r)
     uint32_t room = s->plan.keys - r->key < SIM_SPAN_MAX ? s->plan.keys - r->key : SIM_SPAN_MAX;
     if (r->kind != SIM_PUT || r->condition != CONDITION_NONE || !sim_has(s, SIM_WITH_BATCHES) ||
         !prng_chance(&s->batches, 1, 4) ||
-        r->value_bytes * s->plan.value_scale * SIM_SPAN_MAX > LIMIT_BATCH_BYTES)
+        (r->value_bytes + 32) * s->plan.value_scale * SIM_SPAN_MAX > LIMIT_BATCH_BYTES)
         return;
     r->kind = SIM_BATCH;
     r->span = 1 + (uint32_t)prng_below(&s->batches, room);
     for (uint32_t i = 1; i < r->span; i++)
         if (prng_chance(&s->batches, 1, 3))
-            r->deletes |= (uint8_t)(1u << i);
+            r->deletes |= 1u << i;
 }
 
 static void draw_write(struct sim *s, struct sim_client *c, struct sim_record *r)
@@ -453,7 +407,33 @@ static void draw_write(struct sim *s, struct sim_client *c, struct sim_record *r
         c->known = false;
     }
     r->session = c->session;
-    r->seq = ++c->seq;
+    c->seq += c->known && sim_chance(&s->client, 10) ? UINT64_C(1) << 32 : 1;
+    r->seq = c->seq;
+    /* It is known by its number, and needs no value to begin with. */
+    r->deletes |= r->kind == SIM_BATCH && prng_chance(&s->batches, 1, 3);
+    r->value_bytes = sim_chance(&s->client, 50) ? 0 : r->value_bytes;
+}
+
+static uint8_t draw_bound(struct sim *s)
+{
+    return prng_chance(&s->limits, 1, 3) ? (uint8_t)prng_below(&s->limits, s->plan.keys)
+                                         : SIM_NO_KEY;
+}
+
+static void draw_scan(struct sim *s, struct sim_scan *q)
+{
+    struct prng *g = &s->limits;
+    *q = sim_scan_all;
+    q->prefix = draw_bound(s);
+    q->start = draw_bound(s);
+    q->end = draw_bound(s);
+    q->after = draw_bound(s);
+    q->reverse = prng_chance(g, 1, 2);
+    q->keys_only = prng_chance(g, 1, 3);
+    if (prng_chance(g, 1, 2))
+        q->limit = 1 + (uint32_t)prng_below(g, 4);
+    if (prng_chance(g, 1, 3))
+        q->bytes_max = 1 + (uint32_t)prng_below(g, 40 + 2 * (uint64_t)s->plan.value_bytes);
 }
 
 static void draw_read(struct sim *s, struct sim_record *r)
@@ -465,11 +445,9 @@ static void draw_read(struct sim *s, struct sim_record *r)
     if (r->mode == REPLICA_STALE && bounded)
         r->max_stale_us = sim_draw(&s->client, 10000, 1000000);
     if (waits)
-        r->min_index = s->model.floor;
-    if (r->kind == SIM_SCAN && sim_has(s, SIM_WITH_LIMITS) && prng_chance(&s->limits, 3, 4)) {
-        r->limit = 1 + (uint32_t)prng_below(&s->limits, 4);
-        r->reverse = prng_chance(&s->limits, 1, 2);
-    }
+        r->min_index = s->check.commit + (s->calm ? 0 : prng_below(&s->client, 8) / 7);
+    if (r->kind == SIM_SCAN)
+        draw_scan(s, &r->scan);
 }
 
 static void draw_probe(const struct sim_client *c, struct sim_record *r)
@@ -482,7 +460,8 @@ static void begin(struct sim *s, struct sim_client *c)
 {
     struct sim_record r = {.client = c->number, .floor = s->model.floor, .asked_us = s->now_us};
     bool reads = sim_chance(&s->client, s->plan.read_share);
-    if (s->quiet && c->number != SIM_PROBE)
+    bool enough = !s->calm && s->setup.requests > 0 && s->model.record_count >= s->setup.requests;
+    if (enough || (s->quiet && c->number != SIM_PROBE))
         return;
     r.key = (uint32_t)prng_below(&s->client, s->plan.keys);
     if (c->number == SIM_PROBE)
@@ -492,6 +471,7 @@ static void begin(struct sim *s, struct sim_client *c)
     else
         draw_write(s, c, &r);
     c->record = sim_model_record(s, &r);
+    s->result->requests++;
     c->tries = 0;
     c->doubt = false;
     try(s, c);
@@ -520,12 +500,27 @@ static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
     idle(s, c);
 }
 
+static void note_answer(struct sim *s, const struct sim_op *op, const struct sim_record *r)
+{
+    static const char *const kinds[] = {"put", "delete", "batch", "get", "scan"};
+    int code = op->answer.code ? op->answer.code : op->answer.result.status;
+    if (op->answer.code != 0)
+        sim_note(s, op->at, "client %u, %s k%02u: %s", r->client, kinds[r->kind], r->key,
+                 err_name(code));
+    else
+        sim_note(s, op->at, "client %u, %s k%02u: %s at %" PRIu64, r->client, kinds[r->kind],
+                 r->key, code ? err_name(code) : "done",
+                 op->replica.write ? op->answer.result.index : op->evaluated_at);
+}
+
 static void answered(struct sim *s, struct sim_op *op)
 {
     const struct sim_record *r = &s->model.records[op->record];
     struct sim_client *c = client_of(s, r);
     if (c->op_generation != op->generation) /* it does not wait for this any more */
         return;
+    if (s->setup.trace)
+        note_answer(s, op, r);
     if (op->answer.code != 0) {
         again(s, c, op->answer.outcome != OUTCOME_NOT_APPLIED);
     } else if (op->replica.write) {
@@ -577,11 +572,12 @@ void sim_client_event(struct sim *s, const struct sim_event *e)
 
 void sim_clients_make(struct sim *s)
 {
-    s->ops = mem_alloc(SIM_OPS * sizeof(*s->ops)); /* half a megabyte, of which few are used */
+    s->ops = mem_alloc(SIM_OPS * sizeof(*s->ops)); /* few of them are used */
     s->op_free_count = SIM_OPS;
     for (uint32_t i = 1; i <= s->plan.clients; i++) {
         s->clients[i].number = i;
-        idle(s, &s->clients[i]);
+        wake(s, &s->clients[i],
+             sim_draw(&s->client, s->now_us + s->setup.from_us, s->plan.think_us));
     }
 }
 

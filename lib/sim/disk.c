@@ -163,7 +163,7 @@ void sim_disk_done(struct sim_node *n)
     struct sim_disk *d = &n->disk;
     uint64_t persists[SIM_BATCH_MAX];
     size_t count = 0;
-    if (n->disk_stalled_until_us > s->now_us || n->disk_full) { /* full: tried again */
+    if (n->disk_stalled_until_us > s->now_us || n->delete_room == 0) { /* full: tried again */
         uint64_t again_us = s->now_us + 50000;
         sim_node_due(n, SIM_DUE_DISK,
                      again_us > n->disk_stalled_until_us ? again_us : n->disk_stalled_until_us);
@@ -211,6 +211,7 @@ void sim_disk_persist(void *self, struct replica_write *w)
     struct sim_node *n = self;
     if (n->installing)
         sim_violated(n->sim, "n%" PRIu64 " writes while a snapshot is installed", n->id);
+    audit_write(n, w);
     struct sim_write *q = add(n);
     q->kind = SIM_WRITE;
     q->write = w;
@@ -231,6 +232,9 @@ void sim_disk_compact(void *self, raft_index index, raft_term term, const struct
     if (m->configuration.index > index)
         sim_violated(n->sim, "n%" PRIu64 " cuts its log at %" PRIu64 " with a later membership",
                      n->id, index);
+    SIM_MUST(n, sim_members_sum(m) == n->sim->model.after[index].members_sum,
+             "cuts its log with other members than were in force there");
+    audit_cut(n, index);
     struct sim_write *q = add(n);
     q->kind = SIM_COMPACT;
     q->cut = mem_alloc(sizeof(*q->cut));

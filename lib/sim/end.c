@@ -130,7 +130,7 @@ static void describe_missing(struct sim *s, char *out, size_t bytes)
     }
 }
 
-static void everybody_agrees(struct sim *s)
+void sim_everybody_agrees(struct sim *s)
 {
     sim_run_until(s, s->now_us + 2 * bound_us(s), agree);
     if (s->setup.until_us > 0 || agree(s))
@@ -192,7 +192,7 @@ static void newcomers(struct sim *s)
                      " ms, while n%" PRIu64 " does not answer",
                      s->joiner, 2 * bound_us(s) / 1000, silent);
     sim_heal_node(&s->nodes[silent]);
-    everybody_agrees(s);
+    sim_everybody_agrees(s);
 }
 
 /* ---- what it costs ---- */
@@ -232,7 +232,7 @@ static void write_over_lines(struct sim *s)
     sim_clients_go_on(s);
     sim_run_until(s, s->now_us + FOR_US, NULL);
     s->quiet = true;
-    everybody_agrees(s);
+    sim_everybody_agrees(s);
     if (sim_leader(s) == leader &&
         raft_term_current(replica_raft(s->nodes[leader].replica)) == term)
         check_lines(s, leader);
@@ -256,6 +256,7 @@ static void progress(struct sim *s)
     }
     s->frozen_us = s->now_us; /* an answer that was on its way already is no progress */
     s->only_writes = true;
+    sim_clients_go_on(s);
     sim_run_until(s, s->now_us + bound_us(s), has_succeeded);
     if (!has_succeeded(s) && s->setup.until_us == 0)
         sim_violated(s, "Liveness: a majority is sound, and serves no write for %" PRIu64 " ms",
@@ -265,26 +266,28 @@ static void progress(struct sim *s)
 void sim_end(struct sim *s)
 {
     s->calm = true;
+    sim_note(s, 0, "the faults are over");
     s->lossy_until_us = 0;
     s->job_count = 0;
     progress(s);
     for (uint32_t i = 1; i <= s->node_count; i++)
         sim_heal_node(&s->nodes[i]);
     s->quiet = true;
-    everybody_agrees(s);
+    sim_everybody_agrees(s);
     if (s->setup.until_us > 0)
         return;
     everybody_serves(s, 0);
-    everybody_agrees(s);
+    sim_everybody_agrees(s);
     if (sim_has(s, SIM_WITH_NEWCOMERS))
         newcomers(s);
     if (s->plan.line_bytes_ms > 0)
         write_over_lines(s);
+    sim_admin_end(s);
+    sim_calm(s);
     const struct raft_configuration *c =
         raft_configuration_latest(replica_raft(s->nodes[sim_leader(s)].replica));
     for (uint32_t i = 0; i < c->count; i++)
         if (!s->nodes[c->members[i].id].wiped)
             sim_model_state(&s->nodes[c->members[i].id]);
-    sim_admin_end(s);
     sim_model_end(s);
 }

@@ -1,6 +1,7 @@
 /*
  * Faults begin, and end by themselves after their time. Whom they meet is decided by the fault's
- * own number and by how things are, half of the time the leader.
+ * own number and by how things are, often the leader or who was met last, and
+ * now and then several nodes at once.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,6 +16,8 @@ static struct sim_node *target(struct sim *s, uint64_t pick)
 {
     raft_id leader = sim_leader(s), up[SIM_NODES_MAX];
     uint32_t count = 0;
+    if ((pick >> 36 & 3) == 0 && s->nodes[s->victim].replica)
+        return &s->nodes[s->victim];
     if (pick % 2 == 0 && leader != 0)
         return &s->nodes[leader];
     for (uint32_t i = 1; i <= s->node_count; i++)
@@ -111,11 +114,40 @@ static bool from_it(const struct sim *s, const struct sim_fault *f, raft_id one,
     return from == one;
 }
 
+static bool to_it(const struct sim *s, const struct sim_fault *f, raft_id one, raft_id sender,
+                  raft_id receiver)
+{
+    return from_it(s, f, one, receiver, sender);
+}
+
 static void hold_back(struct sim *s, struct sim_node *n, uint64_t for_us)
 {
     for (raft_id to = 1; to <= s->node_count; to++)
         if (to != n->id)
             n->clog_until_us[to] = s->now_us + for_us;
+}
+
+/* Many short terms leave logs that differ in many ways. */
+void sim_fault_leads(struct sim_node *n)
+{
+    struct sim *s = n->sim;
+    if (!sim_has(s, SIM_WITH_RIVALS))
+        return;
+    uint64_t within_us = 4 * n->election_us >> prng_below(&s->rivals, 8);
+    sim_push(s, sim_draw(&s->rivals, s->now_us, within_us), SIM_RIVAL, (uint32_t)n->id, 0);
+}
+
+void sim_fault_rival(struct sim *s, raft_id id)
+{
+    uint64_t for_us = sim_draw(&s->rivals, s->plan.election_us, 3 * s->plan.election_us);
+    raft_id spared = 1 + prng_below(&s->rivals, 2 * (uint64_t)s->node_count);
+    if (s->calm || sim_leader(s) != id)
+        return;
+    sim_note(s, id, "is cut off from all or all but one, for %" PRIu64 " ms", for_us / 1000);
+    for (raft_id other = 1; other <= s->node_count; other++)
+        if (other != spared)
+            cut(s, id, other, for_us);
+    sim_push(s, s->now_us + 2 * for_us, SIM_RIVAL, (uint32_t)id, 0);
 }
 
 /* ---- members ---- */
@@ -171,12 +203,20 @@ static void change_members(struct sim *s, const struct sim_fault *f)
     /* Who has lost a member for good mends that first: else it may end without a majority. */
     if (!r || somebody_is_wiped(s))
         return;
+    if ((f->pick >> 28 & 3) == 0)
+        change.configuration_index = raft_configuration_committed(r)->index;
     switch (f->kind) {
     case SIM_ADD:
         change.kind = RAFT_ADD_LEARNER;
-        change.id = f->pick >> 20 & 3 ? 0 : former_member(s, f->pick);
+        change.id = f->pick >> 20 & 1 ? 0 : former_member(s, f->pick);
+        if (change.id == 0 && (f->pick >> 22 & 3) == 0) /* it may follow one with a higher id */
+            sim_new_member(s);
         if (change.id == 0)
             change.id = sim_new_member(s);
+        break;
+    case SIM_MOVE:
+        change.kind = RAFT_MOVE;
+        change.id = member(s, f->pick, f->pick / 64 % 4 != 0);
         break;
     case SIM_PROMOTE:
         change.kind = RAFT_PROMOTE;
@@ -189,8 +229,10 @@ static void change_members(struct sim *s, const struct sim_fault *f)
         break;
     default:
         change.kind = RAFT_REPLACE;
-        change.id = member(s, f->pick, true);
-        change.new_id = change.id ? sim_new_member(s) : 0;
+        change.id = member(s, f->pick, f->pick / 64 % 4 != 0);
+        change.new_id = f->pick >> 22 & 3 ? 0 : member(s, f->pick / 5, false);
+        if (change.id != 0 && change.new_id == 0)
+            change.new_id = sim_new_member(s);
         if (change.new_id == 0)
             return;
     }
@@ -229,7 +271,32 @@ static void set_clock_rate(struct sim *s, struct sim_node *n, uint64_t pick)
     uint64_t local_us = sim_clock(n);
     n->clock_base_us = local_us;
     n->clock_since_us = s->now_us;
+    n->wake_us = 0;
     n->clock_ppm = (int32_t)(pick % (2 * s->plan.drift_ppm + 1)) - (int32_t)s->plan.drift_ppm;
+    sim_node_after(n);
+}
+
+/* To the last byte, or so that deletes or a few small writes still fit. */
+static void fill_disk(struct sim_node *n, uint64_t pick)
+{
+    static const uint64_t rooms[][2] = {
+        {0, 0}, {0, 0}, {0, 100000}, {0, UINT64_MAX}, {2000, 100000}};
+    const uint64_t *left = rooms[pick % (sizeof(rooms) / sizeof(rooms[0]))];
+    n->room = left[0];
+    n->delete_room = left[1];
+    if (pick >> 8 & 1 && sim_runs(n)) { /* else it notices within a second */
+        sim_node_room(n);
+        sim_node_after(n);
+    }
+}
+
+/* As a node does on SIGTERM. */
+static void stop(struct sim_node *n)
+{
+    n->ledger.stopping = true;
+    replica_shutdown(n->replica);
+    if (sim_runs(n) && raft_state(replica_raft(n->replica)) == RAFT_LEADER)
+        replica_transfer(n->replica, 0, sim_clock(n), NULL);
     sim_node_after(n);
 }
 
@@ -246,6 +313,7 @@ static bool is_of_nobody(enum sim_fault_kind kind)
     case SIM_PROMOTE:
     case SIM_REMOVE:
     case SIM_REPLACE:
+    case SIM_MOVE:
     case SIM_TRANSFER: return true;
     default: return false;
     }
@@ -288,10 +356,14 @@ static void of_one(struct sim *s, const struct sim_fault *f, struct sim_node *n)
         break;
     case SIM_DISK_SLOW: n->disk_slow_until_us = until_us; break;
     case SIM_DISK_ERROR: n->disk_breaks = true; break;
-    case SIM_DISK_FULL:
-        n->disk_low = true; /* and now and then no more than that */
-        n->disk_full = f->pick >> 24 & 3;
+    case SIM_DISK_FULL: fill_disk(n, f->pick >> (8 + n->id)); break;
+    case SIM_ECHO:
+        n->echo = (uint32_t)(f->pick >> 8 | 1u << RAFT_VOTE) &
+                  ~(1u << RAFT_HEARTBEAT | 1u << RAFT_PRE_VOTE);
         break;
+    case SIM_STOP: stop(n); break;
+    case SIM_DIVERGE: n->ledger.diverged = true; break;
+    case SIM_DEAF: cut_pairs(s, f, n->id, to_it); break;
     case SIM_FLUSH_ERROR: n->flush_breaks = true; break;
     case SIM_STATE_STALL:
         n->state_stalled_until_us = until_us;
@@ -304,21 +376,88 @@ static void of_one(struct sim *s, const struct sim_fault *f, struct sim_node *n)
     }
 }
 
-void sim_fault_begin(struct sim *s, uint32_t fault)
+/* Some states matter only if something more happens while they last: who owes entries is to meet an
+ * election, who is fenced is to fall so far behind that it gets a snapshot. */
+static void follow_up(struct sim_node *n, const struct raft_event *event,
+                      const struct raft_update *u)
+{
+    struct sim *s = n->sim;
+    raft_id id = u->owes_index > raft_owes_index(n->before) ? sim_leader(s)
+                 : event->type == RAFT_FENCE && event->ok   ? n->id
+                                                            : 0;
+    if (id == 0 || s->calm || prng_chance(&s->rivals, 1, 2))
+        return;
+    const struct sim_fault f = {.for_us = sim_draw(&s->rivals, n->election_us, 4 * n->election_us)};
+    sim_note(s, id, "is cut off, for %" PRIu64 " ms", f.for_us / 1000);
+    cut_pairs(s, &f, id, about);
+}
+
+/* A fault that is due soon strikes now, if this is the kind of moment that it has picked. */
+void sim_fault_ambush(struct sim_node *n, const struct raft_event *event,
+                      const struct raft_update *u)
+{
+    enum { EARLY_US = 2000000 };
+    struct sim *s = n->sim;
+    bool of_snapshot = event->type == RAFT_SNAPSHOT_INSTALLED || replica_installing(n->replica);
+    follow_up(n, event, u);
+    if (s->faults_left == 0 ||
+        !(u->state_changed || u->hard_state || u->configuration_changed || u->truncate_from > 0 ||
+          of_snapshot || event->type == RAFT_TRANSFER))
+        return;
+    const bool moments[] = {u->made_count > 0,
+                            u->made_count > 0 && u->configuration_changed,
+                            u->configuration_changed,
+                            u->hard_state && u->vote != 0,
+                            u->state_changed && raft_state(n->before) == RAFT_LEADER,
+                            u->truncate_from > 0,
+                            of_snapshot,
+                            event->type == RAFT_TRANSFER};
+    for (uint64_t left = s->faults_left; left != 0; left &= left - 1) {
+        uint32_t fault = (uint32_t)__builtin_ctzll(left);
+        const struct sim_fault *f = &s->plan.faults[fault];
+        if (f->at_us > s->now_us + EARLY_US)
+            return;
+        if (moments[(f->pick >> 32) % sizeof(moments)]) {
+            uint64_t round_us = s->plan.link_min_us + s->plan.link_range_us + s->plan.disk_range_us;
+            sim_push(s, s->now_us + (f->pick >> 40) % round_us, SIM_FAULT, fault, n->id);
+            return;
+        }
+    }
+}
+
+static void strike(struct sim *s, uint32_t fault, struct sim_node *n)
 {
     const struct sim_fault *f = &s->plan.faults[fault];
-    struct sim_node *n = is_of_nobody(f->kind) ? NULL : target(s, f->pick);
-    if (s->calm || (!n && !is_of_nobody(f->kind)))
-        return;
-    s->result->faults[f->kind]++;
     sim_note(s, n ? n->id : 0, "fault %u: %s, for %" PRIu64 " ms", fault, sim_fault_word(f->kind),
              f->for_us / 1000);
-    if (n)
-        of_one(s, f, n);
-    else
+    if (!n) {
         of_nobody(s, f);
-    if (n && (f->kind == SIM_DISK_FULL || f->kind == SIM_FLUSH_ERROR))
+        return;
+    }
+    of_one(s, f, n);
+    if (f->kind == SIM_DISK_FULL || f->kind == SIM_FLUSH_ERROR || f->kind == SIM_STOP ||
+        f->kind == SIM_DIVERGE)
         sim_push(s, s->now_us + f->for_us, SIM_FAULT_END, fault, n->id);
+}
+
+void sim_fault_begin(struct sim *s, uint32_t fault, raft_id victim)
+{
+    const struct sim_fault *f = &s->plan.faults[fault];
+    struct sim_node *n = is_of_nobody(f->kind)      ? NULL
+                         : s->nodes[victim].replica ? &s->nodes[victim]
+                                                    : target(s, f->pick);
+    bool is_left = s->faults_left >> fault & 1;
+    s->faults_left &= ~((uint64_t)1 << fault);
+    if (!is_left || s->calm || (!n && !is_of_nobody(f->kind)))
+        return;
+    s->result->faults[f->kind]++;
+    strike(s, fault, n);
+    if (!n)
+        return;
+    s->victim = n->id;
+    for (raft_id id = 1; (f->pick >> 38 & 3) == 0 && id <= s->node_count; id++)
+        if (id != n->id && s->nodes[id].replica && f->pick >> (48 + id) & 1)
+            strike(s, fault, &s->nodes[id]);
 }
 
 /* Of those that do not end by a time of their own; `generation` of the event is the node. */
@@ -327,16 +466,20 @@ void sim_fault_end(struct sim *s, uint32_t fault, raft_id id)
     const struct sim_fault *f = &s->plan.faults[fault];
     struct sim_node *n = &s->nodes[id];
     if (f->kind == SIM_DISK_FULL)
-        n->disk_low = n->disk_full = false;
-    else
+        n->room = n->delete_room = UINT64_MAX;
+    else if (f->kind == SIM_FLUSH_ERROR)
         n->flush_breaks = false;
+    else if (n->replica && (n->ledger.stopping || (n->ledger.diverged && f->pick >> 12 & 1)))
+        kill_one(s, n, false, f->for_us / 8);
 }
 
 void sim_faults_make(struct sim *s)
 {
     for (uint32_t i = 0; i < s->plan.fault_count; i++)
-        if (!s->setup.fewer_faults || s->setup.faults_kept >> i & 1)
+        if (!s->setup.fewer_faults || s->setup.faults_kept >> i & 1) {
+            s->faults_left |= (uint64_t)1 << i;
             sim_push(s, s->plan.faults[i].at_us, SIM_FAULT, i, 0);
+        }
 }
 
 /* ---- no more of them ---- */
@@ -348,8 +491,11 @@ void sim_heal_node(struct sim_node *n)
     memset(n->clog_until_us, 0, sizeof(n->clog_until_us));
     n->slow_until_us = n->flap_until_us = 0;
     n->disk_stalled_until_us = n->disk_slow_until_us = n->state_stalled_until_us = 0;
-    n->disk_low = n->disk_full = n->disk_breaks = n->flush_breaks = false;
+    n->room = n->delete_room = UINT64_MAX;
+    n->disk_breaks = n->flush_breaks = false;
     n->paused_until_us = 0;
+    if (n->ledger.stopping || n->ledger.diverged)
+        sim_node_kill(n, false);
     if (!n->replica)
         sim_node_start(n);
     if (!n->replica)

@@ -1,6 +1,6 @@
 /*
  * A smaller run that still fails: delta debugging (Zeller and Hildebrandt, 2002) over the faults,
- * then traits and clients one by one. Each part of the simulator draws from a generator of its own,
+ * then nodes, clients, requests and traits. Each part of the simulator draws from a generator of its own,
  * so most of a run stays as it was when something is left out.
  */
 #include <string.h>
@@ -17,6 +17,19 @@ struct search {
     bool over;
 };
 
+/* But for times, nodes and indexes. */
+static bool says_the_same(const char *a, const char *b)
+{
+    static const char numbers[] = " 0123456789";
+    do {
+        a += strspn(a, numbers);
+        b += strspn(b, numbers);
+        if (*a != *b++)
+            return false;
+    } while (*a++ != '\0');
+    return true;
+}
+
 /* Whether this smaller run fails too; then it is the best. */
 static bool try(struct search *f, const struct sim_setup *smaller)
 {
@@ -28,7 +41,7 @@ static bool try(struct search *f, const struct sim_setup *smaller)
         f->over = true;
         return false;
     }
-    if (!result.violated)
+    if (!result.violated || !says_the_same(result.what, f->result->what))
         return false;
     *f->best = *smaller;
     *f->result = result;
@@ -36,10 +49,10 @@ static bool try(struct search *f, const struct sim_setup *smaller)
 }
 
 /* What comes after the failure has no part in it; but a lack of progress shows only at the end. */
-static bool cut_time(struct search *f)
+static bool cut_time(struct search *f, uint64_t spare_ms)
 {
     struct sim_setup s = *f->best;
-    uint64_t until_us = (f->result->virtual_us / 1000 + 1) * 1000;
+    uint64_t until_us = (f->result->virtual_us / 1000 + spare_ms) * 1000;
     if (s.until_us == until_us)
         return false;
     s.until_us = until_us;
@@ -101,6 +114,30 @@ static void fewer_clients(struct search *f)
     }
 }
 
+static void fewer_nodes(struct search *f)
+{
+    struct sim_plan p;
+    struct sim_setup s = *f->best;
+    sim_plan_make(&p, f->best);
+    for (s.voters = 1; s.voters < p.voters && !try(f, &s);)
+        s.voters++;
+}
+
+/* Clients begin shortly before the failure, and end as soon as they can. */
+static void fewer_requests(struct search *f)
+{
+    struct sim_setup s = *f->best;
+    uint64_t end_ms = f->result->virtual_us / 1000;
+    for (uint64_t before_ms = 1; before_ms < end_ms; before_ms *= 4) {
+        s.from_us = (end_ms - before_ms) * 1000;
+        if (try(f, &s))
+            break;
+    }
+    s = *f->best;
+    for (s.requests = 1; s.requests < f->result->requests && !try(f, &s);)
+        s.requests *= 2;
+}
+
 uint32_t sim_minimise(struct sim_setup *setup, struct sim_result *result,
                       bool (*run)(void *argument, const struct sim_setup *, struct sim_result *),
                       void *argument)
@@ -112,11 +149,15 @@ uint32_t sim_minimise(struct sim_setup *setup, struct sim_result *result,
         setup->faults_kept = count == SIM_FAULTS_MAX ? UINT64_MAX : ((uint64_t)1 << count) - 1;
     }
     ASSERT(result->violated);
-    cut_time(&f);
-    fewer_faults(&f);
+    cut_time(&f, 2000); /* in a smaller run it may come a little later */
+    fewer_nodes(&f);
     fewer_clients(&f);
-    fewer_traits(&f);
     fewer_faults(&f);
-    cut_time(&f);
+    fewer_requests(&f);
+    fewer_traits(&f);
+    fewer_nodes(&f);
+    fewer_clients(&f);
+    fewer_faults(&f);
+    cut_time(&f, 1);
     return f.runs;
 }

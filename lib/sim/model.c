@@ -15,7 +15,6 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/sim/sim_internal.h"
-#include "lib/store/kv_store.h"
 
 /* ---- records, sessions ---- */
 
@@ -38,7 +37,7 @@ uint32_t sim_model_session(struct sim *s)
     return m->session_count;
 }
 
-static uint32_t session_number(struct sim *s, struct slice client)
+uint32_t sim_model_session_of(struct sim *s, struct slice client)
 {
     char text[COMMAND_CLIENT_BYTES + 1] = "";
     memcpy(text, client.data, client.len);
@@ -57,25 +56,30 @@ static uint64_t record_of(struct sim *s, const struct command *c, uint32_t sessi
     struct slice rest = c->writes;
     if (c->op == COMMAND_BATCH)
         command_write_next(&rest, &first);
-    if (first.op == COMMAND_PUT && first.value.len >= sizeof(record)) {
+    if (first.value.len >= sizeof(record)) {
         memcpy(&record, first.value.data, sizeof(record));
     } else {
         record = m->record_count;
         while (record > 0 &&
-               (m->records[record].kind != SIM_DELETE || m->records[record].session != session ||
-                (session > 0 && m->records[record].seq != c->seq)))
+               (m->records[record].session != session || m->records[record].seq != c->seq))
             record--;
     }
     if (record == 0 || record > m->record_count)
         sim_violated(s, "an entry bears a value that nobody wrote");
+    const struct sim_record *r = &m->records[record];
+    if (session != r->session || command_only_deletes(c) != sim_only_deletes(r) ||
+        c->seq != r->seq || c->condition != r->condition || c->expected != r->expected ||
+        (c->op != COMMAND_BATCH && !sim_key_is(c->key, r->key)))
+        sim_violated(s, "an entry bears another write than its client asked for");
     return record;
 }
 
 /* ---- versions of keys ---- */
 
 /* What is in force at `index`; index 0: nothing was there. */
-static struct sim_version version_at(const struct sim_versions *v, raft_index index)
+struct sim_version sim_model_version(const struct sim *s, uint32_t key, raft_index index)
 {
+    const struct sim_versions *v = &s->model.keys[key];
     size_t i = v->count;
     while (i > 0 && v->items[i - 1].index > index)
         i--;
@@ -95,12 +99,6 @@ static void version_add(struct sim_versions *v, raft_index index, uint64_t recor
 
 /* ---- applying ---- */
 
-/* Of a time by a node's own clock. */
-static uint64_t drift_us(const struct sim *s, uint64_t us)
-{
-    return us * s->plan.drift_ppm / 1000000 + 1;
-}
-
 static bool holds(const struct command *c, uint64_t version)
 {
     return c->condition == CONDITION_NONE ||
@@ -116,16 +114,13 @@ static void apply_batch(struct sim *s, const struct command *c, raft_index index
     struct command_write w;
     uint32_t i = 0;
     for (; command_write_next(&rest, &w); i++) {
-        char key[SIM_KEY_BYTES];
         bool deletes = r->deletes >> i & 1;
-        sim_key_text(r->key + i, key);
-        if (i >= r->span || slice_compare(w.key, slice_str(key)) != 0 ||
-            (w.op == COMMAND_DELETE) != deletes)
+        if (i >= r->span || !sim_key_is(w.key, r->key + i) || (w.op == COMMAND_DELETE) != deletes)
             sim_violated(s, "entry %" PRIu64 " bears another batch than its client wrote", index);
         struct sim_versions *v = &s->model.keys[r->key + i];
         bool there = current_version(v) > 0;
         if (deletes && there)
-            out->batch_existed |= (uint8_t)(1u << i);
+            out->batch_existed |= 1u << i;
         if (!deletes || there)
             version_add(v, index, deletes ? 0 : record);
     }
@@ -161,30 +156,39 @@ static void apply_write(struct sim *s, const struct command *c, raft_index index
         version_add(v, index, c->op == COMMAND_PUT ? record : 0);
 }
 
+static void session_ends(struct sim_model *m, struct sim_session *one, bool early)
+{
+    m->now.sessions_sum -= sim_session_sum((uint32_t)(one - m->sessions), one);
+    m->now.sessions--;
+    one->lives = false;
+    one->pushed_out = early;
+}
+
 /* For one more session: the one that was not used for the longest time goes. Its client's first
  * write, should it come again, is that of a new client. */
 static void make_room(struct sim *s)
 {
     struct sim_model *m = &s->model;
     struct sim_session *oldest = NULL;
-    if (m->sessions_alive++ < s->plan.sessions_max)
+    if (m->now.sessions++ < s->plan.sessions_max)
         return;
     for (uint32_t i = 1; i <= m->session_count; i++) {
         struct sim_session *one = &m->sessions[i];
         if (one->lives && (!oldest || one->used < oldest->used))
             oldest = one;
     }
-    oldest->lives = false;
-    oldest->pushed_out = true;
-    m->sessions_alive--;
+    ASSERT(oldest);
+    session_ends(m, oldest, true);
 }
 
 static void apply_in_session(struct sim *s, const struct command *c, raft_index index,
                              uint64_t now_ms, struct sim_expected *out)
 {
-    uint32_t number = session_number(s, c->client);
+    uint32_t number = sim_model_session_of(s, c->client);
     uint64_t record = record_of(s, c, number);
     struct sim_session *known = &s->model.sessions[number];
+    s->model.now.record = record;
+    s->model.now.sessions_sum -= sim_session_sum(number, known);
     if (!known->lives && c->seq > 1) {
         out->status = ERR_SESSION_UNKNOWN;
     } else if (known->lives && c->seq < known->seq) {
@@ -215,17 +219,16 @@ static void apply_in_session(struct sim *s, const struct command *c, raft_index 
                                       .used = index,
                                       .result = *out};
     }
+    s->model.now.sessions_sum += sim_session_sum(number, known);
 }
 
 static void expire(struct sim *s, const struct command *c)
 {
     for (uint32_t i = 0; i < c->expire_count; i++) {
-        struct sim_session *known = &s->model.sessions[session_number(s, c->expire[i])];
+        struct sim_session *known = &s->model.sessions[sim_model_session_of(s, c->expire[i])];
         if (known->lives && c->cluster_time_ms > known->used_ms &&
-            c->cluster_time_ms - known->used_ms >= s->plan.session_ttl_ms) {
-            known->lives = false;
-            s->model.sessions_alive--;
-        }
+            c->cluster_time_ms - known->used_ms >= s->plan.session_ttl_ms)
+            session_ends(&s->model, known, s->plan.session_ttl_ms < SIM_SESSION_MS);
     }
 }
 
@@ -236,10 +239,9 @@ static void apply_command(struct sim *s, const struct entry *e, struct sim_expec
     struct err err = {0};
     if (command_decode(slice_of(e->data, e->size), &c, &err) != 0)
         sim_violated(s, "entry %" PRIu64 " cannot be read: %s", e->index, err.text);
-    uint64_t now_ms =
-        c.cluster_time_ms > m->cluster_time_ms ? c.cluster_time_ms : m->cluster_time_ms;
+    uint64_t now_ms = sim_max(c.cluster_time_ms, m->now.time_ms);
     uint64_t passed_ms = (s->now_us - SIM_START_US) / 1000;
-    if (c.cluster_time_ms > passed_ms + drift_us(s, passed_ms))
+    if (c.cluster_time_ms > passed_ms + sim_drift_us(s, passed_ms))
         sim_violated(s,
                      "the cluster's time is %" PRIu64 " ms at %" PRIu64 ", and %" PRIu64
                      " ms have passed",
@@ -250,7 +252,15 @@ static void apply_command(struct sim *s, const struct entry *e, struct sim_expec
         apply_in_session(s, &c, e->index, now_ms, out);
     else
         apply_write(s, &c, e->index, record_of(s, &c, 0), out);
-    m->cluster_time_ms = now_ms;
+    m->now.time_ms = now_ms;
+}
+
+static void apply_members(struct sim *s, const struct entry *e)
+{
+    struct membership m;
+    ASSERT(membership_decode(slice_of(e->data, e->size), e->index, &m, NULL) == 0);
+    sim_admin_committed(s, &m);
+    s->model.now.members_sum = sim_members_sum(&m);
 }
 
 void sim_model_apply(struct sim *s, const struct entry *e)
@@ -261,6 +271,10 @@ void sim_model_apply(struct sim *s, const struct entry *e)
     struct sim_expected out = {.term = e->term, .crc = e->crc};
     if (e->kind == RAFT_NORMAL)
         apply_command(s, e, &out);
+    else if (e->kind == RAFT_CONFIGURATION)
+        apply_members(s, e);
+    m->after = sim_room(m->after, &m->after_room, e->index + 1, sizeof(m->after[0]));
+    m->after[e->index] = m->now;
     m->results[e->index] = out;
     m->applied = e->index;
 }
@@ -268,7 +282,7 @@ void sim_model_apply(struct sim *s, const struct entry *e)
 static bool result_is(const struct apply_result *r, const struct sim_expected *want)
 {
     return r->status == want->status && r->version == want->version &&
-           r->existed == want->existed && r->batch_existed[0] == want->batch_existed &&
+           r->existed == want->existed && sim_batch_bits(r->batch_existed) == want->batch_existed &&
            r->timestamp_ms == want->timestamp_ms;
 }
 
@@ -283,38 +297,33 @@ void sim_model_result(struct sim_node *n, const struct entry *e, const struct ap
                      "%s, not %s version %" PRIu64 "%s",
                      n->id, e->index, err_name(r->status), r->version, r->replayed ? " again" : "",
                      err_name(want->status), want->version, want->replayed ? " again" : "");
-}
-
-void sim_model_digest(struct sim_node *n, raft_index index, struct digest rows)
-{
-    struct sim_model *m = &n->sim->model;
-    static const struct digest none;
-    m->digests = sim_room(m->digests, &m->digests_room, index + 1, sizeof(m->digests[0]));
-    if (digest_equal(m->digests[index], none))
-        m->digests[index] = rows;
-    else if (!digest_equal(m->digests[index], rows))
-        sim_violated(n->sim, "n%" PRIu64 " has other rows at %" PRIu64 " than another node", n->id,
-                     index);
+    const struct sim_after *after = &s->model.after[e->index];
+    SIM_MUST(n,
+             state_session_count(n->state) == after->sessions &&
+                 state_cluster_time_ms(n->state) == after->time_ms,
+             "has other sessions or another time than the log comes to");
 }
 
 /* ---- what clients are told ---- */
 
-static void note_floor(struct sim *s, raft_index index)
+/* Whether or not the client still listens. */
+void sim_model_answered(const struct sim_node *n, const struct sim_op *op,
+                        const struct apply_result *r)
 {
-    struct sim_model *m = &s->model;
-    if (index <= m->floor)
-        return;
-    m->floor = index;
-    m->floors = sim_room(m->floors, &m->floor_room, m->floor_count + 1, sizeof(m->floors[0]));
-    m->floors[m->floor_count++] = (struct sim_floor){.at_us = s->now_us, .floor = index};
+    struct sim *s = n->sim;
+    sim_check_told(s, r->index);
+    const struct sim_expected *want = &s->model.results[r->index];
+    SIM_MUST(n, result_is(r, want) && r->replayed == want->replayed,
+             "answers a write with another result than its entry has");
+    if (r->status != 0 && r->status != ERR_PRECONDITION_FAILED &&
+        s->model.records[op->record].applied > 0)
+        SIM_MUST(n, replica_refusal_outcome(r->status) == OUTCOME_UNKNOWN,
+                 "says that a write is not applied whose first try was");
 }
 
-static raft_index floor_at(const struct sim_model *m, uint64_t at_us)
+static void note_floor(struct sim *s, raft_index index)
 {
-    size_t i = m->floor_count;
-    while (i > 0 && m->floors[i - 1].at_us > at_us)
-        i--;
-    return i > 0 ? m->floors[i - 1].floor : 0;
+    s->model.floor = sim_max(s->model.floor, index);
 }
 
 static void told_write(struct sim *s, const struct sim_op *op, bool replayed)
@@ -339,51 +348,6 @@ static void told_write(struct sim *s, const struct sim_op *op, bool replayed)
     note_floor(s, r->applied);
 }
 
-static void told_value(struct sim *s, const struct sim_op *op, const struct sim_record *r)
-{
-    struct sim_version want = version_at(&s->model.keys[r->key], op->evaluated_at);
-    uint64_t version = want.record > 0 ? want.index : 0;
-    if (op->version != version || op->value_record != want.record ||
-        (version > 0 && op->timestamp_ms != s->model.results[version].timestamp_ms) ||
-        (want.record > 0 && op->value_bytes != s->model.records[want.record].value_bytes))
-        sim_violated(s, "a read of k%02u at %" PRIu64 " finds version %" PRIu64 ", not %" PRIu64,
-                     r->key, op->evaluated_at, op->version, version);
-}
-
-static bool row_is(const struct sim *s, const struct sim_row *row, uint32_t key,
-                   struct sim_version want)
-{
-    return row->key == key && row->version == want.index &&
-           row->timestamp_ms == s->model.results[want.index].timestamp_ms &&
-           (row->record == 0 || row->record == want.record);
-}
-
-/* All keys, or a page from one on, in either direction. */
-static void told_rows(struct sim *s, const struct sim_op *op, const struct sim_record *r)
-{
-    uint32_t next = 0, first = r->limit > 0 ? r->key : 0,
-             limit = r->limit ? r->limit : SIM_KEYS_MAX;
-    bool more = false;
-    for (uint32_t i = first; i < SIM_KEYS_MAX; i++) {
-        uint32_t key = r->reverse ? first + SIM_KEYS_MAX - 1 - i : i;
-        struct sim_version want = version_at(&s->model.keys[key], op->evaluated_at);
-        if (want.record == 0)
-            continue;
-        more = next == limit;
-        if (more)
-            break;
-        if (next == op->row_count || !row_is(s, &op->rows[next], key, want))
-            sim_violated(s, "a scan at %" PRIu64 " lacks k%02u in version %" PRIu64,
-                         op->evaluated_at, key, want.index);
-        next++;
-    }
-    if (next != op->row_count)
-        sim_violated(s, "a scan at %" PRIu64 " has a row too many", op->evaluated_at);
-    if (more != op->more)
-        sim_violated(s, "a scan at %" PRIu64 " says that there is %s", op->evaluated_at,
-                     more ? "no more" : "more");
-}
-
 static void told_read(struct sim *s, const struct sim_op *op)
 {
     const struct sim_record *r = &s->model.records[op->record];
@@ -391,80 +355,24 @@ static void told_read(struct sim *s, const struct sim_op *op)
     raft_index least = r->min_index;
     if (r->mode != REPLICA_STALE && least < r->floor)
         least = r->floor;
-    if (r->mode == REPLICA_STALE && r->max_stale_us > 0) {
-        uint64_t back_us = r->max_stale_us + drift_us(s, r->max_stale_us);
-        raft_index fresh =
-            op->called_us > back_us ? floor_at(&s->model, op->called_us - back_us) : 0;
-        least = fresh > least ? fresh : least;
-    }
     if (op->evaluated_at < least)
         sim_violated(s,
                      "a %s read is served by n%" PRIu64 " at %" PRIu64 ", and %" PRIu64
                      " was known before",
                      modes[r->mode], op->at, op->evaluated_at, least);
-    if (r->kind == SIM_SCAN)
-        told_rows(s, op, r);
-    else
-        told_value(s, op, r);
     if (r->mode != REPLICA_STALE)
         note_floor(s, op->evaluated_at);
 }
 
 void sim_model_told(struct sim *s, const struct sim_op *op, bool replayed)
 {
-    if (op->replica.write) {
-        sim_check_told(s, op->answer.result.index);
+    if (op->replica.write)
         told_write(s, op, replayed);
-    } else
+    else
         told_read(s, op);
 }
 
 /* ---- the end ---- */
-
-struct row_check {
-    struct sim_node *node;
-    uint32_t rows;
-};
-
-static int check_row(void *argument, const struct row *row)
-{
-    struct row_check *c = argument;
-    struct sim_node *n = c->node;
-    const struct sim_model *m = &n->sim->model;
-    uint32_t key = (uint32_t)(row->key.data[1] - '0') * 10 + (uint32_t)(row->key.data[2] - '0');
-    struct sim_version want = version_at(&m->keys[key], state_applied(n->state));
-    uint8_t value[SIM_VALUE_BYTES];
-    if (want.record == 0 || want.index != row->version)
-        sim_violated(n->sim, "n%" PRIu64 " ends with k%02u in version %" PRIu64 ", not %" PRIu64,
-                     n->id, key, row->version, want.record > 0 ? want.index : 0);
-    sim_value_make(want.record, value, m->records[want.record].value_bytes);
-    if (row->value.len != m->records[want.record].value_bytes ||
-        memcmp(row->value.data, value, row->value.len) != 0)
-        sim_violated(n->sim, "n%" PRIu64 " ends with another value of k%02u", n->id, key);
-    c->rows++;
-    return 0;
-}
-
-void sim_model_state(struct sim_node *n)
-{
-    struct sim *s = n->sim;
-    const struct state_scan all = {.limit = 1000, .bytes_max = 1 << 30};
-    uint32_t rows = 0, sessions = 0;
-    bool more = false;
-    struct row_check check = {.node = n};
-    ASSERT(state_applied(n->state) == s->model.applied);
-    if (state_scan(n->state, &all, check_row, &check, &more, NULL) != 0 || more)
-        sim_violated(s, "n%" PRIu64 " cannot be scanned", n->id);
-    for (uint32_t key = 0; key < SIM_KEYS_MAX; key++)
-        rows += current_version(&s->model.keys[key]) > 0;
-    for (uint32_t i = 1; i <= s->model.session_count; i++)
-        sessions += s->model.sessions[i].lives;
-    if (check.rows != rows)
-        sim_violated(s, "n%" PRIu64 " ends with %u rows, not %u", n->id, check.rows, rows);
-    if (state_session_count(n->state) != sessions)
-        sim_violated(s, "n%" PRIu64 " ends with %zu sessions, not %u", n->id,
-                     state_session_count(n->state), sessions);
-}
 
 void sim_model_end(struct sim *s)
 {
@@ -486,6 +394,5 @@ void sim_model_free(struct sim *s)
     mem_free(m->results);
     mem_free(m->sessions);
     mem_free(m->records);
-    mem_free(m->digests);
-    mem_free(m->floors);
+    mem_free(m->after);
 }

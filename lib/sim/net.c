@@ -19,8 +19,8 @@ static bool is_cut(const struct sim *s, raft_id from, raft_id to)
     const struct sim_node *a = &s->nodes[from], *b = &s->nodes[to];
     if (a->cut_until_us[to] > s->now_us)
         return true;
-    bool down = s->now_us / SIM_FLAP_US % 2 == 1;
-    return down && (a->flap_until_us > s->now_us || b->flap_until_us > s->now_us);
+    return (a->flap_until_us > s->now_us || b->flap_until_us > s->now_us) &&
+           s->now_us / SIM_FLAP_US % 2 == 1;
 }
 
 bool sim_net_latency(struct sim *s, raft_id from, raft_id to, uint64_t *at_us)
@@ -28,9 +28,7 @@ bool sim_net_latency(struct sim *s, raft_id from, raft_id to, uint64_t *at_us)
     const struct sim_plan *p = &s->plan;
     const struct sim_node *a = &s->nodes[from], *b = &s->nodes[to];
     uint64_t takes_us = sim_draw(&s->net, p->link_min_us, p->link_range_us);
-    bool slow = sim_chance(&s->net, p->link_slow);
-    bool lost = sim_chance(&s->net, s->lossy_until_us > s->now_us ? SIM_LOSSY_SHARE : p->loss);
-    if (slow && sim_has(s, SIM_WITH_SLOW_LINKS) && !s->calm)
+    if (sim_has(s, SIM_WITH_SLOW_LINKS) && !s->calm && sim_chance(&s->net, p->link_slow))
         takes_us += sim_draw(&s->net, 0, p->link_slow_us);
     if (a->slow_until_us > s->now_us || b->slow_until_us > s->now_us)
         takes_us = takes_us * 10 + 20000;
@@ -39,7 +37,18 @@ bool sim_net_latency(struct sim *s, raft_id from, raft_id to, uint64_t *at_us)
         *at_us = a->clog_until_us[to] + takes_us % 1000;
     if (is_cut(s, from, to))
         return false;
-    return !lost || s->calm || (!sim_has(s, SIM_WITH_LOSS) && s->lossy_until_us <= s->now_us);
+    if (s->lossy_until_us > s->now_us)
+        return !sim_chance(&s->net, SIM_LOSSY_SHARE);
+    return s->calm || !sim_has(s, SIM_WITH_LOSS) || !sim_chance(&s->net, p->loss);
+}
+
+/* So that campaigns overlap, and answers arrive in the next one. */
+static uint64_t vote_delay_us(struct sim *s, enum raft_message_type type)
+{
+    if (type > RAFT_VOTE || !sim_has(s, SIM_WITH_RIVALS) || s->calm)
+        return 0;
+    uint64_t most_us = 2 * s->plan.election_us >> prng_below(&s->rivals, 6);
+    return sim_draw(&s->rivals, 0, most_us);
 }
 
 /* ---- exchanges ---- */
@@ -167,6 +176,15 @@ static void send_double(struct sim *s, const struct sim_exchange *first, uint64_
     later(s, x, SIM_REQUEST, at_us);
 }
 
+/* So often that the tables are full in which requests wait. */
+static void echo(struct sim *s, uint32_t exchange, uint64_t at_us)
+{
+    s->nodes[s->exchanges[exchange].to].echo = 0;
+    at_us = sim_draw(&s->net, s->now_us, at_us - s->now_us);
+    for (int i = 0; i < RAFT_REPLIES_MAX + 2; i++)
+        send_double(s, &s->exchanges[exchange], at_us);
+}
+
 /* On a slow line what is large takes its time, and the sender gives it that, as the transport does
  * (lib/net/peer_transport.c). */
 uint64_t sim_net_patience_us(uint64_t bytes)
@@ -190,6 +208,7 @@ void sim_net_send(void *self, const struct peer_message *m)
     uint64_t at_us;
     if (n->installing)
         sim_violated(s, "n%" PRIu64 " speaks while a snapshot is installed", n->id);
+    audit_sent(n, m);
     struct sim_exchange *x = exchange_new(s);
     take(s, m, &x->request);
     x->from = n->id;
@@ -204,15 +223,20 @@ void sim_net_send(void *self, const struct peer_message *m)
     if (s->plan.value_scale > 1 && m->message.entry_count > 0)
         weigh(s, x);
     bool arrives = sim_net_latency(s, x->from, x->to, &at_us);
+    at_us += vote_delay_us(s, x->type);
     if (arrives && x->bytes > 0 && s->plan.line_bytes_ms > 0)
         sim_line_enter(s, x, at_us - s->now_us);
     else if (arrives)
         later(s, x, SIM_REQUEST, at_us);
     else if (prng_chance(&s->net, 1, 2)) /* the connection breaks */
         later(s, x, SIM_FAILED, s->now_us + sim_draw(&s->net, 100, 50000));
-    bool doubled =
-        sim_chance(&s->net, s->lossy_until_us > s->now_us ? SIM_LOSSY_SHARE : s->plan.duplicate);
-    if (arrives && doubled && sim_has(s, SIM_WITH_DUPLICATION) && !s->calm)
+    if (!arrives || s->calm)
+        return;
+    if (s->nodes[x->to].echo >> x->type & 1)
+        echo(s, index_of(s, x), at_us);
+    else if (sim_has(s, SIM_WITH_DUPLICATION) &&
+             sim_chance(&s->net,
+                        s->lossy_until_us > s->now_us ? SIM_LOSSY_SHARE : s->plan.duplicate))
         send_double(s, x, at_us + sim_draw(&s->net, 0, 3 * s->plan.link_slow_us));
 }
 
@@ -238,6 +262,11 @@ void sim_net_reply(void *self, uint64_t context, const struct raft_message *m)
     sim_check_reply(n, &x->request.message, m);
     x->waiting = false;
     x->room = replica_room(n->replica);
+    x->digest = replica_digest_last(n->replica);
+    SIM_MUST(n,
+             (x->room == PEER_ROOM) == (n->ledger.room > 0) &&
+                 (x->room == PEER_ROOM_NONE) == (n->ledger.delete_room == 0),
+             "tells of other room than its disk has");
     if (!x->double_ && sim_net_latency(s, x->to, x->from, &at_us)) {
         if (sim_has(s, SIM_WITH_CODEC)) {
             struct peer_message in = {.cluster = s->cluster_id, .message = *m}, out = {0};
@@ -246,7 +275,7 @@ void sim_net_reply(void *self, uint64_t context, const struct raft_message *m)
         } else {
             x->reply = *m;
         }
-        later(s, x, SIM_REPLY, at_us);
+        later(s, x, SIM_REPLY, at_us + vote_delay_us(s, x->type));
     }
     exchange_let_go(s, x);
 }
@@ -273,15 +302,15 @@ static void request(struct sim *s, struct sim_exchange *x)
         refused(s, x, 0);
         return;
     }
-    if (!sim_runs(n)) { /* it may go on before its time */
-        uint64_t again_us = s->now_us + SIM_PEER_TIMEOUT_US;
-        later(s, x, SIM_REQUEST, n->paused_until_us < again_us ? n->paused_until_us : again_us);
+    if (!sim_runs(n)) {
+        later(s, x, SIM_REQUEST, sim_resumes_us(n));
         return;
     }
     x->request.entries = NULL; /* they are the replica's now */
     x->waiting = true;
     x->to_life = n->life;
-    int code = replica_peer_request(n->replica, &m, index + 1, sim_clock(n), &stranger);
+    x->arrived_us = sim_clock(n);
+    int code = audit_request(n, &m, index + 1, &stranger);
     x = &s->exchanges[index]; /* it may have sent something */
     if (code != 0) {
         if (!x->waiting)
@@ -303,20 +332,25 @@ static void settle(struct sim *s, struct sim_exchange *x, enum sim_event_kind ki
         return;
     }
     if (!sim_runs(n)) {
-        later(s, x, kind, n->paused_until_us);
+        later(s, x, kind, sim_resumes_us(n));
         return;
     }
     over(s, x);
     struct peer_asked asked = x->asked;
     struct raft_message reply = x->reply;
+    uint32_t index = index_of(s, x);
+    audit_settled(n, x, kind == SIM_REPLY);
     if (kind == SIM_REPLY) {
         sim_check_vote(n, &x->request.message, &reply);
         replica_peer_room(n->replica, asked.to, x->room);
         replica_peer_reply(n->replica, &asked, &reply, sim_clock(n));
+        x = &s->exchanges[index]; /* it may have sent something */
+        if (asked.type == RAFT_HEARTBEAT && x->digest.index > 0)
+            audit_digest_told(n, x);
     } else {
         if (x->stranger > 0)
             replica_told_removed(n->replica, x->stranger, sim_clock(n));
-        replica_peer_failed(n->replica, &asked, sim_clock(n));
+        audit_failed(n, &asked);
     }
     sim_node_after(n);
 }
@@ -348,6 +382,10 @@ void sim_net_timeout(struct sim *s)
     struct sim_exchange *x = &s->exchanges[t.exchange];
     if (x->generation != t.generation || x->settled)
         return;
+    if (x->give_up_us > s->now_us + SIM_PEER_TIMEOUT_US) {
+        push_timeout(s, x);
+        return;
+    }
     if (x->give_up_us > s->now_us) {
         later(s, x, SIM_FAILED, x->give_up_us);
         return;

@@ -10,11 +10,13 @@
 #include "lib/sim/sim_internal.h"
 
 enum {
-    SIM_WALL_MS = 1 << 30,
     SIM_SECOND_US = 1000000,
     SIM_MILLION = 1000000,
+    SIM_AUDIT_CALLS = 13,       /* of a replica between two looks at all that it holds */
     SIM_APPEND_BYTES = 1 << 20, /* of one append of real nodes */
 };
+
+#define SIM_WALL_MS (UINT64_C(1) << 40)
 
 /* ---- its clock ---- */
 
@@ -28,6 +30,11 @@ static uint64_t clock_rate(const struct sim_node *n)
 uint64_t sim_clock(const struct sim_node *n)
 {
     return n->clock_base_us + (n->sim->now_us - n->clock_since_us) * clock_rate(n) / SIM_MILLION;
+}
+
+uint64_t sim_drift_us(const struct sim *s, uint64_t us)
+{
+    return us * s->plan.drift_ppm / SIM_MILLION + 1;
 }
 
 uint64_t sim_wall_ms(const struct sim_node *n)
@@ -53,6 +60,11 @@ bool sim_runs(const struct sim_node *n)
     return n->replica && n->paused_until_us <= n->sim->now_us;
 }
 
+uint64_t sim_resumes_us(const struct sim_node *n)
+{
+    return sim_min(n->paused_until_us, n->sim->now_us + SIM_SECOND_US);
+}
+
 /* Times of a node change several times in an event: what is first is looked for once, after it. */
 static void unsettle(struct sim_node *n)
 {
@@ -63,18 +75,18 @@ static void settle(struct sim_node *n)
 {
     const uint64_t never_us = UINT64_MAX >> SIM_LEAF_BITS;
     uint64_t *turns = n->sim->turns, next_us = n->due_us[0];
-    int due = 0;
-    for (int k = 1; k < SIM_DUES; k++) {
-        due = n->due_us[k] < next_us ? k : due;
-        next_us = n->due_us[k] < next_us ? n->due_us[k] : next_us;
-    }
-    n->due = (enum sim_due)due;
+#pragma GCC unroll 16
+    for (int k = 1; k < SIM_DUES; k++)
+        next_us = sim_min(next_us, n->due_us[k]);
+    n->first_us = next_us;
     if (next_us < n->paused_until_us)
         next_us = n->paused_until_us;
     size_t i = SIM_LEAVES + n->id;
-    turns[i] = (next_us < never_us ? next_us : never_us) << SIM_LEAF_BITS | n->id;
-    for (; i > 1; i /= 2)
-        turns[i / 2] = turns[i] < turns[i ^ 1] ? turns[i] : turns[i ^ 1];
+    uint64_t turn = sim_min(next_us, never_us) << SIM_LEAF_BITS | n->id;
+    turns[i] = turn;
+#pragma GCC unroll 4
+    for (int level = 0; level < SIM_LEAF_BITS; level++, i /= 2)
+        turns[i / 2] = turn = sim_min(turn, turns[i ^ 1]);
 }
 
 /* Of those with the same time the lowest. */
@@ -98,11 +110,15 @@ void sim_node_after(struct sim_node *n)
     if (!n->replica)
         return;
     uint64_t wake_us = replica_wake_us(n->replica);
-    n->due_us[SIM_DUE_WAKE] = wake_us == UINT64_MAX ? UINT64_MAX : global_time(n, wake_us);
+    if (wake_us != n->wake_us)
+        n->due_us[SIM_DUE_WAKE] = wake_us == UINT64_MAX ? UINT64_MAX : global_time(n, wake_us);
+    n->wake_us = wake_us;
     if (wake_us == 0 && n->due_us[SIM_DUE_TURN] == UINT64_MAX) /* what waits for a turn */
         n->due_us[SIM_DUE_TURN] = s->now_us + sim_draw(&s->state, 0, s->plan.turn_range_us);
     if (wake_us == 0)
         n->due_us[SIM_DUE_WAKE] = n->due_us[SIM_DUE_TURN];
+    if (n->calls++ % SIM_AUDIT_CALLS == 0)
+        audit_rest(n);
     sim_snapshot_look(n);
     unsettle(n);
 }
@@ -110,14 +126,13 @@ void sim_node_after(struct sim_node *n)
 static void turn(struct sim_node *n)
 {
     n->due_us[SIM_DUE_TURN] = UINT64_MAX;
-    replica_turn(n->replica, sim_clock(n), sim_wall_ms(n));
+    n->ledger.wall_ms = sim_wall_ms(n);
+    replica_turn(n->replica, sim_clock(n), n->ledger.wall_ms);
 }
 
 void sim_node_room(struct sim_node *n)
 {
-    bool full = n->disk_full || n->flush_breaks;
-    replica_disk_room(n->replica, full || n->disk_low ? 0 : UINT64_MAX, full ? 0 : UINT64_MAX,
-                      sim_clock(n));
+    audit_room(n, n->flush_breaks ? 0 : n->room, n->flush_breaks ? 0 : n->delete_room);
 }
 
 static void second_passed(struct sim_node *n)
@@ -131,7 +146,10 @@ static void second_passed(struct sim_node *n)
 void sim_node_next(struct sim_node *n)
 {
     struct sim *s = n->sim;
-    enum sim_due due = n->due;
+    enum sim_due due = SIM_DUE_WAKE;
+    while (n->due_us[due] != n->first_us)
+        due++;
+    n->due = due;
     ASSERT(n->replica && n->due_us[due] <= s->now_us);
     if (due != SIM_DUE_WAKE && due != SIM_DUE_TURN)
         n->due_us[due] = UINT64_MAX;
@@ -189,23 +207,25 @@ static struct replica_options replica_limits(const struct sim_node *n)
         .wire_inflight_max = p->wire_inflight,
         .cache_bytes_max = p->cache_bytes,
         .pending_writes_max = p->pending_writes,
-        .pending_bytes_max = 1 << 20,
+        .pending_bytes_max = p->pending_bytes,
         .pending_reads_max = p->pending_reads,
         .apply_ahead_bytes = p->apply_ahead_bytes,
-        .overlay_bytes_max = 1 << 20,
+        .overlay_bytes_max = p->overlay_bytes,
         .trailing_entries = p->trailing,
-        .trailing_bytes = UINT64_MAX,
+        .trailing_bytes = p->trailing_bytes,
         .sending_bytes_max = p->sending_bytes,
         .session_ttl_ms = p->session_ttl_ms,
     };
 }
 
 /* The runs of terms and the memberships of what is on disk. */
-static void read_log(const struct sim_node *n, struct raft_run *runs,
+static void read_log(const struct sim_node *n, struct raft_run *runs, struct entry_mark *marks,
                      struct membership *memberships, struct replica_start *start)
 {
     for (size_t i = 0; i < n->disk.count; i++) {
         const struct entry *e = n->disk.log[i];
+        marks[start->mark_count++] =
+            (struct entry_mark){e->index, (i > 0 ? marks[i - 1].bytes : 0) + e->size};
         if (start->run_count == 0 || runs[start->run_count - 1].term != e->term)
             runs[start->run_count++] = (struct raft_run){.first = e->index, .term = e->term};
         if (e->kind == RAFT_CONFIGURATION)
@@ -213,6 +233,7 @@ static void read_log(const struct sim_node *n, struct raft_run *runs,
                                      &memberships[start->membership_count++], NULL) == 0);
     }
     start->runs = runs;
+    start->marks = marks;
     start->memberships = memberships;
 }
 
@@ -243,21 +264,19 @@ static int new_replica(struct sim_node *n, const struct replica_start *start, st
         .state_changed = note_state,
         .stepped = sim_check_stepped,
     };
-    struct replica_options options = replica_limits(n);
-    return replica_new(&options, &io, start, &n->replica, err);
+    n->options = replica_limits(n);
+    return replica_new(&n->options, &io, start, &n->replica, err);
 }
 
 void sim_node_start(struct sim_node *n)
 {
     struct sim *s = n->sim;
     struct err err = {0};
+    if (n->wiped || n->replica)
+        return;
     struct raft_run *runs = mem_calloc(n->disk.count + 1, sizeof(*runs));
     struct membership *memberships = mem_calloc(configuration_count(n) + 1, sizeof(*memberships));
-    if (n->wiped || n->replica) {
-        mem_free(runs);
-        mem_free(memberships);
-        return;
-    }
+    struct entry_mark *marks = mem_calloc(n->disk.count + 1, sizeof(*marks));
     n->life++;
     sim_note(s, n->id, "starts");
     sim_state_open(n);
@@ -277,7 +296,7 @@ void sim_node_start(struct sim_node *n)
         .cluster_time_ms = state_cluster_time_ms(n->state),
         .applied_membership = state_membership(n->state),
     };
-    read_log(n, runs, memberships, &start);
+    read_log(n, runs, marks, memberships, &start);
     if (start.applied < start.snapshot.index)
         sim_violated(
             s, "n%" PRIu64 " starts with a log from %" PRIu64 ", and a state at %" PRIu64 " only",
@@ -289,7 +308,11 @@ void sim_node_start(struct sim_node *n)
         sim_violated(s, "n%" PRIu64 " does not start: %s", n->id, err.text);
     mem_free(runs);
     mem_free(memberships);
+    mem_free(marks);
     sim_check_started(n);
+    witness_start(n, start.fresh);
+    audit_start(n);
+    n->wake_us = n->calls = 0;
     n->due_us[SIM_DUE_FLUSH] = s->now_us + s->plan.flush_us;
     n->due_us[SIM_DUE_SECOND] = s->now_us + prng_below(&s->state, SIM_SECOND_US);
     sim_node_after(n);
@@ -310,6 +333,8 @@ void sim_node_kill(struct sim_node *n, bool power)
     sim_disk_crash(n);
     sim_state_crash(n, power);
     sim_net_crash(n);
+    SIM_MUST(n, n->ledger.writes == 0 && n->ledger.reads == 0,
+             "ends, and leaves a request without an answer");
     n->dying = false;
     for (int i = 0; i < SIM_DUES; i++)
         n->due_us[i] = UINT64_MAX;
@@ -344,6 +369,7 @@ struct sim_node *sim_node_new(struct sim *s)
     struct sim_node *n = &s->nodes[++s->node_count];
     n->id = s->node_count;
     n->sim = s;
+    n->room = n->delete_room = UINT64_MAX;
     n->before = mem_alloc(raft_size()); /* written at each start */
     n->map = base_map_new();
     if (s->plan.power_fails)
@@ -374,7 +400,7 @@ static struct entry *first_entry(struct sim *s)
         m->configuration.members[i] = (struct raft_member){.id = i + 1, .flags = RAFT_VOTER};
         m->addresses[i].id = i + 1;
         snprintf(m->addresses[i].name, sizeof(m->addresses[i].name), "n%u", i + 1);
-        snprintf(m->addresses[i].url, sizeof(m->addresses[i].url), "http://n%u", i + 1);
+        snprintf(m->addresses[i].url, sizeof(m->addresses[i].url), "http://n%u:0", i + 1);
     }
     s->cluster_id = membership_cluster_id(m);
     buf_init(&b, LIMIT_ENTRY_BYTES);
@@ -422,10 +448,12 @@ raft_id sim_leader(const struct sim *s)
     return leader;
 }
 
+/* One that is gone may have come to any term by itself. */
 bool sim_is_deposed(const struct sim *s, const struct raft *leader)
 {
     for (uint32_t i = 1; i <= s->node_count; i++)
-        if (s->nodes[i].disk.term > raft_term_current(leader))
+        if (s->nodes[i].disk.term > raft_term_current(leader) && !(s->calm && s->nodes[i].wiped) &&
+            raft_configuration_find(raft_configuration_latest(leader), i))
             return true;
     return false;
 }

@@ -172,6 +172,12 @@ void sim_older_heard(struct sim *s, const struct raft *leader, raft_id peer)
         s->older.noticed_in = raft_term_current(leader);
 }
 
+bool sim_older_had(const struct sim *s, raft_id id, raft_index index)
+{
+    const struct sim_older *o = &s->older;
+    return o->is_back && o->node == id && index <= o->had && o->noticed_in == 0;
+}
+
 bool sim_older_excuses(const struct sim *s, const struct raft *leader, raft_id peer,
                        raft_index match)
 {

@@ -62,9 +62,9 @@ static void draw_core(struct sim_plan *p, struct prng *g)
     p->heartbeat_us = p->election_us / ONE_OF(g, 4, 6, 10);
     p->inflight = (uint32_t)ONE_OF(g, 1, 2, 8, 64);
     p->append_entries = (uint32_t)ONE_OF(g, 1, 3, 20, 1000);
-    p->uncommitted = (uint32_t)ONE_OF(g, 20, 1000, 65536);
+    p->uncommitted = (uint32_t)ONE_OF(g, 16, 1000, 65536);
     p->append_bytes = ONE_OF(g, 200, 1000, 1 << 20);
-    p->wire_inflight = (uint32_t)ONE_OF(g, 1, 3, 8);
+    p->wire_inflight = (uint32_t)ONE_OF(g, 1, 3, 8, 64);
     p->cache_bytes = ONE_OF(g, 0, 1000, 1 << 20);
     p->apply_ahead_bytes = ONE_OF(g, 1, 2000, 1 << 20);
     p->pending_writes = (uint32_t)ONE_OF(g, 3, 1000);
@@ -91,14 +91,15 @@ static void draw_speeds(struct sim_plan *p, struct prng *g)
      * snapshots needs many of them. */
     p->flush_us = ONE_OF(g, 30000, 200000, 1000000);
     p->memtable_rows = (uint32_t)ONE_OF(g, 1, 8, 1000);
-    p->index_stride = (uint32_t)ONE_OF(g, 16, 64, 256);
+    p->index_stride = (uint32_t)ONE_OF(g, 8, 32, 256);
     p->drift_ppm = (uint32_t)ONE_OF(g, 100, 4000);
 }
 
 static void draw_clients(struct sim_plan *p, struct prng *g)
 {
     p->clients = 1 + (uint32_t)prng_below(g, 10);
-    p->keys = 1 + (uint32_t)prng_below(g, SIM_KEYS_MAX);
+    p->call_us = 2000;
+    p->keys = (uint32_t)sim_min(1 + prng_below(g, SIM_KEYS_MAX + 8), SIM_KEYS_MAX);
     p->think_us = ONE_OF(g, 2000, 20000, 100000);
     p->timeout_us = ONE_OF(g, 300000, 1000000, 3000000);
     p->tries = 1 + (uint32_t)prng_below(g, 6);
@@ -110,16 +111,20 @@ static void draw_clients(struct sim_plan *p, struct prng *g)
     p->session_ttl_ms = ONE_OF(g, SIM_SESSION_MS, 3600000);
 }
 
-/* Kinds that are drawn at all in this run: each with a half chance, and at least one. */
+/* Kinds that are drawn at all in this run: many or few, and at least one. */
 static void draw_faults(struct sim_plan *p, struct prng *g)
 {
-    uint32_t kinds[SIM_FAULT_KINDS], kind_count = 0;
-    uint64_t mean_us = ONE_OF(g, 300000, 700000, 1500000, 4000000);
+    uint32_t kinds[2 * SIM_FAULT_KINDS], kind_count = 0;
+    uint64_t mean_us = ONE_OF(g, 150000, 300000, 700000, 1500000);
+    uint32_t one_in = (uint32_t)ONE_OF(g, 2, 3, 6);
+    bool of_members = prng_chance(g, 1, 3);
     uint64_t at_us = SIM_START_US + 3 * p->election_us;
     uint64_t long_us = ONE_OF(g, 500000, 2000000, 5000000);
     for (uint32_t i = 0; i < SIM_FAULT_KINDS; i++)
-        if (prng_chance(g, 1, 2))
+        if (prng_chance(g, 1, one_in))
             kinds[kind_count++] = i;
+    for (uint32_t i = SIM_ADD; of_members && i <= SIM_TRANSFER; i++)
+        kinds[kind_count++] = i;
     if (kind_count == 0)
         kinds[kind_count++] = (uint32_t)prng_below(g, SIM_FAULT_KINDS);
     while (p->fault_count < SIM_FAULTS_MAX) {
@@ -131,6 +136,8 @@ static void draw_faults(struct sim_plan *p, struct prng *g)
         f->for_us = 1000 + prng_below(g, prng_chance(g, 1, 4) ? 20000 : long_us);
         f->kind = (enum sim_fault_kind)kinds[prng_below(g, kind_count)];
         f->pick = prng_next(g);
+        if (f->kind == SIM_DIVERGE || f->kind == SIM_DISK_FULL) /* these take long to tell */
+            f->for_us *= ONE_OF(g, 1, 8);
         p->power_fails |= f->kind == SIM_POWER || f->kind == SIM_POWER_ALL;
         p->fault_count++;
     }
@@ -140,13 +147,14 @@ static void draw_trait(struct sim_plan *p, struct prng *g, const struct sim_setu
                        uint32_t trait)
 {
     bool seldom = trait == SIM_WITH_LINES || trait == SIM_WITH_OPTIONS ||
-                  trait == SIM_WITH_RETURNS || trait == SIM_WITH_COPIES ||
-                  trait == SIM_WITH_NEWCOMERS;
-    bool often = trait == SIM_WITH_LIMITS || trait == SIM_WITH_PAIRS;
-    bool on = trait == SIM_WITH_CODEC ? prng_chance(g, 1, 32)
-              : seldom                ? prng_chance(g, 1, 8)
-              : often                 ? prng_chance(g, 1, 2)
-                                      : prng_chance(g, 3, 4);
+                  trait == SIM_WITH_RETURNS || trait == SIM_WITH_NEWCOMERS;
+    bool often = trait == SIM_WITH_LIMITS || trait == SIM_WITH_PAIRS || trait == SIM_WITH_COPIES ||
+                 trait >= SIM_WITH_AMBUSHES;
+    bool on = trait == SIM_WITH_CODEC    ? prng_chance(g, 1, 32)
+              : trait >= SIM_WITH_RIVALS ? prng_chance(g, 1, 4)
+              : seldom                   ? prng_chance(g, 1, 8)
+              : often                    ? prng_chance(g, 1, 2)
+                                         : prng_chance(g, 3, 4);
     if (on && !(setup->without >> trait & 1))
         p->traits |= 1u << trait;
 }
@@ -156,10 +164,18 @@ static void draw_limits(struct sim_plan *p, struct prng *g, const struct sim_set
 {
     uint32_t sessions = (uint32_t)ONE_OF(g, 1, 3, 6, SIM_SESSIONS);
     uint32_t writes = (uint32_t)ONE_OF(g, 1, 2, 5, 0);
+    uint64_t trailing_bytes = ONE_OF(g, 300, 3000, UINT64_MAX);
+    uint64_t pending_bytes = ONE_OF(g, 1500, 1 << 20);
+    uint64_t overlay_bytes = ONE_OF(g, 4000, 40000, 1 << 20);
+    uint64_t session_ttl_ms = ONE_OF(g, 300, 2000, p->session_ttl_ms, p->session_ttl_ms);
     draw_trait(p, g, setup, SIM_WITH_LIMITS);
     bool small = p->traits >> SIM_WITH_LIMITS & 1;
     p->sessions_max = small ? sessions : SIM_SESSIONS;
     p->writes_max = small ? writes : 0;
+    p->trailing_bytes = small ? trailing_bytes : UINT64_MAX;
+    p->pending_bytes = small ? pending_bytes : 1 << 20;
+    p->overlay_bytes = small ? overlay_bytes : 1 << 20;
+    p->session_ttl_ms = small ? session_ttl_ms : p->session_ttl_ms;
 }
 
 /* Much goes wrong only where one thing happens right behind another. */
@@ -187,8 +203,10 @@ static void draw_sizes(struct sim_plan *p, struct prng *g, const struct sim_setu
     bool lines = p->traits >> SIM_WITH_LINES & 1, options = p->traits >> SIM_WITH_OPTIONS & 1;
     p->line_bytes_ms = lines ? line_bytes_ms : 0;
     p->value_scale = lines ? value_scale : options ? 4096 : 1; /* to 4 MiB */
-    if (lines || options)
+    if (lines || options) {
         p->value_bytes = SIM_VALUE_BYTES - sizeof(uint64_t);
+        p->wire_inflight = (uint32_t)sim_min(p->wire_inflight, 8);
+    }
     if (lines) /* one value of each client takes a second */
         p->timeout_us = 3000000;
 }
@@ -201,7 +219,7 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
     p->voters = (uint32_t)ONE_OF(&g, 1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 7);
     if (setup->voters > 0)
         p->voters = setup->voters;
-    p->chaos_us = 1000000 * ONE_OF(&g, 10, 20, 40);
+    p->chaos_us = 1000000 * ONE_OF(&g, 5, 10, 20);
     draw_core(p, &g);
     draw_speeds(p, &g);
     draw_clients(p, &g);
@@ -217,7 +235,8 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
     draw_trait(p, &g, setup, SIM_WITH_COPIES);
     draw_limits(p, &g, setup);
     draw_pairs(p, &g, setup);
-    draw_trait(p, &g, setup, SIM_WITH_NEWCOMERS);
+    for (uint32_t i = SIM_WITH_NEWCOMERS; i < SIM_TRAITS; i++)
+        draw_trait(p, &g, setup, i);
     if (setup->clients > 0 && setup->clients < p->clients)
         p->clients = setup->clients;
 }
@@ -248,11 +267,14 @@ size_t sim_describe(const struct sim_setup *setup, char *out, size_t bytes)
     struct sim_plan p;
     size_t len = 0;
     sim_plan_make(&p, setup);
+    uint32_t faults = 0;
+    for (uint32_t i = 0; i < p.fault_count; i++)
+        faults += !setup->fewer_faults || setup->faults_kept >> i & 1;
 #define LINE(...)                                                                                  \
     len += (size_t)snprintf(len < bytes ? out + len : NULL, len < bytes ? bytes - len : 0,         \
                             __VA_ARGS__)
     LINE("%u voters, %u clients on %u keys, %" PRIu64 " s of faults, %u of them\n", p.voters,
-         p.clients, p.keys, p.chaos_us / 1000000, p.fault_count);
+         p.clients, p.keys, p.chaos_us / 1000000, faults);
     LINE("election time-out %" PRIu64 " ms, heartbeat %" PRIu64 " ms; links %" PRIu64 " to %" PRIu64
          " us; disks %" PRIu64 " to %" PRIu64 " us\n",
          p.election_us / 1000, p.heartbeat_us / 1000, p.link_min_us,

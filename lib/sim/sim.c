@@ -25,21 +25,6 @@ void *sim_room(void *items, size_t *room, size_t wanted, size_t item_bytes)
     return items;
 }
 
-bool sim_chance(struct prng *p, uint32_t per_mille)
-{
-    return prng_below(p, 1000) < per_mille;
-}
-
-uint64_t sim_draw(struct prng *p, uint64_t least, uint64_t range)
-{
-    return least + prng_below(p, range + 1);
-}
-
-bool sim_has(const struct sim *s, enum sim_trait trait)
-{
-    return s->plan.traits >> trait & 1;
-}
-
 /* ---- what is said ---- */
 
 static size_t stamp(const struct sim *s, raft_id id, char *out, size_t bytes)
@@ -107,6 +92,11 @@ void sim_violated(struct sim *s, const char *fmt, ...)
     longjmp(s->violated, 1);
 }
 
+void sim_blame(const struct sim_node *n, const char *deed)
+{
+    sim_violated(n->sim, "n%" PRIu64 " %s", n->id, deed);
+}
+
 static void assertion_failed(void *argument, const char *text)
 {
     sim_violated(argument, "%.*s", (int)strcspn(text, "\n"), text);
@@ -172,10 +162,13 @@ static void do_event(struct sim *s, const struct sim_event *e)
     case SIM_PASSED_ON:
     case SIM_ANSWER:
     case SIM_CLIENT: sim_client_event(s, e); break;
-    case SIM_FAULT: sim_fault_begin(s, e->index); break;
+    case SIM_FAULT: sim_fault_begin(s, e->index, e->generation); break;
     case SIM_FAULT_END: sim_fault_end(s, e->index, e->generation); break;
     case SIM_ADMIN: sim_admin_event(s); break;
     case SIM_OLDER: sim_older_event(s); break;
+    case SIM_BACKUP: sim_backup_event(s); break;
+    case SIM_RIVAL: sim_fault_rival(s, e->index); break;
+    case SIM_STRAY: sim_snapshot_stray(s); break;
     case SIM_RESTART:
         if (s->nodes[e->index].life == e->generation)
             sim_node_start(&s->nodes[e->index]);
@@ -238,9 +231,10 @@ static struct sim *make(const struct sim_setup *setup, struct sim_result *result
     s->now_us = SIM_START_US;
     memset(s->turns, 0xff, sizeof(s->turns)); /* nobody's, ever */
     prng_seed(&g, setup->seed ^ 0x5eed);
-    struct prng *const streams[] = {&s->net,      &s->disk,   &s->state,   &s->client,  &s->fault,
-                                    &s->admin,    &s->clock,  &s->batches, &s->options, &s->returns,
-                                    &s->restarts, &s->copies, &s->limits};
+    struct prng *const streams[] = {&s->net,     &s->disk,    &s->state,    &s->client,
+                                    &s->fault,   &s->admin,   &s->clock,    &s->batches,
+                                    &s->options, &s->returns, &s->restarts, &s->copies,
+                                    &s->limits,  &s->errors,  &s->backups,  &s->rivals};
     for (size_t i = 0; i < sizeof(streams) / sizeof(streams[0]); i++)
         prng_seed(streams[i], prng_next(&g));
     return s;
@@ -248,10 +242,10 @@ static struct sim *make(const struct sim_setup *setup, struct sim_result *result
 
 static void dispose(struct sim *s)
 {
-    sim_nodes_free(s);
     sim_net_free(s);
     sim_model_free(s);
     sim_older_free(s);
+    base_map_free(s->backup.copy);
     sim_check_free(s);
     mem_free(s->queue);
     mem_free(s->timeouts);
@@ -267,6 +261,8 @@ static void whole_run(struct sim *s)
     sim_clients_make(s);
     sim_faults_make(s);
     sim_older_make(s);
+    sim_snapshot_stray(s);
+    sim_backup_event(s);
     sim_run_until(s, SIM_START_US + s->plan.chaos_us, NULL);
     if (s->setup.until_us == 0 || s->setup.until_us > s->plan.chaos_us)
         sim_end(s);
@@ -281,6 +277,7 @@ void sim_run(const struct sim_setup *setup, struct sim_result *result)
     if (setjmp(s->violated) == 0) {
         whole_run(s);
         result->virtual_us = s->now_us - SIM_START_US;
+        sim_nodes_free(s); /* what they say as they end is judged too */
         check_set_hook(NULL, NULL);
         dispose(s);
     } else {

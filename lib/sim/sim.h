@@ -4,10 +4,10 @@
  * clients, and faults of all kinds; everything that happens is drawn from one number, the seed, so
  * a run can be repeated byte for byte on any machine.
  *
- * A run has three phases: faults and clients; then a majority is healed and the rest frozen, and a
+ * A run has four phases: faults and clients; then a majority is healed and the rest frozen, and a
  * write must succeed within a bound; then everybody is healed, must agree, and every promise made
- * to a client is looked at once more. What is checked meanwhile is listed in check.c and
- * model.c.
+ * to a client is looked at once more; last, all is quick and nothing may wait for a timer. What is
+ * checked is listed in check.c, witness.h, audit.h, model.c and calm.c.
  *
  * What it leaves out: threads, sockets, files, HTTP and its routes; a snapshot is sent as a whole.
  *
@@ -29,6 +29,7 @@ enum {
     SIM_CLIENTS_MAX = 16,
     SIM_FAULTS_MAX = 64, /* of one run: they are bits of a mask */
     SIM_TEXT_BYTES = 512,
+    SIM_DESCRIPTION_BYTES = 2048,
     SIM_LAST_BYTES = 16384,
 };
 
@@ -61,7 +62,12 @@ enum {
     X(REPLACE, "replace", "a member is replaced by a new one")                                     \
     X(TRANSFER, "transfer", "leadership is handed over")                                           \
     X(CLOCK_RATE, "clock-rate", "the clock of a node runs faster or slower")                       \
-    X(WALL_JUMP, "wall-jump", "the wall clock of a node jumps")
+    X(WALL_JUMP, "wall-jump", "the wall clock of a node jumps")                                    \
+    X(STOP, "stop", "a node is told to stop, and hands over first")                                \
+    X(MOVE, "move", "a member gets another address")                                               \
+    X(DIVERGE, "diverge", "the digests of a node differ, until it is started again")               \
+    X(DEAF, "deaf", "a node is heard, and hears nobody")                                           \
+    X(ECHO, "echo", "a request arrives hundreds of times")
 
 enum sim_fault_kind {
 #define SIM_FAULT_ENUM_(id, word, sentence) SIM_##id,
@@ -90,7 +96,12 @@ enum sim_fault_kind {
     X(COPIES, "copies", "members are set back to older copies of their directories")               \
     X(LIMITS, "limits", "limits are small")                                                        \
     X(PAIRS, "pairs", "faults come in twos")                                                       \
-    X(NEWCOMERS, "newcomers", "at the end two members are added, and one does not answer")
+    X(NEWCOMERS, "newcomers", "at the end two members are added, and one does not answer")         \
+    X(AMBUSHES, "ambushes", "faults strike early when something changes")                          \
+    X(BACKUPS, "backups", "backups are made and restored")                                         \
+    X(READ_ERRORS, "read-errors", "reads of the state fail")                                       \
+    X(RIVALS, "rivals", "votes take long, and new leaders are soon cut off")                       \
+    X(STRAYS, "strays", "snapshots arrive that nobody waits for")
 
 enum sim_trait {
 #define SIM_TRAIT_ENUM_(id, word, sentence) SIM_WITH_##id,
@@ -104,6 +115,8 @@ struct sim_setup {
     uint64_t seed;
     uint32_t voters;      /* 1 … SIM_VOTERS_MAX; 0: drawn */
     uint32_t clients;     /* at most; 0: drawn */
+    uint32_t requests;    /* of all clients while there are faults, at most; 0: any number */
+    uint64_t from_us;     /* clients begin then */
     uint64_t until_us;    /* the run ends then, without its last phases; 0: whole */
     uint64_t without;     /* bits of enum sim_trait: not this run */
     uint64_t faults_kept; /* bits by number of the fault: only these happen */
@@ -119,6 +132,7 @@ struct sim_result {
     uint64_t steps;            /* of cores */
     uint64_t events;           /* of the simulation */
     uint64_t virtual_us;
+    uint64_t requests; /* that clients began */
     uint64_t elections, installs, changes, transfers;
     uint64_t writes, reads, scans, unknown, refused; /* as clients were told */
     uint64_t faults[SIM_FAULT_KINDS];                /* that happened */
@@ -137,7 +151,7 @@ const char *sim_fault_word(enum sim_fault_kind kind);
 const char *sim_trait_word(enum sim_trait trait);
 
 /*
- * Looks for a smaller run that fails: fewer faults, fewer traits, fewer clients, a shorter time.
+ * Looks for a smaller run that fails alike: fewer nodes, faults, clients, requests and traits.
  * `run` runs one (in a process of its own, say) and fills the result; it returns false to give up.
  * `setup` must fail; it ends as the smallest that does, with its result. Returns the number of
  * runs.

@@ -7,14 +7,22 @@
  * - node.c: life of a node, its clock, its replica
  * - disk.c: raft.db: writes, log reads, what a crash leaves
  * - state.c: state machine, flusher, snapshots and their installation
- * - net.c: messages between nodes
+ * - base.c: kv.db as the state machine reads it
+* - net.c: messages between nodes
  * - line.c: how long large ones take
  * - client.c: clients, what they ask, when they try again
+ * - keys.c: their keys, values and commands
+ * - backup.c: backups are made and restored
  * - admin.c: members come and go, leadership moves
  * - older.c: a member is set back to an older copy of its directory
  * - check.c: what must hold of cores and logs
  * - model.c: what the state machine must say, and what clients may be told
+ * - model_state.c: states, reads and files against the model
+ * - witness.h: the reasons of a core's decisions
+ * - audit.h: what a replica does with what it is given
  * - end.c: a majority makes progress; all agree
+ * - calm.c: nothing waits for a timer
+ * - minimise.c: a smaller run that fails
  *
  * Each part draws from a generator of its own, so that a fault left out changes as little as it can
  * of the rest.
@@ -27,7 +35,11 @@
 #include "lib/base/prng.h"
 #include "lib/kv/base_map.h"
 #include "lib/replica/replica.h"
+#include "lib/sim/audit.h"
+#include "lib/sim/model.h"
+#include "lib/sim/plan.h"
 #include "lib/sim/sim.h"
+#include "lib/sim/witness.h"
 
 enum {
     SIM_START_US = 10000000,         /* global time at the beginning */
@@ -36,10 +48,7 @@ enum {
     SIM_OPS = 512,                   /* tries of clients that somebody knows of */
     SIM_PROBE = SIM_CLIENTS_MAX + 1, /* number of a client that asks when all is quiet */
     SIM_SESSIONS = 100000,
-    SIM_KEYS_MAX = 24,
-    SIM_KEY_BYTES = 8,
-    SIM_VALUE_BYTES = 1024,  /* at most */
-    SIM_SESSION_MS = 40000,  /* the shortest that they live: longer than a request lies about */
+    SIM_SESSION_MS = 40000,  /* of a session that lives longer than a request lies about */
     SIM_STANDSTILL = 200000, /* events at one moment: something wants to be woken without end */
     SIM_SNAPSHOT_TIMEOUT_US = 8000000,
     SIM_ADMIN_JOBS = 64,
@@ -48,44 +57,6 @@ enum {
     SIM_LEAVES = 1 << SIM_LEAF_BITS, /* ids are below */
 };
 _Static_assert((int)SIM_NODES_MAX < (int)SIM_LEAVES, "each node has a leaf");
-
-/* ---- the plan ---- */
-
-struct sim_fault {
-    uint64_t at_us, for_us;
-    enum sim_fault_kind kind;
-    uint64_t pick; /* decides whom it meets */
-};
-
-/* Chances are in parts of 1000. */
-struct sim_plan {
-    uint32_t voters, clients, keys;
-    uint32_t traits; /* bits of enum sim_trait */
-    uint64_t election_us, heartbeat_us;
-    uint64_t link_min_us, link_range_us, link_slow_us;
-    uint32_t link_slow, loss, duplicate;
-    uint64_t disk_min_us, disk_range_us, disk_slow_us;
-    uint32_t disk_slow;
-    uint64_t state_range_us, turn_range_us;
-    uint64_t flush_us;
-    uint32_t memtable_rows, index_stride;
-    uint64_t trailing, cache_bytes, apply_ahead_bytes, append_bytes, sending_bytes;
-    uint32_t wire_inflight, inflight, append_entries, uncommitted, pending_writes, pending_reads;
-    uint32_t drift_ppm; /* of each clock, at most */
-    uint64_t session_ttl_ms;
-    uint32_t sessions_max, writes_max;
-    uint64_t think_us, timeout_us;
-    uint32_t tries, value_bytes;
-    uint32_t read_share, scan_share, condition_share, session_share;
-    uint64_t chaos_us; /* clients and faults go on for so long */
-    bool power_fails;
-    uint64_t value_scale;   /* a byte of a value stands for so many … */
-    uint64_t line_bytes_ms; /* … on links that carry so many bytes a millisecond; 0: at once */
-    uint32_t fault_count;
-    struct sim_fault faults[SIM_FAULTS_MAX];
-};
-
-void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup);
 
 /* ---- events ---- */
 
@@ -107,6 +78,9 @@ enum sim_event_kind {
     SIM_ADMIN,
     SIM_RESTART,
     SIM_OLDER, /* a member is copied, or set back */
+    SIM_BACKUP,
+    SIM_STRAY,
+    SIM_RIVAL, /* a new leader is cut off */
 };
 
 struct sim_event {
@@ -137,7 +111,9 @@ struct sim_exchange {
     uint64_t latency_us;
     struct peer_message request;
     struct raft_message reply;
-    enum peer_room room; /* what its sender has on its disk */
+    enum peer_room room;       /* what its sender has on its disk */
+    struct peer_digest digest; /* … and in its state */
+    uint64_t arrived_us;       /* by the clock of the receiver */
     uint32_t next_free;
 };
 
@@ -169,50 +145,13 @@ struct sim_transfer {
     raft_id from, to;
     uint64_t from_life;
     raft_term term;
-    raft_index wanted;
+    raft_index wanted, kept; /* it is to reach so far; the log is needed from there on */
+    uint64_t written_bytes;  /* by its sender, when it began */
     struct sim_copy *copy;
     bool ok;
 };
 
 /* ---- clients ---- */
-
-enum sim_op_kind { SIM_PUT, SIM_DELETE, SIM_BATCH, SIM_GET, SIM_SCAN };
-
-static inline bool sim_kind_writes(enum sim_op_kind kind)
-{
-    return kind == SIM_PUT || kind == SIM_DELETE || kind == SIM_BATCH;
-}
-
-enum { SIM_SPAN_MAX = 8 }; /* keys of a batch; bits of a byte */
-
-/* What a client wants; it may take several tries. By number, from 1. */
-struct sim_record {
-    enum sim_op_kind kind;
-    uint32_t client, key;
-    uint32_t span;    /* SIM_BATCH: it writes so many keys, from `key` on; … */
-    uint8_t deletes;  /* … bit i: deletes key + i; the first one is put */
-    uint32_t session; /* 0: none */
-    uint64_t seq;
-    enum command_condition condition;
-    uint64_t expected;
-    enum replica_read_mode mode;
-    uint64_t max_stale_us;
-    raft_index min_index;
-    uint32_t limit; /* SIM_SCAN: a page of so many rows with their values, from `key` on, … */
-    bool reverse;   /* … or down to it; 0: all keys */
-    uint32_t value_bytes;
-    raft_index floor; /* what was known to somebody when it was asked */
-    uint64_t asked_us;
-    raft_index applied; /* the first entry that bears it; 0: none yet */
-    bool forgotten;     /* its session was, in between: it is applied once more */
-    bool told_failed;   /* not applied, the client was told */
-};
-
-struct sim_row {
-    uint32_t key;
-    uint64_t version, timestamp_ms;
-    uint64_t record; /* of its value; 0: that was not asked for */
-};
 
 /* A try. `replica` is first, and the tries lie in one array: the replica orders equals by address. */
 struct sim_op {
@@ -224,20 +163,12 @@ struct sim_op {
     raft_id at;        /* the node that has it, or had it last */
     raft_id forwarder; /* 0: none */
     uint64_t forwarder_life;
-    bool held;        /* by the replica of `at`, or its state machine */
-    bool sent;        /* it left the client */
-    bool passed_back; /* forwarded: the leader's answer is in */
+    bool held; /* by the replica of `at`, or its state machine */
     struct replica_answer answer;
-    /* a read that was evaluated */
-    int code;
-    uint64_t version;
-    uint32_t value_bytes;
-    uint64_t value_record, timestamp_ms;
-    raft_index evaluated_at;
-    uint64_t called_us; /* when it came to its node */
-    uint32_t row_count;
-    bool more; /* rows than the page has */
-    struct sim_row rows[SIM_KEYS_MAX];
+    uint64_t bytes;          /* of a write's entry */
+    raft_index evaluated_at; /* a read was */
+    uint64_t called_us;      /* when it came to its node; then … */
+    raft_index commit, last; /* … so much was committed anywhere, and in that node's log */
 };
 
 struct sim_client {
@@ -316,6 +247,15 @@ struct sim_works {
     size_t first, count, room;
 };
 
+struct sim_base {
+    struct state_base base;
+    const struct state_base *map;
+    uint32_t fails_in; /* so many reads from now; 0: none does */
+    bool failed;
+    state_has_newer *to_hide, *hides; /* for the next cursor, and this one */
+    const void *argument;
+};
+
 struct sim_node {
     raft_id id; /* 1 … SIM_NODES_MAX */
     struct sim *sim;
@@ -327,7 +267,9 @@ struct sim_node {
     bool wiped;              /* its directory is gone for ever */
     bool dying;              /* its replica is being freed: what it says is heard by nobody */
     uint64_t due_us[SIM_DUES];
-    enum sim_due due; /* the first of them, once it is settled */
+    uint64_t first_us; /* of them, once it is settled */
+    enum sim_due due;  /* what it did last */
+    uint64_t wake_us;  /* SIM_DUE_WAKE by its clock; 0: to be worked out anew */
     uint64_t paused_until_us;
     uint64_t trace_read;
     raft_term asked_in;     /* its term when it last asked for an election */
@@ -340,17 +282,25 @@ struct sim_node {
     int64_t wall_offset_ms;
 
     uint64_t election_us, value_bytes_max; /* its options */
+    struct replica_options options;
+    struct witness witness;
+    struct ledger ledger;
+    uint32_t calls; /* of its replica */
 
     struct sim_disk disk;
     uint64_t written_bytes; /* of entries, since somebody began to count */
     uint64_t disk_stalled_until_us, disk_slow_until_us;
-    bool disk_low, disk_full, disk_breaks, flush_breaks;
+    uint64_t room, delete_room; /* on its disk */
+    bool disk_breaks, flush_breaks;
     uint32_t flush_failures;
     uint64_t state_stalled_until_us;
 
     struct base_map *map; /* kv.db; marked: what a loss of power leaves of it, if one is drawn */
     raft_index synced_index;
     struct state *state;
+    struct sim_base base;
+    const struct memtable *flushing; /* it is in kv.db, and the state machine does not know yet */
+    raft_index backup_at;            /* a memtable is to end there; 0: nowhere */
     struct sim_works works, done;
     raft_index handed;
 
@@ -365,64 +315,14 @@ struct sim_node {
     uint64_t clog_until_us[SIM_NODES_MAX + 1];
     uint64_t slow_until_us; /* its links */
     uint64_t flap_until_us;
-};
-
-/* ---- the model: what must be ---- */
-
-struct sim_expected { /* result of an entry */
-    uint64_t timestamp_ms;
-    raft_term term;
-    uint32_t crc;
-    int32_t status;
-    bool replayed, existed;
-    uint8_t batch_existed; /* bit i: its write i is a delete, and the key was there */
-    uint64_t version;
-};
-
-struct sim_version { /* of a key, from `index` on */
-    raft_index index;
-    uint64_t record; /* its value's; 0: deleted */
-};
-
-struct sim_versions {
-    struct sim_version *items;
-    size_t count, room;
-};
-
-struct sim_session {
-    bool lives;
-    bool pushed_out; /* by others, before its time was over */
-    uint64_t seq, record;
-    uint64_t used_ms;
-    raft_index used;            /* the last entry that was a use of it */
-    struct sim_expected result; /* of seq */
-};
-
-struct sim_model {
-    raft_index applied;
-    uint64_t cluster_time_ms;
-    struct sim_expected *results; /* by index */
-    size_t results_room;
-    struct sim_versions keys[SIM_KEYS_MAX];
-    struct sim_session *sessions; /* by number */
-    uint32_t session_count, sessions_room;
-    uint32_t sessions_alive;
-    struct sim_record *records; /* by number */
-    uint64_t record_count, records_room;
-    struct digest *digests; /* of the rows, by index; zero: not known */
-    size_t digests_room;
-    raft_index floor; /* highest index that a client was told something of */
-    struct sim_floor {
-        uint64_t at_us;
-        raft_index floor;
-    } * floors; /* its history */
-    size_t floor_count, floor_room;
+    uint32_t echo; /* bits by type: the next such request to it arrives many times */
 };
 
 /* ---- what is known of logs ---- */
 
 struct sim_known {    /* an entry that was in somebody's log */
     raft_index index; /* 0: free */
+    uint64_t at_us;   /* when it was first written, or committed */
     raft_term term;
     uint32_t crc;
 };
@@ -449,6 +349,13 @@ struct sim_older {
     bool is_back;         /* it was, and has not got again all that … */
     raft_index had;       /* … it had, up to here */
     raft_term noticed_in; /* by the leader of this term */
+};
+
+struct sim_backup {
+    raft_index index;
+    struct base_map *copy; /* NULL: not made yet */
+    raft_id node;
+    struct digest sessions;
 };
 
 /* ---- the run ---- */
@@ -480,7 +387,9 @@ struct sim {
     size_t queue_count, queue_room;
 
     struct prng net, disk, state, client, fault, admin, clock, batches, options, returns, restarts,
-        limits, copies;
+        limits, copies, errors, backups, rivals;
+    raft_id victim;       /* of the last fault */
+    uint64_t faults_left; /* bits by number: they are still to begin */
 
     struct sim_node nodes[SIM_NODES_MAX + 1];
     /* When each of them has something to do, with its id in the lowest bits, as leaves of a tree:
@@ -501,6 +410,8 @@ struct sim {
     struct sim_line *lines; /* by sender and receiver; NULL: not needed yet */
 
     struct sim_transfer transfers[SIM_NODES_MAX * SIM_NODES_MAX];
+    uint32_t transfers_used;    /* the others never were */
+    struct peer_asked answered; /* the request whose reply a replica is being given */
 
     struct sim_op *ops; /* SIM_OPS */
     uint32_t op_free, op_free_count, op_made;
@@ -517,12 +428,32 @@ struct sim {
     size_t accepted_count, accepted_room;
 
     struct sim_older older;
-    bool calm; /* the faults are over */
+    bool calm;               /* the faults are over */
+    uint32_t prompt;         /* bits by id: those that may wait for no timer, … */
+    uint64_t enough_records; /* … until clients have asked so much */
+    bool cuts_wait;          /* replicas do not hear of checkpoints */
+    bool diverged;           /* some node has */
+    uint64_t time_max_ms;    /* of the cluster, as any leader has said */
+    struct sim_backup backup;
     struct sim_model model;
     struct sim_check check;
 };
 
+static inline uint64_t sim_min(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static inline uint64_t sim_max(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+/* A rule for a node, and what the node does if it breaks it. */
+#define SIM_MUST(n, rule, deed) ((rule) ? (void)0 : sim_blame(n, deed))
+
 /* sim.c */
+_Noreturn void sim_blame(const struct sim_node *n, const char *deed) __attribute__((cold));
 /* Says which promise is broken, and ends the run. */
 _Noreturn void sim_violated(struct sim *s, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
@@ -533,9 +464,23 @@ void sim_push(struct sim *s, uint64_t at_us, enum sim_event_kind kind, uint32_t 
 void sim_run_until(struct sim *s, uint64_t until_us, bool (*enough)(struct sim *));
 void *sim_room(void *items, size_t *room, size_t wanted,
                size_t item_bytes); /* grown, new ones zero */
-bool sim_chance(struct prng *p, uint32_t per_mille);
-uint64_t sim_draw(struct prng *p, uint64_t least, uint64_t range); /* least … least + range */
-bool sim_has(const struct sim *s, enum sim_trait trait);
+
+/* least … least + range. Scaled, not divided: this is drawn for every event. */
+static inline uint64_t sim_draw(struct prng *p, uint64_t least, uint64_t range)
+{
+    return least +
+           (range >> 32 ? prng_below(p, range + 1) : (prng_next(p) >> 32) * (range + 1) >> 32);
+}
+
+static inline bool sim_chance(struct prng *p, uint32_t per_mille)
+{
+    return sim_draw(p, 0, 999) < per_mille;
+}
+
+static inline bool sim_has(const struct sim *s, enum sim_trait trait)
+{
+    return s->plan.traits >> trait & 1;
+}
 
 /* node.c */
 void sim_nodes_make(struct sim *s);
@@ -549,8 +494,12 @@ void sim_node_next(struct sim_node *n);                            /* does what 
 void sim_node_after(struct sim_node *n); /* after each call of its replica */
 void sim_node_room(struct sim_node *n);  /* looks how much its disk has */
 uint64_t sim_clock(const struct sim_node *n);
+uint64_t sim_drift_us(const struct sim *s,
+                      uint64_t us); /* a clock is wrong in that time, at most */
 uint64_t sim_wall_ms(const struct sim_node *n);
 bool sim_runs(const struct sim_node *n); /* up, and not stopped */
+uint64_t sim_resumes_us(
+    const struct sim_node *n);           /* stopped: when to look again; it may be healed early */
 raft_id sim_leader(const struct sim *s); /* of those that think so, the one of the highest term */
 /* There is, or will be, another one, with another configuration perhaps: a leader that is stopped
  * or cut off does not know. */
@@ -572,7 +521,18 @@ raft_index sim_disk_last(const struct sim_node *n);
 const struct entry *sim_disk_entry(const struct sim_node *n, raft_index index);
 void sim_disk_put(struct sim_node *n, struct entry *e);
 
+/* base.c */
+void sim_base_open(struct sim_base *b, struct base_map *map);
+void sim_base_risk(struct sim_node *n);             /* one of the next reads may fail … */
+bool sim_base_failed(struct sim_node *n, int code); /* … and did; then `code` must say so */
+
+/* backup.c */
+void sim_backup_event(struct sim *s);
+void sim_backup_flushed(struct sim_node *n, const struct memtable *m);
+
 /* state.c */
+struct state_options sim_state_options(const struct sim *s);
+void sim_state_flush_all(struct sim_node *n);
 void sim_state_open(struct sim_node *n);
 void sim_state_crash(struct sim_node *n, bool power);
 void sim_state_free(struct sim_node *n);
@@ -592,6 +552,7 @@ void sim_snapshot_installed(struct sim_node *n);
 void sim_snapshot_crash(struct sim_node *n);
 void sim_snapshot_look(struct sim_node *n);
 void sim_snapshot_event(struct sim *s, const struct sim_event *e);
+void sim_snapshot_stray(struct sim *s);
 void sim_copy_release(struct sim_copy *copy);
 
 /* net.c */
@@ -627,11 +588,10 @@ void sim_probe(struct sim *s, raft_id node, bool reads);
 bool sim_probe_served(struct sim *s);
 void sim_clients_go_on(struct sim *s); /* after a pause in which they began nothing */
 struct sim_op *sim_op_of(struct sim *s, uint32_t index, uint64_t generation);
-void sim_key_text(uint32_t key, char out[SIM_KEY_BYTES]);
-/* The value that a record writes: its number, and more bytes that follow from it. */
-void sim_value_make(uint64_t record, uint8_t *out, uint32_t bytes);
 
 /* admin.c */
+void sim_admin_committed(struct sim *s,
+                         const struct membership *m); /* who has moved, and no other */
 void sim_admin_job(struct sim *s, const struct raft_change *change, bool until_done);
 void sim_admin_event(struct sim *s);
 void sim_admin_end(struct sim *s); /* what was taken has happened */
@@ -639,8 +599,12 @@ void sim_admin_transfer(struct sim *s, uint64_t pick);
 
 /* faults.c */
 void sim_faults_make(struct sim *s);
-void sim_fault_begin(struct sim *s, uint32_t fault);
+void sim_fault_begin(struct sim *s, uint32_t fault, raft_id victim); /* 0: whom it picks */
+void sim_fault_ambush(struct sim_node *n, const struct raft_event *event,
+                      const struct raft_update *u);
 void sim_fault_end(struct sim *s, uint32_t fault, raft_id id);
+void sim_fault_leads(struct sim_node *n);
+void sim_fault_rival(struct sim *s, raft_id id);
 void sim_heal_node(struct sim_node *n);
 raft_id sim_new_member(struct sim *s); /* 0: there were too many */
 
@@ -649,6 +613,8 @@ void sim_older_make(struct sim *s);
 void sim_older_event(struct sim *s);
 void sim_older_free(struct sim *s);
 void sim_older_heard(struct sim *s, const struct raft *leader, raft_id peer); /* its leader did */
+bool sim_older_had(const struct sim *s, raft_id id,
+                   raft_index index); /* and no leader knows that it is lost */
 /* Whether a leader may take `match` for on its disk: it was. */
 bool sim_older_excuses(const struct sim *s, const struct raft *leader, raft_id peer,
                        raft_index match);
@@ -668,20 +634,18 @@ void sim_check_vote(struct sim_node *n, const struct raft_message *request,
 void sim_check_apply(struct sim_node *n, const struct entry *e);
 void sim_check_told(struct sim *s, raft_index index); /* a client is, of a write there */
 bool sim_check_is_committed(const struct sim *s, raft_index index, raft_term term);
+uint64_t sim_check_age_us(const struct sim *s, raft_index index,
+                          raft_term term); /* since its first write */
 void sim_check_free(struct sim *s);
-
-/* model.c */
-void sim_model_apply(struct sim *s, const struct entry *e);
-void sim_model_result(struct sim_node *n, const struct entry *e, const struct apply_result *r);
-uint64_t sim_model_record(struct sim *s, const struct sim_record *r); /* its number */
-uint32_t sim_model_session(struct sim *s);
-void sim_model_told(struct sim *s, const struct sim_op *op, bool replayed);
-void sim_model_digest(struct sim_node *n, raft_index index, struct digest rows);
-void sim_model_state(struct sim_node *n); /* all rows and sessions are what they must be */
-void sim_model_end(struct sim *s);
-void sim_model_free(struct sim *s);
 
 /* end.c */
 void sim_end(struct sim *s);
+void sim_everybody_agrees(struct sim *s);
+
+/* calm.c */
+void sim_calm(struct sim *s);
+void sim_calm_answered(struct sim *s, const struct sim_op *op);
+void sim_calm_stepped(const struct sim_node *n, const struct raft_event *event,
+                      const struct raft_update *u);
 
 #endif

@@ -8,19 +8,14 @@
 #include "lib/base/mem.h"
 #include "lib/sim/sim_internal.h"
 
-enum { SIM_TRANSFERS = SIM_NODES_MAX * SIM_NODES_MAX };
+enum { SIM_TRANSFERS = SIM_NODES_MAX * SIM_NODES_MAX, SIM_STRAY_US = 600000 };
 
 /* ---- copies ---- */
 
 static struct sim_copy *copy_take(struct sim_node *n)
 {
     struct sim_copy *copy = mem_zalloc(sizeof(*copy));
-    const struct memtable *m;
     struct state_image image;
-    while ((m = state_freeze(n->state))) {
-        base_map_flush(n->map, m);
-        state_flushed(n->state, m);
-    }
     copy->references = 1;
     copy->map = base_map_clone(n->map);
     base_map_image(copy->map, &image);
@@ -68,6 +63,7 @@ static struct sim_transfer *free_transfer(struct sim *s)
     while (i < SIM_TRANSFERS && s->transfers[i].generation > 0)
         i++;
     ASSERT(i < SIM_TRANSFERS);
+    s->transfers_used += i == s->transfers_used;
     return &s->transfers[i];
 }
 
@@ -75,9 +71,11 @@ void sim_snapshot_send(void *self, raft_id peer, raft_index index)
 {
     struct sim_node *n = self;
     struct sim *s = n->sim;
-    struct sim_transfer *t;
-    if (under_way(s, n, peer)) /* its end is told */
+    struct sim_transfer *t = under_way(s, n, peer);
+    if (t) { /* its end is told */
+        t->kept = index;
         return;
+    }
     t = free_transfer(s);
     *t = (struct sim_transfer){
         .generation = ++s->generation,
@@ -86,6 +84,8 @@ void sim_snapshot_send(void *self, raft_id peer, raft_index index)
         .from_life = n->life,
         .term = raft_term_current(replica_raft(n->replica)),
         .wanted = index,
+        .kept = index,
+        .written_bytes = n->ledger.written_bytes,
     };
     later(s, t, SIM_COPIED, sim_draw(&s->disk, 100, 10 * s->plan.disk_range_us));
 }
@@ -94,6 +94,11 @@ static void copied(struct sim *s, struct sim_transfer *t)
 {
     struct sim_node *n = &s->nodes[t->from];
     uint64_t at_us;
+    if (!sim_runs(n)) {
+        later(s, t, SIM_COPIED, sim_resumes_us(n) - s->now_us);
+        return;
+    }
+    sim_state_flush_all(n);
     if (n->life != t->from_life || n->installing) {
         if (n->life == t->from_life)
             later(s, t, SIM_SENT, 1000);
@@ -106,11 +111,38 @@ static void copied(struct sim *s, struct sim_transfer *t)
         later(s, t, SIM_SENT, 1000);
         return;
     }
+    t->kept = t->copy->cut.index;
     replica_snapshot_sending(n->replica, t->to, t->copy->cut.index);
     sim_note(s, n->id, "sends n%" PRIu64 " a snapshot at %" PRIu64, t->to, t->copy->cut.index);
     later(s, t, SIM_SENT, SIM_SNAPSHOT_TIMEOUT_US); /* at the latest; what comes after is ignored */
     if (sim_net_latency(s, t->from, t->to, &at_us) && at_us - s->now_us < SIM_SNAPSHOT_TIMEOUT_US)
-        later(s, t, SIM_ARRIVED, 2 * (at_us - s->now_us) + sim_draw(&s->net, 0, 50000));
+        later(s, t, SIM_ARRIVED,
+              2 * (at_us - s->now_us) + sim_draw(&s->net, 0,
+                                                 !s->calm && prng_chance(&s->restarts, 1, 4)
+                                                     ? 4 * n->election_us
+                                                     : 50000));
+}
+
+/* One that its sender has given up and gone on with entries: it races with them. */
+void sim_snapshot_stray(struct sim *s)
+{
+    if (s->calm || !sim_has(s, SIM_WITH_STRAYS))
+        return;
+    struct sim_node *n = &s->nodes[sim_leader(s)];
+    raft_id to = sim_any(s, &s->restarts);
+    sim_push(s, sim_draw(&s->restarts, s->now_us, SIM_STRAY_US), SIM_STRAY, 0, 0);
+    if (!sim_runs(n) || to == n->id || !membership_by_id(state_membership(n->state), to))
+        return;
+    sim_state_flush_all(n);
+    struct sim_transfer *t = free_transfer(s);
+    *t = (struct sim_transfer){.generation = ++s->generation,
+                               .from = n->id,
+                               .to = to,
+                               .term = raft_term_current(replica_raft(n->replica)),
+                               .kept = UINT64_MAX,
+                               .copy = copy_take(n)};
+    later(s, t, SIM_ARRIVED, sim_draw(&s->restarts, 0, s->plan.link_min_us));
+    later(s, t, SIM_SENT, SIM_STRAY_US);
 }
 
 /* The receiver's answer goes back; a lost one is missed when time is over. */
@@ -131,7 +163,7 @@ static void arrived(struct sim *s, struct sim_transfer *t)
         return;
     }
     if (!sim_runs(to)) {
-        later(s, t, SIM_ARRIVED, to->paused_until_us - s->now_us);
+        later(s, t, SIM_ARRIVED, sim_resumes_us(to) - s->now_us);
         return;
     }
     /* It comes in pieces, the last of them to a process that may have forgotten what was not on its
@@ -141,7 +173,17 @@ static void arrived(struct sim *s, struct sim_transfer *t)
         sim_node_start(to);
     }
     int code = replica_snapshot_wanted(to->replica, t->from, t->term, t->copy->cut.index);
-    if (code == 0) {
+    audit_offer(to, t->term, t->copy->cut.index, code);
+    /* It may have been wanted when its first piece came, and it may come once more. */
+    bool again = sim_has(s, SIM_WITH_DUPLICATION) && !s->calm && prng_chance(&s->restarts, 1, 3);
+    if (again)
+        later(s, t, SIM_ARRIVED, sim_draw(&s->restarts, 0, s->plan.disk_range_us));
+    if (again && code == ERR_AGAIN)
+        SIM_MUST(to,
+                 replica_snapshot_received(to->replica, to->generation + 1, &t->copy->cut,
+                                           sim_clock(to)) == ERR_AGAIN,
+                 "takes a second snapshot while it installs one");
+    if (code == 0 || (again && !replica_installing(to->replica))) {
         sim_copy_release(to->received);
         to->received = t->copy;
         t->copy->references++;
@@ -177,7 +219,7 @@ static void sent(struct sim *s, struct sim_transfer *t)
     struct sim_transfer done = *t;
     raft_index index = t->copy ? t->copy->cut.index : 0;
     if (n->life == t->from_life && !sim_runs(n)) {
-        later(s, t, SIM_SENT, n->paused_until_us - s->now_us);
+        later(s, t, SIM_SENT, sim_resumes_us(n) - s->now_us);
         return;
     }
     transfer_free(t);
@@ -212,6 +254,7 @@ void sim_snapshot_install(void *self, uint64_t generation, const struct snapshot
     for (size_t i = 0; i < n->disk.queue_count; i++)
         if (n->disk.queue[(n->disk.queue_first + i) & (n->disk.queue_room - 1)].write)
             sim_violated(s, "n%" PRIu64 " installs a snapshot while it writes its log", n->id);
+    audit_install(n, cut->index);
     n->installing = true;
     n->install_cut = *cut;
     n->install = n->received;

@@ -8,7 +8,6 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/sim/sim_internal.h"
-#include "lib/store/kv_store.h"
 
 enum { SIM_FAILING_AFTER = 5, SIM_FLUSH_AGAIN_US = 200000 };
 
@@ -62,6 +61,7 @@ void sim_state_apply(void *self, struct entry **entries, size_t count)
     struct sim_node *n = self;
     struct sim_work work = {.entries = mem_dup(entries, count * sizeof(struct entry *)),
                             .count = count};
+    audit_handed(n, entries, count);
     for (size_t i = 0; i < count; i++) {
         sim_check_apply(n, entries[i]);
         n->handed++;
@@ -78,6 +78,7 @@ void sim_state_read(void *self, struct replica_request *r)
         sim_violated(s, "n%" PRIu64 " reads its state while a snapshot is installed", n->id);
     if (r->write || !op->held || r->index > n->handed)
         sim_violated(s, "n%" PRIu64 " reads before what was asked for is handed out", n->id);
+    audit_read(n, op);
     struct sim_work work = {.op = (uint32_t)(op - s->ops) + 1};
     post(n, &work);
 }
@@ -97,7 +98,12 @@ static void apply(struct sim_node *n, struct sim_work *w)
     for (size_t i = 0; i < w->count; i++) {
         struct entry *e = w->entries[i];
         struct err err = {0};
-        if (state_apply(n->state, e, &w->results[i].result, &err) != 0)
+        int code;
+        sim_base_risk(n);
+        do
+            code = state_apply(n->state, e, &w->results[i].result, &err);
+        while (sim_base_failed(n, code));
+        if (code != 0)
             sim_violated(n->sim, "n%" PRIu64 ": %s", n->id, err.text);
         sim_model_result(n, e, &w->results[i].result);
         w->results[i].term = e->term;
@@ -109,52 +115,36 @@ static void apply(struct sim_node *n, struct sim_work *w)
     w->entries = NULL;
 }
 
-static uint64_t record_of(struct slice value)
+static void serve(struct sim_node *n, struct sim_op *op)
 {
-    uint64_t record = 0;
-    ASSERT(value.len >= sizeof(record));
-    memcpy(&record, value.data, sizeof(record));
-    return record;
+    const struct sim_record *r = &n->sim->model.records[op->record];
+    int code;
+    op->evaluated_at = state_applied(n->state);
+    sim_base_risk(n);
+    do
+        code = r->kind == SIM_SCAN ? sim_model_scan(n->sim, n->state, op->evaluated_at, &r->scan)
+                                   : sim_model_get(n, r->key);
+    while (sim_base_failed(n, code));
+    SIM_MUST(n, code == 0 || (code == ERR_NOT_FOUND && r->kind == SIM_GET),
+             "cannot read its state");
 }
 
-static void get(struct sim_node *n, struct sim_op *op, const struct sim_record *record)
+static void tell_overlay(struct sim_node *n)
 {
-    char key[SIM_KEY_BYTES];
-    struct row row = {0};
-    sim_key_text(record->key, key);
-    op->code = state_get(n->state, slice_str(key), &row, NULL);
-    op->version = op->code == 0 ? row.version : 0;
-    op->timestamp_ms = op->code == 0 ? row.timestamp_ms : 0;
-    op->value_record = op->code == 0 ? record_of(row.value) : 0;
-    op->value_bytes = op->code == 0 ? (uint32_t)row.value.len : 0;
-}
-
-static int emit(void *argument, const struct row *row)
-{
-    struct sim_op *op = argument;
-    ASSERT(op->row_count < SIM_KEYS_MAX && row->key.len == 3);
-    uint32_t key = (uint32_t)(row->key.data[1] - '0') * 10 + (uint32_t)(row->key.data[2] - '0');
-    op->rows[op->row_count++] =
-        (struct sim_row){.key = key,
-                         .version = row->version,
-                         .timestamp_ms = row->timestamp_ms,
-                         .record = row->value.data ? record_of(row->value) : 0};
-    return 0;
-}
-
-static void scan(struct sim_node *n, struct sim_op *op, const struct sim_record *record)
-{
-    struct state_scan page = {.limit = SIM_KEYS_MAX, .bytes_max = 1 << 20, .keys_only = true};
-    char start[SIM_KEY_BYTES];
-    if (record->limit > 0) {
-        sim_key_text(record->key, start);
-        page.start = slice_str(start);
-        page.limit = record->limit;
-        page.reverse = record->reverse;
-        page.keys_only = false;
-    }
-    op->row_count = 0;
-    op->code = state_scan(n->state, &page, emit, op, &op->more, NULL);
+    struct state_limits limits;
+    state_limits(n->state, &limits);
+    SIM_MUST(n,
+             limits.applied == state_applied(n->state) &&
+                 limits.overlay_bytes >= limits.overlay_rows &&
+                 (limits.flushed < limits.applied || limits.overlay_bytes == 0),
+             "miscounts what its memtables hold");
+    SIM_MUST(n,
+             limits.memtable_rows < n->sim->plan.memtable_rows + SIM_SPAN_MAX &&
+                 (limits.frozen > 0 ||
+                  limits.overlay_bytes < sim_state_options(n->sim).memtable_bytes_max),
+             "does not end a memtable that is full");
+    n->ledger.overlay_bytes = limits.overlay_bytes;
+    replica_overlay(n->replica, limits.overlay_bytes, sim_clock(n));
 }
 
 static void evaluate(struct sim_node *n, struct sim_work *w)
@@ -166,14 +156,9 @@ static void evaluate(struct sim_node *n, struct sim_work *w)
         char(*ids)[COMMAND_CLIENT_BYTES + 1] = mem_calloc(COMMAND_EXPIRE_MAX, sizeof(*ids));
         w->count = state_sessions_expired(n->state, w->expired_ms, ids);
         w->ids = ids;
+        sim_model_expired(n, w->expired_ms, w->count);
     } else {
-        struct sim_op *op = &s->ops[w->op - 1];
-        const struct sim_record *record = &s->model.records[op->record];
-        op->evaluated_at = state_applied(n->state);
-        if (record->kind == SIM_SCAN)
-            scan(n, op, record);
-        else
-            get(n, op, record);
+        serve(n, &s->ops[w->op - 1]);
     }
 }
 
@@ -189,15 +174,14 @@ static void evaluate_all(struct sim_node *n)
 void sim_state_evaluate(struct sim_node *n)
 {
     struct sim *s = n->sim;
-    struct state_limits limits;
     if (n->state_stalled_until_us > s->now_us) {
         sim_node_due(n, SIM_DUE_STATE, n->state_stalled_until_us);
         return;
     }
     evaluate_all(n);
-    state_limits(n->state, &limits);
-    replica_overlay(n->replica, limits.overlay_bytes, sim_clock(n));
-    if (limits.frozen > 0 && n->due_us[SIM_DUE_CHECKPOINT] == UINT64_MAX && !n->installing)
+    tell_overlay(n);
+    if (state_oldest_frozen(n->state) && n->due_us[SIM_DUE_CHECKPOINT] == UINT64_MAX &&
+        !n->installing)
         sim_node_due(n, SIM_DUE_FLUSH, s->now_us + 1);
     if (n->due_us[SIM_DUE_RESULTS] == UINT64_MAX && n->done.count > 0)
         sim_node_due(n, SIM_DUE_RESULTS, s->now_us + sim_draw(&s->state, 0, 50));
@@ -207,9 +191,13 @@ static void result(struct sim_node *n, struct sim_work *w)
 {
     struct sim *s = n->sim;
     if (w->results) {
+        audit_applied(n, w->results, w->count);
         replica_applied(n->replica, w->results, w->count, sim_clock(n));
         mem_free(w->results);
     } else if (w->ids) {
+        if (w->count > 0 && raft_state(n->before) == RAFT_LEADER)
+            s->time_max_ms =
+                sim_max(s->time_max_ms, replica_cluster_time_ms(n->replica, sim_clock(n)));
         replica_sessions_expired(n->replica, w->ids, w->count, sim_clock(n));
         mem_free(w->ids);
     } else if (w->op > 0) {
@@ -229,33 +217,34 @@ void sim_state_results(struct sim_node *n)
 
 /* ---- kv.db ---- */
 
-void sim_state_open(struct sim_node *n)
+struct state_options sim_state_options(const struct sim *s)
 {
-    const struct sim_plan *p = &n->sim->plan;
-    struct state_options options = {
+    const struct sim_plan *p = &s->plan;
+    return (struct state_options){
         .memtable_rows_max = p->memtable_rows,
-        .memtable_bytes_max = 1 << 20,
+        .memtable_bytes_max = p->overlay_bytes / 2,
         .index_stride = p->index_stride,
         .sessions_max = p->sessions_max,
         .session_ttl_ms = p->session_ttl_ms,
     };
-    struct state_image image;
-    state_free(n->state);
-    base_map_image(n->map, &image);
-    n->state = state_new(&options, base_map_base(n->map), &image);
-    n->handed = image.applied;
 }
 
-/* Of the file's rows: what the node's flusher keeps up to date row by row. */
-static struct digest rows_digest(struct base_map *map)
+/* At a start, and when a snapshot was installed. */
+void sim_state_open(struct sim_node *n)
 {
-    const struct state_base *base = base_map_base(map);
-    struct digest sum = {0};
-    struct row row;
-    base->seek(base->self, slice_str(""), false, true, NULL);
-    while (base->next(base->self, &row, NULL) == 0)
-        sum = digest_add(sum, kv_row_digest(&row));
-    return sum;
+    const struct state_options options = sim_state_options(n->sim);
+    struct state_image image;
+    base_map_image(n->map, &image);
+    sim_base_open(&n->base, n->map);
+    if (n->state)
+        state_reset(n->state, &image);
+    else
+        n->state = state_new(&options, &n->base.base, &image);
+    n->handed = image.applied;
+    n->flushing = NULL;
+    n->backup_at = n->ledger.overlay_bytes = 0;
+    sim_model_image(n, &image, state_sessions_digest(n->state));
+    sim_model_state(n);
 }
 
 static void flush_failed(struct sim_node *n)
@@ -265,26 +254,45 @@ static void flush_failed(struct sim_node *n)
     sim_node_due(n, SIM_DUE_FLUSH, n->sim->now_us + SIM_FLUSH_AGAIN_US);
 }
 
-/* One memtable. */
+static void flush_ends(struct sim_node *n)
+{
+    if (!n->flushing)
+        return;
+    raft_index last = memtable_last_index(n->flushing);
+    state_flushed(n->state, n->flushing);
+    n->flushing = NULL;
+    tell_overlay(n);
+    if (last % n->sim->plan.index_stride == 0)
+        audit_flushed(n, last);
+}
+
+/* One memtable. For a while its rows are both there and in the file. */
 static bool flush_one(struct sim_node *n)
 {
-    const struct memtable *m = state_freeze(n->state);
-    struct state_limits limits;
+    uint32_t stride = n->sim->plan.index_stride;
+    flush_ends(n);
+    const struct memtable *m = state_oldest_frozen(n->state);
+    n->flushing = m = m ? m : state_freeze(n->state);
     if (!m)
         return false;
-    raft_index last = memtable_last_index(m);
+    SIM_MUST(n, (memtable_first_index(m) - 1) / stride == (memtable_last_index(m) - 1) / stride,
+             "does not end a memtable where all nodes do");
+    struct memtable_change *changes =
+        memtable_last_index(m) % stride == 0 ? memtable_changes(m, NULL, NULL) : NULL;
+    for (uint32_t i = 1; changes && i < memtable_row_count(m); i++)
+        SIM_MUST(n, slice_compare(changes[i - 1].row->key, changes[i].row->key) < 0,
+                 "flushes rows out of order");
+    mem_free(changes);
     base_map_flush(n->map, m);
-    state_flushed(n->state, m);
-    state_limits(n->state, &limits);
-    if (n->replica)
-        replica_overlay(n->replica, limits.overlay_bytes, sim_clock(n));
-    if (last % n->sim->plan.index_stride == 0) {
-        struct digest rows = rows_digest(n->map);
-        sim_model_digest(n, last, rows);
-        if (n->replica)
-            replica_flushed(n->replica, last, rows, sim_clock(n));
-    }
+    sim_backup_flushed(n, m);
     return true;
+}
+
+void sim_state_flush_all(struct sim_node *n)
+{
+    while (!n->installing && flush_one(n)) {
+    }
+    sim_node_after(n);
 }
 
 void sim_state_flush(struct sim_node *n)
@@ -322,7 +330,9 @@ void sim_state_checkpoint(struct sim_node *n)
     }
     n->flush_failures = 0;
     sim_state_synced(n);
-    replica_checkpointed(n->replica, base_map_applied(n->map), sim_clock(n));
+    flush_ends(n);
+    if (!s->cuts_wait)
+        audit_checkpointed(n, base_map_applied(n->map));
     sim_node_due(n, SIM_DUE_FLUSH,
                  s->now_us + (state_oldest_frozen(n->state) ? 1 : s->plan.flush_us));
 }

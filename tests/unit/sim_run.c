@@ -82,6 +82,7 @@ static void number_of_voters(void)
         CHECK(sim_describe(&setup, text, sizeof(text)) < sizeof(text));
         CHECK(strncmp(text, want, strlen(want)) == 0);
         setup.until_us = 3000000;
+        setup.fewer_faults = true; /* none: they could keep everybody from being elected */
         sim_run(&setup, &result);
         CHECK(!result.violated);
         CHECK(result.elections > 0);
@@ -142,6 +143,30 @@ static void smallest_run_without_faults(void)
     CHECK_EQ(setup.faults_kept, 0);
 }
 
+/* It takes three nodes, and five requests from second 4 on; two nodes fail in another way. */
+static bool run_needy(void *argument, const struct sim_setup *setup, struct sim_result *result)
+{
+    (void)argument;
+    *result = (struct sim_result){.virtual_us = 5000500,
+                                  .requests = setup->requests ? setup->requests : 900};
+    result->violated = setup->voters >= 2 && result->requests >= 5 && setup->from_us <= 4000000;
+    snprintf(result->what, sizeof(result->what), "n%u %s", setup->voters,
+             setup->voters == 2 ? "hangs" : "lies");
+    return true;
+}
+
+static void fewer_nodes_and_requests(void)
+{
+    static struct sim_result result;
+    struct sim_setup setup = {.seed = test_seed(), .voters = 7};
+    run_needy(NULL, &setup, &result);
+    sim_minimise(&setup, &result, run_needy, NULL);
+    CHECK_EQ(setup.voters, 3);
+    CHECK_EQ(setup.requests, 8);
+    CHECK(setup.from_us > 3000000 && setup.from_us <= 4000000);
+    CHECK(strcmp(result.what, "n3 lies") == 0);
+}
+
 /* What cannot be run any more ends the search; what was found so far stays. */
 static void search_that_is_given_up(void)
 {
@@ -171,6 +196,7 @@ static const struct test_case cases[] = {
     {"1 to 7 voters", number_of_voters},
     {"the smallest run that fails", smallest_run},
     {"a run that fails without faults", smallest_run_without_faults},
+    {"fewer nodes and requests, and the same failure", fewer_nodes_and_requests},
     {"a search that is given up", search_that_is_given_up},
     {"words and sentences", words},
 };

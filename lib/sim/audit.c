@@ -1,0 +1,364 @@
+/* The audit of a replica: clients' requests, the cluster's time, the state machine, stalls, the disk. */
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/sim/sim_internal.h"
+
+void audit_start(struct sim_node *n)
+{
+    n->ledger = (struct ledger){.wall_ms = sim_wall_ms(n),
+                                .time_ms = state_cluster_time_ms(n->state),
+                                .applied = n->handed,
+                                .checkpointed = n->handed,
+                                .members_changed = true,
+                                .room = UINT64_MAX,
+                                .delete_room = UINT64_MAX};
+}
+
+/* ---- writes ---- */
+
+void audit_route(struct sim_node *n, size_t bytes, bool deletes, bool forwarded,
+                 enum replica_route route, const struct replica_answer *a)
+{
+    enum { COPIES = 3 }; /* of an entry on the disk */
+    const struct ledger *l = &n->ledger;
+    const struct raft *r = replica_raft(n->replica);
+    bool leads = raft_state(r) == RAFT_LEADER;
+    bool full = COPIES * (l->write_bytes + bytes) > (deletes ? l->delete_room : l->room);
+    const struct {
+        int code;
+        bool holds;
+    } reasons[] = {
+        {ERR_REMOVED, raft_removed(r)},
+        {ERR_SHUTTING_DOWN, l->stopping},
+        {ERR_NO_LEADER,
+         leads ? raft_handing_over(r) || n->witness.stalled : forwarded || raft_leader(r) == 0},
+        {ERR_DISK_FULL,
+         leads && (full || audit_others_lack_room(n, deletes, route != REPLICA_REFUSE))},
+        {ERR_OVERLOADED,
+         leads && (l->writes >= n->options.pending_writes_max ||
+                   l->write_bytes + bytes > n->options.pending_bytes_max ||
+                   l->write_bytes + l->overlay_bytes > n->options.overlay_bytes_max)},
+    };
+    bool founded = route == (leads ? REPLICA_HERE : REPLICA_FORWARD);
+    for (size_t i = 0; i < sizeof(reasons) / sizeof(reasons[0]); i++) {
+        SIM_MUST(n, route == REPLICA_REFUSE || !reasons[i].holds,
+                 "takes a write that it has to refuse");
+        founded |= reasons[i].holds && reasons[i].code == a->code;
+    }
+    SIM_MUST(n, founded, "refuses a write for a reason that does not hold");
+    SIM_MUST(n,
+             route != REPLICA_REFUSE ||
+                 (a->outcome == OUTCOME_NOT_APPLIED && a->retryable == !raft_removed(r)),
+             "refuses a write, and is wrong about whether it may be tried again");
+}
+
+/* The cluster's time goes on from the log's, by the clock of whoever leads. */
+void audit_command(struct sim_node *n, struct sim_op *op, const struct command *c)
+{
+    struct ledger *l = &n->ledger;
+    uint64_t led_for_ms = (sim_clock(n) - l->led_us) / 1000;
+    op->bytes = command_encoded_bytes(c);
+    l->writes++;
+    l->write_bytes += op->bytes;
+    SIM_MUST(n, c->wall_ms == l->wall_ms, "stamps a write with another time than its clock shows");
+    SIM_MUST(n, c->cluster_time_ms >= sim_max(l->time_ms, l->led_ms + led_for_ms),
+             "lets the cluster's time stand still or go back");
+    SIM_MUST(n, c->cluster_time_ms <= l->led_max_ms + led_for_ms, "lets the cluster's time leap");
+    n->sim->time_max_ms = sim_max(n->sim->time_max_ms, c->cluster_time_ms);
+}
+
+static void begins_to_lead(struct sim_node *n, uint64_t now_us)
+{
+    struct ledger *l = &n->ledger;
+    const struct entry *e = sim_disk_entry(n, l->command);
+    struct command c;
+    if (e && e->kind == RAFT_NORMAL && command_decode(slice_of(e->data, e->size), &c, NULL) == 0)
+        l->time_ms = sim_max(l->time_ms, c.cluster_time_ms);
+    l->led_us = now_us;
+    l->led_ms = l->time_ms;
+    l->led_max_ms = n->sim->time_max_ms;
+}
+
+static void check_write_answer(const struct sim_node *n, const struct sim_op *op,
+                               const struct replica_answer *a)
+{
+    const struct replica_request *r = &op->replica;
+    bool committed = r->index > 0 && sim_check_is_committed(n->sim, r->index, r->term);
+    bool hopeless = r->index == 0 || (r->index <= n->sim->check.commit && !committed);
+    if (a->code == 0) {
+        SIM_MUST(n, committed && a->result.index == r->index,
+                 "tells of a write that is not committed");
+        sim_model_answered(n, op, &a->result);
+    } else if (a->outcome == OUTCOME_NOT_APPLIED) {
+        SIM_MUST(n, hopeless, "says that a write is not applied which is, or still may be");
+    } else {
+        SIM_MUST(
+            n,
+            a->outcome == OUTCOME_UNKNOWN && r->index > 0 &&
+                (n->dying || sim_clock(n) >= r->deadline_us || r->index <= n->install_cut.index),
+            "gives a write up as unknown without a reason");
+    }
+    SIM_MUST(n, a->code == 0 || a->retryable == (a->outcome == OUTCOME_NOT_APPLIED),
+             "is wrong about whether a write may be tried again");
+}
+
+/* ---- reads ---- */
+
+static bool may_refuse_read(const struct sim_node *n, const struct replica_request *r, int code)
+{
+    const struct raft *core = replica_raft(n->replica);
+    bool late = sim_clock(n) >= r->deadline_us, alone = raft_leader(core) == 0;
+    switch (code) {
+    case ERR_OVERLOADED:
+        return n->ledger.reads > n->options.pending_reads_max || n->witness.reads > WITNESS_READS;
+    case ERR_REMOVED: return raft_removed(core);
+    case ERR_SHUTTING_DOWN: return n->dying;
+    case ERR_TIMEOUT: return late;
+    case ERR_TOO_STALE: return r->max_stale_us > 0 && (late || alone);
+    case ERR_NO_LEADER:
+        return n->witness.fenced || ((late || alone) && (r->max_stale_us == 0 || r->term > 0));
+    default: return false;
+    }
+}
+
+void audit_answer(struct sim_node *n, const struct sim_op *op, const struct replica_answer *a)
+{
+    if (op->replica.write) {
+        check_write_answer(n, op, a);
+        n->ledger.writes--;
+        n->ledger.write_bytes -= op->bytes;
+    } else {
+        SIM_MUST(n,
+                 may_refuse_read(n, &op->replica, a->code) &&
+                     a->retryable == (a->code != ERR_REMOVED),
+                 "refuses a read for a reason that does not hold");
+        n->ledger.reads--;
+    }
+}
+
+/* Judged by what was committed, whether or not a client knew of it. */
+void audit_read(struct sim_node *n, const struct sim_op *op)
+{
+    const struct sim *s = n->sim;
+    const struct replica_request *r = &op->replica;
+    SIM_MUST(n, !n->witness.fenced && !raft_removed(replica_raft(n->replica)),
+             "reads its state, though it is fenced or removed");
+    SIM_MUST(n, r->mode == REPLICA_LEASE || r->lease_until_us == 0,
+             "serves a read by lease that did not ask for that");
+    if (n->handed >= op->commit || (r->mode == REPLICA_STALE && r->max_stale_us == 0))
+        return;
+    SIM_MUST(n, r->mode == REPLICA_STALE,
+             "serves a read without what was committed before it came");
+    uint64_t age_us = s->now_us - s->check.committed[n->handed + 1].at_us;
+    SIM_MUST(n, age_us <= r->max_stale_us + sim_drift_us(s, age_us) + 1,
+             "serves a read that is staler than it may be");
+}
+
+void audit_read_served(struct sim_node *n, const struct sim_op *op)
+{
+    const struct raft *r = replica_raft(n->replica);
+    uint64_t lease_us = op->replica.lease_until_us;
+    SIM_MUST(n, !n->witness.fenced, "gives out what it has read, though it is fenced");
+    SIM_MUST(n,
+             lease_us == 0 || (sim_clock(n) < lease_us && raft_lease_until_us(r) != 0 &&
+                               op->replica.term == raft_term_current(r)),
+             "gives out what it has read by a lease that has ended");
+    n->ledger.reads--;
+}
+
+/* ---- the state machine ---- */
+
+void audit_handed(struct sim_node *n, struct entry **entries, size_t count)
+{
+    struct ledger *l = &n->ledger;
+    bool from_disk = n->due == SIM_DUE_LOG_READ; /* they were asked for when there was room */
+    SIM_MUST(n, !replica_installing(n->replica), "applies while a snapshot waits to be installed");
+    if (l->applied == n->handed)
+        l->apply_us = sim_clock(n);
+    for (size_t i = 0; i < count; i++) {
+        SIM_MUST(n,
+                 from_disk || (l->handed_bytes < n->options.apply_ahead_bytes &&
+                               l->overlay_bytes <= n->options.overlay_bytes_max),
+                 "hands the state machine more than it has room for");
+        l->handed_bytes += entries[i]->size;
+    }
+}
+
+void audit_applied(struct sim_node *n, const struct replica_applied_entry *results, size_t count)
+{
+    struct ledger *l = &n->ledger;
+    for (size_t i = 0; i < count; i++)
+        l->handed_bytes -= results[i].bytes;
+    l->applied += count;
+    l->apply_us = sim_clock(n);
+    l->time_ms = sim_max(l->time_ms, results[count - 1].cluster_time_ms);
+}
+
+/* When the disk or the state machine will have taken too long; UINT64_MAX: nothing is waited for. */
+static uint64_t stall_us(const struct sim_node *n, bool disk_counts)
+{
+    const struct witness *w = &n->witness;
+    uint64_t since_us = n->ledger.applied < n->handed ? n->ledger.apply_us : UINT64_MAX;
+    if (disk_counts && w->durable < w->issued)
+        since_us = sim_min(since_us, w->write_us);
+    return since_us == UINT64_MAX ? since_us : since_us + n->election_us + 1;
+}
+
+void audit_step(struct sim_node *n, const struct raft_event *event, const struct raft_update *u)
+{
+    struct ledger *l = &n->ledger;
+    bool led = raft_state(n->before) == RAFT_LEADER;
+    SIM_MUST(n, !n->installing, "steps its core while a snapshot is installed");
+    l->at_once = false;
+    if (event->type == RAFT_MESSAGE)
+        audit_message(n, event->message);
+    else if (event->type == RAFT_UNREACHABLE)
+        l->peers[event->peer].flows = false;
+    else if (event->type == RAFT_STALL && event->ok)
+        SIM_MUST(n, event->now_us >= stall_us(n, !led || l->delete_room > 0),
+                 "takes itself for stalled, and nothing hangs");
+    else if (event->type == RAFT_FENCE && event->ok)
+        MARK(FENCED);
+    else if (event->type == RAFT_FENCE)
+        MARK(UNFENCED);
+    for (uint32_t i = 0; i < u->message_count; i++) {
+        const struct raft_message *m = &u->messages[i];
+        if (m->type != RAFT_APPEND)
+            continue;
+        l->peers[m->to].flows &= m->prev_index == l->peers[m->to].decided;
+        l->peers[m->to].decided = m->prev_index + m->entry_count;
+    }
+    for (raft_id id = 1; u->state_changed && id <= SIM_NODES_MAX; id++)
+        l->peers[id].flows = false;
+    if (u->state_changed && raft_state(replica_raft(n->replica)) == RAFT_LEADER)
+        begins_to_lead(n, event->now_us);
+    if (u->configuration_changed)
+        l->left |= witness_sets_of(raft_configuration_latest(n->before)).members &
+                   ~n->witness.sets.members;
+    l->members_changed |= u->configuration_changed;
+}
+
+/* ---- at rest ---- */
+
+static void check_requests(const struct sim_node *n, uint64_t wake_us)
+{
+    const struct sim *s = n->sim;
+    for (uint32_t i = 0; n->ledger.reads + n->ledger.writes > 0 && i < s->op_made; i++) {
+        const struct sim_op *op = &s->ops[i];
+        const struct replica_request *r = &op->replica;
+        if (!op->held || op->at != n->id || r->state == REPLICA_READING)
+            continue;
+        SIM_MUST(n, wake_us <= r->deadline_us, "will sleep beyond the deadline of a request");
+        SIM_MUST(n,
+                 r->state != REPLICA_APPLYING ||
+                     r->index > (r->write ? n->ledger.applied : n->handed),
+                 "leaves a request waiting for an entry that is applied");
+        SIM_MUST(n, r->state != REPLICA_INDEXING || n->witness.reads > 0,
+                 "leaves a read waiting for an index that is not asked for");
+        SIM_MUST(n, r->state != REPLICA_BATCHED || wake_us <= sim_clock(n) + s->plan.heartbeat_us,
+                 "leaves a request lying");
+    }
+}
+
+static void check_memory(const struct sim_node *n, const struct raft *r)
+{
+    const struct ledger *l = &n->ledger;
+    struct replica_figures f;
+    bool full = l->overlay_bytes > n->options.overlay_bytes_max;
+    raft_index durable = raft_durable_index(r);
+    raft_index spare = raft_state(r) == RAFT_LEADER ? n->handed : durable;
+    replica_figures(n->replica, &f);
+    SIM_MUST(n,
+             f.pending_writes == l->writes && f.pending_bytes == l->write_bytes &&
+                 f.pending_reads == l->reads && l->reads <= n->options.pending_reads_max,
+             "miscounts the requests that it holds");
+    SIM_MUST(n, f.cache_entries >= raft_last_index(r) - durable,
+             "drops entries from memory that are not on its disk");
+    SIM_MUST(n,
+             (f.cache_entries > 0 || f.cache_bytes == 0) &&
+                 (f.cache_bytes <= n->options.cache_bytes_max ||
+                  f.cache_entries <= raft_last_index(r) - spare),
+             "keeps more of its log in memory than it may");
+    SIM_MUST(n,
+             n->handed >= sim_min(raft_commit_index(r), durable) || full ||
+                 l->handed_bytes >= n->options.apply_ahead_bytes || n->disk.read_count > 0 ||
+                 replica_installing(n->replica),
+             "does not apply what is committed and on its disk");
+}
+
+static void check_members(struct sim_node *n, const struct raft *r)
+{
+    struct membership m = n->disk.base.membership;
+    size_t i = n->disk.count;
+    while (i > 0 && n->disk.log[i - 1]->kind != RAFT_CONFIGURATION)
+        i--;
+    if (i > 0) {
+        const struct entry *e = n->disk.log[i - 1];
+        ASSERT(membership_decode(slice_of(e->data, e->size), e->index, &m, NULL) == 0);
+    }
+    uint64_t sum = sim_members_sum(&m);
+    m.configuration = *raft_configuration_latest(r);
+    SIM_MUST(n,
+             sum == sim_members_sum(&m) && sum == sim_members_sum(replica_membership(n->replica)),
+             "goes by other members than the last ones on its disk");
+    uint32_t voters = n->witness.sets.voters | n->witness.sets.old;
+    bool known = raft_removed(r) || voters & witness_bit(n->id) ||
+                 raft_configuration_find(raft_configuration_committed(r), n->id);
+    SIM_MUST(n,
+             replica_left_out(n->replica) != known &&
+                 replica_single_voter(n->replica) == (voters == witness_bit(n->id)),
+             "is wrong about its place among the members");
+    for (uint32_t k = 0; k < m.configuration.count; k++)
+        SIM_MUST(
+            n, strcmp(replica_address(n->replica, m.addresses[k].id)->url, m.addresses[k].url) == 0,
+            "goes by a former address of a member");
+    n->ledger.members_changed = false;
+}
+
+/* Nothing is being written. */
+static void check_disk(struct sim_node *n, const struct raft *r)
+{
+    const struct sim_disk *d = &n->disk;
+    SIM_MUST(n,
+             d->term == raft_term_current(r) && d->vote == raft_vote(r) &&
+                 d->removed == raft_removed_index(r) && d->owes_index == n->witness.owes.index &&
+                 d->owes_term == n->witness.owes.term,
+             "has another term, vote, removal or debt than its disk");
+    SIM_MUST(n,
+             sim_disk_last(n) == raft_last_index(r) && sim_disk_last(n) == raft_durable_index(r) &&
+                 d->base.index == raft_snapshot_index(r) &&
+                 d->base.term == raft_term_at(r, d->base.index),
+             "has another log than its disk");
+    SIM_MUST(n, !replica_installing(n->replica) || n->ledger.applied < n->handed,
+             "leaves a snapshot waiting for nothing");
+    if (n->ledger.members_changed)
+        check_members(n, r);
+}
+
+void audit_rest(struct sim_node *n)
+{
+    const struct raft *r = replica_raft(n->replica);
+    const struct witness *w = &n->witness;
+    uint64_t wake_us = replica_wake_us(n->replica), now_us = sim_clock(n);
+    bool leads = raft_state(r) == RAFT_LEADER;
+    if (n->installing)
+        return;
+    SIM_MUST(n, wake_us <= w->wake_us, "will not wake its core in time");
+    SIM_MUST(n, n->ledger.held == 0 || wake_us <= now_us + n->sim->plan.heartbeat_us,
+             "holds appends back for longer than a heartbeat");
+    if (w->stalled)
+        SIM_MUST(n, now_us >= stall_us(n, true), "stays stalled, and nothing hangs");
+    else
+        SIM_MUST(n, wake_us <= stall_us(n, !leads || n->ledger.delete_room > 0),
+                 "will not notice a stall");
+    SIM_MUST(n,
+             replica_fenced(n->replica) == w->fenced && (!w->fenced || n->ledger.wrong_since > 0),
+             "is fenced without a reason, or its core does not know");
+    check_requests(n, wake_us);
+    check_memory(n, r);
+    if (leads)
+        audit_wire(n);
+    if (n->disk.queue_count == 0)
+        check_disk(n, r);
+}

@@ -1,0 +1,296 @@
+/* The audit of a replica: appends on the wire, refusals, room. */
+#include "lib/sim/sim_internal.h"
+
+enum {
+    AUDIT_LOW_TIMEOUTS = 20, /* between two hand-overs for want of room */
+};
+
+/* ---- out ---- */
+
+static bool is_counted(const struct sim_node *n, raft_id peer)
+{
+    return n->witness.sets.members & ~n->ledger.left & witness_bit(peer);
+}
+
+static void check_entries(const struct sim_node *n, const struct peer_message *m)
+{
+    const struct raft *r = replica_raft(n->replica);
+    raft_index index = m->message.prev_index, base = raft_snapshot_index(r);
+    uint64_t bytes = 0;
+    bool true_ = index < base || raft_term_at(r, index) == m->message.prev_term;
+    for (uint32_t i = 0; i < m->message.entry_count; i++) {
+        const struct entry *e = m->entries[i];
+        index++;
+        true_ &= e->index == index && (index < base || raft_term_at(r, index) == e->term);
+        bytes += e->size;
+    }
+    SIM_MUST(n, raft_state(r) == RAFT_LEADER && m->message.term == raft_term_current(r),
+             "sends entries for a term that it does not lead");
+    SIM_MUST(n, true_ && m->message.commit <= raft_commit_index(r),
+             "sends what its log does not say");
+    SIM_MUST(n, m->message.entry_count <= 1 || bytes <= n->options.append_bytes_max,
+             "sends an append that is too large");
+}
+
+void audit_sent(struct sim_node *n, const struct peer_message *m)
+{
+    struct ledger_peer *p = &n->ledger.peers[m->message.to];
+    if (m->message.type == RAFT_HEARTBEAT)
+        audit_verdict_sent(n, &m->digest);
+    if (m->message.type == RAFT_TIMEOUT_NOW)
+        SIM_MUST(n, replica_transfer_told(n->replica),
+                 "forgets that it has told a member to stand");
+    if (m->message.type != RAFT_APPEND)
+        return;
+    check_entries(n, m);
+    if (m->stream > p->stream) {
+        p->stream = m->stream;
+        p->seq = p->question = p->in_stream = 0;
+        p->sent = m->message.prev_index;
+        p->flows = true;
+    }
+    SIM_MUST(n, m->stream == p->stream && m->seq == p->seq + 1 && m->message.prev_index == p->sent,
+             "sends a stream of appends with a gap or a step back");
+    SIM_MUST(n, p->wire < n->options.wire_inflight_max || !is_counted(n, m->message.to),
+             "has too many appends on the wire");
+    p->seq++;
+    p->sent += m->message.entry_count;
+    p->wire++;
+    p->question = m->message.entry_count == 0 && m->message.commit == 0 ? m->seq : p->question;
+    if (p->in_stream++ == 0)
+        p->quiet_us = sim_clock(n);
+}
+
+void audit_settled(struct sim_node *n, const struct sim_exchange *x, bool replied)
+{
+    struct ledger_peer *p = &n->ledger.peers[x->to];
+    n->sim->answered = x->asked;
+    if (replied) {
+        const struct witness_peer *w = &n->witness.peers[x->to];
+        uint64_t now_us = sim_clock(n);
+        if (p->room == PEER_ROOM || !w->answered || now_us > w->heard_us + n->election_us / 2 ||
+            w->acknowledged == raft_last_index(n->before))
+            p->starves_us = now_us;
+        p->room = x->room;
+        n->ledger.lack_heard |= x->room != PEER_ROOM;
+    }
+    if (x->type != RAFT_APPEND)
+        return;
+    p->wire--;
+    if (x->asked.stream == p->stream) {
+        p->in_stream--;
+        p->flows &= !replied || x->reply.accepted;
+        p->quiet_us = sim_clock(n);
+        p->question = x->asked.seq == p->question ? 0 : p->question;
+    }
+}
+
+/* What fails of a stream that has ended is no news to the core. */
+void audit_failed(struct sim_node *n, const struct peer_asked *asked)
+{
+    struct ledger_peer *p = &n->ledger.peers[asked->to];
+    bool append = asked->type == RAFT_APPEND, old = append && asked->stream < p->stream;
+    bool news = !n->installing && !old &&
+                (!append || (p->flows && p->sent == p->decided && is_counted(n, asked->to)));
+    p->flows &= !append || old;
+    uint64_t steps = n->sim->result->steps;
+    replica_peer_failed(n->replica, asked, sim_clock(n));
+    SIM_MUST(n, n->sim->result->steps > steps ? !old : !news,
+             "is wrong about whether a request that failed is news");
+}
+
+/* All that may be sent is. */
+void audit_wire(const struct sim_node *n)
+{
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    const struct raft *r = replica_raft(n->replica);
+    for (uint32_t i = raft_progress(r, views); i-- > 0;) {
+        const struct raft_progress_view *v = &views[i];
+        const struct ledger_peer *p = &n->ledger.peers[v->id];
+        if (v->state != RAFT_PIPELINE || !p->flows || !is_counted(n, v->id))
+            continue;
+        SIM_MUST(n,
+                 p->sent == p->decided || n->disk.read_count > 0 ||
+                     p->wire == n->options.wire_inflight_max,
+                 "holds entries back for which there is room on the wire");
+        SIM_MUST(n,
+                 v->next > raft_last_index(r) || v->inflight == n->options.raft.inflight_max ||
+                     n->witness.wake_us <= sim_clock(n) + 1,
+                 "holds entries back for which there is room in its window");
+    }
+}
+
+/* ---- in ---- */
+
+void audit_message(struct sim_node *n, const struct raft_message *m)
+{
+    const struct ledger_peer *p = &n->ledger.peers[m->from];
+    const struct peer_asked *asked = &n->sim->answered;
+    if (m->type == RAFT_APPEND) {
+        n->ledger.at_once = m->context == n->ledger.arrives;
+        n->ledger.held--;
+    }
+    if (raft_message_is_request(m->type))
+        return;
+    SIM_MUST(
+        n, m->asked_term == asked->term && m->sent_us == asked->sent_us && m->round == asked->round,
+        "takes a reply for that to another request");
+    if (m->type != RAFT_HEARTBEAT_REPLY || !is_counted(n, m->from))
+        return;
+    SIM_MUST(n,
+             !p->flows || p->in_stream == 0 || p->question > 0 || p->sent != p->decided ||
+                 p->wire == n->options.wire_inflight_max ||
+                 p->sent < raft_snapshot_index(n->before) ||
+                 sim_clock(n) < p->quiet_us + n->election_us,
+             "does not ask for appends that go unanswered");
+    if (m->on_way)
+        SIM_MUST(n,
+                 p->in_stream > 0 || p->wire == n->options.wire_inflight_max ||
+                     n->disk.read_count > 0,
+                 "waits for an append that is not on its way");
+    else
+        SIM_MUST(n, !p->flows || p->in_stream == 0, "takes an append for lost that is on its way");
+}
+
+static bool is_stranger(const struct sim_node *n, const struct raft_message *m)
+{
+    return !(n->witness.sets.members & witness_bit(m->from)) &&
+           (m->type == RAFT_PRE_VOTE || m->type == RAFT_VOTE || m->type == RAFT_READ_INDEX) &&
+           !raft_configuration_find(raft_configuration_committed(replica_raft(n->replica)),
+                                    m->from);
+}
+
+static bool only_deletes(const struct entry *e)
+{
+    struct command c; /* model.c has a second opinion */
+    return command_decode(slice_of(e->data, e->size), &c, NULL) == 0 && command_only_deletes(&c);
+}
+
+static void check_refusal(const struct sim_node *n, const struct peer_message *m)
+{
+    const struct raft *r = replica_raft(n->replica);
+    const struct entry *e = m->message.entry_count > 0 ? m->entries[0] : NULL;
+    bool no_room = e && e->kind == RAFT_NORMAL && raft_term_at(r, e->index) != e->term &&
+                   n->ledger.delete_room < UINT64_MAX;
+    if (no_room &&
+        n->options.trailing_bytes == UINT64_MAX) /* what it has not applied is not counted */
+        no_room = (only_deletes(e) ? n->ledger.delete_room : n->ledger.room) == 0;
+    SIM_MUST(n,
+             n->installing || no_room ||
+                 (m->message.type == RAFT_APPEND && replica_installing(n->replica)),
+             "refuses a peer's request without a reason");
+}
+
+/* Refused once, such a heartbeat makes an idle leader look where the log ends. */
+static bool shows_older_disk(struct sim_node *n, const struct raft_message *m)
+{
+    bool before = n->ledger.beyond;
+    if (m->type != RAFT_HEARTBEAT || n->installing)
+        return false;
+    n->ledger.beyond =
+        m->term >= raft_term_current(n->before) && m->commit > raft_last_index(n->before);
+    return n->ledger.beyond && !before;
+}
+
+int audit_request(struct sim_node *n, struct peer_message *m, uint64_t context,
+                  raft_index *stranger)
+{
+    struct ledger *l = &n->ledger;
+    const struct raft *r = replica_raft(n->replica);
+    enum raft_message_type type = m->message.type;
+    bool append = type == RAFT_APPEND, drains = replica_installing(n->replica);
+    bool turned_away = is_stranger(n, &m->message) && raft_configuration_committed(r)->index > 0 &&
+                       (raft_leader_ready(r) ||
+                        (type == RAFT_PRE_VOTE && (raft_leader(r) != 0 || raft_removed(r))));
+    bool older = shows_older_disk(n, &m->message);
+    l->arrives = context;
+    l->held += append;
+    int code = replica_peer_request(n->replica, m, context, sim_clock(n), stranger);
+    l->arrives = 0;
+    l->held -= append && code != 0;
+    SIM_MUST(n, !older || code == ERR_AGAIN,
+             "hides from its leader that its disk is an older copy");
+    if (code == ERR_AGAIN) {
+        if (!older)
+            check_refusal(n, m);
+        return code;
+    }
+    SIM_MUST(n,
+             turned_away
+                 ? code == ERR_FORBIDDEN && *stranger == raft_configuration_committed(r)->index
+                 : code == 0,
+             "is wrong about whether a peer is no member, or since when");
+    SIM_MUST(n, !append || !drains, "takes an append while a snapshot waits to be installed");
+    if (type == RAFT_HEARTBEAT && m->message.term == raft_term_current(r))
+        audit_verdict_heard(n, m->digest.index);
+    return code;
+}
+
+/* ---- room ---- */
+
+void audit_write(struct sim_node *n, const struct replica_write *w)
+{
+    struct ledger *l = &n->ledger;
+    l->truncated |= w->truncate_from > 0;
+    l->members_changed |= w->truncate_from > 0;
+    for (size_t i = 0; i < w->entry_count; i++) {
+        const struct entry *e = w->entries[i];
+        l->written_bytes += e->size;
+        l->members_changed |= e->kind == RAFT_CONFIGURATION;
+        if (e->kind != RAFT_NORMAL)
+            continue;
+        l->command = e->index;
+        SIM_MUST(n,
+                 !l->at_once || l->room > 0 || l->delete_room == UINT64_MAX || l->truncated ||
+                     (l->delete_room > 0 && only_deletes(e)),
+                 "takes an entry for which its disk has no room");
+    }
+}
+
+static uint32_t with_room(const struct sim_node *n, bool deletes)
+{
+    uint32_t nodes = 0;
+    for (raft_id id = 1; id <= n->sim->node_count; id++)
+        if (n->ledger.peers[id].room <= (deletes ? PEER_ROOM_DELETES : PEER_ROOM))
+            nodes |= witness_bit(id);
+    return nodes;
+}
+
+bool audit_others_lack_room(const struct sim_node *n, bool deletes, bool for_certain)
+{
+    if (!n->ledger.lack_heard)
+        return false;
+    uint32_t able = with_room(n, deletes);
+    if (__builtin_popcount(able) == (int)n->sim->node_count)
+        return false;
+    for (raft_id id = 1; id <= n->sim->node_count; id++) {
+        if (for_certain && !is_counted(n, id))
+            able |= witness_bit(id);
+        if (!for_certain && id != n->id &&
+            sim_clock(n) >= n->witness.peers[id].heard_us + n->election_us)
+            able &= ~witness_bit(id);
+    }
+    return !witness_majority(&n->witness.sets, able);
+}
+
+/* A leader without room hands over to a voter that has some, but not again and again. */
+void audit_room(struct sim_node *n, uint64_t room, uint64_t deletes)
+{
+    struct ledger *l = &n->ledger;
+    const struct raft *r = replica_raft(n->replica);
+    uint64_t now_us = sim_clock(n);
+    bool could = raft_state(r) == RAFT_LEADER && !raft_handing_over(r);
+    l->room = room;
+    l->delete_room = deletes;
+    replica_disk_room(n->replica, room, deletes, now_us);
+    if (!could)
+        return;
+    raft_id to = raft_transfer_target(r);
+    uint32_t fit =
+        witness_answering(n, now_us + 1) & n->witness.sets.voters & with_room(n, deletes == 0);
+    bool due = room == 0 && (l->handed_over_us == 0 ||
+                             now_us >= l->handed_over_us + AUDIT_LOW_TIMEOUTS * n->election_us);
+    SIM_MUST(n, to == 0 ? !due || fit == 0 : due && fit & witness_bit(to),
+             "is wrong about whether, or to whom, to hand over for want of room");
+    l->handed_over_us = to != 0 ? now_us : l->handed_over_us;
+}

@@ -1,0 +1,199 @@
+/*
+ * Backups, while faults go on. An index is named, and every node that runs is asked to end a
+ * memtable there, as for the digests that prove a backup; the first file that is at that index is
+ * copied. Later the copy is restored, and must be what the committed log comes to at that index.
+ *
+ * The copy is nobody's, so it can also be asked what no careful client asks of a cluster.
+ */
+
+#include "lib/base/check.h"
+#include "lib/sim/sim_internal.h"
+#include "lib/store/restore.h"
+
+enum {
+    SIM_BACKUP_US = 4000000,
+    SIM_BACKUP_AHEAD = 8,
+    SIM_BACKUP_SESSIONS = 3,
+    SIM_MANY_KEYS = 300
+};
+
+static struct entry *entry_for(const struct state *state, const struct command *c)
+{
+    struct entry *e = entry_alloc(RAFT_NORMAL, command_encoded_bytes(c));
+    command_encode(c, e->data);
+    entry_seal(e);
+    entry_place(e, state_applied(state) + 1, state_applied_term(state));
+    return e;
+}
+
+/* First with one bit flipped, which must change nothing. */
+static struct apply_result apply(struct sim_node *n, struct state *state,
+                                 const struct sim_record *r, uint64_t record)
+{
+    struct sim_command made;
+    struct apply_result result;
+    sim_command_make(&made, r, record);
+    struct entry *e = entry_for(state, &made.command);
+    uint64_t at = prng_below(&n->sim->backups, e->size);
+    e->data[at] ^= 1;
+    SIM_MUST(n, state_apply(state, e, &result, NULL) == ERR_CORRUPT, "applies a damaged entry");
+    e->data[at] ^= 1;
+    SIM_MUST(n, state_apply(state, e, &result, NULL) == 0, "has made a backup that takes no write");
+    entry_unref(e);
+    buf_release(&made.writes);
+    return result;
+}
+
+/* Another write, by one thing. */
+static void alter(struct prng *g, struct sim_record *r, uint64_t *record)
+{
+    uint64_t how = prng_below(g, 3);
+    if (how == 0 && r->value_bytes > 0 && !sim_only_deletes(r))
+        ++*record;
+    else if (how == 1 && r->condition == CONDITION_VERSION)
+        r->expected++;
+    else if (how == 1 && r->kind == SIM_PUT)
+        r->condition = r->condition == CONDITION_NONE ? CONDITION_ABSENT : CONDITION_NONE;
+    else
+        r->key = (r->key + 1) % (SIM_KEYS_MAX - r->span);
+}
+
+static struct digest sessions_now(struct state *state)
+{
+    state_freeze(state);
+    return state_sessions_digest(state);
+}
+
+static void ask_again(struct sim_node *n, struct state *state, const struct session *session)
+{
+    struct sim *s = n->sim;
+    uint64_t record = s->model.after[session->used_index].record, other = record;
+    struct sim_record same = s->model.records[record], altered = same, older = same;
+    struct digest before = sessions_now(state);
+    alter(&s->backups, &altered, &other);
+    SIM_MUST(n, apply(n, state, &altered, other).status == ERR_SEQ_REUSED,
+             "takes another write under the same number for the first one");
+    older.seq--;
+    SIM_MUST(n, older.seq == 0 || apply(n, state, &older, record).status == ERR_SEQ_OLD,
+             "takes a write with an older number than its session has seen");
+    SIM_MUST(n, digest_equal(before, sessions_now(state)),
+             "changes a session by a write that it refuses");
+    struct apply_result again = apply(n, state, &same, record);
+    SIM_MUST(n,
+             again.replayed && again.status == session->status &&
+                 again.version == session->version && again.existed == session->existed &&
+                 again.timestamp_ms == session->timestamp_ms &&
+                 sim_batch_bits(again.batch_existed) == sim_batch_bits(session->batch_existed),
+             "does not give a repeated write its first answer");
+}
+
+/* Keys beside those of the clients; returns how many of them a delete has found. */
+static uint32_t write_many(struct state *state, enum command_op op, uint32_t count)
+{
+    struct apply_result result;
+    struct buf writes;
+    uint32_t found = 0;
+    buf_init(&writes, LIMIT_BATCH_BYTES);
+    for (uint32_t i = 0; i < count; i++) {
+        const uint8_t key[] = {'m', (uint8_t)(i >> 8), (uint8_t)i};
+        const struct command_write w = {.op = op, .key = slice_of(key, sizeof(key))};
+        ASSERT(command_write_append(&writes, &w) == 0);
+    }
+    struct entry *e =
+        entry_for(state, &(struct command){.op = COMMAND_BATCH,
+                                           .write_count = count,
+                                           .writes = slice_of(writes.data, writes.len)});
+    ASSERT(state_apply(state, e, &result, NULL) == 0);
+    for (uint32_t i = 0; i < count; i++)
+        found += batch_existed(result.batch_existed, i);
+    entry_unref(e);
+    buf_release(&writes);
+    return found;
+}
+
+/* So many keys that tables grow, and a memtable is dropped in several steps. */
+static void crowd(struct sim_node *n, struct state *state, struct base_map *map)
+{
+    struct prng *g = &n->sim->backups;
+    uint32_t count = 2 + (uint32_t)prng_below(g, SIM_MANY_KEYS);
+    const struct {
+        enum command_op op;
+        uint32_t count, found;
+    } steps[] = {{COMMAND_PUT, count, 0},
+                 {COMMAND_DELETE, 1, 1},
+                 {COMMAND_DELETE, count, count - 1},
+                 {COMMAND_DELETE, 1, 0},
+                 {COMMAND_DELETE, count, 0}};
+    for (size_t i = 0; i < sizeof(steps) / sizeof(steps[0]); i++) {
+        SIM_MUST(n, write_many(state, steps[i].op, steps[i].count) == steps[i].found,
+                 "loses keys, or finds deleted ones, where there are many");
+        const struct memtable *m = state_freeze(state);
+        for (m = prng_chance(g, 1, 2) ? m : NULL; m; m = state_oldest_frozen(state)) {
+            base_map_flush(map, m);
+            state_flushed(state, m);
+        }
+    }
+}
+
+/* As lib/store/restore.c has it: indexes jump ahead, and sessions end. */
+static void restore(struct sim *s)
+{
+    struct sim_backup *b = &s->backup;
+    struct sim_node *n = &s->nodes[b->node];
+    const struct state_options options = sim_state_options(s);
+    struct state_image image;
+    base_map_image(b->copy, &image);
+    struct state *state = state_new(&options, base_map_base(b->copy), &image);
+    sim_model_image(n, &image, b->sessions);
+    for (size_t i = 0; i < sim_min(image.session_count, SIM_BACKUP_SESSIONS); i++)
+        ask_again(n, state, &image.sessions[image.session_count - 1 - i]);
+    image.applied += RESTORE_STEP;
+    image.session_count = 0;
+    state_reset(state, &image);
+    SIM_MUST(n,
+             sim_model_scan(s, state, b->index, &sim_scan_all) == 0 &&
+                 state_session_count(state) == 0,
+             "has made a backup that is not restored");
+    if (prng_chance(&s->backups, 1, 16)) {
+        base_map_image(b->copy, &image);
+        state_reset(state, &image);
+        crowd(n, state, b->copy);
+    }
+    state_free(state);
+    MARK(RESTORED);
+}
+
+void sim_backup_flushed(struct sim_node *n, const struct memtable *m)
+{
+    struct sim_backup *b = &n->sim->backup;
+    if (n->backup_at == 0 || memtable_last_index(m) < n->backup_at)
+        return;
+    SIM_MUST(n, memtable_last_index(m) == n->backup_at,
+             "makes a backup of another index than it names");
+    if (!b->copy && n->backup_at == b->index) {
+        b->copy = base_map_clone(n->map);
+        b->node = n->id;
+        b->sessions = memtable_sessions_digest(m);
+    }
+    n->backup_at = 0;
+}
+
+void sim_backup_event(struct sim *s)
+{
+    struct sim_backup *b = &s->backup;
+    if (b->copy)
+        restore(s);
+    base_map_free(b->copy);
+    *b = (struct sim_backup){0};
+    if (s->calm || !sim_has(s, SIM_WITH_BACKUPS))
+        return;
+    b->index = sim_draw(&s->backups, s->model.applied, SIM_BACKUP_AHEAD);
+    for (raft_id id = 1; id <= s->node_count; id++) {
+        struct sim_node *n = &s->nodes[id];
+        if (!sim_runs(n) || base_map_applied(n->map) >= b->index)
+            continue;
+        n->backup_at = b->index;
+        state_end_at(n->state, b->index);
+    }
+    sim_push(s, sim_draw(&s->backups, s->now_us, SIM_BACKUP_US), SIM_BACKUP, 0, 0);
+}

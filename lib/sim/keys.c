@@ -1,0 +1,107 @@
+/* What clients write: keys, values, and the command of a record. */
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/sim/sim_internal.h"
+
+/* Ascending. Some begin with others, differ only far behind, or have the lowest and highest byte. */
+#define KEY(text)                                                                                  \
+    {                                                                                              \
+        (const uint8_t *)(text), sizeof(text) - 1                                                  \
+    }
+static const struct slice keys[SIM_KEYS_MAX] = {
+    KEY("\0"),
+    KEY("a"),
+    KEY("a\0"),
+    KEY("a\0\0"),
+    KEY("a\1"),
+    KEY("ab"),
+    KEY("a\377"),
+    KEY("a\377\377"),
+    KEY("b"),
+    KEY("b/in/common/"),
+    KEY("b/in/common/1"),
+    KEY("b/in/common/1/and/more/x"),
+    KEY("b/in/common/1/and/more/y"),
+    KEY("b/in/common/2"),
+    KEY("b/in/coo"),
+    KEY("b/in/coo1"),
+    KEY("b/in/coo2"),
+    KEY("c"),
+    KEY("\177"),
+    KEY("\200"),
+    KEY("\376\377"),
+    KEY("\377"),
+    KEY("\377\0"),
+    KEY("\377\377"),
+};
+#undef KEY
+
+struct slice sim_key(uint32_t key)
+{
+    return key < SIM_KEYS_MAX ? keys[key] : (struct slice){0};
+}
+
+bool sim_key_is(struct slice text, uint32_t key)
+{
+    return text.len == keys[key].len && memcmp(text.data, keys[key].data, text.len) == 0;
+}
+
+/* A value is the number of its record, again and again. */
+static struct slice value_make(uint64_t record, uint32_t bytes, uint8_t out[SIM_VALUE_BYTES])
+{
+    ASSERT(bytes <= SIM_VALUE_BYTES);
+    for (uint32_t i = 0; i < bytes; i += sizeof(record))
+        memcpy(out + i, &record, sizeof(record));
+    return slice_of(out, bytes);
+}
+
+bool sim_value_is(const struct sim *s, struct slice value, uint64_t record)
+{
+    if (value.len != s->model.records[record].value_bytes)
+        return false;
+    return value.len == 0 ||
+           (memcmp(value.data, &record, sizeof(record)) == 0 &&
+            memcmp(value.data, value.data + sizeof(record), value.len - sizeof(record)) == 0);
+}
+
+bool sim_only_deletes(const struct sim_record *r)
+{
+    return r->kind == SIM_DELETE || (r->kind == SIM_BATCH && r->deletes + 1 == 1u << r->span);
+}
+
+/* "c17": written from the end on. */
+static struct slice session_text(uint32_t session, char out[COMMAND_CLIENT_BYTES])
+{
+    size_t at = COMMAND_CLIENT_BYTES;
+    for (; session > 0; session /= 10)
+        out[--at] = (char)('0' + session % 10);
+    out[--at] = 'c';
+    return slice_of(&out[at], COMMAND_CLIENT_BYTES - at);
+}
+
+void sim_command_make(struct sim_command *out, const struct sim_record *r, uint64_t record)
+{
+    struct command *c = &out->command;
+    struct slice value = value_make(record, r->value_bytes, out->value);
+    *c = (struct command){.condition = r->condition, .expected = r->expected, .seq = r->seq};
+    if (r->session > 0)
+        c->client = session_text(r->session, out->client);
+    buf_init(&out->writes, LIMIT_BATCH_BYTES);
+    if (r->kind != SIM_BATCH) {
+        c->op = r->kind == SIM_PUT ? COMMAND_PUT : COMMAND_DELETE;
+        c->key = keys[r->key];
+        c->value = value;
+        return;
+    }
+    for (uint32_t i = 0; i < r->span; i++) {
+        bool deletes = r->deletes >> i & 1;
+        struct command_write w = {.op = deletes ? COMMAND_DELETE : COMMAND_PUT,
+                                  .key = keys[r->key + i],
+                                  .value = deletes ? slice_of(NULL, 0) : value};
+        ASSERT(command_write_append(&out->writes, &w) == 0);
+    }
+    c->op = COMMAND_BATCH;
+    c->write_count = r->span;
+    c->writes = slice_of(out->writes.data, out->writes.len);
+}

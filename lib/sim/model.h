@@ -1,0 +1,151 @@
+/* What clients ask for, and what the committed log comes to. */
+#ifndef RAFTKV_SIM_MODEL_H
+#define RAFTKV_SIM_MODEL_H
+
+#include "lib/replica/replica.h"
+#include "lib/sim/sim.h"
+
+struct sim;
+struct sim_node;
+struct sim_op;
+
+enum {
+    SIM_KEYS_MAX = 24,
+    SIM_NO_KEY = SIM_KEYS_MAX,
+    SIM_VALUE_BYTES = 1024, /* at most */
+};
+
+enum sim_op_kind { SIM_PUT, SIM_DELETE, SIM_BATCH, SIM_GET, SIM_SCAN };
+
+static inline bool sim_kind_writes(enum sim_op_kind kind)
+{
+    return kind == SIM_PUT || kind == SIM_DELETE || kind == SIM_BATCH;
+}
+
+enum { SIM_SPAN_MAX = 12 }; /* keys of a batch: their bits take more than a byte */
+
+static inline uint32_t sim_batch_bits(const uint8_t existed[BATCH_EXISTED_BYTES])
+{
+    return existed[0] | (uint32_t)existed[1] << 8;
+}
+
+struct sim_scan {
+    uint8_t prefix, start, end, after; /* keys, or SIM_NO_KEY */
+    bool reverse, keys_only;
+    uint32_t limit, bytes_max;
+};
+
+struct sim_command { /* and what it points to; `writes` is to be released */
+    struct command command;
+    char client[COMMAND_CLIENT_BYTES];
+    uint8_t value[SIM_VALUE_BYTES];
+    struct buf writes;
+};
+
+/* What a client wants; it may take several tries. By number, from 1. */
+struct sim_record {
+    enum sim_op_kind kind;
+    uint32_t client, key;
+    uint32_t span;    /* SIM_BATCH: it writes so many keys, from `key` on; … */
+    uint32_t deletes; /* … bit i: deletes key + i */
+    uint32_t session; /* 0: none */
+    uint64_t seq;
+    enum command_condition condition;
+    uint64_t expected;
+    enum replica_read_mode mode;
+    uint64_t max_stale_us;
+    raft_index min_index;
+    struct sim_scan scan;
+    uint32_t value_bytes;
+    raft_index floor; /* what was known to somebody when it was asked */
+    uint64_t asked_us;
+    raft_index applied; /* the first entry that bears it; 0: none yet */
+    bool forgotten;     /* its session was, in between: it is applied once more */
+    bool told_failed;   /* not applied, the client was told */
+};
+
+/* ---- the model: what must be ---- */
+
+struct sim_expected { /* result of an entry */
+    uint64_t timestamp_ms;
+    raft_term term;
+    uint32_t crc;
+    int32_t status;
+    bool replayed, existed;
+    uint32_t batch_existed; /* bit i: its write i is a delete, and the key was there */
+    uint64_t version;
+};
+
+struct sim_version { /* of a key, from `index` on */
+    raft_index index;
+    uint64_t record; /* its value's; 0: deleted */
+};
+
+struct sim_versions {
+    struct sim_version *items;
+    size_t count, room;
+};
+
+struct sim_session {
+    bool lives;
+    bool pushed_out; /* by others, or by a short time: a request of it may still lie about */
+    uint64_t seq, record;
+    uint64_t used_ms;
+    raft_index used;            /* the last entry that was a use of it */
+    struct sim_expected result; /* of seq */
+};
+
+struct sim_after { /* an entry: the state but for its rows */
+    uint64_t time_ms, sessions_sum, members_sum;
+    uint64_t record; /* of the last write with a session */
+    uint32_t sessions;
+};
+
+struct sim_model {
+    raft_index applied;
+    struct sim_after now, *after; /* by index */
+    size_t after_room;
+    uint32_t ports[SIM_NODES_MAX + 1]; /* of the members' addresses */
+    struct sim_expected *results;      /* by index */
+    size_t results_room;
+    struct sim_versions keys[SIM_KEYS_MAX];
+    struct sim_session *sessions; /* by number */
+    uint32_t session_count, sessions_room;
+    struct sim_record *records; /* by number */
+    uint64_t record_count, records_room;
+    raft_index floor; /* highest index that a client was told something of */
+};
+
+/* keys.c */
+struct slice sim_key(uint32_t key); /* SIM_NO_KEY: empty */
+bool sim_key_is(struct slice text, uint32_t key);
+bool sim_value_is(const struct sim *s, struct slice value, uint64_t record);
+bool sim_only_deletes(const struct sim_record *r);
+void sim_command_make(struct sim_command *out, const struct sim_record *r, uint64_t record);
+
+/* model.c */
+void sim_model_apply(struct sim *s, const struct entry *e);
+void sim_model_result(struct sim_node *n, const struct entry *e, const struct apply_result *r);
+uint64_t sim_model_record(struct sim *s, const struct sim_record *r); /* its number */
+uint32_t sim_model_session(struct sim *s);
+void sim_model_told(struct sim *s, const struct sim_op *op, bool replayed);
+void sim_model_answered(const struct sim_node *n, const struct sim_op *op,
+                        const struct apply_result *r);
+uint32_t sim_model_session_of(struct sim *s, struct slice client);
+struct sim_version sim_model_version(const struct sim *s, uint32_t key, raft_index index);
+void sim_model_end(struct sim *s);
+void sim_model_free(struct sim *s);
+
+/* model_state.c */
+extern const struct sim_scan sim_scan_all;
+uint64_t sim_members_sum(const struct membership *m);
+uint64_t sim_session_sum(uint32_t number, const struct sim_session *one);
+/* These read, judge what they find, and return the state machine's code. */
+int sim_model_get(struct sim_node *n, uint32_t key);
+int sim_model_scan(struct sim *s, struct state *state, raft_index index, const struct sim_scan *q);
+void sim_model_state(struct sim_node *n); /* all rows are what they must be */
+void sim_model_image(const struct sim_node *n, const struct state_image *image,
+                     struct digest sessions);
+void sim_model_expired(const struct sim_node *n, uint64_t time_ms, size_t count);
+
+#endif

@@ -1,0 +1,44 @@
+/* What a seed draws. */
+#ifndef RAFTKV_SIM_PLAN_H
+#define RAFTKV_SIM_PLAN_H
+
+#include "lib/sim/sim.h"
+
+struct sim_fault {
+    uint64_t at_us, for_us;
+    enum sim_fault_kind kind;
+    uint64_t pick; /* decides whom it meets */
+};
+
+/* Chances are in parts of 1000. */
+struct sim_plan {
+    uint32_t voters, clients, keys;
+    uint32_t traits; /* bits of enum sim_trait */
+    uint64_t election_us, heartbeat_us;
+    uint64_t link_min_us, link_range_us, link_slow_us;
+    uint32_t link_slow, loss, duplicate;
+    uint64_t disk_min_us, disk_range_us, disk_slow_us;
+    uint32_t disk_slow;
+    uint64_t state_range_us, turn_range_us;
+    uint64_t flush_us;
+    uint32_t memtable_rows, index_stride;
+    uint64_t trailing, cache_bytes, apply_ahead_bytes, append_bytes, sending_bytes;
+    uint32_t wire_inflight, inflight, append_entries, uncommitted, pending_writes, pending_reads;
+    uint32_t drift_ppm; /* of each clock, at most */
+    uint64_t session_ttl_ms;
+    uint32_t sessions_max, writes_max;
+    uint64_t trailing_bytes, pending_bytes, overlay_bytes;
+    uint64_t think_us, call_us, timeout_us;
+    uint32_t tries, value_bytes;
+    uint32_t read_share, scan_share, condition_share, session_share;
+    uint64_t chaos_us; /* clients and faults go on for so long */
+    bool power_fails;
+    uint64_t value_scale;   /* a byte of a value stands for so many … */
+    uint64_t line_bytes_ms; /* … on links that carry so many bytes a millisecond; 0: at once */
+    uint32_t fault_count;
+    struct sim_fault faults[SIM_FAULTS_MAX];
+};
+
+void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup);
+
+#endif
