@@ -11,17 +11,16 @@
 
 #include "cmd/raftkv-check/check.h"
 #include "cmd/raftkv-check/sim_jobs.h"
+#include "cmd/raftkv-check/sim_story.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/sim/sim.h"
 
-enum {
-    SEEDS_DEFAULT = 100,
-    DESCRIPTION_BYTES = 2048,
-};
+enum { SEEDS_DEFAULT = 100 };
 
-static const char *seed_text, *seeds_text, *faults_text, *without_text, *trace_file, *json_file;
-static uint64_t time_ms, nodes, clients, jobs, until_ms;
+static const char *seed_text, *seeds_text, *faults_text, *without_text, *trace_file, *json_file,
+    *story_file;
+static uint64_t time_ms, nodes, clients, requests, jobs, from_ms, until_ms;
 static bool coverage;
 
 static const struct opt options[] = {
@@ -77,6 +76,24 @@ static const struct opt options[] = {
         .max = SIM_CLIENTS_MAX,
     },
     {
+        .name = "requests",
+        .type = OPT_UINT,
+        .value = &requests,
+        .argument = "N",
+        .help = "no more requests than so many while there are faults",
+        .min = 1,
+        .max = UINT32_MAX,
+    },
+    {
+        .name = "from",
+        .type = OPT_DURATION,
+        .value = &from_ms,
+        .argument = "DUR",
+        .help = "clients begin at this virtual time",
+        .min = 1,
+        .max = UINT32_MAX,
+    },
+    {
         .name = "faults",
         .type = OPT_STRING,
         .value = &faults_text,
@@ -111,6 +128,13 @@ static const struct opt options[] = {
         .value = &trace_file,
         .argument = "FILE",
         .help = "write every decision of the seed (-: to stdout)",
+    },
+    {
+        .name = "story",
+        .type = OPT_STRING,
+        .value = &story_file,
+        .argument = "FILE",
+        .help = "write the smallest run that fails as a script to read and run",
     },
     {
         .name = "json",
@@ -162,6 +186,16 @@ static int parse_faults(struct sim_setup *s)
     return 0;
 }
 
+static int no_such_trait(const char *word)
+{
+    char all[SIM_TEXT_BYTES];
+    size_t len = 0;
+    for (int i = 0; i < SIM_TRAITS && len < sizeof(all); i++)
+        len += (size_t)snprintf(all + len, sizeof(all) - len, "%s%s", i ? ", " : "",
+                                sim_trait_word((enum sim_trait)i));
+    return command_usage(&sim_command, "--without: '%s' is none of %s", word, all);
+}
+
 static int parse_without(struct sim_setup *s)
 {
     char word[32];
@@ -171,12 +205,7 @@ static int parse_without(struct sim_setup *s)
         while (i < SIM_TRAITS && strcmp(word, sim_trait_word((enum sim_trait)i)) != 0)
             i++;
         if (i == SIM_TRAITS)
-            return command_usage(&sim_command,
-                                 "--without: '%s' is none of loss, duplication, slow-links, "
-                                 "slow-disks, drift, reads, scans, conditions, sessions, codec, "
-                                 "batches, lines, options, returns, restarts, copies, limits, "
-                                 "pairs, newcomers",
-                                 word);
+            return no_such_trait(word);
         s->without |= (uint64_t)1 << i;
     }
     return 0;
@@ -185,8 +214,11 @@ static int parse_without(struct sim_setup *s)
 static int parse_setup(struct sim_setup *s, uint64_t *first, uint64_t *last)
 {
     int status = 0;
-    *s = (struct sim_setup){
-        .voters = (uint32_t)nodes, .clients = (uint32_t)clients, .until_us = until_ms * 1000};
+    *s = (struct sim_setup){.voters = (uint32_t)nodes,
+                            .clients = (uint32_t)clients,
+                            .requests = (uint32_t)requests,
+                            .from_us = from_ms * 1000,
+                            .until_us = until_ms * 1000};
     *first = 1;
     *last = time_ms > 0 ? UINT64_MAX - 1 : SEEDS_DEFAULT;
     if (seed_text && seeds_text)
@@ -208,13 +240,6 @@ static int parse_setup(struct sim_setup *s, uint64_t *first, uint64_t *last)
     if (status == 0 && without_text)
         status = parse_without(s);
     return status;
-}
-
-/* A run that dies leaves its last decision after. */
-static void write_line(void *file, const char *line)
-{
-    fprintf(file, "%s\n", line);
-    fflush(file);
 }
 
 /* ---- what is said ---- */
@@ -251,45 +276,6 @@ static int print_coverage(const struct sim_totals *t)
     return missing > 0 ? EXIT_INCONCLUSIVE : EXIT_DONE;
 }
 
-static void print_list(const char *option, uint64_t bits, uint32_t count,
-                       const char *(*word)(uint32_t))
-{
-    const char *before = option;
-    for (uint32_t i = 0; i < count; i++)
-        if (bits >> i & 1) {
-            printf("%s%s", before, word(i));
-            before = ",";
-        }
-}
-
-static const char *number_word(uint32_t i)
-{
-    static char text[16];
-    snprintf(text, sizeof(text), "%u", i);
-    return text;
-}
-
-static const char *trait_word(uint32_t i)
-{
-    return sim_trait_word((enum sim_trait)i);
-}
-
-static void print_command(const struct sim_setup *s)
-{
-    printf("raftkv-check sim --seed %" PRIu64, s->seed);
-    if (s->voters > 0)
-        printf(" --nodes %u", s->voters);
-    if (s->clients > 0)
-        printf(" --clients %u", s->clients);
-    if (s->fewer_faults && s->faults_kept == 0)
-        printf(" --faults none");
-    if (s->fewer_faults)
-        print_list(" --faults ", s->faults_kept, SIM_FAULTS_MAX, number_word);
-    print_list(" --without ", s->without, SIM_TRAITS, trait_word);
-    if (s->until_us > 0)
-        printf(" --until %" PRIu64 "ms", s->until_us / 1000);
-}
-
 static void print_faults(const struct sim_setup *s)
 {
     uint32_t count = sim_fault_count(s);
@@ -302,16 +288,27 @@ static void print_faults(const struct sim_setup *s)
     }
 }
 
+static int save_story(const struct sim_setup *s)
+{
+    struct err err;
+    if (!story_file)
+        return EXIT_DONE;
+    FILE *f = fopen(story_file, "w");
+    int code = f ? sim_story_write(f, s, &err) : 0;
+    bool lost = !f || ferror(f);
+    if ((f && fclose(f) != 0) || lost)
+        code = err_errno(&err, ERR_IO, errno, "%s", story_file);
+    return code == 0 ? EXIT_DONE : command_failed(&sim_command, &err);
+}
+
 static void explain(struct sim_setup *s, struct sim_result *r)
 {
     printf("VIOLATED, seed %" PRIu64 ": %s\n%s", s->seed, r->what, r->last);
     uint32_t runs = sim_minimise(s, r, sim_jobs_alone, NULL);
-    printf("\nThe smallest run found that fails (%u were tried) ends so:\n%s\n%sIts faults:\n",
-           runs, r->what, r->last);
-    print_faults(s);
-    printf("\nTo see it again:\n  ");
-    print_command(s);
-    printf(" --trace -\n");
+    struct err err;
+    printf("\nThe smallest run found that fails (%u were tried):\n\n", runs);
+    if (sim_story_write(stdout, s, &err) != 0)
+        command_failed(&sim_command, &err);
 }
 
 static int write_json(const struct sim_setup *s, uint64_t first, const struct sim_totals *t,
@@ -339,7 +336,7 @@ static int write_json(const struct sim_setup *s, uint64_t first, const struct si
 static int run_seed(struct sim_setup *s)
 {
     static struct sim_result result;
-    char description[DESCRIPTION_BYTES];
+    char description[SIM_DESCRIPTION_BYTES];
     struct sim_totals t = {0};
     struct err err;
     bool to_stdout = trace_file && strcmp(trace_file, "-") == 0;
@@ -352,7 +349,7 @@ static int run_seed(struct sim_setup *s)
     if (trace_file && !to_stdout && !(trace = fopen(trace_file, "w")))
         return command_failed(&sim_command,
                               (err_errno(&err, ERR_IO, errno, "%s", trace_file), &err));
-    s->trace = trace ? write_line : NULL;
+    s->trace = trace ? sim_story_trace : NULL;
     s->trace_argument = trace;
     bool ran = sim_jobs_alone(NULL, s, &result);
     s->trace = NULL;
@@ -363,11 +360,12 @@ static int run_seed(struct sim_setup *s)
     sim_totals_add(&t, &result);
     print_figures(&t, (double)(clock_now_us() - began_us + 1) / 1e6);
     if (!result.violated)
-        return EXIT_DONE;
+        return save_story(s);
     if (trace_file)
         printf("VIOLATED, seed %" PRIu64 ": %s\n", s->seed, result.what);
     else
         explain(s, &result);
+    save_story(s);
     return EXIT_VIOLATED;
 }
 
@@ -400,6 +398,7 @@ static int run_seeds(struct sim_setup *s, uint64_t first, uint64_t last)
         explain(s, &result);
     else
         printf("VIOLATED, seed %" PRIu64 ", and not again when run alone\n", s->seed);
+    save_story(s);
     return EXIT_VIOLATED;
 }
 

@@ -47,6 +47,23 @@ check() {
     refute_line --regexp '^ +1  at'
 }
 
+@test "sim: a story tells a run, and runs it again" {
+    cd "$BATS_TEST_TMPDIR"
+    check sim --seed 7 --nodes 3 --clients 2 --requests 3 --from 1s --until 4s --faults 0,1 \
+        --without loss,ambushes --story story --trace first
+    grep -q '^# .*: fault 0: ' story
+    grep -q '^# .*: leads term ' story
+    PATH=$RAFTKV_BIN:$PATH sh story | grep -E '^ *[0-9]+\.[0-9]{6} ' | cmp - first
+    run grep -c ': client .*: done at ' first
+    assert_output --regexp '^[1-3]$'
+    run ! grep -q '^  0\..*: client ' first
+    for file in no/such /dev/full; do
+        run check sim --seed 7 --until 1s --story $file
+        assert_failure 70
+        assert_output --partial $file
+    done
+}
+
 @test "sim: a campaign by time writes its figures" {
     cd "$BATS_TEST_TMPDIR"
     run check sim --time 1s --seeds 5..1000000 --jobs 1 --json figures.json
