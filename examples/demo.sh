@@ -58,7 +58,7 @@ await() {
 prepare() {
     (
         cd "$here/.."
-        find lib cmd tests examples scripts -type f -size +0 -size -500k \
+        find lib cmd tests examples -type f -size +0 -size -500k \
             \( -name '*.[ch]' -o -name '*.sh' -o -name '*.bats' \) | sort
     ) >"$work/files"
     mkdir "$work/tree"

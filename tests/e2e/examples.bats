@@ -349,7 +349,8 @@ uptime_ms() {
 @test "demo: runs in under a minute and leaves nothing behind" {
     mkdir tmp
     SECONDS=0
-    TMPDIR=$PWD/tmp run "$REPO/examples/demo.sh"
+    TMPDIR=$PWD/tmp run --separate-stderr "$REPO/examples/demo.sh"
+    assert_equal "$stderr" ''
     assert_success
     assert_line --partial 'kill -9 of the leader'
     assert_line --partial 'done, and cleaned up'
