@@ -38,7 +38,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} finds that members have different data. Run raftkv-check replicas."
       - alert: RaftKVCannotWrite
-        expr: raftkv_disk_full + raftkv_flush_failing + raftkv_raft_stalled > 0
+        expr: raftkv_disk_full + raftkv_flush_failing + raftkv_raft_stalled > 0 or raftkv_disk_nearly_full == 1
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -339,7 +339,9 @@ static bool node_serves(struct node *n, struct buf *out)
         return false;
     }
     bool ready = check_line(out, true, "cluster", "");
-    ready &= check_line(out, n->phase != NODE_STOPPING, "running", "this node shuts down");
+    bool paused = n->faults && faults_have(n->faults, API_FAULT_PAUSE);
+    ready &= check_line(out, n->phase != NODE_STOPPING && !paused, "running",
+                        paused ? "this node is stopped by a fault" : "this node shuts down");
     ready &= check_line(out, !replica_removed(n->replica), "member", "this node was removed");
     const char *missing = leader_missing(n, why, sizeof(why));
     ready &= check_line(out, !missing, "leader", missing);

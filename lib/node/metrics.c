@@ -142,6 +142,8 @@ static void consensus(const struct node *n, struct buf *out)
          (double)f.leader_changes},
         {"raftkv_raft_stalled", "gauge", "1 while a write does not end",
          replica_stalled(n->replica)},
+        {"raftkv_disk_nearly_full", "gauge", "1 while there is no room for new writes",
+         replica_room(n->replica) != PEER_ROOM},
         {"raftkv_state_diverged", "gauge", "1 where this node's state differs from a majority's",
          replica_fenced(n->replica)},
         {"raftkv_state_disputed_index", "gauge",

@@ -129,6 +129,7 @@ static void second_passed(void *argument)
     struct node *n = argument;
     uint64_t now_us = clock_now_us();
     loop_timer_at(n->second, now_us + NODE_SECOND_US);
+    service_look(n); /* also in a pause, or the watchdog would end it */
     if (paused(n))
         return;
     room_look(n, now_us);
@@ -145,7 +146,6 @@ static void second_passed(void *argument)
     presence_look(n, now_us);
     addresses_look(n, now_us);
     grpc_look(n);
-    service_look(n);
     peer_transport_look_up(n->transport);
 }
 

@@ -72,6 +72,7 @@ tests:
       - {series: 'raftkv_disk_full{job="raftkv",instance="a"}', values: 0+0x90}
       - {series: 'raftkv_flush_failing{job="raftkv",instance="a"}', values: 0+0x29 1x60}
       - {series: 'raftkv_raft_stalled{job="raftkv",instance="a"}', values: 0+0x90}
+      - {series: 'raftkv_disk_nearly_full{job="raftkv",instance="b"}', values: 0+0x29 1x60}
     alert_rule_test:
       - {alertname: RaftKVCannotWrite, eval_time: 30m}
       - alertname: RaftKVCannotWrite
@@ -79,6 +80,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: raftkv, instance: a, severity: critical}
             exp_annotations: {summary: "a cannot write to its disk; its log says why."}
+          - exp_labels: {job: raftkv, instance: b, severity: critical}
+            exp_annotations: {summary: "b cannot write to its disk; its log says why."}
   - interval: 1m
     input_series:
       - {series: 'raftkv_disk_free_bytes{job="raftkv",instance="a"}', values: 1256x29 1255x60}

@@ -134,13 +134,29 @@ told() { # LINE, as often as TIMES
     [ "$(grep -cxE "$1" told)" -ge "${2:-1}" ]
 }
 
-@test "systemd is told: ready without a cluster, then what the node does; if it does not listen, the node serves on" {
-    cd "$BATS_TEST_TMPDIR"
-    local unix='from socket import *; s = socket(AF_UNIX, SOCK_DGRAM)' all
+unix='from socket import *; s = socket(AF_UNIX, SOCK_DGRAM)'
+
+listen_like_systemd() {
+    cd "$BATS_TEST_TMPDIR" || return
     python3 -uc "$unix; s.bind('notify')
 while True: print(s.recv(4096).decode())" >told 3>&- &
     helper_pid=$!
     wait_until "$E2E_WAIT_SECONDS" test -S notify
+}
+
+@test "systemd's watchdog hears of a node that a fault has paused" {
+    listen_like_systemd
+    NOTIFY_SOCKET=$PWD/notify start_node node1 --enable-faults
+    wait_ready node1
+    ctl fault add pause
+    wait_until "$E2E_WAIT_SECONDS" told WATCHDOG=1 $(($(grep -c WATCHDOG told) + 2))
+    wait_until "$E2E_WAIT_SECONDS" told 'STATUS=not ready: this node is stopped by a fault'
+    curl -s "$(url_of node1)/metrics" | grep -x 'raftkv_ready 0'
+}
+
+@test "systemd is told: ready without a cluster, then what the node does; if it does not listen, the node serves on" {
+    local all
+    listen_like_systemd
     prepare_node node1
     prepare_node node2
     all=node1=$(url_of node1),node2=$(url_of node2)
@@ -238,11 +254,11 @@ finds() { # QUERY
     curl -s "127.0.0.1:$port/api/v1/query" --data-urlencode "query=$1" | grep -q '"result":\[{'
 }
 
-@test "Prometheus scrapes a cluster: every panel and rule has its data, and members that die are noticed" {
+@test "Prometheus scrapes a cluster: every panel and rule has its data, and a full disk and dead members are noticed" {
     command -v prometheus || skip "no Prometheus: make deps"
     local port query queries name
     cd "$BATS_TEST_TMPDIR"
-    start_cluster 3
+    start_cluster 3 --enable-faults
     curl -s "$(leader_url)/metrics" | promtool check metrics
     cp "$INSTALLED"/share/raftkv/{prometheus.yml,alerts.yml,dashboard.json} .
     promtool check config prometheus.yml
@@ -258,6 +274,8 @@ finds() { # QUERY
         wait_until "$E2E_WAIT_SECONDS" finds "$query"
     done
     wait_until "$E2E_WAIT_SECONDS" finds 'absent(ALERTS{alertname!~"RaftKVDisk.*"})' # the disk is this machine's
+    ctl --endpoints "$(url_of node1)" fault add disk-full # no write has failed: they are refused before
+    wait_until "$E2E_WAIT_SECONDS" finds "ALERTS{alertname='RaftKVCannotWrite'} and on (instance) raftkv_disk_nearly_full == 1"
     kill_node node1
     for name in Down VoterMissing; do
         wait_until "$E2E_WAIT_SECONDS" finds "ALERTS{alertname='RaftKV$name'}"

@@ -9,7 +9,8 @@ function stateOf(m) {
 
 /** What keeps it from serving, in the words of /readyz.
  * @param {Member} m */
-const troublesOf = m => m.view.checks.split('\n').filter(line => /^\[-\](?!leader no leader)/.test(line))
+const troublesOf = m => m.view.checks.split('\n')
+    .filter(line => /^\[-\](?!leader no leader|running .* by a fault)/.test(line))
     .map(line => line.slice(3).replace(' ', ': '));
 
 /** Whether a leader has heard this member lately.
