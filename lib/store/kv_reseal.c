@@ -1,15 +1,18 @@
 /*
  * Pages of kv.<generation>.db that another program has written, and which lack our checksum.
  *
- * A start does not read the whole file, so first there are two signs, in what it reads anyway:
+ * A start does not read the whole file, so first there are three signs, in what it reads anyway:
  *
  * - The file says that it has a WAL, and there is none. A node that is killed leaves one, and one
  *   that is stopped a file that says no such thing: so somebody else took the WAL in, or away. Then
  *   old and new pages may stand side by side, each with its checksum: all of it is proved.
  * - Page 1 has a wrong checksum, and no WAL has a new one. All who write without a WAL, or copy
  *   with SQLite's own means, change page 1.
+ * - The WAL is empty, and the table meta, which every commit changes, is damaged: somebody took the
+ *   WAL in, and he or a later reader left an empty one.
  *
- * Page 1 gets its checksum last, so that a start after a crash in between finds the signs again.
+ * Page 1 loses its checksum first and gets it last, so that a start after a crash in between finds
+ * a sign again.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -22,6 +25,7 @@
 enum {
     PAGES_AT_ONCE = 256,
     AT_RESERVED = 20,
+    AT_SUM = PAGE_BYTES - PAGE_SUM_BYTES,
     AT_WRITING = 18, /* https://www.sqlite.org/fileformat2.html#file_format_version_numbers */
     HAS_WAL = 2,
     NEVER_WRITTEN = 0x40000000 / PAGE_BYTES + 1, /* the page with SQLite's locks */
@@ -60,6 +64,19 @@ static int roll_back(const char *path, struct err *err)
     return code == ERR_CORRUPT ? 0 : code; /* that is to be looked at here */
 }
 
+static int look_at_meta(const char *path, bool *damaged, struct err *err)
+{
+    sqlite3 *db = NULL;
+    int64_t rows;
+    struct err why = {0};
+    int code = sq_open_immutable(path, &db, &why);
+    if (code == 0)
+        code = sq_integer(db, "SELECT count(value) FROM meta", &rows, &why);
+    sq_close(db);
+    *damaged = code == ERR_CORRUPT;
+    return code == 0 || *damaged ? 0 : err_set(err, code, "%s", why.text);
+}
+
 static int look_for_signs(struct reseal *r, const char *path, bool *found, struct err *err)
 {
     uint8_t page[PAGE_BYTES];
@@ -70,6 +87,8 @@ static int look_for_signs(struct reseal *r, const char *path, bool *found, struc
     r->lacks_wal = page[AT_WRITING] == HAS_WAL && wal_bytes < 0;
     *found = code == 0 && len == sizeof(page) &&
              (r->lacks_wal || (wal_bytes <= 0 && !page_sum_is_right(page, 1)));
+    if (code == 0 && !*found && r->has_room && wal_bytes == 0)
+        code = look_at_meta(path, found, err);
     return code;
 }
 
@@ -106,7 +125,6 @@ static int count(struct reseal *r, uint8_t *page, uint64_t number, struct err *e
 
 static int seal(struct reseal *r, uint8_t *page, uint64_t number, struct err *err)
 {
-    enum { AT_SUM = PAGE_BYTES - PAGE_SUM_BYTES };
     page_sum_set(page, number);
     return plain_write(&r->file, (number - 1) * PAGE_BYTES + AT_SUM, page + AT_SUM, PAGE_SUM_BYTES,
                        err);
@@ -115,6 +133,13 @@ static int seal(struct reseal *r, uint8_t *page, uint64_t number, struct err *er
 static int seal_others(struct reseal *r, uint8_t *page, uint64_t number, struct err *err)
 {
     return number == 1 ? 0 : seal(r, page, number, err);
+}
+
+static int unseal_first(struct reseal *r, struct err *err)
+{
+    static const uint8_t none[PAGE_SUM_BYTES];
+    int code = plain_write(&r->file, AT_SUM, none, sizeof(none), err);
+    return code ? code : plain_sync(&r->file, err);
 }
 
 /* Everything that a checksum of pages would vouch for. */
@@ -177,7 +202,9 @@ int kv_store_reseal(struct data_dir *dir, uint64_t generation, uint64_t *pages, 
     }
     if (r.wrong == 0)
         goto out;
-    code = each_wrong(&r, seal_others, err);
+    code = unseal_first(&r, err);
+    if (code == 0)
+        code = each_wrong(&r, seal_others, err);
     if (code == 0)
         code = plain_sync(&r.file, err);
     if (code == 0)

@@ -1,5 +1,5 @@
 # Looks into a node's files with sqlite3, and copies made with it: afterwards the node starts, and has all.
-# shellcheck disable=SC2016,SC2030,SC2031,SC2154
+# shellcheck disable=SC2016,SC2030,SC2031,SC2154,SC2317
 load helper
 load api
 load cluster
@@ -65,6 +65,30 @@ look() { # a SELECT that goes through all, on each database
     assert_output --partial 'written by another program'
     starts_whole
     grep -q 'kv.db was written by another program.*pages=[1-9]' "$(log_of node1)"
+}
+
+@test "a second look, which leaves an empty WAL, harms nothing either" {
+    local dir
+    dir=$(data_dir_of node1)
+    start_node node1
+    wait_ready
+    put node1 k v # the file does not grow, so its first page stays as it is
+    flushed() {
+        [ "$(metric_of node1 raftkv_flushed_index)" -ge 2 ]
+    }
+    wait_until "$E2E_WAIT_SECONDS" flushed
+    run sqlite3 "$dir/kv.1.db" 'SELECT count(*) FROM kv'
+    assert_output --partial 'locked'
+    kill_node node1
+    look
+    sqlite3 -readonly "$dir/kv.1.db" 'SELECT count(*) FROM kv'
+    [ "$(stat -c %s "$dir/kv.1.db-wal")" = 0 ]
+    run "$RAFTKV_BIN/raftkv-check" data "$dir"
+    assert_success
+    restart_node node1
+    wait_ready
+    http GET node1 /kv/k
+    replied 200
 }
 
 @test "databases copied with .backup, from a stopped and from a killed node, are a data directory" {

@@ -224,8 +224,9 @@ static void look_from_outside(const char *dir)
     must(store_file_bytes(dir, "kv.1.db-wal") == 0);
 }
 
-/* A start puts the checksums back in the end, wherever an earlier one was ended by `fault`. */
-static void test_reseal(const char *fault)
+/* A start puts the checksums back in the end, wherever an earlier one was ended by `fault`.
+ * `hidden`: the WAL did not have page 1, and a later reader has left an empty one. */
+static void test_reseal(const char *fault, bool hidden)
 {
     struct kv_rig rig;
     struct state_options options = kv_rig_options();
@@ -241,6 +242,11 @@ static void test_reseal(const char *fault)
     put_many(&rig, 'a');
     must(flush(&m, &rig, &checkpointed, &err) == 0);
     kv_rig_flush(&rig);
+    if (hidden) {
+        put_many(&rig, 'b');
+        must(flush(&m, &rig, &checkpointed, &err) == 0);
+        kv_rig_flush(&rig);
+    }
     must(test_vfs_rules("* any crash", &err) == 0);
     stop(&m);
     test_vfs_restart();
@@ -249,6 +255,8 @@ static void test_reseal(const char *fault)
         const char *path = store_fresh_path("reseal");
         store_copy_dir(before, path);
         must(data_dir_open(path, &m.dir, &err) == 0);
+        if (hidden)
+            must(plain_create(m.dir, "kv.1.db-wal", &err) == 0 && data_dir_sync(m.dir, &err) == 0);
         snprintf(rule, sizeof(rule), "* any %s after=%" PRIu64, fault, after);
         must(test_vfs_rules(rule, &err) == 0);
         hit = kv_store_reseal(m.dir, 1, &pages, &err) != 0;
@@ -329,8 +337,9 @@ int main(void)
 {
     install_quota();
     test_lost_wal();
-    test_reseal("crash");
-    test_reseal("powerloss seed=3");
+    test_reseal("crash", false);
+    test_reseal("powerloss seed=3", false);
+    test_reseal("crash", true);
     test_state("writeback");
     test_state("sync");
     test_plain();
