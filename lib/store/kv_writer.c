@@ -181,7 +181,8 @@ void kv_writer_settle(struct kv_writer *w)
 {
     int frames, moved;
     if (!w->settled && !w->failed && !atomic_load(&w->given_up))
-        sq_checkpoint(w->db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, NULL);
+        w->failed =
+            sq_checkpoint(w->db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, NULL) == ERR_IO;
     w->settled = true;
 }
 

@@ -164,6 +164,26 @@ static void test_state(const char *operation)
        after - 1);
 }
 
+/* A second sync would succeed, and the WAL be moved and deleted on its word. */
+static void test_stop(void)
+{
+    struct member m;
+    struct kv_rig rig;
+    struct state_options options = kv_rig_options();
+    struct digest digest;
+    uint64_t keys;
+    const char *path = store_fresh_path("stop");
+    kv_rig_init(&rig, &options);
+    start(&m, path);
+    kv_rig_apply(&rig, make_put("key", "value"));
+    must(kv_writer_flush(m.kv, state_freeze(rig.state), &digest, &keys, NULL) == 0);
+    must(test_vfs_rules("kv sync error count=1", NULL) == 0);
+    stop(&m);
+    must(test_vfs_rules("", NULL) == 0);
+    ok(store_file_bytes(path, "kv.1.db-wal") > 0, "a sync that fails at a stop is not tried again");
+    kv_rig_release(&rig);
+}
+
 /* ---- files outside of SQLite ---- */
 
 static void test_plain(void)
@@ -340,6 +360,7 @@ int main(void)
     test_reseal("crash", false);
     test_reseal("powerloss seed=3", false);
     test_reseal("crash", true);
+    test_stop();
     test_state("writeback");
     test_state("sync");
     test_plain();
