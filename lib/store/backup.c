@@ -3,6 +3,8 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -117,4 +119,37 @@ int backup_read(const char *path, struct backup_facts *out, struct err *err)
 int backup_prove(const char *path, struct backup_facts *out, struct err *err)
 {
     return look(path, true, out, err);
+}
+
+/* ---- where none may stand ---- */
+
+static bool is_of_a_node(const char *name)
+{
+    static const char *const names[] = {"raft.db", "raft.db-wal", "raft.db-journal", "lock"};
+    uint64_t generation;
+    const char *suffix;
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+        if (strcmp(name, names[i]) == 0)
+            return true;
+    return kv_file_parse(name, &generation, &suffix) || kv_file_is_left_over(name);
+}
+
+static bool exists(const char *begin, size_t len, const char *end)
+{
+    char path[PATH_MAX];
+    struct stat st;
+    return snprintf(path, sizeof(path), "%.*s%s", (int)len, begin, end) < PATH_MAX &&
+           lstat(path, &st) == 0;
+}
+
+/* Contents do not tell: the state of a stopped node is a backup, too. */
+int backup_refuse_name(const char *path, struct err *err)
+{
+    const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
+    if (is_of_a_node(name) && exists(path, (size_t)(name - path), "raft.db"))
+        return err_set(err, ERR_USAGE, "%s: belongs to a node's data; choose another name", path);
+    if (exists(path, strlen(path), "-wal"))
+        return err_set(err, ERR_USAGE, "%s: a database's WAL is beside it; choose another name",
+                       path);
+    return 0;
 }

@@ -27,6 +27,8 @@ int backup_read(const char *path, struct backup_facts *out, struct err *err);
 /* Reads all of it: each byte counts. ERR_CORRUPT says what is wrong. Nothing is written, nor made
  * beside it. */
 int backup_prove(const char *path, struct backup_facts *out, struct err *err);
+/* ERR_USAGE: a backup of that name would replace a node's file, or be taken for one. */
+int backup_refuse_name(const char *path, struct err *err);
 
 /*
  * The state of a node as a backup, without a copy. A checkpoint moves all into the file, and a read

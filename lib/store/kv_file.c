@@ -183,7 +183,7 @@ struct cleaning {
     struct err *err;
 };
 
-static bool is_left_over(const char *name)
+bool kv_file_is_left_over(const char *name)
 {
     static const char *const patterns[] = {"snapshot.#.db", "snapshot.tmp",   INCOMING_PATTERN,
                                            "kv.new",        "kv.new-journal", "kv.new-wal"};
@@ -203,7 +203,7 @@ static int delete_other(void *argument, const char *name)
     if (kv_file_parse(name, &generation, &suffix))
         other = generation != p->generation || !p->exists;
     else
-        other = is_left_over(name);
+        other = kv_file_is_left_over(name);
     /* A directory is none of ours, whatever its name is. */
     if (other && fstatat(p->dir->fd, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISDIR(st.st_mode))
         return 0;

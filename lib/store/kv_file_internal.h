@@ -52,4 +52,7 @@ int kv_file_view(struct data_dir *dir, uint64_t generation, sqlite3 **db, struct
 /* Makes page 1 that of a copy, which has no WAL. */
 void kv_page_without_wal(uint8_t first[PAGE_BYTES]);
 
+/* The name of a snapshot, or of a file that is being made: a start deletes it. */
+bool kv_file_is_left_over(const char *name);
+
 #endif

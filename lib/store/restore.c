@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
@@ -68,10 +69,13 @@ static int owner_read(const char *dir, char name[LIMIT_NAME_BYTES + 1], struct e
     size_t room = strlen(dir) + sizeof("/raft.db");
     char *path = mem_alloc(room);
     snprintf(path, room, "%s/raft.db", dir);
-    int code = sq_open(path, SQ_WRITE, &db, err);
-    if (code == 0)
+    /* SQLite would delete the WAL of an empty file. */
+    int code = access(path, F_OK) == 0 ? sq_format_probe(path, &log_format, &empty, err) : 0;
+    if (code == 0 && !empty)
+        code = sq_open(path, SQ_WRITE, &db, err);
+    if (code == 0 && !empty)
         code = sq_exec(db, "PRAGMA locking_mode=EXCLUSIVE", err); /* no file -shm is made */
-    if (code == 0)
+    if (code == 0 && !empty)
         code = sq_format_check(db, &log_format, &empty, err);
     if (code == 0 && !empty)
         code = sq_meta_open(&meta, db, err);

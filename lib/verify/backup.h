@@ -65,7 +65,7 @@ void backup_file_close(struct backup_file *f); /* what has not got its name is d
 
 enum { BACKUP_NAME_BYTES = 64 };
 void backup_name(uint64_t wall_ms, raft_index index, char out[BACKUP_NAME_BYTES]);
-/* Deletes this cluster's backups but `made` and the newest whole ones, `keep` in all. Damaged ones do
+/* Deletes this cluster's backups but `made` and the `keep` newest whole ones, by index. Damaged ones do
  * not count, and are noted. Files of other names, or of other clusters, stay. */
 int backup_keep(const struct backup_options *options, const struct backup_result *made,
                 uint64_t keep, struct err *err);

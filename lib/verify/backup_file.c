@@ -66,6 +66,8 @@ int backup_file_open(struct backup_file *f, const char *path, bool is_directory,
         return err_set(err, ERR_USAGE, "%s: %s", path,
                        S_ISDIR(st.st_mode) ? "a directory; --keep N makes names in it"
                                            : "not a file");
+    if (!is_directory && backup_refuse_name(path, err) != 0)
+        return ERR_USAGE;
     size_t room = strlen(path) + sizeof(in_directory) + sizeof(part);
     f->path = mem_alloc(room);
     snprintf(f->path, room, "%s%s%s", path, is_directory ? in_directory : "", part);

@@ -83,7 +83,7 @@ int backup_keep(const struct backup_options *options, const struct backup_result
     const char *directory = options->path;
     struct kept *all;
     size_t count;
-    uint64_t whole = 1; /* the one that was made */
+    uint64_t whole = 0; /* newer ones: the one that was made need not be the newest */
     int code = list(directory, &all, &count, err);
     for (size_t i = 0; i < count && code == 0; i++) {
         struct backup_facts facts;
@@ -93,13 +93,15 @@ int backup_keep(const struct backup_options *options, const struct backup_result
         snprintf(path, room, "%s/%s", directory, all[i].name);
         bool readable = backup_read(path, &facts, &line) == 0;
         bool ours = readable && digest_equal(facts.cluster_id, made->facts.cluster_id) &&
-                    facts.index == all[i].index && strcmp(path, made->path) != 0;
-        if (!readable || (ours && whole < keep && backup_prove(path, &facts, &line) != 0)) {
+                    facts.index == all[i].index;
+        if (strcmp(path, made->path) == 0) {
+            whole++;
+        } else if (!readable || (ours && whole < keep && backup_prove(path, &facts, &line) != 0)) {
             err_prefix(&line, "not counted, and left there");
             options->note(options->self, &line);
         } else if (ours && whole < keep) {
             whole++;
-        } else if (ours && unlink(path) != 0) {
+        } else if (ours && unlink(path) != 0 && errno != ENOENT) {
             code = err_errno(err, ERR_IO, errno, "%s: cannot delete", path);
         }
         mem_free(path);

@@ -271,10 +271,46 @@ CASES
         made+=("$(ctl -o json backup --keep 2 . 2>../said | jq -r .file)")
     done
     grep -F "not counted, and left there: ${made[2]}" ../said
-    assert_equal "$(ls ./*)" "$(ls ./notes.db "$foreign" "${made[@]:1}")"
+    assert_equal "$(ls ./*)" "$(printf '%s\n' ./notes.db "$foreign" "${made[@]:1}" | sort)"
     # The clock was wrong once: the one that was just made stays all the same.
     mv "${made[3]}" "${made[3]/raftkv-2/raftkv-3}"
     check backup "$(ctl -o json backup --keep 1 . | jq -r .file)"
+}
+
+@test "backup --keep: one from a member that is behind does not push out a newer state" {
+    local newer older
+    start_cluster 3
+    wait_until "$E2E_WAIT_SECONDS" flushed node3 "$(ctl put k old)"
+    stop_node node3
+    ctl --timeout 60s put k new
+    newer=$(ctl -o json backup --keep 1 . | jq -r .file)
+    kill_node node1
+    kill_node node2
+    restart_node node3
+    wait_until "$E2E_WAIT_SECONDS" ctl backup --without-majority --keep 1 .
+    older=$(ctl -o json backup --without-majority --keep 1 . | jq -r .file)
+    assert_equal "$(ls ./*)" "$(printf '%s\n' "$newer" "$older" | sort)"
+}
+
+@test "backup: does not take the place of a node's own file" {
+    local name before
+    one_node
+    ln -s "$(data_dir_of node1)" data
+    touch linked.db linked.db-wal
+    for name in data/{raft.db,raft.db-wal,kv.1.db,kv.1.db-shm,kv.7.db,snapshot.5.db,lock} linked.db; do
+        run -2 ctl backup "$name"
+        assert_output --partial 'choose another name'
+    done
+    ctl backup data/b.db
+    ctl backup kv.1.db
+    ctl backup kv.1.db
+    stop_node node1
+    start_node other
+    wait_ready
+    cd data
+    before=$(sha256sum ./*)
+    run -2 ctl backup kv.1.db
+    assert_equal "$(sha256sum ./*)" "$before"
 }
 
 @test "backup: what is no place for one, and requests that are none" {
@@ -333,6 +369,18 @@ CASES
     kill -CONT "$(awk 'NR == 1 { print $1 }' ../calls)"
     wait "$restore" || status=$?
     assert_equal "$status $(<../said)" '70 raftkv-node: restore: b.db: it has changed while it was read'
+}
+
+@test "restore: a directory that is refused keeps its WAL, also beside an empty raft.db" {
+    local before
+    one_node
+    ctl backup b.db
+    kill_node node1
+    mv "$(data_dir_of node1)" left
+    : >left/raft.db
+    before=$(sha256sum left/*.db*)
+    run ! "$RAFTKV_BIN/raftkv-node" restore --data-dir left b.db
+    assert_equal "$(sha256sum left/*.db*)" "$before"
 }
 
 @test "check run: backups are taken under faults, and restore to what was committed" {
