@@ -177,7 +177,7 @@ static void want_read(struct index_check *c, uint32_t key, uint32_t value, uint6
 static void want_reads(struct index_check *c)
 {
     const struct history *h = c->part->history;
-    for (uint32_t i = 0; i < c->part->count; i++) {
+    for (uint32_t i = 0; i < c->part->count && !index_stops(c, i); i++) {
         const struct history_operation *op = &h->operations[c->part->ops[i]];
         if (!history_is_read(op) || !part_has(c->part, op))
             continue;
@@ -232,7 +232,7 @@ static void want_shown(struct index_check *c, const struct history_operation *op
         want_value(c, from, op->value, op->index, waits_until);
         return;
     }
-    for (uint32_t k = from; k < to; k++) {
+    for (uint32_t k = from; k < to && !index_stops(c, k); k++) {
         const struct history_item *item = item_of(c, op, p->keys[k]);
         if (!item || item->version == 0)
             want_value(c, k, item ? item->value : 0, op->index, waits_until);
@@ -253,7 +253,7 @@ static void want_all_shown(struct index_check *c)
             shown[count++] = p->ops[i];
     }
     qsort_r(shown, count, sizeof(*shown), index_order, p->history->operations);
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count && !index_stops(c, i); i++) {
         const struct history_operation *op = &p->history->operations[shown[i]];
         if (op->kind == HISTORY_SCAN && limits_stop(c->limits))
             break;
@@ -269,6 +269,8 @@ static void want_all_shown(struct index_check *c)
 static enum history_verdict replay(struct index_check *c)
 {
     for (uint32_t i = 0; i < c->sorted_count; i++) {
+        if (index_stops(c, i))
+            return VERDICT_OPEN;
         struct index_write *w = &c->writes[i];
         const struct history_operation *op = &c->part->history->operations[w->op];
         enum history_existed existed = part_existed(c->part, op);
@@ -407,6 +409,8 @@ static enum history_verdict check_scan(struct index_check *c, const struct histo
     uint32_t from, to, next = 0, found = 0;
     keys_with_prefix(p->history, p->keys, p->key_count, op->key, &from, &to);
     for (uint32_t k = from; k < to; k++) {
+        if (index_stops(c, k))
+            return VERDICT_OPEN;
         const struct index_write *w = write_at(c, p->keys[k], index_place(op->index));
         uint32_t value = w ? w->value : 0;
         const struct history_item *item = next < op->item_count && items[next].key == p->keys[k]
@@ -479,6 +483,8 @@ static enum history_verdict sweep(struct index_check *c)
     uint64_t low = 0;
     enum history_verdict v = VERDICT_LINEARIZABLE;
     for (uint32_t i = 0; i < p->count && v == VERDICT_LINEARIZABLE; i++) {
+        if (index_stops(c, i))
+            return VERDICT_OPEN;
         const struct history_operation *op = &p->history->operations[p->ops[i]];
         if (!part_has(p, op))
             continue;

@@ -297,6 +297,8 @@ static enum history_verdict place_unknown(struct index_check *c, const struct ob
                                           bool absent)
 {
     for (uint32_t i = 0; i < o->count; i++) {
+        if (index_stops(c, i))
+            return VERDICT_OPEN;
         const struct observation *seen = &o->list[i], *before = i > 0 ? seen - 1 : NULL;
         if ((seen->value == 0) != absent || (absent && is_written(c, seen->key, seen->version)))
             continue;

@@ -51,6 +51,13 @@ struct index_check {
     char *why;
 };
 
+/* For loops in which one step may go through all writes, or all items of a scan. */
+static inline bool index_stops(const struct index_check *c, uint32_t step)
+{
+    enum { BETWEEN_LOOKS = 256 };
+    return (step + 1) % BETWEEN_LOOKS == 0 && limits_stop(c->limits);
+}
+
 /* Writes with their versions, those of unknown outcome by what was read of them.
  * VERDICT_LINEARIZABLE: go on. */
 enum history_verdict index_collect(struct index_check *c);

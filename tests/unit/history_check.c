@@ -276,6 +276,25 @@ static void limits_end_the_index_method(void)
     }
 }
 
+/* Each ends in a violation, which is not reached when the time is up. */
+static void time_ends_long_passes(void)
+{
+    const struct history_limits time = {.stop = at_once}, none = {0};
+    static const char *const told[][2] = {{"1put:k=a 1ok@1", "1ok=a"}, {"2append:k=a", "1ok=a@1"}};
+    for (size_t i = 0; i < sizeof(told) / sizeof(told[0]); i++) {
+        set_up(told[i][0]);
+        for (uint32_t line = 10; line <= 1000; line += 2) {
+            add_word("1get:k", line);
+            add_word(line < 1000 ? told[i][1] : "1ok=never@2", line + 1);
+        }
+        history_parts_release(&parts);
+        history_parts_init(&parts, &h);
+        CHECK_EQ(judge(&time), VERDICT_OPEN);
+        CHECK_EQ(judge(&none), VERDICT_VIOLATED);
+        tear_down();
+    }
+}
+
 static void search_goes_on_where_it_was(void)
 {
     set_up("1cas:k>-=a 2cas:k>a=b 3cas:k>b=c 4cas:k>c=d 1ok 2ok 3ok 4ok 1get:k 1ok=d");
@@ -469,6 +488,7 @@ static const struct test_case cases[] = {
     {"scans tie keys together", scans_tie_keys},
     {"limits leave it open", limits_leave_it_open},
     {"limits end the index method too", limits_end_the_index_method},
+    {"time ends a long pass of the index method", time_ends_long_passes},
     {"a search goes on where it was", search_goes_on_where_it_was},
     {"rounds are fair", rounds_are_fair},
     {"no moment is named on a guess", names_no_moment_on_a_guess},
