@@ -76,6 +76,9 @@ static const char *read_value(struct history *h, const struct parse_operation *o
     } else if (o->value.text.data && !read_bytes(h, &o->value, &h->values, &e->value)) {
         return ":value is neither a string, nor a number, nor nil";
     }
+    if (e->type == HISTORY_INVOKE && e->value == 0 &&
+        (e->kind == HISTORY_CAS || e->kind == HISTORY_APPEND))
+        return "a :cas or :append that writes nil or \"\" is not supported";
     if (e->kind == HISTORY_PUT && e->value == 0)
         e->kind = HISTORY_DELETE; /* writes what an absent one reads as */
     return NULL;

@@ -262,6 +262,8 @@ static void refuses(void)
         {"{:process}", "a key without a value"},
         {"{:process 0 :process 0}", "a key stands twice"},
         {"{:process 0, :type :invoke, :f :cas, :value 3}", ":value is not [FROM TO]"},
+        {"0 :invoke :cas [1 nil]", "writes nil or \"\" is not supported"},
+        {"0 :invoke :append \"\"", "writes nil or \"\" is not supported"},
         {"{:process 0, :type :invoke, :f :write, :value {}}", ":value is neither"},
         {"{:process 0, :type :invoke, :f :write, :value [1 2]}\n"
          "{:process 0, :type :ok, :f :write, :value [2 2]}",
