@@ -126,6 +126,7 @@ struct reading {
     struct text_file file;
     struct buf bytes;
     struct history_parser parser;
+    bool peeks; /* the first operation is enough */
 };
 
 /* Parses what is there, and keeps what is not whole. */
@@ -161,7 +162,7 @@ static enum read_end read_on(struct reading *r, struct err *err)
         size_t seen = r->bytes.len;
         if (code != 0 || parse_some(r, r->file.ended, err) != 0)
             return READ_FAILED;
-        if (r->file.ended)
+        if (r->file.ended || (r->peeks && r->parser.history->event_count > 0))
             return READ_WHOLE;
         if (first && seen > 0)
             expect_operations(r, seen);
@@ -172,14 +173,15 @@ static enum read_end read_on(struct reading *r, struct err *err)
     }
 }
 
-static enum read_end read_history(const char *path, struct history *h, enum history_format *format,
-                                  struct err *err)
+static enum read_end read_history(const char *path, bool peeks, struct history *h,
+                                  enum history_format *format, struct err *err)
 {
-    struct reading r;
+    struct reading r = {.peeks = peeks};
     if (text_file_open(&r.file, path, err) != 0)
         return READ_FAILED;
     buf_init(&r.bytes, HISTORY_UNIT_BYTES_MAX + READ_BYTES);
-    history_parser_init(&r.parser, h, path, (enum history_format)format_word);
+    history_parser_init(&r.parser, h, path,
+                        peeks ? HISTORY_AUTO : (enum history_format)format_word);
     enum read_end end = read_on(&r, err);
     if (end == READ_WHOLE && h->event_count == 0) {
         err_set(err, ERR_USAGE, "%s: no operations in it", path);
@@ -452,7 +454,7 @@ static int check_file(const char *path)
     int status;
     deadline_us = deadline_after(time_ms);
     history_init(&c.history);
-    enum read_end end = read_history(path, &c.history, &c.format, &err);
+    enum read_end end = read_history(path, false, &c.history, &c.format, &err);
     if (end == READ_FAILED) {
         status = command_failed(&history_command, &err);
     } else {
@@ -502,7 +504,7 @@ static int close_json(void)
     return command_failed(&history_command, &err);
 }
 
-/* One of `paths`, or a file that begins with operations: in `--json *.json` the first is such. */
+/* One of `paths`, or a file with operations in any format: in `--json *.json` the first is such. */
 static bool is_history(const char *path, int count, const char *const *paths)
 {
     struct history h;
@@ -513,9 +515,9 @@ static bool is_history(const char *path, int count, const char *const *paths)
             return true;
     if (!text_file_filled(path))
         return false;
-    deadline_us = 0; /* its first piece is enough */
+    deadline_us = UINT64_MAX;
     history_init(&h);
-    (void)read_history(path, &h, &format, &ignored);
+    (void)read_history(path, true, &h, &format, &ignored);
     bool any = h.event_count > 0;
     history_release(&h);
     return any;
@@ -532,6 +534,9 @@ static int run_history(int count, const char *const *paths)
     int status = json_path ? open_json() : EXIT_DONE;
     if (status != EXIT_DONE)
         return status;
+    if (page_path && json_file && json_file != stdout && text_file_same(page_path, json_path))
+        return worse(command_usage(&history_command, "--html would overwrite the file of --json"),
+                     close_json());
     for (int i = 0; i < count; i++)
         status = worse(status, check_file(paths[i]));
     return json_file ? worse(status, close_json()) : status;

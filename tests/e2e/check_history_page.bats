@@ -85,3 +85,15 @@ END
         "$RAFTKV_TEST_BIN/raftkv-check" history $option result history.json # a result may be replaced
     done
 }
+
+@test "history page: no result is written over a log that begins late, or over the other result" {
+    page_of 1:put:a
+    seq -f 'INFO  jepsen.db - installing package %g' 40000 >late.log
+    echo 'INFO  jepsen.util - 0 :invoke :write 3' >>late.log
+    run "$RAFTKV_TEST_BIN/raftkv-check" history --format json --json late.log history.json
+    assert_failure 2
+    assert_output --partial 'would overwrite the history late.log'
+    run "$RAFTKV_TEST_BIN/raftkv-check" history --json both --html both history.json
+    assert_failure 2
+    assert_output --partial 'would overwrite the file of --json'
+}
