@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "cmd/raftkv-bench/command.h"
@@ -437,6 +438,9 @@ static int parse_cluster(struct bench_options *o)
 /* Before the load, not after it: what cannot be written in the end. */
 static int check_file(const char *option, const char *path)
 {
+    struct stat st;
+    if (path && stat(path, &st) == 0 && S_ISFIFO(st.st_mode) && access(path, W_OK) == 0)
+        return 0; /* closing it would send its reader away */
     FILE *file = path ? fopen(path, "ae") : NULL;
     if (path && !file)
         return command_usage(&load_command, "--%s: %s: %s", option, path, strerror(errno));

@@ -109,6 +109,15 @@ one_node() {
     assert_output --partial '--csv: /nonexistent/f.csv: No such file or directory'
 }
 
+@test "bench: a report goes through a named pipe" {
+    one_node
+    mkfifo pipe
+    timeout 60 cat pipe >f.html 3>&- &
+    timeout -s KILL 60 "$RAFTKV_BIN/raftkv-bench" -w put -n 10 --html pipe
+    wait $!
+    grep -q '</html>' f.html
+}
+
 connected() { # N: to n1, besides us
     [ "$(curl -s "$RAFTKV_ENDPOINTS/metrics" | awk '$1 == "raftkv_connections" { print $2 }')" -gt "$1" ]
 }
