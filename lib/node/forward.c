@@ -120,6 +120,7 @@ static void answer_without(struct forward *f, const struct replica_answer *a)
 static void answer_unanswered(struct forward *f, bool sent)
 {
     struct replica_answer a;
+    f->node->meters.timeouts += !f->fallback && clock_now_us() >= f->until_us;
     replica_forward_outcome(sent || f->unknown, ERR_TIMEOUT, 0, &a);
     answer_without(f, &a);
 }

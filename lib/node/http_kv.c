@@ -42,32 +42,31 @@ struct client_request *client_request_new(struct node *n, struct http_request *r
 }
 
 /* The request is over, and is timed; returns the time. */
-static uint64_t request_end(struct client_request *c, bool error)
+static uint64_t request_end(struct client_request *c)
 {
     struct node_meters *m = &c->node->meters;
     uint64_t now_us = clock_now_us();
     hist_record(&m->total[c->op], now_us - c->http->received_us);
-    m->errors[c->op] += error;
     return now_us;
 }
 
 void client_request_fail(struct client_request *c, const struct err *err)
 {
-    request_end(c, true);
+    request_end(c);
     reply_err(c->node, c->http, err, c->replica.write ? OUTCOME_NOT_APPLIED : OUTCOME_NONE);
     request_free(c);
 }
 
 void client_request_refuse(struct client_request *c, const struct api_error *e)
 {
-    request_end(c, true);
+    request_end(c);
     reply_error(c->node, c->http, e);
     request_free(c);
 }
 
 static void request_answer(struct client_request *c, const struct replica_answer *a)
 {
-    request_end(c, true);
+    request_end(c);
     reply_answer(c->node, c->http, a);
     request_free(c);
 }
@@ -203,7 +202,7 @@ static void read_done(struct work *w)
         return;
     }
     remember(c);
-    time_read(c, request_end(c, c->code != 0 && c->code != ERR_NOT_FOUND));
+    time_read(c, request_end(c));
     if (c->code == ERR_NOT_FOUND) {
         reply_absent(c);
     } else if (c->code != 0) {
@@ -240,7 +239,7 @@ void client_request_late(struct client_request *c, int code, const char *why)
 {
     struct api_error e = {.code = code, .retryable = true};
     snprintf(e.message, sizeof(e.message), "%s", why);
-    request_end(c, true);
+    request_end(c);
     reply_error(c->node, c->http, &e);
     c->http = NULL; /* the state machine still has the rest */
     __atomic_store_n(&c->read.late, true, __ATOMIC_RELAXED);
@@ -418,7 +417,7 @@ void http_kv_answer(void *node, struct replica_request *r, const struct replica_
         request_answer(c, a);
         return;
     }
-    time_write(c, a->result.index, request_end(c, a->result.status != 0));
+    time_write(c, a->result.index, request_end(c));
     if (a->result.status == 0)
         reply_applied(c, &a->result);
     else

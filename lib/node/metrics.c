@@ -63,7 +63,7 @@ static void operations(const struct node *n, struct buf *out)
         metrics_histogram(out, "raftkv_client_wait_seconds", labels, &m->client[op]);
     }
     head(out, "raftkv_request_errors_total", "counter",
-         "client requests that were refused or failed");
+         "client requests that were refused or failed, at the node that the client asked");
     for (int op = 0; op < NODE_OPS; op++) {
         buf_printf(out, "raftkv_request_errors_total{op=\"%s\"} %llu\n", op_names[op],
                    (unsigned long long)m->errors[op]);
@@ -154,7 +154,7 @@ static void consensus(const struct node *n, struct buf *out)
         {"raftkv_reads_lease_total", "counter", "reads by lease", (double)f.reads_by_lease},
         {"raftkv_reads_stale_total", "counter", "stale reads", (double)f.reads_stale},
         {"raftkv_timeouts_total", "counter", "requests that ran into their deadline",
-         (double)(f.timeouts + n->meters.reads_late)},
+         (double)(f.timeouts + n->meters.timeouts)},
         {"raftkv_refused_total", "counter", "writes refused at admission", (double)f.refused},
         {"raftkv_appends_sent_total", "counter", "appends sent to peers", (double)f.appends_sent},
         {"raftkv_appends_held_total", "counter", "appends that came out of order",
@@ -239,7 +239,9 @@ static void network(const struct node *n, struct buf *out)
     const struct metric table[] = {
         {"raftkv_connections", "gauge", "open HTTP connections",
          http_server_connections(n->server)},
-        {"raftkv_connections_limit", "gauge", "over it connections are refused",
+        {"raftkv_grpc_connections", "gauge", "open gRPC connections",
+         n->grpc ? grpc_server_connections(n->grpc) : 0},
+        {"raftkv_connections_limit", "gauge", "of each port; over it connections are refused",
          (double)n->options.connections_max},
         {"raftkv_requests_pending", "gauge", "requests not answered yet",
          http_server_pending(n->server)},

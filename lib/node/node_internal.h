@@ -81,7 +81,7 @@ struct node_meters {
     struct hist persist;        /* a write's batch on the disk */
     struct hist apply;          /* a batch in the state machine */
     struct hist stages[STAGES]; /* of writes that were applied */
-    uint64_t forwarded, forward_failed, redirected, peer_refused, stale_refused, reads_late;
+    uint64_t forwarded, forward_failed, redirected, peer_refused, stale_refused, timeouts;
     uint64_t bytes_in, bytes_out;
 };
 

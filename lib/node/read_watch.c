@@ -22,7 +22,7 @@ static void look(void *node)
         if (c->http && http_request_gone(c->http)) {
             client_request_late(c, ERR_TIMEOUT, "its client has gone");
         } else if (c->http && c->replica.deadline_us <= now_us) {
-            n->meters.reads_late++;
+            n->meters.timeouts++;
             client_request_late(c, ERR_TIMEOUT,
                                 reads_hang(n) ? "not read in time: this node's disk does not answer"
                                               : "not read in time: too many reads wait here");

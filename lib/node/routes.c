@@ -421,16 +421,16 @@ void routes_handle(void *node, struct http_request *r)
 
 /* ---- replies ---- */
 
-/* Where its client's wait is counted, or NULL. What another member has passed on is measured there,
+/* What it is counted as, or NODE_OPS. What another member has passed on is counted there,
  * where the client waits. */
-static struct hist *client_waits(struct node *n, const struct http_request *r)
+static enum node_op client_op(const struct http_request *r)
 {
     struct slice with;
     bool other_method;
     const struct route *route = route_find(r, &with, &other_method);
     return route && route - routes < NODE_OPS && !(request_writes(r) && request_forwarded(r))
-               ? &n->meters.client[route - routes]
-               : NULL;
+               ? (enum node_op)(route - routes)
+               : NODE_OPS;
 }
 
 enum { REPLY_HEADERS = 9 + 6 }; /* ours, and those of struct reply */
@@ -493,12 +493,14 @@ void reply_send(struct node *n, struct http_request *r, struct reply *reply)
         out.body = buf_take(reply->body, &out.body_len);
         out.body_take = true;
     }
-    struct hist *waits = client_waits(n, r);
+    enum node_op op = client_op(r);
     uint64_t received_us = r->received_us;
     if (http_reply(r, &out)) { /* else what went out was counted by itself */
         n->meters.bytes_out += out.body_len;
-        if (waits)
-            hist_record(waits, clock_now_us() - received_us);
+        if (op != NODE_OPS) {
+            hist_record(&n->meters.client[op], clock_now_us() - received_us);
+            n->meters.errors[op] += out.status >= 400 && out.status != 404;
+        }
     }
 }
 

@@ -119,6 +119,8 @@ tests:
     input_series:
       - {series: 'raftkv_connections{job="raftkv",instance="a"}', values: 90x29 91x60}
       - {series: 'raftkv_connections_limit{job="raftkv",instance="a"}', values: 100x90}
+      - {series: 'raftkv_grpc_connections{job="raftkv",instance="b"}', values: 90x29 91x60}
+      - {series: 'raftkv_connections_limit{job="raftkv",instance="b"}', values: 100x90}
     alert_rule_test:
       - {alertname: RaftKVManyConnections, eval_time: 34m}
       - alertname: RaftKVManyConnections
@@ -126,6 +128,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: raftkv, instance: a, severity: warning}
             exp_annotations: {summary: "a is close to --max-connections."}
+          - exp_labels: {job: raftkv, instance: b, severity: warning}
+            exp_annotations: {summary: "b is close to --max-connections."}
   - interval: 1m
     input_series:
       - {series: 'process_start_time_seconds{job="raftkv",instance="a"}', values: 1x29 1800+60x60}

@@ -210,3 +210,45 @@ paste_manual() { # ENTRY N WORD=TEXT…
     http GET node2 '/kv?keys_only'
     holds '.items | length == 50'
 }
+
+@test "two voters: the loop of raftkv-service(7) waits for a member that restarts, and then ends" {
+    local loop
+    loop=$(sed -n 's/\\-/-/g; /^until raftkv-ctl doctor/,/done$/p' "$REPO/man/raftkv-service.7")
+    upgraded() { # WHAT SLEEP DOES
+        PATH=$RAFTKV_BIN:$PATH RAFTKV_ENDPOINTS=$(url_of node1) timeout "$E2E_WAIT_SECONDS" bash -ec "sleep() { $1; }; $loop"
+    }
+    start_cluster 2
+    kill_node node2
+    run -9 upgraded 'exit 9'
+    restart_node node2
+    run -0 upgraded 'command sleep 0.1'
+}
+
+metric_is() { # NODE NAME VALUE
+    [ "$(metric_of "$1" "$2")" = "$3" ]
+}
+
+@test "metrics: a request that fails counts once, at the node that the client asked" {
+    local lead asked errors='raftkv_request_errors_total{op="put"}'
+    start_cluster 2 --election-timeout 3s --max-value-size 1024
+    lead=$(leader) asked=$(followers)
+    curl -s "$(url_of "$asked")/kv/a" | grep 'no such key'
+    curl -s -X PUT -H 'If-Match: "9"' -d x "$(url_of "$asked")/kv/a" | grep precondition
+    curl -s -X PUT -d "$(seq 1000)" "$(url_of "$asked")/kv/a" | grep too_large
+    pause_node "$lead"
+    curl -s -X PUT -d x "$(url_of "$asked")/kv/a?timeout=200ms" | grep 'the leader did not answer'
+    resume_node "$lead"
+    assert_equal "$(metric_of "$asked" "$errors") $(metric_of "$asked" raftkv_timeouts_total)" '3 1'
+    metric_is "$asked" "${errors/put/get}" 0
+    metric_is "$lead" "$errors" 0
+}
+
+@test "metrics: connections to the gRPC port are counted" {
+    local port socket
+    free_port port
+    start_cluster 1 --grpc-port "$port"
+    metric_is node1 raftkv_grpc_connections 0
+    exec {socket}<>"/dev/tcp/127.0.0.1/$port"
+    wait_until "$E2E_WAIT_SECONDS" metric_is node1 raftkv_grpc_connections 1
+    exec {socket}>&-
+}
