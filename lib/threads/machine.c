@@ -5,7 +5,7 @@
 #include "lib/base/mem.h"
 #include "lib/threads/machine_internal.h"
 
-enum { MACHINE_STOP_US = 1500000 }; /* for the last flush */
+enum { MACHINE_STOP_US = 1500000 }; /* for the last applies and the last flush together */
 
 /* ---- posting (loop thread) ---- */
 
@@ -266,10 +266,13 @@ void machine_stop(struct machine *m)
     if (m->reader) /* in the way of emptying the WAL */
         kv_reader_close(m->reader);
     if (m->flusher && m->open) {
+        uint64_t spent_us = clock_now_us() - m->stopped_us;
+        bool late = spent_us >= MACHINE_STOP_US;
         m->last.kind = FLUSHER_LAST;
         m->last.done = last_done;
-        worker_post(m->flusher, &m->last);
-        if (!worker_finish(m->flusher, MACHINE_STOP_US))
+        if (!late)
+            worker_post(m->flusher, &m->last);
+        if (late || !worker_finish(m->flusher, MACHINE_STOP_US - spent_us))
             kv_writer_give_up(m->writer);
     }
     worker_stop(m->flusher);

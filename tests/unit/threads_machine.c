@@ -7,7 +7,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/store/test_vfs.h"
-#include "lib/threads/machine.h"
+#include "lib/threads/machine_internal.h"
 #include "tests/support/cases.h"
 #include "tests/unit/store.h"
 
@@ -157,6 +157,16 @@ static void many_wait_at_the_end(void)
     apply(1, 10 * ROWS_MAX);
     end(1, 0);
     CHECK_EQ(f.applied, 10 * ROWS_MAX);
+}
+
+/* The last applies and the last flush share one time limit. */
+static void no_time_for_the_last_flush(void)
+{
+    begin(NEVER_MS);
+    apply(1, 2);
+    machine_halt(f.machine);
+    f.machine->stopped_us -= 1500000;
+    end(1, 0);
 }
 
 /* Else the next start has to read it first. */
@@ -432,6 +442,7 @@ static const struct test_case cases[] = {
 #endif
     {"stopped while a memtable waits to be flushed", freeze_due_at_the_end},
     {"stopped while many memtables wait", many_wait_at_the_end},
+    {"stopped with no time left to flush", no_time_for_the_last_flush},
     {"stopped, and no WAL is left", no_wal_is_left},
     {"stopped while many reads wait", reads_at_the_end},
     {"applies go before reads", applies_go_before_reads},
