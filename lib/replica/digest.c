@@ -4,7 +4,7 @@
  * agrees and announces that digest in its heartbeats; whoever has another one at that index, itself
  * included, is in the minority: fenced. It reads nothing out and stands for no election, but still
  * votes and appends. Where all voters have told and no majority agrees, nobody can say who is
- * right: that is an alarm.
+ * right: that is an alarm, until a majority agrees again.
  */
 #include "lib/replica/replica_internal.h"
 
@@ -57,6 +57,14 @@ static bool majority_has(const struct replica *c, uint32_t voter_flag, const str
     return voters == 0 || same > voters / 2;
 }
 
+static void verdict_take(struct replica *c, const struct peer_digest *d)
+{
+    if (d->index >= c->verdict.index)
+        c->verdict = *d;
+    if (d->index >= c->disputed)
+        c->disputed = 0;
+}
+
 /* Looks whether `d` settles its index: a verdict, or an alarm. */
 static void judge(struct replica *c, const struct peer_digest *d)
 {
@@ -64,10 +72,8 @@ static void judge(struct replica *c, const struct peer_digest *d)
     uint32_t missing = 0;
     bool agreed =
         majority_has(c, RAFT_VOTER, d, &missing) && majority_has(c, RAFT_VOTER_OLD, d, &missing);
-    if (agreed && d->index >= c->verdict.index) {
-        c->verdict = *d;
-        return;
-    }
+    if (agreed)
+        verdict_take(c, d);
     if (agreed || missing > 0)
         return;
     for (uint32_t i = 0; i < latest->count; i++) { /* another value may have the majority */
@@ -118,7 +124,7 @@ void replica_digest_heard(struct replica *c, const struct peer_message *m, uint6
     if (d->index == 0 || m->message.term != raft_term_current(c->raft))
         return;
     if (m->message.type == RAFT_HEARTBEAT) {
-        c->verdict = d->index >= c->verdict.index ? *d : c->verdict;
+        verdict_take(c, d);
     } else if (p && raft_state(c->raft) == RAFT_LEADER) {
         history_add(&p->digests, d);
         judge(c, d);

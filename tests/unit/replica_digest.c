@@ -148,6 +148,42 @@ static void without_a_majority_it_is_an_alarm(void)
     rig_free(r);
 }
 
+static void agree(struct rig *r, raft_id leader, raft_index index)
+{
+    for (raft_id id = 1; id <= 3; id++) {
+        flushed(r, id, index, right);
+        if (id != leader)
+            tell(r, id, leader);
+    }
+    heartbeat(r);
+}
+
+static void a_later_majority_ends_the_alarm(void)
+{
+    struct rig *r = three(right, wrong, other);
+
+    agree(r, 1, 4);
+    CHECK_EQ(replica_digest_disputed(rig_replica(r, 1)), 8);
+    agree(r, 1, 16);
+    CHECK_EQ(replica_digest_disputed(rig_replica(r, 1)), 0);
+    rig_free(r);
+}
+
+static void the_alarm_ends_at_a_former_leader(void)
+{
+    struct rig *r = three(right, wrong, other);
+
+    rig_cut(r, 1, true);
+    rig_run(r, 10 * RIG_ELECTION);
+    rig_cut(r, 1, false);
+    rig_run(r, 2 * RIG_ELECTION);
+    REQUIRE(rig_leader(r) > 1);
+    CHECK_EQ(replica_digest_disputed(rig_replica(r, 1)), 8);
+    agree(r, rig_leader(r), 16);
+    CHECK_EQ(replica_digest_disputed(rig_replica(r, 1)), 0);
+    rig_free(r);
+}
+
 static void who_has_not_told_yet_is_waited_for(void)
 {
     struct rig *r = rig_new((struct rig_plan){0});
@@ -186,6 +222,8 @@ static const struct test_case cases[] = {
     {"a fenced node stands for no election", a_fenced_node_stands_for_no_election},
     {"a leader in the minority steps down", a_leader_in_the_minority_steps_down},
     {"without a majority it is an alarm", without_a_majority_it_is_an_alarm},
+    {"a later majority ends the alarm", a_later_majority_ends_the_alarm},
+    {"the alarm ends at a former leader", the_alarm_ends_at_a_former_leader},
     {"who has not told yet is waited for", who_has_not_told_yet_is_waited_for},
     {"digests of another term say nothing", digests_of_another_term_say_nothing},
 };
