@@ -166,13 +166,14 @@ static enum read_end read_on(struct reading *r, struct err *err)
             return READ_WHOLE;
         if (first && seen > 0)
             expect_operations(r, seen);
-        if (history_bytes(r->parser.history) + r->bytes.cap > memory_bytes)
+        if (!r->peeks && history_bytes(r->parser.history) + r->bytes.cap > memory_bytes)
             return READ_MEMORY;
         if (time_is_up(NULL))
             return READ_TIME;
     }
 }
 
+/* A `format` of HISTORY_AUTO becomes the one that is found. */
 static enum read_end read_history(const char *path, bool peeks, struct history *h,
                                   enum history_format *format, struct err *err)
 {
@@ -180,8 +181,7 @@ static enum read_end read_history(const char *path, bool peeks, struct history *
     if (text_file_open(&r.file, path, err) != 0)
         return READ_FAILED;
     buf_init(&r.bytes, HISTORY_UNIT_BYTES_MAX + READ_BYTES);
-    history_parser_init(&r.parser, h, path,
-                        peeks ? HISTORY_AUTO : (enum history_format)format_word);
+    history_parser_init(&r.parser, h, path, *format);
     enum read_end end = read_on(&r, err);
     if (end == READ_WHOLE && h->event_count == 0) {
         err_set(err, ERR_USAGE, "%s: no operations in it", path);
@@ -449,7 +449,7 @@ static int say(struct checked *c)
 
 static int check_file(const char *path)
 {
-    struct checked c = {.path = path};
+    struct checked c = {.path = path, .format = (enum history_format)format_word};
     struct err err;
     int status;
     deadline_us = deadline_after(time_ms);
@@ -504,23 +504,28 @@ static int close_json(void)
     return command_failed(&history_command, &err);
 }
 
-/* One of `paths`, or a file with operations in any format: in `--json *.json` the first is such. */
-static bool is_history(const char *path, int count, const char *const *paths)
+static bool has_operations(const char *path, enum history_format format)
 {
     struct history h;
-    enum history_format format;
     struct err ignored;
-    for (int i = 0; i < count; i++)
-        if (text_file_same(path, paths[i]))
-            return true;
-    if (!text_file_filled(path))
-        return false;
     deadline_us = UINT64_MAX;
     history_init(&h);
     (void)read_history(path, true, &h, &format, &ignored);
     bool any = h.event_count > 0;
     history_release(&h);
     return any;
+}
+
+/* One of `paths`, or a file with operations in any format: in `--json *.json` the first is such. */
+static bool is_history(const char *path, int count, const char *const *paths)
+{
+    for (int i = 0; i < count; i++)
+        if (text_file_same(path, paths[i]))
+            return true;
+    for (int format = HISTORY_JSON; format_words[format] && text_file_filled(path); format++)
+        if (has_operations(path, (enum history_format)format))
+            return true;
+    return false;
 }
 
 static int run_history(int count, const char *const *paths)

@@ -90,10 +90,18 @@ END
     page_of 1:put:a
     seq -f 'INFO  jepsen.db - installing package %g' 40000 >late.log
     echo 'INFO  jepsen.util - 0 :invoke :write 3' >>late.log
-    run "$RAFTKV_TEST_BIN/raftkv-check" history --format json --json late.log history.json
+    run "$RAFTKV_TEST_BIN/raftkv-check" history --format json --memory 1MiB --json late.log history.json
     assert_failure 2
     assert_output --partial 'would overwrite the history late.log'
     run "$RAFTKV_TEST_BIN/raftkv-check" history --json both --html both history.json
     assert_failure 2
     assert_output --partial 'would overwrite the file of --json'
+}
+
+@test "history page: no result is written over a log whose format has to be named" {
+    echo '[12:00:01] INFO jepsen.util - 0 :invoke :write 3' | tee a.log >b.log
+    "$RAFTKV_TEST_BIN/raftkv-check" history --format jepsen a.log
+    run "$RAFTKV_TEST_BIN/raftkv-check" history --format jepsen --json a.log b.log
+    assert_failure 2
+    cmp a.log b.log
 }
