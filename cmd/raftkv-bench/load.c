@@ -4,6 +4,7 @@
  */
 #include <errno.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -435,11 +436,16 @@ static int parse_cluster(struct bench_options *o)
     return command_usage(&load_command, "--node-program: %s: %s", program_path, strerror(errno));
 }
 
+static bool is_pipe(const char *path)
+{
+    struct stat st;
+    return stat(path, &st) == 0 && S_ISFIFO(st.st_mode);
+}
+
 /* Before the load, not after it: what cannot be written in the end. */
 static int check_file(const char *option, const char *path)
 {
-    struct stat st;
-    if (path && stat(path, &st) == 0 && S_ISFIFO(st.st_mode) && access(path, W_OK) == 0)
+    if (path && is_pipe(path) && access(path, W_OK) == 0)
         return 0; /* closing it would send its reader away */
     FILE *file = path ? fopen(path, "ae") : NULL;
     if (path && !file)
@@ -508,11 +514,21 @@ static int write_failed(const char *path)
     return command_failed(&load_command, &err);
 }
 
+/* The load has blocked SIGINT and SIGTERM, and the reader of a pipe may never come. */
+static FILE *open_report(const char *path)
+{
+    sigset_t none;
+    sigemptyset(&none);
+    if (is_pipe(path))
+        pthread_sigmask(SIG_SETMASK, &none, NULL);
+    return fopen(path, "we");
+}
+
 typedef void print(FILE *out, const struct bench_result *r);
 
 static int write_file(const char *path, print *what, const struct bench_result *r)
 {
-    FILE *file = path ? fopen(path, "we") : NULL;
+    FILE *file = path ? open_report(path) : NULL;
     if (!path)
         return EXIT_DONE;
     if (!file)
@@ -524,7 +540,7 @@ static int write_file(const char *path, print *what, const struct bench_result *
 
 static int write_hdr(const char *path, const struct bench_result *r, unsigned op)
 {
-    FILE *file = fopen(path, "we");
+    FILE *file = open_report(path);
     if (!file)
         return write_failed(path);
     report_hdr(file, r, op);

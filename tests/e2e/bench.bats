@@ -118,6 +118,18 @@ one_node() {
     grep -q '</html>' f.html
 }
 
+@test "bench: a signal ends the wait for the reader of a pipe" {
+    local pid ended=0
+    one_node
+    mkfifo pipe
+    timeout -k 10 60 "$RAFTKV_BIN/raftkv-bench" -w put -n 10 --csv f.csv --html pipe 3>&- &
+    pid=$!
+    wait_until "$E2E_WAIT_SECONDS" test -s f.csv
+    kill "$pid"
+    wait "$pid" || ended=$?
+    assert_equal "$ended" 143
+}
+
 connected() { # N: to n1, besides us
     [ "$(curl -s "$RAFTKV_ENDPOINTS/metrics" | awk '$1 == "raftkv_connections" { print $2 }')" -gt "$1" ]
 }
