@@ -125,7 +125,8 @@ int backup_prove(const char *path, struct backup_facts *out, struct err *err)
 
 static bool is_of_a_node(const char *name)
 {
-    static const char *const names[] = {"raft.db", "raft.db-wal", "raft.db-journal", "lock"};
+    static const char *const names[] = {"raft.db",         "raft.db-wal",    "raft.db-shm",
+                                        "raft.db-journal", "raftkv.ballast", "lock"};
     uint64_t generation;
     const char *suffix;
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)

@@ -444,6 +444,7 @@ void data_directory_look(struct data_directory *d, const char *path, const char 
     *d = (struct data_directory){.in = {.shown = path, .sink = *sink}};
     d->states = mem_calloc(DATA_STATES_MAX, sizeof(d->states[0]));
     if (data_dir_copy(path, to, &d->in.copy, &err) != 0) {
+        d->unread = true;
         sink->tell(sink->self, FINDING_UNKNOWN, err.text);
     } else {
         copy_look(d);

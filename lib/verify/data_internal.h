@@ -59,12 +59,14 @@ struct data_directory {
     struct data_state *states; /* states[0] is the state in force, if has_state */
     size_t state_count;
     bool has_state;
+    bool unread; /* no copy could be made, as when its node runs */
 };
 
 /* Looks through a copy of the directory. */
 void data_directory_look(struct data_directory *d, const char *path, const char *scratch,
                          const struct finding_sink *sink);
 void data_directory_release(struct data_directory *d);
+bool data_clusters_differ(const struct data_directory *a, const struct data_directory *b);
 /* NULL: not in the log, or damaged. */
 const struct data_line *data_line_at(const struct data_directory *d, raft_index index);
 /* The term at an index: of an entry, or of the log's beginning. 0: not known. */

@@ -100,13 +100,18 @@ static void logs_compare(const struct data_directory *a, const struct data_direc
 
 /* ---- two directories ---- */
 
+bool data_clusters_differ(const struct data_directory *a, const struct data_directory *b)
+{
+    return has_cluster(a) && has_cluster(b) && !digest_equal(a->log.cluster_id, b->log.cluster_id);
+}
+
 static void pair_compare(const struct data_directory *a, const struct data_directory *b,
                          const struct finding_sink *sink)
 {
     char x[HEX128_BYTES], y[HEX128_BYTES];
     if (!has_cluster(a) || !has_cluster(b))
         return;
-    if (!digest_equal(a->log.cluster_id, b->log.cluster_id)) {
+    if (data_clusters_differ(a, b)) {
         data_tell(sink, FINDING_WRONG, "%s and %s: of two clusters, %s and %s", a->in.shown,
                   b->in.shown, hex128(a->log.cluster_id, x), hex128(b->log.cluster_id, y));
         return;

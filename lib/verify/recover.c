@@ -63,6 +63,8 @@ static void tell_ends(const struct recovery *r)
 {
     for (size_t i = 0; i < r->count; i++) {
         const struct data_directory *d = &r->all[i];
+        if (d->unread)
+            continue;
         tell(r, FINDING_FACT, "%s: %s has the log up to entry %" PRIu64 " of term %" PRIu64,
              d->in.shown, d->log.name, d->log.last, last_term(d));
         if (d->log.removed > 0)
@@ -79,6 +81,26 @@ static void tell_newest(const struct recovery *r, const struct data_directory *n
     if (seconds > 0 && gmtime_r(&seconds, &utc))
         strftime(time, sizeof(time), "; its last write is of %Y-%m-%d %H:%M:%S UTC", &utc);
     tell(r, FINDING_FACT, "the newest is %s%s", newest->in.shown, time);
+}
+
+static bool any_unread(const struct recovery *r)
+{
+    for (size_t i = 0; i < r->count; i++)
+        if (r->all[i].unread)
+            return true;
+    return false;
+}
+
+/* A directory that was not read may be the newest: to leave it out would lose writes. */
+static const char *remedy(const struct recovery *r)
+{
+    if (any_unread(r))
+        return "every directory can be read: see above";
+    for (size_t i = 0; i < r->count; i++)
+        for (size_t k = 0; k < i; k++)
+            if (data_clusters_differ(&r->all[i], &r->all[k]))
+                return "all directories are of one cluster";
+    return "nothing is wrong: leave out what is damaged";
 }
 
 /* ---- what may be lost ---- */
@@ -254,7 +276,7 @@ int verify_recover(const char *const *paths, size_t count, const char *to, const
         data_directory_look(&r.all[i], paths[i], scratch, &counted);
     data_compare(r.all, count, &counted);
     const struct data_directory *newest = find_newest(&r);
-    if (newest->log.last == 0) {
+    if (newest->log.last == 0 && !any_unread(&r)) {
         tell(&r, FINDING_UNKNOWN, "there is no log to recover anything from");
     } else {
         tell_ends(&r);
@@ -263,8 +285,7 @@ int verify_recover(const char *const *paths, size_t count, const char *to, const
             tell_loss(&r, newest);
             tell_uncommitted(&r, newest);
         } else {
-            tell(&r, FINDING_FACT,
-                 "which is the newest is said once nothing is wrong: leave out what is damaged");
+            tell(&r, FINDING_FACT, "which is the newest is said once %s", remedy(&r));
         }
         if (to)
             found(&r, newest, to, scratch);

@@ -297,7 +297,7 @@ CASES
     one_node
     ln -s "$(data_dir_of node1)" data
     touch linked.db linked.db-wal
-    for name in data/{raft.db,raft.db-wal,kv.1.db,kv.1.db-shm,kv.7.db,snapshot.5.db,lock} linked.db; do
+    for name in data/{raft.db,raft.db-wal,kv.1.db,kv.1.db-shm,kv.7.db,snapshot.5.db,raftkv.ballast,lock} linked.db; do
         run -2 ctl backup "$name"
         assert_output --partial 'choose another name'
     done
@@ -381,6 +381,20 @@ CASES
     before=$(sha256sum left/*.db*)
     run ! "$RAFTKV_BIN/raftkv-node" restore --data-dir left b.db
     assert_equal "$(sha256sum left/*.db*)" "$before"
+}
+
+@test "recover: neither a node that runs nor another cluster is called damaged" {
+    one_node
+    stop_node node1
+    start_node other
+    wait_ready
+    run ! check recover "$(data_dir_of other)"
+    assert_output --partial 'once every directory can be read'
+    run ! check recover "$(data_dir_of node1)" "$(data_dir_of other)"
+    assert_output --partial 'once every directory can be read'
+    stop_node other
+    run ! check recover "$(data_dir_of node1)" "$(data_dir_of other)"
+    assert_output --partial 'once all directories are of one cluster'
 }
 
 @test "check run: backups are taken under faults, and restore to what was committed" {
