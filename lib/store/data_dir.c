@@ -513,10 +513,10 @@ static int write_anew(struct plain_file *f, struct err *err)
 
 int data_dir_keep_wal(struct data_dir *d, const char *name, struct err *err)
 {
-    struct plain_file f;
+    struct plain_file f = {.fd = -1};
     char *wal = data_dir_resolve(d, name, "-wal");
-    int code = plain_open(&f, d, wal, true, err); /* to write */
-    if (code == 0)
+    int code = data_dir_file_bytes(d, wal) > 0 ? plain_open(&f, d, wal, true, err) : 0;
+    if (f.fd >= 0)
         code = write_anew(&f, err);
     plain_close(&f);
     mem_free(wal);

@@ -11,6 +11,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/store/kv_file_internal.h"
 #include "lib/store/write_pace.h"
@@ -113,11 +114,14 @@ static void show(struct kv_writer *w)
 /* A start needs no room for it. */
 static int take_wal_in(struct kv_writer *w, struct err *err)
 {
+    int kept = data_dir_keep_wal(w->dir, w->name, err);
+    if (kept && kept != ERR_DISK_FULL)
+        return kept;
     int code = sq_take_wal_in(w->db, err);
     if (code != ERR_DISK_FULL)
         return code;
     w->wal_frames = 1; /* some, for the next checkpoint */
-    return data_dir_keep_wal(w->dir, w->name, err);
+    return kept;
 }
 
 static int writer_open(struct kv_writer *w, const struct digest *cluster_id, struct err *err)
@@ -177,12 +181,21 @@ int kv_writer_open(struct data_dir *dir, uint64_t generation, const struct diges
     return 0;
 }
 
+/* Nothing is lost: the next start takes in what is left of the WAL. */
+static void closing_failed(struct kv_writer *w, const struct err *err)
+{
+    w->failed = true;
+    if (!atomic_load(&w->given_up))
+        log_warn("closing kv.db", "what=\"%s\"", err->text);
+}
+
 void kv_writer_settle(struct kv_writer *w)
 {
+    struct err err = {0};
     int frames, moved;
-    if (!w->settled && !w->failed && !atomic_load(&w->given_up))
-        w->failed =
-            sq_checkpoint(w->db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, NULL) == ERR_IO;
+    if (!w->settled && !w->failed && !atomic_load(&w->given_up) &&
+        sq_checkpoint(w->db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, &err) == ERR_IO)
+        closing_failed(w, &err);
     w->settled = true;
 }
 
@@ -194,6 +207,7 @@ void kv_writer_give_up(struct kv_writer *w)
 
 void kv_writer_close(struct kv_writer *w)
 {
+    struct err err = {0};
     if (!w)
         return;
     kv_writer_settle(w);
@@ -204,8 +218,8 @@ void kv_writer_close(struct kv_writer *w)
     sqlite3_finalize(w->delete);
     sqlite3_finalize(w->session_put);
     sqlite3_finalize(w->session_delete);
-    if (w->db && !w->failed && !atomic_load(&w->given_up))
-        sq_drop_wal(w->db, NULL); /* what is left of it is taken in by the next start */
+    if (w->db && !w->failed && !atomic_load(&w->given_up) && sq_drop_wal(w->db, &err) == ERR_IO)
+        closing_failed(w, &err);
     sq_close(w->db);
     mem_free(w);
 }

@@ -183,11 +183,14 @@ static int prepare_statements(struct log_store *s, struct err *err)
 /* A start needs no room for it. */
 static int take_wal_in(struct log_store *s, struct err *err)
 {
+    int kept = data_dir_keep_wal(s->dir, "raft.db", err);
+    if (kept && kept != ERR_DISK_FULL)
+        return kept;
     int code = sq_take_wal_in(s->db, err);
     if (code != ERR_DISK_FULL)
         return code;
     s->unclean = true;
-    return data_dir_keep_wal(s->dir, "raft.db", err);
+    return kept;
 }
 
 static int open_database(struct log_store *s, const char *name, struct log_store_state *state,

@@ -31,8 +31,8 @@ char *data_dir_resolve(const struct data_dir *d, const char *name, const char *s
 /* ERR_CORRUPT: the file was moved and linked, and its WAL, which has acknowledged writes, was left
  * behind. */
 int data_dir_check_link(const struct data_dir *d, const char *name, struct err *err);
-/* Where sq_take_wal_in found no room: writes the WAL of that database over itself, which needs
- * none, and syncs it, so that it is as good as the file for another start. Nobody may write to it.
+/* Before sq_take_wal_in: writes that database's WAL, if any, over itself and syncs it. After a
+ * failed sync only the page cache has it, and a torn checkpoint needs it. Nobody may write to it.
  */
 int data_dir_keep_wal(struct data_dir *d, const char *name, struct err *err);
 int data_dir_sync(struct data_dir *d, struct err *err);

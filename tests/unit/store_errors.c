@@ -48,17 +48,23 @@ struct member {
     struct kv_writer *kv;
 };
 
-static void start(struct member *m, const char *path)
+static int try_start(struct member *m, const char *path, struct err *err)
 {
     struct log_store_state state;
+    int code = data_dir_open(path, &m->dir, err);
+    if (code == 0)
+        code = log_store_open(m->dir, "n", &m->log, &state, err);
+    if (code == 0)
+        code = kv_store_prepare(m->dir, 1, true, err);
+    if (code == 0)
+        code = kv_writer_open(m->dir, 1, NULL, &m->kv, err);
+    return code;
+}
+
+static void start(struct member *m, const char *path)
+{
     struct err err = {0};
-    int code = data_dir_open(path, &m->dir, &err);
-    if (code == 0)
-        code = log_store_open(m->dir, "n", &m->log, &state, &err);
-    if (code == 0)
-        code = kv_store_prepare(m->dir, 1, true, &err);
-    if (code == 0)
-        code = kv_writer_open(m->dir, 1, NULL, &m->kv, &err);
+    int code = try_start(m, path, &err);
     if (code)
         diag("%s", err.text);
     must(code == 0);
@@ -164,6 +170,21 @@ static void test_state(const char *operation)
        after - 1);
 }
 
+/* True if the log has `word`. */
+static bool stop_says(struct member *m, const char *word)
+{
+    char text[1024] = "";
+    int ends[2], saved = dup(STDERR_FILENO);
+    must(saved >= 0 && pipe(ends) == 0 && dup2(ends[1], STDERR_FILENO) >= 0);
+    stop(m);
+    must(dup2(saved, STDERR_FILENO) >= 0);
+    close(saved);
+    close(ends[1]);
+    must(read(ends[0], text, sizeof(text) - 1) >= 0);
+    close(ends[0]);
+    return strstr(text, word) != NULL;
+}
+
 /* A second sync would succeed, and the WAL be moved and deleted on its word. */
 static void test_stop(void)
 {
@@ -178,10 +199,80 @@ static void test_stop(void)
     kv_rig_apply(&rig, make_put("key", "value"));
     must(kv_writer_flush(m.kv, state_freeze(rig.state), &digest, &keys, NULL) == 0);
     must(test_vfs_rules("kv sync error count=1", NULL) == 0);
-    stop(&m);
+    ok(stop_says(&m, "kv.1.db"), "a sync that fails at a stop is logged");
     must(test_vfs_rules("", NULL) == 0);
     ok(store_file_bytes(path, "kv.1.db-wal") > 0, "a sync that fails at a stop is not tried again");
     kv_rig_release(&rig);
+}
+
+/* The sync of a commit in the WAL of `file` fails: only the page cache has it. */
+static void fail_wal_sync(const char *path, const char *file, struct kv_rig *rig)
+{
+    static const uint8_t data[20000] = {1};
+    struct member m;
+    struct digest digest;
+    uint64_t keys;
+    char rule[64];
+    start(&m, path);
+    struct entry *e = store_entry(1, 1, 3000);
+    struct log_write w = {.hard_state = true, .term = 1, .entries = &e, .entry_count = 1};
+    must(log_store_write(m.log, &w, 1, NULL) == 0);
+    entry_unref(e);
+    stop(&m);
+    start(&m, path);
+    w.term = 2; /* the WAL's header has a sync of its own */
+    w.entry_count = 0;
+    must(log_store_write(m.log, &w, 1, NULL) == 0);
+    kv_rig_apply(rig, (struct command){.op = COMMAND_PUT,
+                                       .key = slice_str("key"),
+                                       .value = slice_of(data, sizeof(data))});
+    must(kv_writer_flush(m.kv, state_freeze(rig->state), &digest, &keys, NULL) == 0);
+    kv_rig_flush(rig);
+    snprintf(rule, sizeof(rule), "%s-wal sync error count=1", file);
+    must(test_vfs_rules(rule, NULL) == 0);
+    raft_index index;
+    if (strcmp(file, "raft.db") == 0) {
+        e = store_entry(2, 2, sizeof(data));
+        w.entry_count = 1;
+        must(log_store_write(m.log, &w, 1, NULL) == ERR_IO);
+        entry_unref(e);
+    } else {
+        must(kv_writer_checkpoint(m.kv, &index, NULL) == ERR_IO);
+    }
+    stop(&m);
+}
+
+/* The next start moves that WAL into the file, and loses its power before the file is synced. */
+static void test_cached_wal(const char *file)
+{
+    struct state_options options = kv_rig_options();
+    struct err err = {0};
+    const char *what = NULL;
+    for (int seed = 1; seed <= 8 && !what; seed++) {
+        struct member m = {0};
+        struct kv_rig rig;
+        char rule[96];
+        const char *path = store_fresh_path("cached-wal");
+        kv_rig_init(&rig, &options);
+        fail_wal_sync(path, file, &rig);
+        snprintf(rule, sizeof(rule), "%s sync powerloss after=%d seed=%d", file, 1 + seed % 2,
+                 seed);
+        must(test_vfs_rules(rule, NULL) == 0);
+        must(try_start(&m, path, &err) != 0 && test_vfs_dead());
+        stop(&m);
+        test_vfs_restart();
+        what = try_start(&m, path, &err) ? err.text : NULL;
+        kv_writer_close(m.kv);
+        m.kv = NULL;
+        if (!what)
+            what = store_kv_differs(m.dir, 1, rig.map);
+        stop(&m);
+        kv_rig_release(&rig);
+        store_remove_dir(path);
+    }
+    ok(!what, "%s: a WAL whose sync failed is durable before a start moves it", file);
+    if (what)
+        diag("%s", what);
 }
 
 /* ---- files outside of SQLite ---- */
@@ -361,6 +452,8 @@ int main(void)
     test_reseal("powerloss seed=3", false);
     test_reseal("crash", true);
     test_stop();
+    test_cached_wal("kv.1.db");
+    test_cached_wal("raft.db");
     test_state("writeback");
     test_state("sync");
     test_plain();

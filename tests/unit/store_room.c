@@ -3,6 +3,7 @@
  * then finds its place, also behind a start.
  */
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -268,6 +269,18 @@ static void end_by(struct fixture *f, const char *rule)
     test_vfs_restart();
 }
 
+/* The WAL can be written over, 256 KiB at a time, but the file cannot grow. */
+static void fill_disk(const struct fixture *f)
+{
+    char rule[64];
+    uint64_t bytes = store_file_bytes(data_dir_path(f->dir), "raft.db-wal");
+
+    REQUIRE(bytes > 0);
+    snprintf(rule, sizeof(rule), "raft.db write full after=%u count=1",
+             (unsigned)((bytes - 1) / (256 << 10) + 1));
+    REQUIRE(test_vfs_rules(rule, NULL) == 0);
+}
+
 /* What the WAL has finds no room in the file: it stays there, and is as good for the next start. */
 static void starts_without_room(void)
 {
@@ -278,12 +291,12 @@ static void starts_without_room(void)
     write_entries(&f, 9, 100000);
     end_by(&f, "raft.db any crash");
     for (int i = 0; i < 2; i++) {
-        REQUIRE(test_vfs_rules("raft.db write full count=1", NULL) == 0);
+        fill_disk(&f);
         open_store(&f);
         CHECK_EQ(f.last, 9);
         end_by(&f, "raft.db any powerloss");
     }
-    REQUIRE(test_vfs_rules("raft.db write full count=1", NULL) == 0);
+    fill_disk(&f);
     open_store(&f);
     write_entries(&f, 1, 3000);
     end_by(&f, "raft.db any powerloss");
