@@ -12,7 +12,7 @@
 #include "lib/store/write_pace.h"
 #include "lib/verify/backup.h"
 
-enum { WRITE_BACK_BYTES = 4 << 20 };
+enum { WRITE_BACK_BYTES = 1 << 20 };
 
 static int fail(const struct backup_file *f, const char *what, struct err *err)
 {
@@ -111,9 +111,10 @@ int backup_file_write(struct backup_file *f, const void *data, size_t len, struc
         done += n > 0 ? (size_t)n : 0;
         f->written += n > 0 ? (uint64_t)n : 0;
     }
-    if (f->written / WRITE_BACK_BYTES > before)
-        return write_out(f, before * WRITE_BACK_BYTES, err);
-    return 0;
+    int code = 0;
+    for (uint64_t part = before; code == 0 && part < f->written / WRITE_BACK_BYTES; part++)
+        code = write_out(f, part * WRITE_BACK_BYTES, err);
+    return code;
 }
 
 int backup_file_sync(struct backup_file *f, struct err *err)

@@ -4,7 +4,7 @@
 # Usage: tests/measure/backup.sh [NODES [DIRECTORY]], one node by default; KEYS (1350000), with values of 700 bytes: a GiB;
 # RATES: writes a second ("5000 0"; 0: all that 64 connections can); RUNS (1): each figure is the median of so many;
 # RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh.
-# DIRECTORY needs room for NODES + 3 times the state.
+# DIRECTORY needs room for NODES + 2 + 7 RUNS times the state.
 set -eu
 
 count=${1:-1} keys=${KEYS:-1350000} runs=${RUNS:-1}
@@ -29,8 +29,8 @@ median() { # COMMAND…; prints nothing if a run fails
     for ((run = 0; run < runs; run++)); do
         echo "$SECONDS s: $*" >&2
         all[run]=$("$@") || return
-        rm -rf "$dir/copy.db" "$dir/restored"
-        sync "$dir"
+        # Kept until the end: a disk that discards what was deleted would hold up the next run.
+        find "$dir" -maxdepth 1 \( -name copy.db -o -name restored \) -exec mv -t "$(mktemp -dp "$dir")" {} +
     done
     printf '%s\n' "${all[@]}" | sort -n | sed -n "$(((runs + 1) / 2))p"
 }
