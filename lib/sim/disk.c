@@ -51,6 +51,12 @@ void sim_disk_put(struct sim_node *n, struct entry *e)
     sim_check_written(n, e);
 }
 
+uint64_t sim_disk_lag_us(const struct sim_node *n, enum sim_file file)
+{
+    const struct sim_plan *p = &n->sim->plan;
+    return n->id == p->laggard && file == p->lagging && !n->sim->calm ? p->lag_us : 0;
+}
+
 /* ---- the queue ---- */
 
 static struct sim_write *queued(struct sim_disk *d, size_t i)
@@ -91,7 +97,7 @@ void sim_disk_begin(struct sim_node *n)
         takes_us += slow_us;
     if (n->disk_slow_until_us > s->now_us)
         takes_us *= 20;
-    uint64_t at_us = s->now_us + takes_us;
+    uint64_t at_us = s->now_us + takes_us + sim_disk_lag_us(n, SIM_LOG_FILE);
     if (at_us < n->disk_stalled_until_us)
         at_us = n->disk_stalled_until_us;
     sim_node_due(n, SIM_DUE_DISK, at_us);
@@ -242,6 +248,13 @@ void sim_disk_compact(void *self, raft_index index, raft_term term, const struct
     sim_disk_begin(n);
 }
 
+static void read_begin(struct sim_node *n)
+{
+    struct sim *s = n->sim;
+    uint64_t takes_us = sim_draw(&s->disk, 10, s->plan.disk_range_us);
+    sim_node_due(n, SIM_DUE_LOG_READ, s->now_us + takes_us + sim_disk_lag_us(n, SIM_LOG_FILE));
+}
+
 void sim_disk_log_read(void *self, uint64_t id, raft_index first, raft_index last,
                        uint64_t bytes_max)
 {
@@ -252,8 +265,7 @@ void sim_disk_log_read(void *self, uint64_t id, raft_index first, raft_index las
     d->reads = sim_room(d->reads, &d->read_room, d->read_count + 1, sizeof(d->reads[0]));
     d->reads[d->read_count++] = (struct sim_log_read){id, first, last, bytes_max};
     if (d->read_count == 1)
-        sim_node_due(n, SIM_DUE_LOG_READ,
-                     n->sim->now_us + sim_draw(&n->sim->disk, 10, n->sim->plan.disk_range_us));
+        read_begin(n);
 }
 
 static size_t read_entries(const struct sim_node *n, const struct sim_log_read *read,
@@ -282,8 +294,7 @@ void sim_disk_read_done(struct sim_node *n)
     int code = 0;
     memmove(&d->reads[0], &d->reads[1], --d->read_count * sizeof(d->reads[0]));
     if (d->read_count > 0)
-        sim_node_due(n, SIM_DUE_LOG_READ,
-                     n->sim->now_us + sim_draw(&n->sim->disk, 10, n->sim->plan.disk_range_us));
+        read_begin(n);
     if (read.first <= d->base.index)
         code = ERR_NOT_FOUND;
     else if (read.first > sim_disk_last(n))

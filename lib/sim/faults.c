@@ -500,7 +500,8 @@ void sim_heal_node(struct sim_node *n)
         sim_node_start(n);
     if (!n->replica)
         return;
-    for (int due = SIM_DUE_DISK; due <= SIM_DUE_STATE; due++)
+    int last = n->id == s->plan.laggard ? SIM_DUE_INSTALL : SIM_DUE_STATE;
+    for (int due = SIM_DUE_DISK; due <= last; due++)
         if (n->due_us[due] != UINT64_MAX && n->due_us[due] > s->now_us + s->plan.disk_range_us)
             n->due_us[due] = s->now_us + s->plan.disk_range_us;
     sim_node_after(n);

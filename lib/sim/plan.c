@@ -147,12 +147,13 @@ static void draw_trait(struct sim_plan *p, struct prng *g, const struct sim_setu
                        uint32_t trait)
 {
     bool seldom = trait == SIM_WITH_LINES || trait == SIM_WITH_OPTIONS ||
-                  trait == SIM_WITH_RETURNS || trait == SIM_WITH_NEWCOMERS;
+                  trait == SIM_WITH_RETURNS || trait == SIM_WITH_NEWCOMERS ||
+                  trait == SIM_WITH_LAGGARD;
     bool often = trait == SIM_WITH_LIMITS || trait == SIM_WITH_PAIRS || trait == SIM_WITH_COPIES ||
                  trait >= SIM_WITH_AMBUSHES;
     bool on = trait == SIM_WITH_CODEC    ? prng_chance(g, 1, 32)
-              : trait >= SIM_WITH_RIVALS ? prng_chance(g, 1, 4)
               : seldom                   ? prng_chance(g, 1, 8)
+              : trait >= SIM_WITH_RIVALS ? prng_chance(g, 1, 4)
               : often                    ? prng_chance(g, 1, 2)
                                          : prng_chance(g, 3, 4);
     if (on && !(setup->without >> trait & 1))
@@ -211,6 +212,16 @@ static void draw_sizes(struct sim_plan *p, struct prng *g, const struct sim_setu
         p->timeout_us = 3000000;
 }
 
+/* From a tenth of an election timeout, which only delays a node, to more than one, which stalls it. */
+static void draw_laggard(struct sim_plan *p, struct prng *g, const struct sim_setup *setup)
+{
+    draw_trait(p, g, setup, SIM_WITH_LAGGARD);
+    uint32_t node = 1 + (uint32_t)prng_below(g, p->voters);
+    p->laggard = p->traits >> SIM_WITH_LAGGARD & 1 ? node : 0;
+    p->lagging = prng_chance(g, 1, 2) ? SIM_LOG_FILE : SIM_STATE_FILE;
+    p->lag_us = p->election_us * ONE_OF(g, 1, 3, 9, 20) / 10;
+}
+
 void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
 {
     struct prng g;
@@ -235,8 +246,9 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
     draw_trait(p, &g, setup, SIM_WITH_COPIES);
     draw_limits(p, &g, setup);
     draw_pairs(p, &g, setup);
-    for (uint32_t i = SIM_WITH_NEWCOMERS; i < SIM_TRAITS; i++)
+    for (uint32_t i = SIM_WITH_NEWCOMERS; i < SIM_WITH_LAGGARD; i++)
         draw_trait(p, &g, setup, i);
+    draw_laggard(p, &g, setup);
     if (setup->clients > 0 && setup->clients < p->clients)
         p->clients = setup->clients;
 }
@@ -284,6 +296,9 @@ size_t sim_describe(const struct sim_setup *setup, char *out, size_t bytes)
          "%" PRIu64 " ms or %u rows, %" PRIu64 " entries kept\n",
          p.append_entries, p.append_bytes, p.wire_inflight, p.inflight, p.flush_us / 1000,
          p.memtable_rows, p.trailing);
+    if (p.laggard > 0)
+        LINE("the disk with the %s of n%u takes %" PRIu64 " ms longer\n",
+             p.lagging == SIM_LOG_FILE ? "log" : "state", p.laggard, p.lag_us / 1000);
     if (p.line_bytes_ms > 0)
         LINE("links carry %" PRIu64 " bytes a ms; ", p.line_bytes_ms);
     if (p.value_scale > 1)

@@ -10,6 +10,8 @@ struct sim_fault {
     uint64_t pick; /* decides whom it meets */
 };
 
+enum sim_file { SIM_LOG_FILE, SIM_STATE_FILE };
+
 /* Chances are in parts of 1000. */
 struct sim_plan {
     uint32_t voters, clients, keys;
@@ -19,6 +21,9 @@ struct sim_plan {
     uint32_t link_slow, loss, duplicate;
     uint64_t disk_min_us, disk_range_us, disk_slow_us;
     uint32_t disk_slow;
+    uint32_t laggard;      /* the node that has a slow disk; 0: none */
+    enum sim_file lagging; /* what lies on that disk */
+    uint64_t lag_us;       /* what each use of it takes more */
     uint64_t state_range_us, turn_range_us;
     uint64_t flush_us;
     uint32_t memtable_rows, index_stride;

@@ -101,7 +101,8 @@ enum sim_fault_kind {
     X(BACKUPS, "backups", "backups are made and restored")                                         \
     X(READ_ERRORS, "read-errors", "reads of the state fail")                                       \
     X(RIVALS, "rivals", "votes take long, and new leaders are soon cut off")                       \
-    X(STRAYS, "strays", "snapshots arrive that nobody waits for")
+    X(STRAYS, "strays", "snapshots arrive that nobody waits for")                                  \
+    X(LAGGARD, "laggard", "one disk is slow for as long as there are faults")
 
 enum sim_trait {
 #define SIM_TRAIT_ENUM_(id, word, sentence) SIM_WITH_##id,

@@ -8,7 +8,7 @@
  * - disk.c: raft.db: writes, log reads, what a crash leaves
  * - state.c: state machine, flusher, snapshots and their installation
  * - base.c: kv.db as the state machine reads it
-* - net.c: messages between nodes
+ * - net.c: messages between nodes
  * - line.c: how long large ones take
  * - client.c: clients, what they ask, when they try again
  * - keys.c: their keys, values and commands
@@ -511,6 +511,7 @@ void sim_disk_persist(void *self, struct replica_write *w);
 void sim_disk_log_read(void *self, uint64_t id, raft_index first, raft_index last,
                        uint64_t bytes_max);
 void sim_disk_compact(void *self, raft_index index, raft_term term, const struct membership *m);
+uint64_t sim_disk_lag_us(const struct sim_node *n, enum sim_file file);
 void sim_disk_begin(struct sim_node *n);
 void sim_disk_done(struct sim_node *n);
 void sim_disk_read_done(struct sim_node *n);

@@ -261,7 +261,8 @@ void sim_snapshot_install(void *self, uint64_t generation, const struct snapshot
     n->received = NULL;
     n->due_us[SIM_DUE_FLUSH] = n->due_us[SIM_DUE_CHECKPOINT] = UINT64_MAX;
     sim_node_due(n, SIM_DUE_INSTALL,
-                 s->now_us + sim_draw(&s->disk, s->plan.disk_min_us, 4 * s->plan.disk_range_us));
+                 s->now_us + sim_disk_lag_us(n, SIM_STATE_FILE) +
+                     sim_draw(&s->disk, s->plan.disk_min_us, 4 * s->plan.disk_range_us));
 }
 
 /* The commit point: from here on it is the new state, whatever happens. */

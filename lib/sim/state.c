@@ -309,7 +309,8 @@ void sim_state_flush(struct sim_node *n)
         return;
     }
     sim_node_due(n, SIM_DUE_CHECKPOINT,
-                 s->now_us + sim_draw(&s->disk, s->plan.disk_min_us, s->plan.disk_range_us));
+                 s->now_us + sim_disk_lag_us(n, SIM_STATE_FILE) +
+                     sim_draw(&s->disk, s->plan.disk_min_us, s->plan.disk_range_us));
 }
 
 void sim_state_synced(struct sim_node *n)

@@ -8,6 +8,7 @@
 
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
+#include "lib/sim/plan.h"
 #include "lib/sim/sim.h"
 #include "tests/support/cases.h"
 #include "tests/unit/tap.h"
@@ -83,9 +84,34 @@ static void number_of_voters(void)
         CHECK(strncmp(text, want, strlen(want)) == 0);
         setup.until_us = 3000000;
         setup.fewer_faults = true; /* none: they could keep everybody from being elected */
+        setup.without = 1u << SIM_WITH_LAGGARD;
         sim_run(&setup, &result);
         CHECK(!result.violated);
         CHECK(result.elections > 0);
+    }
+}
+
+/* Clients begin when any single fault would be over. A slow state holds writes up once the
+ * memtables are full. */
+static void disk_that_stays_slow(void)
+{
+    static struct sim_result slow, quick;
+    for (enum sim_file file = SIM_LOG_FILE; file <= SIM_STATE_FILE; file++) {
+        struct sim_plan p;
+        struct sim_setup setup = {
+            .voters = 1, .fewer_faults = true, .from_us = 8000000, .until_us = 10000000};
+        do {
+            setup.seed++;
+            sim_plan_make(&p, &setup);
+        } while (p.laggard == 0 || p.lagging != file || p.lag_us < 200000 ||
+                 p.lag_us > p.election_us || p.chaos_us < setup.until_us ||
+                 p.overlay_bytes > 4000 || p.think_us > 2000);
+        case_row("seed %" PRIu64, setup.seed);
+        sim_run(&setup, &slow);
+        setup.without = 1u << SIM_WITH_LAGGARD;
+        sim_run(&setup, &quick);
+        CHECK(!slow.violated && !quick.violated);
+        CHECK(slow.writes > 0 && 2 * slow.writes < quick.writes);
     }
 }
 
@@ -194,6 +220,7 @@ static const struct test_case cases[] = {
     {"promises are kept", promises_are_kept},
     {"a run until a time", until_a_time},
     {"1 to 7 voters", number_of_voters},
+    {"a disk that stays slow", disk_that_stays_slow},
     {"the smallest run that fails", smallest_run},
     {"a run that fails without faults", smallest_run_without_faults},
     {"fewer nodes and requests, and the same failure", fewer_nodes_and_requests},
