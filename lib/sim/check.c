@@ -100,8 +100,9 @@ static void check_leader(struct sim_node *n, const struct raft *r)
                          n->id, term, i);
 }
 
-static bool on_majority(const struct sim *s, const struct raft_configuration *c, uint32_t flag,
-                        raft_index index, raft_term term)
+static bool on_majority(const struct sim *s, const struct raft *leader,
+                        const struct raft_configuration *c, uint32_t flag, raft_index index,
+                        raft_term term)
 {
     uint32_t voters = 0, durable = 0;
     for (uint32_t i = 0; i < c->count; i++) {
@@ -109,16 +110,16 @@ static bool on_majority(const struct sim *s, const struct raft_configuration *c,
             continue;
         voters++;
         durable += on_disk(&s->nodes[c->members[i].id], index, term) ||
-                   sim_older_had(s, c->members[i].id, index);
+                   sim_older_excuses(s, leader, c->members[i].id, index);
     }
     return voters == 0 || durable > voters / 2;
 }
 
-static bool is_held(const struct sim *s, const struct raft_configuration *c, raft_index index,
-                    raft_term term)
+static bool is_held(const struct sim *s, const struct raft *leader,
+                    const struct raft_configuration *c, raft_index index, raft_term term)
 {
-    return on_majority(s, c, RAFT_VOTER, index, term) &&
-           on_majority(s, c, RAFT_VOTER_OLD, index, term);
+    return on_majority(s, leader, c, RAFT_VOTER, index, term) &&
+           on_majority(s, leader, c, RAFT_VOTER_OLD, index, term);
 }
 
 static bool holds_without(const struct sim *s, const struct raft *leader, const struct sim_node *n,
@@ -150,8 +151,8 @@ static void check_commit(struct sim_node *n, const struct raft *r, raft_index in
 {
     struct sim *s = n->sim;
     raft_term term = raft_term_at(r, index);
-    if (!is_held(s, raft_configuration_latest(n->before), index, term) &&
-        !is_held(s, raft_configuration_latest(r), index, term))
+    if (!is_held(s, r, raft_configuration_latest(n->before), index, term) &&
+        !is_held(s, r, raft_configuration_latest(r), index, term))
         sim_violated(s, "n%" PRIu64 " commits %" PRIu64 ", which a majority does not have on disk",
                      n->id, index);
     for (uint32_t i = 1; i <= s->node_count; i++) {

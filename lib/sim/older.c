@@ -73,7 +73,6 @@ static void copy_restore(struct sim *s, struct sim_node *n)
     sim_state_synced(n);
     copy_drop(o);
     o->is_back = true;
-    o->noticed_in = 0;
 }
 
 /* ---- when ---- */
@@ -126,6 +125,8 @@ static bool has_it_again(const struct sim *s)
 
 static void set_back(struct sim *s, struct sim_node *n)
 {
+    s->older.promised = sim_disk_last(n);
+    s->older.trusted_in = n->disk.term;
     sim_node_kill(n, false);
     copy_restore(s, n);
     sim_push(s, s->now_us + sim_draw(&s->copies, 1000, 300000), SIM_RESTART, (uint32_t)n->id,
@@ -168,20 +169,14 @@ void sim_older_free(struct sim *s)
 
 void sim_older_heard(struct sim *s, const struct raft *leader, raft_id peer)
 {
-    if (s->older.is_back && s->older.node == peer && owes(leader, peer) > 0)
-        s->older.noticed_in = raft_term_current(leader);
-}
-
-bool sim_older_had(const struct sim *s, raft_id id, raft_index index)
-{
-    const struct sim_older *o = &s->older;
-    return o->is_back && o->node == id && index <= o->had && o->noticed_in == 0;
+    if (sim_older_excuses(s, leader, peer, 0) && owes(leader, peer) > 0)
+        s->older.trusted_in = 0;
 }
 
 bool sim_older_excuses(const struct sim *s, const struct raft *leader, raft_id peer,
                        raft_index match)
 {
     const struct sim_older *o = &s->older;
-    return o->is_back && o->node == peer && match <= o->had &&
-           o->noticed_in != raft_term_current(leader);
+    return o->is_back && o->node == peer && match <= o->promised &&
+           o->trusted_in == raft_term_current(leader);
 }

@@ -348,7 +348,8 @@ struct sim_older {
     uint32_t looks;       /* that are left, for a moment to set it back */
     bool is_back;         /* it was, and has not got again all that … */
     raft_index had;       /* … it had, up to here */
-    raft_term noticed_in; /* by the leader of this term */
+    raft_index promised;  /* it may have acknowledged so much … */
+    raft_term trusted_in; /* … to the leader of this term; 0: that has noticed the loss */
 };
 
 struct sim_backup {
@@ -614,8 +615,6 @@ void sim_older_make(struct sim *s);
 void sim_older_event(struct sim *s);
 void sim_older_free(struct sim *s);
 void sim_older_heard(struct sim *s, const struct raft *leader, raft_id peer); /* its leader did */
-bool sim_older_had(const struct sim *s, raft_id id,
-                   raft_index index); /* and no leader knows that it is lost */
 /* Whether a leader may take `match` for on its disk: it was. */
 bool sim_older_excuses(const struct sim *s, const struct raft *leader, raft_id peer,
                        raft_index match);

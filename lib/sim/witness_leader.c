@@ -240,8 +240,8 @@ static void check_transfer(const struct witness_step *x)
     raft_id was = raft_transfer_target(x->before), to = raft_transfer_target(x->after);
     uint32_t told = witness_receivers(x, RAFT_TIMEOUT_NOW);
     uint64_t end_us = w->transfer_us + x->n->election_us;
-    bool declined = x->heard == RAFT_TIMEOUT_NOW_REPLY && x->m->from == was && !x->m->granted &&
-                    x->m->sent_us >= w->transfer_us && w->told_us > 0;
+    bool declined = x->m && x->heard == RAFT_TIMEOUT_NOW_REPLY && x->m->from == was &&
+                    !x->m->granted && x->m->sent_us >= w->transfer_us && w->told_us > 0;
     if (to == 0) {
         SIM_MUST(x->n, told == 0, "tells a member to stand, and does not hand over");
         SIM_MUST(x->n, declined || x->now_us >= end_us || !(w->sets.voters & witness_bit(was)),
@@ -302,6 +302,19 @@ static void check_proposal(const struct witness_step *x)
     SIM_MUST(x->n, !may || x->status == 0, "refuses entries without a reason");
 }
 
+/* That the disks of a majority happen to have an entry is no reason: the leader must have been told. */
+static void check_commit(const struct witness_step *x)
+{
+    uint32_t nodes = raft_durable_index(x->after) >= x->u->commit ? witness_bit(x->n->id) : 0;
+    for (raft_id id = 1; id <= x->n->sim->node_count; id++)
+        nodes |=
+            id != x->n->id && x->w->peers[id].acknowledged >= x->u->commit ? witness_bit(id) : 0;
+    if (witness_majority(&x->w->sets, nodes))
+        return;
+    struct witness_sets before = witness_sets_of(raft_configuration_latest(x->before));
+    SIM_MUST(x->n, witness_majority(&before, nodes), "commits what no majority has acknowledged");
+}
+
 static void check_leads(const struct witness_step *x)
 {
     const struct witness *w = x->w;
@@ -352,6 +365,8 @@ void witness_leader(const struct witness_step *x)
              "commits an entry of an earlier term by counting");
     if (x->sent != 0)
         check_sent(x);
+    if (x->u->commit > raft_commit_index(x->before))
+        check_commit(x);
     if (x->leads)
         check_leads(x);
     else
