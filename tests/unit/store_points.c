@@ -22,6 +22,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/base/log.h"
 #include "lib/store/test_vfs.h"
 #include "tests/support/store_world.h"
 #include "tests/unit/tap.h"
@@ -173,6 +174,8 @@ int main(void)
     uint64_t all = 0;
     if (point)
         return run_one(seed, point);
+    /* Most faults make the closing of kv.db warn. */
+    log_start(&(struct log_options){.level = LOG_ERROR, .fd = 2});
     if (seeds)
         run_seed(seed, UINT64_MAX, &sum);
     else if (!points) /* one seed without a snapshot, one with */
@@ -180,6 +183,7 @@ int main(void)
     else
         for (; all < wanted; seed++)
             all += run_seed(seed, UINT64_MAX, &sum);
+    log_stop();
     diag("%" PRIu64 " faults: %u power losses and crashes, %u errors that end a process; %u times "
          "full, %u flushes, %u cuts, %u snapshots taken, %u installed (%u with a tail kept)",
          all, sum.power_losses, sum.errors, sum.fulls, sum.flushes, sum.cuts, sum.taken,
