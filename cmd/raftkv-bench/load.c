@@ -8,7 +8,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "cmd/raftkv-bench/command.h"
@@ -436,16 +435,10 @@ static int parse_cluster(struct bench_options *o)
     return command_usage(&load_command, "--node-program: %s: %s", program_path, strerror(errno));
 }
 
-static bool is_pipe(const char *path)
-{
-    struct stat st;
-    return stat(path, &st) == 0 && S_ISFIFO(st.st_mode);
-}
-
 /* Before the load, not after it: what cannot be written in the end. */
 static int check_file(const char *option, const char *path)
 {
-    if (path && is_pipe(path) && access(path, W_OK) == 0)
+    if (path && text_file_is_pipe(path) && access(path, W_OK) == 0)
         return 0; /* closing it would send its reader away */
     FILE *file = path ? fopen(path, "ae") : NULL;
     if (path && !file)
@@ -519,7 +512,7 @@ static FILE *open_report(const char *path)
 {
     sigset_t none;
     sigemptyset(&none);
-    if (is_pipe(path))
+    if (text_file_is_pipe(path))
         pthread_sigmask(SIG_SETMASK, &none, NULL);
     return fopen(path, "we");
 }

@@ -235,6 +235,12 @@ bool text_file_filled(const char *path)
     return strcmp(path, "-") != 0 && stat(path, &st) == 0 && S_ISREG(st.st_mode) && st.st_size > 0;
 }
 
+bool text_file_is_pipe(const char *path)
+{
+    struct stat st;
+    return stat(path, &st) == 0 && S_ISFIFO(st.st_mode);
+}
+
 bool text_file_same(const char *one, const char *other)
 {
     struct stat a, b;

@@ -47,6 +47,9 @@ int text_file_whole(const char *path, size_t max, struct buf *out, struct err *e
 /* Whether it is a regular file, and not empty. "-" is none. */
 bool text_file_filled(const char *path);
 
+/* Whether it is a pipe, whose opening may wait for the other end. */
+bool text_file_is_pipe(const char *path);
+
 /* Whether both paths lead to one regular file that exists. */
 bool text_file_same(const char *one, const char *other);
 

@@ -7,6 +7,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/base/text_file.h"
 #include "lib/bench/bench_internal.h"
 #include "lib/run/directory.h"
 
@@ -70,11 +71,22 @@ static int find_targets(struct bench *b, struct err *err)
     return code;
 }
 
+static int open_history(struct bench *b, struct err *err)
+{
+    int code = recorder_open(&b->recorder, b->options->history, err);
+    b->recording = code == 0;
+    return code;
+}
+
+/* A pipe for the history waits for its reader before fleet_init blocks the signals. A file is
+ * emptied only when there is a cluster to record. */
 static int begin(struct bench *b, struct err *err)
 {
     const struct bench_options *o = b->options;
     int code = keys_init(&b->keys, &o->keys, err);
     memcpy(b->report->keys_note, b->keys.note, sizeof(b->keys.note));
+    if (code == 0 && o->history && text_file_is_pipe(o->history))
+        code = open_history(b, err);
     if (code == 0 && !o->endpoints)
         code = directory_make_temporary("raftkv-bench", b->dir, sizeof(b->dir), err);
     if (code != 0) {
@@ -88,10 +100,10 @@ static int begin(struct bench *b, struct err *err)
         code = start_nodes(b, err);
     if (code == 0)
         code = find_targets(b, err);
-    if (code == 0 && o->history) {
-        code = recorder_open(&b->recorder, o->history, err);
-        b->recording = code == 0;
-    }
+    if (code == 0 && o->history && !b->recording)
+        code = open_history(b, err);
+    if (b->recording)
+        recorder_begin(&b->recorder);
     return code;
 }
 

@@ -130,6 +130,17 @@ one_node() {
     assert_equal "$ended" 143
 }
 
+@test "bench: a history waits for the reader of its pipe, or for a signal" {
+    one_node
+    mkfifo pipe
+    run timeout -k 10 1 "$RAFTKV_BIN/raftkv-bench" -w put -n 10 --history pipe
+    assert_failure 124
+    timeout 60 cat pipe >history.json 3>&- &
+    timeout -s KILL 60 "$RAFTKV_BIN/raftkv-bench" -w put -n 10 --history pipe
+    wait $!
+    assert_equal "$(grep -c '"invoke"' history.json)" 10
+}
+
 connected() { # N: to n1, besides us
     [ "$(curl -s "$RAFTKV_ENDPOINTS/metrics" | awk '$1 == "raftkv_connections" { print $2 }')" -gt "$1" ]
 }
