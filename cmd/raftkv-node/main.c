@@ -26,9 +26,11 @@
 enum { CONFIG_BYTES_MAX = 1 << 20 };
 
 /* jemalloc reads it at its start. What 10,000 connections took is given back when they are gone:
- * by itself it does so only while more is asked for, and an idle node asks for little. */
+ * by itself it does so only while more is asked for, and an idle node asks for little. It does
+ * so soon, since what one thread has freed is of no use to another: a follower that catches up
+ * would hold its write buffer twice. */
 extern const char *malloc_conf;
-const char *malloc_conf = "background_thread:true";
+const char *malloc_conf = "background_thread:true,dirty_decay_ms:2000";
 
 /* Every option's variable, with its default. */
 static struct settings {

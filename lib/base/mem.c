@@ -53,3 +53,17 @@ void mem_free(void *p)
 {
     free(p);
 }
+
+/* By jemalloc(3): four size classes to a power of two, and a page more for what is large. Computed,
+ * not asked for, so that all builds count alike. */
+size_t mem_footprint(size_t size)
+{
+    enum { TINY = 256, LARGE = 16 << 10, PAGE = 4 << 10 };
+    if (size <= TINY)
+        return size;
+    size_t step = TINY / 4;
+    while (step * 8 < size)
+        step *= 2;
+    size = (size + step - 1) & ~(step - 1);
+    return size >= LARGE ? size + PAGE : size;
+}

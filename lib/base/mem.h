@@ -14,5 +14,7 @@ void *mem_realloc(void *old, size_t size) __attribute__((alloc_size(2), returns_
 char *mem_strdup(const char *s) __attribute__((returns_nonnull));
 void *mem_dup(const void *data, size_t size) __attribute__((returns_nonnull));
 void mem_free(void *p); /* NULL is fine */
+/* What an allocation takes of the machine, which may be half as much again: limits count this. */
+size_t mem_footprint(size_t size);
 
 #endif

@@ -89,9 +89,10 @@ start_nodes() { # NODES
     await_leader $((base + 1))
 }
 
-fill_bytes() { # BYTES: of large values, through the leader
-    "$bin/raftkv-bench" --endpoints "$url" --target leader -w put --key-order sequential --value-size 60000 \
-        --keys $(($1 / 60000)) -n $(($1 / 60000)) -c 16 --timeout 30s >"$dir/fill"
+fill_bytes() { # BYTES: of values of VALUE bytes (60000), through the leader
+    local value=${VALUE:-60000}
+    "$bin/raftkv-bench" --endpoints "$url" --target leader -w put --key-order sequential --value-size "$value" \
+        --keys $(($1 / value)) -n $(($1 / value)) -c 16 --timeout 30s >"$dir/fill"
 }
 
 peak_mib() { # I: the most memory that its process has had
