@@ -442,8 +442,8 @@ static void draw_read(struct sim *s, struct sim_record *r)
     bool bounded = prng_chance(&s->client, 1, 2), waits = prng_chance(&s->client, 1, 8);
     r->kind = scans && sim_has(s, SIM_WITH_SCANS) ? SIM_SCAN : SIM_GET;
     r->mode = (enum replica_read_mode)prng_below(&s->client, 3);
-    if (r->mode == REPLICA_STALE && bounded)
-        r->max_stale_us = sim_draw(&s->client, 10000, 1000000);
+    if (r->mode == REPLICA_STALE && bounded) /* from far below a round trip to a second */
+        r->max_stale_us = UINT64_C(1) << sim_draw(&s->client, 0, 20);
     if (waits)
         r->min_index = s->check.commit + (s->calm ? 0 : prng_below(&s->client, 8) / 7);
     if (r->kind == SIM_SCAN)
