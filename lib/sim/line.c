@@ -58,7 +58,8 @@ static void next(struct sim *s, struct sim_line *l)
     l->generation = ++s->generation; /* what was to be next is not, perhaps */
     if (l->count == 0)
         return;
-    uint64_t left = s->exchanges[l->first - 1].served_at - l->served;
+    uint64_t served_at = s->exchanges[l->first - 1].served_at;
+    uint64_t left = served_at - sim_min(served_at, l->served); /* it may be through just now */
     uint64_t takes_us = (left * l->count + s->plan.line_bytes_ms - 1) / s->plan.line_bytes_ms;
     sim_push(s, s->now_us + takes_us, SIM_LINE, (uint32_t)(l - s->lines), l->generation);
 }
