@@ -483,8 +483,10 @@ static enum history_verdict sweep(struct index_check *c)
     uint64_t low = 0;
     enum history_verdict v = VERDICT_LINEARIZABLE;
     for (uint32_t i = 0; i < p->count && v == VERDICT_LINEARIZABLE; i++) {
-        if (index_stops(c, i))
-            return VERDICT_OPEN;
+        if (index_stops(c, i)) {
+            v = VERDICT_OPEN;
+            break;
+        }
         const struct history_operation *op = &p->history->operations[p->ops[i]];
         if (!part_has(p, op))
             continue;
