@@ -4,6 +4,7 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
 
@@ -28,14 +29,14 @@ static const uint64_t WEYL = UINT64_C(0x9e3779b97f4a7c15);
 static struct thread_time own_time(void)
 {
     struct thread_time t = {.wall = clock_now_us()};
-    uint64_t ran_ns, waited_ns;
+    char line[80]; /* nanoseconds that it ran, and that it waited */
     struct rusage u;
     getrusage(RUSAGE_THREAD, &u);
     t.ran = (uint64_t)(u.ru_utime.tv_sec + u.ru_stime.tv_sec) * 1000000 +
             (uint64_t)(u.ru_utime.tv_usec + u.ru_stime.tv_usec);
     FILE *file = fopen("/proc/thread-self/schedstat", "re");
-    if (file && fscanf(file, "%" SCNu64 " %" SCNu64, &ran_ns, &waited_ns) == 2)
-        t.waited = waited_ns / 1000;
+    if (file && fgets(line, sizeof(line), file))
+        t.waited = strtoull(line + strcspn(line, " "), NULL, 10) / 1000;
     if (file)
         fclose(file);
     return t;

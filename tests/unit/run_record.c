@@ -318,7 +318,8 @@ static void the_page_escapes_what_it_shows(void)
     run_print_page(f, &o, &r);
     fclose(f);
     CHECK(strstr(text, "&lt;script&gt;&quot;&amp;&#39;") != NULL);
-    CHECK(strstr(text, "<script") == NULL && strstr(text, "<b>") == NULL);
+    CHECK(strstr(text, "<script") == NULL && strstr(text, "<b>bad") == NULL);
+    CHECK(strstr(text, "&lt;b&gt;bad&lt;/b&gt;") != NULL);
     CHECK(strstr(text, "http:") == NULL && strstr(text, "src=") == NULL);
     CHECK(strstr(text, "class=\"band\"") != NULL && strstr(text, "</html>") != NULL);
     free(text);
