@@ -69,8 +69,8 @@ static void refuse_stranger(struct node *n, struct http_request *r, const struct
              len > 0 && len <= LIMIT_NAME_BYTES ? name + 1 : "a node", hex64(m->message.from, id),
              cluster);
     refusals_stranger(n, m->message.from, what);
-    refuse(n, r, ERR_WRONG_CLUSTER, 0, "this node belongs to cluster %s, not to %s",
-           n->header_cluster, cluster);
+    refuse(n, r, ERR_WRONG_CLUSTER, 0, "this is a member of cluster %s (%s), not of %s",
+           n->header_cluster, n->options.name, cluster);
 }
 
 /* Is it for us, and from our cluster? A node that waits for a cluster adopts the one that knows its

@@ -274,7 +274,7 @@ digest_at() { # NODE INDEX: its digest there is known
         holds '.version | test("^[0-9]+\\.[0-9]+\\.[0-9]+$")'
         holds '.index | keys == ["applied","commit","first","last","snapshot"]'
         holds '.index | .first == 1 and .snapshot == 0 and .last >= .commit and .commit >= .applied'
-        holds '.digest | keys == ["index","value"] and (.value | test("^[0-9a-f]+$"))'
+        holds '.digest | keys == ["index","sessions","value"] and all(.value, .sessions; test("^[0-9a-f]+$"))'
         holds '.storage | keys == ["disk_free","keys","kv_bytes","log_bytes","log_entries",
             "wal_bytes"]'
         holds '.storage | .log_bytes > 0 and .kv_bytes > 0 and .disk_free > 0 and .log_entries > 2'
