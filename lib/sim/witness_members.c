@@ -213,7 +213,7 @@ void witness_members(const struct witness_step *x)
     }
     if (x->leads)
         check_leaving(x);
-    if (x->event->type == RAFT_CHANGE && !wish)
+    if (x->event->type == RAFT_CHANGE && x->status != 0)
         check_refusal(x);
     if (x->heard == RAFT_APPEND_REPLY && !(x->w->sets.voters & witness_bit(x->m->from)))
         check_promotion(x);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/verify/data_internal.h"
 
@@ -87,6 +88,7 @@ static void items_compare(const struct state_pair *p, const char *table, const s
         const struct data_item *y = j < t->count ? &t->list[j] : NULL;
         if (x && y && x->name != y->name)
             *(x->name < y->name ? &y : &x) = NULL;
+        ASSERT(x || y);
         i += x != NULL;
         j += y != NULL;
         if ((x && y && x->content == y->content) || is_changed(p, x ? x->name : y->name))

@@ -236,7 +236,7 @@ static void a_refusal_fits_what_was_read(void)
         case_row("%d, then %d, then %d", rows[i].expected, rows[i].named, rows[i].after);
         bool fits = refusal_fits(&r, why);
         CHECK_EQ(fits, rows[i].why == NULL);
-        CHECK(fits || strstr(why, rows[i].why) != NULL);
+        CHECK(fits || (rows[i].why && strstr(why, rows[i].why) != NULL));
     }
     case_row_done();
 }
