@@ -55,7 +55,7 @@ void mem_free(void *p)
 }
 
 /* By jemalloc(3): four size classes to a power of two, and a page more for what is large. Computed,
- * not asked for, so that all builds count alike. */
+ * not asked for, so that all builds count alike. The few bytes that tiny ones waste are left out. */
 size_t mem_footprint(size_t size)
 {
     enum { TINY = 256, LARGE = 16 << 10, PAGE = 4 << 10 };

@@ -213,3 +213,8 @@ out:
     }
     return code;
 }
+
+size_t entry_footprint(size_t size)
+{
+    return mem_footprint(sizeof(struct entry) + size);
+}

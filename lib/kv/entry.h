@@ -44,6 +44,7 @@ void entry_seal(struct entry *e);
 void entry_place(struct entry *e, raft_index index, raft_term term); /* once */
 struct entry *entry_ref(struct entry *e);
 void entry_unref(struct entry *e);        /* NULL is fine */
+size_t entry_footprint(size_t size);      /* the memory that one with so much data takes */
 bool entry_intact(const struct entry *e); /* CRC agrees */
 /* As read from outside: index, term, crc as stored; NULL and ERR_CORRUPT (with index in the text)
  * if the CRC disagrees. */

@@ -130,7 +130,7 @@ static void insert(struct memtable *m, struct memrow *row)
 /* A row keeps the whole entry in memory. */
 static uint64_t memrow_bytes(const struct entry *e)
 {
-    return sizeof(struct memrow) + mem_footprint(sizeof(*e) + e->size);
+    return sizeof(struct memrow) + entry_footprint(e->size);
 }
 
 void memtable_write(struct memtable *m, struct hash_index *overlay, struct memrow *newest,

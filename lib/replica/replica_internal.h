@@ -145,7 +145,7 @@ struct replica {
     struct replica_index_tree writes, reads; /* REPLICA_APPLYING, by (index, term) */
     struct replica_deadline_tree deadlines;
     uint32_t pending_writes, pending_reads;
-    uint64_t pending_bytes;
+    uint64_t pending_bytes, pending_footprint;
 
     /* cluster time: §6.3 of the dissertation, and design: never a wall clock */
     uint64_t cluster_time_ms;                  /* highest seen in the log */

@@ -57,7 +57,7 @@ enum replica_route replica_route_write(struct replica *c, size_t bytes, bool del
         c->pending_bytes + bytes > c->options.pending_bytes_max)
         return refuse(c, a, ERR_OVERLOADED, "too many writes are pending");
     /* All that is admitted fits, or reads would wait until something of it is in kv.db. */
-    if (c->overlay_bytes + c->pending_bytes > c->options.overlay_bytes_max)
+    if (c->overlay_bytes + c->pending_footprint > c->options.overlay_bytes_max)
         return refuse(c, a, ERR_OVERLOADED, "the disk does not keep up with the writes");
     return REPLICA_HERE;
 }
@@ -91,6 +91,7 @@ void replica_write_request(struct replica *c, struct replica_request *r, struct 
     r->state = REPLICA_BATCHED;
     c->pending_writes++;
     c->pending_bytes += r->entry->size;
+    c->pending_footprint += entry_footprint(r->entry->size);
     TAILQ_INSERT_TAIL(&c->write_batch, r, link);
     c->write_batch_count++;
 }

@@ -38,7 +38,7 @@ void audit_route(struct sim_node *n, size_t bytes, bool deletes, bool forwarded,
         {ERR_OVERLOADED,
          leads && (l->writes >= n->options.pending_writes_max ||
                    l->write_bytes + bytes > n->options.pending_bytes_max ||
-                   l->write_bytes + l->overlay_bytes > n->options.overlay_bytes_max)},
+                   l->write_footprint + l->overlay_bytes > n->options.overlay_bytes_max)},
     };
     bool founded = route == (leads ? REPLICA_HERE : REPLICA_FORWARD);
     for (size_t i = 0; i < sizeof(reasons) / sizeof(reasons[0]); i++) {
@@ -61,6 +61,7 @@ void audit_command(struct sim_node *n, struct sim_op *op, const struct command *
     op->bytes = command_encoded_bytes(c);
     l->writes++;
     l->write_bytes += op->bytes;
+    l->write_footprint += entry_footprint(op->bytes);
     SIM_MUST(n, c->wall_ms == l->wall_ms, "stamps a write with another time than its clock shows");
     SIM_MUST(n, c->cluster_time_ms >= sim_max(l->time_ms, l->led_ms + led_for_ms),
              "lets the cluster's time stand still or go back");
@@ -128,6 +129,7 @@ void audit_answer(struct sim_node *n, const struct sim_op *op, const struct repl
         check_write_answer(n, op, a);
         n->ledger.writes--;
         n->ledger.write_bytes -= op->bytes;
+        n->ledger.write_footprint -= entry_footprint(op->bytes);
     } else {
         SIM_MUST(n,
                  may_refuse_read(n, &op->replica, a->code) &&

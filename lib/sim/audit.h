@@ -32,7 +32,7 @@ struct ledger_peer {
 /* Of one life of a node; times are those of its clock. */
 struct ledger {
     uint32_t writes, reads; /* of clients */
-    uint64_t write_bytes;
+    uint64_t write_bytes, write_footprint;
     bool stopping;
     uint64_t wall_ms;
     uint64_t time_ms;                    /* of the cluster: it knows of so much */

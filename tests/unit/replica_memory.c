@@ -124,7 +124,7 @@ static void pending_counts(void)
     struct rig_write w = {.key = "k", .value_bytes = VALUE};
     struct rig *r;
 
-    options.overlay_bytes_max = 3 * VALUE;
+    options.overlay_bytes_max = VALUE + 2 * entry_footprint(VALUE) - 1;
     r = rig_new((struct rig_plan){.options = &options});
     rig_elect(r, 1);
     replica_overlay(rig_replica(r, 1), VALUE, r->now_us);
