@@ -559,7 +559,7 @@ const struct result *step_node(struct scratch *s, uint32_t node, uint32_t event)
         return known;
     run(s, node, event);
     struct result *o = s->outcome;
-    o->nothing = s->nothing;
+    o->nothing = s->nothing && !s->violation; /* a refusal may do harm too */
     o->cut = s->cut;
     o->violation = s->cut ? NULL : s->violation;
     o->node = node;
