@@ -23,7 +23,7 @@
 
 enum {
     CONFIGURATIONS_MAX = 8, /* in one log */
-    WRITES_MAX = 4,         /* of one node, on their way to its disk */
+    WRITES_MAX = 6,         /* of one node, on their way to its disk */
     READS_MAX = 4,          /* of one node */
     SENT_MAX = 24,          /* messages of one step */
     PERMUTATIONS_MAX = 24,

@@ -37,6 +37,8 @@ while read -r name bounds; do
     # shellcheck disable=SC2086
     report=$("$program" explore $bounds --states "$states" "${limit[@]}" "$@")
     status=$?
+    # A space that no limit ends counts as searched to its end, so nothing of it may be missing.
+    [[ $report != *'steps were left out'* ]] || status="$status (steps were left out)"
     printf '%-14s %s\n' "$name" "$(sed -nE 's/^(states|speed|memory) +//p' <<<"$report" | paste -sd';')"
     case $status in
     0 | 10) ;;
