@@ -12,7 +12,9 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/time.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -21,14 +23,13 @@
 
 enum {
     SECOND_MS = 1000,
-    RUN_LIMIT_MS = 120000, /* of one run in real time: one takes well under a second */
-    EXIT_NOT_RUN = 75,     /* of a process that could not do what it is for */
+    RUN_LIMIT_S = 120, /* of processor time: a run takes well under a second */
+    EXIT_NOT_RUN = 75, /* of a process that could not do what it is for */
 };
 
 struct worker {
     pid_t pid;
     uint64_t seed; /* that it runs now; 0: none */
-    uint64_t since_ms;
     bool violated;
     struct sim_totals totals;
 };
@@ -95,28 +96,53 @@ const struct err *sim_jobs_error(void)
 
 /* ---- one run ---- */
 
-/* Waits for the end of `pid`, whose end of the pipe closes with it; kills it when time is over. */
-static int await(pid_t pid, int fd, int limit_ms)
+/* Like fork. The child leaves no core, and ends with its parent. */
+static pid_t spawn(void)
 {
-    struct pollfd p = {.fd = fd, .events = POLLIN};
+    const struct rlimit none = {0, 0};
+    pid_t parent = getpid();
+    fflush(stdout);
+    pid_t pid = fork();
+    if (pid != 0)
+        return pid;
+    setrlimit(RLIMIT_CORE, &none);
+    signal(SIGPROF, SIG_DFL);
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    if (getppid() != parent)
+        _exit(EXIT_NOT_RUN);
+    return 0;
+}
+
+static int await(pid_t pid)
+{
     int status = 0;
-    if (poll(&p, 1, limit_ms) == 0)
-        kill(pid, SIGKILL);
     while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
     }
     return status;
 }
 
-static void no_core(void)
+/* SIGPROF ends a run that goes on for ever; time in which the process stands still does not count. */
+static void run_limited(const struct sim_setup *setup, struct sim_result *result)
 {
-    const struct rlimit none = {0, 0};
-    setrlimit(RLIMIT_CORE, &none);
+    const struct itimerval limit = {.it_value.tv_sec = RUN_LIMIT_S};
+    setitimer(ITIMER_PROF, &limit, NULL);
+    sim_run(setup, result);
+}
+
+/* An error if the process was ended from outside, which says nothing of its seed. */
+static int check_not_killed(int status, uint64_t seed, struct err *err)
+{
+    int number = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
+    if (number != SIGKILL && number != SIGTERM && number != SIGINT && number != SIGHUP)
+        return 0;
+    return err_set(err, ERR_IO, "the process of seed %" PRIu64 " was killed by signal %d", seed,
+                   number);
 }
 
 static void died(struct sim_result *r, int status)
 {
     r->violated = true;
-    if (WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL)
+    if (WIFSIGNALED(status) && WTERMSIG(status) == SIGPROF)
         snprintf(r->what, sizeof(r->what), "the run does not end");
     else
         snprintf(r->what, sizeof(r->what), "the run's process died of signal %d",
@@ -125,28 +151,21 @@ static void died(struct sim_result *r, int status)
 
 bool sim_jobs_alone(void *argument, const struct sim_setup *setup, struct sim_result *result)
 {
-    int fds[2];
     (void)argument;
-    if (pipe(fds) != 0) {
-        err_errno(&failure, ERR_IO, errno, "a pipe");
-        return false;
-    }
-    fflush(stdout);
     memset(&shared->result, 0, sizeof(shared->result));
-    pid_t pid = fork();
+    pid_t pid = spawn();
     if (pid == 0) {
-        no_core();
         if (!freopen("/dev/null", "w", stderr))
             _exit(EXIT_NOT_RUN);
-        sim_run(setup, &shared->result);
+        run_limited(setup, &shared->result);
         _exit(setup->trace && ferror(setup->trace_argument) ? EXIT_NOT_RUN : 0);
     }
-    if (pid < 0)
+    if (pid < 0) {
         err_errno(&failure, ERR_IO, errno, "a process");
-    close(fds[1]);
-    int status = pid > 0 ? await(pid, fds[0], RUN_LIMIT_MS) : 0;
-    close(fds[0]);
-    if (pid < 0)
+        return false;
+    }
+    int status = await(pid);
+    if (check_not_killed(status, setup->seed, &failure) != 0)
         return false;
     if (WIFEXITED(status) && WEXITSTATUS(status) == EXIT_NOT_RUN) {
         err_set(&failure, ERR_IO, "the run's process cannot write the trace");
@@ -164,15 +183,13 @@ static void work(struct worker *w, const struct sim_setup *setup)
 {
     static struct sim_result result;
     struct sim_setup s = *setup;
-    no_core();
     for (;;) {
         s.seed = atomic_fetch_add(&shared->next, 1);
         if (s.seed > shared->last || atomic_load(&shared->stop) ||
             (shared->deadline_ms > 0 && clock_now_us() / 1000 >= shared->deadline_ms))
             break;
-        w->since_ms = clock_now_us() / 1000;
         w->seed = s.seed;
-        sim_run(&s, &result);
+        run_limited(&s, &result);
         sim_totals_add(&w->totals, &result);
         if (result.violated) {
             w->violated = true;
@@ -197,37 +214,36 @@ static void show_progress(uint64_t began_ms)
             t.seeds, t.steps, t.steps * 1000 / took_ms, (double)t.virtual_us / 3.6e9, faults);
 }
 
-/* One that does not end is ended. */
-static void look_for_hangs(uint64_t job_count)
+/* A worker that dies cannot tell the others to stop. */
+static void look_for_deaths(uint64_t job_count)
 {
     for (uint64_t i = 0; i < job_count; i++) {
-        const struct worker *w = &shared->workers[i];
-        if (w->seed > 0 && clock_now_us() / 1000 > w->since_ms + RUN_LIMIT_MS)
-            kill(w->pid, SIGKILL);
+        pid_t pid = shared->workers[i].pid;
+        siginfo_t end = {0};
+        if (pid > 0 && waitid(P_PID, (id_t)pid, &end, WEXITED | WNOHANG | WNOWAIT) == 0 &&
+            end.si_status != 0)
+            atomic_store(&shared->stop, true);
     }
 }
 
-/* The lowest seed that failed; 0: none did. `whole`: each worker was there, and ended by itself or
- * in a run that counts as failed. */
-static uint64_t reap(uint64_t job_count, bool *whole)
+/* *seed: the lowest that failed; 0: none did. An error unless each worker was there, and ended by
+ * itself or in a run that counts as failed. */
+static int reap(uint64_t job_count, uint64_t *seed, struct err *err)
 {
-    uint64_t seed = 0;
-    *whole = true;
+    int code = 0;
     for (uint64_t i = 0; i < job_count; i++) {
-        struct worker *w = &shared->workers[i];
-        int status = 0;
-        if (w->pid <= 0) {
-            *whole = false;
+        const struct worker *w = &shared->workers[i];
+        int status = w->pid > 0 ? await(w->pid) : 0;
+        if (w->pid > 0 && status == 0 && !w->violated)
             continue;
-        }
-        while (waitpid(w->pid, &status, 0) < 0 && errno == EINTR) {
-        }
-        bool failed = w->violated || !WIFEXITED(status) || WEXITSTATUS(status) != 0;
-        if (failed && w->seed > 0 && (seed == 0 || w->seed < seed))
-            seed = w->seed;
-        *whole = *whole && (!failed || w->seed > 0);
+        if (w->seed == 0)
+            code = err_set(err, ERR_IO, "a process could not be made, or died between runs");
+        else if (check_not_killed(status, w->seed, err) != 0)
+            code = ERR_IO;
+        else if (*seed == 0 || w->seed < *seed)
+            *seed = w->seed;
     }
-    return seed;
+    return code;
 }
 
 int sim_jobs_many(const struct sim_setup *setup, const struct sim_jobs *jobs, uint64_t *seed,
@@ -235,15 +251,14 @@ int sim_jobs_many(const struct sim_setup *setup, const struct sim_jobs *jobs, ui
 {
     uint64_t began_ms = clock_now_us() / 1000, job_count = jobs->count;
     int fds[2];
-    bool whole;
+    *seed = 0;
     if (pipe(fds) != 0)
         return err_errno(err, ERR_IO, errno, "a pipe");
     atomic_store(&shared->next, jobs->first);
     shared->last = jobs->last;
     shared->deadline_ms = jobs->time_ms > 0 ? began_ms + jobs->time_ms : 0;
-    fflush(stdout);
     for (uint64_t i = 0; i < job_count; i++) {
-        pid_t pid = fork();
+        pid_t pid = spawn();
         if (pid == 0) {
             close(fds[0]);
             work(&shared->workers[i], setup);
@@ -254,13 +269,12 @@ int sim_jobs_many(const struct sim_setup *setup, const struct sim_jobs *jobs, ui
     bool live = isatty(STDERR_FILENO);
     struct pollfd p = {.fd = fds[0], .events = POLLIN};
     while (poll(&p, 1, SECOND_MS) <= 0) { /* its other ends close with the last worker */
-        look_for_hangs(job_count);
+        look_for_deaths(job_count);
         if (live)
             show_progress(began_ms);
     }
     if (live)
         fputs("\r\033[K", stderr);
     close(fds[0]);
-    *seed = reap(job_count, &whole);
-    return whole ? 0 : err_set(err, ERR_IO, "a process could not be made, or died between runs");
+    return reap(job_count, seed, err);
 }

@@ -25,8 +25,8 @@ struct sim_jobs {
 };
 
 int sim_jobs_init(struct err *err); /* before all others */
-/* Runs one; a process that dies or does not end is a violation too. false: it could not be run, or
- * its trace not be written, and sim_jobs_error says why. `argument` is for sim_minimise's sake. */
+/* Runs one; a process that dies or does not end is a violation too. false: it could not be run, was
+ * killed, or could not write its trace; sim_jobs_error says which. `argument` is for sim_minimise. */
 bool sim_jobs_alone(void *argument, const struct sim_setup *setup, struct sim_result *result);
 /* Runs many until one fails, with a live line on stderr if that is a terminal. *seed: the lowest
  * that failed; 0: none did. An error: not all that was asked for was run. */

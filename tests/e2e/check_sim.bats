@@ -122,6 +122,41 @@ END
     done
 }
 
+# A long campaign in the background: $campaign, and its two $workers.
+start_campaign() {
+    "$RAFTKV_BIN/raftkv-check" sim --time 10m --jobs 2 >"$BATS_TEST_TMPDIR/out" 2>&1 3>&- &
+    campaign=$!
+    wait_until "$E2E_WAIT_SECONDS" has_workers
+}
+
+has_workers() {
+    mapfile -t workers < <(pgrep -P "$campaign")
+    [ ${#workers[@]} = 2 ]
+}
+
+has_ended() {
+    [[ $(ps -o state= "$@") != *[RSDT]* ]]
+}
+
+@test "sim: a worker that is killed ends the campaign, and is no violation" {
+    local code=0
+    start_campaign
+    kill -KILL "${workers[0]}"
+    wait_until "$E2E_WAIT_SECONDS" has_ended "$campaign" || kill "$campaign" "${workers[1]}"
+    wait "$campaign" || code=$?
+    assert_equal $code 70
+    run ! grep -i violat "$BATS_TEST_TMPDIR/out"
+}
+
+@test "sim: workers end with their campaign" {
+    start_campaign
+    kill "$campaign"
+    wait_until "$E2E_WAIT_SECONDS" has_ended "${workers[@]}" || {
+        kill "${workers[@]}"
+        false
+    }
+}
+
 @test "commands: help, version, and what is none" {
     run check --help
     assert_success
