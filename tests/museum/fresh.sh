@@ -31,12 +31,23 @@ apply() { # PATCH [OPTION]
 }
 
 # Prints who found it and how; fails if nobody did. A run that never ends is reported by the
-# simulator after two minutes.
+# simulator after two minutes of processor time.
 search() { # OUTPUT
     timeout $((seconds + 300)) $check sim --time "${seconds}s" --jobs "$jobs" >"$1" 2>&1
-    sed -nE '/^VIOLATED, /{s//sim | /; s/: +[0-9.]+ s:/:/; p; q}' "$1" | grep . && return
+    sed -nE '/^VIOLATED, (seed [0-9]+:)/{s//sim | \1/; s/: +[0-9.]+ s:/:/; p; q}' "$1" | grep . && return
     SECONDS_ALL=$seconds tests/sim/explore.sh 0 $check --jobs "$jobs" >>"$1" 2>&1
     sed -nE 's/^explore: ([a-z-]+): exit status 9:.*/explore | space \1/p' "$1" | grep .
+}
+
+# The same seed, or the same space one step deeper, without the bug.
+clean_holds() { # HOW OUTPUT
+    if [[ $1 =~ ^sim\ \|\ seed\ ([0-9]+) ]]; then
+        "$room/clean" sim --seed "${BASH_REMATCH[1]}"
+    elif [[ $1 = explore* ]]; then
+        # shellcheck disable=SC2046 # options without blanks
+        "$room/clean" explore $(sed -nE -e 's/^explore: .* status 9: [^ ]+ explore //p' \
+            -e 's/^states .* depth /--depth /p' "$2" | awk '/^--depth/ { $2++ } 1') || [ $? = 10 ]
+    fi
 }
 
 [ $# = 1 ] || die "usage: fresh.sh DIR"
@@ -64,10 +75,8 @@ for bug in "${patches[@]}"; do
         began=$SECONDS
         if how=$(search "$output"); then found=$((found + 1)); else how='NOBODY | -'; fi
         echo "$name | $((SECONDS - began)) | $how"
-        if [[ $how =~ ^sim\ \|\ seed\ ([0-9]+) ]]; then
-            "$room/clean" sim --seed "${BASH_REMATCH[1]}" >"$room/clean.out" ||
-                die "that seed fails without the bug too: see $room/clean.out"
-        fi
+        clean_holds "$how" "$output" >"$room/clean.out" ||
+            die "that fails without the bug too: see $room/clean.out"
     else
         echo "$name | - | NOT TRIED | does not compile"
         untried=$((untried + 1))
