@@ -14,7 +14,7 @@
 #include "lib/store/kv_file_internal.h"
 #include "lib/store/snapshot_internal.h"
 
-enum { STEP_BYTES = 32 << 20 };
+enum { SMALL_BYTES = 32 << 20, STEP_BYTES = 4 << 20 };
 
 /* As long as the step before it took: others need the disk too. */
 static void rest(uint64_t since_us)
@@ -52,7 +52,7 @@ static bool is_ours_alone(const struct data_dir *dir, const char *name)
 int store_delete(struct data_dir *dir, const char *name, const volatile bool *cancelled,
                  struct err *err)
 {
-    if (data_dir_file_bytes(dir, name) <= STEP_BYTES || !is_ours_alone(dir, name))
+    if (data_dir_file_bytes(dir, name) <= SMALL_BYTES || !is_ours_alone(dir, name))
         return data_dir_unlink(dir, name, err);
     struct plain_file f = {.fd = -1};
     int code = 0;

@@ -21,7 +21,7 @@ enum {
     PACE_RESTS = 2,       /* a rest is so often as long as the work before it */
     PACE_SLICE_US = 1000, /* and after each slice that went to the disk */
     WAL_KEPT_BYTES = 64 << 20,
-    WAL_STEP_BYTES = 64 << 20,
+    WAL_STEP_BYTES = 16 << 20,
 };
 
 struct kv_writer {
@@ -34,6 +34,7 @@ struct kv_writer {
     struct kv_head head; /* as committed */
     uint64_t rested_ns;  /* since then a flush has worked */
     int wal_frames;      /* after the last commit, not in the file yet or not known to be */
+    uint64_t wal_needed; /* bytes, by the last commit */
     bool failed;         /* an error but for a full disk: no more writes, no more syncs */
     /* Any thread may read these, and set the last. */
     atomic_uint_fast64_t file_bytes, wal_bytes, free_bytes, wal_room, owed_bytes;
@@ -47,6 +48,7 @@ static int count_frames(void *argument, sqlite3 *db, const char *name, int frame
     (void)db;
     (void)name;
     w->wal_frames = frames;
+    w->wal_needed = (uint64_t)frames * PAGE_BYTES;
     return SQLITE_OK;
 }
 
@@ -471,13 +473,15 @@ static void give_wal(struct kv_writer *w)
         show(w);
 }
 
-/* While a copy of the state is made the WAL may grow to gigabytes. To cut them off at once would hold up the syncs of raft.db, so each flush cuts off a step. */
+/* While a copy of the state is made the WAL may grow to gigabytes. Cutting holds up the syncs of
+ * raft.db, so each flush cuts off a step, and none what the next one is likely to take again. */
 static int begin_flush(struct kv_writer *w, struct err *err)
 {
     char sql[80];
     uint64_t bytes = atomic_load(&w->wal_room);
+    uint64_t kept = 2 * w->wal_needed > WAL_KEPT_BYTES ? 2 * w->wal_needed : WAL_KEPT_BYTES;
     snprintf(sql, sizeof(sql), "PRAGMA journal_size_limit=%" PRIu64 "; BEGIN IMMEDIATE",
-             bytes > WAL_KEPT_BYTES + WAL_STEP_BYTES ? bytes - WAL_STEP_BYTES : WAL_KEPT_BYTES);
+             bytes > kept + WAL_STEP_BYTES ? bytes - WAL_STEP_BYTES : kept);
     return sq_exec(w->db, sql, err);
 }
 

@@ -7,6 +7,7 @@
  * A file of which much is free is copied row by row instead: that takes longer, and a receiver
  * whose disk is nearly full has room for the rows only.
  */
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -262,6 +263,9 @@ int snapshot_read(struct data_dir *dir, raft_index index, uint64_t offset, uint8
     int code = plain_open(&f, dir, name, false, err);
     if (code == 0)
         code = plain_read(&f, offset, out, len, err);
+    /* What was sent would push the state out of the kernel's cache, and be freed all at once. */
+    if (code == 0)
+        posix_fadvise(f.fd, (off_t)offset, (off_t)*len, POSIX_FADV_DONTNEED);
     plain_close(&f);
     return code;
 }

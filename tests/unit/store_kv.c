@@ -397,7 +397,6 @@ static void test_calm(void)
     struct kv k;
     struct err err = {0};
     raft_index checkpointed = 0;
-    options.memtable_bytes_max = 64 << 20;
     kv_rig_init(&rig, &options);
     must(kv_open(&k, store_fresh_path("calm"), &err) == 0);
     put_many(&rig, 1024, 4096);
@@ -446,7 +445,6 @@ static void test_given_up(void)
     pthread_t thread;
     raft_index checkpointed = 0;
     const char *path = store_fresh_path("given-up");
-    options.memtable_bytes_max = 64 << 20;
     kv_rig_init(&rig, &options);
     must(kv_open(&k, path, &err) == 0);
     put_many(&rig, PAGES, 4096);
@@ -823,7 +821,7 @@ static void test_prepare(void)
 /* As large as it gets while a copy of the state is made. */
 static void test_wal_shrinks_in_steps(void)
 {
-    static const uint64_t left_mib[] = {136, 72, 64, 64};
+    static const uint64_t left_mib[] = {84, 68, 64, 64};
     const char *path = store_fresh_path("steps");
     struct kv_rig rig;
     struct state_options options = kv_rig_options();
@@ -838,7 +836,7 @@ static void test_wal_shrinks_in_steps(void)
         must(flush(&k, state_freeze(rig.state), NULL) == 0);
         kv_rig_flush(&rig);
         if (i == 0)
-            store_cut_file(path, "kv.1.db-wal", 200 << 20);
+            store_cut_file(path, "kv.1.db-wal", 100 << 20);
         else
             is_u64(store_file_bytes(path, "kv.1.db-wal") >> 20, left_mib[i - 1],
                    "a large WAL shrinks by a step");
@@ -846,6 +844,33 @@ static void test_wal_shrinks_in_steps(void)
     }
     kv_close(&k);
     kv_rig_release(&rig);
+}
+
+static void test_wal_keeps_what_flushes_take(void)
+{
+    enum { VALUES = 40, VALUE_BYTES = 1000000 };
+    const char *path = store_fresh_path("kept");
+    char *value = memset(mem_zalloc(VALUE_BYTES + 1), 'x', VALUE_BYTES), key[16];
+    struct kv_rig rig;
+    struct state_options options = kv_rig_options();
+    struct kv k;
+    raft_index checkpointed;
+    kv_rig_init(&rig, &options);
+    must(kv_open(&k, path, NULL) == 0);
+    for (int i = 0; i < VALUES; i++) {
+        snprintf(key, sizeof(key), "key%d", i);
+        kv_rig_apply(&rig, make_put(key, value));
+    }
+    must(flush(&k, state_freeze(rig.state), NULL) == 0);
+    kv_rig_flush(&rig);
+    store_cut_file(path, "kv.1.db-wal", 70 << 20);
+    must(kv_writer_checkpoint(k.writer, &checkpointed, NULL) == 0);
+    kv_rig_apply(&rig, make_put("next", "flush"));
+    must(flush(&k, state_freeze(rig.state), NULL) == 0);
+    is_u64(store_file_bytes(path, "kv.1.db-wal") >> 20, 70, "after a large flush it is not cut");
+    kv_close(&k);
+    kv_rig_release(&rig);
+    mem_free(value);
 }
 
 int main(void)
@@ -860,6 +885,7 @@ int main(void)
     test_reads_fail();
     test_wal_stays_small();
     test_wal_shrinks_in_steps();
+    test_wal_keeps_what_flushes_take();
     test_every_call_fails();
     test_opening_fails();
     test_random();
