@@ -216,7 +216,8 @@ e2e:
 test:
 	+@tests/parts.sh \
 		build '$(submake) all && $(submake) VARIANT=san all units tools' \
-		lint '$(submake) lint' \
+		lint '$(submake) lint-rules' \
+		'analysers&' '$(submake) lint-analysers' \
 		unit '$(MAKE) --no-print-directory unit' \
 		sim '$(BUILD)/bin/raftkv-check sim --seeds 1..500 --jobs $(JOBS)' \
 		explore 'tests/sim/explore.sh 100000 $(BUILD)/bin/raftkv-check --jobs $(JOBS)' \

@@ -1,38 +1,46 @@
 #!/usr/bin/env bash
 # Runs the parts of a test run one after the other (each is parallel in itself), all of them even
 # when one fails, and prints the time of each: parts.sh NAME COMMAND [NAME COMMAND]...
+# A NAME that ends in & runs beside the parts after it, on the time that they leave; it prints last.
 # With REPORT=FILE the table and the totals of prove go there too, with the commit.
-set -u
+set -u -o pipefail
 
-names=() states=() times=()
-output=$(mktemp)
-trap 'rm -f "$output"' EXIT
-failed=0
-began=$SECONDS
-totals=()
-while [ $# -ge 2 ]; do
-    part_began=$SECONDS
+dir=$(mktemp -d)
+trap 'rm -rf "$dir"' EXIT
+names=() beside=()
+
+run() { # NAME COMMAND...: leaves its row of the table
+    local began=$SECONDS state=ok totals
     echo "=== $1"
-    if (set -o pipefail; bash -c "$2" 2>&1 | tee "$output"); then
-        states+=(ok)
+    "${@:2}" 2>&1 | tee "$dir/$1.output" || state=FAILED
+    totals=$(grep -E '^(Files=|Result:)' "$dir/$1.output" | sed 's/, *[0-9]* wallclock.*//' | paste -sd' ' -)
+    printf '%-10s %-7s %4d s  %s\n' "$1" $state $((SECONDS - began)) "$totals" >"$dir/$1.row"
+}
+
+while [ $# -ge 2 ]; do
+    name=${1%&}
+    names+=("$name")
+    if [ "$name" = "$1" ]; then
+        run "$name" bash -c "$2"
     else
-        states+=(FAILED)
-        failed=1
+        beside+=("$dir/$name.shown")
+        run "$name" env --default-signal=INT,QUIT chrt --idle 0 bash -c "$2" >"$dir/$name.shown" &
     fi
-    names+=("$1")
-    times+=($((SECONDS - part_began)))
-    totals+=("$(grep -E '^(Files=|Result:)' "$output" | sed 's/, *[0-9]* wallclock.*//' |
-        paste -sd' ' -)")
     shift 2
+done
+wait
+cat /dev/null "${beside[@]}"
+
+failed=0
+for name in "${names[@]}"; do
+    grep -q "^$name  *ok " "$dir/$name.row" || failed=1
 done
 
 table() {
-    local i
-    for i in "${!names[@]}"; do
-        printf '%-10s %-7s %4d s  %s\n' "${names[i]}" "${states[i]}" "${times[i]}" "${totals[i]}"
+    for name in "${names[@]}"; do
+        cat "$dir/$name.row"
     done
-    printf '%-10s %-7s %4d s\n' total "$([ $failed = 0 ] && echo ok || echo FAILED)" \
-        $((SECONDS - began))
+    printf '%-10s %-7s %4d s\n' total "$([ $failed = 0 ] && echo ok || echo FAILED)" $SECONDS
 }
 
 echo "=== parts"

@@ -4,9 +4,11 @@ lint_out := $(BUILD)/lint
 lint_cflags = -std=c11 $(DEFINES) -DRAFTKV_TEST_VFS $(WARNINGS) $(PKG_CFLAGS)
 
 .PHONY: lint lint-layers lint-pure lint-words lint-format lint-shell lint-clang lint-cppcheck \
-	lint-tidy lint-conformance lint-man lint-scripts
-lint: lint-layers lint-pure lint-words lint-format lint-shell lint-clang lint-cppcheck lint-tidy \
-	lint-conformance lint-man lint-scripts
+	lint-tidy lint-conformance lint-man lint-scripts lint-rules lint-analysers
+lint: lint-rules lint-analysers
+lint-rules: lint-layers lint-pure lint-words lint-format lint-conformance lint-man
+# These take long, and neither build nor run anything: `make test` has them beside the tests.
+lint-analysers: lint-shell lint-scripts lint-cppcheck lint-clang lint-tidy
 
 lint-layers:
 	@tests/lint/layers.sh
