@@ -2,7 +2,7 @@
 # A backup under load and its restore, each against a synced copy of the same file; what writers notice
 # of the backup; and whether every wrong byte of a small one is refused.
 # Usage: tests/measure/backup.sh [NODES [DIRECTORY]], one node by default; KEYS (1350000), with values of 700 bytes: a GiB;
-# RATES: writes a second ("5000 0"; 0: all that 64 connections can); RUNS (1): each figure is the median of so many;
+# RATES: writes a second ("5000 0"; 0: all that 64 connections can); RUNS (1): the median of so many counts, but the slowest write of all;
 # RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh.
 # DIRECTORY needs room for NODES + 2 + 7 RUNS times the state.
 set -eu
@@ -27,12 +27,15 @@ nothing() { timed sleep 5; }
 median() { # COMMAND…; prints nothing if a run fails
     local run all=()
     for ((run = 0; run < runs; run++)); do
-        echo "$SECONDS s: $*" >&2
         all[run]=$("$@") || return
+        echo "$SECONDS s: $*: ${all[run]}" >&2
         # Kept until the end: a disk that discards what was deleted would hold up the next run.
         find "$dir" -maxdepth 1 \( -name copy.db -o -name restored \) -exec mv -t "$(mktemp -dp "$dir")" {} +
     done
-    printf '%s\n' "${all[@]}" | sort -n | sed -n "$(((runs + 1) / 2))p"
+    printf '%s\n' "${all[@]}" | sort -n | awk -v middle=$(((runs + 1) / 2)) '
+        NR == middle { median = $0 }
+        $4 > slowest { slowest = $4 }
+        END { $0 = median; if (NF == 4) $4 = slowest; print }'
 }
 
 # Adds the writes a second and the ms of the slowest, from a second before it until a second after.
@@ -82,7 +85,7 @@ echo "$copied $at_rest $restored" | awk -v keys="$keys" -v bytes="$(stat -c %s "
     printf "backup at rest:    %.2f s, %.2f of the speed of a copy\n", $3, $1 / $3
 }'
 for rate in ${RATES:-5000 0}; do
-    echo "$copied $(under_load nothing) $(median under_load backup copy.db) $(median under_load copy)" | awk 'NF != 14 { exit 1 } {
+    echo "$copied $(median under_load nothing) $(median under_load backup copy.db) $(median under_load copy)" | awk 'NF != 14 { exit 1 } {
         printf "under %d writes a second:\n", $5
         printf "  backup:          %.2f s, %.2f of the speed of a copy, %.2f of one under that load (wanted: 0.5)\n", $7, $1 / $7, $11 / $7
         printf "  writes keep:     %.2f of their rate (wanted: 0.8), beside a copy %.2f\n", $9 / $5, $13 / $5

@@ -5,7 +5,8 @@
 # sends one body). Reads come first, so that none runs beside what writes leave to be done. etcd has no reads by lease, its others stand there.
 # "constant" sends one reply to whatever comes (tests/tools/constant.c): what load and kernel leave to any node.
 # Usage: tests/measure/bench_peers.sh [SECONDS [DIRECTORY]]; ROUNDS: how many (5); RESULTS: where the figures go as JSON lines;
-# WORK=grpc: only this node's gRPC, beside its HTTP and etcd, all by h2load and with one key.
+# WORK=grpc: only this node's gRPC, beside its HTTP and etcd, all by h2load and with one key. Instead of latencies, whose log
+# slows h2load down, it has the CPU time that a call takes of h2load and of all members; STREAMS: calls at once on a connection (1).
 # RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh; peers take the ports from RAFTKV_PORT+20 on.
 set -eu
 
@@ -122,27 +123,53 @@ data_bytes() { # of all answers, from what h2load prints
     sed -n 's/^traffic:.*(\([0-9]*\)) data$/\1/p'
 }
 
+answers() { # of h2load's last run
+    sed -n 's/^requests:.* \([0-9]*\) succeeded.*/\1/p' "$dir/summary"
+}
+
 # An error has HTTP status 200 too, but no message. No answer is shorter than the first: the numbers in them only grow.
 grpc_run() { # WORK SYSTEM URL FILE CONNECTIONS
     local call=(-d "$4" -H 'content-type: application/grpc' -H 'te: trailers' "$3") first all count
     first=$(h2load -n1 "${call[@]}" | data_bytes)
     h2load_run "$1" "$2" -c"$5" "${call[@]}"
     all=$(data_bytes <"$dir/summary")
-    count=$(sed -n 's/^requests:.* \([0-9]*\) succeeded.*/\1/p' "$dir/summary")
+    count=$(answers)
     if ((first == 0 || count == 0 || all < count * first)); then
         echo "bench-peers: $1, $2: calls failed: $count answers have $all bytes, the first had $first" >&2
         exit 1
     fi
 }
 
-h2load_run() { # WORK SYSTEM ARGUMENT...
-    h2load -m1 -t1 -D "$seconds" --log-file="$dir/h2load" "${@:3}" >"$dir/summary"
+h2load_summary() { # ARGUMENT...
+    local TIMEFORMAT='%U + %S' LC_ALL=C
+    { time h2load -m"${STREAMS:-1}" -t1 -D "$seconds" "$@" >"$dir/summary" 2>&1 || true; } 2>"$dir/cpu"
     grep -q ' 0 failed, 0 errored, 0 timeout' "$dir/summary" || { cat "$dir/summary" >&2; exit 1; }
+}
+
+members_cpu() { # seconds
+    printf '/proc/%s/stat\n' "${pids[@]}" "${peer_pids[@]}" | xargs cat |
+        awk -v ticks="$(getconf CLK_TCK)" '{ sum += $14 + $15 } END { print sum / ticks }'
+}
+
+h2load_costs() { # WORK SYSTEM ARGUMENT...
+    local before
+    before=$(members_cpu)
+    h2load_summary "${@:3}"
+    jq -nc --arg work "$1" --arg system "$2" "$(answers) as \$n | {\$work, \$system, rate: (\$n / $seconds),
+        load_us: (($(<"$dir/cpu")) * 1e6 / \$n), members_us: (($(members_cpu) - $before) * 1e6 / \$n)}" >>"$results"
+}
+
+h2load_latencies() { # WORK SYSTEM ARGUMENT...
+    h2load_summary --log-file="$dir/h2load" "${@:3}"
     # Start in us, status, time in us: only what ended within the time.
     # shellcheck disable=SC2046
     result "$1" "$2" $(cut -f3 "$dir/h2load" | sort -n | awk -v seconds="$seconds" '
         { t[NR] = $1 } END { print NR / seconds, t[int(NR * 0.5) + 1] / 1000, t[int(NR * 0.99) + 1] / 1000 }')
     rm "$dir/h2load"
+}
+
+h2load_run() { # WORK SYSTEM ARGUMENT...
+    if [ "$work" = grpc ]; then h2load_costs "$@"; else h2load_latencies "$@"; fi
 }
 
 etcd_nodes() { # NODES
@@ -246,10 +273,10 @@ jq -rs '
 def median: sort | .[(length - 1) / 2 | floor];
 def ratios($a; $b): [range([$a, $b | length] | min) as $i | $a[$i] / $b[$i]];
 def shown: (. * 100 | round) / 100;
-[ ["work", "system", "rate/s", "P50 ms", "P99 ms", "raftkv is x", "least", "most"] ] + [
+[ ["work", "system", "rate/s", if .[0].load_us then "h2load us", "members us" else "P50 ms", "P99 ms" end, "raftkv is x", "least", "most"] ] + [
     (group_by(.work)[] | select(any(.system == "raftkv")) | . as $rows | ($rows | map(select(.system == "raftkv") | .rate)) as $ours
         | group_by(.system)[] | (map(.rate)) as $theirs | ratios($ours; $theirs) as $r
-        | [.[0].work, .[0].system, (map(.rate) | median | round), (map(.p50_ms) | median | shown), (map(.p99_ms) | median | shown)]
+        | [.[0].work, .[0].system, (map(.rate) | median | round), (map(.p50_ms // .load_us) | median | shown), (map(.p99_ms // .members_us) | median | shown)]
         + (if .[0].system == "raftkv" or ($r | length) == 0 then ["", "", ""] else
             [($r | median | shown), ($r | min | shown), ($r | max | shown)] end))
 ] | .[] | @tsv' "$results" | column -t -s $'\t'

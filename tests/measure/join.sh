@@ -2,7 +2,7 @@
 # A member joins a cluster that has gigabytes and goes on taking writes: how long until it votes, and
 # the longest time in which nobody's write was acknowledged. Also the longest wait for /livez, changes of
 # leader, and each node's snapshots and peak memory. Load and probes go on through the clean-up: for
-# AFTER seconds (10) once it votes.
+# AFTER seconds (10) once it votes. A server that only answers is probed too: its waits are the machine's own.
 # Usage: tests/measure/join.sh [NODES [DIRECTORY]]; SIZE: bytes of the state (3000000000); RATE: writes of
 # 1,000 bytes a second (3000); RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh. All members share the
 # disk of DIRECTORY, which needs room for NODES + 3 times SIZE: /dev/shm, if there is so much memory,
@@ -12,9 +12,9 @@ set -eu
 count=${1:-3} size=${SIZE:-3000000000} rate=${RATE:-3000}
 # shellcheck source=tests/measure/nodes.bash
 . "$(dirname "$0")/nodes.bash" 0 "${2:-}"
-load=$bin/../tests/tools/load
-[ -x "$load" ] || {
-    echo "join: tests/tools/load is not built: make tools" >&2
+tools=$bin/../tests/tools
+[[ -x $tools/load && -x $tools/constant ]] || {
+    echo "join: tests/tools is not built: make tools" >&2
     exit 1
 }
 
@@ -24,7 +24,7 @@ now_ms() { echo $((${EPOCHREALTIME/./} / 1000)); }
 probe() { # I
     curl -s --rate 50/s -w '%{stderr}%{http_code} %{time_total}\n' \
         "http://127.0.0.1:$((base + $1))/livez#[1-1000000]" >/dev/null 2>"$dir/livez$1" &
-    pids[joiner + $1]=$!
+    pids[control + $1]=$!
 }
 
 longest_wait() { # I; before its first answer a node may not have listened yet
@@ -42,16 +42,21 @@ leaderships() { # NODES
     echo $sum
 }
 
-joiner=$((count + 1))
+joiner=$((count + 1)) control=$((count + 2))
 require_port $joiner
+require_port $control
 start_nodes "$count"
 fill_bytes "$size"
 await_leader $((base + 1))
-"$load" write -c 64 -r "$rate" -v 1000 "$dir/writes" "$url" >"$dir/load" &
+"$tools/load" write -c 64 -r "$rate" -v 1000 "$dir/writes" "$url" >"$dir/load" &
 writer=$!
 pids[0]=$!
 sleep 2
 leader=$((${url##*:} - base)) led=$(leaderships "$count")
+curl -sfi "$url/livez" >"$dir/reply"
+"$tools/constant" $((base + control)) "$dir/reply" &
+pids[control]=$!
+probe $control
 probe $leader
 began=$(now_ms)
 "$bin/raftkv-node" --node-id joiner --port $((base + joiner)) --data-dir "$dir/joiner" --join "$url" \
@@ -63,7 +68,7 @@ until curl -sf --max-time 1 "$url/status" | jq -e '.members[] | select(.name == 
         echo "join: no vote after 10 minutes" >&2
         exit 1
     }
-    sleep 0.1
+    sleep 1 # asked more often, curl and jq take a good part of a core
 done
 joined=$(now_ms)
 sleep "${AFTER:-10}"
@@ -78,6 +83,7 @@ awk -v nodes="$count" -v seconds=$(((joined - began) / 1000)) -v ran=$((($(now_m
         if (got["unknown"] + got["failed"] > 0) printf "%d unknown, %d failed\n", got["unknown"], got["failed"]
     }' "$dir/load"
 echo "longest wait for /livez: leader n$leader $(longest_wait $leader), joiner $(longest_wait $joiner)"
+echo "and for a server that does nothing else: $(longest_wait $control)"
 echo "changes of leader: $(($(leaderships $joiner) - led))"
 for ((i = 1; i <= joiner; i++)); do
     [ $i = $joiner ] && name=joiner || name=n$i

@@ -259,7 +259,7 @@ static void write_key(struct connection *c, const char *key, const char *value)
     }
 }
 
-/* Its turns lie evenly; what came too late is not made up for. */
+/* Its turns lie evenly; what came too late is made up for, or the rate would be a lower one. */
 static void await_turn(uint64_t *due_us)
 {
     uint64_t now_us = clock_now_us();
@@ -269,7 +269,7 @@ static void await_turn(uint64_t *due_us)
     }
     if (*due_us > now_us) {
         rest((unsigned)((*due_us - now_us + 999) / 1000));
-    } else {
+    } else if (*due_us == 0) {
         *due_us = now_us;
     }
     *due_us += UINT64_C(1000000) * set.connections / set.rate;
