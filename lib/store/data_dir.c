@@ -451,7 +451,9 @@ int plain_sync(struct plain_file *f, struct err *err)
 
 void plain_write_back(struct plain_file *f)
 {
-    if (!f->lost)
+    if (++f->write_backs % WRITE_BACKS_A_SYNC == 0)
+        plain_sync(f, NULL);
+    else if (!f->lost)
         f->lost = write_back(f->fd, 0, 0);
 }
 

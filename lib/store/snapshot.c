@@ -17,12 +17,12 @@
 #include "lib/base/mem.h"
 #include "lib/store/kv_file_internal.h"
 #include "lib/store/snapshot_internal.h"
+#include "lib/store/write_pace.h"
 
 enum {
-    PAGES_A_STEP = 256,
+    PAGES_A_STEP = WRITE_BACK_BYTES / PAGE_BYTES,
     STEPS_OF_SQLITE = 100, /* between two looks at what is written: some rows, which may be large */
-    WRITE_BACK_BYTES = 4 << 20,
-    FREE_SHARE = 4, /* of a file, from which on its free pages are left out */
+    FREE_SHARE = 4,        /* of a file, from which on its free pages are left out */
     BYTES_AT_ONCE = 1 << 18,
 };
 
@@ -72,7 +72,7 @@ static int copy_pages(sqlite3 *from, struct plain_file *file, sqlite3 *to,
         code = sqlite3_backup_step(backup, PAGES_A_STEP);
         stopped = snapshot_is_set(cancelled);
         /* Some milliseconds of writing at a time: one sync of the whole copy would hold up the
-         * syncs of raft.db for as long as it takes (measured: 70 to 120 ms for 290 MB, so 15). */
+         * syncs of raft.db for as long as it takes. */
         plain_write_back(file);
     }
     int finished = sqlite3_backup_finish(backup);

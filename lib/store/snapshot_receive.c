@@ -7,8 +7,9 @@
 #include "lib/base/mem.h"
 #include "lib/store/kv_file_internal.h"
 #include "lib/store/snapshot_internal.h"
+#include "lib/store/write_pace.h"
 
-enum { INCOMING_NAME_BYTES = 128, WRITE_BACK_BYTES = 1 << 20 };
+enum { INCOMING_NAME_BYTES = 128 };
 
 struct snapshot_receiver {
     struct data_dir *dir;

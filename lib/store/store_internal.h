@@ -54,6 +54,7 @@ struct plain_file {
     int fd;
     char *path;
     int lost; /* errno of a write-back or sync that failed: what was written may be gone */
+    unsigned write_backs;
 };
 /* A new one is for its owner alone, whatever the umask says; his group may read it where it may
  * read the directory and others may not. */

@@ -20,6 +20,10 @@
  * later sync will not tell any more. */
 int write_back(int fd, off_t first, off_t bytes);
 
+/* The device may keep what was written back in a cache of its own, and the next sync of any file waits
+ * for all of that. So who writes a large file syncs it after so many parts of so many bytes. */
+enum { WRITE_BACK_BYTES = 1 << 20, WRITE_BACKS_A_SYNC = 16 };
+
 /* Before the first connection is opened; once. */
 void write_pace_install(void);
 

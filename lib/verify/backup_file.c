@@ -12,8 +12,6 @@
 #include "lib/store/write_pace.h"
 #include "lib/verify/backup.h"
 
-enum { WRITE_BACK_BYTES = 1 << 20 };
-
 static int fail(const struct backup_file *f, const char *what, struct err *err)
 {
     int code = errno == ENOSPC || errno == EDQUOT ? ERR_DISK_FULL : ERR_IO;
@@ -113,7 +111,8 @@ int backup_file_write(struct backup_file *f, const void *data, size_t len, struc
     }
     int code = 0;
     for (uint64_t part = before; code == 0 && part < f->written / WRITE_BACK_BYTES; part++)
-        code = write_out(f, part * WRITE_BACK_BYTES, err);
+        code = (part + 1) % WRITE_BACKS_A_SYNC == 0 ? backup_file_sync(f, err)
+                                                    : write_out(f, part * WRITE_BACK_BYTES, err);
     return code;
 }
 

@@ -14,6 +14,7 @@
 #include "lib/base/mem.h"
 #include "lib/store/store_internal.h"
 #include "lib/store/test_vfs.h"
+#include "lib/store/write_pace.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 
@@ -291,6 +292,12 @@ static void test_plain(void)
     is_i64(plain_sync(&f, &err), ERR_IO, "and keeps it");
     must(plain_truncate(&f, 0, &err) == 0);
     is_i64(plain_sync(&f, &err), 0, "until nothing is left of what was written");
+    must(test_vfs_rules("file sync error count=1", &err) == 0);
+    for (int i = 0; i < WRITE_BACKS_A_SYNC; i++)
+        plain_write_back(&f);
+    must(test_vfs_rules("", &err) == 0);
+    is_i64(plain_sync(&f, &err), ERR_IO,
+           "a long file is synced on its way, and that error is kept");
     plain_close(&f);
     data_dir_close(dir);
     must(test_vfs_rules("", &err) == 0);
