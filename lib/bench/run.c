@@ -75,6 +75,8 @@ static int open_history(struct bench *b, struct err *err)
 {
     int code = recorder_open(&b->recorder, b->options->history, err);
     b->recording = code == 0;
+    b->recorder.give_up = fleet_interrupted;
+    b->recorder.argument = &b->fleet;
     return code;
 }
 
@@ -163,7 +165,7 @@ static void watch(struct bench *b, struct phase *p)
         uint64_t wait_us = next_us > now_us ? next_us - now_us : 0;
         if (wait_us > TICK_US)
             wait_us = TICK_US;
-        if (!fleet_wait(&b->fleet, (uint32_t)((wait_us + 999) / 1000)))
+        if (!fleet_wait(&b->fleet, (uint32_t)((wait_us + 999) / 1000)) || b->recorder.error)
             atomic_store(&p->stop, true);
         now_us = clock_now_us();
         if (now_us >= next_us && atomic_load(&p->threads_running) > 0) {
@@ -271,6 +273,7 @@ int bench_execute(const struct bench_options *options, struct bench_report *repo
     memset(report, 0, sizeof(*report));
     b->options = options;
     b->report = report;
+    sighandler_t on_pipe = signal(SIGPIPE, SIG_IGN); /* the reader of a history may go */
     int code = begin(b, err);
     bool begun = code == 0;
     if (code == 0)
@@ -292,6 +295,7 @@ int bench_execute(const struct bench_options *options, struct bench_report *repo
         directory_erase(b->dir);
     keys_release(&b->keys);
     mem_free(b);
+    signal(SIGPIPE, on_pipe);
     return code;
 }
 

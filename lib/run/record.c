@@ -2,13 +2,16 @@
 #include "lib/run/record.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 
-enum { LINE_BYTES_MAX = 64 << 20 };
+enum { LINE_BYTES_MAX = 64 << 20, STALLED_MS = 1000 };
 
 static const char *const names[] = {"get", "put", "delete", "cas", "append", "scan", "batch"};
 static const char *const ends[] = {"ok", "fail", "info"};
@@ -92,8 +95,8 @@ static void put_result(struct buf *line, const struct record_call *call,
 static uint64_t write_line(struct recorder *r, struct buf *line)
 {
     uint64_t now = recorder_now_us(r);
-    r->broken |= fwrite(line->data, 1, line->len, r->file) != line->len ||
-                 fprintf(r->file, ",\"time\":%" PRIu64 "}\n", now * 1000) < 0;
+    fwrite(line->data, 1, line->len, r->file);
+    fprintf(r->file, ",\"time\":%" PRIu64 "}\n", now * 1000);
     r->lines++;
     return now;
 }
@@ -135,12 +138,32 @@ void recorder_return(struct recorder *r, uint32_t process, const struct record_c
 
 /* ---- life ---- */
 
+static ssize_t write_out(void *recorder, const char *data, size_t len)
+{
+    struct recorder *r = recorder;
+    struct pollfd room = {.fd = r->fd, .events = POLLOUT};
+    size_t done = 0;
+    while (done < len && r->error == 0) {
+        ssize_t n = write(r->fd, data + done, len - done);
+        if (n >= 0)
+            done += (size_t)n;
+        else if (errno != EAGAIN && errno != EINTR)
+            r->error = errno;
+        else if (poll(&room, 1, STALLED_MS) == 0 && r->give_up && r->give_up(r->argument))
+            r->error = ECANCELED;
+    }
+    return (ssize_t)done;
+}
+
 int recorder_open(struct recorder *r, const char *path, struct err *err)
 {
     memset(r, 0, sizeof(*r));
-    r->file = fopen(path, "we");
-    if (!r->file)
+    r->fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666);
+    if (r->fd < 0)
         return err_errno(err, ERR_IO, errno, "%s", path);
+    fcntl(r->fd, F_SETFL, O_NONBLOCK); /* only now: opening a pipe waits for its reader */
+    r->file = fopencookie(r, "w", (cookie_io_functions_t){.write = write_out});
+    ASSERT(r->file);
     pthread_mutex_init(&r->lock, NULL);
     stats_init(&r->stats);
     r->began_us = clock_now_us();
@@ -151,10 +174,12 @@ int recorder_close(struct recorder *r, struct err *err)
 {
     if (!r->file)
         return 0;
-    bool broken = fclose(r->file) != 0 || r->broken;
+    fclose(r->file);
+    if (close(r->fd) != 0 && r->error == 0)
+        r->error = errno;
     r->file = NULL;
     pthread_mutex_destroy(&r->lock);
-    return broken ? err_errno(err, ERR_IO, errno, "cannot write the history") : 0;
+    return r->error ? err_errno(err, ERR_IO, r->error, "cannot write the history") : 0;
 }
 
 void recorder_begin(struct recorder *r)

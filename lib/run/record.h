@@ -15,6 +15,7 @@
 #define RAFTKV_RUN_RECORD_H
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -51,13 +52,17 @@ struct record_result {
 };
 
 struct recorder {
-    FILE *file;
+    FILE *file; /* buffers for `fd` */
+    int fd;
     uint64_t began_us;
     pthread_mutex_t lock;
     struct stats stats;
     uint32_t processes; /* numbers given */
     uint64_t lines;
-    bool broken; /* a line could not be written */
+    atomic_int error; /* errno of the write that failed; none follows it */
+    /* May be set before the first line. Any thread asks it while the reader of a pipe takes nothing. */
+    bool (*give_up)(void *argument);
+    void *argument;
 };
 
 int recorder_open(struct recorder *r, const char *path, struct err *err);

@@ -141,6 +141,30 @@ one_node() {
     assert_equal "$(grep -c '"invoke"' history.json)" 10
 }
 
+@test "bench: a signal ends it while the reader of its history takes nothing" {
+    local pid reader ended=0
+    mkfifo pipe
+    exec {reader}<>pipe
+    # One line is more than the pipe holds.
+    timeout -k 30 60 "$RAFTKV_BIN/raftkv-bench" --local 1 -w put -c 1 --value-size 1MiB -d 1h --history pipe 2>said 3>&- &
+    pid=$!
+    read -rn1 -t "$E2E_WAIT_SECONDS" -u "$reader"
+    kill "$pid"
+    wait "$pid" || ended=$?
+    assert_equal "$ended" 70
+    grep 'cannot write the history: Operation canceled' said
+    assert_equal "$(ls "$TMPDIR")" ''
+}
+
+@test "bench: a history that cannot be written ends the load, with the cause" {
+    mkfifo pipe
+    timeout 60 head -c1 pipe >/dev/null 3>&- &
+    run timeout -s KILL 60 "$RAFTKV_BIN/raftkv-bench" --local 1 -d 1h --history pipe
+    assert_failure 70
+    assert_output --partial 'cannot write the history: Broken pipe'
+    assert_equal "$(ls "$TMPDIR")" ''
+}
+
 connected() { # N: to n1, besides us
     [ "$(curl -s "$RAFTKV_ENDPOINTS/metrics" | awk '$1 == "raftkv_connections" { print $2 }')" -gt "$1" ]
 }
