@@ -32,10 +32,8 @@ median() { # COMMAND…; prints nothing if a run fails
         # Kept until the end: a disk that discards what was deleted would hold up the next run.
         find "$dir" -maxdepth 1 \( -name copy.db -o -name restored \) -exec mv -t "$(mktemp -dp "$dir")" {} +
     done
-    printf '%s\n' "${all[@]}" | sort -n | awk -v middle=$(((runs + 1) / 2)) '
-        NR == middle { median = $0 }
-        $4 > slowest { slowest = $4 }
-        END { $0 = median; if (NF == 4) $4 = slowest; print }'
+    printf '%s\n' "${all[@]}" | jq -rnR '[inputs | split(" ") | map(tonumber)] | transpose | map(sort) |
+        (.[:3] | map(.[(length - 1) / 2 | floor])) + (.[3:] | map(last)) | join(" ")'
 }
 
 # Adds the writes a second and the ms of the slowest, from a second before it until a second after.
@@ -50,6 +48,7 @@ under_load() { # COMMAND…
     sleep 1
     kill -TERM "$writer"
     wait "$writer" || true
+    jq -r '.operations.put | "\(.errors) writes refused, \(.unknown) unknown or under way at the end"' "$dir/load.json" >&2
     [ -n "$took" ] && echo "$took $(jq -r '.operations.put | "\(.rate) \(.max_us / 1000)"' "$dir/load.json")"
 }
 

@@ -6,11 +6,13 @@
 # "constant" sends one reply to whatever comes (tests/tools/constant.c): what load and kernel leave to any node.
 # Usage: tests/measure/bench_peers.sh [SECONDS [DIRECTORY]]; ROUNDS: how many (5); RESULTS: where the figures go as JSON lines;
 # WORK=grpc: only this node's gRPC, beside its HTTP and etcd, all by h2load and with one key. Instead of latencies, whose log
-# slows h2load down, it has the CPU time that a call takes of h2load and of all members; STREAMS: calls at once on a connection (1).
+# slows h2load down, it has the CPU time that a call takes of h2load and of all members.
+# STREAMS, with that: calls at once on a connection (1), which HTTP/1.1 sends as a pipeline.
 # RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh; peers take the ports from RAFTKV_PORT+20 on.
 set -eu
 
-seconds=${1:-5} rounds=${ROUNDS:-5} work=${WORK:-all}
+seconds=${1:-5} rounds=${ROUNDS:-5} work=${WORK:-all} streams=1
+[ "$work" != grpc ] || streams=${STREAMS:-1}
 # shellcheck source=tests/measure/nodes.bash
 . "$(dirname "$0")/nodes.bash"
 results=${RESULTS:-$dir/results}
@@ -142,7 +144,7 @@ grpc_run() { # WORK SYSTEM URL FILE CONNECTIONS
 
 h2load_summary() { # ARGUMENT...
     local TIMEFORMAT='%U + %S' LC_ALL=C
-    { time h2load -m"${STREAMS:-1}" -t1 -D "$seconds" "$@" >"$dir/summary" 2>&1 || true; } 2>"$dir/cpu"
+    { time h2load -m"$streams" -t1 -D "$seconds" "$@" >"$dir/summary" 2>&1 || true; } 2>"$dir/cpu"
     grep -q ' 0 failed, 0 errored, 0 timeout' "$dir/summary" || { cat "$dir/summary" >&2; exit 1; }
 }
 

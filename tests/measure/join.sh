@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # A member joins a cluster that has gigabytes and goes on taking writes: how long until it votes, and
 # the longest time in which nobody's write was acknowledged. Also the longest wait for /livez, changes of
-# leader, and each node's snapshots and peak memory. Load and probes go on through the clean-up: for
-# AFTER seconds (10) once it votes. A server that only answers is probed too: its waits are the machine's own.
+# leader, and each node's snapshots and peak memory. Load and probes go on through the clean-up, and
+# AFTER seconds (10) more. A server that only answers is probed too: its waits are the machine's own.
 # Usage: tests/measure/join.sh [NODES [DIRECTORY]]; SIZE: bytes of the state (3000000000); RATE: writes of
 # 1,000 bytes a second (3000); RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh. All members share the
 # disk of DIRECTORY, which needs room for NODES + 3 times SIZE: /dev/shm, if there is so much memory,
@@ -34,6 +34,15 @@ longest_wait() { # I; before its first answer a node may not have listened yet
         END { if (answers) printf "%.0f ms (%d answers, %d failed)", most * 1000, answers, failed; else printf "unknown" }' "$dir/livez$1"
 }
 
+# Asked more often, curl and jq take a good part of a core.
+wait_a_second() { # WHAT: is wrong if this goes on
+    [ $(($(now_ms) - began)) -lt 600000 ] || {
+        echo "join: $1 after 10 minutes" >&2
+        exit 1
+    }
+    sleep 1
+}
+
 leaderships() { # NODES
     local i sum=0
     for ((i = 1; i <= $1; i++)); do
@@ -48,8 +57,8 @@ require_port $control
 start_nodes "$count"
 fill_bytes "$size"
 await_leader $((base + 1))
-"$tools/load" write -c 64 -r "$rate" -v 1000 "$dir/writes" "$url" >"$dir/load" &
-writer=$!
+"$tools/load" write -c 64 -R "$rate" -v 1000 "$dir/writes" "$url" >"$dir/load" &
+writer=$! loaded=$(now_ms)
 pids[0]=$!
 sleep 2
 leader=$((${url##*:} - base)) led=$(leaderships "$count")
@@ -64,22 +73,21 @@ began=$(now_ms)
 pids[joiner]=$!
 probe $joiner
 until curl -sf --max-time 1 "$url/status" | jq -e '.members[] | select(.name == "joiner" and .role == "voter")' >"$dir/answer"; do
-    [ $(($(now_ms) - began)) -lt 600000 ] || {
-        echo "join: no vote after 10 minutes" >&2
-        exit 1
-    }
-    sleep 1 # asked more often, curl and jq take a good part of a core
+    wait_a_second 'no vote'
 done
 joined=$(now_ms)
+while compgen -G "$dir/*/snapshot.*" >/dev/null; do
+    wait_a_second 'the snapshot is not deleted'
+done
 sleep "${AFTER:-10}"
 kill -TERM "$writer"
 wait "$writer"
 unset 'pids[0]'
-awk -v nodes="$count" -v seconds=$(((joined - began) / 1000)) -v ran=$((($(now_ms) - began) / 1000 + 2)) '
+awk -v nodes="$count" -v seconds=$(((joined - began) / 1000)) -v ms=$(($(now_ms) - loaded)) '
     { for (i = 1; i <= NF; i++) { split($i, pair, "="); got[pair[1]] = pair[2] } }
     END {
         printf "%d nodes took in another in %d s, beside %d writes a second; longest gap between acknowledged writes: %d ms\n",
-            nodes, seconds, got["acknowledged"] / ran, got["gap_ms"]
+            nodes, seconds, got["acknowledged"] * 1000 / ms, got["gap_ms"]
         if (got["unknown"] + got["failed"] > 0) printf "%d unknown, %d failed\n", got["unknown"], got["failed"]
     }' "$dir/load"
 echo "longest wait for /livez: leader n$leader $(longest_wait $leader), joiner $(longest_wait $joiner)"
@@ -90,4 +98,4 @@ for ((i = 1; i <= joiner; i++)); do
     echo "$name: peak memory $(peak_mib $i) MiB;" \
         "snapshots: $(metric_of $i snapshots_sent_total) sent, $(metric_of $i snapshots_installed_total) installed"
 done
-echo "snapshots begun: $(cat "$dir"/*.log | grep -c 'snapshot to be sent')"
+echo "bytes of each snapshot begun: $(sed -n 's/.*snapshot to be sent.* bytes=//p' "$dir"/*.log | paste -sd' ')"

@@ -89,10 +89,11 @@ start_nodes() { # NODES
     await_leader $((base + 1))
 }
 
+# As a preload, which repeats what a busy node refuses.
 fill_bytes() { # BYTES: of values of VALUE bytes (60000), through the leader
     local value=${VALUE:-60000}
     "$bin/raftkv-bench" --endpoints "$url" --target leader -w put --key-order sequential --value-size "$value" \
-        --keys $(($1 / value)) -n $(($1 / value)) -c 16 --timeout 30s >"$dir/fill"
+        --preload $(($1 / value)) -n 1 -c 16 --timeout 30s >"$dir/fill"
 }
 
 peak_mib() { # I: the most memory that its process has had

@@ -1,12 +1,13 @@
 /*
  * Load on a cluster that says afterwards whether anything acknowledged is lost.
  *
- *     load write [-c CONNECTIONS] [-r RATE] [-t SECONDS] [-n KEYS] [-p PREFIX] [-v BYTES] [-s]
+ *     load write [-c CONNECTIONS] [-r|-R RATE] [-t SECONDS] [-n KEYS] [-p PREFIX] [-v BYTES] [-s]
  *         LOG URL...
  *         writes keys that nobody else writes, each once, as fast as it can or RATE a second, until
  *         SIGTERM, SECONDS or KEYS; a line in LOG for each: "ok KEY VERSION", "unknown KEY 0",
  *         "fail KEY 0". A connection that gets no answer goes on at the next URL. With -s each
  *         connection is a client with a session and repeats a write until it has its answer.
+ *         With -R, writes that were held up are made up for.
  *         Prints the counts, and the longest time without an acknowledged write.
  *     load verify [-p PREFIX] LOG URL
  *         scans: all that was acknowledged is there, once, with the version acknowledged and its
@@ -50,7 +51,7 @@ struct settings {
     uint64_t seconds, keys, rate; /* 0: no bound */
     size_t value_bytes;
     const char *prefix, *mode, *key;
-    bool sessions;
+    bool sessions, makes_up;
     char **urls;
     int url_count;
     FILE *log;
@@ -259,7 +260,7 @@ static void write_key(struct connection *c, const char *key, const char *value)
     }
 }
 
-/* Its turns lie evenly; what came too late is made up for, or the rate would be a lower one. */
+/* Its turns lie evenly. */
 static void await_turn(uint64_t *due_us)
 {
     uint64_t now_us = clock_now_us();
@@ -269,7 +270,7 @@ static void await_turn(uint64_t *due_us)
     }
     if (*due_us > now_us) {
         rest((unsigned)((*due_us - now_us + 999) / 1000));
-    } else if (*due_us == 0) {
+    } else if (*due_us == 0 || !set.makes_up) {
         *due_us = now_us;
     }
     *due_us += UINT64_C(1000000) * set.connections / set.rate;
@@ -598,10 +599,14 @@ static bool parse(int argc, char **argv)
     int c;
 
     set.mode = "linearizable";
-    while ((c = getopt(argc, argv, "c:r:t:n:p:v:m:s")) != -1) {
+    while ((c = getopt(argc, argv, "c:r:R:t:n:p:v:m:s")) != -1) {
         switch (c) {
         case 'c': set.connections = (unsigned)strtoul(optarg, NULL, 10); break;
-        case 'r': set.rate = strtoull(optarg, NULL, 10); break;
+        case 'r':
+        case 'R':
+            set.rate = strtoull(optarg, NULL, 10);
+            set.makes_up = c == 'R';
+            break;
         case 't': set.seconds = strtoull(optarg, NULL, 10); break;
         case 'n': set.keys = strtoull(optarg, NULL, 10); break;
         case 'p': set.prefix = optarg; break;
