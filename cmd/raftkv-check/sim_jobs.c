@@ -37,8 +37,9 @@ struct worker {
 struct shared {
     _Atomic uint64_t next;
     _Atomic bool stop;
-    uint64_t last, deadline_ms; /* 0: none */
-    struct sim_result result;   /* of a run alone */
+    uint64_t first, last;
+    uint64_t deadline_ms;     /* 0: none */
+    struct sim_result result; /* of a run alone */
     struct worker workers[SIM_JOBS_MAX];
 };
 
@@ -129,14 +130,16 @@ static void run_limited(const struct sim_setup *setup, struct sim_result *result
     sim_run(setup, result);
 }
 
-/* An error if the process was ended from outside, which says nothing of its seed. */
+/* An error if the process was ended from outside or by a limit, which says nothing of its seed. */
 static int check_not_killed(int status, uint64_t seed, struct err *err)
 {
+    static const int own[] = {0, SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGPROF, SIGSEGV, SIGTRAP};
     int number = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
-    if (number != SIGKILL && number != SIGTERM && number != SIGINT && number != SIGHUP)
-        return 0;
-    return err_set(err, ERR_IO, "the process of seed %" PRIu64 " was killed by signal %d", seed,
-                   number);
+    for (size_t i = 0; i < sizeof(own) / sizeof(own[0]); i++)
+        if (number == own[i])
+            return 0;
+    return err_set(err, ERR_IO, "the process of seed %" PRIu64 " was killed by signal %d (%s)",
+                   seed, number, strsignal(number));
 }
 
 static void died(struct sim_result *r, int status)
@@ -179,14 +182,21 @@ bool sim_jobs_alone(void *argument, const struct sim_setup *setup, struct sim_re
 
 /* ---- many ---- */
 
+/* The counter may wrap around. The first seed is run however short the time is. */
+static bool is_wanted(uint64_t seed)
+{
+    bool late = shared->deadline_ms > 0 && clock_now_us() / 1000 >= shared->deadline_ms;
+    return seed >= shared->first && seed <= shared->last && !atomic_load(&shared->stop) &&
+           (!late || seed == shared->first);
+}
+
 static void work(struct worker *w, const struct sim_setup *setup)
 {
     static struct sim_result result;
     struct sim_setup s = *setup;
     for (;;) {
         s.seed = atomic_fetch_add(&shared->next, 1);
-        if (s.seed > shared->last || atomic_load(&shared->stop) ||
-            (shared->deadline_ms > 0 && clock_now_us() / 1000 >= shared->deadline_ms))
+        if (!is_wanted(s.seed))
             break;
         w->seed = s.seed;
         run_limited(&s, &result);
@@ -255,6 +265,7 @@ int sim_jobs_many(const struct sim_setup *setup, const struct sim_jobs *jobs, ui
     if (pipe(fds) != 0)
         return err_errno(err, ERR_IO, errno, "a pipe");
     atomic_store(&shared->next, jobs->first);
+    shared->first = jobs->first;
     shared->last = jobs->last;
     shared->deadline_ms = jobs->time_ms > 0 ? began_ms + jobs->time_ms : 0;
     for (uint64_t i = 0; i < job_count; i++) {

@@ -71,6 +71,21 @@ check() {
     jq -e '.first_seed == 5 and .seeds > 0 and .steps > 1000 and .events > .steps and .result == "ok"' figures.json
 }
 
+@test "sim: a campaign runs one seed at least, and none outside its range" {
+    run check sim --time 1ms --jobs 1
+    assert_success
+    assert_line --regexp '^[1-9][0-9]* seeds, '
+    run check sim --seeds 18446744073709551614..18446744073709551614 --jobs 2 --time 10s
+    assert_success
+    assert_line --regexp '^1 seeds, '
+}
+
+@test "sim: a limit on its processes is no violation" {
+    run bash -c 'ulimit -f 8; exec "$@"' - "$RAFTKV_BIN/raftkv-check" sim --seed 1 --trace "$BATS_TEST_TMPDIR/trace"
+    assert_failure 70
+    refute_output --partial VIOLATED
+}
+
 @test "sim: what is wrong is refused by name" {
     local args want
     while IFS='|' read -r args want; do
