@@ -138,7 +138,9 @@ struct slice slice_str(const char *s)
 int slice_compare(struct slice a, struct slice b)
 {
     size_t shorter = a.len < b.len ? a.len : b.len;
-    int order = shorter ? memcmp(a.data, b.data, shorter) : 0;
+    int order = shorter ? a.data[0] - b.data[0] : 0;
+    if (order == 0 && shorter > 1)
+        order = memcmp(a.data, b.data, shorter);
     if (order)
         return order < 0 ? -1 : 1;
     return (a.len > b.len) - (a.len < b.len);

@@ -51,7 +51,8 @@ void *mem_dup(const void *data, size_t size)
 
 void mem_free(void *p)
 {
-    free(p);
+    if (p) /* jemalloc takes its slow path for NULL */
+        free(p);
 }
 
 /* By jemalloc(3): four size classes to a power of two, and a page more for what is large. Computed,

@@ -157,6 +157,23 @@ static void note_session(struct base_map *map, struct map_session *added,
     map->mark.sessions[map->mark.session_count++] = (struct session_change){added, removed};
 }
 
+/* By one of the same key: the tree keeps its shape. */
+static void replace_row(struct map_rows *rows, const struct map_row *old, struct map_row *row)
+{
+    struct map_row *parent = RB_PARENT(old, node);
+    row->node = old->node;
+    if (!parent)
+        RB_ROOT(rows) = row;
+    else if (RB_LEFT(parent, node) == old)
+        RB_LEFT(parent, node) = row;
+    else
+        RB_RIGHT(parent, node) = row;
+    if (RB_LEFT(row, node))
+        RB_PARENT(RB_LEFT(row, node), node) = row;
+    if (RB_RIGHT(row, node))
+        RB_PARENT(RB_RIGHT(row, node), node) = row;
+}
+
 static void put_row(struct base_map *map, const struct row *row)
 {
     struct map_row *r = mem_alloc(sizeof(*r) + row->key.len + row->value.len);
@@ -167,10 +184,8 @@ static void put_row(struct base_map *map, const struct row *row)
     r->row.key.data = r->bytes;
     r->row.value.data = r->bytes + row->key.len;
     struct map_row *old = RB_INSERT(map_rows, &map->rows, r);
-    if (old) {
-        RB_REMOVE(map_rows, &map->rows, old);
-        RB_INSERT(map_rows, &map->rows, r);
-    }
+    if (old)
+        replace_row(&map->rows, old, r);
     map->head.row_count += !old;
     note_row(map, r, old);
 }
@@ -210,7 +225,7 @@ static void put_session(struct base_map *map, const struct session *session, boo
 static void set_membership(struct membership *to, const struct membership *from)
 {
     if (to->configuration.index != from->configuration.index)
-        *to = *from;
+        membership_copy(to, from);
 }
 
 void base_map_flush(struct base_map *map, const struct memtable *m)

@@ -89,6 +89,8 @@ struct membership {
     struct member_address addresses[RAFT_MEMBERS_MAX];
 };
 
+/* Leaves out the addresses that are not in use, which are most of the struct. */
+void membership_copy(struct membership *to, const struct membership *from);
 size_t membership_encode(const struct membership *m,
                          struct buf *out); /* without configuration.index; returns bytes written */
 int membership_decode(struct slice in, raft_index index, struct membership *m, struct err *err);

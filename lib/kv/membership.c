@@ -152,6 +152,12 @@ int membership_decode(struct slice in, raft_index index, struct membership *m, s
     return 0;
 }
 
+void membership_copy(struct membership *to, const struct membership *from)
+{
+    to->configuration = from->configuration;
+    memcpy(to->addresses, from->addresses, from->configuration.count * sizeof(to->addresses[0]));
+}
+
 const struct member_address *membership_by_id(const struct membership *m, raft_id id)
 {
     for (uint32_t i = 0; i < m->configuration.count; i++)

@@ -21,7 +21,7 @@ struct shared_membership *shared_membership_new(const struct membership *value)
 {
     struct shared_membership *m = mem_alloc(sizeof(*m));
     m->references = 1;
-    m->value = *value;
+    membership_copy(&m->value, value);
     return m;
 }
 
@@ -171,7 +171,7 @@ void memtable_note_session(struct memtable *m, const struct session *session, bo
 {
     if (fresh) {
         if (m->session_count == m->session_room) {
-            m->session_room = m->session_room ? m->session_room * 2 : 16;
+            m->session_room = m->session_room ? m->session_room * 2 : 4;
             m->sessions = mem_realloc(m->sessions, m->session_room * sizeof(*m->sessions));
         }
         *record = m->session_count++;
@@ -260,7 +260,7 @@ static void sort(struct place *places, uint32_t count, size_t from, struct pause
 /* All rows, in order of keys; mem_free. */
 static struct place *sorted(const struct memtable *m, struct pause *pause)
 {
-    struct place *places = mem_calloc((size_t)m->row_count + 1, sizeof(*places));
+    struct place *places = mem_alloc(m->row_count * sizeof(*places));
     struct memrow_chunk *chunk;
     uint32_t count = 0;
     SLIST_FOREACH(chunk, &m->chunks, chunks)
@@ -342,7 +342,7 @@ struct memtable_change *memtable_changes(const struct memtable *m, void (*rest)(
                                          void *argument)
 {
     struct place *places = sorted(m, &(struct pause){.rest = rest, .argument = argument});
-    struct memtable_change *changes = mem_calloc((size_t)m->row_count + 1, sizeof(*changes));
+    struct memtable_change *changes = mem_alloc(m->row_count * sizeof(*changes));
     for (uint32_t i = 0; i < m->row_count; i++) {
         const struct memrow *at = places[i].row;
         changes[i] = (struct memtable_change){.row = &at->row, .deleted = at->deleted};

@@ -9,7 +9,7 @@
 #include "lib/base/mem.h"
 #include "lib/kv/session_internal.h"
 
-enum { SESSIONS_EXPECTED = 8192 };
+enum { SESSIONS_EXPECTED = 256 };
 
 _Static_assert(offsetof(struct live_session, link) == 0, "a link is its session");
 
