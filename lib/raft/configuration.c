@@ -6,20 +6,25 @@
 
 #include "lib/raft/raft_internal.h"
 
+/* c->count: none. To look at all of so few is quicker than a branch that cannot be foreseen. */
+static uint32_t position_of(const struct raft_configuration *c, raft_id id)
+{
+    uint32_t at = c->count;
+    for (uint32_t i = c->count; i-- > 0;)
+        at = c->members[i].id == id ? i : at;
+    return at;
+}
+
 struct raft_member *raft_configuration_member(struct raft_configuration *c, raft_id id)
 {
-    for (uint32_t i = 0; i < c->count; i++)
-        if (c->members[i].id == id)
-            return &c->members[i];
-    return NULL;
+    uint32_t at = position_of(c, id);
+    return at < c->count ? &c->members[at] : NULL;
 }
 
 const struct raft_member *raft_configuration_find(const struct raft_configuration *c, raft_id id)
 {
-    for (uint32_t i = 0; i < c->count; i++)
-        if (c->members[i].id == id)
-            return &c->members[i];
-    return NULL;
+    uint32_t at = position_of(c, id);
+    return at < c->count ? &c->members[at] : NULL;
 }
 
 bool raft_configuration_is_voter(const struct raft_configuration *c, raft_id id)

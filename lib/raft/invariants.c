@@ -8,7 +8,7 @@
 
 #define REQUIRE(condition, name)                                                                   \
     do {                                                                                           \
-        if (!(condition))                                                                          \
+        if (__builtin_expect(!(condition), 0))                                                     \
             return name;                                                                           \
     } while (0)
 
@@ -242,9 +242,13 @@ const char *raft_invariant(const struct raft *r)
 
 static bool same_runs(const struct raft_terms *a, const struct raft_terms *b)
 {
-    return a->snapshot_index == b->snapshot_index && a->snapshot_term == b->snapshot_term &&
-           a->run_count == b->run_count &&
-           memcmp(a->runs, b->runs, a->run_count * sizeof(a->runs[0])) == 0;
+    if (a->snapshot_index != b->snapshot_index || a->snapshot_term != b->snapshot_term ||
+        a->run_count != b->run_count)
+        return false;
+    for (uint32_t i = 0; i < a->run_count; i++)
+        if (a->runs[i].first != b->runs[i].first || a->runs[i].term != b->runs[i].term)
+            return false;
+    return true;
 }
 
 static size_t configuration_bytes(const struct raft_configuration *c)

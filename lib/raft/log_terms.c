@@ -71,7 +71,7 @@ void raft_terms_append(struct raft_terms *t, raft_term term, raft_index count)
     t->last += count;
 }
 
-/* What is not used stays zero, so that equal states are equal bytes. */
+/* What falls out of use is cleared, so that equal states are equal bytes. */
 static void clear_runs(struct raft_terms *t, uint32_t from, uint32_t count)
 {
     memset(&t->runs[from], 0, count * sizeof(t->runs[0]));

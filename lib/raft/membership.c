@@ -117,10 +117,12 @@ bool raft_change_pending(const struct raft *r)
 bool raft_removed(const struct raft *r)
 {
     const struct raft_configurations *all = &r->configurations;
+    if (r->removed == 0)
+        return false;
     for (uint32_t i = all->count; i > 0 && all->items[i - 1].index > r->removed; i--)
         if (raft_configuration_find(&all->items[i - 1], r->options.id))
             return false;
-    return r->removed != 0;
+    return true;
 }
 
 raft_index raft_removed_index(const struct raft *r)

@@ -28,10 +28,12 @@ static uint64_t majority(const struct raft *r, uint32_t flag, enum raft_quorum_o
         if (!(c->members[i].flags & flag))
             continue;
         uint64_t value = value_of(r, i, what);
-        uint32_t k = count++;
-        for (; k > 0 && values[k - 1] < value; k--) /* descending */
-            values[k] = values[k - 1];
-        values[k] = value;
+        for (uint32_t k = 0; k < count; k++) { /* descending, without a branch on the values */
+            uint64_t other = values[k];
+            values[k] = other > value ? other : value;
+            value = other > value ? value : other;
+        }
+        values[count++] = value;
     }
     return count > 0 ? values[count / 2] : 0;
 }

@@ -345,8 +345,9 @@ struct raft;
 
 size_t raft_size(void);
 /* So many bytes at the beginning are the state; after them lie the last update's arrays and the
- * trace, which decide nothing. Unused room in them is zero, so equal states are equal bytes (but
- * for options.seed's generator). */
+ * trace, which decide nothing. Unused room in them is never read, and what falls out of use is
+ * cleared: in memory that began as zero, equal states are equal bytes (but for options.seed's
+ * generator). */
 size_t raft_state_size(void);
 /* `memory` of raft_size() bytes, aligned for any type, is the whole state: no pointers out of it
  * but those in the last update, so it may be copied and compared. Returns 0 or ERR_BAD_REQUEST

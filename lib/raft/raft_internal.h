@@ -49,7 +49,7 @@ struct raft_terms {
     raft_index snapshot_index; /* last index that the snapshot covers; 0: none */
     raft_term snapshot_term;
     raft_index last;    /* last index of the log, snapshot_index when it is empty */
-    uint32_t run_count; /* used of `runs`; the rest is zero */
+    uint32_t run_count; /* used of `runs` */
     uint32_t pad;
     struct raft_run runs[RAFT_RUNS_MAX]; /* of entries snapshot_index+1 … last */
 };

@@ -36,9 +36,7 @@ static void send_append(struct raft *r, struct raft_follower *f)
 
 void raft_replication_send(struct raft *r, struct raft_follower *f)
 {
-    if (raft_progress_enters(r, f))
-        return;
-    while (raft_progress_may_append(r, f)) {
+    while (raft_progress_may_append(r, f) && !raft_progress_enters(r, f)) {
         if (f->next - 1 < r->terms.snapshot_index) {
             send_snapshot(r, f);
             return;

@@ -91,7 +91,10 @@ int raft_init(struct raft *r, const struct raft_options *options, const struct r
 {
     if (!are_valid(options) || !is_possible(start))
         return ERR_BAD_REQUEST;
-    memset(r, 0, raft_state_size() + offsetof(struct raft_output, messages));
+    memset(r, 0, offsetof(struct raft, writes));
+    memset(&r->configurations, 0, sizeof(r->configurations));
+    memset(&r->terms, 0, offsetof(struct raft_terms, runs));
+    memset(&r->out, 0, offsetof(struct raft_output, messages));
     r->trace_number = r->trace_older = 0;
     struct raft_options *own = &r->options;
     own->id = options->id;
