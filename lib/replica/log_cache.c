@@ -5,7 +5,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 
-enum { LOG_CACHE_START = 1024 };
+enum { LOG_CACHE_START = 64 };
 
 void log_cache_init(struct log_cache *c, raft_index next)
 {

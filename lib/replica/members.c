@@ -42,7 +42,7 @@ static struct membership *place_for(struct replica *c, raft_index index)
 void replica_members_know(struct replica *c, const struct membership *m)
 {
     if (core_has(c, m->configuration.index))
-        *place_for(c, m->configuration.index) = *m;
+        membership_copy(place_for(c, m->configuration.index), m);
 }
 
 void replica_members_only(struct replica *c, const struct membership *m)
@@ -99,7 +99,7 @@ void replica_membership_of(struct replica *c, const struct raft_configuration *c
 {
     const struct membership *m = known_at(c, configuration->index);
     ASSERT(m);
-    *out = *m;
+    membership_copy(out, m);
 }
 
 void replica_note_members(struct replica *c)

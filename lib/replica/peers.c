@@ -43,9 +43,11 @@ struct replica_peer *replica_peer(struct replica *c, raft_id id, bool make)
 {
     struct replica_peer *taken = NULL;
     int best = 0;
-    for (uint32_t i = 0; i < c->peer_count; i++)
-        if (c->peer_ids[i] == id)
-            return &c->peers[i];
+    uint32_t at = c->peer_count;
+    for (uint32_t i = 0; i < c->peer_count; i++) /* to the end, as in a configuration */
+        at = c->peer_ids[i] == id ? i : at;
+    if (at < c->peer_count)
+        return &c->peers[at];
     if (!make)
         return NULL;
     for (uint32_t i = 0; i < c->peer_count && best < 2; i++) {
@@ -61,7 +63,7 @@ struct replica_peer *replica_peer(struct replica *c, raft_id id, bool make)
         slice_drop(taken);
     else
         return NULL;
-    memset(taken, 0, sizeof(*taken));
+    memset(taken, 0, offsetof(struct replica_peer, outbox));
     taken->id = c->peer_ids[taken - c->peers] = id;
     return taken;
 }
@@ -184,8 +186,8 @@ static bool send_slice(struct replica *c, struct replica_peer *p)
         a->left -= n;
     }
     if (a->left == 0) {
-        p->outbox_head = (p->outbox_head + 1) % REPLICA_OUTBOX;
         p->outbox_count--;
+        p->outbox_head = p->outbox_count > 0 ? (p->outbox_head + 1) % REPLICA_OUTBOX : 0;
     }
     p->sent_end = m.message.prev_index + n;
     p->wire++;
@@ -252,11 +254,11 @@ static bool append_back(struct replica_peer *p, const struct peer_asked *asked, 
  * there, or still arriving, its answer waits; else it is refused. */
 static void ask_for_appends(struct replica *c, struct replica_peer *p, uint64_t now_us)
 {
-    struct peer_message m = {.cluster = c->cluster_id};
     if (p->wire_now == 0 || p->question != 0 || p->wire >= c->options.wire_inflight_max ||
         now_us - p->quiet_us < c->options.raft.election_timeout_us / REPLICA_QUIET_SHARE ||
         p->sent_end < raft_snapshot_index(c->raft))
         return;
+    struct peer_message m = {.cluster = c->cluster_id};
     m.message = (struct raft_message){
         .type = RAFT_APPEND,
         .from = raft_self(c->raft),
@@ -276,7 +278,7 @@ static void ask_for_appends(struct replica *c, struct replica_peer *p, uint64_t 
 void replica_peer_reply(struct replica *c, const struct peer_asked *asked,
                         const struct raft_message *reply, uint64_t now_us)
 {
-    struct raft_message m = *reply;
+    struct raft_message m = *reply; /* which may be gone once something is sent */
     struct raft_event event = {.type = RAFT_MESSAGE, .now_us = now_us, .message = &m};
     struct replica_peer *p = replica_peer(c, asked->to, false);
     m.asked_term = asked->term;
@@ -285,7 +287,7 @@ void replica_peer_reply(struct replica *c, const struct peer_asked *asked,
     if (p && asked->type == RAFT_APPEND && append_back(p, asked, now_us) &&
         asked->seq == p->question) {
         p->question = 0;
-        if (!reply->accepted)
+        if (!m.accepted)
             outbox_clear(p);
     }
     if (p && asked->type == RAFT_HEARTBEAT && raft_state(c->raft) == RAFT_LEADER)
@@ -366,13 +368,13 @@ static void release_held(struct replica *c, struct replica_peer *p, bool all, ui
     while (p->held_count > 0) {
         struct replica_held *lowest = NULL;
         for (uint32_t i = 0; i < REPLICA_HELD; i++)
-            if (p->held[i].used && (!lowest || p->held[i].message.seq < lowest->message.seq))
+            if (p->held_used[i] && (!lowest || p->held[i].message.seq < lowest->message.seq))
                 lowest = &p->held[i];
         ASSERT(lowest);
         if (!all && lowest->message.seq > p->in_next)
             return;
         struct peer_message m = lowest->message;
-        lowest->used = false;
+        p->held_used[lowest - p->held] = false;
         p->held_count--;
         c->held_count--;
         if (m.seq >= p->in_next)
@@ -398,8 +400,9 @@ static void hold(struct replica *c, struct replica_peer *p, const struct peer_me
                  uint64_t context, uint64_t now_us)
 {
     for (uint32_t i = 0; i < REPLICA_HELD; i++) {
-        if (!p->held[i].used) {
-            p->held[i] = (struct replica_held){.message = *m, .context = context, .used = true};
+        if (!p->held_used[i]) {
+            p->held[i] = (struct replica_held){.message = *m, .context = context};
+            p->held_used[i] = true;
             if (p->held_count++ == 0)
                 p->held_until_us = now_us + c->options.raft.heartbeat_interval_us;
             c->held_count++;
@@ -537,7 +540,7 @@ void replica_peers_free(struct replica *c)
         struct replica_peer *p = &c->peers[i];
         outbox_forget(p);
         for (uint32_t k = 0; p->held_count > 0 && k < REPLICA_HELD; k++)
-            if (p->held[k].used)
+            if (p->held_used[k])
                 peer_message_release(&p->held[k].message);
     }
 }

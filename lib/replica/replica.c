@@ -57,24 +57,26 @@ static void note_entry_time(struct replica *c, const struct entry *e, uint64_t n
 static void take_write(struct replica *c, const struct raft_update *u, struct entry **attached,
                        size_t attached_count, uint64_t now_us)
 {
-    struct replica_write *w = mem_zalloc(sizeof(*w));
+    struct replica_write *w = mem_alloc(sizeof(*w));
     raft_index attached_first = attached_count > 0 ? attached[0]->index : 0;
     uint32_t made = 0;
-    w->persist = u->persist;
-    w->hard_state = u->hard_state;
-    w->term = u->term;
-    w->vote = u->vote;
-    w->removed = u->removed;
-    w->owes_term = u->owes_term;
-    w->owes_index = u->owes_index;
-    w->truncate_from = u->truncate_from;
+    *w = (struct replica_write){
+        .persist = u->persist,
+        .hard_state = u->hard_state,
+        .term = u->term,
+        .vote = u->vote,
+        .removed = u->removed,
+        .owes_term = u->owes_term,
+        .owes_index = u->owes_index,
+        .truncate_from = u->truncate_from,
+    };
     if (u->truncate_from > 0) {
         log_cache_truncate(&c->cache, u->truncate_from);
         log_marks_truncate(&c->marks, u->truncate_from);
     }
     if (u->write_first > 0) {
         w->entry_count = (size_t)(u->write_last - u->write_first + 1);
-        w->entries = mem_calloc(w->entry_count, sizeof(struct entry *));
+        w->entries = mem_alloc(w->entry_count * sizeof(struct entry *));
     }
     for (size_t k = 0; k < w->entry_count; k++) {
         raft_index index = u->write_first + k;

@@ -41,7 +41,6 @@ struct replica_append {
 struct replica_held {
     struct peer_message message;
     uint64_t context;
-    bool used;
 };
 
 /* The digests that a node told last. */
@@ -53,7 +52,6 @@ struct replica_digests {
 struct replica_peer {
     raft_id id;
     /* out */
-    struct replica_append outbox[REPLICA_OUTBOX];
     uint32_t outbox_head, outbox_count;
     raft_index outbox_end; /* last entry of the newest append taken in */
     uint64_t stream, seq;  /* of the last message sent */
@@ -68,8 +66,8 @@ struct replica_peer {
     /* in */
     raft_term in_term;
     uint64_t in_stream, in_next;
-    struct replica_held held[REPLICA_HELD];
     uint32_t held_count;
+    bool held_used[REPLICA_HELD];
     uint64_t held_until_us; /* then, if nothing arrives any more, the core says what is missing */
     bool delivering;        /* stays what it is meanwhile */
     /* snapshot being sent: its index; 0: none */
@@ -79,6 +77,9 @@ struct replica_peer {
     enum peer_room room;
     raft_index starved_at;         /* what it has, while it has no room for more … */
     uint64_t starves_us, heard_us; /* … since when, and when it last said so */
+    /* Of these, only what is in use is ever looked at. */
+    struct replica_append outbox[REPLICA_OUTBOX];
+    struct replica_held held[REPLICA_HELD];
 };
 
 RB_HEAD(replica_index_tree, replica_request);
@@ -144,6 +145,7 @@ struct replica {
     uint64_t next_read;
     struct replica_index_tree writes, reads; /* REPLICA_APPLYING, by (index, term) */
     struct replica_deadline_tree deadlines;
+    uint64_t deadline_us; /* the first of them; UINT64_MAX: none */
     uint32_t pending_writes, pending_reads;
     uint64_t pending_bytes, pending_footprint;
 

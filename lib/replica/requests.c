@@ -36,6 +36,7 @@ void replica_requests_init(struct replica *c)
     RB_INIT(&c->writes);
     RB_INIT(&c->reads);
     RB_INIT(&c->deadlines);
+    c->deadline_us = UINT64_MAX;
 }
 
 /* ---- answers ---- */
@@ -67,11 +68,18 @@ void replica_answer_error(struct replica *c, struct replica_request *r, int code
 
 /* ---- turns and deadlines ---- */
 
+static void note_first_deadline(struct replica *c)
+{
+    const struct replica_request *r = RB_MIN(replica_deadline_tree, &c->deadlines);
+    c->deadline_us = r ? r->deadline_us : UINT64_MAX;
+}
+
 void replica_deadline_set(struct replica *c, struct replica_request *r)
 {
     if (!r->in_deadlines) {
         r->in_deadlines = true;
         RB_INSERT(replica_deadline_tree, &c->deadlines, r);
+        note_first_deadline(c);
     }
 }
 
@@ -80,6 +88,7 @@ void replica_deadline_clear(struct replica *c, struct replica_request *r)
     if (r->in_deadlines) {
         r->in_deadlines = false;
         RB_REMOVE(replica_deadline_tree, &c->deadlines, r);
+        note_first_deadline(c);
     }
 }
 
@@ -115,9 +124,7 @@ void replica_requests_turn(struct replica *c, uint64_t now_us)
 
 uint64_t replica_requests_wake_us(const struct replica *c)
 {
-    struct replica_deadline_tree *tree = (struct replica_deadline_tree *)(uintptr_t)&c->deadlines;
-    const struct replica_request *r = RB_MIN(replica_deadline_tree, tree);
-    uint64_t wake = r ? r->deadline_us : UINT64_MAX;
+    uint64_t wake = c->deadline_us;
     if (c->install == INSTALL_SWITCHING)
         return wake;
     if (!TAILQ_EMPTY(&c->write_batch) || !TAILQ_EMPTY(&c->read_lists[READS_BY_INDEX]) ||

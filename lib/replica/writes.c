@@ -149,11 +149,11 @@ void replica_writes_propose(struct replica *c, uint64_t now_us)
  * they are handed to the state machine, unless it may be stale. */
 void replica_writes_committed(struct replica *c, raft_index up_to)
 {
-    struct replica_request key = {.index = c->told + 1};
     struct replica_list settled = TAILQ_HEAD_INITIALIZER(settled);
     struct replica_request *r, *next;
     if (up_to <= c->told)
         return;
+    struct replica_request key = {.index = c->told + 1};
     c->told = up_to;
     for (r = RB_NFIND(replica_index_tree, &c->writes, &key); r && r->index <= up_to; r = next) {
         next = RB_NEXT(replica_index_tree, &c->writes, r);
