@@ -291,13 +291,15 @@ static void check_memory(const struct sim_node *n, const struct raft *r)
 
 static void check_members(struct sim_node *n, const struct raft *r)
 {
-    struct membership m = n->disk.base.membership;
+    struct membership m;
     size_t i = n->disk.count;
     while (i > 0 && n->disk.log[i - 1]->kind != RAFT_CONFIGURATION)
         i--;
     if (i > 0) {
         const struct entry *e = n->disk.log[i - 1];
         ASSERT(membership_decode(slice_of(e->data, e->size), e->index, &m, NULL) == 0);
+    } else {
+        m = n->disk.base.membership;
     }
     uint64_t sum = sim_members_sum(&m);
     m.configuration = *raft_configuration_latest(r);

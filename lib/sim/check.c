@@ -27,7 +27,7 @@
 
 static struct sim_known *find_known(const struct sim_check *c, raft_index index, raft_term term)
 {
-    uint64_t slot = (index * 0x9e3779b97f4a7c15U ^ term * 0xc2b2ae3d27d4eb4fU) >> 20;
+    uint64_t slot = (index * 0x9e3779b97f4a7c15U ^ term * 0xc2b2ae3d27d4eb4fU) >> 40;
     for (;; slot++) {
         struct sim_known *k = &c->known[slot & (c->known_room - 1)];
         if (k->index == 0 || (k->index == index && k->term == term))
@@ -38,7 +38,7 @@ static struct sim_known *find_known(const struct sim_check *c, raft_index index,
 static void grow_known(struct sim_check *c)
 {
     struct sim_check old = *c;
-    c->known_room = old.known_room ? 2 * old.known_room : 4096;
+    c->known_room = old.known_room ? 2 * old.known_room : 512;
     c->known = mem_calloc(c->known_room, sizeof(*c->known));
     for (size_t i = 0; i < old.known_room; i++)
         if (old.known[i].index > 0)

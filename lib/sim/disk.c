@@ -67,16 +67,8 @@ static struct sim_write *queued(struct sim_disk *d, size_t i)
 static struct sim_write *add(struct sim_node *n)
 {
     struct sim_disk *d = &n->disk;
-    if (d->queue_count == d->queue_room) { /* a ring: grown by hand */
-        size_t room = d->queue_room ? 2 * d->queue_room : 64;
-        struct sim_write *grown = mem_calloc(room, sizeof(*grown));
-        for (size_t i = 0; i < d->queue_count; i++)
-            grown[i] = *queued(d, i);
-        mem_free(d->queue);
-        d->queue = grown;
-        d->queue_first = 0;
-        d->queue_room = room;
-    }
+    if (d->queue_count == d->queue_room)
+        d->queue = sim_ring_grow(d->queue, &d->queue_room, d->queue_first, sizeof(d->queue[0]));
     struct sim_write *w = queued(d, d->queue_count++);
     *w = (struct sim_write){0};
     return w;
@@ -244,7 +236,9 @@ void sim_disk_compact(void *self, raft_index index, raft_term term, const struct
     struct sim_write *q = add(n);
     q->kind = SIM_COMPACT;
     q->cut = mem_alloc(sizeof(*q->cut));
-    *q->cut = (struct snapshot_cut){.index = index, .term = term, .membership = *m};
+    q->cut->index = index;
+    q->cut->term = term;
+    membership_copy(&q->cut->membership, m);
     sim_disk_begin(n);
 }
 

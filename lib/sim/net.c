@@ -146,16 +146,9 @@ static void take(struct sim *s, const struct peer_message *in, struct peer_messa
 
 static void push_timeout(struct sim *s, const struct sim_exchange *x)
 {
-    if (s->timeout_count == s->timeout_room) {
-        size_t room = s->timeout_room ? 2 * s->timeout_room : 256;
-        struct sim_timeout *grown = mem_calloc(room, sizeof(*grown));
-        for (size_t i = 0; i < s->timeout_count; i++)
-            grown[i] = s->timeouts[(s->timeout_first + i) & (s->timeout_room - 1)];
-        mem_free(s->timeouts);
-        s->timeouts = grown;
-        s->timeout_first = 0;
-        s->timeout_room = room;
-    }
+    if (s->timeout_count == s->timeout_room)
+        s->timeouts =
+            sim_ring_grow(s->timeouts, &s->timeout_room, s->timeout_first, sizeof(s->timeouts[0]));
     s->timeouts[(s->timeout_first + s->timeout_count++) & (s->timeout_room - 1)] =
         (struct sim_timeout){.at_us = s->now_us + SIM_PEER_TIMEOUT_US,
                              .generation = x->generation,
@@ -337,13 +330,12 @@ static void settle(struct sim *s, struct sim_exchange *x, enum sim_event_kind ki
     }
     over(s, x);
     struct peer_asked asked = x->asked;
-    struct raft_message reply = x->reply;
     uint32_t index = index_of(s, x);
     audit_settled(n, x, kind == SIM_REPLY);
     if (kind == SIM_REPLY) {
-        sim_check_vote(n, &x->request.message, &reply);
+        sim_check_vote(n, &x->request.message, &x->reply);
         replica_peer_room(n->replica, asked.to, x->room);
-        replica_peer_reply(n->replica, &asked, &reply, sim_clock(n));
+        replica_peer_reply(n->replica, &asked, &x->reply, sim_clock(n));
         x = &s->exchanges[index]; /* it may have sent something */
         if (asked.type == RAFT_HEARTBEAT && x->digest.index > 0)
             audit_digest_told(n, x);

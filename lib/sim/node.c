@@ -71,14 +71,17 @@ static void unsettle(struct sim_node *n)
     n->sim->unsettled |= UINT32_C(1) << n->id;
 }
 
+_Static_assert((int)SIM_DUES <= (int)SIM_LEAVES, "what is due fits below a time, as an id does");
+
 static void settle(struct sim_node *n)
 {
     const uint64_t never_us = UINT64_MAX >> SIM_LEAF_BITS;
-    uint64_t *turns = n->sim->turns, next_us = n->due_us[0];
+    uint64_t *turns = n->sim->turns, first = UINT64_MAX;
 #pragma GCC unroll 16
-    for (int k = 1; k < SIM_DUES; k++)
-        next_us = sim_min(next_us, n->due_us[k]);
-    n->first_us = next_us;
+    for (uint64_t due = 0; due < SIM_DUES; due++)
+        first = sim_min(first, n->due_us[due] * SIM_LEAVES + due);
+    n->first = (enum sim_due)(first % SIM_LEAVES);
+    uint64_t next_us = first / SIM_LEAVES;
     if (next_us < n->paused_until_us)
         next_us = n->paused_until_us;
     size_t i = SIM_LEAVES + n->id;
@@ -146,9 +149,7 @@ static void second_passed(struct sim_node *n)
 void sim_node_next(struct sim_node *n)
 {
     struct sim *s = n->sim;
-    enum sim_due due = SIM_DUE_WAKE;
-    while (n->due_us[due] != n->first_us)
-        due++;
+    enum sim_due due = n->first;
     n->due = due;
     ASSERT(n->replica && n->due_us[due] <= s->now_us);
     if (due != SIM_DUE_WAKE && due != SIM_DUE_TURN)

@@ -14,7 +14,7 @@
 
 void *sim_room(void *items, size_t *room, size_t wanted, size_t item_bytes)
 {
-    size_t grown = *room ? *room : 64;
+    size_t grown = *room ? *room : 8;
     if (wanted <= *room)
         return items;
     while (grown < wanted)
@@ -23,6 +23,14 @@ void *sim_room(void *items, size_t *room, size_t wanted, size_t item_bytes)
     memset((char *)items + *room * item_bytes, 0, (grown - *room) * item_bytes);
     *room = grown;
     return items;
+}
+
+void *sim_ring_grow(void *items, size_t *room, size_t first, size_t item_bytes)
+{
+    size_t end = *room;
+    char *grown = sim_room(items, room, end + 1, item_bytes);
+    memcpy(grown + end * item_bytes, grown, first * item_bytes);
+    return grown;
 }
 
 /* ---- what is said ---- */
@@ -102,13 +110,35 @@ static void assertion_failed(void *argument, const char *text)
     sim_violated(argument, "%.*s", (int)strcspn(text, "\n"), text);
 }
 
-/* ---- events: a heap by time, then by the order of being made ---- */
+/* ---- events: in the order of time, then of being made ---- */
 
-static void sift_up(struct sim_event *queue, size_t i, struct sim_event e)
+/* Leaves room on both sides. */
+static void centre(struct sim_queue *q)
 {
-    for (; i > 0 && e.order < queue[(i - 1) / 2].order; i = (i - 1) / 2)
-        queue[i] = queue[(i - 1) / 2];
-    queue[i] = e;
+    size_t count = q->end - q->first;
+    q->events = sim_room(q->events, &q->room, 3 * count + 64, sizeof(q->events[0]));
+    size_t first = (q->room - count) / 2;
+    memmove(&q->events[first], &q->events[q->first], count * sizeof(q->events[0]));
+    q->first = first;
+    q->end = first + count;
+}
+
+/* Nearly every event is a message that arrives soon or a time-out behind most others: so few have
+ * to make way for it, towards the nearer end. */
+static struct sim_event *make_way(struct sim_queue *q, uint64_t order)
+{
+    struct sim_event *gap;
+    if (q->first == 0 || q->end == q->room)
+        centre(q);
+    if (q->first == q->end)
+        return &q->events[q->end++];
+    if (order < q->events[(q->first + q->end) / 2].order)
+        for (gap = &q->events[--q->first]; gap[1].order < order; gap++)
+            gap[0] = gap[1];
+    else
+        for (gap = &q->events[q->end++]; gap[-1].order > order; gap--)
+            gap[0] = gap[-1];
+    return gap;
 }
 
 void sim_push(struct sim *s, uint64_t at_us, enum sim_event_kind kind, uint32_t index,
@@ -119,32 +149,9 @@ void sim_push(struct sim *s, uint64_t at_us, enum sim_event_kind kind, uint32_t 
     at_us = at_us < last_us ? at_us : last_us;
     s->last_number++;
     ASSERT(s->last_number >> SIM_NUMBER_BITS == 0);
-    struct sim_event e = {.order = at_us << SIM_NUMBER_BITS | s->last_number,
-                          .kind = kind,
-                          .index = index,
-                          .generation = generation};
-    if (s->queue_count == s->queue_room)
-        s->queue = sim_room(s->queue, &s->queue_room, s->queue_count + 1, sizeof(s->queue[0]));
-    sift_up(s->queue, s->queue_count++, e);
-}
-
-/* The gap goes down to the end of the heap, always to the earlier child, and the last event from
- * there up, rarely far: so no branch depends on which event is earlier but the last. */
-static struct sim_event pop(struct sim *s)
-{
-    struct sim_event *queue = s->queue, first = queue[0], last = queue[--s->queue_count];
-    size_t i = 0, child = 2;
-    for (; child < s->queue_count; child = 2 * i + 2) {
-        child -= queue[child - 1].order < queue[child].order;
-        queue[i] = queue[child];
-        i = child;
-    }
-    if (child == s->queue_count) { /* an only child */
-        queue[i] = queue[child - 1];
-        i = child - 1;
-    }
-    sift_up(queue, i, last);
-    return first;
+    uint64_t order = at_us << SIM_NUMBER_BITS | s->last_number;
+    *make_way(&s->queue, order) =
+        (struct sim_event){.order = order, .kind = kind, .index = index, .generation = generation};
 }
 
 static void do_event(struct sim *s, const struct sim_event *e)
@@ -180,7 +187,8 @@ static void do_event(struct sim *s, const struct sim_event *e)
 static bool step(struct sim *s, uint64_t until_us)
 {
     uint64_t turn_us;
-    uint64_t at_us = s->queue_count > 0 ? s->queue[0].order >> SIM_NUMBER_BITS : UINT64_MAX;
+    struct sim_queue *q = &s->queue;
+    uint64_t at_us = q->first < q->end ? q->events[q->first].order >> SIM_NUMBER_BITS : UINT64_MAX;
     uint64_t timeout_us = sim_net_timeout_us(s);
     struct sim_node *first = sim_node_soonest(s, &turn_us);
     if (turn_us < at_us)
@@ -205,7 +213,7 @@ static bool step(struct sim *s, uint64_t until_us)
     else if (timeout_us == at_us)
         sim_net_timeout(s);
     else {
-        struct sim_event e = pop(s);
+        struct sim_event e = q->events[q->first++];
         do_event(s, &e);
     }
     return true;
@@ -247,7 +255,7 @@ static void dispose(struct sim *s)
     sim_older_free(s);
     base_map_free(s->backup.copy);
     sim_check_free(s);
-    mem_free(s->queue);
+    mem_free(s->queue.events);
     mem_free(s->timeouts);
     mem_free(s->lines);
     mem_free(s->accepted);

@@ -90,6 +90,11 @@ struct sim_event {
     uint64_t generation; /* of that, or the life of a node: else it is out of date */
 };
 
+struct sim_queue {
+    struct sim_event *events; /* first … end - 1 */
+    size_t first, end, room;
+};
+
 /* ---- a request to a peer, and its reply ---- */
 
 struct sim_exchange {
@@ -100,8 +105,8 @@ struct sim_exchange {
     struct peer_asked asked;
     bool settled;        /* the sender has its reply or failure */
     bool waiting;        /* the receiver owes a reply */
-    bool double_;        /* a second delivery: nobody hears the reply */
     uint32_t events;     /* that name it */
+    bool double_;        /* a second delivery: nobody hears the reply */
     raft_index stranger; /* FAILED: refused by this configuration */
     uint64_t bytes;      /* of its entries, where sizes matter */
     uint64_t give_up_us; /* the sender waits longer than for others, until then */
@@ -267,9 +272,9 @@ struct sim_node {
     bool wiped;              /* its directory is gone for ever */
     bool dying;              /* its replica is being freed: what it says is heard by nobody */
     uint64_t due_us[SIM_DUES];
-    uint64_t first_us; /* of them, once it is settled */
-    enum sim_due due;  /* what it did last */
-    uint64_t wake_us;  /* SIM_DUE_WAKE by its clock; 0: to be worked out anew */
+    enum sim_due first; /* of them, once it is settled */
+    enum sim_due due;   /* what it did last */
+    uint64_t wake_us;   /* SIM_DUE_WAKE by its clock; 0: to be worked out anew */
     uint64_t paused_until_us;
     uint64_t trace_read;
     raft_term asked_in;     /* its term when it last asked for an election */
@@ -384,8 +389,7 @@ struct sim {
     uint64_t now_us;
     uint64_t still; /* events since time went on */
     uint64_t last_number;
-    struct sim_event *queue; /* heap */
-    size_t queue_count, queue_room;
+    struct sim_queue queue;
 
     struct prng net, disk, state, client, fault, admin, clock, batches, options, returns, restarts,
         limits, copies, errors, backups, rivals;
@@ -457,14 +461,16 @@ static inline uint64_t sim_max(uint64_t a, uint64_t b)
 _Noreturn void sim_blame(const struct sim_node *n, const char *deed) __attribute__((cold));
 /* Says which promise is broken, and ends the run. */
 _Noreturn void sim_violated(struct sim *s, const char *fmt, ...)
-    __attribute__((format(printf, 2, 3)));
+    __attribute__((cold, format(printf, 2, 3)));
 void sim_note(struct sim *s, raft_id id, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+    __attribute__((cold, format(printf, 3, 4)));
 void sim_push(struct sim *s, uint64_t at_us, enum sim_event_kind kind, uint32_t index,
               uint64_t generation);
 void sim_run_until(struct sim *s, uint64_t until_us, bool (*enough)(struct sim *));
 void *sim_room(void *items, size_t *room, size_t wanted,
                size_t item_bytes); /* grown, new ones zero */
+/* A full ring that begins at `first`, with twice the room. */
+void *sim_ring_grow(void *items, size_t *room, size_t first, size_t item_bytes);
 
 /* least … least + range. Scaled, not divided: this is drawn for every event. */
 static inline uint64_t sim_draw(struct prng *p, uint64_t least, uint64_t range)

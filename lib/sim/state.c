@@ -20,16 +20,8 @@ static struct sim_work *works_at(struct sim_works *w, size_t i)
 
 static void works_add(struct sim_works *w, const struct sim_work *work)
 {
-    if (w->count == w->room) {
-        size_t room = w->room ? 2 * w->room : 64;
-        struct sim_work *grown = mem_calloc(room, sizeof(*grown));
-        for (size_t i = 0; i < w->count; i++)
-            grown[i] = *works_at(w, i);
-        mem_free(w->items);
-        w->items = grown;
-        w->first = 0;
-        w->room = room;
-    }
+    if (w->count == w->room)
+        w->items = sim_ring_grow(w->items, &w->room, w->first, sizeof(w->items[0]));
     *works_at(w, w->count++) = *work;
 }
 
@@ -94,10 +86,10 @@ void sim_state_expired(struct sim_node *n)
 
 static void apply(struct sim_node *n, struct sim_work *w)
 {
-    w->results = mem_calloc(w->count, sizeof(*w->results));
+    w->results = mem_alloc(w->count * sizeof(*w->results));
+    struct err err = {0};
     for (size_t i = 0; i < w->count; i++) {
         struct entry *e = w->entries[i];
-        struct err err = {0};
         int code;
         sim_base_risk(n);
         do
@@ -153,7 +145,7 @@ static void evaluate(struct sim_node *n, struct sim_work *w)
     if (w->entries) {
         apply(n, w);
     } else if (w->expired) {
-        char(*ids)[COMMAND_CLIENT_BYTES + 1] = mem_calloc(COMMAND_EXPIRE_MAX, sizeof(*ids));
+        char(*ids)[COMMAND_CLIENT_BYTES + 1] = mem_alloc(COMMAND_EXPIRE_MAX * sizeof(*ids));
         w->count = state_sessions_expired(n->state, w->expired_ms, ids);
         w->ids = ids;
         sim_model_expired(n, w->expired_ms, w->count);
