@@ -70,7 +70,7 @@ cflags_variant_release += -mmemset-strategy=libcall:-1:noalign -mmemcpy-strategy
 endif
 # The simulator spends its time in functions of a line that these layers call in each other: linked
 # as a whole, raftkv-check is a tenth quicker or more. Their objects are ordinary ones too, for the
-# other programs. LTO= leaves it out. Another tenth comes of inlining more than -O2 does, and of
+# other programs. LTO= leaves it out. Nearly as much comes of inlining more than -O2 does, and of
 # not reading as one vector two fields that were just written one by one, which stalls the processor.
 ifeq ($(VARIANT) $(notdir $(CC)),release gcc)
 LTO ?= -flto=2 -ffat-lto-objects -fno-plt -fno-tree-slp-vectorize --param=max-inline-insns-auto=200 \
