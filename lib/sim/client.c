@@ -600,6 +600,12 @@ bool sim_probe_served(struct sim *s)
     return s->clients[SIM_PROBE].only == 0;
 }
 
+void sim_probe_end(struct sim *s)
+{
+    s->clients[SIM_PROBE].only = 0;
+    idle(s, &s->clients[SIM_PROBE]);
+}
+
 bool sim_clients_idle(const struct sim *s)
 {
     for (uint32_t i = 1; i <= s->plan.clients; i++)

@@ -1,7 +1,7 @@
 /*
  * The end of a run. Safety alone is cheap: a cluster that does nothing is safe. So the faults end,
- * as many nodes as can be spared are frozen, and the rest must serve a write within a bound. Then
- * all are healed, and must agree.
+ * as many nodes as can be spared are frozen, and each of the other members must serve a read and a
+ * write within a bound. Then all are healed, and must agree.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -141,21 +141,34 @@ void sim_everybody_agrees(struct sim *s)
                  2 * bound_us(s) / 1000, missing);
 }
 
+/* By the committed log, since nobody may lead just now. A change that was under way when the faults
+ * ended may still remove it. */
+static bool is_member(const struct sim *s, raft_id id)
+{
+    return s->model.members & witness_bit(id);
+}
+
+static bool has_served_or_left(struct sim *s)
+{
+    return sim_probe_served(s) || !is_member(s, s->clients[SIM_PROBE].only);
+}
+
 /* Every member that is not frozen, asked alone, serves reads and writes. */
 static void everybody_serves(struct sim *s, uint32_t frozen)
 {
-    struct raft_configuration c =
-        *raft_configuration_latest(replica_raft(s->nodes[sim_leader(s)].replica));
-    for (uint32_t i = 0; i < 2 * c.count; i++) {
-        raft_id id = c.members[i / 2].id;
+    for (uint32_t i = 0; i < 2 * s->node_count; i++) {
+        raft_id id = 1 + i / 2;
         bool reads = i % 2 == 0;
-        if (frozen >> id & 1 || s->nodes[id].wiped)
+        if (!is_member(s, id) || frozen >> id & 1 || s->nodes[id].wiped)
             continue;
         sim_probe(s, id, reads);
-        sim_run_until(s, s->now_us + bound_us(s), sim_probe_served);
-        if (!sim_probe_served(s) && s->setup.until_us == 0)
-            sim_violated(s, "Liveness: n%" PRIu64 " is sound, and serves no %s for %" PRIu64 " ms",
-                         id, reads ? "read" : "write", bound_us(s) / 1000);
+        sim_run_until(s, s->now_us + bound_us(s), has_served_or_left);
+        if (!has_served_or_left(s) && s->setup.until_us == 0)
+            sim_violated(s,
+                         "Liveness: n%" PRIu64 " is sound, and serves no %s for %" PRIu64 " ms%s",
+                         id, reads ? "read" : "write", bound_us(s) / 1000,
+                         frozen ? ", while a minority is frozen" : "");
+        sim_probe_end(s);
     }
 }
 
@@ -251,7 +264,7 @@ static void progress(struct sim *s)
         if (!(frozen >> i & 1) || !n->replica)
             continue;
         sim_note(s, i, "is frozen");
-        n->paused_until_us = s->now_us + bound_us(s);
+        n->paused_until_us = UINT64_MAX;
         sim_node_due(n, SIM_DUE_WAKE, n->due_us[SIM_DUE_WAKE]);
     }
     s->frozen_us = s->now_us; /* an answer that was on its way already is no progress */
@@ -261,6 +274,9 @@ static void progress(struct sim *s)
     if (!has_succeeded(s) && s->setup.until_us == 0)
         sim_violated(s, "Liveness: a majority is sound, and serves no write for %" PRIu64 " ms",
                      bound_us(s) / 1000);
+    s->quiet = true;
+    if (frozen != 0)
+        everybody_serves(s, frozen);
 }
 
 void sim_end(struct sim *s)
@@ -272,7 +288,6 @@ void sim_end(struct sim *s)
     progress(s);
     for (uint32_t i = 1; i <= s->node_count; i++)
         sim_heal_node(&s->nodes[i]);
-    s->quiet = true;
     sim_everybody_agrees(s);
     if (s->setup.until_us > 0)
         return;

@@ -105,6 +105,7 @@ struct sim_model {
     raft_index applied;
     struct sim_after now, *after; /* by index */
     size_t after_room;
+    uint32_t members;                  /* bits by id */
     uint32_t ports[SIM_NODES_MAX + 1]; /* of the members' addresses */
     struct sim_expected *results;      /* by index */
     size_t results_room;

@@ -4,8 +4,8 @@
  * clients, and faults of all kinds; everything that happens is drawn from one number, the seed, so
  * a run can be repeated byte for byte on any machine.
  *
- * A run has four phases: faults and clients; then a majority is healed and the rest frozen, and a
- * write must succeed within a bound; then everybody is healed, must agree, and every promise made
+ * A run has four phases: faults and clients; then a majority is healed and the rest frozen, and
+ * each sound member must serve in time; then everybody is healed, must agree, and every promise made
  * to a client is looked at once more; last, all is quick and nothing may wait for a timer. What is
  * checked is listed in check.c, witness.h, audit.h, model.c and calm.c.
  *

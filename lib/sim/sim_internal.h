@@ -594,6 +594,7 @@ bool sim_clients_idle(const struct sim *s);
 /* One more client asks this node alone, until it is served. */
 void sim_probe(struct sim *s, raft_id node, bool reads);
 bool sim_probe_served(struct sim *s);
+void sim_probe_end(struct sim *s);     /* served or not */
 void sim_clients_go_on(struct sim *s); /* after a pause in which they began nothing */
 struct sim_op *sim_op_of(struct sim *s, uint32_t index, uint64_t generation);
 
