@@ -217,16 +217,17 @@ void sim_admin_end(struct sim *s)
     }
 }
 
-void sim_admin_transfer(struct sim *s, uint64_t pick)
+bool sim_admin_transfer(struct sim *s, uint64_t pick)
 {
     raft_id leader = sim_leader(s);
     struct sim_node *n = &s->nodes[leader];
     if (leader == 0 || !sim_runs(n))
-        return;
+        return false;
     raft_id to = pick % 3 == 0 ? 0 : 1 + pick / 3 % s->node_count;
     int code = replica_transfer(n->replica, to, sim_clock(n), NULL);
     s->result->transfers += code == 0;
     sim_note(s, leader, "is asked to hand over to n%" PRIu64 ": %s", to,
              code ? err_name(code) : "taken");
     sim_node_after(n);
+    return true;
 }

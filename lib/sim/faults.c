@@ -319,18 +319,21 @@ static bool is_of_nobody(enum sim_fault_kind kind)
     }
 }
 
-static void of_nobody(struct sim *s, const struct sim_fault *f)
+/* false: there is nobody to do it to, or to ask for it. */
+static bool of_nobody(struct sim *s, const struct sim_fault *f)
 {
+    uint32_t jobs = s->job_count;
     switch (f->kind) {
     case SIM_KILL_ALL: kill_all(s, false, f->for_us); break;
     case SIM_POWER_ALL: kill_all(s, true, f->for_us); break;
     case SIM_HALVES: cut_pairs(s, f, 0, in_halves); break;
     case SIM_RING: cut_pairs(s, f, 0, off_ring); break;
     case SIM_LOSSY: s->lossy_until_us = s->now_us + f->for_us; break;
-    case SIM_WIPE: wipe(s, f); break;
-    case SIM_TRANSFER: sim_admin_transfer(s, f->pick); break;
-    default: change_members(s, f); break;
+    case SIM_WIPE: wipe(s, f); return s->job_count > jobs;
+    case SIM_TRANSFER: return sim_admin_transfer(s, f->pick);
+    default: change_members(s, f); return s->job_count > jobs;
     }
+    return true;
 }
 
 static void of_one(struct sim *s, const struct sim_fault *f, struct sim_node *n)
@@ -431,7 +434,10 @@ static void strike(struct sim *s, uint32_t fault, struct sim_node *n)
     sim_note(s, n ? n->id : 0, "fault %u: %s, for %" PRIu64 " ms", fault, sim_fault_word(f->kind),
              f->for_us / 1000);
     if (!n) {
-        of_nobody(s, f);
+        if (of_nobody(s, f))
+            s->result->faults[f->kind]++;
+        else
+            sim_note(s, 0, "fault %u comes to nothing", fault);
         return;
     }
     of_one(s, f, n);
@@ -450,7 +456,7 @@ void sim_fault_begin(struct sim *s, uint32_t fault, raft_id victim)
     s->faults_left &= ~((uint64_t)1 << fault);
     if (!is_left || s->calm || (!n && !is_of_nobody(f->kind)))
         return;
-    s->result->faults[f->kind]++;
+    s->result->faults[f->kind] += n != NULL;
     strike(s, fault, n);
     if (!n)
         return;

@@ -260,6 +260,7 @@ static void apply_members(struct sim *s, const struct entry *e)
     struct membership m;
     ASSERT(membership_decode(slice_of(e->data, e->size), e->index, &m, NULL) == 0);
     sim_admin_committed(s, &m);
+    s->result->changes += e->index > 1;
     s->model.members = witness_sets_of(&m.configuration).members;
     s->model.now.members_sum = sim_members_sum(&m);
 }

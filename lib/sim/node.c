@@ -178,8 +178,8 @@ void sim_node_next(struct sim_node *n)
 
 static void note_membership(void *self, const struct membership *latest)
 {
-    struct sim_node *n = self;
-    n->sim->result->changes += latest->configuration.index > 1;
+    (void)self;
+    (void)latest;
 }
 
 static void note_state(void *self)

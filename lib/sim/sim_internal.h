@@ -603,8 +603,8 @@ void sim_admin_committed(struct sim *s,
                          const struct membership *m); /* who has moved, and no other */
 void sim_admin_job(struct sim *s, const struct raft_change *change, bool until_done);
 void sim_admin_event(struct sim *s);
-void sim_admin_end(struct sim *s); /* what was taken has happened */
-void sim_admin_transfer(struct sim *s, uint64_t pick);
+void sim_admin_end(struct sim *s);                     /* what was taken has happened */
+bool sim_admin_transfer(struct sim *s, uint64_t pick); /* false: no leader to ask */
 
 /* faults.c */
 void sim_faults_make(struct sim *s);

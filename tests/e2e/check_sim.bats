@@ -16,6 +16,16 @@ check() {
     assert_line 'no violation'
 }
 
+@test "sim: a configuration counts once, and a fault only if it happens" {
+    # The removal at the end: a joint configuration, and the one after it.
+    run check sim --seed 3 --nodes 5 --faults none --without newcomers
+    assert_line --partial ' 2 configurations'
+    local seed wiped
+    wiped=$(for seed in {1..30}; do check sim --seed "$seed" --trace -; done | grep -c ': is wiped$')
+    run check sim --seeds 1..30
+    assert_line --partial " wipe $wiped,"
+}
+
 @test "sim: a seed says what it draws, and its trace is the same each time" {
     cd "$BATS_TEST_TMPDIR"
     run check sim --seed 7 --nodes 3
