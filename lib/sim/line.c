@@ -107,6 +107,7 @@ void sim_line_event(struct sim *s, const struct sim_event *e)
     while (l->count > 0 && s->exchanges[l->first - 1].served_at <= l->served) {
         struct sim_exchange *x = &s->exchanges[l->first - 1];
         sim_push(s, s->now_us + x->latency_us, SIM_REQUEST, l->first - 1, x->generation);
+        l->arrives_us = sim_max(l->arrives_us, s->now_us + x->latency_us);
         l->first = x->line_next;
         l->count--;
         x->on_line = false;
@@ -114,13 +115,16 @@ void sim_line_event(struct sim *s, const struct sim_event *e)
     next(s, l);
 }
 
-/* Of the replica: is an append on its way to this node, a part of it here already? */
+/* Of the replica: is an append on its way to this node, a part of it here already? A sound
+ * link delivers without a pause up to the last byte; a faulty one may fall silent before it. */
 bool sim_line_arriving(void *self)
 {
     const struct sim_node *n = self;
     const struct sim *s = n->sim;
-    for (raft_id from = 1; s->lines && from <= s->node_count; from++)
-        if (s->lines[line_index(from, n->id)].count > 0)
+    for (raft_id from = 1; s->lines && from <= s->node_count; from++) {
+        const struct sim_line *l = &s->lines[line_index(from, n->id)];
+        if (l->count > 0 || (s->calm && s->now_us < l->arrives_us))
             return true;
+    }
     return false;
 }

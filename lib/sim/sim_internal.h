@@ -133,6 +133,7 @@ struct sim_line {
     uint64_t served;       /* to each of them since the beginning, in thousandths of a byte */
     uint64_t at_us;        /* when that was so */
     uint64_t generation;   /* of the event that is to come */
+    uint64_t arrives_us;   /* the last byte of those that are through */
     uint64_t awaited;      /* bytes whose reply or failure is still to come */
     uint64_t sent;         /* bytes, since somebody began to count */
 };
