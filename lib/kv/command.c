@@ -340,6 +340,14 @@ int command_decode(struct slice in, struct command *c, struct err *err)
     return 0;
 }
 
+uint32_t command_weight(const struct entry *e)
+{
+    bool batch = e->kind == RAFT_NORMAL && e->size >= COMMON_BYTES + BATCH_BYTES &&
+                 e->data[1] == COMMAND_BATCH;
+    uint32_t writes = batch ? le16dec(e->data + COMMON_BYTES + 1) : 0;
+    return e->size + writes * COMMAND_ROW_BYTES;
+}
+
 /* Kept in sessions on disk and in snapshots: its value must never change for a given request. */
 uint64_t command_fingerprint(const struct command *c)
 {

@@ -13,6 +13,7 @@
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 #include "lib/base/limits.h"
+#include "lib/kv/entry.h"
 #include "lib/raft/raft.h"
 
 enum command_op {
@@ -56,6 +57,10 @@ struct command {
 size_t command_encoded_bytes(const struct command *c);
 void command_encode(const struct command *c, uint8_t *out); /* exactly command_encoded_bytes */
 int command_decode(struct slice in, struct command *c, struct err *err);
+/* The bytes of an entry, and for each write of a batch those of the row that it becomes in memory,
+ * which may be twenty times as many. */
+enum { COMMAND_ROW_BYTES = 192 };
+uint32_t command_weight(const struct entry *e);
 /* The writes of a batch are encoded one after the other, in strictly ascending order of keys: so a
  * key stands there once, and equal batches have equal bytes. */
 size_t command_write_bytes(const struct command_write *w); /* encoded */

@@ -127,6 +127,8 @@ static void insert(struct memtable *m, struct memrow *row)
     ASSERT(!there);
 }
 
+_Static_assert(sizeof(struct memrow) + sizeof(struct entry) <= COMMAND_ROW_BYTES, "a row's weight");
+
 /* A row keeps the whole entry in memory. */
 static uint64_t memrow_bytes(const struct entry *e)
 {

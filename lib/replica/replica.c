@@ -220,7 +220,7 @@ void replica_hand_out(struct replica *c, uint64_t now_us)
             if (!e)
                 break;
             batch[n++] = entry_ref(e);
-            c->handed_bytes += e->size;
+            c->handed_bytes += command_weight(e);
         }
         if (n == 0) {
             if (c->apply_read == 0) {
@@ -255,7 +255,7 @@ void replica_log_read(struct replica *c, uint64_t id, int code, struct entry **e
     if (code == 0 && c->install == INSTALL_NONE && count > 0 &&
         entries[0]->index == c->handed + 1) {
         for (size_t i = 0; i < count; i++) {
-            c->handed_bytes += entries[i]->size;
+            c->handed_bytes += command_weight(entries[i]);
             note_entry_time(c, entries[i], now_us);
         }
         if (c->handed == c->applied)

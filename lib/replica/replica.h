@@ -99,7 +99,7 @@ struct replica_write {
 
 struct replica_applied_entry {
     raft_term term;
-    uint32_t bytes;           /* of the entry */
+    uint32_t bytes;           /* command_weight of the entry */
     uint64_t cluster_time_ms; /* of the state machine, after it */
     struct apply_result result;
 };

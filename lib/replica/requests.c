@@ -47,7 +47,7 @@ void replica_give_back(struct replica *c, struct replica_request *r, const struc
     if (r->write) {
         c->pending_writes--;
         c->pending_bytes -= r->entry->size;
-        c->pending_footprint -= entry_footprint(r->entry->size);
+        c->pending_footprint -= entry_footprint(command_weight(r->entry));
         entry_unref(r->entry);
         r->entry = NULL;
     } else {

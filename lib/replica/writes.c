@@ -91,7 +91,7 @@ void replica_write_request(struct replica *c, struct replica_request *r, struct 
     r->state = REPLICA_BATCHED;
     c->pending_writes++;
     c->pending_bytes += r->entry->size;
-    c->pending_footprint += entry_footprint(r->entry->size);
+    c->pending_footprint += entry_footprint(command_weight(r->entry));
     TAILQ_INSERT_TAIL(&c->write_batch, r, link);
     c->write_batch_count++;
 }

@@ -59,9 +59,10 @@ void audit_command(struct sim_node *n, struct sim_op *op, const struct command *
     struct ledger *l = &n->ledger;
     uint64_t led_for_ms = (sim_clock(n) - l->led_us) / 1000;
     op->bytes = command_encoded_bytes(c);
+    op->weight = op->bytes + (c->op == COMMAND_BATCH ? c->write_count * COMMAND_ROW_BYTES : 0);
     l->writes++;
     l->write_bytes += op->bytes;
-    l->write_footprint += entry_footprint(op->bytes);
+    l->write_footprint += entry_footprint(op->weight);
     SIM_MUST(n, c->wall_ms == l->wall_ms, "stamps a write with another time than its clock shows");
     SIM_MUST(n, c->cluster_time_ms >= sim_max(l->time_ms, l->led_ms + led_for_ms),
              "lets the cluster's time stand still or go back");
@@ -129,7 +130,7 @@ void audit_answer(struct sim_node *n, const struct sim_op *op, const struct repl
         check_write_answer(n, op, a);
         n->ledger.writes--;
         n->ledger.write_bytes -= op->bytes;
-        n->ledger.write_footprint -= entry_footprint(op->bytes);
+        n->ledger.write_footprint -= entry_footprint(op->weight);
     } else {
         SIM_MUST(n,
                  may_refuse_read(n, &op->replica, a->code) &&
@@ -183,7 +184,7 @@ void audit_handed(struct sim_node *n, struct entry **entries, size_t count)
                  from_disk || (l->handed_bytes < n->options.apply_ahead_bytes &&
                                l->overlay_bytes <= n->options.overlay_bytes_max),
                  "hands the state machine more than it has room for");
-        l->handed_bytes += entries[i]->size;
+        l->handed_bytes += command_weight(entries[i]);
     }
 }
 

@@ -171,7 +171,7 @@ struct sim_op {
     uint64_t forwarder_life;
     bool held; /* by the replica of `at`, or its state machine */
     struct replica_answer answer;
-    uint64_t bytes;          /* of a write's entry */
+    uint64_t bytes, weight;  /* of a write's entry */
     raft_index evaluated_at; /* a read was */
     uint64_t called_us;      /* when it came to its node; then … */
     raft_index commit, last; /* … so much was committed anywhere, and in that node's log */

@@ -99,7 +99,7 @@ static void apply(struct sim_node *n, struct sim_work *w)
             sim_violated(n->sim, "n%" PRIu64 ": %s", n->id, err.text);
         sim_model_result(n, e, &w->results[i].result);
         w->results[i].term = e->term;
-        w->results[i].bytes = e->size;
+        w->results[i].bytes = command_weight(e);
         w->results[i].cluster_time_ms = state_cluster_time_ms(n->state);
         entry_unref(e);
     }

@@ -104,7 +104,7 @@ static void run_apply(struct machine *m, struct machine_apply *a)
         if (code != 0)
             m->options.fatal(m->options.argument, &err);
         a->results[i].term = e->term;
-        a->results[i].bytes = e->size;
+        a->results[i].bytes = command_weight(e);
         a->results[i].cluster_time_ms = state_cluster_time_ms(m->state);
         entry_unref(e);
     }

@@ -245,7 +245,17 @@ struct rig_request *rig_write(struct rig *r, raft_id id, struct rig_write w)
         .expected = w.expected,
     };
     uint8_t *bytes = mem_zalloc(w.value_bytes + 1);
+    struct buf writes;
 
+    buf_init(&writes, LIMIT_BATCH_BYTES);
+    for (uint32_t i = 0; i < w.batch; i++) {
+        const uint8_t key[] = {(uint8_t)(i >> 8), (uint8_t)i};
+        struct command_write put = {.op = COMMAND_PUT, .key = slice_of(key, sizeof(key))};
+        REQUIRE(command_write_append(&writes, &put) == 0);
+        command.op = COMMAND_BATCH;
+        command.write_count++;
+        command.writes = slice_of(writes.data, writes.len);
+    }
     if (w.value_bytes > 0) {
         command.value = slice_of(bytes, w.value_bytes);
     }
@@ -259,6 +269,7 @@ struct rig_request *rig_write(struct rig *r, raft_id id, struct rig_write w)
     } else {
         q->answers++;
     }
+    buf_release(&writes);
     mem_free(bytes);
     return q;
 }

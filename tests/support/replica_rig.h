@@ -56,6 +56,7 @@ struct rig_request {
 struct rig_write {
     const char *key, *value; /* value NULL: delete */
     size_t value_bytes;      /* so many bytes instead of `value` */
+    uint16_t batch;          /* so many puts of two bytes instead */
     const char *client;
     uint64_t seq;
     enum command_condition condition;

@@ -241,7 +241,7 @@ static void evaluate_apply(struct rig_node *n, struct rig_work *w)
                       (unsigned long long)e->index);
         }
         w->results[i].term = e->term;
-        w->results[i].bytes = e->size;
+        w->results[i].bytes = command_weight(e);
         w->results[i].cluster_time_ms = state_cluster_time_ms(n->state);
         entry_unref(e);
     }

@@ -136,6 +136,44 @@ static void pending_counts(void)
     rig_free(r);
 }
 
+static const struct rig_write small_rows = {.key = "", .batch = LIMIT_BATCH_WRITES};
+
+static void pending_rows_count(void)
+{
+    struct replica_options options = rig_options();
+    struct rig *r;
+
+    options.overlay_bytes_max = 100 * LIMIT_BATCH_WRITES;
+    r = rig_new((struct rig_plan){.options = &options});
+    rig_elect(r, 1);
+    CHECK_EQ(rig_write(r, 1, small_rows)->route, REPLICA_HERE);
+    CHECK_EQ(rig_write(r, 1, small_rows)->answer.code, ERR_OVERLOADED);
+    rig_settle(r);
+    CHECK_EQ(rig_write(r, 1, small_rows)->route, REPLICA_HERE);
+    rig_free(r);
+}
+
+/* What the state machine has been handed is applied even if the memory is full by then. */
+static void handed_rows_count(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+
+    rig_elect(r, 1);
+    r->nodes[2].hold.machine = true;
+    for (int i = 0; i < 20; i++) {
+        rig_write(r, 1, small_rows);
+        rig_settle(r);
+    }
+    full(r, 2, true);
+    r->nodes[2].hold.machine = false;
+    rig_settle(r);
+    CHECK(replica_applied_index(rig_replica(r, 2)) < 10);
+    full(r, 2, false);
+    rig_run(r, 2 * RIG_HEARTBEAT);
+    CHECK(replica_applied_index(rig_replica(r, 2)) > 20);
+    rig_free(r);
+}
+
 /* The state that took the memory is gone with the generation of kv.db that it belonged to. */
 static void another_state(void)
 {
@@ -165,6 +203,8 @@ static const struct test_case cases[] = {
     {"so is what a start replays", replays},
     {"clients of a leader that cannot apply wait", leader_brakes},
     {"what is pending counts", pending_counts},
+    {"a batch counts by its rows when it is pending", pending_rows_count},
+    {"and when it waits for the state machine", handed_rows_count},
     {"an installed snapshot begins anew", another_state},
 };
 CASES_MAIN(cases)
