@@ -68,16 +68,10 @@ cflags_variant_release := -D_FORTIFY_SOURCE=2
 ifeq ($(VARIANT) $(notdir $(CC)) $(shell uname -m),release gcc x86_64)
 cflags_variant_release += -mmemset-strategy=libcall:-1:noalign -mmemcpy-strategy=libcall:-1:noalign
 endif
-# The simulator spends its time in functions of a line that these layers call in each other: linked
-# as a whole, raftkv-check is a tenth quicker or more. Their objects are ordinary ones too, for the
-# other programs. LTO= leaves it out. Nearly as much comes of inlining more than -O2 does, and of
-# not reading as one vector two fields that were just written one by one, which stalls the processor.
-ifeq ($(VARIANT) $(notdir $(CC)),release gcc)
-LTO ?= -flto=2 -ffat-lto-objects -fno-plt -fno-tree-slp-vectorize --param=max-inline-insns-auto=200 \
-	--param=inline-unit-growth=300 --param=large-function-growth=400 --param=large-stack-frame=2048
+# For cmd/raftkv-check/trained.mk.
+ifeq ($(VARIANT) $(notdir $(CC))$(ONLY),release gcc)
+LTO ?= -flto=2
 endif
-lto_layers := base raft kv replica json scenario explore sim
-lto_programs := raftkv-check
 cflags_variant_cov := -O0 --coverage -DRAFTKV_TEST_VFS
 cflags_variant_sanitize := -O1 -fsanitize=$(sanitizer) -fno-sanitize-recover=all \
 	-fno-omit-frame-pointer $(if $(findstring clang,$(CC)),,-Wno-maybe-uninitialized) -DRAFTKV_TEST_VFS
@@ -143,12 +137,11 @@ $(OUT)/flags: FORCE
 $(OUT)/obj/%.o: %.c $(OUT)/flags
 	@mkdir -p $(@D)
 	$(if $(V),,@echo "  CC    $(@:$(OUT)/%=%)")
-	$(Q)$(CC) $(ALL_CFLAGS) $(if $(filter $(lto_layers:%=lib/%/%),$<),$(LTO)) -MMD -MP -c -o $@ $<
+	$(Q)$(CC) $(ALL_CFLAGS) -MMD -MP -c -o $@ $<
 
-# Files that are a part of an object (lib/base/embed.h). Linking as a whole would lose their names.
+# Files that are a part of an object (lib/base/embed.h).
 embedded := $(shell grep -H '^EMBED' $(lib_sources) | sed 's/\.c:.*"\(.*\)".*/.o:\1/')
-$(foreach rule,$(embedded),$(eval $(OUT)/obj/$(rule)) \
-	$(eval $(OUT)/obj/$(firstword $(subst :, ,$(rule))): private LTO :=))
+$(foreach rule,$(embedded),$(eval $(OUT)/obj/$(rule)))
 
 # The list of members is a prerequisite: a source that goes away must leave the archive.
 $(OUT)/lib/%.members: FORCE
@@ -168,14 +161,14 @@ define program_rule
 $(OUT)/bin/$(1): $(call objects,$(filter cmd/$(1)/%,$(cmd_sources))) \
 		$(if $(filter release,$(VARIANT)),,$(support)) $(archive) $(OUT)/flags
 	$$(link)
-	$$(Q)$$(CC) $$(ALL_CFLAGS) $(if $(filter $(lto_programs),$(1)),$(LTO),$(if $(LTO),-fno-lto)) \
-		$$(ALL_LDFLAGS) -o $$@ $$(filter %.o %.a,$$^) $$(LIBS)
+	$$(Q)$$(CC) $$(ALL_CFLAGS) $$(ALL_LDFLAGS) -o $$@ $$(filter %.o,$$^) $$(filter %.a,$$^) $$(LIBS)
 endef
 $(foreach program,$(programs),$(eval $(call program_rule,$(program))))
+include $(if $(LTO),cmd/raftkv-check/trained.mk)
 
 $(units) $(tools): $(OUT)/%: $(OUT)/obj/%.o $(support) $(archive) $(OUT)/flags
 	$(link)
-	$(Q)$(CC) $(ALL_CFLAGS) $(if $(LTO),-fno-lto) $(ALL_LDFLAGS) -o $@ $(filter %.o %.a,$^) $(LIBS)
+	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -o $@ $(filter %.o %.a,$^) $(LIBS)
 
 -include $(patsubst %.c,$(OUT)/obj/%.d,$(sources))
 

@@ -1,0 +1,42 @@
+# Simulator and search spend their time in small functions that these layers call in each other, and
+# in checks that never fail. So raftkv-check has the layers compiled once more: as a whole, and guided
+# by what a counting build of it did in a short run. That takes half a minute, and makes it a third
+# quicker. `make LTO=` leaves it out.
+trained_layers := base raft kv replica json explore sim
+# Linking as a whole would lose the names of embedded files.
+trained_sources := $(shell grep -L '^EMBED' $(trained_layers:%=lib/%/*.c))
+trained_objects := $(trained_sources:%.c=$(OUT)/trained/%.o)
+counting_objects := $(patsubst %.c,$(OUT)/counting/%.o,$(trained_sources) cmd/raftkv-check/sim_jobs.c)
+counting := $(OUT)/counting/raftkv-check
+profile := $(OUT)/profile
+
+# The ordinary objects have the warnings. Loops here go over a handful of members, so unrolled or as
+# vectors they only take room in the processor's cache.
+trained_cflags = $(ALL_CFLAGS) -w -fno-plt -dumpbase $(profile)/$* \
+	$(addprefix -fno-,tree-slp-vectorize tree-loop-vectorize unroll-loops peel-loops unswitch-loops tracer)
+
+# Counts are written by exit, which the simulator's child processes would skip.
+$(OUT)/counting/%.o: %.c $(OUT)/obj/%.o
+	@mkdir -p $(@D)
+	$(if $(V),,@echo "  CC    counting/$*.o")
+	$(Q)$(CC) $(trained_cflags) -fprofile-generate -D_exit=exit -c -o $@ $<
+
+$(counting): $(counting_objects) | \
+		$(call objects,$(filter-out %/sim_jobs.c,$(wildcard cmd/raftkv-check/*.c))) $(archive)
+	$(link)
+	$(Q)$(CC) $(ALL_CFLAGS) -fprofile-generate $(ALL_LDFLAGS) -o $@ $^ $| $(LIBS)
+
+# Whoever has put a bug in wants the program that tells of it: the verdicts do not count here.
+$(profile)/log: $(counting)
+	@rm -rf $(@D) && mkdir -p $(@D)
+	$(if $(V),,@echo "  TRAIN raftkv-check")
+	$(Q)cd $(@D) && { $(abspath $<) sim --seeds 900001..900200 --jobs 1; \
+		$(abspath $<) explore --reads 1 --changes 1 --crashes 1 --states 50000 --jobs 1; true; } >log 2>&1
+
+$(OUT)/trained/%.o: %.c $(profile)/log
+	@mkdir -p $(@D)
+	$(if $(V),,@echo "  CC    trained/$*.o")
+	$(Q)$(CC) $(trained_cflags) $(LTO) -fprofile-use -fprofile-partial-training -c -o $@ $<
+
+$(OUT)/bin/raftkv-check: $(trained_objects)
+$(OUT)/bin/raftkv-check: private ALL_LDFLAGS += -w $(LTO)
