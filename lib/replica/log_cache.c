@@ -59,9 +59,14 @@ void log_cache_truncate(struct log_cache *c, raft_index from)
         c->first = c->next = from;
 }
 
+bool log_cache_over(const struct log_cache *c, uint64_t bytes_max)
+{
+    return c->bytes > bytes_max || c->next - c->first > LOG_CACHE_ENTRIES;
+}
+
 void log_cache_trim(struct log_cache *c, raft_index keep, uint64_t bytes_max)
 {
-    while (c->first < c->next && c->first < keep && c->bytes > bytes_max)
+    while (c->first < c->next && c->first < keep && log_cache_over(c, bytes_max))
         drop(c, c->first++);
 }
 

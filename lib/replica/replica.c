@@ -182,7 +182,8 @@ int replica_step(struct replica *c, struct raft_event *event, struct entry **att
  * in writes under way, which one transaction can finish. Otherwise clients wait for them, too. */
 static bool keeps_up(const struct replica *c)
 {
-    return c->cache.first <= c->handed + 1 && c->cache.bytes <= c->options.cache_bytes_max &&
+    return c->cache.first <= c->handed + 1 &&
+           !log_cache_over(&c->cache, c->options.cache_bytes_max) &&
            c->persist_issued - c->persist_done <= RAFT_WRITES_MAX;
 }
 
@@ -211,6 +212,8 @@ void replica_hand_out(struct replica *c, uint64_t now_us)
     raft_index commit = raft_commit_index(c->raft);
     raft_index limit = commit < durable ? commit : durable;
     struct entry *batch[REPLICA_APPLY_BATCH];
+    if (limit > c->applied + REPLICA_AHEAD_ENTRIES)
+        limit = c->applied + REPLICA_AHEAD_ENTRIES;
     while (c->handed < limit && c->install == INSTALL_NONE && !overlay_full(c) &&
            c->handed_bytes < c->options.apply_ahead_bytes) {
         size_t n = 0;

@@ -97,6 +97,10 @@ struct replica_write {
     size_t entry_count;
 };
 
+/* Handed to the state machine and not applied yet, at most: the smallest entry may become a kilobyte
+ * of result, row and session. */
+enum { REPLICA_AHEAD_ENTRIES = 8192 };
+
 struct replica_applied_entry {
     raft_term term;
     uint32_t bytes;           /* command_weight of the entry */

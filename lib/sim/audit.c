@@ -285,7 +285,8 @@ static void check_memory(const struct sim_node *n, const struct raft *r)
              "keeps more of its log in memory than it may");
     SIM_MUST(n,
              n->handed >= sim_min(raft_commit_index(r), durable) || full ||
-                 l->handed_bytes >= n->options.apply_ahead_bytes || n->disk.read_count > 0 ||
+                 l->handed_bytes >= n->options.apply_ahead_bytes ||
+                 n->handed - l->applied == REPLICA_AHEAD_ENTRIES || n->disk.read_count > 0 ||
                  replica_installing(n->replica),
              "does not apply what is committed and on its disk");
 }

@@ -2,6 +2,7 @@
  * Memory is bounded on every member: what is applied and not in kv.db yet, and the log's tail
  * besides, also where nobody was refused a write for it.
  */
+#include "lib/replica/log_cache.h"
 #include "tests/support/replica_rig.h"
 
 enum { VALUE = 100000, MANY = 60 };
@@ -174,6 +175,64 @@ static void handed_rows_count(void)
     rig_free(r);
 }
 
+static void put_small(struct rig *r, raft_id id, int count)
+{
+    for (int i = 1; i <= count; i++) {
+        rig_put(r, id, "k", "");
+        if (i % 50 == 0)
+            rig_settle(r);
+    }
+    rig_run(r, 2 * RIG_HEARTBEAT);
+}
+
+/* How many entries the state machine of n2, which is held, has been handed. */
+static uint64_t apply_handed(struct rig *r)
+{
+    raft_index before = replica_applied_index(rig_replica(r, 2));
+
+    full(r, 2, true);
+    r->nodes[2].hold.machine = false;
+    rig_settle(r);
+    return replica_applied_index(rig_replica(r, 2)) - before;
+}
+
+static void small_entries_handed(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+
+    rig_elect(r, 1);
+    r->nodes[2].hold.machine = true;
+    put_small(r, 1, REPLICA_AHEAD_ENTRIES + 100);
+    CHECK_EQ(apply_handed(r), REPLICA_AHEAD_ENTRIES);
+    rig_stop(r, 2); /* and from the disk */
+    rig_start(r, 2);
+    r->nodes[2].hold.machine = true;
+    rig_run(r, 4 * RIG_HEARTBEAT);
+    CHECK_EQ(apply_handed(r), REPLICA_AHEAD_ENTRIES);
+    full(r, 2, false);
+    rig_settle(r);
+    CHECK_EQ(replica_applied_index(rig_replica(r, 2)), replica_applied_index(rig_replica(r, 1)));
+    rig_free(r);
+}
+
+static void small_entries_cached(void)
+{
+    struct log_cache cache;
+
+    log_cache_init(&cache, 1);
+    while (cache.next <= LOG_CACHE_ENTRIES + 10) {
+        struct entry *e = entry_new(RAFT_NOOP, "", 0);
+        entry_place(e, cache.next, 1);
+        log_cache_append(&cache, e);
+        entry_unref(e);
+    }
+    log_cache_trim(&cache, 5, RIG_CACHE);
+    CHECK_EQ(cache.first, 5);
+    log_cache_trim(&cache, cache.next, RIG_CACHE);
+    CHECK_EQ(cache.first, 11);
+    log_cache_release(&cache);
+}
+
 /* The state that took the memory is gone with the generation of kv.db that it belonged to. */
 static void another_state(void)
 {
@@ -205,6 +264,8 @@ static const struct test_case cases[] = {
     {"what is pending counts", pending_counts},
     {"a batch counts by its rows when it is pending", pending_rows_count},
     {"and when it waits for the state machine", handed_rows_count},
+    {"few entries wait for it, however small", small_entries_handed},
+    {"and the log's tail has a limited number", small_entries_cached},
     {"an installed snapshot begins anew", another_state},
 };
 CASES_MAIN(cases)
