@@ -26,11 +26,11 @@
 enum { CONFIG_BYTES_MAX = 1 << 20 };
 
 /* jemalloc reads it at its start. What 10,000 connections took is given back when they are gone:
- * by itself it does so only while more is asked for, and an idle node asks for little. It does
- * so soon, since what one thread has freed is of no use to another: a follower that catches up
- * would hold its write buffer twice. */
+ * by itself it does so only while more is asked for, and an idle node asks for little. All threads
+ * share one arena, since what is free in one is of no use to another: a follower that catches up
+ * would hold its write buffer twice, from the network and from its log. */
 extern const char *malloc_conf;
-const char *malloc_conf = "background_thread:true,dirty_decay_ms:2000";
+const char *malloc_conf = "background_thread:true,dirty_decay_ms:2000,narenas:1";
 
 /* Every option's variable, with its default. */
 static struct settings {
@@ -49,7 +49,7 @@ static struct settings {
     .trailing_entries = 10000,
     .connections_max = 12000,
     .read_cache_bytes = 32 << 20,
-    .write_buffer_bytes = 256 << 20,
+    .write_buffer_bytes = 192 << 20,
     .log_level = LOG_INFO,
 };
 

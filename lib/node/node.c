@@ -30,7 +30,7 @@ enum {
     NODE_CACHE_BYTES = 32 << 20,
     NODE_SENDING_BYTES = 1 << 30,
     NODE_APPLY_AHEAD_BYTES = 16 << 20,
-    NODE_MEMTABLES = 8,     /* at least, in the write buffer */
+    NODE_MEMTABLES = 6,     /* at least, in the write buffer */
     NODE_DRIFT_PPM = 10000, /* of each clock: 1 % is far over what quartz does */
 };
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # With the default sizes, no member needs more memory than the man page says: a follower falls behind
 # a slow disk and catches up; then it falls behind again, is killed, and catches up after its start.
+# Before that, all fill their read caches and tables of sessions.
 # Usage: tests/measure/catch_up.sh [DIRECTORY]; SIZE: bytes written each time (1000000000), and
 # DIRECTORY needs room for eight times that; RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh.
 set -eu
@@ -27,6 +28,22 @@ judge() { # WHEN
     done
 }
 
+# 100,000 clients write a key each, and every member reads more of them than its caches hold.
+fill_caches() {
+    local i
+    for ((i = 0; i < 100000; i += 1000)); do
+        seq $i $((i + 999)) | awk -v url="$url" '
+            NR > 1 { print "next" }
+            { printf "url %s/kv/small%d\nrequest PUT\ndata %0900d\n", url, $1, $1 }
+            { printf "header RaftKV-Client:c%d\nheader RaftKV-Seq:1\nfail\nretry 9\n", $1 }' |
+            curl --no-progress-meter -Z -K - >/dev/null
+    done
+    for i in 1 2 3; do
+        curl --no-progress-meter -fZ --retry 9 "http://127.0.0.1:$((base + i))/kv/small[1-50000]" >/dev/null
+    done
+    echo "read caches have $(($(metric_of 1 read_cache_bytes) >> 20)) MiB"
+}
+
 fall_behind() {
     await_leader $((base + 1))
     slow=$(((${url##*:} - base) % 3 + 1))
@@ -48,6 +65,7 @@ catch_up() {
 
 node_options=(--enable-faults)
 start_nodes 3
+fill_caches
 fall_behind
 curl -sSf -X DELETE "$slow_url/faults" >"$dir/answer"
 catch_up
