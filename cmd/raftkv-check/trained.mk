@@ -16,7 +16,7 @@ trained_cflags = $(ALL_CFLAGS) -w -fno-plt -dumpbase $(profile)/$* \
 	$(addprefix -fno-,tree-slp-vectorize tree-loop-vectorize unroll-loops peel-loops unswitch-loops tracer)
 
 # Counts are written by exit, which the simulator's child processes would skip.
-$(OUT)/counting/%.o: %.c $(OUT)/obj/%.o
+$(OUT)/counting/%.o: %.c $(OUT)/obj/%.o cmd/raftkv-check/trained.mk
 	@mkdir -p $(@D)
 	$(if $(V),,@echo "  CC    counting/$*.o")
 	$(Q)$(CC) $(trained_cflags) -fprofile-generate -D_exit=exit -c -o $@ $<
@@ -26,12 +26,13 @@ $(counting): $(counting_objects) | \
 	$(link)
 	$(Q)$(CC) $(ALL_CFLAGS) -fprofile-generate $(ALL_LDFLAGS) -o $@ $^ $| $(LIBS)
 
-# Whoever has put a bug in wants the program that tells of it: the verdicts do not count here.
+# Whoever has put a bug in wants the program that tells of it: the verdicts do not count here, and a
+# run that goes on for ever is ended.
 $(profile)/log: $(counting)
 	@rm -rf $(@D) && mkdir -p $(@D)
 	$(if $(V),,@echo "  TRAIN raftkv-check")
-	$(Q)cd $(@D) && { $(abspath $<) sim --seeds 900001..900200 --jobs 1; \
-		$(abspath $<) explore --reads 1 --changes 1 --crashes 1 --states 50000 --jobs 1; true; } >log 2>&1
+	$(Q)cd $(@D) && { ulimit -t 20; ../counting/$(<F) sim --seeds 900001..900200 --jobs 1; \
+		../counting/$(<F) explore --reads 1 --changes 1 --crashes 1 --states 50000 --jobs 1; true; } >log 2>&1
 
 $(OUT)/trained/%.o: %.c $(profile)/log
 	@mkdir -p $(@D)
