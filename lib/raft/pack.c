@@ -302,6 +302,7 @@ static void get_configurations(struct unpack *u, struct raft_configurations *all
 
 static void get_follower(struct unpack *u, const struct raft *r, struct raft_follower *f)
 {
+    memset(f, 0, sizeof(*f));
     f->id = get(u);
     uint64_t flags = get(u);
     f->paused = flags & PAUSED;
@@ -341,6 +342,7 @@ static void get_writes(struct unpack *u, struct raft *r)
     r->deferred_count = get_count(u, RAFT_REPLIES_MAX);
     for (uint32_t i = 0; i < r->deferred_count; i++) {
         struct raft_deferred *d = &r->deferred[i];
+        memset(d, 0, sizeof(*d));
         d->type = (uint32_t)get(u);
         d->to = get(u);
         d->persist = get(u);
@@ -355,7 +357,7 @@ static void get_reads(struct unpack *u, struct raft *r)
     r->read_number = r->read_base + get(u);
     r->read_count = get_count(u, RAFT_READS_MAX);
     for (uint32_t i = 0; i < r->read_count; i++) {
-        r->reads[i].id = get(u);
+        r->reads[i] = (struct raft_read){.id = get(u)};
         r->reads[i].from = get(u);
         r->reads[i].index = get(u);
         r->reads[i].round = get(u);

@@ -367,8 +367,8 @@ size_t raft_pack(const struct raft *r, const raft_id *rename, uint8_t *out, size
  * promises have ended, peers have answered just now, appends in flight are overdue. A leader's
  * heartbeats and a follower's question about its reads are due one heartbeat interval after
  * `now_us`, the end of a transfer or of handing over and the patience with members that leave two,
- * elections and check-quorum one election timeout. Returns 0 or ERR_BAD_REQUEST; then `r` is all
- * zero. */
+ * elections and check-quorum one election timeout. Returns 0 or ERR_BAD_REQUEST; then `r` holds
+ * no state, and may be unpacked into again. */
 int raft_unpack(struct raft *r, const struct raft_options *options, uint64_t now_us,
                 const uint8_t *bytes, size_t len);
 

@@ -118,6 +118,23 @@ static void test_round_trip(void)
     visit(look_round_trip);
 }
 
+/* A start leaves in the core's tables what was there. */
+static void look_after_start(const struct cluster_node *n)
+{
+    struct raft *r = memset(mem_alloc(raft_size()), 1, raft_size());
+    REQUIRE(raft_init(r, &n->options, &(struct raft_start){0}) == 0);
+    pack(&first, n->raft, NULL);
+    unpack(r, n, &first);
+    pack(&second, r, NULL);
+    CHECK(same(&first, &second));
+    mem_free(r);
+}
+
+static void test_after_start(void)
+{
+    visit(look_after_start);
+}
+
 static void look_renamed(const struct cluster_node *n)
 {
     static const raft_id there[NODES + 1] = {0, 5, 3, 6, 1, 7, 2, 4};
@@ -531,6 +548,7 @@ static void test_usage(void)
 
 static const struct test_case cases[] = {
     {"a packed core is the core that it was", test_round_trip},
+    {"also where another was started before", test_after_start},
     {"a core under other names, and back", test_renamed},
     {"a packed core behaves alike", test_behaves},
     {"packing without room, unpacking what is cut off", test_no_room},
