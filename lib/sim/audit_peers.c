@@ -43,6 +43,8 @@ void audit_sent(struct sim_node *n, const struct peer_message *m)
     if (m->message.type != RAFT_APPEND)
         return;
     check_entries(n, m);
+    /* It may have left before this node's start. */
+    n->ledger.left |= witness_bit(m->message.to) & ~n->witness.sets.members;
     if (m->stream > p->stream) {
         p->stream = m->stream;
         p->seq = p->question = p->in_stream = 0;

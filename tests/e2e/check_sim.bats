@@ -16,6 +16,11 @@ check() {
     assert_line 'no violation'
 }
 
+@test "sim: no false alarm for a member that left before its leader's start, and is added again" {
+    run check sim --seed 57791
+    assert_success
+}
+
 @test "sim: a configuration counts once, and a fault only if it happens" {
     # The removal at the end: a joint configuration, and the one after it.
     run check sim --seed 3 --nodes 5 --faults none --without newcomers
