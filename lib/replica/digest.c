@@ -57,8 +57,12 @@ static bool majority_has(const struct replica *c, uint32_t voter_flag, const str
     return voters == 0 || same > voters / 2;
 }
 
+/* Who flushes later than the majority never reaches the newest verdict: so one that lies ahead is
+ * kept until it is reached. */
 static void verdict_take(struct replica *c, const struct peer_digest *d)
 {
+    if (c->awaited.index <= c->digest_last.index)
+        c->awaited = *d;
     if (d->index >= c->verdict.index)
         c->verdict = *d;
     if (d->index >= c->disputed)
@@ -102,7 +106,7 @@ void replica_fence(struct replica *c, raft_index index, uint64_t now_us)
 static void compare(struct replica *c, const struct peer_digest *verdict, uint64_t now_us)
 {
     const struct peer_digest *own = history_at(&c->digests, verdict->index);
-    if (own && !digest_equal(own->value, verdict->value))
+    if (own && c->install == INSTALL_NONE && !digest_equal(own->value, verdict->value))
         replica_fence(c, verdict->index, now_us);
 }
 
@@ -111,10 +115,10 @@ void replica_flushed(struct replica *c, raft_index index, struct digest value, u
     struct peer_digest d = {.index = index, .value = value};
     history_add(&c->digests, &d);
     c->digest_last = d;
+    compare(c, &c->awaited, now_us);
     if (raft_state(c->raft) == RAFT_LEADER)
         judge(c, &d);
-    if (c->install == INSTALL_NONE)
-        compare(c, &c->verdict, now_us);
+    compare(c, &c->verdict, now_us);
 }
 
 void replica_digest_heard(struct replica *c, const struct peer_message *m, uint64_t now_us)
@@ -129,8 +133,7 @@ void replica_digest_heard(struct replica *c, const struct peer_message *m, uint6
         history_add(&p->digests, d);
         judge(c, d);
     }
-    if (c->install == INSTALL_NONE)
-        compare(c, &c->verdict, now_us);
+    compare(c, &c->verdict, now_us);
 }
 
 /* The state was replaced by a snapshot: what was wrong with the old one is gone. */

@@ -170,6 +170,7 @@ struct replica {
     struct replica_digests digests; /* our own */
     struct peer_digest digest_last; /* … the newest */
     struct peer_digest verdict;     /* what a majority has */
+    struct peer_digest awaited;     /* … and had, where our flushes have not come yet */
     raft_index fenced_at, disputed;
     bool fenced, contradicted;
 

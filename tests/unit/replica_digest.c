@@ -215,10 +215,38 @@ static void digests_of_another_term_say_nothing(void)
     rig_free(r);
 }
 
+/* Whenever it ends a flush, the majority has agreed on a later one. */
+static void lags_and_differs(raft_id id, raft_index lag)
+{
+    struct rig *r = three(right, right, right);
+
+    for (raft_index index = 16; index <= 16 + lag; index += 8) {
+        for (raft_id quick = 1; quick <= 3; quick++)
+            if (quick != id)
+                flushed(r, quick, index, right);
+        tell(r, 2, 1);
+        tell(r, 3, 1);
+        heartbeat(r);
+    }
+    CHECK(!replica_fenced(rig_replica(r, id)));
+    flushed(r, id, 16, wrong);
+    CHECK(replica_fenced(rig_replica(r, id)));
+    rig_free(r);
+}
+
+static void who_flushes_late_is_fenced(void)
+{
+    lags_and_differs(1, 8);
+    lags_and_differs(3, 8);
+    lags_and_differs(1, 160);
+    lags_and_differs(3, 160);
+}
+
 static const struct test_case cases[] = {
     {"equal states fence nobody", equal_states_fence_nobody},
     {"a follower in the minority is fenced", a_follower_in_the_minority_is_fenced},
     {"reads that wait when their node is fenced are refused", reads_that_wait_when_it_is_fenced},
+    {"who flushes later than the majority is fenced, too", who_flushes_late_is_fenced},
     {"a fenced node stands for no election", a_fenced_node_stands_for_no_election},
     {"a leader in the minority steps down", a_leader_in_the_minority_steps_down},
     {"without a majority it is an alarm", without_a_majority_it_is_an_alarm},
