@@ -79,7 +79,8 @@ void replica_deadline_set(struct replica *c, struct replica_request *r)
     if (!r->in_deadlines) {
         r->in_deadlines = true;
         RB_INSERT(replica_deadline_tree, &c->deadlines, r);
-        note_first_deadline(c);
+        if (r->deadline_us < c->deadline_us)
+            c->deadline_us = r->deadline_us;
     }
 }
 
@@ -88,7 +89,8 @@ void replica_deadline_clear(struct replica *c, struct replica_request *r)
     if (r->in_deadlines) {
         r->in_deadlines = false;
         RB_REMOVE(replica_deadline_tree, &c->deadlines, r);
-        note_first_deadline(c);
+        if (r->deadline_us == c->deadline_us)
+            note_first_deadline(c);
     }
 }
 
