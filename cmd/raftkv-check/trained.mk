@@ -1,7 +1,7 @@
 # Simulator and search spend their time in small functions that these layers call in each other, and
 # in checks that never fail. So raftkv-check has the layers compiled once more: as a whole, and guided
-# by what a counting build of it did in a short run. That takes half a minute, and makes it a third
-# quicker. `make LTO=` leaves it out.
+# by what a counting build of it did in a short run. That takes half a minute;
+# `make LTO=` leaves it out.
 trained_layers := base raft kv replica json explore sim
 # Linking as a whole would lose the names of embedded files.
 trained_sources := $(shell grep -L '^EMBED' $(trained_layers:%=lib/%/*.c))
