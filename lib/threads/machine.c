@@ -82,7 +82,7 @@ void machine_end_at(struct machine *m, raft_index index)
     e->work.kind = MACHINE_END_AT;
     e->work.done = end_at_done;
     e->machine = m;
-    e->index = index;
+    e->index = m->awaited = index;
     worker_post(m->machine, &e->work);
 }
 

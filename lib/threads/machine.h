@@ -119,7 +119,8 @@ bool machine_post_source(struct machine *m, struct machine_source *s);
 /* The digest of the state as it was at `index`, if a flush ended there and was one of the last
  * MACHINE_DIGESTS. Loop thread. */
 bool machine_digest_at(const struct machine *m, raft_index index, struct machine_digest *out);
-/* Lets a flush end at `index`, unless that is behind already. Loop thread. */
+/* Lets a flush end at `index`, and hurry. If that is behind already, one ends at once: a flush past the index
+ * is what tells those who wait to choose another. Loop thread. */
 void machine_end_at(struct machine *m, raft_index index);
 /* A flush needs a page of the WAL for each row at worst: memtables have no more than so many rows
  * from now on, and where those are fewer than usual, the file of the WAL is given back. Loop

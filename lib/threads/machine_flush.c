@@ -189,7 +189,8 @@ static void flush_next(struct work *w)
     case FLUSH_FREEZING:
         if (m->memtable) {
             m->memtable_last = memtable_last_index(m->memtable);
-            kv_writer_calm(m->writer, !m->more_frozen && !m->closing);
+            kv_writer_calm(m->writer,
+                           !m->more_frozen && !m->closing && m->memtable_last != m->awaited);
             flush_send(m, m->flusher, FLUSHER_FLUSH, FLUSH_WRITING);
         } else if (m->failures > 0 || m->checkpointed < m->figures.flushed || gives_wal(m)) {
             /* A checkpoint failed, or a reader was in its way; or to give room back. */

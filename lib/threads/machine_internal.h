@@ -92,6 +92,7 @@ struct machine {
     uint64_t said_us;      /* in the log */
     uint64_t overlay_left; /* at FLUSHED */
     bool more_frozen;      /* at REFRESH or apply: another one waits */
+    raft_index awaited;    /* somebody waits for the flush that ends here */
     uint32_t rows_max;     /* of a memtable; atomic */
     bool closing, open, stopped;
     uint64_t stopped_us;

@@ -139,7 +139,8 @@ static void run_machine_work(struct machine *m, struct work *w)
     }
     case MACHINE_END_AT: {
         struct end_at *e = (struct end_at *)w;
-        state_end_at(m->state, e->index);
+        raft_index applied = state_applied(m->state);
+        state_end_at(m->state, e->index > applied ? e->index : applied);
         state_limits(m->state, &limits);
         e->frozen = limits.frozen;
         break;

@@ -366,10 +366,26 @@ static void digest_where_asked(void)
     CHECK(!digest_equal(before.rows, after.rows));
     CHECK(!machine_digest_at(f.machine, 3, &other));
     CHECK(!machine_digest_at(f.machine, 1, &other));
-    machine_end_at(f.machine, 1); /* behind */
-    machine_hand_over(f.machine);
     loop_timer_free(f.look);
     end(1, 3);
+}
+
+/* The loop has not heard yet that the state is past that index. */
+static void digest_asked_too_late(void)
+{
+    struct machine_digest digest;
+
+    begin(NEVER_MS);
+    apply(1, 2);
+    machine_end_at(f.machine, 1);
+    machine_hand_over(f.machine);
+    f.look = loop_timer_new(f.loop, stop_when_flushed, NULL);
+    loop_timer_at(f.look, clock_now_us() + 1000);
+    loop_run(f.loop);
+    CHECK_EQ(f.flushed, 1);
+    CHECK(!machine_digest_at(f.machine, 1, &digest));
+    loop_timer_free(f.look);
+    end(1, 2);
 }
 
 #ifdef RAFTKV_TEST_VFS
@@ -450,6 +466,7 @@ static const struct test_case cases[] = {
     {"stopped while other files are being opened", opening},
     {"told to open other files when it stops", asked_to_open_at_the_end},
     {"a digest where one is asked for", digest_where_asked},
+    {"a later digest at once for who asks too late", digest_asked_too_late},
     {"told of the room behind a flush", room_behind_a_flush},
     {"another generation", another_generation},
 };
