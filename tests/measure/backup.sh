@@ -2,10 +2,10 @@
 # A backup under load and its restore, each against a synced copy of the same file; what writers notice
 # of the backup; and whether every wrong byte of a small one is refused.
 # Usage: tests/measure/backup.sh [NODES [DIRECTORY]], one node by default; KEYS (1350000), with values of 700 bytes: a GiB;
-# RATES: writes a second ("5000 0"; 0: all that 64 connections can); RUNS (1): the median of so many counts, but the slowest write of all;
-# RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh.
-# DIRECTORY needs room for NODES + 2 + 7 RUNS times the state.
-set -eu
+# RATES: writes a second ("5000 0"; 0: all that 64 connections can); RUNS (1): ratios are the median of so many;
+# SETTLE (10): seconds before each command; RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh.
+# DIRECTORY needs room for NODES + 3 times the state.
+set -eu -o pipefail
 
 count=${1:-1} keys=${KEYS:-1350000} runs=${RUNS:-1}
 # shellcheck source=tests/measure/nodes.bash
@@ -20,24 +20,40 @@ print(time.monotonic() - began, resource.getrusage(resource.RUSAGE_CHILDREN).ru_
 }
 
 copy() { timed dd if="$dir/backup.db" of="$dir/copy.db" bs=1M conv=fsync status=none; }
-backup() { timed "$bin/raftkv-ctl" --endpoints "$url" backup "$dir/$1"; }
+backup() { timed "$bin/raftkv-ctl" --endpoints "$url" backup "$dir/${1:-copy.db}"; }
 restore() { timed "$bin/raftkv-node" restore --data-dir "$dir/restored" "$dir/backup.db"; }
 nothing() { timed sleep 5; }
 
-median() { # COMMAND…; prints nothing if a run fails
-    local run all=()
-    for ((run = 0; run < runs; run++)); do
-        all[run]=$("$@") || return
-        echo "$SECONDS s: $*: ${all[run]}" >&2
-        # Kept until the end: a disk that discards what was deleted would hold up the next run.
-        find "$dir" -maxdepth 1 \( -name copy.db -o -name restored \) -exec mv -t "$(mktemp -dp "$dir")" {} +
-    done
-    printf '%s\n' "${all[@]}" | jq -rnR '[inputs | split(" ") | map(tonumber)] | transpose | map(sort) |
-        (.[:3] | map(.[(length - 1) / 2 | floor])) + (.[3:] | map(last)) | join(" ")'
+# Each command finds the same disk and cache. Nothing tells when a disk has discarded what was deleted, or
+# when the host of a virtual machine has taken back the memory; both hold up syncs.
+settle() {
+    rm -rf "$dir/copy.db" "$dir/restored"
+    sync -f "$dir"
+    sleep "${SETTLE:-10}"
 }
 
-# Adds the writes a second and the ms of the slowest, from a second before it until a second after.
-under_load() { # COMMAND…
+# The commands take turns, since a disk's speed changes by the minute. Prints an object for each run,
+# with the numbers of each command under its name.
+in_turns() { # COMMAND…
+    local run command numbers
+    for ((run = 0; run < runs; run++)); do
+        for command in "$@"; do
+            settle
+            numbers=$($command)
+            echo "$SECONDS s: $command: $numbers" >&2
+            echo "{\"${command// /_}\": [${numbers// /,}]}"
+        done | jq -cs add
+    done
+}
+
+report() { # FILTER: of jq, over all runs
+    jq -rs 'def shown: . * 100 | round / 100;
+        def median(f): map(f) | sort | .[(length - 1) / 2 | floor] | shown;
+        def each(f): map(f | round) | join(" ");'"$1"
+}
+
+# Under load. Adds the writes a second and the ms of the slowest, from a second before it until a second after.
+beside() { # COMMAND…
     local writer took limit=()
     [ "$rate" -eq 0 ] || limit=(--rate "$rate")
     "$bin/raftkv-bench" --endpoints "$url" --target leader -w put -c 64 --keys 100000 --value-size 100 "${limit[@]}" \
@@ -75,21 +91,20 @@ fill "$keys"
 echo "$SECONDS s: filled" >&2
 await_leader $((base + 1))
 backup backup.db >/dev/null
-copied=$(median copy)
-at_rest=$(median backup copy.db)
-restored=$(median restore)
-echo "$copied $at_rest $restored" | awk -v keys="$keys" -v bytes="$(stat -c %s "$dir/backup.db")" 'NF != 6 { exit 1 } {
-    printf "%d keys, %d MiB; a copy takes %.2f s\n", keys, bytes / 2^20, $1
-    printf "restore:           %.2f s, %.2f copies (wanted: under 3); memory %.2f of 200 MiB\n", $5, $5 / $1, $6 / 200
-    printf "backup at rest:    %.2f s, %.2f of the speed of a copy\n", $3, $1 / $3
-}'
+echo "$keys keys, $(($(stat -c %s "$dir/backup.db") >> 20)) MiB"
+in_turns restore copy backup | report '
+    "a copy:            \(median(.copy[0])) s",
+    "restore:           \(median(.restore[0] / .copy[0])) copies (wanted: under 3); \(map(.restore[1]) | max) MiB (under 200)",
+    "backup at rest:    \(median(.copy[0] / .backup[0])) of the speed of a copy"'
 for rate in ${RATES:-5000 0}; do
-    echo "$copied $(median under_load nothing) $(median under_load backup copy.db) $(median under_load copy)" | awk 'NF != 14 { exit 1 } {
-        printf "under %d writes a second:\n", $5
-        printf "  backup:          %.2f s, %.2f of the speed of a copy, %.2f of one under that load (wanted: 0.5)\n", $7, $1 / $7, $11 / $7
-        printf "  writes keep:     %.2f of their rate (wanted: 0.8), beside a copy %.2f\n", $9 / $5, $13 / $5
-        printf "  slowest write:   %.2f of 100 ms, without a backup %.2f, beside a copy %.2f\n", $10 / 100, $6 / 100, $14 / 100
-    }'
+    in_turns 'beside nothing' copy 'beside backup' 'beside copy' | report '
+        "under \(median(.beside_nothing[2]) | round) writes a second:",
+        "  backup:          \(median(.copy[0] / .beside_backup[0])) of the speed of a copy (wanted: 0.5), " +
+            "\(median(.beside_copy[0] / .beside_backup[0])) of one under that load",
+        "  writes keep:     \(median(.beside_backup[2] / .beside_nothing[2])) of their rate (wanted: 0.8), " +
+            "beside a copy \(median(.beside_copy[2] / .beside_nothing[2]))",
+        "  slowest write:   \(each(.beside_backup[3])) ms (wanted: 100); " +
+            "without a backup \(each(.beside_nothing[3])); beside a copy \(each(.beside_copy[3]))"'
 done
 stop_nodes
 python3 "$(dirname "$0")/../e2e/flipped.py" "$bin/raftkv-check" "$dir/small.db"
