@@ -57,12 +57,34 @@ static bool majority_has(const struct replica *c, uint32_t voter_flag, const str
     return voters == 0 || same > voters / 2;
 }
 
-/* Who flushes later than the majority never reaches the newest verdict: so one that lies ahead is
- * kept until it is reached. */
+static void compare(struct replica *c, const struct peer_digest *verdict)
+{
+    const struct peer_digest *own = history_at(&c->digests, verdict->index);
+    if (own && !digest_equal(own->value, verdict->value))
+        c->differs = true;
+}
+
+/* Who flushes later than the majority never reaches the newest verdict. So none makes room for a
+ * newer one before it is reached. */
+static void verdict_await(struct replica *c, const struct peer_digest *d)
+{
+    struct peer_digest *place = NULL;
+    for (uint32_t i = 0; i < REPLICA_VERDICTS; i++) {
+        if (c->awaited[i].index == d->index)
+            return;
+        if (c->awaited[i].index <= c->digest_last.index)
+            place = &c->awaited[i];
+    }
+    if (place)
+        *place = *d;
+}
+
 static void verdict_take(struct replica *c, const struct peer_digest *d)
 {
-    if (c->awaited.index <= c->digest_last.index)
-        c->awaited = *d;
+    if (d->index > c->digest_last.index)
+        verdict_await(c, d);
+    else
+        compare(c, d);
     if (d->index >= c->verdict.index)
         c->verdict = *d;
     if (d->index >= c->disputed)
@@ -92,22 +114,21 @@ static void judge(struct replica *c, const struct peer_digest *d)
         c->disputed = d->index;
 }
 
-void replica_fence(struct replica *c, raft_index index, uint64_t now_us)
+void replica_fence(struct replica *c, uint64_t now_us)
 {
     struct raft_event event = {.type = RAFT_FENCE, .now_us = now_us, .ok = true};
     if (c->fenced)
         return;
     c->fenced = true;
-    c->fenced_at = index;
     replica_step(c, &event, NULL, 0);
     c->io.state_changed(c->io.self);
 }
 
-static void compare(struct replica *c, const struct peer_digest *verdict, uint64_t now_us)
+/* A snapshot that is being installed may heal it. */
+static void fence_if_different(struct replica *c, uint64_t now_us)
 {
-    const struct peer_digest *own = history_at(&c->digests, verdict->index);
-    if (own && c->install == INSTALL_NONE && !digest_equal(own->value, verdict->value))
-        replica_fence(c, verdict->index, now_us);
+    if (c->differs && c->install == INSTALL_NONE)
+        replica_fence(c, now_us);
 }
 
 void replica_flushed(struct replica *c, raft_index index, struct digest value, uint64_t now_us)
@@ -115,10 +136,13 @@ void replica_flushed(struct replica *c, raft_index index, struct digest value, u
     struct peer_digest d = {.index = index, .value = value};
     history_add(&c->digests, &d);
     c->digest_last = d;
-    compare(c, &c->awaited, now_us);
+    for (uint32_t i = 0; i < REPLICA_VERDICTS; i++)
+        if (c->awaited[i].index == index)
+            compare(c, &c->awaited[i]);
+    compare(c, &c->verdict);
     if (raft_state(c->raft) == RAFT_LEADER)
         judge(c, &d);
-    compare(c, &c->verdict, now_us);
+    fence_if_different(c, now_us);
 }
 
 void replica_digest_heard(struct replica *c, const struct peer_message *m, uint64_t now_us)
@@ -133,7 +157,7 @@ void replica_digest_heard(struct replica *c, const struct peer_message *m, uint6
         history_add(&p->digests, d);
         judge(c, d);
     }
-    compare(c, &c->verdict, now_us);
+    fence_if_different(c, now_us);
 }
 
 /* The state was replaced by a snapshot: what was wrong with the old one is gone. */
@@ -141,6 +165,7 @@ void replica_digests_forget(struct replica *c, uint64_t now_us)
 {
     struct raft_event event = {.type = RAFT_FENCE, .now_us = now_us, .ok = false};
     c->digests = (struct replica_digests){0};
+    c->differs = false;
     c->digest_last = (struct peer_digest){0};
     if (c->fenced) {
         c->fenced = false;

@@ -305,7 +305,7 @@ void replica_peer_failed(struct replica *c, const struct peer_asked *asked, uint
 {
     struct raft_event event = {.type = RAFT_UNREACHABLE, .now_us = now_us, .peer = asked->to};
     struct replica_peer *p = replica_peer(c, asked->to, false);
-    bool is_news = true;
+    bool is_news = asked->type != RAFT_APPEND; /* who has lost its place has no stream */
     if (p && asked->type == RAFT_APPEND) {
         is_news = append_back(p, asked, now_us);
         if (is_news)
@@ -358,7 +358,7 @@ static void deliver(struct replica *c, struct peer_message *m, uint64_t context,
     peer_message_release(m);
     if (c->contradicted) {
         c->contradicted = false;
-        replica_fence(c, raft_commit_index(c->raft), now_us);
+        replica_fence(c, now_us);
     }
 }
 

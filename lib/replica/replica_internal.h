@@ -23,6 +23,7 @@ enum {
         2 * RAFT_INFLIGHT_MAX, /* appends of the core to one peer, not on the wire yet */
     REPLICA_HELD = 32,         /* appends of one leader that came too early */
     REPLICA_DIGESTS = 8,       /* of each member */
+    REPLICA_VERDICTS = 64,     /* kept until our flushes reach them */
     REPLICA_BATCH_MAX = 4096,  /* writes proposed in one step */
     REPLICA_LOW_TIMEOUTS = 20, /* between hand-overs because of a full disk, in election timeouts */
     REPLICA_MARKS = 64,        /* in the bytes that are kept of the log */
@@ -167,11 +168,12 @@ struct replica {
     uint64_t next_stream;
     uint64_t overlay_bytes;
 
-    struct replica_digests digests; /* our own */
-    struct peer_digest digest_last; /* … the newest */
-    struct peer_digest verdict;     /* what a majority has */
-    struct peer_digest awaited;     /* … and had, where our flushes have not come yet */
-    raft_index fenced_at, disputed;
+    struct replica_digests digests;               /* our own */
+    struct peer_digest digest_last;               /* … the newest */
+    struct peer_digest verdict;                   /* what a majority has */
+    struct peer_digest awaited[REPLICA_VERDICTS]; /* … and had, ahead of our flushes */
+    raft_index disputed;
+    bool differs; /* a digest of ours is not the majority's */
     bool fenced, contradicted;
 
     enum replica_install install;
@@ -266,6 +268,6 @@ raft_index replica_room_cut(const struct replica *c, raft_index end);
 /* digest.c */
 void replica_digests_forget(struct replica *c, uint64_t now_us);
 /* Our state is not the cluster's, as far as entry `index` shows: it is not read any more. */
-void replica_fence(struct replica *c, raft_index index, uint64_t now_us);
+void replica_fence(struct replica *c, uint64_t now_us);
 
 #endif

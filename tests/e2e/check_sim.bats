@@ -21,6 +21,11 @@ check() {
     assert_success
 }
 
+@test "sim: an append that fails after its peer was forgotten is no news" {
+    run check sim --seed 75518
+    assert_success
+}
+
 @test "sim: a configuration counts once, and a fault only if it happens" {
     # The removal at the end: a joint configuration, and the one after it.
     run check sim --seed 3 --nodes 5 --faults none --without newcomers

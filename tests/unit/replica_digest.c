@@ -216,7 +216,7 @@ static void digests_of_another_term_say_nothing(void)
 }
 
 /* Whenever it ends a flush, the majority has agreed on a later one. */
-static void lags_and_differs(raft_id id, raft_index lag)
+static void lags_and_differs(raft_id id, raft_index lag, raft_index differs_at)
 {
     struct rig *r = three(right, right, right);
 
@@ -228,18 +228,22 @@ static void lags_and_differs(raft_id id, raft_index lag)
         tell(r, 3, 1);
         heartbeat(r);
     }
+    for (raft_index index = 16; index < differs_at; index += 8)
+        flushed(r, id, index, right);
     CHECK(!replica_fenced(rig_replica(r, id)));
-    flushed(r, id, 16, wrong);
+    flushed(r, id, differs_at, wrong);
     CHECK(replica_fenced(rig_replica(r, id)));
     rig_free(r);
 }
 
 static void who_flushes_late_is_fenced(void)
 {
-    lags_and_differs(1, 8);
-    lags_and_differs(3, 8);
-    lags_and_differs(1, 160);
-    lags_and_differs(3, 160);
+    for (raft_id id = 1; id <= 2; id++) { /* the leader, a follower */
+        lags_and_differs(id, 8, 16);
+        lags_and_differs(id, 160, 80);
+        lags_and_differs(id, 800, 24);
+        lags_and_differs(id, 800, 816);
+    }
 }
 
 static const struct test_case cases[] = {
