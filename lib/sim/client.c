@@ -395,6 +395,8 @@ static void draw_write(struct sim *s, struct sim_client *c, struct sim_record *r
     /* One that bears neither a value nor a session could not be told from another. */
     bool deletes = prng_chance(&s->client, 1, 6) && session && sim_has(s, SIM_WITH_SESSIONS);
     uint32_t more = (uint32_t)prng_below(&s->client, s->plan.value_bytes + 1);
+    if (s->only_writes && s->succeeded == 0) /* progress is promised for what every member takes */
+        more %= (uint32_t)(LIMIT_VALUE_BYTES_DEFAULT / s->plan.value_scale - sizeof(uint64_t));
     r->kind = deletes ? SIM_DELETE : SIM_PUT;
     r->value_bytes = deletes ? 0 : (uint32_t)sizeof(uint64_t) + more;
     draw_condition(s, r);
