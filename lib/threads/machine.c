@@ -68,6 +68,8 @@ bool machine_post_source(struct machine *m, struct machine_source *s)
 static void end_at_done(struct work *w)
 {
     struct end_at *e = (struct end_at *)w;
+    e->machine->awaited = e->index;
+    machine_flush_hurry(e->machine);
     if (e->frozen > 0)
         machine_flush_start(e->machine);
     mem_free(e);
@@ -82,7 +84,7 @@ void machine_end_at(struct machine *m, raft_index index)
     e->work.kind = MACHINE_END_AT;
     e->work.done = end_at_done;
     e->machine = m;
-    e->index = m->awaited = index;
+    e->index = index;
     worker_post(m->machine, &e->work);
 }
 

@@ -139,8 +139,9 @@ static void run_machine_work(struct machine *m, struct work *w)
     }
     case MACHINE_END_AT: {
         struct end_at *e = (struct end_at *)w;
-        raft_index applied = state_applied(m->state);
-        state_end_at(m->state, e->index > applied ? e->index : applied);
+        if (e->index < state_applied(m->state))
+            e->index = state_applied(m->state);
+        state_end_at(m->state, e->index);
         state_limits(m->state, &limits);
         e->frozen = limits.frozen;
         break;

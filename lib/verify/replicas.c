@@ -226,7 +226,10 @@ static enum round digests_at(struct replicas *r, uint64_t index)
     uint64_t since_us = clock_now_us();
     for (size_t i = 0; i < r->count; i++)
         r->all[i].has_digest = false;
-    enum round round = tell_chosen(r, index, ask_digests(r, index, since_us, true));
+    /* First who may refuse it: to ask for a digest costs every member a flush. */
+    enum round round = tell_chosen(r, index, ROUND_FAILED);
+    if (round == ROUND_FAILED)
+        round = ask_digests(r, index, since_us, true);
     while (round == ROUND_FAILED && replicas_time_left(r)) {
         replicas_pause();
         round = tell_chosen(r, index, ask_digests(r, index, since_us, false));

@@ -103,6 +103,26 @@ injected() { # CALLS WHAT COMMAND…
     assert_output --regexp "index ${index}[^0-9]"
 }
 
+@test "backup: one that waits for its turn makes nobody flush" {
+    local index
+    one_node
+    index=$(ctl put last old)
+    refused_often() {
+        http GET node1 "/backup?index=$index" # keeps it held
+        [ "$(grep -c '^/backup' "$heard")" -ge 10 ]
+    }
+    between break:nothing node1
+    http GET node1 "/backup?index=$index"
+    ctl put last new
+    backup_from "$via" b.db >../said 2>&1 3>&- &
+    held=$!
+    wait_until "$E2E_WAIT_SECONDS" refused_often
+    run -1 grep digest_at "$heard"
+    http DELETE node1 "/backup?index=$index"
+    go_on
+    assert_success
+}
+
 @test "backup: progress on a terminal, and nowhere else" {
     one_node
     three_pieces

@@ -366,6 +366,8 @@ static void digest_where_asked(void)
     CHECK(!digest_equal(before.rows, after.rows));
     CHECK(!machine_digest_at(f.machine, 3, &other));
     CHECK(!machine_digest_at(f.machine, 1, &other));
+    machine_end_at(f.machine, 1); /* under way at the stop */
+    machine_hand_over(f.machine);
     loop_timer_free(f.look);
     end(1, 3);
 }
