@@ -11,7 +11,7 @@ count=${1:-1} keys=${KEYS:-1350000} runs=${RUNS:-1}
 # shellcheck source=tests/measure/nodes.bash
 . "$(dirname "$0")/nodes.bash" 0 "${2:-}"
 
-# Prints the seconds that it took, and the MiB that it had at most.
+# Prints the seconds that it took, and the MiB that it had at most, or Python's own if those are more.
 timed() { # COMMAND…
     python3 -c 'import resource, subprocess, sys, time
 began = time.monotonic()
@@ -52,20 +52,25 @@ report() { # FILTER: of jq, over all runs
         def each(f): map(f | round) | join(" ");'"$1"
 }
 
-# Under load. Adds the writes a second and the ms of the slowest, from a second before it until a second after.
+applied() { curl -sf "$url/node" -w " ${EPOCHREALTIME/,/.}"; }
+
+# Under load. Adds the writes a second while it ran; and from a second before it until a second after,
+# the ms of the slowest and how many were refused.
 beside() { # COMMAND…
-    local writer took limit=()
+    local writer took before after limit=()
     [ "$rate" -eq 0 ] || limit=(--rate "$rate")
     "$bin/raftkv-bench" --endpoints "$url" --target leader -w put -c 64 --keys 100000 --value-size 100 "${limit[@]}" \
-        --time 5m -o json >"$dir/load.json" 2>"$dir/load.log" &
+        --time 5m --timeout 60s -o json >"$dir/load.json" 2>"$dir/load.log" &
     writer=$!
     sleep 1
-    took=$("$@") || took=
+    { before=$(applied) && took=$("$@") && after=$(applied); } || took=
     sleep 1
+    curl -sf -X PUT -o /dev/null "$url/kv/last" -d x || took= # what is under way at the end has not waited long
     kill -TERM "$writer"
     wait "$writer" || true
-    jq -r '.operations.put | "\(.errors) writes refused, \(.unknown) unknown or under way at the end"' "$dir/load.json" >&2
-    [ -n "$took" ] && echo "$took $(jq -r '.operations.put | "\(.rate) \(.max_us / 1000)"' "$dir/load.json")"
+    [ -n "$took" ] && echo "$before $after $(<"$dir/load.json")" | jq -rs --arg took "$took" '
+        "\($took) \((.[2].index.applied - .[0].index.applied) / (.[3] - .[1])) " +
+        (.[4].operations.put | "\(.max_us / 1000) \(.errors)")'
 }
 
 fill() { # KEYS
@@ -94,7 +99,7 @@ backup backup.db >/dev/null
 echo "$keys keys, $(($(stat -c %s "$dir/backup.db") >> 20)) MiB"
 in_turns restore copy backup | report '
     "a copy:            \(median(.copy[0])) s",
-    "restore:           \(median(.restore[0] / .copy[0])) copies (wanted: under 3); \(map(.restore[1]) | max) MiB (under 200)",
+    "restore:           \(median(.restore[0] / .copy[0])) copies (wanted: under 3); at most \(map(.restore[1]) | max) MiB (under 200)",
     "backup at rest:    \(median(.copy[0] / .backup[0])) of the speed of a copy"'
 for rate in ${RATES:-5000 0}; do
     in_turns 'beside nothing' copy 'beside backup' 'beside copy' | report '
@@ -103,6 +108,7 @@ for rate in ${RATES:-5000 0}; do
             "\(median(.beside_copy[0] / .beside_backup[0])) of one under that load",
         "  writes keep:     \(median(.beside_backup[2] / .beside_nothing[2])) of their rate (wanted: 0.8), " +
             "beside a copy \(median(.beside_copy[2] / .beside_nothing[2]))",
+        "  refused writes:  \(each(.beside_backup[4])); without a backup \(each(.beside_nothing[4]))",
         "  slowest write:   \(each(.beside_backup[3])) ms (wanted: 100); " +
             "without a backup \(each(.beside_nothing[3])); beside a copy \(each(.beside_copy[3]))"'
 done
