@@ -10,7 +10,7 @@ packages=(
     curl jq
 )
 [ "${1:-}" != all ] || packages+=(
-    clang libclang-rt-dev bats bats-assert bats-support perl sqlite3 wrk git util-linux
+    clang libclang-rt-dev bats bats-assert bats-support gojq perl sqlite3 wrk git util-linux
     chromium chromium-driver python3-selenium eslint node-typescript
     protobuf-compiler-grpc python3-grpcio python3-protobuf nghttp2-client
     shellcheck cppcheck clang-format clang-tidy strace procps iproute2

@@ -26,7 +26,7 @@ setup_file() {
         replied 200
         [ "$(http_header Content-Type)" = application/json ]
         [ "$(http_header ETag)" = "\"$(the .version)\"" ]
-        [ "$(jq -cS 'del(.value)' <<<"$http_body")" = "$(jq -cS . <<<"$put")" ]
+        [ "$(jq -c 'del(.value)' <<<"$http_body")" = "$(jq -c . <<<"$put")" ]
         holds '(keys == ["key","timestamp","value","version"]) and .value == "some value"'
     done
 }

@@ -44,8 +44,25 @@
 #   free_port VARIABLE            a port that nobody else takes while this bats run lives
 
 bats_require_minimum_version 1.5.0
-load /usr/lib/bats/bats-support/load.bash
-load /usr/lib/bats/bats-assert/load.bash
+# Their load.bash starts a process for each of these.
+for _library in /usr/lib/bats/bats-{support,assert}/src/*.bash; do
+    load "$_library"
+done
+
+# To name the line that fails, bats notes the stack before every command: a fifth of the tests' work.
+# So only the functions of the test's own file are traced. They keep that mark when it defines them.
+if [ -n "${BATS_TEST_NAME:-}" ]; then
+    while read -r _function; do
+        eval "$_function() { false; }"
+        declare -ft "${_function?}"
+    done < <(echo "$BATS_TEST_NAME" && grep -oP '^\w+(?=\(\) )' "$BATS_TEST_FILENAME")
+    # shellcheck disable=SC2046 # those that end the tracing
+    declare -ft $(compgen -A function -X '!bats_*_trap')
+    set +T
+fi
+
+# jq 1.6 takes ten times as long to start. gojq sorts keys: `command jq` where their order matters.
+jq() { gojq "$@"; }
 
 REPO=$(cd "${BASH_SOURCE[0]%/*}/../.." && pwd)
 export REPO
@@ -57,12 +74,8 @@ export NODE_PROGRAM=${NODE_PROGRAM:-$RAFTKV_BIN/raftkv-node}
 export E2E_WAIT_SECONDS=${E2E_WAIT_SECONDS:-30}
 unset RAFTKV_ENDPOINTS http_proxy https_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY all_proxy
 
-e2e_dir() {
-    echo "${E2E_DIR:-${BATS_TEST_TMPDIR:-$BATS_FILE_TMPDIR}}/nodes"
-}
-
-node_dir() {
-    echo "$(e2e_dir)/$1"
+node_dir() { # NAME [FILE_IN_IT]
+    echo "${E2E_DIR:-${BATS_TEST_TMPDIR:-$BATS_FILE_TMPDIR}}/nodes/$1${2:+/$2}"
 }
 
 fail_with() {
@@ -81,7 +94,7 @@ wait_until() {
             fail_with "not within $seconds s: $*"
             return 1
         fi
-        sleep "0.$(printf %03d "$pause_ms")"
+        sleep "${pause_ms}e-3"
         pause_ms=$((pause_ms < 80 ? 2 * pause_ms : 150))
     done
 }
@@ -89,7 +102,7 @@ wait_until() {
 # ---- ports: below the range of ephemeral ones, reserved for the life of this bats run
 
 ports_dir() {
-    echo "${TMPDIR:-/tmp}/raftkv-ports-$(id -u)"
+    echo "${TMPDIR:-/tmp}/raftkv-ports-$EUID"
 }
 
 # Looked up, not knocked at: it may be somebody else's.
@@ -125,16 +138,18 @@ free_port() {
 port_of() { echo "$(<"$(node_dir "$1")/port")"; }
 pid_of() { echo "$(<"$(node_dir "$1")/pid")"; }
 url_of() { echo "http://127.0.0.1:$(<"$(node_dir "$1")/port")"; }
-data_dir_of() { echo "$(node_dir "$1")/data"; }
-log_of() { echo "$(node_dir "$1")/log"; }
+data_dir_of() { node_dir "$1" data; }
+log_of() { node_dir "$1" log; }
 
 node_runs() {
-    [ -e "$(node_dir "$1")/pid" ] && [ ! -e "$(node_dir "$1")/status" ]
+    local dir
+    dir=$(node_dir "$1")
+    [ -e "$dir/pid" ] && [ ! -e "$dir/status" ]
 }
 
 all_nodes() {
     local dir
-    for dir in "$(e2e_dir)"/*/; do
+    for dir in "$(node_dir '')"*/; do
         dir=${dir%/}
         [ -e "$dir/port" ] && echo "${dir##*/}"
     done
