@@ -45,6 +45,13 @@ held_backup() { # TEXT NODE
     wait_until "$E2E_WAIT_SECONDS" grep -q asked "$heard"
 }
 
+# One that is not held. $heard has its requests that were answered.
+heard_backup() { # NODE
+    between break:nothing "$1"
+    backup_from "$via" --timeout 60s b.db >../said 2>&1 3>&- &
+    held=$!
+}
+
 go_on() { # sets status and output
     touch "$BATS_TEST_TMPDIR/go"
     status=0
@@ -93,9 +100,9 @@ injected() { # CALLS WHAT COMMAND…
     one_node --enable-faults
     post node1 /faults '{"kind":"disk-stall","file":"kv.db"}'
     index=$(ctl put last old)
-    held_backup /backup node1
+    heard_backup node1
+    wait_until "$E2E_WAIT_SECONDS" grep -q digest_at "$heard"
     ctl put last new
-    touch ../go
     sleep 11 # how slow the disk is
     ctl fault clear
     go_on
@@ -111,11 +118,9 @@ injected() { # CALLS WHAT COMMAND…
         http GET node1 "/backup?index=$index" # keeps it held
         [ "$(grep -c '^/backup' "$heard")" -ge 10 ]
     }
-    between break:nothing node1
     http GET node1 "/backup?index=$index"
     ctl put last new
-    backup_from "$via" b.db >../said 2>&1 3>&- &
-    held=$!
+    heard_backup node1
     wait_until "$E2E_WAIT_SECONDS" refused_often
     run -1 grep digest_at "$heard"
     http DELETE node1 "/backup?index=$index"
