@@ -21,7 +21,7 @@ enum {
     PACE_RESTS = 2,       /* a rest is so often as long as the work before it */
     PACE_SLICE_US = 1000, /* and after each slice that went to the disk */
     WAL_KEPT_BYTES = 64 << 20,
-    WAL_STEP_BYTES = 64 << 20,
+    WAL_STEP_BYTES = 8 << 20,
 };
 
 struct kv_writer {

@@ -15,6 +15,7 @@ enum {
     DISK_QUOTA_US = 20000, /* between two questions for it: a few MiB can be written meanwhile */
     DISK_IDLE_US = 500000, /* without writes, too: all are refused until it is seen to be raised */
     DISK_RETRY_MS = 50,    /* while the disk is full */
+    DISK_RESTS = 9, /* beside writes, giving room back rests so many times as long as it works */
 };
 
 struct disk {
@@ -29,6 +30,8 @@ struct disk {
     struct disk_figures figures;
     struct disk_compact uncut; /* asked for and not made yet; index 0: none; mutex */
     uint64_t quota_us;         /* when it was last asked */
+    uint64_t rested_us;        /* no room is given back before, if … */
+    bool written;              /* … writes have come since the last slice */
 };
 
 static void pause_ms(unsigned ms)
@@ -265,6 +268,23 @@ static void ask_quota(struct disk *d)
     }
 }
 
+/* A disk that discards takes long for holes. Where room is scarce writes are refused, and there are
+ * no rests. */
+static bool gives_room(const struct disk *d)
+{
+    return log_store_has_room(d->store) && (!d->written || clock_now_us() >= d->rested_us);
+}
+
+static int give_room(struct disk *d, struct err *err)
+{
+    uint64_t began_us = clock_now_us();
+    int code = log_store_give_room(d->store, err);
+    uint64_t now_us = clock_now_us(), rest_us = DISK_RESTS * (now_us - began_us);
+    d->rested_us = now_us + (rest_us < DISK_IDLE_US ? rest_us : DISK_IDLE_US);
+    d->written = false;
+    return code;
+}
+
 static bool disk_batch(void *self, struct work_list *list)
 {
     struct disk *d = self;
@@ -277,6 +297,7 @@ static bool disk_batch(void *self, struct work_list *list)
     while ((w = STAILQ_FIRST(list)) != NULL) {
         if (w->kind == DISK_WRITE) {
             run_writes(d, list);
+            d->written = true;
         } else {
             STAILQ_REMOVE_HEAD(list, link);
             run_other(d, w);
@@ -286,8 +307,8 @@ static bool disk_batch(void *self, struct work_list *list)
         code = cut(d, &err);
     else if (idle && log_store_compacting(d->store))
         code = log_store_compact_slice(d->store, &err);
-    else if (idle && log_store_has_room(d->store))
-        code = log_store_give_room(d->store, &err);
+    else if (idle && gives_room(d))
+        code = give_room(d, &err);
     ask_quota(d);
     log_store_figures(d->store, &figures);
     if (code == 0 && figures.wal_pages > DISK_CHECKPOINT_PAGES)
@@ -300,8 +321,7 @@ static bool disk_batch(void *self, struct work_list *list)
     pthread_mutex_unlock(&d->mutex);
     if (code == ERR_DISK_FULL)
         pause_ms(DISK_RETRY_MS);
-    return code == ERR_DISK_FULL || wants_cut(d) || log_store_compacting(d->store) ||
-           log_store_has_room(d->store);
+    return code == ERR_DISK_FULL || wants_cut(d) || log_store_compacting(d->store) || gives_room(d);
 }
 
 int disk_start(struct log_store *store, struct done_queue *done,

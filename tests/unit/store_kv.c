@@ -821,7 +821,7 @@ static void test_prepare(void)
 /* As large as it gets while a copy of the state is made. */
 static void test_wal_shrinks_in_steps(void)
 {
-    static const uint64_t left_mib[] = {136, 72, 64, 64};
+    static const uint64_t left_mib[] = {76, 68, 64, 64};
     const char *path = store_fresh_path("steps");
     struct kv_rig rig;
     struct state_options options = kv_rig_options();
@@ -836,7 +836,7 @@ static void test_wal_shrinks_in_steps(void)
         must(flush(&k, state_freeze(rig.state), NULL) == 0);
         kv_rig_flush(&rig);
         if (i == 0)
-            store_cut_file(path, "kv.1.db-wal", 200 << 20);
+            store_cut_file(path, "kv.1.db-wal", 84 << 20);
         else
             is_u64(store_file_bytes(path, "kv.1.db-wal") >> 20, left_mib[i - 1],
                    "a large WAL shrinks by a step");
