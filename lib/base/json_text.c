@@ -138,10 +138,23 @@ static bool escape(struct json_text *t)
     return true;
 }
 
+/* Whether these eight bytes are ASCII that stands for itself. Any other sets a high bit here. */
+static bool are_plain(const uint8_t *at)
+{
+    const uint64_t each = UINT64_MAX / 0xff;
+    uint64_t word;
+    memcpy(&word, at, sizeof(word));
+    uint64_t controls = word - each * 0x20;
+    uint64_t quotes = (word ^ each * '"') - each, escapes = (word ^ each * '\\') - each;
+    return ((word | controls | quotes | escapes) & each * 0x80) == 0;
+}
+
 /* The run up to a quote, an escape, or what may not stand in a string. */
 static struct slice run(struct json_text *t, uint8_t *bits)
 {
     const uint8_t *from = t->at, *at = from;
+    while (t->end - at >= 8 && are_plain(at))
+        at += 8;
     while (at < t->end && *at != '"' && *at != '\\' && *at >= 0x20)
         *bits |= *at++;
     t->at = at;

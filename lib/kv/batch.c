@@ -12,15 +12,34 @@ struct place {
     struct memrow *newest; /* the key's row there */
 };
 
+/* To find a key waits for memory three times: bucket, row, key. All of a batch wait together. */
+static void hash_and_prefetch(const struct hash_index *overlay, struct slice writes,
+                              struct place *places)
+{
+    struct command_write w;
+    uint32_t count = 0;
+    while (command_write_next(&writes, &w))
+        places[count++].hash = hash_index_hash(overlay, w.key);
+    for (uint32_t i = 0; i < count; i++)
+        __builtin_prefetch(hash_index_chain(overlay, places[i].hash));
+    for (uint32_t i = 0; i < count; i++) {
+        const struct memrow *first = (struct memrow *)hash_index_chain(overlay, places[i].hash);
+        if (first) {
+            __builtin_prefetch(first->row.key.data);
+            __builtin_prefetch(first->link.next);
+        }
+    }
+}
+
 static int evaluate(struct state *s, const struct command *c, struct place *places, uint32_t *count,
                     uint8_t existed[BATCH_EXISTED_BYTES], struct err *err)
 {
     struct slice rest = c->writes;
     struct command_write w;
     uint32_t i = 0;
+    hash_and_prefetch(&s->overlay, rest, places);
     for (; command_write_next(&rest, &w); i++) {
         uint64_t version;
-        places[i].hash = hash_index_hash(&s->overlay, w.key);
         places[i].newest = overlay_find(&s->overlay, w.key, places[i].hash);
         if (w.op != COMMAND_DELETE)
             continue;

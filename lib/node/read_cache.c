@@ -123,13 +123,24 @@ static void forget(struct read_cache *c, struct slice key)
             drop(c, p.set, way);
 }
 
+/* Asked for together, the sets come from memory side by side. */
+static void forget_batch(struct read_cache *c, struct slice writes)
+{
+    struct command_write w;
+    for (struct slice rest = writes; command_write_next(&rest, &w);) {
+        const struct set *s = place_of(c, w.key).set;
+        __builtin_prefetch(s);
+        __builtin_prefetch(&s->tags[WAYS - 1]);
+    }
+    while (command_write_next(&writes, &w))
+        forget(c, w.key);
+}
+
 void read_cache_handed(struct read_cache *c, struct entry *const *entries, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         const struct entry *e = entries[i];
         struct command command;
-        struct command_write w;
-        struct slice rest;
         c->handed = e->index;
         if (!c->sets || e->kind != RAFT_NORMAL ||
             command_decode(slice_of(e->data, e->size), &command, NULL) != 0)
@@ -137,8 +148,7 @@ void read_cache_handed(struct read_cache *c, struct entry *const *entries, size_
         if (command.op == COMMAND_PUT || command.op == COMMAND_DELETE)
             forget(c, command.key);
         else if (command.op == COMMAND_BATCH)
-            for (rest = command.writes; command_write_next(&rest, &w);)
-                forget(c, w.key);
+            forget_batch(c, command.writes);
     }
 }
 
