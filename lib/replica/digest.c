@@ -166,6 +166,9 @@ void replica_digests_forget(struct replica *c, uint64_t now_us)
     struct raft_event event = {.type = RAFT_FENCE, .now_us = now_us, .ok = false};
     c->digests = (struct replica_digests){0};
     c->differs = false;
+    for (uint32_t i = 0; i < REPLICA_VERDICTS; i++)
+        if (c->awaited[i].index <= c->applied)
+            c->awaited[i].index = 0;
     c->digest_last = (struct peer_digest){0};
     if (c->fenced) {
         c->fenced = false;

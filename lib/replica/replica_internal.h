@@ -267,7 +267,7 @@ raft_index replica_room_cut(const struct replica *c, raft_index end);
 
 /* digest.c */
 void replica_digests_forget(struct replica *c, uint64_t now_us);
-/* Our state is not the cluster's, as far as entry `index` shows: it is not read any more. */
+/* Our state is not the cluster's: it is not read any more. */
 void replica_fence(struct replica *c, uint64_t now_us);
 
 #endif

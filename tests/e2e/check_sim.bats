@@ -26,6 +26,11 @@ check() {
     assert_success
 }
 
+@test "sim: no false alarm where a client's values are too large for its leader" {
+    run check sim --seed 213068
+    assert_success
+}
+
 @test "sim: a configuration counts once, and a fault only if it happens" {
     # The removal at the end: a joint configuration, and the one after it.
     run check sim --seed 3 --nodes 5 --faults none --without newcomers

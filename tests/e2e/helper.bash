@@ -61,7 +61,8 @@ if [ -n "${BATS_TEST_NAME:-}" ]; then
     set +T
 fi
 
-# jq 1.6 takes ten times as long to start. gojq sorts keys: `command jq` where their order matters.
+# jq 1.6 takes ten times as long to start. gojq sorts keys, takes a lone surrogate, and its @uri makes
+# a + of a blank: `command jq` where that matters.
 jq() { gojq "$@"; }
 
 REPO=$(cd "${BASH_SOURCE[0]%/*}/../.." && pwd)
