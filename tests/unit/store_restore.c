@@ -112,11 +112,12 @@ static void test_restored(void)
     is_i64(restore_state(b.path, path, &r, &err), 0, "restored");
     ok(r.after == b.info.index && r.begins >= r.after + RESTORE_STEP && r.keys == b.keys,
        "it says from where to where");
-    is_i64(restore_state(b.path, path, &r, &err), ERR_USAGE, "not a second time: %s", err.text);
+    is_i64(restore_state(b.path, path, &again, &err), ERR_USAGE, "not a second time: %s", err.text);
     const char *what = start(path, &b, &err);
     ok(!what, "the same rows, without sessions, under another identity (%s)", what ? what : "all");
     ok(!start(path, &b, &err), "and at the next start");
-    is_i64(restore_state(b.path, path, &r, &err), ERR_USAGE, "a node's data stays: %s", err.text);
+    is_i64(restore_state(b.path, path, &again, &err), ERR_USAGE, "a node's data stays: %s",
+           err.text);
     ok(strstr(err.text, "node9"), "and is named");
     const char *second = store_fresh_path("second");
     must(restore_state(b.path, second, &again, &err) == 0);
