@@ -191,7 +191,7 @@ static void begin(struct node *n, struct http_request *r, raft_index index)
     b->stage = BACKUP_DUE;
     if (flushed(n) == index)
         open_source(b);
-    else
+    else if (index >= replica_applied_index(n->replica))
         machine_end_at(n->machine, index);
     reply_stage(n, r);
 }

@@ -216,6 +216,7 @@ static enum round ask_digests(struct replicas *r, uint64_t index, uint64_t since
 static enum round tell_chosen(struct replicas *r, uint64_t index, enum round round)
 {
     int code = r->chosen && round != ROUND_PASSED ? r->chosen(r->self, index, &r->why) : 0;
+    r->refused = code != 0 && code != ERR_CONFLICT;
     if (code == 0)
         return round;
     return code == ERR_CONFLICT ? ROUND_PASSED : ROUND_ENDED;
@@ -226,10 +227,10 @@ static enum round digests_at(struct replicas *r, uint64_t index)
     uint64_t since_us = clock_now_us();
     for (size_t i = 0; i < r->count; i++)
         r->all[i].has_digest = false;
-    /* First who may refuse it: to ask for a digest costs every member a flush. */
-    enum round round = tell_chosen(r, index, ROUND_FAILED);
+    /* To ask for a digest costs every member a flush: not while it would be in vain. */
+    enum round round = r->refused ? tell_chosen(r, index, ROUND_FAILED) : ROUND_FAILED;
     if (round == ROUND_FAILED)
-        round = ask_digests(r, index, since_us, true);
+        round = tell_chosen(r, index, ask_digests(r, index, since_us, true));
     while (round == ROUND_FAILED && replicas_time_left(r)) {
         replicas_pause();
         round = tell_chosen(r, index, ask_digests(r, index, since_us, false));

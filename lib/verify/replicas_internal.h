@@ -36,6 +36,7 @@ struct replicas {
      * ERR_CONFLICT: it is past already; another error, which is `why`, ends the search. */
     int (*chosen)(void *self, uint64_t index, struct err *err);
     void *self;
+    bool refused; /* `chosen` ended the last search: in the next it is told first */
 };
 
 void replicas_tell(const struct replicas *r, enum finding kind, const char *fmt, ...)

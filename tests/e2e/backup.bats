@@ -110,7 +110,7 @@ injected() { # CALLS WHAT COMMAND…
     assert_output --regexp "index ${index}[^0-9]"
 }
 
-@test "backup: one that waits for its turn makes nobody flush" {
+@test "backup: one that waits for its turn asks for no more flushes meanwhile" {
     local index
     one_node
     index=$(ctl put last old)
@@ -122,8 +122,21 @@ injected() { # CALLS WHAT COMMAND…
     ctl put last new
     heard_backup node1
     wait_until "$E2E_WAIT_SECONDS" refused_often
-    run -1 grep digest_at "$heard"
+    assert_equal "$(grep -c digest_at "$heard")" 1
     http DELETE node1 "/backup?index=$index"
+    go_on
+    assert_success
+}
+
+@test "backup: no copy is asked for before it is known that the index lies ahead" {
+    local passed
+    one_node
+    passed=$(ctl put last old)
+    held_backup digest_at node1
+    http GET node1 "/backup?index=$((passed + 100))" # refused, if one were due
+    replied 200
+    http DELETE node1 "/backup?index=$((passed + 100))"
+    ctl put last new
     go_on
     assert_success
 }
