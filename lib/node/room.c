@@ -20,7 +20,8 @@ enum {
     ROOM_FLUSH_ROWS_MIN = 512,            /* … small disk they have fewer rows */
     ROOM_DELETES = NODE_DISK_RESERVE / 2, /* of the reserve: for what makes room */
     ROOM_KV_FREE = 16 << 20,              /* free pages of kv.db that let writes have that, too */
-    ROOM_LOG_SHARE = 4, /* the log may have a quarter of what it and nobody have */
+    ROOM_LOG_SHARE = 4,    /* the log may have a quarter of what it and nobody have */
+    ROOM_SCARCE = 1 << 30, /* with less for writes, the log's is given back in a hurry */
 };
 
 static uint64_t min_u64(uint64_t a, uint64_t b)
@@ -152,6 +153,7 @@ void room_look(struct node *n, uint64_t now_us)
     if (d.full || m.flush_failing) /* whatever the file system says */
         deletes = 0;
     replica_disk_room(n->replica, room, deletes, now_us);
+    disk_scarce(n->disk, room < ROOM_SCARCE);
     /* What is kept for a snapshot's receiver may take half of the room that there was. */
     replica_log_room(n->replica, above(min_u64(n->disk_free, log_free), NODE_DISK_RESERVE));
     bound_log(n, min_u64(n->disk_free, log_free), d.log.file_bytes, now_us);

@@ -25,7 +25,7 @@ struct disk {
     void *argument;
     struct faults *faults;
     struct worker *worker;
-    atomic_bool stopping;
+    atomic_bool stopping, scarce;
     pthread_mutex_t mutex; /* figures */
     struct disk_figures figures;
     struct disk_compact uncut; /* asked for and not made yet; index 0: none; mutex */
@@ -268,11 +268,11 @@ static void ask_quota(struct disk *d)
     }
 }
 
-/* A disk that discards takes long for holes. Where room is scarce writes are refused, and there are
- * no rests. */
+/* A disk that discards takes long for holes. */
 static bool gives_room(const struct disk *d)
 {
-    return log_store_has_room(d->store) && (!d->written || clock_now_us() >= d->rested_us);
+    return log_store_has_room(d->store) &&
+           (!d->written || atomic_load(&d->scarce) || clock_now_us() >= d->rested_us);
 }
 
 static int give_room(struct disk *d, struct err *err)
@@ -350,6 +350,11 @@ int disk_start(struct log_store *store, struct done_queue *done,
 struct worker *disk_worker(struct disk *d)
 {
     return d->worker;
+}
+
+void disk_scarce(struct disk *d, bool scarce)
+{
+    atomic_store(&d->scarce, scarce);
 }
 
 void disk_figures(struct disk *d, struct disk_figures *out)

@@ -73,6 +73,8 @@ int disk_start(struct log_store *store, struct done_queue *done,
 struct worker *disk_worker(struct disk *d);
 /* Besides posting it: a write that waits for room stands in its way, and may need what it gives. */
 void disk_want_cut(struct disk *d, const struct disk_compact *c);
+/* While room is scarce, the log's is given back without rests for the sake of writes. */
+void disk_scarce(struct disk *d, bool scarce);
 void disk_figures(struct disk *d, struct disk_figures *out);
 void disk_stop(struct disk *d); /* finishes what is queued */
 
