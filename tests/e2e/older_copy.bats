@@ -5,7 +5,14 @@ load helper
 load api
 load cluster
 
+has_acknowledged_all() { # NAME
+    http GET "$LEADER" /status
+    holds '.index.commit <= (.members[] | select(.name == $who) | .match)' --arg who "$1" 2>/dev/null
+}
+
+# Writes need only a majority: a member that they have gone past would lose nothing.
 set_back() { # NAME, to what copy_of has left
+    wait_until "$E2E_WAIT_SECONDS" has_acknowledged_all "$1"
     kill_node "$1"
     rm -r "$(data_dir_of "$1")"
     cp -a "$BATS_TEST_TMPDIR/copy" "$(data_dir_of "$1")"
