@@ -28,37 +28,10 @@ static struct slice body_of(const struct ctl *c)
     return slice_of(c->reply.body.data, c->reply.body.len);
 }
 
-static int ask_status(struct ctl *c, const char *path, struct api_status *s, struct err *err)
-{
-    memset(s, 0, sizeof(*s));
-    int code = client_read(c->client, path, &c->reply, err);
-    if (code != 0 || api_status_decode(body_of(c), s, err) == 0)
-        return code;
-    err_prefix(err, "the reply of %s", c->reply.endpoint);
-    return err->code = ERR_INTERNAL;
-}
-
-/* Who knows no leader may be cut off, or left over from an old cluster: another endpoint may know
- * better. Those that were silent on the way to an answer are not asked again. */
-int look_at_status(struct ctl *c, const char *path, struct api_status *s, struct err *err)
-{
-    struct api_status before = {.member_count = 0};
-    for (size_t asked = 0;;) {
-        int code = ask_status(c, path, s, err);
-        asked += c->reply.sends;
-        if (code == 0 && s->member_count == 0 && before.member_count > 0)
-            *s = before; /* it knows less: it has no cluster yet */
-        if (code != 0 || s->leader[0] || asked >= client_endpoint_count(c->client))
-            return code;
-        before = *s;
-        client_turn(c->client);
-    }
-}
-
 int read_status(struct ctl *c, const char *path, struct api_status *s)
 {
     struct err err;
-    int code = look_at_status(c, path, s, &err);
+    int code = client_status(c->client, path, &c->reply, s, &err);
     return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, NULL);
 }
 
@@ -156,7 +129,7 @@ static int await_leader(struct ctl *c, struct api_status *s)
     uint64_t deadline_us = clock_now_us() + c->timeout_ms * 1000;
     struct err err;
     for (;;) {
-        int code = look_at_status(c, "/status", s, &err);
+        int code = client_status(c->client, "/status", &c->reply, s, &err);
         if (code == 0 && s->leader[0])
             return EXIT_DONE;
         client_turn(c->client);
@@ -195,7 +168,7 @@ static int settle_transfer(struct ctl *c, const char *old, const char *to, const
     struct api_status s;
     struct err err;
     do {
-        int code = look_at_status(c, "/status", &s, &err);
+        int code = client_status(c->client, "/status", &c->reply, &s, &err);
         if (code == 0 && s.leader[0] && (to ? leads(&s, to) : strcmp(s.leader, old) != 0))
             return print_leader(c, &s);
         if (code != 0 || !s.leader[0])

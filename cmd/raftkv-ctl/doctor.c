@@ -104,7 +104,8 @@ static const char *advice_for_silent(const struct doctor *d, const struct api_me
 {
     if (!d->has_leader)
         return "start it again; if it runs at another address now, start all members with a "
-               "--cluster that has the new URLs; nobody can be replaced before there is a leader";
+               "--cluster that has the new URLs; nobody can be replaced before there is a leader; "
+               "if a majority is gone for good: raftkv-check recover";
     if (m->reachable)
         return "the cluster hears it: run doctor again where that address leads to the member";
     return "start it again; if its machine is gone for good, start another with --standby, then: "
@@ -218,7 +219,7 @@ static int run_doctor(struct ctl *c, int argc, const char *const *argv)
     struct api_status s;
     struct err err;
     struct doctor d = {.c = c};
-    int code = look_at_status(c, "/status", &s, &err);
+    int code = client_status(c->client, "/status", &c->reply, &s, &err);
     if (code != 0)
         return ctl_failed(c, code, &err, NULL);
     d.has_leader = s.leader[0];

@@ -213,6 +213,34 @@ int client_read(struct client *c, const char *path, struct client_reply *reply, 
     return client_call(c, &call, reply, err);
 }
 
+static int ask_status(struct client *c, const char *path, struct client_reply *reply,
+                      struct api_status *s, struct err *err)
+{
+    memset(s, 0, sizeof(*s));
+    int code = client_read(c, path, reply, err);
+    if (code != 0 || api_status_decode(slice_of(reply->body.data, reply->body.len), s, err) == 0)
+        return code;
+    err_prefix(err, "the reply of %s", reply->endpoint);
+    return err->code = ERR_INTERNAL;
+}
+
+/* Those that were silent on the way to an answer are not asked again. */
+int client_status(struct client *c, const char *path, struct client_reply *reply,
+                  struct api_status *status, struct err *err)
+{
+    struct api_status before = {.member_count = 0};
+    for (size_t asked = 0;;) {
+        int code = ask_status(c, path, reply, status, err);
+        asked += reply->sends;
+        if (code == 0 && status->member_count == 0 && before.member_count > 0)
+            *status = before; /* it knows less: it has no cluster yet */
+        if (code != 0 || status->leader[0] || asked >= client_endpoint_count(c))
+            return code;
+        before = *status;
+        client_turn(c);
+    }
+}
+
 int client_read_from(struct client *c, size_t endpoint, const char *path,
                      struct client_reply *reply, struct err *err)
 {

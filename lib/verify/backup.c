@@ -78,10 +78,7 @@ static int ask_cluster(struct fetch *f, struct err *err)
     struct client *client = NULL;
     int code = connect_to(f, f->options->endpoints, &client, err);
     if (code == 0)
-        code = client_read(client, "/status", &f->replicas.reply, err);
-    if (code == 0)
-        code = api_status_decode(slice_of(f->replicas.reply.body.data, f->replicas.reply.body.len),
-                                 &f->status, err);
+        code = client_status(client, "/status", &f->replicas.reply, &f->status, err);
     if (code == 0 && (!f->status.has_cluster || f->status.member_count == 0))
         code =
             err_set(err, ERR_NO_LEADER, "there is no cluster yet (%s)", f->replicas.reply.endpoint);
@@ -353,10 +350,10 @@ static int fetch_from(struct fetch *f, size_t at, struct backup_facts *facts, st
     f->moved_us = clock_now_us();
     f->patience_us = last ? PATIENCE_US : TURN_US;
     f->source = &f->replicas.all[at];
-    for (unsigned try = 1;; try++) {
+    for (unsigned gone = 0;;) {
         code = try_source(f, facts, err);
         bool waits = (code == ERR_OVERLOADED || last) && goes_on(f, code);
-        if (!waits && (!is_worth_another(code) || try >= TRIES))
+        if (!waits && (!is_worth_another(code) || ++gone >= TRIES))
             return code;
         replicas_pause();
     }

@@ -37,19 +37,23 @@ between() { # HOW NODE
     wait_until "$E2E_WAIT_SECONDS" grep -q ready "$heard"
 }
 
+# Into b.db, in the background; go_on waits for it.
+backup_via() {
+    backup_from "$via" --timeout 60s b.db >../said 2>&1 3>&- &
+    held=$!
+}
+
 # A backup into b.db that stands before its request with TEXT, until go_on.
 held_backup() { # TEXT NODE
     between "hold:$1:$BATS_TEST_TMPDIR/go" "$2"
-    backup_from "$via" --timeout 60s b.db >../said 2>&1 3>&- &
-    held=$!
+    backup_via
     wait_until "$E2E_WAIT_SECONDS" grep -q asked "$heard"
 }
 
 # One that is not held. $heard has its requests that were answered.
 heard_backup() { # NODE
     between break:nothing "$1"
-    backup_from "$via" --timeout 60s b.db >../said 2>&1 3>&- &
-    held=$!
+    backup_via
 }
 
 go_on() { # sets status and output
@@ -110,22 +114,53 @@ injected() { # CALLS WHAT COMMAND…
     assert_output --regexp "index ${index}[^0-9]"
 }
 
+refused_often() { # INDEX, which is kept held
+    http GET node1 "/backup?index=$1"
+    [ "$(grep -c '^/backup' "$heard")" -ge 10 ]
+}
+
 @test "backup: one that waits for its turn asks for no more flushes meanwhile" {
     local index
     one_node
     index=$(ctl put last old)
-    refused_often() {
-        http GET node1 "/backup?index=$index" # keeps it held
-        [ "$(grep -c '^/backup' "$heard")" -ge 10 ]
-    }
     http GET node1 "/backup?index=$index"
     ctl put last new
     heard_backup node1
-    wait_until "$E2E_WAIT_SECONDS" refused_often
+    wait_until "$E2E_WAIT_SECONDS" refused_often "$index"
     assert_equal "$(grep -c digest_at "$heard")" 1
     http DELETE node1 "/backup?index=$index"
     go_on
     assert_success
+}
+
+@test "backup: one that has waited for its turn begins again when another has given their copy back" {
+    local old new
+    one_node
+    old=$(ctl put last old)
+    http GET node1 "/backup?index=$old"
+    new=$(ctl put last new)
+    between "hold:offset=0:$BATS_TEST_TMPDIR/go" node1
+    backup_via
+    wait_until "$E2E_WAIT_SECONDS" refused_often "$old"
+    http DELETE node1 "/backup?index=$old"
+    wait_until "$E2E_WAIT_SECONDS" grep -q asked "$heard"
+    run -0 ctl backup other.db
+    assert_output --regexp "index ${new}[^0-9]"
+    go_on
+    assert_success
+    cmp other.db b.db
+}
+
+@test "backup: the first endpoint has lost its disk, and stands by" {
+    start_cluster 3
+    put_many node1 k 1 20
+    kill_node node1
+    rm -r "$(data_dir_of node1)"
+    restart_node node1
+    wait_leader node2 node3
+    wait_until "$E2E_WAIT_SECONDS" curl -sf "$(url_of node1)/livez"
+    run -0 ctl backup b.db
+    assert_output --regexp '20 keys .* the same on 2 of 3'
 }
 
 @test "backup: no copy is asked for before it is known that the index lies ahead" {

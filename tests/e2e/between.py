@@ -6,7 +6,7 @@ HOW: refuse-conditions      each conditional write is refused, and no node is as
      refuse-writes:FROM:TO  from the FROMth second after the first write to the TOth, each write is refused
      silent:PREFIX          a GET of what begins so is never answered; says "asked" when one comes
      break:TEXT             the first answer to a request with TEXT breaks off in its middle; says each request
-     hold:TEXT:FILE         a request with TEXT waits until FILE is there; says "asked" when one comes
+     hold:TEXT:FILE         a request with TEXT waits until FILE is there; says "asked" when one comes, and each request
      replace:OLD:NEW        in answers, the regular expression OLD becomes NEW, filled up with blanks
 """
 import asyncio
@@ -63,12 +63,12 @@ async def serve(reader, writer, port):
             if not said:
                 node.write(head + body)
                 said = b''.join(await message(node_reader))
-            if how[0] == 'break':
+            if how[0] in ('break', 'hold'):
                 print(head.split(b' ')[1].decode(), flush=True)
-                if how[1].encode() in head and port not in broken:
-                    broken.add(port)
-                    writer.write(said[:len(said) // 2])
-                    break
+            if how[0] == 'break' and how[1].encode() in head and port not in broken:
+                broken.add(port)
+                writer.write(said[:len(said) // 2])
+                break
             if how[0] == 'replace':
                 said = re.sub(how[1].encode(), lambda m: m.expand(how[2].encode()).ljust(len(m[0])), said)
             writer.write(said)

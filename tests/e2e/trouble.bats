@@ -149,6 +149,8 @@ paste_manual() { # ENTRY N WORD=TEXT…
         lost+=("$name")
     done
     wait_until "$E2E_WAIT_SECONDS" log_says "$left" 'no leader .*1 of 3 voters answers, 2 are needed'
+    run -4 ctl doctor
+    assert_output --partial 'gone for good: raftkv-check recover'
     kill_node "$left"
     rm -r "$(data_dir_of "${lost[0]}")"
 
