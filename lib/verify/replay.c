@@ -159,7 +159,13 @@ static int flush(struct advance *a, const struct memtable *m, struct err *err)
 static int apply(struct advance *a, struct entry *e, struct err *err)
 {
     struct apply_result result;
-    int code = state_apply(a->state, e, &result, err);
+    raft_term before = state_applied_term(a->state);
+    int code = e->term >= before ? state_apply(a->state, e, &result, err)
+                                 : err_set(err, ERR_CORRUPT,
+                                           "entry %" PRIu64 " is of term %" PRIu64
+                                           ", the state before it of term %" PRIu64
+                                           ": they do not belong together",
+                                           e->index, e->term, before);
     if (code) {
         err_prefix(err, "%s/raft.db", data_dir_path(log_store_dir(a->log)));
         return code;

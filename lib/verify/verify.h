@@ -21,7 +21,7 @@ enum { VERIFY_DIRECTORIES_MAX = 64 };
  * each other (applied index and term against the log, memberships, every row against the entry that
  * wrote it, if the log still has that). Then all of them: one cluster, logs that match (§3.5),
  * equal entries up to what two have applied (§3.6.3), equal states: at different applied indexes, but
- * for what the entries between may have changed.
+ * for what the entries between may have changed, and that is replayed.
  *
  * ERR_NOT_FOUND: a path is no data directory; nothing was looked at.
  */

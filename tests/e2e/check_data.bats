@@ -116,6 +116,28 @@ one_stopped() {
     nothing_left
 }
 
+@test "data: a write and a session are missing from the member that is furthest ahead" {
+    local ahead behind table
+    start_cluster 3
+    put_many node1 k 1 5
+    all_flushed 5
+    ahead=$(leader) behind=$(followers | head -n 1)
+    kill_node "$behind"
+    ctl put lost x
+    all_flushed 6
+    stop_node "$ahead"
+    kill_all
+    ahead=$(data_dir_of "$ahead") behind=$(data_dir_of "$behind")
+    run -0 check data "$behind" "$ahead"
+    refute_output --partial 'not compared'
+    "$RAFTKV_TEST_TOOLS/kv-sql" "$ahead/kv.1.db" "DELETE FROM kv WHERE key = CAST('lost' AS BLOB); DELETE FROM sessions"
+    run -9 check data "$behind" "$ahead"
+    for table in "kv, key 'lost'" sessions; do
+        assert_line --regexp "^WRONG: $ahead/kv\.1\.db: table $table.*missing.*begun with the state of $behind$"
+    done
+    nothing_left
+}
+
 @test "replay: --from an earlier state" {
     local dir
     start_node node1 --trailing-entries 60
