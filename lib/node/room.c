@@ -81,7 +81,7 @@ static void say_changes(struct node *n, enum peer_room before)
 /* Whether a write may find room again is seen by making the ballast: a quota has no other figure.
  * It is given up for raft.db alone, which writes little unless writes are taken: a flush would need
  * more. */
-static void keep_ballast(struct node *n, uint64_t reserve, bool log_full, bool full)
+static void keep_ballast(struct node *n, uint64_t spare, bool log_full, bool full)
 {
     if (log_full) { /* also one that a process before has made */
         n->has_ballast = false;
@@ -90,7 +90,7 @@ static void keep_ballast(struct node *n, uint64_t reserve, bool log_full, bool f
     if (full) {
         n->room_gone = true;
     } else if ((n->room_gone || !n->has_ballast) &&
-               n->disk_free > reserve + (n->has_ballast ? 0 : (uint64_t)NODE_BALLAST)) {
+               spare > (n->has_ballast ? 0 : (uint64_t)NODE_BALLAST)) {
         n->room_gone = data_dir_ballast_make(n->dir, NODE_BALLAST) == ERR_DISK_FULL;
         n->has_ballast = !n->room_gone; /* or none can be made here */
     }
@@ -121,8 +121,10 @@ void room_start(struct node *n)
 {
     uint64_t free_bytes;
     data_dir_ask_quota(n->dir);
-    if (data_dir_free_bytes(n->dir, &free_bytes, NULL) == 0 && free_bytes < NODE_BALLAST &&
-        data_dir_ballast_drop(n->dir)) {
+    if (data_dir_free_bytes(n->dir, &free_bytes, NULL) != 0)
+        return;
+    free_bytes = min_u64(free_bytes, data_dir_log_free_bytes(n->dir));
+    if (free_bytes < NODE_BALLAST && data_dir_ballast_drop(n->dir)) {
         log_warn("disk full", "free=%llu what=\"this start uses what was kept for it\"",
                  (unsigned long long)free_bytes);
     }
@@ -143,11 +145,13 @@ void room_look(struct node *n, uint64_t now_us)
     needed = flush_needs(&m);
     if (m.kv_free_bytes >= ROOM_KV_FREE)
         reserve = ROOM_DELETES;
-    keep_ballast(n, reserve, d.full, d.full || m.flush_failing);
+    else /* Where there are no holes. Only the log can use them: deletes must keep their part. */
+        reserve -= min_u64(d.log.free_bytes, ROOM_DELETES / 2);
     log_free = data_dir_log_free_bytes(n->dir);
-    room = n->disk_free + d.log.free_bytes;
-    deletes = above(room, needed + ROOM_DELETES);
-    room = n->room_gone ? 0 : above(room, needed + reserve);
+    keep_ballast(n, above(min_u64(n->disk_free, log_free), reserve), d.full,
+                 d.full || m.flush_failing);
+    deletes = above(n->disk_free, needed + ROOM_DELETES);
+    room = n->room_gone ? 0 : above(n->disk_free, needed + reserve);
     deletes = min_u64(deletes, above(log_free + d.log.free_bytes, ROOM_DELETES));
     room = min_u64(room, above(log_free + d.log.free_bytes, reserve));
     if (d.full || m.flush_failing) /* whatever the file system says */

@@ -1,29 +1,55 @@
 /*
  * A file that only takes room, for a full disk: a start may have to let its databases grow by what
- * their WALs have, and who is to lead must write a term first.
+ * their WALs have, and who is to lead must write a term first. Where raft.db is a link, its disk
+ * has one too.
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/mem.h"
 #include "lib/store/store_internal.h"
 
 static const char name[] = "raftkv.ballast";
 
-int data_dir_ballast_make(struct data_dir *d, uint64_t bytes)
+/* mem_free; NULL: raft.db is no link. */
+static char *beside_log(const struct data_dir *d)
 {
-    int fd = openat(d->fd, name, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    struct stat st;
+    bool linked = fstatat(d->fd, "raft.db", &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISLNK(st.st_mode);
+    return linked ? data_dir_resolve(d, "raft.db", "-ballast") : NULL;
+}
+
+static int make(struct data_dir *d, const char *path, uint64_t bytes)
+{
+    int fd = openat(d->fd, path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
     int code = fd >= 0 && fallocate(fd, 0, 0, (off_t)bytes) == 0 ? 0
                : errno == ENOSPC || errno == EDQUOT              ? ERR_DISK_FULL
                                                                  : ERR_IO;
     if (fd >= 0)
         close(fd);
     if (code)
-        unlinkat(d->fd, name, 0);
+        unlinkat(d->fd, path, 0);
+    return code;
+}
+
+int data_dir_ballast_make(struct data_dir *d, uint64_t bytes)
+{
+    char *second = beside_log(d);
+    int code = make(d, name, bytes);
+    if (second && code != ERR_DISK_FULL)
+        code = make(d, second, bytes);
+    mem_free(second);
     return code;
 }
 
 bool data_dir_ballast_drop(struct data_dir *d)
 {
-    return unlinkat(d->fd, name, 0) == 0;
+    char *second = beside_log(d);
+    bool dropped = unlinkat(d->fd, name, 0) == 0;
+    if (second && unlinkat(d->fd, second, 0) == 0)
+        dropped = true;
+    mem_free(second);
+    return dropped;
 }

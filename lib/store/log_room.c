@@ -1,7 +1,6 @@
 /*
  * Gives the room of raft.db's free pages back to the file system, without moving a page: their
- * blocks are taken out of the file, which then has holes. It works for every file that is there,
- * and needs no room itself.
+ * blocks are taken out of the file, which then has holes. It works for every file that is there.
  *
  * Free pages hang on a chain of trunk pages that each name about a thousand leaves; SQLite adds and
  * takes at the beginning of the chain, and never reads a leaf before it is written anew. So what
@@ -13,9 +12,11 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/store/log_store_internal.h"
 
@@ -24,6 +25,7 @@ enum {
     ROOM_WORTH = 2048, /* pages that are worth a slice */
     /* Writes wait meanwhile. One hole takes microseconds, or on a busy disk tens of milliseconds. */
     ROOM_SLICE_US = 10000,
+    ROOM_AGAIN_US = 1000000, /* after a failure: a hole can need a block for an extent */
     TRUNK_LEAVES = LOG_PAGE_BYTES / 4 - 2,
     AT_FIRST_TRUNK = 32, /* in the header of the file, with the number of free pages after it */
 };
@@ -50,14 +52,15 @@ void log_room_look(struct log_store *s)
     r->given = r->given < r->free ? r->given : r->free;
     r->top = r->top < r->free ? r->top : r->free;
     r->resume = r->resume < r->free ? r->resume : r->free;
-    if (r->unable)
-        atomic_store(&s->free_bytes, (uint64_t)r->free * LOG_PAGE_BYTES);
+    atomic_store(&s->free_bytes,
+                 r->failed_us ? (uint64_t)(r->free - r->given) * LOG_PAGE_BYTES : 0);
 }
 
 bool log_store_has_room(const struct log_store *s)
 {
     const struct log_room *r = &s->room;
-    return !s->failed && !r->unable && r->free > ROOM_KEPT + ROOM_WORTH + r->given;
+    return !s->failed && r->free > ROOM_KEPT + ROOM_WORTH + r->given &&
+           (r->failed_us == 0 || clock_now_us() > r->failed_us + ROOM_AGAIN_US);
 }
 
 /* The leaves of one trunk from `leaf` on, neighbours together: one hole, and more while there is
@@ -85,6 +88,7 @@ static bool give(struct log_room *r)
 {
     uint8_t page[LOG_PAGE_BYTES];
     uint32_t leaves[TRUNK_LEAVES];
+    errno = EBADMSG; /* unless a call has another */
     if (pread(r->fd, page, sizeof(page), 0) != sizeof(page))
         return false;
     uint32_t trunk = get_be32(page + AT_FIRST_TRUNK), left = get_be32(page + AT_FIRST_TRUNK + 4);
@@ -134,7 +138,12 @@ int log_store_give_room(struct log_store *s, struct err *err)
     /* Closed after SQLite's: closing one drops the locks of all. */
     if (r->fd < 0)
         r->fd = open(sqlite3_db_filename(s->db, "main"), O_RDWR | O_CLOEXEC);
-    r->unable = r->fd < 0 || !give(r);
+    bool given = r->fd >= 0 && give(r);
+    if (!given && r->failed_us == 0)
+        log_warn("no holes", "file=raft.db what=\"room is not given back, only used again: %s\"",
+                 strerror(errno));
+    r->failed_us = given ? 0 : clock_now_us();
+    log_room_look(s);
     log_store_show(s);
     return 0;
 }

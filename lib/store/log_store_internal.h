@@ -14,7 +14,7 @@ extern const struct sq_format log_format;
 
 struct log_room {
     int fd;               /* our own, -1: none yet */
-    bool unable;          /* this file system makes no holes */
+    uint64_t failed_us;   /* when a slice failed: this file system may make no holes; 0: none */
     uint32_t pages;       /* of the file, as of the last checkpoint */
     uint32_t free, given; /* pages: see log_room.c */
     uint32_t top, resume; /* of the pass that is being made */

@@ -254,6 +254,59 @@ teardown() {
     wait_until "$E2E_WAIT_SECONDS" put_done node1
 }
 
+@test "so does one whose raft.db is linked to such a disk" {
+    small_disk 200
+    start_node node1
+    wait_ready
+    stop_node node1
+    mv "$(data_dir_of node1)/raft.db" "$small"
+    ln -s "$small/raft.db" "$(data_dir_of node1)"
+    restart_node node1
+    wait_ready
+    put node1 a x
+    wait_until "$E2E_WAIT_SECONDS" test -s "$small/raft.db-ballast"
+    stop_node node1
+    dd if=/dev/zero of="$small/others" bs=64K 2>/dev/null || true
+    restart_node node1
+    wait_until "$E2E_WAIT_SECONDS" curl -sf "$(url_of node1)/kv/a"
+    refused_for_room node1
+    rm "$small/others"
+    wait_until "$E2E_WAIT_SECONDS" put_done node1
+}
+
+@test "where the log's room cannot be given back, it is not taken for the state's" {
+    local free
+    small_disk 700
+    start_node node1 --data-dir "$small/data"
+    wait_ready
+    strace -o /dev/null -e trace=fallocate -e inject=fallocate:error=EOPNOTSUPP \
+        -p "$(grep -lx raftkv-disk /proc/"$(pid_of node1)"/task/*/comm | cut -d/ -f5)" 2>/dev/null 3>&- 4>&- &
+    puts() { "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --key-order sequential "$@" >/dev/null; }
+    puts --keys 1 --value-size 1048576 -c 1 -n 120
+    puts --keys 1 -c 16 -n 11000 # push them out of the log
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'no holes' "$(log_of node1)"
+    free=$(free_mib)
+    fallocate -l "$((free - 44))M" "$small/others"
+    wait_until "$E2E_WAIT_SECONDS" refused_for_room node1
+    deletes() { http DELETE node1 /kv/probe && [ "$http_status" = 200 ]; }
+    wait_until "$E2E_WAIT_SECONDS" deletes
+}
+
+@test "SIGTERM ends a node within five seconds, while clients send all they can" {
+    local load
+    small_disk 2000 # what a busy disk adds is not the node's
+    start_node node1 --data-dir "$small/data"
+    wait_ready
+    "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 10000000 --value-size 3000 -c 256 \
+        -d 60s >/dev/null 2>&1 3>&- 4>&- &
+    load=$!
+    echo "$load" >>"$BATS_TEST_TMPDIR/scripted.pids"
+    wait_until "$E2E_WAIT_SECONDS" applied_on node1 30000
+    signal_node node1 TERM
+    wait_exit node1 5
+    [ "$(<"$(node_dir node1)/status")" -eq 0 ]
+}
+
 @test "a disk on which no write can be done is named at the start" {
     small_disk 60
     start_node node1 --data-dir "$small/data"

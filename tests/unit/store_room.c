@@ -2,6 +2,7 @@
  * raft.db gives the room of what was cut back to the file system, and stays whole: what is written
  * then finds its place, also behind a start.
  */
+#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,6 +10,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/store/store_internal.h"
 #include "lib/store/test_vfs.h"
@@ -26,6 +28,7 @@ struct fixture {
 };
 
 static unsigned hole_us, holes;
+static int hole_errno; /* of the next one */
 static struct log_store *watched;
 static struct log_store_figures at_first_hole;
 
@@ -35,6 +38,11 @@ int fallocate(int fd, int mode, off_t offset, off_t len)
     if (holes++ == 0 && watched)
         log_store_figures(watched, &at_first_hole);
     usleep(hole_us);
+    if (hole_errno) {
+        errno = hole_errno;
+        hole_errno = 0;
+        return -1;
+    }
     return (int)syscall(SYS_fallocate, fd, mode, offset, len);
 }
 
@@ -155,6 +163,29 @@ static void slow_holes(void)
     CHECK(on_disk(&f) < 40 * MIB);
     close_store(&f);
     open_store(&f);
+    close_store(&f);
+    data_dir_close(f.dir);
+}
+
+static void failed_hole(void)
+{
+    struct fixture f = {0};
+    struct log_store_figures figures;
+
+    REQUIRE(data_dir_open(store_fresh_path("failed"), &f.dir, NULL) == 0);
+    open_store(&f);
+    write_entries(&f, 60, LARGE);
+    cut(&f, f.last - 1);
+    hole_errno = ENOSPC;
+    idle(&f);
+    log_store_figures(f.store, &figures);
+    CHECK(figures.free_bytes > 50 * MIB);
+    for (uint64_t until_us = clock_now_us() + 10000000; !log_store_has_room(f.store); usleep(10000))
+        REQUIRE(clock_now_us() < until_us);
+    idle(&f);
+    log_store_figures(f.store, &figures);
+    CHECK_EQ(figures.free_bytes, 0);
+    CHECK(on_disk(&f) < 40 * MIB);
     close_store(&f);
     data_dir_close(f.dir);
 }
@@ -310,6 +341,7 @@ static void starts_without_room(void)
 static const struct test_case cases[] = {
     {"what is cut is given back", gives_back},
     {"on a slow disk, a hole at a time", slow_holes},
+    {"a hole that fails is tried again", failed_hole},
     {"deleting keeps up with any write", deletes_keep_up},
 #ifdef RAFTKV_TEST_VFS
     {"a small write deletes little", deletes_in_proportion},
