@@ -64,6 +64,7 @@ fi
 # jq 1.6 takes ten times as long to start. gojq sorts keys, takes a lone surrogate, and its @uri makes
 # a + of a blank: `command jq` where that matters.
 jq() { gojq "$@"; }
+declare -ft jq # or its failure would name the wrong line
 
 REPO=$(cd "${BASH_SOURCE[0]%/*}/../.." && pwd)
 export REPO
