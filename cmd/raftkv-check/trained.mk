@@ -15,8 +15,13 @@ profile := $(OUT)/profile
 trained_cflags = $(ALL_CFLAGS) -w -fno-plt -dumpbase $(profile)/$* \
 	$(addprefix -fno-,tree-slp-vectorize tree-loop-vectorize unroll-loops peel-loops unswitch-loops tracer)
 
+# Each of these objects knows the whole path of its counts: a tree that was moved needs new ones.
+$(OUT)/counting/place: FORCE
+	@mkdir -p $(@D)
+	@pwd -P | cmp -s - $@ || pwd -P >$@
+
 # Counts are written by exit, which the simulator's child processes would skip.
-$(OUT)/counting/%.o: %.c $(OUT)/obj/%.o cmd/raftkv-check/trained.mk
+$(OUT)/counting/%.o: %.c $(OUT)/obj/%.o $(OUT)/counting/place cmd/raftkv-check/trained.mk
 	@mkdir -p $(@D)
 	$(if $(V),,@echo "  CC    counting/$*.o")
 	$(Q)$(CC) $(trained_cflags) -fprofile-generate -D_exit=exit -c -o $@ $<
