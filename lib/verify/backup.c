@@ -286,7 +286,7 @@ static int fetch_piece(struct fetch *f, struct err *err)
         return err_set(err, ERR_CORRUPT, "%s: a piece of %zu bytes", f->source->url,
                        reply->body.len);
     f->moved_us = clock_now_us();
-    return backup_file_write(&f->file, reply->body.data, reply->body.len, err);
+    return backup_file_write(&f->file, &reply->body, err);
 }
 
 static int fetch_copy(struct fetch *f, struct err *err)

@@ -6,7 +6,7 @@
  * wanted, and gets that one's name once it is synced, proved by its own means (store/backup.h), and
  * its digest is the one of a majority. Before that nothing of that name is touched.
  *
- * One thread; nothing is written to the cluster.
+ * Nothing is written to the cluster.
  */
 #ifndef RAFTKV_VERIFY_BACKUP_H
 #define RAFTKV_VERIFY_BACKUP_H
@@ -50,12 +50,13 @@ int backup_fetch(const struct backup_options *options, struct backup_result *out
 struct backup_file {
     char *path, *final;
     int fd;
-    uint64_t written;
+    struct write_behind *writer; /* from backup_file_begin to backup_file_sync */
+    uint64_t written;            /* or on its way */
 };
 /* ERR_LOCKED: somebody else writes it. `final` is to be set before backup_file_finish. */
 int backup_file_open(struct backup_file *f, const char *path, bool is_directory, struct err *err);
-int backup_file_begin(struct backup_file *f, uint64_t bytes, struct err *err); /* empties it */
-int backup_file_write(struct backup_file *f, const void *data, size_t len, struct err *err);
+int backup_file_begin(struct backup_file *f, uint64_t bytes, struct err *err);    /* empties it */
+int backup_file_write(struct backup_file *f, struct buf *bytes, struct err *err); /* takes them */
 int backup_file_sync(struct backup_file *f, struct err *err);
 /* It gets its name, durably. */
 int backup_file_finish(struct backup_file *f, struct err *err);

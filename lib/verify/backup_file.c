@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 #include "lib/base/mem.h"
-#include "lib/store/write_pace.h"
 #include "lib/verify/backup.h"
+#include "lib/verify/write_behind_internal.h"
 
 static int fail(const struct backup_file *f, const char *what, struct err *err)
 {
@@ -76,49 +76,39 @@ int backup_file_open(struct backup_file *f, const char *path, bool is_directory,
     return code;
 }
 
+static int end_writer(struct backup_file *f, struct err *err)
+{
+    errno = write_behind_end(f->writer);
+    f->writer = NULL;
+    return errno == 0 ? 0 : fail(f, "write", err);
+}
+
 /* Better now than after hours that there is no room; some file systems cannot tell. */
 int backup_file_begin(struct backup_file *f, uint64_t bytes, struct err *err)
 {
+    int code = end_writer(f, err);
+    if (code)
+        return code;
     f->written = 0;
     if (ftruncate(f->fd, 0) != 0)
         return fail(f, "empty", err);
     if (fallocate(f->fd, FALLOC_FL_KEEP_SIZE, 0, (off_t)bytes) != 0 &&
         (errno == ENOSPC || errno == EDQUOT))
         return fail(f, "get room", err);
-    return 0;
+    return write_behind_start(f->fd, &f->writer, err);
 }
 
-/* One sync of the whole would hold up those of a node on the same disk. While this part is on its way
- * the next one comes. Who waits is told an error instead of the sync. */
-static int write_out(const struct backup_file *f, uint64_t at, struct err *err)
+int backup_file_write(struct backup_file *f, struct buf *bytes, struct err *err)
 {
-    errno = at > 0 ? write_back(f->fd, (off_t)(at - WRITE_BACK_BYTES), WRITE_BACK_BYTES) : 0;
-    if (errno != 0)
-        return fail(f, "write", err);
-    sync_file_range(f->fd, (off_t)at, WRITE_BACK_BYTES, SYNC_FILE_RANGE_WRITE);
-    return 0;
-}
-
-int backup_file_write(struct backup_file *f, const void *data, size_t len, struct err *err)
-{
-    uint64_t before = f->written / WRITE_BACK_BYTES;
-    for (size_t done = 0; done < len;) {
-        ssize_t n = pwrite(f->fd, (const char *)data + done, len - done, (off_t)f->written);
-        if (n < 0 && errno != EINTR)
-            return fail(f, "write", err);
-        done += n > 0 ? (size_t)n : 0;
-        f->written += n > 0 ? (uint64_t)n : 0;
-    }
-    int code = 0;
-    for (uint64_t part = before; code == 0 && part < f->written / WRITE_BACK_BYTES; part++)
-        code = (part + 1) % WRITE_BACKS_A_SYNC == 0 ? backup_file_sync(f, err)
-                                                    : write_out(f, part * WRITE_BACK_BYTES, err);
-    return code;
+    f->written += bytes->len;
+    errno = write_behind_add(f->writer, bytes);
+    return errno == 0 ? 0 : fail(f, "write", err);
 }
 
 int backup_file_sync(struct backup_file *f, struct err *err)
 {
-    return fsync(f->fd) == 0 ? 0 : fail(f, "sync", err);
+    int code = end_writer(f, err);
+    return code || fsync(f->fd) == 0 ? code : fail(f, "sync", err);
 }
 
 static int sync_directory(const char *path, struct err *err)
@@ -145,6 +135,7 @@ int backup_file_finish(struct backup_file *f, struct err *err)
 
 void backup_file_close(struct backup_file *f)
 {
+    write_behind_end(f->writer);
     if (f->fd >= 0) {
         if (f->path)
             unlink(f->path);

@@ -317,11 +317,11 @@ CASES
     one_node
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(endpoints)" -w put --key-order sequential --value-size 1000000 \
         --keys 20 -n 20 -c 1 --timeout 30s >/dev/null
-    ASAN_OPTIONS=${ASAN_OPTIONS:-}:detect_leaks=0 run strace -o ../calls -e trace=pwrite64,fsync -e inject=fsync:error=EIO:when=1 \
+    ASAN_OPTIONS=${ASAN_OPTIONS:-}:detect_leaks=0 run strace -f -o ../calls -e trace=pwrite64,fsync -e inject=fsync:error=EIO:when=1 \
         "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup b.db
-    assert_output --partial 'b.db.raftkv-part: cannot sync'
+    assert_output --partial 'b.db.raftkv-part: cannot write'
     assert_failure
-    assert_equal "$(grep -c ^pwrite64 ../calls) MiB; $(ls)" '16 MiB; '
+    assert_equal "$(grep -c ' pwrite64(' ../calls) MiB; $(ls)" '16 MiB; '
 }
 
 @test "backup: a node with a full disk sends one, but gives it up if it keeps room from writes" {
