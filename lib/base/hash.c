@@ -55,6 +55,17 @@ uint64_t hash64(const void *data, size_t len, uint64_t seed)
     return XXH3_64bits_withSeed(data, len, seed);
 }
 
+size_t decimal(uint64_t v, char out[DECIMAL_BYTES])
+{
+    size_t len = 1;
+    for (uint64_t rest = v; rest >= 10; rest /= 10)
+        len++;
+    out[len] = '\0';
+    for (size_t at = len; at-- > 0; v /= 10)
+        out[at] = (char)('0' + v % 10);
+    return len;
+}
+
 char *hex64(uint64_t v, char out[HEX64_BYTES])
 {
     static const char digits[] = "0123456789abcdef";

@@ -21,8 +21,9 @@ struct digest digest_sub(struct digest a, struct digest b);
 bool digest_equal(struct digest a, struct digest b);
 uint64_t hash64(const void *data, size_t len, uint64_t seed); /* XXH3-64 */
 
-enum { HEX64_BYTES = 17, HEX128_BYTES = 33 };   /* with the NUL */
-char *hex64(uint64_t v, char out[HEX64_BYTES]); /* 16 lower-case digits; returns out */
+enum { DECIMAL_BYTES = 21, HEX64_BYTES = 17, HEX128_BYTES = 33 }; /* with the NUL */
+size_t decimal(uint64_t v, char out[DECIMAL_BYTES]); /* its length; quicker than printf */
+char *hex64(uint64_t v, char out[HEX64_BYTES]);      /* 16 lower-case digits; returns out */
 char *hex128(struct digest d, char out[HEX128_BYTES]);
 int hex64_parse(const char *s, size_t len,
                 uint64_t *v); /* exactly 16 hex digits; 0 or ERR_BAD_REQUEST */

@@ -91,13 +91,8 @@ int json_put_u64(struct buf *out, uint64_t v)
 {
     if (v > JSON_INTEGER_MAX)
         return ERR_INTERNAL;
-    char digits[20];
-    size_t at = sizeof(digits);
-    do {
-        digits[--at] = (char)('0' + v % 10);
-        v /= 10;
-    } while (v > 0);
-    return buf_append(out, digits + at, sizeof(digits) - at);
+    char digits[DECIMAL_BYTES];
+    return buf_append(out, digits, decimal(v, digits));
 }
 
 int json_put_hex64(struct buf *out, uint64_t v)

@@ -436,7 +436,7 @@ static enum node_op client_op(const struct http_request *r)
 enum { REPLY_HEADERS = 9 + 6 }; /* ours, and those of struct reply */
 
 struct reply_texts {
-    char index[24], etag[24];
+    char index[DECIMAL_BYTES], etag[DECIMAL_BYTES + 2];
 };
 
 /* Their number. */
@@ -445,7 +445,7 @@ static size_t put_headers(const struct node *n, const struct reply *reply,
                           struct http_header headers[REPLY_HEADERS])
 {
     size_t k = 0;
-    snprintf(texts->index, sizeof(texts->index), "%" PRIu64, facts->index);
+    decimal(facts->index, texts->index);
     headers[k++] = (struct http_header){"RaftKV-Node", n->options.name};
     headers[k++] = (struct http_header){"X-Content-Type-Options", "nosniff"};
     /* Not without asking us. A cache that has JSON asks with its tag whether it is still good as
@@ -459,7 +459,8 @@ static size_t put_headers(const struct node *n, const struct reply *reply,
     headers[k++] = (struct http_header){"RaftKV-Term", n->header_term};
     headers[k++] = (struct http_header){"RaftKV-Index", texts->index};
     if (reply->etag) {
-        snprintf(texts->etag, sizeof(texts->etag), "\"%" PRIu64 "\"", facts->version);
+        texts->etag[0] = '"';
+        memcpy(texts->etag + 1 + decimal(facts->version, texts->etag + 1), "\"", 2);
         headers[k++] = (struct http_header){"ETag", texts->etag};
     }
     if (facts->replayed)

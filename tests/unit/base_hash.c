@@ -1,6 +1,7 @@
 /* Vectors of the standards, and each fast path against a slow one written from the definition. */
 #include "lib/base/hash.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "lib/base/err.h"
@@ -263,6 +264,12 @@ static void test_digest(struct prng *p)
 
     uint64_t v = 5;
     struct digest d;
+    static const char *const numbers[] = {"0", "9", "10", "18446744073709551615"};
+    for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++) {
+        is_u64(decimal(strtoull(numbers[i], NULL, 10), text), strlen(numbers[i]),
+               "decimal: length");
+        is_str(text, numbers[i], "decimal");
+    }
     is_str(hex64(UINT64_C(0x0123456789abcdef), text), "0123456789abcdef", "hex64");
     is_i64(hex64_parse("0123456789abcdef", 16, &v), 0, "hex64_parse");
     is_u64(v, UINT64_C(0x0123456789abcdef), "… value");
