@@ -31,7 +31,7 @@ static struct slice body_of(const struct ctl *c)
 int read_status(struct ctl *c, const char *path, struct api_status *s)
 {
     struct err err;
-    int code = client_status(c->client, path, &c->reply, s, &err);
+    int code = client_status(c->client, path, CLIENT_LEADER, &c->reply, s, &err);
     return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, NULL);
 }
 
@@ -129,7 +129,7 @@ static int await_leader(struct ctl *c, struct api_status *s)
     uint64_t deadline_us = clock_now_us() + c->timeout_ms * 1000;
     struct err err;
     for (;;) {
-        int code = client_status(c->client, "/status", &c->reply, s, &err);
+        int code = client_status(c->client, "/status", CLIENT_LEADER, &c->reply, s, &err);
         if (code == 0 && s->leader[0])
             return EXIT_DONE;
         client_turn(c->client);
@@ -168,7 +168,7 @@ static int settle_transfer(struct ctl *c, const char *old, const char *to, const
     struct api_status s;
     struct err err;
     do {
-        int code = client_status(c->client, "/status", &c->reply, &s, &err);
+        int code = client_status(c->client, "/status", CLIENT_LEADER, &c->reply, &s, &err);
         if (code == 0 && s.leader[0] && (to ? leads(&s, to) : strcmp(s.leader, old) != 0))
             return print_leader(c, &s);
         if (code != 0 || !s.leader[0])

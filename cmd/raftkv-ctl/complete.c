@@ -38,7 +38,7 @@ static void offer_members(struct ctl *c, struct completion *to)
 {
     struct api_status s;
     struct err err;
-    if (client_status(c->client, "/members", &c->reply, &s, &err) != 0)
+    if (client_status(c->client, "/members", CLIENT_LEADER, &c->reply, &s, &err) != 0)
         return;
     for (uint32_t i = 0; i < s.member_count; i++)
         complete_offer(to, slice_str(s.members[i].name), NULL);

@@ -219,7 +219,7 @@ static int run_doctor(struct ctl *c, int argc, const char *const *argv)
     struct api_status s;
     struct err err;
     struct doctor d = {.c = c};
-    int code = client_status(c->client, "/status", &c->reply, &s, &err);
+    int code = client_status(c->client, "/status", CLIENT_LEADER, &c->reply, &s, &err);
     if (code != 0)
         return ctl_failed(c, code, &err, NULL);
     d.has_leader = s.leader[0];

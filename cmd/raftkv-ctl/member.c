@@ -151,7 +151,7 @@ static int await_goal(struct ctl *c, const struct goal *g, const struct err *why
     struct api_status s;
     struct err err;
     for (;;) {
-        int code = client_status(c->client, "/status", &c->reply, &s, &err);
+        int code = client_status(c->client, "/status", CLIENT_LEADER, &c->reply, &s, &err);
         if (left_behind(c, g, code))
             return EXIT_DONE;
         if (code == 0 && reached(g, &s))

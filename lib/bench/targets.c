@@ -33,7 +33,7 @@ static int ask(struct targets *t, struct client *c, struct err *err)
     struct client_reply reply;
     struct api_status status;
     client_reply_init(&reply);
-    int code = client_status(c, "/status", &reply, &status, err);
+    int code = client_status(c, "/status", CLIENT_LEADER, &reply, &status, err);
     if (code == 0 && !status.leader[0])
         code = err_set(err, ERR_NO_LEADER, "%s: the cluster has no leader", reply.endpoint);
     if (code == 0 && status.has_cluster)

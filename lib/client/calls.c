@@ -224,21 +224,35 @@ static int ask_status(struct client *c, const char *path, struct client_reply *r
     return err->code = ERR_INTERNAL;
 }
 
-/* Those that were silent on the way to an answer are not asked again. */
-int client_status(struct client *c, const char *path, struct client_reply *reply,
-                  struct api_status *status, struct err *err)
+static bool knows(const struct api_status *s, enum client_wanted wanted)
 {
-    struct api_status before = {.member_count = 0};
-    for (size_t asked = 0;;) {
-        int code = ask_status(c, path, reply, status, err);
-        asked += reply->sends;
-        if (code == 0 && status->member_count == 0 && before.member_count > 0)
-            *status = before; /* it knows less: it has no cluster yet */
-        if (code != 0 || status->leader[0] || asked >= client_endpoint_count(c))
-            return code;
-        before = *status;
+    return wanted == CLIENT_LEADER ? s->leader[0] != '\0' : s->member_count > 0;
+}
+
+/* Those that were silent on the way to an answer are not asked again. */
+int client_status(struct client *c, const char *path, enum client_wanted wanted,
+                  struct client_reply *reply, struct api_status *status, struct err *err)
+{
+    int code = ask_status(c, path, reply, status, err);
+    size_t asked = reply->sends;
+    for (bool answered = code == 0;
+         answered && !knows(status, wanted) && asked < client_endpoint_count(c);) {
+        struct client_reply next;
+        struct api_status told;
+        struct err why;
+        client_reply_init(&next);
         client_turn(c);
+        answered = ask_status(c, path, &next, &told, &why) == 0;
+        asked += next.sends;
+        if (answered && (told.member_count > 0 || status->member_count == 0)) {
+            client_reply_release(reply);
+            *reply = next;
+            *status = told;
+        } else {
+            client_reply_release(&next);
+        }
     }
+    return code;
 }
 
 int client_read_from(struct client *c, size_t endpoint, const char *path,

@@ -102,10 +102,11 @@ int client_scan(struct client *c, const struct client_scan *scan, struct client_
 
 /* GET of /status, /members, … from whichever endpoint answers; the body is a JSON object. */
 int client_read(struct client *c, const char *path, struct client_reply *reply, struct err *err);
-/* /status or /members, decoded. Who knows no leader may be cut off, have lost its disk, or be left
- * over from an old cluster: then the other endpoints are asked too. */
-int client_status(struct client *c, const char *path, struct client_reply *reply,
-                  struct api_status *status, struct err *err);
+/* /status or /members, decoded. A node may have lost its disk, be cut off, or be left over from an old
+ * cluster: endpoints are asked until one knows what is wanted. Else the best answer counts. */
+enum client_wanted { CLIENT_CLUSTER, CLIENT_LEADER };
+int client_status(struct client *c, const char *path, enum client_wanted wanted,
+                  struct client_reply *reply, struct api_status *status, struct err *err);
 /* A GET from that endpoint alone, once; a node's reply counts whatever its status (/readyz says 503). */
 int client_read_from(struct client *c, size_t endpoint, const char *path,
                      struct client_reply *reply, struct err *err);

@@ -73,12 +73,14 @@ static bool votes(const struct api_member *m)
     return strcmp(m->role, "learner") != 0;
 }
 
+/* Not the first that knows a leader: one that has lost its disk may have begun a cluster of its own. */
 static int ask_cluster(struct fetch *f, struct err *err)
 {
     struct client *client = NULL;
     int code = connect_to(f, f->options->endpoints, &client, err);
     if (code == 0)
-        code = client_status(client, "/status", &f->replicas.reply, &f->status, err);
+        code =
+            client_status(client, "/status", CLIENT_CLUSTER, &f->replicas.reply, &f->status, err);
     if (code == 0 && (!f->status.has_cluster || f->status.member_count == 0))
         code =
             err_set(err, ERR_NO_LEADER, "there is no cluster yet (%s)", f->replicas.reply.endpoint);

@@ -20,7 +20,7 @@
 
 struct backup_options {
     const char *endpoints; /* URL,URL,…; of these, the first that can is asked for the copy */
-    const char *cluster;   /* its id; NULL: that of the first endpoint that knows a leader */
+    const char *cluster;   /* its id; NULL: that of the first endpoint that has one */
     uint32_t timeout_ms;   /* of each request */
     const char *path;      /* the file, or … */
     bool is_directory;     /* … one for it, where its name is made of date and index */

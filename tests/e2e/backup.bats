@@ -163,6 +163,23 @@ refused_often() { # INDEX, which is kept held
     assert_output --regexp '20 keys .* the same on 2 of 3'
 }
 
+@test "backup: of the last member, beside one that has begun a cluster of its own and some that hang" {
+    local hanging
+    start_cluster 3
+    wait_until "$E2E_WAIT_SECONDS" flushed node1 "$(ctl put k v)"
+    pause_node node2
+    pause_node node3
+    start_node stray
+    wait_ready stray
+    leaderless() { http GET node1 /node && holds '.leader == null'; }
+    wait_until "$E2E_WAIT_SECONDS" leaderless
+    run -0 backup_from "$(url_of node1),$(url_of stray)" --without-majority --timeout 3s b.db
+    assert_output --regexp '1 key.* from node1'
+    hanging=$(url_of node2),$(url_of node3) # twice: they take all the time that there is
+    run "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1),$hanging,$hanging" --timeout 3s -o json status
+    jq -e '.leader == null and (.members | length) == 3' <<<"${lines[0]}"
+}
+
 @test "backup: no copy is asked for before it is known that the index lies ahead" {
     local passed
     one_node
