@@ -469,8 +469,7 @@ int verify_data(const char *const *paths, size_t count, const char *scratch,
     struct data_directory *all = mem_calloc(count, sizeof(*all));
     for (size_t i = 0; i < count; i++)
         data_directory_look(&all[i], paths[i], scratch, sink);
-    data_compare(all, count, sink);
-    data_replay_between(all, count, scratch, sink);
+    data_compare(all, count, scratch, sink);
     for (size_t i = 0; i < count; i++)
         data_directory_release(&all[i]);
     mem_free(all);

@@ -85,9 +85,10 @@ void data_tell(const struct finding_sink *sink, enum finding kind, const char *f
     __attribute__((format(printf, 3, 4)));
 
 /* All directories with each other. */
-void data_compare(const struct data_directory *all, size_t count, const struct finding_sink *sink);
+void data_compare(const struct data_directory *all, size_t count, const char *scratch,
+                  const struct finding_sink *sink);
 /* data_replay.c: each state in force is what the log makes of the nearest earlier one. */
-void data_replay_between(const struct data_directory *all, size_t count, const char *scratch,
-                         const struct finding_sink *sink);
+void data_replay(const struct data_directory *all, size_t count, const char *scratch,
+                 const struct finding_sink *sink);
 
 #endif

@@ -130,7 +130,8 @@ static void pair_compare(const struct data_directory *a, const struct data_direc
             a->in.shown, b->in.shown);
 }
 
-void data_compare(const struct data_directory *all, size_t count, const struct finding_sink *sink)
+void data_compare(const struct data_directory *all, size_t count, const char *scratch,
+                  const struct finding_sink *sink)
 {
     for (size_t i = 0; i < count; i++) {
         const struct data_directory *d = &all[i];
@@ -138,4 +139,6 @@ void data_compare(const struct data_directory *all, size_t count, const struct f
         for (size_t j = i + 1; j < count; j++)
             pair_compare(d, &all[j], sink);
     }
+    if (count > 1)
+        data_replay(all, count, scratch, sink);
 }

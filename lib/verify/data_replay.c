@@ -1,44 +1,66 @@
 /*
  * What the entries between two states change, no comparison can judge: a condition may have failed,
- * a write may be a retry. So each state is built again from the nearest earlier one.
+ * a write may be a retry. So each state is built again from the nearest earlier one, and the earliest
+ * from nothing, by any log that has the entries.
  */
-#include <stdio.h>
-#include <string.h>
-
 #include "lib/base/mem.h"
 #include "lib/verify/data_internal.h"
+#include "lib/verify/replay_internal.h"
 
 struct step {
-    const struct data_directory *from, *to;
+    const struct data_directory *all, *end;
+    const struct data_directory *from, *to; /* `from` NULL: nothing */
     const struct finding_sink *sink;
 };
 
-static bool is_whole(const struct data_directory *d)
+static bool is_usable(const struct step *s, const struct data_directory *d)
 {
-    return d->has_state && d->states[0].facts.whole && d->log.whole;
+    return d->has_state && d->states[0].facts.whole && d->log.whole &&
+           !data_clusters_differ(d, s->to);
 }
 
-/* NULL: there is none, or one before it in `all` has the same state, and stands for it. */
-static const struct data_directory *nearest_earlier(const struct data_directory *all, size_t count,
-                                                    const struct data_directory *d)
+/* false: one before it stands at the same index, and it was compared with that. */
+static bool find_earlier(struct step *s)
 {
-    const struct data_directory *nearest = NULL;
-    for (const struct data_directory *x = all; x < all + count; x++) {
-        if (!is_whole(x) || data_clusters_differ(x, d))
+    for (const struct data_directory *d = s->all; d < s->end; d++) {
+        if (!is_usable(s, d))
             continue;
-        if (x < d && data_applied(x) == data_applied(d) && x->log.base <= d->log.base)
-            return NULL;
-        if (data_applied(x) < data_applied(d) &&
-            (!nearest || data_applied(x) > data_applied(nearest)))
-            nearest = x;
+        if (d < s->to && data_applied(d) == data_applied(s->to))
+            return false;
+        if (data_applied(d) < data_applied(s->to) &&
+            data_applied(d) > (s->from ? data_applied(s->from) : 0))
+            s->from = d;
     }
-    return nearest;
+    return true;
 }
 
-static bool changes_between(const struct step *s)
+static raft_index begin_of(const struct step *s)
 {
-    for (raft_index at = data_applied(s->from) + 1; at <= data_applied(s->to); at++) {
-        const struct data_line *line = data_line_at(s->to, at);
+    return s->from ? data_applied(s->from) : 0;
+}
+
+static bool has_entries(const struct step *s, const struct data_directory *d)
+{
+    const struct kv_facts *to = &s->to->states[0].facts;
+    return is_usable(s, d) && d->log.base <= begin_of(s) && data_line_at(d, to->applied) &&
+           data_term_at(d, to->applied) == to->applied_term;
+}
+
+/* NULL: none has them. Its own saves a copy. */
+static const struct data_directory *find_log(const struct step *s)
+{
+    if (has_entries(s, s->to))
+        return s->to;
+    for (const struct data_directory *d = s->all; d < s->end; d++)
+        if (has_entries(s, d))
+            return d;
+    return NULL;
+}
+
+static bool changes_anything(const struct step *s, const struct data_directory *log)
+{
+    for (raft_index at = begin_of(s) + 1; at <= data_applied(s->to); at++) {
+        const struct data_line *line = data_line_at(log, at);
         if (!line || line->name_count > 0)
             return true;
     }
@@ -48,36 +70,41 @@ static bool changes_between(const struct step *s)
 static void tell(void *step, enum finding kind, const char *text)
 {
     const struct step *s = step;
-    if (kind == FINDING_WRONG)
-        data_tell(s->sink, kind, "%s; begun with the state of %s", text, s->from->in.shown);
+    if (kind == FINDING_WRONG && s->from)
+        data_tell(s->sink, kind, "%s; unless %s is wrong, whose state the replay began with", text,
+                  s->from->in.shown);
+    else if (kind == FINDING_WRONG)
+        s->sink->tell(s->sink->self, kind, text);
     else if (kind == FINDING_UNKNOWN)
-        data_tell(s->sink, FINDING_NOTE,
-                  "%s and %s: what the entries between their states change is not compared: %s",
-                  s->from->in.shown, s->to->in.shown, text);
+        data_tell(s->sink, FINDING_NOTE, "%s: its state is not replayed: %s", s->to->in.shown,
+                  text);
 }
 
-static void replay(struct step *s, const char *scratch)
+static void replay(struct step *s, const struct data_directory *log, const char *scratch)
 {
     const struct finding_sink sink = {.tell = tell, .self = s};
+    struct replay_inputs inputs = {.path = log->in.shown};
     struct err err = {0};
-    if (data_applied(s->from) < s->to->log.base) {
-        tell(s, FINDING_UNKNOWN, "the log of the second does not have them all");
-        return;
+    char *from = s->from ? replay_path(s->from->in.shown, s->from->states[0].file) : NULL;
+    inputs.from = from;
+    if (log != s->to) {
+        inputs.found_path = s->to->in.shown;
+        inputs.found_file = s->to->states[0].file;
     }
-    size_t room = strlen(s->from->in.shown) + sizeof(s->from->states[0].file) + 1;
-    char *file = mem_alloc(room);
-    snprintf(file, room, "%s/%s", s->from->in.shown, s->from->states[0].file);
-    if (verify_replay(s->to->in.shown, file, scratch, &sink, &err) != 0)
+    if (replay_run(&inputs, scratch, &sink, &err) != 0)
         tell(s, FINDING_UNKNOWN, err.text);
-    mem_free(file);
+    mem_free(from);
 }
 
-void data_replay_between(const struct data_directory *all, size_t count, const char *scratch,
-                         const struct finding_sink *sink)
+void data_replay(const struct data_directory *all, size_t count, const char *scratch,
+                 const struct finding_sink *sink)
 {
-    for (const struct data_directory *d = all; d < all + count; d++) {
-        struct step s = {.from = nearest_earlier(all, count, d), .to = d, .sink = sink};
-        if (is_whole(d) && s.from && changes_between(&s))
-            replay(&s, scratch);
+    for (size_t i = 0; i < count; i++) {
+        struct step s = {.all = all, .end = all + count, .to = &all[i], .sink = sink};
+        if (!is_usable(&s, s.to) || !find_earlier(&s))
+            continue;
+        const struct data_directory *log = find_log(&s);
+        if (log && changes_anything(&s, log))
+            replay(&s, log, scratch);
     }
 }

@@ -274,7 +274,7 @@ int verify_recover(const char *const *paths, size_t count, const char *to, const
     r.all = mem_calloc(count, sizeof(r.all[0]));
     for (size_t i = 0; i < count; i++)
         data_directory_look(&r.all[i], paths[i], scratch, &counted);
-    data_compare(r.all, count, &counted);
+    data_compare(r.all, count, scratch, &counted);
     const struct data_directory *newest = find_newest(&r);
     if (newest->log.last == 0 && !any_unread(&r)) {
         tell(&r, FINDING_UNKNOWN, "there is no log to recover anything from");

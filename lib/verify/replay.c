@@ -16,6 +16,7 @@
 enum { READ_BYTES = 8 << 20, WAL_BYTES_MAX = 64 << 20 };
 
 struct replay {
+    const struct replay_inputs *inputs;
     struct inspection in;
     struct data_dir *scratch; /* where the state is built */
     struct log_store *log;
@@ -70,14 +71,23 @@ static void choose(void *self, const char *name, uint64_t generation)
         c->index = index;
 }
 
-static int begin_with(struct replay *p, const char *path, struct err *err)
+char *replay_path(const char *directory, const char *file)
+{
+    size_t room = strlen(directory) + strlen(file) + 2;
+    char *path = mem_alloc(room);
+    snprintf(path, room, "%s/%s", directory, file);
+    return path;
+}
+
+/* In the place of all other states in `to`. */
+static int take_state(const char *path, struct data_dir *to, uint64_t generation, struct err *err)
 {
     uint64_t resealed;
-    int code = state_file_copy(path, p->scratch, 1, err);
+    int code = state_file_copy(path, to, generation, err);
     if (code == 0)
-        code = kv_store_prepare(p->scratch, 1, false, err);
+        code = kv_store_prepare(to, generation, false, err);
     if (code == 0)
-        code = kv_store_reseal(p->scratch, 1, &resealed, err);
+        code = kv_store_reseal(to, generation, &resealed, err);
     return code;
 }
 
@@ -93,10 +103,10 @@ static int begin_with_snapshot(struct replay *p, struct err *err)
                        ", and of the state there or later there is none but %s itself: nothing to "
                        "begin with (see --from)",
                        p->in.shown, p->start.snapshot_index, p->file);
-    size_t room = strlen(data_dir_path(p->in.copy)) + 64;
-    char *path = mem_alloc(room);
-    snprintf(path, room, "%s/snapshot.%" PRIu64 ".db", data_dir_path(p->in.copy), c.index);
-    code = begin_with(p, path, err);
+    char name[64];
+    snprintf(name, sizeof(name), "snapshot.%" PRIu64 ".db", c.index);
+    char *path = replay_path(data_dir_path(p->in.copy), name);
+    code = take_state(path, p->scratch, 1, err);
     mem_free(path);
     return code;
 }
@@ -114,6 +124,13 @@ static int begin_check(struct replay *p, struct err *err)
         return err_set(err, ERR_AGAIN,
                        "%s: the state to begin with is that at %" PRIu64 ", %s is that at %" PRIu64,
                        p->in.shown, at, p->file, to);
+    const struct state_image *image = &p->built.image.image;
+    for (size_t i = 0; i < image->session_count; i++)
+        if (image->sessions[i].used_index > at)
+            return err_set(err, ERR_CORRUPT,
+                           "%s: the state to begin with is that at %" PRIu64
+                           ", and has a session of entry %" PRIu64,
+                           p->in.shown, at, image->sessions[i].used_index);
     return 0;
 }
 
@@ -121,7 +138,7 @@ static int begin(struct replay *p, const char *from, struct err *err)
 {
     int code;
     if (from)
-        code = begin_with(p, from, err);
+        code = take_state(from, p->scratch, 1, err);
     else if (p->start.snapshot_index == 0)
         code = kv_store_prepare(p->scratch, 1, true, err);
     else
@@ -236,21 +253,38 @@ static void tell_extent(const struct replay *p, raft_index from)
                      to, p->start.last_index);
 }
 
-static int run(struct replay *p, const char *from, struct err *err)
+static int open_found(struct replay *p, struct err *err)
+{
+    const struct replay_inputs *inputs = p->inputs;
+    uint64_t generation = p->start.kv_generation;
+    int code = 0;
+    snprintf(p->file, sizeof(p->file), "kv.%" PRIu64 ".db", generation);
+    if (inputs->found_path) {
+        char *path = replay_path(inputs->found_path, inputs->found_file);
+        snprintf(p->file, sizeof(p->file), "%s", inputs->found_file);
+        code = kv_store_clean(p->in.copy, ++generation, NULL, err);
+        code = code ? code : take_state(path, p->in.copy, generation, err);
+        mem_free(path);
+    }
+    return code ? code
+                : replay_side_open(&p->found, p->in.copy, generation, &p->start.cluster_id, err);
+}
+
+static int run(struct replay *p, struct err *err)
 {
     int code = log_store_open(p->in.copy, NULL, &p->log, &p->start, err);
     if (code)
         return code;
-    snprintf(p->file, sizeof(p->file), "kv.%" PRIu64 ".db", p->start.kv_generation);
-    code =
-        replay_side_open(&p->found, p->in.copy, p->start.kv_generation, &p->start.cluster_id, err);
+    code = open_found(p, err);
     if (code == 0)
-        code = begin(p, from, err);
+        code = begin(p, p->inputs->from, err);
     raft_index began = code ? 0 : p->built.image.image.applied;
     if (code == 0)
         code = rebuild(p, err);
     if (code)
         return code;
+    if (p->inputs->found_path)
+        p->in.shown = p->inputs->found_path;
     tell_extent(p, began);
     replay_compare(&p->in, p->file, &p->found, &p->built);
     return 0;
@@ -277,10 +311,11 @@ static void tell_failure(const struct replay *p, const struct err *err)
         p->in.sink.tell(p->in.sink.self, kind, err->text);
 }
 
-int verify_replay(const char *path, const char *from, const char *scratch,
-                  const struct finding_sink *sink, struct err *err)
+int replay_run(const struct replay_inputs *inputs, const char *scratch,
+               const struct finding_sink *sink, struct err *err)
 {
-    struct replay p = {.in = {.shown = path, .sink = *sink}};
+    const char *path = inputs->path;
+    struct replay p = {.inputs = inputs, .in = {.shown = path, .sink = *sink}};
     struct err why = {0};
     int code = data_dir_recognise(path, err);
     if (code == ERR_NOT_FOUND)
@@ -291,8 +326,8 @@ int verify_replay(const char *path, const char *from, const char *scratch,
     if (code == 0)
         code = data_dir_open(built, &p.scratch, &why);
     if (code == 0)
-        code = run(&p, from, &why);
-    bool usage = code == ERR_NOT_FOUND && from;
+        code = run(&p, &why);
+    bool usage = code == ERR_NOT_FOUND && inputs->from;
     if (usage)
         *err = why;
     else if (code)
@@ -303,4 +338,10 @@ int verify_replay(const char *path, const char *from, const char *scratch,
     mem_free(copy);
     mem_free(built);
     return usage ? ERR_NOT_FOUND : 0;
+}
+
+int verify_replay(const char *path, const char *from, const char *scratch,
+                  const struct finding_sink *sink, struct err *err)
+{
+    return replay_run(&(struct replay_inputs){.path = path, .from = from}, scratch, sink, err);
 }

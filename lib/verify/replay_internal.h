@@ -23,6 +23,15 @@ int replay_side_advance(struct replay_side *s, struct log_store *log, raft_index
                         struct err *err);
 void replay_side_close(struct replay_side *s);
 
+struct replay_inputs {
+    const char *path, *from; /* as of verify_replay */
+    /* Another directory, and the state in it that is meant instead of that in `path`; NULL: none. */
+    const char *found_path, *found_file;
+};
+int replay_run(const struct replay_inputs *inputs, const char *scratch,
+               const struct finding_sink *sink, struct err *err);
+char *replay_path(const char *directory, const char *file); /* mem_free */
+
 /* Tells the differences of the state in `found` from the one that was built, all but the first few
  * rows only counted. Both stand at the same index. Changes the order of sessions. An error of
  * reading is told too. */

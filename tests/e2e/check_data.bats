@@ -129,12 +129,34 @@ one_stopped() {
     kill_all
     ahead=$(data_dir_of "$ahead") behind=$(data_dir_of "$behind")
     run -0 check data "$behind" "$ahead"
-    refute_output --partial 'not compared'
+    refute_output --partial 'not replayed'
     "$RAFTKV_TEST_TOOLS/kv-sql" "$ahead/kv.1.db" "DELETE FROM kv WHERE key = CAST('lost' AS BLOB); DELETE FROM sessions"
     run -9 check data "$behind" "$ahead"
     for table in "kv, key 'lost'" sessions; do
-        assert_line --regexp "^WRONG: $ahead/kv\.1\.db: table $table.*missing.*begun with the state of $behind$"
+        assert_line --regexp "^WRONG: $ahead/kv\.1\.db: table $table.*missing.*unless $behind is wrong"
     done
+    run -9 check recover "$behind" "$ahead"
+    assert_output --partial "unless $behind is wrong"
+    nothing_left
+}
+
+@test "data: a write is missing from a member that has cut its log, and another log has it" {
+    local cut whole
+    start_cluster 3
+    cut=$(followers | head -n 1) whole=$(leader)
+    stop_node "$cut"
+    restart_node "$cut" --trailing-entries 5
+    ctl put lost x
+    put_many "$whole" k 1 300
+    has_cut() { http GET "$cut" /node && holds '.index.first > 200'; }
+    wait_until "$E2E_WAIT_SECONDS" has_cut
+    stop_node "$cut"
+    kill_all
+    cut=$(data_dir_of "$cut") whole=$(data_dir_of "$whole")
+    run -0 check data "$cut" "$whole"
+    "$RAFTKV_TEST_TOOLS/kv-sql" "$cut/kv.1.db" "DELETE FROM kv WHERE key = CAST('lost' AS BLOB)"
+    run -9 check data "$cut" "$whole"
+    assert_line --regexp "^WRONG: $cut/kv\.1\.db: table kv, key 'lost': missing"
     nothing_left
 }
 
