@@ -192,9 +192,9 @@ struct node {
     struct kv_restored restored; /* what this cluster began with */
     uint64_t started_us, stop_deadline_us;
     uint64_t part_us; /* when a part of a peer's message came last, and more was to come */
-    uint64_t disk_free;
-    uint64_t room_looked;   /* replica_written at the last look at it */
-    raft_index flush_asked; /* for the log's sake */
+    uint64_t disk_free, least_free; /* of the data directory; that or a linked raft.db's */
+    uint64_t room_looked;           /* replica_written at the last look at it */
+    raft_index flush_asked;         /* for the log's sake */
     bool room_told, room_small, has_ballast;
     bool room_gone; /* a write found none, and it is not certain yet that there is some again */
     bool failed;    /* stop with fatal */

@@ -70,10 +70,11 @@ static void say_changes(struct node *n, enum peer_room before)
     enum peer_room now = replica_room(n->replica);
     if (before == PEER_ROOM && now != PEER_ROOM && !n->room_told) {
         log_warn("disk nearly full", "free=%llu what=\"writes are refused until there is room\"",
-                 (unsigned long long)n->disk_free);
+                 (unsigned long long)n->least_free);
         n->room_told = true;
-    } else if (n->room_told && now == PEER_ROOM && n->disk_free > 2 * (uint64_t)NODE_DISK_RESERVE) {
-        log_info("disk has room again", "free=%llu", (unsigned long long)n->disk_free);
+    } else if (n->room_told && now == PEER_ROOM &&
+               n->least_free > 2 * (uint64_t)NODE_DISK_RESERVE) {
+        log_info("disk has room again", "free=%llu", (unsigned long long)n->least_free);
         n->room_told = false;
     }
 }
@@ -135,7 +136,11 @@ void room_look(struct node *n, uint64_t now_us)
     struct machine_figures m;
     struct disk_figures d;
     uint64_t needed, reserve = NODE_DISK_RESERVE, room, deletes, log_free;
-    if (data_dir_free_bytes(n->dir, &n->disk_free, NULL) != 0 || !n->replica)
+    if (data_dir_free_bytes(n->dir, &n->disk_free, NULL) != 0)
+        return;
+    log_free = data_dir_log_free_bytes(n->dir);
+    n->least_free = min_u64(n->disk_free, log_free);
+    if (!n->replica)
         return;
     room_memtables(n);
     machine_figures(n->machine, &m);
@@ -147,9 +152,7 @@ void room_look(struct node *n, uint64_t now_us)
         reserve = ROOM_DELETES;
     else /* Where there are no holes. Only the log can use them: deletes must keep their part. */
         reserve -= min_u64(d.log.free_bytes, ROOM_DELETES / 2);
-    log_free = data_dir_log_free_bytes(n->dir);
-    keep_ballast(n, above(min_u64(n->disk_free, log_free), reserve), d.full,
-                 d.full || m.flush_failing);
+    keep_ballast(n, above(n->least_free, reserve), d.full, d.full || m.flush_failing);
     deletes = above(n->disk_free, needed + ROOM_DELETES);
     room = n->room_gone ? 0 : above(n->disk_free, needed + reserve);
     deletes = min_u64(deletes, above(log_free + d.log.free_bytes, ROOM_DELETES));
@@ -159,8 +162,8 @@ void room_look(struct node *n, uint64_t now_us)
     replica_disk_room(n->replica, room, deletes, now_us);
     disk_scarce(n->disk, room < ROOM_SCARCE);
     /* What is kept for a snapshot's receiver may take half of the room that there was. */
-    replica_log_room(n->replica, above(min_u64(n->disk_free, log_free), NODE_DISK_RESERVE));
-    bound_log(n, min_u64(n->disk_free, log_free), d.log.file_bytes, now_us);
+    replica_log_room(n->replica, above(n->least_free, NODE_DISK_RESERVE));
+    bound_log(n, n->least_free, d.log.file_bytes, now_us);
     if (replica_room(n->replica) != PEER_ROOM && m.overlay_rows > 0)
         ask_flush(n); /* what it needs is kept free for it */
     say_small(n);

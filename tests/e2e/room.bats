@@ -270,6 +270,7 @@ teardown() {
     restart_node node1
     wait_until "$E2E_WAIT_SECONDS" curl -sf "$(url_of node1)/kv/a"
     refused_for_room node1
+    [ "$(metric_of node1 raftkv_disk_free_bytes)" -lt 20000000 ]
     rm "$small/others"
     wait_until "$E2E_WAIT_SECONDS" put_done node1
 }
