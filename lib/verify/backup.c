@@ -73,18 +73,30 @@ static bool votes(const struct api_member *m)
     return strcmp(m->role, "learner") != 0;
 }
 
-/* Not the first that knows a leader: one that has lost its disk may have begun a cluster of its own. */
-static int ask_cluster(struct fetch *f, struct err *err)
+static int ask_status(struct fetch *f, enum client_wanted wanted, struct err *err)
 {
     struct client *client = NULL;
+    struct api_status status;
     int code = connect_to(f, f->options->endpoints, &client, err);
     if (code == 0)
-        code =
-            client_status(client, "/status", CLIENT_CLUSTER, &f->replicas.reply, &f->status, err);
-    if (code == 0 && (!f->status.has_cluster || f->status.member_count == 0))
+        code = client_status(client, "/status", wanted, &f->replicas.reply, &status, err);
+    if (code == 0 && (!status.has_cluster || status.member_count == 0))
         code =
             err_set(err, ERR_NO_LEADER, "there is no cluster yet (%s)", f->replicas.reply.endpoint);
+    if (code == 0)
+        f->status = status;
     client_free(client);
+    return code;
+}
+
+/* Which cluster, the first says that has one: who has lost its disk may lead one of its own. Who its
+ * members are by now, a leader says, if there is one. */
+static int ask_cluster(struct fetch *f, struct err *err)
+{
+    struct err why;
+    int code = ask_status(f, CLIENT_CLUSTER, err);
+    if (code == 0 && !f->status.leader[0])
+        ask_status(f, CLIENT_LEADER, &why);
     for (uint32_t i = 0; code == 0 && i < f->status.member_count; i++)
         f->voters += votes(&f->status.members[i]);
     return code;
@@ -115,9 +127,13 @@ static struct replica *replica_by_id(struct replicas *r, raft_id id)
     return NULL;
 }
 
-/* Where this member says that it lives, it was found already. */
-static bool is_known(struct fetch *f, const char *url)
+/* It was asked already, or the member that says it lives there was found. */
+static bool is_known(struct fetch *f, size_t endpoint)
 {
+    const char *url = client_endpoint(f->replicas.client, endpoint);
+    for (size_t i = 0; i < endpoint; i++)
+        if (strcmp(client_endpoint(f->replicas.client, i), url) == 0)
+            return true;
     for (uint32_t i = 0; i < f->status.member_count; i++)
         if (strcmp(f->status.members[i].url, url) == 0 &&
             replica_by_id(&f->replicas, f->status.members[i].id))
@@ -132,8 +148,8 @@ static void find_members(struct fetch *f)
     for (size_t i = 0; i < client_endpoint_count(r->client); i++) {
         struct replica *x = &r->all[r->count];
         *x = (struct replica){.endpoint = i, .url = client_endpoint(r->client, i)};
-        if (!is_known(f, x->url) && replicas_ask(r, x, 0) == 0 &&
-            member_of(&f->status, x->node.id) && replica_by_id(r, x->node.id) == NULL)
+        if (!is_known(f, i) && replicas_ask(r, x, 0) == 0 && member_of(&f->status, x->node.id) &&
+            replica_by_id(r, x->node.id) == NULL)
             r->count++;
     }
 }
@@ -194,6 +210,10 @@ static void give_back(struct fetch *f)
 static int ask_copy(void *fetch, uint64_t index, struct err *err)
 {
     struct fetch *f = fetch;
+    if (index == 0)
+        return err_set(err, ERR_NO_LEADER,
+                       "%s (%s) has applied nothing yet; raftkv-check recover reads its log",
+                       f->source->node.name, f->source->url);
     if (f->asked != index)
         give_back(f);
     struct client_reply *reply = &f->replicas.reply;

@@ -163,6 +163,25 @@ refused_often() { # INDEX, which is kept held
     assert_output --regexp '20 keys .* the same on 2 of 3'
 }
 
+@test "backup: the first endpoint has missed that all members it knows are gone" {
+    local name
+    start_cluster 3
+    kill_node node1
+    ctl --timeout 30s put k v
+    ctl member remove node1
+    start_node node4 --join "$(url_of node2)"
+    wait_until "$E2E_WAIT_SECONDS" role_is node4 voter
+    for name in node2 node3; do
+        ctl --timeout 30s member remove "$name"
+        kill_node "$name"
+    done
+    wait_until "$E2E_WAIT_SECONDS" ctl put k w
+    restart_node node1
+    wait_until "$E2E_WAIT_SECONDS" curl -sf "$(url_of node1)/livez"
+    run -0 ctl backup b.db
+    assert_output --partial 'from node4, the same on 1 of 1'
+}
+
 @test "backup: of the last member, beside one that has begun a cluster of its own and some that hang" {
     local hanging
     start_cluster 3
