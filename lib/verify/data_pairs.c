@@ -139,6 +139,5 @@ void data_compare(const struct data_directory *all, size_t count, const char *sc
         for (size_t j = i + 1; j < count; j++)
             pair_compare(d, &all[j], sink);
     }
-    if (count > 1)
-        data_replay(all, count, scratch, sink);
+    data_replay(all, count, scratch, sink);
 }

@@ -256,8 +256,8 @@ static void tell_extent(const struct replay *p, raft_index from)
 static int open_found(struct replay *p, struct err *err)
 {
     const struct replay_inputs *inputs = p->inputs;
-    uint64_t generation = p->start.kv_generation;
-    int code = 0;
+    uint64_t generation = p->start.kv_generation, resealed;
+    int code;
     snprintf(p->file, sizeof(p->file), "kv.%" PRIu64 ".db", generation);
     if (inputs->found_path) {
         char *path = replay_path(inputs->found_path, inputs->found_file);
@@ -265,6 +265,8 @@ static int open_found(struct replay *p, struct err *err)
         code = kv_store_clean(p->in.copy, ++generation, NULL, err);
         code = code ? code : take_state(path, p->in.copy, generation, err);
         mem_free(path);
+    } else { /* as a start does, should sqlite3 have looked */
+        code = kv_store_reseal(p->in.copy, generation, &resealed, err);
     }
     return code ? code
                 : replay_side_open(&p->found, p->in.copy, generation, &p->start.cluster_id, err);

@@ -160,6 +160,21 @@ one_stopped() {
     nothing_left
 }
 
+@test "data, replay, recover: a look with sqlite3 at what a killed node has left is no damage" {
+    local command dir
+    start_node node1
+    wait_ready
+    put_many node1 k 1 40
+    all_flushed 40
+    kill_all
+    dir=$(data_dir_of node1)
+    [ "$(sqlite3 "$dir/kv.1.db" 'SELECT count(*) FROM kv')" -eq 40 ]
+    for command in data replay recover; do
+        run -0 check "$command" "$dir"
+        refute_output --partial 'not replayed'
+    done
+}
+
 @test "replay: --from an earlier state" {
     local dir
     start_node node1 --trailing-entries 60
