@@ -83,7 +83,7 @@ static int ask_status(struct fetch *f, enum client_wanted wanted, struct err *er
     if (code == 0 && (!status.has_cluster || status.member_count == 0))
         code =
             err_set(err, ERR_NO_LEADER, "there is no cluster yet (%s)", f->replicas.reply.endpoint);
-    if (code == 0)
+    if (code == 0 && (wanted == CLIENT_CLUSTER || status.leader[0]))
         f->status = status;
     client_free(client);
     return code;

@@ -163,14 +163,32 @@ refused_often() { # INDEX, which is kept held
     assert_output --regexp '20 keys .* the same on 2 of 3'
 }
 
-@test "backup: the first endpoint has missed that all members it knows are gone" {
-    local name
+node4_for_node1() { # which does not hear of it
     start_cluster 3
     kill_node node1
     ctl --timeout 30s put k v
     ctl member remove node1
     start_node node4 --join "$(url_of node2)"
     wait_until "$E2E_WAIT_SECONDS" role_is node4 voter
+}
+
+leaderless() { http GET "$1" /node && holds '.leader == null'; }
+
+@test "backup: without a leader, the first endpoint says who the members are" {
+    node4_for_node1
+    wait_until "$E2E_WAIT_SECONDS" flushed node4 "$(ctl put k w)"
+    kill_node node2
+    kill_node node3
+    restart_node node1
+    wait_until "$E2E_WAIT_SECONDS" leaderless node1
+    wait_until "$E2E_WAIT_SECONDS" leaderless node4
+    run -0 backup_from "$(url_of node4),$(url_of node1)" --without-majority b.db
+    assert_output --partial 'from node4'
+}
+
+@test "backup: the first endpoint has missed that all members it knows are gone" {
+    local name
+    node4_for_node1
     for name in node2 node3; do
         ctl --timeout 30s member remove "$name"
         kill_node "$name"
@@ -190,8 +208,7 @@ refused_often() { # INDEX, which is kept held
     pause_node node3
     start_node stray
     wait_ready stray
-    leaderless() { http GET node1 /node && holds '.leader == null'; }
-    wait_until "$E2E_WAIT_SECONDS" leaderless
+    wait_until "$E2E_WAIT_SECONDS" leaderless node1
     run -0 backup_from "$(url_of node1),$(url_of stray)" --without-majority --timeout 3s b.db
     assert_output --regexp '1 key.* from node1'
     hanging=$(url_of node2),$(url_of node3) # twice: they take all the time that there is
