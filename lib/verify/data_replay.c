@@ -6,6 +6,7 @@
 #include "lib/base/mem.h"
 #include "lib/verify/data_internal.h"
 #include "lib/verify/replay_internal.h"
+#include "lib/verify/scratch_internal.h"
 
 struct step {
     const struct data_directory *all, *end;
@@ -85,7 +86,7 @@ static void replay(struct step *s, const struct data_directory *log, const char 
     const struct finding_sink sink = {.tell = tell, .self = s};
     struct replay_inputs inputs = {.path = log->in.shown};
     struct err err = {0};
-    char *from = s->from ? replay_path(s->from->in.shown, s->from->states[0].file) : NULL;
+    char *from = s->from ? path_join(s->from->in.shown, s->from->states[0].file) : NULL;
     inputs.from = from;
     if (log != s->to) {
         inputs.found_path = s->to->in.shown;

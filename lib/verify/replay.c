@@ -71,14 +71,6 @@ static void choose(void *self, const char *name, uint64_t generation)
         c->index = index;
 }
 
-char *replay_path(const char *directory, const char *file)
-{
-    size_t room = strlen(directory) + strlen(file) + 2;
-    char *path = mem_alloc(room);
-    snprintf(path, room, "%s/%s", directory, file);
-    return path;
-}
-
 /* In the place of all other states in `to`. */
 static int take_state(const char *path, struct data_dir *to, uint64_t generation, struct err *err)
 {
@@ -105,7 +97,7 @@ static int begin_with_snapshot(struct replay *p, struct err *err)
                        p->in.shown, p->start.snapshot_index, p->file);
     char name[64];
     snprintf(name, sizeof(name), "snapshot.%" PRIu64 ".db", c.index);
-    char *path = replay_path(data_dir_path(p->in.copy), name);
+    char *path = path_join(data_dir_path(p->in.copy), name);
     code = take_state(path, p->scratch, 1, err);
     mem_free(path);
     return code;
@@ -260,7 +252,7 @@ static int open_found(struct replay *p, struct err *err)
     int code;
     snprintf(p->file, sizeof(p->file), "kv.%" PRIu64 ".db", generation);
     if (inputs->found_path) {
-        char *path = replay_path(inputs->found_path, inputs->found_file);
+        char *path = path_join(inputs->found_path, inputs->found_file);
         snprintf(p->file, sizeof(p->file), "%s", inputs->found_file);
         code = kv_store_clean(p->in.copy, ++generation, NULL, err);
         code = code ? code : take_state(path, p->in.copy, generation, err);

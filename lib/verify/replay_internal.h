@@ -30,7 +30,6 @@ struct replay_inputs {
 };
 int replay_run(const struct replay_inputs *inputs, const char *scratch,
                const struct finding_sink *sink, struct err *err);
-char *replay_path(const char *directory, const char *file); /* mem_free */
 
 /* Tells the differences of the state in `found` from the one that was built, all but the first few
  * rows only counted. Both stand at the same index. Changes the order of sessions. An error of

@@ -7,12 +7,17 @@
 
 static const char *const names[] = {[SCRATCH_COPY] = "copy", [SCRATCH_BUILT] = "built"};
 
+char *path_join(const char *directory, const char *name)
+{
+    size_t room = strlen(directory) + strlen(name) + 2;
+    char *path = mem_alloc(room);
+    snprintf(path, room, "%s/%s", directory, name);
+    return path;
+}
+
 char *scratch_path(const char *scratch, enum scratch_part part)
 {
-    size_t room = strlen(scratch) + strlen(names[part]) + 2;
-    char *path = mem_alloc(room);
-    snprintf(path, room, "%s/%s", scratch, names[part]);
-    return path;
+    return path_join(scratch, names[part]);
 }
 
 int verify_scratch_erase(const char *scratch, struct err *err)

@@ -4,6 +4,8 @@
 
 #include "lib/verify/verify.h"
 
+char *path_join(const char *directory, const char *name); /* mem_free */
+
 enum scratch_part { SCRATCH_COPY, SCRATCH_BUILT };
 char *scratch_path(const char *scratch, enum scratch_part part); /* mem_free */
 
