@@ -23,7 +23,7 @@ static char *beside_log(const struct data_dir *d)
 
 static int make(struct data_dir *d, const char *path, uint64_t bytes)
 {
-    int fd = openat(d->fd, path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    int fd = openat(d->fd, path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
     int code = fd >= 0 && fallocate(fd, 0, 0, (off_t)bytes) == 0 ? 0
                : errno == ENOSPC || errno == EDQUOT              ? ERR_DISK_FULL
                                                                  : ERR_IO;
