@@ -161,6 +161,7 @@ refused_often() { # INDEX, which is kept held
     wait_until "$E2E_WAIT_SECONDS" curl -sf "$(url_of node1)/livez"
     run -0 ctl backup b.db
     assert_output --regexp '20 keys .* the same on 2 of 3'
+    "$RAFTKV_BIN/raftkv-bench" --endpoints "$(endpoints)" --target leader -w put -n 1 -c 1 # looks for its leader alike
 }
 
 node4_for_node1() { # which does not hear of it
