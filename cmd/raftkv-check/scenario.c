@@ -191,7 +191,7 @@ static void on_step(void *argument, const struct scenario_step *step)
         return;
     printf("%.*s\n", (int)step->command.len, (const char *)step->command.data);
     print_indented(step->said, "    ");
-    if (step->prepares)
+    if (step->prepares || !step->cluster)
         return;
     if (!step->tabulates && slice_compare(step->state, slice_of(a->state.data, a->state.len)) != 0)
         print_indented(step->state, "    | ");

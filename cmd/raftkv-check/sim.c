@@ -11,10 +11,10 @@
 
 #include "cmd/raftkv-check/check.h"
 #include "cmd/raftkv-check/sim_jobs.h"
-#include "cmd/raftkv-check/sim_story.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
-#include "lib/sim/sim.h"
+#include "lib/scenario/scenario.h"
+#include "lib/sim/apart.h"
 
 enum { SEEDS_DEFAULT = 100 };
 
@@ -134,7 +134,7 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &story_file,
         .argument = "FILE",
-        .help = "write the smallest run that fails as a script to read and run",
+        .help = "write the smallest run that fails as a scenario file",
     },
     {
         .name = "json",
@@ -159,64 +159,12 @@ static bool parse_range(const char *text, uint64_t *first, uint64_t *last)
            *first >= 1 && *first <= *last && *last < UINT64_MAX;
 }
 
-/* The next word of a list; false at its end. */
-static bool next_word(const char **list, char *word, size_t bytes)
-{
-    size_t len = strcspn(*list, ",");
-    if (**list == '\0')
-        return false;
-    snprintf(word, bytes, "%.*s", (int)len, *list);
-    *list += len + ((*list)[len] == ',');
-    return true;
-}
-
-static int parse_faults(struct sim_setup *s)
-{
-    char word[32];
-    uint64_t number;
-    const char *list = faults_text;
-    s->fewer_faults = true;
-    if (strcmp(list, "none") == 0)
-        return 0;
-    while (next_word(&list, word, sizeof(word))) {
-        if (opt_parse_uint(word, &number) != 0 || number >= SIM_FAULTS_MAX)
-            return command_usage(&sim_command, "--faults: '%s' is not a number of a fault", word);
-        s->faults_kept |= (uint64_t)1 << number;
-    }
-    return 0;
-}
-
-static int no_such_trait(const char *word)
-{
-    char all[SIM_TEXT_BYTES];
-    size_t len = 0;
-    for (int i = 0; i < SIM_TRAITS && len < sizeof(all); i++)
-        len += (size_t)snprintf(all + len, sizeof(all) - len, "%s%s", i ? ", " : "",
-                                sim_trait_word((enum sim_trait)i));
-    return command_usage(&sim_command, "--without: '%s' is none of %s", word, all);
-}
-
-static int parse_without(struct sim_setup *s)
-{
-    char word[32];
-    const char *list = without_text;
-    while (next_word(&list, word, sizeof(word))) {
-        uint32_t i = 0;
-        while (i < SIM_TRAITS && strcmp(word, sim_trait_word((enum sim_trait)i)) != 0)
-            i++;
-        if (i == SIM_TRAITS)
-            return no_such_trait(word);
-        s->without |= (uint64_t)1 << i;
-    }
-    return 0;
-}
-
 static int parse_setup(struct sim_setup *s, uint64_t *first, uint64_t *last)
 {
-    int status = 0;
-    *s = (struct sim_setup){.voters = (uint32_t)nodes,
-                            .clients = (uint32_t)clients,
-                            .requests = (uint32_t)requests,
+    struct err err;
+    *s = (struct sim_setup){.voters = nodes,
+                            .clients = clients,
+                            .requests = requests,
                             .from_us = from_ms * 1000,
                             .until_us = until_ms * 1000};
     *first = 1;
@@ -235,11 +183,10 @@ static int parse_setup(struct sim_setup *s, uint64_t *first, uint64_t *last)
     if (seed_text && (time_ms > 0 || json_file || coverage))
         return command_usage(&sim_command,
                              "--time, --json and --coverage are of many seeds: not with --seed");
-    if (faults_text)
-        status = parse_faults(s);
-    if (status == 0 && without_text)
-        status = parse_without(s);
-    return status;
+    if ((faults_text && sim_setup_read(s, "--faults", faults_text, &err) != 0) ||
+        (without_text && sim_setup_read(s, "--without", without_text, &err) != 0))
+        return command_usage(&sim_command, "%s", err.text);
+    return 0;
 }
 
 /* ---- what is said ---- */
@@ -288,26 +235,42 @@ static void print_faults(const struct sim_setup *s)
     }
 }
 
+static int write_story(const struct sim_setup *s, FILE *out, struct err *err)
+{
+    struct scenario_result story;
+    scenario_result_init(&story);
+    int code = scenario_story(s, &story, err);
+    if (code == 0)
+        fwrite(story.text.data, 1, story.text.len, out);
+    scenario_result_release(&story);
+    return code;
+}
+
 static int save_story(const struct sim_setup *s)
 {
     struct err err;
     if (!story_file)
         return EXIT_DONE;
     FILE *f = fopen(story_file, "w");
-    int code = f ? sim_story_write(f, s, &err) : 0;
+    int code = f ? write_story(s, f, &err) : 0;
     bool lost = !f || ferror(f);
     if ((f && fclose(f) != 0) || lost)
         code = err_errno(&err, ERR_IO, errno, "%s", story_file);
     return code == 0 ? EXIT_DONE : command_failed(&sim_command, &err);
 }
 
+static bool try_run(void *err, const struct sim_setup *s, struct sim_result *r)
+{
+    return sim_run_apart(s, r, err) == 0;
+}
+
 static void explain(struct sim_setup *s, struct sim_result *r)
 {
-    printf("VIOLATED, seed %" PRIu64 ": %s\n%s", s->seed, r->what, r->last);
-    uint32_t runs = sim_minimise(s, r, sim_jobs_alone, NULL);
     struct err err;
+    printf("VIOLATED, seed %" PRIu64 ": %s\n%s", s->seed, r->what, r->last);
+    uint32_t runs = sim_minimise(s, r, try_run, &err);
     printf("\nThe smallest run found that fails (%u were tried):\n\n", runs);
-    if (sim_story_write(stdout, s, &err) != 0)
+    if (write_story(s, stdout, &err) != 0)
         command_failed(&sim_command, &err);
 }
 
@@ -320,9 +283,9 @@ static int write_json(const struct sim_setup *s, uint64_t first, const struct si
         return command_failed(&sim_command,
                               (err_errno(&err, ERR_IO, errno, "%s", json_file), &err));
     fprintf(f,
-            "{\"first_seed\": %" PRIu64 ", \"seeds\": %" PRIu64
-            ", \"nodes\": %u, \"steps\": %" PRIu64 ", \"events\": %" PRIu64
-            ", \"virtual_seconds\": %" PRIu64 ", \"seconds\": %.1f, "
+            "{\"first_seed\": %" PRIu64 ", \"seeds\": %" PRIu64 ", \"nodes\": %" PRIu64
+            ", \"steps\": %" PRIu64 ", \"events\": %" PRIu64 ", \"virtual_seconds\": %" PRIu64
+            ", \"seconds\": %.1f, "
             "\"result\": \"%s\"}\n",
             first, t->seeds, s->voters, t->steps, t->events, t->virtual_us / 1000000, seconds,
             violated ? "violated" : "ok");
@@ -349,14 +312,14 @@ static int run_seed(struct sim_setup *s)
     if (trace_file && !to_stdout && !(trace = fopen(trace_file, "w")))
         return command_failed(&sim_command,
                               (err_errno(&err, ERR_IO, errno, "%s", trace_file), &err));
-    s->trace = trace ? sim_story_trace : NULL;
+    s->trace = trace ? sim_trace_to_file : NULL;
     s->trace_argument = trace;
-    bool ran = sim_jobs_alone(NULL, s, &result);
+    int code = sim_run_apart(s, &result, &err);
     s->trace = NULL;
     if (trace && !to_stdout)
         fclose(trace); /* the process that wrote it has flushed it */
-    if (!ran)
-        return command_failed(&sim_command, sim_jobs_error());
+    if (code != 0)
+        return command_failed(&sim_command, &err);
     sim_totals_add(&t, &result);
     print_figures(&t, (double)(clock_now_us() - began_us + 1) / 1e6);
     if (!result.violated)
@@ -392,8 +355,8 @@ static int run_seeds(struct sim_setup *s, uint64_t first, uint64_t last)
         printf("no violation\n");
         return status ? status : covered;
     }
-    if (!sim_jobs_alone(NULL, s, &result))
-        return command_failed(&sim_command, sim_jobs_error());
+    if (sim_run_apart(s, &result, &err) != 0)
+        return command_failed(&sim_command, &err);
     if (result.violated)
         explain(s, &result);
     else
@@ -411,9 +374,6 @@ static int run_sim(int operand_count, const char *const *operands)
     int status = parse_setup(&setup, &first, &last);
     if (status != 0)
         return status;
-    struct err err;
-    if (sim_jobs_init(&err) != 0)
-        return command_failed(&sim_command, &err);
     setup.seed = first;
     return seed_text ? run_seed(&setup) : run_seeds(&setup, first, last);
 }

@@ -1,31 +1,24 @@
 /*
- * Runs of the simulator in processes of their own, which may die or never end: one alone, or many,
- * several at a time, that count in memory which all of them share.
+ * Many runs of the simulator, in several processes at a time, which count in memory that all of them
+ * share.
  */
 #include "cmd/raftkv-check/sim_jobs.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <poll.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/prctl.h>
-#include <sys/resource.h>
-#include <sys/time.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "cmd/raftkv-check/check.h"
 #include "lib/base/clock.h"
+#include "lib/sim/apart.h"
 
-enum {
-    SECOND_MS = 1000,
-    RUN_LIMIT_S = 120, /* of processor time: a run takes well under a second */
-    EXIT_NOT_RUN = 75, /* of a process that could not do what it is for */
-};
+enum { SECOND_MS = 1000 };
 
 struct worker {
     pid_t pid;
@@ -38,13 +31,11 @@ struct shared {
     _Atomic uint64_t next;
     _Atomic bool stop;
     uint64_t first, last;
-    uint64_t deadline_ms;     /* 0: none */
-    struct sim_result result; /* of a run alone */
+    uint64_t deadline_ms; /* 0: none */
     struct worker workers[SIM_JOBS_MAX];
 };
 
 static struct shared *shared;
-static struct err failure;
 
 static void add(struct sim_totals *t, const struct sim_totals *more)
 {
@@ -84,104 +75,6 @@ struct sim_totals sim_jobs_totals(void)
     return t;
 }
 
-int sim_jobs_init(struct err *err)
-{
-    shared = mmap(NULL, sizeof(*shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    return shared != MAP_FAILED ? 0 : err_errno(err, ERR_IO, errno, "memory to share");
-}
-
-const struct err *sim_jobs_error(void)
-{
-    return &failure;
-}
-
-/* ---- one run ---- */
-
-/* Like fork. The child leaves no core, and ends with its parent. */
-static pid_t spawn(void)
-{
-    const struct rlimit none = {0, 0};
-    pid_t parent = getpid();
-    fflush(stdout);
-    pid_t pid = fork();
-    if (pid != 0)
-        return pid;
-    setrlimit(RLIMIT_CORE, &none);
-    signal(SIGPROF, SIG_DFL);
-    prctl(PR_SET_PDEATHSIG, SIGKILL);
-    if (getppid() != parent)
-        _exit(EXIT_NOT_RUN);
-    return 0;
-}
-
-static int await(pid_t pid)
-{
-    int status = 0;
-    while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-    }
-    return status;
-}
-
-/* SIGPROF ends a run that goes on for ever; time in which the process stands still does not count. */
-static void run_limited(const struct sim_setup *setup, struct sim_result *result)
-{
-    const struct itimerval limit = {.it_value.tv_sec = RUN_LIMIT_S};
-    setitimer(ITIMER_PROF, &limit, NULL);
-    sim_run(setup, result);
-}
-
-/* An error if the process was ended from outside or by a limit, which says nothing of its seed. */
-static int check_not_killed(int status, uint64_t seed, struct err *err)
-{
-    static const int own[] = {0, SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGPROF, SIGSEGV, SIGTRAP};
-    int number = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
-    for (size_t i = 0; i < sizeof(own) / sizeof(own[0]); i++)
-        if (number == own[i])
-            return 0;
-    return err_set(err, ERR_IO, "the process of seed %" PRIu64 " was killed by signal %d (%s)",
-                   seed, number, strsignal(number));
-}
-
-static void died(struct sim_result *r, int status)
-{
-    r->violated = true;
-    if (WIFSIGNALED(status) && WTERMSIG(status) == SIGPROF)
-        snprintf(r->what, sizeof(r->what), "the run does not end");
-    else
-        snprintf(r->what, sizeof(r->what), "the run's process died of signal %d",
-                 WIFSIGNALED(status) ? WTERMSIG(status) : 0);
-}
-
-bool sim_jobs_alone(void *argument, const struct sim_setup *setup, struct sim_result *result)
-{
-    (void)argument;
-    memset(&shared->result, 0, sizeof(shared->result));
-    pid_t pid = spawn();
-    if (pid == 0) {
-        if (!freopen("/dev/null", "w", stderr))
-            _exit(EXIT_NOT_RUN);
-        run_limited(setup, &shared->result);
-        _exit(setup->trace && ferror(setup->trace_argument) ? EXIT_NOT_RUN : 0);
-    }
-    if (pid < 0) {
-        err_errno(&failure, ERR_IO, errno, "a process");
-        return false;
-    }
-    int status = await(pid);
-    if (check_not_killed(status, setup->seed, &failure) != 0)
-        return false;
-    if (WIFEXITED(status) && WEXITSTATUS(status) == EXIT_NOT_RUN) {
-        err_set(&failure, ERR_IO, "the run's process cannot write the trace");
-        return false;
-    }
-    *result = shared->result;
-    if (!WIFEXITED(status) || WEXITSTATUS(status) != 0)
-        died(result, status);
-    return true;
-}
-
-/* ---- many ---- */
-
 /* The counter may wrap around. The first seed is run however short the time is. */
 static bool is_wanted(uint64_t seed)
 {
@@ -199,7 +92,7 @@ static void work(struct worker *w, const struct sim_setup *setup)
         if (!is_wanted(s.seed))
             break;
         w->seed = s.seed;
-        run_limited(&s, &result);
+        sim_run_limited(&s, &result);
         sim_totals_add(&w->totals, &result);
         if (result.violated) {
             w->violated = true;
@@ -243,12 +136,12 @@ static int reap(uint64_t job_count, uint64_t *seed, struct err *err)
     int code = 0;
     for (uint64_t i = 0; i < job_count; i++) {
         const struct worker *w = &shared->workers[i];
-        int status = w->pid > 0 ? await(w->pid) : 0;
+        int status = w->pid > 0 ? sim_await(w->pid) : 0;
         if (w->pid > 0 && status == 0 && !w->violated)
             continue;
         if (w->seed == 0)
             code = err_set(err, ERR_IO, "a process could not be made, or died between runs");
-        else if (check_not_killed(status, w->seed, err) != 0)
+        else if (sim_check_not_killed(status, w->seed, err) != 0)
             code = ERR_IO;
         else if (*seed == 0 || w->seed < *seed)
             *seed = w->seed;
@@ -262,6 +155,9 @@ int sim_jobs_many(const struct sim_setup *setup, const struct sim_jobs *jobs, ui
     uint64_t began_ms = clock_now_us() / 1000, job_count = jobs->count;
     int fds[2];
     *seed = 0;
+    shared = mmap(NULL, sizeof(*shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (shared == MAP_FAILED)
+        return err_errno(err, ERR_IO, errno, "memory to share");
     if (pipe(fds) != 0)
         return err_errno(err, ERR_IO, errno, "a pipe");
     atomic_store(&shared->next, jobs->first);
@@ -269,7 +165,7 @@ int sim_jobs_many(const struct sim_setup *setup, const struct sim_jobs *jobs, ui
     shared->last = jobs->last;
     shared->deadline_ms = jobs->time_ms > 0 ? began_ms + jobs->time_ms : 0;
     for (uint64_t i = 0; i < job_count; i++) {
-        pid_t pid = spawn();
+        pid_t pid = sim_fork();
         if (pid == 0) {
             close(fds[0]);
             work(&shared->workers[i], setup);

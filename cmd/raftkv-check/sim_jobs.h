@@ -1,5 +1,5 @@
 /*
- * Runs of the simulator in processes of their own; see sim_jobs.c. One thread.
+ * Many runs of the simulator, in processes of their own. One thread.
  */
 #ifndef RAFTKV_CMD_SIM_JOBS_H
 #define RAFTKV_CMD_SIM_JOBS_H
@@ -24,15 +24,10 @@ struct sim_jobs {
     uint64_t count;       /* processes at a time, 1 … SIM_JOBS_MAX */
 };
 
-int sim_jobs_init(struct err *err); /* before all others */
-/* Runs one; a process that dies or does not end is a violation too. false: it could not be run, was
- * killed, or could not write its trace; sim_jobs_error says which. `argument` is for sim_minimise. */
-bool sim_jobs_alone(void *argument, const struct sim_setup *setup, struct sim_result *result);
 /* Runs many until one fails, with a live line on stderr if that is a terminal. *seed: the lowest
  * that failed; 0: none did. An error: not all that was asked for was run. */
 int sim_jobs_many(const struct sim_setup *setup, const struct sim_jobs *jobs, uint64_t *seed,
                   struct err *err);
-const struct err *sim_jobs_error(void);
 struct sim_totals sim_jobs_totals(void); /* of sim_jobs_many */
 void sim_totals_add(struct sim_totals *t, const struct sim_result *r);
 

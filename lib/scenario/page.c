@@ -207,6 +207,14 @@ void scenario_page_step(struct scenario_page *p, const struct scenario_step *ste
     if (ftell(p->out) > SCENARIO_PAGE_BYTES)
         return;
     begin(p, p->file);
+    if (!step->cluster) {
+        fputs("<pre class=\"story\"><b>", p->out);
+        html_put_slice(p->out, step->command);
+        fputs("</b>\n", p->out);
+        html_put_slice(p->out, step->said);
+        fputs("</pre>\n", p->out);
+        return;
+    }
     if (step->begins)
         put_names(p, step->cluster);
     fprintf(p->out, "%s class=\"row command\"><span></span><span><code>",

@@ -346,7 +346,7 @@ int scenario_parse(struct scenario_parser *p, uint32_t line, struct slice text,
     for (const struct scenario_verb *row = scenario_verbs; row->usage; row++) {
         if (!same_verb(row, verb))
             continue;
-        if (row->parse != scenario_parse_cluster && p->node_count == 0)
+        if (row->parse != scenario_parse_cluster && !row->apart && p->node_count == 0)
             return err_set(err, ERR_BAD_REQUEST, "%s:%u: there is no cluster yet", p->file, line);
         if (fit(p, c, row) != 0)
             continue;
@@ -355,7 +355,8 @@ int scenario_parse(struct scenario_parser *p, uint32_t line, struct slice text,
                            "%s:%u: \"%s\" stands before anything happens in the cluster", p->file,
                            line, verb);
         c->verb = row;
-        p->begun = !row->prepares && row->parse != scenario_parse_cluster;
+        if (!row->apart)
+            p->begun = !row->prepares && row->parse != scenario_parse_cluster;
         return 0;
     }
     if (p->why[0] == '\0')

@@ -71,9 +71,12 @@ void scenario_play_command(struct scenario *s, const struct scenario_command *co
     scenario_run_command(s, command);
     forget_idle(step);
     buf_init(&state, SCENARIO_FILE_BYTES);
-    swap_out(s, &state);
-    scenario_show_state(s, &everybody);
-    swap_out(s, &state);
+    if (!command->verb->apart) {
+        swap_out(s, &state);
+        scenario_show_state(s, &everybody);
+        swap_out(s, &state);
+        step->cluster = s->cluster;
+    }
     step->command = text;
     step->quietly = command->quietly;
     step->begins = command->verb->parse == scenario_parse_cluster;
@@ -81,7 +84,6 @@ void scenario_play_command(struct scenario *s, const struct scenario_command *co
     step->tabulates = command->verb->run == scenario_show_state;
     step->said = slice_of(s->out.data, s->out.len);
     step->state = slice_of(state.data, state.len);
-    step->cluster = s->cluster;
     s->viewer->step(s->viewer->argument, step);
     buf_release(&state);
     mem_free(step);
@@ -110,7 +112,7 @@ void scenario_pause(struct scenario *s, struct slice next)
 {
     struct err err;
     int code = 0;
-    while (s->viewer && s->viewer->ask && s->cluster && !s->quit) {
+    while (s->viewer && s->viewer->ask && s->cluster && !s->quit && s->failure.code == 0) {
         const char *typed = s->viewer->ask(s->viewer->argument, next, code ? err.text : NULL);
         struct slice text = scenario_trim(slice_str(typed ? typed : ""));
         s->quit = !typed;

@@ -100,7 +100,8 @@ void scenario_run_command(struct scenario *s, const struct scenario_command *com
 {
     buf_clear(&s->out);
     s->line = command->line;
-    if (s->cluster && s->cluster->ended && command->verb->parse != scenario_parse_cluster)
+    if (s->cluster && s->cluster->ended && !command->verb->apart &&
+        command->verb->parse != scenario_parse_cluster)
         scenario_say(s, "not run: the cluster has come to its end above");
     else
         command->verb->run(s, command);
@@ -123,6 +124,8 @@ static int finish_command(struct scenario *s, const struct scenario_command *com
         scenario_play_command(s, command, scenario_trim(line));
     else
         scenario_run_command(s, command);
+    if (s->failure.code != 0)
+        return 0;
     bool same = command->quietly || slice_compare(slice_of(expected->data, expected->len),
                                                   slice_of(s->out.data, s->out.len)) == 0;
     if (same)
@@ -160,7 +163,7 @@ static int run_lines(struct scenario *s, struct slice text, struct err *err)
 {
     struct reader r = {.rest = text};
     const uint8_t *prose = text.data;
-    while (r.rest.len > 0 && !s->quit) {
+    while (r.rest.len > 0 && !s->quit && s->failure.code == 0) {
         struct slice line = scenario_first_line(r.rest);
         take(&r, line);
         if (is_indented(line))
@@ -213,6 +216,8 @@ int scenario_play(const char *file, struct slice text, const struct scenario_vie
     s.names->file = file;
     buf_init(&s.out, SCENARIO_FILE_BYTES);
     int code = run_lines(&s, text, err);
+    if (code == 0 && s.failure.code != 0)
+        code = err_set(err, s.failure.code, "%s:%" PRIu32 ": %s", file, s.line, s.failure.text);
     if (code == 0 && result->commands == 0)
         code = err_set(err, ERR_BAD_REQUEST, "%s: no commands", file);
     if (s.cluster)

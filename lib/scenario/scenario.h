@@ -25,11 +25,12 @@
 
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
+#include "lib/sim/sim.h"
 
 enum {
     SCENARIO_FILE_BYTES = 1 << 20,
     SCENARIO_OUTPUT_BYTES = 8 << 20, /* of a file as it would be rewritten, and of a difference */
-    SCENARIO_BREACH_BYTES = 320,
+    SCENARIO_BREACH_BYTES = 1024,
     SCENARIO_MESSAGES_MAX = 400, /* of a step */
     SCENARIO_FIELDS_BYTES = 128,
 };
@@ -46,9 +47,12 @@ void scenario_result_init(struct scenario_result *result);
 void scenario_result_release(struct scenario_result *result);
 /* Runs the script in `text`; `file` names it in what is told. Returns 0, also when it went
  * otherwise than expected; ERR_BAD_REQUEST: not a script, `err` says "file:line: why";
- * ERR_TOO_LARGE. */
+ * ERR_TOO_LARGE; ERR_IO: `simulate` got no process or file. */
 int scenario_run(const char *file, struct slice text, struct scenario_result *result,
                  struct err *err);
+
+/* Runs a script that simulates this run: `result->text` is its story, as a scenario file. */
+int scenario_story(const struct sim_setup *setup, struct scenario_result *result, struct err *err);
 
 /* ---- with an audience ---- */
 
@@ -65,12 +69,12 @@ struct scenario_message {
 struct scenario_step {
     struct slice command;
     bool quietly;
-    bool begins;        /* a cluster */
-    bool prepares;      /* nothing has happened in it yet */
-    bool tabulates;     /* it is `state` */
-    struct slice said;  /* what it brought about, a line each */
-    struct slice state; /* the table of `state` after it */
-    const struct cluster *cluster;
+    bool begins;                   /* a cluster */
+    bool prepares;                 /* nothing has happened in it yet */
+    bool tabulates;                /* it is `state` */
+    struct slice said;             /* what it brought about, a line each */
+    struct slice state;            /* the table of `state` after it */
+    const struct cluster *cluster; /* NULL: it is `simulate`, and has only `said` */
     struct scenario_message messages[SCENARIO_MESSAGES_MAX];
     uint32_t message_count;
     uint64_t left_out; /* idle heartbeats of a long step, and messages that found no room */

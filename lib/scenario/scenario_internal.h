@@ -26,6 +26,7 @@ struct scenario_verb {
     const char *usage;
     void (*run)(struct scenario *s, const struct scenario_command *command);
     bool prepares; /* stands before anything happens in the cluster */
+    bool apart;    /* has nothing to do with the cluster */
     /* What `parse` reads after that, from word `first` on. */
     const char *rest;
     int (*parse)(struct scenario_parser *p, struct scenario_command *command, uint32_t first);
@@ -53,6 +54,7 @@ struct scenario_command {
     raft_term term;
     raft_id vote;
     raft_index commit;
+    struct sim_setup setup; /* simulate */
 };
 
 /* ---- parse.c ---- */
@@ -63,8 +65,8 @@ struct scenario_parser {
     uint32_t node_count, spares;
     raft_term logs[CLUSTER_NODES][SCENARIO_WORDS_MAX + 1u]; /* by id, of `log`; ended by 0 */
     bool begun;                                             /* something has happened in it */
-    char why[ERR_TEXT_BYTES / 2]; /* the last reason why a row does not fit … */
-    uint32_t why_at;              /* … and at which word: the farthest is told */
+    char why[ERR_TEXT_BYTES]; /* the last reason why a row does not fit … */
+    uint32_t why_at;          /* … and at which word: the farthest is told */
 };
 
 /* The command in the line, which is no comment and not indented. Returns 0 or ERR_BAD_REQUEST. */
@@ -98,6 +100,11 @@ void scenario_hold_link(struct scenario *s, const struct scenario_command *comma
 void scenario_release_link(struct scenario *s, const struct scenario_command *command);
 void scenario_heal(struct scenario *s, const struct scenario_command *command);
 
+/* ---- story.c ---- */
+
+int scenario_parse_simulate(struct scenario_parser *p, struct scenario_command *c, uint32_t first);
+void scenario_simulate(struct scenario *s, const struct scenario_command *command);
+
 /* ---- watch.c ---- */
 
 struct scenario_value {
@@ -114,6 +121,7 @@ struct scenario {
     struct buf out; /* what that command brings about, a line each */
     bool full;      /* … and no more fits */
     struct scenario_result *result;
+    struct err failure; /* a command could not be run, which ends the script */
 
     uint64_t traced[CLUSTER_NODES]; /* number of the last decision told */
     raft_index commit[CLUSTER_NODES];
@@ -134,6 +142,7 @@ struct scenario {
 void scenario_say(struct scenario *s, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 /* … put together from pieces: text, and the end of the line. */
 void scenario_put(struct scenario *s, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+void scenario_breach(struct scenario *s, const char *text);      /* something does not hold */
 const char *scenario_name(const struct scenario *s, raft_id id); /* "nobody" for 0 */
 struct cluster_observer scenario_observer(struct scenario *s);
 

@@ -377,5 +377,11 @@ const struct scenario_verb scenario_verbs[] = {
     {.usage = "configuration NODE", .run = scenario_show_configuration},
     {.usage = "progress NODE", .run = scenario_show_progress},
     {.usage = "messages [FROM] [TO]", .run = scenario_show_messages},
+    /* the simulator */
+    {.usage = "simulate",
+     .run = scenario_simulate,
+     .apart = true,
+     .rest = "--seed N [OPTION…]",
+     .parse = scenario_parse_simulate},
     {.usage = NULL},
 };

@@ -152,14 +152,18 @@ static void stepped(void *argument, struct cluster *c, raft_id id, const struct 
         s->heartbeats += n->update.messages[i].type == RAFT_HEARTBEAT;
 }
 
-static void breached(void *argument, const char *text, bool fatal)
+void scenario_breach(struct scenario *s, const char *text)
 {
-    struct scenario *s = argument;
-    (void)fatal;
     scenario_say(s, "BREACH: %s", text);
     if (s->result->breach[0] == '\0')
         snprintf(s->result->breach, sizeof(s->result->breach), "%s:%u: BREACH: %s", s->file,
                  s->line, text);
+}
+
+static void breached(void *argument, const char *text, bool fatal)
+{
+    (void)fatal;
+    scenario_breach(argument, text);
 }
 
 struct cluster_observer scenario_observer(struct scenario *s)

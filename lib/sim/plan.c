@@ -229,7 +229,7 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
     prng_seed(&g, setup->seed);
     p->voters = (uint32_t)ONE_OF(&g, 1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 7);
     if (setup->voters > 0)
-        p->voters = setup->voters;
+        p->voters = (uint32_t)setup->voters;
     p->chaos_us = 1000000 * ONE_OF(&g, 5, 10, 20);
     draw_core(p, &g);
     draw_speeds(p, &g);
@@ -250,7 +250,7 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
         draw_trait(p, &g, setup, i);
     draw_laggard(p, &g, setup);
     if (setup->clients > 0 && setup->clients < p->clients)
-        p->clients = setup->clients;
+        p->clients = (uint32_t)setup->clients;
 }
 
 /* ---- for people ---- */

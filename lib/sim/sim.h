@@ -21,6 +21,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "lib/base/buf.h"
+#include "lib/base/err.h"
 #include "lib/base/mark.h"
 
 enum {
@@ -114,9 +116,9 @@ enum sim_trait {
 /* Which run. What is zero is drawn from the seed. */
 struct sim_setup {
     uint64_t seed;
-    uint32_t voters;      /* 1 … SIM_VOTERS_MAX; 0: drawn */
-    uint32_t clients;     /* at most; 0: drawn */
-    uint32_t requests;    /* of all clients while there are faults, at most; 0: any number */
+    uint64_t voters;      /* 1 … SIM_VOTERS_MAX; 0: drawn */
+    uint64_t clients;     /* at most; 0: drawn */
+    uint64_t requests;    /* of all clients while there are faults, at most; 0: any number */
     uint64_t from_us;     /* clients begin then */
     uint64_t until_us;    /* the run ends then, without its last phases; 0: whole */
     uint64_t without;     /* bits of enum sim_trait: not this run */
@@ -125,6 +127,10 @@ struct sim_setup {
     void (*trace)(void *argument, const char *line); /* every decision; NULL: none */
     void *trace_argument;
 };
+
+/* One option of `raftkv-check sim` that says which run, such as "--until" and "2s". 0 or ERR_USAGE. */
+int sim_setup_read(struct sim_setup *setup, const char *option, const char *text, struct err *err);
+void sim_setup_write(const struct sim_setup *setup, struct buf *out); /* all, each after a blank */
 
 struct sim_result {
     bool violated;

@@ -41,6 +41,13 @@ check() {
     assert_line --partial " wipe $wiped,"
 }
 
+@test "sim: a disk fails once, and its node comes back" {
+    local seed
+    for seed in {1..30}; do check sim --seed "$seed" --trace -; done >"$BATS_TEST_TMPDIR/traces"
+    awk '/a write of raft.db fails/ { failed[$2] } /^seed/ { delete failed } $3 == "starts" && $2 in failed { found = 1 }
+        END { exit !found }' "$BATS_TEST_TMPDIR/traces"
+}
+
 @test "sim: a seed says what it draws, and its trace is the same each time" {
     cd "$BATS_TEST_TMPDIR"
     run check sim --seed 7 --nodes 3
@@ -76,9 +83,15 @@ check() {
     cd "$BATS_TEST_TMPDIR"
     check sim --seed 7 --nodes 3 --clients 2 --requests 3 --from 1s --until 4s --faults 0,1 \
         --without loss,ambushes --story story --trace first
-    grep -q '^# .*: fault 0: ' story
-    grep -q '^# .*: leads term ' story
-    PATH=$RAFTKV_BIN:$PATH sh story | grep -E '^ *[0-9]+\.[0-9]{6} ' | cmp - first
+    grep -q '^    .*: fault 0: ' story
+    grep -q '^    .*: leads term ' story
+    cmp <(tail -n 25 story | tr -s ' ') <(tail -n 25 first | tr -s ' ')
+    run check scenario story
+    assert_success
+    sed -i 's/leads term/leads no term/' story
+    run check scenario story
+    assert_failure 9
+    assert_line --regexp '^\+ .*: leads term '
     run grep -c ': client .*: done at ' first
     assert_output --regexp '^[1-3]$'
     run ! grep -q '^  0\..*: client ' first
@@ -87,6 +100,22 @@ check() {
         assert_failure 70
         assert_output --partial $file
     done
+}
+
+# Its nodes keep a single session: see "Known and left" in DESIGN.md.
+@test "sim: a seed that fails ends in a scenario file that fails alike" {
+    cd "$BATS_TEST_TMPDIR"
+    run check sim --seed 635717 --story story
+    assert_failure 9
+    assert_equal "${output#*were tried):$'\n\n'}" "$(<story)"
+    grep -q '^simulate --seed 635717 .*--faults ' story
+    run check scenario story
+    assert_failure 9
+    assert_output --regexp '^story:[0-9]+: BREACH: .* is applied twice, at [0-9]+ and [0-9]+$'
+    run check scenario --play --html page story </dev/null
+    assert_failure 9
+    assert_line --partial ': leads term '
+    grep -q '^BREACH: .* is applied twice' page
 }
 
 @test "sim: a campaign by time writes its figures" {
@@ -153,9 +182,10 @@ END
     local as program
     be_nobody raftkv-check
     # The search for leaks would want a process, too.
-    for args in '--seeds 1..2' '--seed 1'; do
+    echo simulate --seed 1 >"$open_dir/story"
+    for args in 'sim --seeds 1..2' 'sim --seed 1' "scenario $open_dir/story"; do
         # shellcheck disable=SC2086
-        ASAN_OPTIONS=${ASAN_OPTIONS-}:detect_leaks=0 run "${as[@]}" bash -c 'ulimit -u 0; exec "$@"' - "$program" sim $args
+        ASAN_OPTIONS=${ASAN_OPTIONS-}:detect_leaks=0 run "${as[@]}" bash -c 'ulimit -u 0; exec "$@"' - "$program" $args
         assert_failure 70
         refute_line 'no violation'
         assert_output --partial 'process'

@@ -208,6 +208,15 @@ static void ends_when_nothing_makes_sense(void)
     scenario_result_release(&result);
 }
 
+static void simulates_beside_a_cluster(void)
+{
+    struct err err;
+    CHECK_EQ(run("cluster a\nsimulate --seed 7 --until 1ms\nlog a terms 1 5\nstate\n", &err), 0);
+    CHECK(strstr(text_of(&result.text), "1ms\n    0.000000 n1: starts\n"));
+    CHECK(strstr(text_of(&result.text), " 1 5\n"));
+    scenario_result_release(&result);
+}
+
 /* ---- what is no script ---- */
 
 static void names_line_and_reason(void)
@@ -256,6 +265,15 @@ static void names_line_and_reason(void)
         {"cluster a spares b\nlog b terms 1\n", "x.txt:2: a spare has no log"},
         {"cluster a\nstate\nlog a terms 1\n",
          "x.txt:3: \"log\" stands before anything happens in the cluster"},
+        {"simulate\n", "x.txt:1: the seed is missing: want \"simulate --seed N"},
+        {"simulate 7\n", "x.txt:1: '7' is no option of a simulated run"},
+        {"simulate --seed 0\n", "x.txt:1: --seed: '0' is not a number from 1"},
+        {"simulate --seed 7 --nodes 8\n", "--nodes: '8' is not a number from 1 to 7"},
+        {"simulate --seed 7 --until 5\n", "--until: '5' is not a duration"},
+        {"simulate --seed 7 --faults\n", "x.txt:1: something is missing"},
+        {"simulate --seed 7 --faults 1,64\n", "--faults: '64' is not a number of a fault"},
+        {"simulate --seed 7 --without frob\n", "--without: 'frob' is none of loss, "},
+        {"simulate --seed 7 --until 1ms\nstate\n", "x.txt:2: there is no cluster yet"},
         {"    a: leads\ncluster a\n", "x.txt:1: no command stands above this"},
         {"cluster a\n# prose\n    a: leads\n", "x.txt:3: no command stands above this"},
         {"cluster a\nstate\n\n    a: leads\n", "x.txt:4: no command stands above this"},
@@ -330,6 +348,7 @@ static const struct test_case cases[] = {
     {"what does not hold is told with file and line", tells_what_does_not_hold},
     {"when nothing makes sense the cluster ends, and the next one begins",
      ends_when_nothing_makes_sense},
+    {"a simulated run leaves the cluster as it is", simulates_beside_a_cluster},
     {"what is no script: line and reason", names_line_and_reason},
     {"lines, words and files have bounds", has_bounds},
     {"the man page has every command", stands_in_the_man_page},

@@ -8,6 +8,7 @@
 
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
+#include "lib/base/prng.h"
 #include "lib/sim/plan.h"
 #include "lib/sim/sim.h"
 #include "tests/support/cases.h"
@@ -176,7 +177,7 @@ static bool run_needy(void *argument, const struct sim_setup *setup, struct sim_
     *result = (struct sim_result){.virtual_us = 5000500,
                                   .requests = setup->requests ? setup->requests : 900};
     result->violated = setup->voters >= 2 && result->requests >= 5 && setup->from_us <= 4000000;
-    snprintf(result->what, sizeof(result->what), "n%u %s", setup->voters,
+    snprintf(result->what, sizeof(result->what), "n%" PRIu64 " %s", setup->voters,
              setup->voters == 2 ? "hangs" : "lies");
     return true;
 }
@@ -215,8 +216,36 @@ static void words(void)
     CHECK(strncmp(text, " 7  at ", 7) == 0);
 }
 
+static void setup_as_options(void)
+{
+    struct prng g;
+    prng_seed(&g, test_seed());
+    for (int round = 0; round < 1000; round++) {
+        struct sim_setup from = {.seed = prng_next(&g) | 1,
+                                 .voters = prng_below(&g, SIM_VOTERS_MAX + 1),
+                                 .clients = prng_below(&g, SIM_CLIENTS_MAX + 1),
+                                 .requests = prng_below(&g, UINT32_MAX),
+                                 .from_us = prng_below(&g, 3) * 1000,
+                                 .until_us = prng_below(&g, UINT32_MAX) * 1000,
+                                 .without = prng_below(&g, (uint64_t)1 << SIM_TRAITS),
+                                 .fewer_faults = round % 3 > 0,
+                                 .faults_kept = round % 3 > 1 ? prng_next(&g) : 0};
+        struct sim_setup to = {0};
+        struct buf text;
+        buf_init(&text, 1000); /* of a line of a scenario file */
+        sim_setup_write(&from, &text);
+        char *rest = (char *)text.data;
+        for (const char *option; (option = strtok_r(rest, " ", &rest));)
+            CHECK_EQ(sim_setup_read(&to, option, strtok_r(rest, " ", &rest), NULL), 0);
+        CHECK(memcmp(&from, &to, offsetof(struct sim_setup, fewer_faults)) == 0);
+        CHECK_EQ(to.fewer_faults, from.fewer_faults);
+        buf_release(&text);
+    }
+}
+
 static const struct test_case cases[] = {
     {"the same seed is the same run", same_seed_same_run},
+    {"a setup is read as it was written", setup_as_options},
     {"promises are kept", promises_are_kept},
     {"a run until a time", until_a_time},
     {"1 to 7 voters", number_of_voters},

@@ -1,0 +1,92 @@
+/*
+ * Scenario files: `simulate`, which tells a run of the simulator, and the file that has just that.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/mem.h"
+#include "lib/scenario/scenario_internal.h"
+#include "lib/sim/apart.h"
+
+enum { LAST_STEPS = 25, COMMENT_COLUMNS = 96 };
+
+int scenario_parse_simulate(struct scenario_parser *p, struct scenario_command *c, uint32_t first)
+{
+    struct err err;
+    for (uint32_t at = first; at < c->word_count; at += 2) {
+        bool has_value = at + 1 < c->word_count;
+        if (sim_setup_read(&c->setup, c->words[at], has_value ? c->words[at + 1] : "", &err) != 0)
+            return scenario_unfit(p, at, "%s", err.text);
+        if (!has_value)
+            return scenario_unfit(p, at, "something is missing");
+    }
+    return c->setup.seed > 0 ? 0 : scenario_unfit(p, first, "the seed is missing");
+}
+
+/* What was done to the cluster and who led it; of decisions and answers only the last ones. */
+static void tell(struct scenario *s, FILE *trace)
+{
+    char line[SIM_TEXT_BYTES + 1];
+    uint64_t left = 0;
+    fseek(trace, 0, SEEK_SET);
+    while (fgets(line, sizeof(line), trace))
+        left++;
+    fseek(trace, 0, SEEK_SET);
+    for (; fgets(line, sizeof(line), trace); left--) {
+        struct slice text = scenario_trim(slice_str(line));
+        if (left == LAST_STEPS)
+            scenario_say(s, "in the end, step by step:");
+        if (left <= LAST_STEPS || !(strstr(line, ": term ") || strstr(line, ": client ")))
+            scenario_say(s, "%.*s", (int)text.len, (const char *)text.data);
+    }
+}
+
+void scenario_simulate(struct scenario *s, const struct scenario_command *c)
+{
+    struct sim_setup setup = c->setup;
+    FILE *trace = tmpfile();
+    if (!trace) {
+        err_errno(&s->failure, ERR_IO, errno, "a temporary file for the trace");
+        return;
+    }
+    struct sim_result *result = mem_alloc(sizeof(*result));
+    setup.trace = sim_trace_to_file;
+    setup.trace_argument = trace;
+    if (sim_run_apart(&setup, result, &s->failure) == 0) {
+        tell(s, trace);
+        if (result->violated)
+            scenario_breach(s, result->what + strspn(result->what, " "));
+    }
+    mem_free(result);
+    fclose(trace);
+}
+
+static void put_comment(struct buf *out, const char *text)
+{
+    while (*text != '\0') {
+        size_t len = strcspn(text, "\n");
+        const char *blank = len > COMMENT_COLUMNS ? memrchr(text, ' ', COMMENT_COLUMNS) : NULL;
+        len = blank ? (size_t)(blank - text) : len;
+        buf_printf(out, "# %.*s\n", (int)len, text);
+        text += len + (text[len] != '\0');
+    }
+}
+
+int scenario_story(const struct sim_setup *setup, struct scenario_result *result, struct err *err)
+{
+    char description[SIM_DESCRIPTION_BYTES];
+    struct buf script;
+    sim_describe(setup, description, sizeof(description));
+    buf_init(&script, SCENARIO_FILE_BYTES);
+    buf_append_str(&script, "# A run of the simulator\n#\n");
+    put_comment(&script, description);
+    buf_append_str(&script,
+                   "#\n# `raftkv-check scenario FILE` runs it again. For every decision, give "
+                   "the options below to\n# `raftkv-check sim --trace -`.\n\nsimulate");
+    sim_setup_write(setup, &script);
+    buf_append_byte(&script, '\n');
+    int code = scenario_run("story", slice_of(script.data, script.len), result, err);
+    buf_release(&script);
+    return code;
+}
