@@ -108,7 +108,7 @@ sources := $(lib_sources) $(cmd_sources) $(support_sources) $(unit_sources) $(to
 	$(fuzz_sources)
 programs := $(sort $(notdir $(patsubst %/,%,$(dir $(cmd_sources)))))
 # Those that take longest first, so that nobody waits for one alone in the end.
-e2e_files := $(wildcard $(patsubst %,tests/e2e/%.bats,faults disk members cluster backup room check_run \
+e2e_files := $(wildcard $(patsubst %,tests/e2e/%.bats,faults disk snapshots members cluster backup room check_run \
 	examples api_limits bench check_replicas check_data live bad_http forward ctl trouble upgrade))
 e2e_files += $(filter-out $(e2e_files),$(sort $(wildcard tests/e2e/*.bats)))
 shell_files := $(sort $(wildcard cmd/*.sh tests/*.sh tests/*/*.sh tests/*/*.bash \
@@ -232,6 +232,7 @@ test-all:
 		e2e '$(MAKE) --no-print-directory e2e' \
 		kills 'RAFTKV_POINTS=10000 RAFTKV_BIN=$(abspath $(BUILD))/bin bats -f every.step tests/e2e/backup.bats' \
 		memory 'RAFTKV_BIN=$(BUILD)/bin tests/measure/catch_up.sh' \
+		join '$(submake) tools && RAFTKV_BIN=$(BUILD)/bin SIZE=4000000000 tests/measure/join.sh 1' \
 		run 'tests/run/faults.sh $(BUILD)/bin/raftkv-check 8s 1' \
 		museum '$(MAKE) --no-print-directory museum' \
 		debian13 'tests/compat/debian13.sh $(BUILD)' \

@@ -20,6 +20,7 @@
 enum {
     NODE_PACE_MS = 4000, /* an unflushed state is flushed at least so often */
     NODE_SECOND_US = 1000000,
+    NODE_CLOSE_US = 1700000, /* for the files, after the time of pending requests */
     NODE_HEADER_TIMEOUT_MS = 10000,
     NODE_BODY_TIMEOUT_MS = 30000,
     NODE_IDLE_TIMEOUT_MS = 120000,
@@ -451,6 +452,30 @@ static void hung_up(void *argument, int signum)
     log_info("hangup", "signal=%d what=\"this node serves on; SIGTERM stops it\"", signum);
 }
 
+static bool cut_short(void *node, struct work_list *none)
+{
+    (void)node;
+    (void)none;
+    log_warn("stop cut short", "what=\"the disk is slow; nothing that was answered is lost\"");
+    log_stop();
+    _exit(0);
+}
+
+/* Once all clients are answered, what is left only spares the next start some work: the end need
+ * not wait for it. NULL: there is no limit. */
+static struct worker *limit_stop(const struct node *n)
+{
+    struct worker *limit = NULL;
+    uint64_t now_us = clock_now_us(), end_us = n->stop_deadline_us + NODE_CLOSE_US;
+    struct worker_options options = {.name = "raftkv-stop",
+                                     .batch = cut_short,
+                                     .idle_us =
+                                         end_us > now_us ? clock_real_us(end_us - now_us) : 1};
+    if (n->phase == NODE_STOPPING && !n->failed)
+        worker_start(&options, &limit, NULL);
+    return limit;
+}
+
 /* The replica goes first: what was proposed and is not settled is answered as unknown, and what the
  * threads still finish finds nobody. */
 static void node_stop(struct node *n)
@@ -476,6 +501,7 @@ static void node_stop(struct node *n)
     if (n->server)
         http_server_stop(n->server);
     grpc_server_stop(n->grpc);
+    struct worker *limit = limit_stop(n);
     snapshots_stop(n); /* now nobody waits for what is read or written */
     machine_stop(n->machine);
     n->machine = NULL;
@@ -486,6 +512,7 @@ static void node_stop(struct node *n)
     mem_free(n->snapshots);
     if (n->log_store && log_store_close(n->log_store, &err) != 0)
         log_warn("closing raft.db", "what=\"%s\"", err.text);
+    worker_stop(limit);
     done_queue_free(n->done);
     if (n->dir)
         data_dir_close(n->dir);

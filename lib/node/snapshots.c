@@ -33,6 +33,7 @@ static void run_deletion(struct snapshots *s, struct snapshot_deletion *d)
     const volatile bool *cancelled = &s->stop.set;
     switch (d->what) {
     case DELETE_COPY: snapshot_delete(s->node->dir, d->number, cancelled); break;
+    case DELETE_PART: snapshots_run_abandon(s); break;
     case DELETE_RECEIVED:
         d->code = kv_store_delete(s->node->dir, d->number, cancelled, &d->err);
         break;

@@ -78,6 +78,7 @@ enum helper_kind {
 /* Files of gigabytes that nobody needs any more. */
 enum deletion {
     DELETE_COPY,     /* ours, by its index */
+    DELETE_PART,     /* what has come of one that nobody will go on sending */
     DELETE_RECEIVED, /* a state that did not come into force, by its generation */
     DELETE_OTHERS,   /* all but the state of this generation */
 };
@@ -101,6 +102,7 @@ struct snapshot_receive {
     uint64_t offset;
     void *chunk; /* a copy: the request may end before the helper does */
     size_t chunk_len;
+    bool in_part;   /* a file may have the beginning of `info` */
     bool installed; /* `info` is what this node has installed last */
     int verdict;    /* why `info` was refused, for a sender that asks again; 0: none */
     struct snapshot_info verified;
@@ -178,7 +180,8 @@ void backup_leave(struct snapshots *s);                 /* the node stops */
 /* snapshots_receive.c, on the helper's thread */
 void snapshots_run_receive(struct snapshots *s, struct snapshot_receive *r);
 void snapshots_run_verify(struct snapshots *s, struct snapshot_receive *r);
-/* … and on the loop's: the log may have overtaken what is to be installed. */
+void snapshots_run_abandon(struct snapshots *s);
+/* … and on the loop's: the log may have overtaken what comes in, or is to be installed. */
 void snapshots_receive_look(struct snapshots *s);
 
 #endif

@@ -18,12 +18,16 @@ static bool same_snapshot(const struct snapshot_info *a, const struct snapshot_i
     return a->index == b->index && a->term == b->term && a->bytes == b->bytes && a->crc == b->crc;
 }
 
+void snapshots_run_abandon(struct snapshots *s)
+{
+    snapshot_receive_close(s->receiver, false);
+    s->receiver = NULL;
+}
+
 void snapshots_run_receive(struct snapshots *s, struct snapshot_receive *r)
 {
-    if (s->receiver && !same_snapshot(&s->receiver_info, &r->info)) {
-        snapshot_receive_close(s->receiver, false);
-        s->receiver = NULL;
-    }
+    if (!same_snapshot(&s->receiver_info, &r->info))
+        snapshots_run_abandon(s);
     if (!s->receiver) {
         r->code =
             snapshot_receive_open(s->node->dir, &r->info, &s->stop.set, &s->receiver, &r->err);
@@ -157,6 +161,7 @@ static void written(struct work *w)
         reply_progress(s->node, request, "more", r->next);
     } else if (s->helper) { /* else the node stops, and answers it so */
         r->stage = RECEIVE_VERIFYING;
+        r->in_part = false;
         if (r->patient) {
             r->request = NULL;
             reply_progress(s->node, request, "verifying", r->next);
@@ -167,10 +172,18 @@ static void written(struct work *w)
 
 void snapshots_receive_look(struct snapshots *s)
 {
-    if (s->receive.stage == RECEIVE_INSTALLING && s->node->replica &&
-        !replica_installing(s->node->replica)) {
-        snapshots_delete(s, DELETE_RECEIVED, s->receive.generation);
+    struct snapshot_receive *r = &s->receive;
+    struct replica *replica = s->node->replica;
+    if (!replica)
+        return;
+    if (r->stage == RECEIVE_INSTALLING && !replica_installing(replica)) {
+        snapshots_delete(s, DELETE_RECEIVED, r->generation);
         received(s, "not_needed");
+    }
+    if (r->stage == RECEIVE_IDLE && r->in_part &&
+        r->info.index <= raft_commit_index(replica_raft(replica))) {
+        r->in_part = false;
+        snapshots_delete(s, DELETE_PART, 0);
     }
 }
 
@@ -272,6 +285,7 @@ static void receive_begin(struct node *n, struct http_request *request, bool pat
     r->chunk_len = request->body.len;
     r->generation = n->kv_generation + 1;
     r->installed = false;
+    r->in_part = true;
     r->verdict = 0;
     memset(&r->err, 0, sizeof(r->err));
     snapshots_help(s, &r->work, HELPER_RECEIVE, written);
@@ -317,13 +331,7 @@ static void opened(void *argument)
     struct snapshots *s = argument;
     struct node *n = s->node;
     struct snapshot_receive *r = &s->receive;
-    n->kv_generation = s->install.generation;
     n->restored = machine_restored(n->machine);
-    s->have = false; /* a copy of the old state goes with it, also one that is being made */
-    s->discard = s->taking;
-    __atomic_store_n(&s->cancelled, true, __ATOMIC_RELAXED);
-    backup_drop(s);
-    snapshots_delete(s, DELETE_OTHERS, n->kv_generation);
     log_info("snapshot installed", "index=%llu term=%llu kept_tail=%s",
              (unsigned long long)s->install.cut.index, (unsigned long long)s->install.cut.term,
              s->install.kept_tail ? "yes" : "no");
@@ -336,12 +344,21 @@ static void opened(void *argument)
     }
 }
 
+/* The old state goes at once: the new one may need its room to be opened. */
 static void installed(struct work *w)
 {
     struct disk_install *i = (struct disk_install *)w;
     struct snapshots *s = i->owner;
-    if (s->node->machine) /* else the node stops, and the next start opens it */
-        machine_open(s->node->machine, i->generation, opened, s);
+    struct node *n = s->node;
+    if (!n->machine)
+        return; /* the node stops, and the next start opens it */
+    n->kv_generation = i->generation;
+    s->have = false; /* a copy of the old state goes with it, also one that is being made */
+    s->discard = s->taking;
+    __atomic_store_n(&s->cancelled, true, __ATOMIC_RELAXED);
+    backup_drop(s);
+    snapshots_delete(s, DELETE_OTHERS, n->kv_generation);
+    machine_open(n->machine, i->generation, opened, s);
 }
 
 static void closed(void *argument)

@@ -3,47 +3,12 @@
 load helper
 load api
 load cluster
+load disk
 
 setup() {
     load_setup
     export NODE_PROGRAM=$RAFTKV_TEST_BIN/raftkv-node
     [ -x "$NODE_PROGRAM" ]
-}
-
-# ---- each node has a disk of its own: rules in a file
-
-disk() { # NAME [RULE…]
-    local file
-    file=$(node_dir "$1")/rules
-    shift
-    [ $# -eq 0 ] || printf '%s\n' "$@" >"$file.new"
-    [ $# -gt 0 ] || : >"$file.new"
-    mv "$file.new" "$file"
-}
-
-on_disk() { # start_node|restart_node NAME …
-    prepare_node "$2"
-    RAFTKV_TEST_VFS_CONTROL=$(node_dir "$2")/rules "$@"
-}
-
-three_disks() { # [FLAG…]
-    local name list=
-    for name in node1 node2 node3; do
-        prepare_node "$name"
-        disk "$name"
-        list=$list,$name=$(url_of "$name")
-    done
-    for name in node1 node2 node3; do
-        on_disk start_node "$name" --cluster "${list#,}" --election-timeout 1s "$@"
-    done
-    wait_ready
-}
-
-one_disk() {
-    prepare_node node1
-    disk node1
-    on_disk start_node node1 "$@"
-    wait_ready
 }
 
 # ---- stalled
@@ -189,6 +154,37 @@ one_disk() {
     wait_exit "$lead" "$E2E_WAIT_SECONDS"
 }
 
+stop_with_waiting_memtables() { # RULE
+    one_disk --write-buffer 24MiB
+    disk node1 "$1"
+    head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/large"
+    curl -sf -X PUT --data-binary "@$BATS_TEST_TMPDIR/large" "$(url_of node1)/kv/large/[1-20]" >/dev/null
+    signal_node node1 TERM
+}
+
+starts_with_all() {
+    disk node1
+    on_disk restart_node node1
+    wait_ready
+    http GET node1 '/kv/large/20?raw'
+    replied 200
+}
+
+@test "SIGTERM leaves waiting memtables to the log, not to a WAL that the next start must read" {
+    stop_with_waiting_memtables 'kv sync delay ms=1000'
+    wait_exit node1
+    [ "$(du -cm "$(data_dir_of node1)"/kv.1.db* | awk 'END { print $1 }')" -lt 18 ]
+    starts_with_all
+}
+
+@test "SIGTERM does not wait for a disk that stands still" {
+    stop_with_waiting_memtables 'kv write stall'
+    wait_exit node1
+    grep -E ' (stopping|stop cut short) ' "$(log_of node1)" | cut -d' ' -f1 | date -f - +%s%3N |
+        awk 'NR == 1 { asked = $1 } END { exit !(NR == 2 && $1 - asked < 5000) }'
+    starts_with_all
+}
+
 @test "a stalled kv.db reaches no client" {
     one_disk
     disk node1 'kv sync stall' 'kv write stall'
@@ -299,6 +295,18 @@ came_down_without_a_word() { # NAME
     [ "$http_body" = x ]
 }
 
+@test "the ballast is given up when raft.db finds no room, and made again" {
+    local ballast
+    one_disk
+    ballast=$(data_dir_of node1)/raftkv.ballast
+    wait_until "$E2E_WAIT_SECONDS" test -s "$ballast"
+    disk node1 'raft.db write full'
+    http PUT node1 '/kv/k?timeout=100ms' --data-binary v
+    wait_until "$E2E_WAIT_SECONDS" test ! -e "$ballast"
+    disk node1
+    wait_until "$E2E_WAIT_SECONDS" test -s "$ballast"
+}
+
 @test "a new node that has no room for its first write waits for it" {
     prepare_node node1
     disk node1 'kv.1.db-wal write full'
@@ -332,14 +340,6 @@ came_down_without_a_word() { # NAME
     end_load
     verify_load "$old"
     same_everywhere
-}
-
-log_begins_behind() { # NODE INDEX
-    [ "$(curl -s --max-time 2 "$(url_of "$1")/node" | jq .index.first)" -gt "$2" ]
-}
-
-last_index() { # NODE
-    curl -s --max-time 2 "$(url_of "$1")/node" | jq .index.last
 }
 
 @test "a follower's disk is full: it takes no entry, votes, and has all again when there is room" {
@@ -408,7 +408,8 @@ last_index() { # NODE
     failures() {
         [ "$(metric_of node1 raftkv_flush_failures_total)" -ge "$1" ]
     }
-    wait_until "$E2E_WAIT_SECONDS" failures 1
+    wait_until "$E2E_WAIT_SECONDS" failures 5
+    [ "$(grep -c 'flush failed' "$(log_of node1)")" -eq 1 ]
     await_acks 100
     disk node1
     flushed() {
@@ -440,107 +441,6 @@ last_index() { # NODE
     await_acks 50
     end_load
     verify_load
-    same_everywhere
-}
-
-# ---- snapshots
-
-tries() { # NODE WHAT: lines of its log
-    grep -c "snapshot not sent.*$2" "$(log_of "$1")" || true
-}
-
-tried() { # NODE WHAT COUNT
-    [ "$(tries "$1" "$2")" -ge "$3" ]
-}
-
-@test "a snapshot that cannot be taken or received is tried again, but not without a pause" {
-    local lead victim began
-    three_disks --trailing-entries 10
-    lead=$(leader)
-    victim=$(followers | head -n 1)
-    kill_node "$victim"
-    put_many "$lead" a/ 1 300
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$lead" 100
-    disk "$lead" 'snapshot write error'
-    on_disk restart_node "$victim"
-    wait_until "$E2E_WAIT_SECONDS" tried "$lead" 'I/O error' 1
-    began=$(now_ms)
-    wait_until "$E2E_WAIT_SECONDS" tried "$lead" 'I/O error' 4
-    [ $(($(now_ms) - began)) -gt 2500 ]
-    disk "$victim" 'incoming write full'
-    disk "$lead"
-    wait_until "$E2E_WAIT_SECONDS" tried "$lead" 'no room' 1
-    began=$(now_ms)
-    wait_until "$E2E_WAIT_SECONDS" tried "$lead" 'no room' 2
-    [ $(($(now_ms) - began)) -gt 1500 ]
-    disk "$victim"
-    wait_ready "$victim"
-    http GET "$victim" '/kv?prefix=a/'
-    holds '.items | length == 300'
-    same_everywhere
-}
-
-@test "no copy is begun that might fill the disk" {
-    one_disk --trailing-entries 10
-    put_many node1 a/ 1 300
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind node1 100
-    disk node1 'snapshot write full'
-    start_standby node2
-    json_post node1 /members "{\"name\":\"node2\",\"url\":\"$(url_of node2)\"}"
-    replied 200
-    wait_until "$E2E_WAIT_SECONDS" tried node1 'no room for a copy' 2
-    [ -z "$(compgen -G "$(data_dir_of node1)/snapshot.*")" ]
-    disk node1
-    wait_ready node2
-    same_everywhere
-}
-
-@test "a copy for which the disk gets too small is cancelled" {
-    local i
-    one_disk --trailing-entries 10
-    head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/large"
-    for i in {1..8}; do
-        http PUT node1 "/kv/large/$i" --data-binary "@$BATS_TEST_TMPDIR/large"
-        replied 200
-    done
-    put_many node1 a/ 1 100
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind node1 50
-    disk node1 'snapshot write delay ms=20' # 2,000 pages
-    start_standby node2
-    json_post node1 /members "{\"name\":\"node2\",\"url\":\"$(url_of node2)\"}"
-    replied 200
-    wait_until "$E2E_WAIT_SECONDS" test -s "$(data_dir_of node1)/snapshot.tmp"
-    disk node1 'snapshot write delay ms=20' 'none write full'
-    wait_until "$E2E_WAIT_SECONDS" tried node1 cancelled 1
-    disk node1
-    wait_ready node2
-    same_everywhere
-}
-
-copy_is_there() {
-    copy=$(compgen -G "$(data_dir_of node1)/snapshot.[0-9]*.db")
-}
-
-@test "a copy that has rotted is made anew" {
-    local copy i
-    one_disk --trailing-entries 10
-    head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/large"
-    for i in {1..8}; do
-        http PUT node1 "/kv/large/$i" --data-binary "@$BATS_TEST_TMPDIR/large"
-        replied 200
-    done
-    put_many node1 a/ 1 100
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind node1 50
-    disk node1 'snapshot read delay ms=200' # there is time to harm it
-    start_standby node2
-    json_post node1 /members "{\"name\":\"node2\",\"url\":\"$(url_of node2)\"}"
-    replied 200
-    wait_until "$E2E_WAIT_SECONDS" copy_is_there
-    printf 'rot' | dd of="$copy" bs=1 seek=$(($(stat -c %s "$copy") - 5000)) conv=notrunc status=none
-    wait_until "$E2E_WAIT_SECONDS" tried node1 damaged 1
-    disk node1
-    wait_ready node2
-    [ "$(tries node1 damaged)" -eq 1 ]
     same_everywhere
 }
 

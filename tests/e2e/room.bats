@@ -3,6 +3,7 @@
 load helper
 load api
 load cluster
+load disk
 
 setup() {
     load_setup
@@ -18,11 +19,11 @@ caught_up() { # NODE
     curl -s --max-time 2 "$(url_of "$1")/node" | jq -e '.index | .applied == .last' >/dev/null
 }
 
-@test "a follower whose disk is slow needs no more memory than others, nor does its next start" {
+behind_a_slow_disk() { # FILE DELAY_MS
     local victim peak
     start_cluster 3 --enable-faults --write-buffer 8MiB --read-cache 0
     victim=$(followers | head -n 1)
-    post "$victim" /faults '{"kind":"fsync-delay","file":"kv.db","delay_ms":3000}'
+    post "$victim" /faults "{\"kind\":\"fsync-delay\",\"file\":\"$1\",\"delay_ms\":$2}"
     replied 200
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(leader_url)" --target leader -w put --keys 1000000 \
         --key-order sequential --value-size 65536 -c 8 -n 2000 >/dev/null
@@ -37,6 +38,14 @@ caught_up() { # NODE
     echo "peak: $peak MiB"
     [ "$peak" -lt 160 ]
     same_everywhere
+}
+
+@test "a follower whose disk is slow needs no more memory than others, nor does its next start" {
+    behind_a_slow_disk kv.db 3000
+}
+
+@test "nor does one whose log is slow" {
+    behind_a_slow_disk raft.db 3000
 }
 
 # ---- full disks
@@ -108,23 +117,7 @@ put_done() { # NODE
     same_everywhere
 }
 
-# ---- small disks: a file system of its own, which only root can make
-
-small_disk() { # MIB
-    [ "$(id -u)" -eq 0 ] || skip "needs root, for a small file system"
-    small=$BATS_TEST_TMPDIR/small
-    mkdir -p "$small"
-    mount -t tmpfs -o "size=$1m" raftkv "$small" || skip "no file system can be mounted here"
-}
-
-free_mib() {
-    df -m --output=avail "$small" | tail -n 1
-}
-
-teardown() {
-    end_test
-    [ -z "${small:-}" ] || umount "$small"
-}
+# ---- small disks
 
 @test "one large key written over and over never fills a small disk" {
     small_disk 300
@@ -305,6 +298,7 @@ teardown() {
     wait_until "$E2E_WAIT_SECONDS" applied_on node1 30000
     signal_node node1 TERM
     wait_exit node1 5
+    run ! grep 'stop cut short' "$(log_of node1)"
     [ "$(<"$(node_dir node1)/status")" -eq 0 ]
 }
 

@@ -2,7 +2,8 @@
 # A member joins a cluster that has gigabytes and goes on taking writes: how long until it votes, and
 # the longest time in which nobody's write was acknowledged. Also the longest wait for /livez, changes of
 # leader, and each node's snapshots and peak memory. Load and probes go on through the clean-up, and
-# AFTER seconds (10) more. A server that only answers is probed too: its waits are the machine's own.
+# AFTER seconds (10) more. It fails unless one snapshot was enough, no gap was over 200 ms, and no wait
+# for /livez over 50 ms. A server that only answers is probed too: its waits are the machine's own.
 # Usage: tests/measure/join.sh [NODES [DIRECTORY]]; SIZE: bytes of the state (3000000000); RATE: writes of
 # 1,000 bytes a second (3000); RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh. All members share the
 # disk of DIRECTORY, which needs room for NODES + 3 times SIZE: /dev/shm, if there is so much memory,
@@ -99,3 +100,14 @@ for ((i = 1; i <= joiner; i++)); do
         "snapshots: $(metric_of $i snapshots_sent_total) sent, $(metric_of $i snapshots_installed_total) installed"
 done
 echo "bytes of each snapshot begun: $(sed -n 's/.*snapshot to be sent.* bytes=//p' "$dir"/*.log | paste -sd' ')"
+
+miss() {
+    echo "join: $1" >&2
+    exit 1
+}
+[ "$(metric_of $joiner snapshots_installed_total)" -eq 1 ] || miss "not one snapshot"
+[ "$(grep -oP 'gap_ms=\K\d+' "$dir/load")" -le 200 ] || miss "a gap of over 200 ms"
+for i in $leader $joiner; do
+    [[ $(longest_wait "$i") =~ ^([0-9]+)\ ms.*\ 0\ failed && ${BASH_REMATCH[1]} -le 50 ]] ||
+        miss "/livez has failed, or taken over 50 ms"
+done

@@ -88,8 +88,10 @@ for_keys() {
     measure 'scan' -w scan --scan-length 100 --keys "$1"
     measure '1,000 clients, mixed' -w mixed --keys "$1" -c 1000
     echo "  $(memory_mib) resident with them, $(du -sm "$dir/1-n1" | cut -f1) MiB of files"
-    restart KILL
-    restart TERM
+    for signal in KILL TERM; do # each after the same load
+        bench -d "${time}s" -w put --keys "$1"
+        restart $signal
+    done
 }
 
 for_values() {

@@ -846,6 +846,30 @@ static void test_wal_shrinks_in_steps(void)
     kv_rig_release(&rig);
 }
 
+static void test_wal_goes_when_room_is_scarce(void)
+{
+    const char *path = store_fresh_path("scarce");
+    struct kv_rig rig;
+    struct state_options options = kv_rig_options();
+    struct prng prng;
+    struct kv k;
+    raft_index checkpointed;
+    prng_seed(&prng, 7);
+    kv_rig_init(&rig, &options);
+    must(kv_open(&k, path, NULL) == 0);
+    store_apply_random(&rig, &prng, 10);
+    must(flush(&k, state_freeze(rig.state), NULL) == 0);
+    for (int scarce = 0; scarce <= 1; scarce++) {
+        kv_writer_scarce(k.writer, scarce);
+        must(kv_writer_checkpoint(k.writer, &checkpointed, NULL) == 0);
+        kv_reader_refresh(k.reader);
+        ok((store_file_bytes(path, "kv.1.db-wal") == 0) == scarce, "the WAL %s",
+           scarce ? "goes when room is scarce" : "keeps its room");
+    }
+    kv_close(&k);
+    kv_rig_release(&rig);
+}
+
 static void test_wal_keeps_what_flushes_take(void)
 {
     enum { VALUES = 40, VALUE_BYTES = 1000000 };
@@ -885,6 +909,7 @@ int main(void)
     test_reads_fail();
     test_wal_stays_small();
     test_wal_shrinks_in_steps();
+    test_wal_goes_when_room_is_scarce();
     test_wal_keeps_what_flushes_take();
     test_every_call_fails();
     test_opening_fails();

@@ -16,6 +16,7 @@
 #include "lib/store/page_sum.h"
 #include "lib/store/sqlite_util.h"
 #include "lib/store/test_vfs.h"
+#include "lib/store/write_pace.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 
@@ -634,6 +635,34 @@ static void test_take_fails(void)
     sender_release(&s);
 }
 
+/* The sync after it says that all is well. */
+static void test_write_back_fails(void)
+{
+    struct sender s = {0};
+    struct snapshot_info info;
+    struct data_dir *dir;
+    struct err err = {0};
+    char *value = memset(mem_zalloc(WRITE_BACK_BYTES + 1), 'v', WRITE_BACK_BYTES);
+    struct command large = make_put("large", value);
+    sender_init(&s, "sender", 7, 50);
+    sender_apply(&s, &large);
+    sender_flush(&s);
+    must(snapshot_take(s.dir, 1, NULL, NULL, &s.info, &err) == 0);
+    mem_free(s.bytes);
+    mem_free(value);
+    sender_read(&s);
+    must(data_dir_open(store_fresh_path("receiver"), &dir, &err) == 0);
+    must(test_vfs_rules("snapshot writeback error count=1", NULL) == 0);
+    is_i64(snapshot_take(s.dir, 1, NULL, NULL, &info, &err), ERR_IO, "a copy that lost pages");
+    must(test_vfs_rules("incoming writeback error count=1", NULL) == 0);
+    is_i64(receive(dir, &s.info, s.bytes, 2, &err), ERR_IO, "a snapshot that lost pages");
+    is_u64(store_count_files(data_dir_path(dir), "kv."), 0, "is not put in place");
+    is_i64(receive(dir, &s.info, s.bytes, 2, &err), 0, "and can come again");
+    must(test_vfs_rules("", NULL) == 0);
+    data_dir_close(dir);
+    sender_release(&s);
+}
+
 /* ---- installing ---- */
 
 struct receiver {
@@ -801,6 +830,7 @@ int main(void)
     test_rotten_source();
     test_beside_flushes();
     test_take_fails();
+    test_write_back_fails();
     test_install_crash();
     return done();
 }

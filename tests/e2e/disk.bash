@@ -1,0 +1,65 @@
+# Disks for the tests of whole clusters, on top of cluster.bash.
+# shellcheck disable=SC2034 # read by the tests
+
+# ---- each node has a disk of its own: rules in a file (lib/store/test_vfs.h)
+
+disk() { # NAME [RULE…]
+    local file
+    file=$(node_dir "$1")/rules
+    shift
+    [ $# -eq 0 ] || printf '%s\n' "$@" >"$file.new"
+    [ $# -gt 0 ] || : >"$file.new"
+    mv "$file.new" "$file"
+}
+
+on_disk() { # start_node|restart_node NAME …
+    prepare_node "$2"
+    RAFTKV_TEST_VFS_CONTROL=$(node_dir "$2")/rules "$@"
+}
+
+three_disks() { # [FLAG…]
+    local name list=
+    for name in node1 node2 node3; do
+        prepare_node "$name"
+        disk "$name"
+        list=$list,$name=$(url_of "$name")
+    done
+    for name in node1 node2 node3; do
+        on_disk start_node "$name" --cluster "${list#,}" --election-timeout 1s "$@"
+    done
+    wait_ready
+}
+
+one_disk() {
+    prepare_node node1
+    disk node1
+    on_disk start_node node1 "$@"
+    wait_ready
+}
+
+log_begins_behind() { # NODE INDEX
+    [ "$(curl -s --max-time 2 "$(url_of "$1")/node" | jq .index.first)" -gt "$2" ]
+}
+
+last_index() { # NODE
+    curl -s --max-time 2 "$(url_of "$1")/node" | jq .index.last
+}
+
+# ---- a file system of its own, which only root can make
+
+small_disk() { # MIB
+    [ "$(id -u)" -eq 0 ] || skip "needs root, for a small file system"
+    small=$BATS_TEST_TMPDIR/small
+    mkdir -p "$small"
+    mount -t tmpfs -o "size=$1m" raftkv "$small" || skip "no file system can be mounted here"
+}
+
+free_mib() {
+    df -m --output=avail "$small" | tail -n 1
+}
+
+teardown() {
+    [ -z "${load_pid:-}" ] || kill -KILL "$load_pid" 2>/dev/null || true
+    end_test
+    [ -z "${small:-}" ] || umount "$small"
+}

@@ -1,0 +1,243 @@
+# Snapshots on their way while disks, processes and leaders fail: nodes with the VFS for tests.
+# shellcheck disable=SC2016,SC2030,SC2031,SC2154,SC2317
+load helper
+load api
+load cluster
+load disk
+
+setup() {
+    load_setup
+    export NODE_PROGRAM=$RAFTKV_TEST_BIN/raftkv-node
+}
+
+# Now, not in four seconds: the log is cut as far as it may be.
+checkpoint() { # NODE
+    local index
+    index=$(last_index "$1")
+    curl -sf -o /dev/null "$(url_of "$1")/node?digest_at=$index"
+    has_checkpoint() { [ "$(metric_of "$1" raftkv_checkpointed_index)" -ge "$2" ]; }
+    wait_until "$E2E_WAIT_SECONDS" has_checkpoint "$1" "$index"
+}
+
+# So many megabytes, and the beginning of the log is gone.
+fill() { # NODE MEGABYTES
+    head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/large"
+    curl -sf -X PUT --data-binary "@$BATS_TEST_TMPDIR/large" "$(url_of "$1")/kv/large/[1-$2]" >/dev/null
+    put_many "$1" a/ 1 100
+    checkpoint "$1"
+    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$1" 50
+}
+
+add_node2() { # [RULE…] of its disk
+    prepare_node node2
+    disk node2 "$@"
+    on_disk start_standby node2
+    json_post node1 /members "{\"name\":\"node2\",\"url\":\"$(url_of node2)\"}"
+    replied 200
+}
+
+has_file() { # NODE PATTERN: one that is not empty; sets $file
+    file=$(compgen -G "$(data_dir_of "$1")/$2") && [ -s "$file" ]
+}
+
+lacks_file() { # NODE PATTERN
+    ! compgen -G "$(data_dir_of "$1")/$2" >/dev/null
+}
+
+has_whole_copy() { # NODE: of node1's
+    local copy
+    has_file node1 'snapshot.[0-9]*.db' && copy=$file && has_file "$1" 'incoming.*' && cmp -s "$copy" "$file"
+}
+
+tries() { # NODE WHAT: lines of its log
+    grep -c "snapshot not sent.*$2" "$(log_of "$1")" || true
+}
+
+tried() { # NODE WHAT COUNT
+    [ "$(tries "$1" "$2")" -ge "$3" ]
+}
+
+@test "a snapshot that cannot be taken or received is tried again, but not without a pause" {
+    local lead victim began
+    three_disks --trailing-entries 10
+    lead=$(leader)
+    victim=$(followers | head -n 1)
+    kill_node "$victim"
+    put_many "$lead" a/ 1 300
+    checkpoint "$lead"
+    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$lead" 100
+    disk "$lead" 'snapshot write error'
+    on_disk restart_node "$victim"
+    wait_until "$E2E_WAIT_SECONDS" tried "$lead" 'I/O error' 1
+    began=$(now_ms)
+    wait_until "$E2E_WAIT_SECONDS" tried "$lead" 'I/O error' 4
+    [ $(($(now_ms) - began)) -gt 2500 ]
+    disk "$victim" 'incoming write full'
+    disk "$lead"
+    wait_until "$E2E_WAIT_SECONDS" tried "$lead" 'no room' 1
+    began=$(now_ms)
+    wait_until "$E2E_WAIT_SECONDS" tried "$lead" 'no room' 2
+    [ $(($(now_ms) - began)) -gt 1500 ]
+    disk "$victim"
+    wait_ready "$victim"
+    http GET "$victim" '/kv?prefix=a/'
+    holds '.items | length == 300'
+    same_everywhere
+}
+
+@test "no copy is begun that might fill the disk" {
+    one_disk --trailing-entries 10
+    fill node1 1
+    disk node1 'snapshot write full'
+    add_node2
+    wait_until "$E2E_WAIT_SECONDS" tried node1 'no room for a copy' 2
+    lacks_file node1 'snapshot.*'
+    disk node1
+    wait_ready node2
+    same_everywhere
+}
+
+@test "a copy for which the disk gets too small is cancelled" {
+    one_disk --trailing-entries 10
+    fill node1 8
+    disk node1 'snapshot write delay ms=20' # 2,000 pages
+    add_node2
+    wait_until "$E2E_WAIT_SECONDS" test -s "$(data_dir_of node1)/snapshot.tmp"
+    disk node1 'snapshot write delay ms=20' 'none write full'
+    wait_until "$E2E_WAIT_SECONDS" tried node1 cancelled 1
+    disk node1
+    wait_ready node2
+    same_everywhere
+}
+
+@test "a copy that has rotted is made anew" {
+    local file
+    one_disk --trailing-entries 10
+    fill node1 8
+    disk node1 'snapshot read delay ms=200' # there is time to harm it
+    add_node2
+    wait_until "$E2E_WAIT_SECONDS" has_file node1 'snapshot.[0-9]*.db'
+    printf 'rot' | dd of="$file" bs=1 seek=$(($(stat -c %s "$file") - 5000)) conv=notrunc status=none
+    wait_until "$E2E_WAIT_SECONDS" tried node1 damaged 1
+    disk node1
+    wait_ready node2
+    [ "$(tries node1 damaged)" -eq 1 ]
+    same_everywhere
+}
+
+@test "so is one that cannot be read" {
+    one_disk --trailing-entries 10
+    fill node1 3
+    add_node2 'incoming write stall'
+    wait_until "$E2E_WAIT_SECONDS" has_file node1 'snapshot.[0-9]*.db'
+    rm "$file"
+    disk node2
+    wait_ready node2
+    [ "$(tries node1 'no such file')" -eq 1 ]
+    same_everywhere
+}
+
+@test "a receiver that is stopped as it verifies ends at once, and its sender waits for it" {
+    one_disk --trailing-entries 10
+    fill node1 8
+    add_node2 'incoming read delay ms=20' # 2,000 pages
+    wait_until "$E2E_WAIT_SECONDS" has_whole_copy node2
+    signal_node node2 TERM
+    wait_exit node2 5
+    run ! grep 'stop cut short' "$(log_of node2)"
+    disk node2
+    on_disk restart_node node2
+    wait_ready node2
+    [ "$(grep -c 'snapshot to be sent' "$(log_of node1)")" -eq 1 ]
+    same_everywhere
+}
+
+@test "the log after a snapshot stays while it is verified, and until its receiver has caught up" {
+    local first
+    one_disk --trailing-entries 10
+    fill node1 1
+    first=$(($(last_index node1) + 10))
+    add_node2 'incoming read stall'
+    wait_until "$E2E_WAIT_SECONDS" has_whole_copy node2
+    put_many node1 b/ 1 100
+    checkpoint node1
+    run ! log_begins_behind node1 "$first"
+    disk node2 'kv.2.db open stall'
+    wait_until "$E2E_WAIT_SECONDS" lacks_file node2 kv.1.db # past the commit point
+    disk node2 'raft.db sync stall'
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot sent' "$(log_of node1)"
+    put_many node1 c/ 1 100
+    checkpoint node1
+    run ! log_begins_behind node1 "$first"
+    disk node2
+    wait_until "$E2E_WAIT_SECONDS" log_begins_behind node1 "$first"
+    same_everywhere
+    [ "$(metric_of node2 raftkv_snapshots_installed_total)" -eq 1 ]
+}
+
+@test "but it never fills a small disk" {
+    small_disk 250
+    NODE_PROGRAM=$RAFTKV_BIN/raftkv-node one_disk --data-dir "$small/data" --trailing-entries 10
+    fill node1 1
+    add_node2 'incoming read stall'
+    wait_until "$E2E_WAIT_SECONDS" has_file node2 'incoming.*'
+    "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 1048576 -c 1 -n 250 >/dev/null
+    wait_until "$E2E_WAIT_SECONDS" log_begins_behind node1 120
+    wait_until "$E2E_WAIT_SECONDS" put_answers node1 200
+}
+
+@test "the old state makes room for the new one" {
+    one_disk --trailing-entries 10
+    fill node1 1
+    add_node2 'incoming read stall'
+    wait_until "$E2E_WAIT_SECONDS" has_whole_copy node2
+    disk node2 'kv.2.db open full'
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'disk full.*tried again' "$(log_of node2)"
+    wait_until "$E2E_WAIT_SECONDS" lacks_file node2 'kv.1.db*'
+    disk node2
+    wait_ready node2
+    same_everywhere
+}
+
+@test "half a snapshot goes when another leader's log has made it needless" {
+    local lead other victim
+    three_disks --trailing-entries 10
+    lead=$(leader) other=$(followers | head -n 1) victim=$(followers | tail -n 1)
+    kill_node "$other"
+    on_disk restart_node "$other" --trailing-entries 100000
+    wait_ready "$other"
+    kill_node "$victim"
+    wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$lead"
+    fill "$lead" 8
+    disk "$victim" 'incoming write stall after=1'
+    on_disk restart_node "$victim"
+    wait_until "$E2E_WAIT_SECONDS" has_file "$victim" 'incoming.*'
+    kill_node "$lead"
+    disk "$victim"
+    wait_until "$E2E_WAIT_SECONDS" other_leads "$lead"
+    same_everywhere
+    wait_until "$E2E_WAIT_SECONDS" lacks_file "$victim" 'incoming.*'
+    [ "$(metric_of "$victim" raftkv_snapshots_installed_total)" -eq 0 ]
+}
+
+# Whatever takes longer with a larger state is one of these calls. Without -f, strace sees the loop alone.
+@test "from the copy to the clean-up, the loop of neither member works on a file" {
+    local name calls=pread64,pwrite64,fsync,fdatasync,sync_file_range,ftruncate,fallocate,/^unlink,/^rename
+    NODE_PROGRAM=$RAFTKV_BIN/raftkv-node
+    one_disk --trailing-entries 10
+    fill node1 40
+    start_standby node2
+    for name in node1 node2; do
+        strace -y -s 600 -o "$BATS_TEST_TMPDIR/$name.calls" -e "trace=$calls,sendmsg,sendto" -p "$(pid_of $name)" 2>/dev/null 3>&- 4>&- &
+        wait_until "$E2E_WAIT_SECONDS" grep -q '^TracerPid:.[1-9]' "/proc/$(pid_of $name)/status"
+    done
+    json_post node1 /members "{\"name\":\"node2\",\"url\":\"$(url_of node2)\"}"
+    replied 200
+    wait_ready node2
+    wait_until "$E2E_WAIT_SECONDS" lacks_file node2 'kv.1.db*'
+    wait_until "$E2E_WAIT_SECONDS" lacks_file node1 'snapshot.*'
+    # Nor does one request have to last for as long as verifying does.
+    grep -q 'RaftKV-Snapshot: verifying' "$BATS_TEST_TMPDIR/node2.calls"
+    grep -q 'POST /raft/snapshot' "$BATS_TEST_TMPDIR/node1.calls"
+    run -1 grep -v -e '^send' -e 'raftkv.ballast' "$BATS_TEST_TMPDIR"/node?.calls
+}
