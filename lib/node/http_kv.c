@@ -265,6 +265,8 @@ void client_request_read(struct client_request *c)
         request_free(c);
         return;
     }
+    if (c->op == NODE_GET)
+        read_cache_expect(n->cache, slice_of(c->key.data, c->key.len));
     c->replica.deadline_us = now_us + c->timeout_ms * 1000;
     replica_read_request(n->replica, &c->replica, now_us);
 }

@@ -10,6 +10,8 @@ enum {
     WAYS = 4,
     SET_SHARE = 512,  /* a set for so many bytes of what may be kept */
     ITEM_SHARE = 256, /* one answer takes that part of it at most */
+    LINE_BYTES = 64,  /* of the processor's caches */
+    ITEM_AHEAD = 256, /* of an item, fetched before it is needed */
 };
 
 struct item {
@@ -25,24 +27,31 @@ struct set {
     uint32_t tags[WAYS]; /* of their keys' hashes: other keys cost no look at the item */
 };
 
+struct place {
+    struct set *set;
+    uint32_t tag;
+};
+
 struct read_cache {
     size_t bytes_max;
     raft_index handed;
     struct set *sets;
     uint64_t mask;
-    uint64_t hand; /* the set that gives way next */
+    uint64_t hand;         /* the set that gives way next */
+    struct place expected; /* last */
     struct read_cache_figures figures;
-};
-
-struct place {
-    struct set *set;
-    uint32_t tag;
 };
 
 static struct place place_of(const struct read_cache *c, struct slice key)
 {
     uint64_t hash = hash64(key.data, key.len, 0);
     return (struct place){&c->sets[hash & c->mask], (uint32_t)(hash >> 32)};
+}
+
+static void prefetch_set(const struct set *s)
+{
+    __builtin_prefetch(s);
+    __builtin_prefetch(&s->tags[WAYS - 1]);
 }
 
 static size_t item_bytes(const struct item *i)
@@ -127,11 +136,8 @@ static void forget(struct read_cache *c, struct slice key)
 static void forget_batch(struct read_cache *c, struct slice writes)
 {
     struct command_write w;
-    for (struct slice rest = writes; command_write_next(&rest, &w);) {
-        const struct set *s = place_of(c, w.key).set;
-        __builtin_prefetch(s);
-        __builtin_prefetch(&s->tags[WAYS - 1]);
-    }
+    for (struct slice rest = writes; command_write_next(&rest, &w);)
+        prefetch_set(place_of(c, w.key).set);
     while (command_write_next(&writes, &w))
         forget(c, w.key);
 }
@@ -153,6 +159,21 @@ void read_cache_handed(struct read_cache *c, struct entry *const *entries, size_
 }
 
 /* ---- answers ---- */
+
+/* To wait for set and item is a twentieth of a GET. By now the set of the key before has come, and
+ * says where its item is. */
+void read_cache_expect(struct read_cache *c, struct slice key)
+{
+    const struct place before = c->expected;
+    if (!c->sets)
+        return;
+    c->expected = place_of(c, key);
+    prefetch_set(c->expected.set);
+    for (int way = 0; before.set && way < WAYS; way++)
+        if (before.set->items[way] && before.set->tags[way] == before.tag)
+            for (uintptr_t at = 0; at < ITEM_AHEAD; at += LINE_BYTES)
+                __builtin_prefetch((const void *)((uintptr_t)before.set->items[way] + at));
+}
 
 bool read_cache_find(struct read_cache *c, struct slice key, struct read_answer *a,
                      struct buf *body)

@@ -37,6 +37,8 @@ struct read_answer {
     raft_index index; /* up to which the state is told */
 };
 
+/* It will be asked for soon: only makes that quicker. */
+void read_cache_expect(struct read_cache *c, struct slice key);
 /* What to answer now: fills `a` but for `raw`, which it asks for, and appends the body. */
 bool read_cache_find(struct read_cache *c, struct slice key, struct read_answer *a,
                      struct buf *body);

@@ -76,17 +76,17 @@ require_port() { # I
     fi
 }
 
-start_nodes() { # NODES
-    local i
+start_nodes() { # NODES [FIRST]: numbered from there (1)
+    local i first=${2:-1}
     nodes=$1 list=
-    for ((i = 1; i <= nodes; i++)); do
+    for ((i = first; i < first + nodes; i++)); do
         require_port $i
         list+=${list:+,}n$i=http://127.0.0.1:$((base + i))
     done
-    for ((i = 1; i <= nodes; i++)); do
+    for ((i = first; i < first + nodes; i++)); do
         start_node $i
     done
-    await_leader $((base + 1))
+    await_leader $((base + first))
 }
 
 # As a preload, which repeats what a busy node refuses.

@@ -44,6 +44,7 @@ static const char *find(const char *key, bool raw)
 
     buf_init(&body, ROOM);
     text[0] = '\0';
+    read_cache_expect(cache, slice_str(key));
     if (read_cache_find(cache, slice_str(key), &a, &body)) {
         snprintf(text, sizeof text, "%llu@%llu %.*s", (unsigned long long)a.version,
                  (unsigned long long)a.index, (int)body.len, (const char *)body.data);
