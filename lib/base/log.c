@@ -433,11 +433,16 @@ void log_start(const struct log_options *options)
 
 void log_stop(void)
 {
+    log_stop_within(STOP_MS);
+}
+
+void log_stop_within(unsigned ms)
+{
     pthread_mutex_lock(&queue.mutex);
     bool running = queue.running;
     queue.running = false;
     queue.stopping = true;
-    queue.stop_at_us = clock_now_us() + STOP_MS * 1000;
+    queue.stop_at_us = clock_now_us() + ms * UINT64_C(1000);
     pthread_cond_signal(&queue.some);
     pthread_mutex_unlock(&queue.mutex);
     if (!running)
@@ -446,7 +451,9 @@ void log_stop(void)
      * It touches static memory only. */
     struct timespec limit;
     clock_gettime(CLOCK_REALTIME, &limit);
-    limit.tv_sec += STOP_MS / 1000 + 1;
+    int64_t ns = limit.tv_nsec + 2 * (int64_t)ms * 1000000;
+    limit.tv_sec += ns / 1000000000;
+    limit.tv_nsec = ns % 1000000000;
     if (pthread_timedjoin_np(queue.thread, NULL, &limit) != 0) {
         queue.stuck = true;
         pthread_detach(queue.thread);

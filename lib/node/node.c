@@ -20,7 +20,8 @@
 enum {
     NODE_PACE_MS = 4000, /* an unflushed state is flushed at least so often */
     NODE_SECOND_US = 1000000,
-    NODE_CLOSE_US = 1700000, /* for the files, after the time of pending requests */
+    NODE_CLOSE_US = 1600000, /* for the files, after the time of pending requests */
+    NODE_LAST_LINE_MS = 100,
     NODE_HEADER_TIMEOUT_MS = 10000,
     NODE_BODY_TIMEOUT_MS = 30000,
     NODE_IDLE_TIMEOUT_MS = 120000,
@@ -457,7 +458,7 @@ static bool cut_short(void *node, struct work_list *none)
     (void)node;
     (void)none;
     log_warn("stop cut short", "what=\"the disk is slow; nothing that was answered is lost\"");
-    log_stop();
+    log_stop_within(NODE_LAST_LINE_MS);
     _exit(0);
 }
 

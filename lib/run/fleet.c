@@ -186,6 +186,7 @@ static int spawn(struct member *m, const struct arguments *a, const char *log, s
         close(out);
         return ERR_IO;
     }
+    signal(SIGCHLD, SIG_DFL); /* inherited as ignored, it would hide how the node ends */
     m->pid = fork();
     if (m->pid == 0)
         become(a, parent, in, out);

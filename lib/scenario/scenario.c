@@ -99,6 +99,7 @@ static void note_difference(struct scenario *s, struct slice command, const stru
 void scenario_run_command(struct scenario *s, const struct scenario_command *command)
 {
     buf_clear(&s->out);
+    s->full = false;
     s->line = command->line;
     if (s->cluster && s->cluster->ended && !command->verb->apart &&
         command->verb->parse != scenario_parse_cluster)

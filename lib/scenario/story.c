@@ -2,14 +2,21 @@
  * Scenario files: `simulate`, which tells a run of the simulator, and the file that has just that.
  */
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "lib/base/mem.h"
 #include "lib/scenario/scenario_internal.h"
 #include "lib/sim/apart.h"
 
-enum { LAST_STEPS = 25, COMMENT_COLUMNS = 96 };
+enum {
+    FIRST_LINES = 1500, /* with the last steps they fit a file, however long they are */
+    LAST_STEPS = 25,
+    TRACE_BYTES = 256 << 20,
+    COMMENT_COLUMNS = 96,
+};
 
 int scenario_parse_simulate(struct scenario_parser *p, struct scenario_command *c, uint32_t first)
 {
@@ -24,22 +31,53 @@ int scenario_parse_simulate(struct scenario_parser *p, struct scenario_command *
     return c->setup.seed > 0 ? 0 : scenario_unfit(p, first, "the seed is missing");
 }
 
+/* Of a run that never ends, the beginning is given up. */
+static void trace_line(void *file, const char *line)
+{
+    if (ftell(file) > TRACE_BYTES && ftruncate(fileno(file), 0) == 0) {
+        fseek(file, 0, SEEK_SET);
+        sim_trace_to_file(file, "the beginning is left out: the run is too long");
+    }
+    sim_trace_to_file(file, line);
+}
+
+static void tell_line(struct scenario *s, const char *line)
+{
+    struct slice text = scenario_trim(slice_str(line));
+    if (text.len > 0)
+        scenario_say(s, "%.*s", (int)text.len, (const char *)text.data);
+}
+
 /* What was done to the cluster and who led it; of decisions and answers only the last ones. */
 static void tell(struct scenario *s, FILE *trace)
 {
     char line[SIM_TEXT_BYTES + 1];
-    uint64_t left = 0;
+    uint64_t left = 0, told = 0;
     fseek(trace, 0, SEEK_SET);
     while (fgets(line, sizeof(line), trace))
         left++;
     fseek(trace, 0, SEEK_SET);
-    for (; fgets(line, sizeof(line), trace); left--) {
-        struct slice text = scenario_trim(slice_str(line));
-        if (left == LAST_STEPS)
-            scenario_say(s, "in the end, step by step:");
-        if (left <= LAST_STEPS || !(strstr(line, ": term ") || strstr(line, ": client ")))
-            scenario_say(s, "%.*s", (int)text.len, (const char *)text.data);
-    }
+    for (; left > LAST_STEPS && fgets(line, sizeof(line), trace); left--)
+        if (!strstr(line, ": term ") && !strstr(line, ": client ") && ++told <= FIRST_LINES)
+            tell_line(s, line);
+    if (told > FIRST_LINES)
+        scenario_say(s, "%" PRIu64 " more such lines", told - FIRST_LINES);
+    scenario_say(s, "in the end, step by step:");
+    while (fgets(line, sizeof(line), trace))
+        tell_line(s, line);
+}
+
+static void tell_verdict(struct scenario *s, struct sim_result *result)
+{
+    for (char *at = result->what; (at = strchr(at, '\n'));)
+        *at = ' ';
+    struct slice what = scenario_trim(slice_str(result->what));
+    memmove(result->what, what.data, what.len);
+    result->what[what.len] = '\0';
+    if (result->violated)
+        scenario_breach(s, result->what);
+    else
+        scenario_say(s, "no promise is broken");
 }
 
 void scenario_simulate(struct scenario *s, const struct scenario_command *c)
@@ -51,12 +89,11 @@ void scenario_simulate(struct scenario *s, const struct scenario_command *c)
         return;
     }
     struct sim_result *result = mem_alloc(sizeof(*result));
-    setup.trace = sim_trace_to_file;
+    setup.trace = trace_line;
     setup.trace_argument = trace;
     if (sim_run_apart(&setup, result, &s->failure) == 0) {
         tell(s, trace);
-        if (result->violated)
-            scenario_breach(s, result->what + strspn(result->what, " "));
+        tell_verdict(s, result);
     }
     mem_free(result);
     fclose(trace);

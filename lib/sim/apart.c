@@ -29,6 +29,7 @@ pid_t sim_fork(void)
     const struct rlimit none = {0, 0};
     pid_t parent = getpid();
     fflush(stdout);
+    signal(SIGCHLD, SIG_DFL); /* inherited as ignored, it would hide how the child ends */
     pid_t pid = fork();
     if (pid != 0)
         return pid;
@@ -42,7 +43,7 @@ pid_t sim_fork(void)
 
 int sim_await(pid_t pid)
 {
-    int status = 0;
+    int status = W_EXITCODE(0, SIGKILL); /* if nothing is learnt, it is no success */
     while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
     }
     return status;

@@ -11,7 +11,7 @@
 #include "lib/sim/sim.h"
 
 /* As sim_run; a process that dies or does not end is a violation too. ERR_IO: it could not be made,
- * was killed, or could not write its trace, which is traced with sim_trace_to_file or not at all. */
+ * was killed, or could not write its trace, whose argument is a FILE. */
 int sim_run_apart(const struct sim_setup *setup, struct sim_result *result, struct err *err);
 void sim_trace_to_file(void *file, const char *line);
 

@@ -285,6 +285,7 @@ void sim_run(const struct sim_setup *setup, struct sim_result *result)
     if (setjmp(s->violated) == 0) {
         whole_run(s);
         result->virtual_us = s->now_us - SIM_START_US;
+        sim_note(s, 0, "the run is over, and its nodes are ended");
         sim_nodes_free(s); /* what they say as they end is judged too */
         check_set_hook(NULL, NULL);
         dispose(s);

@@ -135,12 +135,13 @@ static bool is_of_a_node(const char *name)
     return kv_file_parse(name, &generation, &suffix) || kv_file_is_left_over(name);
 }
 
+/* What cannot be looked at may be there. */
 static bool exists(const char *begin, size_t len, const char *end)
 {
     char path[PATH_MAX];
     struct stat st;
     return snprintf(path, sizeof(path), "%.*s%s", (int)len, begin, end) < PATH_MAX &&
-           lstat(path, &st) == 0;
+           (lstat(path, &st) == 0 || errno == EIO);
 }
 
 /* Contents do not tell: the state of a stopped node is a backup, too. */

@@ -18,7 +18,10 @@ static char *beside_log(const struct data_dir *d)
 {
     struct stat st;
     bool linked = fstatat(d->fd, "raft.db", &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISLNK(st.st_mode);
-    return linked ? data_dir_resolve(d, "raft.db", "-ballast") : NULL;
+    char *path = NULL;
+    if (linked)
+        data_dir_resolve(d, "raft.db", "-ballast", &path, NULL);
+    return path;
 }
 
 static int make(struct data_dir *d, const char *path, uint64_t bytes)

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -162,6 +163,7 @@ static bool survives_asking(void)
     int status = -1;
     if (prctl(PR_GET_SECCOMP) == 0)
         return true;
+    signal(SIGCHLD, SIG_DFL); /* inherited as ignored, it would hide how the child ends */
     pid_t child = fork();
     if (child == 0) {
         prctl(PR_SET_DUMPABLE, 0UL);
@@ -228,25 +230,32 @@ char *data_dir_join(const struct data_dir *d, const char *name)
     return path;
 }
 
-char *data_dir_resolve(const struct data_dir *d, const char *name, const char *suffix)
+int data_dir_resolve(const struct data_dir *d, const char *name, const char *suffix, char **out,
+                     struct err *err)
 {
     char *path = data_dir_join(d, name), *real = realpath(path, NULL);
+    int code =
+        real || errno == ENOENT ? 0 : err_errno(err, ERR_IO, errno, "%s: cannot resolve", path);
     size_t len = strlen(real ? real : path) + strlen(suffix) + 1;
-    char *out = mem_alloc(len);
-    snprintf(out, len, "%s%s", real ? real : path, suffix);
+    *out = code == 0 ? mem_alloc(len) : NULL;
+    if (*out)
+        snprintf(*out, len, "%s%s", real ? real : path, suffix);
     free(real);
     mem_free(path);
-    return out;
+    return code;
 }
 
 int data_dir_check_link(const struct data_dir *d, const char *name, struct err *err)
 {
-    struct stat file, here, there;
-    char *wal = data_dir_resolve(d, name, "-wal"), beside[NAME_MAX + 1];
-    int code = 0;
+    struct stat file = {0}, here = {0}, there;
+    char *wal, beside[NAME_MAX + 1];
     snprintf(beside, sizeof(beside), "%s-wal", name);
-    if (fstatat(d->fd, name, &file, AT_SYMLINK_NOFOLLOW) == 0 && S_ISLNK(file.st_mode) &&
-        fstatat(d->fd, beside, &here, 0) == 0 && here.st_size > 0 &&
+    int code = data_dir_resolve(d, name, "-wal", &wal, err);
+    if (wal)
+        code = file_stat(d->fd, name, AT_SYMLINK_NOFOLLOW, &file, err);
+    if (S_ISLNK(file.st_mode))
+        code = file_stat(d->fd, beside, 0, &here, err);
+    if (here.st_size > 0 &&
         (stat(wal, &there) != 0 || there.st_ino != here.st_ino || there.st_dev != here.st_dev))
         code =
             err_set(err, ERR_CORRUPT,
@@ -313,6 +322,14 @@ int data_dir_each(struct data_dir *d, int (*visit)(void *, const char *), void *
     }
     closedir(stream);
     return code;
+}
+
+int file_stat(int at, const char *name, int flags, struct stat *st, struct err *err)
+{
+    if (fstatat(at, name, st, flags) == 0)
+        return 0;
+    *st = (struct stat){0};
+    return errno == ENOENT ? 0 : err_errno(err, ERR_IO, errno, "%s: cannot stat", name);
 }
 
 uint64_t data_dir_file_bytes(const struct data_dir *d, const char *name)
@@ -516,8 +533,13 @@ static int write_anew(struct plain_file *f, struct err *err)
 int data_dir_keep_wal(struct data_dir *d, const char *name, struct err *err)
 {
     struct plain_file f = {.fd = -1};
-    char *wal = data_dir_resolve(d, name, "-wal");
-    int code = data_dir_file_bytes(d, wal) > 0 ? plain_open(&f, d, wal, true, err) : 0;
+    struct stat st = {0};
+    char *wal;
+    int code = data_dir_resolve(d, name, "-wal", &wal, err);
+    if (wal)
+        code = file_stat(d->fd, wal, 0, &st, err);
+    if (st.st_size > 0)
+        code = plain_open(&f, d, wal, true, err);
     if (f.fd >= 0)
         code = write_anew(&f, err);
     plain_close(&f);

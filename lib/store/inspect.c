@@ -146,13 +146,19 @@ static int copy_linked_wal(struct copying *c, const char *name)
     struct stat st;
     char copy[NAME_MAX + 1];
     struct plain_file in = {.fd = -1};
-    if (!is_database(name) || fstatat(c->from->fd, name, &st, AT_SYMLINK_NOFOLLOW) != 0 ||
-        !S_ISLNK(st.st_mode))
+    if (!is_database(name))
         return 0;
-    int code = data_dir_check_link(c->from, name, c->err);
-    char *wal = data_dir_resolve(c->from, name, "-wal");
+    int code = file_stat(c->from->fd, name, AT_SYMLINK_NOFOLLOW, &st, c->err);
+    if (!S_ISLNK(st.st_mode))
+        return code;
+    code = data_dir_check_link(c->from, name, c->err);
+    char *wal = NULL;
+    if (code == 0)
+        code = data_dir_resolve(c->from, name, "-wal", &wal, c->err);
     snprintf(copy, sizeof(copy), "%s-wal", name);
-    if (code == 0 && data_dir_file_bytes(c->from, wal) > 0)
+    if (code == 0)
+        code = file_stat(c->from->fd, wal, 0, &st, c->err);
+    if (code == 0 && st.st_size > 0)
         code = plain_open(&in, c->from, wal, false, c->err);
     if (in.fd >= 0)
         code = plain_copy(&in, c->to, copy, c->err);

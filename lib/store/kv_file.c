@@ -257,23 +257,24 @@ static int create(struct data_dir *dir, const char *name, struct err *err)
     return code;
 }
 
-static bool exists(const struct data_dir *dir, uint64_t generation)
+static int exists(const struct data_dir *dir, uint64_t generation, bool *found, struct err *err)
 {
     char name[KV_NAME_BYTES];
+    struct stat st;
     kv_file_name(generation, name);
-    return faccessat(dir->fd, name, F_OK, 0) == 0;
+    int code = file_stat(dir->fd, name, 0, &st, err);
+    *found = st.st_mode != 0;
+    return code;
 }
 
 int kv_store_clean(struct data_dir *dir, uint64_t generation, const volatile bool *cancelled,
                    struct err *err)
 {
     ASSERT(generation > 0);
-    struct cleaning c = {.dir = dir,
-                         .generation = generation,
-                         .exists = exists(dir, generation),
-                         .cancelled = cancelled,
-                         .err = err};
-    int code = data_dir_each(dir, delete_other, &c, err);
+    struct cleaning c = {.dir = dir, .generation = generation, .cancelled = cancelled, .err = err};
+    int code = exists(dir, generation, &c.exists, err);
+    if (code == 0)
+        code = data_dir_each(dir, delete_other, &c, err);
     return code ? code : data_dir_sync(dir, err);
 }
 
@@ -289,13 +290,15 @@ int kv_store_ready(struct data_dir *dir, uint64_t generation, bool may_create, s
 {
     char name[KV_NAME_BYTES];
     kv_file_name(generation, name);
-    if (exists(dir, generation))
-        return 0;
+    bool found;
+    int code = exists(dir, generation, &found, err);
+    if (code != 0 || found)
+        return code;
     if (!may_create)
         return err_set(err, ERR_CORRUPT, "%s/%s: the file of the state is missing", dir->path,
                        name);
     /* A WAL without its file would be taken for that of the new one. */
-    int code = kv_store_clean(dir, generation, NULL, err);
+    code = kv_store_clean(dir, generation, NULL, err);
     if (code == 0)
         code = create(dir, name, err);
     return code ? code : data_dir_sync(dir, err);

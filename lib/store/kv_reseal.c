@@ -14,6 +14,7 @@
  * Page 1 loses its checksum first and gets it last, so that a start after a crash in between finds
  * a sign again.
  */
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -39,25 +40,27 @@ struct reseal {
 };
 
 /* -1: there is none. */
-static int64_t bytes_beside(const char *path, const char *suffix)
+static int bytes_beside(const char *path, const char *suffix, int64_t *bytes, struct err *err)
 {
     struct stat st;
     size_t room = strlen(path) + strlen(suffix) + 1;
     char *beside = mem_alloc(room);
     snprintf(beside, room, "%s%s", path, suffix);
-    int64_t bytes = stat(beside, &st) == 0 ? (int64_t)st.st_size : -1;
+    int code = file_stat(AT_FDCWD, beside, 0, &st, err);
+    *bytes = st.st_mode != 0 ? (int64_t)st.st_size : -1;
     mem_free(beside);
-    return bytes;
+    return code;
 }
 
 /* What a crash has left half done without a WAL: any access takes it back. */
 static int roll_back(const char *path, struct err *err)
 {
     sqlite3 *db = NULL;
-    int64_t objects;
-    if (bytes_beside(path, "-journal") <= 0)
-        return 0;
-    int code = sq_open(path, SQ_WRITE | SQ_SUMS, &db, err);
+    int64_t objects, bytes;
+    int code = bytes_beside(path, "-journal", &bytes, err);
+    if (bytes <= 0)
+        return code;
+    code = sq_open(path, SQ_WRITE | SQ_SUMS, &db, err);
     if (code == 0)
         code = sq_integer(db, "SELECT count(*) FROM sqlite_schema", &objects, err);
     sq_close(db);
@@ -81,8 +84,11 @@ static int look_for_signs(struct reseal *r, const char *path, bool *found, struc
 {
     uint8_t page[PAGE_BYTES];
     size_t len = sizeof(page);
-    int64_t wal_bytes = bytes_beside(path, "-wal");
-    int code = plain_read(&r->file, 0, page, &len, err);
+    int64_t wal_bytes;
+    int code = bytes_beside(path, "-wal", &wal_bytes, err);
+    if (code)
+        return code;
+    code = plain_read(&r->file, 0, page, &len, err);
     r->has_room = len == sizeof(page) && page[AT_RESERVED] == PAGE_SUM_BYTES;
     r->lacks_wal = page[AT_WRITING] == HAS_WAL && wal_bytes < 0;
     *found = code == 0 && len == sizeof(page) &&
@@ -177,8 +183,10 @@ int kv_store_reseal(struct data_dir *dir, uint64_t generation, uint64_t *pages, 
     bool empty = false, suspicious = false;
     *pages = 0;
     kv_file_name(generation, name);
-    char *path = data_dir_resolve(dir, name, "");
-    int code = sq_format_probe(path, &kv_format, &empty, err);
+    char *path;
+    int code = data_dir_resolve(dir, name, "", &path, err);
+    if (code == 0)
+        code = sq_format_probe(path, &kv_format, &empty, err);
     if (code || empty)
         goto out; /* who opens it says so */
     code = data_dir_check_link(dir, name, err);

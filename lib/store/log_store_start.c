@@ -54,13 +54,16 @@ static int refuse_orphans(struct log_store *s, struct err *err)
 /* Its first page is synced before a WAL is made, so a WAL without it has lost its database. */
 static int refuse_missing(struct log_store *s, struct err *err)
 {
-    char *wal = data_dir_resolve(s->dir, "raft.db", "-wal");
-    bool alone = data_dir_file_bytes(s->dir, wal) > 0;
+    struct stat st = {0};
+    char *wal;
+    int code = data_dir_resolve(s->dir, "raft.db", "-wal", &wal, err);
+    if (wal)
+        code = file_stat(s->dir->fd, wal, 0, &st, err);
     mem_free(wal);
-    if (alone)
+    if (st.st_size > 0)
         return err_set(err, ERR_CORRUPT,
                        "%s: raft.db is missing or empty, but raft.db-wal is there", s->dir->path);
-    return refuse_orphans(s, err);
+    return code ? code : refuse_orphans(s, err);
 }
 
 static int create(struct log_store *s, const char *name, struct err *err)
@@ -116,9 +119,11 @@ static int turn_bit(struct data_dir *dir, const char *wal, uint64_t bit, struct 
 int log_wal_restore(struct data_dir *dir, struct wal_scan *scan, unsigned *restored,
                     struct err *err)
 {
-    char *wal = data_dir_resolve(dir, "raft.db", "-wal");
-    int code;
+    char *wal;
+    int code = data_dir_resolve(dir, "raft.db", "-wal", &wal, err);
     *restored = 0;
+    if (code)
+        return code;
     /* One in the last commit, and one in a torn write after it: each makes a commit good. */
     while ((code = wal_scan(wal, LOG_PAGE_BYTES, scan, err)) == 0 && scan->rotten_bit) {
         code = turn_bit(dir, wal, scan->rotten_bit, err);

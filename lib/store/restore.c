@@ -70,7 +70,9 @@ static int owner_read(const char *dir, char name[LIMIT_NAME_BYTES + 1], struct e
     char *path = mem_alloc(room);
     snprintf(path, room, "%s/raft.db", dir);
     /* SQLite would delete the WAL of an empty file. */
-    int code = access(path, F_OK) == 0 ? sq_format_probe(path, &log_format, &empty, err) : 0;
+    int code = access(path, F_OK) == 0 || errno != ENOENT
+                   ? sq_format_probe(path, &log_format, &empty, err)
+                   : 0;
     if (code == 0 && !empty)
         code = sq_open(path, SQ_WRITE, &db, err);
     if (code == 0 && !empty)

@@ -9,6 +9,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/stat.h>
 
 #include "lib/base/err.h"
 #include "lib/store/log_store.h"
@@ -26,8 +27,9 @@ struct data_dir {
 /* The path of a name in it; mem_free. An absolute path stays as it is, here and in all that take a
  * name: a database may be a symbolic link, and SQLite has the -wal beside the file it leads to. */
 char *data_dir_join(const struct data_dir *d, const char *name);
-/* Where that link leads to, with `suffix` after; mem_free. */
-char *data_dir_resolve(const struct data_dir *d, const char *name, const char *suffix);
+/* Where that link leads to, with `suffix` after. `*out` is for mem_free, and NULL after an error. */
+int data_dir_resolve(const struct data_dir *d, const char *name, const char *suffix, char **out,
+                     struct err *err);
 /* ERR_CORRUPT: the file was moved and linked, and its WAL, which has acknowledged writes, was left
  * behind. */
 int data_dir_check_link(const struct data_dir *d, const char *name, struct err *err);
@@ -42,7 +44,11 @@ int data_dir_unlink(struct data_dir *d, const char *name, struct err *err); /* m
 /* Calls `visit` for each name; its non-zero return ends it and is returned. */
 int data_dir_each(struct data_dir *d, int (*visit)(void *, const char *), void *argument,
                   struct err *err);
-uint64_t data_dir_file_bytes(const struct data_dir *d, const char *name); /* 0: not there */
+/* As fstatat, but `st` is all 0 for what is not there. What cannot be looked at is an error: it may
+ * be there all the same. */
+int file_stat(int at, const char *name, int flags, struct stat *st, struct err *err);
+/* For figures, not for decisions on data. 0: not there, or unknown. */
+uint64_t data_dir_file_bytes(const struct data_dir *d, const char *name);
 bool kv_file_parse(const char *name, uint64_t *generation, const char **suffix);
 /* Whether all of a name is as the pattern says: '#' are digits, '@' hexadecimal ones, the rest is
  * itself. Users keep files of their own beside ours. */

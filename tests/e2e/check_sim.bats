@@ -85,7 +85,8 @@ check() {
         --without loss,ambushes --story story --trace first
     grep -q '^    .*: fault 0: ' story
     grep -q '^    .*: leads term ' story
-    cmp <(tail -n 25 story | tr -s ' ') <(tail -n 25 first | tr -s ' ')
+    assert_equal "$(tail -n 1 story)" '    no promise is broken'
+    cmp <(tail -n 26 story | head -n 25 | tr -s ' ') <(tail -n 25 first | tr -s ' ')
     run check scenario story
     assert_success
     sed -i 's/leads term/leads no term/' story
@@ -132,6 +133,12 @@ check() {
     run check sim --seeds 18446744073709551614..18446744073709551614 --jobs 2 --time 10s
     assert_success
     assert_line --regexp '^1 seeds, '
+}
+
+@test "sim: it hears how its processes end, even if its parent ignores that" {
+    run env --ignore-signal=CHLD bash -c 'ulimit -f 8; exec "$@"' - "$RAFTKV_BIN/raftkv-check" sim --seed 1 --trace "$BATS_TEST_TMPDIR/trace"
+    assert_failure 70
+    assert_output --partial 'File size limit'
 }
 
 @test "sim: a limit on its processes is no violation" {

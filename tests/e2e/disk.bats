@@ -300,8 +300,9 @@ came_down_without_a_word() { # NAME
     one_disk
     ballast=$(data_dir_of node1)/raftkv.ballast
     wait_until "$E2E_WAIT_SECONDS" test -s "$ballast"
+    disk node1 'raft.db write stall'
+    http PUT node1 '/kv/k?timeout=100ms' --data-binary v # admitted while there is room
     disk node1 'raft.db write full'
-    http PUT node1 '/kv/k?timeout=100ms' --data-binary v
     wait_until "$E2E_WAIT_SECONDS" test ! -e "$ballast"
     disk node1
     wait_until "$E2E_WAIT_SECONDS" test -s "$ballast"

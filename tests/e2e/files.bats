@@ -176,6 +176,19 @@ refuses_to_start() { # TEXT
     holds '.items | length == 50'
 }
 
+@test "a link that cannot be read is not taken for a file" {
+    local dir disk n=0 calls=$BATS_TEST_TMPDIR/calls
+    linked_node
+    kill_node node1
+    while [ $n = 0 ] || grep -q INJECTED "$calls"; do
+        n=$((n + 1))
+        ASAN_OPTIONS=${ASAN_OPTIONS:-}:detect_leaks=0 run strace -f -o "$calls" -P "$dir/raft.db" -e trace=/^readlink \
+            -e "inject=/^readlink:error=EIO:when=$n" "$RAFTKV_BIN/raftkv-check" data "$dir"
+        assert_output --regexp 'log from 1 to 5[0-9]|Input/output error'
+    done
+    [ $n -gt 2 ]
+}
+
 @test "raft.db was moved and linked without its WAL: refused, and the message says where that belongs" {
     local dir disk
     linked_node

@@ -76,8 +76,21 @@ export NODE_PROGRAM=${NODE_PROGRAM:-$RAFTKV_BIN/raftkv-node}
 export E2E_WAIT_SECONDS=${E2E_WAIT_SECONDS:-30}
 unset RAFTKV_ENDPOINTS http_proxy https_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY all_proxy
 
+# Sets dir. Each $(…) is a process, and these are asked for all the time.
+find_dir() { # NAME
+    dir=${E2E_DIR:-${BATS_TEST_TMPDIR:-$BATS_FILE_TMPDIR}}/nodes/$1
+}
+
 node_dir() { # NAME [FILE_IN_IT]
-    echo "${E2E_DIR:-${BATS_TEST_TMPDIR:-$BATS_FILE_TMPDIR}}/nodes/$1${2:+/$2}"
+    local dir
+    find_dir "$1"
+    echo "$dir${2:+/$2}"
+}
+
+node_file() { # NAME FILE [TEXT_BEFORE]: what is in it
+    local dir
+    find_dir "$1"
+    echo "${3:-}$(<"$dir/$2")"
 }
 
 fail_with() {
@@ -89,14 +102,15 @@ fail_with() {
 
 # Looks soon at first, then at leisure: a look takes as much of the cores as what it waits for.
 wait_until() {
-    local deadline=$((SECONDS + $1)) seconds=$1 pause_ms=20
+    local deadline=$((SECONDS + $1)) seconds=$1 pause_ms=20 _silent=$BATS_RUN_TMPDIR/silent
     shift
     until "$@"; do
         if [ "$SECONDS" -gt "$deadline" ]; then
             fail_with "not within $seconds s: $*"
             return 1
         fi
-        sleep "${pause_ms}e-3"
+        [ -p "$_silent" ] || mkfifo "$_silent" 2>/dev/null || true
+        read -rt "0.$((pause_ms / 100))$((pause_ms / 10 % 10))" _ <>"$_silent" || true # sleep, without a process
         pause_ms=$((pause_ms < 80 ? 2 * pause_ms : 150))
     done
 }
@@ -137,21 +151,22 @@ free_port() {
 
 # ---- nodes
 
-port_of() { echo "$(<"$(node_dir "$1")/port")"; }
-pid_of() { echo "$(<"$(node_dir "$1")/pid")"; }
-url_of() { echo "http://127.0.0.1:$(<"$(node_dir "$1")/port")"; }
+port_of() { node_file "$1" port; }
+pid_of() { node_file "$1" pid; }
+url_of() { node_file "$1" port http://127.0.0.1:; }
 data_dir_of() { node_dir "$1" data; }
 log_of() { node_dir "$1" log; }
 
 node_runs() {
     local dir
-    dir=$(node_dir "$1")
+    find_dir "$1"
     [ -e "$dir/pid" ] && [ ! -e "$dir/status" ]
 }
 
 all_nodes() {
     local dir
-    for dir in "$(node_dir '')"*/; do
+    find_dir ''
+    for dir in "$dir"*/; do
         dir=${dir%/}
         [ -e "$dir/port" ] && echo "${dir##*/}"
     done
@@ -177,7 +192,7 @@ endpoints() {
 
 prepare_node() {
     local dir port
-    dir=$(node_dir "$1")
+    find_dir "$1"
     [ -e "$dir/port" ] && return
     mkdir -p "$dir"
     free_port port
@@ -206,7 +221,7 @@ start_node() {
     local name=$1 dir
     shift
     prepare_node "$name"
-    dir=$(node_dir "$name")
+    find_dir "$name"
     printf '%s\0' "$NODE_PROGRAM" --node-id "$name" --port "$(<"$dir/port")" \
         --data-dir "$dir/data" "$@" >"$dir/command"
     launch "$dir"
@@ -214,7 +229,7 @@ start_node() {
 
 restart_node() {
     local dir
-    dir=$(node_dir "$1")
+    find_dir "$1"
     shift
     [ $# -eq 0 ] || printf '%s\0' "$@" >>"$dir/command"
     launch "$dir"
@@ -245,7 +260,7 @@ signal_node() {
 
 wait_exit() {
     local dir
-    dir=$(node_dir "$1")
+    find_dir "$1"
     wait_until "${2:-$E2E_WAIT_SECONDS}" test -e "$dir/status" || return 99
     echo exit >"$dir/expected"
     return "$(<"$dir/status")"
@@ -438,25 +453,27 @@ show_logs() {
 }
 
 stop_nodes() {
-    local name
-    for name in $(running_nodes); do
-        echo end >"$(node_dir "$name")/expected"
-        kill -KILL "$(pid_of "$name")" 2>/dev/null || true
+    local name names dir ports=()
+    names=$(all_nodes)
+    for name in $names; do
+        find_dir "$name"
+        node_runs "$name" || continue
+        echo end >"$dir/expected"
+        kill -KILL "$(<"$dir/pid")" 2>/dev/null || true
     done
-    for name in $(all_nodes); do
-        wait_until 30 test -e "$(node_dir "$name")/status" || true
+    for name in $names; do
+        find_dir "$name"
+        [ ! -e "$dir/pid" ] || wait_until 30 test -e "$dir/status" || true
+        ports+=("$(<"$dir/port")")
     done
-    # Give back the ports.
-    for name in $(all_nodes); do
-        rm -f "$(ports_dir)/$(port_of "$name")"
-    done
+    [ -z "$names" ] || rm -f "${ports[@]/#/$(ports_dir)/}"
 }
 
 # A node that ended and was not told to, or that a sanitizer or an assertion complained about.
 complaints() {
     local name dir
     for name in $(all_nodes); do
-        dir=$(node_dir "$name")
+        find_dir "$name"
         if [ -e "$dir/status" ] && [ ! -e "$dir/expected" ]; then
             echo "$name ended by itself with status $(<"$dir/status")"
         fi

@@ -2,8 +2,8 @@
 # A member joins a cluster that has gigabytes and goes on taking writes: how long until it votes, and
 # the longest time in which nobody's write was acknowledged. Also the longest wait for /livez, changes of
 # leader, and each node's snapshots and peak memory. Load and probes go on through the clean-up, and
-# AFTER seconds (10) more. It fails unless one snapshot was enough, no gap was over 200 ms, and no wait
-# for /livez over 50 ms. A server that only answers is probed too: its waits are the machine's own.
+# AFTER seconds (10) more. It fails unless one snapshot was enough, all writes were
+# acknowledged, no gap was over 200 ms, and no wait for /livez over 50 ms. A server that only answers is probed too: its waits are the machine's own.
 # Usage: tests/measure/join.sh [NODES [DIRECTORY]]; SIZE: bytes of the state (3000000000); RATE: writes of
 # 1,000 bytes a second (3000); RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh. All members share the
 # disk of DIRECTORY, which needs room for NODES + 3 times SIZE: /dev/shm, if there is so much memory,
@@ -105,7 +105,9 @@ miss() {
     echo "join: $1" >&2
     exit 1
 }
-[ "$(metric_of $joiner snapshots_installed_total)" -eq 1 ] || miss "not one snapshot"
+[ "$(metric_of $joiner snapshots_installed_total)" -eq 1 ] || miss "not one snapshot was installed"
+[ "$(cat "$dir"/*.log | grep -c 'snapshot to be sent.*to=joiner')" -eq 1 ] || miss "not one snapshot was begun"
+grep -q 'unknown=0 failed=0' "$dir/load" || miss "writes were not acknowledged"
 [ "$(grep -oP 'gap_ms=\K\d+' "$dir/load")" -le 200 ] || miss "a gap of over 200 ms"
 for i in $leader $joiner; do
     [[ $(longest_wait "$i") =~ ^([0-9]+)\ ms.*\ 0\ failed && ${BASH_REMATCH[1]} -le 50 ]] ||

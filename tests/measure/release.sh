@@ -34,6 +34,17 @@ signal() { # SIGNAL SIDE
     kill "-$1" "${all[@]}" 2>/dev/null || true # its load may be over
 }
 
+# A side that has lost a node or its leader does other work.
+require_whole() { # SIDE
+    local i url=
+    for ((i = 10 * $1 + 1; i <= 10 * $1 + count; i++)); do
+        await_leader $((base + i))
+        [ "$url" = "${urls[$1]}" ] && ! grep 'Socket errors' "$dir/wrk$1" >&2 && continue
+        echo "release: connections have failed, or the leader has changed" >&2
+        exit 1
+    done
+}
+
 race() { # WORK: prints how many requests of each side succeeded
     local side
     for side in "${sides[@]}"; do
@@ -49,6 +60,8 @@ race() { # WORK: prints how many requests of each side succeeded
     done
     signal CONT "${sides[0]}"
     unset 'pids[0]' 'pids[10]'
+    require_whole 0
+    require_whole 1
     awk '/requests in/ { done[++side] = $1 } /Non-2xx/ { done[side] -= $NF } END { print done[1], done[2] }' "$dir"/wrk[01]
 }
 
@@ -68,6 +81,6 @@ done
 awk -v nodes="$count" -v n="$round" '{ x = log($3 / $2); mean[$1] += x / n; squares[$1] += x * x / n }
     END {
         for (work in mean)
-            printf "%d nodes, %s: %.3f of the release, +- %.3f\n", nodes, work, exp(mean[work]),
-                (n > 1 ? sqrt((squares[work] - mean[work] ^ 2) / (n - 1)) : 1)
+            printf "%d nodes, %s: %.3f of the release%s\n", nodes, work, exp(mean[work]),
+                (n > 1 ? sprintf(", +- %.3f", sqrt((squares[work] - mean[work] ^ 2) / (n - 1))) : "")
     }' "$dir/counts"

@@ -195,6 +195,13 @@ static void value_for(const char *key, size_t bytes, char *out)
 
 /* ---- write ---- */
 
+static void note_gap(uint64_t now_us)
+{
+    if (now_us - last_ack_us > gap_us) {
+        gap_us = now_us - last_ack_us;
+    }
+}
+
 static void report(const char *what, const char *key, uint64_t version)
 {
     uint64_t now_us;
@@ -206,9 +213,7 @@ static void report(const char *what, const char *key, uint64_t version)
     switch (*what) {
     case 'o':
         acknowledged++;
-        if (now_us - last_ack_us > gap_us) {
-            gap_us = now_us - last_ack_us;
-        }
+        note_gap(now_us);
         last_ack_us = now_us;
         break;
     case 'u': unknown++; break;
@@ -319,6 +324,9 @@ static void run_threads(unsigned count, void *(*run)(void *))
     if (!set.keys || set.seconds) {
         atomic_store(&stop, true);
     }
+    pthread_mutex_lock(&lock);
+    note_gap(clock_now_us()); /* writes may have stopped for good */
+    pthread_mutex_unlock(&lock);
     for (unsigned i = 0; i < count; i++) {
         pthread_join(threads[i], NULL);
         connection_release(&connections[i]);

@@ -212,7 +212,7 @@ static void simulates_beside_a_cluster(void)
 {
     struct err err;
     CHECK_EQ(run("cluster a\nsimulate --seed 7 --until 1ms\nlog a terms 1 5\nstate\n", &err), 0);
-    CHECK(strstr(text_of(&result.text), "1ms\n    0.000000 n1: starts\n"));
+    CHECK(strstr(text_of(&result.text), "\n    0.000000 n1: starts\n"));
     CHECK(strstr(text_of(&result.text), " 1 5\n"));
     scenario_result_release(&result);
 }

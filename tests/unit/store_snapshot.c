@@ -321,6 +321,23 @@ static void test_cancelled(void)
 /* ---- deleting ---- */
 
 /* A file system frees gigabytes in one go, and a sync of the log waits for it. */
+/* A link to itself stands for any error but ENOENT. */
+static void test_cannot_be_looked_at(void)
+{
+    struct data_dir *dir;
+    struct err err = {0};
+    char link[600];
+    must(data_dir_open(store_fresh_path("look"), &dir, &err) == 0);
+    const char *path = data_dir_path(dir);
+    snprintf(link, sizeof(link), "%s/kv.1.db", path);
+    must(symlink("kv.1.db", link) == 0);
+    store_write_file(path, "kv.1.db-wal", "x", 1);
+    is_i64(kv_store_clean(dir, 1, NULL, &err), ERR_IO, "a state that cannot be looked at");
+    is_i64(kv_store_ready(dir, 1, true, &err), ERR_IO, "is not made anew");
+    is_u64(store_count_files(path, "kv.1.db"), 2, "and nothing of it is deleted");
+    data_dir_close(dir);
+}
+
 static void test_large_files(void)
 {
     enum { MIB = 1 << 20 };
@@ -824,6 +841,7 @@ int main(void)
     test_resume();
     test_again();
     test_cancelled();
+    test_cannot_be_looked_at();
     test_large_files();
     test_refused();
     test_inside();
