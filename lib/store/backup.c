@@ -135,23 +135,29 @@ static bool is_of_a_node(const char *name)
     return kv_file_parse(name, &generation, &suffix) || kv_file_is_left_over(name);
 }
 
-/* What cannot be looked at may be there. */
-static bool exists(const char *begin, size_t len, const char *end)
+/* ERR_USAGE if it is there. A path that leads nowhere is named by whoever opens it. */
+static int refuse_beside(const char *path, size_t len, const char *end, const char *why,
+                         struct err *err)
 {
-    char path[PATH_MAX];
+    char other[PATH_MAX];
     struct stat st;
-    return snprintf(path, sizeof(path), "%.*s%s", (int)len, begin, end) < PATH_MAX &&
-           (lstat(path, &st) == 0 || errno == EIO);
+    if (snprintf(other, sizeof(other), "%.*s%s", (int)len, path, end) >= PATH_MAX)
+        return 0;
+    if (lstat(other, &st) == 0)
+        return err_set(err, ERR_USAGE, "%s: %s; choose another name", path, why);
+    if (errno == ENOENT || errno == ENOTDIR || errno == ENAMETOOLONG || errno == EACCES)
+        return 0;
+    return err_errno(err, ERR_IO, errno, "%s: cannot stat", other);
 }
 
 /* Contents do not tell: the state of a stopped node is a backup, too. */
 int backup_refuse_name(const char *path, struct err *err)
 {
     const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
-    if (is_of_a_node(name) && exists(path, (size_t)(name - path), "raft.db"))
-        return err_set(err, ERR_USAGE, "%s: belongs to a node's data; choose another name", path);
-    if (exists(path, strlen(path), "-wal"))
-        return err_set(err, ERR_USAGE, "%s: a database's WAL is beside it; choose another name",
-                       path);
-    return 0;
+    int code = 0;
+    if (is_of_a_node(name))
+        code =
+            refuse_beside(path, (size_t)(name - path), "raft.db", "belongs to a node's data", err);
+    return code ? code
+                : refuse_beside(path, strlen(path), "-wal", "a database's WAL is beside it", err);
 }

@@ -247,7 +247,7 @@ int data_dir_resolve(const struct data_dir *d, const char *name, const char *suf
 
 int data_dir_check_link(const struct data_dir *d, const char *name, struct err *err)
 {
-    struct stat file = {0}, here = {0}, there;
+    struct stat file = {0}, here = {0}, there = {0};
     char *wal, beside[NAME_MAX + 1];
     snprintf(beside, sizeof(beside), "%s-wal", name);
     int code = data_dir_resolve(d, name, "-wal", &wal, err);
@@ -255,8 +255,10 @@ int data_dir_check_link(const struct data_dir *d, const char *name, struct err *
         code = file_stat(d->fd, name, AT_SYMLINK_NOFOLLOW, &file, err);
     if (S_ISLNK(file.st_mode))
         code = file_stat(d->fd, beside, 0, &here, err);
-    if (here.st_size > 0 &&
-        (stat(wal, &there) != 0 || there.st_ino != here.st_ino || there.st_dev != here.st_dev))
+    if (here.st_size > 0)
+        code = file_stat(d->fd, wal, 0, &there, err);
+    if (code == 0 && here.st_size > 0 &&
+        (there.st_ino != here.st_ino || there.st_dev != here.st_dev))
         code =
             err_set(err, ERR_CORRUPT,
                     "%s/%s is a link, but its WAL was left behind, and has what was written last: "

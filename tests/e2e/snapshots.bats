@@ -57,8 +57,13 @@ tried() { # NODE WHAT COUNT
     [ "$(tries "$1" "$2")" -ge "$3" ]
 }
 
+tries_ms() { # NODE WHAT COUNT: from the first of them to the last
+    grep -m "$3" "snapshot not sent.*$2" "$(log_of "$1")" | cut -d' ' -f1 | date -f - +%s%3N |
+        awk 'NR == 1 { first = $1 } END { print $1 - first }'
+}
+
 @test "a snapshot that cannot be taken or received is tried again, but not without a pause" {
-    local lead victim began
+    local lead victim
     three_disks --trailing-entries 10
     lead=$(leader)
     victim=$(followers | head -n 1)
@@ -68,16 +73,12 @@ tried() { # NODE WHAT COUNT
     wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$lead" 100
     disk "$lead" 'snapshot write error'
     on_disk restart_node "$victim"
-    wait_until "$E2E_WAIT_SECONDS" tried "$lead" 'I/O error' 1
-    began=$(now_ms)
     wait_until "$E2E_WAIT_SECONDS" tried "$lead" 'I/O error' 4
-    [ $(($(now_ms) - began)) -gt 2500 ]
+    [ "$(tries_ms "$lead" 'I/O error' 4)" -gt 2500 ]
     disk "$victim" 'incoming write full'
     disk "$lead"
-    wait_until "$E2E_WAIT_SECONDS" tried "$lead" 'no room' 1
-    began=$(now_ms)
     wait_until "$E2E_WAIT_SECONDS" tried "$lead" 'no room' 2
-    [ $(($(now_ms) - began)) -gt 1500 ]
+    [ "$(tries_ms "$lead" 'no room' 2)" -gt 1500 ]
     disk "$victim"
     wait_ready "$victim"
     http GET "$victim" '/kv?prefix=a/'
@@ -114,12 +115,11 @@ tried() { # NODE WHAT COUNT
     local file
     one_disk --trailing-entries 10
     fill node1 8
-    disk node1 'snapshot read delay ms=200' # there is time to harm it
-    add_node2
+    add_node2 'incoming write stall'
     wait_until "$E2E_WAIT_SECONDS" has_file node1 'snapshot.[0-9]*.db'
     printf 'rot' | dd of="$file" bs=1 seek=$(($(stat -c %s "$file") - 5000)) conv=notrunc status=none
+    disk node2
     wait_until "$E2E_WAIT_SECONDS" tried node1 damaged 1
-    disk node1
     wait_ready node2
     [ "$(tries node1 damaged)" -eq 1 ]
     same_everywhere

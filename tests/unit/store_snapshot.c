@@ -320,7 +320,6 @@ static void test_cancelled(void)
 
 /* ---- deleting ---- */
 
-/* A file system frees gigabytes in one go, and a sync of the log waits for it. */
 /* A link to itself stands for any error but ENOENT. */
 static void test_cannot_be_looked_at(void)
 {
@@ -338,6 +337,7 @@ static void test_cannot_be_looked_at(void)
     data_dir_close(dir);
 }
 
+/* A file system frees gigabytes in one go, and a sync of the log waits for it. */
 static void test_large_files(void)
 {
     enum { MIB = 1 << 20 };
