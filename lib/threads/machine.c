@@ -272,7 +272,10 @@ void machine_stop(struct machine *m)
         bool late = spent_us >= MACHINE_STOP_US;
         m->last.kind = FLUSHER_LAST;
         m->last.done = last_done;
-        if (!late)
+        if (late)
+            log_warn("last flush left out",
+                     "what=\"kv.db may lack the last writes; the log replays them\"");
+        else
             worker_post(m->flusher, &m->last);
         if (late || !worker_finish(m->flusher, MACHINE_STOP_US - spent_us))
             kv_writer_give_up(m->writer);

@@ -56,6 +56,10 @@ enum flush_stage {
     FLUSH_REFRESHING
 };
 
+/* Pages of the WAL that the flush at a stop may need: a start replays more rows sooner than it reads
+ * a WAL that was not emptied in time. */
+enum { MACHINE_LAST_PAGES = 16384, MACHINE_PAGE_BYTES = 4096 };
+
 struct machine {
     struct machine_options options;
     struct worker *machine, *flusher;

@@ -231,6 +231,13 @@ void machine_sessions_forget(struct machine *m)
     m->image.image.session_count = 0;
 }
 
+/* At worst each row changes a page of its own, if the file has so many. */
+static bool takes_many_pages(const struct machine *m, const struct memtable *t)
+{
+    return memtable_row_count(t) > MACHINE_LAST_PAGES &&
+           kv_writer_file_bytes(m->writer) / MACHINE_PAGE_BYTES > MACHINE_LAST_PAGES;
+}
+
 /* The state machine's thread has ended, and the loop's waits. */
 static void run_last(struct machine *m)
 {
@@ -240,7 +247,13 @@ static void run_last(struct machine *m)
         state_flushed(m->state, m->memtable);
     const struct memtable *t = state_freeze(m->state);
     state_limits(m->state, &limits);
-    if (t && limits.frozen == 1 && kv_writer_flush(m->writer, t, &m->digest, &m->keys, &err) != 0)
+    /* The flush before leaves the WAL first: if time runs out, two in it would make the next start
+     * slower than a kill does. */
+    if (t && (limits.frozen > 1 || takes_many_pages(m, t)))
+        log_warn("last flush left out",
+                 "what=\"kv.db lacks the last writes; the log replays them\"");
+    else if (t && (kv_writer_checkpoint(m->writer, &m->checkpointed, &err) != 0 ||
+                   kv_writer_flush(m->writer, t, &m->digest, &m->keys, &err) != 0))
         log_warn("last flush failed", "what=\"%s; the log replays it\"", err.text);
     kv_writer_settle(m->writer);
 }

@@ -5,7 +5,7 @@ load helper
 load api
 load cluster
 
-# What a stopped node has is as good as a backup.
+# What a node has that was stopped at leisure is as good as a backup.
 keep_backup() { # NAME
     backup=$BATS_TEST_TMPDIR/backup.db
     stop_node "$1"

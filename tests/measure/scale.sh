@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # How cost grows: raftkv-bench beside nodes on the same machine, 64 clients, values of 100 bytes, a line for each size.
 # scale.sh keys [N]...         one node with N keys: load, memory with 1,000 connections, restart (default: 10^4 to 10^7)
+# scale.sh starts [N]...       one node with N keys, ended right after PUTs by SIGKILL or SIGTERM: restart (default: 10^6)
 # scale.sh values [BYTES]...   one node, 100 values of so many bytes (default: 10 B to 1 MiB)
 # scale.sh clients [N]...      one node, so many clients with a connection each (default: 1 to 10,000)
 # scale.sh scans [N]...        one node, scans of up to N of 100,000 keys (default: 1 to 10,000)
@@ -14,7 +15,7 @@
 # after it.
 set -eu
 
-what=${1:?usage: scale.sh keys|values|clients|scans|nodes|log|behind|spread|pauses|minutes [SIZE]...}
+what=${1:?usage: scale.sh keys|starts|values|clients|scans|nodes|log|behind|spread|pauses|minutes [SIZE]...}
 shift
 sizes=("$@") time=${TIME:-5}
 # shellcheck source=tests/measure/nodes.bash
@@ -88,7 +89,14 @@ for_keys() {
     measure 'scan' -w scan --scan-length 100 --keys "$1"
     measure '1,000 clients, mixed' -w mixed --keys "$1" -c 1000
     echo "  $(memory_mib) resident with them, $(du -sm "$dir/1-n1" | cut -f1) MiB of files"
-    for signal in KILL TERM; do # each after the same load
+    restart KILL
+}
+
+for_starts() {
+    local signal
+    start_nodes 1
+    fill "$1"
+    for signal in KILL TERM TERM KILL KILL TERM TERM KILL KILL TERM; do
         bench -d "${time}s" -w put --keys "$1"
         restart $signal
     done
@@ -187,6 +195,7 @@ for_minutes() { # a burst of 1,000 clients each minute, 3 s long
 
 case $what in
     keys) each=for_keys unit=keys default=(10000 100000 1000000 10000000) ;;
+    starts) each=for_starts unit=keys default=(1000000) ;;
     values) each=for_values unit=bytes default=(10 100 1000 10000 100000 1048576) ;;
     clients) each=for_clients unit=clients default=(1 10 100 1000 10000) ;;
     scans) each=for_scans unit='keys at most' default=(1 10 100 1000 10000) ;;

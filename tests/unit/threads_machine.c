@@ -64,7 +64,7 @@ static void flush_failing(void *argument, bool failing)
     loop_stop(f.loop);
 }
 
-static void begin(uint32_t pace_ms)
+static void begin_with(uint32_t pace_ms, uint32_t rows_max, uint64_t file_bytes)
 {
     struct machine_options options = {
         .generation = 1,
@@ -74,8 +74,8 @@ static void begin(uint32_t pace_ms)
         .dropped = dropped,
         .checkpointed = checkpointed,
         .flush_failing = flush_failing,
-        .state = {.memtable_rows_max = ROWS_MAX,
-                  .memtable_bytes_max = 1 << 20,
+        .state = {.memtable_rows_max = rows_max,
+                  .memtable_bytes_max = 32 << 20,
                   .sessions_max = 10,
                   .session_ttl_ms = 1000},
     };
@@ -85,10 +85,18 @@ static void begin(uint32_t pace_ms)
     REQUIRE(done_queue_new(f.loop, &f.done, NULL) == 0);
     REQUIRE(data_dir_open(store_fresh_path("machine"), &f.dir, NULL) == 0);
     REQUIRE(kv_store_prepare(f.dir, 1, true, NULL) == 0);
+    if (file_bytes > 0) {
+        store_cut_file(data_dir_path(f.dir), "kv.1.db", file_bytes);
+    }
     options.dir = f.dir;
     options.loop = f.loop;
     options.done = f.done;
     REQUIRE(machine_start(&options, &f.machine, NULL) == 0);
+}
+
+static void begin(uint32_t pace_ms)
+{
+    begin_with(pace_ms, ROWS_MAX, 0);
 }
 
 /* Stops, and looks what the file says. */
@@ -157,6 +165,33 @@ static void many_wait_at_the_end(void)
     apply(1, 10 * ROWS_MAX);
     end(1, 0);
     CHECK_EQ(f.applied, 10 * ROWS_MAX);
+}
+
+static void apply_distinct(raft_index rows)
+{
+    char key[32];
+
+    for (raft_index i = 1; i <= rows; i++) {
+        snprintf(key, sizeof key, "key%llu", (unsigned long long)i);
+        struct command c = make_put(key, "value");
+        struct entry *e = make_entry(&c, i, 1);
+        machine_post_apply(f.machine, &e, 1, NULL, applied);
+    }
+}
+
+static void large_one_at_the_end(void)
+{
+    const uint32_t many = MACHINE_LAST_PAGES + 1;
+
+    begin_with(NEVER_MS, 2 * many, (uint64_t)many * MACHINE_PAGE_BYTES);
+    apply_distinct(many);
+    end(1, 0);
+    CHECK_EQ(f.applied, many);
+    begin_with(NEVER_MS, 2 * many, 0); /* a small file has few pages to change */
+    apply_distinct(many);
+    machine_halt(f.machine);
+    f.machine->stopped_us = clock_now_us(); /* however slow these applies were */
+    end(1, many);
 }
 
 /* The last applies and the last flush share one time limit. */
@@ -453,6 +488,7 @@ static void stopped_without_room(void)
 #endif
 
 static const struct test_case cases[] = {
+    {"a memtable of many pages at the end is left to the log", large_one_at_the_end},
 #ifdef RAFTKV_TEST_VFS
     {"no room for another generation", no_room_for_the_other_file},
     {"stopped while that waits for room", stopped_without_room},
