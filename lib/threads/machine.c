@@ -272,13 +272,14 @@ void machine_stop(struct machine *m)
         bool late = spent_us >= MACHINE_STOP_US;
         m->last.kind = FLUSHER_LAST;
         m->last.done = last_done;
-        if (late)
-            log_warn("last flush left out",
-                     "what=\"kv.db may lack the last writes; the log replays them\"");
-        else
+        if (!late)
             worker_post(m->flusher, &m->last);
-        if (late || !worker_finish(m->flusher, MACHINE_STOP_US - spent_us))
+        late = late || !worker_finish(m->flusher, MACHINE_STOP_US - spent_us);
+        if (late)
             kv_writer_give_up(m->writer);
+        if (late || m->leaves)
+            log_warn("last flush not whole",
+                     "what=\"time is over: kv.db may lack the last writes; the log replays them\"");
     }
     worker_stop(m->flusher);
     done_run(m->options.done);

@@ -140,8 +140,8 @@ void machine_figures(struct machine *m, struct machine_figures *out); /* loop th
  * and nothing is read any more. An apply has the count of what was applied. */
 void machine_halt(struct machine *m);
 /* Both threads end and the files are closed. What little is not flushed is written first, so that
- * the next start need not replay it; but not for long, and not where several memtables wait: to
- * read them from the log again takes less time. */
+ * the next start need not replay it; but not for long, and not where several memtables wait or
+ * one would change many pages: to read them from the log again takes less time. The log says so. */
 void machine_stop(struct machine *m);
 
 #endif

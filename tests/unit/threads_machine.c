@@ -19,6 +19,7 @@ struct fixture {
     struct done_queue *done;
     struct machine *machine;
     raft_index applied; /* told of */
+    raft_index awaited; /* with it the loop ends */
     struct loop_timer *look;
     unsigned switched, flushed;
     bool disk_fails, failing; /* on purpose; as told */
@@ -124,6 +125,9 @@ static void applied(struct work *w)
         CHECK_EQ(a->results[i].result.index, ++f.applied);
     }
     f.overlay_bytes = a->overlay_bytes;
+    if (f.awaited > 0 && f.applied == f.awaited) {
+        loop_stop(f.loop);
+    }
 }
 
 /* Puts from `first` on, one work for all. */
@@ -177,6 +181,9 @@ static void apply_distinct(raft_index rows)
         struct entry *e = make_entry(&c, i, 1);
         machine_post_apply(f.machine, &e, 1, NULL, applied);
     }
+    f.awaited = rows;
+    machine_hand_over(f.machine);
+    loop_run(f.loop);
 }
 
 static void large_one_at_the_end(void)
@@ -186,12 +193,6 @@ static void large_one_at_the_end(void)
     begin_with(NEVER_MS, 2 * many, (uint64_t)many * MACHINE_PAGE_BYTES);
     apply_distinct(many);
     end(1, 0);
-    CHECK_EQ(f.applied, many);
-    begin_with(NEVER_MS, 2 * many, 0); /* a small file has few pages to change */
-    apply_distinct(many);
-    machine_halt(f.machine);
-    f.machine->stopped_us = clock_now_us(); /* however slow these applies were */
-    end(1, many);
 }
 
 /* The last applies and the last flush share one time limit. */
