@@ -35,8 +35,8 @@ const char *malloc_conf = "background_thread:true,dirty_decay_ms:2000,narenas:1"
 /* Every option's variable, with its default. */
 static struct settings {
     const char *node_id, *host, *advertise, *data_dir, *cluster, *join, *config, *allowed_hosts;
-    uint64_t port, grpc_port, election_timeout_ms, heartbeat_interval_ms, value_bytes_max,
-        trailing_entries, connections_max, read_cache_bytes, write_buffer_bytes;
+    uint64_t port, grpc_port, election_timeout_ms, heartbeat_interval_ms, stop_timeout_ms,
+        value_bytes_max, trailing_entries, connections_max, read_cache_bytes, write_buffer_bytes;
     bool standby, enable_faults, version;
     int read_mode, log_level, log_format;
 } set = {
@@ -45,6 +45,7 @@ static struct settings {
     .port = 5001,
     .election_timeout_ms = 500,
     .heartbeat_interval_ms = 50,
+    .stop_timeout_ms = 5000,
     .value_bytes_max = LIMIT_VALUE_BYTES_DEFAULT,
     .trailing_entries = 10000,
     .connections_max = 12000,
@@ -128,6 +129,14 @@ static const struct opt options[] = {
      .min = 5,
      .max = 20000,
      .fallback = "50ms"},
+    {.name = "stop-timeout",
+     .type = OPT_DURATION,
+     .value = &set.stop_timeout_ms,
+     .argument = "DUR",
+     .help = "time after which a stop no longer waits for the disk",
+     .min = 5000,
+     .max = 3600000,
+     .fallback = "5s"},
     {.name = "read-mode",
      .type = OPT_WORD,
      .value = &set.read_mode,
@@ -442,6 +451,7 @@ static int make_options(struct node_options *o, struct err *err)
     o->standby = set.standby;
     o->election_timeout_ms = set.election_timeout_ms;
     o->heartbeat_interval_ms = set.heartbeat_interval_ms;
+    o->stop_timeout_ms = set.stop_timeout_ms;
     o->read_mode = (enum replica_read_mode)set.read_mode;
     o->value_bytes_max = set.value_bytes_max;
     o->trailing_entries = set.trailing_entries;

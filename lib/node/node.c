@@ -20,7 +20,7 @@
 enum {
     NODE_PACE_MS = 4000, /* an unflushed state is flushed at least so often */
     NODE_SECOND_US = 1000000,
-    NODE_CLOSE_US = 1600000, /* for the files, after the time of pending requests */
+    NODE_EXIT_MS = 400, /* of the stop's time, for its last line and the end of the process */
     NODE_LAST_LINE_MS = 100,
     NODE_HEADER_TIMEOUT_MS = 10000,
     NODE_BODY_TIMEOUT_MS = 30000,
@@ -467,13 +467,16 @@ static bool cut_short(void *node, struct work_list *none)
 static struct worker *limit_stop(const struct node *n)
 {
     struct worker *limit = NULL;
-    uint64_t now_us = clock_now_us(), end_us = n->stop_deadline_us + NODE_CLOSE_US;
+    struct err err;
+    uint64_t now_us = clock_now_us();
+    uint64_t end_us =
+        n->stop_deadline_us + (n->options.stop_timeout_ms - NODE_STOP_MS - NODE_EXIT_MS) * 1000;
     struct worker_options options = {.name = "raftkv-stop",
                                      .batch = cut_short,
                                      .idle_us =
                                          end_us > now_us ? clock_real_us(end_us - now_us) : 1};
-    if (n->phase == NODE_STOPPING && !n->failed)
-        worker_start(&options, &limit, NULL);
+    if (n->phase == NODE_STOPPING && !n->failed && worker_start(&options, &limit, &err) != 0)
+        log_warn("stop without a limit", "what=\"%s\"", err.text);
     return limit;
 }
 

@@ -30,7 +30,7 @@ struct node_options {
     uint32_t join_count;
     bool standby;
 
-    uint64_t election_timeout_ms, heartbeat_interval_ms;
+    uint64_t election_timeout_ms, heartbeat_interval_ms, stop_timeout_ms;
     enum replica_read_mode read_mode;
     uint64_t value_bytes_max;
     const char *allowed_hosts[NODE_HOSTS_MAX]; /* names that a Host header may bear besides */

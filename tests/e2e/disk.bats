@@ -178,11 +178,20 @@ starts_with_all() {
 }
 
 @test "SIGTERM does not wait for a disk that stands still" {
+    unset RAFTKV_STOP_TIMEOUT
     stop_with_waiting_memtables 'kv write stall'
     wait_exit node1
     grep -E ' (stopping|stop cut short) ' "$(log_of node1)" | cut -d' ' -f1 | date -f - +%s%3N |
         awk 'NR == 1 { asked = $1 } END { exit !(NR == 2 && $1 - asked < 5000) }'
     starts_with_all
+}
+
+@test "unless it is told to" {
+    stop_with_waiting_memtables 'kv write stall'
+    run -99 wait_exit node1 5
+    disk node1
+    wait_exit node1
+    run ! grep 'stop cut short' "$(log_of node1)"
 }
 
 @test "a stalled kv.db reaches no client" {

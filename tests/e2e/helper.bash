@@ -74,6 +74,8 @@ export RAFTKV_TEST_TOOLS=${RAFTKV_TEST_TOOLS:-$REPO/build/san/tests/tools}
 export NODE_PROGRAM=${NODE_PROGRAM:-$RAFTKV_BIN/raftkv-node}
 # One deadline for what must happen; far above what it takes, a slow machine is no failure.
 export E2E_WAIT_SECONDS=${E2E_WAIT_SECONDS:-30}
+# Or a node that hangs as it stops would end well after five seconds.
+export RAFTKV_STOP_TIMEOUT=1h
 unset RAFTKV_ENDPOINTS http_proxy https_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY all_proxy
 
 # Sets dir. Each $(…) is a process, and these are asked for all the time.

@@ -298,7 +298,6 @@ put_done() { # NODE
     wait_until "$E2E_WAIT_SECONDS" applied_on node1 30000
     signal_node node1 TERM
     wait_exit node1 5
-    run ! grep 'stop cut short' "$(log_of node1)"
     [ "$(<"$(node_dir node1)/status")" -eq 0 ]
 }
 

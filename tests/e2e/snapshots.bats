@@ -144,7 +144,6 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     wait_until "$E2E_WAIT_SECONDS" has_whole_copy node2
     signal_node node2 TERM
     wait_exit node2 5
-    run ! grep 'stop cut short' "$(log_of node2)"
     disk node2
     on_disk restart_node node2
     wait_ready node2
@@ -184,6 +183,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 1048576 -c 1 -n 250 >/dev/null
     wait_until "$E2E_WAIT_SECONDS" log_begins_behind node1 120
     wait_until "$E2E_WAIT_SECONDS" put_answers node1 200
+    run ! grep -E 'error disk full|flush failed' "$(log_of node1)"
 }
 
 @test "the old state makes room for the new one" {
