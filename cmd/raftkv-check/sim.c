@@ -266,9 +266,11 @@ static bool try_run(void *err, const struct sim_setup *s, struct sim_result *r)
 
 static void explain(struct sim_setup *s, struct sim_result *r)
 {
-    struct err err;
+    struct err err = {0};
     printf("VIOLATED, seed %" PRIu64 ": %s\n%s", s->seed, r->what, r->last);
     uint32_t runs = sim_minimise(s, r, try_run, &err);
+    if (err.code != 0)
+        printf("\nThe search for a smaller run was given up: %s\n", err.text);
     printf("\nThe smallest run found that fails (%u were tried):\n\n", runs);
     if (write_story(s, stdout, &err) != 0)
         command_failed(&sim_command, &err);

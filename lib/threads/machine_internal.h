@@ -58,7 +58,7 @@ enum flush_stage {
 
 /* Pages of the WAL that the flush at a stop may need: a start replays more rows sooner than it reads
  * a WAL that was not emptied in time. */
-enum { MACHINE_LAST_PAGES = 16384, MACHINE_PAGE_BYTES = 4096 };
+enum { MACHINE_LAST_PAGES = 16384 };
 
 struct machine {
     struct machine_options options;

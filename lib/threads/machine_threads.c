@@ -7,6 +7,7 @@
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/store/backup.h"
+#include "lib/store/page_sum.h"
 #include "lib/threads/machine_internal.h"
 
 enum {
@@ -235,7 +236,7 @@ void machine_sessions_forget(struct machine *m)
 static bool takes_many_pages(const struct machine *m, const struct memtable *t)
 {
     return memtable_row_count(t) > MACHINE_LAST_PAGES &&
-           kv_writer_file_bytes(m->writer) / MACHINE_PAGE_BYTES > MACHINE_LAST_PAGES;
+           kv_writer_file_bytes(m->writer) / PAGE_BYTES > MACHINE_LAST_PAGES;
 }
 
 /* The state machine's thread has ended, and the loop's waits. */

@@ -22,8 +22,16 @@ start() { # SIDE: with 100,000 keys, in the leader's cache too
     start_nodes "$count" $((10 * $1 + 1))
     urls[$1]=$url
     curl -sSf --retry 9 -X POST -H 'Content-Type: application/json' -T "$dir/batch[0-99]" "$url/batch" >/dev/null
+    until [ "$(curl -sf "$url/node" | jq .storage.keys)" = 100000 ]; do # they are counted when they are flushed
+        kill -0 "${pids[${url##*:} - base]}"
+        sleep 0.2
+    done
     seq -f "$url/kv/key%g" 0 99999 | split -n r/4 - "$dir/urls"
-    printf '%s\n' "$dir"/urls* | xargs -P4 -n1 h2load --h1 -m16 -n25000 -i >/dev/null
+    printf '%s\n' "$dir"/urls* | xargs -P4 -n1 h2load --h1 -m16 -n25000 -i >"$dir/warmed"
+    [ "$(grep -c 'status codes: 25000 2xx' "$dir/warmed")" = 4 ] || {
+        echo "release: not all keys could be read" >&2
+        exit 1
+    }
 }
 
 signal() { # SIGNAL SIDE
@@ -69,7 +77,6 @@ for ((round = 0; round < ${ROUNDS:-5}; round++)); do
     sides=($((round % 2)) $((1 - round % 2)))
     start "${sides[0]}"
     start "${sides[1]}"
-    sleep 4 # the state is flushed by then
     for work in "${works[@]}"; do
         echo -n "$work "
         race "$work"

@@ -6,6 +6,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/store/page_sum.h"
 #include "lib/store/test_vfs.h"
 #include "lib/threads/machine_internal.h"
 #include "tests/support/cases.h"
@@ -190,7 +191,7 @@ static void large_one_at_the_end(void)
 {
     const uint32_t many = MACHINE_LAST_PAGES + 1;
 
-    begin_with(NEVER_MS, 2 * many, (uint64_t)many * MACHINE_PAGE_BYTES);
+    begin_with(NEVER_MS, 2 * many, (uint64_t)many * PAGE_BYTES);
     apply_distinct(many);
     end(1, 0);
 }
