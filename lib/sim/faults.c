@@ -358,7 +358,12 @@ static void of_one(struct sim *s, const struct sim_fault *f, struct sim_node *n)
             sim_node_due(n, SIM_DUE_DISK, until_us);
         break;
     case SIM_DISK_SLOW: n->disk_slow_until_us = until_us; break;
-    case SIM_DISK_ERROR: n->disk_breaks = true; break;
+    case SIM_DISK_ERROR:
+        if (sim_fault_breaks_state(f))
+            n->sync_breaks = true;
+        else
+            n->disk_breaks = true;
+        break;
     case SIM_DISK_FULL: fill_disk(n, f->pick >> (8 + n->id)); break;
     case SIM_ECHO:
         n->echo = (uint32_t)(f->pick >> 8 | 1u << RAFT_VOTE) &
@@ -498,7 +503,7 @@ void sim_heal_node(struct sim_node *n)
     n->slow_until_us = n->flap_until_us = 0;
     n->disk_stalled_until_us = n->disk_slow_until_us = n->state_stalled_until_us = 0;
     n->room = n->delete_room = UINT64_MAX;
-    n->disk_breaks = n->flush_breaks = false;
+    n->disk_breaks = n->sync_breaks = n->flush_breaks = false;
     n->paused_until_us = 0;
     if (n->ledger.stopping || n->ledger.diverged)
         sim_node_kill(n, false);

@@ -373,7 +373,7 @@ struct sim_node *sim_node_new(struct sim *s)
     n->room = n->delete_room = UINT64_MAX;
     n->before = mem_alloc(raft_size()); /* written at each start */
     n->map = base_map_new();
-    if (s->plan.power_fails)
+    if (s->plan.loses_unsynced)
         base_map_mark(n->map);
     n->clock_since_us = s->now_us;
     n->clock_base_us = sim_draw(&s->clock, 1000000, 1000000000);

@@ -138,7 +138,8 @@ static void draw_faults(struct sim_plan *p, struct prng *g)
         f->pick = prng_next(g);
         if (f->kind == SIM_DIVERGE || f->kind == SIM_DISK_FULL) /* these take long to tell */
             f->for_us *= ONE_OF(g, 1, 8);
-        p->power_fails |= f->kind == SIM_POWER || f->kind == SIM_POWER_ALL;
+        p->loses_unsynced |=
+            f->kind == SIM_POWER || f->kind == SIM_POWER_ALL || sim_fault_breaks_state(f);
         p->fault_count++;
     }
 }

@@ -10,6 +10,12 @@ struct sim_fault {
     uint64_t pick; /* decides whom it meets */
 };
 
+/* An error of kv.db, not of raft.db. */
+static inline bool sim_fault_breaks_state(const struct sim_fault *f)
+{
+    return f->kind == SIM_DISK_ERROR && f->pick >> 16 & 1;
+}
+
 enum sim_file { SIM_LOG_FILE, SIM_STATE_FILE };
 
 /* Chances are in parts of 1000. */
@@ -36,8 +42,8 @@ struct sim_plan {
     uint64_t think_us, call_us, timeout_us;
     uint32_t tries, value_bytes;
     uint32_t read_share, scan_share, condition_share, session_share;
-    uint64_t chaos_us; /* clients and faults go on for so long */
-    bool power_fails;
+    uint64_t chaos_us;      /* clients and faults go on for so long */
+    bool loses_unsynced;    /* some fault takes kv.db back to its last sync */
     uint64_t value_scale;   /* a byte of a value stands for so many … */
     uint64_t line_bytes_ms; /* … on links that carry so many bytes a millisecond; 0: at once */
     uint32_t fault_count;

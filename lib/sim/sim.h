@@ -53,7 +53,7 @@ enum {
     X(LOSSY, "lossy", "many messages are lost, and many doubled")                                  \
     X(DISK_STALL, "disk-stall", "the disk of a node does not answer")                              \
     X(DISK_SLOW, "disk-slow", "the disk of a node is slow")                                        \
-    X(DISK_ERROR, "disk-error", "a write of a node fails, and its process ends")                   \
+    X(DISK_ERROR, "disk-error", "a sync of raft.db or kv.db fails; the node ends")                 \
     X(DISK_FULL, "disk-full", "the disk of a node is full")                                        \
     X(FLUSH_ERROR, "flush-error", "the state of a node cannot be written")                         \
     X(STATE_STALL, "state-stall", "the state machine of a node stands still")                      \

@@ -296,8 +296,8 @@ struct sim_node {
     struct sim_disk disk;
     uint64_t written_bytes; /* of entries, since somebody began to count */
     uint64_t disk_stalled_until_us, disk_slow_until_us;
-    uint64_t room, delete_room; /* on its disk */
-    bool disk_breaks, flush_breaks;
+    uint64_t room, delete_room;                  /* on its disk */
+    bool disk_breaks, sync_breaks, flush_breaks; /* raft.db once, kv.db once, kv.db for a time */
     uint32_t flush_failures;
     uint64_t state_stalled_until_us;
 

@@ -308,8 +308,21 @@ void sim_state_flush(struct sim_node *n)
 void sim_state_synced(struct sim_node *n)
 {
     n->synced_index = base_map_applied(n->map);
-    if (n->sim->plan.power_fails)
+    if (n->sim->plan.loses_unsynced)
         base_map_mark(n->map);
+}
+
+/* The next sync would say that all is well, so the process ends. What the file was given since the
+ * last good sync may be gone. */
+static void sync_failed(struct sim_node *n)
+{
+    struct sim *s = n->sim;
+    n->sync_breaks = false;
+    sim_note(s, n->id, "a sync of kv.db fails");
+    sim_node_kill(n, false);
+    if (prng_chance(&s->disk, 1, 2))
+        base_map_return(n->map);
+    sim_push(s, s->now_us + 200000, SIM_RESTART, (uint32_t)n->id, n->life);
 }
 
 void sim_state_checkpoint(struct sim_node *n)
@@ -317,6 +330,10 @@ void sim_state_checkpoint(struct sim_node *n)
     struct sim *s = n->sim;
     if (n->installing)
         return;
+    if (n->sync_breaks) {
+        sync_failed(n);
+        return;
+    }
     if (n->flush_breaks) {
         flush_failed(n);
         return;
