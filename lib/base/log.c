@@ -25,7 +25,6 @@
 
 enum {
     POLL_MS = 50,
-    STOP_MS = 1000,
     DIRECT_MS = 100, /* how long a line may wait that has no thread to wait for it */
     NODE_BYTES = 80,
 };
@@ -433,7 +432,7 @@ void log_start(const struct log_options *options)
 
 void log_stop(void)
 {
-    log_stop_within(STOP_MS);
+    log_stop_within(LOG_STOP_MS);
 }
 
 void log_stop_within(unsigned ms)

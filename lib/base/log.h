@@ -24,8 +24,10 @@ struct log_options {
     const char *node; /* added to every line as node=…; copied */
 };
 
+enum { LOG_STOP_MS = 1000 };
+
 void log_start(const struct log_options *options);
-void log_stop(void); /* writes what is queued (one second at most) and ends the thread */
+void log_stop(void); /* writes what is queued (LOG_STOP_MS at most) and ends the thread */
 void log_stop_within(unsigned ms); /* the same; it returns after twice that at the latest */
 bool log_enabled(enum log_level level);
 uint64_t log_dropped(void);

@@ -462,19 +462,23 @@ static bool cut_short(void *node, struct work_list *none)
     _exit(0);
 }
 
+/* Until a stop is cut short. */
+static uint64_t stop_left_us(const struct node *n)
+{
+    uint64_t now_us = clock_now_us();
+    uint64_t end_us =
+        n->stop_deadline_us + (n->options.stop_timeout_ms - NODE_STOP_MS - NODE_EXIT_MS) * 1000;
+    return end_us > now_us ? clock_real_us(end_us - now_us) : 0;
+}
+
 /* Once all clients are answered, what is left only spares the next start some work: the end need
  * not wait for it. NULL: there is no limit. */
 static struct worker *limit_stop(const struct node *n)
 {
     struct worker *limit = NULL;
     struct err err;
-    uint64_t now_us = clock_now_us();
-    uint64_t end_us =
-        n->stop_deadline_us + (n->options.stop_timeout_ms - NODE_STOP_MS - NODE_EXIT_MS) * 1000;
-    struct worker_options options = {.name = "raftkv-stop",
-                                     .batch = cut_short,
-                                     .idle_us =
-                                         end_us > now_us ? clock_real_us(end_us - now_us) : 1};
+    struct worker_options options = {
+        .name = "raftkv-stop", .batch = cut_short, .idle_us = stop_left_us(n) + 1};
     if (n->phase == NODE_STOPPING && !n->failed && worker_start(&options, &limit, &err) != 0)
         log_warn("stop without a limit", "what=\"%s\"", err.text);
     return limit;
@@ -526,6 +530,8 @@ static void node_stop(struct node *n)
     loop_timer_free(n->read_look);
     loop_free(n->loop);
     faults_free(n->faults);
+    if (n->phase == NODE_STOPPING && stop_left_us(n) < 2 * LOG_STOP_MS * UINT64_C(1000))
+        log_stop_within(NODE_LAST_LINE_MS); /* its reader may hang, and there is no time for that */
 }
 
 /* ---- run ---- */

@@ -103,7 +103,8 @@ start_fails() { # WORD… -- FLAG…
     usage_error -z -- -z
     for flag in --node-id --host --port --advertise --data-dir --cluster --join \
         --election-timeout --heartbeat-interval --read-mode --max-value-size --max-connections \
-        --trailing-entries --read-cache --write-buffer --allowed-hosts --log-level --log-format --config; do
+        --trailing-entries --read-cache --write-buffer --allowed-hosts --log-level --log-format --config \
+        --stop-timeout; do
         usage_error "$flag" -- "$flag"
     done
     for value in 0 -1 65536 x '' 5001x 1.5 99999999999999999999; do
@@ -114,6 +115,9 @@ start_fails() { # WORD… -- FLAG…
     done
     for value in 49ms 61s x -1ms 0 500 '' 1h 0.5s; do
         usage_error --election-timeout -- --election-timeout "$value" --data-dir "$dir"
+    done
+    for value in 0 4999ms 61m 10; do
+        usage_error --stop-timeout -- --stop-timeout "$value" --data-dir "$dir"
     done
     for value in 4ms 21s x; do
         usage_error --heartbeat-interval -- --heartbeat-interval "$value" --data-dir "$dir"
