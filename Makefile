@@ -198,7 +198,7 @@ unit_programs = $(unit_sources:%.c=$(abspath $(BUILD))/$(1)/%)
 run_units = $(prove) -j$(JOBS) -e "timeout -k 10 $(UNIT_SECONDS)" $(call unit_programs,$(1))
 run_e2e = set -- $(e2e_files); if [ -e "$$$$1" ]; then RAFTKV_BIN=$(abspath $(1)/bin) \
 	RAFTKV_TEST_BIN=$(abspath $(2)/bin) RAFTKV_TEST_TOOLS=$(abspath $(2)/tests/tools) \
-	$(prove) -j$(e2e_jobs) --failures --comments -e "bats --tap" "$$$$@"; else echo "no end-to-end tests"; fi
+	$(prove) -j$(e2e_jobs) --failures --comments -e "bats --tap --filter-tags !long" "$$$$@"; else echo "no end-to-end tests"; fi
 
 unit:
 	+@$(submake) VARIANT=san units
@@ -230,6 +230,7 @@ test-all:
 		histories 'RAFTKV_HISTORIES=1000000 $(BUILD)/san/tests/unit/history_model' \
 		same 'tests/sim/same.sh 20 $(BUILD)/bin/raftkv-check $(BUILD)/clang/bin/raftkv-check' \
 		e2e '$(MAKE) --no-print-directory e2e' \
+		long 'RAFTKV_BIN=$(abspath $(BUILD))/bin RAFTKV_TEST_BIN=$(abspath $(BUILD))/san/bin bats --filter-tags long tests/e2e' \
 		kills 'RAFTKV_POINTS=10000 RAFTKV_BIN=$(abspath $(BUILD))/bin bats -f every.step tests/e2e/backup.bats' \
 		memory 'RAFTKV_BIN=$(BUILD)/bin tests/measure/catch_up.sh' \
 		join '$(submake) tools && RAFTKV_BIN=$(BUILD)/bin SIZE=4000000000 tests/measure/join.sh 1' \

@@ -14,7 +14,7 @@
  * written is lost with the power all the same, unless it is written again.
  *   after=N    the first N matching calls pass; count=N: only N calls are hit (default: all)
  *   seed=N     powerloss: of what was not synced, each 512-byte sector is kept or lost at random
- * The first rule that hits decides.
+ * The first rule that hits decides. A delay comes before that, for every call that it matches.
  *
  * A program reads them from the file that the environment variable RAFTKV_TEST_VFS_CONTROL names,
  * anew whenever that file changes (looked at before every call; stalled calls look every few

@@ -45,6 +45,19 @@ last_index() { # NODE
     curl -s --max-time 2 "$(url_of "$1")/node" | jq .index.last
 }
 
+# After SIGTERM: from the line that says so to the end of the process, however long the shell takes.
+ends_within_ms() { # NODE MS
+    local asked ended
+    wait_exit "$1"
+    asked=$(date -d "$(grep ' stopping ' "$(log_of "$1")" | tail -n 1 | cut -d' ' -f1)" +%s%3N)
+    ended=$(date -r "$(node_dir "$1" status)" +%s%3N)
+    [ $((ended - asked)) -le "$2" ] || fail_with "$1 took $((ended - asked)) ms to end"
+}
+
+disk_thread_of() { # NODE
+    grep -lx raftkv-disk /proc/"$(pid_of "$1")"/task/*/comm | cut -d/ -f5
+}
+
 # ---- a file system of its own, which only root can make
 
 small_disk() { # MIB

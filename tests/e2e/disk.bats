@@ -180,18 +180,35 @@ starts_with_all() {
 @test "SIGTERM does not wait for a disk that stands still" {
     unset RAFTKV_STOP_TIMEOUT
     stop_with_waiting_memtables 'kv write stall'
-    wait_exit node1
-    grep -E ' (stopping|stop cut short) ' "$(log_of node1)" | cut -d' ' -f1 | date -f - +%s%3N |
-        awk 'NR == 1 { asked = $1 } END { exit !(NR == 2 && $1 - asked < 5000) }'
+    ends_within_ms node1 5000
+    grep -q 'stop cut short' "$(log_of node1)"
     starts_with_all
 }
 
 @test "unless it is told to" {
-    stop_with_waiting_memtables 'kv write stall'
-    run -99 wait_exit node1 5
-    disk node1
-    wait_exit node1
-    run ! grep 'stop cut short' "$(log_of node1)"
+    RAFTKV_STOP_TIMEOUT=7s stop_with_waiting_memtables 'kv write stall'
+    ends_within_ms node1 7000
+    run ! ends_within_ms node1 6000
+}
+
+@test "the last flush waits until the one before has left the WAL, so a start never reads two" {
+    local wal
+    one_disk
+    wal=$(data_dir_of node1)/kv.1.db-wal
+    head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/large"
+    puts() { curl -sf -X PUT --data-binary "@$BATS_TEST_TMPDIR/large" "$(url_of node1)/kv/large/$1" >/dev/null; }
+    flushes() { [ "$(stat -c %s "$wal")" -gt 500000 ]; }
+    disk node1 'kv.1.db-wal write stall after=400'
+    puts '[1-2]'
+    wait_until "$E2E_WAIT_SECONDS" flushes
+    puts '[18-20]'
+    signal_node node1 TERM
+    closes() { grep -qsx raftkv-stop /proc/"$(pid_of node1)"/task/*/comm; }
+    wait_until "$E2E_WAIT_SECONDS" closes
+    disk node1 'kv.1.db-wal truncate crash' # so it stays as long as it ever was
+    wait_exit node1 || true
+    [ "$(stat -c %s "$wal")" -lt 4000000 ]
+    starts_with_all
 }
 
 @test "a stalled kv.db reaches no client" {

@@ -43,7 +43,7 @@
 #                                 (tests/tools/http-script.c); sets scripted_url; ends with the test
 #   free_port VARIABLE            a port that nobody else takes while this bats run lives
 
-bats_require_minimum_version 1.5.0
+bats_require_minimum_version 1.8.0
 # Their load.bash starts a process for each of these.
 for _library in /usr/lib/bats/bats-{support,assert}/src/*.bash; do
     load "$_library"

@@ -268,16 +268,36 @@ put_done() { # NODE
     wait_until "$E2E_WAIT_SECONDS" put_done node1
 }
 
+overwrite() { # FLAG…: of raftkv-bench
+    "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 "$@" >/dev/null
+}
+
+@test "where holes take long, the log rests between them while clients write" {
+    local calls=$BATS_TEST_TMPDIR/calls
+    small_disk 2000
+    start_node node1 --data-dir "$small/data"
+    wait_ready
+    overwrite --value-size 1048576 -c 1 -n 100
+    strace -ttt -o "$calls" -e trace=fallocate -e inject=fallocate:delay_exit=30000 \
+        -p "$(disk_thread_of node1)" 2>/dev/null 3>&- 4>&- &
+    wait_until "$E2E_WAIT_SECONDS" test -e "$calls"
+    "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 -c 16 -d 60s >/dev/null 2>&1 3>&- 4>&- &
+    load_pid=$!
+    holes() { [ "$(grep -c PUNCH_HOLE "$calls")" -ge 6 ]; }
+    wait_until "$E2E_WAIT_SECONDS" holes
+    # Nine times 30 ms, but for the moments when no write waits.
+    grep -m 6 PUNCH_HOLE "$calls" | awk 'NR > 1 && $1 - last > 0.27 { rests++ } { last = $1 } END { exit rests < 3 }'
+}
+
 @test "where the log's room cannot be given back, it is not taken for the state's" {
     local free
     small_disk 700
     start_node node1 --data-dir "$small/data"
     wait_ready
     strace -o /dev/null -e trace=fallocate -e inject=fallocate:error=EOPNOTSUPP \
-        -p "$(grep -lx raftkv-disk /proc/"$(pid_of node1)"/task/*/comm | cut -d/ -f5)" 2>/dev/null 3>&- 4>&- &
-    puts() { "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --key-order sequential "$@" >/dev/null; }
-    puts --keys 1 --value-size 1048576 -c 1 -n 120
-    puts --keys 1 -c 16 -n 11000 # push them out of the log
+        -p "$(disk_thread_of node1)" 2>/dev/null 3>&- 4>&- &
+    overwrite --value-size 1048576 -c 1 -n 120
+    overwrite -c 16 -n 11000 # push them out of the log
     wait_until "$E2E_WAIT_SECONDS" grep -q 'no holes' "$(log_of node1)"
     free=$(free_mib)
     fallocate -l "$((free - 44))M" "$small/others"
@@ -297,8 +317,7 @@ put_done() { # NODE
     echo "$load" >>"$BATS_TEST_TMPDIR/scripted.pids"
     wait_until "$E2E_WAIT_SECONDS" applied_on node1 30000
     signal_node node1 TERM
-    wait_exit node1 5
-    [ "$(<"$(node_dir node1)/status")" -eq 0 ]
+    ends_within_ms node1 5000
 }
 
 @test "a disk on which no write can be done is named at the start" {

@@ -143,7 +143,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     add_node2 'incoming read delay ms=20' # 2,000 pages
     wait_until "$E2E_WAIT_SECONDS" has_whole_copy node2
     signal_node node2 TERM
-    wait_exit node2 5
+    ends_within_ms node2 5000
     disk node2
     on_disk restart_node node2
     wait_ready node2
@@ -170,6 +170,24 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     run ! log_begins_behind node1 "$first"
     disk node2
     wait_until "$E2E_WAIT_SECONDS" log_begins_behind node1 "$first"
+    same_everywhere
+    [ "$(metric_of node2 raftkv_snapshots_installed_total)" -eq 1 ]
+}
+
+# bats test_tags=long
+@test "also if verifying takes over a minute, and over a GiB is written meanwhile" {
+    local first
+    NODE_PROGRAM=$RAFTKV_BIN/raftkv-node one_disk --trailing-entries 10
+    fill node1 1
+    first=$(($(last_index node1) + 10))
+    add_node2 'incoming read stall'
+    wait_until "$E2E_WAIT_SECONDS" has_whole_copy node2
+    "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 1048576 -c 1 -n 1200 >/dev/null
+    checkpoint node1
+    run ! wait_until 65 tried node1 '' 1
+    run ! log_begins_behind node1 "$first"
+    disk node2
+    wait_until 300 log_begins_behind node1 $((first + 1100))
     same_everywhere
     [ "$(metric_of node2 raftkv_snapshots_installed_total)" -eq 1 ]
 }

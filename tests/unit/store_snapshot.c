@@ -10,6 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
@@ -337,10 +338,17 @@ static void test_cannot_be_looked_at(void)
     data_dir_close(dir);
 }
 
+static void make_sparse(const char *path, const char *file, off_t mib)
+{
+    char name[600];
+    store_write_file(path, file, "x", 1);
+    snprintf(name, sizeof(name), "%s/%s", path, file);
+    must(truncate(name, mib << 20) == 0);
+}
+
 /* A file system frees gigabytes in one go, and a sync of the log waits for it. */
 static void test_large_files(void)
 {
-    enum { MIB = 1 << 20 };
     static const char *const large[] = {"kv.1.db", "snapshot.5.db", "incoming.7.1.9.0.db"};
     const volatile bool cancelled = true;
     struct data_dir *dir;
@@ -348,12 +356,8 @@ static void test_large_files(void)
     must(data_dir_open(store_fresh_path("large"), &dir, &err) == 0);
     const char *path = data_dir_path(dir);
     must(kv_store_ready(dir, 2, true, &err) == 0);
-    for (size_t i = 0; i < 3; i++) {
-        char name[600];
-        store_write_file(path, large[i], "x", 1);
-        snprintf(name, sizeof(name), "%s/%s", path, large[i]);
-        must(truncate(name, 100 * MIB) == 0);
-    }
+    for (size_t i = 0; i < 3; i++)
+        make_sparse(path, large[i], 100);
     store_write_file(path, "kv.1.db-wal", "x", 1);
     is_i64(kv_store_clean(dir, 2, &cancelled, &err), ERR_AGAIN, "no time to delete");
     uint64_t before = test_vfs_calls("truncate");
@@ -364,6 +368,13 @@ static void test_large_files(void)
                store_count_files(path, "incoming."),
            0, "nothing is left");
     is_u64(store_count_files(path, "kv.2.db"), 1, "but the state");
+
+    make_sparse(path, "kv.1.db", 33);
+    must(test_vfs_rules("snapshot truncate delay ms=50", &err) == 0);
+    uint64_t began_us = clock_now_us();
+    must(kv_store_clean(dir, 2, NULL, &err) == 0);
+    ok(clock_now_us() - began_us >= 900000, "each of nine steps is followed by a rest as long");
+    must(test_vfs_rules("", &err) == 0);
     data_dir_close(dir);
 }
 
