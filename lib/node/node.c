@@ -222,7 +222,10 @@ static int start_replica(struct node *n, const struct replica_start *start, stru
     int code = replica_new(&options, &io, start, &n->replica, err);
     if (code != 0)
         return code;
-    n->phase = NODE_MEMBER;
+    if (n->phase == NODE_STOPPING) /* the cluster was being written when the signal came */
+        replica_shutdown(n->replica);
+    else
+        n->phase = NODE_MEMBER;
     n->has_cluster = true;
     n->cluster_id = start->cluster_id;
     hex128(n->cluster_id, n->header_cluster);
