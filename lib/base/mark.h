@@ -32,6 +32,7 @@
     /* disks and snapshots */                                                                      \
     X(WRITES_FULL, "more writes wait for the disk than can be told apart")                         \
     X(REPLIES_FULL, "as many replies wait for the disk as can")                                    \
+    X(STATE_SYNC_FAILS, "a sync of kv.db fails, and what it was to save is gone")                  \
     X(LOST_ENTRIES, "a follower has lost what it had acknowledged")                                \
     X(TAIL_KEPT, "a snapshot is installed, and the log behind it stays")                           \
     X(INSTALL_OVERTAKEN, "the log overtakes a snapshot that is to be installed")                   \

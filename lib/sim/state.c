@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/base/mark.h"
 #include "lib/base/mem.h"
 #include "lib/sim/sim_internal.h"
 
@@ -320,8 +321,10 @@ static void sync_failed(struct sim_node *n)
     n->sync_breaks = false;
     sim_note(s, n->id, "a sync of kv.db fails");
     sim_node_kill(n, false);
-    if (prng_chance(&s->disk, 1, 2))
+    if (prng_chance(&s->disk, 1, 2)) {
+        MARK(STATE_SYNC_FAILS);
         base_map_return(n->map);
+    }
     sim_push(s, s->now_us + 200000, SIM_RESTART, (uint32_t)n->id, n->life);
 }
 

@@ -45,11 +45,10 @@ last_index() { # NODE
     curl -s --max-time 2 "$(url_of "$1")/node" | jq .index.last
 }
 
-# After SIGTERM: from the line that says so to the end of the process, however long the shell takes.
-ends_within_ms() { # NODE MS
+ends_within_ms() { # NODE MS: of the signal, by the times of the files that tell of both
     local asked ended
+    asked=$(date -r "$(node_dir "$1" signalled)" +%s%3N)
     wait_exit "$1"
-    asked=$(date -d "$(grep ' stopping ' "$(log_of "$1")" | tail -n 1 | cut -d' ' -f1)" +%s%3N)
     ended=$(date -r "$(node_dir "$1" status)" +%s%3N)
     [ $((ended - asked)) -le "$2" ] || fail_with "$1 took $((ended - asked)) ms to end"
 }

@@ -191,6 +191,26 @@ starts_with_all() {
     run ! ends_within_ms node1 6000
 }
 
+# bats test_tags=long
+@test "nor, when the time is nearly over, for a reader of its log" {
+    local pipe
+    unset RAFTKV_STOP_TIMEOUT
+    prepare_node node1
+    pipe=$BATS_TEST_TMPDIR/pipe
+    mkfifo "$pipe"
+    exec 9<>"$pipe"
+    printf '#!/bin/sh\nexec "%s" "$@" 2>"%s"\n' "$NODE_PROGRAM" "$pipe" >"$BATS_TEST_TMPDIR/node"
+    chmod +x "$BATS_TEST_TMPDIR/node"
+    NODE_PROGRAM=$BATS_TEST_TMPDIR/node one_disk
+    run ! dd if=/dev/zero of="$pipe" bs=1 oflag=nonblock
+    disk node1 'kv write stall'
+    put node1 a 1
+    signal_node node1 TERM
+    sleep 4.2 # the disk's time
+    disk node1
+    ends_within_ms node1 5000
+}
+
 @test "the last flush waits until the one before has left the WAL, so a start never reads two" {
     local wal
     one_disk
@@ -198,8 +218,8 @@ starts_with_all() {
     head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/large"
     puts() { curl -sf -X PUT --data-binary "@$BATS_TEST_TMPDIR/large" "$(url_of node1)/kv/large/$1" >/dev/null; }
     flushes() { [ "$(stat -c %s "$wal")" -gt 500000 ]; }
-    disk node1 'kv.1.db-wal write stall after=400'
-    puts '[1-2]'
+    disk node1 'kv.1.db-wal write stall after=300'
+    puts 1
     wait_until "$E2E_WAIT_SECONDS" flushes
     puts '[18-20]'
     signal_node node1 TERM
@@ -207,7 +227,7 @@ starts_with_all() {
     wait_until "$E2E_WAIT_SECONDS" closes
     disk node1 'kv.1.db-wal truncate crash' # so it stays as long as it ever was
     wait_exit node1 || true
-    [ "$(stat -c %s "$wal")" -lt 4000000 ]
+    [ "$(stat -c %s "$wal")" -lt 3500000 ] # not both
     starts_with_all
 }
 
