@@ -74,7 +74,8 @@ LTO ?= -flto=2
 endif
 cflags_variant_cov := -O0 --coverage -DRAFTKV_TEST_VFS
 cflags_variant_sanitize := -O1 -fsanitize=$(sanitizer) -fno-sanitize-recover=all \
-	-fno-omit-frame-pointer $(if $(findstring clang,$(CC)),,-Wno-maybe-uninitialized) -DRAFTKV_TEST_VFS
+	-fno-omit-frame-pointer -DRAFTKV_TEST_VFS \
+	$(if $(findstring clang,$(CC)),,-Wno-maybe-uninitialized -fno-var-tracking)
 cflags_variant := $(if $(sanitizer),$(cflags_variant_sanitize),$(cflags_variant_$(VARIANT)))
 DEFINES := -D_GNU_SOURCE -I.
 PKG_CFLAGS := $(shell pkg-config --cflags $(modules) 2>/dev/null)
@@ -297,7 +298,7 @@ help:
 	@echo 'make soak N=10    rounds of the tests with new seeds'
 	@echo 'make fuzz         libFuzzer, FUZZ_SECONDS=10 each'
 	@echo 'make museum       known bugs put back one by one, and caught; BUGS="18 54" for some'
-	@echo 'make lint         layers, symbols, format, clang, clang-tidy, cppcheck, shellcheck, tables'
+	@echo 'make lint         layers, symbols, format, clang-tidy, cppcheck, shellcheck, tables'
 	@echo 'make asan|ubsan|tsan|cov   all tests with that instrumentation; totals in $(BUILD)/reports'
 	@echo 'make install      PREFIX=$(PREFIX) DESTDIR=$(DESTDIR); make uninstall takes it back'
 	@echo 'make format       clang-format -i on every source'

@@ -15,7 +15,7 @@ if [ ! -e "$room/done" ]; then
     rm -rf "$room"
     mkdir "$room"
     git -C "$top" archive "$commit" | tar -x -C "$room"
-    env -u MAKEFLAGS -u MAKELEVEL -u MFLAGS make -C "$room" -s -j2 BUILD=build LTO= build/bin/raftkv-node >"$room.log" 2>&1 || {
+    env -u MAKEFLAGS -u MAKELEVEL -u MFLAGS make -C "$room" -s -j2 BUILD=build CFLAGS=-O2 LTO= build/bin/raftkv-node >"$room.log" 2>&1 || {
         tail -n 20 "$room.log" >&2
         exit 1
     }

@@ -77,18 +77,11 @@ verify_load() {
 }
 
 digests() {
-    local name
-    for name in "$@"; do
-        curl -s --max-time 2 "$(url_of "$name")/node" |
-            jq -c '[.index.applied, .index.commit, .digest.index, .digest.value]'
-    done
+    ask_nodes 2 "$@" | jq -c '[.index.applied, .index.commit, .digest.index, .digest.value]'
 }
 
 digests_agree() {
-    local all
-    all=$(digests "$@")
-    [ "$(wc -l <<<"$all")" -eq $# ] && [ "$(sort -u <<<"$all" | wc -l)" -eq 1 ] &&
-        jq -e '.[0] == .[2]' <<<"${all%%$'\n'*}" >/dev/null
+    digests "$@" | jq -es --argjson count $# 'length == $count and (unique | length) == 1 and .[0][0] == .[0][2]' >/dev/null
 }
 
 same_everywhere() {

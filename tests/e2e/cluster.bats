@@ -245,7 +245,7 @@ readyz_says() { # NODE TEXT
     done
     end_load
     same_everywhere
-    [ "$(leading_nodes node1 node2 node3 | wc -l)" -eq 1 ]
+    ask_nodes 1 node1 node2 node3 | jq -es 'map(select(.state == "leader" and .ready)) | length == 1'
 }
 
 @test "SIGSTOP of the leader: no stale lease read either" {

@@ -256,8 +256,11 @@ process_stopped() {
 }
 
 signal_node() {
-    echo "$2" >"$(node_dir "$1")/expected"
-    kill -"$2" "$(pid_of "$1")"
+    local dir
+    find_dir "$1"
+    echo "$2" >"$dir/expected"
+    kill -"$2" "$(<"$dir/pid")"
+    echo >"$dir/signalled"
 }
 
 wait_exit() {
@@ -289,15 +292,22 @@ resume_node() {
 
 # ---- states of nodes
 
+# This is asked thousands of times, and curl takes ten times as long to start as a shell does.
+says_ok() ( # NAME PATH
+    find_dir "$1"
+    read -r port <"$dir/port"
+    exec 5<>"/dev/tcp/127.0.0.1/$port" &&
+        printf 'GET %s HTTP/1.1\r\nHost: 127.0.0.1:%s\r\nConnection: close\r\n\r\n' "$2" "$port" >&5 &&
+        read -rt 2 _ status _ <&5 && [ "$status" = 200 ]
+) 2>/dev/null
+
 # A node that waits to be added; answers when this returns.
 start_standby() {
     start_node "$1" --standby "${@:2}"
-    wait_until "$E2E_WAIT_SECONDS" curl -sf --max-time 2 -o /dev/null "$(url_of "$1")/livez"
+    wait_until "$E2E_WAIT_SECONDS" says_ok "$1" /livez
 }
 
-answers_ready() {
-    curl -sf --max-time 2 -o /dev/null "$(url_of "$1")/readyz"
-}
+answers_ready() { says_ok "$1" /readyz; }
 
 # Sets ready; the next moment it may be otherwise, as when a snapshot is installed.
 ready_or_ended() {
@@ -325,24 +335,22 @@ wait_ready() {
     done
 }
 
-# "TERM NAME" of each of the nodes given that says it leads and is ready.
-leading_nodes() {
-    local name urls=()
-    for name in "$@"; do
-        urls+=("$(url_of "$name")/node")
+# GET /node of those that answer.
+ask_nodes() { # SECONDS NAME…
+    local name dir urls=()
+    for name in "${@:2}"; do
+        find_dir "$name"
+        urls+=("http://127.0.0.1:$(<"$dir/port")/node")
     done
-    [ ${#urls[@]} -eq 0 ] || curl -s --max-time 1 "${urls[@]}" |
-        jq -r 'select(.state == "leader" and .ready) | "\(.term) \(.name)"' 2>/dev/null || true
+    [ ${#urls[@]} -eq 0 ] || curl -s --max-time "$1" "${urls[@]}" || true
 }
 
 find_leader() {
-    local found
     if [ $# -eq 0 ]; then
         # shellcheck disable=SC2046
         set -- $(running_nodes)
     fi
-    found=$(leading_nodes "$@" | sort -n | tail -n 1)
-    [ -n "$found" ] && echo "${found#* }"
+    ask_nodes 1 "$@" | jq -ers 'map(select(.state == "leader" and .ready)) | max_by(.term) | .name // empty' 2>/dev/null
 }
 
 # shellcheck disable=SC2120 # arguments are optional
@@ -395,7 +403,7 @@ http() {
     http_ms=$((10#${seconds/./} / 1000))
     http_status=${http_status% *}
     # shellcheck disable=SC2034 # for the tests
-    http_body=$(tr -d '\0' <"$body")
+    { http_body=$(<"$body"); } 2>/dev/null # without NUL bytes, of which bash warns
 }
 
 http_header() {

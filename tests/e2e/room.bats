@@ -282,7 +282,7 @@ overwrite() { # FLAG…: of raftkv-bench
         -p "$(disk_thread_of node1)" 2>/dev/null 3>&- 4>&- &
     wait_until "$E2E_WAIT_SECONDS" test -e "$calls"
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 -c 16 -d 60s >/dev/null 2>&1 3>&- 4>&- &
-    load_pid=$!
+    echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
     holes() { [ "$(grep -c PUNCH_HOLE "$calls")" -ge 6 ]; }
     wait_until "$E2E_WAIT_SECONDS" holes
     # Nine times 30 ms, but for the moments when no write waits.

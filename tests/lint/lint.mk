@@ -3,12 +3,12 @@
 lint_out := $(BUILD)/lint
 lint_cflags = -std=c11 $(DEFINES) -DRAFTKV_TEST_VFS $(WARNINGS) $(PKG_CFLAGS)
 
-.PHONY: lint lint-layers lint-pure lint-words lint-format lint-shell lint-clang lint-cppcheck \
-	lint-tidy lint-conformance lint-man lint-scripts lint-rules lint-analysers
+.PHONY: lint lint-layers lint-pure lint-words lint-format lint-shell lint-cppcheck \
+	lint-tidy lint-conformance lint-man lint-museum lint-scripts lint-rules lint-analysers
 lint: lint-rules lint-analysers
-lint-rules: lint-layers lint-pure lint-words lint-format lint-conformance lint-man
+lint-rules: lint-layers lint-pure lint-words lint-format lint-conformance lint-man lint-museum
 # These take long, and neither build nor run anything: `make test` has them beside the tests.
-lint-analysers: lint-shell lint-scripts lint-cppcheck lint-clang lint-tidy
+lint-analysers: lint-shell lint-scripts lint-cppcheck lint-tidy
 
 lint-layers:
 	@tests/lint/layers.sh
@@ -27,16 +27,11 @@ lint-scripts:
 	@tests/lint/scripts.sh
 lint-conformance:
 	+@$(submake) VARIANT=san units && BUILD=$(BUILD)/san tests/lint/conformance.sh
+lint-museum:
+	@for bug in tests/museum/*.patch; do patch -p1 --fuzz=0 --batch --forward --silent --dry-run <$$bug || \
+		{ echo "$$bug does not apply" >&2; exit 1; }; done
 lint-man: $(binaries)
 	@tests/lint/man.sh $^
-
-lint-clang: $(sources:%.c=$(lint_out)/clang/%.ok)
-$(lint_out)/clang/%.ok: %.c $(OUT)/flags
-	@mkdir -p $(@D)
-	$(if $(V),,@echo "  CLANG $<")
-	$(Q)clang -fsyntax-only $(lint_cflags) -MMD -MP -MT $@ -MF $@.d $<
-	@touch $@
--include $(sources:%.c=$(lint_out)/clang/%.ok.d)
 
 # It reads no system headers, but must know the macros that write declarations.
 bsd_macros := $(wildcard /usr/include/bsd/sys/queue.h /usr/include/bsd/sys/tree.h)
@@ -46,10 +41,12 @@ lint-cppcheck:
 		--error-exitcode=1 --cppcheck-build-dir=$(lint_out)/cppcheck -D_GNU_SOURCE \
 		-DRAFTKV_TEST_VFS -I. $(addprefix --include=,$(bsd_macros)) --suppressions-list=tests/lint/cppcheck.txt $(sources)
 
-# Huge pages save it a fifth of its time.
+# With clang's own warnings, which lint_cflags make errors. Huge pages save it a fifth of its time.
 lint-tidy: $(sources:%.c=$(lint_out)/tidy/%.ok)
-$(lint_out)/tidy/%.ok: %.c .clang-tidy $(lint_out)/clang/%.ok
+$(lint_out)/tidy/%.ok: %.c .clang-tidy $(OUT)/flags
 	@mkdir -p $(@D)
 	$(if $(V),,@echo "  TIDY  $<")
-	$(Q)GLIBC_TUNABLES=glibc.malloc.hugetlb=1 clang-tidy --quiet $< -- $(lint_cflags) 2>$@.err || { cat $@.err; false; }
+	$(Q)GLIBC_TUNABLES=glibc.malloc.hugetlb=1 clang-tidy --quiet $< -- $(lint_cflags) \
+		-Wp,-dependency-file,$@.d,-MT,$@,-MP 2>$@.err || { cat $@.err; false; }
 	@touch $@
+-include $(sources:%.c=$(lint_out)/tidy/%.ok.d)
