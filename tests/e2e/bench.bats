@@ -173,11 +173,9 @@ connected() { # N: to n1, besides us
     one_node
     bench -w get -c 300 -n 600 --history many.json
     [ "$(jq -s 'map(select(.type == "invoke").process) | unique | length' many.json)" -eq 300 ]
-    "$RAFTKV_BIN/raftkv-bench" -w get -c 300 -d 60s >/dev/null 2>&1 & # not the function: kill would hit its shell
-    local pid=$!
+    "$RAFTKV_BIN/raftkv-bench" -w get -c 300 -d 60s >/dev/null 2>&1 3>&- & # a function's pid is its shell's
+    echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
     wait_until "$E2E_WAIT_SECONDS" connected 300
-    kill "$pid"
-    wait "$pid" || true
 }
 
 @test "bench: a history that raftkv-check judges" {

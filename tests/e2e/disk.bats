@@ -186,13 +186,22 @@ starts_with_all() {
 }
 
 @test "unless it is told to" {
+    stop_with_waiting_memtables 'kv write stall'
+    run -99 wait_exit node1 5
+    disk node1
+    wait_exit node1
+    run ! grep 'stop cut short' "$(log_of node1)"
+}
+
+# bats test_tags=long
+@test "and then for as long as it is told" {
     RAFTKV_STOP_TIMEOUT=7s stop_with_waiting_memtables 'kv write stall'
     ends_within_ms node1 7000
     run ! ends_within_ms node1 6000
 }
 
 # bats test_tags=long
-@test "nor, when the time is nearly over, for a reader of its log" {
+@test "SIGTERM does not wait for a reader of the log when the time is nearly over" {
     local pipe
     unset RAFTKV_STOP_TIMEOUT
     prepare_node node1
@@ -229,6 +238,33 @@ starts_with_all() {
     wait_exit node1 || true
     [ "$(stat -c %s "$wal")" -lt 3500000 ] # not both
     starts_with_all
+}
+
+@test "a node goes on stopping when its cluster is written meanwhile" {
+    local cluster written
+    prepare_node node1
+    prepare_node node2
+    cluster=node1=$(url_of node1),node2=$(url_of node2)
+    disk node1
+    on_disk start_node node1 --cluster "$cluster"
+    wait_until "$E2E_WAIT_SECONDS" says_ok node1 /livez
+    exec 8<>"/dev/tcp/127.0.0.1/$(port_of node1)" # replies that nobody reads keep it for three seconds
+    printf 'GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n%.0s' {1..1000} >&8
+    disk node1 'raft.db sync stall'
+    wal() { cksum <"$(data_dir_of node1)/raft.db-wal"; }
+    writes() { [ "$(wal)" != "$written" ]; }
+    written=$(wal)
+    start_node node2 --cluster "$cluster"
+    wait_until "$E2E_WAIT_SECONDS" writes
+    signal_node node1 TERM
+    wait_until "$E2E_WAIT_SECONDS" grep -q ' stopping ' "$(log_of node1)"
+    disk node1
+    formed_or_ended() { grep -q 'cluster formed' "$(log_of node1)" || ! node_runs node1; }
+    wait_until "$E2E_WAIT_SECONDS" formed_or_ended
+    if http GET node1 '/readyz?verbose'; then
+        [[ $http_body == *'[-]running'* ]]
+    fi
+    wait_exit node1
 }
 
 @test "a stalled kv.db reaches no client" {

@@ -259,8 +259,8 @@ signal_node() {
     local dir
     find_dir "$1"
     echo "$2" >"$dir/expected"
-    kill -"$2" "$(<"$dir/pid")"
     echo >"$dir/signalled"
+    kill -"$2" "$(<"$dir/pid")"
 }
 
 wait_exit() {

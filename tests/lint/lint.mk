@@ -41,7 +41,7 @@ lint-cppcheck:
 		--error-exitcode=1 --cppcheck-build-dir=$(lint_out)/cppcheck -D_GNU_SOURCE \
 		-DRAFTKV_TEST_VFS -I. $(addprefix --include=,$(bsd_macros)) --suppressions-list=tests/lint/cppcheck.txt $(sources)
 
-# With clang's own warnings, which lint_cflags make errors. Huge pages save it a fifth of its time.
+# It tells clang's own warnings too. Huge pages save it a fifth of its time.
 lint-tidy: $(sources:%.c=$(lint_out)/tidy/%.ok)
 $(lint_out)/tidy/%.ok: %.c .clang-tidy $(OUT)/flags
 	@mkdir -p $(@D)

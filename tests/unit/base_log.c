@@ -256,7 +256,8 @@ static void test_threads(void)
     for (char *line = strtok_r(output, "\n", &state); line; line = strtok_r(NULL, "\n", &state)) {
         const char *at = strstr(line, "writer=");
         int who, number;
-        if (!at || sscanf(at, "writer=%d line=%d", &who, &number) != 2) /* NOLINT: our own text */
+        if (!at ||
+            sscanf(at, "writer=%d line=%d", &who, &number) != 2) /* NOLINT(cert-err34-c): our own */
             continue;
         ordered = ordered && who >= 0 && who < WRITERS && number >= next[who];
         if (who >= 0 && who < WRITERS)

@@ -65,7 +65,7 @@ static int parse(const char *line, bool stop)
     int argc = 0;
     char *state = NULL;
     must(strlen(line) < sizeof(text));
-    strcpy(text, line); /* NOLINT: the length was checked */
+    memcpy(text, line, strlen(line) + 1);
     argv[argc++] = text + strlen(line);
     for (char *word = strtok_r(text, " ", &state); word; word = strtok_r(NULL, " ", &state)) {
         must(argc < ARGS);
