@@ -273,7 +273,8 @@ static void hello_came(void *argument, const struct http_result *result)
     struct err err = {0};
     f->calls--;
     p->asked = false;
-    if (f->stopped || f->writing || f->mode != FORMING_TOGETHER) {
+    if (f->stopped || f->writing || f->mode != FORMING_TOGETHER ||
+        f->node->phase == NODE_STOPPING) {
         forming_free(f);
         return;
     }

@@ -32,8 +32,9 @@ static void judged(void *node, const struct http_result *result)
     struct hello h;
     struct err err = {0};
     n->joining.asked = false;
-    if (n->replica || !forming_waits(n) || result->code != 0 || result->status != 200 ||
-        hello_decode(result->body, &h, NULL) != 0 || forming_stand_by(n, asked_last(n), &h))
+    if (n->replica || n->phase == NODE_STOPPING || !forming_waits(n) || result->code != 0 ||
+        result->status != 200 || hello_decode(result->body, &h, NULL) != 0 ||
+        forming_stand_by(n, asked_last(n), &h))
         return;
     err_set(&err, ERR_LOCKED, "this node was %s", n->joining.why);
     node_give_up(n, &err);

@@ -248,8 +248,8 @@ starts_with_all() {
     disk node1
     on_disk start_node node1 --cluster "$cluster"
     wait_until "$E2E_WAIT_SECONDS" says_ok node1 /livez
-    exec 8<>"/dev/tcp/127.0.0.1/$(port_of node1)" # replies that nobody reads keep it for three seconds
-    printf 'GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n%.0s' {1..1000} >&8
+    exec 8<>"/dev/tcp/127.0.0.1/$(port_of node1)" # large replies that nobody reads keep it for three seconds
+    printf 'GET / HTTP/1.1\r\nHost: localhost\r\n\r\n%.0s' {1..300} >&8
     disk node1 'raft.db sync stall'
     wal() { cksum <"$(data_dir_of node1)/raft.db-wal"; }
     writes() { [ "$(wal)" != "$written" ]; }
@@ -261,9 +261,9 @@ starts_with_all() {
     disk node1
     formed_or_ended() { grep -q 'cluster formed' "$(log_of node1)" || ! node_runs node1; }
     wait_until "$E2E_WAIT_SECONDS" formed_or_ended
-    if http GET node1 '/readyz?verbose'; then
-        [[ $http_body == *'[-]running'* ]]
-    fi
+    http GET node1 '/readyz?verbose' || skip "this machine took over three seconds"
+    [[ $http_body == *'[-]running'* ]]
+    exec 8>&-
     wait_exit node1
 }
 
