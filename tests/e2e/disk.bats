@@ -254,14 +254,17 @@ starts_with_all() {
     wal() { cksum <"$(data_dir_of node1)/raft.db-wal"; }
     writes() { [ "$(wal)" != "$written" ]; }
     written=$(wal)
-    start_node node2 --cluster "$cluster"
+    start_node node2 --cluster "$cluster" 8>&-
     wait_until "$E2E_WAIT_SECONDS" writes
     signal_node node1 TERM
     wait_until "$E2E_WAIT_SECONDS" grep -q ' stopping ' "$(log_of node1)"
     disk node1
-    formed_or_ended() { grep -q 'cluster formed' "$(log_of node1)" || ! node_runs node1; }
+    formed_or_ended() { grep -qE 'cluster (formed|entered)' "$(log_of node1)" || ! node_runs node1; }
     wait_until "$E2E_WAIT_SECONDS" formed_or_ended
-    http GET node1 '/readyz?verbose' || skip "this machine took over three seconds"
+    if ! http GET node1 '/readyz?verbose'; then
+        wait_exit node1
+        skip "this machine took over three seconds"
+    fi
     [[ $http_body == *'[-]running'* ]]
     exec 8>&-
     wait_exit node1

@@ -151,13 +151,18 @@ put_done() { # NODE
 }
 
 @test "a node that clients fill keeps its reserve, and can be read, emptied and started again" {
-    local keys i
+    local keys i tries=0
     small_disk 300
     start_node node1 --data-dir "$small/data"
     wait_ready
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 100000 \
         --key-order sequential --value-size 100000 -c 16 -d 8s >/dev/null || true
-    wait_until "$E2E_WAIT_SECONDS" refused_for_room node1
+    # A flush leaves room for a little more, and a byte may fit for ever: each try takes a megabyte.
+    head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/large"
+    large_put_answers() {
+        http PUT node1 "/kv/large$((++tries))" --data-binary "@$BATS_TEST_TMPDIR/large" && [ "$http_status" = "$1" ]
+    }
+    wait_until "$E2E_WAIT_SECONDS" large_put_answers 507
     [ "$(free_mib)" -gt 30 ]
     kill_node node1
     restart_node node1
@@ -169,7 +174,7 @@ put_done() { # NODE
         http DELETE node1 "/kv/$i"
         replied 200
     done
-    wait_until "$E2E_WAIT_SECONDS" put_done node1
+    wait_until "$E2E_WAIT_SECONDS" large_put_answers 200
     wait_ready node1
 }
 
