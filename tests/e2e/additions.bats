@@ -76,6 +76,7 @@ appended() { # NAME: the leader that is cut off has begun to add it
     start_standby node4
     json_post "$(leader)" /members "{\"name\":\"node4\",\"url\":\"$(url_of node4)\",\"auto_promote\":false}"
     replied 200
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'cluster entered' "$(log_of node4)" # or it is as good as new
     kill_node node4
     http DELETE "$(leader)" /members/node4
     replied 200
