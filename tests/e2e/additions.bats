@@ -29,7 +29,7 @@ nobody_knows() { # NAME
 }
 
 appended() { # NAME: the leader that is cut off has begun to add it
-    curl -s --max-time 2 "$(url_of "$lead")/members" | jq -e "any(.members[]; .name == \"$1\")" >/dev/null
+    ask "$lead" /members 2 | jq -e "any(.members[]; .name == \"$1\")" >/dev/null
 }
 
 @test "an addition that came to nothing is unknown, and may be asked for again with the same directory" {

@@ -115,7 +115,7 @@ move_all() {
 }
 
 leads_alone() { # NODE: it says so, whoever reaches it
-    [ "$(curl -s --max-time 2 "$(url_of "$1")/node" | jq -r .state)" = leader ]
+    [ "$(ask "$1" /node 2 | jq -r .state)" = leader ]
 }
 
 @test "a leader that the others do not reach hands over, and says why" {

@@ -36,7 +36,7 @@ setup_file() {
 }
 
 reads_of() { # NODE KIND: how many it served
-    curl -s "$(url_of "$1")/metrics" | sed -n "s/^raftkv_reads_$2_total //p"
+    ask "$1" /metrics | sed -n "s/^raftkv_reads_$2_total //p"
 }
 
 @test "a lease read needs no round" {
@@ -52,7 +52,7 @@ reads_of() { # NODE KIND: how many it served
 }
 
 cached() { # how many GETs `alone` answered without its state machine
-    curl -s "$(url_of alone)/metrics" | sed -n 's/^raftkv_read_cache_hits_total //p'
+    ask alone /metrics | sed -n 's/^raftkv_read_cache_hits_total //p'
 }
 
 @test "a GET is answered from the cache, and never with what was overwritten" {

@@ -124,7 +124,7 @@ turned_away() {
     done
     serves
     nothing_waits() {
-        [ "$(curl -s "$(url_of node1)/metrics" |
+        [ "$(ask node1 /metrics |
             awk '$1 == "raftkv_pending_reads" { print $2 }')" = 0 ]
     }
     wait_until "$E2E_WAIT_SECONDS" nothing_waits
@@ -152,7 +152,7 @@ end_flood() {
 }
 
 connections() {
-    curl -s --max-time 5 "$(url_of "$1")/metrics" | awk '$1 == "raftkv_connections" { print $2 }'
+    ask "$1" /metrics 5 | awk '$1 == "raftkv_connections" { print $2 }'
 }
 
 rss_kib() {

@@ -185,7 +185,7 @@ start_fails() { # WORD… -- FLAG…
 # ---- environment and file
 
 node_says() { # NAME JQ: of GET /node
-    curl -s --max-time 2 "$(url_of "$1")/node" | jq -r "$2"
+    ask "$1" /node 2 | jq -r "$2"
 }
 
 @test "a choice on the command line stands alone, and an empty variable is none" {
@@ -388,7 +388,7 @@ damaged() { # FILE WORD…: refuses to start, names the file, deletes and change
 @test "kv.db missing where the log was cut: refused" {
     local dir kv
     log_is_cut() {
-        [ "$(curl -s "$(url_of node1)/node" | jq .index.first)" -gt 100 ]
+        [ "$(ask node1 /node | jq .index.first)" -gt 100 ]
     }
     before_stop=log_is_cut stopped_node --trailing-entries 10
     mkdir "$BATS_TEST_TMPDIR/whole"

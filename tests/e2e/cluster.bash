@@ -92,11 +92,11 @@ same_everywhere() {
 
 # On a node's own authority: its metric, without labels.
 metric_of() { # NODE NAME
-    curl -s --max-time 2 "$(url_of "$1")/metrics" | awk -v name="$2" '$1 == name { print $2 }'
+    ask "$1" /metrics 2 | awk -v name="$2" '$1 == name { print $2 }'
 }
 
 term_of() {
-    curl -s --max-time 2 "$(url_of "$1")/node" | jq .term
+    ask "$1" /node 2 | jq .term
 }
 
 now_ms() {
@@ -114,11 +114,11 @@ other_leads() { # NAME: it is not that one
 }
 
 applied_on() { # NODE INDEX
-    [ "$(curl -s --max-time 2 "$(url_of "$1")/node" | jq .index.applied)" -ge "$2" ]
+    [ "$(ask "$1" /node 2 | jq .index.applied)" -ge "$2" ]
 }
 
 role_is() { # NAME ROLE
-    [ "$(curl -s --max-time 2 "$(leader_url)/members" |
+    [ "$(ask "$(leader)" /members 2 |
         jq -r ".members[] | select(.name == \"$1\") | .role")" = "$2" ]
 }
 

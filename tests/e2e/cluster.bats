@@ -69,7 +69,7 @@ readyz_says() { # NODE TEXT
     kill_node node3
     restart_node node3 --cluster "$list"
     wait_ready node1 node2 node3
-    [ "$(curl -s "$(url_of node3)/status" | jq .fault_tolerance)" = 1 ]
+    [ "$(ask node3 /status | jq .fault_tolerance)" = 1 ]
 }
 
 @test "once there is a cluster, --cluster, --join and --standby make no other, with a notice" {
@@ -471,7 +471,7 @@ readyz_says() { # NODE TEXT
     put "$lead" still served
     # What the newcomer needs first is no longer in the log.
     compacted() {
-        [ "$(curl -s "$(url_of "$lead")/node" | jq .index.first)" -gt 300 ]
+        [ "$(ask "$lead" /node | jq .index.first)" -gt 300 ]
     }
     wait_until "$E2E_WAIT_SECONDS" compacted
 

@@ -38,11 +38,11 @@ one_disk() {
 }
 
 log_begins_behind() { # NODE INDEX
-    [ "$(curl -s --max-time 2 "$(url_of "$1")/node" | jq .index.first)" -gt "$2" ]
+    [ "$(ask "$1" /node 2 | jq .index.first)" -gt "$2" ]
 }
 
 last_index() { # NODE
-    curl -s --max-time 2 "$(url_of "$1")/node" | jq .index.last
+    ask "$1" /node 2 | jq .index.last
 }
 
 ends_within_ms() { # NODE MS: of the signal, by the times of the files that tell of both

@@ -29,7 +29,7 @@ setup() {
     [[ $http_body == *'[-]disk'* ]]
     [ "$(metric_of "$old" raftkv_raft_stalled)" = 1 ]
     # It leads no more, and stands for nothing while it cannot write.
-    [ "$(curl -s "$(url_of "$old")/node" | jq -r .state)" != leader ]
+    [ "$(ask "$old" /node | jq -r .state)" != leader ]
     wait_until "$E2E_WAIT_SECONDS" grep -q 'stalled.* durable=' "$(log_of "$old")"
     disk "$old"
     wait_ready "$old"
@@ -133,7 +133,7 @@ setup() {
     kill_node "$victim"
     put_many "$(leader)" k/ 1 400
     lead=$(leader)
-    cut_log() { [ "$(curl -s "$(url_of "$lead")/node" | jq .index.first)" -gt 300 ]; }
+    cut_log() { [ "$(ask "$lead" /node | jq .index.first)" -gt 300 ]; }
     wait_until "$E2E_WAIT_SECONDS" cut_log
     disk "$lead" 'snapshot write stall'
     on_disk restart_node "$victim" --trailing-entries 100

@@ -288,7 +288,7 @@ END
     put "$lead" last x
     wait_until "$E2E_WAIT_SECONDS" applied_on "$other" "$version"
     unreached() {
-        curl -s "$(url_of "$lead")/status" |
+        ask "$lead" /status |
             jq -e --arg n "$victim" '.members[] | select(.name == $n) | .reachable == false' >/dev/null
     }
     wait_until "$E2E_WAIT_SECONDS" unreached
@@ -379,7 +379,7 @@ END
     fault "$lead" "{\"kind\":\"drop\",\"peer\":\"$victim\"}"
     put_many "$lead" a/ 1 300
     begins_behind() {
-        [ "$(curl -s --max-time 2 "$(url_of "$lead")/node" | jq .index.first)" -gt 100 ]
+        [ "$(ask "$lead" /node 2 | jq .index.first)" -gt 100 ]
     }
     wait_until "$E2E_WAIT_SECONDS" begins_behind
     clear_faults "$lead"
@@ -577,7 +577,7 @@ END
 }
 
 uptime_of() {
-    curl -s "$(url_of "$1")/node" | jq .uptime_ms
+    ask "$1" /node | jq .uptime_ms
 }
 
 # The node's own clock goes at so many per cent of the right one. When it was read is known within
@@ -688,10 +688,10 @@ crashes() { # NODE
         lead=$(leader)
         fault "$victim" "{\"kind\":\"crash\",\"point\":\"$point\"}"
         fault "$lead" "{\"kind\":\"drop\",\"peer\":\"$victim\"}"
-        first=$(curl -s "$(url_of "$victim")/node" | jq .index.last)
+        first=$(ask "$victim" /node | jq .index.last)
         put_many "$lead" "$point/" 1 300
         begins_behind() {
-            [ "$(curl -s --max-time 2 "$(url_of "$lead")/node" | jq .index.first)" -gt $((first + 1)) ]
+            [ "$(ask "$lead" /node 2 | jq .index.first)" -gt $((first + 1)) ]
         }
         # For who has just got a snapshot the log is kept for half a minute.
         wait_until $((30 + E2E_WAIT_SECONDS)) begins_behind

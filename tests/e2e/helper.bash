@@ -36,6 +36,7 @@
 #   http METHOD NAME|URL PATH [CURL_ARGUMENT…]    sets http_status, http_body, http_headers (a
 #                                 file) and http_ms (how long it took); not inside `run`. The path
 #                                 goes out as it stands.
+#   ask NAME PATH [SECONDS]       the body of the reply to a GET, whatever its status
 #   http_header NAME              of the last reply
 #   post NAME|URL PATH JSON       POST through http
 #   put_many NAME|URL PREFIX FROM TO      keys PREFIX000001 … with values value-1 …, all at once
@@ -119,19 +120,16 @@ wait_until() {
 
 # ---- ports: below the range of ephemeral ones, reserved for the life of this bats run
 
-ports_dir() {
-    echo "${TMPDIR:-/tmp}/raftkv-ports-$EUID"
-}
+ports_dir=${TMPDIR:-/tmp}/raftkv-ports-$EUID
 
 # Looked up, not knocked at: it may be somebody else's.
 port_taken() {
-    grep -qi "^ *[0-9]*: [0-9A-F]*:$(printf %04X "$1") [0-9A-F:]* 0A " /proc/net/tcp /proc/net/tcp6
+    [ -n "$(ss -Hltn sport = ":$1")" ]
 }
 
 free_port() {
-    local _dir _port _try _lock _found=
-    _dir=$(ports_dir)
-    mkdir -p "$_dir"
+    local _dir=$ports_dir _port _try _lock _found=
+    [ -d "$_dir" ] || mkdir -p "$_dir"
     exec {_lock}>"$_dir/lock"
     flock "$_lock"
     for ((_try = 0; _try < 500; _try++)); do
@@ -292,14 +290,28 @@ resume_node() {
 
 # ---- states of nodes
 
-# This is asked thousands of times, and curl takes ten times as long to start as a shell does.
-says_ok() ( # NAME PATH
+# States are asked for thousands of times, and curl takes ten times as long to start as a shell does.
+# In a subshell: sets status, and leaves the body on descriptor 5.
+send_get() { # NAME PATH SECONDS
+    local dir port line
     find_dir "$1"
     read -r port <"$dir/port"
     exec 5<>"/dev/tcp/127.0.0.1/$port" &&
-        printf 'GET %s HTTP/1.1\r\nHost: 127.0.0.1:%s\r\nConnection: close\r\n\r\n' "$2" "$port" >&5 &&
-        read -rt 2 _ status _ <&5 && [ "$status" = 200 ]
-) 2>/dev/null
+        printf 'GET %s HTTP/1.0\r\nHost: 127.0.0.1:%s\r\n\r\n' "$2" "$port" >&5 &&
+        read -rt "$3" _ status _ <&5 || return
+    while read -rt "$3" line <&5; do
+        [ "$line" != $'\r' ] || return 0
+    done
+    return 1
+} 2>/dev/null
+
+says_ok() ( # NAME PATH
+    send_get "$1" "$2" 2 && [ "$status" = 200 ]
+)
+
+ask() ( # NAME PATH [SECONDS]
+    send_get "$1" "$2" "${3:-$E2E_WAIT_SECONDS}" && exec cat <&5
+)
 
 # A node that waits to be added; answers when this returns.
 start_standby() {
@@ -337,12 +349,10 @@ wait_ready() {
 
 # GET /node of those that answer.
 ask_nodes() { # SECONDS NAME…
-    local name dir urls=()
+    local name
     for name in "${@:2}"; do
-        find_dir "$name"
-        urls+=("http://127.0.0.1:$(<"$dir/port")/node")
+        ask "$name" /node "$1" || true
     done
-    [ ${#urls[@]} -eq 0 ] || curl -s --max-time "$1" "${urls[@]}" || true
 }
 
 find_leader() {
@@ -476,7 +486,7 @@ stop_nodes() {
         [ ! -e "$dir/pid" ] || wait_until 30 test -e "$dir/status" || true
         ports+=("$(<"$dir/port")")
     done
-    [ -z "$names" ] || rm -f "${ports[@]/#/$(ports_dir)/}"
+    [ -z "$names" ] || rm -f "${ports[@]/#/$ports_dir/}"
 }
 
 # A node that ended and was not told to, or that a sanitizer or an assertion complained about.

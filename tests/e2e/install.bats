@@ -151,7 +151,7 @@ while True: print(s.recv(4096).decode())" >told 3>&- &
     ctl fault add pause
     wait_until "$E2E_WAIT_SECONDS" told WATCHDOG=1 $(($(grep -c WATCHDOG told) + 2))
     wait_until "$E2E_WAIT_SECONDS" told 'STATUS=not ready: this node is stopped by a fault'
-    curl -s "$(url_of node1)/metrics" | grep -x 'raftkv_ready 0'
+    ask node1 /metrics | grep -x 'raftkv_ready 0'
 }
 
 @test "systemd is told: ready without a cluster, then what the node does; if it does not listen, the node serves on" {
@@ -211,7 +211,7 @@ system_calls() { # NAME or @GROUP…
     wait_until "$E2E_WAIT_SECONDS" ctl leader transfer node2
     ctl put k w
     ctl --endpoints "$(url_of node2)" backup second
-    curl -s "$(url_of node2)/metrics" | grep -x 'raftkv_snapshots_installed_total [1-9]'
+    ask node2 /metrics | grep -x 'raftkv_snapshots_installed_total [1-9]'
     stop_node node2
     wait_until "$E2E_WAIT_SECONDS" grep -q exit_group trace
     system_calls "$(sed -n 's/^SystemCallFilter=~//p' "$unit")" >denied
@@ -259,7 +259,7 @@ finds() { # QUERY
     local port query queries name
     cd "$BATS_TEST_TMPDIR"
     start_cluster 3 --enable-faults
-    curl -s "$(leader_url)/metrics" | promtool check metrics
+    ask "$(leader)" /metrics | promtool check metrics
     cp "$INSTALLED"/share/raftkv/{prometheus.yml,alerts.yml,dashboard.json} .
     promtool check config prometheus.yml
     sed -i "s/:5001/:$(port_of node1)/; s/:5002/:$(port_of node2)/; s/:5003/:$(port_of node3)/; s/15s/1s/

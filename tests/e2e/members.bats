@@ -8,7 +8,7 @@ load cluster
 
 voters_are() { # NAMES, sorted: of the leader's view, no change under way
     local now
-    now=$(curl -s --max-time 2 "$(leader_url)/members" | jq -r 'if .change then "changing" else
+    now=$(ask "$(leader)" /members 2 | jq -r 'if .change then "changing" else
         [.members[] | "\(.name)=\(.role)"] | sort | join(" ") end')
     [ "$now" = "${*/%/=voter}" ]
 }
@@ -23,7 +23,7 @@ says_removed() {
 }
 
 state_of() {
-    curl -s --max-time 2 "$(url_of "$1")/node" | jq -r .state
+    ask "$1" /node 2 | jq -r .state
 }
 
 member_json() { # NAME [NAME TO GIVE]
@@ -56,7 +56,7 @@ member_json() { # NAME [NAME TO GIVE]
     start_node node3 --join "$(url_of node2)"
     await_voters node1 node2 node3
     wait_ready
-    [ "$(curl -s "$(url_of node2)/status" | jq .fault_tolerance)" = 1 ]
+    [ "$(ask node2 /status | jq .fault_tolerance)" = 1 ]
     kill_node node1
     wait_leader
     http GET node3 '/kv?prefix=k/&timeout=10s'
@@ -139,7 +139,7 @@ member_json() { # NAME [NAME TO GIVE]
     start_standby node2
     wait_ready stranger
     free_port other
-    before=$(curl -s "$(url_of node1)/members" | jq -c .configuration_index)
+    before=$(ask node1 /members | jq -c .configuration_index)
     bad() { # STATUS CODE JSON
         json_post node1 /members "$3"
         refused "$1" "$2" not_applied || fail_with "$3"
@@ -164,7 +164,7 @@ member_json() { # NAME [NAME TO GIVE]
     refused 503 no_leader not_applied
     json_post node1 '/members?x' "$(member_json node2)"
     refused 400 bad_request not_applied
-    [ "$(curl -s "$(url_of node1)/members" | jq -c .configuration_index)" = "$before" ]
+    [ "$(ask node1 /members | jq -c .configuration_index)" = "$before" ]
     kill_node stranger
     json_post node1 /members "$(member_json node2)"
     replied 200
@@ -179,7 +179,7 @@ member_json() { # NAME [NAME TO GIVE]
     begin_load -c 8
     await_acks 50
     gone=$(followers | head -n 1)
-    id=$(curl -s "$(url_of "$gone")/node" | jq -r .id)
+    id=$(ask "$gone" /node | jq -r .id)
     http DELETE "$(followers | tail -n 1)" "/members/$id"
     replied 200
     holds '.members | length == 2'
@@ -220,7 +220,7 @@ member_json() { # NAME [NAME TO GIVE]
 }
 
 asked_for_votes() { # NAME: since it was started
-    curl -s --max-time 2 "$(url_of "$1")/debug/trace" | grep -q 'asks who would vote'
+    ask "$1" /debug/trace 2 | grep -q 'asks who would vote'
 }
 
 knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five election timeouts
@@ -285,7 +285,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     [ "$gap_ms" -lt 5000 ]
     kill_node "$gone"
     voters_are node1 node2 node3 || true
-    [ "$(curl -s "$(leader_url)/members" | jq '.members | length')" -eq 2 ]
+    [ "$(ask "$(leader)" /members | jq '.members | length')" -eq 2 ]
     verify_load
     same_everywhere
 }
@@ -525,7 +525,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     [ "$(leader)" != "$new" ]
     await_acks 50
     # By member id; to itself: it leads already.
-    wait_until "$E2E_WAIT_SECONDS" handed_over "$(leader)" "{\"to\":\"$(curl -s "$(url_of "$old")/node" | jq -r .id)\"}"
+    wait_until "$E2E_WAIT_SECONDS" handed_over "$(leader)" "{\"to\":\"$(ask "$old" /node | jq -r .id)\"}"
     [ "$(leader)" = "$old" ]
     term=$(term_of "$old")
     json_post "$old" /leader "{\"to\":\"$old\"}"
@@ -615,7 +615,7 @@ leads() { # NAME
     begin_load -r 0 -c 8 -v 2000
     await_acks 1000
     compacted() {
-        [ "$(curl -s "$(leader_url)/node" | jq .index.first)" -gt 300 ]
+        [ "$(ask "$(leader)" /node | jq .index.first)" -gt 300 ]
     }
     wait_until "$E2E_WAIT_SECONDS" compacted
     restart_node "$behind"
@@ -648,7 +648,7 @@ leads() { # NAME
     done
     put_many node1 small/ 1 100
     compacted() {
-        [ "$(curl -s "$(url_of node1)/node" | jq .index.first)" -gt 30 ]
+        [ "$(ask node1 /node | jq .index.first)" -gt 30 ]
     }
     wait_until "$E2E_WAIT_SECONDS" compacted
     start_node node2 --join "$(url_of node1)"

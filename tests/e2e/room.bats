@@ -16,7 +16,7 @@ peak_mib() { # NODE: what its process had in memory at most
 }
 
 caught_up() { # NODE
-    curl -s --max-time 2 "$(url_of "$1")/node" | jq -e '.index | .applied == .last' >/dev/null
+    ask "$1" /node 2 | jq -e '.index | .applied == .last' >/dev/null
 }
 
 behind_a_slow_disk() { # FILE DELAY_MS
