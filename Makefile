@@ -73,7 +73,8 @@ ifeq ($(VARIANT) $(notdir $(CC))$(ONLY),release gcc)
 LTO ?= -flto=2
 endif
 cflags_variant_cov := -O0 --coverage -DRAFTKV_TEST_VFS
-cflags_variant_sanitize := -O1 -fsanitize=$(sanitizer) -fno-sanitize-recover=all \
+# Their reports need only the lines; EXTRA_CFLAGS=-g2 for a debugger.
+cflags_variant_sanitize := -O1 -g1 -fsanitize=$(sanitizer) -fno-sanitize-recover=all \
 	-fno-omit-frame-pointer -DRAFTKV_TEST_VFS \
 	$(if $(findstring clang,$(CC)),,-Wno-maybe-uninitialized -fno-var-tracking)
 cflags_variant := $(if $(sanitizer),$(cflags_variant_sanitize),$(cflags_variant_$(VARIANT)))
@@ -192,8 +193,8 @@ prove := prove --timer
 TEST_SECONDS ?= 600
 UNIT_SECONDS ?= 300
 export BATS_TEST_TIMEOUT := $(TEST_SECONDS)
-# A node's test waits a third of its time: with one more at a time the cores are busy.
-e2e_jobs := $(shell expr $(JOBS) + 1)
+# A node's test waits half of its time.
+e2e_jobs := $(shell expr $(JOBS) + 2)
 submake = $(MAKE) --no-print-directory -Otarget $(if $(findstring jobserver,$(MAKEFLAGS)),,-j$(JOBS))
 unit_programs = $(unit_sources:%.c=$(abspath $(BUILD))/$(1)/%)
 run_units = $(prove) -j$(JOBS) -e "timeout -k 10 $(UNIT_SECONDS)" $(call unit_programs,$(1))
@@ -209,11 +210,11 @@ e2e:
 	+@$(submake) VARIANT=san all tools
 	@$(subst $$$$,$$,$(call run_e2e,$(BUILD),$(BUILD)/san))
 
-test:
+test: $(OUT)/flags
 	+@tests/parts.sh \
+		'analysers&' '$(submake) lint-analysers' \
 		build '$(submake) all && $(submake) VARIANT=san all units tools' \
 		lint '$(submake) lint-rules' \
-		'analysers&' '$(submake) lint-analysers' \
 		unit '$(MAKE) --no-print-directory unit' \
 		sim '$(BUILD)/bin/raftkv-check sim --seeds 1..500 --jobs $(JOBS)' \
 		explore 'tests/sim/explore.sh 100000 $(BUILD)/bin/raftkv-check --jobs $(JOBS)' \

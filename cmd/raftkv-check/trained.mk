@@ -24,7 +24,7 @@ $(OUT)/counting/place: FORCE
 $(OUT)/counting/%.o: %.c $(OUT)/obj/%.o $(OUT)/counting/place cmd/raftkv-check/trained.mk
 	@mkdir -p $(@D)
 	$(if $(V),,@echo "  CC    counting/$*.o")
-	$(Q)$(CC) $(trained_cflags) -fprofile-generate -D_exit=exit -c -o $@ $<
+	$(Q)$(CC) $(trained_cflags) -g0 -fprofile-generate -D_exit=exit -c -o $@ $<
 
 $(counting): $(counting_objects) | \
 		$(call objects,$(filter-out %/sim_jobs.c,$(wildcard cmd/raftkv-check/*.c))) $(archive)

@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
 # Builds the programs of an earlier release from the repository's history.
 #
-#     release.sh COMMIT DIR    into DIR/COMMIT/build/bin, whose path it prints; built once
+#     release.sh COMMIT DIR [LEVEL]    below DIR, once; prints where they are
 #
+# LEVEL: of optimisation (0, the quickest to build).
 # Exit status 3: this clone does not have that commit.
 set -eu
 top=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-commit=$1 room=$2/$1
+commit=$1 level=-O${3:-0}
+room=$2/$commit$level
 git -C "$top" cat-file -e "$commit^{commit}" 2>/dev/null || exit 3
 mkdir -p "$2"
 exec 9>"$2/lock"
@@ -15,7 +17,8 @@ if [ ! -e "$room/done" ]; then
     rm -rf "$room"
     mkdir "$room"
     git -C "$top" archive "$commit" | tar -x -C "$room"
-    env -u MAKEFLAGS -u MAKELEVEL -u MFLAGS make -C "$room" -s -j2 BUILD=build CFLAGS=-O2 LTO= build/bin/raftkv-node >"$room.log" 2>&1 || {
+    env -u MAKEFLAGS -u MAKELEVEL -u MFLAGS make -C "$room" -s -j2 BUILD=build CFLAGS="$level -w" LTO= \
+        build/bin/raftkv-node >"$room.log" 2>&1 || {
         tail -n 20 "$room.log" >&2
         exit 1
     }

@@ -534,7 +534,7 @@ came_down_without_a_word() { # NAME
 
 @test "power loss of one node at a sync: nothing acknowledged is lost" {
     local rule
-    one_disk --trailing-entries 10
+    one_disk --trailing-entries 10 --write-buffer 8MiB # flushes come soon
     begin_load -r 0 -c 8
     for rule in 'raft.db sync powerloss after=30' 'raft.db sync powerloss after=5 seed=1' \
         'kv sync powerloss after=3 seed=2' 'raft.db write powerloss after=40 seed=3' \

@@ -59,7 +59,8 @@ require_port $control
 start_nodes "$count"
 fill_bytes "$size"
 await_leader $((base + 1))
-"$tools/load" write -c 64 -R "$rate" -v 1000 "$dir/writes" "$url" >"$dir/load" &
+# Without a log: its writers would wait for the disk that they share with the members.
+"$tools/load" write -c 64 -R "$rate" -v 1000 /dev/null "$url" >"$dir/load" &
 writer=$! loaded=$(now_ms)
 pids[0]=$!
 sleep 2

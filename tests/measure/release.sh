@@ -10,7 +10,7 @@ count=${1:-3} works=("${@:2}")
 [ ${#works[@]} -gt 0 ] || works=(GET PUT POST)
 # shellcheck source=tests/measure/nodes.bash
 . "$(dirname "$0")/nodes.bash" 0
-released=$("$(dirname "$0")/../compat/release.sh" "${RELEASE:-c87eca1}" "$bin/../releases")
+released=$("$(dirname "$0")/../compat/release.sh" "${RELEASE:-c87eca1}" "$bin/../releases" 2)
 bins=("$released" "$bin") urls=() # a side is 0 or 1; its load has the number before its nodes
 
 seq -f "key%g" 0 99999 | awk -v dir="$dir" -v value="$(printf %0100d 0)" '{
