@@ -3,8 +3,8 @@
 # the longest time in which nobody's write was acknowledged. Also the longest wait for /livez, changes of
 # leader, and each node's snapshots and peak memory. Load and probes go on through the clean-up, and
 # AFTER seconds (10) more. It fails unless one snapshot was enough, all writes were acknowledged, no
-# gap was over 200 ms, and no wait for /livez over 50 ms. A server that only answers is probed too: its
-# waits are the machine's own.
+# gap was over 200 ms, and no wait for /livez over 50 ms. A server that only answers is probed too, and a
+# file that is only synced: their waits are the machine's own.
 # Usage: tests/measure/join.sh [NODES [DIRECTORY]]; SIZE: bytes of the state (3000000000); RATE: writes of
 # 1,000 bytes a second (3000); RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh. All members share the
 # disk of DIRECTORY, which needs room for NODES + 3 times SIZE: /dev/shm, if there is so much memory,
@@ -27,6 +27,19 @@ probe() { # I
     curl -s --rate 50/s -w '%{stderr}%{http_code} %{time_total}\n' \
         "http://127.0.0.1:$((base + $1))/livez#[1-1000000]" >/dev/null 2>"$dir/livez$1" &
     pids[control + $1]=$!
+}
+
+# One byte, fifty times a second; a line for each wait that is the longest so far, in ms.
+probe_disk() {
+    perl -MIO::Handle -MTime::HiRes=time,sleep -e '
+        open my $file, ">", $ARGV[0] or die "$ARGV[0]: $!";
+        for ($| = 1; ; sleep 0.02) {
+            my $began = time;
+            sysseek $file, 0, 0 and syswrite $file, "x" and $file->sync or die "$ARGV[0]: $!";
+            my $ms = (time - $began) * 1000;
+            printf "%.0f\n", $most = $ms if $ms > $most;
+        }' "$dir/synced" >"$dir/syncs" &
+    pids[2 * control + 1]=$!
 }
 
 longest_wait() { # I; before its first answer a node may not have listened yet
@@ -59,6 +72,7 @@ require_port $control
 start_nodes "$count"
 fill_bytes "$size"
 await_leader $((base + 1))
+probe_disk
 # Without a log: its writers would wait for the disk that they share with the members.
 "$tools/load" write -c 64 -R "$rate" -v 1000 /dev/null "$url" >"$dir/load" &
 writer=$! loaded=$(now_ms)
@@ -93,6 +107,7 @@ awk -v nodes="$count" -v seconds=$(((joined - began) / 1000)) -v ms=$(($(now_ms)
             nodes, seconds, got["acknowledged"] * 1000 / ms, got["gap_ms"]
         if (got["unknown"] + got["failed"] > 0) printf "%d unknown, %d failed\n", got["unknown"], got["failed"]
     }' "$dir/load"
+echo "longest sync of one byte on the same disk: $(tail -n 1 "$dir/syncs") ms"
 echo "longest wait for /livez: leader n$leader $(longest_wait $leader), joiner $(longest_wait $joiner)"
 echo "and for a server that does nothing else: $(longest_wait $control)"
 echo "changes of leader: $(($(leaderships $joiner) - led))"
