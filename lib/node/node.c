@@ -340,8 +340,10 @@ static int start_stores(struct node *n, struct log_store_state *s, struct err *e
         machine.state.memtable_bytes_max = memtable_bytes;
     if (code == 0) {
         room_start(n);
-        code = log_store_open(n->dir, n->options.name, &n->log_store, s, err);
+        code = ballast_start(n, err);
     }
+    if (code == 0)
+        code = log_store_open(n->dir, n->options.name, &n->log_store, s, err);
     if (code != 0)
         return code;
     if (s->wal_bits_restored > 0)
@@ -514,6 +516,7 @@ static void node_stop(struct node *n)
     grpc_server_stop(n->grpc);
     struct worker *limit = limit_stop(n);
     snapshots_stop(n); /* now nobody waits for what is read or written */
+    worker_stop(n->ballast.worker);
     machine_stop(n->machine);
     n->machine = NULL;
     disk_stop(n->disk); /* last: clients are answered, also if raft.db stands still */

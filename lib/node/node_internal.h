@@ -139,6 +139,14 @@ enum node_phase { NODE_STARTING, NODE_FORMING, NODE_MEMBER, NODE_STOPPING };
 
 TAILQ_HEAD(client_requests, client_request);
 
+struct ballast {
+    struct worker *worker;
+    struct work work;
+    int code;  /* of making it */
+    bool busy; /* the work is with the worker */
+    bool held;
+};
+
 struct node {
     struct node_options options;
     struct faults *faults; /* NULL: not enabled */
@@ -195,7 +203,8 @@ struct node {
     uint64_t disk_free, least_free; /* of the data directory; that or a linked raft.db's */
     uint64_t room_looked;           /* replica_written at the last look at it */
     raft_index flush_asked;         /* for the log's sake */
-    bool room_told, room_small, has_ballast;
+    struct ballast ballast;
+    bool room_told, room_small;
     bool room_gone; /* a write found none, and it is not certain yet that there is some again */
     bool failed;    /* stop with fatal */
     struct err fatal;
@@ -465,6 +474,11 @@ void room_look(struct node *n, uint64_t now_us); /* once a second … */
 void room_turn(struct node *n, uint64_t now_us); /* … while much is written … */
 void room_tick(struct node *n,
                uint64_t now_us); /* … and before a full disk passes for a hung one */
+
+/* ---- ballast.c ---- */
+int ballast_start(struct node *n, struct err *err);
+/* At each look. `spare`: free beyond the reserve; `full`: a write of raft.db or kv.db finds no room. */
+void ballast_keep(struct node *n, uint64_t spare, bool log_full, bool full);
 
 /* ---- metrics.c ---- */
 void http_metrics(struct node *n, struct http_request *r);

@@ -79,24 +79,6 @@ static void say_changes(struct node *n, enum peer_room before)
     }
 }
 
-/* Whether a write may find room again is seen by making the ballast: a quota has no other figure.
- * It is given up for raft.db alone, which writes little unless writes are taken: a flush would need
- * more. */
-static void keep_ballast(struct node *n, uint64_t spare, bool log_full, bool full)
-{
-    if (log_full) { /* also one that a process before has made */
-        n->has_ballast = false;
-        data_dir_ballast_drop(n->dir);
-    }
-    if (full) {
-        n->room_gone = true;
-    } else if ((n->room_gone || !n->has_ballast) &&
-               spare > (n->has_ballast ? 0 : (uint64_t)NODE_BALLAST)) {
-        n->room_gone = data_dir_ballast_make(n->dir, NODE_BALLAST) == ERR_DISK_FULL;
-        n->has_ballast = !n->room_gone; /* or none can be made here */
-    }
-}
-
 static void say_small(struct node *n)
 {
     uint64_t whole = data_dir_disk_bytes(n->dir);
@@ -152,7 +134,7 @@ void room_look(struct node *n, uint64_t now_us)
         reserve = ROOM_DELETES;
     else /* Where there are no holes. Only the log can use them: deletes must keep their part. */
         reserve -= min_u64(d.log.free_bytes, ROOM_DELETES / 2);
-    keep_ballast(n, above(n->least_free, reserve), d.full, d.full || m.flush_failing);
+    ballast_keep(n, above(n->least_free, reserve), d.full, d.full || m.flush_failing);
     deletes = above(n->disk_free, needed + ROOM_DELETES);
     room = n->room_gone ? 0 : above(n->disk_free, needed + reserve);
     deletes = min_u64(deletes, above(log_free + d.log.free_bytes, ROOM_DELETES));

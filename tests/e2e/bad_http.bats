@@ -181,7 +181,7 @@ small_again() { # NODE KIB
         fi
         # Where fewer files may be open, it is as many as may be.
         [ "$opened" -eq 10000 ] || [ "$opened" -ge $(($(ulimit -Hn) - 100)) ]
-        [ "$round" = silent ] || [ "$(connections crowded)" -gt "$opened" ] # and curl's
+        [ "$round" = silent ] || [ "$(connections crowded)" -gt "$opened" ] # and that of who asks
         put crowded kept "$round"
         http GET crowded '/kv/kept?raw'
         [ "$http_body" = "$round" ]

@@ -29,7 +29,7 @@ setup() {
     [[ $http_body == *'[-]disk'* ]]
     [ "$(metric_of "$old" raftkv_raft_stalled)" = 1 ]
     # It leads no more, and stands for nothing while it cannot write.
-    [ "$(ask "$old" /node | jq -r .state)" != leader ]
+    ask "$old" /node | jq -es '.[0].state | . != null and . != "leader"'
     wait_until "$E2E_WAIT_SECONDS" grep -q 'stalled.* durable=' "$(log_of "$old")"
     disk "$old"
     wait_ready "$old"
@@ -391,6 +391,25 @@ came_down_without_a_word() { # NAME
     wait_until "$E2E_WAIT_SECONDS" test ! -e "$ballast"
     disk node1
     wait_until "$E2E_WAIT_SECONDS" test -s "$ballast"
+}
+
+@test "a disk that takes long for the ballast keeps nobody waiting" {
+    start_standby node1
+    strace -f -o "$BATS_TEST_TMPDIR/calls" -P "$(data_dir_of node1)/raftkv.ballast" -e trace=fallocate \
+        -e inject=fallocate:delay_enter=60s -p "$(pid_of node1)" 2>/dev/null 3>&- 4>&- &
+    echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
+    all_traced() { ! grep -q '^TracerPid:.0' "/proc/$(pid_of node1)"/task/*/status; }
+    wait_until "$E2E_WAIT_SECONDS" all_traced
+    start_node node2
+    wait_ready node2
+    json_post node2 /members "{\"name\":\"node1\",\"url\":\"$(url_of node1)\"}"
+    replied 200
+    wait_until "$E2E_WAIT_SECONDS" grep -q fallocate "$BATS_TEST_TMPDIR/calls"
+    put node2 k v
+    # shellcheck disable=SC2154
+    http GET node1 "/kv/k?raw&consistency=stale&min_index=$version" --max-time 20
+    [ "$http_body" = v ]
+    [ ! -s "$(data_dir_of node1)/raftkv.ballast" ]
 }
 
 @test "a new node that has no room for its first write waits for it" {

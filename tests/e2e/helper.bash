@@ -36,7 +36,7 @@
 #   http METHOD NAME|URL PATH [CURL_ARGUMENT…]    sets http_status, http_body, http_headers (a
 #                                 file) and http_ms (how long it took); not inside `run`. The path
 #                                 goes out as it stands.
-#   ask NAME PATH [SECONDS]       the body of the reply to a GET, whatever its status
+#   ask NAME PATH [SECONDS]       the body of the reply to a GET, whatever its status; SECONDS: until it begins
 #   http_header NAME              of the last reply
 #   post NAME|URL PATH JSON       POST through http
 #   put_many NAME|URL PREFIX FROM TO      keys PREFIX000001 … with values value-1 …, all at once
@@ -124,7 +124,8 @@ ports_dir=${TMPDIR:-/tmp}/raftkv-ports-$EUID
 
 # Looked up, not knocked at: it may be somebody else's.
 port_taken() {
-    [ -n "$(ss -Hltn sport = ":$1")" ]
+    local listeners
+    ! listeners=$(ss -Hltn sport = ":$1") || [ -n "$listeners" ]
 }
 
 free_port() {

@@ -139,7 +139,7 @@ member_json() { # NAME [NAME TO GIVE]
     start_standby node2
     wait_ready stranger
     free_port other
-    before=$(ask node1 /members | jq -c .configuration_index)
+    before=$(ask node1 /members | jq -es '.[0].configuration_index')
     bad() { # STATUS CODE JSON
         json_post node1 /members "$3"
         refused "$1" "$2" not_applied || fail_with "$3"

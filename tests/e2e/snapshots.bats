@@ -257,5 +257,5 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     # Nor does one request have to last for as long as verifying does.
     grep -q 'RaftKV-Snapshot: verifying' "$BATS_TEST_TMPDIR/node2.calls"
     grep -q 'POST /raft/snapshot' "$BATS_TEST_TMPDIR/node1.calls"
-    run -1 grep -v -e '^send' -e 'raftkv.ballast' "$BATS_TEST_TMPDIR"/node?.calls
+    run -1 grep -v -e '^send' "$BATS_TEST_TMPDIR"/node?.calls
 }

@@ -107,6 +107,7 @@ awk -v nodes="$count" -v seconds=$(((joined - began) / 1000)) -v ms=$(($(now_ms)
             nodes, seconds, got["acknowledged"] * 1000 / ms, got["gap_ms"]
         if (got["unknown"] + got["failed"] > 0) printf "%d unknown, %d failed\n", got["unknown"], got["failed"]
     }' "$dir/load"
+kill -0 "${pids[2 * control + 1]}" # or its figure is of a part of the run
 echo "longest sync of one byte on the same disk: $(tail -n 1 "$dir/syncs") ms"
 echo "longest wait for /livez: leader n$leader $(longest_wait $leader), joiner $(longest_wait $joiner)"
 echo "and for a server that does nothing else: $(longest_wait $control)"

@@ -1,0 +1,64 @@
+/*
+ * When the ballast (store/ballast.c) is made and given up. That takes as long as the disk likes, so
+ * it is done on a thread: one of its own, since the others may be waiting for that very room.
+ */
+#include <stddef.h>
+
+#include "lib/base/clock.h"
+#include "lib/node/node_internal.h"
+
+enum { BALLAST_MAKE, BALLAST_DROP };
+
+static bool run(void *node, struct work_list *list)
+{
+    struct node *n = node;
+    struct work *w = STAILQ_FIRST(list); /* there is one at a time */
+    if (w->kind == BALLAST_MAKE)
+        n->ballast.code = data_dir_ballast_make(n->dir, NODE_BALLAST);
+    else
+        data_dir_ballast_drop(n->dir);
+    done_post(n->done, list);
+    return false;
+}
+
+/* Whether a write may find room again is seen by making it: a quota has no other figure. */
+static void done(struct work *w)
+{
+    struct node *n = (struct node *)((char *)w - offsetof(struct node, ballast.work));
+    struct ballast *b = &n->ballast;
+    bool was_gone = n->room_gone;
+    b->busy = false;
+    if (w->kind == BALLAST_MAKE)
+        n->room_gone = b->code == ERR_DISK_FULL;
+    b->held = w->kind == BALLAST_MAKE && !n->room_gone; /* or none can be made here */
+    if (n->room_gone != was_gone && n->replica)
+        room_look(n, clock_now_us());
+}
+
+static void post(struct ballast *b, int kind)
+{
+    b->busy = true;
+    b->work = (struct work){.kind = kind, .done = done};
+    worker_post(b->worker, &b->work);
+    worker_flush(b->worker);
+}
+
+int ballast_start(struct node *n, struct err *err)
+{
+    struct worker_options options = {.name = "raftkv-ballast", .batch = run, .self = n};
+    return worker_start(&options, &n->ballast.worker, err);
+}
+
+/* It is given up for raft.db alone, which writes little unless writes are taken: a flush would need
+ * more. */
+void ballast_keep(struct node *n, uint64_t spare, bool log_full, bool full)
+{
+    struct ballast *b = &n->ballast;
+    n->room_gone |= full;
+    if (b->busy)
+        return; /* until the next look */
+    if (log_full)
+        post(b, BALLAST_DROP); /* also one that a process before has made */
+    else if (!full && (n->room_gone || !b->held) && spare > (b->held ? 0 : (uint64_t)NODE_BALLAST))
+        post(b, BALLAST_MAKE);
+}
