@@ -31,7 +31,7 @@ static void done(struct work *w)
     if (w->kind == BALLAST_MAKE)
         n->room_gone = b->code == ERR_DISK_FULL;
     b->held = w->kind == BALLAST_MAKE && !n->room_gone; /* or none can be made here */
-    if (n->room_gone != was_gone && n->replica)
+    if ((n->room_gone != was_gone || b->drop_waits) && n->replica)
         room_look(n, clock_now_us());
 }
 
@@ -55,10 +55,16 @@ void ballast_keep(struct node *n, uint64_t spare, bool log_full, bool full)
 {
     struct ballast *b = &n->ballast;
     n->room_gone |= full;
+    b->drop_waits = b->busy && log_full;
     if (b->busy)
-        return; /* until the next look */
+        return;
     if (log_full)
         post(b, BALLAST_DROP); /* also one that a process before has made */
     else if (!full && (n->room_gone || !b->held) && spare > (b->held ? 0 : (uint64_t)NODE_BALLAST))
         post(b, BALLAST_MAKE);
+}
+
+uint64_t ballast_to_come(const struct ballast *b)
+{
+    return b->busy && b->work.kind == BALLAST_MAKE && !b->held ? NODE_BALLAST : 0;
 }

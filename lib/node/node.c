@@ -516,11 +516,11 @@ static void node_stop(struct node *n)
     grpc_server_stop(n->grpc);
     struct worker *limit = limit_stop(n);
     snapshots_stop(n); /* now nobody waits for what is read or written */
-    worker_stop(n->ballast.worker);
     machine_stop(n->machine);
     n->machine = NULL;
     disk_stop(n->disk); /* last: clients are answered, also if raft.db stands still */
     n->disk = NULL;
+    worker_stop(n->ballast.worker);
     if (n->done)
         done_run(n->done);
     mem_free(n->snapshots);

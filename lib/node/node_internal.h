@@ -142,8 +142,9 @@ TAILQ_HEAD(client_requests, client_request);
 struct ballast {
     struct worker *worker;
     struct work work;
-    int code;  /* of making it */
-    bool busy; /* the work is with the worker */
+    int code;        /* of making it */
+    bool busy;       /* the work is with the worker */
+    bool drop_waits; /* for that */
     bool held;
 };
 
@@ -479,6 +480,7 @@ void room_tick(struct node *n,
 int ballast_start(struct node *n, struct err *err);
 /* At each look. `spare`: free beyond the reserve; `full`: a write of raft.db or kv.db finds no room. */
 void ballast_keep(struct node *n, uint64_t spare, bool log_full, bool full);
+uint64_t ballast_to_come(const struct ballast *b); /* bytes that it is about to take */
 
 /* ---- metrics.c ---- */
 void http_metrics(struct node *n, struct http_request *r);

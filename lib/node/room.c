@@ -135,6 +135,7 @@ void room_look(struct node *n, uint64_t now_us)
     else /* Where there are no holes. Only the log can use them: deletes must keep their part. */
         reserve -= min_u64(d.log.free_bytes, ROOM_DELETES / 2);
     ballast_keep(n, above(n->least_free, reserve), d.full, d.full || m.flush_failing);
+    reserve += ballast_to_come(&n->ballast);
     deletes = above(n->disk_free, needed + ROOM_DELETES);
     room = n->room_gone ? 0 : above(n->disk_free, needed + reserve);
     deletes = min_u64(deletes, above(log_free + d.log.free_bytes, ROOM_DELETES));

@@ -26,7 +26,10 @@ static char *beside_log(const struct data_dir *d)
 
 static int make(struct data_dir *d, const char *path, uint64_t bytes)
 {
+    bool made = faccessat(d->fd, path, F_OK, 0) != 0;
     int fd = openat(d->fd, path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+    if (fd >= 0 && made)
+        data_dir_share_new(d, fd);
     int code = fd >= 0 && fallocate(fd, 0, 0, (off_t)bytes) == 0 ? 0
                : errno == ENOSPC || errno == EDQUOT              ? ERR_DISK_FULL
                                                                  : ERR_IO;

@@ -50,7 +50,7 @@ static int parent_sync(const char *path, struct err *err)
 
 /* Who made a directory for his group, and for nobody else, wants it to read what comes later too.
  * Some file systems have no modes: then there is nothing to be done. */
-static void share_new(const struct data_dir *d, int fd)
+void data_dir_share_new(const struct data_dir *d, int fd)
 {
     enum { GROUP_READS = 0050, OTHERS = 0007 };
     struct stat st;
@@ -66,7 +66,7 @@ static int lock_take(struct data_dir *d, struct err *err)
     if (d->lock_fd < 0)
         return err_errno(err, ERR_IO, errno, "%s/lock: cannot create", d->path);
     if (made)
-        share_new(d, d->lock_fd);
+        data_dir_share_new(d, d->lock_fd);
     if (flock(d->lock_fd, LOCK_EX | LOCK_NB) != 0) {
         if (errno != EWOULDBLOCK)
             return err_errno(err, ERR_IO, errno, "%s/lock: cannot lock", d->path);
@@ -392,7 +392,7 @@ int plain_open(struct plain_file *f, struct data_dir *d, const char *name, bool 
         errnum = f->fd < 0 ? errno : 0;
     }
     if (!errnum && made)
-        share_new(d, f->fd);
+        data_dir_share_new(d, f->fd);
     if (!errnum)
         return 0;
     int code = errnum == ENOENT ? err_set(err, ERR_NOT_FOUND, "%s: there is no such file", f->path)

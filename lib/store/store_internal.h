@@ -105,4 +105,7 @@ int fault_plain_unlink(const char *path, bool *done);
 int fault_directory_sync(void);
 void fault_directory_synced(const char *path);
 
+/* Gives a file that was just made the mode that its directory asks for. */
+void data_dir_share_new(const struct data_dir *d, int fd);
+
 #endif

@@ -393,20 +393,40 @@ came_down_without_a_word() { # NAME
     wait_until "$E2E_WAIT_SECONDS" test -s "$ballast"
 }
 
+# Until the test ends, or $tracer does.
+disturb_ballast() { # NODE HOW: as strace injects it
+    strace -f -o "$BATS_TEST_TMPDIR/calls" -P "$(data_dir_of "$1")/raftkv.ballast" -e trace=fallocate \
+        -e "inject=fallocate:$2" -p "$(pid_of "$1")" 2>/dev/null 3>&- 4>&- &
+    tracer=$!
+    echo $tracer >>"$BATS_TEST_TMPDIR/scripted.pids"
+    all_traced() { ! grep -q '^TracerPid:.0' "/proc/$(pid_of "$1")"/task/*/status; }
+    wait_until "$E2E_WAIT_SECONDS" all_traced "$1"
+}
+
+@test "writes are refused for as long as a quota leaves no room for the ballast" {
+    one_disk
+    wait_until "$E2E_WAIT_SECONDS" test -s "$(data_dir_of node1)/raftkv.ballast"
+    disturb_ballast node1 error=EDQUOT
+    disk node1 'raft.db write full'
+    http PUT node1 '/kv/k?timeout=100ms' --data-binary v
+    wait_until "$E2E_WAIT_SECONDS" test ! -e "$(data_dir_of node1)/raftkv.ballast"
+    disk node1
+    tried_twice() { [ "$(grep -c EDQUOT "$BATS_TEST_TMPDIR/calls")" -ge 2 ]; }
+    wait_until "$E2E_WAIT_SECONDS" tried_twice
+    put_answers node1 507
+    kill "$tracer"
+    wait_until "$E2E_WAIT_SECONDS" put_answers node1 200
+}
+
 @test "a disk that takes long for the ballast keeps nobody waiting" {
     start_standby node1
-    strace -f -o "$BATS_TEST_TMPDIR/calls" -P "$(data_dir_of node1)/raftkv.ballast" -e trace=fallocate \
-        -e inject=fallocate:delay_enter=60s -p "$(pid_of node1)" 2>/dev/null 3>&- 4>&- &
-    echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
-    all_traced() { ! grep -q '^TracerPid:.0' "/proc/$(pid_of node1)"/task/*/status; }
-    wait_until "$E2E_WAIT_SECONDS" all_traced
+    disturb_ballast node1 delay_enter=60s
     start_node node2
     wait_ready node2
     json_post node2 /members "{\"name\":\"node1\",\"url\":\"$(url_of node1)\"}"
     replied 200
     wait_until "$E2E_WAIT_SECONDS" grep -q fallocate "$BATS_TEST_TMPDIR/calls"
     put node2 k v
-    # shellcheck disable=SC2154
     http GET node1 "/kv/k?raw&consistency=stale&min_index=$version" --max-time 20
     [ "$http_body" = v ]
     [ ! -s "$(data_dir_of node1)/raftkv.ballast" ]

@@ -238,6 +238,7 @@ modes_of() { # DIRECTORY: what there is of modes in it
         start_node "$name" --data-dir "$dir-$name"
         wait_ready "$name"
         put "$name" k v
+        wait_until "$E2E_WAIT_SECONDS" test -s "$dir-$name/raftkv.ballast"
         [ "$(modes_of "$dir-$name")" = "$([ "$name" = group ] && echo 640 || echo 600)" ]
         stop_node "$name"
     done

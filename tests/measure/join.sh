@@ -52,7 +52,8 @@ longest_wait() { # I; before its first answer a node may not have listened yet
 # Asked more often, curl and jq take a good part of a core.
 wait_a_second() { # WHAT: is wrong if this goes on
     [ $(($(now_ms) - began)) -lt 600000 ] || {
-        echo "join: $1 after 10 minutes" >&2
+        sort "$dir"/*.log | tail -n 200 >&2
+        echo "join: $1 after 10 minutes; longest sync of one byte: $(tail -n 1 "$dir/syncs") ms" >&2
         exit 1
     }
     sleep 1
