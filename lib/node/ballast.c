@@ -26,12 +26,12 @@ static void done(struct work *w)
 {
     struct node *n = (struct node *)((char *)w - offsetof(struct node, ballast.work));
     struct ballast *b = &n->ballast;
-    bool was_gone = n->room_gone;
+    bool was_gone = n->room_gone, was_held = b->held;
     b->busy = false;
     if (w->kind == BALLAST_MAKE)
         n->room_gone = b->code == ERR_DISK_FULL;
     b->held = w->kind == BALLAST_MAKE && !n->room_gone; /* or none can be made here */
-    if ((n->room_gone != was_gone || b->drop_waits) && n->replica)
+    if ((n->room_gone != was_gone || (b->held && !was_held) || b->drop_waits) && n->replica)
         room_look(n, clock_now_us());
 }
 
