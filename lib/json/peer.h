@@ -55,6 +55,7 @@ enum peer_trouble peer_trouble_of(const struct peer_troubles *t, raft_id id);
 
 /* Of a request that has message.owes: members of other releases would refuse it in the JSON. */
 #define PEER_OWES_HEADER "RaftKV-Owes"
+#define PEER_KEPT_HEADER "RaftKV-Kept" /* … and one that has `kept` */
 
 int peer_message_encode(const struct peer_message *m, struct buf *out);
 int peer_message_decode(struct slice body, struct peer_message *m, struct err *err);

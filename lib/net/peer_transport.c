@@ -204,12 +204,16 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
         refuse_sending(t, m, ERR_TOO_LARGE);
         return;
     }
-    struct http_header headers[3] = {{"Content-Type", "application/json"}};
+    struct http_header headers[4] = {{"Content-Type", "application/json"}};
     size_t header_count = 1;
-    char owes[24];
+    char owes[24], kept[24];
     if (raft->owes > 0) {
         snprintf(owes, sizeof(owes), "%" PRIu64, raft->owes);
         headers[header_count++] = (struct http_header){PEER_OWES_HEADER, owes};
+    }
+    if (m->kept > 0) {
+        snprintf(kept, sizeof(kept), "%" PRIu64, m->kept);
+        headers[header_count++] = (struct http_header){PEER_KEPT_HEADER, kept};
     }
     if (raft->type == RAFT_HEARTBEAT && t->troubles[0])
         headers[header_count++] = (struct http_header){PEER_TROUBLES_HEADER, t->troubles};

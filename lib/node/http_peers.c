@@ -97,12 +97,16 @@ static bool verify(struct node *n, struct http_request *r, const struct peer_mes
     return true;
 }
 
-/* Below 2^53, as all numbers of peers are. */
-static bool parse_index(const char *text, raft_index *out)
+/* Below 2^53, as all numbers of peers are; 0 without such a header. false: answered. */
+static bool read_index(struct node *n, struct http_request *r, const char *header, raft_index *out)
 {
-    size_t digits = strspn(text, "0123456789");
+    const char *text = http_request_header(r, header, NULL);
+    size_t digits = text ? strspn(text, "0123456789") : 0;
     *out = digits > 0 && digits <= 16 && text[digits] == '\0' ? strtoull(text, NULL, 10) : 0;
-    return *out > 0 && *out >> 53 == 0;
+    if (!text || (*out > 0 && *out >> 53 == 0))
+        return true;
+    refuse(n, r, ERR_BAD_REQUEST, 0, "%s: no log index", header);
+    return false;
 }
 
 void http_peer_message(struct node *n, struct http_request *r)
@@ -113,21 +117,16 @@ void http_peer_message(struct node *n, struct http_request *r)
     const char *header = http_request_header(r, PEER_TROUBLES_HEADER, &(unsigned){0});
     raft_id leader = 0;
     bool tells = false;
-    raft_index configuration_index = 0;
+    raft_index configuration_index = 0, kept = 0;
     int code = peer_message_decode(r->body, &m, &err);
     if (code != 0) {
         refusals_own(n, err.text);
         refuse(n, r, ERR_BAD_REQUEST, 0, "%s", err.text);
         return;
     }
-    if (!verify(n, r, &m)) {
+    if (!verify(n, r, &m) || !read_index(n, r, PEER_OWES_HEADER, &m.message.owes) ||
+        !read_index(n, r, PEER_KEPT_HEADER, &kept)) {
         peer_message_release(&m);
-        return;
-    }
-    const char *owes = http_request_header(r, PEER_OWES_HEADER, NULL);
-    if (owes && !parse_index(owes, &m.message.owes)) {
-        peer_message_release(&m);
-        refuse(n, r, ERR_BAD_REQUEST, 0, PEER_OWES_HEADER ": no log index");
         return;
     }
     if (m.message.type == RAFT_HEARTBEAT) {
@@ -138,8 +137,10 @@ void http_peer_message(struct node *n, struct http_request *r)
     code = replica_peer_request(n->replica, &m, (uint64_t)(uintptr_t)r, clock_now_us(),
                                 &configuration_index);
     if (code == 0) { /* taken; http_peer_reply follows, or came: the request is gone */
-        if (leader != 0)
-            presence_told(n, leader, tells ? troubles : NULL);
+        if (leader != 0 && leader == raft_leader(replica_raft(n->replica))) {
+            presence_told(n, tells ? troubles : NULL);
+            replica_keep_log(n->replica, kept);
+        }
         return;
     }
     if (code == ERR_FORBIDDEN) {

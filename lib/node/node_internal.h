@@ -25,7 +25,7 @@
  *   refusals.c      what a leader sends and a member does not take
  *   presence.c      who of the members is there, in words
  *   forward.c       to the leader; places.c: how many at once
- *   snapshots.c     taking, sending; snapshots_receive.c: receiving, installing
+ *   snapshots*.c    taking, sending, receiving, installing; the log after them
  *   metrics.c       /metrics
  *   room.c          room on the disk
  *   stages.c        where the time of a write goes
@@ -390,7 +390,7 @@ void refusals_forget(struct node *n); /* this node is no longer the leader */
 /* ---- presence.c ---- */
 void presence_look(struct node *n, uint64_t now_us); /* once a second, and before it is asked */
 /* A heartbeat of `from` came, with this header or NULL. */
-void presence_told(struct node *n, raft_id from, const char *troubles);
+void presence_told(struct node *n, const char *troubles);
 /* As far as a leader knows. */
 bool presence_answers(const struct node *n, raft_id id);
 bool presence_counts(const struct node *n, raft_id id); /* for a write, soon */

@@ -67,10 +67,8 @@ static void look_as_leader(struct node *n, uint64_t now_us)
     peer_transport_troubles(n->transport, text);
 }
 
-void presence_told(struct node *n, raft_id from, const char *troubles)
+void presence_told(struct node *n, const char *troubles)
 {
-    if (raft_leader(replica_raft(n->replica)) != from)
-        return;
     if (troubles)
         peer_troubles_read(troubles, &n->presence.troubles);
     else /* it does not tell: nobody is back for that */

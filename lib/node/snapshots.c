@@ -15,9 +15,8 @@
 enum {
     SNAPSHOT_CHUNK = 1 << 20,
     SNAPSHOT_PAGE_BYTES = 4096,
-    SNAPSHOT_ASK_US = 100000,        /* a receiver that verifies is asked again after */
-    SNAPSHOT_PATIENCE_US = 30000000, /* with one that cannot be reached, or does not move */
-    SNAPSHOT_FAILED_MAX = 6,         /* the pause before the next copy is doubled so often */
+    SNAPSHOT_ASK_US = 100000,  /* a receiver that verifies is asked again after */
+    SNAPSHOT_FAILED_MAX = 6,   /* the pause before the next copy is doubled so often */
     SNAPSHOT_PIECE_MS = 10000, /* for a piece to be written; one that was lost is asked for again */
     SNAPSHOT_LAST_MS = 60000,  /* after the last one the whole is verified */
     SNAPSHOT_KEEP_US =
@@ -111,14 +110,21 @@ static void delete_copy(struct snapshots *s)
 
 /* ---- sending ---- */
 
-/* NULL, or why there is no use in going on. */
+static bool leads_still(const struct snapshot_send *send)
+{
+    const struct replica *replica = send->snapshots->node->replica;
+    return replica && raft_state(replica_raft(replica)) == RAFT_LEADER &&
+           raft_term_current(replica_raft(replica)) == send->term;
+}
+
+/* NULL, or why there is no use in going on. A state is committed whoever leads, so one of which the
+ * receiver has a part is sent to its end, unless it is known to differ from the others'. */
 static const char *given_up(const struct snapshot_send *send)
 {
-    const struct node *n = send->snapshots->node;
-    const struct raft *raft = n->replica ? replica_raft(n->replica) : NULL;
-    if (!raft || raft_state(raft) != RAFT_LEADER || raft_term_current(raft) != send->term)
+    const struct replica *replica = send->snapshots->node->replica;
+    if (!leads_still(send) && (!replica || send->offset == 0 || replica_fenced(replica)))
         return "leadership was lost";
-    return raft_configuration_find(raft_configuration_latest(raft), send->peer)
+    return raft_configuration_find(raft_configuration_latest(replica_raft(replica)), send->peer)
                ? NULL
                : "it is no longer a member";
 }
@@ -129,22 +135,6 @@ static bool copy_in_use(const struct snapshots *s)
         if (s->sends[i].stage > SEND_WAITING)
             return true;
     return false;
-}
-
-/* What was written since the copy was made has to come from the log: if that is cut before the
- * receiver has read it, the whole was for nothing. */
-static void hold_log(struct snapshot_send *send, raft_index from)
-{
-    send->held = from;
-    send->held_us = clock_now_us();
-    replica_snapshot_sending(send->snapshots->node->replica, send->peer, from);
-}
-
-static void let_log_go(struct snapshot_send *send)
-{
-    if (send->held > 0 && send->snapshots->node->replica)
-        replica_snapshot_sending(send->snapshots->node->replica, send->peer, 0);
-    send->held = 0;
 }
 
 static void send_end(struct snapshot_send *send, bool ok, const char *why)
@@ -163,10 +153,10 @@ static void send_end(struct snapshot_send *send, bool ok, const char *why)
         s->spoilt = false;
         delete_copy(s);
     }
+    if (ok)
+        snapshots_hold(s, peer, s->info.index);
     if (n->replica)
         replica_snapshot_sent(n->replica, peer, ok, s->info.index, clock_now_us());
-    if (n->replica && ok)
-        hold_log(send, s->info.index);
 }
 
 /* Nothing of the copy is worth sending any more: the next one who asks gets a new one. */
@@ -202,11 +192,13 @@ static void chunk_read(struct work *w)
     }
 }
 
-static void ask_again(struct snapshot_send *send, uint64_t in_us)
+static void offer(struct snapshot_send *send);
+
+static void ask_again(struct snapshot_send *send, enum send_stage meanwhile, uint64_t in_us)
 {
     struct snapshots *s = send->snapshots;
     uint64_t now_us = clock_now_us();
-    send->stage = SEND_PAUSING;
+    send->stage = meanwhile;
     send->again_us = now_us + in_us;
     if (s->again)
         loop_timer_at(s->again, now_us + SNAPSHOT_ASK_US);
@@ -219,15 +211,17 @@ static void again_due(void *argument)
     uint64_t now_us = clock_now_us();
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
         struct snapshot_send *send = &s->sends[i];
-        if (send->stage != SEND_PAUSING)
+        if (send->stage != SEND_PAUSING && send->stage != SEND_DEFERRING)
             continue;
         if (given_up(send)) {
             send_end(send, false, given_up(send));
-        } else if (now_us >= send->again_us) {
+        } else if (now_us < send->again_us) {
+            loop_timer_at(s->again, now_us + SNAPSHOT_ASK_US);
+        } else if (send->stage == SEND_DEFERRING) {
+            offer(send);
+        } else {
             send->stage = SEND_ASKING;
             send_chunk(send);
-        } else {
-            loop_timer_at(s->again, now_us + SNAPSHOT_ASK_US);
         }
     }
 }
@@ -239,7 +233,7 @@ static void held_up(struct snapshot_send *send, const char *why)
     if (given_up(send) || clock_now_us() > send->moved_us + SNAPSHOT_PATIENCE_US)
         send_end(send, false, why);
     else
-        ask_again(send, SNAPSHOT_AGAIN_US);
+        ask_again(send, SEND_PAUSING, SNAPSHOT_AGAIN_US);
 }
 
 static void chunk_answered(void *argument, const struct http_result *result)
@@ -263,7 +257,8 @@ static void chunk_answered(void *argument, const struct http_result *result)
     } else if (result->status != 200 || !state || !offset || opt_parse_uint(offset, &next) != 0 ||
                next > s->info.bytes) {
         send_end(send, false, "the receiver refused it");
-    } else if (strcmp(state, "more") != 0 && strcmp(state, "verifying") != 0) {
+    } else if (strcmp(state, "more") != 0 &&
+               (strcmp(state, "verifying") != 0 || !leads_still(send))) {
         send->failed = 0;
         send->no_room = false;
         send_end(send, true, state);
@@ -271,7 +266,7 @@ static void chunk_answered(void *argument, const struct http_result *result)
         send_end(send, false, given_up(send));
     } else if (strcmp(state, "verifying") == 0) {
         send->moved_us = clock_now_us();
-        ask_again(send, SNAPSHOT_ASK_US);
+        ask_again(send, SEND_PAUSING, SNAPSHOT_ASK_US);
     } else {
         if (next > send->offset)
             send->moved_us = clock_now_us();
@@ -426,23 +421,42 @@ static void take(struct snapshots *s)
 
 /* ---- offering ---- */
 
+static void needless(struct snapshot_send *send)
+{
+    struct node *n = send->snapshots->node;
+    log_info("snapshot not needed", "to=%s", node_member_name(n, send->peer));
+    send->stage = SEND_FREE;
+    send->failed = 0;
+    send->no_room = false;
+    snapshots_hold(send->snapshots, send->peer, send->wanted);
+    replica_snapshot_needless(n->replica, send->peer, send->wanted, clock_now_us());
+}
+
 static void offered(void *argument, const struct http_result *result)
 {
     struct snapshot_send *send = argument;
+    int status = result->code == 0 ? result->status : 0;
+    const char *state = status == 200 ? http_result_header(result, "RaftKV-Snapshot") : NULL;
     if (given_up(send)) {
         send_end(send, false, given_up(send));
-    } else if (result->code == 0 && result->status == err_http_status(ERR_DISK_FULL)) {
+    } else if (status == err_http_status(ERR_DISK_FULL)) {
         no_room(send);
+    } else if (status == err_http_status(ERR_NO_LEADER)) { /* busy with a former leader's */
+        ask_again(send, SEND_DEFERRING, SNAPSHOT_ASK_US);
+    } else if (state && strcmp(state, "not_needed") == 0) {
+        needless(send);
     } else { /* whatever else it says, it will say again */
         send->stage = SEND_WAITING;
         take(send->snapshots);
     }
 }
 
-/* A copy costs much: first its receiver is asked, as if there were one, whether it has the room. */
-static void offer(struct snapshot_send *send, raft_index index)
+/* A copy costs much: first its receiver is asked, as if there were one, whether it needs one
+ * and has the room. */
+static void offer(struct snapshot_send *send)
 {
-    const struct snapshot_info info = {.index = index, .term = send->term, .bytes = send->expected};
+    const struct snapshot_info info = {
+        .index = send->wanted, .term = send->term, .bytes = send->expected};
     send->stage = SEND_OFFERING;
     post(send, &info, offered);
 }
@@ -456,14 +470,14 @@ static void too_early(struct work *w)
         replica_snapshot_sent(n->replica, send->peer, false, 0, clock_now_us());
 }
 
-/* Its own from last time, or one that is free. NULL: under way. */
+/* Its own, under way or from last time, or one that is free. */
 static struct snapshot_send *send_of(struct snapshots *s, raft_id peer)
 {
     struct snapshot_send *found = NULL;
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
         struct snapshot_send *send = &s->sends[i];
         if (send->peer == peer)
-            return send->stage == SEND_FREE ? send : NULL;
+            return send;
         if (send->stage == SEND_FREE && (!found || send->not_before < found->not_before))
             found = send;
     }
@@ -478,14 +492,18 @@ void snapshots_send(void *node, raft_id peer, raft_index index)
     uint64_t expected = snapshots_expected(s);
     if (!send)
         return;
+    if (send->stage != SEND_FREE) { /* from an earlier term, perhaps */
+        send->term = raft_term_current(replica_raft(n->replica));
+        send->wanted = index;
+        return;
+    }
     if (send->peer == peer)
         before = *send;
-    else
-        let_log_go(send);
     *send = (struct snapshot_send){
         .snapshots = s,
         .peer = peer,
         .term = raft_term_current(replica_raft(n->replica)),
+        .wanted = index,
         .failed = before.failed,
         .no_room = before.no_room,
         .expected = before.expected,
@@ -504,21 +522,8 @@ void snapshots_send(void *node, raft_id peer, raft_index index)
         s->taken = s->info; /* the copy is there already */
         take_told(s, 0);
     } else {
-        offer(send, index);
+        offer(send);
     }
-}
-
-/* A receiver that has installed its snapshot catches up from the log: is it there? */
-static void look_behind(struct snapshot_send *send, uint64_t now_us)
-{
-    const struct node *n = send->snapshots->node;
-    const struct raft *raft = replica_raft(n->replica);
-    raft_index match = raft_match_index(raft, send->peer);
-    if (given_up(send) || now_us > send->held_us + SNAPSHOT_PATIENCE_US ||
-        match + n->options.trailing_entries / 2 >= raft_last_index(raft))
-        let_log_go(send);
-    else if (match > send->held)
-        hold_log(send, match);
 }
 
 void snapshots_look(struct node *n, uint64_t now_us)
@@ -528,12 +533,10 @@ void snapshots_look(struct node *n, uint64_t now_us)
         delete_copy(s);
     if (s->taking && !copy_wanted(s))
         __atomic_store_n(&s->cancelled, true, __ATOMIC_RELAXED);
-    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
         if (s->sends[i].stage == SEND_WAITING && !s->taking)
             take(s);
-        if (s->sends[i].stage == SEND_FREE && s->sends[i].held > 0 && n->replica)
-            look_behind(&s->sends[i], now_us);
-    }
+    snapshots_hold_look(s, now_us);
     snapshots_receive_look(s);
     backup_look(s, now_us);
 }

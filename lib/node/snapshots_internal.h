@@ -2,7 +2,8 @@
  * Snapshots on their way: taken for followers that are behind the log, sent in resumable chunks,
  * received, installed.
  *
- *   leader    OFFERING  has the receiver room for a state of that size?
+ *   leader    OFFERING  does the receiver need one, and has it room for a state of that size?
+ *             DEFERRING it is busy with another one: it is asked again
  *             WAITING   a copy of kv.db is made
  *             ASKING    where do we go on?
  *             READING <-> SENDING   a chunk each time, until it is done or has failed
@@ -15,6 +16,9 @@
  * again; any other has its last request answered when all is over. To one that knows no such word
  * the last request is given a minute.
  *
+ * A leader that is deposed sends the rest of what it has begun, and its successor is told that the
+ * receiver is busy, for as long as that makes good progress.
+ *
  * One helper thread does what takes long with files: copying, reading, writing, verifying,
  * deleting. At most one snapshot is received at a time. The core asks again for what failed with
  * the next heartbeat: it is told at once that this fails too until a second has passed, since
@@ -22,6 +26,7 @@
  *
  * - snapshots.c: taking, sending, the helper's thread
  * - snapshots_receive.c: receiving, installing
+ * - snapshots_hold.c: the log that a receiver goes on from
  * - http_backup.c: the state for somebody who is no member
  */
 #ifndef RAFTKV_NODE_SNAPSHOTS_INTERNAL_H
@@ -33,10 +38,13 @@
  * may have no other way to get some. */
 enum { SNAPSHOT_RESERVE = NODE_BALLAST };
 
+enum { SNAPSHOT_PATIENCE_US = 30000000 }; /* with one that cannot be reached, or does not move */
+
 enum send_stage {
     SEND_FREE,
     SEND_REFUSED,
     SEND_OFFERING,
+    SEND_DEFERRING,
     SEND_WAITING,
     SEND_ASKING,
     SEND_READING,
@@ -53,17 +61,22 @@ struct snapshot_send {
     unsigned failed;     /* in a row: copies that it called damaged, or had no room for */
     bool no_room;        /* … the last one */
     uint64_t expected;   /* bytes of a copy, when it was offered one */
-    uint64_t again_us;   /* PAUSING */
+    uint64_t again_us;   /* DEFERRING, PAUSING */
     uint64_t moved_us;   /* it last took something, or was at work */
-    /* The log is kept from here on until it has caught up, though nothing is sent; 0: it is not. */
-    raft_index held;
-    uint64_t held_us; /* when that last moved */
-    raft_term term;   /* in which it was begun: over with it */
+    raft_index wanted;   /* our log goes on from there */
+    raft_term term;      /* in which it was asked for */
     uint64_t offset;
     uint8_t *chunk;
     size_t chunk_len;
     int code;
     struct err err;
+};
+
+/* The log is kept for a member that catches up, though nothing is sent. */
+struct snapshot_hold {
+    raft_id peer;
+    raft_index from;
+    uint64_t moved_us;
 };
 
 enum helper_kind {
@@ -99,6 +112,8 @@ struct snapshot_receive {
     struct http_request *request; /* NULL: its sender asks again */
     bool patient;                 /* it will */
     struct snapshot_info info;    /* as announced */
+    raft_id from;
+    uint64_t answered_us, credit_us; /* for so long after that answer, only it is listened to */
     uint64_t offset;
     void *chunk; /* a copy: the request may end before the helper does */
     size_t chunk_len;
@@ -157,6 +172,9 @@ struct snapshots {
     int take_code;
     struct err take_err;
     struct snapshot_send sends[RAFT_MEMBERS_MAX];
+    struct snapshot_hold holds[RAFT_MEMBERS_MAX + 1];
+    uint32_t hold_count;
+    raft_term holds_term; /* in which we led, and they were made */
     struct snapshot_receive receive;
     struct snapshot_receiver *receiver; /* the helper's */
     struct snapshot_info receiver_info; /* the helper's */
@@ -169,6 +187,10 @@ void snapshots_help(struct snapshots *s, struct work *w, int kind, void (*done)(
 void snapshots_delete(struct snapshots *s, enum deletion what, uint64_t number);
 /* A copy of so many bytes leaves the log its room, also while it is made. */
 bool snapshots_room(const struct snapshots *s, uint64_t bytes);
+
+/* snapshots_hold.c: nothing but on a leader */
+void snapshots_hold(struct snapshots *s, raft_id peer, raft_index from);
+void snapshots_hold_look(struct snapshots *s, uint64_t now_us); /* once a second */
 
 /* http_backup.c, on the helper's thread */
 void backup_run_read(struct snapshots *s);

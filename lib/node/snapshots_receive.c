@@ -11,6 +11,10 @@
 #include "lib/base/opt.h"
 #include "lib/node/snapshots_internal.h"
 
+/* Each piece earns its sender time in which nobody else may begin another snapshot. So one that sends
+ * 4 MiB a second may pause for a while; one that has a slow disk, or has ended, is not waited for. */
+enum { CREDIT_A_PIECE_US = 250000, CREDIT_MAX_US = 5000000 };
+
 /* ---- the helper's thread ---- */
 
 static bool same_snapshot(const struct snapshot_info *a, const struct snapshot_info *b)
@@ -141,6 +145,12 @@ static bool has_room(struct node *n, uint64_t bytes)
     return bytes == 0 || n->disk_free >= bytes + SNAPSHOT_RESERVE;
 }
 
+static uint64_t credit_left(const struct snapshot_receive *r)
+{
+    uint64_t waited_us = clock_now_us() - r->answered_us;
+    return r->in_part && r->credit_us > waited_us ? r->credit_us - waited_us : 0;
+}
+
 static void written(struct work *w)
 {
     struct snapshots *s =
@@ -158,6 +168,9 @@ static void written(struct work *w)
     } else if (r->next < r->info.bytes) {
         r->stage = RECEIVE_IDLE;
         r->request = NULL;
+        r->answered_us = clock_now_us();
+        if (r->chunk_len > 0 && (r->credit_us += CREDIT_A_PIECE_US) > CREDIT_MAX_US)
+            r->credit_us = CREDIT_MAX_US;
         reply_progress(s->node, request, "more", r->next);
     } else if (s->helper) { /* else the node stops, and answers it so */
         r->stage = RECEIVE_VERIFYING;
@@ -270,13 +283,15 @@ static bool answer_known(struct node *n, struct http_request *request,
     return false;
 }
 
-static void receive_begin(struct node *n, struct http_request *request, bool patient,
+static void receive_begin(struct node *n, struct http_request *request, raft_id from, bool patient,
                           const struct snapshot_info *info, uint64_t offset)
 {
     struct snapshots *s = n->snapshots;
     struct snapshot_receive *r = &s->receive;
     r->stage = RECEIVE_WRITING;
     r->request = request;
+    r->from = from;
+    r->credit_us = credit_left(r);
     r->patient = patient;
     r->info = *info;
     r->info.cluster_id = n->cluster_id;
@@ -310,6 +325,11 @@ void http_peer_snapshot(struct node *n, struct http_request *r)
     }
     snapshots_receive_look(n->snapshots);
     code = replica_snapshot_wanted(n->replica, from, term, info.index);
+    bool goes_on =
+        receive->in_part && receive->from == from && same_snapshot(&receive->info, &info);
+    bool reserved = receive->from != from && credit_left(receive) > 0;
+    if (code == ERR_FORBIDDEN && goes_on)
+        code = 0;
     if (code == ERR_NOT_FOUND) {
         bool installed = receive->installed && same_snapshot(&receive->info, &info);
         reply_progress(n, r, installed ? "installed" : "not_needed", info.bytes);
@@ -317,10 +337,10 @@ void http_peer_snapshot(struct node *n, struct http_request *r)
         reply_failure(n, r, ERR_FORBIDDEN, "term %llu is over", (unsigned long long)term);
     } else if (answer_known(n, r, &info, patient)) {
         return;
-    } else if (code != 0 || receive->stage != RECEIVE_IDLE) {
+    } else if (code != 0 || receive->stage != RECEIVE_IDLE || reserved) {
         reply_failure(n, r, ERR_NO_LEADER, "another snapshot is on its way");
     } else {
-        receive_begin(n, r, patient, &info, offset);
+        receive_begin(n, r, from, patient, &info, offset);
     }
 }
 

@@ -31,6 +31,7 @@ struct peer_message {
     /* HEARTBEAT: what a majority has at that index, if one is known; its reply: what the sender
      * has. */
     struct peer_digest digest;
+    raft_index kept;        /* HEARTBEAT, in a header too: the sender's replica_log_kept */
     enum peer_room room;    /* a reply's */
     struct entry **entries; /* APPEND: message.entry_count of them, one reference each; owned */
 };

@@ -112,8 +112,10 @@ static void hand_out_message(struct replica *c, const struct raft_message *m)
         memset(&out, 0, sizeof(out));
         out.cluster = c->cluster_id;
         out.message = *m;
-        if (m->type == RAFT_HEARTBEAT)
+        if (m->type == RAFT_HEARTBEAT) {
             out.digest = c->verdict;
+            out.kept = replica_log_kept(c);
+        }
         c->transfer_told |= m->type == RAFT_TIMEOUT_NOW;
         c->io.send(c->io.self, &out);
     }

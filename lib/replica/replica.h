@@ -293,11 +293,16 @@ uint64_t replica_cluster_time_ms(const struct replica *c, uint64_t now_us);
 
 /* Room on the disk for the log that is kept for snapshots: replaces options.sending_bytes_max. */
 void replica_log_room(struct replica *c, uint64_t bytes);
-/* A snapshot of ours is being sent from now on, or its receiver reads on from the log: what is
- * behind `index` is kept meanwhile. 0: not any more. */
+/* Receivers of snapshots, ours or the leader's, go on from the log after `index`: it is kept while
+ * it fits into that room. 0: none does. */
+void replica_keep_log(struct replica *c, raft_index index);
+raft_index replica_log_kept(const struct replica *c); /* … for them, and for what is being sent */
+/* A snapshot of ours is being sent from now on: the log after `index` is kept meanwhile. */
 void replica_snapshot_sending(struct replica *c, raft_id peer, raft_index index);
 void replica_snapshot_sent(struct replica *c, raft_id peer, bool ok, raft_index index,
                            uint64_t now_us);
+/* In its place: the peer has come as far as `index` without it. */
+void replica_snapshot_needless(struct replica *c, raft_id peer, raft_index index, uint64_t now_us);
 /* A leader offers one: is it wanted? 0, ERR_AGAIN (one is being installed), ERR_NOT_FOUND (not
  * needed), ERR_FORBIDDEN (no leader any more). */
 int replica_snapshot_wanted(struct replica *c, raft_id from, raft_term term, raft_index index);

@@ -118,6 +118,7 @@ struct replica {
     struct log_cache cache;
     uint32_t known_count, peer_count;
     raft_index checkpointed;                /* kv.db holds everything up to there */
+    raft_index kept;                        /* replica_keep_log */
     uint32_t held_count;                    /* appends held back, of all peers */
     raft_id peer_ids[RAFT_MEMBERS_MAX + 1]; /* of `peers`, which lie far apart */
     struct membership membership;           /* latest, with addresses */

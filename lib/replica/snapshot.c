@@ -23,6 +23,8 @@ enum { REPLICA_COMPACT_STEP = 64 }; /* cut when it gains at least so many entrie
 raft_index replica_sending_floor(const struct replica *c)
 {
     raft_index floor = UINT64_MAX;
+    if (c->kept > 0 && log_marks_behind(&c->marks, c->kept) <= c->options.sending_bytes_max)
+        floor = c->kept;
     for (uint32_t i = 0; i < c->peer_count; i++) {
         const struct replica_peer *p = &c->peers[i];
         if (p->sending > 0 && p->sending < floor &&
@@ -93,6 +95,17 @@ void replica_log_room(struct replica *c, uint64_t bytes)
     c->options.sending_bytes_max = bytes;
 }
 
+void replica_keep_log(struct replica *c, raft_index index)
+{
+    c->kept = index;
+}
+
+raft_index replica_log_kept(const struct replica *c)
+{
+    raft_index floor = replica_sending_floor(c);
+    return floor == UINT64_MAX ? 0 : floor;
+}
+
 void replica_snapshot_sending(struct replica *c, raft_id peer, raft_index index)
 {
     struct replica_peer *p = replica_peer(c, peer, true);
@@ -103,8 +116,8 @@ void replica_snapshot_sending(struct replica *c, raft_id peer, raft_index index)
     }
 }
 
-void replica_snapshot_sent(struct replica *c, raft_id peer, bool ok, raft_index index,
-                           uint64_t now_us)
+static void sending_over(struct replica *c, raft_id peer, bool ok, raft_index index,
+                         uint64_t now_us)
 {
     struct raft_snapshot snapshot = {.index = index};
     struct raft_event event = {.type = RAFT_SNAPSHOT_SENT,
@@ -115,9 +128,20 @@ void replica_snapshot_sent(struct replica *c, raft_id peer, bool ok, raft_index 
     struct replica_peer *p = replica_peer(c, peer, false);
     if (p)
         p->sending = 0;
-    c->figures.snapshots_sent += ok;
     if (c->install != INSTALL_SWITCHING)
         replica_step(c, &event, NULL, 0);
+}
+
+void replica_snapshot_sent(struct replica *c, raft_id peer, bool ok, raft_index index,
+                           uint64_t now_us)
+{
+    c->figures.snapshots_sent += ok;
+    sending_over(c, peer, ok, index, now_us);
+}
+
+void replica_snapshot_needless(struct replica *c, raft_id peer, raft_index index, uint64_t now_us)
+{
+    sending_over(c, peer, true, index, now_us);
 }
 
 /* ---- receiving and installing ---- */

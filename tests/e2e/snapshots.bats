@@ -217,6 +217,82 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     same_everywhere
 }
 
+# Of three members, $victim is sent so many megabytes by $lead; $other has no longer a log.
+send_to_victim() { # MEGABYTES RULE: of its disk
+    three_disks --trailing-entries 10
+    lead=$(leader) other=$(followers | head -n 1) victim=$(followers | tail -n 1)
+    kill_node "$victim"
+    wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$lead"
+    fill "$lead" "$1"
+    checkpoint "$other"
+    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$other" 50
+    first=$(($(last_index "$lead") + 10))
+    disk "$victim" "$2"
+    on_disk restart_node "$victim"
+}
+
+has_received() { # NODE BYTES
+    has_file "$1" 'incoming.*' && [ "$(stat -c %s "$file")" -ge "$2" ]
+}
+
+@test "a snapshot outlasts its sender's leadership: the rest is sent, and the next leader has the log after it" {
+    local lead other victim first
+    send_to_victim 20 'incoming write stall after=16'
+    wait_until "$E2E_WAIT_SECONDS" has_received "$victim" $((16 << 20))
+    put_many "$lead" b/ 1 100
+    checkpoint "$other"
+    run ! log_begins_behind "$other" "$first"
+    wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$other"
+    disk "$victim" 'incoming read stall'
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot sent' "$(log_of "$lead")"
+    put_many "$other" c/ 1 100
+    checkpoint "$other"
+    disk "$victim" 'kv.2.db open stall'
+    wait_until "$E2E_WAIT_SECONDS" lacks_file "$victim" kv.1.db
+    disk "$victim" 'raft.db sync stall'
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot not needed' "$(log_of "$other")"
+    put_many "$other" d/ 1 100
+    checkpoint "$other"
+    checkpoint "$lead"
+    run ! log_begins_behind "$other" "$first"
+    run ! log_begins_behind "$lead" "$first"
+    disk "$victim"
+    same_everywhere
+    [ "$(metric_of "$victim" raftkv_snapshots_installed_total)" -eq 1 ]
+    [ "$(metric_of "$other" raftkv_snapshots_sent_total)" -eq 0 ]
+    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$other" "$first"
+    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$lead" "$first"
+}
+
+@test "so does the log after one that is installed, when the next leader knows of no snapshot" {
+    local lead other victim first
+    send_to_victim 1 'kv.2.db open stall'
+    wait_until "$E2E_WAIT_SECONDS" lacks_file "$victim" kv.1.db
+    disk "$victim" 'raft.db sync stall'
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot sent' "$(log_of "$lead")"
+    put_many "$lead" b/ 1 100
+    wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$other"
+    put_many "$other" c/ 1 100
+    checkpoint "$other"
+    run ! wait_until 3 log_begins_behind "$other" "$first"
+    disk "$victim"
+    same_everywhere
+    [ "$(metric_of "$victim" raftkv_snapshots_installed_total)" -eq 1 ]
+}
+
+@test "but a former leader whose disk hangs is not waited for" {
+    local lead other victim first
+    send_to_victim 5 'incoming write stall after=1'
+    wait_until "$E2E_WAIT_SECONDS" has_received "$victim" $((1 << 20))
+    disk "$lead" 'snapshot read stall'
+    wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$other"
+    disk "$victim"
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot sent' "$(log_of "$other")"
+    disk "$lead"
+    wait_until "$E2E_WAIT_SECONDS" tried "$lead" refused 1
+    same_everywhere
+}
+
 @test "half a snapshot goes when another leader's log has made it needless" {
     local lead other victim
     three_disks --trailing-entries 10

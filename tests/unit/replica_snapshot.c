@@ -233,6 +233,25 @@ static void kept_up_to_so_many_bytes(void)
     rig_free(r);
 }
 
+static void kept_by_a_follower_while_it_fits(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    struct replica *follower = rig_replica(r, 2);
+
+    rig_elect(r, 1);
+    put_many(r, 1, 200);
+    rig_run(r, RIG_HEARTBEAT);
+    replica_keep_log(follower, 100);
+    rig_checkpoint(r, 2);
+    CHECK_EQ(r->nodes[2].compacted, 100);
+    CHECK_EQ(replica_log_kept(follower), 100);
+    replica_log_room(follower, 1000);
+    CHECK_EQ(replica_log_kept(follower), 0);
+    rig_checkpoint(r, 2);
+    CHECK_EQ(r->nodes[2].compacted, replica_applied_index(follower));
+    rig_free(r);
+}
+
 static void not_while_installing(void)
 {
     struct rig *r = rig_new((struct rig_plan){0});
@@ -980,6 +999,7 @@ static const struct test_case cases[] = {
     {"cut: never beyond what is applied", never_beyond_what_is_applied},
     {"cut: not behind a snapshot that is sent", kept_while_a_snapshot_is_sent},
     {"cut: kept for it up to so many bytes", kept_up_to_so_many_bytes},
+    {"cut: a follower keeps it too, while it fits", kept_by_a_follower_while_it_fits},
     {"cut: not while installing", not_while_installing},
     {"install: the tail is dropped", dropped_tail},
     {"install: the tail is kept", kept_tail},
