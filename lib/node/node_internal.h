@@ -393,6 +393,7 @@ void presence_look(struct node *n, uint64_t now_us); /* once a second, and befor
 void presence_told(struct node *n, const char *troubles);
 /* As far as a leader knows. */
 bool presence_answers(const struct node *n, raft_id id);
+bool presence_takes(const struct node *n, raft_id id);  /* entries, or a snapshot */
 bool presence_counts(const struct node *n, raft_id id); /* for a write, soon */
 /* This node waits for a copy of the state: what it is asked for, it cannot read for long. */
 bool presence_lacks_state(const struct node *n);

@@ -82,6 +82,11 @@ bool presence_answers(const struct node *n, raft_id id)
     return peer_trouble_of(&n->presence.troubles, id) != PEER_SILENT;
 }
 
+bool presence_takes(const struct node *n, raft_id id)
+{
+    return presence_answers(n, id) && peer_trouble_of(&n->presence.troubles, id) != PEER_FULL;
+}
+
 bool presence_counts(const struct node *n, raft_id id)
 {
     return presence_answers(n, id) && peer_trouble_of(&n->presence.troubles, id) != PEER_BEHIND;

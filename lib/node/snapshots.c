@@ -432,6 +432,22 @@ static void needless(struct snapshot_send *send)
     replica_snapshot_needless(n->replica, send->peer, send->wanted, clock_now_us());
 }
 
+/* It is busy with a former leader's, and that may take long. A proxy says the same of one that is
+ * not there. */
+static void defer(struct snapshot_send *send)
+{
+    const struct node *n = send->snapshots->node;
+    if (send->moved_us == 0)
+        log_info("snapshot deferred", "to=%s what=\"the receiver is busy\"",
+                 node_member_name(n, send->peer));
+    if (send->moved_us == 0 || presence_answers(n, send->peer))
+        send->moved_us = clock_now_us();
+    if (clock_now_us() > send->moved_us + SNAPSHOT_PATIENCE_US)
+        send_end(send, false, "the receiver does not answer");
+    else
+        ask_again(send, SEND_DEFERRING, SNAPSHOT_ASK_US);
+}
+
 static void offered(void *argument, const struct http_result *result)
 {
     struct snapshot_send *send = argument;
@@ -441,8 +457,8 @@ static void offered(void *argument, const struct http_result *result)
         send_end(send, false, given_up(send));
     } else if (status == err_http_status(ERR_DISK_FULL)) {
         no_room(send);
-    } else if (status == err_http_status(ERR_NO_LEADER)) { /* busy with a former leader's */
-        ask_again(send, SEND_DEFERRING, SNAPSHOT_ASK_US);
+    } else if (status == err_http_status(ERR_NO_LEADER)) {
+        defer(send);
     } else if (state && strcmp(state, "not_needed") == 0) {
         needless(send);
     } else { /* whatever else it says, it will say again */

@@ -2,8 +2,8 @@
  * The log after a snapshot: it stays until the receiver has caught up, or the whole was for nothing.
  *
  * Only a leader knows how far that is. Its heartbeats tell the others, who keep as much, so that the
- * next leader can go on. That one is not told for whom: it holds the log for all, until each has
- * shown where it is.
+ * next leader can go on. That one is not told for whom: it holds the log for all that were last
+ * known to answer and have room, until each has shown where it is.
  */
 #include "lib/base/clock.h"
 #include "lib/node/snapshots_internal.h"
@@ -26,9 +26,11 @@ static void take_over(struct snapshots *s, uint64_t now_us)
         return;
     s->holds_term = raft_term_current(raft);
     s->hold_count = 0;
-    for (uint32_t i = 0; i < c->count && from > 0; i++)
-        if (c->members[i].id != s->node->id)
-            s->holds[s->hold_count++] = (struct snapshot_hold){c->members[i].id, from, now_us};
+    for (uint32_t i = 0; i < c->count && from > 0; i++) {
+        raft_id id = c->members[i].id;
+        if (id != s->node->id && presence_takes(s->node, id))
+            s->holds[s->hold_count++] = (struct snapshot_hold){id, from, now_us};
+    }
 }
 
 /* false: it has caught up, has gone, or does not move. */
@@ -41,8 +43,7 @@ static bool follow(const struct node *n, struct snapshot_hold *h, uint64_t now_u
         h->moved_us = now_us;
     }
     return raft_configuration_find(raft_configuration_latest(raft), h->peer) &&
-           match + n->options.trailing_entries / 2 < raft_last_index(raft) &&
-           now_us <= h->moved_us + SNAPSHOT_PATIENCE_US;
+           !replica_caught_up(n->replica, match) && now_us <= h->moved_us + SNAPSHOT_PATIENCE_US;
 }
 
 static bool leads(const struct node *n)

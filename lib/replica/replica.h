@@ -297,6 +297,8 @@ void replica_log_room(struct replica *c, uint64_t bytes);
  * it fits into that room. 0: none does. */
 void replica_keep_log(struct replica *c, raft_index index);
 raft_index replica_log_kept(const struct replica *c); /* … for them, and for what is being sent */
+/* What a member with this much of the log lacks is well within what is kept for slow followers. */
+bool replica_caught_up(const struct replica *c, raft_index match);
 /* A snapshot of ours is being sent from now on: the log after `index` is kept meanwhile. */
 void replica_snapshot_sending(struct replica *c, raft_id peer, raft_index index);
 void replica_snapshot_sent(struct replica *c, raft_id peer, bool ok, raft_index index,

@@ -18,12 +18,18 @@ enum { REPLICA_COMPACT_STEP = 64 }; /* cut when it gains at least so many entrie
 
 /* ---- cutting ---- */
 
+static bool has_many_terms(const struct replica *c)
+{
+    return raft_runs_left(c->raft) < RAFT_RUNS_MAX / 4;
+}
+
 /* A receiver that takes too long for what is written meanwhile needs another snapshot in the end;
  * it must not fill the disk. */
 raft_index replica_sending_floor(const struct replica *c)
 {
     raft_index floor = UINT64_MAX;
-    if (c->kept > 0 && log_marks_behind(&c->marks, c->kept) <= c->options.sending_bytes_max)
+    if (c->kept > 0 && !has_many_terms(c) &&
+        log_marks_behind(&c->marks, c->kept) <= c->options.sending_bytes_max)
         floor = c->kept;
     for (uint32_t i = 0; i < c->peer_count; i++) {
         const struct replica_peer *p = &c->peers[i];
@@ -41,8 +47,7 @@ raft_index replica_sending_floor(const struct replica *c)
 static raft_index where_to_cut(const struct replica *c)
 {
     raft_index began = raft_snapshot_index(c->raft), floor = replica_sending_floor(c);
-    raft_index trailing =
-        raft_runs_left(c->raft) < RAFT_RUNS_MAX / 4 ? 0 : c->options.trailing_entries;
+    raft_index trailing = has_many_terms(c) ? 0 : c->options.trailing_entries;
     raft_index end = c->checkpointed < c->applied ? c->checkpointed : c->applied;
     raft_index by_count = end > trailing ? end - trailing : 0;
     raft_index by_bytes = log_marks_find(&c->marks, end, c->options.trailing_bytes);
@@ -104,6 +109,12 @@ raft_index replica_log_kept(const struct replica *c)
 {
     raft_index floor = replica_sending_floor(c);
     return floor == UINT64_MAX ? 0 : floor;
+}
+
+bool replica_caught_up(const struct replica *c, raft_index match)
+{
+    return match + c->options.trailing_entries / 2 >= raft_last_index(c->raft) &&
+           log_marks_behind(&c->marks, match) <= c->options.trailing_bytes / 2 + c->marks.step;
 }
 
 void replica_snapshot_sending(struct replica *c, raft_id peer, raft_index index)

@@ -9,7 +9,7 @@
 
 #include "lib/store/store_internal.h"
 
-enum { SLICE_BYTES = 256 << 10 };
+enum { SLICE_PAGES = 64, KERNEL_PAGE_BYTES = 4096 };
 
 typedef ssize_t (*pwrite_call)(int fd, const void *data, size_t len, off_t offset);
 
@@ -20,8 +20,9 @@ static _Thread_local struct {
     bool on;
     int fd;
     uint64_t pause_us;
-    size_t bytes;
+    size_t pages;
     off_t first, end;
+    off_t last_page; /* where the last write ended */
 } pace;
 
 int write_back(int fd, off_t first, off_t bytes)
@@ -40,10 +41,21 @@ static int slice_out(void)
     const struct timespec pause = {.tv_sec = (time_t)(pace.pause_us / 1000000),
                                    .tv_nsec = (long)(pace.pause_us % 1000000) * 1000};
     int errnum = write_back(pace.fd, pace.first, pace.end - pace.first);
-    pace.bytes = 0;
+    pace.pages = 0;
     if (errnum == 0 && pace.pause_us > 0)
         nanosleep(&pause, NULL);
     return errnum;
+}
+
+/* What goes out is pages, however little of them was written. When a transaction has changed a page
+ * that had left SQLite's cache, its commit writes the header of each later frame of the WAL again:
+ * 24 bytes in each of thousands of pages (walRewriteChecksums). */
+static void count_pages(off_t offset, off_t end)
+{
+    off_t first = offset / KERNEL_PAGE_BYTES, last = (end - 1) / KERNEL_PAGE_BYTES;
+    bool counted = pace.pages > 0 && first == pace.last_page;
+    pace.pages += (size_t)(last - first) + !counted;
+    pace.last_page = last;
 }
 
 static ssize_t paced_pwrite(int fd, const void *data, size_t len, off_t offset)
@@ -55,9 +67,9 @@ static ssize_t paced_pwrite(int fd, const void *data, size_t len, off_t offset)
     if (!pace.on || n <= 0)
         return n;
     off_t end = offset + (off_t)n;
-    if (pace.bytes > 0 && pace.fd != fd)
-        pace.bytes = 0; /* the little that is left of another file waits for its sync */
-    if (pace.bytes == 0) {
+    if (pace.pages > 0 && pace.fd != fd)
+        pace.pages = 0; /* the little that is left of another file waits for its sync */
+    if (pace.pages == 0) {
         pace.fd = fd;
         pace.first = offset;
         pace.end = end;
@@ -66,10 +78,10 @@ static ssize_t paced_pwrite(int fd, const void *data, size_t len, off_t offset)
         pace.first = offset;
     if (end > pace.end)
         pace.end = end;
-    pace.bytes += (size_t)n;
+    count_pages(offset, end);
     /* As if this write had failed. Never as ENOSPC: then it would be tried again, but pages that
      * found no room after a write that succeeded are lost. */
-    if (pace.bytes >= SLICE_BYTES && slice_out() != 0) {
+    if (pace.pages >= SLICE_PAGES && slice_out() != 0) {
         errno = EIO;
         return -1;
     }
@@ -98,7 +110,7 @@ void write_pace_install(void)
 void write_pace_begin(uint64_t pause_us)
 {
     pace.on = true;
-    pace.bytes = 0;
+    pace.pages = 0;
     pace.pause_us = pause_us;
 }
 

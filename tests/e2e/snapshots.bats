@@ -235,6 +235,10 @@ has_received() { # NODE BYTES
     has_file "$1" 'incoming.*' && [ "$(stat -c %s "$file")" -ge "$2" ]
 }
 
+is_told_of() { # NODE MEMBER: that it answers, and takes entries
+    grep "member [a-z ]*node=$1 who=$2" "$(log_of "$1")" | tail -n 1 | grep -qE 'member (back|caught up)'
+}
+
 @test "a snapshot outlasts its sender's leadership: the rest is sent, and the next leader has the log after it" {
     local lead other victim first
     send_to_victim 20 'incoming write stall after=16'
@@ -243,6 +247,7 @@ has_received() { # NODE BYTES
     checkpoint "$other"
     run ! log_begins_behind "$other" "$first"
     wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$other"
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot deferred' "$(log_of "$other")"
     disk "$victim" 'incoming read stall'
     wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot sent' "$(log_of "$lead")"
     put_many "$other" c/ 1 100
@@ -268,9 +273,10 @@ has_received() { # NODE BYTES
     local lead other victim first
     send_to_victim 1 'kv.2.db open stall'
     wait_until "$E2E_WAIT_SECONDS" lacks_file "$victim" kv.1.db
+    put_many "$lead" b/ 1 100
     disk "$victim" 'raft.db sync stall'
     wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot sent' "$(log_of "$lead")"
-    put_many "$lead" b/ 1 100
+    wait_until "$E2E_WAIT_SECONDS" is_told_of "$other" "$victim"
     wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$other"
     put_many "$other" c/ 1 100
     checkpoint "$other"

@@ -252,6 +252,27 @@ static void kept_by_a_follower_while_it_fits(void)
     rig_free(r);
 }
 
+static void caught_up_by_entries_and_bytes(void)
+{
+    struct replica_options options = rig_options();
+    struct rig *r;
+    raft_index before;
+
+    options.trailing_entries = 100;
+    options.trailing_bytes = 64000;
+    r = rig_new((struct rig_plan){.options = &options});
+    rig_elect(r, 1);
+    put_many(r, 1, 100);
+    before = raft_last_index(rig_core(r, 1));
+    CHECK(replica_caught_up(rig_replica(r, 1), before - 50));
+    CHECK(!replica_caught_up(rig_replica(r, 1), before - 51));
+    rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = 40000});
+    rig_settle(r);
+    CHECK(!replica_caught_up(rig_replica(r, 1), before));
+    CHECK(replica_caught_up(rig_replica(r, 1), before + 1));
+    rig_free(r);
+}
+
 static void not_while_installing(void)
 {
     struct rig *r = rig_new((struct rig_plan){0});
@@ -1000,6 +1021,7 @@ static const struct test_case cases[] = {
     {"cut: not behind a snapshot that is sent", kept_while_a_snapshot_is_sent},
     {"cut: kept for it up to so many bytes", kept_up_to_so_many_bytes},
     {"cut: a follower keeps it too, while it fits", kept_by_a_follower_while_it_fits},
+    {"cut: who has caught up lacks few entries, and few bytes", caught_up_by_entries_and_bytes},
     {"cut: not while installing", not_while_installing},
     {"install: the tail is dropped", dropped_tail},
     {"install: the tail is kept", kept_tail},

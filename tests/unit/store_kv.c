@@ -5,6 +5,7 @@
 #ifdef RAFTKV_TEST_VFS
 #include <inttypes.h>
 #include <pthread.h>
+#include <sqlite3.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -14,6 +15,7 @@
 #include "lib/base/prng.h"
 #include "lib/store/sqlite_util.h"
 #include "lib/store/test_vfs.h"
+#include "lib/store/write_pace.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 
@@ -415,6 +417,33 @@ static void test_calm(void)
     ok(!what, "and as it should be: %s", what ? what : "same");
     kv_close(&k);
     kv_rig_release(&rig);
+}
+
+/* As SQLite writes the headers of a WAL's frames: each before its page, or once more alone. */
+static void test_slices(bool with_pages)
+{
+    enum {
+        SLICES = 10,
+        FRAMES = SLICES * 64,
+        HEADER_BYTES = 24,
+        FRAME_BYTES = HEADER_BYTES + 4096
+    };
+    static const uint8_t frame[FRAME_BYTES];
+    sqlite3_vfs *vfs = sqlite3_vfs_find("unix");
+    ssize_t (*paced)(int, const void *, size_t, off_t) =
+        (ssize_t(*)(int, const void *, size_t, off_t))vfs->xGetSystemCall(vfs, "pwrite64");
+    FILE *file = fopen(store_fresh_path("slices"), "w");
+    uint64_t before = test_vfs_calls("writeback");
+    must(paced && file);
+    write_pace_begin(0);
+    for (off_t at = 0; at < (off_t)FRAMES * FRAME_BYTES; at += FRAME_BYTES) {
+        must(paced(fileno(file), frame, HEADER_BYTES, at) > 0);
+        must(!with_pages || paced(fileno(file), frame, 4096, at + HEADER_BYTES) > 0);
+    }
+    write_pace_end();
+    fclose(file);
+    is_u64(test_vfs_calls("writeback") - before, SLICES, "%s go out in slices of 256 KiB",
+           with_pages ? "frames" : "the pages of their headers");
 }
 
 /* ---- given up ---- */
@@ -915,6 +944,8 @@ int main(void)
     test_opening_fails();
     test_random();
     test_calm();
+    test_slices(true);
+    test_slices(false);
     test_given_up();
     return done();
 }
