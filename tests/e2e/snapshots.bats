@@ -235,8 +235,8 @@ has_received() { # NODE BYTES
     has_file "$1" 'incoming.*' && [ "$(stat -c %s "$file")" -ge "$2" ]
 }
 
-is_told_of() { # NODE MEMBER: that it answers, and takes entries
-    grep "member [a-z ]*node=$1 who=$2" "$(log_of "$1")" | tail -n 1 | grep -qE 'member (back|caught up)'
+is_told_of() { # NODE MEMBER PATTERN: what it has heard of that one last
+    grep "member [a-z ]*node=$1 who=$2" "$(log_of "$1")" | tail -n 1 | grep -qE "member ($3) "
 }
 
 @test "a snapshot outlasts its sender's leadership: the rest is sent, and the next leader has the log after it" {
@@ -276,7 +276,7 @@ is_told_of() { # NODE MEMBER: that it answers, and takes entries
     put_many "$lead" b/ 1 100
     disk "$victim" 'raft.db sync stall'
     wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot sent' "$(log_of "$lead")"
-    wait_until "$E2E_WAIT_SECONDS" is_told_of "$other" "$victim"
+    wait_until "$E2E_WAIT_SECONDS" is_told_of "$other" "$victim" 'back|caught up'
     wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$other"
     put_many "$other" c/ 1 100
     checkpoint "$other"
@@ -286,7 +286,20 @@ is_told_of() { # NODE MEMBER: that it answers, and takes entries
     [ "$(metric_of "$victim" raftkv_snapshots_installed_total)" -eq 1 ]
 }
 
-@test "but a former leader whose disk hangs is not waited for" {
+@test "but the next leader holds no log for a receiver that is gone" {
+    local lead other victim first
+    send_to_victim 1 'incoming read stall'
+    wait_until "$E2E_WAIT_SECONDS" has_file "$victim" 'incoming.*'
+    wait_until "$E2E_WAIT_SECONDS" is_told_of "$other" "$victim" behind
+    kill_node "$victim"
+    wait_until "$E2E_WAIT_SECONDS" is_told_of "$other" "$victim" silent
+    wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$other"
+    put_many "$other" b/ 1 100
+    checkpoint "$other"
+    wait_until 20 log_begins_behind "$other" "$first" # a hold lasts for 30
+}
+
+@test "nor does it wait for a former one whose disk hangs" {
     local lead other victim first
     send_to_victim 5 'incoming write stall after=1'
     wait_until "$E2E_WAIT_SECONDS" has_received "$victim" $((1 << 20))

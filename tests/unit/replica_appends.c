@@ -810,7 +810,7 @@ static void stops_with_appends_held(void)
 
 /* ---- what the core can hold ---- */
 
-/* An append of leader 2 in term 1000 with these entries. */
+/* An append of leader 2, in a late term, with these entries. */
 static void feed_entries(struct rig *r, struct entry **entries, uint32_t count, uint64_t seq)
 {
     struct peer_message m = {
@@ -818,7 +818,7 @@ static void feed_entries(struct rig *r, struct entry **entries, uint32_t count, 
         .message = {.type = RAFT_APPEND,
                     .from = 2,
                     .to = 1,
-                    .term = 1000,
+                    .term = 10000,
                     .prev_index = entries[0]->index - 1,
                     .prev_term = raft_term_at(rig_core(r, 1), entries[0]->index - 1),
                     .entry_count = count},
@@ -843,6 +843,26 @@ static void too_many_terms(void)
     feed_entries(r, entries, 300, 1);
     CHECK_EQ(raft_last_index(rig_core(r, 1)), 1 + 256);
     CHECK_EQ(rig_find(r, RAFT_APPEND_REPLY, 1, 2)->m.message.match_index, 1 + 256);
+    rig_free(r);
+}
+
+/* Or in the end nobody could be elected, and only a leader lets the log go. */
+static void too_many_terms_to_keep(void)
+{
+    struct rig *r = rig_new((struct rig_plan){.alone = true});
+    struct entry *entries[256];
+    raft_index next = 2;
+
+    replica_keep_log(rig_replica(r, 1), 1);
+    for (uint64_t seq = 1; next < RAFT_RUNS_MAX * 3 / 4; seq++) {
+        CHECK_EQ(replica_log_kept(rig_replica(r, 1)), 1);
+        for (uint32_t i = 0; i < 256; i++, next++) {
+            entries[i] = entry_new(RAFT_NOOP, "", 0);
+            entry_place(entries[i], next, next);
+        }
+        feed_entries(r, entries, 256, seq);
+    }
+    CHECK_EQ(replica_log_kept(rig_replica(r, 1)), 0);
     rig_free(r);
 }
 
@@ -1108,6 +1128,7 @@ static const struct test_case cases[] = {
     {"in: without a stream", without_a_stream},
     {"in: the node stops with appends held", stops_with_appends_held},
     {"in: more terms than fit are cut", too_many_terms},
+    {"in: a log with too many terms is kept for nobody", too_many_terms_to_keep},
     {"in: more configurations than fit are cut", too_many_configurations},
     {"in: cut at a configuration that is none", configuration_that_is_none},
     {"in: addresses of many members", addresses_of_many_members},
