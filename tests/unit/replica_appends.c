@@ -810,15 +810,16 @@ static void stops_with_appends_held(void)
 
 /* ---- what the core can hold ---- */
 
-/* An append of leader 2, in a late term, with these entries. */
+/* An append of leader 2 with these entries, in term 1000 unless theirs is later. */
 static void feed_entries(struct rig *r, struct entry **entries, uint32_t count, uint64_t seq)
 {
+    raft_term term = entries[count - 1]->term;
     struct peer_message m = {
         .cluster = r->cluster_id,
         .message = {.type = RAFT_APPEND,
                     .from = 2,
                     .to = 1,
-                    .term = 10000,
+                    .term = term > 1000 ? term : 1000,
                     .prev_index = entries[0]->index - 1,
                     .prev_term = raft_term_at(rig_core(r, 1), entries[0]->index - 1),
                     .entry_count = count},
@@ -854,13 +855,13 @@ static void too_many_terms_to_keep(void)
     raft_index next = 2;
 
     replica_keep_log(rig_replica(r, 1), 1);
-    for (uint64_t seq = 1; next < RAFT_RUNS_MAX * 3 / 4; seq++) {
+    while (next < RAFT_RUNS_MAX * 3 / 4) {
         CHECK_EQ(replica_log_kept(rig_replica(r, 1)), 1);
         for (uint32_t i = 0; i < 256; i++, next++) {
             entries[i] = entry_new(RAFT_NOOP, "", 0);
-            entry_place(entries[i], next, next);
+            entry_place(entries[i], next, 1000 + next);
         }
-        feed_entries(r, entries, 256, seq);
+        feed_entries(r, entries, 256, 1);
     }
     CHECK_EQ(replica_log_kept(rig_replica(r, 1)), 0);
     rig_free(r);
