@@ -419,6 +419,24 @@ static void take(struct snapshots *s)
     snapshots_help(s, &s->take, HELPER_TAKE, taken);
 }
 
+static bool has_copy_for(const struct snapshot_send *send)
+{
+    const struct snapshots *s = send->snapshots;
+    return s->have && !s->taking && !s->spoilt && s->info.index >= send->wanted && !send->no_room;
+}
+
+static void await_copy(struct snapshot_send *send)
+{
+    struct snapshots *s = send->snapshots;
+    send->stage = SEND_WAITING;
+    if (has_copy_for(send)) {
+        s->taken = s->info;
+        take_told(s, 0);
+    } else {
+        take(s);
+    }
+}
+
 /* ---- offering ---- */
 
 static void needless(struct snapshot_send *send)
@@ -432,8 +450,8 @@ static void needless(struct snapshot_send *send)
     replica_snapshot_needless(n->replica, send->peer, send->wanted, clock_now_us());
 }
 
-/* It is busy with a former leader's, and that may take long. A proxy says the same of one that is
- * not there. */
+/* It is busy with a former leader's, and that may take long. A request may fail meanwhile; and a
+ * proxy says the same of one that is not there. */
 static void defer(struct snapshot_send *send)
 {
     const struct node *n = send->snapshots->node;
@@ -457,13 +475,13 @@ static void offered(void *argument, const struct http_result *result)
         send_end(send, false, given_up(send));
     } else if (status == err_http_status(ERR_DISK_FULL)) {
         no_room(send);
-    } else if (status == err_http_status(ERR_NO_LEADER)) {
+    } else if (status == err_http_status(ERR_NO_LEADER) ||
+               (send->moved_us > 0 && (status == 0 || status >= 500))) {
         defer(send);
     } else if (state && strcmp(state, "not_needed") == 0) {
         needless(send);
     } else { /* whatever else it says, it will say again */
-        send->stage = SEND_WAITING;
-        take(send->snapshots);
+        await_copy(send);
     }
 }
 
@@ -527,19 +545,17 @@ void snapshots_send(void *node, raft_id peer, raft_index index)
     bool smaller = before.no_room && expected < before.expected - before.expected / 4;
     if (given_up(send) || (clock_now_us() < before.not_before && !smaller)) {
         send->not_before = before.not_before;
+        send->offset = before.offset;
         send->stage = SEND_REFUSED;
         send->work.done = too_early;
         done_post_one(n->done, &send->work);
         return;
     }
     send->expected = expected;
-    if (s->have && !s->taking && !s->spoilt && s->info.index >= index && !send->no_room) {
-        send->stage = SEND_WAITING;
-        s->taken = s->info; /* the copy is there already */
-        take_told(s, 0);
-    } else {
+    if (before.offset > 0 && has_copy_for(send))
+        await_copy(send); /* an offer would make it drop the part that it has */
+    else
         offer(send);
-    }
 }
 
 void snapshots_look(struct node *n, uint64_t now_us)

@@ -2,8 +2,8 @@
  * The log after a snapshot: it stays until the receiver has caught up, or the whole was for nothing.
  *
  * Only a leader knows how far that is. Its heartbeats tell the others, who keep as much, so that the
- * next leader can go on. That one is not told for whom: it holds the log for all that were last
- * known to answer and have room, until each has shown where it is.
+ * next leader can go on. That one is not told for whom: it holds the log for all, until each has
+ * shown where it is.
  */
 #include "lib/base/clock.h"
 #include "lib/node/snapshots_internal.h"
@@ -17,6 +17,8 @@ static void keep_log(struct snapshots *s)
     replica_keep_log(s->node->replica, from);
 }
 
+/* One that is silent may be installing its snapshot. But if it is gone, leaders that take turns must
+ * not hand its hold on for ever. */
 static void take_over(struct snapshots *s, uint64_t now_us)
 {
     const struct raft *raft = replica_raft(s->node->replica);
@@ -28,9 +30,10 @@ static void take_over(struct snapshots *s, uint64_t now_us)
     s->hold_count = 0;
     for (uint32_t i = 0; i < c->count && from > 0; i++) {
         raft_id id = c->members[i].id;
-        if (id != s->node->id && presence_takes(s->node, id))
+        if (id != s->node->id && (from != s->taken_over || presence_takes(s->node, id)))
             s->holds[s->hold_count++] = (struct snapshot_hold){id, from, now_us};
     }
+    s->taken_over = from;
 }
 
 /* false: it has caught up, has gone, or does not move. */

@@ -174,7 +174,8 @@ struct snapshots {
     struct snapshot_send sends[RAFT_MEMBERS_MAX];
     struct snapshot_hold holds[RAFT_MEMBERS_MAX + 1];
     uint32_t hold_count;
-    raft_term holds_term; /* in which we led, and they were made */
+    raft_term holds_term;  /* in which we led, and they were made */
+    raft_index taken_over; /* where the log was kept from when that began */
     struct snapshot_receive receive;
     struct snapshot_receiver *receiver; /* the helper's */
     struct snapshot_info receiver_info; /* the helper's */

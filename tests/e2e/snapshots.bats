@@ -235,8 +235,8 @@ has_received() { # NODE BYTES
     has_file "$1" 'incoming.*' && [ "$(stat -c %s "$file")" -ge "$2" ]
 }
 
-is_told_of() { # NODE MEMBER PATTERN: what it has heard of that one last
-    grep "member [a-z ]*node=$1 who=$2" "$(log_of "$1")" | tail -n 1 | grep -qE "member ($3) "
+is_told_of() { # NODE MEMBER WORD: what it has heard of that one last
+    grep "member [a-z ]*node=$1 who=$2" "$(log_of "$1")" | tail -n 1 | grep -q "member $3 "
 }
 
 @test "a snapshot outlasts its sender's leadership: the rest is sent, and the next leader has the log after it" {
@@ -269,14 +269,12 @@ is_told_of() { # NODE MEMBER PATTERN: what it has heard of that one last
     wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$lead" "$first"
 }
 
-@test "so does the log after one that is installed, when the next leader knows of no snapshot" {
+@test "so does the log after one that is being installed, by a receiver that is silent meanwhile" {
     local lead other victim first
     send_to_victim 1 'kv.2.db open stall'
     wait_until "$E2E_WAIT_SECONDS" lacks_file "$victim" kv.1.db
     put_many "$lead" b/ 1 100
-    disk "$victim" 'raft.db sync stall'
-    wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot sent' "$(log_of "$lead")"
-    wait_until "$E2E_WAIT_SECONDS" is_told_of "$other" "$victim" 'back|caught up'
+    wait_until "$E2E_WAIT_SECONDS" is_told_of "$other" "$victim" silent
     wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$other"
     put_many "$other" c/ 1 100
     checkpoint "$other"
@@ -286,20 +284,24 @@ is_told_of() { # NODE MEMBER PATTERN: what it has heard of that one last
     [ "$(metric_of "$victim" raftkv_snapshots_installed_total)" -eq 1 ]
 }
 
-@test "but the next leader holds no log for a receiver that is gone" {
-    local lead other victim first
+@test "but leaders that take turns do not hold it for ever for a receiver that is gone" {
+    local lead other victim first next
     send_to_victim 1 'incoming read stall'
     wait_until "$E2E_WAIT_SECONDS" has_file "$victim" 'incoming.*'
     wait_until "$E2E_WAIT_SECONDS" is_told_of "$other" "$victim" behind
     kill_node "$victim"
-    wait_until "$E2E_WAIT_SECONDS" is_told_of "$other" "$victim" silent
-    wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$other"
-    put_many "$other" b/ 1 100
+    put_many "$lead" b/ 1 100
     checkpoint "$other"
-    wait_until 20 log_begins_behind "$other" "$first" # a hold lasts for 30
+    next=$other
+    is_cut_after_a_turn() {
+        ctl leader transfer "$next" >/dev/null || return 1
+        [ "$next" = "$lead" ] && next=$other || next=$lead
+        wait_until 2 log_begins_behind "$other" "$first" 2>/dev/null
+    }
+    wait_until "$E2E_WAIT_SECONDS" is_cut_after_a_turn
 }
 
-@test "nor does it wait for a former one whose disk hangs" {
+@test "a former leader whose disk hangs is not waited for" {
     local lead other victim first
     send_to_victim 5 'incoming write stall after=1'
     wait_until "$E2E_WAIT_SECONDS" has_received "$victim" $((1 << 20))
