@@ -248,6 +248,7 @@ is_told_of() { # NODE MEMBER WORD: what it has heard of that one last
     run ! log_begins_behind "$other" "$first"
     wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$other"
     wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot deferred' "$(log_of "$other")"
+    disk "$lead" 'snapshot read delay ms=250' # offers arrive between its pieces
     disk "$victim" 'incoming read stall'
     wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot sent' "$(log_of "$lead")"
     put_many "$other" c/ 1 100
