@@ -153,6 +153,8 @@ static void send_end(struct snapshot_send *send, bool ok, const char *why)
         s->spoilt = false;
         delete_copy(s);
     }
+    if (n->replica && !leads_still(send)) /* until the next leader says otherwise */
+        replica_keep_log(n->replica, replica_log_kept(n->replica));
     if (ok)
         snapshots_hold(s, peer, s->info.index);
     if (n->replica)
@@ -329,7 +331,6 @@ static void send_begin(struct snapshot_send *send)
              node_member_name(s->node, send->peer), (unsigned long long)s->info.index,
              (unsigned long long)s->info.bytes);
     send->stage = SEND_ASKING;
-    send->offset = 0;
     send->moved_us = clock_now_us();
     send_chunk(send);
 }
@@ -450,20 +451,20 @@ static void needless(struct snapshot_send *send)
     replica_snapshot_needless(n->replica, send->peer, send->wanted, clock_now_us());
 }
 
-/* It is busy with a former leader's, and that may take long. A request may fail meanwhile; and a
- * proxy says the same of one that is not there. */
-static void defer(struct snapshot_send *send)
+/* One that is busy with a former leader's may be so for long, and a request may fail meanwhile. */
+static void defer(struct snapshot_send *send, bool busy)
 {
     const struct node *n = send->snapshots->node;
+    const char *why = busy ? "the receiver is busy" : "the offer failed";
     if (send->moved_us == 0)
-        log_info("snapshot deferred", "to=%s what=\"the receiver is busy\"",
-                 node_member_name(n, send->peer));
-    if (send->moved_us == 0 || presence_answers(n, send->peer))
+        log_info("snapshot deferred", "to=%s what=\"%s\"", node_member_name(n, send->peer), why);
+    /* A proxy calls one busy that is not there. */
+    if (send->moved_us == 0 || (busy && presence_answers(n, send->peer)))
         send->moved_us = clock_now_us();
     if (clock_now_us() > send->moved_us + SNAPSHOT_PATIENCE_US)
-        send_end(send, false, "the receiver does not answer");
+        send_end(send, false, why);
     else
-        ask_again(send, SEND_DEFERRING, SNAPSHOT_ASK_US);
+        ask_again(send, SEND_DEFERRING, busy ? SNAPSHOT_ASK_US : SNAPSHOT_AGAIN_US);
 }
 
 static void offered(void *argument, const struct http_result *result)
@@ -475,9 +476,8 @@ static void offered(void *argument, const struct http_result *result)
         send_end(send, false, given_up(send));
     } else if (status == err_http_status(ERR_DISK_FULL)) {
         no_room(send);
-    } else if (status == err_http_status(ERR_NO_LEADER) ||
-               (send->moved_us > 0 && (status == 0 || status >= 500))) {
-        defer(send);
+    } else if (status == 0 || status >= 500) {
+        defer(send, status == err_http_status(ERR_NO_LEADER));
     } else if (state && strcmp(state, "not_needed") == 0) {
         needless(send);
     } else { /* whatever else it says, it will say again */
@@ -552,10 +552,12 @@ void snapshots_send(void *node, raft_id peer, raft_index index)
         return;
     }
     send->expected = expected;
-    if (before.offset > 0 && has_copy_for(send))
-        await_copy(send); /* an offer would make it drop the part that it has */
-    else
+    if (before.offset > 0 && has_copy_for(send)) {
+        send->offset = before.offset; /* an offer would make it drop the part that it has */
+        await_copy(send);
+    } else {
         offer(send);
+    }
 }
 
 void snapshots_look(struct node *n, uint64_t now_us)

@@ -325,8 +325,8 @@ void http_peer_snapshot(struct node *n, struct http_request *r)
     }
     snapshots_receive_look(n->snapshots);
     code = replica_snapshot_wanted(n->replica, from, term, info.index);
-    bool goes_on =
-        receive->in_part && receive->from == from && same_snapshot(&receive->info, &info);
+    bool goes_on = (receive->in_part || receive->stage > RECEIVE_WRITING) &&
+                   receive->from == from && same_snapshot(&receive->info, &info);
     bool reserved = receive->from != from && credit_left(receive) > 0;
     if (code == ERR_FORBIDDEN && goes_on)
         code = 0;

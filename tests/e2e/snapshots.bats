@@ -28,11 +28,11 @@ fill() { # NODE MEGABYTES
     wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$1" 50
 }
 
-add_node2() { # [RULE…] of its disk
-    prepare_node node2
-    disk node2 "$@"
-    on_disk start_standby node2
-    json_post node1 /members "{\"name\":\"node2\",\"url\":\"$(url_of node2)\"}"
+add_node() { # NODE [RULE…] of its disk
+    prepare_node "$1"
+    disk "$@"
+    on_disk start_standby "$1"
+    json_post node1 /members "{\"name\":\"$1\",\"url\":\"$(url_of "$1")\"}"
     replied 200
 }
 
@@ -90,7 +90,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     one_disk --trailing-entries 10
     fill node1 1
     disk node1 'snapshot write full'
-    add_node2
+    add_node node2
     wait_until "$E2E_WAIT_SECONDS" tried node1 'no room for a copy' 2
     lacks_file node1 'snapshot.*'
     disk node1
@@ -102,7 +102,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     one_disk --trailing-entries 10
     fill node1 8
     disk node1 'snapshot write delay ms=20' # 2,000 pages
-    add_node2
+    add_node node2
     wait_until "$E2E_WAIT_SECONDS" test -s "$(data_dir_of node1)/snapshot.tmp"
     disk node1 'snapshot write delay ms=20' 'none write full'
     wait_until "$E2E_WAIT_SECONDS" tried node1 cancelled 1
@@ -115,7 +115,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     local file
     one_disk --trailing-entries 10
     fill node1 8
-    add_node2 'incoming write stall'
+    add_node node2 'incoming write stall'
     wait_until "$E2E_WAIT_SECONDS" has_file node1 'snapshot.[0-9]*.db'
     printf 'rot' | dd of="$file" bs=1 seek=$(($(stat -c %s "$file") - 5000)) conv=notrunc status=none
     disk node2
@@ -128,7 +128,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
 @test "so is one that cannot be read" {
     one_disk --trailing-entries 10
     fill node1 3
-    add_node2 'incoming write stall'
+    add_node node2 'incoming write stall'
     wait_until "$E2E_WAIT_SECONDS" has_file node1 'snapshot.[0-9]*.db'
     rm "$file"
     disk node2
@@ -140,7 +140,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
 @test "a receiver that is stopped as it verifies ends at once, and its sender waits for it" {
     one_disk --trailing-entries 10
     fill node1 8
-    add_node2 'incoming read delay ms=20' # 2,000 pages
+    add_node node2 'incoming read delay ms=20' # 2,000 pages
     wait_until "$E2E_WAIT_SECONDS" has_whole_copy node2
     signal_node node2 TERM
     ends_within_ms node2 5000
@@ -156,7 +156,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     one_disk --trailing-entries 10
     fill node1 1
     first=$(($(last_index node1) + 10))
-    add_node2 'incoming read stall'
+    add_node node2 'incoming read stall'
     wait_until "$E2E_WAIT_SECONDS" has_whole_copy node2
     put_many node1 b/ 1 100
     checkpoint node1
@@ -180,7 +180,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     NODE_PROGRAM=$RAFTKV_BIN/raftkv-node one_disk --trailing-entries 10
     fill node1 1
     first=$(($(last_index node1) + 10))
-    add_node2 'incoming read stall'
+    add_node node2 'incoming read stall'
     wait_until "$E2E_WAIT_SECONDS" has_whole_copy node2
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 1048576 -c 1 -n 1200 >/dev/null
     checkpoint node1
@@ -196,7 +196,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     small_disk 250
     NODE_PROGRAM=$RAFTKV_BIN/raftkv-node one_disk --data-dir "$small/data" --trailing-entries 10
     fill node1 1
-    add_node2 'incoming read stall'
+    add_node node2 'incoming read stall'
     wait_until "$E2E_WAIT_SECONDS" has_file node2 'incoming.*'
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 1048576 -c 1 -n 250 >/dev/null
     wait_until "$E2E_WAIT_SECONDS" log_begins_behind node1 120
@@ -207,7 +207,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
 @test "the old state makes room for the new one" {
     one_disk --trailing-entries 10
     fill node1 1
-    add_node2 'incoming read stall'
+    add_node node2 'incoming read stall'
     wait_until "$E2E_WAIT_SECONDS" has_whole_copy node2
     disk node2 'kv.2.db open full'
     wait_until "$E2E_WAIT_SECONDS" grep -q 'disk full.*tried again' "$(log_of node2)"
@@ -283,6 +283,24 @@ is_told_of() { # NODE MEMBER WORD: what it has heard of that one last
     disk "$victim"
     same_everywhere
     [ "$(metric_of "$victim" raftkv_snapshots_installed_total)" -eq 1 ]
+}
+
+@test "and a leader that steps down keeps it while nobody leads" {
+    local first
+    one_disk --trailing-entries 10
+    add_node node2
+    has_two_voters() { curl -sf "$(url_of node1)/status" | jq -e '[.members[] | select(.role == "voter")] | length == 2' >/dev/null; }
+    wait_until "$E2E_WAIT_SECONDS" has_two_voters
+    wait_until "$E2E_WAIT_SECONDS" ctl leader transfer node1
+    fill node1 1
+    first=$(($(last_index node1) + 10))
+    add_node node3 'incoming read stall'
+    wait_until "$E2E_WAIT_SECONDS" has_whole_copy node3
+    put_many node1 b/ 1 100
+    checkpoint node1
+    kill_node node2
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot sent.*to=node3' "$(log_of node1)"
+    run ! wait_until 2 log_begins_behind node1 "$first"
 }
 
 @test "but leaders that take turns do not hold it for ever for a receiver that is gone" {
