@@ -287,12 +287,12 @@ is_told_of() { # NODE MEMBER WORD: what it has heard of that one last
 
 @test "and a leader that steps down keeps it while nobody leads" {
     local first
-    one_disk --trailing-entries 10
-    add_node node2
+    one_disk --trailing-entries 10 --election-timeout 2s
+    start_standby node2 --election-timeout 20s
+    json_post node1 /members "{\"name\":\"node2\",\"url\":\"$(url_of node2)\"}"
     has_two_voters() { curl -sf "$(url_of node1)/status" | jq -e '[.members[] | select(.role == "voter")] | length == 2' >/dev/null; }
     wait_until "$E2E_WAIT_SECONDS" has_two_voters
-    wait_until "$E2E_WAIT_SECONDS" ctl leader transfer node1
-    fill node1 1
+    fill node1 2
     first=$(($(last_index node1) + 10))
     add_node node3 'incoming read stall'
     wait_until "$E2E_WAIT_SECONDS" has_whole_copy node3
