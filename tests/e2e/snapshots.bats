@@ -290,10 +290,13 @@ is_told_of() { # NODE MEMBER WORD: what it has heard of that one last
     one_disk --trailing-entries 10 --election-timeout 2s
     start_standby node2 --election-timeout 20s
     json_post node1 /members "{\"name\":\"node2\",\"url\":\"$(url_of node2)\"}"
-    has_two_voters() { curl -sf "$(url_of node1)/status" | jq -e '[.members[] | select(.role == "voter")] | length == 2' >/dev/null; }
+    has_two_voters() { ask node1 /status 2 | jq -e '[.members[] | select(.role == "voter")] | length == 2' >/dev/null; }
     wait_until "$E2E_WAIT_SECONDS" has_two_voters
     fill node1 2
     first=$(($(last_index node1) + 10))
+    # In its first second a leader takes whatever is kept for a predecessor's hold.
+    is_settled() { ask node1 /node 2 | jq -e '.uptime_ms > 2000' >/dev/null; }
+    wait_until "$E2E_WAIT_SECONDS" is_settled
     add_node node3 'incoming read stall'
     wait_until "$E2E_WAIT_SECONDS" has_whole_copy node3
     put_many node1 b/ 1 100
