@@ -389,7 +389,7 @@ void refusals_forget(struct node *n); /* this node is no longer the leader */
 
 /* ---- presence.c ---- */
 void presence_look(struct node *n, uint64_t now_us); /* once a second, and before it is asked */
-/* A heartbeat of `from` came, with this header or NULL. */
+/* A heartbeat of our leader came, with this header or NULL. */
 void presence_told(struct node *n, const char *troubles);
 /* As far as a leader knows. */
 bool presence_answers(const struct node *n, raft_id id);

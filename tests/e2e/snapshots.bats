@@ -217,7 +217,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     same_everywhere
 }
 
-# Of three members, $victim is sent so many megabytes by $lead; $other has no longer a log.
+# Of three members, $victim is sent so many megabytes by $lead; the log of $other is cut too.
 send_to_victim() { # MEGABYTES RULE: of its disk
     three_disks --trailing-entries 10
     lead=$(leader) other=$(followers | head -n 1) victim=$(followers | tail -n 1)
