@@ -29,8 +29,9 @@ struct kv_writer {
     char name[KV_NAME_BYTES];
     sqlite3 *db;
     struct sq_meta meta;
-    sqlite3_stmt *old, *insert, *update, *delete;
-    sqlite3_stmt *session_put, *session_delete;
+    sqlite3_stmt *put, *delete, *session_put, *session_delete;
+    bool replaced;       /* by the last put or delete: there was a row, … */
+    struct digest old;   /* … with this digest */
     struct kv_head head; /* as committed */
     uint64_t rested_ns;  /* since then a flush has worked */
     int wal_frames;      /* after the last commit, not in the file yet or not known to be */
@@ -52,8 +53,28 @@ static int count_frames(void *argument, sqlite3 *db, const char *name, int frame
     return SQLITE_OK;
 }
 
+/* A function for SQL, always true. With it the statement that changes a row also tells what it was:
+ * to ask first would search the tree once more. */
+static void note_old(sqlite3_context *call, int count, sqlite3_value **columns)
+{
+    struct kv_writer *w = sqlite3_user_data(call);
+    const struct row row = {.key = sq_value_bytes(columns[0]),
+                            .version = (uint64_t)sqlite3_value_int64(columns[1]),
+                            .timestamp_ms = (uint64_t)sqlite3_value_int64(columns[2]),
+                            .value = sq_value_bytes(columns[3])};
+    (void)count;
+    ASSERT(!w->replaced); /* no other row is looked at */
+    w->replaced = true;
+    w->old = kv_row_digest(&row);
+    sqlite3_result_int(call, 1);
+}
+
 static int configure(struct kv_writer *w, struct err *err)
 {
+    int rc = sqlite3_create_function(w->db, "note_old", 4, SQLITE_UTF8 | SQLITE_DIRECTONLY, w,
+                                     note_old, NULL, NULL);
+    if (rc != SQLITE_OK)
+        return sq_fail(w->db, rc, err);
     int code = sq_exec(w->db, "PRAGMA synchronous=NORMAL; PRAGMA secure_delete=OFF", err);
     if (code == 0)
         code = kv_cache_set(w->db, LIMIT_WRITER_CACHE_KIB, err);
@@ -66,10 +87,10 @@ static int prepare_statements(struct kv_writer *w, struct err *err)
         sqlite3_stmt **st;
         const char *sql;
     } all[] = {
-        {&w->old, "SELECT version, timestamp, value FROM kv WHERE key=?1"},
-        {&w->insert, "INSERT INTO kv(key, version, timestamp, value) VALUES(?1, ?2, ?3, ?4)"},
-        {&w->update, "UPDATE kv SET version=?2, timestamp=?3, value=?4 WHERE key=?1"},
-        {&w->delete, "DELETE FROM kv WHERE key=?1"},
+        {&w->put, "INSERT INTO kv(key, version, timestamp, value) VALUES(?1, ?2, ?3, ?4) "
+                  "ON CONFLICT(key) DO UPDATE SET version=?2, timestamp=?3, value=?4 "
+                  "WHERE note_old(key, version, timestamp, value)"},
+        {&w->delete, "DELETE FROM kv WHERE key=?1 AND note_old(key, version, timestamp, value)"},
         {&w->session_put,
          "INSERT OR REPLACE INTO sessions(client, seq, fingerprint, status, existed, "
          "batch_existed, version, timestamp, used_ms, used_index, crc) "
@@ -214,9 +235,7 @@ void kv_writer_close(struct kv_writer *w)
         return;
     kv_writer_settle(w);
     sq_meta_close(&w->meta);
-    sqlite3_finalize(w->old);
-    sqlite3_finalize(w->insert);
-    sqlite3_finalize(w->update);
+    sqlite3_finalize(w->put);
     sqlite3_finalize(w->delete);
     sqlite3_finalize(w->session_put);
     sqlite3_finalize(w->session_delete);
@@ -340,47 +359,26 @@ int kv_writer_set_cluster(struct kv_writer *w, struct digest cluster_id, struct 
 
 /* ---- flushing ---- */
 
-/* Takes the old row out of head's digest. */
-static int old_row(struct kv_writer *w, struct kv_head *head, struct slice key, bool *exists,
-                   struct err *err)
-{
-    sq_bind_bytes(w->old, 1, key);
-    int code = sq_row(w->old, err);
-    *exists = code == 0;
-    if (code)
-        return code == ERR_NOT_FOUND ? 0 : code;
-    struct row row = {.key = key,
-                      .version = sq_column_u64(w->old, 0),
-                      .timestamp_ms = sq_column_u64(w->old, 1),
-                      .value = sq_column_bytes(w->old, 2)};
-    head->digest = digest_sub(head->digest, kv_row_digest(&row));
-    head->keys--;
-    sqlite3_reset(w->old);
-    return 0;
-}
-
 static int row_flush(struct kv_writer *w, struct kv_head *head,
                      const struct memtable_change *change, struct err *err)
 {
     const struct row *row = change->row;
-    bool exists;
-    int code = old_row(w, head, row->key, &exists, err);
-    if (code)
-        return code;
-    if (change->deleted) {
-        if (!exists)
-            return 0;
-        sq_bind_bytes(w->delete, 1, row->key);
-        return sq_done(w->delete, err);
-    }
-    head->digest = digest_add(head->digest, kv_row_digest(row));
-    head->keys++;
-    sqlite3_stmt *st = exists ? w->update : w->insert;
+    sqlite3_stmt *st = change->deleted ? w->delete : w->put;
     sq_bind_bytes(st, 1, row->key);
-    sq_bind_u64(st, 2, row->version);
-    sq_bind_u64(st, 3, row->timestamp_ms);
-    sq_bind_bytes(st, 4, row->value);
-    return sq_done(st, err);
+    if (!change->deleted) {
+        sq_bind_u64(st, 2, row->version);
+        sq_bind_u64(st, 3, row->timestamp_ms);
+        sq_bind_bytes(st, 4, row->value);
+        head->digest = digest_add(head->digest, kv_row_digest(row));
+        head->keys++;
+    }
+    w->replaced = false;
+    int code = sq_done(st, err);
+    if (w->replaced) {
+        head->digest = digest_sub(head->digest, w->old);
+        head->keys--;
+    }
+    return code;
 }
 
 static int session_flush(struct kv_writer *w, const struct session *s, bool gone, struct err *err)
@@ -451,8 +449,18 @@ static int rows_flush(struct kv_writer *w, struct kv_head *head, const struct me
 {
     w->rested_ns = clock_now_ns();
     struct memtable_change *changes = memtable_changes(m, rest, w);
+    uint32_t count = memtable_row_count(m);
     int code = 0;
-    for (uint32_t i = 0; code == 0 && i < memtable_row_count(m); i++) {
+    for (uint32_t i = 0; code == 0 && i < count; i++) {
+        /* In order of keys they lie all over memory: the next ones come while this is written. */
+        if (i + 2 < count) {
+            const struct row *next = changes[i + 1].row;
+            __builtin_prefetch(changes[i + 2].row);
+            __builtin_prefetch(&changes[i + 2].row->timestamp_ms);
+            __builtin_prefetch(next->key.data);
+            __builtin_prefetch(next->value.data + next->value.len / 2);
+            __builtin_prefetch(next->value.data + next->value.len);
+        }
         if (i % PACE_ROWS == 0)
             rest(w);
         code = usable(w, err);

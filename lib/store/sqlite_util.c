@@ -317,6 +317,12 @@ uint64_t sq_column_u64(sqlite3_stmt *st, int column)
     return (uint64_t)sqlite3_column_int64(st, column);
 }
 
+struct slice sq_value_bytes(sqlite3_value *value)
+{
+    const void *data = sqlite3_value_blob(value);
+    return slice_of(data, data ? (size_t)sqlite3_value_bytes(value) : 0);
+}
+
 struct slice sq_column_bytes(sqlite3_stmt *st, int column)
 {
     const void *data = sqlite3_column_blob(st, column);

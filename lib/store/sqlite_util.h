@@ -65,6 +65,7 @@ void sq_bind_u64(sqlite3_stmt *st, int column, uint64_t v);
 void sq_bind_bytes(sqlite3_stmt *st, int column, struct slice bytes); /* borrowed until reset */
 uint64_t sq_column_u64(sqlite3_stmt *st, int column);
 struct slice sq_column_bytes(sqlite3_stmt *st, int column); /* until the next step or reset */
+struct slice sq_value_bytes(sqlite3_value *value);          /* an argument of a function of ours */
 
 /*
  * What both kinds of file have in common: an application id, a format number, a schema that is
