@@ -51,6 +51,8 @@ int log_store_close(struct log_store *s, struct err *err)
         return 0;
     int code = 0;
     log_store_forget_start(s);
+    sqlite3_finalize(s->begin);
+    sqlite3_finalize(s->commit);
     sqlite3_finalize(s->insert);
     sqlite3_finalize(s->truncate);
     sqlite3_finalize(s->cut);
@@ -149,14 +151,14 @@ static int begin(struct log_store *s, struct change *c, struct err *err)
                          s->garbage, s->kv_generation, s->owes_term, s->owes_index};
     int code = s->unclean ? clean_up(s, err) : 0;
     if (code == 0)
-        code = sq_exec(s->db, "BEGIN IMMEDIATE", err);
+        code = sq_done(s->begin, err);
     return code;
 }
 
 static int end(struct log_store *s, const struct change *c, int code, struct err *err)
 {
     if (code == 0)
-        code = sq_exec(s->db, "COMMIT", err);
+        code = sq_done(s->commit, err);
     if (code)
         return failed(s, code);
     s->term = c->term;

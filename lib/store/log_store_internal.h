@@ -25,6 +25,7 @@ struct log_store {
     struct data_dir *dir;
     sqlite3 *db;
     struct sq_meta meta;
+    sqlite3_stmt *begin, *commit;
     sqlite3_stmt *insert;   /* a row of the log */
     sqlite3_stmt *truncate; /* from idx on */
     sqlite3_stmt *cut;      /* up to idx */

@@ -169,6 +169,8 @@ static int prepare_statements(struct log_store *s, struct err *err)
         sqlite3_stmt **st;
         const char *sql;
     } all[] = {
+        {&s->begin, "BEGIN IMMEDIATE"},
+        {&s->commit, "COMMIT"},
         {&s->insert, "INSERT INTO log(idx, term, kind, crc, data) VALUES(?1, ?2, ?3, ?4, ?5)"},
         {&s->truncate, "DELETE FROM log WHERE idx>=?1"},
         {&s->cut, "DELETE FROM log WHERE idx<=?1"},
