@@ -62,7 +62,7 @@ modules := libcurl jansson libmicrohttpd libnghttp2 libuv sqlite3 libbsd libxxha
 WARNINGS := -Wall -Wextra -Werror -Wconversion -Wshadow -Wstrict-prototypes -Wmissing-prototypes \
 	-Wvla -Wformat=2 -Wno-format-zero-length -Wcast-qual
 CFLAGS ?= -O2 -g
-cflags_variant_release := -D_FORTIFY_SOURCE=2
+cflags_variant_release := -D_FORTIFY_SOURCE=2 -fno-plt
 # gcc clears and copies structs with `rep stos` and `rep movs`, which take longer to begin than most
 # of ours to write: an eighth of the simulator's time. libc's functions do not.
 ifeq ($(VARIANT) $(notdir $(CC)) $(shell uname -m),release gcc x86_64)

@@ -12,7 +12,7 @@ profile := $(OUT)/profile
 
 # The ordinary objects have the warnings. Loops here go over a handful of members, so unrolled or as
 # vectors they only take room in the processor's cache.
-trained_cflags = $(ALL_CFLAGS) -w -fno-plt -dumpbase $(profile)/$* \
+trained_cflags = $(ALL_CFLAGS) -w -dumpbase $(profile)/$* \
 	$(addprefix -fno-,tree-slp-vectorize tree-loop-vectorize unroll-loops peel-loops unswitch-loops tracer)
 
 # Each of these objects knows the whole path of its counts: a tree that was moved needs new ones.

@@ -513,6 +513,12 @@ bool http_request_gone(const struct http_request *request)
                            : !((const struct request *)request)->connection;
 }
 
+/* A request is asked for a dozen headers that it does not have, and the first letter tells most. */
+static bool same_name(const char *a, const char *b)
+{
+    return (a[0] | 0x20) == (b[0] | 0x20) && strcasecmp(a, b) == 0;
+}
+
 const char *http_request_header(const struct http_request *request, const char *name,
                                 unsigned *count)
 {
@@ -522,7 +528,7 @@ const char *http_request_header(const struct http_request *request, const char *
     const char *value = NULL;
     unsigned seen = 0;
     for (unsigned i = 0; i < r->header_count; i++)
-        if (strcasecmp(r->headers[i].name, name) == 0) {
+        if (same_name(r->headers[i].name, name)) {
             if (seen++ == 0)
                 value = r->headers[i].value;
             if (!count)

@@ -41,6 +41,7 @@ struct http_request {
     struct slice body;
     uint64_t received_us;             /* when its request line was there, CLOCK_BOOTTIME */
     void *user;                       /* the handler's own, until it replies */
+    int kind;                         /* the handler's too; 0 at first */
     const struct http_bridge *bridge; /* NULL: it came over HTTP/1.1 */
 };
 

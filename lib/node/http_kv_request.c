@@ -119,8 +119,10 @@ int client_request_whole(struct client_request *c, struct err *err)
     const char *range = http_request_header(c->http, "Content-Range", NULL);
     size_t len = c->http->body.len;
     char whole[64];
+    if (!range)
+        return 0;
     snprintf(whole, sizeof(whole), "bytes 0-%zu/%zu", len - 1, len);
-    if (!range || (len > 0 && strcasecmp(range, whole) == 0))
+    if (len > 0 && strcasecmp(range, whole) == 0)
         return 0;
     return err_set(err, ERR_BAD_REQUEST, "Content-Range: %.60s: a value is put as a whole", range);
 }

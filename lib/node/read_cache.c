@@ -12,6 +12,7 @@ enum {
     ITEM_SHARE = 256, /* one answer takes that part of it at most */
     LINE_BYTES = 64,  /* of the processor's caches */
     ITEM_AHEAD = 256, /* of an item, fetched before it is needed */
+    KEYS_AHEAD = 64,  /* written ones, whose sets are */
 };
 
 struct item {
@@ -123,39 +124,58 @@ void read_cache_free(struct read_cache *c)
 
 /* ---- what is written ---- */
 
-static void forget(struct read_cache *c, struct slice key)
+struct written {
+    struct slice key;
+    raft_index index;
+    struct place place;
+};
+
+/* Keys whose sets have been asked for: together they come from memory side by side. */
+struct writes {
+    struct written keys[KEYS_AHEAD];
+    size_t count;
+};
+
+static void forget_all(struct read_cache *c, struct writes *writes)
 {
-    struct place p = place_of(c, key);
-    p.set->written = c->handed;
-    for (int way = WAYS - 1; way >= 0; way--)
-        if (p.set->items[way] && p.set->tags[way] == p.tag && is_of(p.set->items[way], key))
-            drop(c, p.set, way);
+    for (size_t i = 0; i < writes->count; i++) {
+        const struct written *w = &writes->keys[i];
+        struct set *s = w->place.set;
+        s->written = w->index;
+        for (int way = WAYS - 1; way >= 0; way--)
+            if (s->items[way] && s->tags[way] == w->place.tag && is_of(s->items[way], w->key))
+                drop(c, s, way);
+    }
+    writes->count = 0;
 }
 
-/* Asked for together, the sets come from memory side by side. */
-static void forget_batch(struct read_cache *c, struct slice writes)
+static void forget_soon(struct read_cache *c, struct writes *writes, struct slice key)
 {
-    struct command_write w;
-    for (struct slice rest = writes; command_write_next(&rest, &w);)
-        prefetch_set(place_of(c, w.key).set);
-    while (command_write_next(&writes, &w))
-        forget(c, w.key);
+    struct place place = place_of(c, key);
+    prefetch_set(place.set);
+    writes->keys[writes->count++] = (struct written){key, c->handed, place};
+    if (writes->count == KEYS_AHEAD)
+        forget_all(c, writes);
 }
 
 void read_cache_handed(struct read_cache *c, struct entry *const *entries, size_t count)
 {
+    struct writes writes;
+    writes.count = 0;
     for (size_t i = 0; i < count; i++) {
         const struct entry *e = entries[i];
         struct command command;
+        struct command_write w;
         c->handed = e->index;
         if (!c->sets || e->kind != RAFT_NORMAL ||
             command_decode(slice_of(e->data, e->size), &command, NULL) != 0)
             continue; /* one that cannot be read ends the node when it is applied */
         if (command.op == COMMAND_PUT || command.op == COMMAND_DELETE)
-            forget(c, command.key);
-        else if (command.op == COMMAND_BATCH)
-            forget_batch(c, command.writes);
+            forget_soon(c, &writes, command.key);
+        while (command.op == COMMAND_BATCH && command_write_next(&command.writes, &w))
+            forget_soon(c, &writes, w.key);
     }
+    forget_all(c, &writes);
 }
 
 /* ---- answers ---- */

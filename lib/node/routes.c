@@ -398,12 +398,28 @@ void routes_refusal(void *node, struct http_request *r, int status, const char *
     reply_error_as(n, r, status, &e);
 }
 
+/* What it is counted as, or NODE_OPS. What another member has passed on is counted there, where the
+ * client waits. Found once: by the reply, path and headers have left the processor's caches. */
+static enum node_op client_op(struct http_request *r)
+{
+    struct slice with;
+    bool other_method;
+    if (r->kind == 0) {
+        const struct route *route = route_find(r, &with, &other_method);
+        bool ours =
+            route && route - routes < NODE_OPS && !(request_writes(r) && request_forwarded(r));
+        r->kind = 1 + (ours ? (int)(route - routes) : NODE_OPS);
+    }
+    return (enum node_op)(r->kind - 1);
+}
+
 void routes_handle(void *node, struct http_request *r)
 {
     struct node *n = node;
     struct slice with = {0};
     bool other_method;
     const struct route *route = route_find(r, &with, &other_method);
+    client_op(r);
     n->meters.bytes_in += r->body.len;
     if (!admit_origin(n, r))
         return;
@@ -420,18 +436,6 @@ void routes_handle(void *node, struct http_request *r)
 }
 
 /* ---- replies ---- */
-
-/* What it is counted as, or NODE_OPS. What another member has passed on is counted there,
- * where the client waits. */
-static enum node_op client_op(const struct http_request *r)
-{
-    struct slice with;
-    bool other_method;
-    const struct route *route = route_find(r, &with, &other_method);
-    return route && route - routes < NODE_OPS && !(request_writes(r) && request_forwarded(r))
-               ? (enum node_op)(route - routes)
-               : NODE_OPS;
-}
 
 enum { REPLY_HEADERS = 9 + 6 }; /* ours, and those of struct reply */
 
