@@ -7,6 +7,8 @@
 
 #include <stddef.h>
 
+enum { CACHE_LINE_BYTES = 64 }; /* of the processor, for who fetches ahead */
+
 void *mem_alloc(size_t size) __attribute__((malloc, alloc_size(1), returns_nonnull));
 void *mem_zalloc(size_t size) __attribute__((malloc, alloc_size(1), returns_nonnull));
 void *mem_calloc(size_t n, size_t size) __attribute__((malloc, alloc_size(1, 2), returns_nonnull));

@@ -16,7 +16,6 @@
 
 enum { KEPT_BODY_BYTES = 1024, KEPT_HEADERS = 12, KEPT_NAME_BYTES = 32, KEPT_VALUE_BYTES = 72 };
 enum { STATUS_LINE_BYTES = 256 }; /* with Content-Length */
-enum { LINE_BYTES = 64 };         /* of the processor's caches */
 _Static_assert(KEPT_HEADERS *(KEPT_NAME_BYTES + KEPT_VALUE_BYTES + 4) + STATUS_LINE_BYTES <=
                    LIMIT_HTTP_REPLY_HEAD_BYTES,
                "there is always room for the head of one that is kept");
@@ -132,7 +131,7 @@ static struct kept_response *kept_take(struct http_server *s, const struct http_
     if (k) {
         list->first = k->next;
         list->count--;
-        for (size_t at = 0; k->next && at < sizeof(*k); at += LINE_BYTES)
+        for (size_t at = 0; k->next && at < sizeof(*k); at += CACHE_LINE_BYTES)
             __builtin_prefetch((const char *)k->next + at); /* replies come in runs */
         if (k->body_len == reply->body_len && same_names(k, headers, count))
             return k;

@@ -10,7 +10,6 @@ enum {
     WAYS = 4,
     SET_SHARE = 512,  /* a set for so many bytes of what may be kept */
     ITEM_SHARE = 256, /* one answer takes that part of it at most */
-    LINE_BYTES = 64,  /* of the processor's caches */
     ITEM_AHEAD = 256, /* of an item, fetched before it is needed */
     KEYS_AHEAD = 64,  /* written ones, whose sets are */
 };
@@ -191,7 +190,7 @@ void read_cache_expect(struct read_cache *c, struct slice key)
     prefetch_set(c->expected.set);
     for (int way = 0; before.set && way < WAYS; way++)
         if (before.set->items[way] && before.set->tags[way] == before.tag)
-            for (uintptr_t at = 0; at < ITEM_AHEAD; at += LINE_BYTES)
+            for (uintptr_t at = 0; at < ITEM_AHEAD; at += CACHE_LINE_BYTES)
                 __builtin_prefetch((const void *)((uintptr_t)before.set->items[way] + at));
 }
 

@@ -399,18 +399,12 @@ void routes_refusal(void *node, struct http_request *r, int status, const char *
 }
 
 /* What it is counted as, or NODE_OPS. What another member has passed on is counted there, where the
- * client waits. Found once: by the reply, path and headers have left the processor's caches. */
-static enum node_op client_op(struct http_request *r)
+ * client waits. */
+static enum node_op op_of(const struct http_request *r, const struct route *route)
 {
-    struct slice with;
-    bool other_method;
-    if (r->kind == 0) {
-        const struct route *route = route_find(r, &with, &other_method);
-        bool ours =
-            route && route - routes < NODE_OPS && !(request_writes(r) && request_forwarded(r));
-        r->kind = 1 + (ours ? (int)(route - routes) : NODE_OPS);
-    }
-    return (enum node_op)(r->kind - 1);
+    return route && route - routes < NODE_OPS && !(request_writes(r) && request_forwarded(r))
+               ? (enum node_op)(route - routes)
+               : NODE_OPS;
 }
 
 void routes_handle(void *node, struct http_request *r)
@@ -419,7 +413,8 @@ void routes_handle(void *node, struct http_request *r)
     struct slice with = {0};
     bool other_method;
     const struct route *route = route_find(r, &with, &other_method);
-    client_op(r);
+    /* By the reply its headers have left the processor's caches, or have gone with its client. */
+    r->kind = 1 + (int)op_of(r, route);
     n->meters.bytes_in += r->body.len;
     if (!admit_origin(n, r))
         return;
@@ -436,6 +431,13 @@ void routes_handle(void *node, struct http_request *r)
 }
 
 /* ---- replies ---- */
+
+static enum node_op client_op(const struct http_request *r)
+{
+    struct slice with;
+    bool other_method;
+    return r->kind ? (enum node_op)(r->kind - 1) : op_of(r, route_find(r, &with, &other_method));
+}
 
 enum { REPLY_HEADERS = 9 + 6 }; /* ours, and those of struct reply */
 

@@ -141,6 +141,60 @@ static void test_bounds(void)
     read_cache_free(cache);
 }
 
+/* Puts and batches of three in turn, handed over in one call. Returns what was wrong afterwards. */
+static unsigned hand_many(unsigned count)
+{
+    enum { MOST = 200 };
+    static char keys[MOST][20];
+    struct entry *entries[MOST];
+    raft_index written[MOST], index = 0;
+    unsigned wrong = 0;
+
+    cache = read_cache_new(ROOM);
+    for (unsigned i = 0; i < count; i++) {
+        snprintf(keys[i], sizeof keys[i], "k%03u", i);
+        keep(keys[i], false, 0, 1, "old");
+        wrong += *find(keys[i], false) == '\0';
+    }
+    for (unsigned i = 0; i < count; index++) {
+        struct command_write writes[3];
+        struct command c = make_put(keys[i], "x");
+        struct buf room;
+        uint32_t n = 0;
+
+        buf_init(&room, ROOM);
+        for (; n < (index % 2 ? 3 : 1) && i < count; n++, i++) {
+            writes[n] = (struct command_write){.op = COMMAND_DELETE, .key = slice_str(keys[i])};
+            written[i] = index + 1;
+        }
+        if (n > 1) {
+            c = make_batch(&room, writes, n);
+        }
+        entries[index] = make_entry(&c, index + 1, 1);
+        buf_release(&room);
+    }
+    read_cache_handed(cache, entries, index);
+    for (unsigned i = 0; i < count; i++) {
+        keep(keys[i], false, written[i] - 1, 1, "late");
+        wrong += *find(keys[i], false) != '\0';
+    }
+    while (index > 0) {
+        entry_unref(entries[--index]);
+    }
+    read_cache_free(cache);
+    return wrong;
+}
+
+static void test_many(void)
+{
+    unsigned wrong = 0;
+
+    for (unsigned count = 1; count <= 200; count++) {
+        wrong += hand_many(count);
+    }
+    is_u64(wrong, 0, "1 to 200 keys written at once are forgotten, each as of its entry");
+}
+
 /* ---- a state machine that lags ----
  * `state[i]` is the version of key i behind the entries that were handed over; reads are evaluated
  * at any index that it has come to, and their answers come back any time later, in order. */
@@ -203,6 +257,7 @@ int main(void)
 {
     test_rules();
     test_bounds();
+    test_many();
     test_random();
     return done();
 }
