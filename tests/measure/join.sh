@@ -2,9 +2,9 @@
 # A member joins a cluster that has gigabytes and goes on taking writes: how long until it votes, and
 # the longest time in which nobody's write was acknowledged. Also the longest wait for /livez, changes of
 # leader, and each node's snapshots and peak memory. Load and probes go on through the clean-up, and
-# AFTER seconds (10) more. It fails unless one snapshot was enough, all writes were acknowledged, no
-# gap was over 200 ms, and no wait for /livez over 50 ms. A server that only answers is probed too, and a
-# file that is only synced: their waits are the machine's own.
+# AFTER seconds (10) more. It fails unless one snapshot was enough, all writes were acknowledged at 99 % of
+# their rate, no gap was over 200 ms, and no wait for /livez over 50 ms. A server that only answers is
+# probed too, and a file that is only synced: their waits are the machine's own.
 # Usage: tests/measure/join.sh [NODES [DIRECTORY]]; SIZE: bytes of the state (3000000000); RATE: writes of
 # 1,000 bytes a second (3000); RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh. All members share the
 # disk of DIRECTORY, which needs room for NODES + 3 times SIZE: /dev/shm, if there is so much memory,
@@ -74,8 +74,9 @@ start_nodes "$count"
 fill_bytes "$size"
 await_leader $((base + 1))
 probe_disk
-# Without a log: its writers would wait for the disk that they share with the members.
-"$tools/load" write -c 64 -R "$rate" -v 1000 /dev/null "$url" >"$dir/load" &
+# Without a log: its writers would wait for the disk that they share with the members. So many that the rate holds
+# while a write takes 80 ms.
+"$tools/load" write -c 250 -R "$rate" -v 1000 /dev/null "$url" >"$dir/load" &
 writer=$! loaded=$(now_ms)
 pids[0]=$!
 sleep 2
@@ -101,13 +102,10 @@ sleep "${AFTER:-10}"
 kill -TERM "$writer"
 wait "$writer"
 unset 'pids[0]'
-awk -v nodes="$count" -v seconds=$(((joined - began) / 1000)) -v ms=$(($(now_ms) - loaded)) '
-    { for (i = 1; i <= NF; i++) { split($i, pair, "="); got[pair[1]] = pair[2] } }
-    END {
-        printf "%d nodes took in another in %d s, beside %d writes a second; longest gap between acknowledged writes: %d ms\n",
-            nodes, seconds, got["acknowledged"] * 1000 / ms, got["gap_ms"]
-        if (got["unknown"] + got["failed"] > 0) printf "%d unknown, %d failed\n", got["unknown"], got["failed"]
-    }' "$dir/load"
+loaded_figure() { grep -oP "\b$1=\K\d+" "$dir/load"; }
+reached=$(($(loaded_figure acknowledged) * 1000 / ($(now_ms) - loaded)))
+echo "$count nodes took in another in $(((joined - began) / 1000)) s, beside $reached writes a second;" \
+    "longest gap between acknowledged writes: $(loaded_figure gap_ms) ms"
 kill -0 "${pids[2 * control + 1]}" # or its figure is of a part of the run
 echo "longest sync of one byte on the same disk: $(tail -n 1 "$dir/syncs") ms"
 echo "longest wait for /livez: leader n$leader $(longest_wait $leader), joiner $(longest_wait $joiner)"
@@ -126,8 +124,9 @@ miss() {
 }
 [ "$(metric_of $joiner snapshots_installed_total)" -eq 1 ] || miss "not one snapshot was installed"
 [ "$(cat "$dir"/*.log | grep -c 'snapshot to be sent.*to=joiner')" -eq 1 ] || miss "not one snapshot was begun"
-grep -q 'unknown=0 failed=0' "$dir/load" || miss "writes were not acknowledged"
-[ "$(grep -oP 'gap_ms=\K\d+' "$dir/load")" -le 200 ] || miss "a gap of over 200 ms"
+grep -q 'unknown=0 failed=0' "$dir/load" || miss "writes were not acknowledged: $(<"$dir/load")"
+[ $((100 * reached)) -ge $((99 * rate)) ] || miss "the writes have not kept their rate"
+[ "$(loaded_figure gap_ms)" -le 200 ] || miss "a gap of over 200 ms"
 for i in $leader $joiner; do
     [[ $(longest_wait "$i") =~ ^([0-9]+)\ ms.*\ 0\ failed && ${BASH_REMATCH[1]} -le 50 ]] ||
         miss "/livez has failed, or taken over 50 ms"
