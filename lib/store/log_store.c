@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/store/log_store_internal.h"
 
@@ -182,7 +183,7 @@ static int end(struct log_store *s, const struct change *c, int code, struct err
 static int slice_end(struct log_store *s, raft_index first, uint64_t bytes_max, raft_index *until,
                      struct err *err)
 {
-    enum { UNEVEN = 8 }; /* a slice may have so much more than the mean */
+    enum { UNEVEN = 4 }; /* a slice may have so much more than the mean */
     uint32_t pages = s->room.pages > s->room.free ? s->room.pages - s->room.free : 0;
     uint64_t bytes = 0, used = (uint64_t)pages * LOG_PAGE_BYTES;
     raft_index last = *until;
@@ -468,9 +469,10 @@ static int row_read(struct log_store *s, raft_index expected, struct entry **out
     return *out ? 0 : ERR_CORRUPT;
 }
 
-int log_store_read(struct log_store *s, raft_index first, raft_index last, uint64_t bytes_max,
-                   struct entry ***entries, size_t *count, struct err *err)
+int log_store_read(struct log_store *s, struct log_read read, struct entry ***entries,
+                   size_t *count, struct err *err)
 {
+    raft_index first = read.first, last = read.last;
     if (first <= s->base)
         return err_set(err, ERR_NOT_FOUND,
                        "entry %" PRIu64 " is compacted, the log begins at %" PRIu64, first,
@@ -492,12 +494,14 @@ int log_store_read(struct log_store *s, raft_index first, raft_index last, uint6
         if (code)
             break;
         bytes += (uint64_t)sqlite3_column_bytes(s->range, 4);
-        if (n && bytes > bytes_max)
+        if (n && bytes > read.bytes_max)
             break;
         if (n == room)
             found = mem_realloc(found, sizeof(found[0]) * (room = room ? room * 2 : 16));
         code = row_read(s, first + n, &found[n], err);
         n += code == 0;
+        if (read.until_us && bytes >= read.bytes_min && clock_now_us() >= read.until_us)
+            break;
     }
     sqlite3_reset(s->range);
     if (code == 0) {

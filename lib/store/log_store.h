@@ -127,7 +127,7 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
                     struct err *err);
 
 /* Writes wait for a slice, and each of its pages may have to come from a busy disk. */
-enum { LOG_SLICE_BYTES = 512 << 10 };
+enum { LOG_SLICE_BYTES = 256 << 10 };
 
 /* The log up to `index` is no longer needed: the new base (durable at once, with the membership at
  * `index`); the rows go in slices. Reading below the base is ERR_NOT_FOUND from now on. */
@@ -142,11 +142,23 @@ int log_store_compact_slice(struct log_store *s,
 bool log_store_has_room(const struct log_store *s);
 int log_store_give_room(struct log_store *s, struct err *err);
 
-/* Entries first … last, at most bytes_max of payload (one always fits), CRC verified; array
- * (mem_free) of references. ERR_NOT_FOUND when `first` is compacted, ERR_AGAIN when it is not
- * written yet, ERR_CORRUPT names the row. */
-int log_store_read(struct log_store *s, raft_index first, raft_index last, uint64_t bytes_max,
-                   struct entry ***entries, size_t *count, struct err *err);
+/* Entries first … last: one, and more as long as the bounds allow. Bytes are of payload. */
+struct log_read {
+    raft_index first, last;
+    uint64_t bytes_max;
+    uint64_t until_us;  /* then it ends early (0: never), … */
+    uint64_t bytes_min; /* … but not before it has so much */
+};
+
+static inline struct log_read log_range(raft_index first, raft_index last, uint64_t bytes_max)
+{
+    return (struct log_read){.first = first, .last = last, .bytes_max = bytes_max};
+}
+
+/* An array (mem_free) of references, CRC verified. ERR_NOT_FOUND when `first` is compacted,
+ * ERR_AGAIN when it is not written yet, ERR_CORRUPT names the row. */
+int log_store_read(struct log_store *s, struct log_read read, struct entry ***entries,
+                   size_t *count, struct err *err);
 
 /* The one commit point of installing a snapshot: kv generation, snapshot index, term and
  * membership; the log behind it is kept if its entry at `index` has `term`, dropped otherwise. */

@@ -15,6 +15,7 @@ enum {
     DISK_QUOTA_US = 20000, /* between two questions for it: a few MiB can be written meanwhile */
     DISK_IDLE_US = 500000, /* without writes, too: all are refused until it is seen to be raised */
     DISK_RETRY_MS = 50,    /* while the disk is full */
+    DISK_READ_US = 10000,  /* of one read of the log */
     DISK_RESTS = 9, /* beside writes, giving room back rests so many times as long as it works */
 };
 
@@ -32,6 +33,7 @@ struct disk {
     uint64_t quota_us;         /* when it was last asked */
     uint64_t rested_us;        /* no room is given back before, if … */
     bool written;              /* … writes have come since the last slice */
+    uint64_t bytes_written;    /* of entries, since the last batch that had reads */
 };
 
 static void pause_ms(unsigned ms)
@@ -179,6 +181,8 @@ static void run_writes(struct disk *d, struct work_list *list)
             .entry_count = c->entry_count,
         };
         entries += c->entry_count;
+        for (size_t i = 0; i < c->entry_count; i++)
+            d->bytes_written += c->entries[i]->size;
         STAILQ_REMOVE_HEAD(list, link);
         STAILQ_INSERT_TAIL(&group, w, link);
     }
@@ -205,19 +209,24 @@ static void run_cluster(struct disk *d, struct disk_cluster *c)
     commit_writes(d, &c->write, 1);
 }
 
+/* Writes wait meanwhile, and a megabyte of a log that the kernel does not have any more may lie in
+ * a hundred places. So a read is short, but for twice what was written: whom it is for catches up. */
+static int run_read(struct disk *d, struct disk_read *r, struct err *err)
+{
+    struct log_read read = log_range(r->first, r->last, r->bytes_max);
+    read.until_us = clock_now_us() + DISK_READ_US;
+    read.bytes_min = 2 * d->bytes_written;
+    r->code = log_store_read(d->store, read, &r->entries, &r->count, err);
+    /* Cut off or truncated meanwhile: the replica asks again for what it still wants. */
+    return r->code == ERR_NOT_FOUND || r->code == ERR_AGAIN ? 0 : r->code;
+}
+
 static void run_other(struct disk *d, struct work *w)
 {
     struct err err = {0};
     int code = 0;
     switch ((enum disk_kind)w->kind) {
-    case DISK_READ: {
-        struct disk_read *r = (struct disk_read *)w;
-        r->code =
-            log_store_read(d->store, r->first, r->last, r->bytes_max, &r->entries, &r->count, &err);
-        /* Cut off or truncated meanwhile: the replica asks again for what it still wants. */
-        code = r->code == ERR_NOT_FOUND || r->code == ERR_AGAIN ? 0 : r->code;
-        break;
-    }
+    case DISK_READ: code = run_read(d, (struct disk_read *)w, &err); break;
     case DISK_COMPACT: {
         fault_point(d->faults, API_FAULT_BEFORE_COMPACTION);
         code = cut(d, &err);
@@ -291,7 +300,7 @@ static bool disk_batch(void *self, struct work_list *list)
     struct log_store_figures figures;
     struct err err = {0};
     struct work *w;
-    bool idle = STAILQ_EMPTY(list), moved;
+    bool idle = STAILQ_EMPTY(list), reads = false, moved;
     int code = 0;
     writes_first(list);
     while ((w = STAILQ_FIRST(list)) != NULL) {
@@ -300,9 +309,12 @@ static bool disk_batch(void *self, struct work_list *list)
             d->written = true;
         } else {
             STAILQ_REMOVE_HEAD(list, link);
+            reads |= w->kind == DISK_READ;
             run_other(d, w);
         }
     }
+    if (reads)
+        d->bytes_written = 0;
     if (idle && wants_cut(d))
         code = cut(d, &err);
     else if (idle && log_store_compacting(d->store))

@@ -191,8 +191,8 @@ static int apply_until(struct advance *a, raft_index to, struct err *err)
     while (code == 0 && state_applied(a->state) < to) {
         struct entry **entries;
         size_t count;
-        code = log_store_read(a->log, state_applied(a->state) + 1, to, READ_BYTES, &entries, &count,
-                              err);
+        code = log_store_read(a->log, log_range(state_applied(a->state) + 1, to, READ_BYTES),
+                              &entries, &count, err);
         if (code)
             return code;
         for (size_t i = 0; i < count; i++) {

@@ -138,7 +138,7 @@ static int replay(struct world *w, struct err *err)
     for (raft_index at = w->log_base + 1; code == 0 && at <= w->acked && !w->failure;) {
         struct entry **e;
         size_t count;
-        code = log_store_read(w->log, at, w->acked, 1 << 16, &e, &count, err);
+        code = log_store_read(w->log, log_range(at, w->acked, 1 << 16), &e, &count, err);
         if (code)
             return code;
         for (size_t i = 0; i < count; i++) {

@@ -1,6 +1,6 @@
 /*
  * The disk's thread with a full disk: what was asked for is done once there is room, in the order
- * in which it was asked for, and nothing is given up.
+ * in which it was asked for, and nothing is given up. With a slow one: reads and writes take turns.
  */
 #ifdef RAFTKV_TEST_VFS
 #include "lib/base/clock.h"
@@ -10,7 +10,7 @@
 #include "tests/support/cases.h"
 #include "tests/unit/store.h"
 
-enum { LOOK_US = 2000 };
+enum { LOOK_US = 2000, ENTRY_BYTES = 3000 /* a page for each */ };
 
 struct fixture {
     struct loop *loop;
@@ -56,7 +56,7 @@ static void told(struct work *w)
     }
 }
 
-static void begin(void)
+static void begin(const char *rules)
 {
     f = (struct fixture){0};
     REQUIRE(loop_new(&f.loop, NULL) == 0);
@@ -65,16 +65,20 @@ static void begin(void)
     REQUIRE(log_store_open(f.dir, "node1", &f.store, &f.state, NULL) == 0);
     REQUIRE(disk_start(f.store, f.queue, fatal, NULL, NULL, &f.disk, NULL) == 0);
     f.look = loop_timer_new(f.loop, look, NULL);
-    REQUIRE(test_vfs_rules("raft.db write full", NULL) == 0);
+    REQUIRE(test_vfs_rules(rules, NULL) == 0);
 }
 
-static void run_until(unsigned works)
+static void run(unsigned works)
 {
+    f.done = 0;
     f.expected = works;
     worker_flush(disk_worker(f.disk));
     loop_timer_at(f.look, clock_now_us());
     loop_run(f.loop);
-    CHECK(f.was_full);
+}
+
+static void restart(void)
+{
     disk_stop(f.disk);
     loop_timer_free(f.look);
     done_queue_free(f.queue);
@@ -100,7 +104,7 @@ static struct disk_write *write_of(raft_index index)
     dw->write->term = index;
     dw->write->entry_count = 1;
     dw->write->entries = mem_calloc(1, sizeof *dw->write->entries);
-    dw->write->entries[0] = store_entry(index, index, 100);
+    dw->write->entries[0] = store_entry(index, index, ENTRY_BYTES);
     return dw;
 }
 
@@ -108,12 +112,14 @@ static void writes(void)
 {
     struct disk_write *w[3];
 
-    begin();
+    begin("raft.db write full");
     for (unsigned i = 0; i < 3; i++) {
         w[i] = write_of(i + 1);
         worker_post(disk_worker(f.disk), &w[i]->work);
     }
-    run_until(3);
+    run(3);
+    CHECK(f.was_full);
+    restart();
     CHECK_EQ(f.state.term, 3);
     CHECK_EQ(f.state.last_index, 3);
     for (unsigned i = 0; i < 3; i++) {
@@ -130,13 +136,15 @@ static void an_installation(void)
     };
     struct disk_write *w;
 
-    begin();
+    begin("raft.db write full");
     i.generation = f.state.kv_generation + 1;
     i.kept_tail = true;
     worker_post(disk_worker(f.disk), &i.work);
     w = write_of(8);
     worker_post(disk_worker(f.disk), &w->work); /* behind it, as asked for */
-    run_until(2);
+    run(2);
+    CHECK(f.was_full);
+    restart();
     CHECK(!i.kept_tail);
     CHECK_EQ(f.state.snapshot_index, 7);
     CHECK_EQ(f.state.snapshot_term, 2);
@@ -146,9 +154,58 @@ static void an_installation(void)
     end();
 }
 
+/* The writes from *next on, and then two reads of 100 entries each, which must get `expected`. */
+static void write_and_read(raft_index *next, unsigned writes, raft_index first, size_t expected)
+{
+    struct disk_write **w = mem_calloc(writes + 1, sizeof *w);
+    struct disk_read r[2];
+
+    for (unsigned i = 0; i < writes; i++) {
+        w[i] = write_of((*next)++);
+        worker_post(disk_worker(f.disk), &w[i]->work);
+    }
+    for (unsigned i = 0; i < 2; i++, first += 100) {
+        r[i] = (struct disk_read){.work = {.kind = DISK_READ, .done = told},
+                                  .first = first,
+                                  .last = first + 99,
+                                  .bytes_max = 1 << 20};
+        worker_post(disk_worker(f.disk), &r[i].work);
+    }
+    run(writes + 2);
+    for (unsigned i = 0; i < 2; i++) {
+        CHECK_EQ(r[i].code, 0);
+        CHECK_EQ(r[i].count, expected);
+        while (r[i].count > 0) {
+            entry_unref(r[i].entries[--r[i].count]);
+        }
+        mem_free(r[i].entries);
+    }
+    for (unsigned i = 0; i < writes; i++) {
+        mem_free(w[i]);
+    }
+    mem_free(w);
+}
+
+static void slow_reads(void)
+{
+    raft_index next = 1;
+
+    begin("");
+    /* So many that the first have left SQLite's cache. */
+    write_and_read(&next, 3 * LIMIT_LOG_CACHE_KIB / 4, 2000, 100);
+    REQUIRE(test_vfs_rules("raft.db read delay ms=11", NULL) == 0);
+    write_and_read(&next, 0, 1, 1);
+    write_and_read(&next, 5, 201, 10);
+    write_and_read(&next, 0, 401, 1);
+    REQUIRE(test_vfs_rules("", NULL) == 0);
+    restart();
+    end();
+}
+
 static const struct test_case cases[] = {
     {"writes wait for room", writes},
     {"so does the installation of a snapshot", an_installation},
+    {"a slow read ends early, but with twice what was written", slow_reads},
 };
 CASES_MAIN(cases)
 #else

@@ -69,7 +69,8 @@ static int judge(const char *path, raft_id member_id, struct err *err)
                     state.member_id == member_id && state.cluster_id.lo == 2 &&
                     state.kv_generation == 1 && state.run_count == 3 &&
                     membership_equal(&state.snapshot_membership, &m);
-        same = same && log_store_read(s, BASE + 1, ENTRIES, 1 << 30, &e, &count, err) == 0;
+        same =
+            same && log_store_read(s, log_range(BASE + 1, ENTRIES, 1 << 30), &e, &count, err) == 0;
         for (size_t i = 0; i < count; i++) {
             struct entry *want =
                 store_entry(BASE + 1 + i, 1 + (BASE + i) / 50, BASE + i == 70 ? 20000 : 150);
@@ -273,11 +274,12 @@ static void test_rot_behind_start(void)
     must(at);
     store_flip_bit(path, "raft.db", (uint64_t)(at - file) * 8 + 5);
     mem_free(file);
-    is_i64(log_store_read(s, ROTTEN - 1, ROTTEN + 1, 1 << 30, &got, &count, &err), ERR_CORRUPT,
-           "a row that rotted since the start is found when it is read");
+    is_i64(log_store_read(s, log_range(ROTTEN - 1, ROTTEN + 1, 1 << 30), &got, &count, &err),
+           ERR_CORRUPT, "a row that rotted since the start is found when it is read");
     has_str(err.text, "entry 10: checksum", "it is named");
     has_str(err.text, name, "and the file");
-    is_i64(log_store_read(s, ROTTEN + 1, ROTTEN + 1, 1, &got, &count, &err), 0, "others are read");
+    is_i64(log_store_read(s, log_range(ROTTEN + 1, ROTTEN + 1, 1), &got, &count, &err), 0,
+           "others are read");
     entry_unref(got[0]);
     mem_free(got);
     log_store_close(s, NULL);

@@ -77,7 +77,7 @@ static const char *log_differs(const struct model *m, struct log_store *s)
     for (raft_index at = m->base + 1; at <= m->last && !what;) {
         struct entry **entries;
         size_t count;
-        if (log_store_read(s, at, m->last, 4096, &entries, &count, NULL) || count == 0)
+        if (log_store_read(s, log_range(at, m->last, 4096), &entries, &count, NULL) || count == 0)
             return "reading";
         for (size_t i = 0; i < count; i++) {
             struct entry *want = model_entry(m, at + i);
@@ -91,9 +91,11 @@ static const char *log_differs(const struct model *m, struct log_store *s)
     }
     struct entry **entries;
     size_t count;
-    if (log_store_read(s, m->last + 1, m->last + 1, 1, &entries, &count, NULL) != ERR_AGAIN)
+    if (log_store_read(s, log_range(m->last + 1, m->last + 1, 1), &entries, &count, NULL) !=
+        ERR_AGAIN)
         return "something behind the end";
-    if (m->base && log_store_read(s, m->base, m->last, 1, &entries, &count, NULL) != ERR_NOT_FOUND)
+    if (m->base &&
+        log_store_read(s, log_range(m->base, m->last, 1), &entries, &count, NULL) != ERR_NOT_FOUND)
         return "something before the beginning";
     return what;
 }
@@ -426,20 +428,23 @@ static void test_life(void)
 
     struct entry **got;
     size_t count;
-    is_i64(log_store_read(s, 1, 3, 1, &got, &count, &err), 0, "read with room for one byte");
+    is_i64(log_store_read(s, log_range(1, 3, 1), &got, &count, &err), 0,
+           "read with room for one byte");
     ok(count == 1 && same_entry(got[0], e[0]), "gives one entry");
     entry_unref(got[0]);
     mem_free(got);
-    is_i64(log_store_read(s, 1, 2, 100, &got, &count, &err), 0, "read with room for just two");
+    is_i64(log_store_read(s, log_range(1, 2, 100), &got, &count, &err), 0,
+           "read with room for just two");
     is_u64(count, 2, "gives two");
     entry_unref(got[0]);
     entry_unref(got[1]);
     mem_free(got);
-    is_i64(log_store_read(s, 1, 2, 99, &got, &count, &err), 0, "read with room for one and a half");
+    is_i64(log_store_read(s, log_range(1, 2, 99), &got, &count, &err), 0,
+           "read with room for one and a half");
     is_u64(count, 1, "gives one");
     entry_unref(got[0]);
     mem_free(got);
-    is_i64(log_store_read(s, 2, 9, 1 << 20, &got, &count, &err), 0, "read over the end");
+    is_i64(log_store_read(s, log_range(2, 9, 1 << 20), &got, &count, &err), 0, "read over the end");
     ok(count == 2 && same_entry(got[1], e[2]), "gives what there is");
     entry_unref(got[0]);
     entry_unref(got[1]);

@@ -28,7 +28,8 @@ struct fixture {
 };
 
 static unsigned hole_us, holes;
-static int hole_errno; /* of the next one */
+static off_t hole_most; /* bytes */
+static int hole_errno;  /* of the next one */
 static struct log_store *watched;
 static struct log_store_figures at_first_hole;
 
@@ -37,6 +38,7 @@ int fallocate(int fd, int mode, off_t offset, off_t len)
 {
     if (holes++ == 0 && watched)
         log_store_figures(watched, &at_first_hole);
+    hole_most = len > hole_most ? len : hole_most;
     usleep(hole_us);
     if (hole_errno) {
         errno = hole_errno;
@@ -156,6 +158,7 @@ static void slow_holes(void)
         holes = 0;
         REQUIRE(log_store_give_room(f.store, NULL) == 0);
         CHECK(holes <= 1);
+        CHECK(hole_most <= 128 << 10);
         REQUIRE(slices < 1000);
         write_entries(&f, 1, 10000);
     }
