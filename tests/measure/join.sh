@@ -3,8 +3,8 @@
 # the longest time in which nobody's write was acknowledged. Also the longest wait for /livez, changes of
 # leader, and each node's snapshots and peak memory. Load and probes go on through the clean-up, and
 # AFTER seconds (10) more. It fails unless one snapshot was enough, all writes were acknowledged at 99 % of
-# their rate, no gap was over 200 ms, and no wait for /livez over 50 ms. A server that only answers is
-# probed too, and a file that is only synced: their waits are the machine's own.
+# their rate in the mean, no gap was over 200 ms, and no wait for /livez over 50 ms. A server that only
+# answers is probed too, and a file that is only synced: their waits are the machine's own.
 # Usage: tests/measure/join.sh [NODES [DIRECTORY]]; SIZE: bytes of the state (3000000000); RATE: writes of
 # 1,000 bytes a second (3000); RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh. All members share the
 # disk of DIRECTORY, which needs room for NODES + 3 times SIZE: /dev/shm, if there is so much memory,

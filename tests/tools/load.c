@@ -58,6 +58,7 @@ struct settings {
 };
 
 static struct settings set = {.connections = 8, .prefix = "load-", .value_bytes = 100};
+static uint64_t began_us;
 static atomic_bool stop;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* the log, and all that follows */
 static uint64_t acknowledged, unknown, failed, violations, last_ack_us, gap_us;
@@ -275,7 +276,7 @@ static void await_turn(uint64_t *due_us)
     }
     if (*due_us > now_us) {
         rest((unsigned)((*due_us - now_us + 999) / 1000));
-    } else if (*due_us == 0 || !set.makes_up) {
+    } else if (!set.makes_up) {
         *due_us = now_us;
     }
     *due_us += UINT64_C(1000000) * set.connections / set.rate;
@@ -285,7 +286,8 @@ static void *writer(void *argument)
 {
     struct connection *c = argument;
     char *value = mem_alloc(set.value_bytes + 1);
-    uint64_t due_us = 0;
+    /* Between those of the others: a pause between bursts would count as a gap. */
+    uint64_t due_us = began_us + (set.rate ? UINT64_C(1000000) * c->number / set.rate : 0);
     char key[256];
 
     for (uint64_t i = 1; !atomic_load(&stop); i++) {
@@ -308,7 +310,7 @@ static void run_threads(unsigned count, void *(*run)(void *))
     pthread_t threads[LOAD_CONNECTIONS_MAX];
     uint64_t end_us = clock_now_us() + set.seconds * 1000000;
 
-    last_ack_us = clock_now_us();
+    last_ack_us = began_us = clock_now_us();
     for (unsigned i = 0; i < count; i++) {
         connection_init(&connections[i], i);
         pthread_create(&threads[i], NULL, run, &connections[i]);
