@@ -125,7 +125,7 @@ struct replica_io {
     void (*read)(void *self,
                  struct replica_request
                      *r); /* evaluate after all applies handed out so far -> replica_read_done */
-    /* Entries first … last from the disk, about bytes_max -> replica_log_read */
+    /* Entries first … last from the disk: one at least, about bytes_max at most -> replica_log_read */
     void (*log_read)(void *self, uint64_t id, raft_index first, raft_index last,
                      uint64_t bytes_max);
     /* A request to a peer -> exactly one replica_peer_reply or replica_peer_failed: appends on the wire

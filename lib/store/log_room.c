@@ -25,7 +25,6 @@ enum {
     ROOM_WORTH = 2048, /* pages that are worth a slice */
     /* Writes wait meanwhile. One hole takes microseconds, or on a busy disk tens of milliseconds. */
     ROOM_SLICE_US = 10000,
-    HOLE_PAGES = 32,         /* at once: each may be an extent, which the disk is told to discard */
     ROOM_AGAIN_US = 1000000, /* after a failure: a hole can need a block for an extent */
     TRUNK_LEAVES = LOG_PAGE_BYTES / 4 - 2,
     AT_FIRST_TRUNK = 32, /* in the header of the file, with the number of free pages after it */
@@ -71,7 +70,7 @@ static bool punch(struct log_room *r, uint32_t *pages, uint32_t count, uint64_t 
     qsort(pages, count, sizeof(pages[0]), compare_pages);
     while (r->leaf < count) {
         uint32_t first = pages[r->leaf], n = 1;
-        while (n < HOLE_PAGES && r->leaf + n < count && pages[r->leaf + n] == first + n)
+        while (r->leaf + n < count && pages[r->leaf + n] == first + n)
             n++;
         if (fallocate(r->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
                       (off_t)(first - 1) * LOG_PAGE_BYTES, (off_t)n * LOG_PAGE_BYTES) != 0)

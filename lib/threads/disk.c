@@ -16,7 +16,14 @@ enum {
     DISK_IDLE_US = 500000, /* without writes, too: all are refused until it is seen to be raised */
     DISK_RETRY_MS = 50,    /* while the disk is full */
     DISK_READ_US = 10000,  /* of one read of the log */
+    DISK_READERS = 2 * RAFT_MEMBERS_MAX,
     DISK_RESTS = 9, /* beside writes, giving room back rests so many times as long as it works */
+};
+
+/* Somebody who reads along the log: a member that lags, or our state machine. */
+struct log_reader {
+    raft_index next;  /* by which it is known again */
+    uint64_t made_up; /* it has read twice what was written, up to this bytes_written */
 };
 
 struct disk {
@@ -33,7 +40,9 @@ struct disk {
     uint64_t quota_us;         /* when it was last asked */
     uint64_t rested_us;        /* no room is given back before, if … */
     bool written;              /* … writes have come since the last slice */
-    uint64_t bytes_written;    /* of entries, since the last batch that had reads */
+    uint64_t bytes_written;    /* of all entries */
+    struct log_reader readers[DISK_READERS];
+    unsigned readers_seen;
 };
 
 static void pause_ms(unsigned ms)
@@ -209,16 +218,34 @@ static void run_cluster(struct disk *d, struct disk_cluster *c)
     commit_writes(d, &c->write, 1);
 }
 
+static struct log_reader *reader_at(struct disk *d, raft_index next)
+{
+    for (int i = 0; i < DISK_READERS; i++)
+        if (d->readers[i].next == next)
+            return &d->readers[i];
+    struct log_reader *reader = &d->readers[d->readers_seen++ % DISK_READERS];
+    *reader = (struct log_reader){next, d->bytes_written};
+    return reader;
+}
+
 /* Writes wait meanwhile, and a megabyte of a log that the kernel does not have any more may lie in
- * a hundred places. So a read is short, but for twice what was written: whom it is for catches up. */
+ * a hundred places. So a read is short, unless its reader would not gain on the writes then. */
 static int run_read(struct disk *d, struct disk_read *r, struct err *err)
 {
+    struct log_reader *reader = reader_at(d, r->first);
     struct log_read read = log_range(r->first, r->last, r->bytes_max);
     read.until_us = clock_now_us() + DISK_READ_US;
-    read.bytes_min = 2 * d->bytes_written;
+    read.bytes_min = 2 * (d->bytes_written - reader->made_up);
     r->code = log_store_read(d->store, read, &r->entries, &r->count, err);
     /* Cut off or truncated meanwhile: the replica asks again for what it still wants. */
-    return r->code == ERR_NOT_FOUND || r->code == ERR_AGAIN ? 0 : r->code;
+    if (r->code != 0)
+        return r->code == ERR_NOT_FOUND || r->code == ERR_AGAIN ? 0 : r->code;
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < r->count; i++)
+        bytes += r->entries[i]->size;
+    reader->next += r->count;
+    reader->made_up += (bytes < read.bytes_min ? bytes : read.bytes_min) / 2;
+    return 0;
 }
 
 static void run_other(struct disk *d, struct work *w)
@@ -300,7 +327,7 @@ static bool disk_batch(void *self, struct work_list *list)
     struct log_store_figures figures;
     struct err err = {0};
     struct work *w;
-    bool idle = STAILQ_EMPTY(list), reads = false, moved;
+    bool idle = STAILQ_EMPTY(list), moved;
     int code = 0;
     writes_first(list);
     while ((w = STAILQ_FIRST(list)) != NULL) {
@@ -309,12 +336,9 @@ static bool disk_batch(void *self, struct work_list *list)
             d->written = true;
         } else {
             STAILQ_REMOVE_HEAD(list, link);
-            reads |= w->kind == DISK_READ;
             run_other(d, w);
         }
     }
-    if (reads)
-        d->bytes_written = 0;
     if (idle && wants_cut(d))
         code = cut(d, &err);
     else if (idle && log_store_compacting(d->store))

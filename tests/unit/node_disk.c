@@ -154,49 +154,62 @@ static void an_installation(void)
     end();
 }
 
-/* The writes from *next on, and then two reads of 100 entries each, which must get `expected`. */
-static void write_and_read(raft_index *next, unsigned writes, raft_index first, size_t expected)
+static void write_entries(raft_index *next, unsigned count)
 {
-    struct disk_write **w = mem_calloc(writes + 1, sizeof *w);
-    struct disk_read r[2];
+    struct disk_write **w = mem_calloc(count, sizeof *w);
 
-    for (unsigned i = 0; i < writes; i++) {
+    for (unsigned i = 0; i < count; i++) {
         w[i] = write_of((*next)++);
         worker_post(disk_worker(f.disk), &w[i]->work);
     }
-    for (unsigned i = 0; i < 2; i++, first += 100) {
-        r[i] = (struct disk_read){.work = {.kind = DISK_READ, .done = told},
-                                  .first = first,
-                                  .last = first + 99,
-                                  .bytes_max = 1 << 20};
-        worker_post(disk_worker(f.disk), &r[i].work);
-    }
-    run(writes + 2);
-    for (unsigned i = 0; i < 2; i++) {
-        CHECK_EQ(r[i].code, 0);
-        CHECK_EQ(r[i].count, expected);
-        while (r[i].count > 0) {
-            entry_unref(r[i].entries[--r[i].count]);
-        }
-        mem_free(r[i].entries);
-    }
-    for (unsigned i = 0; i < writes; i++) {
+    run(count);
+    for (unsigned i = 0; i < count; i++) {
         mem_free(w[i]);
     }
     mem_free(w);
 }
 
+/* Asks for `count` entries, and returns how many came. */
+static size_t read_entries(raft_index *next, unsigned count)
+{
+    struct disk_read r = {.work = {.kind = DISK_READ, .done = told},
+                          .first = *next,
+                          .last = *next + count - 1,
+                          .bytes_max = 1 << 20};
+
+    worker_post(disk_worker(f.disk), &r.work);
+    run(1);
+    REQUIRE(r.code == 0);
+    for (size_t i = 0; i < r.count; i++) {
+        CHECK_EQ(r.entries[i]->index, *next + i);
+        entry_unref(r.entries[i]);
+    }
+    mem_free(r.entries);
+    *next += r.count;
+    return r.count;
+}
+
 static void slow_reads(void)
 {
-    raft_index next = 1;
+    raft_index end_at = 1, one = 1, other = 500, quick = 1000;
+    unsigned whole = 0;
 
     begin("");
-    /* So many that the first have left SQLite's cache. */
-    write_and_read(&next, 3 * LIMIT_LOG_CACHE_KIB / 4, 2000, 100);
+    write_entries(&end_at, 3 * LIMIT_LOG_CACHE_KIB / 4); /* the first leave SQLite's cache */
+    for (int i = 0; i < 20; i++) {
+        whole += read_entries(&quick, 5) == 5;
+    }
+    CHECK(whole > 0); /* a busy machine may hold up some */
     REQUIRE(test_vfs_rules("raft.db read delay ms=11", NULL) == 0);
-    write_and_read(&next, 0, 1, 1);
-    write_and_read(&next, 5, 201, 10);
-    write_and_read(&next, 0, 401, 1);
+    CHECK_EQ(read_entries(&one, 100), 1);
+    CHECK_EQ(read_entries(&other, 100), 1);
+    write_entries(&end_at, 2);
+    CHECK_EQ(read_entries(&one, 100), 4);
+    write_entries(&end_at, 3);
+    CHECK_EQ(read_entries(&other, 100), 10);
+    CHECK_EQ(read_entries(&one, 2), 2);
+    CHECK_EQ(read_entries(&one, 100), 4); /* the rest of six */
+    CHECK_EQ(read_entries(&one, 100), 1);
     REQUIRE(test_vfs_rules("", NULL) == 0);
     restart();
     end();
@@ -205,7 +218,7 @@ static void slow_reads(void)
 static const struct test_case cases[] = {
     {"writes wait for room", writes},
     {"so does the installation of a snapshot", an_installation},
-    {"a slow read ends early, but with twice what was written", slow_reads},
+    {"slow reads end early, but each reader gets twice what is written", slow_reads},
 };
 CASES_MAIN(cases)
 #else

@@ -28,8 +28,7 @@ struct fixture {
 };
 
 static unsigned hole_us, holes;
-static off_t hole_most; /* bytes */
-static int hole_errno;  /* of the next one */
+static int hole_errno; /* of the next one */
 static struct log_store *watched;
 static struct log_store_figures at_first_hole;
 
@@ -38,7 +37,6 @@ int fallocate(int fd, int mode, off_t offset, off_t len)
 {
     if (holes++ == 0 && watched)
         log_store_figures(watched, &at_first_hole);
-    hole_most = len > hole_most ? len : hole_most;
     usleep(hole_us);
     if (hole_errno) {
         errno = hole_errno;
@@ -158,7 +156,6 @@ static void slow_holes(void)
         holes = 0;
         REQUIRE(log_store_give_room(f.store, NULL) == 0);
         CHECK(holes <= 1);
-        CHECK(hole_most <= 128 << 10);
         REQUIRE(slices < 1000);
         write_entries(&f, 1, 10000);
     }
@@ -248,7 +245,7 @@ static void deletes_in_proportion(void)
     uint64_t reads = test_vfs_calls("read");
     write_entries(&f, 1, 100);
     REQUIRE(log_store_compact_slice(f.store, NULL) == 0);
-    CHECK(test_vfs_calls("read") - reads < 500);
+    CHECK(test_vfs_calls("read") - reads < 330);
     write_entries(&f, 5, 2 * LARGE); /* large writes still delete more than they add */
     CHECK(!log_store_compacting(f.store));
     close_store(&f);
