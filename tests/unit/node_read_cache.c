@@ -147,7 +147,7 @@ static unsigned hand_many(unsigned count)
     enum { MOST = 200 };
     static char keys[MOST][20];
     struct entry *entries[MOST];
-    raft_index written[MOST], index = 0;
+    raft_index written[MOST] = {0}, index = 0;
     unsigned wrong = 0;
 
     cache = read_cache_new(ROOM);
