@@ -324,7 +324,10 @@ static enum MHD_Result look_at_body(struct request *r, const struct head *h)
         return request_refuse(r, 429, bodies_full, 0, 0);
     r->body_length = length;
     buf_init(&r->body, r->body_max);
-    buf_reserve(&r->body, length < LIMIT_HTTP_BODY_STEP_BYTES ? (size_t)length : 0);
+    /* Appends arrive side by side: all would outgrow their buffers in the same turn. */
+    size_t step =
+        c->place == PLACE_MEMBER ? LIMIT_HTTP_MEMBER_STEP_BYTES : LIMIT_HTTP_BODY_STEP_BYTES;
+    buf_reserve(&r->body, length < step ? (size_t)length : 0);
     connection_phase(c, PHASE_BODY);
     return MHD_YES;
 }
