@@ -27,6 +27,7 @@ enum {
     NODE_IDLE_TIMEOUT_MS = 120000,
     NODE_OWN_DESCRIPTORS = 256, /* files, and connections to others */
     NODE_WIRE_INFLIGHT = 8,
+    NODE_BURST_BYTES = 256 << 10, /* a millisecond or two of the loop */
     NODE_APPEND_ENTRIES = 4096,
     NODE_UNCOMMITTED_MAX = 65536,
     NODE_CACHE_BYTES = 32 << 20,
@@ -200,6 +201,7 @@ static void replica_limits(const struct node *n, struct replica_options *o)
             },
         .append_bytes_max = NODE_APPEND_BYTES,
         .wire_inflight_max = NODE_WIRE_INFLIGHT,
+        .burst_bytes_max = NODE_BURST_BYTES,
         .cache_bytes_max = NODE_CACHE_BYTES,
         .pending_writes_max = NODE_PENDING_WRITES,
         .pending_bytes_max = NODE_PENDING_BYTES,

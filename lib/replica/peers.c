@@ -15,6 +15,7 @@
 enum {
     REPLICA_RUNS = 256,
     REPLICA_SLICE_ENTRIES = 4096,
+    REPLICA_SLICE_ENOUGH = 64,    /* entries, to be worth a follower's sync */
     REPLICA_QUIET_SHARE = 2,      /* of an election timeout: so long appends may go unanswered */
     REPLICA_TRY_BYTES = 64 << 10, /* of an append to who may have no room for it */
 };
@@ -102,6 +103,7 @@ void replica_outboxes_clear(struct replica *c)
 {
     for (uint32_t i = 0; i < c->peer_count; i++)
         outbox_forget(&c->peers[i]);
+    c->sends_left = false;
 }
 
 void replica_append_out(struct replica *c, const struct raft_message *m)
@@ -143,6 +145,14 @@ static struct entry *entry_for(struct replica *c, struct replica_peer *p, raft_i
     return e;
 }
 
+/* A follower may decode all that is on the wire in one turn of its loop, while its clients wait.
+ * So a slice grows beyond a burst only where too few large entries would share a sync. */
+static bool slice_takes(const struct replica *c, uint32_t count, uint64_t bytes, uint64_t bytes_max)
+{
+    return count == 1 || (bytes <= bytes_max &&
+                          (count <= REPLICA_SLICE_ENOUGH || bytes <= c->options.burst_bytes_max));
+}
+
 /* Sends the next slice of the head of the outbox; false when it must wait for the disk. */
 static bool send_slice(struct replica *c, struct replica_peer *p)
 {
@@ -153,7 +163,7 @@ static bool send_slice(struct replica *c, struct replica_peer *p)
     uint32_t n = 0;
     while (n < a->left && n < REPLICA_SLICE_ENTRIES) {
         struct entry *e = entry_for(c, p, a->prev_index + n + 1);
-        if (!e || (n > 0 && bytes + e->size > bytes_max))
+        if (!e || !slice_takes(c, n + 1, bytes + e->size, bytes_max))
             break;
         bytes += e->size;
         entries[n++] = e;
@@ -190,6 +200,7 @@ static bool send_slice(struct replica *c, struct replica_peer *p)
         p->outbox_head = p->outbox_count > 0 ? (p->outbox_head + 1) % REPLICA_OUTBOX : 0;
     }
     p->sent_end = m.message.prev_index + n;
+    p->burst_bytes += bytes;
     p->wire++;
     if (p->wire_now++ == 0)
         p->quiet_us = a->sent_us;
@@ -204,6 +215,11 @@ void replica_pump(struct replica *c, struct replica_peer *p)
         const struct replica_append *a = &p->outbox[p->outbox_head];
         if (a->term != raft_term_current(c->raft) || raft_state(c->raft) != RAFT_LEADER) {
             outbox_forget(p);
+            return;
+        }
+        /* To encode all that the wire takes would keep clients waiting for tens of milliseconds. */
+        if (p->burst_bytes > c->options.burst_bytes_max) {
+            c->sends_left = true;
             return;
         }
         if (!send_slice(c, p))
@@ -512,7 +528,7 @@ int replica_peer_request(struct replica *c, struct peer_message *m, uint64_t con
  * before we were started: the core will say so. */
 uint64_t replica_peers_wake_us(const struct replica *c)
 {
-    uint64_t wake = UINT64_MAX;
+    uint64_t wake = c->sends_left ? 0 : UINT64_MAX;
     for (uint32_t i = 0; c->held_count > 0 && i < c->peer_count; i++) {
         const struct replica_peer *p = &c->peers[i];
         if (p->held_count > 0 && p->held_until_us < wake)
@@ -521,8 +537,19 @@ uint64_t replica_peers_wake_us(const struct replica *c)
     return wake;
 }
 
+/* A tick ends a burst: begun here, the next would follow in the same turn of the loop. */
+static void end_bursts(struct replica *c)
+{
+    c->sends_left = false;
+    for (uint32_t i = 0; i < c->peer_count; i++) {
+        replica_pump(c, &c->peers[i]);
+        c->peers[i].burst_bytes = 0;
+    }
+}
+
 void replica_peers_tick(struct replica *c, uint64_t now_us)
 {
+    end_bursts(c);
     for (uint32_t i = 0; c->held_count > 0 && i < c->peer_count; i++) {
         struct replica_peer *p = &c->peers[i];
         if (p->held_count == 0 || now_us < p->held_until_us)

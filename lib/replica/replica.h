@@ -158,6 +158,7 @@ struct replica_options {
     struct raft_options raft;
     uint64_t append_bytes_max;   /* payload of one append on the wire; one entry always fits */
     uint32_t wire_inflight_max;  /* appends on the wire to one peer */
+    uint64_t burst_bytes_max;    /* payload to one peer, beyond which the rest waits for a tick */
     uint64_t cache_bytes_max;    /* log tail kept in memory, beyond what must be */
     uint32_t pending_writes_max; /* admission: over it ERR_OVERLOADED */
     uint64_t pending_bytes_max;  /* … of their entries */

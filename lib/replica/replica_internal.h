@@ -58,6 +58,7 @@ struct replica_peer {
     uint64_t stream, seq;  /* of the last message sent */
     uint32_t wire;         /* appends on the wire, or with the peer … */
     uint32_t wire_now;     /* … of the present stream */
+    uint64_t burst_bytes;  /* payload sent since the last tick */
     raft_index sent_end;   /* last entry of the newest of them */
     uint64_t quiet_us;     /* since when none of them was answered */
     uint64_t question;     /* number of the empty one that asks whether they are there; 0: none */
@@ -120,6 +121,7 @@ struct replica {
     raft_index checkpointed;                /* kv.db holds everything up to there */
     raft_index kept;                        /* replica_keep_log */
     uint32_t held_count;                    /* appends held back, of all peers */
+    bool sends_left;                        /* a burst was cut short */
     raft_id peer_ids[RAFT_MEMBERS_MAX + 1]; /* of `peers`, which lie far apart */
     struct membership membership;           /* latest, with addresses */
     const struct member_address *newcomer;  /* of the change that the core is asked for */

@@ -20,6 +20,8 @@ struct sim_exchange;
 struct ledger_peer {
     uint32_t wire, in_stream; /* appends to it without an answer; those of the newest stream */
     uint64_t stream, seq;
+    uint64_t burst_bytes;        /* sent since the last tick … */
+    bool burst_was_full;         /* … which ended a full burst */
     raft_index sent, decided;    /* where the last append ends, on the wire and of the core */
     uint64_t quiet_us, question; /* since when none is answered; the empty one that asks for them */
     bool flows;                  /* nothing of that stream has failed */
@@ -79,6 +81,7 @@ void audit_failed(struct sim_node *n, const struct peer_asked *asked); /* replic
 int audit_request(struct sim_node *n, struct peer_message *m, uint64_t context,
                   raft_index *stranger);                              /* replica_peer_request */
 void audit_message(struct sim_node *n, const struct raft_message *m); /* the core has seen it */
+void audit_ticked(struct sim_node *n);
 void audit_wire(const struct sim_node *n);
 void audit_write(struct sim_node *n, const struct replica_write *w);
 void audit_room(struct sim_node *n, uint64_t room, uint64_t deletes); /* replica_disk_room */

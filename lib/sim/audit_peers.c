@@ -12,7 +12,8 @@ static bool is_counted(const struct sim_node *n, raft_id peer)
     return n->witness.sets.members & ~n->ledger.left & witness_bit(peer);
 }
 
-static void check_entries(const struct sim_node *n, const struct peer_message *m)
+/* Returns their bytes. */
+static uint64_t check_entries(const struct sim_node *n, const struct peer_message *m)
 {
     const struct raft *r = replica_raft(n->replica);
     raft_index index = m->message.prev_index, base = raft_snapshot_index(r);
@@ -30,6 +31,7 @@ static void check_entries(const struct sim_node *n, const struct peer_message *m
              "sends what its log does not say");
     SIM_MUST(n, m->message.entry_count <= 1 || bytes <= n->options.append_bytes_max,
              "sends an append that is too large");
+    return bytes;
 }
 
 void audit_sent(struct sim_node *n, const struct peer_message *m)
@@ -42,7 +44,7 @@ void audit_sent(struct sim_node *n, const struct peer_message *m)
                  "forgets that it has told a member to stand");
     if (m->message.type != RAFT_APPEND)
         return;
-    check_entries(n, m);
+    uint64_t bytes = check_entries(n, m);
     /* It may have left before this node's start. */
     n->ledger.left |= witness_bit(m->message.to) & ~n->witness.sets.members;
     if (m->stream > p->stream) {
@@ -55,6 +57,11 @@ void audit_sent(struct sim_node *n, const struct peer_message *m)
              "sends a stream of appends with a gap or a step back");
     SIM_MUST(n, p->wire < n->options.wire_inflight_max || !is_counted(n, m->message.to),
              "has too many appends on the wire");
+    SIM_MUST(n,
+             bytes == 0 || p->burst_bytes <= n->options.burst_bytes_max ||
+                 !is_counted(n, m->message.to),
+             "sends too much between two ticks");
+    p->burst_bytes += bytes;
     p->seq++;
     p->sent += m->message.entry_count;
     p->wire++;
@@ -101,6 +108,23 @@ void audit_failed(struct sim_node *n, const struct peer_asked *asked)
              "is wrong about whether a request that failed is news");
 }
 
+void audit_ticked(struct sim_node *n)
+{
+    for (raft_id id = 0; id <= SIM_NODES_MAX; id++) {
+        struct ledger_peer *p = &n->ledger.peers[id];
+        p->burst_was_full = p->burst_bytes > n->options.burst_bytes_max;
+        p->burst_bytes = 0;
+    }
+}
+
+/* What entries may wait for that are not sent: the wire, the disk, or a tick that is due. */
+static bool may_wait(const struct sim_node *n, const struct ledger_peer *p)
+{
+    return p->wire == n->options.wire_inflight_max || n->disk.read_count > 0 ||
+           ((p->burst_was_full || p->burst_bytes > n->options.burst_bytes_max) &&
+            replica_wake_us(n->replica) == 0);
+}
+
 /* All that may be sent is. */
 void audit_wire(const struct sim_node *n)
 {
@@ -111,9 +135,7 @@ void audit_wire(const struct sim_node *n)
         const struct ledger_peer *p = &n->ledger.peers[v->id];
         if (v->state != RAFT_PIPELINE || !p->flows || !is_counted(n, v->id))
             continue;
-        SIM_MUST(n,
-                 p->sent == p->decided || n->disk.read_count > 0 ||
-                     p->wire == n->options.wire_inflight_max,
+        SIM_MUST(n, p->sent == p->decided || may_wait(n, p),
                  "holds entries back for which there is room on the wire");
         SIM_MUST(n,
                  v->next > raft_last_index(r) || v->inflight == n->options.raft.inflight_max ||
@@ -146,9 +168,7 @@ void audit_message(struct sim_node *n, const struct raft_message *m)
                  sim_clock(n) < p->quiet_us + n->election_us,
              "does not ask for appends that go unanswered");
     if (m->on_way)
-        SIM_MUST(n,
-                 p->in_stream > 0 || p->wire == n->options.wire_inflight_max ||
-                     n->disk.read_count > 0,
+        SIM_MUST(n, p->in_stream > 0 || may_wait(n, p),
                  "waits for an append that is not on its way");
     else
         SIM_MUST(n, !p->flows || p->in_stream == 0, "takes an append for lost that is on its way");

@@ -157,6 +157,7 @@ void sim_node_next(struct sim_node *n)
     switch (due) {
     case SIM_DUE_WAKE: /* the loop turns whenever it woke up */
         replica_tick(n->replica, sim_clock(n), sim_wall_ms(n));
+        audit_ticked(n);
         turn(n);
         break;
     case SIM_DUE_TURN: turn(n); break;
@@ -191,6 +192,8 @@ static struct replica_options replica_limits(const struct sim_node *n)
 {
     const struct sim_plan *p = &n->sim->plan;
     uint64_t append_bytes = SIM_APPEND_BYTES / p->value_scale;
+    if (p->append_bytes < append_bytes)
+        append_bytes = p->append_bytes;
     return (struct replica_options){
         .raft =
             {
@@ -204,8 +207,9 @@ static struct replica_options replica_limits(const struct sim_node *n)
                 .clock_drift_ppm = 2 * p->drift_ppm + 1000,
                 .seed = n->sim->setup.seed * 1000 + n->id * 100000007 + n->life,
             },
-        .append_bytes_max = p->append_bytes < append_bytes ? p->append_bytes : append_bytes,
+        .append_bytes_max = append_bytes,
         .wire_inflight_max = p->wire_inflight,
+        .burst_bytes_max = sim_has(n->sim, SIM_WITH_BURSTS) ? append_bytes / 4 : UINT64_MAX,
         .cache_bytes_max = p->cache_bytes,
         .pending_writes_max = p->pending_writes,
         .pending_bytes_max = p->pending_bytes,

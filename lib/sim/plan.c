@@ -250,6 +250,7 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
     for (uint32_t i = SIM_WITH_NEWCOMERS; i < SIM_WITH_LAGGARD; i++)
         draw_trait(p, &g, setup, i);
     draw_laggard(p, &g, setup);
+    draw_trait(p, &g, setup, SIM_WITH_BURSTS);
     if (setup->clients > 0 && setup->clients < p->clients)
         p->clients = (uint32_t)setup->clients;
 }

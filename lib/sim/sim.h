@@ -104,7 +104,8 @@ enum sim_fault_kind {
     X(READ_ERRORS, "read-errors", "reads of the state fail")                                       \
     X(RIVALS, "rivals", "votes take long, and new leaders are soon cut off")                       \
     X(STRAYS, "strays", "snapshots arrive that nobody waits for")                                  \
-    X(LAGGARD, "laggard", "one disk is slow for as long as there are faults")
+    X(LAGGARD, "laggard", "one disk is slow for as long as there are faults")                      \
+    X(BURSTS, "bursts", "leaders pause between bursts of appends")
 
 enum sim_trait {
 #define SIM_TRAIT_ENUM_(id, word, sentence) SIM_WITH_##id,

@@ -321,6 +321,7 @@ struct replica_options rig_options(void)
             },
         .append_bytes_max = 1 << 20,
         .wire_inflight_max = 8,
+        .burst_bytes_max = UINT64_MAX, /* rig_settle has no ticks */
         .cache_bytes_max = RIG_CACHE,
         .pending_writes_max = 1000,
         .pending_bytes_max = 16 << 20,

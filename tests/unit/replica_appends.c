@@ -109,6 +109,75 @@ static void one_entry_always_fits(void)
     rig_free(r);
 }
 
+static void slices_of_many_entries_are_short(void)
+{
+    struct replica_options options = rig_options();
+    const struct {
+        size_t value_bytes;
+        uint32_t least, most;
+    } table[] = {{100, 100, 200}, {1000, 64, 64}, {10000, 9, 9}};
+
+    options.append_bytes_max = 100000;
+    options.burst_bytes_max = 20000;
+    for (size_t i = 0; i < sizeof table / sizeof table[0]; i++) {
+        struct rig *r = leader_with(options);
+
+        put_many(r, 220, table[i].value_bytes);
+        CHECK(append_to(r, 2, 0)->entry_count >= table[i].least);
+        CHECK(append_to(r, 2, 0)->entry_count <= table[i].most);
+        rig_forget_all(r);
+        rig_free(r);
+    }
+}
+
+/* Six entries, each of which is a burst. */
+static struct rig *leader_in_a_burst(void)
+{
+    struct replica_options options = rig_options();
+    struct rig *r;
+
+    options.append_bytes_max = 1000;
+    options.burst_bytes_max = 500;
+    r = leader_with(options);
+    put_many(r, 6, 600);
+    return r;
+}
+
+/* Each peer has its own, and the rest waits for no answer and no heartbeat. */
+static void one_burst_between_ticks(void)
+{
+    struct rig *r = leader_in_a_burst();
+
+    for (size_t sent = 1; sent <= 6; sent++) {
+        if (sent == 2) {
+            rig_tick(r, 1); /* ends the turn of the proposal */
+        }
+        if (sent > 1) {
+            CHECK_EQ(replica_wake_us(rig_replica(r, 1)), 0);
+            rig_tick(r, 1);
+        }
+        rig_turn(r, 1);
+        check_run(r, 2, sent, 3);
+        check_run(r, 3, sent, 3);
+    }
+    CHECK(replica_wake_us(rig_replica(r, 1)) > r->now_us);
+    rig_forget_all(r);
+    rig_free(r);
+}
+
+static void burst_ends_with_the_leadership(void)
+{
+    struct rig *r = leader_in_a_burst();
+
+    rig_feed(r, (struct raft_message){.type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 9}, 0, 0,
+             0);
+    CHECK(replica_wake_us(rig_replica(r, 1)) > r->now_us);
+    rig_run(r, RIG_HEARTBEAT);
+    CHECK_EQ(rig_count(r, RAFT_APPEND, 1, 3), 1);
+    rig_forget_all(r);
+    rig_free(r);
+}
+
 static void bounded_on_the_wire(void)
 {
     struct replica_options options = rig_options();
@@ -1104,6 +1173,9 @@ static void who_is_told(void)
 static const struct test_case cases[] = {
     {"out: slices by bytes", slices_by_bytes},
     {"out: one entry always fits", one_entry_always_fits},
+    {"out: slices of many entries are short", slices_of_many_entries_are_short},
+    {"out: one burst between two ticks", one_burst_between_ticks},
+    {"out: a burst ends with the leadership", burst_ends_with_the_leadership},
     {"out: bounded on the wire", bounded_on_the_wire},
     {"out: appends wait for the wire", wait_for_the_wire},
     {"out: slices over several terms", slices_over_several_terms},
