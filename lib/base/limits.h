@@ -59,6 +59,7 @@ enum {
     LIMIT_HTTP_HEADERS = 100,               /* of a request: proxies add theirs */
     LIMIT_HTTP_BODY_STEP_BYTES = 64 << 10,  /* reserved for a body before any of it has come … */
     LIMIT_HTTP_MEMBER_STEP_BYTES = 2 << 20, /* … and on a member's connection */
+    LIMIT_HTTP_TURN_BYTES = 256 << 10,      /* of members' bodies: beyond, large ones wait a turn */
     LIMIT_HTTP_BODIES_BYTES = 256 << 20,    /* of unfinished ones; as many of members' */
     LIMIT_HTTP_REPLIES_BYTES = 256 << 20,   /* of large ones that clients have not taken yet */
     LIMIT_HTTP_PACE_BYTES = 64 << 10,       /* a body that moves on by it has its time again */

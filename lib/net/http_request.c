@@ -323,7 +323,7 @@ static enum MHD_Result look_at_body(struct request *r, const struct head *h)
     if (s->body_bytes[r->member] + length > s->options.bodies_max)
         return request_refuse(r, 429, bodies_full, 0, 0);
     r->body_length = length;
-    buf_init(&r->body, r->body_max);
+    buf_init(&r->body, length > 0 ? (size_t)length : r->body_max);
     /* Appends arrive side by side: all would outgrow their buffers in the same turn. */
     size_t step =
         c->place == PLACE_MEMBER ? LIMIT_HTTP_MEMBER_STEP_BYTES : LIMIT_HTTP_BODY_STEP_BYTES;
@@ -398,12 +398,23 @@ static enum MHD_Result on_body(struct request *r, const char *data, size_t *len)
     return MHD_YES;
 }
 
+/* A leader's appends arrive side by side, and may end together: to decode all in one turn would keep
+ * clients waiting. Small messages pass them. */
+static bool waits_a_turn(const struct request *r)
+{
+    return r->member && r->body.len > LIMIT_HTTP_BODY_STEP_BYTES &&
+           r->server->turn_bytes > LIMIT_HTTP_TURN_BYTES && !r->server->stopping;
+}
+
 static enum MHD_Result on_end(struct request *r)
 {
     struct connection *c = r->connection;
     struct http_server *s = c->server;
     if (r->state != REQUEST_BODY)
         return MHD_NO; /* its reply could not be queued */
+    if (waits_a_turn(r))
+        return MHD_YES; /* as for a reply, libmicrohttpd asks again */
+    s->turn_bytes += r->member ? r->body.len : 0;
     body_forget(r);
     if (r->body_too_large) {
         refuse(r, 413, "the body is too large", r->body_max, r->body_seen);

@@ -51,6 +51,7 @@ static void on_turn_end(void *server)
     struct http_server *s = server;
     if (s->answered || s->left)
         run_daemon(s);
+    s->turn_bytes = 0;
 }
 
 /* ---- life ---- */

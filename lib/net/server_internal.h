@@ -143,6 +143,7 @@ struct http_server {
     unsigned taken[PLACES];
     uint64_t body_bytes[2]; /* of unfinished bodies: clients', members' */
     uint64_t reply_bytes;   /* of large replies to clients that are on their way */
+    uint64_t turn_bytes;    /* of members' bodies, handed over in this turn */
     uint64_t refused;
     uint64_t handled; /* requests handed over, ever */
     bool answered;    /* a request was, since the daemon ran last */

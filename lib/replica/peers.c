@@ -15,7 +15,6 @@
 enum {
     REPLICA_RUNS = 256,
     REPLICA_SLICE_ENTRIES = 4096,
-    REPLICA_SLICE_ENOUGH = 64,    /* entries, to be worth a follower's sync */
     REPLICA_QUIET_SHARE = 2,      /* of an election timeout: so long appends may go unanswered */
     REPLICA_TRY_BYTES = 64 << 10, /* of an append to who may have no room for it */
 };
@@ -145,14 +144,6 @@ static struct entry *entry_for(struct replica *c, struct replica_peer *p, raft_i
     return e;
 }
 
-/* A follower may decode all that is on the wire in one turn of its loop, while its clients wait.
- * So a slice grows beyond a burst only where too few large entries would share a sync. */
-static bool slice_takes(const struct replica *c, uint32_t count, uint64_t bytes, uint64_t bytes_max)
-{
-    return count == 1 || (bytes <= bytes_max &&
-                          (count <= REPLICA_SLICE_ENOUGH || bytes <= c->options.burst_bytes_max));
-}
-
 /* Sends the next slice of the head of the outbox; false when it must wait for the disk. */
 static bool send_slice(struct replica *c, struct replica_peer *p)
 {
@@ -163,7 +154,7 @@ static bool send_slice(struct replica *c, struct replica_peer *p)
     uint32_t n = 0;
     while (n < a->left && n < REPLICA_SLICE_ENTRIES) {
         struct entry *e = entry_for(c, p, a->prev_index + n + 1);
-        if (!e || !slice_takes(c, n + 1, bytes + e->size, bytes_max))
+        if (!e || (n > 0 && bytes + e->size > bytes_max))
             break;
         bytes += e->size;
         entries[n++] = e;
@@ -537,7 +528,7 @@ uint64_t replica_peers_wake_us(const struct replica *c)
     return wake;
 }
 
-/* A tick ends a burst: begun here, the next would follow in the same turn of the loop. */
+/* The count begins anew after the sending, or one turn of the loop would have two bursts. */
 static void end_bursts(struct replica *c)
 {
     c->sends_left = false;

@@ -58,10 +58,10 @@ struct replica_peer {
     uint64_t stream, seq;  /* of the last message sent */
     uint32_t wire;         /* appends on the wire, or with the peer … */
     uint32_t wire_now;     /* … of the present stream */
-    uint64_t burst_bytes;  /* payload sent since the last tick */
     raft_index sent_end;   /* last entry of the newest of them */
     uint64_t quiet_us;     /* since when none of them was answered */
     uint64_t question;     /* number of the empty one that asks whether they are there; 0: none */
+    uint64_t burst_bytes;  /* payload sent since the last tick */
     uint64_t log_read;     /* id of the read under way for its head; 0: none */
     struct entry **slice;  /* what the read brought, by reference */
     size_t slice_count;

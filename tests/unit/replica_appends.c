@@ -109,27 +109,6 @@ static void one_entry_always_fits(void)
     rig_free(r);
 }
 
-static void slices_of_many_entries_are_short(void)
-{
-    struct replica_options options = rig_options();
-    const struct {
-        size_t value_bytes;
-        uint32_t least, most;
-    } table[] = {{100, 100, 200}, {1000, 64, 64}, {10000, 9, 9}};
-
-    options.append_bytes_max = 100000;
-    options.burst_bytes_max = 20000;
-    for (size_t i = 0; i < sizeof table / sizeof table[0]; i++) {
-        struct rig *r = leader_with(options);
-
-        put_many(r, 220, table[i].value_bytes);
-        CHECK(append_to(r, 2, 0)->entry_count >= table[i].least);
-        CHECK(append_to(r, 2, 0)->entry_count <= table[i].most);
-        rig_forget_all(r);
-        rig_free(r);
-    }
-}
-
 /* Six entries, each of which is a burst. */
 static struct rig *leader_in_a_burst(void)
 {
@@ -1173,7 +1152,6 @@ static void who_is_told(void)
 static const struct test_case cases[] = {
     {"out: slices by bytes", slices_by_bytes},
     {"out: one entry always fits", one_entry_always_fits},
-    {"out: slices of many entries are short", slices_of_many_entries_are_short},
     {"out: one burst between two ticks", one_burst_between_ticks},
     {"out: a burst ends with the leadership", burst_ends_with_the_leadership},
     {"out: bounded on the wire", bounded_on_the_wire},
