@@ -33,6 +33,7 @@ enum {
     NODE_CACHE_BYTES = 32 << 20,
     NODE_SENDING_BYTES = 1 << 30,
     NODE_APPLY_AHEAD_BYTES = 16 << 20,
+    NODE_BRAKE_US = 4000000,
     NODE_MEMTABLES = 6,     /* at least, in the write buffer */
     NODE_DRIFT_PPM = 10000, /* of each clock: 1 % is far over what quartz does */
 };
@@ -208,6 +209,7 @@ static void replica_limits(const struct node *n, struct replica_options *o)
         .pending_reads_max = NODE_PENDING_READS,
         .apply_ahead_bytes = NODE_APPLY_AHEAD_BYTES,
         .overlay_bytes_max = n->options.write_buffer_bytes,
+        .brake_us = NODE_BRAKE_US,
         .trailing_entries = n->options.trailing_entries,
         .trailing_bytes = NODE_TRAILING_BYTES,
         .sending_bytes_max = NODE_SENDING_BYTES,

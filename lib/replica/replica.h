@@ -163,9 +163,10 @@ struct replica_options {
     uint32_t pending_writes_max; /* admission: over it ERR_OVERLOADED */
     uint64_t pending_bytes_max;  /* … of their entries */
     uint32_t pending_reads_max;
-    uint64_t apply_ahead_bytes;  /* handed to the state machine and not applied yet */
-    uint64_t overlay_bytes_max;  /* applied and not in kv.db yet. Admission: ERR_OVERLOADED if what
+    uint64_t apply_ahead_bytes; /* handed to the state machine and not applied yet */
+    uint64_t overlay_bytes_max; /* applied and not in kv.db yet. Admission: ERR_OVERLOADED if what
                                     is pending would come over it. Over it nothing is applied */
+    uint64_t brake_us; /* what is left of its last quarter is to last so long; 0: no brake */
     raft_index trailing_entries; /* log kept after the checkpointed index, for slow followers … */
     uint64_t trailing_bytes;     /* … but no more of it */
     uint64_t sending_bytes_max;  /* … and kept while a snapshot is sent: written since it began */

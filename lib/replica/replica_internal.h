@@ -143,6 +143,8 @@ struct replica {
     /* clients */
     struct replica_list write_batch; /* REPLICA_BATCHED */
     uint32_t write_batch_count;
+    uint64_t step_us;    /* a leader that brakes proposes the next of them then … */
+    uint64_t release_us; /* … and all when one has waited for half of its time */
     struct replica_list read_lists[READ_LISTS]; /* REPLICA_BATCHED */
     uint64_t later_us;                          /* when READS_LATER are asked for again */
     struct replica_read_batches read_batches;
@@ -234,6 +236,7 @@ void replica_read_result(struct replica *c, const struct raft_read_result *resul
 void replica_reads_ready(struct replica *c, uint64_t now_us);
 
 /* writes.c */
+uint64_t replica_writes_wake_us(const struct replica *c);
 void replica_writes_propose(struct replica *c,
                             uint64_t now_us); /* of the batch, as many as one step takes */
 void replica_writes_refuse(struct replica *c, struct replica_list *batch,

@@ -115,8 +115,7 @@ void replica_requests_turn(struct replica *c, uint64_t now_us)
         turn_while_switching(c);
         return;
     }
-    while (c->write_batch_count > 0)
-        replica_writes_propose(c, now_us);
+    replica_writes_propose(c, now_us);
     if (now_us >= c->later_us)
         TAILQ_CONCAT(&c->read_lists[READS_BY_INDEX], &c->read_lists[READS_LATER], link);
     for (int i = READS_BY_INDEX; i <= READS_BY_LEASE; i++)
@@ -129,12 +128,13 @@ uint64_t replica_requests_wake_us(const struct replica *c)
     uint64_t wake = c->deadline_us;
     if (c->install == INSTALL_SWITCHING)
         return wake;
-    if (!TAILQ_EMPTY(&c->write_batch) || !TAILQ_EMPTY(&c->read_lists[READS_BY_INDEX]) ||
+    if (!TAILQ_EMPTY(&c->read_lists[READS_BY_INDEX]) ||
         !TAILQ_EMPTY(&c->read_lists[READS_BY_LEASE]))
         return 0; /* asked again by the last turn: there must be another */
     if (!TAILQ_EMPTY(&c->read_lists[READS_LATER]) && c->later_us < wake)
         wake = c->later_us;
-    return wake;
+    uint64_t writes_us = replica_writes_wake_us(c);
+    return writes_us < wake ? writes_us : wake;
 }
 
 static void take_out(struct replica *c, struct replica_request *r)

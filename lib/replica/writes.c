@@ -18,6 +18,11 @@
 #include "lib/base/check.h"
 #include "lib/replica/replica_internal.h"
 
+enum {
+    REPLICA_BRAKE_SHARE = 4,   /* of the overlay: its last part, in which the leader brakes */
+    REPLICA_BRAKE_STEPS = 400, /* proposals in which it would take all that is left of it */
+};
+
 static enum replica_route refuse(struct replica *c, struct replica_answer *a, int code,
                                  const char *message)
 {
@@ -92,6 +97,9 @@ void replica_write_request(struct replica *c, struct replica_request *r, struct 
     c->pending_writes++;
     c->pending_bytes += r->entry->size;
     c->pending_footprint += entry_footprint(command_weight(r->entry));
+    uint64_t halfway_us = now_us / 2 + r->deadline_us / 2;
+    if (c->write_batch_count == 0 || halfway_us < c->release_us)
+        c->release_us = halfway_us;
     TAILQ_INSERT_TAIL(&c->write_batch, r, link);
     c->write_batch_count++;
 }
@@ -113,24 +121,28 @@ void replica_writes_refuse(struct replica *c, struct replica_list *batch, int co
     }
 }
 
-void replica_writes_propose(struct replica *c, uint64_t now_us)
+/* The first ones, until they take more than `footprint_max` of the overlay; returns what they take. */
+static uint64_t propose(struct replica *c, uint64_t footprint_max, uint64_t now_us)
 {
     struct entry *entries[REPLICA_BATCH_MAX];
     struct replica_list batch = TAILQ_HEAD_INITIALIZER(batch);
     struct raft_event event = {.type = RAFT_PROPOSE, .now_us = now_us};
     struct replica_request *r;
     uint32_t n = 0;
-    while (n < REPLICA_BATCH_MAX && (r = TAILQ_FIRST(&c->write_batch)) != NULL) {
+    uint64_t footprint = 0;
+    while (n < REPLICA_BATCH_MAX && footprint <= footprint_max &&
+           (r = TAILQ_FIRST(&c->write_batch)) != NULL) {
         TAILQ_REMOVE(&c->write_batch, r, link);
         TAILQ_INSERT_TAIL(&batch, r, link);
         entries[n++] = r->entry;
+        footprint += entry_footprint(command_weight(r->entry));
     }
     c->write_batch_count -= n;
     event.propose.count = n;
     int code = replica_step(c, &event, entries, n);
     if (code != 0) {
         replica_writes_refuse(c, &batch, code);
-        return;
+        return 0;
     }
     c->figures.proposals += n;
     /* The step that proposes them does not commit them, so it is early enough to index them now. */
@@ -142,6 +154,41 @@ void replica_writes_propose(struct replica *c, uint64_t now_us)
         RB_INSERT(replica_index_tree, &c->writes, r);
         replica_deadline_set(c, r);
     }
+    return footprint;
+}
+
+/* The overlay shrinks by whole memtables, and a busy disk takes seconds for one. Were it filled at
+ * full speed, all writes would be refused for so long. So its last part is given out slowly, the
+ * less is left the slower, and clients that wait for their answers never fill it. */
+static bool brakes(const struct replica *c)
+{
+    uint64_t max = c->options.overlay_bytes_max;
+    return c->options.brake_us > 0 && c->overlay_bytes > max - max / REPLICA_BRAKE_SHARE &&
+           raft_state(c->raft) == RAFT_LEADER && !raft_handing_over(c->raft) && !c->shutting_down;
+}
+
+uint64_t replica_writes_wake_us(const struct replica *c)
+{
+    if (c->write_batch_count == 0)
+        return UINT64_MAX;
+    if (!brakes(c))
+        return 0;
+    return c->step_us < c->release_us ? c->step_us : c->release_us;
+}
+
+void replica_writes_propose(struct replica *c, uint64_t now_us)
+{
+    if (now_us < replica_writes_wake_us(c))
+        return;
+    if (!brakes(c) || now_us >= c->release_us) {
+        while (c->write_batch_count > 0)
+            propose(c, UINT64_MAX, now_us);
+        return;
+    }
+    uint64_t used = c->overlay_bytes + c->pending_footprint, max = c->options.overlay_bytes_max;
+    uint64_t left = used < max ? max - used : 1, beat_us = c->options.raft.heartbeat_interval_us;
+    uint64_t pause_us = c->options.brake_us * propose(c, left / REPLICA_BRAKE_STEPS, now_us) / left;
+    c->step_us = now_us + (pause_us < beat_us ? pause_us : beat_us);
 }
 
 /* Entries up to there are committed: a majority has them on disk, whether that is ours or not. What

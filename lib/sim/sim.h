@@ -105,7 +105,7 @@ enum sim_fault_kind {
     X(RIVALS, "rivals", "votes take long, and new leaders are soon cut off")                       \
     X(STRAYS, "strays", "snapshots arrive that nobody waits for")                                  \
     X(LAGGARD, "laggard", "one disk is slow for as long as there are faults")                      \
-    X(BURSTS, "bursts", "leaders pause between bursts of appends")
+    X(BURSTS, "bursts", "leaders pause between bursts of appends, and of proposals")
 
 enum sim_trait {
 #define SIM_TRAIT_ENUM_(id, word, sentence) SIM_WITH_##id,

@@ -287,6 +287,15 @@ starts_with_all() {
     holds '.items | length == 50'
 }
 
+@test "a kv.db that takes seconds for a flush slows writes down, and refuses none" {
+    start_cluster 1 --enable-faults --write-buffer 8MiB
+    post node1 /faults '{"kind":"fsync-delay","file":"kv.db","delay_ms":1000}'
+    replied 200
+    run -0 "$RAFTKV_TEST_TOOLS/load" write -c 16 -t 6 -v 10000 /dev/null "$(url_of node1)"
+    [[ $output =~ acknowledged=([0-9]+)\ unknown=0\ failed=0 ]]
+    [ "${BASH_REMATCH[1]}" -gt 600 ] # three quarters of the buffer
+}
+
 # ---- between commit and reply
 
 in_flight() { # NAME NODE PATH CURL_ARGUMENT…: a PUT that is left to itself

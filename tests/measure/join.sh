@@ -5,9 +5,9 @@
 # AFTER seconds (10) more. It fails unless one snapshot was enough, all writes were acknowledged at 99 % of
 # their rate in the mean, no gap was over 200 ms, and no wait for /livez over 50 ms. A server that only
 # answers is probed too, and a file that is only synced: their waits are the machine's own.
-# Usage: tests/measure/join.sh [NODES [DIRECTORY]]; SIZE: bytes of the state (3000000000); RATE: writes of
-# 1,000 bytes a second (3000); RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh. All members share the
-# disk of DIRECTORY, which needs room for NODES + 3 times SIZE: /dev/shm, if there is so much memory,
+# Usage: tests/measure/join.sh [NODES [DIRECTORY]]; SIZE: bytes of the state (3000000000); RATE: writes a
+# second (3000); WRITE: bytes of each (1000); RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh. All members share
+# the disk of DIRECTORY, which needs room for NODES + 3 times SIZE: /dev/shm, if there is so much memory,
 # shows what the programs add to what a disk does.
 set -eu
 
@@ -76,7 +76,7 @@ await_leader $((base + 1))
 probe_disk
 # Without a log: its writers would wait for the disk that they share with the members. So many that the rate holds
 # while a write takes 80 ms.
-"$tools/load" write -c 250 -R "$rate" -v 1000 /dev/null "$url" >"$dir/load" &
+"$tools/load" write -c 250 -R "$rate" -v "${WRITE:-1000}" /dev/null "$url" >"$dir/load" &
 writer=$! loaded=$(now_ms)
 pids[0]=$!
 sleep 2

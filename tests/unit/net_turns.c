@@ -110,6 +110,7 @@ int main(void)
         {"small ones of members", true, SMALL, BODIES, BODIES},
         {"large ones of clients", false, LARGE, BODIES, BODIES},
     };
+    alarm(60); /* a body that is never handed over keeps the loop waiting */
     for (size_t i = 0; i < sizeof(scenes) / sizeof(scenes[0]); i++)
         play(&scenes[i]);
     return done();

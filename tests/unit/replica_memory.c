@@ -137,6 +137,86 @@ static void pending_counts(void)
     rig_free(r);
 }
 
+enum { LEFT = 20 * VALUE, WAITING = 5 };
+
+/* Of its overlay LEFT bytes are left, a fifth; WAITING writes have come. */
+static struct rig *braking_leader(struct rig_request *q[WAITING])
+{
+    struct replica_options options = rig_options();
+    struct rig *r;
+
+    options.overlay_bytes_max = 5 * LEFT;
+    options.brake_us = 4 * RIG_HEARTBEAT;
+    r = rig_new((struct rig_plan){.options = &options});
+    rig_elect(r, 1);
+    replica_overlay(rig_replica(r, 1), 4 * LEFT, r->now_us);
+    for (int i = 0; i < WAITING; i++) {
+        q[i] = rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = VALUE});
+    }
+    rig_settle(r);
+    return r;
+}
+
+static int answered(struct rig_request *const q[WAITING])
+{
+    int n = 0;
+
+    while (n < WAITING && q[n]->answers == 1) {
+        n++;
+    }
+    return n;
+}
+
+/* Each takes about a thirteenth of what is left, and so of brake_us. */
+static void writes_are_spread(void)
+{
+    struct rig_request *q[WAITING];
+    struct rig *r = braking_leader(q);
+
+    CHECK_EQ(answered(q), 1);
+    rig_run(r, RIG_HEARTBEAT / 5);
+    CHECK_EQ(answered(q), 1);
+    rig_run(r, RIG_HEARTBEAT / 5);
+    CHECK_EQ(answered(q), 2);
+    rig_run(r, RIG_HEARTBEAT);
+    CHECK_EQ(answered(q), WAITING);
+    CHECK_EQ(q[WAITING - 1]->answer.code, 0);
+    rig_free(r);
+}
+
+static void brake_is_released(void)
+{
+    for (int why = 0; why < 3; why++) {
+        struct rig_request *q[WAITING];
+        struct rig *r = braking_leader(q);
+
+        if (why == 0) {
+            full(r, 1, false);
+        } else if (why == 1) {
+            rig_write(r, 1, (struct rig_write){.key = "k", .timeout_us = 2000});
+        } else {
+            replica_shutdown(rig_replica(r, 1));
+        }
+        rig_run(r, 1000);
+        CHECK_EQ(answered(q), WAITING);
+        CHECK_EQ(q[WAITING - 1]->answer.code, 0);
+        rig_free(r);
+    }
+}
+
+static void deposed_while_braking(void)
+{
+    struct rig_request *q[WAITING];
+    struct rig *r = braking_leader(q);
+
+    rig_feed(r, (struct raft_message){.type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 9}, 0, 0,
+             0);
+    rig_turn(r, 1);
+    CHECK_EQ(answered(q), WAITING);
+    CHECK_EQ(q[WAITING - 1]->answer.outcome, OUTCOME_NOT_APPLIED);
+    rig_free(r);
+}
+
 static const struct rig_write small_rows = {.key = "", .batch = LIMIT_BATCH_WRITES};
 
 static void pending_rows_count(void)
@@ -262,6 +342,9 @@ static const struct test_case cases[] = {
     {"so is what a start replays", replays},
     {"clients of a leader that cannot apply wait", leader_brakes},
     {"what is pending counts", pending_counts},
+    {"the last of the overlay is given out slowly", writes_are_spread},
+    {"but not after a flush, to who is in a hurry, or at a stop", brake_is_released},
+    {"what a deposed leader held back is not applied", deposed_while_braking},
     {"a batch counts by its rows when it is pending", pending_rows_count},
     {"and when it waits for the state machine", handed_rows_count},
     {"few entries wait for it, however small", small_entries_handed},
