@@ -38,7 +38,7 @@ enum replica_read_mode { REPLICA_LINEARIZABLE, REPLICA_LEASE, REPLICA_STALE };
 
 enum replica_request_state {
     REPLICA_IDLE,     /* not with the replica */
-    REPLICA_BATCHED,  /* waits for the end of the turn */
+    REPLICA_BATCHED,  /* waits for the end of the turn, or a write for the brake */
     REPLICA_INDEXING, /* read: waits for its read index */
     REPLICA_APPLYING, /* write: proposed; read: waits until its index is handed to the state machine
                      */
@@ -65,6 +65,7 @@ struct replica_request {
     raft_term term;          /* write: of its entry; read by lease: of the leader whose it is */
     uint64_t lease_until_us; /* read by lease: good only before */
     bool in_deadlines;
+    uint64_t halfway_us;              /* to its deadline: a write is held back no longer */
     uint8_t list;                     /* read, REPLICA_BATCHED: enum replica_read_list */
     struct replica_read_batch *batch; /* REPLICA_INDEXING */
     RB_ENTRY(replica_request) by_index;
@@ -207,7 +208,8 @@ void replica_free(struct replica *c);
 
 uint64_t replica_wake_us(const struct replica *c); /* call replica_tick then, at the latest */
 void replica_tick(struct replica *c, uint64_t now_us, uint64_t wall_ms);
-/* At the end of each turn: proposes and reads what came in during it, together. */
+/* At the end of each turn: proposes and reads what came in during it, together; a leader
+ * that brakes holds writes back. */
 void replica_turn(struct replica *c, uint64_t now_us, uint64_t wall_ms);
 
 /* ---- clients ---- */

@@ -21,6 +21,7 @@
 enum {
     REPLICA_BRAKE_SHARE = 4,   /* of the overlay: its last part, in which the leader brakes */
     REPLICA_BRAKE_STEPS = 400, /* proposals in which it would take all that is left of it */
+    REPLICA_BRAKE_PAUSES = 80, /* of the longest kind, in brake_us */
 };
 
 static enum replica_route refuse(struct replica *c, struct replica_answer *a, int code,
@@ -97,9 +98,9 @@ void replica_write_request(struct replica *c, struct replica_request *r, struct 
     c->pending_writes++;
     c->pending_bytes += r->entry->size;
     c->pending_footprint += entry_footprint(command_weight(r->entry));
-    uint64_t halfway_us = now_us / 2 + r->deadline_us / 2;
-    if (c->write_batch_count == 0 || halfway_us < c->release_us)
-        c->release_us = halfway_us;
+    r->halfway_us = now_us / 2 + r->deadline_us / 2;
+    if (c->write_batch_count == 0 || r->halfway_us < c->release_us)
+        c->release_us = r->halfway_us;
     TAILQ_INSERT_TAIL(&c->write_batch, r, link);
     c->write_batch_count++;
 }
@@ -159,7 +160,7 @@ static uint64_t propose(struct replica *c, uint64_t footprint_max, uint64_t now_
 
 /* The overlay shrinks by whole memtables, and a busy disk takes seconds for one. Were it filled at
  * full speed, all writes would be refused for so long. So its last part is given out slowly, the
- * less is left the slower, and clients that wait for their answers never fill it. */
+ * less is left the slower: clients that wait for their answers then send less. */
 static bool brakes(const struct replica *c)
 {
     uint64_t max = c->options.overlay_bytes_max;
@@ -176,19 +177,38 @@ uint64_t replica_writes_wake_us(const struct replica *c)
     return c->step_us < c->release_us ? c->step_us : c->release_us;
 }
 
+/* Whether one has waited for half of its time. Who set release_us may have gone since. */
+static bool must_release(struct replica *c, uint64_t now_us)
+{
+    const struct replica_request *r;
+    if (now_us < c->release_us)
+        return false;
+    c->release_us = UINT64_MAX;
+    TAILQ_FOREACH(r, &c->write_batch, link)
+    {
+        if (r->halfway_us < c->release_us)
+            c->release_us = r->halfway_us;
+    }
+    return now_us >= c->release_us;
+}
+
+static void propose_step(struct replica *c, uint64_t now_us)
+{
+    uint64_t used = c->overlay_bytes + c->pending_footprint, max = c->options.overlay_bytes_max;
+    uint64_t left = used < max ? max - used : 1;
+    uint64_t pause_us = c->options.brake_us * propose(c, left / REPLICA_BRAKE_STEPS, now_us) / left;
+    uint64_t longest_us = c->options.brake_us / REPLICA_BRAKE_PAUSES;
+    c->step_us = now_us + (pause_us < longest_us ? pause_us : longest_us);
+}
+
 void replica_writes_propose(struct replica *c, uint64_t now_us)
 {
-    if (now_us < replica_writes_wake_us(c))
-        return;
-    if (!brakes(c) || now_us >= c->release_us) {
+    if (!brakes(c) || must_release(c, now_us)) {
         while (c->write_batch_count > 0)
             propose(c, UINT64_MAX, now_us);
-        return;
+    } else if (c->write_batch_count > 0 && now_us >= c->step_us) {
+        propose_step(c, now_us);
     }
-    uint64_t used = c->overlay_bytes + c->pending_footprint, max = c->options.overlay_bytes_max;
-    uint64_t left = used < max ? max - used : 1, beat_us = c->options.raft.heartbeat_interval_us;
-    uint64_t pause_us = c->options.brake_us * propose(c, left / REPLICA_BRAKE_STEPS, now_us) / left;
-    c->step_us = now_us + (pause_us < beat_us ? pause_us : beat_us);
 }
 
 /* Entries up to there are committed: a majority has them on disk, whether that is ours or not. What

@@ -216,7 +216,7 @@ static struct replica_options replica_limits(const struct sim_node *n)
         .pending_reads_max = p->pending_reads,
         .apply_ahead_bytes = p->apply_ahead_bytes,
         .overlay_bytes_max = p->overlay_bytes,
-        .brake_us = sim_has(n->sim, SIM_WITH_BURSTS) ? 4 * n->election_us : 0,
+        .brake_us = sim_has(n->sim, SIM_WITH_BURSTS) ? 80 * p->heartbeat_us : 0,
         .trailing_entries = p->trailing,
         .trailing_bytes = p->trailing_bytes,
         .sending_bytes_max = p->sending_bytes,

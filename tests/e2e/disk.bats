@@ -287,13 +287,13 @@ starts_with_all() {
     holds '.items | length == 50'
 }
 
-@test "a kv.db that takes seconds for a flush slows writes down, and refuses none" {
+@test "a kv.db that is slow to flush slows writes down, and refuses none" {
     start_cluster 1 --enable-faults --write-buffer 8MiB
-    post node1 /faults '{"kind":"fsync-delay","file":"kv.db","delay_ms":1000}'
+    post node1 /faults '{"kind":"fsync-delay","file":"kv.db","delay_ms":500}'
     replied 200
-    run -0 "$RAFTKV_TEST_TOOLS/load" write -c 16 -t 6 -v 10000 /dev/null "$(url_of node1)"
-    [[ $output =~ acknowledged=([0-9]+)\ unknown=0\ failed=0 ]]
-    [ "${BASH_REMATCH[1]}" -gt 600 ] # three quarters of the buffer
+    # More than the buffer holds, however slow the machine is.
+    run -0 "$RAFTKV_TEST_TOOLS/load" write -c 8 -n 1000 -v 10000 /dev/null "$(url_of node1)"
+    assert_output --partial 'acknowledged=1000 unknown=0 failed=0 '
 }
 
 # ---- between commit and reply

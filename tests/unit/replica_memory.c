@@ -137,84 +137,129 @@ static void pending_counts(void)
     rig_free(r);
 }
 
-enum { LEFT = 20 * VALUE, WAITING = 5 };
+enum { OVERLAY = 80 << 20, QUARTER = OVERLAY / 4, WAITING = 6, SMALL = 16000, MS = 1000 };
 
-/* Of its overlay LEFT bytes are left, a fifth; WAITING writes have come. */
-static struct rig *braking_leader(struct rig_request *q[WAITING])
+struct braking {
+    struct rig *r;
+    struct rig_request *q[WAITING];
+};
+
+/* WAITING writes have come to a leader of whose overlay so much is left. */
+static struct braking braking(uint64_t left, size_t value_bytes)
 {
     struct replica_options options = rig_options();
-    struct rig *r;
+    struct braking b;
 
-    options.overlay_bytes_max = 5 * LEFT;
-    options.brake_us = 4 * RIG_HEARTBEAT;
-    r = rig_new((struct rig_plan){.options = &options});
-    rig_elect(r, 1);
-    replica_overlay(rig_replica(r, 1), 4 * LEFT, r->now_us);
+    options.overlay_bytes_max = OVERLAY;
+    options.brake_us = 4000000;
+    b.r = rig_new((struct rig_plan){.options = &options});
+    rig_elect(b.r, 1);
     for (int i = 0; i < WAITING; i++) {
-        q[i] = rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = VALUE});
+        b.q[i] = rig_write(b.r, 1, (struct rig_write){.key = "k", .value_bytes = value_bytes});
     }
-    rig_settle(r);
-    return r;
+    replica_overlay(rig_replica(b.r, 1), OVERLAY - left, b.r->now_us);
+    rig_settle(b.r);
+    return b;
 }
 
-static int answered(struct rig_request *const q[WAITING])
+static int answered(const struct braking *b)
 {
     int n = 0;
 
-    while (n < WAITING && q[n]->answers == 1) {
+    while (n < WAITING && b->q[n]->answers == 1) {
         n++;
     }
     return n;
 }
 
-/* Each takes about a thirteenth of what is left, and so of brake_us. */
 static void writes_are_spread(void)
 {
-    struct rig_request *q[WAITING];
-    struct rig *r = braking_leader(q);
+    static const struct {
+        uint64_t left, value_bytes;
+        int at_once;
+        uint64_t pause_ms;
+    } table[] = {
+        {QUARTER, SMALL, WAITING, 0}, {QUARTER - 1, SMALL, 3, 11}, {QUARTER - 1, VALUE, 1, 23},
+        {QUARTER / 10, VALUE, 1, 50}, {0, VALUE, 1, 50},
+    };
 
-    CHECK_EQ(answered(q), 1);
-    rig_run(r, RIG_HEARTBEAT / 5);
-    CHECK_EQ(answered(q), 1);
-    rig_run(r, RIG_HEARTBEAT / 5);
-    CHECK_EQ(answered(q), 2);
-    rig_run(r, RIG_HEARTBEAT);
-    CHECK_EQ(answered(q), WAITING);
-    CHECK_EQ(q[WAITING - 1]->answer.code, 0);
-    rig_free(r);
+    for (size_t i = 0; i < sizeof table / sizeof table[0]; i++) {
+        struct braking b = braking(table[i].left, table[i].value_bytes);
+
+        CHECK_EQ(answered(&b), table[i].at_once);
+        if (table[i].pause_ms > 0) {
+            rig_run(b.r, (table[i].pause_ms - 2) * MS);
+            CHECK_EQ(answered(&b), table[i].at_once);
+            rig_run(b.r, (uint64_t)4 * MS);
+            CHECK_EQ(answered(&b), 2 * table[i].at_once);
+        }
+        rig_free(b.r);
+    }
+}
+
+/* The first write is gone when half of its time is over. */
+static void only_who_waits_is_in_a_hurry(void)
+{
+    struct braking b = braking(QUARTER - 1, VALUE);
+    struct rig_request *q = NULL;
+
+    rig_run(b.r, (uint64_t)200 * MS);
+    rig_write(b.r, 1, (struct rig_write){.key = "k", .value_bytes = VALUE, .timeout_us = 10000});
+    for (int i = 0; i < WAITING; i++) {
+        q = rig_write(b.r, 1, (struct rig_write){.key = "k", .value_bytes = VALUE});
+    }
+    rig_run(b.r, (uint64_t)10 * MS);
+    CHECK_EQ(q->answers, 0);
+    rig_free(b.r);
+}
+
+static void flush_ends(struct rig *r)
+{
+    full(r, 1, false);
+}
+
+static void hurry(struct rig *r)
+{
+    rig_write(r, 1, (struct rig_write){.key = "k", .timeout_us = 2000});
+}
+
+static void stop(struct rig *r)
+{
+    replica_shutdown(rig_replica(r, 1));
+}
+
+static void hand_over(struct rig *r)
+{
+    r->nodes[2].paused = true;
+    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, NULL), 0);
+}
+
+static void depose(struct rig *r)
+{
+    rig_feed(r, (struct raft_message){.type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 9}, 0, 0,
+             0);
 }
 
 static void brake_is_released(void)
 {
-    for (int why = 0; why < 3; why++) {
-        struct rig_request *q[WAITING];
-        struct rig *r = braking_leader(q);
+    static const struct {
+        void (*happens)(struct rig *r);
+        int code;
+    } table[] = {
+        {flush_ends, 0}, {hurry, 0}, {stop, 0}, {hand_over, ERR_NO_LEADER}, {depose, ERR_NO_LEADER},
+    };
 
-        if (why == 0) {
-            full(r, 1, false);
-        } else if (why == 1) {
-            rig_write(r, 1, (struct rig_write){.key = "k", .timeout_us = 2000});
-        } else {
-            replica_shutdown(rig_replica(r, 1));
-        }
-        rig_run(r, 1000);
-        CHECK_EQ(answered(q), WAITING);
-        CHECK_EQ(q[WAITING - 1]->answer.code, 0);
-        rig_free(r);
+    for (size_t i = 0; i < sizeof table / sizeof table[0]; i++) {
+        struct braking b = braking(QUARTER - 1, VALUE);
+        const struct replica_answer *last = &b.q[WAITING - 1]->answer;
+
+        table[i].happens(b.r);
+        rig_run(b.r, MS);
+        CHECK_EQ(answered(&b), WAITING);
+        CHECK_EQ(last->code, table[i].code);
+        CHECK(last->code == 0 || last->outcome == OUTCOME_NOT_APPLIED);
+        rig_free(b.r);
     }
-}
-
-static void deposed_while_braking(void)
-{
-    struct rig_request *q[WAITING];
-    struct rig *r = braking_leader(q);
-
-    rig_feed(r, (struct raft_message){.type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 9}, 0, 0,
-             0);
-    rig_turn(r, 1);
-    CHECK_EQ(answered(q), WAITING);
-    CHECK_EQ(q[WAITING - 1]->answer.outcome, OUTCOME_NOT_APPLIED);
-    rig_free(r);
 }
 
 static const struct rig_write small_rows = {.key = "", .batch = LIMIT_BATCH_WRITES};
@@ -343,8 +388,8 @@ static const struct test_case cases[] = {
     {"clients of a leader that cannot apply wait", leader_brakes},
     {"what is pending counts", pending_counts},
     {"the last of the overlay is given out slowly", writes_are_spread},
-    {"but not after a flush, to who is in a hurry, or at a stop", brake_is_released},
-    {"what a deposed leader held back is not applied", deposed_while_braking},
+    {"a write that has gone hurries nobody", only_who_waits_is_in_a_hurry},
+    {"what ends the braking", brake_is_released},
     {"a batch counts by its rows when it is pending", pending_rows_count},
     {"and when it waits for the state machine", handed_rows_count},
     {"few entries wait for it, however small", small_entries_handed},
