@@ -33,9 +33,9 @@ enum {
     NODE_CACHE_BYTES = 32 << 20,
     NODE_SENDING_BYTES = 1 << 30,
     NODE_APPLY_AHEAD_BYTES = 16 << 20,
-    NODE_BRAKE_US = 4000000,
-    NODE_MEMTABLES = 6,     /* at least, in the write buffer */
-    NODE_DRIFT_PPM = 10000, /* of each clock: 1 % is far over what quartz does */
+    NODE_BRAKE_US = 4000000, /* longer than a flush on a busy disk */
+    NODE_MEMTABLES = 6,      /* at least, in the write buffer */
+    NODE_DRIFT_PPM = 10000,  /* of each clock: 1 % is far over what quartz does */
 };
 
 /* ---- errors that end the node ---- */

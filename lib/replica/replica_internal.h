@@ -238,7 +238,7 @@ void replica_reads_ready(struct replica *c, uint64_t now_us);
 /* writes.c */
 uint64_t replica_writes_wake_us(const struct replica *c);
 void replica_writes_propose(struct replica *c,
-                            uint64_t now_us); /* of the batch, as many as one step takes */
+                            uint64_t now_us); /* the batch, or what the brake lets go */
 void replica_writes_refuse(struct replica *c, struct replica_list *batch,
                            int code); /* not proposed */
 void replica_writes_committed(struct replica *c, raft_index up_to);
