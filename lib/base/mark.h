@@ -15,15 +15,19 @@
     X(COUNTED_ON, "a learner must stand, since a candidate counts on its vote")                    \
     X(STANDS_DROPPED, "a member stands that the latest configuration has dropped")                 \
     X(VOTE_OWED, "a vote is refused for what an older copy of a disk owes")                        \
+    X(VOTE_OWED_TERM, "such a vote is refused to a longer log of an earlier term")                 \
     X(ONE_VOTE_TWICE, "a candidate asks again for the vote that it has")                           \
     /* leaders */                                                                                  \
     X(STOPS_READING, "a leader steps down with reads waiting")                                     \
     X(STOPS_JOINT, "a leader steps down within a joint configuration")                             \
     X(STOPS_TRANSFER, "a leader is deposed while it hands over")                                   \
     X(WITHHELD_WAITS, "a stalled leader waits for a successor's log")                              \
+    X(LEADS_FENCED, "a fenced member is elected to pass its log on")                               \
     X(TRANSFER_TIMEOUT, "a transfer takes too long, and the leader goes on")                       \
     X(ROLLED_BACK, "a configuration is rolled back")                                               \
     X(ROLLED_BACK_JOINT, "a joint configuration is rolled back")                                   \
+    X(CONFIGURATIONS_FULL, "the table of configurations is full, and the oldest is forgotten")     \
+    X(APPEND_CUT, "an append has more terms or configurations than a follower takes at once")      \
     /* reads */                                                                                    \
     X(READ_JOINT, "a round of reads is confirmed by both majorities of a joint configuration")     \
     X(LEASE_JOINT, "a read by lease within a joint configuration")                                 \
@@ -32,6 +36,10 @@
     /* disks and snapshots */                                                                      \
     X(WRITES_FULL, "more writes wait for the disk than can be told apart")                         \
     X(REPLIES_FULL, "as many replies wait for the disk as can")                                    \
+    X(LOG_HANGS, "a follower refuses entries because a write of its log hangs")                    \
+    X(FLUSH_HANGS, "a leader transfers leadership because its flush hangs")                        \
+    X(BACKLOG_FULL, "a write is refused because of entries that no client waits for")              \
+    X(TAIL_TAKEN, "a follower takes an uncommitted tail for which only its log has space")         \
     X(STATE_SYNC_FAILS, "a sync of kv.db fails, and what it was to save is gone")                  \
     X(LOST_ENTRIES, "a follower has lost what it had acknowledged")                                \
     X(TAIL_KEPT, "a snapshot is installed, and the log behind it stays")                           \

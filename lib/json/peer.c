@@ -96,8 +96,30 @@ enum peer_room peer_room_of(const char *name)
     return PEER_ROOM;
 }
 
+static const char *const condition_names[PEER_CONDITIONS] = {
+    [PEER_DIVERGED] = "diverged",
+    [PEER_STATE_HANGS] = "state-hangs",
+    [PEER_LOG_HANGS] = "log-hangs",
+};
+
+const char *peer_condition_name(enum peer_condition condition)
+{
+    return condition_names[condition];
+}
+
+enum peer_condition peer_condition_of(const char *name)
+{
+    for (int condition = PEER_SOUND + 1; name && condition < PEER_CONDITIONS; condition++)
+        if (strcmp(name, condition_names[condition]) == 0)
+            return (enum peer_condition)condition;
+    return PEER_SOUND;
+}
+
 static const char *const trouble_names[PEER_TROUBLE_KINDS] = {
-    [PEER_SILENT] = "silent", [PEER_FULL] = "full", [PEER_BEHIND] = "behind"};
+    [PEER_SILENT] = "silent",   [PEER_FULL] = "full", [PEER_BEHIND] = "behind",
+    [PEER_STALLED] = "stalled", [PEER_SLOW] = "slow", [PEER_DIFFERS] = "differs",
+    [PEER_BLOCKED] = "blocked",
+};
 
 void peer_troubles_write(const struct peer_troubles *t, char out[PEER_TROUBLES_BYTES])
 {

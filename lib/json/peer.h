@@ -28,13 +28,22 @@ enum { PEER_PROTOCOL_VERSION = 1 };
 const char *peer_room_name(enum peer_room room);
 enum peer_room peer_room_of(const char *name); /* NULL, or a word that is not known: PEER_ROOM */
 
+/* The same for the condition of the member that replies; PEER_SOUND has no word. */
+#define PEER_CONDITION_HEADER "RaftKV-Condition"
+const char *peer_condition_name(enum peer_condition condition);
+enum peer_condition peer_condition_of(const char *name);
+
 /* What a leader knows of the members and its followers cannot. A header of its heartbeats bears it,
  * for the same reason; leaders of the first release send none. */
 enum peer_trouble {
     PEER_WELL,
     PEER_SILENT,
-    PEER_FULL,   /* no room for writes */
-    PEER_BEHIND, /* needs a snapshot first */
+    PEER_FULL,    /* no room for writes */
+    PEER_BEHIND,  /* needs a snapshot first */
+    PEER_STALLED, /* PEER_LOG_HANGS */
+    PEER_SLOW,    /* PEER_STATE_HANGS */
+    PEER_DIFFERS, /* PEER_DIVERGED */
+    PEER_BLOCKED, /* the leader itself has an obstacle: see replica_obstacle */
     PEER_TROUBLE_KINDS
 };
 
@@ -47,7 +56,7 @@ struct peer_troubles {
 };
 
 #define PEER_TROUBLES_HEADER "RaftKV-Troubles"
-enum { PEER_TROUBLES_BYTES = RAFT_MEMBERS_MAX * (HEX64_BYTES + sizeof("=behind")) };
+enum { PEER_TROUBLES_BYTES = RAFT_MEMBERS_MAX * (HEX64_BYTES + sizeof("=stalled")) };
 void peer_troubles_write(const struct peer_troubles *t, char out[PEER_TROUBLES_BYTES]);
 /* What is not known, of a later release, is passed over. */
 void peer_troubles_read(const char *text, struct peer_troubles *out);

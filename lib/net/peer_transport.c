@@ -109,6 +109,7 @@ static void on_reply(struct sending *s, const struct http_result *result)
         return;
     }
     m.room = peer_room_of(http_result_header(result, PEER_ROOM_HEADER));
+    m.condition = peer_condition_of(http_result_header(result, PEER_CONDITION_HEADER));
     if (!digest_equal(m.cluster, s->cluster))
         report(t, &s->asked, ERR_WRONG_CLUSTER, NULL);
     else if (m.message.from != s->asked.to || m.message.to != s->self ||

@@ -6,6 +6,7 @@
  *
  *     who                            asks                        GET /raft/hello, once a second
  *     has no leader                  all members where they are known to live
+ *                                    and those in their answers that it does not know
  *     is not where the log says      its leader
  *     leads                          each member, whether it reaches this node: until it does,
  *                                    and then every few seconds
@@ -155,13 +156,16 @@ static void note_reached(struct node *n, struct whereabouts *w, const char *reac
 
 static void ask(struct node *n, raft_id to, const char *url);
 
-/* What others know of those who are silent for us may be newer. */
+/* Another member may know a newer address of one that is silent for us. It may also know members
+ * that joined while this node was away: our question tells them where this node lives. */
 static void try_list(struct node *n, const struct hello *h)
 {
+    bool has_leader = raft_leader(replica_raft(n->replica)) != 0;
     for (uint32_t i = 0; i < h->count; i++) {
         const struct member_address *a = &h->list[i];
-        if (is_other_member(n, a->id) && whereabouts(n, a->id)->silent &&
-            strcmp(node_address(n, a->id)->url, a->url) != 0)
+        bool moved = is_other_member(n, a->id) && whereabouts(n, a->id)->silent &&
+                     strcmp(node_address(n, a->id)->url, a->url) != 0;
+        if (moved || (!has_leader && !raft_configuration_find(latest(n), a->id)))
             ask(n, 0, a->url);
     }
 }

@@ -18,12 +18,14 @@ void http_peer_reply(void *node, uint64_t context, const struct raft_message *re
     struct node *n = node;
     struct peer_message m = {.cluster = n->cluster_id, .message = *reply};
     struct buf body;
-    struct http_reply out = {.status = 200, .content_type = "application/json"};
-    struct http_header room = {PEER_ROOM_HEADER, peer_room_name(replica_room(n->replica))};
-    if (room.value) {
-        out.headers = &room;
-        out.header_count = 1;
-    }
+    struct http_header headers[2];
+    struct http_reply out = {.status = 200, .content_type = "application/json", .headers = headers};
+    const char *room = peer_room_name(replica_room(n->replica));
+    const char *condition = peer_condition_name(replica_condition(n->replica, clock_now_us()));
+    if (room)
+        headers[out.header_count++] = (struct http_header){PEER_ROOM_HEADER, room};
+    if (condition)
+        headers[out.header_count++] = (struct http_header){PEER_CONDITION_HEADER, condition};
     if (reply->type == RAFT_HEARTBEAT_REPLY)
         m.digest = replica_digest_last(n->replica);
     buf_init(&body, PEER_REPLY_MAX);
@@ -149,8 +151,8 @@ void http_peer_message(struct node *n, struct http_request *r)
                hex64(m.message.from, from), (unsigned long long)configuration_index);
     } else if (code == ERR_AGAIN) {
         refuse(n, r, ERR_NO_LEADER, 0,
-               "a snapshot is being installed, this log lacks its end, or the disk has no "
-               "room");
+               "a snapshot is being installed, this log lacks its end, or the disk is full or "
+               "does not answer");
     } else {
         refuse(n, r, code, 0, "a %s is not a request", raft_message_name(m.message.type));
     }
@@ -174,7 +176,8 @@ void node_hello(struct node *n, struct hello *h)
     if (n->replica) {
         const struct membership *m = replica_membership(n->replica);
         h->count = m->configuration.count;
-        memcpy(h->list, m->addresses, m->configuration.count * sizeof(m->addresses[0]));
+        for (uint32_t i = 0; i < h->count; i++) /* a leader may not have found one that moved */
+            h->list[i] = *node_address(n, m->addresses[i].id);
         qsort(h->list, h->count, sizeof(h->list[0]), compare_names);
         h->waits = replica_left_out(n->replica);
     } else {

@@ -122,7 +122,8 @@ static bool counts_now(const struct node *n, const struct api_member *voter,
         has_log |=
             views[i].id == voter->id && views[i].next >= raft_first_index(replica_raft(n->replica));
     }
-    return has_log && voter->reachable && !refusals_last(n, voter->id);
+    return has_log && voter->reachable && !refusals_last(n, voter->id) &&
+           replica_condition_of(n->replica, voter->id, clock_now_us()) != PEER_LOG_HANGS;
 }
 
 static void fill_status(const struct node *n, struct api_status *s)
@@ -320,6 +321,26 @@ static const char *leader_missing(const struct node *n, char *out, size_t bytes)
     return out;
 }
 
+/* NULL: this node neither waits for a snapshot nor installs one. */
+static const char *snapshot_missing(const struct node *n)
+{
+    if (replica_installing(n->replica))
+        return "one is being installed";
+    if (snapshots_space_lacking(n))
+        return "this node needs a copy of the state, and lacks the disk space for it";
+    return presence_lacks_state(n) ? "this node waits for a copy of the state" : NULL;
+}
+
+/* NULL: the disk does what this node needs in order to serve. */
+static const char *disk_hangs(const struct node *n)
+{
+    if (replica_stalled(n->replica))
+        return "a write does not end";
+    if (replica_apply_blocked(n->replica, clock_now_us()))
+        return "the write buffer is full, and its flush does not end";
+    return reads_hang(n) ? "a read does not end" : NULL;
+}
+
 /* Of others: it does not keep this node from serving. */
 static void note_line(void *out, const char *text)
 {
@@ -346,15 +367,12 @@ static bool node_serves(struct node *n, struct buf *out)
     const char *missing = leader_missing(n, why, sizeof(why));
     ready &= check_line(out, !missing, "leader", missing);
     ready &= check_line(out, replica_applied_index(n->replica) > 0, "state", "nothing applied yet");
-    ready &=
-        check_line(out, !replica_installing(n->replica) && !presence_lacks_state(n), "snapshot",
-                   replica_installing(n->replica) ? "one is being installed"
-                                                  : "this node waits for a copy of the state");
+    missing = snapshot_missing(n);
+    ready &= check_line(out, !missing, "snapshot", missing);
     ready &= check_line(out, !replica_fenced(n->replica), "digest",
                         "this node's state differs from that of a majority");
-    ready &=
-        check_line(out, !replica_stalled(n->replica) && !reads_hang(n), "disk",
-                   replica_stalled(n->replica) ? "a write does not end" : "a read does not end");
+    const char *hangs = disk_hangs(n);
+    ready &= check_line(out, !hangs, "disk", hangs);
     return ready;
 }
 
@@ -445,6 +463,7 @@ void http_health(struct node *n, struct http_request *r)
         presence_look(n, clock_now_us());
         trouble |= presence_describe(n, add_problem, &problems);
         writable = serves && presence_writable(n);
+        snapshots_describe(n, writable, add_problem, &problems);
         if (presence_majority_missing(n, why, sizeof(why)))
             add_problem(&problems, why);
     }

@@ -34,8 +34,10 @@ enum {
     NODE_SENDING_BYTES = 1 << 30,
     NODE_APPLY_AHEAD_BYTES = 16 << 20,
     NODE_BRAKE_US = 4000000, /* longer than a flush on a busy disk */
-    NODE_MEMTABLES = 6,      /* at least, in the write buffer */
-    NODE_DRIFT_PPM = 10000,  /* of each clock: 1 % is far over what quartz does */
+    NODE_FLUSH_TIMEOUT_US = 2 * NODE_BRAKE_US,
+    NODE_PROBE_IDLE_US = 5000000,
+    NODE_MEMTABLES = 6,     /* at least, in the write buffer */
+    NODE_DRIFT_PPM = 10000, /* of each clock: 1 % is far over what quartz does */
 };
 
 /* ---- errors that end the node ---- */
@@ -107,6 +109,7 @@ static void turn_ends(void *argument)
         http_kv_turn(n);
         http_members_look(n, now_us);
         refusals_turn(n);
+        presence_turn(n, now_us);
         addresses_turn(n, now_us);
         forward_turn(n, now_us);
         node_wake(n);
@@ -145,6 +148,8 @@ static void second_passed(void *argument)
         n->expired.cluster_time_ms = replica_cluster_time_ms(n->replica, now_us);
         machine_post_expired(n->machine, &n->expired);
     }
+    if (n->replica)
+        replica_probe_disk(n->replica, now_us);
     snapshots_look(n, now_us);
     joining_look(n, now_us);
     presence_look(n, now_us);
@@ -161,6 +166,7 @@ static void state_was_flushed(void *self, raft_index index, struct digest digest
     struct node *n = self;
     if (n->replica && index % state_options_default.index_stride == 0)
         replica_flushed(n->replica, index, digest, clock_now_us());
+    snapshots_flushed(n);
     backup_flushed(n, index);
 }
 
@@ -210,6 +216,8 @@ static void replica_limits(const struct node *n, struct replica_options *o)
         .apply_ahead_bytes = NODE_APPLY_AHEAD_BYTES,
         .overlay_bytes_max = n->options.write_buffer_bytes,
         .brake_us = NODE_BRAKE_US,
+        .flush_timeout_us = NODE_FLUSH_TIMEOUT_US,
+        .probe_idle_us = NODE_PROBE_IDLE_US,
         .trailing_entries = n->options.trailing_entries,
         .trailing_bytes = NODE_TRAILING_BYTES,
         .sending_bytes_max = NODE_SENDING_BYTES,

@@ -128,9 +128,10 @@ struct refusal {
 
 /* presence.c */
 struct presence {
-    struct peer_troubles troubles; /* as a leader finds them, or has told */
-    struct peer_troubles said;     /* in the log */
-    uint64_t alone_us;             /* since then no leader is known */
+    struct peer_troubles troubles;  /* as a leader finds them, or has told */
+    struct peer_troubles said;      /* in the log */
+    enum replica_obstacle obstacle; /* of this node, when it last looked as a leader */
+    uint64_t alone_us;              /* since then no leader is known */
     uint64_t why_us;
     char why[512]; /* there is none, as the log says */
 };
@@ -389,6 +390,7 @@ void refusals_forget(struct node *n); /* this node is no longer the leader */
 
 /* ---- presence.c ---- */
 void presence_look(struct node *n, uint64_t now_us); /* once a second, and before it is asked */
+void presence_turn(struct node *n, uint64_t now_us); /* once a turn */
 /* A heartbeat of our leader came, with this header or NULL. */
 void presence_told(struct node *n, const char *troubles);
 /* As far as a leader knows. */
@@ -398,7 +400,7 @@ bool presence_counts(const struct node *n, raft_id id); /* for a write, soon */
 /* This node waits for a copy of the state: what it is asked for, it cannot read for long. */
 bool presence_lacks_state(const struct node *n);
 bool presence_writable(const struct node *n);
-/* A line for each member that is silent or full; whether there is any. */
+/* A line for each member that is in trouble; returns whether there is any. */
 bool presence_describe(const struct node *n, void (*line)(void *argument, const char *text),
                        void *argument);
 /* Why there is no leader, if too few voters answer: "1 of 3 voters answers, 2 are needed: …" */
@@ -447,12 +449,21 @@ void snapshots_send(void *node, raft_id peer, raft_index index); /* replica_io *
 /* Once a second: copies that nobody needs, followers that wait for one, and a snapshot that the log
  * has overtaken. */
 void snapshots_look(struct node *n, uint64_t now_us);
+/* On a leader, a line for each member that gets no snapshot for lack of disk space. `spare`: the
+ * cluster commits without these members. */
+void snapshots_describe(const struct node *n, bool spare,
+                        void (*line)(void *argument, const char *text), void *argument);
+
+/* ---- snapshots_source.c ---- */
+void snapshots_flushed(struct node *n); /* a flush has just ended */
 uint64_t snapshots_bytes(const struct node *n);
 
 /* ---- snapshots_receive.c ---- */
 void snapshots_install(void *node, uint64_t generation,
                        const struct snapshot_cut *cut); /* replica_io */
 void http_peer_snapshot(struct node *n, struct http_request *r);
+/* This node has refused the last snapshot that it was offered for lack of space, and needs it. */
+bool snapshots_space_lacking(const struct node *n);
 
 /* ---- http_backup.c ---- */
 void http_backup(struct node *n, struct http_request *r);

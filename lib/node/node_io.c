@@ -187,8 +187,8 @@ void node_io_state_changed(void *self)
     if (replica_fenced(n->replica) && !n->fenced_said) {
         n->fenced_said = true;
         log_error("state diverged",
-                  "what=\"the digest of kv.db differs from that of a majority: no reads and no "
-                  "candidacy here; replace this member\"");
+                  "what=\"the digest of kv.db differs from that of a majority, so this node "
+                  "serves no reads and does not stay leader; replace this member\"");
     }
     if (replica_removed(n->replica) && !n->removed_said) {
         n->removed_said = true;
@@ -241,6 +241,7 @@ void node_peer_replied(void *self, const struct peer_asked *asked, const struct 
     if (n->replica) {
         uint64_t now_us = clock_now_us();
         replica_peer_room(n->replica, asked->to, reply->room);
+        replica_peer_condition(n->replica, asked->to, reply->condition);
         replica_peer_reply(n->replica, asked, &reply->message, now_us);
         replica_digest_heard(n->replica, reply, now_us);
         refusals_answered(n, &reply->message);

@@ -15,6 +15,7 @@
 enum {
     PRESENCE_ALONE_TIMEOUTS = 3, /* election timeouts without a leader: more than an election */
     PRESENCE_AGAIN_US = 60000000,
+    PRESENCE_TEXT_BYTES = LIMIT_NAME_BYTES + 128,
 };
 
 static const struct {
@@ -35,18 +36,31 @@ static const struct raft_configuration *members(const struct node *n)
 
 /* ---- what a leader finds ---- */
 
+static const enum peer_trouble condition_troubles[PEER_CONDITIONS] = {
+    [PEER_DIVERGED] = PEER_DIFFERS,
+    [PEER_STATE_HANGS] = PEER_SLOW,
+    [PEER_LOG_HANGS] = PEER_STALLED,
+};
+
+/* Of several troubles, the one that most keeps the member from confirming writes. */
 static enum peer_trouble trouble_of(const struct node *n, const struct raft_progress_view *v,
                                     uint64_t now_us)
 {
-    if (v->id == n->id)
-        return replica_room(n->replica) == PEER_ROOM ? PEER_WELL : PEER_FULL;
-    if (now_us > v->awaited_us + n->options.election_timeout_ms * 1000)
+    enum peer_trouble told = condition_troubles[replica_condition_of(n->replica, v->id, now_us)];
+    bool is_self = v->id == n->id;
+    if (!is_self && now_us > v->awaited_us + n->options.election_timeout_ms * 1000)
         return PEER_SILENT;
-    if (v->last_contact_us == 0) /* not heard yet: as it was */
-        return peer_trouble_of(&n->presence.troubles, v->id);
+    if (!is_self && v->last_contact_us == 0) { /* not heard yet: as it was */
+        enum peer_trouble before = peer_trouble_of(&n->presence.troubles, v->id);
+        return before == PEER_BLOCKED ? PEER_WELL : before;
+    }
     if (replica_room_of(n->replica, v->id) != PEER_ROOM)
         return PEER_FULL;
-    return v->next < raft_first_index(replica_raft(n->replica)) ? PEER_BEHIND : PEER_WELL;
+    if (told == PEER_STALLED)
+        return told;
+    if (is_self)
+        return n->presence.obstacle != REPLICA_NO_OBSTACLE ? PEER_BLOCKED : told;
+    return v->next < raft_first_index(replica_raft(n->replica)) ? PEER_BEHIND : told;
 }
 
 static void look_as_leader(struct node *n, uint64_t now_us)
@@ -55,6 +69,7 @@ static void look_as_leader(struct node *n, uint64_t now_us)
     uint32_t count = raft_progress(replica_raft(n->replica), views);
     struct peer_troubles found = {0};
     char text[PEER_TROUBLES_BYTES];
+    n->presence.obstacle = replica_obstacle(n->replica, now_us);
     for (uint32_t i = 0; i < count; i++) {
         enum peer_trouble what = trouble_of(n, &views[i], now_us);
         if (what != PEER_WELL) {
@@ -65,6 +80,14 @@ static void look_as_leader(struct node *n, uint64_t now_us)
     n->presence.troubles = found;
     peer_troubles_write(&found, text);
     peer_transport_troubles(n->transport, text);
+}
+
+/* An obstacle may last only milliseconds, and followers must not report it for a second. */
+void presence_turn(struct node *n, uint64_t now_us)
+{
+    if (raft_state(replica_raft(n->replica)) == RAFT_LEADER &&
+        replica_obstacle(n->replica, now_us) != n->presence.obstacle)
+        look_as_leader(n, now_us);
 }
 
 void presence_told(struct node *n, const char *troubles)
@@ -89,7 +112,8 @@ bool presence_takes(const struct node *n, raft_id id)
 
 bool presence_counts(const struct node *n, raft_id id)
 {
-    return presence_answers(n, id) && peer_trouble_of(&n->presence.troubles, id) != PEER_BEHIND;
+    enum peer_trouble what = peer_trouble_of(&n->presence.troubles, id);
+    return what != PEER_SILENT && what != PEER_BEHIND && what != PEER_STALLED;
 }
 
 bool presence_lacks_state(const struct node *n)
@@ -106,11 +130,12 @@ bool presence_writable(const struct node *n)
     uint32_t voters = 0, able = 0;
     for (uint32_t i = 0; i < c->count; i++) {
         enum peer_trouble what = peer_trouble_of(&n->presence.troubles, c->members[i].id);
-        if (what == PEER_FULL && c->members[i].id == leader)
+        bool confirms = what == PEER_WELL || what == PEER_SLOW || what == PEER_DIFFERS;
+        if (!confirms && c->members[i].id == leader)
             return false;
         if (c->members[i].flags & RAFT_VOTER) {
             voters++;
-            able += what == PEER_WELL;
+            able += confirms;
         }
     }
     return leader != 0 && able > voters / 2;
@@ -118,15 +143,35 @@ bool presence_writable(const struct node *n)
 
 /* ---- in words ---- */
 
+static const char *const obstacle_words[REPLICA_OBSTACLES] = {
+    [REPLICA_NO_OBSTACLE] = "its /health gives the reason", /* as a follower knows it */
+    [REPLICA_HANDS_OVER] = "it is transferring leadership",
+    [REPLICA_BUFFER_FULL] = "its write buffer is full until kv.db has taken more of it",
+    [REPLICA_BACKLOG] = "too many earlier writes are not applied yet",
+    [REPLICA_NOT_READY] = "a majority has not stored the first entry of its term yet",
+    [REPLICA_NO_COMMIT] = "a majority has stored no new entry for two election timeouts",
+};
+
 static void describe_one(const struct node *n, raft_id id, enum peer_trouble what, char *out,
                          size_t bytes)
 {
     const char *name = node_member_name(n, id);
+    bool leads = raft_state(replica_raft(n->replica)) == RAFT_LEADER;
     if (what == PEER_FULL)
         snprintf(out, bytes, "the disk of %s is nearly full", name);
     else if (what == PEER_BEHIND)
         snprintf(out, bytes, "%s waits for a copy of the state, and counts for no write", name);
-    else if (raft_state(replica_raft(n->replica)) == RAFT_LEADER)
+    else if (what == PEER_STALLED)
+        snprintf(out, bytes, "the disk of %s does not answer, so it confirms no write", name);
+    else if (what == PEER_SLOW)
+        snprintf(out, bytes, "%s cannot bring its kv.db up to date: its disk hangs or is too slow",
+                 name);
+    else if (what == PEER_DIFFERS)
+        snprintf(out, bytes, "the state of %s differs from that of a majority", name);
+    else if (what == PEER_BLOCKED)
+        snprintf(out, bytes, "the leader %s cannot commit writes: %s", name,
+                 obstacle_words[leads ? n->presence.obstacle : REPLICA_NO_OBSTACLE]);
+    else if (leads)
         snprintf(out, bytes, "%s %s", name, words[peer_transport_trouble(n->transport, id)].one);
     else
         snprintf(out, bytes, "%s does not answer the leader", name);
@@ -136,7 +181,7 @@ bool presence_describe(const struct node *n, void (*line)(void *argument, const 
                        void *argument)
 {
     const struct peer_troubles *t = &n->presence.troubles;
-    char text[LIMIT_NAME_BYTES + 64];
+    char text[PRESENCE_TEXT_BYTES];
     bool any = false;
     for (uint32_t i = 0; i < t->count && raft_leader(replica_raft(n->replica)) != 0; i++) {
         if (raft_configuration_find(members(n), t->of[i].id)) {
@@ -208,8 +253,12 @@ static void say_change(struct node *n, raft_id id, enum peer_trouble before, enu
         [PEER_SILENT] = {"member silent", "member back"},
         [PEER_FULL] = {"member full", "member has room"},
         [PEER_BEHIND] = {"member behind", "member caught up"},
+        [PEER_STALLED] = {"member disk hangs", "member disk answers"},
+        [PEER_SLOW] = {"member flush hangs", "member flushes"},
+        [PEER_DIFFERS] = {"member differs", "member agrees"},
+        [PEER_BLOCKED] = {"writes blocked", "writes resume"},
     };
-    char text[LIMIT_NAME_BYTES + 64], quoted[2 * sizeof(text)];
+    char text[PRESENCE_TEXT_BYTES], quoted[2 * sizeof(text)];
     const char *name = node_member_name(n, id);
     if (now == PEER_WELL) {
         log_info(events[before].ends, "who=%s", name);
@@ -226,7 +275,9 @@ static void say_changes(struct node *n)
         raft_id id = c->members[i].id;
         enum peer_trouble before = peer_trouble_of(&n->presence.said, id);
         enum peer_trouble now = peer_trouble_of(&n->presence.troubles, id);
-        if (now != before && id != n->id) /* of its own room a node speaks itself */
+        /* A node reports its own disk and state elsewhere. */
+        if (now != before &&
+            (id != n->id || now == PEER_BLOCKED || (before == PEER_BLOCKED && now == PEER_WELL)))
             say_change(n, id, before, now);
     }
     n->presence.said = n->presence.troubles;

@@ -1,5 +1,6 @@
 /*
- * Snapshots are taken for followers that are behind the log, and sent in resumable chunks.
+ * Snapshots are offered to followers that are behind the log, and sent in resumable chunks.
+ * snapshots_source.c provides what is sent.
  */
 #include <stddef.h>
 #include <stdio.h>
@@ -14,14 +15,12 @@
 
 enum {
     SNAPSHOT_CHUNK = 1 << 20,
-    SNAPSHOT_PAGE_BYTES = 4096,
     SNAPSHOT_ASK_US = 100000,  /* a receiver that verifies is asked again after */
     SNAPSHOT_FAILED_MAX = 6,   /* the pause before the next copy is doubled so often */
+    SNAPSHOT_UNHELD_MAX = 3,   /* … or so often, after a held kv.db was given up */
     SNAPSHOT_PIECE_MS = 10000, /* for a piece to be written; one that was lost is asked for again */
     SNAPSHOT_LAST_MS = 60000,  /* after the last one the whole is verified */
-    SNAPSHOT_KEEP_US =
-        10000000, /* a copy that nobody is sent is kept so long, for the next one who asks */
-    SNAPSHOT_STOP_US = 50000,    /* what the helper is at is cancelled again after */
+    SNAPSHOT_STOP_US = 50000,  /* what the helper is at is cancelled again after */
     SNAPSHOT_AGAIN_US = 1000000, /* not again to who could not be sent one so short a time ago */
 };
 
@@ -42,6 +41,17 @@ static void run_deletion(struct snapshots *s, struct snapshot_deletion *d)
     }
 }
 
+static void run_read(struct snapshots *s, struct snapshot_send *send)
+{
+    uint64_t left = s->info.bytes - send->offset;
+    send->chunk_len = left < SNAPSHOT_CHUNK ? (size_t)left : SNAPSHOT_CHUNK;
+    send->chunk = mem_alloc(SNAPSHOT_CHUNK);
+    send->code = send->held ? backup_source_read(send->held, send->offset, send->chunk,
+                                                 send->chunk_len, &send->err)
+                            : snapshot_read(s->node->dir, s->info.index, send->offset, send->chunk,
+                                            &send->chunk_len, &send->err);
+}
+
 static bool helper_batch(void *self, struct work_list *list)
 {
     struct snapshots *s = self;
@@ -49,18 +59,9 @@ static bool helper_batch(void *self, struct work_list *list)
     while ((w = STAILQ_FIRST(list)) != NULL) {
         STAILQ_REMOVE_HEAD(list, link);
         switch ((enum helper_kind)w->kind) {
-        case HELPER_TAKE:
-            s->take_code = snapshot_take(s->node->dir, s->take_generation, &s->cancelled,
-                                         &s->stop.set, &s->taken, &s->take_err);
-            break;
-        case HELPER_READ: {
-            struct snapshot_send *send = (struct snapshot_send *)w;
-            send->chunk_len = SNAPSHOT_CHUNK;
-            send->chunk = mem_alloc(SNAPSHOT_CHUNK);
-            send->code = snapshot_read(s->node->dir, s->info.index, send->offset, send->chunk,
-                                       &send->chunk_len, &send->err);
-            break;
-        }
+        case HELPER_TAKE: snapshots_run_take(s); break;
+        case HELPER_READ: run_read(s, (struct snapshot_send *)w); break;
+        case HELPER_RELEASE: snapshots_run_release(w); break;
         case HELPER_RECEIVE: snapshots_run_receive(s, &s->receive); break;
         case HELPER_VERIFY: snapshots_run_verify(s, &s->receive); break;
         case HELPER_DELETE: run_deletion(s, (struct snapshot_deletion *)w); break;
@@ -100,14 +101,6 @@ void snapshots_delete(struct snapshots *s, enum deletion what, uint64_t number)
     snapshots_help(s, &d->work, HELPER_DELETE, deleted);
 }
 
-static void delete_copy(struct snapshots *s)
-{
-    if (s->have) {
-        s->have = false;
-        snapshots_delete(s, DELETE_COPY, s->info.index);
-    }
-}
-
 /* ---- sending ---- */
 
 static bool leads_still(const struct snapshot_send *send)
@@ -129,14 +122,6 @@ static const char *given_up(const struct snapshot_send *send)
                : "it is no longer a member";
 }
 
-static bool copy_in_use(const struct snapshots *s)
-{
-    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
-        if (s->sends[i].stage > SEND_WAITING)
-            return true;
-    return false;
-}
-
 static void send_end(struct snapshot_send *send, bool ok, const char *why)
 {
     struct snapshots *s = send->snapshots;
@@ -147,12 +132,8 @@ static void send_end(struct snapshot_send *send, bool ok, const char *why)
     mem_free(send->chunk);
     send->chunk = NULL;
     send->stage = SEND_FREE;
-    s->used_us = clock_now_us();
     send->not_before = ok ? 0 : clock_now_us() + ((uint64_t)SNAPSHOT_AGAIN_US << send->failed);
-    if (s->spoilt && !copy_in_use(s)) {
-        s->spoilt = false;
-        delete_copy(s);
-    }
+    snapshots_source_used(s);
     if (n->replica && !leads_still(send)) /* until the next leader says otherwise */
         replica_keep_log(n->replica, replica_log_kept(n->replica));
     if (ok)
@@ -170,11 +151,22 @@ static void copy_spoilt(struct snapshot_send *send, const char *why)
 }
 
 /* What the state comes to may change; what the receiver has, too. */
-static void no_room(struct snapshot_send *send)
+static void no_room(struct snapshot_send *send, uint64_t bytes)
 {
     send->no_room = true;
+    send->refused_bytes = bytes;
     send->failed += send->failed < SNAPSHOT_FAILED_MAX;
     send_end(send, false, "the receiver has no room for it");
+}
+
+/* The source went away under the transfer. */
+static void source_lost(struct snapshot_send *send)
+{
+    send->no_hold = send->snapshots->hold_given_up;
+    send->failed += send->failed < SNAPSHOT_UNHELD_MAX;
+    send_end(send, false,
+             send->no_hold ? "this node lacks the disk space for the writes during the transfer"
+                           : "its state is no longer available");
 }
 
 static void send_chunk(struct snapshot_send *send);
@@ -253,7 +245,7 @@ static void chunk_answered(void *argument, const struct http_result *result)
     } else if (result->status == err_http_status(ERR_NO_LEADER)) {
         held_up(send, "the receiver is busy");
     } else if (result->status == err_http_status(ERR_DISK_FULL)) {
-        no_room(send);
+        no_room(send, s->info.bytes);
     } else if (result->status == err_http_status(ERR_BAD_REQUEST)) {
         copy_spoilt(send, "the receiver calls it damaged");
     } else if (result->status != 200 || !state || !offset || opt_parse_uint(offset, &next) != 0 ||
@@ -262,17 +254,24 @@ static void chunk_answered(void *argument, const struct http_result *result)
     } else if (strcmp(state, "more") != 0 &&
                (strcmp(state, "verifying") != 0 || !leads_still(send))) {
         send->failed = 0;
-        send->no_room = false;
+        send->no_room = send->no_hold = false;
         send_end(send, true, state);
     } else if (given_up(send)) {
         send_end(send, false, given_up(send));
     } else if (strcmp(state, "verifying") == 0) {
         send->moved_us = clock_now_us();
+        send->all_sent = true;
         ask_again(send, SEND_PAUSING, SNAPSHOT_ASK_US);
+        snapshots_source_used(s);
+    } else if (!s->have) {
+        source_lost(send);
     } else {
         if (next > send->offset)
             send->moved_us = clock_now_us();
         send->offset = next;
+        send->all_sent = false;
+        send->refused_bytes = 0;
+        send->held = s->held;
         send->stage = SEND_READING;
         snapshots_help(s, &send->work, HELPER_READ, chunk_read);
     }
@@ -335,89 +334,27 @@ static void send_begin(struct snapshot_send *send)
     send_chunk(send);
 }
 
-static void taken(struct work *w)
+void snapshots_source_ready(struct snapshots *s, const struct err *failure)
 {
-    struct snapshots *s = (struct snapshots *)((char *)w - offsetof(struct snapshots, take));
-    s->taking = false;
-    if (s->take_code == ERR_CORRUPT) /* our own file */
-        node_fatal(s->node, &s->take_err);
-    if (s->discard) {
-        s->discard = false;
-        s->take_code = err_set(&s->take_err, ERR_AGAIN, "the state was replaced");
-    }
-    if (s->take_code == 0) {
-        s->info = s->taken;
-        s->have = true;
-        s->used_us = clock_now_us();
-    }
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
-        if (s->sends[i].stage != SEND_WAITING)
+        struct snapshot_send *send = &s->sends[i];
+        if (send->stage != SEND_WAITING)
             continue;
-        if (s->take_code != 0)
-            send_end(&s->sends[i], false, s->take_err.text);
-        else
-            send_begin(&s->sends[i]);
+        if (failure)
+            send_end(send, false, failure->text);
+        else if (s->have)
+            send_begin(send);
+        else if (given_up(send))
+            send_end(send, false, given_up(send));
     }
 }
 
-/* While a copy is made the WAL of kv.db cannot begin anew: what waits to be flushed needs so much
- * more room, a page for each row at worst. */
-static uint64_t wal_growth(const struct machine_figures *f)
+bool snapshots_source_awaited(const struct snapshots *s)
 {
-    uint64_t pages = f->overlay_rows * SNAPSHOT_PAGE_BYTES;
-    return f->overlay_bytes + (pages < f->kv_bytes ? pages : f->kv_bytes);
-}
-
-/* Bytes of a copy made now. */
-static uint64_t snapshots_expected(const struct snapshots *s)
-{
-    struct machine_figures figures;
-    machine_figures(s->node->machine, &figures);
-    return snapshot_bytes(figures.kv_bytes + figures.kv_owed_bytes, figures.kv_free_bytes);
-}
-
-/* A copy that fills the disk would take the log's room. */
-bool snapshots_room(const struct snapshots *s, uint64_t bytes)
-{
-    struct machine_figures figures;
-    machine_figures(s->node->machine, &figures);
-    return s->node->disk_free >=
-           bytes + figures.kv_owed_bytes + wal_growth(&figures) + NODE_DISK_RESERVE;
-}
-
-/* Those for whom it is made may have gone meanwhile, and so may the room. */
-static bool copy_wanted(const struct snapshots *s)
-{
-    if (!snapshots_room(s, 0))
-        return false;
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
         if (s->sends[i].stage == SEND_WAITING && !given_up(&s->sends[i]))
             return true;
     return false;
-}
-
-/* `taken` is called from the loop, later, not from inside the replica. */
-static void take_told(struct snapshots *s, int code)
-{
-    s->taking = true;
-    s->take_code = code;
-    s->take.done = taken;
-    done_post_one(s->node->done, &s->take);
-}
-
-static void take(struct snapshots *s)
-{
-    if (s->taking || copy_in_use(s))
-        return;
-    delete_copy(s);
-    if (!snapshots_room(s, snapshots_expected(s))) {
-        take_told(s, err_set(&s->take_err, ERR_DISK_FULL, "no room for a copy of the state"));
-        return;
-    }
-    s->taking = true;
-    s->take_generation = s->node->kv_generation;
-    __atomic_store_n(&s->cancelled, false, __ATOMIC_RELAXED);
-    snapshots_help(s, &s->take, HELPER_TAKE, taken);
 }
 
 static bool has_copy_for(const struct snapshot_send *send)
@@ -428,14 +365,11 @@ static bool has_copy_for(const struct snapshot_send *send)
 
 static void await_copy(struct snapshot_send *send)
 {
-    struct snapshots *s = send->snapshots;
     send->stage = SEND_WAITING;
-    if (has_copy_for(send)) {
-        s->taken = s->info;
-        take_told(s, 0);
-    } else {
-        take(s);
-    }
+    if (has_copy_for(send))
+        snapshots_source_reuse(send->snapshots);
+    else
+        snapshots_source_take(send->snapshots);
 }
 
 /* ---- offering ---- */
@@ -446,7 +380,8 @@ static void needless(struct snapshot_send *send)
     log_info("snapshot not needed", "to=%s", node_member_name(n, send->peer));
     send->stage = SEND_FREE;
     send->failed = 0;
-    send->no_room = false;
+    send->no_room = send->no_hold = false;
+    send->refused_bytes = 0;
     snapshots_hold(send->snapshots, send->peer, send->wanted);
     replica_snapshot_needless(n->replica, send->peer, send->wanted, clock_now_us());
 }
@@ -475,7 +410,7 @@ static void offered(void *argument, const struct http_result *result)
     if (given_up(send)) {
         send_end(send, false, given_up(send));
     } else if (status == err_http_status(ERR_DISK_FULL)) {
-        no_room(send);
+        no_room(send, send->expected);
     } else if (status == 0 || status >= 500) {
         defer(send, status == err_http_status(ERR_NO_LEADER));
     } else if (state && strcmp(state, "not_needed") == 0) {
@@ -540,6 +475,8 @@ void snapshots_send(void *node, raft_id peer, raft_index index)
         .wanted = index,
         .failed = before.failed,
         .no_room = before.no_room,
+        .no_hold = before.no_hold,
+        .refused_bytes = before.refused_bytes,
         .expected = before.expected,
     };
     bool smaller = before.no_room && expected < before.expected - before.expected / 4;
@@ -563,21 +500,55 @@ void snapshots_send(void *node, raft_id peer, raft_index index)
 void snapshots_look(struct node *n, uint64_t now_us)
 {
     struct snapshots *s = n->snapshots;
-    if (s->have && !s->taking && !copy_in_use(s) && now_us > s->used_us + SNAPSHOT_KEEP_US)
-        delete_copy(s);
-    if (s->taking && !copy_wanted(s))
-        __atomic_store_n(&s->cancelled, true, __ATOMIC_RELAXED);
-    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
-        if (s->sends[i].stage == SEND_WAITING && !s->taking)
-            take(s);
+    snapshots_source_look(s, now_us);
     snapshots_hold_look(s, now_us);
     snapshots_receive_look(s);
     backup_look(s, now_us);
 }
 
-uint64_t snapshots_bytes(const struct node *n)
+/* ---- in words ---- */
+
+static void describe_no_room(const struct snapshot_send *send, bool spare, struct buf *out)
 {
-    return n->snapshots && n->snapshots->have ? n->snapshots->info.bytes : 0;
+    const char *name = node_member_name(send->snapshots->node, send->peer);
+    buf_printf(out,
+               "%s needs a snapshot and lacks the disk space for it: %llu MiB must be free beside "
+               "its own data. Free that much, or stop %s, move its data directory to a larger file "
+               "system and start it there: raftkv-node --data-dir NEWDIR",
+               name, (unsigned long long)((send->refused_bytes + SNAPSHOT_RESERVE) >> 20) + 1,
+               name);
+    if (spare) { /* a change of members needs a majority that commits */
+        buf_printf(out,
+                   ". Or start another node with --standby and run: raftkv-ctl member replace %s "
+                   "NAME URL",
+                   name);
+    }
+}
+
+void snapshots_describe(const struct node *n, bool spare,
+                        void (*line)(void *argument, const char *text), void *argument)
+{
+    const struct raft *raft = replica_raft(n->replica);
+    for (size_t i = 0; n->snapshots && i < RAFT_MEMBERS_MAX; i++) {
+        const struct snapshot_send *send = &n->snapshots->sends[i];
+        struct buf text;
+        if (!(send->refused_bytes > 0 || send->no_hold) || !leads_still(send) || given_up(send) ||
+            !presence_answers(n, send->peer) ||
+            raft_match_index(raft, send->peer) >= raft_snapshot_index(raft))
+            continue;
+        buf_init(&text, NODE_ADMIN_BODY);
+        if (send->refused_bytes > 0) {
+            describe_no_room(send, spare, &text);
+        } else {
+            buf_printf(&text,
+                       "%s needs a snapshot, but the leader %s lacks the disk space for the writes "
+                       "that arrive while it is sent. Free space on %s, or write less for a while",
+                       node_member_name(n, send->peer), n->options.name, n->options.name);
+        }
+        buf_append(&text, "", 1);
+        line(argument, (const char *)text.data);
+        buf_release(&text);
+    }
 }
 
 /* ---- life ---- */
@@ -631,6 +602,8 @@ void snapshots_stop(struct node *n)
         mem_free(s->sends[i].chunk);
         s->sends[i].chunk = NULL;
     }
+    backup_source_close(s->held);
+    s->held = NULL;
     if (s->have)
         snapshot_delete(n->dir, s->info.index, &s->stop.set); /* a large one is the next start's */
 }

@@ -4,7 +4,7 @@
  *
  *   leader    OFFERING  does the receiver need one, and has it room for a state of that size?
  *             DEFERRING it is busy with another one: it is asked again
- *             WAITING   a copy of kv.db is made
+ *             WAITING   kv.db is copied, or held still
  *             ASKING    where do we go on?
  *             READING <-> SENDING   a chunk each time, until it is done or has failed
  *             PAUSING   the receiver verifies, or could not be reached: it is asked again
@@ -24,7 +24,8 @@
  * the next heartbeat: it is told at once that this fails too until a second has passed, since
  * copies cost much.
  *
- * - snapshots.c: taking, sending, the helper's thread
+ * - snapshots.c: offering, sending, the helper's thread
+ * - snapshots_source.c: the copy of kv.db that is sent, or kv.db itself
  * - snapshots_receive.c: receiving, installing
  * - snapshots_hold.c: the log that a receiver goes on from
  * - http_backup.c: the state for somebody who is no member
@@ -33,6 +34,7 @@
 #define RAFTKV_NODE_SNAPSHOTS_INTERNAL_H
 
 #include "lib/node/node_internal.h"
+#include "lib/store/backup.h"
 
 /* Free beside a snapshot that comes in: less than clients must leave, since a member without room
  * may have no other way to get some. */
@@ -56,15 +58,19 @@ struct snapshot_send {
     struct work work; /* READING */
     struct snapshots *snapshots;
     enum send_stage stage;
-    raft_id peer;        /* stays after the end, with the next */
-    uint64_t not_before; /* us */
-    unsigned failed;     /* in a row: copies that it called damaged, or had no room for */
-    bool no_room;        /* … the last one */
-    uint64_t expected;   /* bytes of a copy, when it was offered one */
-    uint64_t again_us;   /* DEFERRING, PAUSING */
-    uint64_t moved_us;   /* it last took something, or was at work */
-    raft_index wanted;   /* our log goes on from there */
-    raft_term term;      /* in which it was asked for */
+    raft_id peer;               /* stays after the end, with the next */
+    uint64_t not_before;        /* us */
+    unsigned failed;            /* in a row: copies that it called damaged, or had no room for */
+    bool no_room;               /* … the last one */
+    bool no_hold;               /* the last transfer ended because this node lacked space */
+    uint64_t refused_bytes;     /* of a snapshot that the receiver lacks the space for; 0: none */
+    bool all_sent;              /* the receiver verifies it */
+    struct backup_source *held; /* READING: the source; NULL: the copy */
+    uint64_t expected;          /* bytes of a copy, when it was offered one */
+    uint64_t again_us;          /* DEFERRING, PAUSING */
+    uint64_t moved_us;          /* it last took something, or was at work */
+    raft_index wanted;          /* our log goes on from there */
+    raft_term term;             /* in which it was asked for */
     uint64_t offset;
     uint8_t *chunk;
     size_t chunk_len;
@@ -82,6 +88,7 @@ struct snapshot_hold {
 enum helper_kind {
     HELPER_TAKE,
     HELPER_READ,
+    HELPER_RELEASE,
     HELPER_RECEIVE,
     HELPER_VERIFY,
     HELPER_DELETE,
@@ -119,6 +126,7 @@ struct snapshot_receive {
     size_t chunk_len;
     bool in_part;   /* a file may have the beginning of `info` */
     bool installed; /* `info` is what this node has installed last */
+    bool no_room;   /* `info` was refused for lack of space */
     int verdict;    /* why `info` was refused, for a sender that asks again; 0: none */
     struct snapshot_info verified;
     uint64_t generation;
@@ -164,8 +172,13 @@ struct snapshots {
     bool spoilt;  /* the copy is damaged: no more of it is sent */
     bool discard; /* the copy that is being taken: what the helper deletes next has it too */
     uint64_t take_generation;
-    volatile bool cancelled;     /* taking a copy */
-    struct snapshot_cancel stop; /* everything that takes long */
+    bool copy_too_large;          /* the last copy ran out of space: kv.db is held next time */
+    bool hold_given_up;           /* … and was released for lack of space */
+    bool holding;                 /* the source that was asked for last is kv.db itself */
+    struct machine_source opened; /* its `source` is set until `held` has been described */
+    struct backup_source *held;   /* kv.db, if that is the source; NULL: a copy is, or nothing */
+    volatile bool cancelled;      /* taking a copy */
+    struct snapshot_cancel stop;  /* everything that takes long */
     struct snapshot_info info;
     struct snapshot_info taken;
     uint64_t used_us; /* last time that somebody was sent it */
@@ -186,6 +199,21 @@ struct snapshots {
 /* snapshots.c: hands a work to the helper's thread. */
 void snapshots_help(struct snapshots *s, struct work *w, int kind, void (*done)(struct work *));
 void snapshots_delete(struct snapshots *s, enum deletion what, uint64_t number);
+/* Taking a source has ended, with `failure` or NULL. Without either a failure or `have`, it will be
+ * tried again. */
+void snapshots_source_ready(struct snapshots *s, const struct err *failure);
+bool snapshots_source_awaited(const struct snapshots *s); /* by a transfer that is still of use */
+
+/* snapshots_source.c, on the helper's thread */
+void snapshots_run_take(struct snapshots *s);
+void snapshots_run_release(struct work *w);
+/* … and on the loop's. The first two call snapshots_source_ready later, never from inside. */
+void snapshots_source_take(struct snapshots *s);     /* a new one, unless the old one is in use */
+void snapshots_source_reuse(struct snapshots *s);    /* the one that there is */
+void snapshots_source_used(struct snapshots *s);     /* a transfer reads no more of it */
+void snapshots_source_replaced(struct snapshots *s); /* another state is being installed */
+void snapshots_source_look(struct snapshots *s, uint64_t now_us); /* once a second */
+uint64_t snapshots_expected(const struct snapshots *s);           /* bytes of a copy made now */
 /* A copy of so many bytes leaves the log its room, also while it is made. */
 bool snapshots_room(const struct snapshots *s, uint64_t bytes);
 

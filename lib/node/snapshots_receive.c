@@ -163,6 +163,7 @@ static void written(struct work *w)
         r->code = err_set(&r->err, ERR_DISK_FULL, "no room for a snapshot of %llu bytes",
                           (unsigned long long)r->info.bytes);
     }
+    r->no_room = r->code == ERR_DISK_FULL;
     if (r->code != 0) {
         refused(s);
     } else if (r->next < r->info.bytes) {
@@ -198,6 +199,12 @@ void snapshots_receive_look(struct snapshots *s)
         r->in_part = false;
         snapshots_delete(s, DELETE_PART, 0);
     }
+}
+
+bool snapshots_space_lacking(const struct node *n)
+{
+    const struct snapshot_receive *r = n->snapshots ? &n->snapshots->receive : NULL;
+    return r && r->no_room && r->info.index > raft_commit_index(replica_raft(n->replica));
 }
 
 /* Who sends it, to whom, in which cluster and term: as with a message. false: answered. */
@@ -373,9 +380,7 @@ static void installed(struct work *w)
     if (!n->machine)
         return; /* the node stops, and the next start opens it */
     n->kv_generation = i->generation;
-    s->have = false; /* a copy of the old state goes with it, also one that is being made */
-    s->discard = s->taking;
-    __atomic_store_n(&s->cancelled, true, __ATOMIC_RELAXED);
+    snapshots_source_replaced(s);
     backup_drop(s);
     snapshots_delete(s, DELETE_OTHERS, n->kv_generation);
     machine_open(n->machine, i->generation, opened, s);

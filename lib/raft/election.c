@@ -138,11 +138,12 @@ static bool is_needed(const struct raft *r)
            raft_configuration_is_voter(&all->items[all->count - 2], r->options.id);
 }
 
-/* Nor does one campaign that was removed, cannot write, whose state diverged, whose log lacks what
- * it once had, or who has no room for the run of a new term. */
+/* A member does not campaign if it was removed, cannot write, lacks entries that it once had, or
+ * has no room for the run of a new term. A member whose state has diverged campaigns only to pass
+ * its log on: see count_on. */
 bool raft_election_eligible(const struct raft *r)
 {
-    return is_needed(r) && !raft_removed(r) && !r->stalled && !r->fenced &&
+    return is_needed(r) && !raft_removed(r) && !r->stalled && (!r->fenced || r->counted_on) &&
            !is_shorter(raft_terms_last(&r->terms), r->terms.last, r->owes_term, r->owes_index) &&
            r->terms.last >= r->told_commit && r->terms.run_count < RAFT_RUNS_MAX;
 }
@@ -247,17 +248,19 @@ static bool is_up_to_date(const struct raft *r, const struct raft_message *m)
     return m->last_term > own || (m->last_term == own && m->last_index >= r->terms.last);
 }
 
-/* Only voters are asked. Should nobody be able to win without our vote, which none of them gets, we
- * have to stand ourselves. */
+/* We have refused a candidate because its log is behind ours. If no candidate can win without our
+ * vote, we must campaign ourselves, even as a learner or with a state that has diverged. */
 static void count_on(struct raft *r, raft_id candidate)
 {
     const struct raft_configuration *c = raft_latest(r);
+    bool votes = raft_configuration_is_voter(c, r->options.id);
     if (r->counted_on || r->leader != 0 || !raft_configuration_find(c, r->options.id) ||
-        raft_configuration_is_voter(c, r->options.id))
+        (votes && !r->fenced))
         return;
     r->counted_on = true;
-    MARK(COUNTED_ON);
-    raft_trace_add(r, TRACE_COUNTED_ON, candidate, 0, 0, 0, 0);
+    if (!votes)
+        MARK(COUNTED_ON);
+    raft_trace_add(r, votes ? TRACE_LOG_NEEDED : TRACE_COUNTED_ON, candidate, 0, 0, 0, 0);
 }
 
 static bool judge(struct raft *r, const struct raft_message *m, bool is_free)

@@ -5,6 +5,10 @@
 
 #include "lib/raft/raft_internal.h"
 
+/* A fenced leader has so many election timeouts to commit its no-op. It cannot lead until then
+ * without a limit: a follower may need a snapshot, which only another leader can send. */
+enum { FENCED_TIMEOUTS = 4 };
+
 static void follow_previous_configuration(struct raft *r)
 {
     /* Who was dropped by the latest configuration may not have learnt it from our predecessor. */
@@ -29,6 +33,10 @@ void raft_leader_start(struct raft *r)
     raft_leader_await_quorum(r);
     raft_append_made(r, RAFT_NOOP);
     raft_transfer_led(r);
+    if (r->fenced && !raft_configuration_sole_voter(raft_latest(r), r->options.id)) {
+        MARK(LEADS_FENCED);
+        r->handover_due_us = r->now_us + FENCED_TIMEOUTS * r->options.election_timeout_us;
+    }
 }
 
 void raft_leader_stop(struct raft *r)
@@ -55,6 +63,8 @@ void raft_leader_stop(struct raft *r)
     r->heartbeat_due_us = r->quorum_due_us = r->handover_due_us = 0;
     r->lease_void = false;
     r->leader = 0;
+    if (r->fenced) /* it campaigns again only if another candidate still lacks its entries */
+        r->counted_on = false;
 }
 
 /* May overtake appends, so it never bears a commit index that this follower may not have (§3.5). */

@@ -42,8 +42,11 @@ void raft_membership_push(struct raft *r, const struct raft_configuration *c)
 {
     struct raft_configurations *all = &r->configurations;
     ASSERT(c->index > raft_latest(r)->index);
-    if (all->count == RAFT_CONFIGURATIONS_MAX)
+    if (all->count == RAFT_CONFIGURATIONS_MAX ||
+        (r->options.configurations_max > 0 && all->count == r->options.configurations_max)) {
+        MARK(CONFIGURATIONS_FULL);
         drop_oldest(all, 1);
+    }
     raft_configuration_copy(&all->items[all->count++], c);
     note_self(r, c);
     r->out.configuration_changed = true;

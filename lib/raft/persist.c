@@ -9,7 +9,7 @@
 void raft_persist_begin(struct raft *r)
 {
     struct raft_output *out = &r->out;
-    out->hard_state = false;
+    out->hard_state = out->probe = false;
     out->truncate_from = out->write_first = out->write_last = 0;
     out->made_count = 0;
 }
@@ -46,7 +46,7 @@ void raft_persist_finish(struct raft *r, struct raft_update *update)
 {
     const struct raft_output *out = &r->out;
     update->persist = 0;
-    update->hard_state = out->hard_state;
+    update->hard_state = out->hard_state || out->probe;
     update->term = r->term;
     update->vote = r->vote;
     update->removed = r->removed;
@@ -55,7 +55,7 @@ void raft_persist_finish(struct raft *r, struct raft_update *update)
     update->truncate_from = out->truncate_from;
     update->write_first = out->write_first;
     update->write_last = out->write_last;
-    if (!out->hard_state && out->truncate_from == 0 && out->write_first == 0)
+    if (!update->hard_state && out->truncate_from == 0 && out->write_first == 0)
         return;
     update->persist = ++r->persist_issued;
     if (out->hard_state)

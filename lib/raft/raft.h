@@ -198,10 +198,12 @@ enum raft_event_type {
     RAFT_SNAPSHOT_SENT, /* peer, ok, snapshot.index: the receiver has installed it, or it failed */
     RAFT_CHANGE,        /* change (leader) */
     RAFT_TRANSFER,      /* peer (0: the best), leader (§3.10) */
-    RAFT_STALL, /* ok = true: a write is outstanding longer than an election timeout; false: it
+    RAFT_STALL,   /* ok = true: a write is outstanding longer than an election timeout; false: it
                    ended */
-    RAFT_FENCE, /* ok = true: this node's state diverged: no candidacy, step down; false: lifted */
+    RAFT_FENCE,   /* ok = true: this node's state diverged: it steps down, and campaigns only if
+                   another candidate lacks its entries; false: lifted */
     RAFT_REMOVED, /* index: a peer says that the configuration there is committed, and without us */
+    RAFT_PROBE_DISK, /* write the hard state again, unchanged, to learn whether the disk answers */
     RAFT_EVENT_TYPES
 };
 
@@ -314,8 +316,10 @@ struct raft_options {
                                  bound */
     uint32_t writes_max;      /* log writes on their way to the disk that are told apart; 0:
                             RAFT_WRITES_MAX, which is the most */
-    uint32_t clock_drift_ppm; /* lease shortened by it (both clocks may drift) */
-    uint64_t catch_up_us;     /* a learner is caught up when a round took no longer (§4.2.1); 0:
+    uint32_t configurations_max; /* configurations that are remembered, at least 3; 0:
+                                    RAFT_CONFIGURATIONS_MAX, which is the most */
+    uint32_t clock_drift_ppm;    /* lease shortened by it (both clocks may drift) */
+    uint64_t catch_up_us;        /* a learner is caught up when a round took no longer (§4.2.1); 0:
                                  election timeout */
     uint64_t seed;
 };

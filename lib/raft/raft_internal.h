@@ -126,6 +126,7 @@ struct raft_read {
 /* What one step says; not part of the state. */
 struct raft_output {
     bool hard_state;
+    bool probe; /* RAFT_PROBE_DISK: the hard state is written, but nothing waits for that */
     raft_index truncate_from, write_first, write_last;
     raft_index proposed_first;
     raft_term proposed_term;
@@ -151,12 +152,12 @@ struct raft {
 
     raft_term term;
     raft_id vote;
-    uint32_t state;      /* enum raft_state */
-    raft_index removed;  /* a committed configuration there is without us; durable; 0: none */
-    bool was_member;     /* a configuration with us was seen */
-    bool stalled;        /* a write of ours hangs: no candidacy */
-    bool fenced;         /* our state diverged: no candidacy */
-    bool counted_on;     /* a learner, but a voter to a candidate whose log is behind ours */
+    uint32_t state;     /* enum raft_state */
+    raft_index removed; /* a committed configuration there is without us; durable; 0: none */
+    bool was_member;    /* a configuration with us was seen */
+    bool stalled;       /* a write of ours hangs: no candidacy */
+    bool fenced;        /* our state diverged: no candidacy, unless counted_on */
+    bool counted_on;    /* a learner or fenced, and a candidate with a shorter log needs our vote */
     bool waits_for_vote; /* CANDIDATE: votes are asked for once our own is durable */
     bool transferring;   /* CANDIDATE: the old leader asked for this election (§3.10) */
     raft_id leader;      /* 0: not known */

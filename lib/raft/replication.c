@@ -5,10 +5,11 @@
 
 enum { PROMISE_SHIFT_MAX = 40 }; /* a promise over twelve days is not believed */
 
-/* The entry before the next append is compacted: a snapshot, once, to a peer that answers (§5). */
+/* The entry before the next append is compacted: a snapshot, once, to a peer that answers (§5). A
+ * fenced leader sends none, because that would spread its diverged state. */
 static void send_snapshot(struct raft *r, struct raft_follower *f)
 {
-    if (!raft_progress_answers(r, f)) { /* its next heartbeat reply begins anew */
+    if (!raft_progress_answers(r, f) || r->fenced) { /* its next heartbeat reply begins anew */
         raft_progress_probe(r, f, f->next);
         f->paused = true;
         f->probe_sent_us = r->now_us;

@@ -204,6 +204,7 @@ static int dispatch(struct raft *r, const struct raft_event *event)
     case RAFT_STALL: return withhold(r, &r->stalled, TRACE_STALLED, event->ok);
     case RAFT_FENCE: return withhold(r, &r->fenced, TRACE_FENCED, event->ok);
     case RAFT_REMOVED: return raft_membership_told(r, event->index);
+    case RAFT_PROBE_DISK: r->out.probe = true; return 0;
     case RAFT_EVENT_TYPES: break;
     }
     return ERR_BAD_REQUEST;

@@ -26,6 +26,7 @@
     X(OWES, "had acknowledged entry {a} to {p}, and our log ends at {b}: an older copy")           \
     X(REPAID, "has entry {a}, which it had acknowledged, again: log to {b}")                       \
     X(COUNTED_ON, "a learner, but {p} counts on our vote: may stand itself")                       \
+    X(LOG_NEEDED, "fenced, but {p} lacks entries of our log: may stand to pass them on")           \
     X(VOTE_GRANTED, "{p}'s log ({a},{b}) is no less than ours ({c},{d}): vote granted")            \
     X(PRE_VOTE_GRANTED, "{p}'s log ({b},{c}) would do in term {a}: pre-vote granted")              \
     X(VOTE_COUNTED, "as {sc}: {p} {?a:grants|refuses} its vote{?b:: decided|}")                    \

@@ -37,10 +37,15 @@ void raft_transfer_hand_over(struct raft *r)
 
 /* Stalled or fenced. Whoever has our whole log is elected whatever the others have. The log known
  * to be the longest may be shorter than another by entries on their way, whose owner then refuses
- * its vote: those are waited for, but not for long. */
+ * its vote: those are waited for, but not for long.
+ *
+ * A fenced leader that was elected to pass its log on first commits its no-op. A majority then has
+ * its whole log, and every majority includes a member that is not fenced. */
 void raft_transfer_withheld(struct raft *r)
 {
     const struct raft_follower *best = raft_transfer_best(r);
+    if (r->fenced && r->counted_on && !raft_leader_ready(r) && r->now_us < r->handover_due_us)
+        return;
     if (best && best->match < r->terms.last && r->now_us < r->handover_due_us) {
         MARK(WITHHELD_WAITS);
         return;

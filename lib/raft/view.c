@@ -22,9 +22,10 @@ static bool are_valid(const struct raft_options *o)
     return o->id != 0 && o->heartbeat_interval_us > 0 &&
            o->heartbeat_interval_us <= o->election_timeout_us / 3 &&
            o->election_timeout_us >> 40 == 0 && o->writes_max <= RAFT_WRITES_MAX &&
-           o->inflight_max >= 1 && o->inflight_max <= RAFT_INFLIGHT_MAX &&
-           o->append_entries_max >= 1 && o->append_entries_max <= RAFT_APPEND_ENTRIES_MAX &&
-           o->clock_drift_ppm < 1000000;
+           o->configurations_max <= RAFT_CONFIGURATIONS_MAX &&
+           (o->configurations_max == 0 || o->configurations_max >= 3) && o->inflight_max >= 1 &&
+           o->inflight_max <= RAFT_INFLIGHT_MAX && o->append_entries_max >= 1 &&
+           o->append_entries_max <= RAFT_APPEND_ENTRIES_MAX && o->clock_drift_ppm < 1000000;
 }
 
 static bool is_possible(const struct raft_start *s)
@@ -103,6 +104,7 @@ int raft_init(struct raft *r, const struct raft_options *options, const struct r
     own->inflight_max = options->inflight_max;
     own->append_entries_max = options->append_entries_max;
     own->writes_max = options->writes_max;
+    own->configurations_max = options->configurations_max;
     own->uncommitted_max = options->uncommitted_max;
     own->clock_drift_ppm = options->clock_drift_ppm;
     own->catch_up_us = options->catch_up_us ? options->catch_up_us : options->election_timeout_us;

@@ -2,8 +2,8 @@
  * Are the replicas the same? Each flush that ends at a common index leaves the digest of the state
  * there. Followers tell theirs in heartbeat replies; the leader looks for an index where a majority
  * agrees and announces that digest in its heartbeats; whoever has another one at that index, itself
- * included, is in the minority: fenced. It reads nothing out and stands for no election, but still
- * votes and appends. Where all voters have told and no majority agrees, nobody can say who is
+ * included, is in the minority: fenced. It serves no reads and leads only to pass its log on, but
+ * still votes and appends. Where all voters have told and no majority agrees, nobody can say who is
  * right: that is an alarm, until a majority agrees again.
  */
 #include "lib/replica/replica_internal.h"

@@ -23,6 +23,16 @@ enum peer_room {
     PEER_ROOM_NONE,
 };
 
+/* Whether a member is able to store entries and to lead. A header of its replies carries this, as
+ * it does enum peer_room; a reply without that header means PEER_SOUND. */
+enum peer_condition {
+    PEER_SOUND,
+    PEER_DIVERGED,    /* it stores entries, but its state differs from that of the majority */
+    PEER_STATE_HANGS, /* it stores entries, but cannot apply or flush them */
+    PEER_LOG_HANGS,   /* it stores no entries */
+    PEER_CONDITIONS
+};
+
 struct peer_message {
     struct digest cluster;
     struct raft_message message; /* from, to inside; runs and configurations are not set here */
@@ -31,8 +41,9 @@ struct peer_message {
     /* HEARTBEAT: what a majority has at that index, if one is known; its reply: what the sender
      * has. */
     struct peer_digest digest;
-    raft_index kept;        /* HEARTBEAT, in a header too: the sender's replica_log_kept */
-    enum peer_room room;    /* a reply's */
+    raft_index kept;               /* HEARTBEAT, in a header too: the sender's replica_log_kept */
+    enum peer_room room;           /* a reply's */
+    enum peer_condition condition; /* a reply's */
     struct entry **entries; /* APPEND: message.entry_count of them, one reference each; owned */
 };
 

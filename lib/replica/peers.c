@@ -13,7 +13,6 @@
 #include "lib/replica/replica_internal.h"
 
 enum {
-    REPLICA_RUNS = 256,
     REPLICA_SLICE_ENTRIES = 4096,
     REPLICA_QUIET_SHARE = 2,      /* of an election timeout: so long appends may go unanswered */
     REPLICA_TRY_BYTES = 64 << 10, /* of an append to who may have no room for it */
@@ -208,6 +207,8 @@ void replica_pump(struct replica *c, struct replica_peer *p)
             outbox_forget(p);
             return;
         }
+        if (p->condition == PEER_LOG_HANGS) /* a reply to a heartbeat says when that is over */
+            return;
         /* To encode all that the wire takes would keep clients waiting for tens of milliseconds. */
         if (p->burst_bytes > c->options.burst_bytes_max) {
             c->sends_left = true;
@@ -336,22 +337,28 @@ static void deliver(struct replica *c, struct peer_message *m, uint64_t context,
     struct raft_run runs[REPLICA_RUNS];
     struct raft_configuration configurations[RAFT_CONFIGURATIONS_MAX];
     uint32_t run_count = 0, configuration_count = 0, n = 0;
+    uint32_t runs_max = c->options.append_runs_max ? c->options.append_runs_max : REPLICA_RUNS;
+    uint32_t configurations_max = c->options.raft.configurations_max
+                                      ? c->options.raft.configurations_max
+                                      : RAFT_CONFIGURATIONS_MAX;
     for (; m->message.type == RAFT_APPEND && n < m->message.entry_count; n++) {
         const struct entry *e = m->entries[n];
         if (run_count == 0 || runs[run_count - 1].term != e->term) {
-            if (run_count == REPLICA_RUNS)
+            if (run_count == runs_max)
                 break;
             runs[run_count++] = (struct raft_run){.first = e->index, .term = e->term};
         }
         if (e->kind == RAFT_CONFIGURATION) {
             struct membership membership;
-            if (configuration_count == RAFT_CONFIGURATIONS_MAX ||
+            if (configuration_count == configurations_max ||
                 membership_decode(slice_of(e->data, e->size), e->index, &membership, NULL) != 0)
                 break;
             configurations[configuration_count++] = membership.configuration;
         }
     }
     if (m->message.type == RAFT_APPEND) {
+        if (n < m->message.entry_count)
+            MARK(APPEND_CUT);
         for (uint32_t k = n; k < m->message.entry_count; k++)
             entry_unref(m->entries[k]);
         m->message.entry_count = n;
@@ -497,6 +504,11 @@ int replica_peer_request(struct replica *c, struct peer_message *m, uint64_t con
     if (!from_leader && is_stranger(c, m->message.from) && may_refuse(c, type)) {
         *configuration_index = raft_configuration_committed(c->raft)->index;
         return ERR_FORBIDDEN;
+    }
+    /* Every append that is taken waits in memory for the disk, also one that is sent again. */
+    if (type == RAFT_APPEND && m->message.entry_count > 0 && replica_log_hangs(c, now_us)) {
+        MARK(LOG_HANGS);
+        return ERR_AGAIN;
     }
     if (type == RAFT_APPEND && !replica_room_take(c, m))
         return ERR_AGAIN;

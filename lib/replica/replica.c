@@ -133,6 +133,7 @@ static void note_state(struct replica *c, uint64_t now_us)
         c->cluster_base_ms = c->cluster_time_ms;
         c->cluster_base_us = now_us;
         c->expiring = 0;
+        c->answered_footprint = c->commit_waits_us = 0;
         c->transfer_told = false; /* who is told may campaign as long as this term lasts */
     }
     if (c->seen_state == RAFT_LEADER)
@@ -161,6 +162,8 @@ int replica_step(struct replica *c, struct raft_event *event, struct entry **att
     if (u.persist > 0)
         take_write(c, &u, attached, attached_count, event->now_us);
     ASSERT(c->cache.next == raft_last_index(c->raft) + 1);
+    if (c->seen_state == RAFT_LEADER)
+        replica_note_commit(c, event->now_us);
     if (u.configuration_changed) { /* before anything is sent to a new member */
         replica_note_members(c);
         c->io.membership(c->io.self, &c->membership);
@@ -199,11 +202,14 @@ static bool overlay_full(const struct replica *c)
 
 /* Of the log's tail there must be in memory what is not durable. What waits for the state machine
  * can be read again from raft.db; a leader keeps it all the same while it is only a moment behind,
- * since reading costs its disk more than one write of large values saves. */
+ * since reading costs its disk more than one write of large values saves. It never keeps more for
+ * that purpose than its waiting clients could hold. */
 static void trim_cache(struct replica *c, raft_index durable)
 {
     bool waits = c->handed < durable && c->seen_state == RAFT_LEADER && !overlay_full(c);
     log_cache_trim(&c->cache, (waits ? c->handed : durable) + 1, c->options.cache_bytes_max);
+    if (waits)
+        log_cache_trim(&c->cache, durable + 1, c->options.cache_bytes_max + c->pending_bytes);
 }
 
 /* Entries go to the state machine only up to min(commit index, own durable index), on every
@@ -328,6 +334,8 @@ void replica_check_stall(struct replica *c, uint64_t now_us)
 void replica_overlay(struct replica *c, uint64_t bytes, uint64_t now_us)
 {
     bool was_full = overlay_full(c);
+    if (bytes < c->overlay_bytes || !replica_overlay_nearly_full(c))
+        c->overlay_since_us = now_us;
     c->overlay_bytes = bytes;
     if (was_full && !overlay_full(c) && c->install == INSTALL_NONE)
         replica_hand_out(c, now_us);
@@ -432,7 +440,7 @@ int replica_new(const struct replica_options *options, const struct replica_io *
     c->io = *io;
     c->raft = mem_alloc(raft_size());
     c->cluster_id = start->cluster_id;
-    c->now_us = start->now_us;
+    c->now_us = c->persist_since_us = start->now_us;
     c->wall_ms = start->wall_ms;
     c->room = c->delete_room = UINT64_MAX;
     c->handed = c->applied = c->checkpointed = start->applied;

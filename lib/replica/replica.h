@@ -101,6 +101,7 @@ struct replica_write {
 /* Handed to the state machine and not applied yet, at most: the smallest entry may become a kilobyte
  * of result, row and session. */
 enum { REPLICA_AHEAD_ENTRIES = 8192 };
+enum { REPLICA_RUNS = 256 }; /* see replica_options.append_runs_max */
 
 struct replica_applied_entry {
     raft_term term;
@@ -157,10 +158,11 @@ struct replica_io {
 
 struct replica_options {
     struct raft_options raft;
-    uint64_t append_bytes_max;   /* payload of one append on the wire; one entry always fits */
-    uint32_t wire_inflight_max;  /* appends on the wire to one peer */
-    uint64_t burst_bytes_max;    /* payload to one peer, beyond which the rest waits for a tick */
-    uint64_t cache_bytes_max;    /* log tail kept in memory, beyond what must be */
+    uint64_t append_bytes_max;  /* payload of one append on the wire; one entry always fits */
+    uint32_t wire_inflight_max; /* appends on the wire to one peer */
+    uint32_t append_runs_max; /* terms taken from one incoming append; 0: REPLICA_RUNS, the most */
+    uint64_t burst_bytes_max; /* payload to one peer, beyond which the rest waits for a tick */
+    uint64_t cache_bytes_max; /* log tail kept in memory, beyond what must be */
     uint32_t pending_writes_max; /* admission: over it ERR_OVERLOADED */
     uint64_t pending_bytes_max;  /* … of their entries */
     uint32_t pending_reads_max;
@@ -168,6 +170,9 @@ struct replica_options {
     uint64_t overlay_bytes_max; /* applied and not in kv.db yet. Admission: ERR_OVERLOADED if what
                                     is pending would come over it. Over it nothing is applied */
     uint64_t brake_us; /* what is left of its last quarter is to last so long; 0: no brake */
+    uint64_t
+        flush_timeout_us;   /* a flush hangs if that quarter is in use so long without one ending */
+    uint64_t probe_idle_us; /* replica_probe_disk writes after so long without a write */
     raft_index trailing_entries; /* log kept after the checkpointed index, for slow followers … */
     uint64_t trailing_bytes;     /* … but no more of it */
     uint64_t sending_bytes_max;  /* … and kept while a snapshot is sent: written since it began */
@@ -281,7 +286,8 @@ void replica_trailing(struct replica *c, uint64_t bytes, uint64_t now_us);
 void replica_overlay(struct replica *c, uint64_t bytes, uint64_t now_us);
 /* Our disk has room for so many bytes, all that an entry comes to counted, and for so many if they
  * only delete. 0: such writes are refused here, and leadership goes to a member that has room, if
- * there is one. Without any, a leader whose writes wait for room has no stall. */
+ * there is one. Without any, a leader whose writes wait for room has no stall. To be called about
+ * once a second: a leader whose flush hangs also looks for a successor then. */
 void replica_disk_room(struct replica *c, uint64_t room, uint64_t deletes, uint64_t now_us);
 enum peer_room replica_room(const struct replica *c); /* what the others are told of it … */
 void replica_peer_room(struct replica *c, raft_id peer, enum peer_room room); /* … and tell */
@@ -292,6 +298,31 @@ bool replica_others_have_room(const struct replica *c, bool deletes);
 void replica_sessions_expired(struct replica *c, char (*ids)[COMMAND_CLIENT_BYTES + 1],
                               size_t count, uint64_t now_us);
 uint64_t replica_cluster_time_ms(const struct replica *c, uint64_t now_us);
+
+/* ---- can writes commit? ---- */
+
+/* Why a leader cannot commit writes, apart from the disk space and the absence of members. */
+enum replica_obstacle {
+    REPLICA_NO_OBSTACLE,
+    REPLICA_HANDS_OVER,  /* it transfers leadership, or is about to step down */
+    REPLICA_BUFFER_FULL, /* its write buffer is full */
+    REPLICA_BACKLOG,     /* too many entries are not applied yet */
+    REPLICA_NOT_READY,   /* no entry of its term is committed yet */
+    REPLICA_NO_COMMIT,   /* entries wait, and none was committed for two election timeouts */
+    REPLICA_OBSTACLES
+};
+/* REPLICA_NO_OBSTACLE on a node that does not lead. */
+enum replica_obstacle replica_obstacle(const struct replica *c, uint64_t now_us);
+/* What this member reports in its replies, what a peer has reported in one, and what a member
+ * reported last. */
+enum peer_condition replica_condition(const struct replica *c, uint64_t now_us);
+void replica_peer_condition(struct replica *c, raft_id peer, enum peer_condition condition);
+enum peer_condition replica_condition_of(const struct replica *c, raft_id id, uint64_t now_us);
+/* Committed entries wait for space in the write buffer, and its flush hangs. */
+bool replica_apply_blocked(const struct replica *c, uint64_t now_us);
+/* To be called about once a second. If the log has been idle for options.probe_idle_us, the hard
+ * state is written again, so that a dead disk is noticed without a client's write. */
+void replica_probe_disk(struct replica *c, uint64_t now_us);
 
 /* ---- snapshots ---- */
 
@@ -327,8 +358,8 @@ void replica_flushed(struct replica *c, raft_index index, struct digest value, u
 /* A heartbeat or its reply, which bear digests. */
 void replica_digest_heard(struct replica *c, const struct peer_message *m, uint64_t now_us);
 struct peer_digest replica_digest_last(const struct replica *c); /* for heartbeat replies */
-/* This node's state differs from that of a majority: no reads, no candidacy; it still votes and
- * appends. */
+/* This node's state differs from that of a majority. It serves no reads, and leads only to pass its
+ * log on; it still votes and appends. */
 bool replica_fenced(const struct replica *c);
 /* Highest index at which all voters have told their digests and no majority agrees; 0: none. */
 raft_index replica_digest_disputed(const struct replica *c);

@@ -8,6 +8,7 @@
  * - peers.c: appends out, in order and in slices; appends in, ordered for the core
  * - snapshot.c: cutting the log, sending and installing snapshots
  * - room.c: room on the disks, ours and the others'
+ * - health.c: whether the disks answer, and whether writes can commit
  * - digest.c: whether this node's state is what a majority has
  */
 #ifndef RAFTKV_REPLICA_REPLICA_INTERNAL_H
@@ -77,6 +78,7 @@ struct replica_peer {
     uint64_t sending_from; /* marks.bytes when it began */
     struct replica_digests digests;
     enum peer_room room;
+    enum peer_condition condition;
     raft_index starved_at;         /* what it has, while it has no room for more … */
     uint64_t starves_us, heard_us; /* … since when, and when it last said so */
     /* Of these, only what is in use is ever looked at. */
@@ -154,6 +156,11 @@ struct replica {
     uint64_t deadline_us; /* the first of them; UINT64_MAX: none */
     uint32_t pending_writes, pending_reads;
     uint64_t pending_bytes, pending_footprint;
+    /* Leader: footprint of the writes of this term that were answered but are not applied yet. */
+    uint64_t answered_footprint;
+    /* Leader: the commit index at the last step, and since when entries have waited behind it. */
+    raft_index commit_seen;
+    uint64_t commit_waits_us; /* 0: none waits */
 
     /* cluster time: §6.3 of the dissertation, and design: never a wall clock */
     uint64_t cluster_time_ms;                  /* highest seen in the log */
@@ -172,6 +179,7 @@ struct replica {
     bool transfer_told;         /* see replica_transfer_told */
     uint64_t next_stream;
     uint64_t overlay_bytes;
+    uint64_t overlay_since_us; /* when it last shrank, or was below its last quarter */
 
     struct replica_digests digests;               /* our own */
     struct peer_digest digest_last;               /* … the newest */
@@ -236,6 +244,9 @@ void replica_read_result(struct replica *c, const struct raft_read_result *resul
 void replica_reads_ready(struct replica *c, uint64_t now_us);
 
 /* writes.c */
+bool replica_overlay_nearly_full(const struct replica *c); /* its last quarter is in use */
+/* The memory of entries that no client waits for, beyond what the log cache may hold anyway. */
+uint64_t replica_backlog(const struct replica *c);
 uint64_t replica_writes_wake_us(const struct replica *c);
 void replica_writes_propose(struct replica *c,
                             uint64_t now_us); /* the batch, or what the brake lets go */
@@ -270,6 +281,11 @@ bool replica_room_take(const struct replica *c, struct peer_message *m);
 /* Leader: up to where, at most `end`, the log is of no use to who still lacks it, for want of room;
  * 0: there is nobody like that. */
 raft_index replica_room_cut(const struct replica *c, raft_index end);
+
+/* health.c */
+bool replica_log_hangs(const struct replica *c, uint64_t now_us);
+bool replica_flush_hangs(const struct replica *c, uint64_t now_us);
+void replica_note_commit(struct replica *c, uint64_t now_us); /* after each step of a leader */
 
 /* digest.c */
 void replica_digests_forget(struct replica *c, uint64_t now_us);

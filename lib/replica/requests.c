@@ -45,9 +45,13 @@ void replica_give_back(struct replica *c, struct replica_request *r, const struc
 {
     replica_deadline_clear(c, r);
     if (r->write) {
+        uint64_t footprint = entry_footprint(command_weight(r->entry));
         c->pending_writes--;
         c->pending_bytes -= r->entry->size;
-        c->pending_footprint -= entry_footprint(command_weight(r->entry));
+        c->pending_footprint -= footprint;
+        if (r->state == REPLICA_APPLYING && r->index > c->applied &&
+            r->term == raft_term_current(c->raft))
+            c->answered_footprint += footprint;
         entry_unref(r->entry);
         r->entry = NULL;
     } else {

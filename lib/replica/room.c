@@ -89,24 +89,38 @@ static bool has_place(const struct replica *c, const struct entry *e, uint64_t a
            ahead + e->size <= (c->delete_room - REPLICA_DELETES) / REPLICA_COPIES;
 }
 
-/* Of the marks the last one may be a step behind. */
-static uint64_t bytes_ahead(const struct replica *c)
+/* The bytes of the log after `index`. The last mark before it may be a step behind. */
+static uint64_t bytes_after(const struct replica *c, raft_index index)
 {
-    uint64_t bytes = log_marks_behind(&c->marks, c->applied);
+    uint64_t bytes = log_marks_behind(&c->marks, index);
     return bytes > c->marks.step ? bytes - c->marks.step : 0;
+}
+
+/* Refusing an entry usually lets the entries before it be applied first. That never happens to a
+ * tail that a leader has inherited, which commits only with the no-op after it (§3.6.2), or to a
+ * tail of ours that this entry replaces. Such an entry needs space in the log alone. */
+static bool must_come_first(const struct replica *c, const struct raft_message *m,
+                            const struct entry *e)
+{
+    return (e->term < m->term && e->index > m->commit) || e->index <= raft_last_index(c->raft);
 }
 
 bool replica_room_take(const struct replica *c, struct peer_message *m)
 {
-    uint64_t ahead = bytes_ahead(c);
+    uint64_t ahead = bytes_after(c, c->applied);
+    uint64_t unwritten = bytes_after(c, raft_durable_index(c->raft));
     uint32_t n = 0;
     for (; n < m->message.entry_count; n++) {
         const struct entry *e = m->entries[n];
         if (e->index <= raft_snapshot_index(c->raft) || raft_term_at(c->raft, e->index) == e->term)
             continue; /* it is there */
-        if (!has_place(c, e, ahead))
-            break;
+        if (!has_place(c, e, ahead)) {
+            if (!must_come_first(c, &m->message, e) || unwritten >= c->room)
+                break;
+            MARK(TAIL_TAKEN);
+        }
         ahead += e->size;
+        unwritten += e->size;
     }
     if (n == 0 && m->message.entry_count > 0)
         return false;
@@ -166,7 +180,8 @@ raft_index replica_room_cut(const struct replica *c, raft_index end)
 
 /* ---- who should lead ---- */
 
-/* The voter with the longest log among those that answer and have that much room; 0: none. */
+/* The voter with the longest log among those that answer, are sound and have that much room; 0:
+ * none. */
 static raft_id best_with_room(const struct replica *c, enum peer_room room)
 {
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
@@ -176,6 +191,7 @@ static raft_id best_with_room(const struct replica *c, enum peer_room room)
     for (uint32_t i = 0; i < count; i++) {
         if ((views[i].flags & RAFT_VOTER) && views[i].id != raft_self(c->raft) &&
             c->now_us < views[i].last_contact_us + c->options.raft.election_timeout_us &&
+            replica_condition_of(c, views[i].id, c->now_us) == PEER_SOUND &&
             replica_room_of(c, views[i].id) == room && (best == 0 || views[i].match > match)) {
             best = views[i].id;
             match = views[i].match;
@@ -185,19 +201,26 @@ static raft_id best_with_room(const struct replica *c, enum peer_room room)
 }
 
 /* Without room leadership goes where there is some: whenever this node has it, but not without end,
- * should everybody else think so too. Nobody has any: then it stays, and reads are served. */
+ * should everybody else think so too. Nobody has any: then it stays, and reads are served.
+ *
+ * A flush that hangs is treated alike, and not as a stall, at which a leader steps down in any case:
+ * under a heavy load the flushes of all members may be that slow. */
 void replica_disk_room(struct replica *c, uint64_t room, uint64_t deletes, uint64_t now_us)
 {
     c->now_us = now_us;
     c->room = room;
     c->delete_room = deletes > room ? deletes : room;
-    if (room > 0 || now_us < c->low_due_us || raft_state(c->raft) != RAFT_LEADER)
+    if ((room > 0 && !replica_flush_hangs(c, now_us)) || now_us < c->low_due_us ||
+        raft_state(c->raft) != RAFT_LEADER)
         return;
     raft_id to = best_with_room(c, PEER_ROOM);
     if (to == 0 && c->delete_room == 0) /* keys can be deleted there */
         to = best_with_room(c, PEER_ROOM_DELETES);
-    if (to != 0 && replica_transfer(c, to, now_us, NULL) == 0)
-        c->low_due_us = now_us + REPLICA_LOW_TIMEOUTS * c->options.raft.election_timeout_us;
+    if (to == 0 || replica_transfer(c, to, now_us, NULL) != 0)
+        return;
+    if (room > 0)
+        MARK(FLUSH_HANGS);
+    c->low_due_us = now_us + REPLICA_LOW_TIMEOUTS * c->options.raft.election_timeout_us;
 }
 
 enum peer_room replica_room_of(const struct replica *c, raft_id id)

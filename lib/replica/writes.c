@@ -36,6 +36,15 @@ static enum replica_route refuse(struct replica *c, struct replica_answer *a, in
     return REPLICA_REFUSE;
 }
 
+/* A write that has timed out stays in the log, and takes memory and disk space like one whose
+ * client still waits. Plain puts that were answered at their commit are counted as well, but
+ * replica_hand_out answers those only while the log cache holds them. */
+uint64_t replica_backlog(const struct replica *c)
+{
+    uint64_t allowed = c->options.cache_bytes_max;
+    return c->answered_footprint > allowed ? c->answered_footprint - allowed : 0;
+}
+
 enum replica_route replica_route_write(struct replica *c, size_t bytes, bool deletes,
                                        bool forwarded, raft_id *leader, struct replica_answer *a)
 {
@@ -53,7 +62,8 @@ enum replica_route replica_route_write(struct replica *c, size_t bytes, bool del
     }
     if (raft_handing_over(c->raft))
         return refuse(c, a, ERR_NO_LEADER, "leadership is being handed over");
-    if (!replica_has_room(c, bytes, deletes))
+    uint64_t backlog = replica_backlog(c);
+    if (!replica_has_room(c, backlog + bytes, deletes))
         return refuse(c, a, ERR_DISK_FULL, "the leader's disk is nearly full");
     if (!replica_others_have_room(c, deletes))
         return refuse(c, a, ERR_DISK_FULL, "the disks of too many members are nearly full");
@@ -65,6 +75,11 @@ enum replica_route replica_route_write(struct replica *c, size_t bytes, bool del
     /* All that is admitted fits, or reads would wait until something of it is in kv.db. */
     if (c->overlay_bytes + c->pending_footprint > c->options.overlay_bytes_max)
         return refuse(c, a, ERR_OVERLOADED, "the disk does not keep up with the writes");
+    if (backlog + c->pending_bytes + bytes > c->options.pending_bytes_max ||
+        backlog + c->pending_footprint + c->overlay_bytes > c->options.overlay_bytes_max) {
+        MARK(BACKLOG_FULL);
+        return refuse(c, a, ERR_OVERLOADED, "too many earlier writes are not applied yet");
+    }
     return REPLICA_HERE;
 }
 
@@ -158,13 +173,18 @@ static uint64_t propose(struct replica *c, uint64_t footprint_max, uint64_t now_
     return footprint;
 }
 
+bool replica_overlay_nearly_full(const struct replica *c)
+{
+    uint64_t max = c->options.overlay_bytes_max;
+    return c->overlay_bytes > max - max / REPLICA_BRAKE_SHARE;
+}
+
 /* The overlay shrinks by whole memtables, and a busy disk takes seconds for one. Were it filled at
  * full speed, all writes would be refused for so long. So its last part is given out slowly, the
  * less is left the slower: clients that wait for their answers then send less. */
 static bool brakes(const struct replica *c)
 {
-    uint64_t max = c->options.overlay_bytes_max;
-    return c->options.brake_us > 0 && c->overlay_bytes > max - max / REPLICA_BRAKE_SHARE &&
+    return c->options.brake_us > 0 && replica_overlay_nearly_full(c) &&
            raft_state(c->raft) == RAFT_LEADER && !raft_handing_over(c->raft) && !c->shutting_down;
 }
 
@@ -242,17 +262,25 @@ void replica_resolve(struct replica *c, const struct replica_applied_entry *e)
 {
     struct replica_request key = {.index = e->result.index};
     struct replica_request *r;
+    bool awaited = false;
     while ((r = RB_NFIND(replica_index_tree, &c->writes, &key)) != NULL &&
            r->index == e->result.index) {
         RB_REMOVE(replica_index_tree, &c->writes, r);
         if (r->term == e->term) {
             struct replica_answer a = {.result = e->result};
+            awaited = true;
             replica_give_back(c, r, &a);
         } else {
             MARK(REPLACED);
             replica_answer_error(c, r, ERR_NO_LEADER, OUTCOME_NOT_APPLIED,
                                  "leadership was lost and another entry was committed instead");
         }
+    }
+    /* The few entries that the leader made itself were never counted, hence the lower bound. */
+    if (!awaited && c->answered_footprint > 0 && e->term == raft_term_current(c->raft)) {
+        uint64_t footprint = entry_footprint(e->bytes);
+        c->answered_footprint -=
+            footprint < c->answered_footprint ? footprint : c->answered_footprint;
     }
 }
 

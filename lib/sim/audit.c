@@ -24,7 +24,8 @@ void audit_route(struct sim_node *n, size_t bytes, bool deletes, bool forwarded,
     const struct ledger *l = &n->ledger;
     const struct raft *r = replica_raft(n->replica);
     bool leads = raft_state(r) == RAFT_LEADER;
-    bool full = COPIES * (l->write_bytes + bytes) > (deletes ? l->delete_room : l->room);
+    uint64_t backlog = route == REPLICA_REFUSE ? audit_backlog(n) : 0;
+    bool full = COPIES * (backlog + l->write_bytes + bytes) > (deletes ? l->delete_room : l->room);
     const struct {
         int code;
         bool holds;
@@ -37,8 +38,8 @@ void audit_route(struct sim_node *n, size_t bytes, bool deletes, bool forwarded,
          leads && (full || audit_others_lack_room(n, deletes, route != REPLICA_REFUSE))},
         {ERR_OVERLOADED,
          leads && (l->writes >= n->options.pending_writes_max ||
-                   l->write_bytes + bytes > n->options.pending_bytes_max ||
-                   l->write_footprint + l->overlay_bytes > n->options.overlay_bytes_max)},
+                   backlog + l->write_bytes + bytes > n->options.pending_bytes_max ||
+                   backlog + l->write_footprint + l->overlay_bytes > n->options.overlay_bytes_max)},
     };
     bool founded = route == (leads ? REPLICA_HERE : REPLICA_FORWARD);
     for (size_t i = 0; i < sizeof(reasons) / sizeof(reasons[0]); i++) {
@@ -77,7 +78,8 @@ static void begins_to_lead(struct sim_node *n, uint64_t now_us)
     struct command c;
     if (e && e->kind == RAFT_NORMAL && command_decode(slice_of(e->data, e->size), &c, NULL) == 0)
         l->time_ms = sim_max(l->time_ms, c.cluster_time_ms);
-    l->led_us = now_us;
+    l->led_us = l->commit_us = now_us;
+    l->own_bytes = l->own_footprint = 0;
     l->led_ms = l->time_ms;
     l->led_max_ms = n->sim->time_max_ms;
 }
@@ -191,8 +193,10 @@ void audit_handed(struct sim_node *n, struct entry **entries, size_t count)
 void audit_applied(struct sim_node *n, const struct replica_applied_entry *results, size_t count)
 {
     struct ledger *l = &n->ledger;
-    for (size_t i = 0; i < count; i++)
+    for (size_t i = 0; i < count; i++) {
         l->handed_bytes -= results[i].bytes;
+        audit_own_applied(n, &results[i]);
+    }
     l->applied += count;
     l->apply_us = sim_clock(n);
     l->time_ms = sim_max(l->time_ms, results[count - 1].cluster_time_ms);
@@ -214,6 +218,8 @@ void audit_step(struct sim_node *n, const struct raft_event *event, const struct
     bool led = raft_state(n->before) == RAFT_LEADER;
     SIM_MUST(n, !n->installing, "steps its core while a snapshot is installed");
     l->at_once = false;
+    if (u->commit > raft_commit_index(n->before) || u->commit == raft_last_index(n->before))
+        l->commit_us = event->now_us;
     if (event->type == RAFT_MESSAGE)
         audit_message(n, event->message);
     else if (event->type == RAFT_UNREACHABLE)
@@ -283,6 +289,11 @@ static void check_memory(const struct sim_node *n, const struct raft *r)
                  (f.cache_bytes <= n->options.cache_bytes_max ||
                   f.cache_entries <= raft_last_index(r) - spare),
              "keeps more of its log in memory than it may");
+    SIM_MUST(n,
+             f.cache_bytes <=
+                     n->options.cache_bytes_max + n->options.pending_bytes_max + l->largest_bytes ||
+                 f.cache_entries == raft_last_index(r) - durable,
+             "keeps entries in memory beyond its bound that are on its disk");
     SIM_MUST(n,
              n->handed >= sim_min(raft_commit_index(r), durable) || full ||
                  l->handed_bytes >= n->options.apply_ahead_bytes ||
@@ -363,8 +374,10 @@ void audit_rest(struct sim_node *n)
              "is fenced without a reason, or its core does not know");
     check_requests(n, wake_us);
     check_memory(n, r);
-    if (leads)
+    if (leads) {
         audit_wire(n);
+        audit_health(n);
+    }
     if (n->disk.queue_count == 0)
         check_disk(n, r);
 }

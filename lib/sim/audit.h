@@ -5,6 +5,7 @@
  * - audit.c: clients' requests, the cluster's time, the state machine, stalls, the disk
  * - audit_peers.c: appends on the wire, refusals, room
  * - audit_log.c: where the log is cut, which snapshots are taken in
+ * - audit_health.c: memory while nothing commits, disks that hang, what is said of writes
  * - audit_digests.c: who is fenced
  */
 #ifndef RAFTKV_SIM_AUDIT_H
@@ -26,6 +27,8 @@ struct ledger_peer {
     uint64_t quiet_us, question; /* since when none is answered; the empty one that asks for them */
     bool flows;                  /* nothing of that stream has failed */
     enum peer_room room;
+    enum peer_condition condition;
+    bool log_hung;       /* before its last reply */
     uint64_t starves_us; /* since when it answers, has no room and takes nothing */
 
     struct peer_digest digest;
@@ -43,6 +46,10 @@ struct ledger {
 
     raft_index applied, checkpointed;
     uint64_t handed_bytes, apply_us, overlay_bytes, written_bytes;
+    uint64_t overlay_us;               /* when it last shrank, or was below its last quarter */
+    uint64_t own_bytes, own_footprint; /* of the commands of its term that are not applied */
+    uint64_t largest_bytes;            /* of any entry that it wrote */
+    uint64_t commit_us;                /* when entries began to wait behind the commit index */
     bool truncated, members_changed;
 
     uint64_t room, delete_room, handed_over_us;
@@ -93,6 +100,16 @@ void audit_cut(const struct sim_node *n, raft_index index);
 void audit_checkpointed(struct sim_node *n, raft_index index); /* replica_checkpointed */
 void audit_offer(const struct sim_node *n, raft_term term, raft_index index, int code);
 void audit_install(struct sim_node *n, raft_index index);
+
+/* audit_health.c */
+void audit_overlay(struct sim_node *n, uint64_t bytes);
+bool audit_log_hangs(const struct sim_node *n);
+bool audit_flush_hangs(const struct sim_node *n);
+void audit_condition(const struct sim_node *n, enum peer_condition told); /* in a reply */
+void audit_own_written(struct sim_node *n, const struct entry *e);
+void audit_own_applied(struct sim_node *n, const struct replica_applied_entry *e);
+uint64_t audit_backlog(const struct sim_node *n); /* what a leader may count as that, at most */
+void audit_health(const struct sim_node *n);      /* of a leader at rest */
 
 /* audit_digests.c */
 void audit_flushed(struct sim_node *n, raft_index index);                 /* replica_flushed */

@@ -61,6 +61,8 @@ void audit_sent(struct sim_node *n, const struct peer_message *m)
              bytes == 0 || p->burst_bytes <= n->options.burst_bytes_max ||
                  !is_counted(n, m->message.to),
              "sends too much between two ticks");
+    SIM_MUST(n, bytes == 0 || p->condition != PEER_LOG_HANGS || !is_counted(n, m->message.to),
+             "sends entries to a member whose log hangs");
     p->burst_bytes += bytes;
     p->seq++;
     p->sent += m->message.entry_count;
@@ -81,6 +83,8 @@ void audit_settled(struct sim_node *n, const struct sim_exchange *x, bool replie
             w->acknowledged == raft_last_index(n->before))
             p->starves_us = now_us;
         p->room = x->room;
+        p->log_hung = p->condition == PEER_LOG_HANGS;
+        p->condition = x->condition;
         n->ledger.lack_heard |= x->room != PEER_ROOM;
     }
     if (x->type != RAFT_APPEND)
@@ -117,10 +121,11 @@ void audit_ticked(struct sim_node *n)
     }
 }
 
-/* What entries may wait for that are not sent: the wire, the disk, or a tick that is due. */
+/* What entries may wait for that are not sent: the wire, a disk, or a tick that is due. */
 static bool may_wait(const struct sim_node *n, const struct ledger_peer *p)
 {
     return p->wire == n->options.wire_inflight_max || n->disk.read_count > 0 ||
+           p->condition == PEER_LOG_HANGS ||
            ((p->burst_was_full || p->burst_bytes > n->options.burst_bytes_max) &&
             replica_wake_us(n->replica) == 0);
 }
@@ -168,7 +173,7 @@ void audit_message(struct sim_node *n, const struct raft_message *m)
                  sim_clock(n) < p->quiet_us + n->election_us,
              "does not ask for appends that go unanswered");
     if (m->on_way)
-        SIM_MUST(n, p->in_stream > 0 || may_wait(n, p),
+        SIM_MUST(n, p->in_stream > 0 || may_wait(n, p) || p->log_hung,
                  "waits for an append that is not on its way");
     else
         SIM_MUST(n, !p->flows || p->in_stream == 0, "takes an append for lost that is on its way");
@@ -198,7 +203,7 @@ static void check_refusal(const struct sim_node *n, const struct peer_message *m
         n->options.trailing_bytes == UINT64_MAX) /* what it has not applied is not counted */
         no_room = (only_deletes(e) ? n->ledger.delete_room : n->ledger.room) == 0;
     SIM_MUST(n,
-             n->installing || no_room ||
+             n->installing || no_room || (e && audit_log_hangs(n)) ||
                  (m->message.type == RAFT_APPEND && replica_installing(n->replica)),
              "refuses a peer's request without a reason");
 }
@@ -225,6 +230,7 @@ int audit_request(struct sim_node *n, struct peer_message *m, uint64_t context,
                        (raft_leader_ready(r) ||
                         (type == RAFT_PRE_VOTE && (raft_leader(r) != 0 || raft_removed(r))));
     bool older = shows_older_disk(n, &m->message);
+    bool piles_up = append && m->message.entry_count > 0 && audit_log_hangs(n);
     l->arrives = context;
     l->held += append;
     int code = replica_peer_request(n->replica, m, context, sim_clock(n), stranger);
@@ -242,6 +248,7 @@ int audit_request(struct sim_node *n, struct peer_message *m, uint64_t context,
                  ? code == ERR_FORBIDDEN && *stranger == raft_configuration_committed(r)->index
                  : code == 0,
              "is wrong about whether a peer is no member, or since when");
+    SIM_MUST(n, !piles_up, "takes entries into memory while its log hangs");
     SIM_MUST(n, !append || !drains, "takes an append while a snapshot waits to be installed");
     if (type == RAFT_HEARTBEAT && m->message.term == raft_term_current(r))
         audit_verdict_heard(n, m->digest.index);
@@ -262,6 +269,7 @@ void audit_write(struct sim_node *n, const struct replica_write *w)
         if (e->kind != RAFT_NORMAL)
             continue;
         l->command = e->index;
+        audit_own_written(n, e);
         SIM_MUST(n,
                  !l->at_once || l->room > 0 || l->delete_room == UINT64_MAX || l->truncated ||
                      (l->delete_room > 0 && only_deletes(e)),
@@ -295,7 +303,8 @@ bool audit_others_lack_room(const struct sim_node *n, bool deletes, bool for_cer
     return !witness_majority(&n->witness.sets, able);
 }
 
-/* A leader without room hands over to a voter that has some, but not again and again. */
+/* A leader without room, or whose flush hangs, hands over to a sound voter that has room, but not
+ * again and again. */
 void audit_room(struct sim_node *n, uint64_t room, uint64_t deletes)
 {
     struct ledger *l = &n->ledger;
@@ -310,9 +319,12 @@ void audit_room(struct sim_node *n, uint64_t room, uint64_t deletes)
     raft_id to = raft_transfer_target(r);
     uint32_t fit =
         witness_answering(n, now_us + 1) & n->witness.sets.voters & with_room(n, deletes == 0);
-    bool due = room == 0 && (l->handed_over_us == 0 ||
-                             now_us >= l->handed_over_us + AUDIT_LOW_TIMEOUTS * n->election_us);
+    for (raft_id id = 1; id <= n->sim->node_count; id++)
+        fit &= l->peers[id].condition == PEER_SOUND ? UINT32_MAX : ~witness_bit(id);
+    bool due = (room == 0 || audit_flush_hangs(n)) &&
+               (l->handed_over_us == 0 ||
+                now_us >= l->handed_over_us + AUDIT_LOW_TIMEOUTS * n->election_us);
     SIM_MUST(n, to == 0 ? !due || fit == 0 : due && fit & witness_bit(to),
-             "is wrong about whether, or to whom, to hand over for want of room");
+             "is wrong about whether, or to whom, to hand over for want of room or of a flush");
     l->handed_over_us = to != 0 ? now_us : l->handed_over_us;
 }

@@ -51,15 +51,27 @@ static bool can_spare(struct sim *s, uint32_t frozen)
     return true;
 }
 
-static uint32_t choose_frozen(struct sim *s)
+uint32_t sim_spare(struct sim *s, uint32_t first, uint32_t never)
 {
-    uint32_t frozen = 0;
+    uint32_t spare = can_spare(s, first) ? first : 0;
     for (uint32_t tries = 0; tries < 2 * s->node_count; tries++) {
-        uint32_t more = frozen | 1u << (1 + prng_below(&s->fault, s->node_count));
-        if (can_spare(s, more))
-            frozen = more;
+        uint32_t more = spare | 1u << (1 + prng_below(&s->fault, s->node_count));
+        if (!(more & never) && can_spare(s, more))
+            spare = more;
     }
-    return frozen;
+    return spare;
+}
+
+void sim_freeze(struct sim *s, uint32_t nodes)
+{
+    for (uint32_t i = 1; i <= s->node_count; i++) {
+        struct sim_node *n = &s->nodes[i];
+        if (!(nodes >> i & 1) || !n->replica)
+            continue;
+        sim_note(s, i, "is frozen");
+        n->paused_until_us = UINT64_MAX;
+        sim_node_due(n, SIM_DUE_WAKE, n->due_us[SIM_DUE_WAKE]);
+    }
 }
 
 /* ---- bounds ---- */
@@ -77,6 +89,19 @@ static uint64_t bound_us(const struct sim *s)
 static bool has_succeeded(struct sim *s)
 {
     return s->succeeded > 0;
+}
+
+void sim_write_succeeds(struct sim *s, const char *when)
+{
+    s->frozen_us = s->now_us; /* an answer that was on its way already is no progress */
+    s->succeeded = 0;
+    s->quiet = false;
+    s->only_writes = true;
+    sim_clients_go_on(s);
+    sim_run_until(s, s->now_us + bound_us(s), has_succeeded);
+    if (!has_succeeded(s) && s->setup.until_us == 0)
+        sim_violated(s, "Liveness: a majority is sound, and serves no write for %" PRIu64 " ms%s",
+                     bound_us(s) / 1000, when);
 }
 
 /* A node that a configuration names, and that still exists, has all that its leader has, and no
@@ -255,25 +280,11 @@ static void write_over_lines(struct sim *s)
 
 static void progress(struct sim *s)
 {
-    uint32_t frozen;
     for (uint32_t i = 1; i <= s->node_count; i++)
         sim_heal_node(&s->nodes[i]);
-    frozen = choose_frozen(s);
-    for (uint32_t i = 1; i <= s->node_count; i++) {
-        struct sim_node *n = &s->nodes[i];
-        if (!(frozen >> i & 1) || !n->replica)
-            continue;
-        sim_note(s, i, "is frozen");
-        n->paused_until_us = UINT64_MAX;
-        sim_node_due(n, SIM_DUE_WAKE, n->due_us[SIM_DUE_WAKE]);
-    }
-    s->frozen_us = s->now_us; /* an answer that was on its way already is no progress */
-    s->only_writes = true;
-    sim_clients_go_on(s);
-    sim_run_until(s, s->now_us + bound_us(s), has_succeeded);
-    if (!has_succeeded(s) && s->setup.until_us == 0)
-        sim_violated(s, "Liveness: a majority is sound, and serves no write for %" PRIu64 " ms",
-                     bound_us(s) / 1000);
+    uint32_t frozen = sim_spare(s, 0, 0);
+    sim_freeze(s, frozen);
+    sim_write_succeeds(s, "");
     s->quiet = true;
     if (frozen != 0)
         everybody_serves(s, frozen);
@@ -298,6 +309,8 @@ void sim_end(struct sim *s)
     if (s->plan.line_bytes_ms > 0)
         write_over_lines(s);
     sim_admin_end(s);
+    if (sim_has(s, SIM_WITH_HARDSHIPS))
+        sim_hardship(s);
     sim_calm(s);
     const struct raft_configuration *c =
         raft_configuration_latest(replica_raft(s->nodes[sim_leader(s)].replica));

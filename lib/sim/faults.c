@@ -105,6 +105,12 @@ static bool about(const struct sim *s, const struct sim_fault *f, raft_id one, r
     return from == one || to == one;
 }
 
+void sim_isolate(struct sim *s, raft_id id, uint64_t for_us)
+{
+    sim_note(s, id, "is cut off, for %" PRIu64 " ms", for_us / 1000);
+    cut_pairs(s, &(const struct sim_fault){.for_us = for_us}, id, about);
+}
+
 static bool from_it(const struct sim *s, const struct sim_fault *f, raft_id one, raft_id from,
                     raft_id to)
 {
@@ -354,6 +360,8 @@ static void of_one(struct sim *s, const struct sim_fault *f, struct sim_node *n)
     case SIM_SLOW: n->slow_until_us = until_us; break;
     case SIM_DISK_STALL:
         n->disk_stalled_until_us = until_us;
+        if (sim_has(s, SIM_WITH_HARDSHIPS))
+            n->flush_stalled_until_us = until_us;
         if (n->due_us[SIM_DUE_DISK] != UINT64_MAX)
             sim_node_due(n, SIM_DUE_DISK, until_us);
         break;
@@ -393,11 +401,12 @@ static void follow_up(struct sim_node *n, const struct raft_event *event,
     raft_id id = u->owes_index > raft_owes_index(n->before) ? sim_leader(s)
                  : event->type == RAFT_FENCE && event->ok   ? n->id
                                                             : 0;
-    if (id == 0 || s->calm || prng_chance(&s->rivals, 1, 2))
+    if (id == 0 || s->calm)
         return;
-    const struct sim_fault f = {.for_us = sim_draw(&s->rivals, n->election_us, 4 * n->election_us)};
-    sim_note(s, id, "is cut off, for %" PRIu64 " ms", f.for_us / 1000);
-    cut_pairs(s, &f, id, about);
+    if (event->type != RAFT_FENCE && s->older.deposed != 0)
+        sim_older_told(s);
+    else if (!prng_chance(&s->rivals, 1, 2))
+        sim_isolate(s, id, sim_draw(&s->rivals, n->election_us, 4 * n->election_us));
 }
 
 /* A fault that is due soon strikes now, if this is the kind of moment that it has picked. */
@@ -502,6 +511,7 @@ void sim_heal_node(struct sim_node *n)
     memset(n->clog_until_us, 0, sizeof(n->clog_until_us));
     n->slow_until_us = n->flap_until_us = 0;
     n->disk_stalled_until_us = n->disk_slow_until_us = n->state_stalled_until_us = 0;
+    n->flush_stalled_until_us = 0;
     n->room = n->delete_room = UINT64_MAX;
     n->disk_breaks = n->sync_breaks = n->flush_breaks = false;
     n->paused_until_us = 0;

@@ -256,6 +256,8 @@ void sim_net_reply(void *self, uint64_t context, const struct raft_message *m)
     x->waiting = false;
     x->room = replica_room(n->replica);
     x->digest = replica_digest_last(n->replica);
+    x->condition = replica_condition(n->replica, sim_clock(n));
+    audit_condition(n, x->condition);
     SIM_MUST(n,
              (x->room == PEER_ROOM) == (n->ledger.room > 0) &&
                  (x->room == PEER_ROOM_NONE) == (n->ledger.delete_room == 0),
@@ -335,6 +337,7 @@ static void settle(struct sim *s, struct sim_exchange *x, enum sim_event_kind ki
     if (kind == SIM_REPLY) {
         sim_check_vote(n, &x->request.message, &x->reply);
         replica_peer_room(n->replica, asked.to, x->room);
+        replica_peer_condition(n->replica, asked.to, x->condition);
         replica_peer_reply(n->replica, &asked, &x->reply, sim_clock(n));
         x = &s->exchanges[index]; /* it may have sent something */
         if (asked.type == RAFT_HEARTBEAT && x->digest.index > 0)

@@ -13,6 +13,7 @@ enum {
     SIM_SECOND_US = 1000000,
     SIM_MILLION = 1000000,
     SIM_AUDIT_CALLS = 13,       /* of a replica between two looks at all that it holds */
+    SIM_FLUSH_TIMEOUTS = 6,     /* election timeouts after which a flush hangs */
     SIM_APPEND_BYTES = 1 << 20, /* of one append of real nodes */
 };
 
@@ -142,6 +143,8 @@ static void second_passed(struct sim_node *n)
 {
     n->due_us[SIM_DUE_SECOND] = n->sim->now_us + SIM_SECOND_US;
     sim_node_room(n);
+    if (sim_has(n->sim, SIM_WITH_HARDSHIPS))
+        replica_probe_disk(n->replica, sim_clock(n));
     if (raft_leader_ready(replica_raft(n->replica)) && !replica_installing(n->replica))
         sim_state_expired(n);
 }
@@ -204,11 +207,13 @@ static struct replica_options replica_limits(const struct sim_node *n)
                 .append_entries_max = p->append_entries,
                 .uncommitted_max = p->uncommitted,
                 .writes_max = p->writes_max,
+                .configurations_max = p->configurations_max,
                 .clock_drift_ppm = 2 * p->drift_ppm + 1000,
                 .seed = n->sim->setup.seed * 1000 + n->id * 100000007 + n->life,
             },
         .append_bytes_max = append_bytes,
         .wire_inflight_max = p->wire_inflight,
+        .append_runs_max = p->append_runs_max,
         .burst_bytes_max = sim_has(n->sim, SIM_WITH_BURSTS) ? append_bytes / 4 : UINT64_MAX,
         .cache_bytes_max = p->cache_bytes,
         .pending_writes_max = p->pending_writes,
@@ -217,6 +222,8 @@ static struct replica_options replica_limits(const struct sim_node *n)
         .apply_ahead_bytes = p->apply_ahead_bytes,
         .overlay_bytes_max = p->overlay_bytes,
         .brake_us = sim_has(n->sim, SIM_WITH_BURSTS) ? 80 * p->heartbeat_us : 0,
+        .flush_timeout_us = SIM_FLUSH_TIMEOUTS * p->election_us,
+        .probe_idle_us = SIM_SECOND_US,
         .trailing_entries = p->trailing,
         .trailing_bytes = p->trailing_bytes,
         .sending_bytes_max = p->sending_bytes,

@@ -8,6 +8,10 @@
  * all that it had without it; and no other one before it has that again. What must hold
  * then, holds of everybody, it included; but its leader may take for there what was, until it hears
  * otherwise.
+ *
+ * The rarest vote that such a member is asked for comes from a longer log of an earlier term. Some
+ * runs are steered there: the leader is cut off when the copy is taken, the member is set back under
+ * the next leader, and when it has learnt what it lost, the two leaders change places.
  */
 #include <inttypes.h>
 
@@ -15,9 +19,10 @@
 #include "lib/sim/sim_internal.h"
 
 enum {
-    SIM_OLDER_LOOK_US = 3000,   /* between looks for a good moment, … */
-    SIM_OLDER_LOOKS = 300,      /* … so often; then a new copy is made */
-    SIM_OLDER_AGE_US = 3000000, /* of a copy, at most, when the first look is taken */
+    SIM_OLDER_LOOK_US = 3000,    /* between looks for a good moment, … */
+    SIM_OLDER_LOOKS = 300,       /* … so often; then a new copy is made */
+    SIM_OLDER_CUT_TIMEOUTS = 10, /* for which a leader is cut off */
+    SIM_OLDER_AGE_US = 3000000,  /* of a copy, at most, when the first look is taken */
 };
 
 /* ---- copies ---- */
@@ -100,9 +105,9 @@ static bool may_be_set_back(struct sim *s, const struct sim_node *n)
 {
     raft_id leader = sim_leader(s);
     const struct raft *r = leader ? replica_raft(s->nodes[leader].replica) : NULL;
-    return r && leader != n->id && n->replica && !n->installing && sim_runs(&s->nodes[leader]) &&
-           raft_leader_ready(r) && !sim_is_deposed(s, r) && !raft_change_pending(r) &&
-           raft_configuration_latest(r)->index == s->older.members &&
+    return r && leader != n->id && leader != s->older.deposed && n->replica && !n->installing &&
+           sim_runs(&s->nodes[leader]) && raft_leader_ready(r) && !sim_is_deposed(s, r) &&
+           !raft_change_pending(r) && raft_configuration_latest(r)->index == s->older.members &&
            raft_configuration_find(raft_configuration_latest(r), n->id) &&
            sim_disk_last(n) > s->older.disk.base.index + s->older.disk.count &&
            owes(r, n->id) == 0 && nobody_else_stands(s, leader) &&
@@ -133,6 +138,30 @@ static void set_back(struct sim *s, struct sim_node *n)
              n->life);
 }
 
+/* Without the member and the former leader, only five voters or more still have a majority. */
+static bool steer(struct sim *s)
+{
+    const struct sim_node *leader = &s->nodes[sim_leader(s)];
+    s->older.deposed = 0;
+    if (!sim_has(s, SIM_WITH_HARDSHIPS) || !leader->replica || leader->id == s->older.node ||
+        __builtin_popcount(leader->witness.sets.voters) < 5)
+        return false;
+    uint64_t for_us = SIM_OLDER_CUT_TIMEOUTS * s->plan.election_us;
+    s->older.deposed = leader->id;
+    s->older.looks = (uint32_t)(for_us / SIM_OLDER_LOOK_US);
+    sim_isolate(s, leader->id, for_us);
+    return true;
+}
+
+void sim_older_told(struct sim *s)
+{
+    raft_id deposed = s->older.deposed;
+    s->older.deposed = 0;
+    for (raft_id id = 1; id <= s->node_count; id++)
+        s->nodes[deposed].cut_until_us[id] = s->nodes[id].cut_until_us[deposed] = 0;
+    sim_isolate(s, sim_leader(s), SIM_OLDER_CUT_TIMEOUTS * s->plan.election_us / 2);
+}
+
 void sim_older_event(struct sim *s)
 {
     struct sim_older *o = &s->older;
@@ -145,7 +174,8 @@ void sim_older_event(struct sim *s)
         raft_id id = sim_any(s, &s->copies);
         if (id != 0 && !s->nodes[id].installing)
             copy_take(s, &s->nodes[id]);
-        next_us = sim_draw(&s->copies, 10000, SIM_OLDER_AGE_US);
+        if (!o->map || !steer(s))
+            next_us = sim_draw(&s->copies, 10000, SIM_OLDER_AGE_US);
     } else if (may_be_set_back(s, &s->nodes[o->node])) {
         set_back(s, &s->nodes[o->node]);
     } else if (--o->looks == 0) {

@@ -223,6 +223,16 @@ static void draw_laggard(struct sim_plan *p, struct prng *g, const struct sim_se
     p->lag_us = p->election_us * ONE_OF(g, 1, 3, 9, 20) / 10;
 }
 
+/* These runs also have tables so small that they fill up. */
+static void draw_hardships(struct sim_plan *p, struct prng *g, const struct sim_setup *setup)
+{
+    draw_trait(p, g, setup, SIM_WITH_HARDSHIPS);
+    if (!(p->traits >> SIM_WITH_HARDSHIPS & 1) || !(p->traits >> SIM_WITH_LIMITS & 1))
+        return;
+    p->configurations_max = (uint32_t)ONE_OF(g, 3, 4, 0);
+    p->append_runs_max = (uint32_t)ONE_OF(g, 1, 2, 0);
+}
+
 void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
 {
     struct prng g;
@@ -251,6 +261,7 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
         draw_trait(p, &g, setup, i);
     draw_laggard(p, &g, setup);
     draw_trait(p, &g, setup, SIM_WITH_BURSTS);
+    draw_hardships(p, &g, setup);
     if (setup->clients > 0 && setup->clients < p->clients)
         p->clients = (uint32_t)setup->clients;
 }

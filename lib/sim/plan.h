@@ -37,7 +37,7 @@ struct sim_plan {
     uint32_t wire_inflight, inflight, append_entries, uncommitted, pending_writes, pending_reads;
     uint32_t drift_ppm; /* of each clock, at most */
     uint64_t session_ttl_ms;
-    uint32_t sessions_max, writes_max;
+    uint32_t sessions_max, writes_max, configurations_max, append_runs_max;
     uint64_t trailing_bytes, pending_bytes, overlay_bytes;
     uint64_t think_us, call_us, timeout_us;
     uint32_t tries, value_bytes;

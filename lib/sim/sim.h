@@ -6,7 +6,7 @@
  *
  * A run has four phases: faults and clients; then a majority is healed and the rest frozen, and
  * each sound member must serve in time; then everybody is healed, must agree, and every promise made
- * to a client is looked at once more; last, all is quick and nothing may wait for a timer. What is
+ * to a client is looked at once more; some runs then meet a hardship (hardship.c); last, all is quick and nothing may wait for a timer. What is
  * checked is listed in check.c, witness.h, audit.h, model.c and calm.c.
  *
  * What it leaves out: threads, sockets, files, HTTP and its routes; a snapshot is sent as a whole.
@@ -105,7 +105,9 @@ enum sim_fault_kind {
     X(RIVALS, "rivals", "votes take long, and new leaders are soon cut off")                       \
     X(STRAYS, "strays", "snapshots arrive that nobody waits for")                                  \
     X(LAGGARD, "laggard", "one disk is slow for as long as there are faults")                      \
-    X(BURSTS, "bursts", "leaders pause between bursts of appends, and of proposals")
+    X(BURSTS, "bursts", "leaders pause between bursts of appends, and of proposals")               \
+    X(HARDSHIPS, "hardships",                                                                      \
+      "a majority must commit beside full or dead disks and diverged states")
 
 enum sim_trait {
 #define SIM_TRAIT_ENUM_(id, word, sentence) SIM_WITH_##id,

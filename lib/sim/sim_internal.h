@@ -21,6 +21,7 @@
  * - witness.h: the reasons of a core's decisions
  * - audit.h: what a replica does with what it is given
  * - end.c: a majority makes progress; all agree
+ * - hardship.c: a majority makes progress beside full or dead disks and diverged states
  * - calm.c: nothing waits for a timer
  * - minimise.c: a smaller run that fails
  *
@@ -51,6 +52,7 @@ enum {
     SIM_SESSION_MS = 40000,  /* of a session that lives longer than a request lies about */
     SIM_STANDSTILL = 200000, /* events at one moment: something wants to be woken without end */
     SIM_SNAPSHOT_TIMEOUT_US = 8000000,
+    SIM_NEVER_US = 2000000000, /* longer than any phase of a run */
     SIM_ADMIN_JOBS = 64,
     SIM_NUMBER_BITS = 28, /* of events; what is left for times is 19 hours */
     SIM_LEAF_BITS = 4,
@@ -118,7 +120,8 @@ struct sim_exchange {
     struct raft_message reply;
     enum peer_room room;       /* what its sender has on its disk */
     struct peer_digest digest; /* … and in its state */
-    uint64_t arrived_us;       /* by the clock of the receiver */
+    enum peer_condition condition;
+    uint64_t arrived_us; /* by the clock of the receiver */
     uint32_t next_free;
 };
 
@@ -299,7 +302,7 @@ struct sim_node {
     uint64_t room, delete_room;                  /* on its disk */
     bool disk_breaks, sync_breaks, flush_breaks; /* raft.db once, kv.db once, kv.db for a time */
     uint32_t flush_failures;
-    uint64_t state_stalled_until_us;
+    uint64_t state_stalled_until_us, flush_stalled_until_us;
 
     struct base_map *map; /* kv.db; marked: what a loss of power leaves of it, if one is drawn */
     raft_index synced_index;
@@ -351,6 +354,7 @@ struct sim_older {
     struct sim_disk disk; /* the copy, … */
     struct base_map *map; /* … NULL: none */
     raft_index members;   /* … its configuration */
+    raft_id deposed;      /* the leader that was cut off when it was taken; 0: none */
     uint32_t looks;       /* that are left, for a moment to set it back */
     bool is_back;         /* it was, and has not got again all that … */
     raft_index had;       /* … it had, up to here */
@@ -615,12 +619,14 @@ void sim_fault_ambush(struct sim_node *n, const struct raft_event *event,
 void sim_fault_end(struct sim *s, uint32_t fault, raft_id id);
 void sim_fault_leads(struct sim_node *n);
 void sim_fault_rival(struct sim *s, raft_id id);
+void sim_isolate(struct sim *s, raft_id id, uint64_t for_us);
 void sim_heal_node(struct sim_node *n);
 raft_id sim_new_member(struct sim *s); /* 0: there were too many */
 
 /* older.c */
 void sim_older_make(struct sim *s);
 void sim_older_event(struct sim *s);
+void sim_older_told(struct sim *s); /* the member that was set back has learnt what it lost */
 void sim_older_free(struct sim *s);
 void sim_older_heard(struct sim *s, const struct raft *leader, raft_id peer); /* its leader did */
 /* Whether a leader may take `match` for on its disk: it was. */
@@ -649,6 +655,14 @@ void sim_check_free(struct sim *s);
 /* end.c */
 void sim_end(struct sim *s);
 void sim_everybody_agrees(struct sim *s);
+/* Bits by id: as many nodes as a majority can do without, `first` among them if possible. */
+uint32_t sim_spare(struct sim *s, uint32_t first, uint32_t never);
+void sim_freeze(struct sim *s, uint32_t nodes);
+/* Clients write, and one of them must succeed within a bound. `when` ends the verdict's sentence. */
+void sim_write_succeeds(struct sim *s, const char *when);
+
+/* hardship.c */
+void sim_hardship(struct sim *s);
 
 /* calm.c */
 void sim_calm(struct sim *s);

@@ -136,7 +136,7 @@ static void tell_overlay(struct sim_node *n)
                  (limits.frozen > 0 ||
                   limits.overlay_bytes < sim_state_options(n->sim).memtable_bytes_max),
              "does not end a memtable that is full");
-    n->ledger.overlay_bytes = limits.overlay_bytes;
+    audit_overlay(n, limits.overlay_bytes);
     replica_overlay(n->replica, limits.overlay_bytes, sim_clock(n));
 }
 
@@ -288,10 +288,19 @@ void sim_state_flush_all(struct sim_node *n)
     sim_node_after(n);
 }
 
+/* true: kv.db does not answer, and what is due is put off. */
+static bool flush_hangs(struct sim_node *n, enum sim_due due)
+{
+    if (n->flush_stalled_until_us <= n->sim->now_us)
+        return false;
+    sim_node_due(n, due, n->sim->now_us + SIM_FLUSH_AGAIN_US);
+    return true;
+}
+
 void sim_state_flush(struct sim_node *n)
 {
     struct sim *s = n->sim;
-    if (n->installing)
+    if (n->installing || flush_hangs(n, SIM_DUE_FLUSH))
         return;
     if (n->flush_breaks) {
         flush_failed(n);
@@ -331,7 +340,7 @@ static void sync_failed(struct sim_node *n)
 void sim_state_checkpoint(struct sim_node *n)
 {
     struct sim *s = n->sim;
-    if (n->installing)
+    if (n->installing || flush_hangs(n, SIM_DUE_CHECKPOINT))
         return;
     if (n->sync_breaks) {
         sync_failed(n);

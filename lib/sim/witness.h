@@ -70,7 +70,8 @@ struct witness {
     uint64_t stood_us, timeouts_us[2];
     uint32_t votes;
     bool told_to_stand;
-    bool may_count, counted_on; /* a learner whose vote a candidate needs: perhaps, for certain */
+    bool may_count,
+        counted_on; /* a learner, or fenced, whose vote a candidate needs: perhaps, for certain */
 
     raft_index first; /* of its term as leader */
     uint64_t transfer_us, withheld_us, lease_us;

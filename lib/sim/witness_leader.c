@@ -149,6 +149,7 @@ static void check_snapshot(const struct witness_step *x, const struct raft_messa
              "sends a snapshot that is not needed");
     SIM_MUST(x->n, !p->silent && witness_answering(x->n, x->now_us) & witness_bit(m->to),
              "sends a snapshot to a member that does not answer");
+    SIM_MUST(x->n, !x->w->fenced, "sends a snapshot of a state that has diverged");
     p->snapshot = p->may_repeat = true;
 }
 
@@ -348,7 +349,8 @@ void witness_leader(const struct witness_step *x)
     if (!x->led) {
         meets(x, witness_bit(SIM_NODES_MAX + 1) - 1);
         w->first = raft_last_index(x->before) + 1;
-        w->withheld_us = 0;
+        bool is_alone = (w->sets.voters | w->sets.old) == witness_bit(x->n->id);
+        w->withheld_us = w->fenced && !is_alone ? x->now_us + 4 * x->n->election_us : 0;
         SIM_MUST(x->n, raft_transfer_target(x->after) == 0, "begins its term with a transfer");
     } else if (type == RAFT_CHANGE) {
         meets(x, w->sets.members & ~witness_sets_of(raft_configuration_latest(x->before)).members);

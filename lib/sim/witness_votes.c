@@ -53,9 +53,12 @@ static void check_voter(const struct witness_step *x)
         if (real && raft_vote(x->after) ==
                         m->from) /* given, perhaps, with no place for the reply to wait in */
             w->not_after_us = x->now_us + 2 * x->n->election_us;
-        bool learner = w->sets.members & witness_bit(x->n->id) && !has_vote(&w->sets, x->n->id);
-        w->may_count |= learner && behind && !bound && raft_leader(x->after) == 0;
-        w->counted_on |= w->may_count && behind && learner && !may_be_bound && is_free(x) &&
+        if (witness_is_behind(theirs, w->owes) && theirs.index >= w->owes.index && !may_be_bound)
+            MARK(VOTE_OWED_TERM);
+        bool stands_back =
+            w->sets.members & witness_bit(x->n->id) && (!has_vote(&w->sets, x->n->id) || w->fenced);
+        w->may_count |= stands_back && behind && !bound && raft_leader(x->after) == 0;
+        w->counted_on |= w->may_count && behind && stands_back && !may_be_bound && is_free(x) &&
                          !owed && raft_leader(x->after) == 0;
         return;
     }
@@ -84,6 +87,8 @@ static void hears_leader(const struct witness_step *x)
 static void led_until_now(const struct witness_step *x)
 {
     struct witness *w = x->w;
+    if (w->fenced)
+        w->may_count = w->counted_on = false;
     for (raft_id id = 1; id <= SIM_NODES_MAX; id++)
         w->may_refuse_us = sim_max(w->may_refuse_us, w->peers[id].promised_us);
     if (w->lease_us > w->promised_us && !(x->sent & witness_bit(RAFT_TIMEOUT_NOW)) &&
@@ -95,11 +100,12 @@ static void led_until_now(const struct witness_step *x)
 
 /* ---- a candidate ---- */
 
-static bool is_fit(const struct witness_step *x)
+/* `counted_on`: a candidate has asked for its vote that lacks some of its entries. */
+static bool is_fit(const struct witness_step *x, bool counted_on)
 {
     const struct witness *w = x->w;
-    return !w->stalled && !w->fenced && !raft_removed(x->after) && w->told_commit == 0 &&
-           !witness_is_behind(end_of(x->after), w->owes);
+    return !w->stalled && (!w->fenced || counted_on) && !raft_removed(x->after) &&
+           w->told_commit == 0 && !witness_is_behind(end_of(x->after), w->owes);
 }
 
 /* By the latest configuration, or by the one before while that may come back (§4.2.2). */
@@ -142,7 +148,8 @@ static void check_requests(const struct witness_step *x, enum raft_message_type 
 static void stands(const struct witness_step *x)
 {
     struct witness *w = x->w;
-    SIM_MUST(x->n, is_fit(x), "stands, though it is stalled, fenced, removed or lacks entries");
+    SIM_MUST(x->n, is_fit(x, w->may_count),
+             "stands, though it is stalled, fenced, removed or lacks entries");
     SIM_MUST(x->n, is_needed(x) || (w->may_count && w->sets.members & witness_bit(x->n->id)),
              "stands, and nobody needs its vote");
     w->votes = witness_bit(x->n->id);
@@ -162,7 +169,7 @@ static void check_timeout(const struct witness_step *x)
         w->timeouts_us[1] = w->timeouts_us[0];
         w->timeouts_us[0] = timeout_us;
         stands(x);
-    } else if (raft_leader(x->after) == 0 && !(is_fit(x) && is_needed(x))) {
+    } else if (raft_leader(x->after) == 0 && !(is_fit(x, w->counted_on) && is_needed(x))) {
         w->not_after_us = x->now_us + 2 * x->n->election_us;
     }
 }
@@ -186,7 +193,8 @@ static void check_candidate(const struct witness_step *x)
     }
     SIM_MUST(x->n, !x->leads || witness_majority(&w->sets, w->votes),
              "leads without the votes of a majority");
-    SIM_MUST(x->n, !w->stalled && !w->fenced, "goes on standing, though it is stalled or fenced");
+    SIM_MUST(x->n, !w->stalled && (!w->fenced || (w->may_count && x->event->type != RAFT_FENCE)),
+             "goes on standing, though it is stalled or fenced");
     if (x->sent & witness_bit(RAFT_PRE_VOTE))
         check_requests(x, RAFT_PRE_VOTE);
     if (x->sent & witness_bit(RAFT_VOTE))
@@ -197,7 +205,7 @@ static void check_told_to_stand(const struct witness_step *x)
 {
     const struct raft_message *reply = witness_reply(x);
     bool does = raft_state(x->after) == RAFT_CANDIDATE;
-    SIM_MUST(x->n, reply && reply->granted == does && (does || !is_fit(x) || !is_needed(x)),
+    SIM_MUST(x->n, reply && reply->granted == does && (does || !is_fit(x, false) || !is_needed(x)),
              "is asked by its leader to stand, and does not, or says otherwise");
 }
 

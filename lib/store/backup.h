@@ -43,6 +43,10 @@ uint64_t backup_source_bytes(const struct backup_source *s);
 /* Within its bytes. Damage is passed on, for backup_prove to find. */
 int backup_source_read(struct backup_source *s, uint64_t offset, uint8_t *out, size_t len,
                        struct err *err);
+/* Reads all of it, to describe it as a snapshot. `cancelled` set by another thread: ERR_AGAIN.
+ * ERR_CORRUPT names a page whose checksum is wrong. */
+int snapshot_describe(struct backup_source *s, const volatile bool *cancelled,
+                      struct snapshot_info *info, struct err *err);
 void backup_source_close(struct backup_source *s); /* NULL is fine */
 
 #endif

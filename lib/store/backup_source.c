@@ -1,9 +1,13 @@
 /* The file of a state that serves, held still; see backup.h. */
+#include <inttypes.h>
 #include <string.h>
 
 #include "lib/base/mem.h"
 #include "lib/store/backup.h"
 #include "lib/store/kv_file_internal.h"
+#include "lib/store/snapshot_internal.h"
+
+enum { BLOCK_BYTES = 64 * PAGE_BYTES };
 
 struct backup_source {
     sqlite3 *db; /* in a read transaction */
@@ -49,6 +53,37 @@ int backup_source_read(struct backup_source *s, uint64_t offset, uint8_t *out, s
         kv_page_without_wal(first);
         memcpy(out, first + offset, len < PAGE_BYTES - offset ? len : PAGE_BYTES - offset);
     }
+    return code;
+}
+
+static int check_block(const struct backup_source *s, const uint8_t *block, uint64_t at, size_t len,
+                       struct err *err)
+{
+    for (size_t i = 0; i < len; i += PAGE_BYTES) {
+        uint64_t number = (at + i) / PAGE_BYTES + 1;
+        if (at + i != PAGE_NEVER_WRITTEN && !page_sum_is_right(block + i, number))
+            return err_set(err, ERR_CORRUPT, "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG,
+                           sqlite3_db_filename(s->db, "main"), number);
+    }
+    return 0;
+}
+
+int snapshot_describe(struct backup_source *s, const volatile bool *cancelled,
+                      struct snapshot_info *info, struct err *err)
+{
+    uint8_t *block = mem_alloc(BLOCK_BYTES);
+    int code = snapshot_info_read(s->db, info, err);
+    info->bytes = s->bytes;
+    for (uint64_t at = 0; code == 0 && at < s->bytes; at += BLOCK_BYTES) {
+        size_t len = s->bytes - at < BLOCK_BYTES ? (size_t)(s->bytes - at) : BLOCK_BYTES;
+        code = snapshot_is_set(cancelled) ? snapshot_cancelled(err)
+                                          : backup_source_read(s, at, block, len, err);
+        if (code == 0)
+            code = check_block(s, block, at, len, err);
+        if (code == 0)
+            info->crc = crc32c(info->crc, block, len);
+    }
+    mem_free(block);
     return code;
 }
 

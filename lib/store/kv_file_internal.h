@@ -49,6 +49,8 @@ int kv_file_check(sqlite3 *db, struct err *err);
 int kv_cache_set(sqlite3 *db, int kib, struct err *err);
 /* snapshot.c: a connection in a read transaction, to be closed also after an error. */
 int kv_file_view(struct data_dir *dir, uint64_t generation, sqlite3 **db, struct err *err);
+/* What the table meta says of the state; `bytes` and `crc` are set to 0. */
+int snapshot_info_read(sqlite3 *db, struct snapshot_info *info, struct err *err);
 /* Makes page 1 that of a copy, which has no WAL. */
 void kv_page_without_wal(uint8_t first[PAGE_BYTES]);
 

@@ -163,9 +163,8 @@ const char *page_sum_vfs(bool shared)
 static void look_at_block(const uint8_t *block, sqlite3_int64 at, sqlite3_int64 bytes,
                           void (*wrong)(void *self, uint64_t number), void *self)
 {
-    enum { NEVER_WRITTEN = 0x40000000 }; /* the page with SQLite's locks, if it comes so far */
     for (sqlite3_int64 i = 0; i < SCAN_BYTES && at + i < bytes; i += PAGE_BYTES)
-        if (at + i != NEVER_WRITTEN &&
+        if (at + i != PAGE_NEVER_WRITTEN &&
             (at + i + PAGE_BYTES > bytes || !page_sum_is_right(block + i, number_at(at + i))))
             wrong(self, number_at(at + i));
 }

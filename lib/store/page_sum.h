@@ -19,6 +19,8 @@
 #include "lib/base/err.h"
 
 enum { PAGE_BYTES = 4096, PAGE_SUM_BYTES = 8 };
+/* The offset of the page with SQLite's locks, in a file that large. It has no checksum. */
+enum { PAGE_NEVER_WRITTEN = 0x40000000 };
 
 #define PAGE_SUM_WRONG "wrong checksum" /* in the text of the error */
 

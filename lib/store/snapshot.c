@@ -26,7 +26,7 @@ enum {
     BYTES_AT_ONCE = 1 << 18,
 };
 
-static int cancelled_error(struct err *err)
+int snapshot_cancelled(struct err *err)
 {
     return err_set(err, ERR_AGAIN, "work on a snapshot was cancelled");
 }
@@ -79,7 +79,7 @@ static int copy_pages(sqlite3 *from, struct plain_file *file, sqlite3 *to,
     if (code == SQLITE_DONE && finished == SQLITE_OK)
         return 0;
     if (code == SQLITE_OK)
-        return cancelled_error(err);
+        return snapshot_cancelled(err);
     return sq_fail(to, code == SQLITE_DONE ? finished : code, err);
 }
 
@@ -116,7 +116,7 @@ static int copy_rows(sqlite3 *from, struct plain_file *file, const char *path,
         sqlite3_progress_handler(from, 0, NULL, NULL);
     }
     sqlite3_finalize(st);
-    return code != 0 && snapshot_is_set(cancelled) ? cancelled_error(err) : code;
+    return code != 0 && snapshot_is_set(cancelled) ? snapshot_cancelled(err) : code;
 }
 
 uint64_t snapshot_bytes(uint64_t file_bytes, uint64_t free_bytes)
@@ -166,18 +166,14 @@ static int make_plain(struct plain_file *f, struct err *err)
     return plain_write(f, 0, page, sizeof(page), err);
 }
 
-static int copy_read(const char *path, struct snapshot_info *info, struct err *err)
+int snapshot_info_read(sqlite3 *db, struct snapshot_info *info, struct err *err)
 {
-    sqlite3 *db = NULL;
     struct sq_meta meta = {0};
     struct kv_head *head = mem_zalloc(sizeof(*head));
-    int code = sq_open_immutable(path, &db, err);
-    if (code == 0)
-        code = sq_meta_open(&meta, db, err);
+    int code = sq_meta_open(&meta, db, err);
     if (code == 0)
         code = kv_head_read(&meta, head, err);
     sq_meta_close(&meta);
-    sq_close(db);
     if (code == 0)
         *info = (struct snapshot_info){.index = head->applied,
                                        .term = head->applied_term,
@@ -185,6 +181,16 @@ static int copy_read(const char *path, struct snapshot_info *info, struct err *e
                                        .cluster_id = head->cluster_id,
                                        .state_digest = head->digest};
     mem_free(head);
+    return code;
+}
+
+static int copy_read(const char *path, struct snapshot_info *info, struct err *err)
+{
+    sqlite3 *db = NULL;
+    int code = sq_open_immutable(path, &db, err);
+    if (code == 0)
+        code = snapshot_info_read(db, info, err);
+    sq_close(db);
     return code;
 }
 
@@ -198,8 +204,8 @@ int snapshot_checksum(struct plain_file *f, const volatile bool *cancelled, uint
     int code;
     do {
         len = BYTES_AT_ONCE;
-        code =
-            snapshot_is_set(cancelled) ? cancelled_error(err) : plain_read(f, at, block, &len, err);
+        code = snapshot_is_set(cancelled) ? snapshot_cancelled(err)
+                                          : plain_read(f, at, block, &len, err);
         if (code == 0) {
             sum = crc32c(sum, block, len);
             at += len;

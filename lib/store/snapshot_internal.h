@@ -13,6 +13,8 @@ static inline bool snapshot_is_set(const volatile bool *flag)
     return flag && __atomic_load_n(flag, __ATOMIC_RELAXED);
 }
 
+int snapshot_cancelled(struct err *err); /* sets and returns ERR_AGAIN */
+
 /* Reads the whole file. `cancelled` (may be NULL) set: ERR_AGAIN. */
 int snapshot_checksum(struct plain_file *f, const volatile bool *cancelled, uint64_t *bytes,
                       uint32_t *crc, struct err *err);

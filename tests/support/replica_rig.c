@@ -328,6 +328,8 @@ struct replica_options rig_options(void)
         .pending_reads_max = 1000,
         .apply_ahead_bytes = 1 << 20,
         .overlay_bytes_max = 64 << 20,
+        .flush_timeout_us = RIG_FLUSH_TIMEOUT,
+        .probe_idle_us = RIG_PROBE_IDLE,
         .trailing_entries = 0,
         .trailing_bytes = 1 << 30,
         .sending_bytes_max = 1 << 20,

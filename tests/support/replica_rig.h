@@ -27,6 +27,8 @@ enum {
     /* Microseconds. */
     RIG_ELECTION = 300000,
     RIG_HEARTBEAT = 50000,
+    RIG_FLUSH_TIMEOUT = 3000000,
+    RIG_PROBE_IDLE = 2000000,
     RIG_START = 10000000,
     RIG_TIMEOUT = 5000000,
 };
