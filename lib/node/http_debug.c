@@ -191,6 +191,20 @@ static void put_progress(const struct node *n, const struct raft *raft, struct b
     buf_append_str(out, "],");
 }
 
+/* The addresses as the log has them; /members has those that were found since. */
+static void put_addresses(const struct node *n, struct buf *out)
+{
+    const struct membership *m = replica_membership(n->replica);
+    buf_append_str(out, ",\"logged_addresses\":[");
+    for (uint32_t i = 0; i < m->configuration.count; i++) {
+        put_comma(out);
+        buf_printf(out, "{\"name\":\"%s\",\"url\":", m->addresses[i].name);
+        json_quote(slice_str(m->addresses[i].url), out);
+        buf_append_byte(out, '}');
+    }
+    buf_append_byte(out, ']');
+}
+
 /* How long clients have waited here since the start: [up to so many µs, so many]. */
 static void put_waits(const struct node *n, bool reads, struct buf *out)
 {
@@ -241,6 +255,7 @@ void debug_raft(struct node *n, struct buf *out)
     if (n->replica) {
         const struct raft *raft = replica_raft(n->replica);
         put_core(n, raft, out);
+        put_addresses(n, out);
         put_progress(n, raft, out);
         put_terms(raft, out);
         buf_append_byte(out, ',');

@@ -134,6 +134,8 @@ static void note_state(struct replica *c, uint64_t now_us)
         c->cluster_base_us = now_us;
         c->expiring = 0;
         c->answered_footprint = c->commit_waits_us = 0;
+        for (uint32_t i = 0; i < c->peer_count; i++) /* it may be long since they last replied */
+            c->peers[i].condition = PEER_SOUND;
         c->transfer_told = false; /* who is told may campaign as long as this term lasts */
     }
     if (c->seen_state == RAFT_LEADER)

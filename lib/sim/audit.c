@@ -80,6 +80,8 @@ static void begins_to_lead(struct sim_node *n, uint64_t now_us)
         l->time_ms = sim_max(l->time_ms, c.cluster_time_ms);
     l->led_us = l->commit_us = now_us;
     l->own_bytes = l->own_footprint = 0;
+    for (raft_id id = 1; id <= SIM_NODES_MAX; id++)
+        l->peers[id].condition = PEER_SOUND;
     l->led_ms = l->time_ms;
     l->led_max_ms = n->sim->time_max_ms;
 }

@@ -11,7 +11,7 @@
  *
  * The rarest vote that such a member is asked for comes from a longer log of an earlier term. Some
  * runs are steered there: the leader is cut off when the copy is taken, the member is set back under
- * the next leader, and when it has learnt what it lost, the two leaders change places.
+ * the next leader, and when it has learnt what it lost, it hears only the former leader.
  */
 #include <inttypes.h>
 
@@ -155,11 +155,12 @@ static bool steer(struct sim *s)
 
 void sim_older_told(struct sim *s)
 {
-    raft_id deposed = s->older.deposed;
+    raft_id deposed = s->older.deposed, member = s->older.node;
+    uint64_t for_us = SIM_OLDER_CUT_TIMEOUTS * s->plan.election_us / 2;
     s->older.deposed = 0;
-    for (raft_id id = 1; id <= s->node_count; id++)
-        s->nodes[deposed].cut_until_us[id] = s->nodes[id].cut_until_us[deposed] = 0;
-    sim_isolate(s, sim_leader(s), SIM_OLDER_CUT_TIMEOUTS * s->plan.election_us / 2);
+    sim_isolate(s, deposed, for_us);
+    sim_isolate(s, member, for_us);
+    s->nodes[deposed].cut_until_us[member] = s->nodes[member].cut_until_us[deposed] = 0;
 }
 
 void sim_older_event(struct sim *s)

@@ -24,8 +24,8 @@ known_at() { # NAME URL [NODE]: by the member list of that node, default the lea
 }
 
 in_log_at() { # NAME URL NODE: as that node's log has it, whoever leads
-    [ "$(curl -s --max-time 2 "$(url_of "$3")/raft/hello" |
-        jq -r ".members[] | select(.name == \"$1\") | .url")" = "$2" ]
+    [ "$(curl -s --max-time 2 "$(url_of "$3")/debug/raft" |
+        jq -r ".logged_addresses[] | select(.name == \"$1\") | .url")" = "$2" ]
 }
 
 writes_through() { # NODE KEY
@@ -50,6 +50,18 @@ writes_through() { # NODE KEY
         wait_until "$E2E_WAIT_SECONDS" writes_through "$name" "by-$name"
     done
     same_everywhere
+}
+
+@test "a member that has moved is found by a leader that joined while it was away" {
+    start_cluster 3
+    kill_node node3
+    start_standby node4
+    wait_until "$E2E_WAIT_SECONDS" ctl member add node4 "$(url_of node4)"
+    wait_until "$E2E_WAIT_SECONDS" role_is node4 voter
+    wait_until "$E2E_WAIT_SECONDS" ctl leader transfer node4
+    move_node node3
+    wait_ready node3
+    wait_until "$E2E_WAIT_SECONDS" in_log_at node3 "$(url_of node3)" node4
 }
 
 # New ports for all nodes, each told of the others by --cluster.

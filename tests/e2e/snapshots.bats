@@ -86,16 +86,49 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     same_everywhere
 }
 
-@test "no copy is begun that might fill the disk" {
+@test "no copy is begun that might fill the disk: kv.db itself is sent, and then released" {
     one_disk --trailing-entries 10
-    fill node1 1
+    fill node1 3
     disk node1 'snapshot write full'
-    add_node node2
-    wait_until "$E2E_WAIT_SECONDS" tried node1 'no room for a copy' 2
+    add_node node2 'incoming read stall'
+    wait_until "$E2E_WAIT_SECONDS" has_received node2 "$(stat -c %s "$(data_dir_of node1)/kv.1.db")"
     lacks_file node1 'snapshot.*'
     disk node1
+    wait_until "$E2E_WAIT_SECONDS" put_answers node1 200
+    checkpoint node1 # while the receiver still verifies
+    disk node2
     wait_ready node2
     same_everywhere
+}
+
+@test "a held kv.db is released when writes need its space, and /health says why" {
+    one_disk --trailing-entries 10
+    fill node1 8
+    disk node1 'snapshot write full'
+    add_node node2 'incoming write stall after=1'
+    wait_until "$E2E_WAIT_SECONDS" has_file node2 'incoming.*'
+    disk node1
+    wait_until "$E2E_WAIT_SECONDS" put_answers node1 200
+    curl -sf -X PUT --data-binary "@$BATS_TEST_TMPDIR/large" "$(url_of node1)/kv/more/[1-10]" >/dev/null
+    disk node1 'snapshot write full'
+    checkpoint node1
+    disk node2 'incoming write delay ms=1000'
+    wait_until "$E2E_WAIT_SECONDS" problem_named node1 'lacks the disk space for the writes'
+    disk node2
+    wait_ready node2
+    disk node1
+    same_everywhere
+}
+
+@test "a kv.db with a damaged page is not sent" {
+    one_disk --trailing-entries 10
+    fill node1 3
+    printf 'rot' | dd of="$(data_dir_of node1)/kv.1.db" bs=1 seek=2000000 conv=notrunc status=none
+    disk node1 'snapshot write full'
+    add_node node2
+    run wait_exit node1 "$E2E_WAIT_SECONDS"
+    grep -q 'fatal.*page 489 is damaged' "$(log_of node1)"
+    lacks_file node2 'kv.2.db'
 }
 
 @test "a copy for which the disk gets too small is cancelled" {

@@ -76,6 +76,7 @@ void rig_net_reply(struct rig_node *n, uint64_t context, const struct raft_messa
     p.asked = w->asked;
     end_waiting(n, w);
     through_json(&out, &p.m);
+    p.m.condition = replica_condition(n->replica, n->rig->now_us); /* in a header */
     push(n->rig, &p);
 }
 
@@ -236,6 +237,7 @@ static void deliver_rest(struct rig *r, struct rig_packet *p)
         return;
     }
     if (p->kind == RIG_REPLY) {
+        replica_peer_condition(n->replica, p->from, p->m.condition);
         replica_peer_reply(n->replica, &p->asked, &p->m.message, r->now_us);
     } else {
         if (p->configuration_index > 0) {

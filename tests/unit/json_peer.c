@@ -575,6 +575,10 @@ static void test_troubles(void)
     is_str(text, "1234567890abcdef=silent,0000000000000007=full", "troubles as text");
     peer_troubles_read(text, &back);
     ok(back.count == 2 && peer_trouble_of(&back, 7) == PEER_FULL, "and back");
+    for (int c = PEER_SOUND; c < PEER_CONDITIONS; c++)
+        is_i64(peer_condition_of(peer_condition_name((enum peer_condition)c)), c,
+               "condition %d is read back", c);
+    is_i64(peer_condition_of("of a later release"), PEER_SOUND, "an unknown condition is none");
     ok(peer_trouble_of(&back, 8) == PEER_WELL, "who is not named is well");
     static const char *const odd[] = {"",
                                       "none",

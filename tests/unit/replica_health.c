@@ -1,0 +1,240 @@
+/*
+ * A connected majority with working disks commits, memory stays bounded while nothing commits, and
+ * a leader knows when writes cannot commit.
+ */
+#include "tests/support/replica_rig.h"
+
+enum { VALUE = 100000, PLENTY = 1 << 30 };
+
+static struct replica_figures figures(struct rig *r, raft_id id)
+{
+    struct replica_figures f;
+    replica_figures(rig_replica(r, id), &f);
+    return f;
+}
+
+static enum replica_obstacle obstacle(struct rig *r, raft_id id)
+{
+    return replica_obstacle(rig_replica(r, id), r->now_us);
+}
+
+static enum peer_condition condition(struct rig *r, raft_id at, raft_id of)
+{
+    return replica_condition_of(rig_replica(r, at), of, r->now_us);
+}
+
+/* Returns the code with which a write of a client that hardly waits is answered. */
+static int hasty_put(struct rig *r)
+{
+    struct rig_request *q =
+        rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = VALUE, .timeout_us = 1000});
+    rig_run(r, 2000);
+    CHECK_EQ(q->answers, 1);
+    return q->answer.code;
+}
+
+/* Node 1 leads, node 3 is down, and the log of node 2 hangs. */
+static struct rig *without_commits(struct replica_options *options)
+{
+    struct rig *r = rig_new((struct rig_plan){.options = options});
+    rig_elect(r, 1);
+    rig_put_now(r, 1, "k", "v");
+    rig_run(r, 2 * RIG_HEARTBEAT);
+    rig_stop(r, 3);
+    r->nodes[2].hold.disk = true;
+    return r;
+}
+
+/* ---- memory ---- */
+
+static void timed_out_writes_count(void)
+{
+    struct replica_options o = rig_options();
+    o.pending_bytes_max = 2 << 20;
+    struct rig *r = without_commits(&o);
+    uint64_t taken = 0;
+    while (taken < 100 && hasty_put(r) == ERR_TIMEOUT)
+        taken++;
+    CHECK(taken * VALUE > o.pending_bytes_max);
+    CHECK(taken * VALUE <= o.pending_bytes_max + o.cache_bytes_max);
+    CHECK_EQ(hasty_put(r), ERR_OVERLOADED);
+    rig_run(r, RIG_HEARTBEAT);
+    CHECK(figures(r, 1).cache_bytes <= o.cache_bytes_max);
+    r->nodes[2].hold.disk = false;
+    rig_run(r, 2 * RIG_ELECTION);
+    CHECK_EQ(obstacle(r, 1), REPLICA_NO_OBSTACLE);
+    CHECK_EQ(hasty_put(r), 0);
+    rig_free(r);
+}
+
+static void hung_log_takes_nothing(void)
+{
+    struct rig *r = without_commits(NULL);
+    hasty_put(r);
+    raft_index last = raft_last_index(rig_core(r, 2));
+    rig_sleep(r, RIG_ELECTION / 2);
+    rig_run(r, RIG_ELECTION);
+    CHECK_EQ(condition(r, 1, 2), PEER_LOG_HANGS);
+    for (int i = 0; i < 5; i++)
+        hasty_put(r);
+    CHECK_EQ(raft_last_index(rig_core(r, 2)), last);
+
+    /* A leader of an earlier release does not know, and sends them. */
+    raft_term term = raft_term_current(rig_core(r, 1));
+    struct raft_message m = {.type = RAFT_APPEND,
+                             .from = 1,
+                             .to = 2,
+                             .term = term,
+                             .prev_index = last,
+                             .prev_term = term,
+                             .entry_count = 1};
+    CHECK_EQ(rig_feed(r, m, 0, 0, VALUE), ERR_AGAIN);
+
+    r->nodes[2].hold.disk = false;
+    rig_run(r, 2 * RIG_ELECTION);
+    CHECK_EQ(raft_last_index(rig_core(r, 2)), last + 5);
+    rig_free(r);
+}
+
+static void hung_log_is_sent_nothing(void)
+{
+    struct rig *r = rig_new((struct rig_plan){.voters = 2});
+    rig_elect(r, 1);
+    r->nodes[2].hold.disk = true;
+    hasty_put(r);
+    rig_run(r, 2 * RIG_ELECTION);
+    uint64_t sent = figures(r, 1).appends_sent;
+    hasty_put(r);
+    rig_run(r, 10 * RIG_ELECTION);
+    CHECK_EQ(figures(r, 1).appends_sent, sent);
+    r->nodes[2].hold.disk = false;
+    rig_settle(r);
+    rig_free(r);
+}
+
+/* ---- progress ---- */
+
+static void inherited_tail_commits(void)
+{
+    enum { TAIL = 30 };
+    struct replica_options o = rig_options();
+    o.trailing_bytes = 64 * VALUE; /* bytes are counted to a 64th of this */
+    struct rig *r = without_commits(&o);
+    hasty_put(r);
+    rig_run(r, 2 * RIG_ELECTION);
+    for (int i = 1; i < TAIL; i++)
+        hasty_put(r);
+    rig_stop(r, 1);
+    r->nodes[2].hold.disk = false;
+    replica_disk_room(rig_replica(r, 2), TAIL * VALUE, 0, r->now_us);
+    rig_start(r, 1);
+    rig_run(r, 10 * RIG_ELECTION);
+    CHECK_EQ(rig_leader(r), 1);
+    CHECK(raft_leader_ready(rig_core(r, 1)));
+    rig_free(r);
+}
+
+static void flush_hangs(struct rig *r, raft_id id)
+{
+    replica_overlay(rig_replica(r, id), r->options.overlay_bytes_max + 1, r->now_us);
+}
+
+static void run_and_look(struct rig *r, uint64_t us)
+{
+    rig_run(r, us);
+    replica_disk_room(rig_replica(r, 1), PLENTY, PLENTY, r->now_us);
+    rig_run(r, 2 * RIG_HEARTBEAT);
+}
+
+static void hung_flush_hands_over(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    rig_elect(r, 1);
+    flush_hangs(r, 1);
+    flush_hangs(r, 2);
+    CHECK_EQ(obstacle(r, 1), REPLICA_BUFFER_FULL);
+    run_and_look(r, RIG_FLUSH_TIMEOUT / 2);
+    CHECK_EQ(rig_leader(r), 1);
+    run_and_look(r, RIG_FLUSH_TIMEOUT);
+    CHECK_EQ(rig_leader(r), 3);
+    rig_put_now(r, 3, "k", "v");
+    rig_run(r, 2 * RIG_HEARTBEAT);
+    CHECK(replica_apply_blocked(rig_replica(r, 1), r->now_us));
+    rig_free(r);
+}
+
+static void all_flushes_hang(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    rig_elect(r, 1);
+    rig_put_now(r, 1, "k", "v");
+    for (raft_id id = 1; id <= 3; id++)
+        flush_hangs(r, id);
+    run_and_look(r, 2 * RIG_FLUSH_TIMEOUT);
+    CHECK_EQ(rig_leader(r), 1);
+    struct rig_request *q = rig_get(r, 1, "k", REPLICA_LINEARIZABLE);
+    rig_run(r, RIG_HEARTBEAT);
+    CHECK(q->served);
+    rig_free(r);
+}
+
+static void idle_dead_disk_is_noticed(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    rig_elect(r, 1);
+    r->nodes[1].hold.disk = true;
+    replica_probe_disk(rig_replica(r, 1), r->now_us);
+    rig_run(r, RIG_PROBE_IDLE);
+    CHECK_EQ(r->nodes[1].write_count, 0); /* it had just written */
+    replica_probe_disk(rig_replica(r, 1), r->now_us);
+    rig_run(r, 2 * RIG_ELECTION);
+    CHECK(replica_stalled(rig_replica(r, 1)));
+    CHECK(rig_leader(r) > 1);
+    r->nodes[1].hold.disk = false;
+    rig_settle(r);
+    rig_free(r);
+}
+
+/* ---- what is said ---- */
+
+static void obstacles_are_named(void)
+{
+    struct rig *r = without_commits(NULL);
+    rig_run(r, 4 * RIG_ELECTION);
+    CHECK_EQ(obstacle(r, 1), REPLICA_NO_OBSTACLE); /* nothing waits */
+    hasty_put(r);
+    CHECK_EQ(obstacle(r, 1), REPLICA_NO_OBSTACLE);
+    rig_run(r, 2 * RIG_ELECTION);
+    CHECK_EQ(obstacle(r, 1), REPLICA_NO_COMMIT);
+    r->nodes[2].hold.disk = false;
+    rig_run(r, RIG_ELECTION);
+    CHECK_EQ(obstacle(r, 1), REPLICA_NO_OBSTACLE);
+
+    rig_stop(r, 1);
+    rig_start(r, 1);
+    while (rig_leader(r) != 1) {
+        rig_sleep(r, RIG_HEARTBEAT);
+        rig_tick(r, 1);
+        while (rig_leader(r) != 1 &&
+               (rig_disk_one(r, 1) || rig_disk_one(r, 2) || r->packet_count > 0))
+            if (r->packet_count > 0)
+                rig_deliver(r, r->packets[0]);
+    }
+    CHECK_EQ(obstacle(r, 1), REPLICA_NOT_READY);
+    rig_settle(r);
+    CHECK_EQ(obstacle(r, 1), REPLICA_NO_OBSTACLE);
+    rig_free(r);
+}
+
+static const struct test_case cases[] = {
+    {"writes that timed out count against the bound on memory", timed_out_writes_count},
+    {"a follower whose log hangs takes no entries", hung_log_takes_nothing},
+    {"… and is sent none", hung_log_is_sent_nothing},
+    {"an inherited tail commits if the follower's log has space for it", inherited_tail_commits},
+    {"a leader whose flush hangs hands over to a member whose flush does not",
+     hung_flush_hands_over},
+    {"… and goes on serving reads if there is none", all_flushes_hang},
+    {"an idle leader notices that its disk is dead", idle_dead_disk_is_noticed},
+    {"a leader names what keeps writes from committing", obstacles_are_named},
+};
+CASES_MAIN(cases)
