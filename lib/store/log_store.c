@@ -271,6 +271,20 @@ static uint64_t rows_beside(uint64_t entries, uint64_t bytes)
     return rows > LIMIT_COMPACT_ROWS_MIN ? rows : LIMIT_COMPACT_ROWS_MIN;
 }
 
+static bool keeps_hard_state(const struct change *c, const struct log_write *w)
+{
+    return w->term == c->term && w->vote == c->vote && w->removed == c->removed &&
+           w->owes_term == c->owes_term && w->owes_index == c->owes_index;
+}
+
+/* SQLite neither writes nor syncs a row that is set to what it holds, so the term is changed and
+ * changed back. */
+static int touch_disk(struct log_store *s, struct err *err)
+{
+    int code = sq_meta_set_u64(&s->meta, "term", s->term + 1, err);
+    return code ? code : sq_meta_set_u64(&s->meta, "term", s->term, err);
+}
+
 int log_store_write(struct log_store *s, const struct log_write *writes, size_t count,
                     struct err *err)
 {
@@ -279,7 +293,9 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
     int code = begin(s, &c, err);
     for (size_t i = 0; i < count && code == 0; i++) {
         const struct log_write *w = &writes[i];
-        if (w->hard_state) {
+        if (w->hard_state && keeps_hard_state(&c, w)) {
+            code = touch_disk(s, err);
+        } else if (w->hard_state) {
             /* A term has one vote (§3.4). */
             ASSERT(w->term > c.term || (w->term == c.term && (!c.vote || w->vote == c.vote)));
             ASSERT(w->removed >= c.removed); /* nobody is removed at an earlier index */
@@ -289,7 +305,7 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
             c.owes_term = w->owes_term;
             c.owes_index = w->owes_index;
         }
-        if (w->truncate_from) {
+        if (code == 0 && w->truncate_from) {
             ASSERT(w->truncate_from > c.base);
             sq_bind_u64(s->truncate, 1, w->truncate_from);
             code = sq_done(s->truncate, err);

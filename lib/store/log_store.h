@@ -106,7 +106,7 @@ int log_store_close(struct log_store *s, struct err *err);
 
 /* One write of the core: hard state, truncation, entries (each indexed after the one before). */
 struct log_write {
-    bool hard_state;
+    bool hard_state; /* if it is unchanged, the disk is written and synced all the same */
     raft_term term;
     raft_id vote;
     raft_index removed;
