@@ -4,11 +4,11 @@ lint_out := $(BUILD)/lint
 lint_cflags = -std=c11 $(DEFINES) -DRAFTKV_TEST_VFS $(WARNINGS) $(PKG_CFLAGS)
 
 .PHONY: lint lint-layers lint-pure lint-words lint-format lint-shell lint-cppcheck \
-	lint-tidy lint-conformance lint-man lint-museum lint-scripts lint-rules lint-analysers
+	lint-tidy lint-conformance lint-man lint-museum lint-scripts lint-python lint-rules lint-analysers
 lint: lint-rules lint-analysers
 lint-rules: lint-layers lint-pure lint-words lint-format lint-conformance lint-man lint-museum
 # These take long, and neither build nor run anything: `make test` has them beside the tests.
-lint-analysers: lint-shell lint-scripts lint-cppcheck lint-tidy
+lint-analysers: lint-shell lint-scripts lint-python lint-cppcheck lint-tidy
 
 lint-layers:
 	@tests/lint/layers.sh
@@ -25,6 +25,8 @@ lint-shell:
 	@shellcheck -x $(shell_files)
 lint-scripts:
 	@tests/lint/scripts.sh
+lint-python:
+	@tests/lint/python.sh
 lint-conformance:
 	+@$(submake) VARIANT=san units && BUILD=$(BUILD)/san tests/lint/conformance.sh
 lint-museum:
