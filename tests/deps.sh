@@ -13,7 +13,7 @@ packages=(
     clang libclang-rt-dev bats bats-assert bats-support gojq perl sqlite3 wrk git util-linux
     chromium chromium-driver python3-selenium eslint node-typescript
     protobuf-compiler-grpc python3-grpcio python3-protobuf nghttp2-client
-    shellcheck cppcheck clang-format clang-tidy strace procps iproute2
+    shellcheck cppcheck flake8 clang-format clang-tidy strace procps iproute2
     bash-completion zsh fish python3-pexpect systemd
     lintian mmdebstrap buildah systemd-container python3-kubernetes python3-yaml
 )
