@@ -272,7 +272,7 @@ static const struct opt options[] = {
         .name = "slo",
         .type = OPT_STRING,
         .value = &slo_text,
-        .argument = "LIST",
+        .argument = "OBJECTIVE,…",
         .help = "objectives: put.p99<10ms,get.p99<5ms,errors<0.1%",
     },
     {

@@ -12,7 +12,9 @@ enum { OFFERS_BYTES = 4 << 20 };
 struct line {
     const struct program *program;
     struct completion c;
-    bool ended; /* by -- */
+    bool ended;                               /* by -- */
+    const struct opt *given[OPT_OPTIONS_MAX]; /* the options whose values were taken */
+    size_t given_count;
 };
 
 /* ---- offers ---- */
@@ -155,6 +157,16 @@ static void offer_operand(struct line *l)
 
 /* ---- the line ---- */
 
+static void take_value(struct line *l, const struct opt *o, const char *value)
+{
+    bool repeated = false;
+    for (size_t i = 0; i < l->given_count; i++)
+        repeated = repeated || l->given[i] == o;
+    if (!repeated && l->given_count < OPT_OPTIONS_MAX)
+        l->given[l->given_count++] = o;
+    opt_give(o, value, repeated, "", NULL);
+}
+
 /* A word before the one that is typed; false: nothing can follow. */
 static bool take_word(struct line *l, const char *word)
 {
@@ -174,8 +186,7 @@ static bool take_word(struct line *l, const char *word)
         return c->command != NULL;
     }
     if (c->option && value) {
-        struct opt_set one = {.options = c->option, .option_count = 1};
-        opt_assign(&one, c->option->name, value, "", NULL);
+        take_value(l, c->option, value);
         c->option = NULL;
     }
     return true;

@@ -1,4 +1,4 @@
-/* Options: parsing, environment, configuration values and --help from one table. */
+/* Options: parsing, environment and configuration values from one table. */
 #include "lib/base/opt.h"
 
 #include <ctype.h>
@@ -11,7 +11,7 @@
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
 
-enum { HELP_COLUMN = 32, SHOWN_BYTES = 64 };
+enum { SHOWN_BYTES = 64 };
 
 struct unit {
     const char *name;
@@ -112,7 +112,7 @@ static const char *keep(const char *text)
 
 static bool is_list(const struct opt *o)
 {
-    return o->argument && strchr(o->argument, ',');
+    return o->type == OPT_STRING && o->argument && strchr(o->argument, ',');
 }
 
 /* "a, b " as "a,b". */
@@ -131,6 +131,43 @@ static const char *keep_list(const char *text)
     const char *kept = keep(list);
     mem_free(list);
     return kept;
+}
+
+static bool list_has(const char *list, const char *item)
+{
+    size_t len = strlen(item);
+    for (const char *at = list;; at++) {
+        size_t found = strcspn(at, ",");
+        if (found == len && memcmp(at, item, len) == 0)
+            return true;
+        at += found;
+        if (*at == '\0')
+            return false;
+    }
+}
+
+/* Appends the items of `text` that the option's list does not have yet. */
+static int extend_list(const struct opt *o, const char *text, struct err *err)
+{
+    const char **list = o->value;
+    char *more = mem_strdup(keep_list(text)), *rest = *more ? more : NULL;
+    size_t items = 1;
+    struct buf all;
+    buf_init(&all, strlen(*list) + 1 + strlen(more));
+    ASSERT(buf_append_str(&all, *list) == 0);
+    for (const char *item; (item = strsep(&rest, ",")) != NULL;)
+        if (!list_has(*list, item))
+            ASSERT(buf_printf(&all, ",%s", item) == 0);
+    for (size_t i = 0; i < all.len; i++)
+        items += all.data[i] == ',';
+    int code = 0;
+    if (items > OPT_LIST_ITEMS_MAX)
+        code = err_set(err, ERR_USAGE, "--%s: more than %d items", o->name, OPT_LIST_ITEMS_MAX);
+    else
+        *list = keep((const char *)all.data);
+    buf_release(&all);
+    mem_free(more);
+    return code;
 }
 
 /* A stranger's text in a message: one line is ensured by err_set, this one bounds it. */
@@ -261,6 +298,14 @@ static int assign(const struct opt *o, const char *text, bool lasts, const char 
     return code < 0 ? bad_value(o, where, text, err) : 0;
 }
 
+int opt_give(const struct opt *o, const char *text, bool repeated, const char *where,
+             struct err *err)
+{
+    if (repeated && is_list(o) && **(const char **)o->value != '\0')
+        return extend_list(o, text, err);
+    return assign(o, text, true, where, err);
+}
+
 bool opt_takes_value(const struct opt *o)
 {
     return o->type != OPT_FLAG && o->type != OPT_ASK;
@@ -350,8 +395,8 @@ struct parser {
 /* `value` is what stood after '=' (or after the letter), or NULL; `as` is the option as typed. */
 static int take_option(struct parser *p, const struct opt *o, const char *value, const char *as)
 {
-    if (p->seen)
-        p->seen[o - p->set->options] = true;
+    bool *seen = &p->seen[o - p->set->options], repeated = *seen;
+    *seen = true;
     if (!opt_takes_value(o)) {
         if (value)
             return err_set(p->err, ERR_USAGE, "%s takes no value", as);
@@ -364,7 +409,7 @@ static int take_option(struct parser *p, const struct opt *o, const char *value,
                            o->argument ? o->argument : "VALUE");
         value = p->argv[p->next++];
     }
-    return assign(o, value, true, as, p->err);
+    return opt_give(o, value, repeated, as, p->err);
 }
 
 static int take_long(struct parser *p, const char *arg, bool *help)
@@ -389,7 +434,7 @@ static int take_long(struct parser *p, const char *arg, bool *help)
     return take_option(p, o, arg[2 + len] == '=' ? arg + 2 + len + 1 : NULL, as);
 }
 
-static const struct opt *find_letter(const struct opt_set *set, char letter)
+const struct opt *opt_find_letter(const struct opt_set *set, char letter)
 {
     for (size_t i = 0; i < set->option_count; i++)
         if (set->options[i].letter == letter)
@@ -402,7 +447,7 @@ static int take_letters(struct parser *p, const char *arg, bool *help)
 {
     for (const char *at = arg + 1; *at; at++) {
         const char as[] = {'-', *at, '\0'};
-        const struct opt *o = find_letter(p->set, *at);
+        const struct opt *o = opt_find_letter(p->set, *at);
         if (!o && *at == 'h') {
             *help = true;
             return 0;
@@ -430,11 +475,12 @@ int opt_parse(const struct opt_set *set, int argc, char **argv, bool stop_at_ope
               const char **operands, int *operand_count, bool *help, bool *seen, struct err *err)
 {
     struct parser p = {.set = set, .argc = argc, .argv = argv, .next = 1, .seen = seen, .err = err};
+    bool ended = false, none_seen[OPT_OPTIONS_MAX] = {false};
     int count = 0;
-    bool ended = false;
+    ASSERT(set->option_count <= OPT_OPTIONS_MAX);
+    if (!seen)
+        p.seen = none_seen;
     *help = false;
-    if (seen)
-        memset(seen, 0, set->option_count * sizeof(*seen));
     while (p.next < argc) {
         const char *arg = argv[p.next++];
         int code = 0;
@@ -455,61 +501,4 @@ int opt_parse(const struct opt_set *set, int argc, char **argv, bool stop_at_ope
     }
     *operand_count = count;
     return 0;
-}
-
-/* ---- help ---- */
-
-static void put_option(struct buf *b, char letter, const char *name, const char *argument)
-{
-    size_t start = b->len;
-    if (letter)
-        buf_printf(b, "  -%c, --%s", letter, name);
-    else
-        buf_printf(b, "      --%s", name);
-    if (argument)
-        buf_printf(b, " %s", argument);
-    size_t width = 0; /* in characters: "URL,…" */
-    for (size_t i = start; i < b->len; i++)
-        width += (b->data[i] & 0xc0) != 0x80;
-    if (width + 2 > HELP_COLUMN) {
-        buf_append_byte(b, '\n');
-        width = 0;
-    }
-    buf_printf(b, "%*s", (int)(HELP_COLUMN - width), "");
-}
-
-static void put_words(struct buf *b, const struct opt *o)
-{
-    for (size_t i = 0; o->words[i]; i++)
-        buf_printf(b, "%s%s", i ? "|" : "", o->words[i]);
-}
-
-char *opt_help(const struct opt_set *set)
-{
-    struct buf b;
-    buf_init(&b, 1 << 20);
-    buf_printf(&b, "Usage: %s %s\n%s\n\nOptions:\n", set->program, set->usage, set->summary);
-    for (size_t i = 0; i < set->option_count; i++) {
-        const struct opt *o = &set->options[i];
-        struct buf words;
-        buf_init(&words, ERR_TEXT_BYTES);
-        const char *argument = o->argument;
-        if (o->type == OPT_WORD && !argument) {
-            put_words(&words, o);
-            argument = (const char *)words.data;
-        }
-        put_option(&b, o->letter, o->name, opt_takes_value(o) ? argument : NULL);
-        buf_append_str(&b, o->help);
-        if (o->fallback)
-            buf_printf(&b, " (default: %s)", o->fallback);
-        buf_append_byte(&b, '\n');
-        buf_release(&words);
-    }
-    put_option(&b, find_letter(set, 'h') ? 0 : 'h', "help", NULL);
-    buf_append_str(&b, "show this help\n");
-    if (set->footer)
-        buf_printf(&b, "\n%s", set->footer);
-    if (b.data[b.len - 1] != '\n')
-        buf_append_byte(&b, '\n');
-    return (char *)buf_take(&b, NULL);
 }

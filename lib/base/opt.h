@@ -2,6 +2,10 @@
  * Command-line options as a table that feeds the parser, `--help` and the check of the man page;
  * environment variables and a configuration file go through the same table (flags beat environment,
  * environment beats file).
+ *
+ * If a list option is repeated on the command line, its items add up; of any other repeated option
+ * the last value counts. Lists from different sources do not add up: the stronger source replaces
+ * the list of the weaker one.
  */
 #ifndef RAFTKV_BASE_OPT_H
 #define RAFTKV_BASE_OPT_H
@@ -11,6 +15,11 @@
 #include <stdint.h>
 
 #include "lib/base/err.h"
+
+enum {
+    OPT_OPTIONS_MAX = 48,     /* of one program or command */
+    OPT_LIST_ITEMS_MAX = 256, /* that the repetitions of a list option add up to */
+};
 
 enum opt_type {
     OPT_FLAG,     /* bool, no value */
@@ -51,10 +60,15 @@ struct opt_set {
  * --help or -h was met; then the rest is not judged. `stop_at_operand`: stop at the first operand
  * (for programs with subcommands). Errors are ERR_USAGE with a line that names the option, the
  * value and what is allowed. `seen` (option_count bools, may be NULL) tells which options were
- * given.
+ * given; the caller initialises it, with true for those that an earlier part of the same command
+ * line gave.
  */
 int opt_parse(const struct opt_set *set, int argc, char **argv, bool stop_at_operand,
               const char **operands, int *operand_count, bool *help, bool *seen, struct err *err);
+/* Takes one value from the command line, which must outlive the variable. `repeated` says that the
+ * command line has given this option before; `where` goes into the message. */
+int opt_give(const struct opt *o, const char *text, bool repeated, const char *where,
+             struct err *err);
 /* Options not `seen` are taken from the environment; marks them seen. */
 int opt_environment(const struct opt_set *set, bool *seen, struct err *err);
 /* Sets one option by name from text, as from a configuration file; `where` goes into the
@@ -62,6 +76,7 @@ int opt_environment(const struct opt_set *set, bool *seen, struct err *err);
 int opt_assign(const struct opt_set *set, const char *name, const char *text, const char *where,
                struct err *err);
 const struct opt *opt_find(const struct opt_set *set, const char *name);
+const struct opt *opt_find_letter(const struct opt_set *set, char letter);
 bool opt_takes_value(const struct opt *o);
 /* The text of --help; the caller frees it with mem_free. */
 char *opt_help(const struct opt_set *set);

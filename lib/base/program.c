@@ -13,11 +13,12 @@
 #include "lib/base/stdfd.h"
 #include "lib/base/version.h"
 
-enum { OPTIONS_MAX = 48, HELP_BYTES = 1 << 16, NAME_BYTES = 64 };
+enum { HELP_BYTES = 1 << 16, NAME_BYTES = 64 };
 
 static const struct program *running;
 static char **arguments; /* NULL-terminated */
 static bool show_version;
+static bool given_before[OPT_OPTIONS_MAX]; /* the global options that precede the command */
 
 static const struct opt version_option = {"version",          0, OPT_ASK, &show_version, NULL,
                                           "show the version", 0, 0,       NULL,          NULL};
@@ -146,10 +147,10 @@ static int run(const struct program_command *command, int argc, const char *cons
 }
 
 /* The first options and then the second, in `all`. */
-static size_t join_options(struct opt all[OPTIONS_MAX], const struct opt *first, size_t first_count,
-                           const struct opt *second, size_t second_count)
+static size_t join_options(struct opt all[OPT_OPTIONS_MAX], const struct opt *first,
+                           size_t first_count, const struct opt *second, size_t second_count)
 {
-    ASSERT(first_count + second_count <= OPTIONS_MAX);
+    ASSERT(first_count + second_count <= OPT_OPTIONS_MAX);
     for (size_t i = 0; i < first_count; i++)
         all[i] = first[i];
     for (size_t i = 0; i < second_count; i++)
@@ -160,9 +161,9 @@ static size_t join_options(struct opt all[OPTIONS_MAX], const struct opt *first,
 /* argv[0] is the command; global options may stand after it as well. */
 static int parse_and_run(const struct program_command *command, int argc, char **argv)
 {
-    struct opt options[OPTIONS_MAX];
+    struct opt options[OPT_OPTIONS_MAX];
     char name[NAME_BYTES], about[ERR_TEXT_BYTES];
-    bool help = false;
+    bool help = false, seen[OPT_OPTIONS_MAX] = {false};
     int count = 0, status;
     struct err err;
     snprintf(name, sizeof(name), "%s %s", running->name, command->name);
@@ -174,8 +175,9 @@ static int parse_and_run(const struct program_command *command, int argc, char *
                           .footer = command->footer};
     set.option_count = join_options(options, command->options, command->option_count,
                                     running->options, running->option_count);
+    memcpy(seen + command->option_count, given_before, running->option_count * sizeof(*seen));
     const char **operands = mem_calloc((size_t)argc + 1, sizeof(*operands));
-    if (opt_parse(&set, argc, argv, false, operands, &count, &help, NULL, &err) != 0)
+    if (opt_parse(&set, argc, argv, false, operands, &count, &help, seen, &err) != 0)
         status = complain(&err);
     else if (help)
         status = print_help(&set);
@@ -202,10 +204,11 @@ static int unknown_command(const char *name)
 static int parse_globals(const struct opt_set *set, int argc, char **argv, int *rest, bool *help,
                          struct err *err)
 {
-    bool seen[OPTIONS_MAX] = {false};
+    bool seen[OPT_OPTIONS_MAX] = {false};
     const char **operands = mem_calloc((size_t)argc + 1, sizeof(*operands));
     int code = opt_parse(set, argc, argv, true, operands, rest, help, seen, err);
     mem_free(operands);
+    memcpy(given_before, seen, sizeof(seen));
     if (code == 0 && !*help && !show_version && running->env_prefix) {
         struct opt_set variables = *set;
         variables.option_count = running->option_count;
@@ -216,7 +219,7 @@ static int parse_globals(const struct opt_set *set, int argc, char **argv, int *
 
 int program_main(const struct program *program, int argc, char **argv)
 {
-    struct opt options[OPTIONS_MAX];
+    struct opt options[OPT_OPTIONS_MAX];
     struct opt_set set = {.program = program->name,
                           .usage = "[options] COMMAND …",
                           .summary = program->summary,
@@ -232,7 +235,7 @@ int program_main(const struct program *program, int argc, char **argv)
     set.option_count =
         join_options(options, program->options, program->option_count, &version_option, 1);
     if (program->otherwise) {
-        struct opt own[OPTIONS_MAX];
+        struct opt own[OPT_OPTIONS_MAX];
         size_t own_count = join_options(own, options, set.option_count, NULL, 0);
         set.option_count = join_options(options, program->otherwise->options,
                                         program->otherwise->option_count, own, own_count);

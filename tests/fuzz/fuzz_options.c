@@ -69,7 +69,7 @@ static void fuzz_line(struct slice text)
     char *line = mem_alloc(text.len + 1), *rest = line, *argv[ARGS_MAX + 1] = {line + text.len};
     const char *operands[ARGS_MAX + 1];
     int argc = 1, operand_count = 0;
-    bool help, seen[COUNT];
+    bool help, seen[COUNT] = {false};
     struct err err = {0};
     if (text.len > 0)
         memcpy(line, text.data, text.len);

@@ -1,6 +1,7 @@
 /* Options: every type, every refusal by name, precedence of the sources, and the text of --help. */
 #include "lib/base/opt.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -55,6 +56,7 @@ static void defaults(void)
     v.election_ms = 500;
     v.max_bytes = 1 << 20;
     memset(&err, 0, sizeof(err));
+    memset(seen, 0, sizeof(seen));
 }
 
 /* Parses a command line that is given as one string, cut at blanks. */
@@ -151,6 +153,32 @@ static void test_lists(void)
     }
     is_i64(opt_assign(&set, "host", " a, b ", "x", &err), 0, "no list");
     is_str(v.host, " a, b ", "… stays as it is");
+}
+
+static void test_repeated(void)
+{
+    static const char *const rows[][2] = {
+        {"--urls a --urls b,c --urls=d", "a,b,c,d"},
+        {"--urls a,b --urls b,a,ab", "a,b,ab"},
+        {"--urls= --urls a --urls=", "a"},
+        {"--urls a --urls b,,c", "a,b,,c"},
+    };
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        good(rows[i][0]);
+        is_str(v.urls, rows[i][1], "… adds up the items");
+    }
+    good("--host a --port 1 --host b --port 2");
+    ok(strcmp(v.host, "b") == 0 && v.port == 2, "the last value of a scalar option counts");
+
+    const struct opt *urls = opt_find(&set, "urls");
+    int code = 0, items = 0;
+    while (code == 0 && items <= OPT_LIST_ITEMS_MAX) {
+        char item[16];
+        snprintf(item, sizeof(item), "%d", items);
+        code = opt_give(urls, item, items++ > 0, "--urls", &err);
+    }
+    is_i64(items, OPT_LIST_ITEMS_MAX + 1, "a list grows up to its limit");
+    is_str(err.text, "--urls: more than 256 items", "… and is refused beyond it");
 }
 
 static void test_refusals(void)
@@ -361,6 +389,7 @@ int main(void)
 {
     test_types();
     test_lists();
+    test_repeated();
     test_refusals();
     test_units();
     test_sources();
