@@ -232,6 +232,8 @@ restart_node() {
     local dir
     find_dir "$1"
     shift
+    # A new --cluster replaces the old one; repeating the option would add to it.
+    [[ " $* " != *" --cluster "* ]] || sed -zi '/^--cluster$/,+1d' "$dir/command"
     [ $# -eq 0 ] || printf '%s\0' "$@" >>"$dir/command"
     launch "$dir"
 }
@@ -384,7 +386,7 @@ followers() {
 # ---- clients
 
 ctl() {
-    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" "$@"
+    RAFTKV_ENDPOINTS=$(endpoints) "$RAFTKV_BIN/raftkv-ctl" "$@"
 }
 
 base_of() {
