@@ -88,7 +88,6 @@ static bool agrees(const struct search *s, const struct search_effect *e)
     uint32_t now = s->slots[e->slot];
     switch ((enum history_kind)e->kind) {
     case HISTORY_GET: return now == e->value;
-    case HISTORY_DIFFERS: return now != e->expect;
     case HISTORY_CAS: return now == e->expect;
     case HISTORY_DELETE:
         return e->existed == HISTORY_MAY_EXIST || (e->existed == HISTORY_EXISTED) == (now != 0);
@@ -104,7 +103,7 @@ static bool agrees(const struct search *s, const struct search_effect *e)
 /* Whether it changes nothing where it agrees, so that it can be taken at once. */
 static bool only_reads(const struct search_effect *e)
 {
-    return e->kind == HISTORY_GET || e->kind == HISTORY_DIFFERS || e->kind == HISTORY_SCAN ||
+    return e->kind == HISTORY_GET || e->kind == HISTORY_SCAN ||
            (e->kind == HISTORY_CAS && e->expect == e->value) ||
            (e->kind == HISTORY_DELETE && e->existed == HISTORY_WAS_ABSENT);
 }

@@ -88,9 +88,17 @@ static bool read_tagged(struct edn_text *t, struct edn_form *f, int depth)
     return true;
 }
 
+/* "##Inf" and the variable "#'a/b" are whole forms, not tags of the next one. */
+static bool is_hash_token(const struct edn_text *t)
+{
+    return t->end - t->at > 1 && (t->at[1] == '#' || t->at[1] == '\'');
+}
+
 static bool read_token(struct edn_text *t, struct edn_form *f)
 {
     const uint8_t *from = t->at;
+    if (*from == '\\' && t->end - from > 1)
+        t->at += 2; /* a character, which may be one that ends other tokens: \] */
     while (t->at < t->end && (t->at == from || !ends_token(*t->at)))
         t->at++;
     f->text = slice_of(from, (size_t)(t->at - from));
@@ -118,7 +126,7 @@ static bool next(struct edn_text *t, struct edn_form *f, int depth)
     case ')':
     case ']':
     case '}': return edn_fail(t, "a closing bracket that nothing opened");
-    case '#': return read_tagged(t, f, depth);
+    case '#': return is_hash_token(t) ? read_token(t, f) : read_tagged(t, f, depth);
     default: return read_token(t, f);
     }
 }
@@ -137,7 +145,7 @@ bool edn_next(struct edn_text *t, struct edn_form *f)
 
 bool edn_unescape(struct slice s, uint8_t *out, size_t *len)
 {
-    static const char from[] = "\"\\nrt", to[] = "\"\\\n\r\t";
+    static const char from[] = "\"\\nrtbf", to[] = "\"\\\n\r\t\b\f";
     *len = 0;
     for (size_t i = 0; i < s.len; i++) {
         uint8_t c = s.data[i];

@@ -10,9 +10,9 @@
 enum { ROOM_AT_FIRST = 64, PROCESS_FREE = 0, PROCESS_IDLE = 1, PROCESS_ENDED = 2, PROCESS_BUSY };
 
 static const char *const kind_names[HISTORY_KINDS] = {
-    [HISTORY_GET] = "get",   [HISTORY_PUT] = "put",       [HISTORY_DELETE] = "delete",
-    [HISTORY_CAS] = "cas",   [HISTORY_APPEND] = "append", [HISTORY_DIFFERS] = "failed cas",
-    [HISTORY_SCAN] = "scan", [HISTORY_BATCH] = "batch",
+    [HISTORY_GET] = "get",     [HISTORY_PUT] = "put",       [HISTORY_DELETE] = "delete",
+    [HISTORY_CAS] = "cas",     [HISTORY_APPEND] = "append", [HISTORY_SCAN] = "scan",
+    [HISTORY_BATCH] = "batch",
 };
 
 const char *history_kind_name(uint32_t kind)
@@ -233,17 +233,6 @@ static int returned_ok(const struct history_event *e, struct history_operation *
     return 0;
 }
 
-static void returned_fail(const struct history *h, const struct history_event *e,
-                          struct history_operation *op)
-{
-    op->outcome = HISTORY_FAIL;
-    if (op->kind == HISTORY_CAS && h->fail_is_differs && !e->has_error) {
-        op->kind = HISTORY_DIFFERS;
-        op->outcome = HISTORY_OK;
-        op->value = 0;
-    }
-}
-
 static void note_return(struct history *h, struct history_operation *op, uint32_t which)
 {
     if (h->return_count == h->return_room) {
@@ -276,7 +265,7 @@ static int returned(struct history *h, const struct history_event *e,
     int code = 0;
     switch ((enum history_event_type)e->type) {
     case HISTORY_RETURN_OK: code = returned_ok(e, op, err); break;
-    case HISTORY_RETURN_FAIL: returned_fail(h, e, op); break;
+    case HISTORY_RETURN_FAIL: op->outcome = HISTORY_FAIL; break;
     default: break;
     }
     if (code != 0)

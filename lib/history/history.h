@@ -16,14 +16,13 @@
 #include "lib/history/intern.h"
 
 enum history_kind {
-    HISTORY_GET,     /* value: what was read, 0 for absent */
-    HISTORY_PUT,     /* value */
-    HISTORY_DELETE,  /* writes "absent" */
-    HISTORY_CAS,     /* from `expect` (0: absent) to `value` */
-    HISTORY_APPEND,  /* puts `value` after what is there */
-    HISTORY_DIFFERS, /* a compare-and-set that failed since the value was not `expect`: a read */
-    HISTORY_SCAN,    /* key: the prefix; items: what was read */
-    HISTORY_BATCH,   /* items: what is written at once, value 0 for a delete */
+    HISTORY_GET,    /* value: what was read, 0 for absent */
+    HISTORY_PUT,    /* value */
+    HISTORY_DELETE, /* writes "absent" */
+    HISTORY_CAS,    /* from `expect` (0: absent) to `value` */
+    HISTORY_APPEND, /* puts `value` after what is there */
+    HISTORY_SCAN,   /* key: the prefix; items: what was read */
+    HISTORY_BATCH,  /* items: what is written at once, value 0 for a delete */
 };
 enum { HISTORY_KINDS = HISTORY_BATCH + 1 };
 
@@ -73,8 +72,7 @@ struct history {
     struct history_item *items;
     uint32_t item_count, item_room;
     struct history_processes *processes;
-    bool fail_is_differs; /* a failed compare-and-set tells of the value (Jepsen's formats) */
-    bool empty_is_absent; /* "" and absent are the same (EDN) */
+    bool empty_is_absent; /* "" and absent are the same (Jepsen's formats) */
     uint32_t moment;      /* of the last event */
     uint64_t last_ns;
     bool timed;
@@ -87,9 +85,8 @@ struct history_event {
     uint64_t ns;
     bool has_ns;
     bool has_items;
-    bool has_error; /* of a failure: it says why, so the value may be any */
-    bool has_kind;  /* an invocation has one always */
-    uint8_t type;   /* enum history_event_type */
+    bool has_kind; /* an invocation has one always */
+    uint8_t type;  /* enum history_event_type */
     uint8_t kind;
     uint8_t existed;
     uint32_t line;
@@ -118,7 +115,7 @@ uint64_t history_bytes(const struct history *h);
 bool history_matters(const struct history_operation *op);
 static inline bool history_is_read(const struct history_operation *op)
 {
-    return op->kind == HISTORY_GET || op->kind == HISTORY_DIFFERS || op->kind == HISTORY_SCAN;
+    return op->kind == HISTORY_GET || op->kind == HISTORY_SCAN;
 }
 
 const char *history_kind_name(uint32_t kind);

@@ -84,8 +84,6 @@ static enum history_verdict unfit(struct index_check *c, const struct history_op
 static enum history_verdict take_operation(struct index_check *c, uint32_t i, bool *bears)
 {
     const struct history_operation *op = operation(c, i);
-    if (op->kind == HISTORY_DIFFERS)
-        return unfit(c, op, "index");
     bool returned = part_return(c->part, op) != HISTORY_NEVER;
     if (returned && (op->version || op->index))
         *bears = true;

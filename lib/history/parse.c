@@ -197,8 +197,6 @@ int history_parse(struct history_parser *p, struct slice bytes, bool last, size_
         *used = bytes.len;
         return next_of(bytes, &at) == NOTHING ? 0 : parse_fail(p, p->line, err, "no whole event");
     }
-    p->history->fail_is_differs = p->format == HISTORY_JEPSEN;
-    p->history->empty_is_absent = p->format != HISTORY_JSON;
     while (*used < bytes.len) {
         struct slice rest = slice_of(bytes.data + *used, bytes.len - *used);
         size_t taken = 0;

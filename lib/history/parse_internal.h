@@ -19,12 +19,17 @@ int history_parse_edn(struct history_parser *p, struct slice bytes, bool last, s
 /* What Jepsen says of an event, as it stands there; no `text.data`: nothing. */
 struct parse_operation {
     struct edn_form process, type, f, key, value;
-    bool has_error; /* why it failed, or nobody knows */
 };
 
 /* Gives it to the history, unless the process is a keyword (:nemesis). */
 int parse_operation(struct history_parser *p, struct parse_operation *o, uint32_t line,
                     struct err *err);
+
+/* Whether the JSON object has Jepsen's member "f" and not RaftKV's member "op". */
+bool parse_is_jepsen_object(struct history_parser *p, struct slice text);
+/* Gives the event of such an object to the history. */
+int parse_jepsen_object(struct history_parser *p, struct slice text, uint32_t line,
+                        struct err *err);
 
 /* Opens or closes the one vector, list or array that all maps or objects may stand in. */
 int parse_bracket(struct history_parser *p, uint8_t c, uint32_t line, struct err *err);

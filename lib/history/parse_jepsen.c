@@ -68,7 +68,7 @@ static bool has_level(struct slice line)
 
 static int read_operation(struct history_parser *p, struct slice text, bool ends, struct err *err)
 {
-    struct parse_operation o = {.has_error = false};
+    struct parse_operation o = {0};
     struct {
         const char *name;
         struct edn_form *form;
@@ -83,9 +83,9 @@ static int read_operation(struct history_parser *p, struct slice text, bool ends
                               t.why ? t.why : "missing",
                               ends ? " (the file ends in this line)" : "");
     }
-    o.has_error = t.at < t.end || o.value.type == EDN_KEYWORD;
+    /* The last column is the error. Jepsen also writes one after :ok, such as :not-found. */
     bool failed = slice_is(o.type.text, "fail") || slice_is(o.type.text, "info");
-    if (t.at < t.end && !failed)
+    if (t.at < t.end && !failed && !(slice_is(o.type.text, "ok") && *t.at == '\t'))
         return parse_fail(p, p->line, err, "something stands behind the value");
     return parse_operation(p, &o, p->line, err);
 }

@@ -331,6 +331,10 @@ static int read_object(struct history_parser *p, struct slice text, uint32_t num
 {
     struct line line = {.parser = p, .prefix = HISTORY_NO_ID};
     struct json_text t;
+    if (p->history->event_count == 0 && !p->jepsen_objects)
+        p->jepsen_objects = parse_is_jepsen_object(p, text);
+    if (p->jepsen_objects)
+        return parse_jepsen_object(p, text, number, err);
     history_event_init(&line.event);
     line.event.line = number;
     json_text_init(&t, text, &p->scratch);
@@ -410,7 +414,7 @@ int history_parse_json(struct history_parser *p, struct slice bytes, bool last, 
                        struct err *err)
 {
     struct slice text;
-    if (p->history->event_count == 0 && !p->spread)
+    if (p->history->event_count == 0 && !p->jepsen_objects && !p->spread)
         p->spread = is_spread(bytes);
     if (p->spread)
         return parse_spread(p, bytes, last, used, err);

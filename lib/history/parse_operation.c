@@ -1,5 +1,7 @@
 /*
- * Operations as Jepsen writes them, whether in a map or in a line of a log: five forms.
+ * Operations as Jepsen writes them, whether in a map, a JSON object or a line of a log: five forms.
+ * All three formats come through here, so that a history means the same in each. In particular,
+ * :fail says only that the operation had no effect, not why.
  *
  * Tests of many keys at once (jepsen.independent) have the key in the value: [KEY VALUE]. That is
  * told from a compare-and-set's [FROM TO] by its second part, which is a vector again.
@@ -113,10 +115,10 @@ int parse_operation(struct history_parser *p, struct parse_operation *o, uint32_
         return parse_fail(p, line, err, ":process is missing");
     if (o->process.type == EDN_KEYWORD)
         return 0; /* :nemesis */
+    p->history->empty_is_absent = true;
     history_event_init(&e);
     e.line = line;
     e.has_kind = true;
-    e.has_error = o->has_error;
     const char *wrong = wrong_with(p->history, o, &e);
     return wrong ? parse_fail(p, line, err, "%s", wrong) : parse_event(p, &e, err);
 }

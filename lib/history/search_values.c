@@ -49,7 +49,7 @@ static void collect_values(struct search *s)
     uint32_t count = 0;
     for (uint32_t i = 0; i < s->all_count; i++) {
         const struct search_effect *e = &s->ops[i].effect;
-        uint32_t value = e->kind == HISTORY_DIFFERS ? e->expect : effect_needs(e);
+        uint32_t value = effect_needs(e);
         if (value != HISTORY_NO_ID)
             names[count++] = name_of(e->slot, value);
         for (uint32_t k = 0; e->kind == HISTORY_SCAN && k < e->pair_count; k++)

@@ -85,9 +85,6 @@ static int put_rest(const struct history *h, const struct history_operation *op,
         if (code == 0)
             code = buf_append_str(out, " to ");
         return code == 0 ? put_value(h, op->value, out) : code;
-    case HISTORY_DIFFERS:
-        code = buf_append_str(out, " -> not ");
-        return code == 0 ? put_value(h, op->expect, out) : code;
     case HISTORY_DELETE:
         if (op->existed == HISTORY_MAY_EXIST)
             return 0;

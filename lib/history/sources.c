@@ -180,11 +180,7 @@ static void add_sights(struct sources *s, uint32_t place)
         seen.value = op->value;
         seen.version = op->version;
         break;
-    case HISTORY_CAS:
-    case HISTORY_DIFFERS:
-        seen.value = op->expect;
-        seen.other = op->kind == HISTORY_DIFFERS;
-        break;
+    case HISTORY_CAS: seen.value = op->expect; break;
     case HISTORY_DELETE:
         if (part_existed(s->part, op) == HISTORY_MAY_EXIST)
             return;

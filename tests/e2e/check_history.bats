@@ -67,6 +67,8 @@ kv edn appends 5 stale failed
 edn edn register 1 stale failed unmet
 edn edn register 4 stale failed unmet
 edn edn repeated 2
+objects json register 1 stale failed unmet
+objects json register 4 stale failed unmet
 log jepsen register 1 stale failed unmet
 log jepsen register 4 stale failed unmet
 log jepsen repeated 1
@@ -76,19 +78,17 @@ columns jepsen register 4 stale failed unmet
 END
 }
 
-@test "history: a compare-and-set that failed tells of the value in Jepsen's logs, unless an error stands behind it" {
-    local want error form
-    while read -r want form error; do
-        if [ "$form" = edn ]; then
-            printf '{:process 0, :type :%s, :f :%s, :value %s}\n' invoke write 1 ok write 1 invoke cas '[1 2]' fail cas '[1 2]'
-        else
-            printf 'INFO  jepsen.util - 0\t:%s\t:%s\t%s\n' invoke write 1 ok write 1 invoke cas '[1 2]' fail cas "[1 2]$error"
-        fi >"$BATS_TEST_TMPDIR/failed"
-        judged "$want" "$form $error" "$form" "$BATS_TEST_TMPDIR/failed"
+@test "history: in each of Jepsen's formats, a compare-and-set that failed says nothing about the value" {
+    local format line
+    while read -r format line; do
+        # shellcheck disable=SC2059 # the table holds the formats
+        printf "$line\n" invoke write 1 ok write 1 invoke cas '[1,2]' fail cas '[1,2]' >"$BATS_TEST_TMPDIR/failed"
+        judged 0 "$line" "$format" "$BATS_TEST_TMPDIR/failed"
     done <<'END'
-9 jepsen
-0 jepsen :connect-error
-0 edn
+jepsen INFO  jepsen.util - 0\t:%s\t:%s\t%s
+jepsen 0\t:%s\t:%s\t%s
+edn {:process 0, :type :%s, :f :%s, :value %s}
+json {"process":0,"type":"%s","f":"%s","value":%s}
 END
 }
 

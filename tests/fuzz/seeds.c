@@ -248,6 +248,8 @@ static void file_seeds(void)
     seed_text('l', "INFO  jepsen.util - 0\t:invoke\t:cas\t[7 [3 -1]]\n"
                    "INFO  jepsen.util - :nemesis\t:info\t:start\tnil\n"
                    "INFO  jepsen.util - 0\t:fail\t:cas\t[7 [3 -1]]\t:timeout\n");
+    seed_text('j', "{\"process\":0,\"type\":\"invoke\",\"f\":\"cas\",\"value\":[\"k\",[null,1]]}\n"
+                   "{\"process\":\"nemesis\",\"type\":\"info\",\"f\":\"stop\",\"value\":{}}\n");
     seed_text('l', "0 :invoke :read nil\n0 :ok :read 3");
     seed_text('e', "; x\n[#_{:a 1} {:process 0, :type :invoke, :f :write, :value [7 1.0]}\n"
                    " #t{:type :ok :process 0 :f :write :value [7 1N] :error #{\"}\" ()}}]");

@@ -61,7 +61,6 @@ static bool does(const struct brute *b, const struct history_operation *op, stru
     }
     switch ((enum history_kind)op->kind) {
     case HISTORY_GET: return *now == op->value;
-    case HISTORY_DIFFERS: return *now != op->expect;
     case HISTORY_SCAN: return scan_holds(b, op, s);
     case HISTORY_PUT: *now = op->value; return true;
     case HISTORY_APPEND: *now = history_concat(b->part->history, *now, op->value); return true;

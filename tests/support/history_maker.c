@@ -142,7 +142,6 @@ static void take_effect(struct maker *m, struct maker_operation *op)
         for (uint32_t i = 0; i < op->item_count; i++)
             write_key(m, op->items[i].key, &op->items[i].value);
         break;
-    case HISTORY_DIFFERS: break;
     }
 }
 

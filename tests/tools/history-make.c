@@ -10,7 +10,8 @@
  * and delete).
  *
  * FORM: `json` (lines, as raftkv-bench writes them), or what others write: `kv` (porcupine: an EDN
- * map a line), `edn` (Knossos: a vector of maps), `log` and `dated` (Jepsen's logs, older and
+ * map a line), `edn` (Knossos: a vector of maps), `objects` (Jepsen's operations as JSON),
+ * `log` and `dated` (Jepsen's logs, older and
  * newer), `columns` (its history.txt). The last four tell of one register, or of many if there are
  * several KEYS, and of a nemesis.
  *
@@ -219,23 +220,24 @@ static void write_json(const struct output *out, const struct maker_event *e)
 
 /* ---- as others write ---- */
 
-static const char *number_or_nil(const struct maker_value *v)
+static const char *number_or(const struct maker_value *v, const char *nil)
 {
-    return v->present ? v->text + 1 : "nil"; /* "v12" is 12 */
+    return v->present ? v->text + 1 : nil; /* "v12" is 12 */
 }
 
 /* With several keys the value is [KEY VALUE]. */
-static void write_register(const struct output *out, const struct maker_event *e)
+static void write_register(const struct output *out, const struct maker_event *e, bool json)
 {
     const struct maker_operation *op = e->op;
+    const char *nil = json ? "null" : "nil", *gap = json ? "," : " ";
     if (out->keys > 1)
-        printf("[%" PRIu32 " ", op->key);
+        printf("[%" PRIu32 "%s", op->key, gap);
     if (op->kind == HISTORY_CAS)
-        printf("[%s %s]", number_or_nil(&op->expect), number_or_nil(&op->value));
+        printf("[%s%s%s]", number_or(&op->expect, nil), gap, number_or(&op->value, nil));
     else if (op->kind == HISTORY_GET && e->type != HISTORY_RETURN_OK)
-        printf("nil");
+        printf("%s", nil);
     else
-        printf("%s", number_or_nil(&op->value));
+        printf("%s", number_or(&op->value, nil));
     if (out->keys > 1)
         printf("]");
 }
@@ -261,8 +263,16 @@ static void write_edn(const struct output *out, const struct maker_event *e)
 {
     printf(" {:process %" PRIu32 ", :type :%s, :f :%s, :value ", e->process, types[e->type],
            function_of(e->op));
-    write_register(out, e);
+    write_register(out, e, false);
     printf(", :time %" PRIu64 "%s}\n", e->ns, e->type == HISTORY_INFO ? ", :error :timed-out" : "");
+}
+
+static void write_object(const struct output *out, const struct maker_event *e)
+{
+    printf("{\"process\":%" PRIu32 ",\"type\":\"%s\",\"f\":\"%s\",\"value\":", e->process,
+           types[e->type], function_of(e->op));
+    write_register(out, e, true);
+    printf(",\"index\":%" PRIu64 ",\"time\":%" PRIu64 "}\n", out->events, e->ns);
 }
 
 static void write_columns(const struct output *out, const struct maker_event *e)
@@ -271,7 +281,7 @@ static void write_columns(const struct output *out, const struct maker_event *e)
     if (e->type == HISTORY_INFO)
         printf(":timed-out");
     else
-        write_register(out, e);
+        write_register(out, e, false);
     printf("\n");
 }
 
@@ -293,6 +303,9 @@ static const struct form {
     {"kv", write_kv, KINDS_KV, "", "", "", ""},
     {"edn", write_edn, KINDS_REGISTER, "; registers\n[", "",
      " {:process :nemesis,\n  :type :info, :f :start, :value \"Cut off {:n1 #{:n2}}\"}\n", "]\n"},
+    {"objects", write_object, KINDS_REGISTER, "", "",
+     "{\"process\":\"nemesis\",\"type\":\"info\",\"f\":\"start\",\"value\":{\"n1\":[\"n2\"]}}\n",
+     ""},
     {"log", write_columns, KINDS_REGISTER, "INFO  jepsen.core - Running test\n",
      "INFO  jepsen.util - ",
      "INFO  jepsen.util - :nemesis\t:info\t:start\t\"Cut off {:n1 #{:n2}}\"\n"
@@ -347,7 +360,8 @@ static void take_event(void *argument, const struct maker_event *e)
 static _Noreturn void usage(void)
 {
     fprintf(stderr, "usage: history-make OPERATIONS [KEYS [values|indexes|scans|repeated|register|"
-                    "appends [SEED [json|kv|edn|log|dated|columns [stale|failed|unmet]]]]]\n");
+                    "appends [SEED [json|kv|edn|objects|log|dated|columns "
+                    "[stale|failed|unmet]]]]]\n");
     exit(2);
 }
 

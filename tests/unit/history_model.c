@@ -105,7 +105,6 @@ static void take(struct history *h, const struct maker_options *options, enum in
 {
     struct taking t = {.h = h, .indexes = indexes};
     history_init(h);
-    h->fail_is_differs = indexes == NO_INDEXES;
     history_make(options, take_event, &t);
     if (t.code != 0)
         diag("seed %" PRIu64 ": %s", options->seed, t.err.text);

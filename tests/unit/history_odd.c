@@ -52,7 +52,7 @@ static void call(struct store *s, struct history_event *e, uint32_t process)
     e->process = process;
     do
         e->kind = (uint8_t)draw(s, HISTORY_KINDS);
-    while (e->kind == HISTORY_DIFFERS || !(s->kinds >> e->kind & 1));
+    while (!(s->kinds >> e->kind & 1));
     e->key = 1 + draw(s, s->key_count);
     e->value = 1 + draw(s, s->value_count);
     e->expect = e->kind == HISTORY_CAS ? draw(s, s->value_count + 1) : 0;
@@ -145,7 +145,6 @@ static void make(struct store *s, uint64_t seed)
     s->index = s->indexes = draw(s, 2);
     s->gets_bear_index = draw(s, 2);
     s->terse = draw(s, 3) == 0;
-    s->h.fail_is_differs = !s->indexes;
     uint32_t count = 3 + draw(s, BRUTE_MAX - 2), called = 0, open = 0;
     s->liar = draw(s, count * 2);
     struct history_event events[BRUTE_MAX];

@@ -52,6 +52,22 @@ struct row {
     const char *text, *want; /* want: of the last operation, or the complaint */
 };
 
+static void check_rows(const struct row *rows, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        for (size_t step = 1; step < 200; step += 33) {
+            struct err err = {.text = ""};
+            case_row("row %zu in steps of %zu", i, step);
+            if (!CHECK_EQ(parse_in_steps(rows[i].text, strlen(rows[i].text), step, &err), 0))
+                case_fail("%s", err.text);
+            else
+                check_operation(h.count - 1, rows[i].want);
+            history_release(&h);
+        }
+    }
+    case_row_done();
+}
+
 #define IN "{\"process\":1,\"type\":\"invoke\",\"op\":"
 #define OK "{\"process\":1,\"type\":\"ok\""
 
@@ -95,18 +111,7 @@ static void reads_json(void)
          "  \"process\": 1, \"type\": \"ok\", \"value\": \"1\"\n}\n",
          "get \"k\" -> \"1\""},
     };
-    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        struct err err = {.text = ""};
-        for (size_t step = 1; step < 200; step += 66) {
-            case_row("row %zu in steps of %zu", i, step);
-            if (!CHECK_EQ(parse_in_steps(rows[i].text, strlen(rows[i].text), step, &err), 0))
-                case_fail("%s", err.text);
-            else
-                check_operation(h.count - 1, rows[i].want);
-            history_release(&h);
-        }
-    }
-    case_row_done();
+    check_rows(rows, sizeof(rows) / sizeof(rows[0]));
 }
 
 static void reads_edn_and_logs(void)
@@ -115,7 +120,7 @@ static void reads_edn_and_logs(void)
         {"INFO  jepsen.util - 0\t:invoke\t:write\t3\nINFO  jepsen.util - 0\t:ok\t:write\t3\n",
          "put \"register\" \"3\""},
         {"INFO  jepsen.util - 0\t:invoke\t:cas\t[3 -1]\nINFO  jepsen.util - 0\t:fail\t:cas\t[3 -1]",
-         "failed cas \"register\" -> not \"3\""},
+         "cas \"register\" from \"3\" to \"-1\""},
         {"INFO  jepsen.util - 0\t:invoke\t:cas\t[3 0]\nINFO  jepsen.util - 0\t:info\t:cas\t"
          ":timed-out\n",
          "cas \"register\" from \"3\" to \"0\", outcome unknown"},
@@ -136,6 +141,10 @@ static void reads_edn_and_logs(void)
         {"#_{:process 1} [#_ 3 #jepsen.history.Op{:process 0, #_ #_ :f :cas :f :write, :value 1,\n"
          ":type #_{} :invoke}]",
          "put \"register\" \"1\", outcome unknown"},
+        /* What Clojure prints in fields that are ignored. */
+        {"{:a ##Inf :process 0, :b #'a/b :c [\\] \\\" \\; \\newline] :d [##-Inf], :e (#'c),\n"
+         ":type :invoke :f :write :value \"\\f\" :g \\}}",
+         "put \"register\" \"\\x0c\", outcome unknown"},
         /* Many keys: the value is [KEY VALUE]. */
         {"{:process 0, :type :invoke, :f :read, :value [7 nil]}\n"
          "{:process 0, :type :ok, :f :read, :value [7 3.0]}\n",
@@ -144,10 +153,10 @@ static void reads_edn_and_logs(void)
          "{:process 0, :type :info, :f :cas, :value nil, :error :timeout}\n",
          "cas \"7\" from \"1\" to \"2\", outcome unknown"},
         {"0\t:invoke\t:write\t[\"a\" 2]\n0\t:ok\t:write\t[\"a\" 2]\n", "put \"a\" \"2\""},
-        /* history.txt, its columns parted by blanks; a cas that says why it failed tells no
-         * value. */
+        /* history.txt, its columns parted by blanks, and with errors. */
+        {"0\t:invoke\t:read\tnil\n0\t:ok\t:read\tnil\t:not-found\n", "get \"register\" -> absent"},
         {":nemesis  :info   :start  nil\n0   :invoke  :cas  [3 0]\n0  :fail  :cas  [3 0]\n",
-         "failed cas \"register\" -> not \"3\""},
+         "cas \"register\" from \"3\" to \"0\""},
         {"0\t:invoke\t:cas\t[3 0]\n0\t:fail\t:cas\t[3 0]\t:connect-error\n",
          "cas \"register\" from \"3\" to \"0\""},
         /* A log tells more than the operations. */
@@ -166,18 +175,27 @@ static void reads_edn_and_logs(void)
         {"INFO [2023-01-30 20:00:09,733] jepsen worker 0 - jepsen.util 0\t:invoke\t:write\t3\n",
          "put \"register\" \"3\", outcome unknown"},
     };
-    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        for (size_t step = 1; step < 100; step += 33) {
-            struct err err = {.text = ""};
-            case_row("row %zu in steps of %zu", i, step);
-            if (!CHECK_EQ(parse_in_steps(rows[i].text, strlen(rows[i].text), step, &err), 0))
-                case_fail("%s", err.text);
-            else
-                check_operation(h.count - 1, rows[i].want);
-            history_release(&h);
-        }
-    }
-    case_row_done();
+    check_rows(rows, sizeof(rows) / sizeof(rows[0]));
+}
+
+#define CALL "{\"process\":0,\"type\":\"invoke\",\"f\":"
+
+static void reads_jepsen_as_json(void)
+{
+    static const struct row rows[] = {
+        {CALL "\"cas\",\"value\": [ 7 , [null,2.0] ] }",
+         "cas \"7\" from absent to \"2\", outcome unknown"},
+        {CALL "\"append\",\"key\":\"a\\/b\",\"value\":\"\\u0041\\\"\\\\\\n\"}",
+         "append \"a/b\" \"A\\\"\\\\\\x0a\", outcome unknown"},
+        /* Jepsen's index is not a log index, and its times need not grow. */
+        {"[{\"process\":\"nemesis\",\"type\":\"info\",\"f\":\"start\",\"value\":[{\"n1\":[]}]},"
+         "\n" CALL "\"read\",\"value\":null,\"index\":1,\"time\":9},\n"
+         "{\"value\":\"\",\"f\":\"read\",\"type\":\"ok\",\"process\":0,\"index\":2,\"time\":8}]",
+         "get \"register\" -> absent"},
+        /* In RaftKV's own format, "f" is an unknown member. */
+        {IN "\"get\",\"key\":\"k\",\"f\":1}\n" OK ",\"value\":\"\",\"f\":1}", "get \"k\" -> \"\""},
+    };
+    check_rows(rows, sizeof(rows) / sizeof(rows[0]));
 }
 
 #define PUT IN "\"put\",\"key\":\"k\",\"value\":\"v\""
@@ -239,6 +257,12 @@ static void refuses(void)
         {"[" PUT "}, 1]", "x:1: an object {…} is wanted"},
         {"[" PUT "}, [" PUT "}]]", "brackets within brackets: objects are wanted there"},
         {"{\n\"process\":1,\n\"type\":\"invoke\"}", "x:1: 'op' is missing"},
+        {"{\"process\":\"1\",\"type\":\"invoke\",\"f\":\"read\"}",
+         ":process is not a whole number"},
+        {CALL "\"read\",\"f\":\"read\"}", "'f' is given twice"},
+        {CALL "\"write\",\"value\":{\"a\":1}}", ":value is neither"},
+        {CALL "\"write\",\"value\":[1,}", "a value is wanted"},
+        {CALL "\"txn\",\"value\":[]}", ":f is none of"},
         {"[", "x:1: no whole event"},
         {"hello", "x:1: this is not a line of a Jepsen log or history.txt, nor is it JSON or EDN"},
         {"INFO  jepsen.util - 0\t:invoke\t:re",
@@ -319,6 +343,7 @@ static void takes_any_bytes(void)
         "[{:process 0, :type :invoke, :f :cas, :value [1 2]}\n {:process :n #{\"\\\"\" [()]} 1}]",
         "INFO  jepsen.util - 0\t:invoke\t:cas\t[3 -1]\nINFO  jepsen.util - 0\t:fail\t:cas\t[3 -1]",
         "[{\"process\":1,\n\"type\":\"invoke\",\"op\":\"get\",\"key\":\"\\\"\"},{\"process\":2}]",
+        CALL "\"cas\",\"value\":[\"\\\"\",[null,-1.5e3]],\"key\":{\"a\":[true]}}\n",
     };
     static const char bytes[] = "{}[]()\"\\:,;#\n\t 0159eE.-nulltruefalse\x80\xff";
     struct prng prng;
@@ -326,8 +351,8 @@ static void takes_any_bytes(void)
     uint32_t refused = 0;
     for (uint32_t i = 0; i < 40000; i++) {
         char text[256];
-        size_t len = strlen(seeds[i % 5]);
-        memcpy(text, seeds[i % 5], len);
+        size_t len = strlen(seeds[i % 6]);
+        memcpy(text, seeds[i % 6], len);
         for (uint64_t n = 1 + prng_below(&prng, 4); n > 0; n--)
             text[prng_below(&prng, len)] = bytes[prng_below(&prng, sizeof(bytes))];
         if (prng_chance(&prng, 1, 4))
@@ -342,6 +367,7 @@ static void takes_any_bytes(void)
 static const struct test_case cases[] = {
     {"json lines are read", reads_json},
     {"edn and jepsen's log are read, in pieces of any size", reads_edn_and_logs},
+    {"jepsen's operations are read from json", reads_jepsen_as_json},
     {"what is not a history is refused, with its line", refuses},
     {"equal times are concurrent", equal_times_are_concurrent},
     {"any bytes are taken or refused", takes_any_bytes},
