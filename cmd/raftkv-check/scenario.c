@@ -55,6 +55,8 @@ static const struct opt options[] = {
 static int read_file(const char *path, struct buf *text, struct err *err)
 {
     int code = text_file_whole(path, SCENARIO_FILE_BYTES, text, err);
+    if (code == 0)
+        return text_file_check_line_ends(path, slice_of(text->data, text->len), err);
     return code == ERR_TOO_LARGE ? err_set(err, ERR_USAGE, "%s: a script has %d bytes at most",
                                            path, SCENARIO_FILE_BYTES)
                                  : code;

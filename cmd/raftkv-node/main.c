@@ -38,6 +38,7 @@ const char *malloc_conf =
 /* Every option's variable, with its default. */
 static struct settings {
     const char *node_id, *host, *advertise, *data_dir, *cluster, *join, *config, *allowed_hosts;
+    const char *advertise_source; /* for messages: container images set the variable unnoticed */
     uint64_t port, grpc_port, election_timeout_ms, heartbeat_interval_ms, stop_timeout_ms,
         value_bytes_max, trailing_entries, connections_max, read_cache_bytes, write_buffer_bytes;
     bool standby, enable_faults, version;
@@ -45,6 +46,7 @@ static struct settings {
 } set = {
     .node_id = "node1",
     .host = "127.0.0.1",
+    .advertise_source = "",
     .port = 5001,
     .election_timeout_ms = 500,
     .heartbeat_interval_ms = 50,
@@ -255,6 +257,11 @@ static int read_config(const bool *seen, struct err *err)
     int code = text_file_whole(set.config, CONFIG_BYTES_MAX, &text, &detail);
     if (code != 0) {
         code = err_set(err, ERR_USAGE, "--config: %s", detail.text);
+    } else if (text.len == 0 || strspn((const char *)text.data, " \t\r\n") == text.len) {
+        code = err_set(err, ERR_USAGE,
+                       "--config %s: the file is empty; it must hold a JSON object, which is {} "
+                       "if it sets no option",
+                       set.config);
     } else {
         code = json_flat_object(slice_of(text.data, text.len), assign, (void *)(uintptr_t)seen,
                                 &detail);
@@ -305,8 +312,8 @@ static int parse_cluster(struct node_options *o, struct err *err)
                 self = true;
                 if (strcmp(a->url, o->advertise) != 0) {
                     code = err_set(err, ERR_USAGE,
-                                   "--cluster has %s at %s, but this node advertises %s", a->name,
-                                   a->url, o->advertise);
+                                   "--cluster has %s at %s, but this node advertises %s%s", a->name,
+                                   a->url, o->advertise, set.advertise_source);
                 }
             }
             o->cluster_count++;
@@ -531,7 +538,10 @@ int main(int argc, char **argv)
         return flush_output();
     }
     close_choice(seen);
+    bool advertise_flag = set.advertise != NULL;
     code = code ? code : opt_environment(&program, seen, &err);
+    if (set.advertise && !advertise_flag)
+        set.advertise_source = " (from RAFTKV_ADVERTISE, which overrides a --config file)";
     close_choice(seen);
     code = code ? code : read_config(seen, &err);
     code = code ? code : make_options(&node, &err);

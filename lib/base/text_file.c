@@ -131,6 +131,24 @@ static size_t join_line_ends(struct text_file *f, uint8_t *text, size_t len)
     return (size_t)(to - text);
 }
 
+int text_file_check_line_ends(const char *name, struct slice text, struct err *err)
+{
+    size_t line = 1;
+    bool after_cr = false;
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+        if (after_cr && c != '\r' && c != '\n')
+            return err_set(
+                err, ERR_USAGE,
+                "%s:%zu: a carriage return (CR) alone does not end a line: save the file "
+                "with LF or CR LF line ends, or convert it with tr '\\r' '\\n'",
+                name, line);
+        after_cr = c == '\r';
+        line += c == '\n';
+    }
+    return 0;
+}
+
 /* ---- pieces ---- */
 
 /* What was held and then read stands after the end of `out`; the text of it is to be there. */

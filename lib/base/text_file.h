@@ -44,6 +44,10 @@ int text_file_rest(struct text_file *f, size_t max, struct buf *out, struct err 
 /* Opens, reads and closes a file as a whole. */
 int text_file_whole(const char *path, size_t max, struct buf *out, struct err *err);
 
+/* For formats that are read line by line: ERR_USAGE if a CR stands inside a line of `text`. Such a
+ * file would be read as fewer lines than its author sees. */
+int text_file_check_line_ends(const char *name, struct slice text, struct err *err);
+
 /* Whether it is a regular file, and not empty. "-" is none. */
 bool text_file_filled(const char *path);
 

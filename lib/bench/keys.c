@@ -55,6 +55,8 @@ static int split(struct keys *k, size_t bytes, uint64_t *newlines, struct err *e
                 k->lines = mem_realloc(k->lines, room * sizeof(k->lines[0]));
             }
             k->lines[count++] = slice_of(k->text + at, len);
+            if (memchr(k->text + at, '\r', len))
+                note(k, "the CR in line %" PRIu64 " is part of the key, not a line end", line);
             if (is_blank(k->text[at + len - 1]))
                 note(k, "the blank at the end of line %" PRIu64 " is part of the key", line);
         }
@@ -105,13 +107,16 @@ static int read_file(struct keys *k, struct err *err)
         code = err_set(err, ERR_USAGE,
                        "%s is a JSON array, but a key a line is wanted: jq -r '.[]' makes that",
                        k->options.file);
+    /* Before the keys are split, since the one long line of such a file may be too long a key. */
+    if (code == 0 && text.len > 0 && !memchr(text.data, '\n', text.len - 1) &&
+        memchr(text.data, '\r', text.len))
+        code = err_set(
+            err, ERR_USAGE,
+            "%s has no newline between its keys, but CR: tr '\\r' '\\n' makes newlines of them",
+            k->options.file);
     if (code == 0) {
         k->text = buf_take(&text, &bytes);
         code = split(k, bytes, &newlines, err);
-        if (code == 0 && newlines == 0 && memchr(k->text, '\r', bytes))
-            code = err_set(err, ERR_USAGE,
-                           "%s has no newline, but CR: tr '\\r' '\\n' makes newlines of them",
-                           k->options.file);
         if (code == 0 && file.cr_lf > 0 && file.cr_lf < newlines)
             note(k, "some of its lines end with CR LF, others with LF: no CR is part of a key");
     }

@@ -58,7 +58,7 @@ static struct slice member_before(struct slice text, size_t end)
     return slice_of(text.data + i, name_end - i);
 }
 
-static int parse_failed(struct slice text, const json_error_t *why, struct err *err)
+static int parse_failed(struct slice text, const json_error_t *why, bool by_line, struct err *err)
 {
     switch (json_error_code(why)) {
     case json_error_numeric_overflow: {
@@ -73,10 +73,15 @@ static int parse_failed(struct slice text, const json_error_t *why, struct err *
         return err_set(err, ERR_INTERNAL, "out of memory in parsing JSON");
     default: break;
     }
+    if (by_line)
+        return err_set(err, ERR_BAD_REQUEST, "bad JSON at line %d, column %d: %s", why->line,
+                       why->column, why->text);
     return err_set(err, ERR_BAD_REQUEST, "bad JSON at byte %d: %s", why->position, why->text);
 }
 
-int json_parse_object(struct slice text, unsigned depth_max, json_t **root, struct err *err)
+/* `by_line`: a syntax error is placed by line and column, as suits a file that a person edits. */
+static int parse_object(struct slice text, unsigned depth_max, bool by_line, json_t **root,
+                        struct err *err)
 {
     if (text.len == 0)
         return err_set(err, ERR_BAD_REQUEST, "bad JSON: the body is empty");
@@ -86,13 +91,18 @@ int json_parse_object(struct slice text, unsigned depth_max, json_t **root, stru
     json_t *found = json_loadb((const char *)text.data, text.len,
                                JSON_ALLOW_NUL | JSON_REJECT_DUPLICATES, &why);
     if (!found)
-        return parse_failed(text, &why, err);
+        return parse_failed(text, &why, by_line, err);
     if (!json_is_object(found)) {
         json_decref(found);
         return err_set(err, ERR_BAD_REQUEST, "bad JSON: must be an object");
     }
     *root = found;
     return 0;
+}
+
+int json_parse_object(struct slice text, unsigned depth_max, json_t **root, struct err *err)
+{
+    return parse_object(text, depth_max, false, root, err);
 }
 
 /* ---- members ---- */
@@ -400,7 +410,7 @@ int json_flat_object(struct slice body,
                      void *argument, struct err *err)
 {
     json_t *root = NULL;
-    int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
+    int code = parse_object(body, LIMIT_JSON_DEPTH, true, &root, err);
     if (code < 0)
         return code;
     const char *name;

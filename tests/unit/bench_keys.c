@@ -223,6 +223,7 @@ static void keys_of_a_file_are_read_as_it_was_saved(void)
         {"\xff\xfe"
          "a\0\r\0\n\0b\0",
          10, "a", "b", ""},
+        {"a\rb\nc\n", 6, "a\rb", "c", "the CR in line 1 is part of the key"},
         {"a\r\nb\n", 5, "a", "b", "some of its lines end with CR LF"},
         {"a\nb \n", 5, "a", "b ", "the blank at the end of line 2 is part of the key"},
         {"[1]\n[2]", 7, "[1]", "[2]", ""},
@@ -246,7 +247,9 @@ static void keys_of_a_file_are_read_as_it_was_saved(void)
     CHECK(strstr(err.text, "is a JSON array, but a key a line is wanted: jq -r '.[]'") != NULL);
     keys_release(&k);
     CHECK_EQ(load_file("a\rb", 3, &k, &err), ERR_USAGE);
-    CHECK(strstr(err.text, "has no newline, but CR: tr '\\r' '\\n'") != NULL);
+    CHECK(strstr(err.text, "has no newline between its keys, but CR: tr '\\r' '\\n'") != NULL);
+    keys_release(&k);
+    CHECK_EQ(load_file("a\rb\n", 4, &k, &err), ERR_USAGE);
     keys_release(&k);
 }
 
