@@ -5,7 +5,7 @@
 /* https://protobuf.dev/programming-guides/encoding/ */
 enum wire { WIRE_VARINT, WIRE_FIXED64, WIRE_BYTES, WIRE_GROUP, WIRE_GROUP_END, WIRE_FIXED32 };
 
-enum { VARINT_BYTES = 10 };
+enum { VARINT_BYTES = 10, GROUP_DEPTH_MAX = 100 /* as in protobuf's own parsers */ };
 
 /* ---- reading ---- */
 
@@ -31,16 +31,41 @@ static bool take_bytes(struct slice *in, uint64_t len, struct slice *out)
     return true;
 }
 
-/* Of a field that nobody wants, too: its value as a number or as bytes. */
-static bool take_value(struct slice *in, enum wire wire, uint64_t *number, struct slice *bytes)
+static bool take_tag(struct slice *in, uint64_t *tag)
 {
-    switch (wire) {
+    return take_varint(in, tag) && *tag >> 3 != 0 && *tag <= UINT32_MAX;
+}
+
+static bool skip_group(struct slice *in, uint64_t start_tag, unsigned depth);
+
+/* Of a field that nobody wants, too: its value as a number or as bytes. `depth` counts the groups
+ * around the field. */
+static bool take_value(struct slice *in, uint64_t tag, unsigned depth, uint64_t *number,
+                       struct slice *bytes)
+{
+    switch (tag & 7) {
     case WIRE_VARINT: return take_varint(in, number);
     case WIRE_FIXED64: return take_bytes(in, 8, bytes);
     case WIRE_FIXED32: return take_bytes(in, 4, bytes);
     case WIRE_BYTES: return take_varint(in, number) && take_bytes(in, *number, bytes);
-    default: return false; /* groups went with proto2 */
+    case WIRE_GROUP: return depth < GROUP_DEPTH_MAX && skip_group(in, tag, depth + 1);
+    default: return false;
     }
+}
+
+/* None of our messages has a group, but an unknown field may be one. Its fields are followed by an
+ * end tag with the group's field number. */
+static bool skip_group(struct slice *in, uint64_t start_tag, unsigned depth)
+{
+    uint64_t tag, number;
+    struct slice bytes;
+    while (take_tag(in, &tag)) {
+        if ((tag & 7) == WIRE_GROUP_END)
+            return tag >> 3 == start_tag >> 3;
+        if (!take_value(in, tag, depth, &number, &bytes))
+            return false;
+    }
+    return false;
 }
 
 static bool is_of(enum protobuf_kind kind, enum wire wire)
@@ -67,10 +92,10 @@ int protobuf_decode(struct slice in, const struct protobuf_message *m, void *out
     while (in.len > 0) {
         uint64_t tag, number = 0;
         struct slice bytes = {0};
-        if (!take_varint(&in, &tag) || tag >> 3 == 0 || tag > UINT32_MAX)
+        if (!take_tag(&in, &tag))
             return err_set(err, ERR_BAD_REQUEST, "the message is no protobuf: bad tag");
         enum wire wire = (enum wire)(tag & 7);
-        if (!take_value(&in, wire, &number, &bytes))
+        if (!take_value(&in, tag, 0, &number, &bytes))
             return err_set(err, ERR_BAD_REQUEST, "the message is cut off or malformed, in field %u",
                            (unsigned)(tag >> 3));
         for (size_t i = 0; i < m->field_count; i++) {
@@ -89,7 +114,7 @@ bool protobuf_next(struct slice *rest, uint32_t number, struct slice *message)
 {
     uint64_t tag, value;
     while (take_varint(rest, &tag)) {
-        if (!take_value(rest, (enum wire)(tag & 7), &value, message))
+        if (!take_value(rest, tag, 0, &value, message))
             return false;
         if (tag == ((uint64_t)number << 3 | WIRE_BYTES))
             return true;

@@ -42,6 +42,21 @@ static void test_known(void)
     buf_release(&out);
 }
 
+static int decode_nested_groups(size_t depth)
+{
+    uint8_t bytes[256];
+    struct sample s = {0};
+    memset(bytes, 0x23, depth);
+    memset(bytes + depth, 0x24, depth);
+    return protobuf_decode(slice_of(bytes, 2 * depth), &message, &s, NULL);
+}
+
+static void test_group_depth(void)
+{
+    is_i64(decode_nested_groups(100), 0, "groups nested up to the limit");
+    is_i64(decode_nested_groups(101), ERR_BAD_REQUEST, "groups nested beyond the limit");
+}
+
 static void test_foreign(void)
 {
     static const struct {
@@ -67,7 +82,11 @@ static void test_foreign(void)
         {"a length that wraps", "\x82\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01zz", 14,
          ERR_BAD_REQUEST, 0},
         {"field 0", "\x00\x01", 2, ERR_BAD_REQUEST, 0},
-        {"a group", "\x0b\x0c", 2, ERR_BAD_REQUEST, 0},
+        {"a known field as a group", "\x0b\x0c", 2, ERR_BAD_REQUEST, 0},
+        {"unknown groups hide their fields", "\x08\x07\x23\x08\x01\x2b\x08\x02\x2c\x24", 10, 0, 7},
+        {"a group without an end", "\x23\x08\x01", 3, ERR_BAD_REQUEST, 0},
+        {"a group with the end of another", "\x23\x2c", 2, ERR_BAD_REQUEST, 0},
+        {"an end without a group", "\x24", 1, ERR_BAD_REQUEST, 0},
         {"another type", "\x0a\x01z", 3, ERR_BAD_REQUEST, 0},
     };
     for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++) {
@@ -129,6 +148,7 @@ int main(void)
     test_repeated();
     test_known();
     test_foreign();
+    test_group_depth();
     test_round_trips();
     return done();
 }
