@@ -7,6 +7,7 @@
  *   joining.c       asks to be added
  *   addresses.c     where members live today
  *   routes.c        table of routes, checks of every request, replies
+ *   origin.c        the checks of Host and Origin, against foreign web pages
  *   http_kv.c       /kv: clients' reads and writes
  *   http_kv_request.c  their conditions, session and parameters
  *   http_scan.c     /kv with a query: scans
@@ -254,6 +255,8 @@ bool routes_member(void *node, const struct http_request *head);
 bool routes_probe(void *node, const struct http_request *head);
 size_t routes_body_max(void *node, const struct http_request *head, struct http_reply *refuse);
 void routes_part(void *node, const struct http_request *head);
+/* ERR_WRONG_CLUSTER if a client names a cluster (NULL: it does not) that is not ours. */
+int routes_check_cluster(const struct node *n, const char *cluster, struct err *err);
 void routes_handle(void *node, struct http_request *r);
 void routes_refusal(void *node, struct http_request *r, int status, const char *why, uint64_t limit,
                     uint64_t actual);
