@@ -2,7 +2,6 @@
  * Every request comes through here: the table of routes, what each must satisfy before a handler
  * sees it, and what each reply bears.
  */
-#include <arpa/inet.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -11,6 +10,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/opt.h"
 #include "lib/node/node_internal.h"
+#include "lib/node/origin.h"
 
 enum { BODY_NONE, BODY_VALUE, BODY_BATCH, BODY_SMALL, BODY_PEER, BODY_CHUNK };
 
@@ -168,63 +168,6 @@ void routes_part(void *node, const struct http_request *head)
 
 /* ---- what every request must satisfy ---- */
 
-/* "192.0.2.1" or "[2001:db8::1]"; "4.cc" is a name. */
-static bool host_numeric(const char *host, size_t len)
-{
-    char text[INET6_ADDRSTRLEN];
-    uint8_t address[sizeof(struct in6_addr)];
-    bool brackets = len > 2 && host[0] == '[' && host[len - 1] == ']';
-    size_t from = brackets ? 1 : 0, count = len - 2 * from;
-    if (count >= sizeof(text))
-        return false;
-    memcpy(text, host + from, count);
-    text[count] = '\0';
-    return inet_pton(brackets ? AF_INET6 : AF_INET, text, address) == 1;
-}
-
-static bool same_host(const char *host, size_t len, const char *other, size_t other_len)
-{
-    return len == other_len && strncasecmp(host, other, len) == 0;
-}
-
-static bool host_of_url(const char *host, size_t len, const char *url)
-{
-    const char *behind = strstr(url, "://");
-    return behind && same_host(host, len, behind + 3, strcspn(behind + 3, ":/"));
-}
-
-/* What it was added as: it may advertise something else since. */
-static bool host_of_member(const struct node *n, const char *host, size_t len)
-{
-    const struct member_address *self = n->replica ? replica_address(n->replica, n->id) : NULL;
-    return self && host_of_url(host, len, self->url);
-}
-
-/* An IP address, localhost, the advertised host, that by which the members know this node, or an
- * allowed one: else a page that resolves its own name to us could speak to us. */
-static bool host_allowed(const struct node *n, const char *host)
-{
-    size_t len = strlen(host);
-    const char *colon = strrchr(host, ':');
-    if (colon && (host[0] != '[' || colon[-1] == ']'))
-        len = (size_t)(colon - host);
-    if (host_numeric(host, len) || same_host(host, len, "localhost", 9) ||
-        host_of_url(host, len, n->options.advertise) || host_of_member(n, host, len))
-        return true;
-    for (uint32_t i = 0; i < n->options.allowed_host_count; i++) {
-        const char *allowed = n->options.allowed_hosts[i];
-        if (same_host(host, len, allowed, strlen(allowed)))
-            return true;
-    }
-    return false;
-}
-
-static bool origin_is_host(const char *origin, const char *host)
-{
-    const char *behind = strstr(origin, "://");
-    return behind && strcasecmp(behind + 3, host) == 0;
-}
-
 static bool content_is_json(const char *type)
 {
     static const char json[] = "application/json";
@@ -235,37 +178,51 @@ static bool content_is_json(const char *type)
     return *type == '\0' || *type == ';';
 }
 
-/* Whether a web page that is not ours may be behind it; before anything is told. false:
- * answered. */
-static bool admit_origin(struct node *n, struct http_request *r)
+int routes_check_cluster(const struct node *n, const char *cluster, struct err *err)
 {
-    unsigned origins;
-    const char *host = http_request_header(r, "Host", NULL);
-    const char *origin = http_request_header(r, "Origin", &origins);
-    if (host && !host_allowed(n, host)) { /* without: HTTP/1.0, so no browser */
-        reply_failure(n, r, ERR_FORBIDDEN,
-                      "Host %.100s is not this node; --allowed-hosts names others", host);
-        return false;
-    }
-    if (origins > 1 || (origin && (!host || !origin_is_host(origin, host)))) {
-        reply_failure(n, r, ERR_FORBIDDEN, "Origin %.100s is not this node", origin);
-        return false;
-    }
-    return true;
+    if (!cluster || !n->has_cluster || strcasecmp(cluster, n->header_cluster) == 0)
+        return 0;
+    return err_set(err, ERR_WRONG_CLUSTER, "this is cluster %s, not %.40s", n->header_cluster,
+                   cluster);
 }
 
 /* false: answered. */
 static bool admit_cluster(struct node *n, struct http_request *r)
 {
     unsigned clusters;
+    struct err err;
     const char *cluster = http_request_header(r, "RaftKV-Cluster", &clusters);
     if (clusters > 1) {
         reply_failure(n, r, ERR_BAD_REQUEST, "RaftKV-Cluster is given %u times", clusters);
         return false;
     }
-    if (cluster && n->has_cluster && strcasecmp(cluster, n->header_cluster) != 0) {
-        reply_failure(n, r, ERR_WRONG_CLUSTER, "this is cluster %s, not %.40s", n->header_cluster,
-                      cluster);
+    if (routes_check_cluster(n, cluster, &err) != 0) {
+        reply_failure(n, r, err.code, "%s", err.text);
+        return false;
+    }
+    return true;
+}
+
+/* Bodies are never decoded, so an encoded one would be stored or parsed as something that its sender
+ * did not mean (RFC 9110 §8.4). Transfer-Encoding is checked by the server. false: answered. */
+static bool admit_encoding(struct node *n, struct http_request *r)
+{
+    static const char *const headers[] = {"Content-Encoding", "Content-Transfer-Encoding"};
+    static const char *const unencoded[] = {"", "identity", "binary", "8bit", "7bit"};
+    for (size_t i = 0; i < sizeof(headers) / sizeof(headers[0]); i++) {
+        unsigned count;
+        const char *coding = http_request_header(r, headers[i], &count);
+        bool plain = count == 0;
+        for (size_t k = 0; count == 1 && k < sizeof(unencoded) / sizeof(unencoded[0]); k++)
+            plain = plain || strcasecmp(coding, unencoded[k]) == 0;
+        if (plain)
+            continue;
+        char why[ERR_TEXT_BYTES];
+        snprintf(why, sizeof(why),
+                 "%s: %.40s%s is not supported: send the body unencoded, or omit the header to "
+                 "store the encoded bytes as a value",
+                 headers[i], coding, count > 1 ? ", ..." : "");
+        routes_refusal(n, r, 415, why, 0, 0);
         return false;
     }
     return true;
@@ -277,6 +234,8 @@ static bool admit(struct node *n, struct http_request *r, const struct route *ro
     bool peers = route->body == BODY_PEER || route->body == BODY_CHUNK; /* they look themselves */
     unsigned types = 1;
     if (!peers && !admit_cluster(n, r))
+        return false;
+    if (route->body != BODY_NONE && !admit_encoding(n, r))
         return false;
     /* A condition is never ignored; /kv has its own word on them. */
     if (route->with != http_kv_key && route->plain != http_kv_scan && route->body != BODY_PEER &&
@@ -320,6 +279,8 @@ static void reply_error_as(struct node *n, struct http_request *r, int status,
         snprintf(retry, sizeof(retry), "1");
         reply.extra[reply.extra_count++] = (struct http_header){"Retry-After", retry};
     }
+    if (status == 415)
+        reply.extra[reply.extra_count++] = (struct http_header){"Accept-Encoding", "identity"};
     reply_send(n, r, &reply);
 }
 
@@ -367,7 +328,7 @@ void routes_refusal(void *node, struct http_request *r, int status, const char *
     struct slice with;
     bool other_method;
     const struct route *route = route_find(r, &with, &other_method);
-    if ((status == 405 || status == 413) && !admit_origin(n, r))
+    if ((status == 405 || status == 413) && !origin_admit(n, r))
         return;
     if ((status == 405 || status == 413) && !route) {
         reply_no_route(n, r, other_method);
@@ -416,7 +377,7 @@ void routes_handle(void *node, struct http_request *r)
     /* By the reply its headers have left the processor's caches, or have gone with its client. */
     r->kind = 1 + (int)op_of(r, route);
     n->meters.bytes_in += r->body.len;
-    if (!admit_origin(n, r))
+    if (!origin_admit(n, r))
         return;
     if (!route) {
         reply_no_route(n, r, other_method);
