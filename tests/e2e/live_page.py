@@ -228,6 +228,26 @@ def upgrade():
     sees("#members", r"term \d.*an earlier release")
 
 
+def proxied():
+    """Of a restored cluster, which has indexes of 16 digits, through a proxy that replaces the Host header."""
+    sees("#headline", "leads term")
+    enter("#key", "proxied")
+    press("Write")
+    version = sees("#outcome", r"Written: a majority has entry (\d{16})")[1]
+    for i in range(20):
+        kv("PUT", f"row{i}", b"")
+    sees("#logs .entry", "put row19", "title")
+    emulate(browser, 1200)
+    browser.execute_script("render(true)")
+    sees("#logs th", r"…\d{5}\n")
+    sees("#keys td", version)
+    for selector in ".wide", "#keys td:last-child":
+        assert texts(selector, "scrollWidth") == texts(selector, "clientWidth"), selector
+    picture("restored", 1200)
+    browser.execute_script("recording = new Recording(); $('editor').requestSubmit()")  # before any answer
+    sees("#outcome", "written by entry")
+
+
 with page(url) as browser:
     globals()[visit]()
     errors = [line for line in browser.get_log("browser") if line["source"] != "network"]

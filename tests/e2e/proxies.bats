@@ -60,7 +60,7 @@ address_of() {
     resume_node node3
 }
 
-@test "nginx: conditions arrive, and a compressed reply's tag is known again" {
+start_nginx() { # LOCATION: the block that passes requests on
     cat >"$dir/nginx.conf" <<END
 daemon off; master_process off; pid $dir/pid; error_log $dir/error.log;
 events {}
@@ -68,10 +68,26 @@ http {
     access_log off; gzip on; gzip_types application/json; gzip_min_length 1;
     client_body_temp_path $dir/a; proxy_temp_path $dir/b; fastcgi_temp_path $dir/c; uwsgi_temp_path $dir/d;
     scgi_temp_path $dir/e;
-    server { listen 127.0.0.1:$port; location / { proxy_pass $(url_of node1); } }
+    server { listen 127.0.0.1:$port; $1 }
 }
 END
     proxy nginx -e "$dir/error.log" -c "$dir/nginx.conf"
+}
+
+@test "nginx: the live page of a restored cluster works at a path without a final slash" {
+    ctl backup "$dir/backup.db"
+    prepare_node restored
+    "$RAFTKV_BIN/raftkv-node" restore --data-dir "$(data_dir_of restored)" "$dir/backup.db"
+    start_node restored
+    wait_ready restored
+    start_nginx "location /raftkv { rewrite ^/raftkv/?(.*) /\$1 break; proxy_pass $(url_of restored); }"
+    wait_until "$E2E_WAIT_SECONDS" answers 200 /raftkv/readyz
+    HOME=$dir /usr/bin/python3 -B "$REPO/tests/e2e/live_page.py" proxied "$url/raftkv"
+    stop_node restored
+}
+
+@test "nginx: conditions arrive, and a compressed reply's tag is known again" {
+    start_nginx "location / { proxy_pass $(url_of node1); }"
     wait_until "$E2E_WAIT_SECONDS" answers 200 /readyz
     http PUT "$url" '/kv/odd%2Fkey%20%C3%BC' --data-binary one -H 'If-None-Match: *'
     replied 200

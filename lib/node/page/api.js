@@ -30,8 +30,11 @@ const EMPTY_VIEW = {
     faults: /** @type {Fault[] | null} */ (null),
 };
 
+/* A proxy may serve the page below a path of its own, with or without a slash at its end. */
+const API_ROOT = location.origin + location.pathname.replace(/\/?$/, '/');
+
 /**
- * Paths are relative, so that a proxy may serve the page below one of its own. A failure is thrown
+ * The header RaftKV-Page identifies our requests behind a proxy (origin.c). A failure is thrown
  * as a sentence, which says of a write what became of it.
  * @param {string} method @param {string} path @param {object} [body] @returns {Promise<any>}
  */
@@ -39,8 +42,8 @@ async function call(method, path, body, timeoutMs = 8000) {
     const abort = new AbortController(), timer = setTimeout(() => abort.abort(), timeoutMs);
     let error = {message: 'no answer', outcome: 'unknown'};
     try {
-        const response = await fetch(path, {method, body: JSON.stringify(body), signal: abort.signal,
-            cache: 'no-store', headers: body && {'Content-Type': 'application/json'}});
+        const response = await fetch(API_ROOT + path, {method, body: JSON.stringify(body), signal: abort.signal,
+            cache: 'no-store', headers: {'RaftKV-Page': '1', ...body && {'Content-Type': 'application/json'}}});
         error.message = `status ${response.status}`;
         const answer = await response.json();
         if (response.ok)

@@ -12,6 +12,8 @@ let edits = 0; // all that is done in the editor: an answer that comes late must
 
 /** What stands before a path, for the member that is chosen, or for one that can answer. */
 function keyRoute() {
+    if (recording.frames.length === 0) // no member is known until the node has answered once
+        return '';
     const self = selfNow(), chosen = membersNow().find(m => m.id === $('via').value);
     return routeTo(chosen || (!connected(self) && membersNow().find(connected)) || self);
 }
@@ -29,8 +31,9 @@ async function listKeys(cursor) {
     listing = page;
     $('more').disabled = !listing.next;
     const found = listing.items.length > 0, when = new Date().toString().slice(4, 24);
+    const long = listing.items.some(item => String(item.version).length > INDEX_DIGITS_MAX);
     show('keys', el('caption', {class: 'dim'}, page.failure || (!found && 'No such keys.'), ` As of ${when}; List asks again.`),
-        found && el('tr', {}, ['Key', 'Value', 'Version'].map(name => el('th', {}, name))),
+        found && el('tr', {}, el('th', {}, 'Key'), el('th', {}, 'Value'), el('th', {class: long ? 'long' : ''}, 'Version')),
         listing.items.map((item, i) => el('tr', {},
             el('td', {}, button(escaped(item, 'key', KEY_SHOWN), 'open', i)),
             el('td', {}, escaped(item, 'value', KEY_SHOWN)),

@@ -1,6 +1,15 @@
 /* The logs of all members, with equal indexes below each other. */
 
 const LOG_COLUMN_PX = 72, LOG_MARGIN_PX = 90, LOG_COLUMNS_MAX = 16;
+const INDEX_DIGITS_MAX = 7; // that fit into a column; a restored cluster has indexes of 16 digits
+
+/** The heading of a column shows the last digits of a long index, which are those that differ.
+ * @param {number} index 0 for the entries that are left out */
+function drawIndex(index) {
+    const digits = String(index || '…');
+    return digits.length <= INDEX_DIGITS_MAX ? el('th', {scope: 'col'}, digits)
+        : el('th', {scope: 'col', title: digits}, `…${digits.slice(2 - INDEX_DIGITS_MAX)}`);
+}
 
 /**
  * The end of each log, however far they lie apart, and before these ends as much as fits.
@@ -49,7 +58,7 @@ function showLogs(members) {
     const columns = logIndexes(members, Math.min(room, LOG_COLUMNS_MAX)) // 0 stands for those left out
         .flatMap((index, i, all) => index - 1 > (all[i - 1] || 0) ? [0, index] : [index]);
     show('logs',
-        el('tr', {}, el('td', {}), columns.map(index => el('th', {scope: 'col'}, String(index || '…')))),
+        el('tr', {}, el('td', {}), columns.map(drawIndex)),
         members.map(m => el('tr', {},
             el('th', {scope: 'row'}, m.name, el('small', {class: 'dim'}, m.error ? 'last seen' : stateOf(m))),
             columns.map(index => el('td', {}, index > 0 && drawEntry(m.view, index, known))))));
