@@ -11,15 +11,19 @@
 #include "lib/base/mem.h"
 #include "lib/net/grpc_server_internal.h"
 
+static void count_room(struct grpc_stream *s, size_t bytes)
+{
+    s->server->answer_bytes += bytes;
+    s->server->answer_bytes -= s->out_counted;
+    s->connection->answer_bytes += bytes;
+    s->connection->answer_bytes -= s->out_counted;
+    s->out_counted = bytes;
+}
+
 /* Its room is given back when all of it was taken. */
 static void count_out(struct grpc_stream *s)
 {
-    size_t left = s->out_at < s->out.len ? s->out.len : 0;
-    s->server->answer_bytes += left;
-    s->server->answer_bytes -= s->out_counted;
-    s->connection->answer_bytes += left;
-    s->connection->answer_bytes -= s->out_counted;
-    s->out_counted = left;
+    count_room(s, s->out_at < s->out.len ? s->out.len : 0);
 }
 
 static void stream_free(struct grpc_stream *s)
@@ -38,6 +42,8 @@ static void stream_free(struct grpc_stream *s)
 void grpc_stream_leave(struct grpc_stream *s)
 {
     TAILQ_REMOVE(&s->connection->streams, s, link);
+    if (s->deferred_bytes > 0)
+        TAILQ_REMOVE(&s->connection->deferred, s, deferred_link);
     s->connection->answer_bytes -= s->out_counted;
     s->connection->lasting -= s->lasting;
     s->server->lasting -= s->lasting;
@@ -114,11 +120,13 @@ static ssize_t on_out(nghttp2_session *session, int32_t id, uint8_t *to, size_t 
 /* Headers, then what is in `out`, as far as the client takes it. */
 static void begin(struct grpc_stream *s)
 {
-    nghttp2_nv headers[2 + 2 + TRAILERS_MAX] = {fixed_header(":status", s->foreign ? "415" : "200"),
+    nghttp2_nv headers[3 + 2 + TRAILERS_MAX] = {fixed_header(":status", s->foreign ? "415" : "200"),
                                                 fixed_header("content-type", "application/grpc")};
     nghttp2_data_provider data = {.source.ptr = s, .read_callback = on_out};
     size_t count = 2;
     bool alone = s->answered && s->out.len == 0;
+    if (s->encoded) /* as gRPC's compression.md requires */
+        headers[count++] = fixed_header("grpc-accept-encoding", "identity");
     if (alone)
         count += trailers_of(s->end, headers + count);
     s->begun = true;
@@ -190,23 +198,65 @@ static struct grpc_end *end_of(const struct grpc_answer *answer)
 
 /* Those of writes always have room: only reads have others, and may be repeated. Large ones leave
  * some to small ones, and a connection that has some no less than that to others. */
-static bool has_room_for(const struct grpc_connection *c, const struct buf *body)
+static bool has_room_for(const struct grpc_connection *c, size_t bytes)
 {
     uint64_t all = c->server->answer_bytes, own = c->answer_bytes;
-    if (!body || body->len < SMALL_BYTES || all == 0)
+    if (bytes < SMALL_BYTES || all == 0)
         return true;
-    uint64_t max = body->len < LIMIT_HTTP_PACE_BYTES ? 2 * (uint64_t)ANSWERS_BYTES : ANSWERS_BYTES;
-    return all + body->len <= max && (own == 0 || own + body->len <= max - all);
+    uint64_t max = bytes < LIMIT_HTTP_PACE_BYTES ? 2 * (uint64_t)ANSWERS_BYTES : ANSWERS_BYTES;
+    return all + bytes <= max && (own == 0 || own + bytes <= max - all);
+}
+
+static const struct grpc_trailer overloaded = {"raftkv-error", "overloaded"};
+static const struct grpc_answer no_room = {
+    .status = GRPC_UNAVAILABLE,
+    .message = "too many bytes of answers are waiting for clients to read them; repeat the call",
+    .trailers = &overloaded,
+    .trailer_count = 1};
+
+/* The call goes back to the server, which keeps its request but not its answer. */
+static void defer(struct grpc_stream *s, size_t answer_bytes)
+{
+    s->handed = s->answered = false;
+    s->deferred_bytes = answer_bytes;
+    s->deferred_us = loop_now_us(s->server->loop);
+    TAILQ_INSERT_TAIL(&s->connection->deferred, s, deferred_link);
+}
+
+/* The handler sees a new call, with the time that is left of the client's deadline. */
+static void hand_over_again(struct grpc_stream *s, uint64_t now_us)
+{
+    struct grpc_call *call = &s->call;
+    uint64_t waited_us = now_us - call->received_us;
+    if (call->timeout_us > 0)
+        call->timeout_us = call->timeout_us > waited_us ? call->timeout_us - waited_us : 1;
+    call->received_us = now_us;
+    s->server->options.handle(s->server->options.self, call);
+}
+
+void grpc_resume(struct grpc_connection *c)
+{
+    struct grpc_stream *s;
+    while ((s = TAILQ_FIRST(&c->deferred)) != NULL) {
+        uint64_t now_us = loop_now_us(c->server->loop);
+        size_t bytes = s->deferred_bytes;
+        bool fits = has_room_for(c, bytes);
+        if (!fits && (now_us < s->deferred_us + STALLED_US || now_us < c->took_us + STALLED_US))
+            return;
+        TAILQ_REMOVE(&c->deferred, s, deferred_link);
+        s->deferred_bytes = 0;
+        s->handed = true;
+        if (fits) {
+            count_room(s, bytes); /* reserved until it is answered */
+            hand_over_again(s, now_us);
+        } else {
+            grpc_reply(&s->call, &no_room);
+        }
+    }
 }
 
 void grpc_reply(struct grpc_call *call, const struct grpc_answer *answer)
 {
-    static const struct grpc_trailer overloaded = {"raftkv-error", "overloaded"};
-    static const struct grpc_answer full = {.status = GRPC_UNAVAILABLE,
-                                            .message =
-                                                "clients take too slowly what they were sent",
-                                            .trailers = &overloaded,
-                                            .trailer_count = 1};
     struct grpc_stream *s = (struct grpc_stream *)call;
     ASSERT(s->handed && !s->answered);
     s->answered = true;
@@ -216,9 +266,15 @@ void grpc_reply(struct grpc_call *call, const struct grpc_answer *answer)
         stream_free(s);
         return;
     }
-    if (!has_room_for(s->connection, answer->body)) {
+    count_out(s); /* ends the reservation of a call that was deferred */
+    size_t bytes = answer->body ? answer->body->len : 0;
+    if (!has_room_for(s->connection, bytes)) {
         buf_release(answer->body);
-        answer = &full;
+        if (s->connection->answer_bytes > 0 && !s->lasting) {
+            defer(s, bytes);
+            return;
+        }
+        answer = &no_room;
     }
     s->end = end_of(answer);
     s->due_us = loop_now_us(s->server->loop) + QUIET_US;

@@ -1,5 +1,6 @@
 /* Frames that come: a call is handed over once its request is whole. */
 #include <arpa/inet.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "lib/base/limits.h"
@@ -73,6 +74,26 @@ static bool is_name(const uint8_t *name, size_t len, const char *wanted)
     return len == strlen(wanted) && memcmp(name, wanted, len) == 0;
 }
 
+/* Another subtype, such as +json, names another encoding of the messages. */
+static bool is_protobuf(const char *content_type)
+{
+    static const char *const types[] = {"application/grpc", "application/grpc+proto",
+                                        "application/grpc+protobuf"};
+    size_t len = strcspn(content_type, "; \t");
+    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++)
+        if (is_name((const uint8_t *)content_type, len, types[i]))
+            return true;
+    return false;
+}
+
+/* A session is named by fields of the message here. If these headers of the HTTP API were ignored, a
+ * client that relies on them would have a repeated write applied twice. */
+static bool names_session(const uint8_t *name, size_t len)
+{
+    return is_name(name, len, "raftkv-client") || is_name(name, len, "raftkv-seq");
+}
+
+/* nghttp2 ends both the name and the value with a NUL. */
 static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
                      size_t name_len, const uint8_t *value, size_t value_len, uint8_t flags,
                      void *user)
@@ -91,8 +112,18 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     } else if (is_name(name, name_len, ":method")) {
         s->post = is_name(value, value_len, "POST");
     } else if (is_name(name, name_len, "content-type")) {
-        s->grpc = value_len >= 16 && memcmp(value, "application/grpc", 16) == 0 &&
-                  (value_len == 16 || value[16] == '+' || value[16] == ';');
+        s->grpc = is_protobuf((const char *)value);
+    } else if (is_name(name, name_len, "grpc-encoding")) {
+        s->encoded = !is_name(value, value_len, "identity");
+    } else if (is_name(name, name_len, "raftkv-cluster")) {
+        if (s->call.cluster)
+            grpc_refuse(s, GRPC_INVALID_ARGUMENT, "raftkv-cluster is given more than once");
+        snprintf(s->cluster, sizeof(s->cluster), "%s", (const char *)value);
+        s->call.cluster = s->cluster;
+    } else if (names_session(name, name_len)) {
+        grpc_refuse(
+            s, GRPC_INVALID_ARGUMENT,
+            "a session is not read from metadata: set the fields client and seq of the message");
     } else if (is_name(name, name_len, "grpc-timeout")) {
         s->call.timeout_us = timeout_of((const char *)value, value_len);
         if (s->call.timeout_us == 0)
@@ -125,7 +156,8 @@ static void headers_ended(struct grpc_stream *s)
 {
     s->foreign = !s->post || !s->grpc;
     if (s->foreign)
-        grpc_refuse(s, GRPC_UNIMPLEMENTED, "this port speaks gRPC alone: POST, application/grpc");
+        grpc_refuse(s, GRPC_UNIMPLEMENTED,
+                    "this port speaks gRPC alone, with protobuf messages: POST, application/grpc");
     else if (!s->server->options.has(s->method))
         grpc_refuse(s, GRPC_UNIMPLEMENTED, "there is no such method");
 }
@@ -142,6 +174,7 @@ static void request_ended(struct grpc_stream *s)
         return;
     }
     memcpy(&len, s->in.data + 1, sizeof(len));
+    s->encoded |= s->in.data[0] != 0;
     if (s->in.data[0] != 0)
         grpc_refuse(s, GRPC_UNIMPLEMENTED, "compressed messages are not supported");
     else if (ntohl(len) != s->in.len - PREFIX_BYTES)

@@ -132,6 +132,7 @@ static void on_ready(void *connection, int events)
 {
     static uint8_t bytes[IN_BYTES]; /* of the one loop thread */
     struct grpc_connection *c = connection;
+    grpc_resume(c); /* before new calls take the room */
     if (events & (POLL_READ | POLL_ERROR)) {
         ssize_t len = recv(c->fd, bytes, sizeof(bytes), MSG_DONTWAIT);
         c->broken |= len == 0 || (len < 0 && errno != EAGAIN && errno != EINTR);
@@ -180,6 +181,7 @@ static void look(void *server)
         bool idle = TAILQ_EMPTY(&c->streams);
         bool takes_nothing = c->out.len > 0 && now_us > c->moved_us + QUIET_US;
         end_late(c, now_us);
+        grpc_resume(c);
         if (takes_nothing || (!c->spoken && now_us > c->used_us + QUIET_US) ||
             (c->told_us != 0 && now_us > c->told_us + CLOSE_US))
             c->broken = true;
@@ -221,6 +223,7 @@ static void take_connection(struct grpc_server *s, int fd)
     c->fd = fd;
     c->moved_us = c->took_us = c->used_us = loop_now_us(s->loop);
     TAILQ_INIT(&c->streams);
+    TAILQ_INIT(&c->deferred);
     buf_init(&c->out, OUT_BYTES + (64 << 10)); /* a frame more */
     if (loop_poll_new(s->loop, fd, on_ready, c, &c->poll, NULL) != 0) {
         close(fd);

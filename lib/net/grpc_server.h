@@ -6,6 +6,9 @@
  * that streams is kept by grpc_keep and sent messages with grpc_send before that. A client that goes
  * or cancels is seen by grpc_gone: replies to it go nowhere.
  *
+ * Only reads may have large answers. If there is no room for one while the client is still taking
+ * earlier answers, it is discarded, and the call is handed over again when there is room.
+ *
  * Bounded: connections, calls of each, headers, messages, bytes that are on their way both ways,
  * resets and settings in a row, connections that do nothing or take nothing. Over a limit a call
  * ends with RESOURCE_EXHAUSTED or UNAVAILABLE, never with a word that leaves open what was done.
@@ -42,6 +45,7 @@ struct grpc_call {
     struct slice message; /* the request's; valid until the reply, or grpc_keep */
     uint64_t received_us; /* CLOCK_BOOTTIME */
     uint64_t timeout_us;  /* as the client says it; 0: it does not */
+    const char *cluster;  /* the metadata raftkv-cluster, cut if it is long; NULL: none */
     void *user;           /* the handler's own */
 };
 

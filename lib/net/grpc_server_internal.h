@@ -34,11 +34,12 @@ enum {
     RESETS_BURST = 1000,
     RESETS_RATE = 200,
     LOOK_US = 1000000,
-    SPARE_US = 1000000,  /* idle for so long, it may have to make room for another */
-    QUIET_US = 30000000, /* without a byte taken, or before the first frame */
-    IDLE_US = 300000000, /* without a call */
-    LOOKS_MAX = 100,     /* for an idle one */
-    CLOSE_US = 2000000,  /* until a client that was told all closes */
+    SPARE_US = 1000000,   /* idle for so long, it may have to make room for another */
+    QUIET_US = 30000000,  /* without a byte taken, or before the first frame */
+    STALLED_US = 1000000, /* without progress of a client whose calls are deferred */
+    IDLE_US = 300000000,  /* without a call */
+    LOOKS_MAX = 100,      /* for an idle one */
+    CLOSE_US = 2000000,   /* until a client that was told all closes */
     TRAILERS_MAX = 8,
     MESSAGE_SHOWN = 1024, /* of a status message */
 };
@@ -73,18 +74,19 @@ struct grpc_connection {
     nghttp2_session *session;
     struct buf out; /* framed, and not taken by the socket yet */
     struct grpc_streams streams;
-    uint64_t moved_us;     /* enough went out, or nothing waited */
-    size_t moved;          /* bytes since then */
-    uint64_t took_us;      /* enough went out, whatever waited */
-    size_t took;           /* bytes since then */
-    uint64_t answer_bytes; /* not taken yet */
-    uint64_t told_us;      /* nothing is left to say: its client closes it, or we do */
-    uint64_t used_us;      /* a call began or ended */
-    uint64_t resets_us;    /* when all of them are forgotten */
-    unsigned lasting;      /* of its calls */
-    bool leaving;          /* GOAWAY was said: what begins now is not done */
-    bool spoken;           /* a frame came */
-    bool dirty;            /* has something for its socket */
+    struct grpc_streams deferred; /* of them, reads whose answers had no room */
+    uint64_t moved_us;            /* enough went out, or nothing waited */
+    size_t moved;                 /* bytes since then */
+    uint64_t took_us;             /* enough went out, whatever waited */
+    size_t took;                  /* bytes since then */
+    uint64_t answer_bytes;        /* not taken yet */
+    uint64_t told_us;             /* nothing is left to say: its client closes it, or we do */
+    uint64_t used_us;             /* a call began or ended */
+    uint64_t resets_us;           /* when all of them are forgotten */
+    unsigned lasting;             /* of its calls */
+    bool leaving;                 /* GOAWAY was said: what begins now is not done */
+    bool spoken;                  /* a frame came */
+    bool dirty;                   /* has something for its socket */
     bool broken;
 };
 
@@ -93,13 +95,18 @@ struct grpc_stream {
     struct grpc_server *server;
     struct grpc_connection *connection; /* NULL: it is gone */
     TAILQ_ENTRY(grpc_stream) link;      /* of the connection's */
+    TAILQ_ENTRY(grpc_stream) deferred_link;
+    size_t deferred_bytes; /* of the answer that had no room; 0: the call is not deferred */
+    uint64_t deferred_us;
     int32_t id;
     char method[128];
-    size_t headers;  /* bytes of them */
-    uint64_t due_us; /* of the next part of the request, then of the answer being taken */
+    char cluster[48]; /* longer than any id, so that a value which was cut equals none */
+    size_t headers;   /* bytes of them */
+    uint64_t due_us;  /* of the next part of the request, then of the answer being taken */
     size_t due_at;
     bool post, grpc, handed, lasting, answered, refused, begun, ended;
     bool foreign;       /* it is no gRPC */
+    bool encoded;       /* its client compresses, and is told that we do not */
     bool told;          /* its status has gone out */
     struct buf in, out; /* the request as it comes; messages that are to be sent … */
     size_t out_at;      /* … from here on */
@@ -129,6 +136,9 @@ void grpc_leave(struct grpc_connection *c, uint32_t why);
 void grpc_refuse(struct grpc_stream *s, enum grpc_status status, const char *why);
 /* Of what goes one way, and does not stand still. */
 void grpc_pace(struct grpc_stream *s, size_t at);
+/* Hands deferred calls over again as far as there is room now, and refuses them if the client has
+ * stopped reading. */
+void grpc_resume(struct grpc_connection *c);
 /* Its stream has ended. Who still has the call answers it to nobody. */
 void grpc_stream_leave(struct grpc_stream *s);
 

@@ -172,6 +172,8 @@ static void call_method(struct node *n, struct grpc_call *call, const struct grp
     r->method = m;
     buf_init(&r->target, GRPC_TARGET_BYTES);
     buf_append_str(&r->target, m->path);
+    if (call->cluster)
+        grpc_header(r, "RaftKV-Cluster", call->cluster);
     int code = m->ask(r, &err);
     pass_timeout(r);
     cut_target(r);
@@ -204,12 +206,22 @@ static bool has(const char *method)
            strcmp(method, health_watch) == 0;
 }
 
+static void refuse_health(struct grpc_call *call, const struct err *err)
+{
+    struct api_error e = {.code = err->code};
+    snprintf(e.message, sizeof(e.message), "%s", err->text);
+    answer_error(call, &e);
+}
+
 static void handle(void *node, struct grpc_call *call)
 {
     struct node *n = node;
     const struct grpc_method *m = grpc_method_find(call->method);
+    struct err err;
     if (m)
         call_method(n, call, m);
+    else if (routes_check_cluster(n, call->cluster, &err) != 0)
+        refuse_health(call, &err);
     else if (strcmp(call->method, health_check) == 0)
         grpc_health_check(n, call);
     else

@@ -215,10 +215,15 @@ def stalled(address):
 
 def untaken(address):
     """Each connection takes half of the room that is left for answers, and reads none."""
-    kv, lines = Client(address), [Frames(address) for _ in range(10)]
+    kv, lines = Client(address), [Frames(address) for _ in range(9)]
     kv.Put(key=b"k", value=bytes(1 << 20))
-    for i, line in enumerate(lines):
-        line.until(HEADERS, len([line.call("Get", key=b"k") for _ in range((128 >> i) + 1)]))
+    shares = 127, 64, 32, 16, 8, 4, 2, 1, 1
+    for line, share in zip(lines, shares):
+        for _ in range(share + 1):
+            line.call("Get", key=b"k")
+        line.until(HEADERS, share)
+    for line in lines:  # the read beyond its share was deferred, and is refused now
+        line.until(HEADERS)
     assert fails(grpc.StatusCode.UNAVAILABLE, kv.Get, key=b"k") == {"raftkv-error": "overloaded"}
     assert kv.Put(key=b"k").version
 
