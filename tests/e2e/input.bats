@@ -1,0 +1,134 @@
+# Input is understood as it was meant, or refused with the reason: options, files, HTTP headers and gRPC metadata.
+# shellcheck disable=SC2030,SC2031,SC2154
+load helper
+load api
+
+setup_file() {
+    export E2E_DIR=$BATS_FILE_TMPDIR GRPC_PORT
+    free_port GRPC_PORT
+    start_node node1 --grpc-port "$GRPC_PORT" --enable-faults --allowed-hosts a.example --allowed-hosts b.example
+    wait_ready node1
+    protoc --python_out="$BATS_FILE_TMPDIR" -I "$REPO/lib/node" raftkv.proto
+}
+
+setup() {
+    cd "$BATS_TEST_TMPDIR" || return
+}
+
+grpc_input() { # CHECK
+    PYTHONPATH=$BATS_FILE_TMPDIR /usr/bin/python3 -B "$REPO/tests/e2e/grpc_input.py" "$1" "127.0.0.1:$GRPC_PORT"
+}
+
+grpc_get() { # FILE HEADER…: sends the bytes of the file, and prints the headers of the reply
+    local header headers=()
+    for header in "${@:2}"; do
+        headers+=(-H "$header")
+    done
+    nghttp -v -d "$1" "${headers[@]}" "http://127.0.0.1:$GRPC_PORT/raftkv.v1.RaftKVService/Get" | grep -a 'recv (stream'
+}
+
+@test "options: the items of a repeated list add up, also on both sides of a command" {
+    local nobody name
+    free_port nobody
+    for name in a.example b.example; do
+        http GET node1 /livez -H "Host: $name"
+        replied 200
+    done
+    run -0 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" --endpoints "127.0.0.1:$nobody" leader
+    run -0 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" leader --endpoints "127.0.0.1:$nobody"
+    run -2 "$RAFTKV_BIN/raftkv-check" sim --seed 1 --without nonsense --without loss
+    assert_output --partial "'nonsense' is none of"
+    run "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put -c 1 -n 5 --slo 'p50>50s' --slo 'errors<100%'
+    assert_output --partial 'p50>50s'
+    assert_output --partial 'errors<100%'
+}
+
+@test "options: a list on the command line replaces that of the environment" {
+    local nobody
+    free_port nobody
+    RAFTKV_ENDPOINTS=$(url_of node1) run -4 "$RAFTKV_BIN/raftkv-ctl" leader --endpoints "127.0.0.1:$nobody"
+}
+
+@test "configuration: errors name the line, an empty file, and a variable that overrides the file" {
+    printf '{\n  "port": 5001\n  "host": "::1"\n}\n' >node.json
+    run -2 "$RAFTKV_BIN/raftkv-node" --config node.json
+    assert_output --partial 'node.json: bad JSON at line 3, column'
+    for text in '' ' \n'; do
+        printf %b "$text" >node.json
+        run -2 "$RAFTKV_BIN/raftkv-node" --config node.json
+        assert_output --partial 'node.json: the file is empty'
+    done
+    echo '{"advertise": "http://a.example:5001", "cluster": "node1=http://a.example:5001"}' >node.json
+    RAFTKV_ADVERTISE=http://127.0.0.1:5001 run -2 "$RAFTKV_BIN/raftkv-node" --config node.json
+    assert_output --partial 'advertises http://127.0.0.1:5001 (from RAFTKV_ADVERTISE'
+}
+
+@test "scenario: a CR alone is refused, since a comment would swallow the commands after it" {
+    printf '# title\rcluster a b c\r' >all.txt
+    run -2 "$RAFTKV_BIN/raftkv-check" scenario all.txt
+    assert_output --partial 'all.txt:1: a carriage return (CR) alone does not end a line'
+    printf 'cluster a b c\r\n# comment\rtimeout a\n' >mixed.txt
+    run -2 "$RAFTKV_BIN/raftkv-check" scenario mixed.txt
+    assert_output --partial 'mixed.txt:2: a carriage return'
+}
+
+@test "HTTP: an encoded body is refused on every route that has a body" {
+    local route header
+    for route in /batch /members /members/node1/{promote,replace} /leader /faults /raft/{message,snapshot} \
+        /debug/members/node1/{batch,faults}; do
+        http POST node1 "$route" -H 'Content-Type: application/json' -H 'Content-Encoding: gzip' --data-binary '{}'
+        refused 415 bad_request not_applied
+        assert_equal "$(http_header Accept-Encoding)" identity
+    done
+    for header in 'content-encoding: br' 'Content-Encoding: identity, gzip' 'Content-Transfer-Encoding: base64'; do
+        http PUT node1 /kv/encoded -H "$header" --data-binary x
+        refused 415 bad_request not_applied
+    done
+    http PUT node1 /kv/encoded -H 'Content-Encoding: identity' -H 'Content-Encoding: gzip' --data-binary x
+    refused 415 bad_request not_applied
+    http PUT node1 /kv/encoded -H 'Transfer-Encoding: gzip, chunked' --data-binary x
+    refused 400 bad_request not_applied
+    http GET node1 /kv/encoded -H 'Content-Encoding: gzip' # which has no body
+    replied 404
+    put node1 encoded x -H 'Content-Encoding: Identity'
+}
+
+@test "HTTP: behind a proxy, an Origin needs an allowed name and a sign that the page is our own" {
+    local status origin first second
+    while IFS='|' read -r status origin first second; do
+        http PUT node1 /kv/proxied --data-binary x -H "Origin: $origin" -H "$first" ${second:+-H "$second"}
+        replied "$status"
+    done <<'END'
+200|https://a.example|Sec-Fetch-Site: same-origin
+200|https://a.example:8443|Sec-Fetch-Site: same-origin|Host: a.example
+200|http://b.example:8080|RaftKV-Page: 1
+403|http://a.example:8080|Host: a.example
+403|https://a.example:8443|Sec-Fetch-Site: same-site|RaftKV-Page: 1
+403|null|Sec-Fetch-Site: same-origin
+403|https://a.example.org|RaftKV-Page: 1
+403|https://c.example|Sec-Fetch-Site: same-origin
+END
+    holds '.error.message | test("proxy.*--allowed-hosts")'
+    http OPTIONS node1 /batch -H 'Origin: http://a.example:8080' -H 'Access-Control-Request-Headers: raftkv-page'
+    replied 403
+}
+
+@test "gRPC: raftkv-cluster pins the cluster, and a session in metadata is refused" {
+    grpc_input metadata
+}
+
+@test "gRPC: compressed messages and messages that are not protobuf are refused" {
+    printf '\0\0\0\0\3\n\1k' >plain
+    printf '\1\0\0\0\3\n\1k' >compressed
+    run grpc_get plain 'content-type: application/grpc+proto'
+    assert_output --partial 'grpc-status: 0'
+    run grpc_get plain 'content-type: application/grpc+json'
+    assert_output --partial ':status: 415'
+    run grpc_get compressed 'content-type: application/grpc' 'grpc-encoding: gzip'
+    assert_output --partial 'grpc-status: 12'
+    assert_output --partial 'grpc-accept-encoding: identity'
+}
+
+@test "gRPC: a client that keeps reading gets all its large answers" {
+    grpc_input many_large_reads
+}
