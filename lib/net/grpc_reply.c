@@ -219,15 +219,14 @@ static void defer(struct grpc_stream *s, size_t answer_bytes)
 {
     s->handed = s->answered = false;
     s->deferred_bytes = answer_bytes;
-    s->deferred_us = loop_now_us(s->server->loop);
     TAILQ_INSERT_TAIL(&s->connection->deferred, s, deferred_link);
 }
 
 /* The handler sees a new call, with the time that is left of the client's deadline. */
-static void hand_over_again(struct grpc_stream *s, uint64_t now_us)
+static void hand_over_again(struct grpc_stream *s)
 {
     struct grpc_call *call = &s->call;
-    uint64_t waited_us = now_us - call->received_us;
+    uint64_t now_us = loop_now_us(s->server->loop), waited_us = now_us - call->received_us;
     if (call->timeout_us > 0)
         call->timeout_us = call->timeout_us > waited_us ? call->timeout_us - waited_us : 1;
     call->received_us = now_us;
@@ -238,17 +237,16 @@ void grpc_resume(struct grpc_connection *c)
 {
     struct grpc_stream *s;
     while ((s = TAILQ_FIRST(&c->deferred)) != NULL) {
-        uint64_t now_us = loop_now_us(c->server->loop);
         size_t bytes = s->deferred_bytes;
         bool fits = has_room_for(c, bytes);
-        if (!fits && (now_us < s->deferred_us + STALLED_US || now_us < c->took_us + STALLED_US))
+        if (!fits && c->stalled_looks <= STALLED_LOOKS)
             return;
         TAILQ_REMOVE(&c->deferred, s, deferred_link);
         s->deferred_bytes = 0;
         s->handed = true;
         if (fits) {
             count_room(s, bytes); /* reserved until it is answered */
-            hand_over_again(s, now_us);
+            hand_over_again(s);
         } else {
             grpc_reply(&s->call, &no_room);
         }

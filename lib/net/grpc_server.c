@@ -66,6 +66,7 @@ static void count_sent(struct grpc_connection *c, size_t bytes)
     if (c->took >= LIMIT_HTTP_PACE_BYTES) {
         c->took_us = now_us;
         c->took = 0;
+        c->stalled_looks = 0;
     }
 }
 
@@ -181,6 +182,7 @@ static void look(void *server)
         bool idle = TAILQ_EMPTY(&c->streams);
         bool takes_nothing = c->out.len > 0 && now_us > c->moved_us + QUIET_US;
         end_late(c, now_us);
+        c->stalled_looks = TAILQ_EMPTY(&c->deferred) ? 0 : c->stalled_looks + 1;
         grpc_resume(c);
         if (takes_nothing || (!c->spoken && now_us > c->used_us + QUIET_US) ||
             (c->told_us != 0 && now_us > c->told_us + CLOSE_US))

@@ -34,12 +34,14 @@ enum {
     RESETS_BURST = 1000,
     RESETS_RATE = 200,
     LOOK_US = 1000000,
-    SPARE_US = 1000000,   /* idle for so long, it may have to make room for another */
-    QUIET_US = 30000000,  /* without a byte taken, or before the first frame */
-    STALLED_US = 1000000, /* without progress of a client whose calls are deferred */
-    IDLE_US = 300000000,  /* without a call */
-    LOOKS_MAX = 100,      /* for an idle one */
-    CLOSE_US = 2000000,   /* until a client that was told all closes */
+    SPARE_US = 1000000,  /* idle for so long, it may have to make room for another */
+    QUIET_US = 30000000, /* without a byte taken, or before the first frame */
+    /* Looks without progress after which deferred calls are refused. They are counted instead of
+     * the time, so that a pause of the node is not blamed on the client. */
+    STALLED_LOOKS = 3,
+    IDLE_US = 300000000, /* without a call */
+    LOOKS_MAX = 100,     /* for an idle one */
+    CLOSE_US = 2000000,  /* until a client that was told all closes */
     TRAILERS_MAX = 8,
     MESSAGE_SHOWN = 1024, /* of a status message */
 };
@@ -83,6 +85,7 @@ struct grpc_connection {
     uint64_t told_us;             /* nothing is left to say: its client closes it, or we do */
     uint64_t used_us;             /* a call began or ended */
     uint64_t resets_us;           /* when all of them are forgotten */
+    unsigned stalled_looks;       /* with deferred calls, since enough went out */
     unsigned lasting;             /* of its calls */
     bool leaving;                 /* GOAWAY was said: what begins now is not done */
     bool spoken;                  /* a frame came */
@@ -97,7 +100,6 @@ struct grpc_stream {
     TAILQ_ENTRY(grpc_stream) link;      /* of the connection's */
     TAILQ_ENTRY(grpc_stream) deferred_link;
     size_t deferred_bytes; /* of the answer that had no room; 0: the call is not deferred */
-    uint64_t deferred_us;
     int32_t id;
     char method[128];
     char cluster[48]; /* longer than any id, so that a value which was cut equals none */
