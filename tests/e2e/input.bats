@@ -36,6 +36,9 @@ grpc_get() { # FILE HEADER…: sends the bytes of the file, and prints the heade
     done
     run -0 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" --endpoints "127.0.0.1:$nobody" leader
     run -0 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" leader --endpoints "127.0.0.1:$nobody"
+    run -0 "$RAFTKV_BIN/raftkv-ctl" __complete --timeout 30s --endpoints "$(url_of node1)" \
+        --endpoints "127.0.0.1:$nobody" member remove ''
+    assert_output --partial node1
     run -2 "$RAFTKV_BIN/raftkv-check" sim --seed 1 --without nonsense --without loss
     assert_output --partial "'nonsense' is none of"
     run "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put -c 1 -n 5 --slo 'p50>50s' --slo 'errors<100%'
