@@ -72,6 +72,13 @@ static void request_free(struct request *r)
     mem_free(r);
 }
 
+void http_request_drop_body(struct http_request *request)
+{
+    if (!request->bridge)
+        buf_release(&request_of(request)->body);
+    request->body = (struct slice){0};
+}
+
 static void refuse(struct request *r, int status, const char *why, uint64_t limit, uint64_t actual)
 {
     struct http_server *s = r->server;

@@ -51,6 +51,8 @@ struct http_request {
 const char *http_request_header(const struct http_request *r, const char *name, unsigned *count);
 /* Whether its client has gone: nobody will hear the reply. */
 bool http_request_gone(const struct http_request *r);
+/* Frees the body early, for a handler that has decoded it and may be long in replying. */
+void http_request_drop_body(struct http_request *r);
 /* In `refusal`: whether `handle` has had it. */
 bool http_request_handed(const struct http_request *r);
 const char *http_request_peer(const struct http_request *r,

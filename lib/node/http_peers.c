@@ -121,6 +121,7 @@ void http_peer_message(struct node *n, struct http_request *r)
     bool tells = false;
     raft_index configuration_index = 0, kept = 0;
     int code = peer_message_decode(r->body, &m, &err);
+    http_request_drop_body(r); /* the reply to an append waits for the disk */
     if (code != 0) {
         refusals_own(n, err.text);
         refuse(n, r, ERR_BAD_REQUEST, 0, "%s", err.text);

@@ -52,13 +52,10 @@ upgrade_from() { # COMMIT
     upgrade_from 727ee6e
 }
 
-# Each release has to be built first, so the tests of older ones belong to the long run.
-# bats test_tags=long
 @test "a rolling upgrade from c87eca1 under load" {
     upgrade_from c87eca1
 }
 
-# bats test_tags=long
 @test "the live page shows members of c87eca1" {
     start_release c87eca1
     upgrade_node node1
