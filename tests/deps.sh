@@ -6,7 +6,7 @@ set -eu
 packages=(
     build-essential gcc make pkg-config binutils
     libjansson-dev libmicrohttpd-dev libnghttp2-dev libuv1-dev libcurl4-openssl-dev libsqlite3-dev
-    libbsd-dev libxxhash-dev nettle-dev libisal-dev libjemalloc-dev libsystemd-dev
+    libbsd-dev libxxhash-dev nettle-dev libisal-dev libjemalloc-dev libsystemd-dev zlib1g-dev
     curl jq
 )
 [ "${1:-}" != all ] || packages+=(
