@@ -99,9 +99,20 @@ static void reserve(sqlite3 *db)
     ASSERT(code == SQLITE_OK);
 }
 
+/* SQLite gives ":memory:" and names that begin with "file:" a special meaning, unless "./" is in
+ * front of them. */
+static const char *prefix_of(const char *path)
+{
+    return *path == '/' ? "" : "./";
+}
+
 int sq_open(const char *path, int flags, sqlite3 **db, struct err *err)
 {
-    int code = open_with(path, path, flags & ~OURS, vfs_of(flags), db, err);
+    size_t room = strlen(path) + sizeof("./");
+    char *name = mem_alloc(room);
+    snprintf(name, room, "%s%s", prefix_of(path), path);
+    int code = open_with(name, path, flags & ~OURS, vfs_of(flags), db, err);
+    mem_free(name);
     if (code == 0 && (flags & SQ_SUMS) && (flags & SQLITE_OPEN_READWRITE))
         reserve(*db);
     /* SQLite is content with reading a file that may not be written. */
@@ -118,7 +129,7 @@ static int open_immutable(const char *path, const char *vfs, sqlite3 **db, struc
     /* In a URI, the characters %, ? and # of a path have to be escaped, and // begins a host. */
     size_t len = strlen(path), at = 0;
     char *uri = mem_alloc(len * 3 + 32);
-    at += (size_t)sprintf(uri, "file:");
+    at += (size_t)sprintf(uri, "file:%s", prefix_of(path));
     for (size_t i = 0; i < len; i++) {
         if (strchr("%?#/", path[i]))
             at += (size_t)sprintf(uri + at, "%%%02x", (unsigned)(unsigned char)path[i]);
