@@ -16,6 +16,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
+#include "lib/store/kv_file_internal.h"
 #include "lib/store/log_store_internal.h"
 #include "lib/store/wal_scan.h"
 
@@ -39,8 +40,17 @@ static int refuse_state_file(void *argument, const char *name)
     return ERR_CORRUPT;
 }
 
+static int refuse_left_over(void *argument, const char *name)
+{
+    if (!kv_file_is_left_over(name))
+        return 0;
+    snprintf(argument, NAME_MAX + 1, "%s", name);
+    return ERR_CORRUPT;
+}
+
 /* An empty raft.db beside a state is a lost one: this member voted and acknowledged, and must not
- * begin again as if it had not. */
+ * begin again as if it had not. A start also deletes snapshots, and one that was here before raft.db
+ * is not this node's: it may be a user's backup. */
 static int refuse_orphans(struct log_store *s, struct err *err)
 {
     char name[NAME_MAX + 1];
@@ -48,6 +58,13 @@ static int refuse_orphans(struct log_store *s, struct err *err)
     if (code == ERR_CORRUPT)
         return err_set(err, code, "%s: raft.db is missing or empty, but %s is there", s->dir->path,
                        name);
+    if (code == 0)
+        code = data_dir_each(s->dir, refuse_left_over, name, err);
+    if (code == ERR_CORRUPT)
+        return err_set(err, code,
+                       "%s/%s: a node uses this name for its own files, and would delete this one; "
+                       "move it away, or start with an empty directory",
+                       s->dir->path, name);
     return code;
 }
 
