@@ -3,10 +3,18 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
+#include "cmd/raftkv-check/aside.h"
 #include "cmd/raftkv-check/check.h"
 #include "cmd/raftkv-check/findings.h"
 #include "lib/store/backup.h"
+
+static const char *temp_dir;
+static const char *const *paths;
+static int path_count;
+
+static const struct opt options[] = {ASIDE_OPTION(temp_dir)};
 
 static void tell_facts(const char *path, const struct backup_facts *f)
 {
@@ -16,22 +24,47 @@ static void tell_facts(const char *path, const struct backup_facts *f)
     for (uint32_t i = 0; i < f->membership.configuration.count; i++)
         printf("%s %s", i ? "," : "", f->membership.addresses[i].name);
     printf("\n");
+    if (f->sqlite_copy)
+        printf("note: %s is a copy made by SQLite, so its contents were verified without the "
+               "checksums of its pages\n",
+               path);
+}
+
+/* `scratch` is NULL if no operand has to be unpacked. */
+static int check_all(const char *scratch, const struct finding_sink *sink, struct err *err)
+{
+    (void)err;
+    for (int i = 0; i < path_count; i++) {
+        struct backup_facts facts;
+        struct err why = {0};
+        int code = scratch && backup_is_stream(paths[i])
+                       ? backup_prove_stream(paths[i], scratch, &facts, &why)
+                       : backup_prove(paths[i], &facts, &why);
+        if (code == 0)
+            tell_facts(backup_input_name(paths[i]), &facts);
+        else
+            sink->tell(sink->self, code == ERR_CORRUPT ? FINDING_WRONG : FINDING_UNKNOWN, why.text);
+    }
+    return 0;
 }
 
 static int run(int operand_count, const char *const *operands)
 {
     struct findings findings;
-    findings_init(&findings);
-    for (int i = 0; i < operand_count; i++) {
-        struct backup_facts facts;
-        struct err err = {0};
-        int code = backup_prove(operands[i], &facts, &err);
-        if (code == 0)
-            tell_facts(operands[i], &facts);
-        else
-            findings.sink.tell(findings.sink.self,
-                               code == ERR_CORRUPT ? FINDING_WRONG : FINDING_UNKNOWN, err.text);
+    bool unpacks = false;
+    int from_stdin = 0;
+    paths = operands;
+    path_count = operand_count;
+    for (int i = 0; i < path_count; i++) {
+        unpacks = unpacks || backup_is_stream(paths[i]);
+        from_stdin += strcmp(paths[i], "-") == 0;
     }
+    if (from_stdin > 1)
+        return command_usage(&backup_command, "standard input (-) can be read only once");
+    if (unpacks)
+        return aside_run(&backup_command, temp_dir, check_all);
+    findings_init(&findings);
+    check_all(NULL, &findings.sink, NULL);
     return findings_result(&findings);
 }
 
@@ -39,9 +72,12 @@ const struct program_command backup_command = {
     .name = "backup",
     .usage = "[options] FILE…",
     .summary = "prove that backups are whole",
+    .options = options,
+    .option_count = sizeof(options) / sizeof(options[0]),
     .operands_min = 1,
     .operands_max = -1,
-    .footer = "Exit codes: 0 each is whole, 2 usage, 9 one is damaged, or none of RaftKV's, 10 one "
+    .footer = "FILE may be gzipped, or a pipe; - is standard input.\n"
+              "Exit codes: 0 each is whole, 2 usage, 9 one is damaged, or none of RaftKV's, 10 one "
               "could not\nbe read.\n",
     .run = run,
 };

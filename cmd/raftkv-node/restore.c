@@ -5,6 +5,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
+#include "lib/store/backup.h"
 #include "lib/store/restore.h"
 
 static const char *data_dir;
@@ -24,8 +25,10 @@ static const struct opt_set command = {
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
     .footer =
-        "Exit codes: 0 restored, 2 usage, or the directory has data, 4 another process uses it, "
-        "7 the disk is\nfull, 70 the file is damaged or no backup, or an I/O error.\n",
+        "FILE may be gzipped, or a pipe; - is standard input.\n"
+        "Exit codes: 0 restored, 1 FILE does not exist, 2 usage, or the directory has data, "
+        "4 another\nprocess uses it, 7 the disk is full, 70 the file is damaged or no backup, "
+        "or an I/O error.\n",
 };
 
 struct program_command restore_command(void)
@@ -56,8 +59,8 @@ static int parse(int argc, char **argv, const char **file, bool *help, struct er
 static void tell(const char *file, const struct restored *r)
 {
     char from[HEX128_BYTES], now[HEX128_BYTES];
-    printf("%s: %" PRIu64 " keys of cluster %s as of index %" PRIu64 "\n", file, r->keys,
-           hex128(r->from_cluster, from), r->after);
+    printf("%s: %" PRIu64 " keys of cluster %s as of index %" PRIu64 "\n", backup_input_name(file),
+           r->keys, hex128(r->from_cluster, from), r->after);
     printf("%s: the first member of cluster %s, whose log begins at index %" PRIu64 "\n", data_dir,
            hex128(r->cluster_id, now), r->begins);
     printf("start it: raftkv-node --data-dir %s --node-id NAME …\n", data_dir);

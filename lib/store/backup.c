@@ -2,6 +2,7 @@
 #include "lib/store/backup.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
@@ -9,10 +10,41 @@
 #include <sys/stat.h>
 
 #include "lib/base/mem.h"
+#include "lib/store/backup_internal.h"
 #include "lib/store/kv_file_internal.h"
 
-static int file_open(const char *path, uint64_t *bytes, sqlite3 **db, struct err *err)
+static int header_read(const char *path, struct backup_header *out, struct err *err)
 {
+    uint8_t page[PAGE_BYTES];
+    size_t len = sizeof(page);
+    struct plain_file f = {.fd = open(path, O_RDONLY | O_CLOEXEC)};
+    if (f.fd < 0)
+        return err_errno(err, ERR_IO, errno, "%s: cannot open", path);
+    f.path = mem_strdup(path);
+    int code = plain_read(&f, 0, page, &len, err);
+    plain_close(&f);
+    return code ? code : backup_header_read(path, page, len, out, err);
+}
+
+/* A file in WAL mode belongs to a node that runs or was killed, and may lack its newest rows. A copy
+ * made by SQLite inherits the mode, but has those rows, unless it has a WAL of its own by now. */
+static int refuse_wal(const char *path, const struct backup_header *header, struct err *err)
+{
+    char wal[PATH_MAX + sizeof("-wal")];
+    struct stat st;
+    snprintf(wal, sizeof(wal), "%s-wal", path);
+    if (!header->wal_mode || (header->sqlite_copy && (stat(wal, &st) != 0 || st.st_size == 0)))
+        return 0;
+    return err_set(err, ERR_CORRUPT,
+                   "%s: not a backup, but a database with a WAL; raftkv-check recover reads "
+                   "whole data directories",
+                   path);
+}
+
+/* Makes the checks that need only the first page, and opens the file. */
+static int file_open(const char *path, struct backup_facts *out, sqlite3 **db, struct err *err)
+{
+    struct backup_header header = {0};
     struct stat st;
     bool empty = false;
     if (stat(path, &st) != 0)
@@ -20,25 +52,21 @@ static int file_open(const char *path, uint64_t *bytes, sqlite3 **db, struct err
                          path);
     if (!S_ISREG(st.st_mode))
         return err_set(err, ERR_CORRUPT, "%s: not a file", path);
-    *bytes = (uint64_t)st.st_size;
     int code = sq_format_probe(path, &kv_format, &empty, err);
     if (code == 0 && empty)
         code = err_set(err, ERR_CORRUPT, "%s: an empty file", path);
-    return code ? code : sq_open_immutable(path, db, err);
-}
-
-/* Such a file is of a node that was killed, or runs, and may lack its newest rows. */
-static int refuse_wal(sqlite3 *db, const char *path, struct err *err)
-{
-    enum { AT_WRITING = 18, HAS_WAL = 2 };
-    uint8_t writing = 0;
-    int code = page_sum_read_raw(db, AT_WRITING, &writing, 1, err);
-    if (code == 0 && writing == HAS_WAL)
-        code = err_set(err, ERR_CORRUPT,
-                       "%s: not a backup, but a database with a WAL; raftkv-check recover reads "
-                       "whole data directories",
-                       path);
-    return code;
+    if (code == 0)
+        code = header_read(path, &header, err);
+    if (code == 0)
+        code = refuse_wal(path, &header, err);
+    if (code)
+        return code;
+    out->bytes = (uint64_t)st.st_size;
+    out->sqlite_copy = header.sqlite_copy;
+    if (out->bytes != header.bytes)
+        return err_set(err, ERR_CORRUPT, "%s: %" PRIu64 " bytes, expected %" PRIu64, path,
+                       out->bytes, header.bytes);
+    return header.sqlite_copy ? sq_open_unsummed(path, db, err) : sq_open_immutable(path, db, err);
 }
 
 static int facts_take(const char *path, const struct kv_head *head, struct backup_facts *out,
@@ -67,42 +95,24 @@ static int head_read(sqlite3 *db, struct kv_head *head, struct err *err)
     return code;
 }
 
-static void wrong_page(void *first, uint64_t number)
-{
-    uint64_t *page = first;
-    if (*page == 0)
-        *page = number;
-}
-
-/* Also of pages that SQLite has no use for. */
-static int pages_prove(sqlite3 *db, const char *path, uint64_t bytes, struct err *err)
+/* This also covers pages that SQLite has no use for. */
+static int pages_prove(sqlite3 *db, const char *path, struct err *err)
 {
     uint64_t wrong = 0;
-    int64_t pages = 0;
-    int code = page_sum_scan(db, wrong_page, &wrong, err);
-    if (code == 0 && wrong > 0)
-        code = err_set(err, ERR_CORRUPT, "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG, path,
-                       wrong);
-    if (code == 0)
-        code = sq_integer(db, "PRAGMA page_count", &pages, err);
-    if (code == 0 && (uint64_t)pages * PAGE_BYTES != bytes)
-        code = err_set(err, ERR_CORRUPT, "%s: %" PRIu64 " bytes, expected %" PRIu64, path, bytes,
-                       (uint64_t)pages * PAGE_BYTES);
-    return code;
+    int code = page_sum_first_wrong(db, &wrong, err);
+    return code == 0 && wrong > 0 ? backup_page_damaged(path, wrong, err) : code;
 }
 
 static int look(const char *path, bool all, struct backup_facts *out, struct err *err)
 {
     struct kv_head *head = mem_zalloc(sizeof(*head));
     sqlite3 *db = NULL;
-    int code = file_open(path, &out->bytes, &db, err);
-    if (code == 0)
-        code = refuse_wal(db, path, err);
-    if (code == 0 && all)
-        code = pages_prove(db, path, out->bytes, err);
+    int code = file_open(path, out, &db, err);
+    if (code == 0 && all && !out->sqlite_copy)
+        code = pages_prove(db, path, err);
     if (code == 0)
         code = head_read(db, head, err);
-    if (code == 0 && all && !kv_file_is_whole(db, head))
+    if (code == 0 && all && (out->sqlite_copy || !kv_file_is_whole(db, head)))
         code = kv_file_prove(db, head, err);
     if (code == 0)
         code = facts_take(path, head, out, err);

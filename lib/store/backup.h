@@ -5,6 +5,7 @@
 #ifndef RAFTKV_STORE_BACKUP_H
 #define RAFTKV_STORE_BACKUP_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/err.h"
@@ -20,6 +21,9 @@ struct backup_facts {
     struct membership membership;
     struct digest digest; /* of all rows */
     uint64_t keys;
+    /* SQLite has copied it (.backup, VACUUM INTO), which does not keep the checksums of pages valid.
+     * It is verified by its structure, digest and CRCs, as a node verifies such a file. */
+    bool sqlite_copy;
 };
 
 /* Of the file, only what is needed for that is looked at. ERR_NOT_FOUND, ERR_IO, ERR_CORRUPT. */
@@ -27,6 +31,18 @@ int backup_read(const char *path, struct backup_facts *out, struct err *err);
 /* Reads all of it: each byte counts. ERR_CORRUPT says what is wrong. Nothing is written, nor made
  * beside it. */
 int backup_prove(const char *path, struct backup_facts *out, struct err *err);
+
+/* Whether the backup has to be unpacked before it can be read: `path` is "-" for standard input, a
+ * pipe, or a compressed file. Nothing is consumed from a pipe. */
+bool backup_is_stream(const char *path);
+/* The path, or "standard input"; for messages. */
+const char *backup_input_name(const char *path);
+/* backup_prove for such a path. It is unpacked into the existing directory `scratch`, which the
+ * caller erases. ERR_USAGE: it is in a form that is not read; the message says how to unpack it.
+ * ERR_DISK_FULL: it does not fit. */
+int backup_prove_stream(const char *path, const char *scratch, struct backup_facts *out,
+                        struct err *err);
+
 /* ERR_USAGE: a backup of that name would replace a node's file, or be taken for one. */
 int backup_refuse_name(const char *path, struct err *err);
 

@@ -29,7 +29,6 @@ enum {
     AT_SUM = PAGE_BYTES - PAGE_SUM_BYTES,
     AT_WRITING = 18, /* https://www.sqlite.org/fileformat2.html#file_format_version_numbers */
     HAS_WAL = 2,
-    NEVER_WRITTEN = 0x40000000 / PAGE_BYTES + 1, /* the page with SQLite's locks */
 };
 
 struct reseal {
@@ -112,7 +111,7 @@ static int each_wrong(struct reseal *r,
         len = (size_t)PAGES_AT_ONCE * PAGE_BYTES;
         code = plain_read(&r->file, (number - 1) * PAGE_BYTES, block, &len, err);
         for (size_t at = 0; code == 0 && at + PAGE_BYTES <= len; at += PAGE_BYTES, number++) {
-            if (number != NEVER_WRITTEN && !page_sum_is_right(block + at, number))
+            if (number != PAGE_NEVER_WRITTEN && !page_sum_is_right(block + at, number))
                 code = each(r, block + at, number, err);
         }
     } while (code == 0 && len == (size_t)PAGES_AT_ONCE * PAGE_BYTES);

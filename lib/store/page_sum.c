@@ -163,9 +163,8 @@ const char *page_sum_vfs(bool shared)
 static void look_at_block(const uint8_t *block, sqlite3_int64 at, sqlite3_int64 bytes,
                           void (*wrong)(void *self, uint64_t number), void *self)
 {
-    enum { NEVER_WRITTEN = 0x40000000 }; /* the page with SQLite's locks, if it comes so far */
     for (sqlite3_int64 i = 0; i < SCAN_BYTES && at + i < bytes; i += PAGE_BYTES)
-        if (at + i != NEVER_WRITTEN &&
+        if (number_at(at + i) != PAGE_NEVER_WRITTEN &&
             (at + i + PAGE_BYTES > bytes || !page_sum_is_right(block + i, number_at(at + i))))
             wrong(self, number_at(at + i));
 }
@@ -192,18 +191,39 @@ int page_sum_read_raw(sqlite3 *db, uint64_t offset, void *out, size_t len, struc
     return result_of(db, file->pMethods->xRead(file, out, (int)len, (sqlite3_int64)offset), err);
 }
 
-int page_sum_scan(sqlite3 *db, void (*wrong)(void *self, uint64_t number), void *self,
-                  struct err *err)
+/* Ends early once `*found` is not 0. */
+static int scan(sqlite3 *db, void (*wrong)(void *self, uint64_t number), void *self,
+                const uint64_t *found, struct err *err)
 {
     sqlite3_file *file = file_of(db);
     sqlite3_int64 bytes = 0;
     uint8_t *block = mem_alloc(SCAN_BYTES);
     int code = result_of(db, file->pMethods->xFileSize(file, &bytes), err);
-    for (sqlite3_int64 at = 0; code == 0 && at < bytes; at += SCAN_BYTES) {
+    for (sqlite3_int64 at = 0; code == 0 && at < bytes && *found == 0; at += SCAN_BYTES) {
         code = page_sum_read_raw(db, (uint64_t)at, block, SCAN_BYTES, err);
         if (code == 0)
             look_at_block(block, at, bytes, wrong, self);
     }
     mem_free(block);
     return code;
+}
+
+int page_sum_scan(sqlite3 *db, void (*wrong)(void *self, uint64_t number), void *self,
+                  struct err *err)
+{
+    const uint64_t never = 0;
+    return scan(db, wrong, self, &never, err);
+}
+
+static void keep_first(void *first, uint64_t number)
+{
+    uint64_t *page = first;
+    if (*page == 0)
+        *page = number;
+}
+
+int page_sum_first_wrong(sqlite3 *db, uint64_t *number, struct err *err)
+{
+    *number = 0;
+    return scan(db, keep_first, number, number, err);
 }

@@ -22,6 +22,9 @@ enum { PAGE_BYTES = 4096, PAGE_SUM_BYTES = 8 };
 
 #define PAGE_SUM_WRONG "wrong checksum" /* in the text of the error */
 
+/* The page that holds SQLite's locks, in a file that is large enough. It has no checksum. */
+enum { PAGE_NEVER_WRITTEN = 0x40000000 / PAGE_BYTES + 1 };
+
 /* Pages count from 1. */
 void page_sum_set(uint8_t page[PAGE_BYTES], uint64_t number);
 bool page_sum_is_right(const uint8_t page[PAGE_BYTES], uint64_t number);
@@ -34,6 +37,8 @@ const char *page_sum_vfs(bool shared);
  * ERR_IO: it could not be read. */
 int page_sum_scan(sqlite3 *db, void (*wrong)(void *self, uint64_t number), void *self,
                   struct err *err);
+/* The same, but it stops at the first wrong page. `*number` is 0 if there is none. */
+int page_sum_first_wrong(sqlite3 *db, uint64_t *number, struct err *err);
 
 /* Bytes of that file as they are. Another descriptor would take SQLite's locks along when it is
  * closed. Past the end there are zeros. */

@@ -1,8 +1,10 @@
 #include "lib/store/restore.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -11,10 +13,11 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
-#include "lib/store/backup.h"
+#include "lib/store/backup_internal.h"
 #include "lib/store/inspect.h"
 #include "lib/store/kv_file_internal.h"
 #include "lib/store/log_store_internal.h"
+#include "lib/store/snapshot_internal.h"
 
 enum { GENERATION = 2 }; /* raft.db is made with 1, of which there is no file */
 
@@ -25,12 +28,16 @@ enum { GENERATION = 2 }; /* raft.db is made with 1, of which there is no file */
 
 struct proved {
     const char *path;
+    struct backup_stream *stream; /* NULL: the file is verified in place, and then copied */
     struct stat before;
     struct backup_facts facts;
 };
 
+/* Of a stream, only the first page can be verified before it is unpacked. */
 static int prove(struct proved *file, struct err *err)
 {
+    if (backup_is_stream(file->path))
+        return backup_stream_open(file->path, &file->stream, err);
     if (stat(file->path, &file->before) != 0)
         file->before = (struct stat){0}; /* the proof says why */
     return backup_prove(file->path, &file->facts, err);
@@ -59,7 +66,8 @@ static int refuse_changed(const char *file, const struct stat *proved, struct er
 
 /* Whose data raft.db has: "" if nobody's, since a restore ended before its time. What is only read stays
  * as it is, the WAL too. */
-static int owner_read(const char *dir, char name[LIMIT_NAME_BYTES + 1], struct err *err)
+static int owner_read(const char *dir, char name[LIMIT_NAME_BYTES + 1], bool *unfinished,
+                      struct err *err)
 {
     struct sq_meta meta = {0};
     struct slice stored = {0};
@@ -85,10 +93,10 @@ static int owner_read(const char *dir, char name[LIMIT_NAME_BYTES + 1], struct e
         code = sq_meta_digest(&meta, "cluster_id", &cluster, err);
     if (code == 0 && !empty)
         code = sq_meta_bytes(&meta, "name", &stored, err);
-    bool unfinished = slice_compare(stored, slice_str(LOG_STORE_UNNAMED)) == 0 &&
-                      digest_equal(cluster, (struct digest){0});
+    *unfinished = slice_compare(stored, slice_str(LOG_STORE_UNNAMED)) == 0 &&
+                  digest_equal(cluster, (struct digest){0});
     name[0] = '\0';
-    if (code == 0 && !empty && !unfinished)
+    if (code == 0 && !empty && !*unfinished)
         snprintf(name, LIMIT_NAME_BYTES + 1, "%.*s", (int)stored.len, (const char *)stored.data);
     if (meta.get)
         sqlite3_reset(meta.get);
@@ -106,20 +114,76 @@ static int has_data(const char *dir, const char *whose, struct err *err)
                    dir, whose);
 }
 
+/* Whether a restore, or the node after it, would delete or overwrite this entry of the directory.
+ * The files that an unfinished restore has left are its own to replace. */
+static bool is_in_the_way(DIR *dir, const char *name, bool unfinished)
+{
+    enum { LOCK_BYTES_MAX = 32 }; /* a lock file holds a process id */
+    struct stat st;
+    uint64_t generation;
+    const char *suffix;
+    if (kv_file_parse(name, &generation, &suffix))
+        return !unfinished || generation != GENERATION;
+    if (kv_file_is_left_over(name))
+        return !unfinished || strcmp(name, SNAPSHOT_TEMPORARY) != 0;
+    return strcmp(name, "lock") == 0 && fstatat(dirfd(dir), name, &st, 0) == 0 &&
+           st.st_size > LOCK_BYTES_MAX;
+}
+
+static int refuse_files(const char *path, bool unfinished, struct err *err)
+{
+    const struct dirent *entry;
+    DIR *dir = opendir(path);
+    if (!dir)
+        return errno == ENOENT || errno == ENOTDIR /* data_dir_open makes it, or says why not */
+                   ? 0
+                   : err_errno(err, ERR_IO, errno, "%s: cannot list", path);
+    do {
+        errno = 0;
+        entry = readdir(dir);
+    } while (entry && !is_in_the_way(dir, entry->d_name, unfinished));
+    int code = 0;
+    if (entry)
+        code = err_set(err, ERR_USAGE,
+                       "%s/%s: a node uses this name for its own files, and would delete or "
+                       "overwrite this one; move it away, or restore into an empty directory",
+                       path, entry->d_name);
+    else if (errno)
+        code = err_errno(err, ERR_IO, errno, "%s: cannot list", path);
+    closedir(dir);
+    return code;
+}
+
 int restore_refuse_data(const char *dir, struct err *err)
 {
     char name[LIMIT_NAME_BYTES + 1], whose[LIMIT_NAME_BYTES + 16];
-    int code = data_dir_recognise(dir, err);
+    struct err why = {0};
+    bool unfinished = false;
+    int code = data_dir_recognise(dir, &why);
     if (code == ERR_NOT_FOUND)
-        return 0;
+        return refuse_files(dir, false, err);
     if (code)
-        return code;
-    if (owner_read(dir, name, NULL) != 0)
+        return err_set(err, code, "%s", why.text);
+    if (owner_read(dir, name, &unfinished, NULL) != 0)
         return has_data(dir, "a node", err);
     if (strcmp(name, LOG_STORE_UNNAMED) == 0)
         return has_data(dir, RESTORED_NODE, err);
     snprintf(whose, sizeof(whose), "node '%s'", name);
-    return name[0] ? has_data(dir, whose, err) : 0;
+    return name[0] ? has_data(dir, whose, err) : refuse_files(dir, unfinished, err);
+}
+
+/* A restore begins by deleting the copy that an unfinished one has left, so it cannot read from it. */
+static int refuse_own_copy(const char *file, const char *dir, struct err *err)
+{
+    char name[KV_NAME_BYTES], copy[PATH_MAX + KV_NAME_BYTES];
+    struct stat source, own;
+    kv_file_name(GENERATION, name);
+    snprintf(copy, sizeof(copy), "%s/%s", dir, name);
+    if ((strcmp(file, "-") == 0 ? fstat(STDIN_FILENO, &source) : stat(file, &source)) != 0 ||
+        stat(copy, &own) != 0 || source.st_dev != own.st_dev || source.st_ino != own.st_ino)
+        return 0;
+    return err_set(err, ERR_USAGE, "%s: the restore would replace this file; move it out of %s",
+                   copy, dir);
 }
 
 /* ---- the copy ---- */
@@ -191,23 +255,52 @@ static int kv_change(struct data_dir *dir, uint64_t generation, const struct res
     return code;
 }
 
-static int kv_copy(const struct proved *file, struct data_dir *dir, struct err *err)
+/* Deletes what an earlier try has left, and puts the verified state in its place. */
+static int kv_fetch(struct proved *file, struct data_dir *dir, struct err *err)
 {
     char name[KV_NAME_BYTES];
     struct plain_file f = {.fd = -1};
     kv_file_name(GENERATION, name);
-    int code = kv_store_clean(dir, 1, NULL, err); /* what an earlier try has left */
+    int code = kv_store_clean(dir, 1, NULL, err);
+    if (code == 0 && file->stream)
+        return backup_stream_unpack(file->stream, dir, name, &file->facts, err);
     if (code == 0)
         code = file_open(file->path, &f, err);
     if (code == 0)
         code = plain_copy(&f, dir, name, err);
     if (code == 0)
         code = refuse_changed(file->path, &file->before, err);
-    if (code == 0)
-        code = plain_open(&f, dir, name, true, err);
+    plain_close(&f);
+    return code;
+}
+
+/* A copy made by SQLite leaves WAL mode. Its first page keeps a wrong checksum, which is the sign
+ * that kv_store_reseal acts on. */
+static int leave_wal_mode(struct plain_file *f, struct err *err)
+{
+    uint8_t first[PAGE_BYTES] = {0};
+    size_t len = sizeof(first);
+    int code = plain_read(f, 0, first, &len, err);
+    kv_page_without_wal(first);
+    first[PAGE_BYTES - 1] ^= 1;
+    return code ? code : plain_write(f, 0, first, sizeof(first), err);
+}
+
+/* Makes the fetched state durable, with a valid checksum in every page. */
+static int kv_secure(const struct proved *file, struct data_dir *dir, struct err *err)
+{
+    char name[KV_NAME_BYTES];
+    struct plain_file f;
+    uint64_t resealed;
+    kv_file_name(GENERATION, name);
+    int code = plain_open(&f, dir, name, true, err);
+    if (code == 0 && file->facts.sqlite_copy)
+        code = leave_wal_mode(&f, err);
     if (code == 0)
         code = plain_sync(&f, err);
     plain_close(&f);
+    if (code == 0 && file->facts.sqlite_copy)
+        code = kv_store_reseal(dir, GENERATION, &resealed, err);
     return code;
 }
 
@@ -220,12 +313,30 @@ static raft_index begin_at(raft_index after)
     return now_us > least && now_us < INDEX_MAX / 2 ? now_us : least;
 }
 
-static int fill(const struct proved *file, struct data_dir *dir, struct log_store *log, raft_id id,
+static int plan(const struct proved *file, struct restored *out, struct err *err)
+{
+    *out = (struct restored){.from_cluster = file->facts.cluster_id,
+                             .cluster_id = {.hi = random_id(), .lo = random_id()},
+                             .after = file->facts.index,
+                             .begins = begin_at(file->facts.index),
+                             .keys = file->facts.keys,
+                             .generation = GENERATION};
+    if (out->begins >= INDEX_MAX)
+        return err_set(err, ERR_TOO_LARGE, "%s: its indexes are at their end",
+                       backup_input_name(file->path));
+    return 0;
+}
+
+static int fill(struct proved *file, struct data_dir *dir, struct log_store *log, raft_id id,
                 struct restored *r, struct err *err)
 {
+    int code = kv_fetch(file, dir, err);
+    if (code == 0)
+        code = plan(file, r, err);
     raft_term term = file->facts.term + 1;
     struct membership m = first_membership(id, r->begins, LOG_STORE_UNNAMED, LOG_STORE_UNNAMED);
-    int code = kv_copy(file, dir, err);
+    if (code == 0)
+        code = kv_secure(file, dir, err);
     if (code == 0)
         code = kv_change(dir, GENERATION, r, term, &m, err);
     if (code == 0)
@@ -242,17 +353,12 @@ int restore_state(const char *file, const char *dir, struct restored *out, struc
     struct log_store_state state = {0};
     struct log_store *log = NULL;
     struct data_dir *d = NULL;
+    *out = (struct restored){0};
     int code = restore_refuse_data(dir, err);
     if (code == 0)
+        code = refuse_own_copy(file, dir, err);
+    if (code == 0)
         code = prove(&proved, err);
-    *out = (struct restored){.from_cluster = proved.facts.cluster_id,
-                             .cluster_id = {.hi = random_id(), .lo = random_id()},
-                             .after = proved.facts.index,
-                             .begins = begin_at(proved.facts.index),
-                             .keys = proved.facts.keys,
-                             .generation = GENERATION};
-    if (code == 0 && out->begins >= INDEX_MAX)
-        code = err_set(err, ERR_TOO_LARGE, "%s: its indexes are at their end", file);
     if (code == 0)
         code = data_dir_open(dir, &d, err);
     if (code == 0)
@@ -265,6 +371,7 @@ int restore_state(const char *file, const char *dir, struct restored *out, struc
         code = fill(&proved, d, log, state.member_id, out, err);
     int closed = log_store_close(log, code ? NULL : err);
     data_dir_close(d);
+    backup_stream_close(proved.stream);
     return code ? code : closed;
 }
 

@@ -34,13 +34,16 @@ struct restored {
 };
 
 /*
- * Proves `file`, a state in one file, and makes `dir` (which may exist and be empty) from it. ERR_USAGE:
- * `dir` has data already, and stays as it is. ERR_CORRUPT names what is wrong with the file.
+ * Proves `file`, a state in one file, and makes `dir` (which may exist and be empty) from it. A stream
+ * (backup_is_stream) is unpacked into `dir` and verified there, so a damaged one leaves an unfinished
+ * restore. ERR_USAGE: `dir` has data already, and stays as it is; or the file is in a form that is not
+ * read. ERR_CORRUPT names what is wrong with the file.
  * ERR_NOT_FOUND, ERR_LOCKED, ERR_DISK_FULL, ERR_IO: nothing was restored; it may be tried again.
  */
 int restore_state(const char *file, const char *dir, struct restored *out, struct err *err);
 
-/* ERR_USAGE names whose data `dir` has. For who does much before a restore, which looks itself. */
+/* ERR_USAGE names whose data `dir` has, or a file in it that a restore or the node would delete.
+ * restore_state checks this itself; a caller with much to do beforehand can ask early. */
 int restore_refuse_data(const char *dir, struct err *err);
 
 /* The first start of such a directory: the member's name and address go into both files, and into
