@@ -504,6 +504,7 @@ static void node_stop(struct node *n)
         http_server_quiesce(n->server); /* nobody new, however long the rest takes */
     grpc_quiesce(n);
     survey_stop(n);
+    relay_stop(n);
     forming_stop(n);
     replica_free(n->replica);
     n->replica = NULL;

@@ -20,6 +20,7 @@
  *   http_members.c  changes of members and of leadership
  *   http_faults.c   /faults
  *   http_backup.c   /backup
+ *   http_relay.c    /node and /backup of another member
  *   http_peers.c    /raft/message, /raft/hello
  *   grpc*.c         the same for clients that speak gRPC
  *   refusals.c      what a leader sends and a member does not take
@@ -225,6 +226,7 @@ struct node {
     uint64_t peer_requests_pending;
     struct forwards *forwards; /* forward.c */
     struct survey *survey;     /* survey.c; NULL until somebody looks */
+    struct relay *relay;       /* http_relay.c; NULL until it is used */
 };
 
 /* ---- node.c ---- */
@@ -334,6 +336,11 @@ debug_view debug_raft, debug_trace;
 void http_debug_raft(struct node *n, struct http_request *r);
 void http_debug_log(struct node *n, struct http_request *r);
 void http_debug_trace(struct node *n, struct http_request *r);
+
+/* ---- http_relay.c ---- */
+void http_relay_node(struct node *n, struct http_request *r, struct slice member);
+void http_relay_backup(struct node *n, struct http_request *r, struct slice member);
+void relay_stop(struct node *n);
 
 /* ---- survey.c ---- */
 void http_survey_raft(struct node *n, struct http_request *r);
