@@ -1,5 +1,6 @@
 /* backup: the state in a file that is proved. */
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -13,6 +14,8 @@ enum { SHOW_US = 200000, MIB = 1 << 20 };
 
 static uint64_t keep;
 static bool without_majority;
+static const char *temp_dir;
+static volatile sig_atomic_t ending; /* the signal that has come */
 
 static const struct opt options[] = {
     {
@@ -30,11 +33,20 @@ static const struct opt options[] = {
         .value = &without_majority,
         .help = "be content with a member whose state no majority confirms",
     },
+    {
+        .name = "temp-dir",
+        .type = OPT_STRING,
+        .value = &temp_dir,
+        .argument = "DIR",
+        .help = "verify a backup for standard output or a pipe here, not in TMPDIR",
+        .fallback = "/tmp",
+    },
 };
 
 struct shown {
     uint64_t at_us;
     const char *what; /* NULL: the line is empty */
+    bool quiet;       /* standard error goes where the backup goes (2>&1), and would spoil it */
 };
 
 static void show(void *self, const char *what, uint64_t done, uint64_t bytes)
@@ -61,27 +73,56 @@ static void clear(struct shown *s)
 
 static void note(void *self, const struct err *what)
 {
-    clear(self);
-    ctl_note("%s", what->text);
+    struct shown *s = self;
+    clear(s);
+    if (!s->quiet)
+        ctl_note("%s", what->text);
 }
 
-static void print_result(const struct ctl *c, const struct backup_result *r)
+static void end_soon(int signal)
+{
+    ending = signal;
+}
+
+static bool is_ending(void *self)
+{
+    (void)self;
+    return ending != 0;
+}
+
+/* No later backup removes the temporary file of a stream, so this one must live to delete it. A
+ * second signal ends the program at once, and a signal that was ignored (nohup) stays ignored. */
+static void catch_signals(void)
+{
+    static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
+    const struct sigaction action = {.sa_handler = end_soon, .sa_flags = (int)SA_RESETHAND};
+    signal(SIGPIPE, SIG_IGN);
+    for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++) {
+        struct sigaction before;
+        if (sigaction(signals[i], NULL, &before) == 0 && before.sa_handler != SIG_IGN)
+            sigaction(signals[i], &action, NULL);
+    }
+}
+
+static void print_result(FILE *out, const struct ctl *c, const struct backup_result *r)
 {
     char digest[HEX128_BYTES], cluster[HEX128_BYTES];
     struct buf path;
     if (c->output == OUTPUT_TEXT) {
-        printf("%s: %" PRIu64 " keys at index %" PRIu64
-               ", from %s, the same on %zu of %zu members\n",
-               r->path, r->facts.keys, r->facts.index, r->from, r->same, r->voters);
+        fprintf(out,
+                "%s: %" PRIu64 " keys at index %" PRIu64
+                ", from %s, the same on %zu of %zu members\n",
+                r->path, r->facts.keys, r->facts.index, r->from, r->same, r->voters);
         return;
     }
     buf_init(&path, 1 << 20);
     json_bytes_member("file", slice_str(r->path), &path);
-    printf("{%s,\"bytes\":%" PRIu64 ",\"cluster\":\"%s\",\"index\":%" PRIu64 ",\"keys\":%" PRIu64
-           ",\"digest\":\"%s\",\"from\":\"%s\",\"same\":%zu,\"voters\":%zu}\n",
-           (const char *)path.data, r->facts.bytes, hex128(r->facts.cluster_id, cluster),
-           r->facts.index, r->facts.keys, hex128(r->facts.digest, digest), r->from, r->same,
-           r->voters);
+    fprintf(out,
+            "{%s,\"bytes\":%" PRIu64 ",\"cluster\":\"%s\",\"index\":%" PRIu64 ",\"keys\":%" PRIu64
+            ",\"digest\":\"%s\",\"from\":\"%s\",\"same\":%zu,\"voters\":%zu}\n",
+            (const char *)path.data, r->facts.bytes, hex128(r->facts.cluster_id, cluster),
+            r->facts.index, r->facts.keys, hex128(r->facts.digest, digest), r->from, r->same,
+            r->voters);
     buf_release(&path);
 }
 
@@ -95,14 +136,22 @@ static int run_backup(struct ctl *c, int argc, const char *const *argv)
                                  .timeout_ms = (uint32_t)c->timeout_ms,
                                  .path = argv[0],
                                  .is_directory = keep > 0,
+                                 .temp_dir = temp_dir,
                                  .alone = without_majority,
                                  .progress = isatty(STDERR_FILENO) ? show : NULL,
                                  .note = note,
+                                 .stop = is_ending,
                                  .self = &shown};
+    bool to_stdout = backup_goes_to_stdout(how.path);
+    shown.quiet = to_stdout && backup_goes_to_stdout("/dev/stderr");
+    if (backup_goes_to_stream(how.path))
+        catch_signals();
     int code = backup_fetch(&how, &result, &err);
     clear(&shown);
-    if (code == 0)
-        print_result(c, &result);
+    if (ending)
+        raise(ending);
+    if (code == 0 && !shown.quiet)
+        print_result(to_stdout ? stderr : stdout, c, &result);
     if (code == 0 && keep > 0)
         code = backup_keep(&how, &result, keep, &err);
     mem_free(result.path);
@@ -114,10 +163,12 @@ const struct ctl_command backup_command = {
         {
             .name = "backup",
             .usage = "[options] FILE | --keep N DIR",
-            .summary = "write the state to a file, and prove it",
+            .summary = "write a backup and verify it",
             .options = options,
             .option_count = sizeof(options) / sizeof(options[0]),
-            .footer = "Exit status 0 only if the file was read again and is what a majority has.\n",
+            .footer = "FILE may be a pipe; - is standard output.\n"
+                      "Exit status 0 only if the backup was read again, is what a majority has, "
+                      "and was written in full.\n",
             .operands_min = 1,
             .operands_max = 1,
         },

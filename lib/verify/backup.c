@@ -1,4 +1,4 @@
-/* Which members, which index, and the pieces of the copy; see backup.h. */
+/* Which index, and the pieces of the copy; see backup.h. */
 #include "lib/verify/backup.h"
 
 #include <inttypes.h>
@@ -8,7 +8,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
-#include "lib/verify/replicas_internal.h"
+#include "lib/verify/backup_internal.h"
 
 enum {
     CHOOSE_US = 60000000,   /* for an index at which all tell their digests */
@@ -19,9 +19,8 @@ enum {
 
 struct fetch {
     const struct backup_options *options;
-    struct api_status status;
     struct replicas_options how;
-    struct replicas replicas; /* members that answer */
+    struct backup_members members;
     struct backup_file file;
     struct replica *source;
     uint64_t patience_us, moved_us;
@@ -29,7 +28,7 @@ struct fetch {
     uint64_t asked; /* a copy at this index; 0: none */
     char state[16]; /* of the copy, as its member says */
     struct digest agreed;
-    size_t same, voters;
+    size_t same;
 };
 
 static void progress(const struct fetch *f, const char *what, uint64_t done, uint64_t bytes)
@@ -43,136 +42,11 @@ static bool stopped(const struct fetch *f)
     return f->options->stop && f->options->stop(f->options->self);
 }
 
-/* ---- members ---- */
-
-/* Of one cluster only, once that is known. */
-static int connect_to(const struct fetch *f, const char *endpoints, struct client **out,
-                      struct err *err)
-{
-    char cluster[HEX128_BYTES];
-    struct client_options how = {
-        .endpoints = endpoints,
-        .timeout_ms = f->options->timeout_ms,
-        .consistency = "linearizable",
-        .cluster = f->status.has_cluster ? hex128(f->status.cluster, cluster) : f->options->cluster,
-        .stop = f->options->stop,
-        .argument = f->options->self};
-    return client_new(&how, out, err);
-}
-
-static const struct api_member *member_of(const struct api_status *s, raft_id id)
-{
-    for (uint32_t i = 0; i < s->member_count; i++)
-        if (s->members[i].id == id)
-            return &s->members[i];
-    return NULL;
-}
-
-static bool votes(const struct api_member *m)
-{
-    return strcmp(m->role, "learner") != 0;
-}
-
-static int ask_status(struct fetch *f, enum client_wanted wanted, struct err *err)
-{
-    struct client *client = NULL;
-    struct api_status status;
-    int code = connect_to(f, f->options->endpoints, &client, err);
-    if (code == 0)
-        code = client_status(client, "/status", wanted, &f->replicas.reply, &status, err);
-    if (code == 0 && (!status.has_cluster || status.member_count == 0))
-        code =
-            err_set(err, ERR_NO_LEADER, "there is no cluster yet (%s)", f->replicas.reply.endpoint);
-    if (code == 0 && (wanted == CLIENT_CLUSTER || status.leader[0]))
-        f->status = status;
-    client_free(client);
-    return code;
-}
-
-/* Which cluster, the first says that has one: who has lost its disk may lead one of its own. Who its
- * members are by now, a leader says, if there is one. */
-static int ask_cluster(struct fetch *f, struct err *err)
-{
-    struct err why;
-    int code = ask_status(f, CLIENT_CLUSTER, err);
-    if (code == 0 && !f->status.leader[0])
-        ask_status(f, CLIENT_LEADER, &why);
-    for (uint32_t i = 0; code == 0 && i < f->status.member_count; i++)
-        f->voters += votes(&f->status.members[i]);
-    return code;
-}
-
-/* The endpoints that were named, and then where members say that they live: a member is asked where
- * it answers first. */
-static int connect_members(struct fetch *f, struct err *err)
-{
-    struct buf urls;
-    buf_init(&urls, strlen(f->options->endpoints) + sizeof(f->status.members));
-    buf_append_str(&urls, f->options->endpoints);
-    for (uint32_t i = 0; i < f->status.member_count && !f->options->only_endpoints; i++)
-        buf_printf(&urls, ",%s", f->status.members[i].url);
-    int code = connect_to(f, (const char *)urls.data, &f->replicas.client, err);
-    buf_release(&urls);
-    if (code == 0)
-        f->replicas.all =
-            mem_calloc(client_endpoint_count(f->replicas.client), sizeof(f->replicas.all[0]));
-    return code;
-}
-
-static struct replica *replica_by_id(struct replicas *r, raft_id id)
-{
-    for (size_t i = 0; i < r->count; i++)
-        if (r->all[i].node.id == id)
-            return &r->all[i];
-    return NULL;
-}
-
-/* It was asked already, or the member that says it lives there was found. */
-static bool is_known(struct fetch *f, size_t endpoint)
-{
-    const char *url = client_endpoint(f->replicas.client, endpoint);
-    for (size_t i = 0; i < endpoint; i++)
-        if (strcmp(client_endpoint(f->replicas.client, i), url) == 0)
-            return true;
-    for (uint32_t i = 0; i < f->status.member_count; i++)
-        if (strcmp(f->status.members[i].url, url) == 0 &&
-            replica_by_id(&f->replicas, f->status.members[i].id))
-            return true;
-    return false;
-}
-
-static void find_members(struct fetch *f)
-{
-    struct replicas *r = &f->replicas;
-    r->count = 0;
-    for (size_t i = 0; i < client_endpoint_count(r->client); i++) {
-        struct replica *x = &r->all[r->count];
-        *x = (struct replica){.endpoint = i, .url = client_endpoint(r->client, i)};
-        if (!is_known(f, i) && replicas_ask(r, x, 0) == 0 && member_of(&f->status, x->node.id) &&
-            replica_by_id(r, x->node.id) == NULL)
-            r->count++;
-    }
-}
-
-static int count_voters(struct fetch *f, struct err *err)
-{
-    struct replicas *r = &f->replicas;
-    size_t answer = 0;
-    for (size_t i = 0; i < r->count; i++)
-        answer += votes(member_of(&f->status, r->all[i].node.id));
-    if (answer > f->voters / 2 || f->options->alone)
-        return r->count > 0 ? 0 : err_set(err, ERR_UNREACHABLE, "%s", r->why.text);
-    return err_set(err, ERR_NO_LEADER,
-                   "%zu of %zu voting members answer%s, so none can say whether a backup is right: "
-                   "%s; --without-majority does without",
-                   answer, f->voters, answer == 1 ? "s" : "", r->why.text);
-}
-
 /* What members have applied may be less than what was acknowledged; what a read sees is not. */
 static int ask_acknowledged(struct fetch *f, struct err *err)
 {
     const struct client_scan any = {.limit = 1, .keys_only = true};
-    struct replicas *r = &f->replicas;
+    struct replicas *r = &f->members.replicas;
     int code = client_scan(r->client, &any, &r->reply, NULL, err);
     if (code)
         return err_prefix(
@@ -201,8 +75,7 @@ static void give_back(struct fetch *f)
     if (f->asked == 0)
         return;
     snprintf(target, sizeof(target), "/backup?index=%" PRIu64, f->asked);
-    client_change_at(f->replicas.client, f->source->endpoint, CLIENT_DELETE, target, slice_str(""),
-                     &f->replicas.reply, NULL);
+    replicas_send(&f->members.replicas, f->source, REPLICAS_DELETE, target, NULL);
     f->asked = 0;
 }
 
@@ -216,10 +89,10 @@ static int ask_copy(void *fetch, uint64_t index, struct err *err)
                        f->source->node.name, f->source->url);
     if (f->asked != index)
         give_back(f);
-    struct client_reply *reply = &f->replicas.reply;
+    struct client_reply *reply = &f->members.replicas.reply;
     char target[64];
     snprintf(target, sizeof(target), "/backup?index=%" PRIu64, index);
-    int code = replicas_get(&f->replicas, f->source, target, err);
+    int code = replicas_get(&f->members.replicas, f->source, target, err);
     if (code == ERR_NOT_FOUND)
         return err_set(err, ERR_NO_LEADER, "%s (%s) makes no backups: its release is an older one",
                        f->source->node.name, f->source->url);
@@ -234,19 +107,19 @@ static int ask_copy(void *fetch, uint64_t index, struct err *err)
 static bool is_agreed(void *fetch)
 {
     struct fetch *f = fetch;
-    const struct replicas *r = &f->replicas;
+    const struct replicas *r = &f->members.replicas;
     const struct replica *agreed = replicas_agree(r, &f->same);
     f->agreed = agreed->digest;
     for (size_t i = 0; i < r->count; i++)
-        if (r->all[i].has_digest && !votes(member_of(&f->status, r->all[i].node.id)) &&
+        if (r->all[i].has_digest && !backup_members_votes(&f->members, &r->all[i]) &&
             digest_equal(r->all[i].digest, f->agreed))
             f->same--;
-    return f->same > f->voters / 2 || (f->options->alone && f->source->has_digest);
+    return f->same > f->members.voters / 2 || (f->options->alone && f->source->has_digest);
 }
 
 static int take_agreement(struct fetch *f, struct err *err)
 {
-    const struct replicas *r = &f->replicas;
+    const struct replicas *r = &f->members.replicas;
     if (is_agreed(f))
         return 0;
     for (size_t i = 0; i < r->count; i++)
@@ -262,7 +135,7 @@ static int take_agreement(struct fetch *f, struct err *err)
 
 static int choose_index(struct fetch *f, struct err *err)
 {
-    struct replicas *r = &f->replicas;
+    struct replicas *r = &f->members.replicas;
     r->deadline_us = clock_now_us() + CHOOSE_US;
     r->why = (struct err){0};
     for (size_t i = 0; i < r->count; i++)
@@ -297,11 +170,11 @@ static int await_copy(struct fetch *f, struct err *err)
 
 static int fetch_piece(struct fetch *f, struct err *err)
 {
-    struct client_reply *reply = &f->replicas.reply;
+    struct client_reply *reply = &f->members.replicas.reply;
     char target[96];
     snprintf(target, sizeof(target), "/backup?index=%" PRIu64 "&offset=%" PRIu64, f->index,
              f->file.written);
-    int code = client_bytes_from(f->replicas.client, f->source->endpoint, target, reply, err);
+    int code = replicas_send(&f->members.replicas, f->source, REPLICAS_GET_BYTES, target, err);
     if (code)
         return code;
     if (reply->body.len == 0 || reply->body.len > f->bytes - f->file.written)
@@ -330,11 +203,13 @@ static int prove(struct fetch *f, struct backup_facts *facts, struct err *err)
     int code = backup_file_sync(&f->file, err);
     if (code == 0)
         code = backup_prove(f->file.path, facts, err);
+    if (code == 0 && facts->sqlite_copy) /* a member sends valid checksums */
+        code = err_set(err, ERR_CORRUPT, "its first page is damaged");
     if (code == ERR_CORRUPT)
         err_prefix(err, "what %s (%s) sent", f->source->node.name, f->source->url);
     if (code)
         return code;
-    if (!digest_equal(facts->cluster_id, f->status.cluster) || facts->index != f->index)
+    if (!digest_equal(facts->cluster_id, f->members.status.cluster) || facts->index != f->index)
         return err_set(err, ERR_CORRUPT, "%s sent the state of cluster %s at index %" PRIu64,
                        f->source->url, hex128(facts->cluster_id, theirs), facts->index);
     if (!digest_equal(facts->digest, f->agreed))
@@ -368,10 +243,10 @@ static bool is_worth_another(int code)
 static int fetch_from(struct fetch *f, size_t at, struct backup_facts *facts, struct err *err)
 {
     int code;
-    bool last = at + 1 == f->replicas.count;
+    bool last = at + 1 == f->members.replicas.count;
     f->moved_us = clock_now_us();
     f->patience_us = last ? PATIENCE_US : TURN_US;
-    f->source = &f->replicas.all[at];
+    f->source = &f->members.replicas.all[at];
     for (unsigned gone = 0;;) {
         code = try_source(f, facts, err);
         bool waits = (code == ERR_OVERLOADED || last) && goes_on(f, code);
@@ -389,64 +264,42 @@ static bool is_ours(const struct fetch *f, const struct err *err)
 
 static int fetch_from_any(struct fetch *f, struct backup_facts *facts, struct err *err)
 {
-    int code = count_voters(f, err);
-    if (code == 0 && !f->options->alone)
-        code = ask_acknowledged(f, err);
+    int code = f->options->alone ? 0 : ask_acknowledged(f, err);
     if (code)
         return code;
-    for (size_t at = 0; at < f->replicas.count; at++) {
+    for (size_t at = 0; at < f->members.replicas.count; at++) {
         code = fetch_from(f, at, facts, err);
-        if (code == 0 || is_ours(f, err) || stopped(f) || at + 1 == f->replicas.count)
+        if (code == 0 || is_ours(f, err) || stopped(f) || at + 1 == f->members.replicas.count)
             break;
         f->options->note(f->options->self, err);
     }
     return code == ERR_NOT_FOUND ? ERR_UNREACHABLE : code;
 }
 
-static void name_file(struct fetch *f)
-{
-    char name[BACKUP_NAME_BYTES];
-    if (!f->options->is_directory)
-        return;
-    backup_name(clock_wall_ms(), f->index, name);
-    size_t room = strlen(f->options->path) + sizeof(name) + 1;
-    f->file.final = mem_alloc(room);
-    snprintf(f->file.final, room, "%s/%s", f->options->path, name);
-}
-
 int backup_fetch(const struct backup_options *options, struct backup_result *out, struct err *err)
 {
     struct fetch *f = mem_zalloc(sizeof(*f));
-    f->options = options;
+    f->options = f->members.options = options;
     f->how = (struct replicas_options){.stop = options->stop, .argument = options->self};
-    f->replicas.options = &f->how;
-    f->replicas.suffice = is_agreed;
-    f->replicas.chosen = ask_copy;
-    f->replicas.self = f;
-    client_reply_init(&f->replicas.reply);
-    int code = backup_file_open(&f->file, options->path, options->is_directory, err);
+    f->members.replicas.options = &f->how;
+    f->members.replicas.suffice = is_agreed;
+    f->members.replicas.chosen = ask_copy;
+    f->members.replicas.self = f;
+    int code = backup_file_open(&f->file, options, err);
     if (code == 0)
-        code = ask_cluster(f, err);
+        code = backup_members_find(&f->members, err);
     if (code == 0)
-        code = connect_members(f, err);
-    if (code == 0) {
-        find_members(f);
         code = fetch_from_any(f, &out->facts, err);
-    }
+    if (code == 0)
+        code = backup_file_finish(&f->file, f->index, err);
     if (code == 0) {
-        name_file(f);
-        code = backup_file_finish(&f->file, err);
-    }
-    if (code == 0) {
-        out->path = mem_strdup(f->file.final);
+        out->path = mem_strdup(options->is_directory ? f->file.final : options->path);
         out->same = f->same;
-        out->voters = f->voters;
+        out->voters = f->members.voters;
         snprintf(out->from, sizeof(out->from), "%s", f->source->node.name);
     }
     backup_file_close(&f->file);
-    client_reply_release(&f->replicas.reply);
-    client_free(f->replicas.client);
-    mem_free(f->replicas.all);
+    backup_members_release(&f->members);
     mem_free(f);
     return code;
 }

@@ -4,7 +4,8 @@
  * An index ahead of all members is chosen, where each keeps the digest of its state (replicas.h),
  * and one of them the state (GET /backup). That comes in pieces, into a file beside the one that is
  * wanted, and gets that one's name once it is synced, proved by its own means (store/backup.h), and
- * its digest is the one of a majority. Before that nothing of that name is touched.
+ * its digest is the one of a majority. Before that nothing of that name is touched. A backup for
+ * standard output or a pipe is verified in a temporary file, and copied from there.
  *
  * Nothing is written to the cluster.
  */
@@ -24,8 +25,9 @@ struct backup_options {
     uint32_t timeout_ms;   /* of each request */
     const char *path;      /* the file, or … */
     bool is_directory;     /* … one for it, where its name is made of date and index */
+    const char *temp_dir;  /* for the temporary file of a stream; NULL: TMPDIR, or /tmp */
     bool alone;            /* fewer than a majority may answer */
-    bool only_endpoints;   /* no member is looked for where it says that it lives */
+    bool only_endpoints;   /* no member is looked for at its own URL, or through a relay */
     /* `done` of `bytes` have come; 0 of 0: what is said is all there is. NULL: nobody looks. */
     void (*progress)(void *self, const char *what, uint64_t done, uint64_t bytes);
     /* What went wrong, and was got round. */
@@ -35,7 +37,7 @@ struct backup_options {
 };
 
 struct backup_result {
-    char *path; /* mem_free */
+    char *path; /* as the user knows it; mem_free */
     char from[LIMIT_NAME_BYTES + 1];
     struct backup_facts facts;
     size_t same, voters; /* members with that digest, and all that vote */
@@ -45,22 +47,10 @@ struct backup_result {
  * is damaged, or differs from the majority. */
 int backup_fetch(const struct backup_options *options, struct backup_result *out, struct err *err);
 
-/* ---- backup_file.c: where it is written ---- */
-
-struct backup_file {
-    char *path, *final;
-    int fd;
-    struct write_behind *writer; /* from backup_file_begin to backup_file_sync */
-    uint64_t written;            /* or on its way */
-};
-/* ERR_LOCKED: somebody else writes it. `final` is to be set before backup_file_finish. */
-int backup_file_open(struct backup_file *f, const char *path, bool is_directory, struct err *err);
-int backup_file_begin(struct backup_file *f, uint64_t bytes, struct err *err);    /* empties it */
-int backup_file_write(struct backup_file *f, struct buf *bytes, struct err *err); /* takes them */
-int backup_file_sync(struct backup_file *f, struct err *err);
-/* It gets its name, durably. */
-int backup_file_finish(struct backup_file *f, struct err *err);
-void backup_file_close(struct backup_file *f); /* what has not got its name is deleted */
+/* Whether the path is "-", or another name of standard output, such as /dev/stdout. */
+bool backup_goes_to_stdout(const char *path);
+/* Whether it is that or a pipe. The caller has to ignore SIGPIPE then. */
+bool backup_goes_to_stream(const char *path);
 
 /* ---- backup_keep.c: a directory of them ---- */
 

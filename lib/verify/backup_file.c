@@ -1,16 +1,24 @@
-/* The file that a backup is written to before it gets its name; see backup.h. */
+/* The file that a backup is written to before it is delivered; see backup_internal.h. */
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
+#include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/verify/backup.h"
+#include "lib/verify/backup_internal.h"
+#include "lib/verify/scratch_internal.h"
 #include "lib/verify/write_behind_internal.h"
+
+#define PART ".raftkv-part"
+
+enum { CREATE_TRIES = 8, LINKS_MAX = 40 };
 
 static int fail(const struct backup_file *f, const char *what, struct err *err)
 {
@@ -18,63 +26,216 @@ static int fail(const struct backup_file *f, const char *what, struct err *err)
     return err_errno(err, code, errno, "%s: cannot %s", f->path, what);
 }
 
-/* Whoever had it before may have given it its name. */
-static bool is_still_there(const struct backup_file *f)
+/* ---- the temporary file ---- */
+
+/* The process that had the lock before may have renamed or deleted the file. */
+static bool is_still_there(int fd, const char *path)
 {
     struct stat open, there;
-    return fstat(f->fd, &open) == 0 && stat(f->path, &there) == 0 && open.st_ino == there.st_ino &&
+    return fstat(fd, &open) == 0 && stat(path, &there) == 0 && open.st_ino == there.st_ino &&
            open.st_dev == there.st_dev;
 }
 
-static int lock(struct backup_file *f, struct err *err)
+/* Returns 0 or an errno. The lock covers one byte that no backup reaches: on SMB shares locks are
+ * mandatory, and one on the whole file would keep the verification from reading it (flock(2)). */
+static int lock(int fd)
 {
-    do {
-        if (f->fd >= 0)
-            close(f->fd);
-        f->fd = open(f->path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-        if (f->fd < 0)
-            return fail(f, "open", err);
-        if (flock(f->fd, LOCK_EX | LOCK_NB) != 0) {
-            int code =
-                errno == EWOULDBLOCK
-                    ? err_set(err, ERR_LOCKED, "%s: another backup is being written there", f->path)
-                    : fail(f, "lock", err);
-            close(f->fd);
-            f->fd = -1;
-            return code;
-        }
-    } while (!is_still_there(f));
-    return 0;
+    struct flock byte = {.l_type = F_WRLCK, .l_start = (off_t)1 << 62, .l_len = 1};
+    if (fcntl(fd, F_OFD_SETLK, &byte) == 0)
+        return 0;
+    return errno == EACCES ? EAGAIN : errno;
 }
 
-int backup_file_open(struct backup_file *f, const char *path, bool is_directory, struct err *err)
+static int in_use(const struct backup_file *f, struct err *err)
 {
-    static const char in_directory[] = "/backup", part[] = ".raftkv-part";
+    return err_set(err, ERR_LOCKED, "%s: another backup is being written there", f->path);
+}
+
+/* Removes what a killed backup has left. The file is never written into, since it may have a mode
+ * or other names that the backup must not inherit. Earlier releases lock it with flock. */
+static int remove_left_over(const struct backup_file *f, struct err *err)
+{
+    struct stat st;
+    if (lstat(f->path, &st) == 0 && !S_ISREG(st.st_mode))
+        return err_set(err, ERR_USAGE,
+                       "%s: the backup needs this name for its temporary file; move it away",
+                       f->path);
+    int fd = open(f->path, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+    if (fd < 0)
+        return errno == ENOENT ? 0 : fail(f, "open", err);
+    bool flocked = flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK;
+    (void)flock(fd, LOCK_UN);
+    int code = 0, errnum = lock(fd);
+    if (flocked || errnum == EAGAIN)
+        code = in_use(f, err);
+    else if (errnum)
+        code = err_errno(err, ERR_LOCKED, errnum,
+                         "%s: remove this file unless another backup is writing it; it cannot be "
+                         "locked",
+                         f->path);
+    else if (is_still_there(fd, f->path) && unlink(f->path) != 0)
+        code = fail(f, "delete", err);
+    close(fd);
+    return code;
+}
+
+/* On a file system without locks, the exclusive creation alone keeps other backups out. */
+static int create_locked(struct backup_file *f, struct err *err)
+{
+    for (unsigned tries = 0; tries < CREATE_TRIES; tries++) {
+        int fd = open(f->path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+        if (fd >= 0 && lock(fd) != EAGAIN && is_still_there(fd, f->path)) {
+            f->fd = fd;
+            return 0;
+        }
+        int code = 0;
+        if (fd >= 0)
+            close(fd);
+        else if (errno == EEXIST)
+            code = remove_left_over(f, err);
+        else if (errno == ENOENT)
+            code = err_set(err, ERR_USAGE, "%s: its directory does not exist",
+                           f->final ? f->final : f->path);
+        else
+            code = fail(f, "open", err);
+        if (code)
+            return code;
+    }
+    return in_use(f, err);
+}
+
+/* ---- where the backup goes ---- */
+
+static char *concatenate(const char *first, const char *second)
+{
+    size_t room = strlen(first) + strlen(second) + 1;
+    char *both = mem_alloc(room);
+    snprintf(both, room, "%s%s", first, second);
+    return both;
+}
+
+/* An error in the path itself is the user's to correct. */
+static int fail_path(const char *path, const char *what, struct err *err)
+{
+    bool mistyped = errno == ENOENT || errno == ENOTDIR || errno == ELOOP || errno == ENAMETOOLONG;
+    bool full = errno == ENOSPC || errno == EDQUOT;
+    int code = mistyped ? ERR_USAGE : full ? ERR_DISK_FULL : ERR_IO;
+    return err_errno(err, code, errno, "%s: cannot %s", path, what);
+}
+
+/* Some network and FUSE file systems cannot sync a directory, and a drop box cannot be opened for
+ * reading. The file itself is synced, and nothing more can be done there. */
+static int sync_directory_of(const char *path, struct err *err)
+{
+    char *copy = mem_strdup(path);
+    int fd = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int errnum = fd >= 0 && fsync(fd) == 0 ? 0 : errno;
+    bool cannot =
+        fd < 0 ? errnum == EACCES : errnum == EINVAL || errnum == EOPNOTSUPP || errnum == ENOSYS;
+    if (fd >= 0)
+        close(fd);
+    mem_free(copy);
+    if (errnum == 0 || cannot)
+        return 0;
+    return err_errno(err, ERR_IO, errnum, "%s: cannot sync its directory", path);
+}
+
+/* A link such as /proc/self/fd/3 stands for an open file, which may have no name any more. */
+static bool is_descriptor(const char *link)
+{
+    struct stat st, proc;
+    return lstat(link, &st) == 0 && stat("/proc/self", &proc) == 0 && st.st_dev == proc.st_dev;
+}
+
+/* A rename would replace a symbolic link, so the backup goes where the links lead, even if no file
+ * is there yet. No name on the way may be that of a node's file. */
+static int follow_links(struct backup_file *f, struct err *err)
+{
+    char target[PATH_MAX];
+    for (unsigned links = 0; links <= LINKS_MAX; links++) {
+        if (backup_refuse_name(f->final, err) != 0)
+            return ERR_USAGE;
+        ssize_t len = readlink(f->final, target, sizeof(target) - 1);
+        if (len < 0)
+            return errno == EINVAL || errno == ENOENT ? 0 : fail_path(f->final, "look at it", err);
+        if (is_descriptor(f->final))
+            return err_set(err, ERR_USAGE,
+                           "%s: this names a file descriptor; give - and redirect "
+                           "standard output instead",
+                           f->options->path);
+        target[len] = '\0';
+        char *link = f->final, *slash = strrchr(link, '/');
+        link[slash && target[0] != '/' ? slash + 1 - link : 0] = '\0';
+        f->final = concatenate(link, target);
+        mem_free(link);
+    }
+    return err_errno(err, ERR_USAGE, ELOOP, "%s", f->options->path);
+}
+
+static int open_for_file(struct backup_file *f, const char *path, struct err *err)
+{
     struct stat st;
     bool exists = stat(path, &st) == 0;
-    *f = (struct backup_file){.fd = -1};
-    if (!*path || strcmp(path, "-") == 0)
-        return err_set(err, ERR_USAGE,
-                       "want the name of a file: a backup is read again to prove it");
-    if (is_directory && !exists)
-        return err_errno(err, ERR_USAGE, errno, "%s", path);
-    if (is_directory && !S_ISDIR(st.st_mode))
-        return err_set(err, ERR_USAGE, "%s: not a directory", path);
-    if (!is_directory && exists && !S_ISREG(st.st_mode))
+    if (!exists && errno != ENOENT) /* also a link that the kernel refuses to follow */
+        return fail_path(path, "look at it", err);
+    if (exists && !S_ISREG(st.st_mode))
         return err_set(err, ERR_USAGE, "%s: %s", path,
                        S_ISDIR(st.st_mode) ? "a directory; --keep N makes names in it"
                                            : "not a file");
-    if (!is_directory && backup_refuse_name(path, err) != 0)
-        return ERR_USAGE;
-    size_t room = strlen(path) + sizeof(in_directory) + sizeof(part);
-    f->path = mem_alloc(room);
-    snprintf(f->path, room, "%s%s%s", path, is_directory ? in_directory : "", part);
-    f->final = is_directory ? NULL : mem_strdup(path);
-    int code = lock(f, err);
+    f->final = mem_strdup(path);
+    int code = follow_links(f, err);
     if (code)
-        backup_file_close(f);
-    return code;
+        return code;
+    f->path = concatenate(f->final, PART);
+    return create_locked(f, err);
 }
+
+/* Only the last component is created: a missing parent may be a disk that is not mounted. */
+static int open_for_directory(struct backup_file *f, const char *path, struct err *err)
+{
+    struct stat st;
+    if (strcmp(path, "-") == 0)
+        return err_set(err, ERR_USAGE, "--keep needs a directory, not standard output");
+    f->made_directory = mkdir(path, 0700) == 0;
+    if (!f->made_directory && errno != EEXIST)
+        return fail_path(path, "create the directory", err);
+    if (stat(path, &st) != 0)
+        return fail_path(path, "look at it", err);
+    if (!S_ISDIR(st.st_mode))
+        return err_set(err, ERR_USAGE, "%s: not a directory", path);
+    int code = f->made_directory ? sync_directory_of(path, err) : 0;
+    if (code)
+        return code;
+    f->path = concatenate(path, "/backup" PART);
+    return create_locked(f, err);
+}
+
+static int open_for_stream(struct backup_file *f, const char *path, struct err *err)
+{
+    const char *directory = f->options->temp_dir ? f->options->temp_dir : getenv("TMPDIR");
+    if (!directory || !*directory)
+        directory = "/tmp";
+    int code = backup_output_open(path, &f->stream, err);
+    if (code)
+        return code;
+    f->path = concatenate(directory, "/raftkv-backup-XXXXXX");
+    f->fd = mkostemp(f->path, O_CLOEXEC);
+    return f->fd >= 0 ? 0 : fail_path(directory, "create a temporary file (see --temp-dir)", err);
+}
+
+int backup_file_open(struct backup_file *f, const struct backup_options *options, struct err *err)
+{
+    const char *path = options->path;
+    *f = (struct backup_file){.options = options, .fd = -1, .stream = -1};
+    if (!*path)
+        return err_set(err, ERR_USAGE, "the name is empty; give a file, or - for standard output");
+    if (options->is_directory)
+        return open_for_directory(f, path, err);
+    return backup_goes_to_stream(path) ? open_for_stream(f, path, err)
+                                       : open_for_file(f, path, err);
+}
+
+/* ---- writing ---- */
 
 static int end_writer(struct backup_file *f, struct err *err)
 {
@@ -111,37 +272,50 @@ int backup_file_sync(struct backup_file *f, struct err *err)
     return code || fsync(f->fd) == 0 ? code : fail(f, "sync", err);
 }
 
-static int sync_directory(const char *path, struct err *err)
+/* ---- delivering ---- */
+
+/* A file that has this second's name already may be another cluster's backup, so it stays. */
+static void choose_name(struct backup_file *f, raft_index index)
 {
-    char *copy = mem_strdup(path);
-    int fd = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int code = fd >= 0 && fsync(fd) == 0
-                   ? 0
-                   : err_errno(err, ERR_IO, errno, "%s: cannot sync its directory", path);
-    if (fd >= 0)
-        close(fd);
-    mem_free(copy);
-    return code;
+    char name[BACKUP_NAME_BYTES];
+    struct stat st;
+    uint64_t wall_ms = clock_wall_ms();
+    do {
+        backup_name(wall_ms, index, name);
+        mem_free(f->final);
+        f->final = path_join(f->options->path, name);
+        wall_ms += 1000;
+    } while (lstat(f->final, &st) == 0);
 }
 
-int backup_file_finish(struct backup_file *f, struct err *err)
+int backup_file_finish(struct backup_file *f, raft_index index, struct err *err)
 {
-    if (rename(f->path, f->final) != 0)
-        return fail(f, "rename", err);
+    bool to_stream = f->stream >= 0;
+    if (f->options->is_directory)
+        choose_name(f, index);
+    if (!is_still_there(f->fd, f->path))
+        return err_set(err, ERR_IO, "%s: another process has removed or replaced it", f->path);
+    if (to_stream ? unlink(f->path) : rename(f->path, f->final))
+        return fail(f, to_stream ? "delete" : "rename", err);
     mem_free(f->path);
     f->path = NULL;
-    return sync_directory(f->final, err);
+    f->made_directory = false;
+    return to_stream ? backup_output_copy(f, err) : sync_directory_of(f->final, err);
 }
 
 void backup_file_close(struct backup_file *f)
 {
     write_behind_end(f->writer);
     if (f->fd >= 0) {
-        if (f->path)
+        if (f->path && is_still_there(f->fd, f->path))
             unlink(f->path);
         close(f->fd);
     }
+    if (f->stream >= 0)
+        close(f->stream);
+    if (f->made_directory)
+        rmdir(f->options->path);
     mem_free(f->path);
     mem_free(f->final);
-    *f = (struct backup_file){.fd = -1};
+    *f = (struct backup_file){.fd = -1, .stream = -1};
 }

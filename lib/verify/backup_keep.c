@@ -1,10 +1,12 @@
 /* A directory of backups, of which the newest are kept; see backup.h. */
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -64,7 +66,11 @@ static int list(const char *directory, struct kept **out, size_t *count, struct 
         return err_errno(err, ERR_IO, errno, "%s", directory);
     while ((entry = readdir(d)) != NULL) {
         struct kept k;
+        struct stat st;
         if (strlen(entry->d_name) >= sizeof(k.name) || !name_index(entry->d_name, &k.index))
+            continue;
+        /* A link is the user's, and to count it could cause the deletion of its target. */
+        if (fstatat(dirfd(d), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISLNK(st.st_mode))
             continue;
         memcpy(k.name, entry->d_name, strlen(entry->d_name) + 1);
         if (*count == room)

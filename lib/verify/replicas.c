@@ -3,8 +3,6 @@
 
 #include <inttypes.h>
 #include <stdarg.h>
-#include <stdio.h>
-#include <string.h>
 #include <time.h>
 
 #include "lib/base/clock.h"
@@ -42,30 +40,6 @@ void replicas_pause(void)
 {
     const struct timespec pause = {.tv_nsec = PAUSE_MS * 1000000L};
     nanosleep(&pause, NULL);
-}
-
-int replicas_get(struct replicas *r, const struct replica *from, const char *target,
-                 struct err *err)
-{
-    struct api_error said = {0};
-    int code = client_read_from(r->client, from->endpoint, target, &r->reply, err);
-    if (code || r->reply.status == 200)
-        return code;
-    struct slice body = slice_of(r->reply.body.data, r->reply.body.len);
-    if (api_error_decode(body, &said, NULL) != 0)
-        return err_set(err, ERR_UNREACHABLE, "%s: status %d", from->url, r->reply.status);
-    return err_set(err, said.code ? said.code : ERR_UNREACHABLE, "%s: %s", from->url, said.message);
-}
-
-int replicas_ask(struct replicas *r, struct replica *x, uint64_t digest_at)
-{
-    char target[64] = "/node";
-    if (digest_at > 0)
-        snprintf(target, sizeof(target), "/node?digest_at=%" PRIu64, digest_at);
-    int code = replicas_get(r, x, target, &r->why);
-    if (code == 0)
-        code = api_node_decode(slice_of(r->reply.body.data, r->reply.body.len), &x->node, &r->why);
-    return code;
 }
 
 /* ---- who they are ---- */

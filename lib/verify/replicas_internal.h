@@ -1,4 +1,4 @@
-/* Asking nodes and their digests (replicas.c), reading rows of two (replicas_rows.c), what two rows
+/* Asking one node (replicas_ask.c), all for their digests (replicas.c), reading rows of two (replicas_rows.c), what two rows
  * say of each other (replicas_judge.c). */
 #ifndef RAFTKV_VERIFY_REPLICAS_INTERNAL_H
 #define RAFTKV_VERIFY_REPLICAS_INTERNAL_H
@@ -10,7 +10,9 @@
 struct replica {
     size_t endpoint;
     const char *url;
-    struct api_node node; /* as it said last */
+    bool relayed;  /* whichever node answers there is asked to pass requests on to this one */
+    bool detoured; /* no other route is looked for */
+    struct api_node node; /* as it said last; once the id is set, it never changes */
     struct api_status status;
     bool known;           /* node and status were asked for */
     struct digest digest; /* at the index that all were asked for, as the next ones */
@@ -36,6 +38,9 @@ struct replicas {
      * ERR_CONFLICT: it is past already; another error, which is `why`, ends the search. */
     int (*chosen)(void *self, uint64_t index, struct err *err);
     void *self;
+    /* May be NULL. Another node has answered in place of `x`, which may get a new route. */
+    void (*detour)(struct replicas *r, const struct replica *x);
+    void *router; /* for `detour` */
     bool refused; /* `chosen` ended the last search: in the next it is told first */
 };
 
@@ -43,6 +48,11 @@ void replicas_tell(const struct replicas *r, enum finding kind, const char *fmt,
     __attribute__((format(printf, 3, 4)));
 bool replicas_time_left(const struct replicas *r);
 void replicas_pause(void);
+enum replicas_request { REPLICAS_GET, REPLICAS_GET_BYTES, REPLICAS_DELETE };
+/* One request to one node; the answer is in r->reply. ERR_UNREACHABLE also if only other nodes
+ * answer. ERR_NOT_FOUND also if it is to be relayed by a node that cannot do that. */
+int replicas_send(struct replicas *r, const struct replica *to, enum replicas_request request,
+                  const char *target, struct err *err);
 /* One GET of one node; a reply of another status than 200 is an error with the node's words. */
 int replicas_get(struct replicas *r, const struct replica *from, const char *target,
                  struct err *err);
