@@ -291,7 +291,7 @@ int backup_fetch(const struct backup_options *options, struct backup_result *out
     if (code == 0)
         code = fetch_from_any(f, &out->facts, err);
     if (code == 0)
-        code = backup_file_finish(&f->file, f->index, err);
+        code = backup_file_finish(&f->file, &out->facts, err);
     if (code == 0) {
         out->path = mem_strdup(options->is_directory ? f->file.final : options->path);
         out->same = f->same;

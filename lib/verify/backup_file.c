@@ -274,25 +274,33 @@ int backup_file_sync(struct backup_file *f, struct err *err)
 
 /* ---- delivering ---- */
 
-/* A file that has this second's name already may be another cluster's backup, so it stays. */
-static void choose_name(struct backup_file *f, raft_index index)
+/* Only an equal backup may be replaced; another cluster's can have the same second and index. */
+static bool is_taken(const char *path, const struct backup_facts *ours)
+{
+    struct backup_facts theirs;
+    struct stat st;
+    return lstat(path, &st) == 0 &&
+           (!S_ISREG(st.st_mode) || backup_read(path, &theirs, NULL) != 0 ||
+            !digest_equal(theirs.cluster_id, ours->cluster_id) || theirs.index != ours->index);
+}
+
+static void choose_name(struct backup_file *f, const struct backup_facts *facts)
 {
     char name[BACKUP_NAME_BYTES];
-    struct stat st;
     uint64_t wall_ms = clock_wall_ms();
     do {
-        backup_name(wall_ms, index, name);
+        backup_name(wall_ms, facts->index, name);
         mem_free(f->final);
         f->final = path_join(f->options->path, name);
         wall_ms += 1000;
-    } while (lstat(f->final, &st) == 0);
+    } while (is_taken(f->final, facts));
 }
 
-int backup_file_finish(struct backup_file *f, raft_index index, struct err *err)
+int backup_file_finish(struct backup_file *f, const struct backup_facts *facts, struct err *err)
 {
     bool to_stream = f->stream >= 0;
     if (f->options->is_directory)
-        choose_name(f, index);
+        choose_name(f, facts);
     if (!is_still_there(f->fd, f->path))
         return err_set(err, ERR_IO, "%s: another process has removed or replaced it", f->path);
     if (to_stream ? unlink(f->path) : rename(f->path, f->final))

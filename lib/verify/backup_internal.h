@@ -26,8 +26,8 @@ int backup_file_open(struct backup_file *f, const struct backup_options *options
 int backup_file_begin(struct backup_file *f, uint64_t bytes, struct err *err);    /* empties it */
 int backup_file_write(struct backup_file *f, struct buf *bytes, struct err *err); /* takes them */
 int backup_file_sync(struct backup_file *f, struct err *err);
-/* Delivers it, durably. In a directory of backups, `index` becomes a part of its name. */
-int backup_file_finish(struct backup_file *f, raft_index index, struct err *err);
+/* Delivers it, durably. In a directory of backups, its index becomes a part of its name. */
+int backup_file_finish(struct backup_file *f, const struct backup_facts *facts, struct err *err);
 void backup_file_close(struct backup_file *f); /* deletes what was not delivered */
 
 /* ---- backup_output.c ---- */
