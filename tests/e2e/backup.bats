@@ -3,39 +3,7 @@
 load helper
 load api
 load cluster
-
-setup() {
-    load_setup
-    mkdir "$BATS_TEST_TMPDIR/out"
-    cd "$BATS_TEST_TMPDIR/out" || return
-}
-
-check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
-backup_from() { "$RAFTKV_BIN/raftkv-ctl" --endpoints "$1" backup "${@:2}"; } # URL…
-rows() { sqlite3 -readonly "$1" 'SELECT hex(key), version, timestamp, hex(sha3(value)) FROM kv'; }
-
-one_node() { # [FLAG…]
-    start_node node1 "$@"
-    wait_ready
-    put_many node1 k 1 20
-}
-
-three_pieces() {
-    local key
-    for key in a b c; do
-        head -c 800000 /dev/urandom | ctl put "large-$key" -
-    done
-}
-
-# Sets $via, where NODE is reached through between.py, and $heard, the file of what that says.
-between() { # HOW NODE
-    local port
-    free_port port
-    via=http://127.0.0.1:$port heard=$BATS_TEST_TMPDIR/between.$port
-    python3 "$REPO/tests/e2e/between.py" "$1" "$port" "$(port_of "$2")" >"$heard" 3>&- 4>&- &
-    echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
-    wait_until "$E2E_WAIT_SECONDS" grep -q ready "$heard"
-}
+load backup
 
 # Into b.db, in the background; go_on waits for it.
 backup_via() {
@@ -65,10 +33,6 @@ go_on() { # sets status and output
 
 flushed() { # NODE INDEX
     http GET "$1" "/node?digest_at=$2" && holds ".digest.index == $2"
-}
-
-injected() { # CALLS WHAT COMMAND…
-    ASAN_OPTIONS=${ASAN_OPTIONS:-}:detect_leaks=0 strace -f -o ../calls -e "trace=$1" -e "inject=$1:$2" "${@:3}"
 }
 
 @test "backup: from any member under load, with all that was acknowledged, and sqlite3 reads it" {
@@ -456,8 +420,8 @@ CASES
     one_node
     run -2 ctl backup .
     run -2 ctl backup ''
-    run -2 ctl backup -
-    run -2 ctl backup --keep 2 nowhere
+    run -2 ctl backup /dev/zero
+    run -2 ctl backup --keep 2 /dev/zero
     assert_equal "$(ls -A)" ''
     for query in '' index=0 index=x 'index=1&offset=-1'; do
         http GET node1 "/backup?$query"

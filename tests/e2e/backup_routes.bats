@@ -1,0 +1,100 @@
+# Backups through tunnels and load balancers: every member is reached, and each counts once.
+# shellcheck disable=SC2016,SC2030,SC2031,SC2154,SC2317
+load helper
+load api
+load cluster
+load backup
+
+# Puts a proxy in front of PORT that replaces the members' URLs with one where nothing listens.
+tunnel_to() { # PORT
+    local closed
+    free_port closed
+    start_proxy between.py "replace:(\"url\".\"http.//127.0.0.1.)[0-9]+:\\g<1>$closed" "$1"
+}
+
+balancer() { start_proxy balancer.py "$1" "$(port_of node1)" "$(port_of node2)" "$(port_of node3)"; } # HOW
+
+@test "backup: a majority confirms it through one tunnelled port, or through a balancer alone" {
+    start_cluster 3
+    three_pieces
+    tunnel_to "$(port_of node2)"
+    run -0 backup_from "$via" tunnel.db
+    assert_output --regexp '3 keys .* from node2, the same on [23] of 3'
+    balancer in-turn
+    tunnel_to "${via##*:}"
+    run -0 backup_from "$via" balanced.db
+    assert_equal "$(rows balanced.db)" "$(rows tunnel.db)"
+    kill_node "$(followers | head -n 1)"
+    run -0 backup_from "$via" balanced.db
+    assert_output --partial 'the same on 2 of 3'
+    tunnel_to "$(port_of "$(leader)")"
+    kill_node "$(followers | head -n 1)"
+    run -4 backup_from "$via" none.db
+    assert_output --regexp '1 of 3 voting members answers.*cannot reach the member'
+}
+
+@test "backup: through a tunnel to a damaged member, it comes from another, which may run 727ee6e" {
+    local old status=0
+    old=$("$REPO/tests/compat/release.sh" 727ee6e "$REPO/build/releases") || status=$?
+    [ "$status" -ne 3 ] || skip "this clone does not have that release"
+    NODE_PROGRAM=$old/raftkv-node start_cluster 3
+    three_pieces
+    tunnel_to "$(port_of node1)"
+    run -4 backup_from "$via" b.db
+    assert_output --partial 'earlier release, which cannot relay'
+    ctl backup direct.db
+    stop_node node1
+    "$RAFTKV_TEST_TOOLS/kv-sql" "$(data_dir_of node1)/kv.1.db" "UPDATE kv SET value=x'58'"
+    sed -zi "1s|.*|$RAFTKV_BIN/raftkv-node|" "$(node_dir node1)/command"
+    restart_node node1
+    wait_ready
+    run -0 backup_from "$via" b.db
+    assert_output --regexp 'what node1 .* sent: .*from node[23]'
+    assert_equal "$(rows b.db)" "$(rows direct.db)"
+}
+
+@test "backup and check replicas: a member that takes another's place behind a balancer counts once" {
+    local held
+    start_cluster 3
+    put_many node1 k 1 20
+    balancer after:digest_at
+    run -10 check replicas --timeout 1s --endpoints "$via,$(url_of node2)"
+    assert_output --partial 'it led to node1 first, but now another node answers there (node2)'
+
+    balancer after:digest_at
+    start_proxy between.py "hold:digest_at:$BATS_TEST_TMPDIR/go" "${via##*:}"
+    backup_from "$via" --timeout 30s b.db >../said 2>&1 3>&- &
+    held=$!
+    wait_until "$E2E_WAIT_SECONDS" grep -q asked "$heard"
+    kill_node node1
+    touch "$BATS_TEST_TMPDIR/go"
+    wait "$held" || fail_with "$(<../said)"
+    grep -E 'from node[23], the same on 2 of 3' ../said
+}
+
+@test "relay: /members/{id}/node and /backup are answered by that member" {
+    local name
+    start_cluster 3
+    for name in node1 node2; do
+        http GET node1 "/members/$name/node"
+        replied 200
+        assert_equal "$(jq -c '[.name, .id]' <<<"$http_body")" "$(ask "$name" /node | jq -c '[.name, .id]')"
+        http GET node1 "/members/$name/backup?index=0"
+        refused 400 bad_request
+        http GET node1 "/members/$name/backup?index=1000"
+        holds '.state == "waiting"'
+        http GET "$name" '/backup?index=1001'
+        refused 429 overloaded
+        http DELETE node1 "/members/$name/backup?index=1000"
+        http GET "$name" '/backup?index=1001'
+        replied 200
+    done
+    http GET node1 /members/nobody/node
+    refused 404 not_found
+    pause_node node3
+    http GET node1 /members/node3/node
+    refused 504 timeout
+    kill_node node3
+    http GET node1 /members/node3/node
+    refused 503 no_leader
+}
