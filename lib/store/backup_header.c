@@ -17,6 +17,8 @@ enum {
     AT_PAGE_COUNT = 28,
     AT_SCHEMA_COOKIE = 40,
     AT_VALID_FOR = 92,
+    AT_CELLS_START = 105, /* two bytes: where the schema's rows begin, after the unused space */
+    HEADERS_BYTES = 114,  /* of the file and of the page, and the pointers to those three rows */
     WRITE_VERSION_WAL = 2,
 };
 
@@ -56,10 +58,13 @@ static bool has_small_damage(const uint8_t found[PAGE_BYTES])
     for (size_t at = 0; at < PAGE_BYTES; at++)
         if (is_right_with(page, at, 0))
             return true;
-    for (size_t at = 0; at < PAGE_BYTES; at++)
-        for (unsigned bit = 0; bit < 8 && at / 4 != AT_SCHEMA_COOKIE / 4; bit++)
+    size_t cells = field(page, AT_CELLS_START) >> 16;
+    for (size_t at = 0; at < PAGE_BYTES; at++) {
+        bool unused = at >= HEADERS_BYTES && at < cells && page[at] == 0;
+        for (unsigned bit = 0; bit < 8 && !unused && at / 4 != AT_SCHEMA_COOKIE / 4; bit++)
             if (is_right_with(page, at, (uint8_t)(page[at] ^ 1U << bit)))
                 return true;
+    }
     return false;
 }
 

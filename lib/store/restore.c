@@ -114,20 +114,32 @@ static int has_data(const char *dir, const char *whose, struct err *err)
                    dir, whose);
 }
 
+/* What a node creates before it notices that the restore is unfinished: a state without rows. */
+static bool is_blank_state(const char *path, const struct stat *st)
+{
+    enum { BLANK_BYTES = 4 * PAGE_BYTES };
+    struct backup_facts facts;
+    return st->st_size == BLANK_BYTES && backup_read(path, &facts, NULL) == ERR_CORRUPT;
+}
+
 /* Whether a restore, or the node after it, would delete or overwrite this entry of the directory.
  * The files that an unfinished restore has left are its own to replace. */
-static bool is_in_the_way(DIR *dir, const char *name, bool unfinished)
+static bool is_in_the_way(const char *dir, const char *name, bool unfinished)
 {
     enum { LOCK_BYTES_MAX = 32 }; /* a lock file holds a process id */
+    char path[PATH_MAX + NAME_MAX + 1];
     struct stat st;
     uint64_t generation;
     const char *suffix;
+    snprintf(path, sizeof(path), "%s/%s", dir, name);
+    if (stat(path, &st) != 0)
+        st = (struct stat){0};
     if (kv_file_parse(name, &generation, &suffix))
-        return !unfinished || generation != GENERATION;
+        return !unfinished || (generation != GENERATION && !is_blank_state(path, &st));
     if (kv_file_is_left_over(name))
-        return !unfinished || strcmp(name, SNAPSHOT_TEMPORARY) != 0;
-    return strcmp(name, "lock") == 0 && fstatat(dirfd(dir), name, &st, 0) == 0 &&
-           st.st_size > LOCK_BYTES_MAX;
+        return !unfinished || (strcmp(name, SNAPSHOT_TEMPORARY) != 0 &&
+                               strncmp(name, "kv.new", strlen("kv.new")) != 0);
+    return strcmp(name, "lock") == 0 && st.st_size > LOCK_BYTES_MAX;
 }
 
 static int refuse_files(const char *path, bool unfinished, struct err *err)
@@ -141,7 +153,7 @@ static int refuse_files(const char *path, bool unfinished, struct err *err)
     do {
         errno = 0;
         entry = readdir(dir);
-    } while (entry && !is_in_the_way(dir, entry->d_name, unfinished));
+    } while (entry && !is_in_the_way(path, entry->d_name, unfinished));
     int code = 0;
     if (entry)
         code = err_set(err, ERR_USAGE,

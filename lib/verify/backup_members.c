@@ -125,6 +125,7 @@ static struct replica route_to(const struct backup_members *m, const struct api_
                         .detoured = true,
                         .node.id = member->id};
     memcpy(x.node.name, member->name, sizeof(x.node.name));
+    memcpy(x.sender, member->name, sizeof(x.sender));
     return x;
 }
 

@@ -52,8 +52,8 @@ static bool cannot_relay(const struct replicas *r)
 
 static bool is_from_another(const struct replicas *r, const struct replica *to)
 {
-    return !to->relayed && to->node.id != 0 && r->reply.node[0] &&
-           strcmp(r->reply.node, to->node.name) != 0;
+    return !to->relayed && to->sender[0] && r->reply.node[0] &&
+           strcmp(r->reply.node, to->sender) != 0;
 }
 
 /* A balancer has chosen a node that is down. */
@@ -117,7 +117,10 @@ int replicas_ask(struct replicas *r, struct replica *x, uint64_t digest_at)
         code = api_node_decode(body_of(r), &node, &r->why);
     if (code == 0 && x->node.id != 0 && node.id != x->node.id)
         code = another_answered(x, hex64(node.id, id), &r->why);
-    if (code == 0)
-        x->node = node;
-    return code;
+    if (code)
+        return code;
+    x->node = node;
+    if (!x->relayed)
+        memcpy(x->sender, r->reply.node, sizeof(x->sender));
+    return 0;
 }

@@ -12,7 +12,8 @@ struct replica {
     const char *url;
     bool relayed;  /* whichever node answers there is asked to pass requests on to this one */
     bool detoured; /* no other route is looked for */
-    struct api_node node; /* as it said last; once the id is set, it never changes */
+    struct api_node node;              /* as it said last; once the id is set, it never changes */
+    char sender[LIMIT_NAME_BYTES + 1]; /* RaftKV-Node of its answers; "": not known yet */
     struct api_status status;
     bool known;           /* node and status were asked for */
     struct digest digest; /* at the index that all were asked for, as the next ones */

@@ -56,7 +56,9 @@ sys.stdout.buffer.write(page)' "$@"
     assert_output --partial 'standard input: 9000 bytes, expected'
     cp b.db new/snapshot.5.db
     run -2 restore new b.db
-    mv new/snapshot.5.db new/kv.2.db
+    mv new/snapshot.5.db new/kv.1.db
+    run -2 restore new new/kv.1.db
+    mv new/kv.1.db new/kv.2.db
     run -2 restore new new/kv.2.db
     cmp b.db new/kv.2.db
     restore new b.db
@@ -71,7 +73,7 @@ sys.stdout.buffer.write(page)' "$@"
     gzip -k b.db
     { head -c 5000 b.db | gzip && tail -c +5001 b.db | gzip; } >two-members
     cp b.db :memory:
-    run -0 check backup --temp-dir temp b.db.gz two-members :memory: <(cat b.db) - <b.db.gz
+    run -0 check backup --temp-dir temp b.db.gz two-members :memory: <(gzip -dc b.db.gz) - <b.db
     assert_equal "$(grep -c ' 23 keys' <<<"$output") $(ls -A temp)" '5 '
     assert_line --partial 'standard input: the state of'
     TMPDIR=nowhere check backup b.db # needs no temporary file
