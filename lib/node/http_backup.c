@@ -170,7 +170,7 @@ static bool may_begin(struct node *n, struct http_request *r, raft_index index)
                       "this node's state is past index %" PRIu64 ": ask for a later one", index);
     } else if (at_work(b) || (wanted && clock_now_us() < b->used_us + BACKUP_ASK_US)) {
         reply_failure(n, r, ERR_OVERLOADED, "another backup is being fetched from this node");
-    } else if (s->taking || s->receive.stage != RECEIVE_IDLE) {
+    } else if (s->taking || s->held || s->receive.stage != RECEIVE_IDLE) {
         reply_failure(n, r, ERR_OVERLOADED, "this node is busy with a snapshot for a member");
     } else {
         return true;
