@@ -5,6 +5,7 @@
  *   node_io.c       the replica's I/O, what peers answered
  *   forming.c       a first cluster, joining, standing by
  *   joining.c       asks to be added
+ *   restored.c      the first start of a restored directory
  *   addresses.c     where members live today
  *   routes.c        table of routes, checks of every request, replies
  *   http_kv.c       /kv: clients' reads and writes
@@ -18,6 +19,7 @@
  *   http_debug.c    /debug: the inside of this member; survey.c: that of all
  *   http_page.c     the live page, of the files in page/
  *   http_members.c  changes of members and of leadership
+ *   change_guard.c  refuses changes that would leave no majority
  *   http_faults.c   /faults
  *   http_backup.c   /backup
  *   http_peers.c    /raft/message, /raft/hello
@@ -191,7 +193,7 @@ struct node {
     unsigned leader_missed; /* so often in a row this node did not reach its leader */
     bool own_said;          /* the log has the line that this node has moved */
     uint64_t unreached_said_us, hand_over_us;
-    struct loop_timer *tick, *second, *stop_timer;
+    struct loop_timer *tick, *second, *stop_timer, *service_timer;
 
     enum node_phase phase;
     raft_id id;
@@ -214,6 +216,7 @@ struct node {
     char header_leader[LIMIT_NAME_BYTES + 1], header_term[24], header_cluster[HEX128_BYTES];
 
     struct waiter *waiters; /* http_members.c: requests that wait for a change or a transfer */
+    struct held_change *held_changes; /* change_guard.c */
     bool expired_asked;
 
     /* What the log said last. */
