@@ -17,7 +17,7 @@
 enum { WAIT_DEFAULT_MS = 10 * 60 * 1000, WAIT_MAX_MS = 24 * 60 * 60 * 1000, BODY_BYTES = 4096 };
 
 static uint64_t wait_ms = WAIT_DEFAULT_MS;
-static bool stay_learner;
+static bool stay_learner, force;
 
 static const struct opt member_options[] = {
     {
@@ -25,6 +25,12 @@ static const struct opt member_options[] = {
         .type = OPT_FLAG,
         .value = &stay_learner,
         .help = "add: do not promote it when it has caught up",
+    },
+    {
+        .name = "force",
+        .type = OPT_FLAG,
+        .value = &force,
+        .help = "make the change even if it leaves no reachable majority",
     },
     {
         .name = "wait",
@@ -177,7 +183,9 @@ static int change(struct ctl *c, struct goal *g, enum client_change verb, const 
                   struct slice body)
 {
     struct err err;
-    int code = client_change(c->client, verb, path, body, &c->reply, &err);
+    char target[BODY_BYTES];
+    snprintf(target, sizeof(target), "%s%s", path, force ? "?force" : "");
+    int code = client_change(c->client, verb, target, body, &c->reply, &err);
     if (code != 0 && c->reply.outcome != OUTCOME_UNKNOWN)
         return ctl_failed(c, code, &err, g->verb);
     bool known = g->comes[0] || g->goes;

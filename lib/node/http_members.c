@@ -7,7 +7,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
-#include "lib/node/node_internal.h"
+#include "lib/node/change_guard.h"
 
 /* ---- who waits ---- */
 
@@ -135,31 +135,35 @@ void http_members_stop(struct node *n)
     }
 }
 
+/* `force` is NULL where the request has no such parameter. */
 static int change_parameters(const struct http_request *r, uint64_t *timeout_ms, bool *redirect,
-                             struct err *err)
+                             bool *force, struct err *err)
 {
-    struct query_parameter p[] = {{.name = "timeout"}, {.name = "redirect"}};
-    int code = parse_query(r, p, 2, err);
+    struct query_parameter p[] = {{.name = "timeout"}, {.name = "redirect"}, {.name = "force"}};
+    size_t count = force ? 3 : 2;
+    int code = parse_query(r, p, count, err);
     *timeout_ms = NODE_TIMEOUT_DEFAULT_MS;
     *redirect = false;
     if (code == 0)
         code = parse_timeout(&p[0], timeout_ms, err);
     if (code == 0)
         code = parse_flag(&p[1], redirect, err);
-    query_release(p, 2);
+    if (code == 0 && force)
+        code = parse_flag(&p[2], force, err);
+    query_release(p, count);
     return code;
 }
 
 /* Membership and leadership are the leader's. true: this node leads, and has until *deadline_us;
  * false: answered, redirected or forwarded. */
-static bool leads(struct node *n, struct http_request *r, uint64_t *deadline_us)
+static bool leads(struct node *n, struct http_request *r, uint64_t *deadline_us, bool *force)
 {
     const struct member_address *leader = node_leader(n);
     struct err err = {0};
     struct buf target;
     uint64_t timeout_ms;
     bool redirect;
-    if (change_parameters(r, &timeout_ms, &redirect, &err) != 0) {
+    if (change_parameters(r, &timeout_ms, &redirect, force, &err) != 0) {
         reply_err(n, r, &err, OUTCOME_NOT_APPLIED);
     } else if (replica_removed(n->replica)) {
         reply_failure(n, r, ERR_REMOVED, "this node was removed from the cluster");
@@ -174,7 +178,8 @@ static bool leads(struct node *n, struct http_request *r, uint64_t *deadline_us)
         forward_redirect(n, r, leader);
     } else {
         buf_init(&target, LIMIT_QUERY_BYTES);
-        buf_printf(&target, "%.*s", (int)r->path.len, (const char *)r->path.data);
+        buf_printf(&target, "%.*s%s", (int)r->path.len, (const char *)r->path.data,
+                   force && *force ? "?force" : "");
         forward_request(n, r, (const char *)target.data, (uint32_t)timeout_ms, false, NULL);
         buf_release(&target);
     }
@@ -224,12 +229,60 @@ raft_id http_member_find(struct node *n, struct http_request *r, struct slice ra
     return found;
 }
 
+static void log_change(const struct node *n, const struct change_order *o)
+{
+    static const char *const kinds[] = {[RAFT_ADD_LEARNER] = "add",
+                                        [RAFT_PROMOTE] = "promote",
+                                        [RAFT_REMOVE] = "remove",
+                                        [RAFT_REPLACE] = "replace"};
+    bool adds = o->address.id != 0;
+    log_info("membership change", "kind=%s name=%s%s%s%s", kinds[o->change.kind],
+             adds ? o->address.name : node_member_name(n, o->change.id), adds ? " url=" : "",
+             o->address.url, o->force ? " forced=true" : "");
+}
+
+static void await_change(struct node *n, const struct change_order *o)
+{
+    struct waiter w = {.request = o->request, .id = o->change.id, .deadline_us = o->deadline_us};
+    if (o->address.id != 0) {
+        w.kind = WAIT_ADDED;
+        w.id = o->address.id;
+        w.replaced = o->change.kind == RAFT_REPLACE ? o->change.id : 0;
+    } else {
+        w.kind = o->change.kind == RAFT_REMOVE ? WAIT_GONE : WAIT_VOTER;
+    }
+    wait_for(n, w);
+}
+
+static void apply_change(struct node *n, const struct change_order *o)
+{
+    const struct member_address *address = o->address.id != 0 ? &o->address : NULL;
+    struct err err = {0};
+    if (!under_way(n, &o->change) &&
+        replica_change(n->replica, &o->change, address, clock_now_us(), &err) != 0) {
+        reply_err(n, o->request, &err, OUTCOME_NOT_APPLIED);
+        return;
+    }
+    log_change(n, o);
+    await_change(n, o);
+}
+
+/* A change that is under way cannot be refused any more. */
+static void submit_change(struct node *n, const struct change_order *o)
+{
+    if (under_way(n, &o->change))
+        apply_change(n, o);
+    else
+        change_guard_submit(n, o);
+}
+
 struct asking { /* the URL of a new member is asked for its member id */
     struct node *node;
     struct http_request *request;
     struct api_member_request member;
     raft_id replaced; /* 0: add */
     uint64_t deadline_us;
+    bool force;
 };
 
 static bool stays_learner(const struct node *n, raft_id id)
@@ -272,15 +325,30 @@ static int judge_newcomer(const struct node *n, const struct asking *a, const st
     return 0;
 }
 
+static struct change_order order_for(const struct asking *a, raft_id newcomer)
+{
+    struct change_order o = {
+        .request = a->request,
+        .change = {.kind = a->replaced ? RAFT_REPLACE : RAFT_ADD_LEARNER,
+                   .id = a->replaced ? a->replaced : newcomer,
+                   .new_id = a->replaced ? newcomer : 0,
+                   .auto_promote = a->member.auto_promote},
+        .address.id = newcomer,
+        .deadline_us = a->deadline_us,
+        .force = a->force,
+        .apply = apply_change,
+    };
+    snprintf(o.address.name, sizeof(o.address.name), "%s", a->member.name);
+    snprintf(o.address.url, sizeof(o.address.url), "%s", a->member.url);
+    return o;
+}
+
 static void newcomer_answered(void *argument, const struct http_result *result)
 {
     struct asking *a = argument;
     struct node *n = a->node;
     struct hello h;
     struct err err = {0};
-    struct raft_change change = {.kind = a->replaced ? RAFT_REPLACE : RAFT_ADD_LEARNER,
-                                 .auto_promote = a->member.auto_promote};
-    struct member_address address = {0};
     struct api_error refusal = {.code = ERR_CONFLICT, .outcome = OUTCOME_NOT_APPLIED};
     bool for_good = false; /* trying again will not help */
     bool moved = false;
@@ -311,37 +379,23 @@ static void newcomer_answered(void *argument, const struct http_result *result)
                            a->member.url, h.name);
         }
     }
-    if (code == 0 && !moved) {
-        address.id = h.id;
-        snprintf(address.name, sizeof(address.name), "%s", a->member.name);
-        snprintf(address.url, sizeof(address.url), "%s", a->member.url);
-        change.id = a->replaced ? a->replaced : h.id;
-        change.new_id = a->replaced ? h.id : 0;
-        code = under_way(n, &change)
-                   ? 0
-                   : replica_change(n->replica, &change, &address, clock_now_us(), &err);
-    }
     if (for_good) {
         snprintf(refusal.message, sizeof(refusal.message), "%s", err.text);
         reply_error(n, a->request, &refusal);
     } else if (code != 0) {
         reply_err(n, a->request, &err, OUTCOME_NOT_APPLIED);
     } else {
-        if (!moved) {
-            log_info("membership change", "kind=%s name=%s url=%s", a->replaced ? "replace" : "add",
-                     a->member.name, a->member.url);
-        }
-        wait_for(n, (struct waiter){.request = a->request,
-                                    .kind = WAIT_ADDED,
-                                    .id = h.id,
-                                    .replaced = a->replaced,
-                                    .deadline_us = a->deadline_us});
+        struct change_order order = order_for(a, h.id);
+        if (moved)
+            await_change(n, &order);
+        else
+            submit_change(n, &order);
     }
     mem_free(a);
 }
 
 static void ask_newcomer(struct node *n, struct http_request *r, raft_id replaced,
-                         uint64_t deadline_us)
+                         uint64_t deadline_us, bool force)
 {
     uint64_t now_us = clock_now_us();
     struct asking *a = mem_zalloc(sizeof(*a));
@@ -365,6 +419,7 @@ static void ask_newcomer(struct node *n, struct http_request *r, raft_id replace
     a->request = r;
     a->replaced = replaced;
     a->deadline_us = deadline_us;
+    a->force = force;
     snprintf(url, sizeof(url), "%s/raft/hello", a->member.url);
     http_client_call(n->client, &call, newcomer_answered, a);
 }
@@ -372,25 +427,26 @@ static void ask_newcomer(struct node *n, struct http_request *r, raft_id replace
 void http_members_add(struct node *n, struct http_request *r)
 {
     uint64_t deadline_us;
-    if (leads(n, r, &deadline_us))
-        ask_newcomer(n, r, 0, deadline_us);
+    bool force = false;
+    if (leads(n, r, &deadline_us, &force))
+        ask_newcomer(n, r, 0, deadline_us, force);
 }
 
 void http_member_replace(struct node *n, struct http_request *r, struct slice id)
 {
     uint64_t deadline_us;
     raft_id replaced;
-    if (leads(n, r, &deadline_us) && (replaced = http_member_find(n, r, id, false)) != 0)
-        ask_newcomer(n, r, replaced, deadline_us);
+    bool force = false;
+    if (leads(n, r, &deadline_us, &force) && (replaced = http_member_find(n, r, id, false)) != 0)
+        ask_newcomer(n, r, replaced, deadline_us, force);
 }
 
 static void change_member(struct node *n, struct http_request *r, struct slice raw,
-                          enum raft_change_kind kind, enum waiter_kind wait)
+                          enum raft_change_kind kind)
 {
-    struct raft_change change = {.kind = kind};
+    struct change_order order = {.request = r, .change.kind = kind, .apply = apply_change};
     struct err err = {0};
-    uint64_t deadline_us;
-    if (!leads(n, r, &deadline_us))
+    if (!leads(n, r, &order.deadline_us, &order.force))
         return;
     if (api_empty_request_decode(r->body, &err) != 0) {
         reply_err(n, r, &err, OUTCOME_NOT_APPLIED);
@@ -399,29 +455,21 @@ static void change_member(struct node *n, struct http_request *r, struct slice r
     raft_id id = http_member_find(n, r, raw, kind == RAFT_REMOVE);
     if (id == 0)
         return;
-    change.id = id;
-    if (kind == RAFT_PROMOTE && reached(n, &(struct waiter){.kind = wait, .id = id})) {
+    order.change.id = id;
+    if (kind == RAFT_PROMOTE && reached(n, &(struct waiter){.kind = WAIT_VOTER, .id = id}))
         reply_members(n, r); /* asked again: it is done */
-        return;
-    }
-    if (!under_way(n, &change) &&
-        replica_change(n->replica, &change, NULL, clock_now_us(), &err) != 0) {
-        reply_err(n, r, &err, OUTCOME_NOT_APPLIED);
-        return;
-    }
-    log_info("membership change", "kind=%s name=%s", kind == RAFT_REMOVE ? "remove" : "promote",
-             node_member_name(n, id));
-    wait_for(n, (struct waiter){.request = r, .kind = wait, .id = id, .deadline_us = deadline_us});
+    else
+        submit_change(n, &order);
 }
 
 void http_member_remove(struct node *n, struct http_request *r, struct slice id)
 {
-    change_member(n, r, id, RAFT_REMOVE, WAIT_GONE);
+    change_member(n, r, id, RAFT_REMOVE);
 }
 
 void http_member_promote(struct node *n, struct http_request *r, struct slice id)
 {
-    change_member(n, r, id, RAFT_PROMOTE, WAIT_VOTER);
+    change_member(n, r, id, RAFT_PROMOTE);
 }
 
 void http_leader_get(struct node *n, struct http_request *r)
@@ -452,7 +500,7 @@ void http_leader_post(struct node *n, struct http_request *r)
     struct err err = {0};
     uint64_t deadline_us;
     raft_id to = 0, running;
-    if (!leads(n, r, &deadline_us))
+    if (!leads(n, r, &deadline_us, NULL))
         return;
     if (api_leader_request_decode(r->body, &q, &err) != 0) {
         reply_err(n, r, &err, OUTCOME_NOT_APPLIED);

@@ -13,7 +13,9 @@
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/base/version.h"
+#include "lib/node/change_guard.h"
 #include "lib/node/node_internal.h"
+#include "lib/node/restored.h"
 #include "lib/node/service.h"
 #include "lib/store/restore.h"
 
@@ -103,6 +105,7 @@ static void turn_ends(void *argument)
     if (n->replica && !paused(n)) {
         uint64_t now_us = clock_now_us();
         room_turn(n, now_us);
+        change_guard_turn(n, now_us);
         replica_turn(n->replica, now_us, clock_wall_ms());
         http_kv_turn(n);
         http_members_look(n, now_us);
@@ -128,12 +131,19 @@ static void expired_known(struct work *w)
         replica_sessions_expired(n->replica, e->ids, e->count, clock_now_us());
 }
 
+/* Also runs in a pause, or the watchdog would end the node. */
+static void service_due(void *argument)
+{
+    struct node *n = argument;
+    loop_timer_at(n->service_timer, clock_now_us() + service_interval_us());
+    service_look(n);
+}
+
 static void second_passed(void *argument)
 {
     struct node *n = argument;
     uint64_t now_us = clock_now_us();
     loop_timer_at(n->second, now_us + NODE_SECOND_US);
-    service_look(n); /* also in a pause, or the watchdog would end it */
     if (paused(n))
         return;
     room_look(n, now_us);
@@ -277,8 +287,9 @@ static int check_stores(const struct node *n, const struct log_store_state *s, s
     return err_set(
         err, ERR_CORRUPT,
         "%s: kv.%llu.db has applied %llu, but the log in raft.db %s %llu: one of them is "
-        "an older copy. Put both back as they were together; or start with an empty "
-        "directory and --standby, and run: raftkv-ctl member replace %s %s %s",
+        "an older copy. Put both back as they were together; or, if the other members "
+        "have a leader, move this directory away, start with --standby, and run: raftkv-ctl member "
+        "replace %s %s %s",
         data_dir_path(n->dir), (unsigned long long)s->kv_generation, (unsigned long long)at,
         ahead ? "ends at" : "begins behind",
         (unsigned long long)(ahead ? s->last_index : s->snapshot_index), n->options.name,
@@ -311,6 +322,8 @@ static int start_member(struct node *n, const struct log_store_state *s, struct 
         .applied_membership = machine_start_membership(n->machine),
     };
     int code = check_stores(n, s, err);
+    if (code == 0)
+        code = restored_check_options(&n->options, s, &n->restored, err);
     if (code == 0)
         code = start_replica(n, &start, err);
     if (code == 0 && !replica_left_out(n->replica) &&
@@ -348,6 +361,8 @@ static int start_stores(struct node *n, struct log_store_state *s, struct err *e
     }
     if (code == 0)
         code = log_store_open(n->dir, n->options.name, &n->log_store, s, err);
+    if (code == 0) /* before a restored directory is given its name */
+        code = restored_check_options(&n->options, s, NULL, err);
     if (code != 0)
         return code;
     if (s->wal_bits_restored > 0)
@@ -513,6 +528,7 @@ static void node_stop(struct node *n)
     if (n->transport)
         peer_transport_free(n->transport); /* calls under way end, and answer who waits for them */
     forward_stop(n);
+    change_guard_stop(n);
     http_members_stop(n);
     read_watch_stop(n);
     if (n->server)
@@ -536,6 +552,7 @@ static void node_stop(struct node *n)
         data_dir_close(n->dir);
     loop_timer_free(n->tick);
     loop_timer_free(n->second);
+    loop_timer_free(n->service_timer);
     loop_timer_free(n->stop_timer);
     loop_timer_free(n->read_look);
     loop_free(n->loop);
@@ -581,6 +598,7 @@ static int node_start(struct node *n, struct err *err)
         return code;
     n->tick = loop_timer_new(n->loop, tick_due, n);
     n->second = loop_timer_new(n->loop, second_passed, n);
+    n->service_timer = loop_timer_new(n->loop, service_due, n);
     n->stop_timer = loop_timer_new(n->loop, stop_due, n);
     read_watch_start(n);
     loop_every_turn(n->loop, turn_ends, n);
@@ -636,6 +654,7 @@ int node_run(const struct node_options *options, struct err *err)
     if (code == 0) {
         log_info("started", "version=%s id=%s address=%s:%u data=%s", RAFTKV_VERSION,
                  hex64(n->id, hex), options->host, http_server_port(n->server), options->data_dir);
+        service_due(n);
         second_passed(n);
         loop_run(n->loop);
     }

@@ -9,7 +9,11 @@
 
 #include "lib/node/node_internal.h"
 
-enum { STATUS_BYTES = 1024 };
+enum {
+    STATUS_BYTES = 1024,
+    INTERVAL_MAX_US = 1000000,
+    INTERVAL_MIN_US = 1000, /* the resolution of the loop's timers */
+};
 
 /* sd_notify waits while systemd does not read, so it has a thread, which lives as long as the
  * process. */
@@ -66,6 +70,16 @@ static void describe(struct node *n, char out[STATUS_BYTES])
              ready ? raft_state_name(raft_state(replica_raft(n->replica))) : "not ready",
              *why ? ": " : "", (int)strcspn(why, "\r\n"), why);
     buf_release(&checks);
+}
+
+/* sd_watchdog_enabled(3) recommends half of the timeout. A third keeps within that half although
+ * timers fire late. */
+uint64_t service_interval_us(void)
+{
+    uint64_t timeout_us;
+    if (sd_watchdog_enabled(0, &timeout_us) <= 0 || timeout_us / 3 > INTERVAL_MAX_US)
+        return INTERVAL_MAX_US;
+    return timeout_us / 3 > INTERVAL_MIN_US ? timeout_us / 3 : INTERVAL_MIN_US;
 }
 
 void service_look(struct node *n)

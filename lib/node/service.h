@@ -8,9 +8,13 @@
 #ifndef RAFTKV_NODE_SERVICE_H
 #define RAFTKV_NODE_SERVICE_H
 
+#include <stdint.h>
+
 struct node;
 
-/* On the loop's thread, once a second from the moment that the node listens. Never waits. */
+/* The time between two calls of service_look: a second, or less if the watchdog demands it. */
+uint64_t service_interval_us(void);
+/* On the loop's thread, periodically from the moment that the node listens. Never waits. */
 void service_look(struct node *n);
 
 #endif

@@ -38,6 +38,19 @@ static int change(struct fleet *c, enum client_change what, const char *path, st
     return code;
 }
 
+/* The leader refuses a change that other faults have left without a majority. A run wants those
+ * changes too, since they must be safe, and so repeats them with force. */
+static int change_members(struct fleet *c, enum client_change what, const char *path,
+                          struct slice body, struct err *err)
+{
+    char forced[PATH_BYTES + sizeof("?force")];
+    int code = change(c, what, path, body, err);
+    if (code != ERR_CONFLICT || !strstr(err->text, "?force"))
+        return code;
+    snprintf(forced, sizeof(forced), "%s?force", path);
+    return change(c, what, forced, body, err);
+}
+
 int admin_transfer(struct fleet *c, const char *to, struct err *err)
 {
     char body[BODY_BYTES] = "{}";
@@ -82,7 +95,7 @@ static int send_member(struct fleet *c, const char *path, const struct member *m
     snprintf(request.url, sizeof(request.url), "%s", m->peer_url);
     int code = api_member_request_encode(&request, promote, &body);
     if (code == 0)
-        code = change(c, CLIENT_POST, path, slice_of(body.data, body.len), err);
+        code = change_members(c, CLIENT_POST, path, slice_of(body.data, body.len), err);
     buf_release(&body);
     return code;
 }
@@ -103,7 +116,7 @@ int admin_remove(struct fleet *c, const char *name, struct err *err)
 {
     char path[PATH_BYTES];
     snprintf(path, sizeof(path), "/members/%s", name);
-    return change(c, CLIENT_DELETE, path, slice_of(NULL, 0), err);
+    return change_members(c, CLIENT_DELETE, path, slice_of(NULL, 0), err);
 }
 
 int admin_fault(const struct member *m, const char *json, struct err *err)

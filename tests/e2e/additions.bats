@@ -32,12 +32,19 @@ appended() { # NAME: the leader that is cut off has begun to add it
     ask "$lead" /members 2 | jq -e "any(.members[]; .name == \"$1\")" >/dev/null
 }
 
+# The leader refuses the node's own request, since it has no majority.
+force_addition() { # NAME
+    wait_until "$E2E_WAIT_SECONDS" says_ok "$1" /livez
+    json_post "$lead" '/members?force&timeout=500ms' "{\"name\":\"$1\",\"url\":\"$(url_of "$1")\"}"
+    appended "$1"
+}
+
 @test "an addition that came to nothing is unknown, and may be asked for again with the same directory" {
     local node4
     cut_off_leader
     start_standby node4
     node4="{\"name\":\"node4\",\"url\":\"$(url_of node4)\"}"
-    json_post "$lead" '/members?timeout=20s' "$node4"
+    json_post "$lead" '/members?force&timeout=20s' "$node4"
     refused 503 no_leader unknown
     heal_behind_another_leader
     wait_until "$E2E_WAIT_SECONDS" nobody_knows node4
@@ -51,7 +58,7 @@ appended() { # NAME: the leader that is cut off has begun to add it
 @test "a node with --join goes on asking until a committed configuration has it" {
     cut_off_leader
     start_node node4 --join "$(url_of "$lead")"
-    wait_until "$E2E_WAIT_SECONDS" appended node4
+    force_addition node4
     heal_behind_another_leader
     wait_until "$E2E_WAIT_SECONDS" role_is node4 voter
     wait_ready node4
@@ -61,7 +68,7 @@ appended() { # NAME: the leader that is cut off has begun to add it
 @test "… also behind a restart" {
     cut_off_leader
     start_node node4 --join "$(url_of "$lead")"
-    wait_until "$E2E_WAIT_SECONDS" appended node4
+    force_addition node4
     kill_node node4
     heal_behind_another_leader
     wait_until "$E2E_WAIT_SECONDS" nobody_knows node4

@@ -155,7 +155,7 @@ stallable_leader() { # FLAG…
         [ "$name" = "$LEADER" ] || pause_node "$name"
     done
     began=$(now_ms)
-    hold -H 'Content-Type: application/json' -d "$json" "$(url_of "$LEADER")/members?timeout=8s"
+    hold -H 'Content-Type: application/json' -d "$json" "$(url_of "$LEADER")/members?force&timeout=8s"
     sleep 2
     resume_node node4
     wait "${clients[0]}"

@@ -144,6 +144,12 @@ while True: print(s.recv(4096).decode())" >told 3>&- &
     wait_until "$E2E_WAIT_SECONDS" test -S notify
 }
 
+@test "systemd's watchdog hears of a node as often as WATCHDOG_USEC demands" {
+    listen_like_systemd
+    WATCHDOG_USEC=60000 NOTIFY_SOCKET=$PWD/notify start_node node1
+    wait_until 10 told WATCHDOG=1 25 # 25 seconds at the usual interval
+}
+
 @test "systemd's watchdog hears of a node that a fault has paused" {
     listen_like_systemd
     NOTIFY_SOCKET=$PWD/notify start_node node1 --enable-faults

@@ -379,7 +379,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     for name in $(followers); do
         pause_node "$name"
     done
-    http DELETE "$lead" "/members/$gone?timeout=30s"
+    http DELETE "$lead" "/members/$gone?force&timeout=30s"
     refused 503 no_leader unknown
     holds '.error.retryable == false'
     for name in node1 node2 node3; do
@@ -399,7 +399,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     for name in $(followers); do
         pause_node "$name"
     done
-    curl -s --max-time 40 -X DELETE "$(url_of "$lead")/members/$gone?timeout=30s" >"$answer" 3>&- &
+    curl -s --max-time 40 -X DELETE "$(url_of "$lead")/members/$gone?force&timeout=30s" >"$answer" 3>&- &
     local client=$!
     changing() {
         http GET "$lead" /members
@@ -426,7 +426,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     for name in $paused; do
         pause_node "$name"
     done
-    http DELETE "$lead" "/members/$(head -n 1 <<<"$paused")?timeout=200ms"
+    http DELETE "$lead" "/members/$(head -n 1 <<<"$paused")?force&timeout=200ms"
     refused 504 timeout unknown
     http GET "$lead" /members
     holds '.change.kind == "remove" and .change.phase == "joint"'
