@@ -134,6 +134,7 @@ struct api_node {
     uint64_t term;
     bool ready;
     uint64_t uptime_ms;
+    uint64_t election_timeout_ms; /* 0: a node of an earlier release */
     uint64_t last, commit, applied, snapshot, first;
     uint64_t digest_index;
     struct digest digest;

@@ -168,6 +168,8 @@ int api_node_encode(const struct api_node *n, struct buf *out)
         code = json_put_bool_after(out, ",\"ready\":", n->ready);
     if (code == 0)
         code = json_put_u64_after(out, ",\"uptime_ms\":", n->uptime_ms);
+    if (code == 0 && n->election_timeout_ms > 0)
+        code = json_put_u64_after(out, ",\"election_timeout_ms\":", n->election_timeout_ms);
     if (code == 0)
         code = put_node_index(out, n);
     if (code == 0)
@@ -314,6 +316,7 @@ int api_node_decode(struct slice body, struct api_node *n, struct err *err)
     json_read_u64(&r, "term", true, &found.term);
     json_read_bool(&r, "ready", true, &found.ready);
     json_read_u64(&r, "uptime_ms", true, &found.uptime_ms);
+    json_read_u64(&r, "election_timeout_ms", false, &found.election_timeout_ms);
     read_node_parts(&r, &found);
     code = json_reader_end(&r, MEMBERS_MORE);
     if (code == 0)

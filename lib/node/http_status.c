@@ -259,6 +259,7 @@ void http_node(struct node *n, struct http_request *r)
     disk_figures(n->disk, &disk);
     snprintf(out.name, sizeof(out.name), "%s", n->options.name);
     out.ready = node_ready(n, NULL);
+    out.election_timeout_ms = n->options.election_timeout_ms;
     out.uptime_ms = (clock_now_us() - n->started_us) / 1000;
     if (n->replica) {
         const struct raft *raft = replica_raft(n->replica);

@@ -265,8 +265,8 @@ digest_at() { # NODE INDEX: its digest there is known
     for node in node1 node2 node3; do
         http GET "$node" /node
         replied 200
-        holds 'keys == ["digest","id","index","leader","name","ready","state","storage","term",
-            "uptime_ms","version"]'
+        holds 'keys == ["digest","election_timeout_ms","id","index","leader","name","ready","state",
+            "storage","term","uptime_ms","version"]'
         holds '.name == $n and .leader == $l and .ready and .term > 0 and .uptime_ms > 0' \
             --arg n "$node" --arg l "$LEADER"
         holds '.state == (if $n == $l then "leader" else "follower" end)' \
