@@ -310,7 +310,8 @@ static void reply_error_as(struct node *n, struct http_request *r, int status,
     struct api_error explained = *e;
     struct err err;
     char retry[24], why[512];
-    if (e->code == ERR_NO_LEADER && n->replica && presence_majority_missing(n, why, sizeof(why))) {
+    if (e->code == ERR_NO_LEADER && n->replica && presence_majority_missing(n, why, sizeof(why)) &&
+        !strstr(e->message, why)) {
         err_set(&err, e->code, "%s: %s", e->message, why);
         memcpy(explained.message, err.text, sizeof(explained.message));
     }
