@@ -63,12 +63,15 @@ static void refuse_stranger(struct node *n, struct http_request *r, const struct
     int len = name ? (int)strcspn(name + 1, ")") : 0;
     hex128(m->cluster, cluster);
     snprintf(what, sizeof(what),
-             "%.*s (member %s) belongs to cluster %s and is refused: stop it; with an empty data "
-             "directory it can join this one",
+             "%.*s (member %s) belongs to cluster %s and is refused. One of the two clusters was "
+             "probably restored, and both may take writes. Keep all data directories; raftkv-ctl "
+             "doctor with the URLs of all nodes shows both clusters",
              len > 0 && len <= LIMIT_NAME_BYTES ? len : 6,
              len > 0 && len <= LIMIT_NAME_BYTES ? name + 1 : "a node", hex64(m->message.from, id),
              cluster);
     refusals_stranger(n, m->message.from, what);
+    refusals_own(n, "it came from another cluster, which takes this node for one of its members; "
+                    "run raftkv-ctl doctor with the URLs of all nodes");
     refuse(n, r, ERR_WRONG_CLUSTER, 0, "this is a member of cluster %s (%s), not of %s",
            n->header_cluster, n->options.name, cluster);
 }

@@ -261,8 +261,9 @@ void node_peer_failed(void *self, const struct peer_asked *asked, int code,
         char what[ERR_TEXT_BYTES];
         snprintf(
             what, sizeof(what),
-            "where %s lived, a node says: %.200s. If that cluster was restored or recovered, this "
-            "node is of the former one: stop it",
+            "where %s lived, a node says: %.200s. If that node was restored or recovered by "
+            "mistake, stop it; if it is to succeed this cluster, stop this node. Keep all data "
+            "directories",
             node_member_name(n, asked->to), refusal->message);
         refusals_stranger(n, asked->to, what);
     }
