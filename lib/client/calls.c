@@ -267,6 +267,14 @@ int client_read_from(struct client *c, size_t endpoint, const char *path,
     return client_call_at(c, endpoint, &call, reply, err);
 }
 
+int client_text_from(struct client *c, size_t endpoint, const char *path,
+                     struct client_reply *reply, struct err *err)
+{
+    struct call call = {
+        .kind = CALL_READ, .method = "GET", .target = path, .pinned = true, .any_status = true};
+    return client_call_at(c, endpoint, &call, reply, err);
+}
+
 int client_fetch_from(struct client *c, size_t endpoint, const char *path,
                       struct client_reply *reply, struct err *err)
 {

@@ -197,6 +197,8 @@ struct trial {
     struct failure unsettled; /* of the first try that may have been applied … */
     bool maybe_applied;       /* … if there was one */
     struct failure other;     /* the last one that differs from what came after it */
+    struct failure telling;   /* the last of those that say most about the cluster … */
+    unsigned telling_weight;  /* … by failure_weight */
     size_t silent;            /* tries in a row that no node of ours answered */
     size_t turns;             /* to another endpoint */
     uint32_t backoff_ms;
@@ -341,7 +343,7 @@ static void take_reply(struct trial *t, const struct wire_reply *wire)
     reply->endpoint = t->c->endpoints[t->c->at].url;
     reply->sends += wire->sends;
     reply->status = 0;
-    reply->node[0] = '\0';
+    reply->node[0] = reply->leader[0] = reply->cluster[0] = '\0';
     reply->has_version = reply->has_index = false;
     buf_clear(&reply->body);
     if (wire->exchange.end != EXCHANGE_REPLIED)
@@ -355,6 +357,7 @@ static void take_reply(struct trial *t, const struct wire_reply *wire)
     reply->replayed = wire->replayed;
     memcpy(reply->node, wire->node, sizeof(reply->node));
     memcpy(reply->leader, wire->leader, sizeof(reply->leader));
+    memcpy(reply->cluster, wire->cluster, sizeof(reply->cluster));
 }
 
 /* From a success only: a refusal may come from a node that is left over from an old cluster. */
@@ -385,6 +388,15 @@ static void exchange(struct trial *t, struct wire_reply *wire)
         snprintf(wire->node, sizeof(wire->node), "%s", t->c->endpoints[t->c->at].url);
 }
 
+/* A node's answer says more about why a call fails than an endpoint that is down, and the answer of
+ * a node that knows a leader says most. */
+static unsigned failure_weight(const struct trial *t)
+{
+    if (!t->verdict.answered)
+        return 0;
+    return t->reply->leader[0] ? 3 : t->reply->cluster[0] ? 2 : 1;
+}
+
 static void try_once(struct trial *t)
 {
     struct wire_reply wire;
@@ -409,6 +421,10 @@ static void try_once(struct trial *t)
     }
     if (before.endpoint && before.verdict.code != t->verdict.code)
         t->other = before;
+    if (failure_weight(t) >= t->telling_weight) {
+        t->telling = (struct failure){t->verdict, t->reply->endpoint};
+        t->telling_weight = failure_weight(t);
+    }
 }
 
 /* A session can be forgotten: unused for long, or pushed out by many others. If no earlier try may
@@ -499,17 +515,18 @@ static bool turn_to_next(struct trial *t)
     return !is_stopped(c);
 }
 
-/* Where endpoints failed in different ways, and none has answered, the reason may be either: one is
- * gone, say, and the other belongs to a cluster that has no leader any more. */
+/* Where endpoints failed in different ways, the reason may be either: one is gone, say, and the other
+ * belongs to a cluster that has no leader any more. The more telling one comes first. */
 static int tell(const struct trial *t, struct err *err)
 {
-    const struct failure *other = &t->other;
-    const char *endpoint = t->reply->endpoint;
+    const struct failure last = {t->verdict, t->reply->endpoint};
     bool is_answer = t->verdict.kind == VERDICT_REFUSED && t->verdict.answered;
-    if (is_answer || !other->endpoint || other->endpoint == endpoint)
-        return err_set(err, t->verdict.code, "%s (%s)", t->verdict.text, endpoint);
-    return err_set(err, t->verdict.code, "%s (%s); before that: %s (%s)", t->verdict.text, endpoint,
-                   other->verdict.text, other->endpoint);
+    const struct failure *first = is_answer ? &last : &t->telling;
+    const struct failure *second = first->verdict.code != last.verdict.code ? &last : &t->other;
+    if (is_answer || !second->endpoint || (second != &last && second->endpoint == first->endpoint))
+        return err_set(err, last.verdict.code, "%s (%s)", first->verdict.text, first->endpoint);
+    return err_set(err, last.verdict.code, "%s (%s); also: %s (%s)", first->verdict.text,
+                   first->endpoint, second->verdict.text, second->endpoint);
 }
 
 static int conclude(struct trial *t, struct err *err)

@@ -60,6 +60,7 @@ struct client_reply {
     bool replayed;                     /* the answer of an earlier try */
     char node[LIMIT_NAME_BYTES + 1];   /* that answered; "": none did */
     char leader[LIMIT_NAME_BYTES + 1]; /* as that node knows it; "": none */
+    char cluster[HEX128_BYTES];        /* of that node; "": none */
     const char *endpoint; /* that was asked last; lives as long as the client. NULL: none */
     unsigned sends;       /* requests that left for a node */
 };
@@ -111,7 +112,11 @@ int client_status(struct client *c, const char *path, enum client_wanted wanted,
 int client_read_from(struct client *c, size_t endpoint, const char *path,
                      struct client_reply *reply, struct err *err);
 
-/* The same, and an error of the node's is one of the call. */
+/* The same for a reply that is plain text. */
+int client_text_from(struct client *c, size_t endpoint, const char *path,
+                     struct client_reply *reply, struct err *err);
+
+/* As client_read_from, but an error of the node's is one of the call. */
 int client_fetch_from(struct client *c, size_t endpoint, const char *path,
                       struct client_reply *reply, struct err *err);
 

@@ -363,6 +363,10 @@ static void describe(struct wire *w, CURLcode code)
                  LIMIT_CLIENT_REPLY_BYTES);
     else if (code == CURLE_ABORTED_BY_CALLBACK)
         snprintf(w->detail, sizeof(w->detail), "the connection was closed without a reply");
+    else if (code == CURLE_UNSUPPORTED_PROTOCOL && w->reply->sends > 0 && !w->request->grpc)
+        snprintf(w->detail, sizeof(w->detail),
+                 "the reply is not HTTP/1.1; if this is a node's gRPC port, use its HTTP port "
+                 "(--port) instead");
     else if (w->silent && w->reply->sends > 0 && w->request->silence_ms < w->request->timeout_ms)
         snprintf(w->detail, sizeof(w->detail), "no reply, and silence for %u ms",
                  w->request->silence_ms);
