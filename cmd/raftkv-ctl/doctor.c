@@ -1,208 +1,212 @@
-/* doctor: asks every member, and says in words what is wrong and what to do about it. */
+/* doctor: asks every endpoint and member, and says in words what is wrong and what to do about it. */
+#include "cmd/raftkv-ctl/doctor.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "cmd/raftkv-ctl/ctl.h"
-#include "lib/json/api.h"
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
 #include "lib/json/walk.h"
 
-/* What a check of /readyz that does not hold asks for. '@' stands for the member's name. */
+enum { TEXT_BYTES = 4096, FINDINGS_BYTES = 1 << 20 };
+
+/* How the leader's /health words what a finding about a member may have said: the text before and
+ * after the member's name. These must follow lib/node/presence.c. */
 static const struct {
-    const char *check, *text; /* "": whatever it says */
-    const char *advice;
-} advices[] = {
-    {"cluster", "",
-     "it was just added: wait; or it lost its data directory, and is somebody new: "
-     "raftkv-ctl member replace @ @ URL"},
-    {"running", "", "it is being stopped; start it again"},
-    {"member", "",
-     "stop it; to take it back, start it with an empty --data-dir and --standby, then: "
-     "raftkv-ctl member add @ URL"},
-    {"leader", "does not reach it",
-     "start the leader with --advertise and a URL that all others reach, or mend the network"},
-    {"leader", "", "start the members that do not answer, or mend the network between them"},
-    {"state", "", "it has just started: wait"},
-    {"snapshot", "", "it catches up: wait"},
-    {"digest", "",
-     "its data differs: keep a copy of its directory, start it with an empty --data-dir and "
-     "--standby, then: raftkv-ctl member replace @ @ URL"},
-    {"disk", "", "its disk does not answer: see what the system's log says of it"},
-    {"space", "", "delete keys (raftkv-ctl delete KEY), or give it a larger file system"},
+    const char *before, *after;
+    unsigned topics;
+} repetitions[] = {
+    {"", " ", TOPIC_ABSENT},
+    {"", " does not answer", TOPIC_UNHEARD},
+    {"", " refuses connections", TOPIC_UNHEARD},
+    {"", " cannot be reached", TOPIC_UNHEARD},
+    {"", " waits for a copy", TOPIC_SNAPSHOT},
+    {"the disk of ", " is nearly full", TOPIC_SPACE},
 };
 
-enum {
-    BEHIND = 1000, /* entries that a follower may lack under load */
-};
+/* ---- findings ---- */
 
-struct doctor {
-    struct ctl *c;
-    struct client *members; /* each an endpoint, in the order of the status */
-    struct buf found;       /* JSON */
-    unsigned count;
-    bool has_leader, leaderless_told;
-    uint64_t commit;
-};
-
-static void expand(const char *text, const char *name, struct buf *out)
-{
-    for (; *text; text++) {
-        if (*text == '@')
-            buf_append_str(out, name);
-        else
-            buf_append(out, text, 1);
-    }
-}
-
-static void find(struct doctor *d, const char *about, const char *what, const char *advice)
+void doctor_find(struct doctor *d, const char *about, const char *what, const char *advice)
 {
     struct buf todo;
-    buf_init(&todo, 4096);
-    expand(advice, about, &todo);
-    buf_append(&todo, "", 1);
+    buf_init(&todo, TEXT_BYTES);
+    for (; *advice; advice++) {
+        if (*advice == '@')
+            buf_append_str(&todo, about);
+        else
+            buf_append(&todo, advice, 1);
+    }
+    const char *text = todo.len > 0 ? (const char *)todo.data : "";
     if (d->c->output == OUTPUT_TEXT) {
-        printf("%s: %s\n    %s\n", about, what, (const char *)todo.data);
+        printf("%s: %s\n", about, what);
+        if (text[0])
+            printf("    %s\n", text);
     } else {
         buf_append_str(&d->found, d->count ? ",{\"about\":" : "{\"about\":");
         json_quote(slice_str(about), &d->found);
         buf_append_str(&d->found, ",\"what\":");
         json_quote(slice_str(what), &d->found);
         buf_append_str(&d->found, ",\"do\":");
-        json_quote(slice_str((const char *)todo.data), &d->found);
+        json_quote(slice_str(text), &d->found);
         buf_append_str(&d->found, "}");
     }
     d->count++;
     buf_release(&todo);
 }
 
-static const char *after(const char *text, const char *lead)
+/* ---- what the leader knows ---- */
+
+static int take_health(void *health, const char *path, struct slice text)
 {
-    return text + (strncmp(text, lead, strlen(lead)) == 0 ? strlen(lead) : 0);
+    struct leader_health *h = health;
+    if (strcmp(path, "status") == 0) {
+        h->ok = slice_compare(text, slice_str("ok")) == 0;
+    } else if (strcmp(path, "writable") == 0) {
+        h->writable = slice_compare(text, slice_str("true")) == 0;
+    } else if (strncmp(path, "problems[", 9) == 0 && h->problem_count < DOCTOR_PROBLEMS_MAX) {
+        char *problem = mem_zalloc(text.len + 1);
+        memcpy(problem, text.data, text.len);
+        h->problems[h->problem_count++] = problem;
+    }
+    return 0;
 }
 
-/* "not ready: disk a write does not end" */
-static void take_check(struct doctor *d, const struct api_member *m, const char *message)
+static void ask_leader(struct doctor *d)
 {
-    const char *line = after(message, "not ready: ");
-    for (size_t i = 0; i < sizeof(advices) / sizeof(advices[0]); i++) {
-        size_t len = strlen(advices[i].check);
-        if (strncmp(line, advices[i].check, len) != 0 || line[len] != ' ' ||
-            !strstr(line, advices[i].text))
+    struct err err;
+    for (uint32_t i = 0; i < d->status.member_count && !d->health.leader; i++) {
+        const struct sighting *s = doctor_locate(d, i);
+        if (s && strcmp(d->status.members[i].name, d->status.leader) == 0 &&
+            client_read_from(s->client, s->at, "/health", &d->reply, &err) == 0 &&
+            json_walk(slice_of(d->reply.body.data, d->reply.body.len), take_health, &d->health,
+                      &err) == 0)
+            d->health.leader = s;
+    }
+}
+
+static bool is_repetition(const struct doctor *d, const char *problem)
+{
+    char words[LIMIT_NAME_BYTES + 64];
+    if (strstr(problem, "came from another cluster"))
+        return d->other_cluster_told;
+    if (strstr(problem, "raftkv-ctl "))
+        return false;
+    for (uint32_t i = 0; i < d->status.member_count; i++) {
+        for (size_t k = 0; k < sizeof(repetitions) / sizeof(repetitions[0]); k++) {
+            snprintf(words, sizeof(words), "%s%s%s", repetitions[k].before,
+                     d->status.members[i].name, repetitions[k].after);
+            if ((d->told[i] & repetitions[k].topics) && strncmp(problem, words, strlen(words)) == 0)
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Returns whether one of them says that writes do not commit. */
+static bool report_problems(struct doctor *d)
+{
+    bool said = false;
+    for (size_t i = 0; i < d->health.problem_count; i++) {
+        const char *problem = d->health.problems[i];
+        if (is_repetition(d, problem))
             continue;
-        /* That nobody leads all say alike. */
-        bool nobody_leads = strcmp(advices[i].check, "leader") == 0 && !advices[i].text[0];
-        bool is_known = nobody_leads && d->leaderless_told;
-        d->leaderless_told |= nobody_leads;
-        if (!is_known)
-            find(d, m->name, line + len + 1, advices[i].advice);
+        said |= strstr(problem, "commit") != NULL;
+        doctor_find(d, "cluster", problem,
+                    strstr(problem, "raftkv-ctl ") ? "" : "the leader's log says more");
+    }
+    return said;
+}
+
+/* ---- whether writes commit ---- */
+
+static int ask_node(struct doctor *d, const struct sighting *s, struct api_node *out,
+                    struct err *err)
+{
+    int code = client_fetch_from(s->client, s->at, "/node", &d->reply, err);
+    return code ? code : api_node_decode(slice_of(d->reply.body.data, d->reply.body.len), out, err);
+}
+
+/* A leader of an earlier release may call itself writable while nothing commits, and doctor must not
+ * write. So the entries that the leader has now must commit in time, and a linearizable read must
+ * succeed, which needs a majority and a state machine that keeps up. */
+static int verify_progress(struct doctor *d, struct err *err)
+{
+    const struct sighting *s = d->health.leader;
+    uint64_t deadline_us = clock_now_us() + d->c->timeout_ms * 1000;
+    struct api_node now = s->node;
+    while (now.commit < s->node.last) {
+        if (!poll_wait(deadline_us)) {
+            return err_set(err, ERR_TIMEOUT,
+                           "the log of the leader %s has entries up to %" PRIu64
+                           ", but its commit index stays at %" PRIu64,
+                           s->node.name, s->node.last, now.commit);
+        }
+        int code = ask_node(d, s, &now, err);
+        if (code != 0)
+            return code;
+    }
+    if (client_fetch_from(s->client, s->at, "/kv?consistency=linearizable&limit=1&keys_only",
+                          &d->reply, err) != 0)
+        return err_prefix(err, "a linearizable read at the leader %s failed", s->node.name);
+    return 0;
+}
+
+/* Returns whether writes commit, as far as can be seen. */
+static bool examine_writes(struct doctor *d)
+{
+    bool said = report_problems(d);
+    struct err err;
+    if (!d->health.leader) {
+        if (d->count == 0)
+            doctor_find(d, "cluster", "no leader has confirmed that writes can commit",
+                        "an election may be in progress: run doctor again");
+        return false;
+    }
+    if (!d->health.writable)
+        err_set(&err, 0, "the leader %s reports that it is not writable", d->status.leader);
+    else if (verify_progress(d, &err) == 0)
+        return true;
+    err_prefix(&err, "writes cannot commit");
+    if (d->health.writable || !said)
+        doctor_find(d, "cluster", err.text,
+                    "a majority of the voters must be connected and able to write to their "
+                    "disks: see the other findings, and the logs of the members");
+    return false;
+}
+
+/* ---- membership changes ---- */
+
+static void examine_change(struct doctor *d, bool commits)
+{
+    const struct api_change *change = &d->status.change;
+    const struct api_member *m = NULL;
+    struct err what, advice;
+    for (uint32_t i = 0; i < d->status.member_count; i++)
+        if (d->status.members[i].id == change->id)
+            m = &d->status.members[i];
+    if (!change->kind)
         return;
+    if (strcmp(change->phase, "catching_up") != 0 && !commits) {
+        err_set(&what, 0,
+                "a membership change (%s%s%s) is stuck: it needs a majority of both the old and "
+                "the new voters, and so does every write",
+                change->kind, m ? " " : "", m ? m->name : "");
+        doctor_find(d, "cluster", what.text,
+                    "it cannot be withdrawn: bring back the members that are named above; if they "
+                    "are gone for good, stop the others, then: raftkv-check recover");
+    } else if (strcmp(change->phase, "catching_up") == 0 && m && d->status.leader[0] &&
+               !m->reachable) {
+        err_set(&what, 0, "a membership change (%s %s) is stuck: %s does not answer the leader",
+                change->kind, m->name, m->name);
+        char id[HEX64_BYTES];
+        err_set(&advice, 0, "bring it back, or give the change up: raftkv-ctl member remove %s",
+                hex64(m->id, id));
+        doctor_find(d, "cluster", what.text, advice.text);
     }
-    find(d, m->name, message, "see what its log says");
 }
 
-static const char *advice_for_silent(const struct doctor *d, const struct api_member *m)
-{
-    if (!d->has_leader)
-        return "start it again; if it runs at another address now, start all members with a "
-               "--cluster that has the new URLs; nobody can be replaced before there is a leader; "
-               "if a majority is gone for good: raftkv-check recover";
-    if (m->reachable)
-        return "the cluster hears it: run doctor again where that address leads to the member";
-    return "start it again; if its machine is gone for good, start another with --standby, then: "
-           "raftkv-ctl member replace @ NAME URL";
-}
-
-/* As only a leader knows it. */
-static bool is_behind(const struct doctor *d, const struct api_member *m)
-{
-    return strcmp(m->state, "follower") == 0 && m->match > 0 && m->match + BEHIND < d->commit;
-}
-
-static void ask_member(struct doctor *d, size_t at, const struct api_member *m)
-{
-    struct client_reply reply;
-    struct api_error e;
-    struct err err;
-    char what[64];
-    client_reply_init(&reply);
-    if (client_read_from(d->members, at, "/readyz", &reply, &err) != 0) {
-        find(d, m->name, err.text, advice_for_silent(d, m));
-    } else if (reply.status != 200 &&
-               api_error_decode(slice_of(reply.body.data, reply.body.len), &e, NULL) == 0) {
-        take_check(d, m, e.message);
-    } else if (d->has_leader && !m->reachable) {
-        find(d, m->name, "answers here, but not to the leader",
-             "look at the network between them, and whether the others reach the address that "
-             "raftkv-ctl member list shows for @");
-    } else if (is_behind(d, m)) {
-        snprintf(what, sizeof(what), "lacks %" PRIu64 " entries of the log", d->commit - m->match);
-        find(d, m->name, what, "it catches up: wait, and stop no other member before it has them");
-    }
-    client_reply_release(&reply);
-}
-
-static int take_problem(void *doctor, const char *path, struct slice text)
-{
-    char what[512];
-    snprintf(what, sizeof(what), "%.*s", (int)text.len, (const char *)text.data);
-    if (strncmp(path, "problems[", 9) == 0)
-        find(doctor, "cluster", what, "the log of the member that leads says more");
-    return 0;
-}
-
-/* What only the leader knows: who refuses what it sends, or has lost some of it. */
-static void ask_leader(struct doctor *d, const struct api_status *s)
-{
-    struct client_reply reply;
-    struct err err;
-    client_reply_init(&reply);
-    for (uint32_t i = 0; i < s->member_count; i++)
-        if (strcmp(s->members[i].name, s->leader) == 0 &&
-            client_read_from(d->members, i, "/health", &reply, &err) == 0)
-            json_walk(slice_of(reply.body.data, reply.body.len), take_problem, d, &err);
-    client_reply_release(&reply);
-}
-
-/* Nodes without a cluster know no members: each endpoint says what it waits for. */
-static int ask_endpoints(struct doctor *d, struct err *err)
-{
-    struct client *client = d->c->client;
-    struct client_reply reply;
-    struct api_error e;
-    client_reply_init(&reply);
-    for (size_t i = 0; i < client_endpoint_count(client); i++) {
-        const char *url = client_endpoint(client, i);
-        if (client_read_from(client, i, "/readyz", &reply, err) != 0)
-            find(d, url, err->text, "start it");
-        else if (api_error_decode(slice_of(reply.body.data, reply.body.len), &e, NULL) == 0)
-            find(d, url, after(after(e.message, "not ready: "), "cluster "),
-                 strstr(e.message, "raftkv-ctl ")
-                     ? "run that command, if it is to take the place"
-                     : "start the nodes that it waits for; if it is to join a cluster: raftkv-ctl "
-                       "--endpoints URL-OF-A-MEMBER member add NAME @");
-    }
-    client_reply_release(&reply);
-    return 0;
-}
-
-static int ask_all(struct doctor *d, const struct api_status *s, struct err *err)
-{
-    struct buf urls;
-    buf_init(&urls, sizeof(s->members));
-    for (uint32_t i = 0; i < s->member_count; i++)
-        buf_printf(&urls, "%s%s", i ? "," : "", s->members[i].url);
-    buf_append(&urls, "", 1);
-    struct client_options options = {.endpoints = (const char *)urls.data,
-                                     .timeout_ms = (uint32_t)d->c->timeout_ms};
-    int code = client_new(&options, &d->members, err);
-    buf_release(&urls);
-    for (uint32_t i = 0; code == 0 && i < s->member_count; i++)
-        ask_member(d, i, &s->members[i]);
-    if (code == 0 && d->count == 0)
-        ask_leader(d, s);
-    client_free(d->members);
-    return code;
-}
+/* ---- a cluster that works ---- */
 
 static uint32_t voters_of(const struct api_status *s)
 {
@@ -212,36 +216,89 @@ static uint32_t voters_of(const struct api_status *s)
     return voters;
 }
 
+static void examine_timeouts(struct doctor *d)
+{
+    struct buf what;
+    uint64_t first_ms = 0;
+    bool differ = false;
+    buf_init(&what, TEXT_BYTES);
+    buf_append_str(&what, "the election timeouts differ:");
+    for (uint32_t i = 0; i < d->status.member_count; i++) {
+        const struct api_node *n = &d->members[i].node;
+        if (n->election_timeout_ms == 0) /* an earlier release does not tell */
+            continue;
+        buf_printf(&what, "%s %s has %" PRIu64 "ms", first_ms ? "," : "", n->name,
+                   n->election_timeout_ms);
+        first_ms = first_ms ? first_ms : n->election_timeout_ms;
+        differ |= n->election_timeout_ms != first_ms;
+    }
+    if (differ)
+        doctor_find(d, "cluster", (const char *)what.data,
+                    "restart the members one at a time with the same --election-timeout");
+    buf_release(&what);
+}
+
+/* Two voters and unequal timeouts are reported only when all else is well. A rolling restart relies
+ * on that (raftkv-service(7)). One voter with learners is "degraded" by design, and no finding. */
+static void examine_setup(struct doctor *d)
+{
+    uint32_t voters = voters_of(&d->status);
+    if (voters > 2 && d->status.fault_tolerance == 0) {
+        doctor_find(d, "cluster",
+                    "all members answer, but one has not all writes, so none may fail",
+                    "its leader names it and says why, in its log and in \"problems\" of its "
+                    "/health");
+        return;
+    }
+    if (!d->health.ok && (voters > 2 || d->status.member_count == 1)) {
+        doctor_find(d, "cluster", "the status in the leader's /health is not ok",
+                    "the leader's log says more");
+        return;
+    }
+    if (voters == 2)
+        doctor_find(d, "cluster", "two members vote, so none of them may fail",
+                    "add a third: start it with --standby, then: raftkv-ctl member add NAME URL");
+    examine_timeouts(d);
+}
+
+/* ---- the command ---- */
+
+static void examine(struct doctor *d)
+{
+    ask_leader(d);
+    doctor_examine_members(d);
+    doctor_examine_endpoints(d);
+    examine_change(d, examine_writes(d));
+    if (d->count == 0)
+        examine_setup(d);
+    if (d->c->output == OUTPUT_JSON)
+        printf("{\"findings\":[%.*s]}\n", (int)d->found.len,
+               d->found.data ? (const char *)d->found.data : "");
+    else if (d->count == 0)
+        printf("nothing is wrong: leader %s, members %" PRIu32 ", of which %d may fail\n",
+               d->status.leader, d->status.member_count, d->status.fault_tolerance);
+}
+
 static int run_doctor(struct ctl *c, int argc, const char *const *argv)
 {
     (void)argc;
     (void)argv;
-    struct api_status s;
+    struct doctor *d = mem_zalloc(sizeof(*d));
     struct err err;
-    struct doctor d = {.c = c};
-    int code = client_status(c->client, "/status", CLIENT_LEADER, &c->reply, &s, &err);
-    if (code != 0)
-        return ctl_failed(c, code, &err, NULL);
-    d.has_leader = s.leader[0];
-    d.commit = s.commit;
-    buf_init(&d.found, 1 << 20);
-    code = s.member_count > 0 ? ask_all(&d, &s, &err) : ask_endpoints(&d, &err);
-    if (code == 0 && d.count == 0 && s.fault_tolerance == 0 && voters_of(&s) > 2)
-        find(&d, "cluster", "all members answer, but one has not all writes, so none may fail",
-             "its leader names it and says why, in its log and in \"problems\" of its /health");
-    if (code == 0 && d.count == 0 && voters_of(&s) == 2)
-        find(&d, "cluster", "two members vote, so none of them may fail",
-             "add a third: start it with --standby, then: raftkv-ctl member add NAME URL");
-    if (code == 0 && c->output == OUTPUT_JSON)
-        printf("{\"findings\":[%.*s]}\n", (int)d.found.len,
-               d.found.data ? (const char *)d.found.data : "");
-    else if (code == 0 && d.count == 0)
-        printf("nothing is wrong: leader %s, members %" PRIu32 ", of which %d may fail\n", s.leader,
-               s.member_count, s.fault_tolerance);
-    buf_release(&d.found);
-    if (code != 0)
-        return ctl_failed(c, code, &err, NULL);
-    return d.count ? EXIT_UNAVAILABLE : EXIT_DONE;
+    d->c = c;
+    client_reply_init(&d->reply);
+    buf_init(&d->found, FINDINGS_BYTES);
+    int code = doctor_survey(d, &err);
+    if (code == 0)
+        examine(d);
+    int status = d->count ? EXIT_UNAVAILABLE : EXIT_DONE;
+    for (size_t i = 0; i < d->health.problem_count; i++)
+        mem_free(d->health.problems[i]);
+    client_free(d->member_client);
+    client_reply_release(&d->reply);
+    buf_release(&d->found);
+    mem_free(d);
+    return code != 0 ? ctl_failed(c, code, &err, NULL) : status;
 }
 
 const struct ctl_command doctor_command = {

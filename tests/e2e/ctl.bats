@@ -387,12 +387,15 @@ usage_error() { # what the line must name, arguments…
 @test "a node that is left over from an old cluster stands in nobody's way" {
     local command
     scripted_server reply 200 "$(status_json "$(member_json old 1 voter follower 1 9)" | sed 's/"leader":"node1"/"leader":null/')"
-    for command in leader status 'member list' doctor; do
+    for command in leader status 'member list'; do
         # shellcheck disable=SC2086
         run --separate-stderr ctl --endpoints "$scripted_url,$(url_of node1)" $command
         assert_success
         assert_output --partial node1
     done
+    run -4 ctl --endpoints "$scripted_url,$(url_of node1)" doctor
+    assert_line --index 0 --regexp "^$scripted_url: "
+    assert_equal "${#lines[@]}" 2
 }
 
 # ---- outcomes

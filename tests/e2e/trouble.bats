@@ -72,7 +72,7 @@ paste_manual() { # ENTRY N WORD=TEXT…
     start_standby node4
     ctl member replace "$dead" node4 "$(url_of node4)"
     wait_ready node4
-    well() { ctl doctor >/dev/null; }
+    well() { ctl --endpoints "$(url_of "$lead"),$(url_of node4)" doctor >/dev/null; }
     wait_until "$E2E_WAIT_SECONDS" well
 }
 

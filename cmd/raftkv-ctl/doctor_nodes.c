@@ -1,0 +1,384 @@
+/*
+ * doctor: who answers at each endpoint and at each member's URL, and what is wrong there.
+ *
+ * A node is identified by its cluster id and member id, never by its name or address: a restored or
+ * emptied node has the name and address of the member that it is not.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cmd/raftkv-ctl/doctor.h"
+
+enum { BEHIND = 1000 }; /* entries that a follower may lack under load */
+
+/* What a failed check of /readyz calls for. The first row that matches counts. */
+static const struct check_advice {
+    const char *check, *text; /* text "": whatever it says */
+    const char *advice;
+    enum topic topic;
+} advices[] = {
+    {"cluster", "raftkv-ctl ", "run that command, if this node is to take the place", TOPIC_ABSENT},
+    {"cluster", "",
+     "if it was just added, wait; if it has lost its data directory, run: "
+     "raftkv-ctl member replace @ @ URL",
+     TOPIC_ABSENT},
+    {"running", "", "it is being stopped; start it again", TOPIC_UNHEARD},
+    {"member", "",
+     "stop it; to take it back, start it with a new --data-dir and --standby, then: "
+     "raftkv-ctl member add @ URL",
+     TOPIC_ABSENT},
+    {"leader", "does not reach it",
+     "start the leader with --advertise and a URL that all others reach, or mend the network",
+     TOPIC_UNHEARD},
+    {"leader", "", "start the members that do not answer, or mend the network between them",
+     TOPIC_UNHEARD},
+    {"state", "", "wait until it has received its first entries from the leader", 0},
+    {"snapshot", "", "it catches up: wait, and stop no other member meanwhile", TOPIC_SNAPSHOT},
+    {"digest", "",
+     "its data differs. While the other members have a leader, move its directory away and keep "
+     "it, start it with --standby, then: raftkv-ctl member replace @ @ URL",
+     0},
+    {"disk", "", "its disk does not answer: see what the system's log says of it", 0},
+    {"space", "", "delete keys (raftkv-ctl delete KEY), or give it a larger file system",
+     TOPIC_SPACE},
+};
+
+static const char two_clusters_advice[] =
+    "both clusters may take writes, so keep all data directories. Decide which cluster is to go "
+    "on, and stop the nodes of the other (see \"other cluster\" in raftkv-node(1)); if they are "
+    "unrelated, correct the list of endpoints or the member's address";
+
+static struct slice reply_body(const struct doctor *d)
+{
+    return slice_of(d->reply.body.data, d->reply.body.len);
+}
+
+static const char *url_of(const struct sighting *s)
+{
+    return client_endpoint(s->client, s->at);
+}
+
+/* ---- the survey ---- */
+
+static void sight(struct doctor *d, struct client *client, size_t at, struct sighting *s)
+{
+    *s = (struct sighting){.client = client, .at = at};
+    if (client_fetch_from(client, at, "/node", &d->reply, &s->trouble) != 0)
+        return;
+    s->answers = api_node_decode(reply_body(d), &s->node, &s->trouble) == 0;
+    if (s->answers)
+        memcpy(s->cluster, d->reply.cluster, sizeof(s->cluster));
+    else
+        err_prefix(&s->trouble, "the reply of %s is not that of a node", url_of(s));
+}
+
+/* Between clusters, the one that serves and has more members is the likelier subject. Within one, a
+ * node that is cut off knows less than the others. */
+static bool knows_more(const struct api_status *a, const struct api_status *b)
+{
+    if (a->member_count == 0 || b->member_count == 0)
+        return a->member_count > 0;
+    if (!a->leader[0] != !b->leader[0])
+        return a->leader[0];
+    if (!digest_equal(a->cluster, b->cluster))
+        return a->member_count > b->member_count;
+    if (a->term != b->term)
+        return a->term > b->term;
+    return a->commit != b->commit ? a->commit > b->commit : a->change.kind && !b->change.kind;
+}
+
+static void survey_endpoints(struct doctor *d)
+{
+    struct client *client = d->c->client;
+    struct api_status status;
+    struct err err;
+    d->endpoint_count = client_endpoint_count(client);
+    for (size_t i = 0; i < d->endpoint_count; i++) {
+        sight(d, client, i, &d->endpoints[i]);
+        if (d->endpoints[i].answers &&
+            client_fetch_from(client, i, "/status", &d->reply, &err) == 0 &&
+            api_status_decode(reply_body(d), &status, &err) == 0 && knows_more(&status, &d->status))
+            d->status = status;
+    }
+    hex128(d->status.cluster, d->cluster);
+}
+
+static const struct sighting *endpoint_at(const struct doctor *d, const char *url)
+{
+    for (size_t i = 0; i < d->endpoint_count; i++)
+        if (strcmp(url_of(&d->endpoints[i]), url) == 0)
+            return &d->endpoints[i];
+    return NULL;
+}
+
+int doctor_survey(struct doctor *d, struct err *err)
+{
+    const struct api_status *s = &d->status;
+    struct buf urls;
+    survey_endpoints(d);
+    if (s->member_count == 0)
+        return 0;
+    buf_init(&urls, sizeof(s->members));
+    for (uint32_t i = 0; i < s->member_count; i++)
+        buf_printf(&urls, "%s%s", i ? "," : "", s->members[i].url);
+    struct client_options options = {.endpoints = (const char *)urls.data,
+                                     .timeout_ms = (uint32_t)d->c->timeout_ms};
+    int code = client_new(&options, &d->member_client, err);
+    buf_release(&urls);
+    for (uint32_t i = 0; code == 0 && i < s->member_count; i++) {
+        const struct sighting *known = endpoint_at(d, s->members[i].url);
+        if (known)
+            d->members[i] = *known;
+        else
+            sight(d, d->member_client, i, &d->members[i]);
+    }
+    return code;
+}
+
+static bool is_foreign(const struct doctor *d, const struct sighting *s)
+{
+    return s->answers && s->cluster[0] && d->status.member_count > 0 &&
+           strcmp(s->cluster, d->cluster) != 0;
+}
+
+static bool is_member(const struct doctor *d, const struct sighting *s, uint32_t member)
+{
+    return s->answers && !is_foreign(d, s) && s->node.id == d->status.members[member].id;
+}
+
+const struct sighting *doctor_locate(const struct doctor *d, uint32_t member)
+{
+    if (is_member(d, &d->members[member], member))
+        return &d->members[member];
+    for (size_t i = 0; i < d->endpoint_count; i++)
+        if (is_member(d, &d->endpoints[i], member))
+            return &d->endpoints[i];
+    return NULL;
+}
+
+/* ---- readiness ---- */
+
+/* The lines of /readyz?verbose, valid until the next question. NULL: no answer, as `err` says. */
+static const char *ask_checks(struct doctor *d, const struct sighting *s, struct err *err)
+{
+    if (client_text_from(s->client, s->at, "/readyz?verbose", &d->reply, err) != 0)
+        return NULL;
+    return d->reply.body.len > 0 ? (const char *)d->reply.body.data : "";
+}
+
+/* Copies the next failed check, "disk a write does not end", and moves `*rest` past it. */
+static bool next_failure(const char **rest, struct err *line)
+{
+    const char *at = strstr(*rest, "[-]");
+    if (!at)
+        return false;
+    size_t len = strcspn(at + 3, "\n");
+    err_set(line, 0, "%.*s", (int)len, at + 3);
+    *rest = at + 3 + len;
+    return true;
+}
+
+static const char *detail_of(const char *line)
+{
+    line += strcspn(line, " ");
+    return line + strspn(line, " ");
+}
+
+static const struct check_advice *advice_for(const char *line)
+{
+    static const struct check_advice unknown = {"", "", "see what its log says", 0};
+    for (size_t i = 0; i < sizeof(advices) / sizeof(advices[0]); i++) {
+        size_t len = strlen(advices[i].check);
+        if (strncmp(line, advices[i].check, len) == 0 && line[len] == ' ' &&
+            strstr(line, advices[i].text))
+            return &advices[i];
+    }
+    return &unknown;
+}
+
+/* Whether one of the leader's problems names the member and contains `text`. */
+static bool leader_says(const struct doctor *d, const char *name, const char *text)
+{
+    size_t len = strlen(name);
+    for (size_t i = 0; i < d->health.problem_count; i++) {
+        const char *problem = d->health.problems[i];
+        for (const char *at = problem; (at = strstr(at, name)) != NULL; at++)
+            if ((at == problem || at[-1] == ' ') && strchr(" :,", at[len]) && strstr(problem, text))
+                return true;
+    }
+    return false;
+}
+
+/* Whether a failed check only follows from something that is reported elsewhere. Advice to wait
+ * would mislead where the leader knows that waiting does not help. */
+static bool is_consequence(const struct doctor *d, const char *name, const struct check_advice *a,
+                           const char *checks)
+{
+    bool needs_help = leader_says(d, name, "raftkv-ctl ");
+    if (strcmp(a->check, "state") == 0) {
+        return needs_help || strstr(checks, "[-]snapshot") || strstr(checks, "[-]leader") ||
+               leader_says(d, name, "waits for a copy");
+    }
+    if (strcmp(a->check, "leader") == 0 && strstr(checks, "[-]member"))
+        return true;
+    return a->topic == TOPIC_SNAPSHOT && needs_help;
+}
+
+/* Returns whether any check has failed. */
+static bool report_checks(struct doctor *d, uint32_t member, const char *checks)
+{
+    const char *name = d->status.members[member].name, *rest = checks;
+    struct err line;
+    while (next_failure(&rest, &line)) {
+        const struct check_advice *a = advice_for(line.text);
+        /* Without a leader, all members say the same. */
+        bool leaderless = strcmp(a->check, "leader") == 0 && !a->text[0] && !d->status.leader[0];
+        d->told[member] |= a->topic;
+        if (is_consequence(d, name, a, checks) || (leaderless && d->leaderless_told))
+            continue;
+        d->leaderless_told |= leaderless;
+        doctor_find(d, name, detail_of(line.text), a->advice);
+    }
+    return rest != checks;
+}
+
+/* ---- members ---- */
+
+static void report_silent(struct doctor *d, uint32_t member, const char *why)
+{
+    const struct api_member *m = &d->status.members[member];
+    const char *advice = "start it again; if its machine is gone for good, start another with "
+                         "--standby, then: raftkv-ctl member replace @ NAME URL";
+    if (!d->status.leader[0])
+        advice = "start it again; if it runs at another address now, start all members with a "
+                 "--cluster that has the new URLs; nobody can be replaced before there is a "
+                 "leader; if a majority is gone for good: raftkv-check recover";
+    else if (m->reachable)
+        advice = "the cluster hears it: run doctor again where that address leads to the member";
+    d->told[member] |= TOPIC_ABSENT;
+    doctor_find(d, m->name, why, advice);
+}
+
+static void report_foreign(struct doctor *d, const char *about, const struct sighting *s,
+                           const char *advice)
+{
+    struct err what;
+    err_set(&what, 0, "the node %s at %s belongs to a different cluster, %s, and not to %s",
+            s->node.name, url_of(s), s->cluster, d->cluster);
+    d->other_cluster_told = true;
+    doctor_find(d, about, what.text, advice);
+}
+
+/* A node with a cluster answers at the member's URL, and is not that member. */
+static void report_impostor(struct doctor *d, uint32_t member)
+{
+    const struct api_member *m = &d->status.members[member];
+    const struct sighting *s = &d->members[member];
+    char id[HEX64_BYTES];
+    struct err what;
+    d->told[member] |= TOPIC_ABSENT;
+    if (is_foreign(d, s)) {
+        report_foreign(d, m->name, s,
+                       !d->status.leader[0] || m->reachable
+                           ? two_clusters_advice
+                           : "the other members serve: leave them as they are. If this node was "
+                             "restored by mistake, stop it, move its directory away and keep it, "
+                             "start it with --standby, then: raftkv-ctl member replace @ @ URL");
+        return;
+    }
+    err_set(&what, 0, "another node answers at %s: %s, with member id %s", m->url, s->node.name,
+            hex64(s->node.id, id));
+    doctor_find(d, m->name, what.text,
+                "if that node is replacing this member, wait; otherwise start @ again, at an "
+                "address of its own");
+}
+
+/* As only a leader knows it. */
+static bool is_behind(const struct doctor *d, const struct api_member *m)
+{
+    return strcmp(m->state, "follower") == 0 && m->match > 0 &&
+           m->match + BEHIND < d->status.commit;
+}
+
+static void examine_member(struct doctor *d, uint32_t member)
+{
+    const struct api_member *m = &d->status.members[member];
+    const struct sighting *s = &d->members[member];
+    struct err err = s->trouble;
+    if (s->cluster[0] && !is_member(d, s, member)) {
+        report_impostor(d, member);
+        return;
+    }
+    const char *checks = s->answers ? ask_checks(d, s, &err) : NULL;
+    if (!checks) {
+        report_silent(d, member, err.text);
+    } else if (report_checks(d, member, checks)) {
+        return;
+    } else if (d->status.leader[0] && !m->reachable) {
+        d->told[member] |= TOPIC_UNHEARD;
+        doctor_find(d, m->name, "answers here, but not to the leader",
+                    "look at the network between them, and whether the others reach the address "
+                    "that raftkv-ctl member list shows for @");
+    } else if (is_behind(d, m) && !leader_says(d, m->name, "raftkv-ctl ")) {
+        err_set(&err, 0, "lacks %" PRIu64 " entries of the log", d->status.commit - m->match);
+        doctor_find(d, m->name, err.text,
+                    "it catches up: wait, and stop no other member before it has them");
+    }
+}
+
+void doctor_examine_members(struct doctor *d)
+{
+    for (uint32_t i = 0; i < d->status.member_count; i++)
+        examine_member(d, i);
+}
+
+/* ---- endpoints ---- */
+
+/* Whether the examination of the members has covered this endpoint. */
+static bool is_covered(const struct doctor *d, const struct sighting *s)
+{
+    for (uint32_t i = 0; i < d->status.member_count; i++)
+        if (is_member(d, s, i) || strcmp(d->status.members[i].url, url_of(s)) == 0)
+            return true;
+    return false;
+}
+
+static void report_outsider(struct doctor *d, const struct sighting *s)
+{
+    struct err line, what;
+    const char *checks = ask_checks(d, s, &line);
+    const char *why = line.text;
+    const char *advice = "start the nodes that it waits for; if it is to join a cluster: "
+                         "raftkv-ctl --endpoints URL-OF-A-MEMBER member add NAME @";
+    if (checks)
+        why = next_failure(&checks, &line) ? detail_of(line.text) : "the leader does not list it";
+    if (strstr(why, "raftkv-ctl "))
+        advice = "run that command, if this node is to take the place";
+    else if (strcmp(s->node.state, "removed") == 0)
+        advice = "stop it, and take it off the list of endpoints";
+    else if (s->cluster[0])
+        advice = "if it was just added, run doctor again; if it was removed, stop it and take it "
+                 "off the list of endpoints; otherwise see what its log says";
+    err_set(&what, 0, "%s is not a member: %s", s->node.name, why);
+    doctor_find(d, url_of(s), what.text, advice);
+}
+
+void doctor_examine_endpoints(struct doctor *d)
+{
+    for (size_t i = 0; i < d->endpoint_count; i++) {
+        const struct sighting *s = &d->endpoints[i];
+        if (is_covered(d, s) || endpoint_at(d, url_of(s)) != s)
+            continue;
+        if (!s->answers)
+            doctor_find(d, url_of(s), s->trouble.text,
+                        d->status.member_count > 0
+                            ? "no member has this address: correct the list of endpoints, or "
+                              "start what should answer there"
+                            : "start it, or correct the list of endpoints");
+        else if (is_foreign(d, s))
+            report_foreign(d, url_of(s), s, two_clusters_advice);
+        else
+            report_outsider(d, s);
+    }
+}

@@ -1,0 +1,124 @@
+# raftkv-ctl doctor: endpoints that are not what they should be, and leaders whose word is not enough.
+# shellcheck disable=SC2016,SC2030,SC2031,SC2154,SC2317
+load helper
+load api
+load cluster
+
+@test "doctor names endpoints that are dead, are not members, or belong to another cluster" {
+    start_node node1
+    start_node node2
+    start_standby node3
+    prepare_node node4
+    wait_ready node1 node2
+    run -0 ctl --endpoints "$(url_of node1),localhost:$(port_of node1)" doctor
+    run -4 ctl doctor
+    assert_line --regexp "^$(url_of node2): .*belongs to a different cluster"
+    assert_line --regexp "^$(url_of node3): node3 is not a member: stands by"
+    assert_line --regexp "^$(url_of node4): Failed to connect"
+    run -4 ctl -o json doctor
+    assert_equal "$(jq '.findings | length' <<<"$output")" 3
+    run -4 ctl --endpoints "$(url_of node4)" doctor
+    assert_line --regexp "^$(url_of node4): Failed to connect"
+}
+
+@test "doctor names unequal election timeouts, and a removed node" {
+    start_node node1 --election-timeout 500ms
+    start_node node2 --election-timeout 2s --join "$(url_of node1)"
+    wait_until "$E2E_WAIT_SECONDS" role_is node2 voter
+    differ() { ctl doctor | grep 'election timeouts differ' | grep 'node1 has 500ms' | grep 'node2 has 2000ms'; }
+    wait_until "$E2E_WAIT_SECONDS" differ
+    ctl member remove node2
+    wait_until "$E2E_WAIT_SECONDS" grep -q ' removed ' "$(log_of node2)"
+    run -4 ctl doctor
+    assert_line --index 0 "$(url_of node2): node2 is not a member: this node was removed"
+}
+
+@test "without a majority the cause is said once, and first" {
+    local left name
+    start_cluster 3
+    left=$(followers | head -n 1)
+    for name in $(all_nodes); do
+        [ "$name" = "$left" ] || kill_node "$name"
+    done
+    wait_until "$E2E_WAIT_SECONDS" problem_named "$left" '1 of 3 voters'
+    http GET "$left" /readyz
+    assert_equal "$(grep -o 'are needed' <<<"$http_body" | wc -l)" 1
+    run -4 ctl doctor
+    assert_equal "$(grep -o 'are needed' <<<"$output" | wc -l)" 1
+    run -4 ctl --endpoints "$(url_of "$left"),$(endpoints)" --timeout 500ms get a
+    assert_output --regexp '^raftkv-ctl: get "a": no leader is known'
+}
+
+@test "a client's error begins with the cause: a newcomer that is down, the gRPC port" {
+    local grpc
+    free_port grpc
+    start_node node1 --grpc-port "$grpc"
+    prepare_node node2
+    wait_ready node1
+    run -4 ctl --timeout 500ms member add node2 "$(url_of node2)"
+    assert_output --regexp "^raftkv-ctl: member add: $(url_of node2) does not answer"
+    run -4 ctl --endpoints "127.0.0.1:$grpc" status
+    assert_output --partial "if this is a node's gRPC port, use its HTTP port"
+}
+
+# A cluster of one leader and one learner, played from the files in $play.
+play_cluster() {
+    local port id=1 name members=
+    play=$BATS_TEST_TMPDIR/play
+    for name in node1 node2; do
+        mkdir -p "$play/$name"
+        free_port port
+        echo "$port" >"$play/$name/port"
+        members+=$(printf ',{"name":"%s","id":"%016x","url":"http://127.0.0.1:%s","role":"%s","state":"follower","match":9,"last_contact_ms":0,"reachable":true}' \
+            "$name" "$id" "$port" "$([ "$id" = 1 ] && echo voter || echo learner)")
+        play_node "$name" $((id++)) 9
+        echo '[+]cluster ok' >"$play/$name/readyz"
+    done
+    printf '{"cluster":"%032x","leader":"node1","term":1,"index":{"commit":9,"applied":9},"fault_tolerance":0,"members":[%s],"change":null}' \
+        1 "${members#,}" >"$play/node1/status"
+    echo '{"status":"degraded","writable":true,"problems":[]}' >"$play/node1/health"
+    echo '{"items":[]}' >"$play/node1/kv"
+    python3 -B "$REPO/tests/e2e/played_nodes.py" "$play"/node? >"$play/out" 3>&- 4>&- &
+    echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
+    wait_until "$E2E_WAIT_SECONDS" test -s "$play/out"
+}
+
+play_node() { # NAME ID LAST_INDEX
+    printf '{"name":"%s","id":"%016x","state":"leader","leader":"node1","term":1,"ready":true,"uptime_ms":1,
+        "index":{"last":%s,"commit":9,"applied":9,"snapshot":0,"first":1},"digest":{"index":0,"value":"%032x"},
+        "storage":{"log_bytes":0,"kv_bytes":0,"wal_bytes":0,"disk_free":0,"log_entries":0,"keys":0}}' "$@" 0 >"$play/$1/node"
+}
+
+played_doctor() {
+    "$RAFTKV_BIN/raftkv-ctl" --endpoints "127.0.0.1:$(<"$play/node1/port")" --timeout 1s doctor
+}
+
+@test "doctor does not take a leader's word that it is writable" {
+    play_cluster
+    run -0 played_doctor
+    play_node node1 1 12
+    run -4 played_doctor
+    assert_line --index 0 --regexp '^cluster: writes cannot commit: .*up to 12, but its commit index stays at 9'
+    play_node node1 1 9
+    rm "$play/node1/kv"
+    run -4 played_doctor
+    assert_line --index 0 --partial 'writes cannot commit: a linearizable read at the leader node1 failed'
+    echo '{"status":"degraded","writable":false,"problems":[]}' >"$play/node1/health"
+    run -4 played_doctor
+    assert_line --index 0 --partial 'writes cannot commit: the leader node1 reports that it is not writable'
+}
+
+@test "doctor shows the leader's problems once, and does not advise waiting where that will not help" {
+    local waits='node2 waits for a copy of the state, and counts for no write'
+    local lacks='node2 lacks the disk space for a snapshot: raftkv-ctl member replace node2 NAME URL'
+    play_cluster
+    printf '[-]state nothing applied yet\n[-]snapshot this node waits for a copy of the state\n' >"$play/node2/readyz"
+    printf '{"status":"degraded","writable":true,"problems":["%s","something else"]}' "$waits" >"$play/node1/health"
+    run -4 played_doctor
+    assert_line --index 0 'node2: this node waits for a copy of the state'
+    assert_line --index 2 'cluster: something else'
+    assert_equal "${#lines[@]}" 4
+    printf '{"status":"degraded","writable":true,"problems":["%s","%s"]}' "$waits" "$lacks" >"$play/node1/health"
+    run -4 played_doctor
+    assert_output "cluster: $lacks"
+}
