@@ -11,6 +11,7 @@ static void print_finding(void *self, enum finding kind, const char *text)
     switch (kind) {
     case FINDING_FACT: printf("%s\n", text); break;
     case FINDING_NOTE: printf("note: %s\n", text); break;
+    case FINDING_LOSS: snprintf(f->loss, sizeof(f->loss), "%s", text); break;
     case FINDING_WRONG:
         f->wrong++;
         printf("WRONG: %s\n", text);
@@ -29,15 +30,17 @@ void findings_init(struct findings *f)
 
 int findings_result(const struct findings *f)
 {
+    const char *also = f->loss[0] ? "; " : "";
     if (f->wrong > 0) {
-        printf("result: something is wrong, see %lu line%s above\n", f->wrong,
-               f->wrong == 1 ? "" : "s");
+        printf("result: something is wrong, see %lu line%s above%s%s\n", f->wrong,
+               f->wrong == 1 ? "" : "s", also, f->loss);
         return EXIT_VIOLATED;
     }
     if (f->unknown > 0) {
-        printf("result: inconclusive, nothing is wrong with what could be looked at\n");
+        printf("result: inconclusive, %s\n",
+               f->loss[0] ? f->loss : "nothing is wrong with what could be looked at");
         return EXIT_INCONCLUSIVE;
     }
-    printf("result: nothing is wrong\n");
+    printf("result: %s\n", f->loss[0] ? f->loss : "nothing is wrong");
     return EXIT_DONE;
 }

@@ -7,6 +7,7 @@
 struct findings {
     struct finding_sink sink;
     unsigned long wrong, unknown;
+    char loss[ERR_TEXT_BYTES]; /* the text of a FINDING_LOSS, kept for the last line; "": none */
 };
 
 void findings_init(struct findings *f);

@@ -158,7 +158,7 @@ static int copy_linked_wal(struct copying *c, const char *name)
     snprintf(copy, sizeof(copy), "%s-wal", name);
     if (code == 0)
         code = file_stat(c->from->fd, wal, 0, &st, c->err);
-    if (code == 0 && st.st_size > 0)
+    if (code == 0 && S_ISREG(st.st_mode)) /* also an empty one, which differs from none */
         code = plain_open(&in, c->from, wal, false, c->err);
     if (in.fd >= 0)
         code = plain_copy(&in, c->to, copy, c->err);

@@ -25,6 +25,7 @@ enum finding {
     FINDING_NOTE,  /* unusual, and as it may be: the torn end of a WAL, what a crash left behind */
     FINDING_WRONG, /* must never be */
     FINDING_UNKNOWN, /* something could not be looked at */
+    FINDING_LOSS,    /* acknowledged writes are or may be missing: a clause for the result line */
 };
 
 /* Where findings go, a line without newline each, with the file first. */
@@ -78,13 +79,16 @@ struct log_facts {
     raft_term term;
     raft_id vote;
     raft_index removed;
-    raft_index base; /* the log begins after it */
+    raft_term owes_term;   /* the member had acknowledged the log up to this term … */
+    raft_index owes_index; /* … and index, and has lost some of it; 0: see raft_owes_index */
+    raft_index base;       /* the log begins after it */
     raft_term base_term;
     struct membership base_membership;
     uint64_t kv_generation;
     raft_index last; /* of the entries without a gap after base */
     uint64_t rows;   /* in the table, those that are not needed any more too */
     bool whole;      /* every row could be read, in its place and with the right CRC */
+    bool lacks_wal;  /* raft.db was last used with a WAL, and none is there: its end may be gone */
 };
 
 /*

@@ -1,6 +1,7 @@
 /* Looking through raft.db: what log_store_start refuses at the first flaw, here all of it. */
 #include <inttypes.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "lib/base/mem.h"
 #include "lib/store/inspect_internal.h"
@@ -104,6 +105,8 @@ static void meta_read(struct look *l)
     meta_u64(l, &meta, "vote", &f->vote, LOG_HAS_VOTE);
     meta_u64(l, &meta, "removed", &f->removed, LOG_HAS_REMOVED);
     meta_u64(l, &meta, "kv_generation", &f->kv_generation, LOG_HAS_GENERATION);
+    told_ok(l, sq_meta_u64_or_0(&meta, "owes_term", &f->owes_term, &err), &err);
+    told_ok(l, sq_meta_u64_or_0(&meta, "owes_index", &f->owes_index, &err), &err);
     meta_base(l, &meta);
     sq_meta_close(&meta);
     inspect_meta_names(l->in, l->db, FILE_NAME, meta_names);
@@ -252,8 +255,27 @@ static void wal_look(const struct inspection *in)
                      scan.committed);
 }
 
+/* A node that stops cleanly takes raft.db out of WAL mode; one that is killed leaves the WAL. So a
+ * file in WAL mode without a WAL was copied without it, or sqlite3 has merged it since. */
+static int wal_is_missing(struct data_dir *dir, bool *missing, struct err *err)
+{
+    enum { AT_WRITING = 18, HAS_WAL = 2 }; /* https://www.sqlite.org/fileformat2.html */
+    struct plain_file file = {.fd = -1};
+    struct stat wal;
+    uint8_t writing = 0;
+    size_t len = 1;
+    int code = plain_open(&file, dir, FILE_NAME, false, err);
+    if (code == 0)
+        code = plain_read(&file, AT_WRITING, &writing, &len, err);
+    plain_close(&file);
+    if (code == 0)
+        code = file_stat(dir->fd, FILE_NAME "-wal", 0, &wal, err);
+    *missing = code == 0 && writing == HAS_WAL && !S_ISREG(wal.st_mode);
+    return code;
+}
+
 /* False: it cannot be looked at; told. */
-static bool file_open(const struct inspection *in, sqlite3 **db)
+static bool file_open(const struct inspection *in, sqlite3 **db, bool *lacks_wal)
 {
     bool empty = false;
     struct err err = {0};
@@ -262,6 +284,8 @@ static bool file_open(const struct inspection *in, sqlite3 **db)
     int code = sq_format_probe(path, &log_format, &empty, &err);
     if (code == 0 && empty)
         code = err_set(&err, ERR_CORRUPT, "%s: missing or empty", path);
+    if (code == 0)
+        code = wal_is_missing(in->copy, lacks_wal, &err);
     if (code == 0)
         wal_look(in);
     if (code == 0)
@@ -283,7 +307,7 @@ void log_inspect(const struct inspection *in, void (*entry)(void *self, const st
 {
     struct look l = {.in = in, .facts = out, .entry = entry, .self = self};
     memset(out, 0, sizeof(*out));
-    if (file_open(in, &l.db)) {
+    if (file_open(in, &l.db, &out->lacks_wal)) {
         inspect_pages(in, l.db);
         meta_read(&l);
         meta_judge(&l);

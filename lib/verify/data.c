@@ -421,6 +421,7 @@ static void copy_look(struct data_directory *d)
     log_judge(d);
     states_look(d);
     facts_tell(d);
+    data_note_loss(d);
 }
 
 void data_directory_release(struct data_directory *d)
@@ -456,6 +457,20 @@ void data_directory_look(struct data_directory *d, const char *path, const char 
     mem_free(to);
 }
 
+static void tell_loss(const struct data_directory *all, size_t count,
+                      const struct finding_sink *sink)
+{
+    if (data_tell_owed(all, count, sink))
+        return;
+    for (size_t i = 0; i < count; i++) {
+        if (all[i].log.lacks_wal) {
+            data_tell(sink, FINDING_LOSS,
+                      "acknowledged writes may be missing: %s has no raft.db-wal", all[i].in.shown);
+            return;
+        }
+    }
+}
+
 int verify_data(const char *const *paths, size_t count, const char *scratch,
                 const struct finding_sink *sink, struct err *err)
 {
@@ -470,6 +485,7 @@ int verify_data(const char *const *paths, size_t count, const char *scratch,
     for (size_t i = 0; i < count; i++)
         data_directory_look(&all[i], paths[i], scratch, sink);
     data_compare(all, count, scratch, sink);
+    tell_loss(all, count, sink);
     for (size_t i = 0; i < count; i++)
         data_directory_release(&all[i]);
     mem_free(all);

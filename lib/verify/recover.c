@@ -45,16 +45,11 @@ static raft_term last_term(const struct data_directory *d)
     return data_term_at(d, d->log.last);
 }
 
-static bool is_newer(const struct data_directory *a, const struct data_directory *b)
-{
-    return last_term(a) != last_term(b) ? last_term(a) > last_term(b) : a->log.last > b->log.last;
-}
-
 static const struct data_directory *find_newest(const struct recovery *r)
 {
     const struct data_directory *newest = &r->all[0];
     for (size_t i = 1; i < r->count; i++)
-        if (is_newer(&r->all[i], newest))
+        if (data_ends_before(newest, last_term(&r->all[i]), r->all[i].log.last))
             newest = &r->all[i];
     return newest;
 }
@@ -110,12 +105,19 @@ struct voters {
     uint32_t all, missing;
 };
 
-static bool is_here(const struct recovery *r, raft_id id)
+/* A member counts once, however many copies of its directory are given. A directory without its
+ * WAL does not show what the member had acknowledged, so the member counts only by `even_partly`. */
+static bool is_here(const struct recovery *r, raft_id id, bool even_partly)
 {
-    for (size_t i = 0; i < r->count; i++)
-        if (r->all[i].log.member_id == id)
-            return true;
-    return false;
+    bool found = false;
+    for (size_t i = 0; i < r->count; i++) {
+        if (r->all[i].log.member_id != id)
+            continue;
+        if (r->all[i].log.lacks_wal && !even_partly)
+            return false; /* a complete copy beside it may be an older one */
+        found = true;
+    }
+    return found;
 }
 
 static struct voters count_voters(const struct recovery *r, const struct membership *m,
@@ -126,7 +128,7 @@ static struct voters count_voters(const struct recovery *r, const struct members
         const struct raft_member *member = &m->configuration.members[i];
         if (member->flags & flag) {
             v.all++;
-            v.missing += !is_here(r, member->id);
+            v.missing += !is_here(r, member->id, false);
         }
     }
     return v;
@@ -142,11 +144,21 @@ static bool majority_is_here(struct voters v)
     return v.all - v.missing > v.all / 2;
 }
 
+/* A member that starts without its WAL would vote as if it had never acknowledged those entries. */
+static bool can_restart(const struct recovery *r, struct voters v)
+{
+    for (size_t i = 0; i < r->count; i++)
+        if (r->all[i].log.lacks_wal)
+            return false;
+    return majority_is_here(v);
+}
+
 static void list_missing(const struct recovery *r, const struct membership *m, struct buf *out)
 {
     for (uint32_t i = 0; i < m->configuration.count; i++)
-        if (!is_here(r, m->addresses[i].id))
-            (void)buf_printf(out, "%s%s", out->len ? ", " : "", m->addresses[i].name);
+        if (!is_here(r, m->addresses[i].id, false))
+            (void)buf_printf(out, "%s%s%s", out->len ? ", " : "", m->addresses[i].name,
+                             is_here(r, m->addresses[i].id, true) ? " (its raft.db-wal)" : "");
 }
 
 static void tell_loss(const struct recovery *r, const struct data_directory *newest)
@@ -162,19 +174,27 @@ static void tell_loss(const struct recovery *r, const struct data_directory *new
     buf_init(&names, ERR_TEXT_BYTES);
     list_missing(r, m, &names);
     const char *missing = names.len ? (const char *)names.data : "nobody";
+    bool owed = data_tell_owed(r->all, r->count, r->sink);
     if (lost)
         tell(r, FINDING_FACT,
              "missing: %s, a majority of the %" PRIu32
              " voters. What they acknowledged after entry "
              "%" PRIu64 " is lost; whether there was anything, nobody can tell without them",
              missing, v.all, newest->log.last);
+    else if (owed)
+        tell(r, FINDING_FACT, "missing: %s", missing);
     else
         tell(r, FINDING_FACT,
              "missing: %s. %" PRIu32 " of %" PRIu32 " voters are here, so nothing that was "
              "acknowledged is lost%s",
              missing, v.all - v.missing, v.all,
-             majority_is_here(v) ? ". Start these nodes again as before: no new cluster is needed"
-                                 : "");
+             can_restart(r, v) ? ". Start these nodes again as before: no new cluster is needed"
+                               : "");
+    if (lost && !owed)
+        tell(r, FINDING_LOSS,
+             "acknowledged writes may be missing after entry %" PRIu64
+             ": a complete log is here for %" PRIu32 " of %" PRIu32 " voters",
+             newest->log.last, v.all - v.missing, v.all);
     buf_release(&names);
 }
 
@@ -256,6 +276,8 @@ static void found(const struct recovery *r, const struct data_directory *newest,
              "%" PRIu64,
              to, hex128(restored.cluster_id, id), restored.keys, restored.begins);
         tell(r, FINDING_FACT, "start it: raftkv-node --data-dir %s --node-id NAME …", to);
+        tell(r, FINDING_FACT,
+             "give it no --cluster; the other members start with new data directories and --join");
     }
 }
 

@@ -243,9 +243,9 @@ void verify_set_entry(const char *dir, const struct entry *e)
 
 static void note(void *self, enum finding kind, const char *text)
 {
-    static const char *const names[] = {"fact", "note", "wrong", "unknown"};
+    static const char *const names[] = {"fact", "note", "wrong", "unknown", "loss"};
     struct found *f = self;
-    unsigned *const counts[] = {&f->facts, &f->notes, &f->wrong, &f->unknown};
+    unsigned *const counts[] = {&f->facts, &f->notes, &f->wrong, &f->unknown, &f->losses};
     ++*counts[kind];
     must(buf_printf(&f->text, "%s: %s\n", names[kind], text) == 0);
 }

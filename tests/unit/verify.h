@@ -29,10 +29,11 @@ void verify_set_entry(const char *dir, const struct entry *e);
 /* SQL on a file of a stopped store; ends the test if it fails. */
 void verify_sql(const char *dir, const char *file, const char *sql);
 
-/* All that was told, a line each: "fact: …", "note: …", "wrong: …", "unknown: …". */
+/* All that was told, a line each: "fact: …", "note: …", "wrong: …", "unknown: …",
+ * "loss: …". */
 struct found {
     struct buf text;
-    unsigned facts, notes, wrong, unknown;
+    unsigned facts, notes, wrong, unknown, losses;
     int code; /* of the function */
     struct err err;
 };

@@ -124,11 +124,58 @@ static void test_amid_a_change(uint8_t third)
     found_release(&f);
 }
 
+/* A leader had told the second member that its directory lacks entries up to 80. */
+static void test_owed(void)
+{
+    const struct dir_plan shorter = {.seed = SEED, .last = 70, .applied = 60};
+    const struct dir_plan longer = {.seed = SEED, .last = 90, .applied = 60};
+    const char *paths[] = {make_dir("behind", &shorter, 0), make_dir("older", &shorter, 1),
+                           make_dir("complete", &longer, 2)};
+    struct found f;
+    verify_set_u64(paths[1], "raft.db", "owes_term", 3); /* that of entry 80 */
+    verify_set_u64(paths[1], "raft.db", "owes_index", 80);
+    find_recover(paths, 2, NULL, &f);
+    found_fact(&f, "entries up to 80 were acknowledged by", "a majority that lacks them");
+    has_str(found_text(&f), "loss: acknowledged writes are missing", "the result says so");
+    ok(!strstr(found_text(&f), "nothing that was") && !strstr(found_text(&f), "Start these"),
+       "and no assurance is given");
+    found_release(&f);
+    find_data(paths, 2, &f);
+    is_i64(f.losses, 1, "data says so, too");
+    found_release(&f);
+    find_recover(paths + 1, 2, NULL, &f);
+    found_fact(&f, "nothing that was acknowledged is lost", "another directory has them");
+    is_i64(f.losses, 0, "so nothing is missing");
+    found_release(&f);
+}
+
+static void test_without_wal(void)
+{
+    const struct dir_plan plan = {.seed = SEED, .last = 90, .applied = 60};
+    const char *paths[] = {make_dir("no-wal", &plan, 0), make_dir("second", &plan, 1),
+                           make_dir("third", &plan, 2)};
+    struct found f;
+    char wal[600];
+    verify_sql(paths[0], "raft.db", "PRAGMA journal_mode=WAL");
+    snprintf(wal, sizeof(wal), "%s/raft.db-wal", paths[0]);
+    unlink(wal);
+    find_recover(paths, 2, NULL, &f);
+    found_fact(&f, "(its raft.db-wal)", "that member does not count");
+    has_str(found_text(&f), "loss: acknowledged writes may be missing", "the result says so");
+    found_release(&f);
+    find_recover(paths, 3, NULL, &f);
+    found_fact(&f, "2 of 3 voters are here, so nothing", "a majority without it");
+    ok(!strstr(found_text(&f), "Start these"), "it is not to be started as it is");
+    found_release(&f);
+}
+
 int main(void)
 {
     test_newest();
     test_written();
     test_damaged();
+    test_owed();
+    test_without_wal();
     test_amid_a_change(RAFT_VOTER);
     test_amid_a_change(RAFT_VOTER_OLD);
     return done();
