@@ -37,6 +37,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} finds that members have different data. Run raftkv-check replicas."
+      - alert: RaftKVClustersDiffer
+        expr: count by (job) (count by (job, cluster) (raftkv_info{cluster!=""})) > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The nodes of {{ $labels.job }} belong to different clusters. Run raftkv-ctl doctor with all their URLs."
       - alert: RaftKVCannotWrite
         expr: raftkv_disk_full + raftkv_flush_failing + raftkv_raft_stalled > 0 or raftkv_disk_nearly_full == 1
         for: 1m

@@ -140,3 +140,18 @@ tests:
         exp_alerts:
           - exp_labels: {job: raftkv, instance: a, severity: warning}
             exp_annotations: {summary: "a keeps restarting; its log says why."}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_info{job="raftkv",instance="a",cluster="1"}', values: 1x90}
+      - {series: 'raftkv_info{job="raftkv",instance="b",cluster="1"}', values: 1x29 stale}
+      - {series: 'raftkv_info{job="raftkv",instance="b",cluster="2"}', values: _x30 1x60}
+      - {series: 'raftkv_info{job="raftkv",instance="standby"}', values: 1x90}
+      - {series: 'raftkv_info{job="raftkv-other",instance="c",cluster="3"}', values: 1x90}
+    alert_rule_test:
+      - {alertname: RaftKVClustersDiffer, eval_time: 30m}
+      - alertname: RaftKVClustersDiffer
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: critical}
+            exp_annotations:
+              summary: "The nodes of raftkv belong to different clusters. Run raftkv-ctl doctor with all their URLs."
