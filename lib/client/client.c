@@ -421,7 +421,8 @@ static void try_once(struct trial *t)
     }
     if (before.endpoint && before.verdict.code != t->verdict.code)
         t->other = before;
-    if (failure_weight(t) >= t->telling_weight) {
+    bool supersedes = t->verdict.answered && t->reply->endpoint == t->telling.endpoint;
+    if (supersedes || failure_weight(t) >= t->telling_weight) {
         t->telling = (struct failure){t->verdict, t->reply->endpoint};
         t->telling_weight = failure_weight(t);
     }
