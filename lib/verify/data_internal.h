@@ -84,9 +84,7 @@ bool data_states_compare(const struct data_directory *a, const struct data_direc
 void data_tell(const struct finding_sink *sink, enum finding kind, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* data_loss.c: whether the log of `d` ends before the entry of that term and index (§3.6.1). */
-bool data_ends_before(const struct data_directory *d, raft_term term, raft_index index);
-/* Notes the signs that `d` by itself lacks entries that its member had acknowledged. */
+/* data_loss.c: notes the signs that `d` lacks entries that its member had acknowledged. */
 void data_note_loss(const struct data_directory *d);
 /* Tells the acknowledged entries that a directory records as lost and that none of them has, and
  * returns whether there are any. */

@@ -3,7 +3,8 @@
 
 #include "lib/verify/data_internal.h"
 
-bool data_ends_before(const struct data_directory *d, raft_term term, raft_index index)
+/* As an election compares logs (§3.6.1). */
+static bool ends_before(const struct data_directory *d, raft_term term, raft_index index)
 {
     raft_term last_term = data_term_at(d, d->log.last);
     return last_term != term ? last_term < term : d->log.last < index;
@@ -18,7 +19,7 @@ void data_note_loss(const struct data_directory *d)
                      "it, the entries after %" PRIu64 " are in that file: copy it, too. Where "
                      "raft.db was a symbolic link, it is beside the link's target",
                      f->last);
-    if (f->owes_index > 0 && data_ends_before(d, f->owes_term, f->owes_index))
+    if (f->owes_index > 0 && ends_before(d, f->owes_term, f->owes_index))
         inspect_tell(&d->in, FINDING_NOTE, "raft.db",
                      "an older copy of its directory: %s had acknowledged entries up to %" PRIu64
                      ", and this log ends at %" PRIu64,
@@ -29,7 +30,7 @@ static bool any_has(const struct data_directory *all, size_t count, raft_term te
                     raft_index index)
 {
     for (size_t i = 0; i < count; i++)
-        if (!data_ends_before(&all[i], term, index))
+        if (!ends_before(&all[i], term, index))
             return true;
     return false;
 }

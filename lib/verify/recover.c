@@ -45,11 +45,16 @@ static raft_term last_term(const struct data_directory *d)
     return data_term_at(d, d->log.last);
 }
 
+static bool is_newer(const struct data_directory *a, const struct data_directory *b)
+{
+    return last_term(a) != last_term(b) ? last_term(a) > last_term(b) : a->log.last > b->log.last;
+}
+
 static const struct data_directory *find_newest(const struct recovery *r)
 {
     const struct data_directory *newest = &r->all[0];
     for (size_t i = 1; i < r->count; i++)
-        if (data_ends_before(newest, last_term(&r->all[i]), r->all[i].log.last))
+        if (is_newer(&r->all[i], newest))
             newest = &r->all[i];
     return newest;
 }
