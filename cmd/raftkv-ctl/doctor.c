@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/json/walk.h"
 
@@ -23,6 +22,9 @@ static const struct {
     {"", " cannot be reached", TOPIC_UNHEARD},
     {"", " waits for a copy", TOPIC_SNAPSHOT},
     {"the disk of ", " is nearly full", TOPIC_SPACE},
+    {"the disk of ", " does not answer", TOPIC_DISK},
+    {"", " cannot bring its kv.db", TOPIC_DISK},
+    {"the state of ", " differs", TOPIC_DIGEST},
 };
 
 /* ---- findings ---- */
@@ -85,12 +87,17 @@ static void ask_leader(struct doctor *d)
     }
 }
 
+bool doctor_has_command(const char *problem)
+{
+    return strstr(problem, "raftkv-ctl ") || strstr(problem, "raftkv-node --");
+}
+
 static bool is_repetition(const struct doctor *d, const char *problem)
 {
     char words[LIMIT_NAME_BYTES + 64];
     if (strstr(problem, "came from another cluster"))
         return d->other_cluster_told;
-    if (strstr(problem, "raftkv-ctl "))
+    if (doctor_has_command(problem))
         return false;
     for (uint32_t i = 0; i < d->status.member_count; i++) {
         for (size_t k = 0; k < sizeof(repetitions) / sizeof(repetitions[0]); k++) {
@@ -113,43 +120,25 @@ static bool report_problems(struct doctor *d)
             continue;
         said |= strstr(problem, "commit") != NULL;
         doctor_find(d, "cluster", problem,
-                    strstr(problem, "raftkv-ctl ") ? "" : "the leader's log says more");
+                    doctor_has_command(problem) ? "" : "the leader's log says more");
     }
     return said;
 }
 
 /* ---- whether writes commit ---- */
 
-static int ask_node(struct doctor *d, const struct sighting *s, struct api_node *out,
-                    struct err *err)
-{
-    int code = client_fetch_from(s->client, s->at, "/node", &d->reply, err);
-    return code ? code : api_node_decode(slice_of(d->reply.body.data, d->reply.body.len), out, err);
-}
-
-/* A leader of an earlier release may call itself writable while nothing commits, and doctor must not
- * write. So the entries that the leader has now must commit in time, and a linearizable read must
- * succeed, which needs a majority and a state machine that keeps up. */
+/* A leader learns that the disks of its followers hang only when they have something to write, and
+ * one of an earlier release calls itself writable even then. */
 static int verify_progress(struct doctor *d, struct err *err)
 {
     const struct sighting *s = d->health.leader;
-    uint64_t deadline_us = clock_now_us() + d->c->timeout_ms * 1000;
-    struct api_node now = s->node;
-    while (now.commit < s->node.last) {
-        if (!poll_wait(deadline_us)) {
-            return err_set(err, ERR_TIMEOUT,
-                           "the log of the leader %s has entries up to %" PRIu64
-                           ", but its commit index stays at %" PRIu64,
-                           s->node.name, s->node.last, now.commit);
-        }
-        int code = ask_node(d, s, &now, err);
-        if (code != 0)
-            return code;
+    int code = client_probe_write_at(s->client, s->at, &d->reply, err);
+    if (code != 0) {
+        struct err why = *err;
+        err_set(err, code, "a trial write at the leader %s failed: %s", s->node.name,
+                code == ERR_UNKNOWN ? "it was not committed in time" : why.text);
     }
-    if (client_fetch_from(s->client, s->at, "/kv?consistency=linearizable&limit=1&keys_only",
-                          &d->reply, err) != 0)
-        return err_prefix(err, "a linearizable read at the leader %s failed", s->node.name);
-    return 0;
+    return code;
 }
 
 /* Returns whether writes commit, as far as can be seen. */

@@ -28,6 +28,8 @@ enum topic {
     TOPIC_UNHEARD = 2,
     TOPIC_SPACE = 4,
     TOPIC_SNAPSHOT = 8,
+    TOPIC_DISK = 16,
+    TOPIC_DIGEST = 32,
 };
 
 /* The leader's answer to GET /health. */
@@ -61,6 +63,8 @@ struct doctor {
 
 /* Reports a finding. In `advice`, which may be empty, '@' stands for `about`. */
 void doctor_find(struct doctor *d, const char *about, const char *what, const char *advice);
+/* Whether a problem in the leader's /health includes the command that helps. */
+bool doctor_has_command(const char *problem);
 
 /* ---- doctor_nodes.c ---- */
 

@@ -34,12 +34,15 @@ static const struct check_advice {
     {"leader", "", "start the members that do not answer, or mend the network between them",
      TOPIC_UNHEARD},
     {"state", "", "wait until it has received its first entries from the leader", 0},
+    {"snapshot", "disk space",
+     "free space on its file system, or stop it and move its data directory to a larger one",
+     TOPIC_SNAPSHOT},
     {"snapshot", "", "it catches up: wait, and stop no other member meanwhile", TOPIC_SNAPSHOT},
     {"digest", "",
      "its data differs. While the other members have a leader, move its directory away and keep "
      "it, start it with --standby, then: raftkv-ctl member replace @ @ URL",
-     0},
-    {"disk", "", "its disk does not answer: see what the system's log says of it", 0},
+     TOPIC_DIGEST},
+    {"disk", "", "its disk does not answer: see what the system's log says of it", TOPIC_DISK},
     {"space", "", "delete keys (raftkv-ctl delete KEY), or give it a larger file system",
      TOPIC_SPACE},
 };
@@ -197,14 +200,15 @@ static const struct check_advice *advice_for(const char *line)
     return &unknown;
 }
 
-/* Whether one of the leader's problems names the member and contains `text`. */
+/* Whether one of the leader's problems names the member and contains `text`, or with NULL a command. */
 static bool leader_says(const struct doctor *d, const char *name, const char *text)
 {
     size_t len = strlen(name);
     for (size_t i = 0; i < d->health.problem_count; i++) {
         const char *problem = d->health.problems[i];
         for (const char *at = problem; (at = strstr(at, name)) != NULL; at++)
-            if ((at == problem || at[-1] == ' ') && strchr(" :,", at[len]) && strstr(problem, text))
+            if ((at == problem || at[-1] == ' ') && strchr(" :,", at[len]) &&
+                (text ? strstr(problem, text) != NULL : doctor_has_command(problem)))
                 return true;
     }
     return false;
@@ -215,14 +219,14 @@ static bool leader_says(const struct doctor *d, const char *name, const char *te
 static bool is_consequence(const struct doctor *d, const char *name, const struct check_advice *a,
                            const char *checks)
 {
-    bool needs_help = leader_says(d, name, "raftkv-ctl ");
+    bool needs_help = leader_says(d, name, NULL);
     if (strcmp(a->check, "state") == 0) {
         return needs_help || strstr(checks, "[-]snapshot") || strstr(checks, "[-]leader") ||
                leader_says(d, name, "waits for a copy");
     }
     if (strcmp(a->check, "leader") == 0 && strstr(checks, "[-]member"))
         return true;
-    return a->topic == TOPIC_SNAPSHOT && needs_help;
+    return (a->topic == TOPIC_SNAPSHOT || a->topic == TOPIC_SPACE) && needs_help;
 }
 
 /* Returns whether any check has failed. */
@@ -320,7 +324,7 @@ static void examine_member(struct doctor *d, uint32_t member)
         doctor_find(d, m->name, "answers here, but not to the leader",
                     "look at the network between them, and whether the others reach the address "
                     "that raftkv-ctl member list shows for @");
-    } else if (is_behind(d, m) && !leader_says(d, m->name, "raftkv-ctl ")) {
+    } else if (is_behind(d, m) && !leader_says(d, m->name, NULL)) {
         err_set(&err, 0, "lacks %" PRIu64 " entries of the log", d->status.commit - m->match);
         doctor_find(d, m->name, err.text,
                     "it catches up: wait, and stop no other member before it has them");

@@ -64,6 +64,7 @@ static void tell(const char *file, const struct restored *r)
     printf("%s: the first member of cluster %s, whose log begins at index %" PRIu64 "\n", data_dir,
            hex128(r->cluster_id, now), r->begins);
     printf("start it: raftkv-node --data-dir %s --node-id NAME …\n", data_dir);
+    printf("start it without --cluster, and the other members with empty directories and --join\n");
 }
 
 int restore_main(int argc, char **argv)

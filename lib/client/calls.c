@@ -307,6 +307,21 @@ int client_change(struct client *c, enum client_change change, const char *path,
     return client_call(c, &call, reply, err);
 }
 
+int client_probe_write_at(struct client *c, size_t endpoint, struct client_reply *reply,
+                          struct err *err)
+{
+    struct call call = {.kind = CALL_CHANGE,
+                        .method = "DELETE",
+                        .target = "/kv/raftkv-probe",
+                        .pass_timeout = true,
+                        .pinned = true,
+                        .condition = CONDITION_VERSION,
+                        .expected = (UINT64_C(1) << 53) - 1, /* no log index gets that far */
+                        .accept = accept_object};
+    int code = client_call_at(c, endpoint, &call, reply, err);
+    return code == ERR_PRECONDITION_FAILED ? 0 : code;
+}
+
 int client_change_at(struct client *c, size_t endpoint, enum client_change change, const char *path,
                      struct slice body, struct client_reply *reply, struct err *err)
 {

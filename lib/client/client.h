@@ -132,6 +132,11 @@ int client_change(struct client *c, enum client_change change, const char *path,
 int client_change_at(struct client *c, size_t endpoint, enum client_change change, const char *path,
                      struct slice body, struct client_reply *reply, struct err *err);
 
+/* Sends that endpoint a delete whose condition never holds. It changes no key, but has to be
+ * committed and applied like any write. Returns 0 if it was. */
+int client_probe_write_at(struct client *c, size_t endpoint, struct client_reply *reply,
+                          struct err *err);
+
 /* The exit status of a program whose call ended so: a read is never of unknown outcome, a write
  * that was certainly not applied neither. */
 int client_exit_status(int code, const struct client_reply *reply);

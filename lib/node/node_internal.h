@@ -184,6 +184,7 @@ struct node {
         raft_id id;
         uint64_t said_us;
     } strangers[RAFT_MEMBERS_MAX]; /* members of other clusters, in the log */
+    uint64_t stranger_us;          /* when one was last met */
     struct presence presence;
     raft_id older[RAFT_MEMBERS_MAX]; /* who has, as this leader's log says, an older copy … */
     uint32_t older_count;

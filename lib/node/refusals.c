@@ -195,6 +195,7 @@ void refusals_stranger(struct node *n, raft_id id, const char *what)
     uint64_t now_us = clock_now_us();
     char quoted[2 * ERR_TEXT_BYTES];
     size_t at = 0;
+    n->stranger_us = now_us;
     for (size_t i = 1; i < RAFT_MEMBERS_MAX && n->strangers[at].id != id; i++)
         if (n->strangers[i].id == id || n->strangers[i].said_us < n->strangers[at].said_us)
             at = i;
@@ -251,6 +252,8 @@ bool refusals_describe(struct node *n, struct buf *out)
     if (own->last_us > 0 && clock_now_us() - own->last_us < REFUSALS_AGAIN_US) {
         buf_append_str(out, any ? "," : "");
         json_quote(slice_str(own->what), out);
+        /* Two clusters that claim the same node are more than a bad message. */
+        any |= n->stranger_us > 0 && clock_now_us() - n->stranger_us < REFUSALS_AGAIN_US;
     }
     return any;
 }

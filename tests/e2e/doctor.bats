@@ -71,7 +71,7 @@ play_cluster() {
         echo "$port" >"$play/$name/port"
         members+=$(printf ',{"name":"%s","id":"%016x","url":"http://127.0.0.1:%s","role":"%s","state":"follower","match":9,"last_contact_ms":0,"reachable":true}' \
             "$name" "$id" "$port" "$([ "$id" = 1 ] && echo voter || echo learner)")
-        play_node "$name" $((id++)) 9
+        play_node "$name" $((id++))
         echo '[+]cluster ok' >"$play/$name/readyz"
     done
     printf '{"cluster":"%032x","leader":"node1","term":1,"index":{"commit":9,"applied":9},"fault_tolerance":0,"members":[%s],"change":null}' \
@@ -83,9 +83,9 @@ play_cluster() {
     wait_until "$E2E_WAIT_SECONDS" test -s "$play/out"
 }
 
-play_node() { # NAME ID LAST_INDEX
+play_node() { # NAME ID
     printf '{"name":"%s","id":"%016x","state":"leader","leader":"node1","term":1,"ready":true,"uptime_ms":1,
-        "index":{"last":%s,"commit":9,"applied":9,"snapshot":0,"first":1},"digest":{"index":0,"value":"%032x"},
+        "index":{"last":9,"commit":9,"applied":9,"snapshot":0,"first":1},"digest":{"index":0,"value":"%032x"},
         "storage":{"log_bytes":0,"kv_bytes":0,"wal_bytes":0,"disk_free":0,"log_entries":0,"keys":0}}' "$@" 0 >"$play/$1/node"
 }
 
@@ -93,16 +93,26 @@ played_doctor() {
     "$RAFTKV_BIN/raftkv-ctl" --endpoints "127.0.0.1:$(<"$play/node1/port")" --timeout 1s doctor
 }
 
+@test "doctor notices at once that the followers' disks hang, and changes no key" {
+    local name
+    start_cluster 3 --enable-faults --election-timeout 3s
+    put node1 raftkv-probe kept
+    well() { ctl doctor; }
+    wait_until "$E2E_WAIT_SECONDS" well
+    assert_equal "$(ctl get raftkv-probe)" kept
+    for name in $(followers); do
+        post "$name" /faults '{"kind":"disk-stall"}'
+    done
+    run -4 ctl --timeout 1s doctor
+    assert_output --partial 'writes cannot commit'
+}
+
 @test "doctor does not take a leader's word that it is writable" {
     play_cluster
     run -0 played_doctor
-    play_node node1 1 12
-    run -4 played_doctor
-    assert_line --index 0 --regexp '^cluster: writes cannot commit: .*up to 12, but its commit index stays at 9'
-    play_node node1 1 9
     rm "$play/node1/kv"
     run -4 played_doctor
-    assert_line --index 0 --partial 'writes cannot commit: a linearizable read at the leader node1 failed'
+    assert_line --index 0 --partial 'writes cannot commit: a trial write at the leader node1 failed'
     echo '{"status":"degraded","writable":false,"problems":[]}' >"$play/node1/health"
     run -4 played_doctor
     assert_line --index 0 --partial 'writes cannot commit: the leader node1 reports that it is not writable'

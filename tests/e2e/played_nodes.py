@@ -3,7 +3,8 @@
 usage: played_nodes.py DIRECTORY...
 
 Each directory is a node of that name, which listens on the port in its file "port". GET /NAME is answered with
-the file NAME, or with 503 no_leader if there is none. Prints a line once all nodes listen.
+the file NAME, or with 503 no_leader if there is none. A DELETE fails its condition if the file "kv" is there.
+Prints a line once all nodes listen.
 """
 
 import sys
@@ -12,13 +13,19 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 NO_LEADER = b'{"error":{"code":"no_leader","message":"no leader is known","retryable":true}}'
+MISMATCH = b'{"error":{"code":"precondition_failed","message":"no such key","retryable":false}}'
 
 
 def serve(node: Path) -> None:
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             file = node / Path(self.path.partition("?")[0]).name
-            status, body = (200, file.read_bytes()) if file.is_file() else (503, NO_LEADER)
+            self.answer(*((200, file.read_bytes()) if file.is_file() else (503, NO_LEADER)))
+
+        def do_DELETE(self) -> None:
+            self.answer(*((412, MISMATCH) if (node / "kv").is_file() else (503, NO_LEADER)))
+
+        def answer(self, status: int, body: bytes) -> None:
             self.send_response(status)
             self.send_header("RaftKV-Node", node.name)
             self.send_header("RaftKV-Cluster", f"{1:032x}")
