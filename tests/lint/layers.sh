@@ -5,7 +5,7 @@
 set -u
 cd "$(dirname "$0")/../.." || exit 70
 
-layers=(base history raft kv replica json store net client threads node sim scenario explore verify run bench)
+layers=(base history raft kv replica policy json store net client threads node sim scenario explore verify run bench)
 declare -A rank
 for i in "${!layers[@]}"; do rank[${layers[i]}]=$i; done
 

@@ -14,9 +14,10 @@ lint-layers:
 	@tests/lint/layers.sh
 lint-words:
 	@tests/lint/words.sh
-lint-pure: $(call objects,$(filter lib/raft/% lib/replica/%,$(lib_sources)))
+lint-pure: $(call objects,$(filter lib/raft/% lib/replica/% lib/policy/%,$(lib_sources)))
 	@tests/lint/pure.sh raft $(filter $(OUT)/obj/lib/raft/%,$^)
 	@tests/lint/pure.sh replica $(filter $(OUT)/obj/lib/replica/%,$^)
+	@tests/lint/pure.sh policy $(filter $(OUT)/obj/lib/policy/%,$^)
 lint-format:
 	@mkdir -p $(BUILD)
 	@clang-format --dry-run -Werror $(sources) $(headers) 2>$(lint_out).format || { \

@@ -9,6 +9,7 @@ shift
 declare -A allowed=(
     [raft]='mark_counts|memcpy|memset|memmove|memcmp|check_failed|prng_[a-z]+'
     [replica]='mark_counts|memcpy|memset|memmove|strcmp|snprintf|check_failed|(buf|mem|slice|err|digest)_[a-z]+|(entry|command|membership|raft)_[a-z_]+'
+    [policy]='mark_counts|memcpy|memset|memmove|memcmp|strcmp|strlen|snprintf|check_failed|hash64|(buf|mem|slice|err)_[a-z]+|(entry|command|membership|raft)_[a-z_]+'
 )
 # What a compiler adds by itself.
 compiler='__stack_chk_fail|__(memcpy|memset|memmove)_chk|_GLOBAL_OFFSET_TABLE_'
