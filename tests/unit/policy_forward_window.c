@@ -1,0 +1,32 @@
+/* How many requests a follower has with the leader at once. */
+#include "lib/policy/forward_window.h"
+
+#include "tests/unit/tap.h"
+
+static void answers(struct forward_window *w, unsigned count, uint64_t took_us)
+{
+    for (unsigned i = 0; i < count; i++) {
+        forward_window_answered(w, took_us);
+    }
+}
+
+int main(void)
+{
+    struct forward_window w = {0};
+
+    is_u64(forward_window_size(&w), FORWARD_WINDOW_MIN, "at first few");
+    answers(&w, FORWARD_WINDOW_ANSWERS, 2000);
+    is_u64(forward_window_size(&w), FORWARD_WINDOW_MIN, "few on a quick line");
+    answers(&w, FORWARD_WINDOW_ANSWERS, 100000);
+    is_u64(forward_window_size(&w), FORWARD_WINDOW_RATE / 10,
+           "on a long one as many as bear the same rate");
+    answers(&w, FORWARD_WINDOW_ANSWERS - 1, 5000000);
+    answers(&w, 1, 20000);
+    is_u64(forward_window_size(&w), FORWARD_WINDOW_RATE / 50,
+           "the fastest answer tells how long it is");
+    answers(&w, FORWARD_WINDOW_ANSWERS, 60000000);
+    is_u64(forward_window_size(&w), FORWARD_WINDOW_MAX, "never more than there are connections");
+    answers(&w, FORWARD_WINDOW_ANSWERS, 1);
+    is_u64(forward_window_size(&w), FORWARD_WINDOW_MIN, "few again");
+    return done();
+}
