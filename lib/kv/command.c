@@ -261,6 +261,25 @@ bool command_write_next(struct slice *rest, struct command_write *w)
     return true;
 }
 
+void command_changes(const struct entry *e, command_change_visitor *visit, void *argument)
+{
+    struct command c;
+    struct command_write w;
+    if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &c, NULL) != 0)
+        return;
+    switch (c.op) {
+    case COMMAND_PUT:
+    case COMMAND_DELETE:
+        visit(argument, &(struct command_change){COMMAND_CHANGES_KEY, c.key});
+        break;
+    case COMMAND_BATCH:
+        while (command_write_next(&c.writes, &w))
+            visit(argument, &(struct command_change){COMMAND_CHANGES_KEY, w.key});
+        break;
+    case COMMAND_EXPIRE_SESSIONS: break;
+    }
+}
+
 bool command_only_deletes(const struct command *c)
 {
     struct command_write w;

@@ -70,6 +70,21 @@ int command_write_append(struct buf *out, const struct command_write *w);
  * what command_decode took, or command_write_append made. */
 bool command_write_next(struct slice *rest, struct command_write *w);
 
+/* A part of the key space that an entry may change. Callers switch on `kind` without a default, so
+ * that the compiler finds each of them when a kind, such as a range, is added. */
+enum command_change_kind { COMMAND_CHANGES_KEY };
+
+struct command_change {
+    enum command_change_kind kind;
+    struct slice key; /* borrowed from the entry */
+};
+
+typedef void command_change_visitor(void *argument, const struct command_change *change);
+
+/* Reports everything that applying the entry may change, whether or not its condition holds. An
+ * entry that cannot be decoded changes nothing, because applying it stops the node. */
+void command_changes(const struct entry *e, command_change_visitor *visit, void *argument);
+
 /* Whether it only takes away: keys, or sessions. */
 bool command_only_deletes(const struct command *c);
 

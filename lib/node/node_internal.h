@@ -13,7 +13,6 @@
  *   http_kv_request.c  their conditions, session and parameters
  *   http_scan.c     /kv with a query: scans
  *   read_watch.c    reads that the state machine does not answer
- *   read_cache.c    answers to GETs that are kept
  *   read_state.c    what reads do on the state machine's thread
  *   http_batch.c    /batch
  *   http_status.c   status, health
@@ -28,7 +27,7 @@
  *   grpc*.c         the same for clients that speak gRPC
  *   refusals.c      what a leader sends and a member does not take
  *   presence.c      who of the members is there, in words
- *   forward.c       to the leader; places.c: how many at once
+ *   forward.c       to the leader
  *   snapshots*.c    taking, sending, receiving, installing; the log after them
  *   metrics.c       /metrics
  *   room.c          room on the disk
@@ -49,8 +48,8 @@
 #include "lib/net/loop.h"
 #include "lib/net/peer_transport.h"
 #include "lib/node/node.h"
-#include "lib/node/read_cache.h"
 #include "lib/node/stages.h"
+#include "lib/policy/read_cache.h"
 #include "lib/replica/replica.h"
 #include "lib/threads/disk.h"
 #include "lib/threads/faults.h"

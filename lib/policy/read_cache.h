@@ -10,8 +10,8 @@
  * Keys share 64-byte sets of four, the last one used first; the last one of a set goes first, and
  * over `bytes_max` those of all sets in turn. Loop thread only; no I/O, no clock.
  */
-#ifndef RAFTKV_NODE_READ_CACHE_H
-#define RAFTKV_NODE_READ_CACHE_H
+#ifndef RAFTKV_POLICY_READ_CACHE_H
+#define RAFTKV_POLICY_READ_CACHE_H
 
 #include <stdbool.h>
 #include <stddef.h>

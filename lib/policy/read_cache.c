@@ -1,4 +1,4 @@
-#include "lib/node/read_cache.h"
+#include "lib/policy/read_cache.h"
 
 #include <string.h>
 
@@ -131,6 +131,7 @@ struct written {
 
 /* Keys whose sets have been asked for: together they come from memory side by side. */
 struct writes {
+    struct read_cache *cache;
     struct written keys[KEYS_AHEAD];
     size_t count;
 };
@@ -157,22 +158,23 @@ static void forget_soon(struct read_cache *c, struct writes *writes, struct slic
         forget_all(c, writes);
 }
 
+static void forget_change(void *argument, const struct command_change *change)
+{
+    struct writes *writes = argument;
+    switch (change->kind) {
+    case COMMAND_CHANGES_KEY: forget_soon(writes->cache, writes, change->key); break;
+    }
+}
+
 void read_cache_handed(struct read_cache *c, struct entry *const *entries, size_t count)
 {
     struct writes writes;
+    writes.cache = c;
     writes.count = 0;
     for (size_t i = 0; i < count; i++) {
-        const struct entry *e = entries[i];
-        struct command command;
-        struct command_write w;
-        c->handed = e->index;
-        if (!c->sets || e->kind != RAFT_NORMAL ||
-            command_decode(slice_of(e->data, e->size), &command, NULL) != 0)
-            continue; /* one that cannot be read ends the node when it is applied */
-        if (command.op == COMMAND_PUT || command.op == COMMAND_DELETE)
-            forget_soon(c, &writes, command.key);
-        while (command.op == COMMAND_BATCH && command_write_next(&command.writes, &w))
-            forget_soon(c, &writes, w.key);
+        c->handed = entries[i]->index;
+        if (c->sets)
+            command_changes(entries[i], forget_change, &writes);
     }
     forget_all(c, &writes);
 }

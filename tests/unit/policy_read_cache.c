@@ -4,7 +4,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
-#include "lib/node/read_cache.h"
+#include "lib/policy/read_cache.h"
 #include "tests/support/kv_maker.h"
 #include "tests/unit/tap.h"
 
