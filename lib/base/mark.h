@@ -33,6 +33,10 @@
     X(LEASE_JOINT, "a read by lease within a joint configuration")                                 \
     X(ASKER_CONFIRMS, "a follower's question confirms its leader")                                 \
     X(READ_ANEW, "a lease ends while a read is on its way, which is read anew")                    \
+    X(CACHE_HIT, "a GET is answered from the read cache")                                          \
+    /* forwarding */                                                                               \
+    X(FORWARD_RESENT, "a forwarded write that may be applied is sent again, to a new leader")      \
+    X(FORWARD_REFUSED_LATER, "the new leader refuses such a write")                                \
     /* disks and snapshots */                                                                      \
     X(WRITES_FULL, "more writes wait for the disk than can be told apart")                         \
     X(REPLIES_FULL, "as many replies wait for the disk as can")                                    \

@@ -124,6 +124,7 @@ void sim_node_after(struct sim_node *n)
     if (n->calls++ % SIM_AUDIT_CALLS == 0)
         audit_rest(n);
     sim_snapshot_look(n);
+    sim_forward_poll(n);
     unsettle(n);
 }
 
@@ -171,6 +172,7 @@ void sim_node_next(struct sim_node *n)
     case SIM_DUE_FLUSH: sim_state_flush(n); break;
     case SIM_DUE_CHECKPOINT: sim_state_checkpoint(n); break;
     case SIM_DUE_INSTALL: sim_snapshot_installed(n); break;
+    case SIM_DUE_FORWARD: sim_forward_timer(n); break;
     case SIM_DUE_SECOND: second_passed(n); break;
     case SIM_DUES: break;
     }
@@ -293,6 +295,7 @@ void sim_node_start(struct sim_node *n)
     n->life++;
     sim_note(s, n->id, "starts");
     sim_state_open(n);
+    sim_forward_start(n);
     struct replica_start start = {
         .now_us = sim_clock(n),
         .wall_ms = sim_wall_ms(n),
@@ -342,6 +345,7 @@ void sim_node_kill(struct sim_node *n, bool power)
     n->dying = true;
     replica_free(n->replica);
     n->replica = NULL;
+    sim_forward_stop(n);
     sim_snapshot_crash(n);
     sim_disk_crash(n);
     sim_state_crash(n, power);

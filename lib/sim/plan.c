@@ -233,6 +233,13 @@ static void draw_hardships(struct sim_plan *p, struct prng *g, const struct sim_
     p->append_runs_max = (uint32_t)ONE_OF(g, 1, 2, 0);
 }
 
+/* The smallest cache has four sets, and the fewest connections allow one forwarded write at a time. */
+static void draw_serving(struct sim_plan *p, struct prng *g)
+{
+    p->read_cache_bytes = ONE_OF(g, 0, 2048, 4096, 16384, 16384);
+    p->connections = ONE_OF(g, 8, 32, 4096, 4096);
+}
+
 void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
 {
     struct prng g;
@@ -262,6 +269,7 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
     draw_laggard(p, &g, setup);
     draw_trait(p, &g, setup, SIM_WITH_BURSTS);
     draw_hardships(p, &g, setup);
+    draw_serving(p, &g);
     if (setup->clients > 0 && setup->clients < p->clients)
         p->clients = (uint32_t)setup->clients;
 }

@@ -41,6 +41,7 @@ struct sim_plan {
     uint64_t trailing_bytes, pending_bytes, overlay_bytes;
     uint64_t think_us, call_us, timeout_us;
     uint32_t tries, value_bytes;
+    uint64_t read_cache_bytes, connections;
     uint32_t read_share, scan_share, condition_share, session_share;
     uint64_t chaos_us;      /* clients and faults go on for so long */
     bool loses_unsynced;    /* some fault takes kv.db back to its last sync */

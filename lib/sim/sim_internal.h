@@ -11,6 +11,8 @@
  * - net.c: messages between nodes
  * - line.c: how long large ones take
  * - client.c: clients, what they ask, when they try again
+ * - forward.c: the transport of the real forwarder
+ * - cache.c: GETs through the real read cache
  * - keys.c: their keys, values and commands
  * - backup.c: backups are made and restored
  * - admin.c: members come and go, leadership moves
@@ -35,6 +37,8 @@
 
 #include "lib/base/prng.h"
 #include "lib/kv/base_map.h"
+#include "lib/policy/forwarder.h"
+#include "lib/policy/read_cache.h"
 #include "lib/replica/replica.h"
 #include "lib/sim/audit.h"
 #include "lib/sim/model.h"
@@ -162,6 +166,17 @@ struct sim_transfer {
 
 /* ---- clients ---- */
 
+/* The state of a write that its node has given to the forwarder. */
+struct sim_forwarding {
+    struct forward_item item;
+    bool in_flight;
+    uint64_t attempt;             /* the generation of the op whose reply is awaited; 0: none */
+    uint64_t until_us;            /* the attempt ends then, by the node's clock */
+    struct forward_result result; /* how it ends unless a reply arrives first */
+    bool ever_sent;
+    uint32_t unrefused; /* attempts that may reach a leader, and that none has refused */
+};
+
 /* A try. `replica` is first, and the tries lie in one array: the replica orders equals by address. */
 struct sim_op {
     struct replica_request replica;
@@ -169,9 +184,11 @@ struct sim_op {
     uint64_t record;
     uint64_t made_us;
     uint32_t next_free;
-    raft_id at;        /* the node that has it, or had it last */
-    raft_id forwarder; /* 0: none */
-    uint64_t forwarder_life;
+    raft_id at;            /* the node that has it, or had it last */
+    raft_id forwarder;     /* the node that sent this attempt; 0 for a client's own try */
+    struct sim_op *origin; /* the try that this attempt belongs to; it may have ended */
+    struct sim_forwarding forwarding;
+    uint64_t timeout_us;
     bool held; /* by the replica of `at`, or its state machine */
     struct replica_answer answer;
     uint64_t bytes, weight;  /* of a write's entry */
@@ -209,6 +226,7 @@ enum sim_due {
     SIM_DUE_FLUSH,
     SIM_DUE_CHECKPOINT,
     SIM_DUE_INSTALL,
+    SIM_DUE_FORWARD,
     SIM_DUE_SECOND,
     SIM_DUES
 };
@@ -245,6 +263,7 @@ struct sim_work { /* of the state machine */
     struct entry **entries;
     size_t count;
     uint32_t op;  /* a read */
+    bool cached;  /* the read cache answered it */
     bool expired; /* asks for sessions whose time is over */
     uint64_t expired_ms;
     struct replica_applied_entry *results;
@@ -312,6 +331,12 @@ struct sim_node {
     raft_index backup_at;            /* a memtable is to end there; 0: nowhere */
     struct sim_works works, done;
     raft_index handed;
+    struct read_cache *cache;
+    struct buf cached_body;
+
+    struct forwarder *forwarder;
+    uint32_t forwarding;      /* the number of writes that it holds */
+    uint64_t forward_wake_us; /* when it wants forwarder_expire(), by the node's clock */
 
     bool installing;
     uint64_t generation; /* of the snapshots received */
@@ -602,6 +627,26 @@ bool sim_probe_served(struct sim *s);
 void sim_probe_end(struct sim *s);     /* served or not */
 void sim_clients_go_on(struct sim *s); /* after a pause in which they began nothing */
 struct sim_op *sim_op_of(struct sim *s, uint32_t index, uint64_t generation);
+struct sim_op *sim_op_new(struct sim *s); /* NULL if all are in use */
+void sim_op_free(struct sim *s, struct sim_op *op);
+void sim_op_later(struct sim *s, const struct sim_op *op, enum sim_event_kind kind, uint64_t at_us);
+void sim_client_forwarded(struct sim_node *n, struct sim_op *op); /* the forwarder has answered */
+
+/* forward.c */
+void sim_forward_start(struct sim_node *n);
+void sim_forward_stop(struct sim_node *n); /* after the end of the replica */
+void sim_forward_submit(struct sim_node *n, struct sim_op *write, size_t bytes);
+void sim_forward_poll(struct sim_node *n);
+void sim_forward_timer(struct sim_node *n);
+/* The attempt's target has answered it, or has `broken` the connection. */
+void sim_forward_reply(struct sim *s, struct sim_op *attempt, bool broken);
+void sim_forward_replied(struct sim *s, struct sim_op *attempt); /* the reply arrives */
+
+/* cache.c */
+void sim_cache_open(struct sim_node *n); /* at a start, and after a snapshot is installed */
+void sim_cache_close(struct sim_node *n);
+bool sim_cache_find(struct sim_node *n, struct sim_op *op);
+void sim_cache_keep(struct sim_node *n, const struct sim_op *op);
 
 /* admin.c */
 void sim_admin_committed(struct sim *s,
