@@ -237,10 +237,6 @@ bool replica_read_done(struct replica *c, struct replica_request *r, uint64_t no
 
 /* What the refusal of a write by the state machine says of it: `status` of its result. */
 enum outcome replica_refusal_outcome(int status);
-/* What to tell the client of a write that was forwarded and ended so: `sent` is false only if no
- * byte of it left; `status` is the leader's HTTP status, 0 if there was no reply. true: pass the
- * leader's reply on as it is. */
-bool replica_forward_outcome(bool sent, int code, int status, struct replica_answer *a);
 
 /* ---- membership and leadership (on the leader) ---- */
 

@@ -312,22 +312,3 @@ void replica_sessions_expired(struct replica *c, char (*ids)[COMMAND_CLIENT_BYTE
         c->expiring = e->index;
     entry_unref(e);
 }
-
-bool replica_forward_outcome(bool sent, int code, int status, struct replica_answer *a)
-{
-    memset(a, 0, sizeof(*a));
-    if (code == 0 && status != 0)
-        return true;
-    if (!sent) {
-        a->code = ERR_NO_LEADER;
-        a->outcome = OUTCOME_NOT_APPLIED;
-        a->retryable = true;
-        snprintf(a->message, sizeof(a->message), "the leader could not be reached");
-    } else {
-        a->code = ERR_TIMEOUT;
-        a->outcome = OUTCOME_UNKNOWN;
-        snprintf(a->message, sizeof(a->message),
-                 "the leader did not answer; whether the write took effect is unknown");
-    }
-    return false;
-}

@@ -1,7 +1,7 @@
 /*
  * Clients: each asks one thing at a time of some node, waits, and tries again under the same
- * number where that is safe. A try goes client -> node (-> leader) and back; its answer may be lost
- * on each of these ways.
+ * number where that is safe. A try goes to a node, which may forward it (forward.c), and back; the
+ * request or its answer may be lost.
  *
  *   idle --begins--> waiting --answer: settled, or tries are used up--> idle
  *                       |  ^
@@ -26,7 +26,7 @@ enum {
 
 /* ---- tries ---- */
 
-static struct sim_op *op_new(struct sim *s)
+struct sim_op *sim_op_new(struct sim *s)
 {
     struct sim_op *op;
     if (s->op_free_count == 0)
@@ -44,7 +44,7 @@ static struct sim_op *op_new(struct sim *s)
     return op;
 }
 
-static void op_free(struct sim *s, struct sim_op *op)
+void sim_op_free(struct sim *s, struct sim_op *op)
 {
     ASSERT(op->generation > 0 && !op->held);
     op->generation = 0;
@@ -53,7 +53,7 @@ static void op_free(struct sim *s, struct sim_op *op)
     s->op_free_count++;
 }
 
-static void later(struct sim *s, const struct sim_op *op, enum sim_event_kind kind, uint64_t at_us)
+void sim_op_later(struct sim *s, const struct sim_op *op, enum sim_event_kind kind, uint64_t at_us)
 {
     sim_push(s, at_us, kind, (uint32_t)(op - s->ops), op->generation);
 }
@@ -75,37 +75,32 @@ static void unknown(struct sim_op *op, const struct sim_record *r)
 static void answer_client(struct sim *s, struct sim_op *op)
 {
     if (sim_chance(&s->client, SIM_CALL_LOST) && !s->calm)
-        op_free(s, op); /* the client waits in vain */
+        sim_op_free(s, op); /* the client waits in vain */
     else
-        later(s, op, SIM_ANSWER, s->now_us + call_us(s));
+        sim_op_later(s, op, SIM_ANSWER, s->now_us + call_us(s));
 }
 
-/* The leader's answer to a forwarded write does not come, for one reason or another. */
-static void forward_fails(struct sim *s, struct sim_op *op, bool sent)
+static void respond(struct sim *s, struct sim_op *op, bool broken)
 {
-    static const int codes[] = {ERR_TIMEOUT, ERR_UNREACHABLE, ERR_IO};
-    struct replica_answer *a = &op->answer;
-    bool passed_on = replica_forward_outcome(sent, codes[prng_below(&s->errors, 3)], 0, a);
-    SIM_MUST(&s->nodes[op->forwarder],
-             !passed_on && a->retryable == !sent &&
-                 a->outcome == (sent ? OUTCOME_UNKNOWN : OUTCOME_NOT_APPLIED),
-             "is wrong about what may have become of a write that it forwarded");
-}
-
-static void respond(struct sim *s, struct sim_op *op)
-{
-    uint64_t at_us;
     op->held = false;
     sim_calm_answered(s, op);
-    if (op->forwarder == 0) {
+    if (op->forwarder != 0)
+        sim_forward_reply(s, op, broken);
+    else
         answer_client(s, op);
-        return;
-    }
-    if (!sim_net_latency(s, op->at, op->forwarder, &at_us)) {
-        forward_fails(s, op, true);
-        at_us = s->now_us + SIM_MARGIN_US;
-    }
-    later(s, op, SIM_PASSED_ON, at_us);
+}
+
+/* A node that is killed breaks its connections; one that shuts down answers first. */
+static bool breaks_connections(const struct sim_node *n)
+{
+    return n->dying && !n->ledger.stopping;
+}
+
+void sim_client_forwarded(struct sim_node *n, struct sim_op *op)
+{
+    if (breaks_connections(n))
+        unknown(op, &n->sim->model.records[op->record]);
+    answer_client(n->sim, op);
 }
 
 void sim_client_answer(void *self, struct replica_request *r, const struct replica_answer *a)
@@ -117,9 +112,9 @@ void sim_client_answer(void *self, struct replica_request *r, const struct repli
         sim_violated(s, "n%" PRIu64 " answers a request twice", n->id);
     audit_answer(n, op, a);
     op->answer = *a;
-    if (n->dying && !n->ledger.stopping) /* the connection breaks */
+    if (breaks_connections(n))
         unknown(op, &s->model.records[op->record]);
-    respond(s, op);
+    respond(s, op, breaks_connections(n));
 }
 
 void sim_client_read_done(struct sim_node *n, struct sim_op *op)
@@ -128,7 +123,7 @@ void sim_client_read_done(struct sim_node *n, struct sim_op *op)
         sim_violated(n->sim, "n%" PRIu64 " answers a read twice", n->id);
     audit_read_served(n, op);
     memset(&op->answer, 0, sizeof(op->answer));
-    respond(n->sim, op);
+    respond(n->sim, op, false);
 }
 
 void sim_client_lost(struct sim_node *n, struct sim_op *op)
@@ -137,26 +132,10 @@ void sim_client_lost(struct sim_node *n, struct sim_op *op)
         sim_violated(n->sim, "n%" PRIu64 " has a read that was answered", n->id);
     n->ledger.reads--;
     unknown(op, &n->sim->model.records[op->record]);
-    respond(n->sim, op);
+    respond(n->sim, op, true);
 }
 
 /* ---- at a node ---- */
-
-static void forward(struct sim_node *n, struct sim_op *op, raft_id leader)
-{
-    struct sim *s = n->sim;
-    uint64_t at_us;
-    op->forwarder = n->id;
-    op->forwarder_life = n->life;
-    if (!sim_net_latency(s, n->id, leader, &at_us)) {
-        bool sent = prng_chance(&s->client, 1, 2); /* else it could not even connect */
-        forward_fails(s, op, sent);
-        later(s, op, SIM_PASSED_ON, s->now_us + SIM_MARGIN_US);
-        return;
-    }
-    op->at = leader;
-    later(s, op, SIM_FORWARDED, at_us);
-}
 
 static void write_here(struct sim_node *n, struct sim_op *op, const struct sim_record *r)
 {
@@ -177,7 +156,7 @@ static void call_write(struct sim_node *n, struct sim_op *op, bool forwarded)
     if (r->value_bytes * n->sim->plan.value_scale > n->value_bytes_max) {
         op->answer.code = ERR_TOO_LARGE;
         op->answer.outcome = OUTCOME_NOT_APPLIED;
-        respond(n->sim, op);
+        respond(n->sim, op, false);
         return;
     }
     size_t bytes = sim_key(r->key).len + r->value_bytes;
@@ -187,8 +166,8 @@ static void call_write(struct sim_node *n, struct sim_op *op, bool forwarded)
     audit_route(n, bytes, deletes, forwarded, route, &op->answer);
     switch (route) {
     case REPLICA_HERE: write_here(n, op, r); break;
-    case REPLICA_FORWARD: forward(n, op, leader); break;
-    case REPLICA_REFUSE: respond(n->sim, op); break;
+    case REPLICA_FORWARD: sim_forward_submit(n, op, bytes); break;
+    case REPLICA_REFUSE: respond(n->sim, op, false); break;
     }
 }
 
@@ -212,38 +191,27 @@ static void call(struct sim *s, struct sim_op *op, bool forwarded)
     const struct sim_record *r = &s->model.records[op->record];
     struct sim_node *n = &s->nodes[op->at];
     if (!n->replica) {
-        replica_forward_outcome(false, ERR_UNREACHABLE, 0, &op->answer); /* not applied */
-        respond(s, op);
+        op->answer.code = ERR_UNREACHABLE;
+        op->answer.outcome = OUTCOME_NOT_APPLIED;
+        respond(s, op, true);
         return;
     }
     if (n->paused_until_us > op->made_us + SIM_LATE_US) { /* the client has hung up long before */
-        op_free(s, op);
+        sim_op_free(s, op);
         return;
     }
     if (!sim_runs(n)) {
-        later(s, op, forwarded ? SIM_FORWARDED : SIM_CALL, n->paused_until_us);
+        sim_op_later(s, op, forwarded ? SIM_FORWARDED : SIM_CALL, n->paused_until_us);
         return;
     }
     op->called_us = s->now_us;
     op->replica.received_us = sim_clock(n);
-    op->replica.deadline_us = sim_clock(n) + s->plan.timeout_us;
+    op->replica.deadline_us = sim_clock(n) + op->timeout_us;
     if (sim_kind_writes(r->kind))
         call_write(n, op, forwarded);
     else
         call_read(n, op);
     sim_node_after(n);
-}
-
-static void passed_on(struct sim *s, struct sim_op *op)
-{
-    struct sim_node *n = &s->nodes[op->forwarder];
-    if (n->life != op->forwarder_life) {
-        unknown(op, &s->model.records[op->record]);
-    } else if (!sim_runs(n)) {
-        later(s, op, SIM_PASSED_ON, sim_resumes_us(n));
-        return;
-    }
-    answer_client(s, op);
 }
 
 /* ---- a client's mind ---- */
@@ -280,7 +248,7 @@ static void idle(struct sim *s, struct sim_client *c)
 
 static void try(struct sim *s, struct sim_client *c)
 {
-    struct sim_op *op = op_new(s);
+    struct sim_op *op = sim_op_new(s);
     if (!op) {
         wake(s, c, s->now_us + SIM_BACK_OFF_US);
         c->op_generation = 0;
@@ -297,12 +265,13 @@ static void try(struct sim *s, struct sim_client *c)
     c->asked = c->node;
     op->record = c->record;
     op->at = c->node;
+    op->timeout_us = s->plan.timeout_us;
     c->op_generation = op->generation;
     wake(s, c, s->now_us + s->plan.timeout_us + SIM_MARGIN_US + 2 * s->plan.call_us);
     if (sim_chance(&s->client, SIM_CALL_LOST) && !s->calm)
-        op_free(s, op);
+        sim_op_free(s, op);
     else
-        later(s, op, SIM_CALL, s->now_us + call_us(s));
+        sim_op_later(s, op, SIM_CALL, s->now_us + call_us(s));
 }
 
 /* What was asked under the session may still be applied, or was: nobody may know. Its number is not
@@ -564,10 +533,10 @@ void sim_client_event(struct sim *s, const struct sim_event *e)
     switch (e->kind) {
     case SIM_CALL: call(s, op, false); break;
     case SIM_FORWARDED: call(s, op, true); break;
-    case SIM_PASSED_ON: passed_on(s, op); break;
+    case SIM_PASSED_ON: sim_forward_replied(s, op); break;
     default:
         answered(s, op);
-        op_free(s, op);
+        sim_op_free(s, op);
         break;
     }
 }

@@ -46,6 +46,13 @@ static void post(struct sim_node *n, const struct sim_work *work)
     }
 }
 
+static void results_soon(struct sim_node *n)
+{
+    struct sim *s = n->sim;
+    if (n->due_us[SIM_DUE_RESULTS] == UINT64_MAX && n->done.count > 0)
+        sim_node_due(n, SIM_DUE_RESULTS, s->now_us + sim_draw(&s->state, 0, 50));
+}
+
 /* ---- the replica's wishes ---- */
 
 /* The bound of every node, the leader included: min(commit, durable). */
@@ -59,6 +66,7 @@ void sim_state_apply(void *self, struct entry **entries, size_t count)
         sim_check_apply(n, entries[i]);
         n->handed++;
     }
+    read_cache_handed(n->cache, entries, count);
     post(n, &work);
 }
 
@@ -72,8 +80,13 @@ void sim_state_read(void *self, struct replica_request *r)
     if (r->write || !op->held || r->index > n->handed)
         sim_violated(s, "n%" PRIu64 " reads before what was asked for is handed out", n->id);
     audit_read(n, op);
-    struct sim_work work = {.op = (uint32_t)(op - s->ops) + 1};
-    post(n, &work);
+    struct sim_work work = {.op = (uint32_t)(op - s->ops) + 1, .cached = sim_cache_find(n, op)};
+    if (work.cached) {
+        works_add(&n->done, &work);
+        results_soon(n);
+    } else {
+        post(n, &work);
+    }
 }
 
 void sim_state_expired(struct sim_node *n)
@@ -176,8 +189,7 @@ void sim_state_evaluate(struct sim_node *n)
     if (state_oldest_frozen(n->state) && n->due_us[SIM_DUE_CHECKPOINT] == UINT64_MAX &&
         !n->installing)
         sim_node_due(n, SIM_DUE_FLUSH, s->now_us + 1);
-    if (n->due_us[SIM_DUE_RESULTS] == UINT64_MAX && n->done.count > 0)
-        sim_node_due(n, SIM_DUE_RESULTS, s->now_us + sim_draw(&s->state, 0, 50));
+    results_soon(n);
 }
 
 static void result(struct sim_node *n, struct sim_work *w)
@@ -195,8 +207,11 @@ static void result(struct sim_node *n, struct sim_work *w)
         mem_free(w->ids);
     } else if (w->op > 0) {
         struct sim_op *op = &s->ops[w->op - 1];
-        if (replica_read_done(n->replica, &op->replica, sim_clock(n)))
-            sim_client_read_done(n, op);
+        if (!replica_read_done(n->replica, &op->replica, sim_clock(n)))
+            return;
+        if (!w->cached)
+            sim_cache_keep(n, op);
+        sim_client_read_done(n, op);
     }
 }
 
@@ -234,6 +249,7 @@ void sim_state_open(struct sim_node *n)
     else
         n->state = state_new(&options, &n->base.base, &image);
     n->handed = image.applied;
+    sim_cache_open(n);
     n->flushing = NULL;
     n->backup_at = n->ledger.overlay_bytes = 0;
     sim_model_image(n, &image, state_sessions_digest(n->state));
@@ -379,6 +395,7 @@ void sim_state_crash(struct sim_node *n, bool power)
 {
     works_drop(n, &n->works);
     works_drop(n, &n->done);
+    sim_cache_close(n);
     state_free(n->state);
     n->state = NULL;
     n->flush_failures = 0;

@@ -581,39 +581,6 @@ static void node_stops(void)
     rig_free(r);
 }
 
-/* ---- forwarded ---- */
-
-static void forwarded(void)
-{
-    static const struct {
-        bool sent;
-        int code, status;
-        bool pass_on;
-        int told;
-        enum outcome outcome;
-    } table[] = {
-        {true, 0, 200, true, 0, OUTCOME_NONE},
-        {true, 0, 503, true, 0, OUTCOME_NONE}, /* the leader's own word */
-        {false, ERR_UNREACHABLE, 0, false, ERR_NO_LEADER, OUTCOME_NOT_APPLIED},
-        {false, ERR_TIMEOUT, 0, false, ERR_NO_LEADER, OUTCOME_NOT_APPLIED},
-        {true, ERR_TIMEOUT, 0, false, ERR_TIMEOUT, OUTCOME_UNKNOWN},
-        {true, ERR_UNREACHABLE, 0, false, ERR_TIMEOUT, OUTCOME_UNKNOWN},
-        {true, ERR_TOO_LARGE, 200, false, ERR_TIMEOUT, OUTCOME_UNKNOWN}, /* cut short */
-        {true, 0, 0, false, ERR_TIMEOUT, OUTCOME_UNKNOWN},
-    };
-
-    for (size_t i = 0; i < sizeof table / sizeof table[0]; i++) {
-        struct replica_answer a;
-
-        case_row("row %zu", i);
-        CHECK_EQ(replica_forward_outcome(table[i].sent, table[i].code, table[i].status, &a),
-                 table[i].pass_on);
-        CHECK_EQ(a.code, table[i].told);
-        CHECK_EQ(a.outcome, table[i].outcome);
-        CHECK_EQ(a.retryable, table[i].outcome == OUTCOME_NOT_APPLIED);
-    }
-}
-
 /* ---- retries ---- */
 
 /* The leader dies between commit and reply; another node has the first answer. */
@@ -744,7 +711,6 @@ static const struct test_case cases[] = {
     {"unknown: the deadline", deadline},
     {"unknown: a snapshot covers it", superseded_by_a_snapshot},
     {"unknown: the node stops", node_stops},
-    {"forwarded: not sent, no reply, a reply", forwarded},
     {"a retry on another node gets the first answer", retry_on_another_node},
     {"a retry of what was not committed", retry_of_what_was_not_committed},
     {"new requests out of an answer", requests_out_of_answers},
