@@ -114,7 +114,7 @@ e2e_files := $(wildcard $(patsubst %,tests/e2e/%.bats,faults disk snapshots memb
 	examples api_limits bench check_replicas check_data live bad_http forward ctl trouble upgrade))
 e2e_files += $(filter-out $(e2e_files),$(sort $(wildcard tests/e2e/*.bats)))
 shell_files := $(sort $(wildcard cmd/*.sh tests/*.sh tests/*/*.sh tests/*/*.bash \
-	tests/*/*.bats deploy/*/*.bash debian/*rm debian/*inst examples/*.sh examples/*/*.sh .ci/run))
+	tests/*/*.bats cmd/*/*.bash debian/*rm debian/*inst examples/*.sh examples/*/*.sh .ci/run))
 man_pages := $(wildcard man/*.[17])
 
 archive := $(OUT)/lib/libraftkv.a
@@ -278,7 +278,7 @@ soak:
 include tests/lint/lint.mk
 -include tests/fuzz/fuzz.mk
 include tests/museum/museum.mk
--include deploy/install.mk
+include cmd/install.mk
 
 # --- the rest
 format:

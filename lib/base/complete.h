@@ -1,6 +1,6 @@
 /*
  * What may come next on a command line, from the tables of options and the usage of commands.
- * Shells ask with `PROGRAM __complete WORD…` (deploy/completion/): the words behind the program's
+ * Shells ask with `PROGRAM __complete WORD…` (cmd/completion/): the words behind the program's
  * name without their quotes, the last being the one that is typed.
  *
  * The answer's first line is "words", "files" or "directories". After "words", each line is a whole

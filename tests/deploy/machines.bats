@@ -154,5 +154,5 @@ has_color() {
 }
 
 @test "the image: alone, and as the three pods of the StatefulSet" {
-    /usr/bin/python3 -B "$REPO/tests/deploy/pods.py" "$REPO/deploy/container/kubernetes.yaml" "$ROOM/image" 3>&-
+    /usr/bin/python3 -B "$REPO/tests/deploy/pods.py" "$REPO/examples/deploy/container/kubernetes.yaml" "$ROOM/image" 3>&-
 }

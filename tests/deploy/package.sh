@@ -31,7 +31,7 @@ build() {
     buildah config --env PATH=/usr/sbin:/usr/bin:/sbin:/bin "$container"
     buildah commit --quiet --rm "$container" base
     buildah build --isolation chroot --pull-never --build-arg BASE=localhost/base \
-        -f deploy/container/Containerfile -t raftkv .
+        -f examples/deploy/container/Containerfile -t raftkv .
     buildah inspect --type image raftkv | jq .OCIv1.config >"$ROOM/image.json"
     mv "$(buildah mount "$(buildah from --pull-never raftkv)")" "$ROOM/image"
     cp "$ROOM"/image/usr/src/raftkv_*.deb "$ROOM"

@@ -10,10 +10,10 @@ page_of = $(to)/share/man/man$(patsubst .%,%,$(suffix $(1)))/$(notdir $(1))
 define placed_files
 $(foreach page,$(man_pages),$(call $(1),$(page),$(call page_of,$(page))))
 $(foreach program,$(programs),
-$(call $(1),deploy/completion/raftkv.bash,$(to)/share/bash-completion/completions/$(program))
-$(call $(1),deploy/completion/raftkv.fish,$(to)/share/fish/vendor_completions.d/$(program).fish))
-$(call $(1),deploy/completion/raftkv.zsh,$(DESTDIR)$(ZSHDIR)/_raftkv)
-$(call $(1),deploy/systemd/raftkv.sysusers,$(to)/lib/sysusers.d/raftkv.conf)
+$(call $(1),cmd/completion/raftkv.bash,$(to)/share/bash-completion/completions/$(program))
+$(call $(1),cmd/completion/raftkv.fish,$(to)/share/fish/vendor_completions.d/$(program).fish))
+$(call $(1),cmd/completion/raftkv.zsh,$(DESTDIR)$(ZSHDIR)/_raftkv)
+$(call $(1),cmd/raftkv-node/systemd/raftkv.sysusers,$(to)/lib/sysusers.d/raftkv.conf)
 endef
 define place
 $(Q)install -D -m 644 $(1) '$(2)'
@@ -26,7 +26,7 @@ endef
 
 # Name, description, options.
 place_unit = $(Q)umask 022 && sed 's|@BINDIR@|$(PREFIX)/bin|; s|@DESCRIPTION@|$(2)|; s|@OPTIONS@|$(3)|' \
-	deploy/systemd/raftkv.service.in >'$(DESTDIR)$(UNITDIR)/$(1).service'
+	cmd/raftkv-node/systemd/raftkv.service.in >'$(DESTDIR)$(UNITDIR)/$(1).service'
 
 .PHONY: install-files
 install: all install-files
@@ -36,7 +36,8 @@ install: all install-files
 # All but the programs. The demo is left out: its keys are the source tree.
 install-files:
 	$(call placed_files,place)
-	$(Q)install -D -m 644 -t '$(to)/share/raftkv' lib/node/raftkv.proto deploy/systemd/node.json deploy/monitoring/*
+	$(Q)install -D -m 644 -t '$(to)/share/raftkv' lib/node/raftkv.proto cmd/raftkv-node/systemd/node.json \
+		examples/deploy/monitoring/*
 	$(Q)install -D -t '$(doc)/examples' $(filter-out %/demo.sh,$(wildcard examples/*.sh))
 	$(Q)install -D -m 644 -t '$(doc)/scenarios' tests/scenarios/*.txt
 	$(Q)install -d '$(DESTDIR)$(UNITDIR)'
