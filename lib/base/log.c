@@ -496,25 +496,3 @@ void log_write(enum log_level level, const char *event, const char *fields, ...)
     if (!writable(queue.fd, DIRECT_MS) || !write_piece(queue.fd, line.text, line.len))
         atomic_fetch_add(&dropped_lines, 1);
 }
-
-int log_level_parse(const char *word, enum log_level *level)
-{
-    for (int i = LOG_DEBUG; i <= LOG_ERROR; i++) {
-        if (strcmp(word, level_names[i]) == 0) {
-            *level = (enum log_level)i;
-            return 0;
-        }
-    }
-    return ERR_BAD_REQUEST;
-}
-
-int log_format_parse(const char *word, enum log_format *format)
-{
-    if (strcmp(word, "text") == 0)
-        *format = LOG_TEXT;
-    else if (strcmp(word, "json") == 0)
-        *format = LOG_JSON;
-    else
-        return ERR_BAD_REQUEST;
-    return 0;
-}

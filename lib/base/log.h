@@ -39,8 +39,6 @@ void log_write(enum log_level level, const char *event, const char *fields, ...)
 /* Quotes and escapes into `out` (always NUL-terminated, cut with … when it does not fit); returns
  * out. */
 const char *log_quote(const char *text, char *out, uint32_t out_bytes);
-int log_level_parse(const char *word, enum log_level *level);
-int log_format_parse(const char *word, enum log_format *format);
 
 #define log_debug(...) (log_enabled(LOG_DEBUG) ? log_write(LOG_DEBUG, __VA_ARGS__) : (void)0)
 #define log_info(...)  (log_enabled(LOG_INFO) ? log_write(LOG_INFO, __VA_ARGS__) : (void)0)

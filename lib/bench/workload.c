@@ -120,11 +120,3 @@ enum bench_op bench_workload_draw(const struct bench_workload *w, struct prng *p
     }
     ASSERT(false);
 }
-
-bool bench_workload_writes(const struct bench_workload *w)
-{
-    bool writes = w->inserts > 0;
-    for (int op = 0; op < BENCH_OPS; op++)
-        writes = writes || (w->ratio[op] > 0 && bench_op_writes((enum bench_op)op));
-    return writes;
-}

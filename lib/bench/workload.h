@@ -36,7 +36,6 @@ const struct bench_workload *bench_workload_find(const char *name);
 int bench_workload_parse_ratio(struct bench_workload *w, const char *text, struct err *err);
 /* An operation; *insert says whether a put takes a new key. */
 enum bench_op bench_workload_draw(const struct bench_workload *w, struct prng *p, bool *insert);
-bool bench_workload_writes(const struct bench_workload *w);
 
 const char *bench_op_name(enum bench_op op);
 bool bench_op_writes(enum bench_op op);

@@ -60,11 +60,6 @@ const char *api_fault_kind_name(enum api_fault_kind kind)
     return kinds[kind].name;
 }
 
-const char *api_fault_point_name(enum api_fault_point point)
-{
-    return points[point];
-}
-
 const char *api_fault_field_name(enum api_fault_kind kind, enum api_fault_field field,
                                  const char *const **words)
 {

@@ -68,7 +68,6 @@ struct api_fault {
 };
 
 const char *api_fault_kind_name(enum api_fault_kind kind);
-const char *api_fault_point_name(enum api_fault_point point);
 /* NULL: that kind has no such field. `words`: its values, NULL-terminated, or NULL. */
 const char *api_fault_field_name(enum api_fault_kind kind, enum api_fault_field field,
                                  const char *const **words);

@@ -16,11 +16,6 @@ enum { LINE_BYTES_MAX = 64 << 20, STALLED_MS = 1000 };
 static const char *const names[] = {"get", "put", "delete", "cas", "append", "scan", "batch"};
 static const char *const ends[] = {"ok", "fail", "info"};
 
-const char *record_op_name(enum record_op op)
-{
-    return names[op];
-}
-
 bool record_op_writes(enum record_op op)
 {
     return op != RECORD_GET && op != RECORD_SCAN;

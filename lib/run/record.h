@@ -78,6 +78,5 @@ void recorder_return(struct recorder *r, uint32_t process, const struct record_c
 /* How a call of the client library ended, by the rules above. */
 enum record_end record_end_of(bool write, int code, const struct client_reply *reply);
 bool record_op_writes(enum record_op op);
-const char *record_op_name(enum record_op op);
 
 #endif

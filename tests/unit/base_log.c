@@ -123,13 +123,6 @@ static void test_quote(void)
     is_str(log_quote("1234567890123456", out, sizeof(out)), "\"1234567890…\"", "cut");
     is_str(log_quote("\xe2\x82\xac\xe2\x82", out, sizeof(out)), "\"\xe2\x82\xac\\\\xe2…\"",
            "bytes that are no UTF-8");
-
-    enum log_level level = LOG_INFO;
-    enum log_format format = LOG_TEXT;
-    ok(log_level_parse("error", &level) == 0 && level == LOG_ERROR, "level by name");
-    is_i64(log_level_parse("Error", &level), ERR_BAD_REQUEST, "no such level");
-    ok(log_format_parse("json", &format) == 0 && format == LOG_JSON, "format by name");
-    is_i64(log_format_parse("xml", &format), ERR_BAD_REQUEST, "no such format");
 }
 
 /* What the buffers hold at most: of two, one is being written. */
