@@ -362,7 +362,6 @@ static void take_connection(struct http_server *s, int fd, const union address *
     c->fd = fd;
     c->phase = PHASE_BUSY;
     c->place = place;
-    c->address = *address;
     s->connections++;
     s->taken[place]++;
     s->accepting = c;
@@ -453,24 +452,4 @@ int connection_listen(struct http_server *s, struct err *err)
     if (code == 0)
         loop_poll_set(s->listen_poll, POLL_READ);
     return code < 0 ? code : watch_ends(s, err);
-}
-
-/* ---- for logs ---- */
-
-const char *http_request_peer(const struct http_request *r, char out[64])
-{
-    const struct connection *c = r->bridge ? NULL : ((const struct request *)r)->connection;
-    if (!c) {
-        snprintf(out, 64, "gone");
-        return out;
-    }
-    const union address *a = &c->address;
-    char ip[INET6_ADDRSTRLEN] = "?";
-    if (a->any.sa_family == AF_INET6)
-        inet_ntop(AF_INET6, &a->v6.sin6_addr, ip, sizeof(ip));
-    else
-        inet_ntop(AF_INET, &a->v4.sin_addr, ip, sizeof(ip));
-    bool six = a->any.sa_family == AF_INET6;
-    snprintf(out, 64, six ? "[%s]:%u" : "%s:%u", ip, ntohs(six ? a->v6.sin6_port : a->v4.sin_port));
-    return out;
 }

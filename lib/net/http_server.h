@@ -55,8 +55,6 @@ bool http_request_gone(const struct http_request *r);
 void http_request_drop_body(struct http_request *r);
 /* In `refusal`: whether `handle` has had it. */
 bool http_request_handed(const struct http_request *r);
-const char *http_request_peer(const struct http_request *r,
-                              char out[64]); /* address, for logs; "gone" */
 
 struct http_header {
     const char *name, *value;

@@ -67,7 +67,6 @@ struct connection {
     uint64_t ahead;          /* of them, what the client may not have read yet */
     struct loop_poll *poll;  /* LINGER */
     size_t drained;
-    union address address;
 };
 
 enum request_state {

@@ -69,14 +69,12 @@ static bool is_query(const struct http_request *r, const char *query)
 static void echo(struct http_request *r)
 {
     struct buf text;
-    char peer[64];
     unsigned count;
     const char *value = http_request_header(r, "x-test", &count);
     buf_init(&text, 4 << 20);
-    buf_printf(&text, "%d|%.*s|%s|%.*s|%s/%u|%s|", (int)r->method, (int)r->path.len,
+    buf_printf(&text, "%d|%.*s|%s|%.*s|%s/%u|", (int)r->method, (int)r->path.len,
                (const char *)r->path.data, r->query.data ? "?" : "", (int)r->query.len,
-               r->query.data ? (const char *)r->query.data : "", value ? value : "-", count,
-               strncmp(http_request_peer(r, peer), "127.0.0.1:", 10) == 0 ? "local" : peer);
+               r->query.data ? (const char *)r->query.data : "", value ? value : "-", count);
     buf_append(&text, r->body.data, r->body.len);
     struct http_header header = {"X-Echo", "yes"};
     struct http_reply reply = {
@@ -323,7 +321,7 @@ static void client_echo(void)
     http_say(fd, "GET /kv/a%00b%2F../c+d?x=%2F&y HTTP/1.1\r\nHost: a\r\nX-Test: one\r\n\r\n");
     h = http_hear(fd, false);
     is_i64(h.status, 200, "GET");
-    is_str(h.body, "0|/kv/a%00b%2F../c+d|?|x=%2F&y|one/1|local|", "path and query arrive as sent");
+    is_str(h.body, "0|/kv/a%00b%2F../c+d|?|x=%2F&y|one/1|", "path and query arrive as sent");
     is_str(http_heard_header(&h, "Content-Type"), "text/plain", "content type");
     is_str(http_heard_header(&h, "X-Echo"), "yes", "header of the reply");
     is_str(http_heard_header(&h, "Date"), "", "no Date");
@@ -336,20 +334,20 @@ static void client_echo(void)
     http_say(fd, "PUT /kv/b HTTP/1.1\r\nHost: a\r\nX-Test: 1\r\nx-test: 2\r\n"
                  "Content-Length: 5\r\n\r\nva\nue");
     h = http_hear(fd, false);
-    is_str(h.body, "2|/kv/b|||1/2|local|va\nue", "PUT; the first of two headers, and their number");
+    is_str(h.body, "2|/kv/b|||1/2|va\nue", "PUT; the first of two headers, and their number");
     http_forget(&h);
     http_say(fd, "PUT /kv/b HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n");
     h = http_hear(fd, false);
-    is_str(h.body, "2|/kv/b|||-/0|local|", "empty body");
+    is_str(h.body, "2|/kv/b|||-/0|", "empty body");
     http_forget(&h);
     http_say(fd, "POST /x? HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n"
                  "3\r\nabc\r\nA;ext=1\r\n0123456789\r\n0\r\n\r\n");
     h = http_hear(fd, false);
-    is_str(h.body, "3|/x|?||-/0|local|abc0123456789", "chunked body, empty query");
+    is_str(h.body, "3|/x|?||-/0|abc0123456789", "chunked body, empty query");
     http_forget(&h);
     http_say(fd, "DELETE /kv/b HTTP/1.1\r\nHost: a\r\n\r\n");
     h = http_hear(fd, false);
-    is_str(h.body, "4|/kv/b|||-/0|local|", "DELETE");
+    is_str(h.body, "4|/kv/b|||-/0|", "DELETE");
     http_forget(&h);
     http_say(fd, "GET /bare HTTP/1.1\r\nHost: a\r\n\r\n");
     h = http_hear(fd, true);
@@ -378,7 +376,7 @@ static void client_sizes(void)
     snprintf(text + at, sizeof(text) - at, "\r\n");
     struct http_heard h = ask(text);
     is_i64(h.status, 200, "the longest key");
-    is_u64(h.body_len, strlen("0|/kv/|||-/0|local|") + 3 * LIMIT_KEY_BYTES, "and all of it");
+    is_u64(h.body_len, strlen("0|/kv/|||-/0|") + 3 * LIMIT_KEY_BYTES, "and all of it");
     http_forget(&h);
     snprintf(text, sizeof(text), "GET /kv?cursor=%0*d HTTP/1.1\r\nHost: a\r\n\r\n",
              LIMIT_QUERY_BYTES - 7, 1);
@@ -399,7 +397,7 @@ static void client_sizes(void)
     http_say(fd, "PUT /kv/x HTTP/1.1\r\nHost: a\r\nContent-Length: 1048576\r\n\r\n");
     http_say_bytes(fd, value, sizeof(value));
     h = http_hear(fd, false);
-    size_t head = strlen("2|/kv/x|||-/0|local|");
+    size_t head = strlen("2|/kv/x|||-/0|");
     ok(h.status == 200 && h.body_len == head + sizeof(value) &&
            memcmp(h.body + head, value, sizeof(value)) == 0,
        "the largest body arrives and comes back");
@@ -418,8 +416,8 @@ static void client_later(void)
     http_say(fd, "GET /1 HTTP/1.1\r\nHost: a\r\n\r\nGET /later HTTP/1.1\r\nHost: a\r\n\r\n"
                  "PUT /2 HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nhi"
                  "GET /later HTTP/1.1\r\nHost: a\r\n\r\nGET /3 HTTP/1.1\r\nHost: a\r\n\r\n");
-    static const char *const want[] = {"0|/1|||-/0|local|", "later", "2|/2|||-/0|local|hi", "later",
-                                       "0|/3|||-/0|local|"};
+    static const char *const want[] = {"0|/1|||-/0|", "later", "2|/2|||-/0|hi", "later",
+                                       "0|/3|||-/0|"};
     for (int i = 0; i < 5; i++) {
         h = http_hear(fd, false);
         is_str(h.body ? h.body : "", want[i], "pipelined request %d is answered in order", i);
@@ -788,14 +786,12 @@ static void client_released(void)
 
 static void test_gone_at_once(void)
 {
-    char peer[64];
     begin();
     serve(client_gone_at_once);
     is_u64(http_server_pending(f.server), GONE_COMPANY + GONE,
            "what nobody waits for is still with the handler");
     const struct http_request *first = f.held[GONE_COMPANY];
-    is_str(http_request_peer(first, peer), "gone", "its client is gone");
-    ok(http_request_header(first, "Host", NULL) == NULL, "so are its headers");
+    ok(http_request_header(first, "Host", NULL) == NULL, "its headers went with its client");
     is_u64(first->body.len, 3, "its body is there");
     f.held_count -= GONE / 2; /* the others are left to the server's end */
     serve(client_released);
