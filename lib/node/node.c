@@ -231,7 +231,6 @@ static void replica_limits(const struct node *n, struct replica_options *o)
         .trailing_entries = n->options.trailing_entries,
         .trailing_bytes = NODE_TRAILING_BYTES,
         .sending_bytes_max = NODE_SENDING_BYTES,
-        .session_ttl_ms = state_options_default.session_ttl_ms,
     };
 }
 
@@ -268,7 +267,6 @@ void node_become_member(struct node *n, struct digest cluster_id, const struct m
         .fresh = true,
         .applied = machine_start_applied(n->machine),
         .cluster_time_ms = machine_start_cluster_time_ms(n->machine),
-        .applied_membership = machine_start_membership(n->machine),
     };
     struct err err = {0};
     if (first) {
@@ -327,7 +325,6 @@ static int start_member(struct node *n, const struct log_store_state *s, struct 
         .membership_count = s->membership_count,
         .applied = machine_start_applied(n->machine),
         .cluster_time_ms = machine_start_cluster_time_ms(n->machine),
-        .applied_membership = machine_start_membership(n->machine),
     };
     int code = check_stores(n, s, err);
     if (code == 0)

@@ -176,7 +176,6 @@ struct replica_options {
     raft_index trailing_entries; /* log kept after the checkpointed index, for slow followers … */
     uint64_t trailing_bytes;     /* … but no more of it */
     uint64_t sending_bytes_max;  /* … and kept while a snapshot is sent: written since it began */
-    uint64_t session_ttl_ms;
 };
 
 struct replica_start {
@@ -199,7 +198,6 @@ struct replica_start {
     uint32_t membership_count;
     raft_index applied; /* of the state machine: kv.db holds it, synced */
     uint64_t cluster_time_ms;
-    const struct membership *applied_membership;
 };
 
 struct replica;

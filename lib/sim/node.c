@@ -227,7 +227,6 @@ static struct replica_options replica_limits(const struct sim_node *n)
         .trailing_entries = p->trailing,
         .trailing_bytes = p->trailing_bytes,
         .sending_bytes_max = p->sending_bytes,
-        .session_ttl_ms = p->session_ttl_ms,
     };
 }
 
@@ -307,7 +306,6 @@ void sim_node_start(struct sim_node *n)
         .last_index = sim_disk_last(n),
         .applied = state_applied(n->state),
         .cluster_time_ms = state_cluster_time_ms(n->state),
-        .applied_membership = state_membership(n->state),
     };
     read_log(n, runs, marks, memberships, &start);
     if (start.applied < start.snapshot.index)

@@ -199,11 +199,6 @@ uint64_t machine_start_cluster_time_ms(const struct machine *m)
     return m->image.image.cluster_time_ms;
 }
 
-const struct membership *machine_start_membership(const struct machine *m)
-{
-    return &m->image.image.membership;
-}
-
 struct kv_restored machine_restored(const struct machine *m)
 {
     return m->image.restored;

@@ -104,7 +104,6 @@ struct machine;
 int machine_start(const struct machine_options *options, struct machine **out, struct err *err);
 raft_index machine_start_applied(const struct machine *m);
 uint64_t machine_start_cluster_time_ms(const struct machine *m);
-const struct membership *machine_start_membership(const struct machine *m);
 struct kv_restored machine_restored(const struct machine *m); /* also after machine_open */
 
 void machine_set_cluster(struct machine *m,
