@@ -17,24 +17,30 @@
 #include "lib/base/mem.h"
 #include "lib/verify/verify.h"
 
+struct job {
+    const struct program_command *command;
+    aside_work *work;
+    const char *const *paths;
+    size_t path_count;
+};
+
 /* ---- the child ---- */
 
-static int look(const struct program_command *command, const char *scratch, aside_work *work)
+static int look(const struct job *job, const char *scratch)
 {
     struct findings findings;
     struct err err = {0};
     findings_init(&findings);
-    if (work(scratch, &findings.sink, &err) != 0)
-        return command_usage(command, "%s", err.text);
+    if (job->work(job->paths, job->path_count, scratch, &findings.sink, &err) != 0)
+        return command_usage(job->command, "%s", err.text);
     return findings_result(&findings);
 }
 
-static _Noreturn void child(const struct program_command *command, const char *scratch,
-                            aside_work *work, const sigset_t *before)
+static _Noreturn void child(const struct job *job, const char *scratch, const sigset_t *before)
 {
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     sigprocmask(SIG_SETMASK, before, NULL);
-    int status = look(command, scratch, work);
+    int status = look(job, scratch);
     if (fflush(stdout) != 0 || ferror(stdout)) {
         fprintf(stderr, "raftkv-check: cannot write the output: %s\n", strerror(errno));
         status = status == EXIT_DONE ? EXIT_INTERNAL : status;
@@ -84,9 +90,11 @@ static char *scratch_make(const char *parent, struct err *err)
     return NULL;
 }
 
-int aside_run(const struct program_command *command, const char *parent, aside_work *work)
+int aside_run(const struct program_command *command, const char *parent, aside_work *work,
+              int operand_count, const char *const *operands)
 {
     static const int signals[] = {SIGCHLD, SIGINT, SIGTERM, SIGHUP};
+    const struct job job = {command, work, operands, (size_t)operand_count};
     sigset_t waited, before;
     struct err err = {0};
     int status = 0, ending = 0;
@@ -103,7 +111,7 @@ int aside_run(const struct program_command *command, const char *parent, aside_w
     fflush(NULL);
     pid_t pid = fork();
     if (pid == 0)
-        child(command, scratch, work, &before);
+        child(&job, scratch, &before);
     if (pid > 0)
         ending = await(pid, &waited, &status);
     else

@@ -8,12 +8,14 @@
 #include "cmd/raftkv-check/check.h"
 #include "lib/store/inspect.h"
 
-/* What is to be done; an error is one of usage. */
-typedef int aside_work(const char *scratch, const struct finding_sink *sink, struct err *err);
+/* The work to do on the command's operands. An error that it returns is a usage error. */
+typedef int aside_work(const char *const *paths, size_t path_count, const char *scratch,
+                       const struct finding_sink *sink, struct err *err);
 
 /* `parent`: where the scratch directory is made; NULL: TMPDIR, or /tmp. Prints the result, and
  * returns the exit status. */
-int aside_run(const struct program_command *command, const char *parent, aside_work *work);
+int aside_run(const struct program_command *command, const char *parent, aside_work *work,
+              int operand_count, const char *const *operands);
 
 #define ASIDE_OPTION(variable)                                                                     \
     {                                                                                              \

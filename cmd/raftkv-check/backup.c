@@ -11,8 +11,6 @@
 #include "lib/store/backup.h"
 
 static const char *temp_dir;
-static const char *const *paths;
-static int path_count;
 
 static const struct opt options[] = {ASIDE_OPTION(temp_dir)};
 
@@ -31,10 +29,11 @@ static void tell_facts(const char *path, const struct backup_facts *f)
 }
 
 /* `scratch` is NULL if no operand has to be unpacked. */
-static int check_all(const char *scratch, const struct finding_sink *sink, struct err *err)
+static int check_all(const char *const *paths, size_t path_count, const char *scratch,
+                     const struct finding_sink *sink, struct err *err)
 {
     (void)err;
-    for (int i = 0; i < path_count; i++) {
+    for (size_t i = 0; i < path_count; i++) {
         struct backup_facts facts;
         struct err why = {0};
         int code = scratch && backup_is_stream(paths[i])
@@ -53,18 +52,16 @@ static int run(int operand_count, const char *const *operands)
     struct findings findings;
     bool unpacks = false;
     int from_stdin = 0;
-    paths = operands;
-    path_count = operand_count;
-    for (int i = 0; i < path_count; i++) {
-        unpacks = unpacks || backup_is_stream(paths[i]);
-        from_stdin += strcmp(paths[i], "-") == 0;
+    for (int i = 0; i < operand_count; i++) {
+        unpacks = unpacks || backup_is_stream(operands[i]);
+        from_stdin += strcmp(operands[i], "-") == 0;
     }
     if (from_stdin > 1)
         return command_usage(&backup_command, "standard input (-) can be read only once");
     if (unpacks)
-        return aside_run(&backup_command, temp_dir, check_all);
+        return aside_run(&backup_command, temp_dir, check_all, operand_count, operands);
     findings_init(&findings);
-    check_all(NULL, &findings.sink, NULL);
+    check_all(operands, (size_t)operand_count, NULL, &findings.sink, NULL);
     return findings_result(&findings);
 }
 

@@ -5,21 +5,12 @@
 #include "lib/verify/verify.h"
 
 static const char *temp_dir;
-static const char *const *paths;
-static size_t path_count;
 
 static const struct opt options[] = {ASIDE_OPTION(temp_dir)};
 
-static int look(const char *scratch, const struct finding_sink *sink, struct err *err)
-{
-    return verify_data(paths, path_count, scratch, sink, err);
-}
-
 static int run(int operand_count, const char *const *operands)
 {
-    paths = operands;
-    path_count = (size_t)operand_count;
-    return aside_run(&data_command, temp_dir, look);
+    return aside_run(&data_command, temp_dir, verify_data, operand_count, operands);
 }
 
 const struct program_command data_command = {

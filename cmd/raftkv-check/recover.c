@@ -6,8 +6,6 @@
 #include "cmd/raftkv-check/aside.h"
 
 static const char *temp_dir, *to;
-static const char *const *paths;
-static size_t path_count;
 
 static const struct opt options[] = {
     {"write", 0, OPT_STRING, &to, "NEWDIR",
@@ -15,16 +13,15 @@ static const struct opt options[] = {
     ASIDE_OPTION(temp_dir),
 };
 
-static int look(const char *scratch, const struct finding_sink *sink, struct err *err)
+static int look(const char *const *paths, size_t path_count, const char *scratch,
+                const struct finding_sink *sink, struct err *err)
 {
     return verify_recover(paths, path_count, to, scratch, sink, err);
 }
 
 static int run(int operand_count, const char *const *operands)
 {
-    paths = operands;
-    path_count = (size_t)operand_count;
-    return aside_run(&recover_command, temp_dir, look);
+    return aside_run(&recover_command, temp_dir, look, operand_count, operands);
 }
 
 const struct program_command recover_command = {

@@ -4,7 +4,7 @@
 #include "cmd/raftkv-check/aside.h"
 #include "lib/verify/verify.h"
 
-static const char *temp_dir, *from, *path;
+static const char *temp_dir, *from;
 
 static const struct opt options[] = {
     {"from", 0, OPT_STRING, &from, "FILE", "begin with this snapshot or older kv.*.db", 0, 0, NULL,
@@ -12,16 +12,16 @@ static const struct opt options[] = {
     ASIDE_OPTION(temp_dir),
 };
 
-static int look(const char *scratch, const struct finding_sink *sink, struct err *err)
+static int look(const char *const *paths, size_t path_count, const char *scratch,
+                const struct finding_sink *sink, struct err *err)
 {
-    return verify_replay(path, from, scratch, sink, err);
+    (void)path_count;
+    return verify_replay(paths[0], from, scratch, sink, err);
 }
 
 static int run(int operand_count, const char *const *operands)
 {
-    (void)operand_count;
-    path = operands[0];
-    return aside_run(&replay_command, temp_dir, look);
+    return aside_run(&replay_command, temp_dir, look, operand_count, operands);
 }
 
 const struct program_command replay_command = {
