@@ -16,6 +16,7 @@
 #include "lib/base/text_file.h"
 #include "lib/bench/report.h"
 #include "lib/bench/text.h"
+#include "lib/net/url.h"
 
 enum {
     PATH_BYTES = 4096,
@@ -48,7 +49,7 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &endpoints_text,
         .argument = "URL,…",
-        .help = "a running cluster; RAFTKV_ENDPOINTS, or http://127.0.0.1:5001",
+        .help = "a running cluster; RAFTKV_ENDPOINTS, or " URL_LOCAL,
     },
     {
         .name = "local",
@@ -423,7 +424,7 @@ static int parse_cluster(struct bench_options *o)
     if (!local) {
         o->endpoints = endpoints_text          ? endpoints_text
                        : variable && *variable ? variable
-                                               : "http://127.0.0.1:5001";
+                                               : URL_LOCAL;
         return 0;
     }
     if (program_text)

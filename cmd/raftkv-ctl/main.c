@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "lib/net/url.h"
 
 enum { TIMEOUT_DEFAULT_MS = 5000, TIMEOUT_COMPLETE_MS = 500, TIMEOUT_MAX_MS = 60000 };
 
@@ -21,7 +22,7 @@ static const struct program_command *const commands[] = {
 static const char *const outputs[] = {"text", "json", NULL};
 static const char *const modes[] = {"linearizable", "lease", "stale", NULL};
 
-static const char *endpoints = "http://127.0.0.1:5001";
+static const char *endpoints = URL_LOCAL;
 static int output = OUTPUT_TEXT;
 static uint64_t timeout_ms = TIMEOUT_DEFAULT_MS;
 static int consistency = -1;
@@ -33,7 +34,7 @@ static const struct opt globals[] = {
         .value = &endpoints,
         .argument = "URL,URL",
         .help = "nodes to ask, in this order",
-        .fallback = "http://127.0.0.1:5001",
+        .fallback = URL_LOCAL,
     },
     {
         .name = "output",

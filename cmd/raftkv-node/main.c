@@ -20,7 +20,7 @@
 #include "lib/base/text_file.h"
 #include "lib/base/version.h"
 #include "lib/json/api.h"
-#include "lib/net/http_client.h"
+#include "lib/net/url.h"
 #include "lib/node/node.h"
 
 enum { CONFIG_BYTES_MAX = 1 << 20 };
@@ -96,7 +96,7 @@ static const struct opt options[] = {
      .value = &set.advertise,
      .argument = "URL",
      .help = "how others reach this node; required when --host is a wildcard",
-     .fallback = "http://HOST:PORT"},
+     .fallback = URL_PREFIX "HOST:PORT"},
     {.name = "data-dir",
      .type = OPT_STRING,
      .value = &set.data_dir,
@@ -371,15 +371,13 @@ static bool parse_address(const char *host, bool *wildcard)
     return false;
 }
 
-/* "http://0.0.0.0:5001" and the like lead everybody to himself. */
+/* Whether a valid URL names an address such as 0.0.0.0, which leads each caller to its own host. */
 static bool url_of_wildcard(const char *url)
 {
     char host[INET6_ADDRSTRLEN];
-    const char *at = strstr(url, "://");
+    const char *at = url + url_scheme_bytes(url);
     bool wildcard = false;
-    if (!at)
-        return false;
-    at += at[3] == '[' ? 4 : 3;
+    at += *at == '[';
     size_t len = strcspn(at, at[-1] == '[' ? "]" : ":");
     if (len >= sizeof(host))
         return false;
@@ -420,12 +418,8 @@ static int name_and_place(struct node_options *o, struct err *err)
                        "--host %s is a wildcard: say with --advertise how others reach this node",
                        set.host);
     }
-    if (!set.advertise) {
-        snprintf(advertise, sizeof(advertise),
-                 strchr(set.host, ':') ? "http://[%s]:%u" : "http://%s:%u", set.host,
-                 (unsigned)set.port);
-        set.advertise = advertise;
-    }
+    if (!set.advertise)
+        set.advertise = url_format(set.host, (unsigned)set.port, advertise, sizeof(advertise));
     if (url_complete(set.advertise, (unsigned)set.port, own_url, &detail) != 0)
         return err_set(err, ERR_USAGE, "--advertise: %s", detail.text);
     const char *url = set.advertise = own_url;

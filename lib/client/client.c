@@ -17,7 +17,7 @@
 #include "lib/client/call_internal.h"
 #include "lib/client/grpc_internal.h"
 #include "lib/client/wire_internal.h"
-#include "lib/net/http_client.h"
+#include "lib/net/url.h"
 
 enum {
     CONNECT_TIMEOUT_MS = 1000, /* with other endpoints to turn to */

@@ -8,6 +8,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/net/curl_usual.h"
+#include "lib/net/url.h"
 
 void curl_request_init(struct curl_request *r)
 {
@@ -35,12 +36,11 @@ bool curl_request_is_to(const struct curl_request *r, const char *url)
 
 static void set_node(struct curl_request *r, const char *url)
 {
-    static const char scheme[] = "http://";
-    size_t len = sizeof(scheme) - 1;
+    size_t len = url_scheme_bytes(url);
     r->node_len = 0;
     mem_free(r->node_text);
     r->node_text = NULL;
-    if (strncmp(url, scheme, len) != 0)
+    if (len == 0)
         return;
     len += strcspn(url + len, "/?#");
     r->node_text = mem_dup(url, len + 1);

@@ -17,7 +17,7 @@
 struct curl_request {
     CURL *easy;
     CURLU *node;     /* what the URL says before its path … */
-    char *node_text; /* … and as text; NULL: no http:// */
+    char *node_text; /* … and as text; NULL: no known scheme */
     size_t node_len; /* 0: none, libcurl takes the whole URL apart */
     struct curl_slist *headers;
     struct curl_slist *addresses; /* of a name */

@@ -22,6 +22,7 @@
 #include "lib/base/limits.h"
 #include "lib/net/http_server.h"
 #include "lib/net/loop.h"
+#include "lib/net/url.h"
 
 struct http_client;
 struct http_pending; /* a call that is not over */
@@ -97,12 +98,5 @@ const char *http_result_header(const struct http_result *r, const char *name);
 /* Inside the callback: it was answered by somebody else than the URL is to lead to, as when hosts
  * have exchanged their addresses. The connection is closed, and the name looked up anew. */
 void http_result_misdirected(const struct http_result *r);
-
-bool url_valid(const char *url,
-               struct err *err); /* http://HOST[:PORT], nothing after; at most LIMIT_URL_BYTES */
-/* The same as people write it: http:// may be missing, and then the port, too, which is `port`; a
- * slash may stand at the end, and blanks around it. */
-enum { URL_PORT = 5001 };
-int url_complete(const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1], struct err *err);
 
 #endif

@@ -11,6 +11,7 @@
 
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
+#include "lib/net/url.h"
 
 enum {
     NAMES_MAX = 64,         /* beyond them the one goes that was asked for longest ago */
@@ -227,11 +228,11 @@ static bool is_local(const char *host)
 /* false: an address, or nothing that this file knows. */
 static bool split(const char *url, char host[LIMIT_URL_BYTES + 1], char port[8])
 {
-    static const char scheme[] = "http://";
+    size_t scheme_bytes = url_scheme_bytes(url);
     struct in_addr address;
-    if (strncmp(url, scheme, sizeof(scheme) - 1) != 0)
+    if (scheme_bytes == 0)
         return false;
-    url += sizeof(scheme) - 1;
+    url += scheme_bytes;
     size_t len = strcspn(url, ":/?#@[");
     const char *behind = url + len;
     if (len == 0 || len > LIMIT_URL_BYTES || *behind == '@' || *behind == '[')
@@ -241,7 +242,10 @@ static bool split(const char *url, char host[LIMIT_URL_BYTES + 1], char port[8])
     size_t digits = *behind == ':' ? strspn(behind + 1, "0123456789") : 0;
     if (digits > 5)
         return false;
-    snprintf(port, 8, "%.*s", digits ? (int)digits : 2, digits ? behind + 1 : "80");
+    if (digits > 0)
+        snprintf(port, 8, "%.*s", (int)digits, behind + 1);
+    else
+        snprintf(port, 8, "%s", URL_SCHEME_PORT);
     /* libcurl knows those of this machine by itself. */
     return inet_pton(AF_INET, host, &address) != 1 && (faults.enabled || !is_local(host));
 }

@@ -1,9 +1,21 @@
-/* The one form of address that members have. */
+/* The URLs of nodes; see url.h. */
+#include "lib/net/url.h"
+
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/base/limits.h"
-#include "lib/net/http_client.h"
+size_t url_scheme_bytes(const char *url)
+{
+    size_t len = strlen(URL_PREFIX);
+    return strncmp(url, URL_PREFIX, len) == 0 ? len : 0;
+}
+
+const char *url_format(const char *host, unsigned port, char *out, size_t out_bytes)
+{
+    snprintf(out, out_bytes, strchr(host, ':') ? URL_PREFIX "[%s]:%u" : URL_PREFIX "%s:%u", host,
+             port);
+    return out;
+}
 
 static bool host_char(char ch)
 {
@@ -13,16 +25,14 @@ static bool host_char(char ch)
 
 bool url_valid(const char *url, struct err *err)
 {
-    static const char scheme[] = "http://";
-    const char *at = url;
+    const char *at = url + url_scheme_bytes(url);
     size_t len = strlen(url);
     if (len > LIMIT_URL_BYTES) {
         err_set(err, ERR_BAD_REQUEST, "a URL has at most %d bytes", LIMIT_URL_BYTES);
         return false;
     }
-    bool good = strncmp(url, scheme, sizeof(scheme) - 1) == 0;
+    bool good = at > url;
     if (good) {
-        at += sizeof(scheme) - 1;
         const char *host = at;
         if (*at == '[') {
             host = ++at;
@@ -43,7 +53,7 @@ bool url_valid(const char *url, struct err *err)
     }
     if (good && *at == '\0')
         return true;
-    err_set(err, ERR_BAD_REQUEST, "'%s' is not of the form http://HOST:PORT", url);
+    err_set(err, ERR_BAD_REQUEST, "'%s' is not of the form " URL_PREFIX "HOST:PORT", url);
     return false;
 }
 
@@ -66,7 +76,7 @@ int url_complete(const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1],
         snprintf(behind, sizeof(behind), ":%u", port);
     bool fits = len <= LIMIT_URL_BYTES; /* else what is too long is refused as it stands */
     if (fits)
-        snprintf(whole, sizeof(whole), "%s%.*s%s", has_scheme ? "" : "http://", (int)len, text,
+        snprintf(whole, sizeof(whole), "%s%.*s%s", has_scheme ? "" : URL_PREFIX, (int)len, text,
                  behind);
     if (!url_valid(fits ? whole : text, err))
         return ERR_BAD_REQUEST;

@@ -20,7 +20,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/client/client.h"
-#include "lib/net/http_client.h"
+#include "lib/net/url.h"
 
 enum {
     ARGUMENTS_MAX = 32,
@@ -232,15 +232,14 @@ static int make_member(struct fleet *c, bool joins, struct err *err)
     if (m->port == 0 || (c->grpc && m->grpc_port == 0))
         return err_set(err, ERR_IO, "no port is free");
     snprintf(m->name, sizeof(m->name), "node%u", c->count + 1);
-    snprintf(m->url, sizeof(m->url), "http://127.0.0.1:%u", m->port);
+    url_format("127.0.0.1", m->port, m->url, sizeof(m->url));
     uint16_t peer_port = m->port;
     m->place = c->count;
     int code = c->proxy ? proxy_add(c->proxy, m->name, m->port, &m->place, &peer_port, err) : 0;
     if (code != 0)
         return code;
     ASSERT(m->place == c->count);
-    snprintf(m->peer_url, sizeof(m->peer_url), "http://%s:%u", c->names ? "localhost" : "127.0.0.1",
-             peer_port);
+    url_format(c->names ? "localhost" : "127.0.0.1", peer_port, m->peer_url, sizeof(m->peer_url));
     pthread_mutex_lock(&c->lock);
     c->count++;
     pthread_mutex_unlock(&c->lock);
@@ -484,8 +483,9 @@ static unsigned list_members(struct fleet *c, const struct member **list)
 
 static void put_url(const struct member *m, bool grpc, struct buf *out)
 {
-    int code =
-        grpc ? buf_printf(out, "http://127.0.0.1:%u", m->grpc_port) : buf_append_str(out, m->url);
+    char url[sizeof(m->url)];
+    int code = buf_append_str(out, grpc ? url_format("127.0.0.1", m->grpc_port, url, sizeof(url))
+                                        : m->url);
     ASSERT(code == 0);
 }
 

@@ -1,7 +1,7 @@
 /* Addresses of members, as people write them. */
 #include <string.h>
 
-#include "lib/net/http_client.h"
+#include "lib/net/url.h"
 #include "tests/support/cases.h"
 
 static const struct {
@@ -51,8 +51,26 @@ static void too_long(void)
     }
 }
 
+static void formatted(void)
+{
+    char url[LIMIT_URL_BYTES + 1];
+    CHECK_EQ(strcmp(url_format("node1", 7, url, sizeof(url)), "http://node1:7"), 0);
+    CHECK_EQ(strcmp(url_format("::1", 65535, url, sizeof(url)), "http://[::1]:65535"), 0);
+    CHECK_EQ(strcmp(url_format("127.0.0.1", URL_PORT, url, sizeof(url)), URL_LOCAL), 0);
+}
+
+static void scheme(void)
+{
+    CHECK_EQ(url_scheme_bytes("http://node1"), strlen("http://"));
+    CHECK_EQ(url_scheme_bytes("http:/"), 0);
+    CHECK_EQ(url_scheme_bytes("ftp://node1"), 0);
+    CHECK_EQ(url_scheme_bytes(""), 0);
+}
+
 static const struct test_case cases[] = {
     {"as_written", as_written},
     {"too_long", too_long},
+    {"formatted", formatted},
+    {"scheme", scheme},
 };
 CASES_MAIN(cases)
