@@ -28,8 +28,6 @@ enum {
     EVENTS = 256,          /* taken at a time */
     CONNECT_MS_MAX = 2000, /* for a connection, within the request's time */
     REPLY_BYTES_MAX = 64 << 20,
-    /* libcurl allocates one more for each request, and jemalloc keeps up to 32 KiB at hand. */
-    RECEIVE_BYTES = (32 << 10) - 1,
 };
 
 struct channel_call {
@@ -215,23 +213,14 @@ static void set_constants(struct channel_call *call)
     struct channel *c = call->channel;
     uint32_t connect_ms =
         c->options.timeout_ms < CONNECT_MS_MAX ? c->options.timeout_ms : CONNECT_MS_MAX;
-    curl_easy_setopt(e, CURLOPT_PRIVATE, call);
-    curl_usual(e);
     curl_easy_setopt(e, CURLOPT_TIMEOUT_MS, (long)c->options.timeout_ms);
     curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS, (long)connect_ms);
-    curl_easy_setopt(e, CURLOPT_BUFFERSIZE, (long)RECEIVE_BYTES);
     curl_easy_setopt(e, CURLOPT_HTTPHEADER, c->headers[0]);
     curl_easy_setopt(e, CURLOPT_CURLU, call->url);
     curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, on_open);
     curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, c);
     curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, on_close);
     curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, c);
-    curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, on_sending);
-    curl_easy_setopt(e, CURLOPT_PREREQDATA, call);
-    curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, on_body);
-    curl_easy_setopt(e, CURLOPT_WRITEDATA, call);
-    curl_easy_setopt(e, CURLOPT_HEADERFUNCTION, on_header);
-    curl_easy_setopt(e, CURLOPT_HEADERDATA, call);
 }
 
 struct channel_call *channel_call_new(struct channel *c, void *owner)
@@ -240,9 +229,10 @@ struct channel_call *channel_call_new(struct channel *c, void *owner)
     call->channel = c;
     call->owner = owner;
     call->first = true;
-    call->easy = curl_easy_init();
+    call->easy = curl_usual_easy(&(struct curl_usual_receiver){
+        .self = call, .sending = on_sending, .header = on_header, .body = on_body});
     call->url = curl_url();
-    ASSERT(call->easy && call->url);
+    ASSERT(call->url);
     buf_init(&call->body, REPLY_BYTES_MAX);
     set_constants(call);
     call->next = c->calls;
@@ -250,23 +240,16 @@ struct channel_call *channel_call_new(struct channel *c, void *owner)
     return call;
 }
 
-static struct curl_slist *append(struct curl_slist *list, const char *line)
-{
-    struct curl_slist *longer = curl_slist_append(list, line);
-    ASSERT(longer);
-    return longer;
-}
-
 /* As few as can be: libcurl looks through them a dozen times a request, and formats them byte by
  * byte. What it would add is left out by "Name:". */
 static struct curl_slist *usual_headers(const struct channel *c, bool body)
 {
-    struct curl_slist *list = append(NULL, "Accept:");
+    struct curl_slist *list = curl_usual_append(NULL, "Accept:");
     if (c->cluster_line[0])
-        list = append(list, c->cluster_line);
+        list = curl_usual_append(list, c->cluster_line);
     if (body) {
-        list = append(list, "Expect:");
-        list = append(list, "Content-Type:");
+        list = curl_usual_append(list, "Expect:");
+        list = curl_usual_append(list, "Content-Type:");
     }
     return list;
 }
@@ -302,7 +285,8 @@ static void set_condition(struct channel_call *call, const char *condition)
         return;
     struct curl_slist *old = call->headers;
     bool body = call->method == CHANNEL_PUT;
-    call->headers = condition ? append(usual_headers(call->channel, body), condition) : NULL;
+    call->headers =
+        condition ? curl_usual_append(usual_headers(call->channel, body), condition) : NULL;
     curl_easy_setopt(call->easy, CURLOPT_HTTPHEADER,
                      condition ? call->headers : call->channel->headers[body]);
     curl_slist_free_all(old);
@@ -422,12 +406,6 @@ void channel_turn(struct channel *c, uint64_t until_us)
 
 /* ---- life ---- */
 
-int channel_global_init(struct err *err)
-{
-    return curl_global_init(CURL_GLOBAL_ALL) == 0 ? 0
-                                                  : err_set(err, ERR_IO, "cannot start libcurl");
-}
-
 int channel_new(const struct channel_options *options, struct channel **out, struct err *err)
 {
     ASSERT(options->connections > 0 && options->timeout_ms > 0);
@@ -436,11 +414,13 @@ int channel_new(const struct channel_options *options, struct channel **out, str
     c->due_us = UINT64_MAX;
     c->fine_waits = true;
     c->epoll = epoll_create1(EPOLL_CLOEXEC);
-    c->multi = curl_multi_init();
-    if (c->epoll < 0 || !c->multi) {
-        err_errno(err, ERR_IO, errno, "epoll");
+    const struct curl_usual_pool pool = {.total_max = options->connections,
+                                         .kept_max = options->connections};
+    int code = c->epoll < 0 ? err_errno(err, ERR_IO, errno, "epoll")
+                            : curl_usual_multi(&pool, &c->multi, err);
+    if (code != 0) {
         channel_free(c);
-        return ERR_IO;
+        return code;
     }
     if (options->cluster && options->cluster[0])
         snprintf(c->cluster_line, sizeof(c->cluster_line), "RaftKV-Cluster: %s", options->cluster);
@@ -450,9 +430,6 @@ int channel_new(const struct channel_options *options, struct channel **out, str
     curl_multi_setopt(c->multi, CURLMOPT_SOCKETDATA, c);
     curl_multi_setopt(c->multi, CURLMOPT_TIMERFUNCTION, on_timeout);
     curl_multi_setopt(c->multi, CURLMOPT_TIMERDATA, c);
-    curl_multi_setopt(c->multi, CURLMOPT_PIPELINING, (long)CURLPIPE_NOTHING);
-    curl_multi_setopt(c->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, (long)options->connections);
-    curl_multi_setopt(c->multi, CURLMOPT_MAXCONNECTS, (long)options->connections);
     *out = c;
     return 0;
 }

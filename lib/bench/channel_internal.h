@@ -52,8 +52,6 @@ struct channel_options {
     channel_done *done;  /* of every request, within channel_turn */
 };
 
-/* Once, before there are threads. */
-int channel_global_init(struct err *err);
 int channel_new(const struct channel_options *options, struct channel **out, struct err *err);
 void channel_free(struct channel *c); /* with its calls; what is on its way is dropped */
 struct channel_call *channel_call_new(struct channel *c, void *owner);

@@ -96,8 +96,6 @@ static int begin(struct bench *b, struct err *err)
         return code;
     }
     code = fleet_init(&b->fleet, o->node_program, b->dir, o->endpoints, err);
-    if (code == 0)
-        code = channel_global_init(err);
     if (code == 0 && !o->endpoints)
         code = start_nodes(b, err);
     if (code == 0)

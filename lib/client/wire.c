@@ -4,7 +4,6 @@
 #include <arpa/inet.h>
 #include <curl/curl.h>
 #include <linux/sockios.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -24,6 +23,7 @@ enum { LOOK_MS = 50 };
 struct wire {
     CURLM *multi;
     CURL *curl;
+    struct curl_usual_receiver receiver;
     struct buf body;
     const struct wire_request *request; /* while an exchange runs */
     struct wire_reply *reply;
@@ -32,14 +32,6 @@ struct wire {
     char address[WIRE_ADDRESS_BYTES]; /* that the request was sent to */
     char detail[CURL_ERROR_SIZE + 64];
 };
-
-static pthread_once_t curl_once = PTHREAD_ONCE_INIT;
-static CURLcode curl_global;
-
-static void init_curl(void)
-{
-    curl_global = curl_global_init(CURL_GLOBAL_DEFAULT);
-}
 
 /* Called before each sending, also the one that libcurl makes by itself on a fresh connection. */
 static int on_send(void *argument, char *remote, char *local, int remote_port, int local_port)
@@ -148,17 +140,21 @@ static size_t on_header(char *line, size_t size, size_t count, void *argument)
 
 int wire_new(struct wire **out, struct err *err)
 {
-    pthread_once(&curl_once, init_curl);
-    if (curl_global != CURLE_OK)
-        return err_set(err, ERR_IO, "cannot initialise libcurl: %s",
-                       curl_easy_strerror(curl_global));
+    CURLM *multi;
+    int code = curl_usual_multi(&(struct curl_usual_pool){.multiplex = true}, &multi, err);
+    if (code != 0)
+        return code;
     struct wire *w = mem_zalloc(sizeof(*w));
-    w->curl = curl_easy_init();
-    w->multi = curl_multi_init();
-    if (!w->curl || !w->multi) {
-        wire_free(w);
-        return err_set(err, ERR_IO, "cannot make a libcurl handle");
-    }
+    w->multi = multi;
+    w->receiver = (struct curl_usual_receiver){
+        .self = w,
+        .sending = on_send,
+        .header = on_header,
+        .body = on_body,
+        .detail = w->detail,
+        .large_replies = true, /* each read also costs a poll */
+    };
+    w->curl = curl_usual_easy(&w->receiver);
     buf_init(&w->body, LIMIT_CLIENT_REPLY_BYTES);
     *out = w;
     return 0;
@@ -235,28 +231,10 @@ void wire_pass_over(const struct wire *w, struct wire_name *name)
 
 /* ---- an exchange ---- */
 
-/* Before 8.0.0 it cannot use a connection again that was HTTP/2 by prior knowledge
- * (https://github.com/curl/curl/issues/10634). */
-static bool loses_http2(void)
-{
-    enum { MENDED = 0x080000 };
-    return curl_version_info(CURLVERSION_NOW)->version_num < MENDED;
-}
-
-/* curl_easy_reset keeps connections and drops all options of the request before. */
 static void set_up(struct wire *w, const struct wire_request *request, struct curl_slist *headers)
 {
-    curl_easy_reset(w->curl);
-    curl_usual(w->curl);
+    curl_usual_reset(w->curl, &w->receiver);
     SET(CURLOPT_USERAGENT, "raftkv/" RAFTKV_VERSION);
-    SET(CURLOPT_ERRORBUFFER, w->detail);
-    SET(CURLOPT_PREREQFUNCTION, on_send);
-    SET(CURLOPT_PREREQDATA, w);
-    SET(CURLOPT_WRITEFUNCTION, on_body);
-    SET(CURLOPT_BUFFERSIZE, 256L << 10); /* each read costs a poll, too */
-    SET(CURLOPT_WRITEDATA, w);
-    SET(CURLOPT_HEADERFUNCTION, on_header);
-    SET(CURLOPT_HEADERDATA, w);
     SET(CURLOPT_TIMEOUT_MS, (long)request->timeout_ms);
     SET(CURLOPT_CONNECTTIMEOUT_MS, (long)request->connect_timeout_ms);
     SET(CURLOPT_HTTPHEADER, headers);
@@ -266,10 +244,8 @@ static void set_up(struct wire *w, const struct wire_request *request, struct cu
         SET(CURLOPT_POSTFIELDS, (const char *)request->body.data);
     }
     SET(CURLOPT_CUSTOMREQUEST, request->method);
-    if (request->grpc) {
-        SET(CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE);
-        SET(CURLOPT_FORBID_REUSE, loses_http2() ? 1L : 0L);
-    }
+    if (request->grpc)
+        curl_usual_http2(w->curl);
     if (request->name) {
         SET(CURLOPT_OPENSOCKETFUNCTION, open_socket);
         SET(CURLOPT_OPENSOCKETDATA, w);
@@ -423,13 +399,9 @@ bool wire_look_up(struct wire *w, const struct wire_request *request, struct wir
 
 void wire_exchange(struct wire *w, const struct wire_request *request, struct wire_reply *reply)
 {
-    struct curl_slist *headers = curl_slist_append(NULL, "Expect:");
-    ASSERT(headers);
-    for (unsigned i = 0; i < request->header_count; i++) {
-        struct curl_slist *longer = curl_slist_append(headers, request->headers[i]);
-        ASSERT(longer);
-        headers = longer;
-    }
+    struct curl_slist *headers = curl_usual_append(NULL, "Expect:");
+    for (unsigned i = 0; i < request->header_count; i++)
+        headers = curl_usual_append(headers, request->headers[i]);
     begin(w, request, reply);
     set_up(w, request, headers);
 

@@ -7,14 +7,12 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
-#include "lib/net/curl_usual.h"
 #include "lib/net/url.h"
 
-void curl_request_init(struct curl_request *r)
+void curl_request_init(struct curl_request *r, const struct curl_usual_receiver *receiver)
 {
-    *r = (struct curl_request){.easy = curl_easy_init(), .node = curl_url()};
-    ASSERT(r->easy && r->node);
-    curl_usual(r->easy);
+    *r = (struct curl_request){.easy = curl_usual_easy(receiver), .node = curl_url()};
+    ASSERT(r->node);
 }
 
 void curl_request_release(struct curl_request *r)
@@ -56,8 +54,7 @@ static void set_node(struct curl_request *r, const char *url)
 void curl_request_addresses(struct curl_request *r, const char *line)
 {
     struct curl_slist *old = r->addresses;
-    r->addresses = curl_slist_append(NULL, line);
-    ASSERT(r->addresses);
+    r->addresses = curl_usual_append(NULL, line);
     curl_easy_setopt(r->easy, CURLOPT_RESOLVE, r->addresses);
     curl_slist_free_all(old);
 }
@@ -89,9 +86,7 @@ static void set_url(struct curl_request *r, const char *url)
 
 static void add_line(struct curl_request *r, const char *line)
 {
-    struct curl_slist *longer = curl_slist_append(r->headers, line);
-    ASSERT(longer);
-    r->headers = longer;
+    r->headers = curl_usual_append(r->headers, line);
 }
 
 static void add_header(struct curl_request *r, const char *name, const char *value)

@@ -12,6 +12,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "lib/net/curl_usual.h"
 #include "lib/net/http_client.h"
 
 struct curl_request {
@@ -26,7 +27,7 @@ struct curl_request {
     bool sends_body;
 };
 
-void curl_request_init(struct curl_request *r); /* with curl_usual */
+void curl_request_init(struct curl_request *r, const struct curl_usual_receiver *receiver);
 void curl_request_release(struct curl_request *r);
 /* The last one went to the node of this URL. */
 bool curl_request_is_to(const struct curl_request *r, const char *url);

@@ -1,12 +1,60 @@
-/* libcurl's options that all requests share. */
+/* The configuration of libcurl that all requests share; see curl_usual.h. */
 #include "lib/net/curl_usual.h"
+
+#include <pthread.h>
 
 #include "lib/base/check.h"
 #include "lib/net/url.h"
 
+enum {
+    /* libcurl allocates this buffer and one more byte for each request, and jemalloc's thread cache
+     * holds blocks of up to 32 KiB. */
+    RECEIVE_BYTES = (32 << 10) - 1,
+    LARGE_RECEIVE_BYTES = 256 << 10,
+    /* Earlier versions cannot reuse a connection that is HTTP/2 by prior knowledge
+     * (https://github.com/curl/curl/issues/10634). */
+    VERSION_REUSING_HTTP2 = 0x080000,
+};
+
+/* ---- multi handles ---- */
+
+static pthread_once_t global_once = PTHREAD_ONCE_INIT;
+static CURLcode global_code;
+
+static void global_init(void)
+{
+    global_code = curl_global_init(CURL_GLOBAL_DEFAULT);
+}
+
+static void set_limit(CURLM *multi, CURLMoption option, unsigned limit)
+{
+    if (limit > 0)
+        curl_multi_setopt(multi, option, (long)limit);
+}
+
+int curl_usual_multi(const struct curl_usual_pool *pool, CURLM **out, struct err *err)
+{
+    pthread_once(&global_once, global_init);
+    if (global_code != CURLE_OK)
+        return err_set(err, ERR_IO, "cannot initialise libcurl: %s",
+                       curl_easy_strerror(global_code));
+    CURLM *multi = curl_multi_init();
+    if (!multi)
+        return err_set(err, ERR_IO, "cannot create a libcurl handle");
+    curl_multi_setopt(multi, CURLMOPT_PIPELINING,
+                      pool->multiplex ? CURLPIPE_MULTIPLEX : CURLPIPE_NOTHING);
+    set_limit(multi, CURLMOPT_MAX_HOST_CONNECTIONS, pool->per_host_max);
+    set_limit(multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, pool->total_max);
+    set_limit(multi, CURLMOPT_MAXCONNECTS, pool->kept_max);
+    *out = multi;
+    return 0;
+}
+
+/* ---- easy handles ---- */
+
 #define SET(option, value) ASSERT(curl_easy_setopt(easy, option, value) == CURLE_OK)
 
-void curl_usual(CURL *easy)
+static void configure(CURL *easy, const struct curl_usual_receiver *receiver)
 {
     SET(CURLOPT_PATH_AS_IS, 1L);
     SET(CURLOPT_PROXY, "");
@@ -18,4 +66,44 @@ void curl_usual(CURL *easy)
     SET(CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
     SET(CURLOPT_NETRC, (long)CURL_NETRC_IGNORED);
     SET(CURLOPT_TCP_NODELAY, 1L);
+
+    SET(CURLOPT_BUFFERSIZE, (long)(receiver->large_replies ? LARGE_RECEIVE_BYTES : RECEIVE_BYTES));
+    SET(CURLOPT_ERRORBUFFER, receiver->detail);
+    SET(CURLOPT_PRIVATE, receiver->self);
+    SET(CURLOPT_PREREQFUNCTION, receiver->sending);
+    SET(CURLOPT_PREREQDATA, receiver->self);
+    SET(CURLOPT_HEADERFUNCTION, receiver->header);
+    SET(CURLOPT_HEADERDATA, receiver->self);
+    SET(CURLOPT_WRITEFUNCTION, receiver->body);
+    SET(CURLOPT_WRITEDATA, receiver->self);
+}
+
+CURL *curl_usual_easy(const struct curl_usual_receiver *receiver)
+{
+    CURL *easy = curl_easy_init();
+    ASSERT(easy);
+    configure(easy, receiver);
+    return easy;
+}
+
+void curl_usual_reset(CURL *easy, const struct curl_usual_receiver *receiver)
+{
+    curl_easy_reset(easy);
+    configure(easy, receiver);
+}
+
+void curl_usual_http2(CURL *easy)
+{
+    bool reuses = curl_version_info(CURLVERSION_NOW)->version_num >= VERSION_REUSING_HTTP2;
+    SET(CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE);
+    SET(CURLOPT_FORBID_REUSE, reuses ? 0L : 1L);
+}
+
+/* ---- lists ---- */
+
+struct curl_slist *curl_usual_append(struct curl_slist *list, const char *line)
+{
+    struct curl_slist *longer = curl_slist_append(list, line);
+    ASSERT(longer);
+    return longer;
 }

@@ -1,12 +1,51 @@
 /*
- * What every request of ours asks of libcurl, whoever sends it: the URL as it was given, no proxy,
- * no redirect, HTTP/1.1 only, no signals, and no wait for a name that is still being looked up.
+ * The one place where libcurl is initialised and its handles are created and configured. The node
+ * (http_client.c), the client library and the benchmark add only their own event handling, timeouts
+ * and requests, so a setting that is made here applies to every connection that a program opens.
+ *
+ * A request uses its URL as given and HTTP/1.1. It uses no proxy, follows no redirect, raises no
+ * signal, and does not wait for a name lookup that is still running when it ends.
  */
 #ifndef RAFTKV_NET_CURL_USUAL_H
 #define RAFTKV_NET_CURL_USUAL_H
 
 #include <curl/curl.h>
+#include <stdbool.h>
 
-void curl_usual(CURL *easy);
+#include "lib/base/err.h"
+
+/* Limits on the connections of a multi handle. Zero keeps libcurl's default. */
+struct curl_usual_pool {
+    unsigned per_host_max;
+    unsigned total_max;
+    unsigned kept_max; /* connections that are kept for reuse */
+    bool multiplex;    /* requests may share an HTTP/2 connection */
+};
+
+/* Creates a multi handle, which the caller frees with curl_multi_cleanup. The first call
+ * initialises libcurl, so it must precede any other use of the library. Any thread may call it. */
+int curl_usual_multi(const struct curl_usual_pool *pool, CURLM **out, struct err *err);
+
+/* Where an easy handle reports the progress of its requests. */
+struct curl_usual_receiver {
+    void *self; /* the callbacks' argument, and CURLINFO_PRIVATE */
+    /* Called before each transmission. libcurl repeats a request by itself when a reused connection
+     * dies before the response begins; this callback decides whether that is safe. */
+    curl_prereq_callback sending;
+    curl_write_callback header;
+    curl_write_callback body;
+    char *detail;       /* receives CURL_ERROR_SIZE bytes of error text; may be NULL */
+    bool large_replies; /* trades an expensive buffer for fewer reads */
+};
+
+/* Creates a configured easy handle, which the caller frees with curl_easy_cleanup. */
+CURL *curl_usual_easy(const struct curl_usual_receiver *receiver);
+/* Returns a handle to the state in which it was created. Its connections stay open. */
+void curl_usual_reset(CURL *easy, const struct curl_usual_receiver *receiver);
+/* Makes the handle use HTTP/2, as gRPC requires, until it is reset. */
+void curl_usual_http2(CURL *easy);
+
+/* Appends a copy of `line` to `list`, which may be NULL, and returns the longer list. */
+struct curl_slist *curl_usual_append(struct curl_slist *list, const char *line);
 
 #endif

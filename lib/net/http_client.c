@@ -19,9 +19,6 @@
 #include "lib/net/client_internal.h"
 #include "lib/net/net_internal.h"
 
-/* libcurl allocates one more for each request, and jemalloc keeps up to 32 KiB at hand. */
-enum { RECEIVE_BYTES = (32 << 10) - 1 };
-
 /* ---- time ---- */
 
 static int on_timeout_wanted(CURLM *multi, long timeout_ms, void *client)
@@ -84,18 +81,9 @@ static void set_constants(struct http_pending *call)
 {
     CURL *e = call->request.easy;
     struct http_client *c = call->client;
-    curl_easy_setopt(e, CURLOPT_PRIVATE, call);
     curl_easy_setopt(e, CURLOPT_MAXAGE_CONN, (long)LIMIT_HTTP_CLIENT_IDLE_S);
     curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS, (long)c->options.connect_timeout_ms);
-    curl_easy_setopt(e, CURLOPT_BUFFERSIZE, (long)RECEIVE_BYTES);
-    curl_easy_setopt(e, CURLOPT_ERRORBUFFER, call->detail);
     curl_sockets_use(c->sockets, e);
-    curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, on_sending);
-    curl_easy_setopt(e, CURLOPT_PREREQDATA, call);
-    curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, on_reply_body);
-    curl_easy_setopt(e, CURLOPT_WRITEDATA, call);
-    curl_easy_setopt(e, CURLOPT_HEADERFUNCTION, on_reply_head);
-    curl_easy_setopt(e, CURLOPT_HEADERDATA, call);
 }
 
 /* One whose handle asked the same node before, if there is any. */
@@ -123,7 +111,14 @@ static struct http_pending *call_new(struct http_client *c, const char *url)
     if (!call) {
         call = mem_zalloc(sizeof(*call));
         call->client = c;
-        curl_request_init(&call->request);
+        const struct curl_usual_receiver receiver = {
+            .self = call,
+            .sending = on_sending,
+            .header = on_reply_head,
+            .body = on_reply_body,
+            .detail = call->detail,
+        };
+        curl_request_init(&call->request, &receiver);
         set_constants(call);
     }
     call->prev = NULL;
@@ -340,18 +335,16 @@ int http_client_new(struct loop *l, const struct http_client_options *options,
                     struct http_client **out, struct err *err)
 {
     ASSERT(options->connections_per_host > 0 && options->connect_timeout_ms > 0);
-    static bool initialised; /* by the first thread that has a loop, before it has another */
-    if (!initialised && curl_global_init(CURL_GLOBAL_ALL) != 0)
-        return err_set(err, ERR_IO, "cannot start libcurl");
-    initialised = true;
+    const struct curl_usual_pool pool = {.per_host_max = options->connections_per_host,
+                                         .kept_max = LIMIT_HTTP_CLIENT_KEPT};
+    CURLM *multi;
+    int code = curl_usual_multi(&pool, &multi, err);
+    if (code != 0)
+        return code;
     struct http_client *c = mem_zalloc(sizeof(*c));
     c->loop = l;
     c->options = *options;
-    c->multi = curl_multi_init();
-    if (!c->multi) {
-        mem_free(c);
-        return err_set(err, ERR_IO, "cannot make a client of libcurl");
-    }
+    c->multi = multi;
     c->timer = loop_timer_new(l, on_timer, c);
     waiting_init(c);
     c->sockets = curl_sockets_new(
@@ -359,9 +352,6 @@ int http_client_new(struct loop *l, const struct http_client_options *options,
         &(struct curl_sockets_events){.self = c, .moved = moved, .unwatched = unwatched});
     curl_multi_setopt(c->multi, CURLMOPT_TIMERFUNCTION, on_timeout_wanted);
     curl_multi_setopt(c->multi, CURLMOPT_TIMERDATA, c);
-    curl_multi_setopt(c->multi, CURLMOPT_PIPELINING, (long)CURLPIPE_NOTHING);
-    curl_multi_setopt(c->multi, CURLMOPT_MAX_HOST_CONNECTIONS, (long)options->connections_per_host);
-    curl_multi_setopt(c->multi, CURLMOPT_MAXCONNECTS, (long)LIMIT_HTTP_CLIENT_KEPT);
     loop_hook_add(l, LOOP_FIRST, hand_out, c);
     loop_hook_add(l, LOOP_LAST, start_added, c);
     *out = c;

@@ -12,6 +12,7 @@ lint-analysers: lint-shell lint-scripts lint-python lint-cppcheck lint-tidy
 
 lint-layers:
 	@tests/lint/layers.sh
+	@tests/lint/curl.sh
 lint-words:
 	@tests/lint/words.sh
 lint-pure: $(call objects,$(filter lib/raft/% lib/replica/%,$(lib_sources)))
