@@ -92,9 +92,9 @@ int node_start(struct node *n, const struct raft_options *options, struct raft *
     memset(n->reads, 0, sizeof(n->reads));
     struct raft_start start = {
         .now_us = NOW_US,
-        .term = d->term,
-        .vote = d->vote,
-        .removed = d->removed,
+        .hard.term = d->term,
+        .hard.vote = d->vote,
+        .hard.removed = d->removed,
         .snapshot = snapshot_of(&d->log, d->snapshot),
         .runs = runs,
         .last_index = d->log.last,

@@ -156,9 +156,9 @@ static void queue_write(struct scratch *s, const struct raft_update *u)
     w->persist = u->persist;
     if (u->hard_state) {
         w->hard_state = true;
-        w->term = (uint8_t)u->term;
-        w->vote = (uint8_t)u->vote;
-        w->removed = (uint8_t)u->removed;
+        w->term = (uint8_t)u->hard.term;
+        w->vote = (uint8_t)u->hard.vote;
+        w->removed = (uint8_t)u->hard.removed;
     }
     w->truncate_from = (uint8_t)u->truncate_from;
     w->entries.first = 1;

@@ -131,7 +131,7 @@ static void write_cluster(struct forming *f, struct digest cluster_id)
         entry_place(c->entry, 1, 1);
         buf_release(&b);
         c->write.hard_state = true;
-        c->write.term = 1;
+        c->write.hard.term = 1;
     }
     worker_post(disk_worker(f->node->disk), &c->work);
     worker_flush(disk_worker(f->node->disk));

@@ -270,7 +270,7 @@ void node_become_member(struct node *n, struct digest cluster_id, const struct m
     };
     struct err err = {0};
     if (first) {
-        start.term = 1;
+        start.hard.term = 1;
         start.last_index = 1;
         start.runs = &one;
         start.run_count = 1;
@@ -308,11 +308,7 @@ static int start_member(struct node *n, const struct log_store_state *s, struct 
         .now_us = clock_now_us(),
         .wall_ms = clock_wall_ms(),
         .cluster_id = s->cluster_id,
-        .term = s->term,
-        .vote = s->vote,
-        .removed = s->removed,
-        .owes_term = s->owes_term,
-        .owes_index = s->owes_index,
+        .hard = s->hard,
         .snapshot = {.index = s->snapshot_index,
                      .term = s->snapshot_term,
                      .membership = s->snapshot_membership},

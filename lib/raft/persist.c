@@ -47,11 +47,13 @@ void raft_persist_finish(struct raft *r, struct raft_update *update)
     const struct raft_output *out = &r->out;
     update->persist = 0;
     update->hard_state = out->hard_state || out->probe;
-    update->term = r->term;
-    update->vote = r->vote;
-    update->removed = r->removed;
-    update->owes_term = r->owes_term;
-    update->owes_index = r->owes_index;
+    update->hard = (struct raft_hard_state){
+        .term = r->term,
+        .vote = r->vote,
+        .removed = r->removed,
+        .owes_term = r->owes_term,
+        .owes_index = r->owes_index,
+    };
     update->truncate_from = out->truncate_from;
     update->write_first = out->write_first;
     update->write_last = out->write_last;

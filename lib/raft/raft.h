@@ -269,15 +269,22 @@ struct raft_made_entry {
 
 enum raft_state { RAFT_FOLLOWER, RAFT_PRE_CANDIDATE, RAFT_CANDIDATE, RAFT_LEADER };
 
+/* What a member must remember across a restart, besides its log. It is always saved as a whole. */
+struct raft_hard_state {
+    raft_term term;
+    raft_id vote;
+    raft_index removed; /* see raft_removed_index; 0: never */
+    /* The member acknowledged the log up to this entry and then lost part of it; see
+     * raft_owes_index. Both are 0 if nothing is missing. */
+    raft_term owes_term;
+    raft_index owes_index;
+};
+
 struct raft_update {
     /* to the disk, as one write with this number; 0: nothing to write */
     uint64_t persist;
-    bool hard_state; /* save term, vote, removed and what is owed */
-    raft_term term;
-    raft_id vote;
-    raft_index removed;  /* see raft_removed_index */
-    raft_term owes_term; /* see raft_owes_index */
-    raft_index owes_index;
+    bool hard_state; /* save `hard` */
+    struct raft_hard_state hard;
     raft_index truncate_from; /* first delete entries from here on; 0: none */
     raft_index write_first;   /* then write these; 0: none. On a follower they are entries of the
                                  message just stepped */
@@ -327,11 +334,7 @@ struct raft_options {
 /* What was on disk. */
 struct raft_start {
     uint64_t now_us;
-    raft_term term;
-    raft_id vote;
-    raft_index removed;  /* as last saved; 0: never */
-    raft_term owes_term; /* as last saved; 0: nothing is owed */
-    raft_index owes_index;
+    struct raft_hard_state hard;
     struct raft_snapshot snapshot; /* index 0: none; configuration then empty */
     const struct raft_run *runs;   /* of entries snapshot.index+1 … last_index */
     uint32_t run_count;

@@ -31,8 +31,8 @@ static bool are_valid(const struct raft_options *o)
 static bool is_possible(const struct raft_start *s)
 {
     const struct raft_snapshot *snapshot = &s->snapshot;
-    if (s->term > RAFT_TERM_MAX || s->last_index >> 62 != 0 || s->last_index < snapshot->index ||
-        s->commit < snapshot->index || s->commit > s->last_index)
+    if (s->hard.term > RAFT_TERM_MAX || s->last_index >> 62 != 0 ||
+        s->last_index < snapshot->index || s->commit < snapshot->index || s->commit > s->last_index)
         return false;
     if ((snapshot->index == 0) != (snapshot->term == 0))
         return false;
@@ -51,7 +51,7 @@ static bool is_possible(const struct raft_start *s)
             return false;
         term = run->term;
     }
-    if (term > s->term)
+    if (term > s->hard.term)
         return false;
     raft_index before = snapshot->index;
     for (uint32_t i = 0; i < s->configuration_count; i++) {
@@ -112,11 +112,11 @@ int raft_init(struct raft *r, const struct raft_options *options, const struct r
     prng_seed(&r->prng, options->seed);
     r->now_us = start->now_us;
     r->state = RAFT_FOLLOWER;
-    r->term = start->term;
-    r->vote = start->vote;
-    r->removed = start->removed;
-    r->owes_term = start->owes_term;
-    r->owes_index = start->owes_index;
+    r->term = start->hard.term;
+    r->vote = start->hard.vote;
+    r->removed = start->hard.removed;
+    r->owes_term = start->hard.owes_term;
+    r->owes_index = start->hard.owes_index;
     r->commit = r->verified = start->commit;
     load_log(r, start);
     r->durable = start->last_index;
@@ -134,8 +134,8 @@ int raft_init(struct raft *r, const struct raft_options *options, const struct r
     if (may_lead_at_once(r, start))
         r->election_due_us = start->now_us;
     /* Requests of different lives differ by time and term, even if all lives draw the same. */
-    r->read_base =
-        (prng_next(&r->prng) ^ (start->now_us << 20) ^ start->term) >> 13; /* stays below 2^53 */
+    r->read_base = (prng_next(&r->prng) ^ (start->now_us << 20) ^ start->hard.term) >>
+                   13; /* stays below 2^53 */
     r->read_number = r->read_base;
     raft_trace_add(r, TRACE_STARTS, 0, r->terms.snapshot_index, r->terms.last, r->commit, r->vote);
     return 0;

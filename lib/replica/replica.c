@@ -63,11 +63,7 @@ static void take_write(struct replica *c, const struct raft_update *u, struct en
     *w = (struct replica_write){
         .persist = u->persist,
         .hard_state = u->hard_state,
-        .term = u->term,
-        .vote = u->vote,
-        .removed = u->removed,
-        .owes_term = u->owes_term,
-        .owes_index = u->owes_index,
+        .hard = u->hard,
         .truncate_from = u->truncate_from,
     };
     if (u->truncate_from > 0) {
@@ -396,11 +392,7 @@ static int start_core(struct replica *c, const struct replica_start *s, struct e
 {
     struct raft_start start = {
         .now_us = s->now_us,
-        .term = s->term,
-        .vote = s->vote,
-        .removed = s->removed,
-        .owes_term = s->owes_term,
-        .owes_index = s->owes_index,
+        .hard = s->hard,
         .runs = s->runs,
         .run_count = s->run_count,
         .last_index = s->last_index,
@@ -421,7 +413,7 @@ static int start_core(struct replica *c, const struct replica_start *s, struct e
         err_set(err, code,
                 "what is on disk is not a state that this node can start from (term %llu, "
                 "log to %llu, applied %llu)",
-                (unsigned long long)s->term, (unsigned long long)s->last_index,
+                (unsigned long long)s->hard.term, (unsigned long long)s->last_index,
                 (unsigned long long)s->applied);
     }
     mem_free(configurations);

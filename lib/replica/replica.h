@@ -88,11 +88,7 @@ struct replica_answer {
 struct replica_write {
     uint64_t persist;
     bool hard_state;
-    raft_term term;
-    raft_id vote;
-    raft_index removed; /* hard state too */
-    raft_term owes_term;
-    raft_index owes_index;
+    struct raft_hard_state hard;
     raft_index truncate_from;
     struct entry **entries; /* mem_free */
     size_t entry_count;
@@ -182,11 +178,7 @@ struct replica_start {
     uint64_t now_us;
     uint64_t wall_ms;
     struct digest cluster_id;
-    raft_term term;
-    raft_id vote;
-    raft_index removed;
-    raft_term owes_term;
-    raft_index owes_index;
+    struct raft_hard_state hard;
     bool fresh;
     struct snapshot_cut snapshot; /* where the log begins; index 0: none */
     const struct raft_run *runs;

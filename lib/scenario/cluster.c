@@ -94,11 +94,7 @@ static void node_start(struct cluster *c, struct cluster_node *n)
     struct raft_configuration *configurations = mem_calloc(entries + 1, sizeof(*configurations));
     struct raft_start start = {
         .now_us = c->now_us,
-        .term = disk->term,
-        .vote = disk->vote,
-        .removed = disk->removed,
-        .owes_term = disk->owes_term,
-        .owes_index = disk->owes_index,
+        .hard = disk->hard,
         .snapshot = disk->snapshot,
         .last_index = disk->last > disk->snapshot.index ? disk->last : disk->snapshot.index,
         .commit = n->applied,
@@ -167,13 +163,13 @@ static void node_plan(struct cluster *c, struct cluster_node *n, const struct cl
     for (raft_index i = 1; terms[i - 1]; i++) {
         disk->log[i] = cluster_made_up(i, terms[i - 1]);
         disk->last = i;
-        disk->term = terms[i - 1];
+        disk->hard.term = terms[i - 1];
     }
     disk->log[1].kind = RAFT_CONFIGURATION;
     disk->log[1].configuration = cluster_keep(c, &configuration, sizeof(configuration));
-    disk->vote = plan->vote;
+    disk->hard.vote = plan->vote;
     if (plan->term)
-        disk->term = plan->term;
+        disk->hard.term = plan->term;
     n->applied = plan->commit ? plan->commit : 1;
     for (raft_index i = 1; i <= n->applied; i++)
         c->applied[i] = disk->log[i];
@@ -258,8 +254,8 @@ void cluster_disk_write(struct cluster *c, raft_id id, raft_term term, raft_id v
         n->disk->log[i] = i == 1 ? first : cluster_made_up(i, log[i - 1]);
         n->disk->last = i;
     }
-    n->disk->term = term;
-    n->disk->vote = vote;
+    n->disk->hard.term = term;
+    n->disk->hard.vote = vote;
     n->applied = applied;
     for (raft_index i = 1; i <= applied; i++)
         c->applied[i] = n->disk->log[i];
@@ -382,11 +378,7 @@ static void replica_out(struct cluster *c, struct cluster_node *n, const struct 
         struct cluster_write write = {
             .persist = u->persist,
             .hard_state = u->hard_state,
-            .term = u->term,
-            .vote = u->vote,
-            .removed = u->removed,
-            .owes_term = u->owes_term,
-            .owes_index = u->owes_index,
+            .hard = u->hard,
             .truncate_from = u->truncate_from,
             .first = u->write_first,
             .last = u->write_last,

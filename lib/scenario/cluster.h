@@ -46,11 +46,7 @@ struct cluster_packet {
 struct cluster_write {
     uint64_t persist;
     bool hard_state;
-    raft_term term;
-    raft_id vote;
-    raft_index removed;
-    raft_term owes_term;
-    raft_index owes_index;
+    struct raft_hard_state hard;
     raft_index truncate_from, first, last;
     const struct cluster_entry *entries;
     const struct raft_snapshot *snapshot;
@@ -58,11 +54,7 @@ struct cluster_write {
 };
 
 struct cluster_disk {
-    raft_term term;
-    raft_id vote;
-    raft_index removed;
-    raft_term owes_term;
-    raft_index owes_index;
+    struct raft_hard_state hard;
     struct raft_snapshot snapshot;
     raft_index last;
     struct cluster_entry *log;

@@ -54,11 +54,7 @@ bool cluster_disk_step(struct cluster *c, raft_id id)
     } else {
         struct cluster_disk *disk = n->disk;
         if (w.hard_state) {
-            disk->term = w.term;
-            disk->vote = w.vote;
-            disk->removed = w.removed;
-            disk->owes_term = w.owes_term;
-            disk->owes_index = w.owes_index;
+            disk->hard = w.hard;
         }
         if (w.truncate_from)
             disk->last = w.truncate_from - 1;

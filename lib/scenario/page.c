@@ -115,7 +115,7 @@ static void print_card(FILE *out, const struct cluster_node *n)
     fprintf(out, "<div class=\"card %s\" style=\"grid-column:%" PRIu64 "\"><b>", role, n->id);
     for (; *role; role++)
         fputc(*role == '_' ? '-' : *role, out);
-    fprintf(out, "</b>term %" PRIu64 "<div>", r ? raft_term_current(r) : n->disk->term);
+    fprintf(out, "</b>term %" PRIu64 "<div>", r ? raft_term_current(r) : n->disk->hard.term);
     if (hidden > 0)
         fprintf(out, "<small>%" PRIu64 " earlier</small> ", hidden);
     for (raft_index i = hidden + 1; i <= last; i++)

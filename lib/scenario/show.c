@@ -43,8 +43,8 @@ static void show_down(struct scenario *s, const struct cluster_node *n, int widt
 {
     const struct cluster_disk *disk = n->disk;
     scenario_put(s, "%-*s  down           %4" PRIu64 "  %-*s  %-*s       -", width,
-                 scenario_name(s, n->id), disk->term, width,
-                 disk->vote ? scenario_name(s, disk->vote) : "-", width, "-");
+                 scenario_name(s, n->id), disk->hard.term, width,
+                 disk->hard.vote ? scenario_name(s, disk->hard.vote) : "-", width, "-");
     if (disk->snapshot.index > 0)
         scenario_put(s, "  [%" PRIu64 ",%" PRIu64 "]", disk->snapshot.index, disk->snapshot.term);
     else

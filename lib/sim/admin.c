@@ -65,7 +65,8 @@ static void note_taken(struct sim *s, struct sim_job *job, const struct raft *r,
 /* Who has met the cluster comes back only if its addition came to nothing (http_members.c). */
 static bool is_welcome(const struct sim_node *newcomer, const struct membership *m)
 {
-    return !newcomer->replica || newcomer->disk.term == 0 || replica_left_out(newcomer->replica) ||
+    return !newcomer->replica || newcomer->disk.hard.term == 0 ||
+           replica_left_out(newcomer->replica) ||
            raft_configuration_find(&m->configuration, newcomer->id);
 }
 

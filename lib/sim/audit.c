@@ -340,9 +340,10 @@ static void check_disk(struct sim_node *n, const struct raft *r)
 {
     const struct sim_disk *d = &n->disk;
     SIM_MUST(n,
-             d->term == raft_term_current(r) && d->vote == raft_vote(r) &&
-                 d->removed == raft_removed_index(r) && d->owes_index == n->witness.owes.index &&
-                 d->owes_term == n->witness.owes.term,
+             d->hard.term == raft_term_current(r) && d->hard.vote == raft_vote(r) &&
+                 d->hard.removed == raft_removed_index(r) &&
+                 d->hard.owes_index == n->witness.owes.index &&
+                 d->hard.owes_term == n->witness.owes.term,
              "has another term, vote, removal or debt than its disk");
     SIM_MUST(n,
              sim_disk_last(n) == raft_last_index(r) && sim_disk_last(n) == raft_durable_index(r) &&

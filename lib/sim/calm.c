@@ -44,7 +44,7 @@ void sim_calm_stepped(const struct sim_node *n, const struct raft_event *event,
         SIM_MUST(n, u->write_first == m->prev_index + 1,
                  "gets entries twice or out of order while all is calm");
     if (event->type == RAFT_READ && event->read.lease && raft_leader(n->before) == n->id &&
-        n->asked_in != u->term)
+        n->asked_in != u->hard.term)
         SIM_MUST(n, u->read_count > 0, "has no lease while all is calm");
 }
 

@@ -214,7 +214,7 @@ static void check_match(struct sim_node *n, const struct raft *r, raft_id peer)
     const struct sim_node *p = &n->sim->nodes[peer];
     raft_index match = raft_match_index(r, peer);
     /* A later leader may have replaced it. */
-    if (match <= raft_snapshot_index(r) || p->disk.term > raft_term_current(r))
+    if (match <= raft_snapshot_index(r) || p->disk.hard.term > raft_term_current(r))
         return;
     if (!on_disk(p, match, raft_term_at(r, match)) && !sim_older_excuses(n->sim, r, peer, match))
         sim_violated(n->sim, "n%" PRIu64 " takes %" PRIu64 " for on the disk of n%" PRIu64, n->id,
@@ -350,7 +350,7 @@ void sim_check_reply(struct sim_node *n, const struct raft_message *request,
     const struct sim_disk *d = &n->disk;
     const struct raft *r = replica_raft(n->replica);
     if (m->type == RAFT_VOTE_REPLY && m->granted &&
-        (d->term < m->term || (d->term == m->term && d->vote != m->to)))
+        (d->hard.term < m->term || (d->hard.term == m->term && d->hard.vote != m->to)))
         sim_violated(n->sim,
                      "n%" PRIu64 " gives n%" PRIu64 " its vote in term %" PRIu64
                      ", which is not on its disk",
@@ -365,7 +365,7 @@ void sim_check_reply(struct sim_node *n, const struct raft_message *request,
                  m->term == request->term && m->term == raft_term_current(r) &&
                      m->match_index <= request->prev_index + request->entry_count,
                  "acknowledges more than it was sent, or in another term");
-        SIM_MUST(n, d->term >= m->term || m->match_index == 0,
+        SIM_MUST(n, d->hard.term >= m->term || m->match_index == 0,
                  "acknowledges entries in a term that is not on its disk");
     }
     SIM_MUST(n, m->promise_us <= n->election_us,

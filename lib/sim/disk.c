@@ -107,16 +107,12 @@ static void do_write(struct sim_node *n, const struct replica_write *w)
 {
     struct sim_disk *d = &n->disk;
     if (w->hard_state) {
-        if (w->term < d->term)
+        if (w->hard.term < d->hard.term)
             sim_violated(n->sim, "n%" PRIu64 ": the term goes back from %" PRIu64 " to %" PRIu64,
-                         n->id, d->term, w->term);
-        if (w->term == d->term && d->vote != 0 && d->vote != w->vote)
-            sim_violated(n->sim, "n%" PRIu64 " votes twice in term %" PRIu64, n->id, w->term);
-        d->term = w->term;
-        d->vote = w->vote;
-        d->removed = w->removed;
-        d->owes_term = w->owes_term;
-        d->owes_index = w->owes_index;
+                         n->id, d->hard.term, w->hard.term);
+        if (w->hard.term == d->hard.term && d->hard.vote != 0 && d->hard.vote != w->hard.vote)
+            sim_violated(n->sim, "n%" PRIu64 " votes twice in term %" PRIu64, n->id, w->hard.term);
+        d->hard = w->hard;
     }
     if (w->truncate_from > 0) {
         if (w->truncate_from <= d->base.index)
@@ -307,8 +303,8 @@ void sim_disk_install(struct sim_node *n, const struct snapshot_cut *at, bool *k
     *kept_tail = ours && ours->term == at->term;
     cut(d, *kept_tail ? at->index : sim_disk_last(n));
     d->base = *at;
-    if (d->term < at->term) { /* as log_store_install has it */
-        d->term = at->term;
-        d->vote = 0;
+    if (d->hard.term < at->term) { /* as log_store_install has it */
+        d->hard.term = at->term;
+        d->hard.vote = 0;
     }
 }

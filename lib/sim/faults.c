@@ -398,9 +398,9 @@ static void follow_up(struct sim_node *n, const struct raft_event *event,
                       const struct raft_update *u)
 {
     struct sim *s = n->sim;
-    raft_id id = u->owes_index > raft_owes_index(n->before) ? sim_leader(s)
-                 : event->type == RAFT_FENCE && event->ok   ? n->id
-                                                            : 0;
+    raft_id id = u->hard.owes_index > raft_owes_index(n->before) ? sim_leader(s)
+                 : event->type == RAFT_FENCE && event->ok        ? n->id
+                                                                 : 0;
     if (id == 0 || s->calm)
         return;
     if (event->type != RAFT_FENCE && s->older.deposed != 0)
@@ -424,7 +424,7 @@ void sim_fault_ambush(struct sim_node *n, const struct raft_event *event,
     const bool moments[] = {u->made_count > 0,
                             u->made_count > 0 && u->configuration_changed,
                             u->configuration_changed,
-                            u->hard_state && u->vote != 0,
+                            u->hard_state && u->hard.vote != 0,
                             u->state_changed && raft_state(n->before) == RAFT_LEADER,
                             u->truncate_from > 0,
                             of_snapshot,

@@ -296,11 +296,7 @@ void sim_node_start(struct sim_node *n)
         .now_us = sim_clock(n),
         .wall_ms = sim_wall_ms(n),
         .cluster_id = s->cluster_id,
-        .term = n->disk.term,
-        .vote = n->disk.vote,
-        .removed = n->disk.removed,
-        .owes_term = n->disk.owes_term,
-        .owes_index = n->disk.owes_index,
+        .hard = n->disk.hard,
         .fresh = !n->started,
         .snapshot = n->disk.base,
         .last_index = sim_disk_last(n),
@@ -427,7 +423,7 @@ void sim_nodes_make(struct sim *s)
     struct entry *first = first_entry(s);
     for (uint32_t i = 0; i < s->plan.voters; i++) {
         struct sim_node *n = sim_node_new(s);
-        n->disk.term = 1;
+        n->disk.hard.term = 1;
         sim_disk_put(n, first);
         sim_node_start(n);
     }
@@ -463,7 +459,8 @@ raft_id sim_leader(const struct sim *s)
 bool sim_is_deposed(const struct sim *s, const struct raft *leader)
 {
     for (uint32_t i = 1; i <= s->node_count; i++)
-        if (s->nodes[i].disk.term > raft_term_current(leader) && !(s->calm && s->nodes[i].wiped) &&
+        if (s->nodes[i].disk.hard.term > raft_term_current(leader) &&
+            !(s->calm && s->nodes[i].wiped) &&
             raft_configuration_find(raft_configuration_latest(leader), i))
             return true;
     return false;

@@ -39,11 +39,7 @@ static void copy_drop(struct sim_older *o)
 
 static void log_copy(struct sim_disk *to, const struct sim_disk *from)
 {
-    to->term = from->term;
-    to->vote = from->vote;
-    to->removed = from->removed;
-    to->owes_term = from->owes_term;
-    to->owes_index = from->owes_index;
+    to->hard = from->hard;
     to->base = from->base;
     to->count = to->room = from->count;
     to->log = mem_calloc(from->count + 1, sizeof(to->log[0]));
@@ -131,7 +127,7 @@ static bool has_it_again(const struct sim *s)
 static void set_back(struct sim *s, struct sim_node *n)
 {
     s->older.promised = sim_disk_last(n);
-    s->older.trusted_in = n->disk.term;
+    s->older.trusted_in = n->disk.hard.term;
     sim_node_kill(n, false);
     copy_restore(s, n);
     sim_push(s, s->now_us + sim_draw(&s->copies, 1000, 300000), SIM_RESTART, (uint32_t)n->id,

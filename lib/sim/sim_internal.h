@@ -222,11 +222,7 @@ struct sim_write {
 };
 
 struct sim_disk {
-    raft_term term;
-    raft_id vote;
-    raft_index removed;
-    raft_term owes_term;
-    raft_index owes_index;
+    struct raft_hard_state hard;
     struct snapshot_cut base; /* where the log begins */
     struct entry **log;       /* base.index + 1 … */
     size_t count, room;

@@ -270,11 +270,11 @@ static bool commit(struct sim_node *n)
 {
     bool kept_tail;
     sim_disk_install(n, &n->install_cut, &kept_tail);
-    if (n->disk.term < n->install_cut.term)
+    if (n->disk.hard.term < n->install_cut.term)
         sim_violated(n->sim,
                      "n%" PRIu64 " could not start again: its snapshot is of term %" PRIu64
                      ", and its own term %" PRIu64,
-                     n->id, n->install_cut.term, n->disk.term);
+                     n->id, n->install_cut.term, n->disk.hard.term);
     n->generation++;
     base_map_free(n->map);
     n->map = base_map_clone(n->install->map);

@@ -158,7 +158,7 @@ static void check_debt(const struct witness_step *x)
     }
     if (w->told_commit <= raft_last_index(x->after))
         w->told_commit = 0;
-    SIM_MUST(x->n, x->u->owes_index == w->owes.index && x->u->owes_term == w->owes.term,
+    SIM_MUST(x->n, x->u->hard.owes_index == w->owes.index && x->u->hard.owes_term == w->owes.term,
              "is wrong about what its older disk owes");
 }
 
@@ -191,8 +191,8 @@ void witness_start(struct sim_node *n, bool fresh)
     uint64_t now_us = sim_clock(n);
     memset(w, 0, sizeof(*w));
     w->sets = witness_sets_of(raft_configuration_latest(r));
-    w->owes = (struct witness_place){n->disk.owes_term, n->disk.owes_index};
-    w->verified = last && last->term == n->disk.term ? last->index : n->handed;
+    w->owes = (struct witness_place){n->disk.hard.owes_term, n->disk.hard.owes_index};
+    w->verified = last && last->term == n->disk.hard.term ? last->index : n->handed;
     w->wake_us = UINT64_MAX;
     w->not_after_us = now_us + 2 * n->election_us;
     SIM_MUST(n, raft_commit_index(r) == n->handed, "starts with another commit index than it knew");

@@ -130,7 +130,7 @@ static void check_requests(const struct witness_step *x, enum raft_message_type 
     SIM_MUST(n,
              witness_receivers(x, type) == ((w->sets.voters | w->sets.old) & ~witness_bit(n->id)),
              "asks others for their votes than the voters");
-    SIM_MUST(n, type == RAFT_PRE_VOTE || (n->disk.term == term && n->disk.vote == n->id),
+    SIM_MUST(n, type == RAFT_PRE_VOTE || (n->disk.hard.term == term && n->disk.hard.vote == n->id),
              "asks for votes before its own is on its disk");
     for (uint32_t i = 0; i < x->u->message_count; i++) {
         const struct raft_message *m = &x->u->messages[i];

@@ -76,12 +76,8 @@ struct log_facts {
     raft_id member_id;
     char name[LIMIT_NAME_BYTES + 1];
     struct digest cluster_id; /* zero: none yet */
-    raft_term term;
-    raft_id vote;
-    raft_index removed;
-    raft_term owes_term;   /* the member had acknowledged the log up to this term … */
-    raft_index owes_index; /* … and index, and has lost some of it; 0: see raft_owes_index */
-    raft_index base;       /* the log begins after it */
+    struct raft_hard_state hard;
+    raft_index base; /* the log begins after it */
     raft_term base_term;
     struct membership base_membership;
     uint64_t kv_generation;

@@ -101,12 +101,12 @@ static void meta_read(struct look *l)
     meta_name(l, &meta);
     if (told_ok(l, sq_meta_digest(&meta, "cluster_id", &f->cluster_id, &err), &err))
         f->has |= LOG_HAS_CLUSTER;
-    meta_u64(l, &meta, "term", &f->term, LOG_HAS_TERM);
-    meta_u64(l, &meta, "vote", &f->vote, LOG_HAS_VOTE);
-    meta_u64(l, &meta, "removed", &f->removed, LOG_HAS_REMOVED);
+    meta_u64(l, &meta, "term", &f->hard.term, LOG_HAS_TERM);
+    meta_u64(l, &meta, "vote", &f->hard.vote, LOG_HAS_VOTE);
+    meta_u64(l, &meta, "removed", &f->hard.removed, LOG_HAS_REMOVED);
     meta_u64(l, &meta, "kv_generation", &f->kv_generation, LOG_HAS_GENERATION);
-    told_ok(l, sq_meta_u64_or_0(&meta, "owes_term", &f->owes_term, &err), &err);
-    told_ok(l, sq_meta_u64_or_0(&meta, "owes_index", &f->owes_index, &err), &err);
+    told_ok(l, sq_meta_u64_or_0(&meta, "owes_term", &f->hard.owes_term, &err), &err);
+    told_ok(l, sq_meta_u64_or_0(&meta, "owes_index", &f->hard.owes_index, &err), &err);
     meta_base(l, &meta);
     sq_meta_close(&meta);
     inspect_meta_names(l->in, l->db, FILE_NAME, meta_names);
@@ -121,9 +121,10 @@ static void meta_judge(const struct look *l)
         inspect_tell(in, FINDING_WRONG, FILE_NAME, "meta: the member id is 0");
     if ((f->has & LOG_HAS_GENERATION) && f->kv_generation == 0)
         inspect_tell(in, FINDING_WRONG, FILE_NAME, "meta: the generation of the state is 0");
-    if ((f->has & LOG_HAS_TERM) && (f->has & LOG_HAS_VOTE) && f->term == 0 && f->vote != 0)
+    if ((f->has & LOG_HAS_TERM) && (f->has & LOG_HAS_VOTE) && f->hard.term == 0 &&
+        f->hard.vote != 0)
         inspect_tell(in, FINDING_WRONG, FILE_NAME, "meta: a vote, for %016" PRIx64 ", in term 0",
-                     f->vote);
+                     f->hard.vote);
     if (!(f->has & LOG_HAS_BASE))
         return;
     const struct raft_configuration *c = &f->base_membership.configuration;
@@ -133,11 +134,11 @@ static void meta_judge(const struct look *l)
                      "meta: the log begins behind %" PRIu64 " of term %" PRIu64
                      ", with the %" PRIu32 " members of entry %" PRIu64,
                      f->base, f->base_term, c->count, c->index);
-    if ((f->has & LOG_HAS_TERM) && f->base_term > f->term)
+    if ((f->has & LOG_HAS_TERM) && f->base_term > f->hard.term)
         inspect_tell(in, FINDING_WRONG, FILE_NAME,
                      "meta: the log begins behind an entry of term %" PRIu64
                      ", the current term is %" PRIu64,
-                     f->base_term, f->term);
+                     f->base_term, f->hard.term);
 }
 
 /* ---- the log ---- */
@@ -174,9 +175,9 @@ static bool place_check(struct look *l, const struct entry *e)
         err_set(&why, ERR_CORRUPT, "missing, the next one is %" PRIu64, e->index);
         wrong_row(l, l->expected, why.text);
     }
-    if (e->term < l->before || ((f->has & LOG_HAS_TERM) && e->term > f->term)) {
+    if (e->term < l->before || ((f->has & LOG_HAS_TERM) && e->term > f->hard.term)) {
         err_set(&why, ERR_CORRUPT, "term %" PRIu64 " behind term %" PRIu64 ", in term %" PRIu64,
-                e->term, l->before, f->term);
+                e->term, l->before, f->hard.term);
         wrong_row(l, e->index, why.text);
     }
     if (e->term > l->before)

@@ -103,12 +103,9 @@ void log_store_figures(struct log_store *s, struct log_store_figures *out)
 
 /* What a transaction changes in memory too, once it is committed. */
 struct change {
-    raft_term term;
-    raft_id vote;
-    raft_index removed, base, last, garbage;
+    struct raft_hard_state hard;
+    raft_index base, last, garbage;
     uint64_t kv_generation;
-    raft_term owes_term;
-    raft_index owes_index;
 };
 
 /* ERR_DISK_FULL is for later, everything else is the end: whether a failed commit is on the disk
@@ -148,8 +145,7 @@ static int begin(struct log_store *s, struct change *c, struct err *err)
     if (s->failed)
         return err_set(err, ERR_IO, "%s: an earlier write failed",
                        sqlite3_db_filename(s->db, "main"));
-    *c = (struct change){s->term,    s->vote,          s->removed,   s->base,      s->last,
-                         s->garbage, s->kv_generation, s->owes_term, s->owes_index};
+    *c = (struct change){s->hard, s->base, s->last, s->garbage, s->kv_generation};
     int code = s->unclean ? clean_up(s, err) : 0;
     if (code == 0)
         code = sq_done(s->begin, err);
@@ -162,11 +158,7 @@ static int end(struct log_store *s, const struct change *c, int code, struct err
         code = sq_done(s->commit, err);
     if (code)
         return failed(s, code);
-    s->term = c->term;
-    s->vote = c->vote;
-    s->removed = c->removed;
-    s->owes_term = c->owes_term;
-    s->owes_index = c->owes_index;
+    s->hard = c->hard;
     s->base = c->base;
     s->last = c->last;
     s->garbage = c->garbage;
@@ -250,16 +242,16 @@ static int entries_insert(struct log_store *s, struct change *c, const struct lo
 static int hard_state_store(struct log_store *s, const struct change *c, struct err *err)
 {
     int code = 0;
-    if (c->term != s->term)
-        code = sq_meta_set_u64(&s->meta, "term", c->term, err);
-    if (code == 0 && c->vote != s->vote)
-        code = sq_meta_set_u64(&s->meta, "vote", c->vote, err);
-    if (code == 0 && c->removed != s->removed)
-        code = sq_meta_set_u64(&s->meta, "removed", c->removed, err);
-    if (code == 0 && c->owes_term != s->owes_term)
-        code = sq_meta_set_u64(&s->meta, "owes_term", c->owes_term, err);
-    if (code == 0 && c->owes_index != s->owes_index)
-        code = sq_meta_set_u64(&s->meta, "owes_index", c->owes_index, err);
+    if (c->hard.term != s->hard.term)
+        code = sq_meta_set_u64(&s->meta, "term", c->hard.term, err);
+    if (code == 0 && c->hard.vote != s->hard.vote)
+        code = sq_meta_set_u64(&s->meta, "vote", c->hard.vote, err);
+    if (code == 0 && c->hard.removed != s->hard.removed)
+        code = sq_meta_set_u64(&s->meta, "removed", c->hard.removed, err);
+    if (code == 0 && c->hard.owes_term != s->hard.owes_term)
+        code = sq_meta_set_u64(&s->meta, "owes_term", c->hard.owes_term, err);
+    if (code == 0 && c->hard.owes_index != s->hard.owes_index)
+        code = sq_meta_set_u64(&s->meta, "owes_index", c->hard.owes_index, err);
     return code;
 }
 
@@ -273,16 +265,17 @@ static uint64_t rows_beside(uint64_t entries, uint64_t bytes)
 
 static bool keeps_hard_state(const struct change *c, const struct log_write *w)
 {
-    return w->term == c->term && w->vote == c->vote && w->removed == c->removed &&
-           w->owes_term == c->owes_term && w->owes_index == c->owes_index;
+    const struct raft_hard_state *a = &c->hard, *b = &w->hard;
+    return a->term == b->term && a->vote == b->vote && a->removed == b->removed &&
+           a->owes_term == b->owes_term && a->owes_index == b->owes_index;
 }
 
 /* SQLite neither writes nor syncs a row that is set to what it holds, so the term is changed and
  * changed back. */
 static int touch_disk(struct log_store *s, struct err *err)
 {
-    int code = sq_meta_set_u64(&s->meta, "term", s->term + 1, err);
-    return code ? code : sq_meta_set_u64(&s->meta, "term", s->term, err);
+    int code = sq_meta_set_u64(&s->meta, "term", s->hard.term + 1, err);
+    return code ? code : sq_meta_set_u64(&s->meta, "term", s->hard.term, err);
 }
 
 int log_store_write(struct log_store *s, const struct log_write *writes, size_t count,
@@ -297,13 +290,10 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
             code = touch_disk(s, err);
         } else if (w->hard_state) {
             /* A term has one vote (§3.4). */
-            ASSERT(w->term > c.term || (w->term == c.term && (!c.vote || w->vote == c.vote)));
-            ASSERT(w->removed >= c.removed); /* nobody is removed at an earlier index */
-            c.term = w->term;
-            c.vote = w->vote;
-            c.removed = w->removed;
-            c.owes_term = w->owes_term;
-            c.owes_index = w->owes_index;
+            ASSERT(w->hard.term > c.hard.term ||
+                   (w->hard.term == c.hard.term && (!c.hard.vote || w->hard.vote == c.hard.vote)));
+            ASSERT(w->hard.removed >= c.hard.removed); /* nobody is removed at an earlier index */
+            c.hard = w->hard;
         }
         if (code == 0 && w->truncate_from) {
             ASSERT(w->truncate_from > c.base);
@@ -413,9 +403,9 @@ int log_store_install(struct log_store *s, uint64_t kv_generation, raft_index in
         code = sq_meta_set_u64(&s->meta, "kv_generation", kv_generation, err);
     /* No log begins behind its node's term. The core's own word on that comes with a later
      * write. */
-    if (c.term < term) {
-        c.term = term;
-        c.vote = 0;
+    if (c.hard.term < term) {
+        c.hard.term = term;
+        c.hard.vote = 0;
     }
     if (code == 0)
         code = hard_state_store(s, &c, err);
@@ -437,7 +427,7 @@ int log_store_found(struct log_store *s, struct digest cluster_id, uint64_t kv_g
                     raft_index index, raft_term term, const struct membership *membership,
                     struct err *err)
 {
-    ASSERT(s->last == 0 && s->term == 0 && kv_generation > s->kv_generation);
+    ASSERT(s->last == 0 && s->hard.term == 0 && kv_generation > s->kv_generation);
     struct change c = {0};
     int code = begin(s, &c, err);
     if (code == 0)
@@ -446,7 +436,7 @@ int log_store_found(struct log_store *s, struct digest cluster_id, uint64_t kv_g
         code = sq_meta_set_u64(&s->meta, "kv_generation", kv_generation, err);
     if (code == 0)
         code = sq_meta_set_digest(&s->meta, "cluster_id", cluster_id, err);
-    c.term = term;
+    c.hard.term = term;
     c.base = c.last = index;
     c.kv_generation = kv_generation;
     if (code == 0)

@@ -70,11 +70,7 @@ struct log_store_state {
     unsigned wal_bits_restored; /* of the last commit, turned back (wal_scan.h) */
     bool has_cluster;
     struct digest cluster_id;
-    raft_term term;
-    raft_id vote;
-    raft_index removed;  /* see raft_removed_index */
-    raft_term owes_term; /* see raft_owes_index */
-    raft_index owes_index;
+    struct raft_hard_state hard;
     raft_index snapshot_index; /* the log begins after it */
     raft_term snapshot_term;
     struct membership snapshot_membership; /* at snapshot_index; empty when that is 0 */
@@ -107,11 +103,7 @@ int log_store_close(struct log_store *s, struct err *err);
 /* One write of the core: hard state, truncation, entries (each indexed after the one before). */
 struct log_write {
     bool hard_state; /* if it is unchanged, the disk is written and synced all the same */
-    raft_term term;
-    raft_id vote;
-    raft_index removed;
-    raft_term owes_term;
-    raft_index owes_index;
+    struct raft_hard_state hard;
     raft_index truncate_from; /* 0: none */
     struct entry *const *entries;
     size_t entry_count;

@@ -35,11 +35,7 @@ struct log_store {
     sqlite3_stmt *free_pages;
     sqlite3_stmt *sizes; /* of rows */
 
-    raft_term term;
-    raft_id vote;
-    raft_index removed;
-    raft_term owes_term;
-    raft_index owes_index;
+    struct raft_hard_state hard;
     raft_index base, last; /* the log is base+1 … last */
     uint64_t kv_generation;
     /* Rows up to here are not needed any more and go in slices; 0: none are left. */

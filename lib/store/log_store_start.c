@@ -275,15 +275,15 @@ static int meta_read(struct log_store *s, const char *name, struct log_store_sta
     if (code == 0)
         code = sq_meta_digest(&s->meta, "cluster_id", &state->cluster_id, err);
     if (code == 0)
-        code = sq_meta_u64(&s->meta, "term", &state->term, err);
+        code = sq_meta_u64(&s->meta, "term", &state->hard.term, err);
     if (code == 0)
-        code = sq_meta_u64(&s->meta, "vote", &state->vote, err);
+        code = sq_meta_u64(&s->meta, "vote", &state->hard.vote, err);
     if (code == 0)
-        code = sq_meta_u64(&s->meta, "removed", &state->removed, err);
+        code = sq_meta_u64(&s->meta, "removed", &state->hard.removed, err);
     if (code == 0)
-        code = sq_meta_u64_or_0(&s->meta, "owes_term", &state->owes_term, err);
+        code = sq_meta_u64_or_0(&s->meta, "owes_term", &state->hard.owes_term, err);
     if (code == 0)
-        code = sq_meta_u64_or_0(&s->meta, "owes_index", &state->owes_index, err);
+        code = sq_meta_u64_or_0(&s->meta, "owes_index", &state->hard.owes_index, err);
     if (code == 0)
         code = sq_meta_u64(&s->meta, "kv_generation", &state->kv_generation, err);
     if (code == 0)
@@ -357,11 +357,11 @@ static int row_check(struct log_store *s, struct log_store_state *state, struct 
     if (!e)
         return ERR_CORRUPT;
     int code = 0;
-    if (term < before || term > state->term)
+    if (term < before || term > state->hard.term)
         code = err_set(err, ERR_CORRUPT,
                        "row %" PRIu64 " of the log has term %" PRIu64 ", expected %" PRIu64
                        " to %" PRIu64,
-                       index, term, before, state->term);
+                       index, term, before, state->hard.term);
     if (code == 0 && e->kind == RAFT_CONFIGURATION)
         code = membership_add(s, state, e, err);
     mark_add(s, state, e);
@@ -409,11 +409,7 @@ int log_store_start(struct log_store *s, const char *name, struct log_store_stat
         code = log_check(s, state, err);
     if (code)
         return code;
-    s->term = state->term;
-    s->vote = state->vote;
-    s->removed = state->removed;
-    s->owes_term = state->owes_term;
-    s->owes_index = state->owes_index;
+    s->hard = state->hard;
     s->base = state->snapshot_index;
     s->last = state->last_index;
     s->kv_generation = state->kv_generation;

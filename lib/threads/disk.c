@@ -180,11 +180,7 @@ static void run_writes(struct disk *d, struct work_list *list)
         const struct replica_write *c = ((struct disk_write *)w)->write;
         writes[n++] = (struct log_write){
             .hard_state = c->hard_state,
-            .term = c->term,
-            .vote = c->vote,
-            .removed = c->removed,
-            .owes_term = c->owes_term,
-            .owes_index = c->owes_index,
+            .hard = c->hard,
             .truncate_from = c->truncate_from,
             .entries = c->entries,
             .entry_count = c->entry_count,

@@ -189,12 +189,13 @@ static void log_judge(const struct data_directory *d)
         inspect_tell(in, FINDING_WRONG, "raft.db",
                      "the membership of entry 1 makes cluster %s, meta says %s",
                      hex128(d->memberships[0].value, found), hex128(f->cluster_id, stored));
-    const struct data_membership *m = membership_at(d, f->removed);
-    if ((f->has & LOG_HAS_REMOVED) && f->removed > 0 && m && m->index == f->removed && m->has_self)
+    const struct data_membership *m = membership_at(d, f->hard.removed);
+    if ((f->has & LOG_HAS_REMOVED) && f->hard.removed > 0 && m && m->index == f->hard.removed &&
+        m->has_self)
         inspect_tell(in, FINDING_WRONG, "raft.db",
                      "meta says that this member is removed by entry %" PRIu64
                      ", whose membership has it",
-                     f->removed);
+                     f->hard.removed);
     if (d->line_count > 0 && data_line_at(d, 1) && d->membership_count == 0)
         inspect_tell(in, FINDING_WRONG, "raft.db", "the log begins without a membership");
 }
@@ -391,8 +392,8 @@ static void facts_tell(const struct data_directory *d)
         return;
     inspect_tell(&d->in, FINDING_FACT, "raft.db",
                  "member %s, %s, of cluster %s, term %" PRIu64 ", log from %" PRIu64 " to %" PRIu64,
-                 f->name, hex64(f->member_id, id), hex128(f->cluster_id, hex), f->term, f->base + 1,
-                 f->last);
+                 f->name, hex64(f->member_id, id), hex128(f->cluster_id, hex), f->hard.term,
+                 f->base + 1, f->last);
     for (size_t i = 0; i < d->state_count; i++) {
         const struct kv_facts *k = &d->states[i].facts;
         if (k->has && !k->whole)

@@ -67,9 +67,9 @@ static void tell_ends(const struct recovery *r)
             continue;
         tell(r, FINDING_FACT, "%s: %s has the log up to entry %" PRIu64 " of term %" PRIu64,
              d->in.shown, d->log.name, d->log.last, last_term(d));
-        if (d->log.removed > 0)
+        if (d->log.hard.removed > 0)
             tell(r, FINDING_NOTE, "%s: %s was removed from the cluster by entry %" PRIu64,
-                 d->in.shown, d->log.name, d->log.removed);
+                 d->in.shown, d->log.name, d->log.hard.removed);
     }
 }
 

@@ -387,11 +387,7 @@ void rig_start(struct rig *r, raft_id id)
         .now_us = r->now_us,
         .wall_ms = r->wall_ms,
         .cluster_id = r->cluster_id,
-        .term = n->disk.term,
-        .vote = n->disk.vote,
-        .removed = n->disk.removed,
-        .owes_term = n->disk.owes_term,
-        .owes_index = n->disk.owes_index,
+        .hard = n->disk.hard,
         .fresh = !n->started,
         .snapshot = n->disk.base,
         .last_index = rig_disk_last(n),
@@ -464,7 +460,7 @@ static void make_node(struct rig *r, raft_id id, bool member)
     n->disk.log[0] = entry_new(RAFT_CONFIGURATION, b.data, b.len);
     entry_place(n->disk.log[0], 1, 1);
     n->disk.count = 1;
-    n->disk.term = 1;
+    n->disk.hard.term = 1;
     buf_release(&b);
 }
 

@@ -91,11 +91,7 @@ struct rig_packet {
 /* ---- a node ---- */
 
 struct rig_disk {
-    raft_term term;
-    raft_id vote;
-    raft_index removed;
-    raft_term owes_term;
-    raft_index owes_index;
+    struct raft_hard_state hard;
     struct snapshot_cut base;
     struct entry **log; /* base.index + 1 … */
     size_t count;

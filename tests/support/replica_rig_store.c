@@ -51,13 +51,10 @@ static void write_free(struct replica_write *w)
 static void disk_write(struct rig_node *n, const struct replica_write *w)
 {
     if (w->hard_state) {
-        CHECK(w->term >= n->disk.term);
-        CHECK(w->term > n->disk.term || n->disk.vote == 0 || n->disk.vote == w->vote);
-        n->disk.term = w->term;
-        n->disk.vote = w->vote;
-        n->disk.removed = w->removed;
-        n->disk.owes_term = w->owes_term;
-        n->disk.owes_index = w->owes_index;
+        CHECK(w->hard.term >= n->disk.hard.term);
+        CHECK(w->hard.term > n->disk.hard.term || n->disk.hard.vote == 0 ||
+              n->disk.hard.vote == w->hard.vote);
+        n->disk.hard = w->hard;
     }
     if (w->truncate_from > 0) {
         CHECK(w->truncate_from > n->disk.base.index);

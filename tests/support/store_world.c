@@ -266,8 +266,8 @@ static int append(struct world *w, struct err *err)
         return 0;
     w->attempted = w->acked + count;
     struct log_write write = {.hard_state = true,
-                              .term = w->entries[w->attempted]->term,
-                              .vote = 1,
+                              .hard.term = w->entries[w->attempted]->term,
+                              .hard.vote = 1,
                               .entries = &w->entries[w->acked + 1],
                               .entry_count = count};
     int code = log_store_write(w->log, &write, 1, err);

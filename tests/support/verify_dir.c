@@ -61,8 +61,8 @@ static void begin(struct maker *m, const char *path, const struct dir_plan *plan
     must(log_store_open(m->dir, "node1", &m->log, &state, NULL) == 0);
     log_store_forget_start(m->log);
     struct log_write w = {.hard_state = true,
-                          .term = term_at(m, plan->last) + 1,
-                          .vote = 0x702,
+                          .hard.term = term_at(m, plan->last) + 1,
+                          .hard.vote = 0x702,
                           .set_cluster = true,
                           .cluster_id = cluster};
     must(log_store_write(m->log, &w, 1, NULL) == 0);

@@ -170,7 +170,7 @@ static void compare(const struct cluster_node *n, struct raft_event event)
     CHECK_EQ(a.commit, b.commit);
     CHECK_EQ(a.write_first, b.write_first);
     CHECK_EQ(a.truncate_from, b.truncate_from);
-    CHECK_EQ(a.vote, b.vote);
+    CHECK_EQ(a.hard.vote, b.hard.vote);
     pack(&first, own, NULL);
     pack(&second, unpacked, NULL);
     CHECK(same(&first, &second));

@@ -101,7 +101,7 @@ static struct disk_write *write_of(raft_index index)
     dw->work.done = told;
     dw->write = mem_zalloc(sizeof *dw->write);
     dw->write->hard_state = true;
-    dw->write->term = index;
+    dw->write->hard.term = index;
     dw->write->entry_count = 1;
     dw->write->entries = mem_calloc(1, sizeof *dw->write->entries);
     dw->write->entries[0] = store_entry(index, index, ENTRY_BYTES);
@@ -120,7 +120,7 @@ static void writes(void)
     run(3);
     CHECK(f.was_full);
     restart();
-    CHECK_EQ(f.state.term, 3);
+    CHECK_EQ(f.state.hard.term, 3);
     CHECK_EQ(f.state.last_index, 3);
     for (unsigned i = 0; i < 3; i++) {
         mem_free(w[i]);

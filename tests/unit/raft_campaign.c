@@ -188,7 +188,7 @@ static void single_voter_leads_at_once(void)
     CHECK_EQ(raft_state(r), RAFT_LEADER);
     CHECK_EQ(raft_term_current(r), 2);
     CHECK_EQ(raft_vote(r), 1);
-    CHECK_EQ(c->nodes[1].disk->vote, 1);
+    CHECK_EQ(c->nodes[1].disk->hard.vote, 1);
     CHECK(raft_leader_ready(r));
     CHECK_EQ(c->now_us, CLUSTER_START);
     cluster_free(c);

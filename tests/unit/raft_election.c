@@ -40,8 +40,8 @@ static void adopts_a_higher_term_as(enum raft_state state)
         CHECK_EQ(raft_term_current(r), term);
         CHECK_EQ(raft_leader(r), later[i].leads ? 2 : 0);
         CHECK_EQ(raft_vote(r), 0);
-        CHECK_EQ(c->nodes[1].disk->term, term);
-        CHECK_EQ(c->nodes[1].disk->vote, 0);
+        CHECK_EQ(c->nodes[1].disk->hard.term, term);
+        CHECK_EQ(c->nodes[1].disk->hard.vote, 0);
         cluster_free(c);
     }
 }
@@ -156,8 +156,8 @@ static void follower_starts_election(void)
     CHECK_EQ(raft_term_current(r), 2);
     CHECK_EQ(raft_vote(r), 1);
     CHECK_EQ(raft_leader(r), 0);
-    CHECK_EQ(c->nodes[1].disk->term, 2);
-    CHECK_EQ(c->nodes[1].disk->vote, 1);
+    CHECK_EQ(c->nodes[1].disk->hard.term, 2);
+    CHECK_EQ(c->nodes[1].disk->hard.vote, 1);
     for (raft_id peer = 2; peer <= 5; peer++) {
         const struct raft_message *vote = cluster_sent(c, RAFT_VOTE, 1, peer);
         REQUIRE(vote);
@@ -371,7 +371,7 @@ static void one_vote_a_term(void)
         CHECK_EQ(reply->granted, table[i].granted);
         CHECK_EQ(reply->term, 4);
         CHECK_EQ(raft_vote(cluster_core(c, 1)), table[i].granted ? table[i].asks : table[i].voted);
-        CHECK_EQ(c->nodes[1].disk->vote, table[i].granted ? table[i].asks : table[i].voted);
+        CHECK_EQ(c->nodes[1].disk->hard.vote, table[i].granted ? table[i].asks : table[i].voted);
         cluster_free(c);
     }
 }

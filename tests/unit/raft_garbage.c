@@ -237,7 +237,7 @@ static struct fuzz *fuzz_new(uint64_t seed, bool fresh)
     };
     struct raft_start start = {
         .now_us = f->now_us,
-        .term = 1,
+        .hard.term = 1,
         .runs = &run,
         .run_count = 1,
         .last_index = 1,

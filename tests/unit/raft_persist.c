@@ -184,7 +184,7 @@ static void own_vote_is_durable_first(void)
                          .type = RAFT_VOTE_REPLY, .from = from, .term = 2, .granted = true});
     CHECK_EQ(raft_state(r), RAFT_CANDIDATE);
     CHECK(cluster_disk_step(c, 1));
-    CHECK_EQ(c->nodes[1].disk->vote, 1);
+    CHECK_EQ(c->nodes[1].disk->hard.vote, 1);
     CHECK_EQ(cluster_count(c, RAFT_VOTE, 1, 0), 2);
     cluster_become(c, 1, RAFT_LEADER);
     cluster_free(c);
@@ -213,7 +213,7 @@ static void own_vote_after_the_election(void)
         CHECK_EQ(raft_state(r), RAFT_FOLLOWER);
         CHECK_EQ(raft_leader(r), 3);
         CHECK_EQ(cluster_count(c, RAFT_VOTE, 1, 0), 0);
-        CHECK_EQ(c->nodes[1].disk->vote, later ? 0 : 1);
+        CHECK_EQ(c->nodes[1].disk->hard.vote, later ? 0 : 1);
         cluster_free(c);
     }
 }
@@ -382,7 +382,7 @@ static void impossible_starts(void)
                                          .heartbeat_interval_us = HEARTBEAT,
                                          .inflight_max = 4,
                                          .append_entries_max = 64};
-    const struct raft_start start = {.term = 2,
+    const struct raft_start start = {.hard.term = 2,
                                      .runs = runs,
                                      .run_count = 2,
                                      .last_index = 4,
@@ -417,7 +417,7 @@ static void impossible_starts(void)
         case_row("%s", #change);                                                                   \
         CHECK_EQ(raft_init(r, &options, &s), ERR_BAD_REQUEST);                                     \
     } while (0)
-    REFUSED_START(s.term = 1);
+    REFUSED_START(s.hard.term = 1);
     REFUSED_START(s.commit = 5);
     REFUSED_START(s.last_index = 2);
     REFUSED_START(s.run_count = 0);

@@ -22,7 +22,7 @@ static void leaves_no_trace(void)
         cluster_become(c, 1, states[s]);
         raft_term term = raft_term_current(r);
         raft_id vote = raft_vote(r);
-        raft_id disk_vote = c->nodes[1].disk->vote;
+        raft_id disk_vote = c->nodes[1].disk->hard.vote;
         for (raft_id from = 2; from <= 3; from++) { /* any number may have one: it is no vote */
             const struct raft_message *reply =
                 cluster_feed(c, 1, pre_vote(from, term + 1, 9, term));
@@ -32,7 +32,7 @@ static void leaves_no_trace(void)
         CHECK_EQ(raft_state(r), states[s]);
         CHECK_EQ(raft_term_current(r), term);
         CHECK_EQ(raft_vote(r), vote);
-        CHECK_EQ(c->nodes[1].disk->vote, disk_vote);
+        CHECK_EQ(c->nodes[1].disk->hard.vote, disk_vote);
         cluster_free(c);
     }
 }
@@ -143,7 +143,7 @@ static void refusal_tells_the_term(void)
     cluster_feed(c, 1, (struct raft_message){.type = RAFT_PRE_VOTE_REPLY, .from = 2, .term = 8});
     CHECK_EQ(raft_state(r), RAFT_FOLLOWER);
     CHECK_EQ(raft_term_current(r), 8);
-    CHECK_EQ(c->nodes[1].disk->term, 8);
+    CHECK_EQ(c->nodes[1].disk->hard.term, 8);
     cluster_free(c);
     c = cluster_new((struct cluster_plan){.alone = true, .term = 8});
     const struct raft_message *reply = cluster_feed(c, 1, pre_vote(2, 3, 5, 2));

@@ -53,7 +53,7 @@ static void remembered(void)
     raft_index at = remove_it(c, 3);
     CHECK(raft_removed(cluster_core(c, 3)));
     CHECK_EQ(raft_removed_index(cluster_core(c, 3)), at);
-    CHECK_EQ(c->nodes[3].disk->removed, at);
+    CHECK_EQ(c->nodes[3].disk->hard.removed, at);
     CHECK(!raft_removed(cluster_core(c, 1)));
     CHECK_EQ(raft_removed_index(cluster_core(c, 1)), 0);
     for (int life = 0; life < 2; life++) {
@@ -114,7 +114,7 @@ static void slept_through_it(void)
     CHECK(raft_state(cluster_core(c, 3)) == RAFT_PRE_CANDIDATE);
     CHECK_EQ(tell(c, 3, at), 0);
     CHECK(raft_removed(cluster_core(c, 3)));
-    CHECK_EQ(c->nodes[3].disk->removed, at);
+    CHECK_EQ(c->nodes[3].disk->hard.removed, at);
     CHECK(keeps_quiet(c, 3));
     start_behind(c, 3);
     CHECK(raft_removed(cluster_core(c, 3)));
@@ -263,7 +263,7 @@ static void a_member_for_nothing(void)
     CHECK(!raft_removed(cluster_core(c, 5)));
     REQUIRE(cluster_append(c, 5, last));
     CHECK(raft_configuration_find(latest(c, 5), 5));
-    CHECK_EQ(c->nodes[5].disk->removed, 0);
+    CHECK_EQ(c->nodes[5].disk->hard.removed, 0);
     cluster_free(c);
 }
 
@@ -283,7 +283,7 @@ static void a_member_for_nothing_and_a_snapshot(void)
     REQUIRE(cluster_append(c, 5, first));
     cluster_install(c, 5, &s);
     CHECK(!raft_removed(cluster_core(c, 5)));
-    CHECK_EQ(c->nodes[5].disk->removed, 0);
+    CHECK_EQ(c->nodes[5].disk->hard.removed, 0);
     cluster_free(c);
 }
 
@@ -296,7 +296,7 @@ static void by_a_snapshot(void)
     configuration_add(&s.configuration, 3, RAFT_VOTER);
     cluster_install(c, 1, &s);
     CHECK(raft_removed(cluster_core(c, 1)));
-    CHECK_EQ(c->nodes[1].disk->removed, 15);
+    CHECK_EQ(c->nodes[1].disk->hard.removed, 15);
     CHECK(keeps_quiet(c, 1));
     cluster_crash(c, 1);
     cluster_restart(c, 1);
@@ -318,7 +318,7 @@ static void member_by_its_snapshot(void)
     a.configuration = &without;
     REQUIRE(cluster_append(c, 1, a));
     CHECK(raft_removed(cluster_core(c, 1)));
-    CHECK_EQ(c->nodes[1].disk->removed, 4);
+    CHECK_EQ(c->nodes[1].disk->hard.removed, 4);
     CHECK(keeps_quiet(c, 1));
     cluster_free(c);
 }

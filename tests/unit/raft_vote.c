@@ -59,7 +59,7 @@ static void up_to_date_logs(void)
         CHECK_EQ(reply->term, 4);
         CHECK_EQ(raft_term_current(cluster_core(c, 1)), 4); /* adopted, granted or not */
         CHECK_EQ(raft_vote(cluster_core(c, 1)), logs[i].up_to_date ? 2 : 0);
-        CHECK_EQ(c->nodes[1].disk->vote, logs[i].up_to_date ? 2 : 0);
+        CHECK_EQ(c->nodes[1].disk->hard.vote, logs[i].up_to_date ? 2 : 0);
         cluster_free(c);
     }
 }
@@ -341,13 +341,13 @@ static void vote_is_durable_before_the_reply(void)
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
     cluster_disk_hold(c, 1);
     CHECK(!cluster_feed(c, 1, vote_from(2, 2, 1, 1)));
-    CHECK_EQ(c->nodes[1].disk->vote, 0);
+    CHECK_EQ(c->nodes[1].disk->hard.vote, 0);
     CHECK_EQ(c->packet_count, 0);
     cluster_disk_release(c, 1);
     const struct raft_message *reply = cluster_replied(c);
     REQUIRE(reply);
     CHECK(reply->granted);
-    CHECK_EQ(c->nodes[1].disk->vote, 2);
+    CHECK_EQ(c->nodes[1].disk->hard.vote, 2);
     cluster_free(c);
 }
 
@@ -361,15 +361,15 @@ static void refusal_does_not_wait(void)
     REQUIRE(reply);
     CHECK(!reply->granted);
     CHECK_EQ(reply->term, 5);
-    CHECK_EQ(c->nodes[1].disk->term, 1);
+    CHECK_EQ(c->nodes[1].disk->hard.term, 1);
     /* … and what does promise something waits for the term too. */
     CHECK(!cluster_feed(c, 1, vote_from(3, 5, 2, 1)));
     cluster_disk_release(c, 1);
     reply = cluster_replied(c);
     REQUIRE(reply);
     CHECK(reply->granted);
-    CHECK_EQ(c->nodes[1].disk->term, 5);
-    CHECK_EQ(c->nodes[1].disk->vote, 3);
+    CHECK_EQ(c->nodes[1].disk->hard.term, 5);
+    CHECK_EQ(c->nodes[1].disk->hard.vote, 3);
     cluster_free(c);
 }
 
@@ -408,7 +408,7 @@ static void election_step_by_step(void)
     REQUIRE(cluster_pass(c, RAFT_VOTE, 1, 2));
     CHECK_EQ(cluster_count(c, RAFT_VOTE_REPLY, 2, 1), 0);
     CHECK(cluster_disk_step(c, 2));
-    CHECK_EQ(c->nodes[2].disk->vote, 1);
+    CHECK_EQ(c->nodes[2].disk->hard.vote, 1);
     CHECK_EQ(cluster_count(c, RAFT_VOTE_REPLY, 2, 1), 1);
     REQUIRE(cluster_pass(c, RAFT_VOTE_REPLY, 2, 1));
     CHECK_EQ(raft_state(cluster_core(c, 1)), RAFT_LEADER);

@@ -219,7 +219,7 @@ static void removed(void)
         CHECK_EQ(read->answers, 1);
         CHECK_EQ(read->answer.code, ERR_REMOVED);
     }
-    CHECK_EQ(r->nodes[3].disk.removed, raft_configuration_latest(rig_core(r, 1))->index);
+    CHECK_EQ(r->nodes[3].disk.hard.removed, raft_configuration_latest(rig_core(r, 1))->index);
     stays_removed(r, 3);
     rig_put_now(r, 1, "k", "v");
     rig_free(r);

@@ -34,9 +34,9 @@ static void make_log(const char *path)
     for (raft_index i = 0; i < ENTRIES; i++)
         e[i] = store_entry(i + 1, 1 + i / 50, i == 70 ? 20000 : 150);
     struct log_write w = {.hard_state = true,
-                          .term = 9,
-                          .vote = 5,
-                          .removed = 3,
+                          .hard.term = 9,
+                          .hard.vote = 5,
+                          .hard.removed = 3,
                           .entries = e,
                           .entry_count = ENTRIES,
                           .set_cluster = true,
@@ -64,7 +64,7 @@ static int judge(const char *path, raft_id member_id, struct err *err)
     if (code == 0) {
         struct entry **e;
         size_t count = 0;
-        bool same = state.term == 9 && state.vote == 5 && state.removed == 3 &&
+        bool same = state.hard.term == 9 && state.hard.vote == 5 && state.hard.removed == 3 &&
                     state.last_index == ENTRIES && state.snapshot_index == BASE &&
                     state.member_id == member_id && state.cluster_id.lo == 2 &&
                     state.kv_generation == 1 && state.run_count == 3 &&
@@ -232,7 +232,7 @@ static void test_terms(void)
         struct entry *e[2] = {store_entry(1, cases[i].first, 10),
                               store_entry(2, cases[i].second, 10)};
         struct log_write w = {
-            .hard_state = true, .term = cases[i].hard, .entries = e, .entry_count = 2};
+            .hard_state = true, .hard.term = cases[i].hard, .entries = e, .entry_count = 2};
         must(log_store_write(s, &w, 1, &err) == 0);
         must(log_store_close(s, &err) == 0);
         is_i64(log_store_open(dir, "n", &s, &state, &err), ERR_CORRUPT, "a term out of its order");
@@ -260,7 +260,7 @@ static void test_rot_behind_start(void)
         e[i] = store_entry(i + 1, 1, BYTES);
     must(data_dir_open(path, &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
-    struct log_write w = {.hard_state = true, .term = 1, .entries = e, .entry_count = N};
+    struct log_write w = {.hard_state = true, .hard.term = 1, .entries = e, .entry_count = N};
     must(log_store_write(s, &w, 1, &err) == 0);
     must(log_store_close(s, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);

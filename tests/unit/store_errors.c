@@ -216,12 +216,12 @@ static void fail_wal_sync(const char *path, const char *file, struct kv_rig *rig
     char rule[64];
     start(&m, path);
     struct entry *e = store_entry(1, 1, 3000);
-    struct log_write w = {.hard_state = true, .term = 1, .entries = &e, .entry_count = 1};
+    struct log_write w = {.hard_state = true, .hard.term = 1, .entries = &e, .entry_count = 1};
     must(log_store_write(m.log, &w, 1, NULL) == 0);
     entry_unref(e);
     stop(&m);
     start(&m, path);
-    w.term = 2; /* the WAL's header has a sync of its own */
+    w.hard.term = 2; /* the WAL's header has a sync of its own */
     w.entry_count = 0;
     must(log_store_write(m.log, &w, 1, NULL) == 0);
     kv_rig_apply(rig, (struct command){.op = COMMAND_PUT,
@@ -312,7 +312,7 @@ static void test_quota(void)
     struct state_options options = kv_rig_options();
     struct err err = {0};
     raft_index checkpointed = 0;
-    struct log_write term = {.hard_state = true, .term = 1};
+    struct log_write term = {.hard_state = true, .hard.term = 1};
     options.memtable_bytes_max = 1 << 30;
     kv_rig_init(&rig, &options);
     start(&m, store_fresh_path("quota"));

@@ -21,11 +21,7 @@ enum { ENTRIES_MAX = 4096 };
 /* ---- the model ---- */
 
 struct model {
-    raft_term term;
-    raft_id vote;
-    raft_index removed;
-    raft_term owes_term;
-    raft_index owes_index;
+    struct raft_hard_state hard;
     raft_index base, last;
     raft_term base_term;
     unsigned base_members;
@@ -104,8 +100,9 @@ static const char *log_differs(const struct model *m, struct log_store *s)
 static const char *model_differs(const struct model *m, struct log_store *s,
                                  const struct log_store_state *state)
 {
-    if (state->term != m->term || state->vote != m->vote || state->removed != m->removed ||
-        state->owes_term != m->owes_term || state->owes_index != m->owes_index)
+    if (state->hard.term != m->hard.term || state->hard.vote != m->hard.vote ||
+        state->hard.removed != m->hard.removed || state->hard.owes_term != m->hard.owes_term ||
+        state->hard.owes_index != m->hard.owes_index)
         return "hard state";
     if (state->snapshot_index != m->base || state->snapshot_term != m->base_term)
         return "snapshot";
@@ -191,15 +188,15 @@ static void plan_write(struct world *w, struct log_write *out, struct entry **en
     *out = (struct log_write){0};
     if (pick(w, 3) == 0) {
         out->hard_state = true;
-        if (pick(w, 2) || m->vote == 0) {
-            m->vote = 100 + pick(w, 3);
-            m->term++;
+        if (pick(w, 2) || m->hard.vote == 0) {
+            m->hard.vote = 100 + pick(w, 3);
+            m->hard.term++;
         }
-        out->term = m->term;
-        out->vote = m->vote;
-        out->removed = m->removed += pick(w, 4) == 0;
-        out->owes_term = m->owes_term = pick(w, 4) == 0 ? m->term : 0;
-        out->owes_index = m->owes_index = m->owes_term ? m->last + 5 : 0;
+        out->hard.term = m->hard.term;
+        out->hard.vote = m->hard.vote;
+        out->hard.removed = m->hard.removed += pick(w, 4) == 0;
+        out->hard.owes_term = m->hard.owes_term = pick(w, 4) == 0 ? m->hard.term : 0;
+        out->hard.owes_index = m->hard.owes_index = m->hard.owes_term ? m->last + 5 : 0;
     }
     if (!m->cluster_id.hi && pick(w, 4) == 0) {
         out->set_cluster = true;
@@ -209,10 +206,10 @@ static void plan_write(struct world *w, struct log_write *out, struct entry **en
         out->truncate_from = m->last - pick(w, m->last - m->base < 9 ? m->last - m->base : 9);
         m->last = out->truncate_from - 1;
     }
-    size_t count = m->term ? pick(w, 20) : 0;
+    size_t count = m->hard.term ? pick(w, 20) : 0;
     for (size_t i = 0; i < count && m->last + 1 < ENTRIES_MAX; i++) {
         raft_index index = ++m->last;
-        m->terms[index] = m->term;
+        m->terms[index] = m->hard.term;
         m->members[index] = pick(w, 30) == 0 ? 1 + (unsigned)pick(w, 5) : 0;
         m->sizes[index] = (uint32_t)pick(w, pick(w, 50) == 0 ? 20000 : 200);
         entries[i] = model_entry(m, index);
@@ -280,10 +277,10 @@ static int do_install(struct world *w, struct err *err)
     raft_index index = m->base + 1 + pick(w, 60);
     if (index + 30 >= ENTRIES_MAX)
         return 0;
-    if (!m->term)
+    if (!m->hard.term)
         return 0;
     /* The same entry as ours, or one of another term, or one that we do not have. */
-    raft_term term = index <= m->last && pick(w, 2) ? m->terms[index] : m->term;
+    raft_term term = index <= m->last && pick(w, 2) ? m->terms[index] : m->hard.term;
     bool keep = index <= m->last && m->terms[index] == term, kept = false;
     move_base(m, index, term);
     if (!keep)
@@ -407,7 +404,7 @@ static void test_life(void)
     data_dir_close(second);
     struct entry *e[3] = {store_entry(1, 3, 0), store_entry(2, 3, 100), store_entry(3, 5, 70000)};
     struct log_write w[2] = {
-        {.hard_state = true, .term = 5, .vote = 77, .entries = e, .entry_count = 2},
+        {.hard_state = true, .hard.term = 5, .hard.vote = 77, .entries = e, .entry_count = 2},
         {.entries = e + 2, .entry_count = 1, .set_cluster = true, .cluster_id = {1, 2}}};
     is_i64(log_store_write(s, w, 2, &err), 0, "write");
     struct log_store_figures figures;
@@ -421,8 +418,8 @@ static void test_life(void)
     must(log_store_open(dir, "node1", &s, &state, &err) == 0);
     ok(state.member_id == id && !state.created && state.has_cluster && state.cluster_id.lo == 2,
        "identity is kept");
-    ok(state.term == 5 && state.vote == 77 && state.last_index == 3 && state.run_count == 2 &&
-           state.runs[1].first == 3,
+    ok(state.hard.term == 5 && state.hard.vote == 77 && state.last_index == 3 &&
+           state.run_count == 2 && state.runs[1].first == 3,
        "hard state and log are kept");
     log_store_forget_start(s);
 
@@ -475,7 +472,7 @@ static void write_at(struct log_store *s, raft_index first, unsigned count)
     must(count <= 1024);
     for (unsigned i = 0; i < count; i++)
         e[i] = store_entry(first + i, 1, 20);
-    struct log_write w = {.hard_state = true, .term = 1, .entries = e, .entry_count = count};
+    struct log_write w = {.hard_state = true, .hard.term = 1, .entries = e, .entry_count = count};
     must(log_store_write(s, &w, 1, &err) == 0);
     for (unsigned i = 0; i < count; i++)
         entry_unref(e[i]);
@@ -544,7 +541,8 @@ static void test_cutting_behind_install(void)
         must(log_store_close(s, &err) == 0);
         is_i64(count_rows(path), cases[i].rows, "all of them go");
         must(log_store_open(dir, "n", &s, &state, &err) == 0);
-        is_u64(state.term, cases[i].term, "the term is no less than that of the log's beginning");
+        is_u64(state.hard.term, cases[i].term,
+               "the term is no less than that of the log's beginning");
         must(log_store_close(s, &err) == 0);
         data_dir_close(dir);
     }
@@ -562,7 +560,7 @@ static void test_compaction_in_slices(void)
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
     for (raft_index i = 0; i < N; i++)
         e[i] = store_entry(i + 1, 1, 50);
-    struct log_write w = {.hard_state = true, .term = 1, .entries = e, .entry_count = N - 1};
+    struct log_write w = {.hard_state = true, .hard.term = 1, .entries = e, .entry_count = N - 1};
     must(log_store_write(s, &w, 1, &err) == 0);
     struct membership m = store_membership(1, 3);
     must(log_store_compact(s, N - 10, 1, &m, &err) == 0);
@@ -638,10 +636,10 @@ static void test_error_is_final(void)
     bool done;
     must(data_dir_open(store_fresh_path("final"), &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
-    struct log_write w = {.hard_state = true, .term = 1};
+    struct log_write w = {.hard_state = true, .hard.term = 1};
     must(log_store_write(s, &w, 1, &err) == 0);
     must(test_vfs_rules("raft.db sync error count=1", NULL) == 0);
-    w.term = 2;
+    w.hard.term = 2;
     is_i64(log_store_write(s, &w, 1, &err), ERR_IO, "a failed sync is an error");
     has_str(err.text, "raft.db", "which names the file");
     uint64_t calls = test_vfs_calls("any");
@@ -650,7 +648,7 @@ static void test_error_is_final(void)
     log_store_close(s, NULL);
     is_u64(test_vfs_calls("any"), calls, "without a write or a sync, at closing neither");
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
-    ok(state.term == 1 || state.term == 2, "a start finds the one or the other");
+    ok(state.hard.term == 1 || state.hard.term == 2, "a start finds the one or the other");
     log_store_close(s, NULL);
     data_dir_close(dir);
 }
@@ -679,12 +677,12 @@ static void test_checkpoint(void)
     must(test_vfs_rules("raft.db sync error count=1", NULL) == 0);
     is_i64(log_store_checkpoint(s, &done, &err), ERR_IO, "one that cannot sync");
     uint64_t calls = test_vfs_calls("any");
-    struct log_write w = {.hard_state = true, .term = 2};
+    struct log_write w = {.hard_state = true, .hard.term = 2};
     is_i64(log_store_write(s, &w, 1, &err), ERR_IO, "is the end");
     log_store_close(s, NULL);
     is_u64(test_vfs_calls("any"), calls, "nothing is written or synced any more");
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
-    ok(state.term == 1 && state.last_index == 201, "a start finds all");
+    ok(state.hard.term == 1 && state.last_index == 201, "a start finds all");
     log_store_close(s, NULL);
     data_dir_close(dir);
 }
@@ -699,23 +697,23 @@ static void test_found_is_kept(void)
     struct err err = {0};
     must(data_dir_open(store_fresh_path("found"), &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
-    struct log_write w = {.hard_state = true, .term = 1};
+    struct log_write w = {.hard_state = true, .hard.term = 1};
     must(log_store_write(s, &w, 1, &err) == 0);
     must(test_vfs_rules("raft.db sync error count=1", NULL) == 0);
-    w.term = 2;
-    w.vote = 7;
+    w.hard.term = 2;
+    w.hard.vote = 7;
     must(log_store_write(s, &w, 1, &err) == ERR_IO);
     log_store_close(s, NULL);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
-    raft_term found = state.term;
+    raft_term found = state.hard.term;
     must(found == 2); /* or nothing is tried here */
     must(test_vfs_rules("raft.db any powerloss", NULL) == 0);
-    w.term = found + 1;
+    w.hard.term = found + 1;
     must(log_store_write(s, &w, 1, &err) != 0);
     log_store_close(s, NULL);
     test_vfs_restart();
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
-    is_u64(state.term, found, "what a start has found outlives a power loss");
+    is_u64(state.hard.term, found, "what a start has found outlives a power loss");
     log_store_close(s, NULL);
     data_dir_close(dir);
 }
@@ -743,7 +741,7 @@ static void test_full_disk(void)
     must(data_dir_open(store_fresh_path("full"), &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
     struct entry *e = store_entry(1, 1, 200000);
-    struct log_write w = {.hard_state = true, .term = 1, .entries = &e, .entry_count = 1};
+    struct log_write w = {.hard_state = true, .hard.term = 1, .entries = &e, .entry_count = 1};
     must(test_vfs_rules("raft.db write full after=3", NULL) == 0);
     for (int i = 0; i < 3; i++)
         is_i64(log_store_write(s, &w, 1, &err), ERR_DISK_FULL, "disk full, try %d", i + 1);
@@ -757,7 +755,7 @@ static void test_full_disk(void)
     log_store_close(s, NULL);
     test_vfs_restart();
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
-    ok(state.last_index == 1 && state.term == 1, "is there after a crash");
+    ok(state.last_index == 1 && state.hard.term == 1, "is there after a crash");
     log_store_close(s, NULL);
     data_dir_close(dir);
     entry_unref(e);
@@ -775,7 +773,7 @@ static int write_some(struct log_store *s, raft_index first, unsigned count, siz
     must(count <= 32);
     for (unsigned i = 0; i < count; i++)
         e[i] = store_entry(first + i, 1, size);
-    struct log_write w = {.hard_state = true, .term = 1, .entries = e, .entry_count = count};
+    struct log_write w = {.hard_state = true, .hard.term = 1, .entries = e, .entry_count = count};
     int code = log_store_write(s, &w, 1, err);
     for (unsigned i = 0; i < count; i++)
         entry_unref(e[i]);

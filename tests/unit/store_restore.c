@@ -89,7 +89,7 @@ static const char *start(const char *path, const struct backup *b, struct err *e
     else if (digest_equal(s.cluster_id, cluster) || digest_equal(s.cluster_id, (struct digest){0}))
         what = "the cluster's id";
     else if (image.image.applied != s.snapshot_index || s.last_index != s.snapshot_index ||
-             image.image.applied_term != s.snapshot_term || s.term != s.snapshot_term ||
+             image.image.applied_term != s.snapshot_term || s.hard.term != s.snapshot_term ||
              image.restored.after != b->info.index || image.restored.begins != s.snapshot_index)
         what = "indexes and terms";
     else if (!membership_equal(m, &s.snapshot_membership) || m->configuration.count != 1 ||

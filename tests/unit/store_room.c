@@ -66,7 +66,7 @@ static void write_entries(struct fixture *f, unsigned count, size_t bytes)
 {
     for (unsigned i = 0; i < count; i++) {
         struct entry *e = store_entry(++f->last, 1, bytes);
-        struct log_write w = {.hard_state = true, .term = 1, .entries = &e, .entry_count = 1};
+        struct log_write w = {.hard_state = true, .hard.term = 1, .entries = &e, .entry_count = 1};
         bool done;
 
         REQUIRE(log_store_write(f->store, &w, 1, NULL) == 0);
@@ -193,7 +193,8 @@ static void failed_hole(void)
 static void write_together(struct fixture *f, unsigned count, size_t bytes)
 {
     struct entry **entries = mem_alloc(count * sizeof(struct entry *));
-    struct log_write w = {.hard_state = true, .term = 1, .entries = entries, .entry_count = count};
+    struct log_write w = {
+        .hard_state = true, .hard.term = 1, .entries = entries, .entry_count = count};
     bool done;
 
     for (unsigned i = 0; i < count; i++)

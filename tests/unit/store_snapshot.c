@@ -756,7 +756,7 @@ static void fill_receiver(const char *path, struct kv_rig *rig)
     must(receiver_open(&r, path, &err) == 0);
     for (raft_index i = 0; i < N; i++)
         e[i] = store_entry(i + 1, 1, 100);
-    struct log_write w = {.hard_state = true, .term = 5, .entries = e, .entry_count = N};
+    struct log_write w = {.hard_state = true, .hard.term = 5, .entries = e, .entry_count = N};
     must(log_store_write(r.log, &w, 1, &err) == 0);
     for (raft_index i = 0; i < N; i++)
         entry_unref(e[i]);
@@ -801,7 +801,7 @@ static void test_install_crash(void)
     static const char *const faults[] = {"crash", "powerloss", "powerloss seed=", "error count=1"};
     /* SQLite syncs the directory with the first write to a new WAL. A member that installs has that
      * behind it. */
-    const struct log_write voted = {.hard_state = true, .term = 6};
+    const struct log_write voted = {.hard_state = true, .hard.term = 6};
     struct sender s = {0};
     struct kv_rig old;
     struct state_options options = kv_rig_options();

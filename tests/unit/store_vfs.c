@@ -37,8 +37,8 @@ static _Noreturn void program(const char *path, const char *control, int out)
     setenv("RAFTKV_TEST_VFS_CONTROL", control, 1);
     if (data_dir_open(path, &dir, NULL) || log_store_open(dir, "n", &s, &state, NULL))
         _exit(3);
-    struct log_write w = {.hard_state = true, .term = 1};
-    if (state.term == 0 && log_store_write(s, &w, 1, NULL))
+    struct log_write w = {.hard_state = true, .hard.term = 1};
+    if (state.hard.term == 0 && log_store_write(s, &w, 1, NULL))
         _exit(4);
     for (raft_index i = state.last_index + 1;; i++) {
         if (append_one(s, i, NULL))
@@ -127,7 +127,7 @@ static void test_stall(void)
     pthread_t thread;
     must(data_dir_open(store_fresh_path("stall"), &dir, &err) == 0);
     must(log_store_open(dir, "n", &w.store, &state, &err) == 0);
-    struct log_write term = {.hard_state = true, .term = 1};
+    struct log_write term = {.hard_state = true, .hard.term = 1};
     must(log_store_write(w.store, &term, 1, &err) == 0);
     must(test_vfs_rules("raft.db sync stall", &err) == 0);
     uint64_t syncs = test_vfs_calls("sync");
@@ -185,7 +185,7 @@ static void test_owners(void)
                               .count = UINT64_MAX};
     must(data_dir_open(store_fresh_path("owners"), &dir, &err) == 0);
     must(log_store_open(dir, "n", &store, &state, &err) == 0);
-    struct log_write term = {.hard_state = true, .term = 1};
+    struct log_write term = {.hard_state = true, .hard.term = 1};
     must(log_store_write(store, &term, 1, &err) == 0);
     ok(fault_rules_add(&slow) && fault_rules_add(&full), "a delay and a full disk");
     must(test_vfs_rules("", &err) == 0);

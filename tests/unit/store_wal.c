@@ -50,7 +50,7 @@ static void make_crashed(void)
     crashed = store_fresh_path("crashed");
     must(data_dir_open(crashed, &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
-    struct log_write w = {.hard_state = true, .term = 1};
+    struct log_write w = {.hard_state = true, .hard.term = 1};
     must(log_store_write(s, &w, 1, &err) == 0);
     /* A longer generation first, so that old frames stand behind the new ones. */
     for (int i = 0; i < 12; i++)
@@ -465,7 +465,7 @@ static void test_last_commit(void)
     prng_seed(&p, test_seed());
     must(data_dir_open(path, &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
-    struct log_write w = {.hard_state = true, .term = 1};
+    struct log_write w = {.hard_state = true, .hard.term = 1};
     must(log_store_write(s, &w, 1, &err) == 0);
     for (unsigned g = 0; g < GENERATIONS; g++) {
         must(log_store_checkpoint(s, &done, &err) == 0 && done);
