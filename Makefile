@@ -68,10 +68,6 @@ cflags_variant_release := -D_FORTIFY_SOURCE=2 -fno-plt
 ifeq ($(VARIANT) $(notdir $(CC)) $(shell uname -m),release gcc x86_64)
 cflags_variant_release += -mmemset-strategy=libcall:-1:noalign -mmemcpy-strategy=libcall:-1:noalign
 endif
-# For cmd/raftkv-check/trained.mk.
-ifeq ($(VARIANT) $(notdir $(CC))$(ONLY),release gcc)
-LTO ?= -flto=2
-endif
 cflags_variant_cov := -O0 --coverage -DRAFTKV_TEST_VFS
 # Their reports need only the lines; EXTRA_CFLAGS=-g2 for a debugger.
 cflags_variant_sanitize := -O1 -g1 -fsanitize=$(sanitizer) -fno-sanitize-recover=all \
@@ -133,8 +129,8 @@ tools: $(tools)
 # --- rules
 $(OUT)/flags: FORCE
 	@mkdir -p $(@D)
-	@printf '%s\n' '$(subst ','\'',$(CC) $(ALL_CFLAGS)$(if $(LTO), $(LTO)) | $(ALL_LDFLAGS) $(LIBS))' | \
-		cmp -s - $@ || printf '%s\n' '$(subst ','\'',$(CC) $(ALL_CFLAGS)$(if $(LTO), $(LTO)) | $(ALL_LDFLAGS) $(LIBS))' >$@
+	@printf '%s\n' '$(subst ','\'',$(CC) $(ALL_CFLAGS) | $(ALL_LDFLAGS) $(LIBS))' | \
+		cmp -s - $@ || printf '%s\n' '$(subst ','\'',$(CC) $(ALL_CFLAGS) | $(ALL_LDFLAGS) $(LIBS))' >$@
 
 $(OUT)/obj/%.o: %.c $(OUT)/flags
 	@mkdir -p $(@D)
@@ -166,7 +162,14 @@ $(OUT)/bin/$(1): $(call objects,$(filter cmd/$(1)/%,$(cmd_sources))) \
 	$$(Q)$$(CC) $$(ALL_CFLAGS) $$(ALL_LDFLAGS) -o $$@ $$(filter %.o,$$^) $$(filter %.a,$$^) $$(LIBS)
 endef
 $(foreach program,$(programs),$(eval $(call program_rule,$(program))))
-include $(if $(LTO),cmd/raftkv-check/trained.mk)
+
+# The program that `make sim` runs. With gcc it is a profile-guided build.
+ifeq ($(VARIANT) $(notdir $(CC))$(ONLY),release gcc)
+simulator := $(OUT)/trained/raftkv-check
+include cmd/raftkv-check/trained.mk
+else
+simulator := $(OUT)/bin/raftkv-check
+endif
 
 $(units) $(tools): $(OUT)/%: $(OUT)/obj/%.o $(support) $(archive) $(OUT)/flags
 	$(link)
@@ -246,8 +249,8 @@ test-all:
 		soak '$(MAKE) --no-print-directory soak'
 
 sim:
-	+@$(submake) all
-	@$(BUILD)/bin/raftkv-check sim --time $(SIM_TIME) --jobs $(JOBS)
+	+@$(submake) all $(simulator)
+	@$(simulator) sim --time $(SIM_TIME) --jobs $(JOBS)
 
 # These builds are slow.
 asan ubsan tsan cov: export E2E_WAIT_SECONDS = 90
@@ -293,7 +296,7 @@ help:
 	@echo 'make demo         the tour on three nodes'
 	@echo 'make test         lint, unit tests (address and undefined sanitizers), end-to-end tests'
 	@echo 'make test-all     the long version: a clang build, each sanitizer, the Debian package, soak'
-	@echo 'make sim          the simulator for SIM_TIME=60s'
+	@echo 'make sim          the simulator for SIM_TIME=60s, in a profile-guided build of its own'
 	@echo 'make bench        raftkv-bench on one node and three, BENCH_TIME=10s each; figures in $(BUILD)/bench'
 	@echo 'make bench-peers  the same work on this node, etcd and Redis, in turn (ROUNDS=5); skipped without them'
 	@echo 'make soak N=10    rounds of the tests with new seeds'
@@ -304,7 +307,7 @@ help:
 	@echo 'make install      PREFIX=$(PREFIX) DESTDIR=$(DESTDIR); make uninstall takes it back'
 	@echo 'make format       clang-format -i on every source'
 	@echo 'make clean        remove $(BUILD)'
-	@echo 'Variables: BUILD CC CFLAGS LDFLAGS LTO= JOBS V=1 SANITIZE=address,undefined|thread|…'
+	@echo 'Variables: BUILD CC CFLAGS LDFLAGS JOBS V=1 SANITIZE=address,undefined|thread|…'
 	@echo 'ONLY="base raft"   those layers and their unit tests only (while another layer does not compile)'
 
 endif

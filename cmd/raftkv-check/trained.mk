@@ -1,7 +1,9 @@
-# Simulator and search spend their time in small functions that these layers call in each other, and
-# in checks that never fail. So raftkv-check has the layers compiled once more: as a whole, and guided
-# by what a counting build of it did in a short run. That takes half a minute;
-# `make LTO=` leaves it out.
+# The profile-guided build of raftkv-check, which only `make sim` uses.
+#
+# The simulator spends its time in small functions that these layers call in each other, and in checks
+# that never fail. The layers are therefore compiled again with link-time optimisation, guided by the
+# profile of a short run. This adds about half a minute to the build and saves about 40 % of the CPU
+# time of each seed.
 trained_layers := base raft kv replica json explore sim
 # Linking as a whole would lose the names of embedded files.
 trained_sources := $(shell grep -L '^EMBED' $(trained_layers:%=lib/%/*.c))
@@ -42,7 +44,8 @@ $(profile)/log: $(counting)
 $(OUT)/trained/%.o: %.c $(profile)/log
 	@mkdir -p $(@D)
 	$(if $(V),,@echo "  CC    trained/$*.o")
-	$(Q)$(CC) $(trained_cflags) $(LTO) -fprofile-use -fprofile-partial-training -c -o $@ $<
+	$(Q)$(CC) $(trained_cflags) -flto=2 -fprofile-use -fprofile-partial-training -c -o $@ $<
 
-$(OUT)/bin/raftkv-check: $(trained_objects)
-$(OUT)/bin/raftkv-check: private ALL_LDFLAGS += -w $(LTO)
+$(simulator): $(call objects,$(wildcard cmd/raftkv-check/*.c)) $(trained_objects) $(archive)
+	$(link)
+	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -w -flto=2 -o $@ $^ $(LIBS)

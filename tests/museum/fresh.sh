@@ -23,7 +23,7 @@ die() {
 }
 
 compile() {
-    make -s -j"$jobs" VARIANT=release BUILD=build CFLAGS=-O2 LTO= EXTRA_CFLAGS=-Wno-error $check
+    make -s -j"$jobs" VARIANT=release BUILD=build CFLAGS=-O2 EXTRA_CFLAGS=-Wno-error $check
 }
 
 apply() { # PATCH [OPTION]

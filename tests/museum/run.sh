@@ -34,7 +34,7 @@ room=$build/museum
 base=$room/base
 report=$build/reports/museum.txt
 # Like a release, but with the test VFS; what a patch leaves unused is no error.
-make_arguments=(VARIANT=release BUILD=build CFLAGS=-O1 LTO= --no-print-directory -s
+make_arguments=(VARIANT=release BUILD=build CFLAGS=-O1 --no-print-directory -s
     EXTRA_CFLAGS='-DRAFTKV_TEST_VFS -U_FORTIFY_SOURCE -Wno-error')
 unset MAKEFLAGS MAKELEVEL MFLAGS
 ulimit -c 0
