@@ -72,3 +72,26 @@ To step through it without the bug
     assert_failure 1
     assert_output 'museum: no such bug: 99'
 }
+
+@test "museum: any violation in the simulator counts, and other tests must name their failure" {
+    sed -i 's/^Expect:.*/Expect: a lost write/' tests/museum/01-votes.patch
+    sed -i 's/echo two leaders/echo VIOLATED, seed 3: two leaders/' cmd/check
+    run tell
+    assert_failure 1
+    assert_line --partial 'With it: caught by another.'
+    sed -i 's/^Caught-by:.*/Caught-by: sim --seeds 1..5/' tests/museum/01-votes.patch
+    run tell
+    assert_success
+    sed -i '/^Expect:/d' tests/museum/01-votes.patch
+    run tell
+    assert_success
+    assert_line '    VIOLATED, seed 3: two leaders'
+    sed -i 's/exit 9/exit 1/' cmd/check
+    run tell
+    assert_failure 1
+    assert_line --partial 'With it: exit status 1.'
+    sed -i 's/^Caught-by:.*/Caught-by: explore --nodes 3/' tests/museum/01-votes.patch
+    run tell
+    assert_failure 1
+    assert_output "museum: 01-votes: a line 'Caught-by:' lacks its 'Expect:'"
+}

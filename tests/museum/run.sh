@@ -21,7 +21,9 @@
 #     Expect: a text of the failing output: the name of the case or invariant; or "runs for ever"
 #     Seconds: how long it may run (optional)
 #
-# Where several tests must find it, Caught-by and Expect stand there for each.
+# Where several tests must find it, each has a Caught-by line that is followed by its Expect line.
+# The simulator needs no Expect line, and one is ignored: any violation counts, because the first one
+# that a range of seeds meets changes whenever the simulator does.
 # A class that cannot be had here stands in absent.tsv, with the reason.
 set -u
 export LC_ALL=C.UTF-8
@@ -48,6 +50,14 @@ die() {
 
 header() { # FILE KEY: the values, one a line
     sed -n "/^--- /q; s/^$2: *//p" "$1"
+}
+
+# For each Caught-by line, the text that its test must print; an empty line if none is given.
+expectations() { # FILE
+    awk '/^--- / { exit }
+        /^Caught-by:/ { kind[++n] = $2 }
+        sub(/^Expect: */, "") { text[n] = $0 }
+        END { for (i = 1; i <= n; i++) print kind[i] == "sim" ? "VIOLATED" : text[i] }' "$1"
 }
 
 # What make has to build for a command.
@@ -191,7 +201,7 @@ one() { # PATCH
     find build -name '*.d' -delete
     (cd "$base" && find build -name '*.d' -print0 | tar -c --warning=no-file-changed --null -T -) | tar -x
     mapfile -t commands < <(header "$patch" Caught-by)
-    mapfile -t expects < <(header "$patch" Expect)
+    mapfile -t expects < <(expectations "$patch")
     seconds_max=$(header "$patch" Seconds)
     targets=()
     for i in "${!commands[@]}"; do
@@ -234,14 +244,13 @@ complain() {
 }
 for patch in "${patches[@]}"; do
     name=$(basename "$patch" .patch)
-    for key in Bug Origin Class Caught-by Expect; do
+    for key in Bug Origin Class Caught-by; do
         [ -n "$(header "$patch" $key)" ] || complain "$name: no line '$key:' before the diff"
     done
     while read -ra words; do
         target_of "${words[@]}" >/dev/null || complain "$name: no kind of test: ${words[*]}"
     done < <(header "$patch" Caught-by)
-    [ "$(header "$patch" Caught-by | wc -l)" = "$(header "$patch" Expect | wc -l)" ] ||
-        complain "$name: as many lines 'Expect:' as 'Caught-by:'"
+    ! expectations "$patch" | grep -qx '' || complain "$name: a line 'Caught-by:' lacks its 'Expect:'"
     [ "$(header "$patch" Class)" = "${name:0:2}" ] || complain "$name: its class is another"
 done
 awk -F'\t' -v patches="${patches[*]##*/}" '
