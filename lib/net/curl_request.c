@@ -1,7 +1,6 @@
 /* What libcurl is told of each request. */
 #include "lib/net/curl_request.h"
 
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
@@ -95,7 +94,7 @@ static void add_header(struct curl_request *r, const char *name, const char *val
     size_t bytes = strlen(name) + strlen(value) + 3;
     char *line = bytes <= sizeof(small) ? small : mem_alloc(bytes);
     /* "Name;" is libcurl's way to write a header without a value. */
-    snprintf(line, bytes, *value ? "%s: %s" : "%s;%s", name, value);
+    stpcpy(stpcpy(stpcpy(line, name), *value ? ": " : ";"), value);
     add_line(r, line);
     if (line != small)
         mem_free(line);
