@@ -28,12 +28,9 @@ enum { CONFIG_BYTES_MAX = 1 << 20 };
 /* jemalloc reads it at its start. What 10,000 connections took is given back when they are gone:
  * by itself it does so only while more is asked for, and an idle node asks for little. All threads
  * share one arena, since what is free in one is of no use to another: a follower that catches up
- * would hold its write buffer twice, from the network and from its log. A thread keeps up to 128 blocks
- * of every small size at hand, 11 MiB at most, so the requests of a turn: by itself it would keep 20
- * (tcache_ncached_max_compute; the option needs jemalloc 5.3). */
+ * would hold its write buffer twice, from the network and from its log. */
 extern const char *malloc_conf;
-const char *malloc_conf =
-    "background_thread:true,dirty_decay_ms:2000,narenas:1,tcache_nslots_small_min:128";
+const char *malloc_conf = "background_thread:true,dirty_decay_ms:2000,narenas:1";
 
 /* Every option's variable, with its default. */
 static struct settings {
