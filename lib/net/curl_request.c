@@ -1,19 +1,17 @@
 /* What libcurl is told of each request. */
 #include "lib/net/curl_request.h"
 
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
-#include "lib/net/curl_usual.h"
+#include "lib/net/url.h"
 
-void curl_request_init(struct curl_request *r)
+void curl_request_init(struct curl_request *r, const struct curl_usual_receiver *receiver)
 {
-    *r = (struct curl_request){.easy = curl_easy_init(), .node = curl_url()};
-    ASSERT(r->easy && r->node);
-    curl_usual(r->easy);
+    *r = (struct curl_request){.easy = curl_usual_easy(receiver), .node = curl_url()};
+    ASSERT(r->node);
 }
 
 void curl_request_release(struct curl_request *r)
@@ -35,12 +33,11 @@ bool curl_request_is_to(const struct curl_request *r, const char *url)
 
 static void set_node(struct curl_request *r, const char *url)
 {
-    static const char scheme[] = "http://";
-    size_t len = sizeof(scheme) - 1;
+    size_t len = url_scheme_bytes(url);
     r->node_len = 0;
     mem_free(r->node_text);
     r->node_text = NULL;
-    if (strncmp(url, scheme, len) != 0)
+    if (len == 0)
         return;
     len += strcspn(url + len, "/?#");
     r->node_text = mem_dup(url, len + 1);
@@ -56,8 +53,7 @@ static void set_node(struct curl_request *r, const char *url)
 void curl_request_addresses(struct curl_request *r, const char *line)
 {
     struct curl_slist *old = r->addresses;
-    r->addresses = curl_slist_append(NULL, line);
-    ASSERT(r->addresses);
+    r->addresses = curl_usual_append(NULL, line);
     curl_easy_setopt(r->easy, CURLOPT_RESOLVE, r->addresses);
     curl_slist_free_all(old);
 }
@@ -89,9 +85,7 @@ static void set_url(struct curl_request *r, const char *url)
 
 static void add_line(struct curl_request *r, const char *line)
 {
-    struct curl_slist *longer = curl_slist_append(r->headers, line);
-    ASSERT(longer);
-    r->headers = longer;
+    r->headers = curl_usual_append(r->headers, line);
 }
 
 static void add_header(struct curl_request *r, const char *name, const char *value)
@@ -100,7 +94,7 @@ static void add_header(struct curl_request *r, const char *name, const char *val
     size_t bytes = strlen(name) + strlen(value) + 3;
     char *line = bytes <= sizeof(small) ? small : mem_alloc(bytes);
     /* "Name;" is libcurl's way to write a header without a value. */
-    snprintf(line, bytes, *value ? "%s: %s" : "%s;%s", name, value);
+    stpcpy(stpcpy(stpcpy(line, name), *value ? ": " : ";"), value);
     add_line(r, line);
     if (line != small)
         mem_free(line);

@@ -231,7 +231,6 @@ static void replica_limits(const struct node *n, struct replica_options *o)
         .trailing_entries = n->options.trailing_entries,
         .trailing_bytes = NODE_TRAILING_BYTES,
         .sending_bytes_max = NODE_SENDING_BYTES,
-        .session_ttl_ms = state_options_default.session_ttl_ms,
     };
 }
 
@@ -268,11 +267,10 @@ void node_become_member(struct node *n, struct digest cluster_id, const struct m
         .fresh = true,
         .applied = machine_start_applied(n->machine),
         .cluster_time_ms = machine_start_cluster_time_ms(n->machine),
-        .applied_membership = machine_start_membership(n->machine),
     };
     struct err err = {0};
     if (first) {
-        start.term = 1;
+        start.hard.term = 1;
         start.last_index = 1;
         start.runs = &one;
         start.run_count = 1;
@@ -310,11 +308,7 @@ static int start_member(struct node *n, const struct log_store_state *s, struct 
         .now_us = clock_now_us(),
         .wall_ms = clock_wall_ms(),
         .cluster_id = s->cluster_id,
-        .term = s->term,
-        .vote = s->vote,
-        .removed = s->removed,
-        .owes_term = s->owes_term,
-        .owes_index = s->owes_index,
+        .hard = s->hard,
         .snapshot = {.index = s->snapshot_index,
                      .term = s->snapshot_term,
                      .membership = s->snapshot_membership},
@@ -327,7 +321,6 @@ static int start_member(struct node *n, const struct log_store_state *s, struct 
         .membership_count = s->membership_count,
         .applied = machine_start_applied(n->machine),
         .cluster_time_ms = machine_start_cluster_time_ms(n->machine),
-        .applied_membership = machine_start_membership(n->machine),
     };
     int code = check_stores(n, s, err);
     if (code == 0)

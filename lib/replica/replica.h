@@ -88,11 +88,7 @@ struct replica_answer {
 struct replica_write {
     uint64_t persist;
     bool hard_state;
-    raft_term term;
-    raft_id vote;
-    raft_index removed; /* hard state too */
-    raft_term owes_term;
-    raft_index owes_index;
+    struct raft_hard_state hard;
     raft_index truncate_from;
     struct entry **entries; /* mem_free */
     size_t entry_count;
@@ -176,18 +172,13 @@ struct replica_options {
     raft_index trailing_entries; /* log kept after the checkpointed index, for slow followers … */
     uint64_t trailing_bytes;     /* … but no more of it */
     uint64_t sending_bytes_max;  /* … and kept while a snapshot is sent: written since it began */
-    uint64_t session_ttl_ms;
 };
 
 struct replica_start {
     uint64_t now_us;
     uint64_t wall_ms;
     struct digest cluster_id;
-    raft_term term;
-    raft_id vote;
-    raft_index removed;
-    raft_term owes_term;
-    raft_index owes_index;
+    struct raft_hard_state hard;
     bool fresh;
     struct snapshot_cut snapshot; /* where the log begins; index 0: none */
     const struct raft_run *runs;
@@ -199,7 +190,6 @@ struct replica_start {
     uint32_t membership_count;
     raft_index applied; /* of the state machine: kv.db holds it, synced */
     uint64_t cluster_time_ms;
-    const struct membership *applied_membership;
 };
 
 struct replica;
