@@ -148,14 +148,6 @@ void peer_troubles_read(const char *text, struct peer_troubles *out)
     }
 }
 
-enum peer_trouble peer_trouble_of(const struct peer_troubles *t, raft_id id)
-{
-    for (uint32_t i = 0; i < t->count; i++)
-        if (t->of[i].id == id)
-            return t->of[i].what;
-    return PEER_WELL;
-}
-
 /* ---- writing ---- */
 
 static int put_head(struct buf *out, const struct peer_message *m)

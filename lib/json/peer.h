@@ -33,34 +33,12 @@ enum peer_room peer_room_of(const char *name); /* NULL, or a word that is not kn
 const char *peer_condition_name(enum peer_condition condition);
 enum peer_condition peer_condition_of(const char *name);
 
-/* What a leader knows of the members and its followers cannot. A header of its heartbeats bears it,
- * for the same reason; leaders of the first release send none. */
-enum peer_trouble {
-    PEER_WELL,
-    PEER_SILENT,
-    PEER_FULL,    /* no room for writes */
-    PEER_BEHIND,  /* needs a snapshot first */
-    PEER_STALLED, /* PEER_LOG_HANGS */
-    PEER_SLOW,    /* PEER_STATE_HANGS */
-    PEER_DIFFERS, /* PEER_DIVERGED */
-    PEER_BLOCKED, /* the leader itself has an obstacle: see replica_obstacle */
-    PEER_TROUBLE_KINDS
-};
-
-struct peer_troubles {
-    uint32_t count;
-    struct {
-        raft_id id;
-        enum peer_trouble what;
-    } of[RAFT_MEMBERS_MAX];
-};
-
+/* The header of a heartbeat that carries struct peer_troubles. */
 #define PEER_TROUBLES_HEADER "RaftKV-Troubles"
 enum { PEER_TROUBLES_BYTES = RAFT_MEMBERS_MAX * (HEX64_BYTES + sizeof("=stalled")) };
 void peer_troubles_write(const struct peer_troubles *t, char out[PEER_TROUBLES_BYTES]);
 /* What is not known, of a later release, is passed over. */
 void peer_troubles_read(const char *text, struct peer_troubles *out);
-enum peer_trouble peer_trouble_of(const struct peer_troubles *t, raft_id id);
 
 /* Of a request that has message.owes: members of other releases would refuse it in the JSON. */
 #define PEER_OWES_HEADER "RaftKV-Owes"

@@ -2,6 +2,14 @@
 
 #include "lib/base/mem.h"
 
+enum peer_trouble peer_trouble_of(const struct peer_troubles *t, raft_id id)
+{
+    for (uint32_t i = 0; i < t->count; i++)
+        if (t->of[i].id == id)
+            return t->of[i].what;
+    return PEER_WELL;
+}
+
 struct peer_asked peer_asked_of(const struct peer_message *request)
 {
     const struct raft_message *m = &request->message;

@@ -33,6 +33,30 @@ enum peer_condition {
     PEER_CONDITIONS
 };
 
+/* What a leader knows of the members and its followers cannot. A header of its heartbeats bears it,
+ * for the same reason; leaders of the first release send none. */
+enum peer_trouble {
+    PEER_WELL,
+    PEER_SILENT,
+    PEER_FULL,    /* no room for writes */
+    PEER_BEHIND,  /* needs a snapshot first */
+    PEER_STALLED, /* PEER_LOG_HANGS */
+    PEER_SLOW,    /* PEER_STATE_HANGS */
+    PEER_DIFFERS, /* PEER_DIVERGED */
+    PEER_BLOCKED, /* the leader itself has an obstacle: see replica_obstacle */
+    PEER_TROUBLE_KINDS
+};
+
+struct peer_troubles {
+    uint32_t count;
+    struct {
+        raft_id id;
+        enum peer_trouble what;
+    } of[RAFT_MEMBERS_MAX];
+};
+
+enum peer_trouble peer_trouble_of(const struct peer_troubles *t, raft_id id);
+
 struct peer_message {
     struct digest cluster;
     struct raft_message message; /* from, to inside; runs and configurations are not set here */
