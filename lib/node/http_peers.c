@@ -178,10 +178,7 @@ void node_hello(struct node *n, struct hello *h)
     h->has_cluster = n->has_cluster;
     h->cluster = n->cluster_id;
     if (n->replica) {
-        const struct membership *m = replica_membership(n->replica);
-        h->count = m->configuration.count;
-        for (uint32_t i = 0; i < h->count; i++) /* a leader may not have found one that moved */
-            h->list[i] = *node_address(n, m->addresses[i].id);
+        h->count = addresses_list(n, h->list);
         qsort(h->list, h->count, sizeof(h->list[0]), compare_names);
         h->waits = replica_left_out(n->replica);
     } else {

@@ -112,24 +112,10 @@ static void member_seen(const struct node *n, const struct raft_progress_view *v
     }
 }
 
-/* For a leader: whether its writes can have this voter's confirmation soon. Who needs a snapshot
- * first may need minutes. */
-static bool counts_now(const struct node *n, const struct api_member *voter,
-                       const struct raft_progress_view *views, uint32_t view_count)
-{
-    bool has_log = false;
-    for (uint32_t i = 0; i < view_count; i++) {
-        has_log |=
-            views[i].id == voter->id && views[i].next >= raft_first_index(replica_raft(n->replica));
-    }
-    return has_log && voter->reachable && !refusals_last(n, voter->id) &&
-           replica_condition_of(n->replica, voter->id, clock_now_us()) != PEER_LOG_HANGS;
-}
-
 static void fill_status(const struct node *n, struct api_status *s)
 {
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
-    uint32_t view_count, voters = 0, up = 0;
+    uint32_t view_count;
     uint64_t now_us = clock_now_us();
     memset(s, 0, sizeof(*s));
     if (!n->replica)
@@ -152,15 +138,8 @@ static void fill_status(const struct node *n, struct api_status *s)
         snprintf(out->url, sizeof(out->url), "%s", node_address(n, out->id)->url);
         out->role = member_role(&m->configuration, &m->configuration.members[i]);
         member_seen(n, views, view_count, now_us, out);
-        if (m->configuration.members[i].flags & RAFT_VOTER) {
-            voters++;
-            up += view_count > 0 ? counts_now(n, out, views, view_count)
-                                 : raft_leader(raft) != 0 && presence_counts(n, out->id);
-        }
     }
-    s->fault_tolerance = (int)up - (int)(voters / 2 + 1);
-    if (s->fault_tolerance < 0)
-        s->fault_tolerance = 0;
+    s->fault_tolerance = presence_judge(n, false).fault_tolerance;
     describe_change(raft, &s->change);
 }
 
@@ -292,24 +271,24 @@ void http_node(struct node *n, struct http_request *r)
 
 /* ---- health ---- */
 
-static bool check_line(struct buf *out, bool ok, const char *check, const char *detail)
+/* `failure` is NULL if the check has passed. */
+static void check_line(struct buf *out, const char *check, const char *failure)
 {
-    if (out)
-        buf_printf(out, "[%c]%s %s\n", ok ? '+' : '-', check, ok ? "ok" : detail);
-    return ok;
+    buf_printf(out, "[%c]%s %s\n", failure ? '-' : '+', check, failure ? failure : "ok");
 }
 
-/* NULL: there is one, and it can be asked. */
-static const char *leader_missing(const struct node *n, char *out, size_t bytes)
+/* NULL: there is a leader, and it can be asked. */
+static const char *leader_missing(const struct node *n, const struct health_verdict *v, char *out,
+                                  size_t bytes)
 {
-    const struct member_address *leader = node_leader(n);
     char why[512];
-    if (leader && addresses_leader_missed(n)) {
+    if (v->fails[HEALTH_LEADER_MISSED]) {
+        const struct member_address *leader = node_leader(n);
         snprintf(out, bytes, "this node hears its leader %s, but does not reach it at %s",
                  leader->name, leader->url);
         return out;
     }
-    if (raft_leader(replica_raft(n->replica)) != 0)
+    if (!v->fails[HEALTH_NO_LEADER])
         return NULL;
 
     if (replica_left_out(n->replica)) {
@@ -322,24 +301,27 @@ static const char *leader_missing(const struct node *n, char *out, size_t bytes)
     return out;
 }
 
-/* NULL: this node neither waits for a snapshot nor installs one. */
-static const char *snapshot_missing(const struct node *n)
+/* The words for the first of the failures `first` to `last` that the node has; NULL if it has none. */
+static const char *first_failure(const struct health_verdict *v, int first, int last)
 {
-    if (replica_installing(n->replica))
-        return "one is being installed";
-    if (snapshots_space_lacking(n))
-        return "this node needs a copy of the state, and lacks the disk space for it";
-    return presence_lacks_state(n) ? "this node waits for a copy of the state" : NULL;
-}
-
-/* NULL: the disk does what this node needs in order to serve. */
-static const char *disk_hangs(const struct node *n)
-{
-    if (replica_stalled(n->replica))
-        return "a write does not end";
-    if (replica_apply_blocked(n->replica, clock_now_us()))
-        return "the write buffer is full, and its flush does not end";
-    return reads_hang(n) ? "a read does not end" : NULL;
+    static const char *const words[HEALTH_FAILURES] = {
+        [HEALTH_PAUSED] = "this node is stopped by a fault",
+        [HEALTH_STOPPING] = "this node shuts down",
+        [HEALTH_REMOVED] = "this node was removed",
+        [HEALTH_NOTHING_APPLIED] = "nothing applied yet",
+        [HEALTH_INSTALLING] = "one is being installed",
+        [HEALTH_LACKS_SPACE] =
+            "this node needs a copy of the state, and lacks the disk space for it",
+        [HEALTH_LACKS_STATE] = "this node waits for a copy of the state",
+        [HEALTH_DIVERGED] = "this node's state differs from that of a majority",
+        [HEALTH_WRITE_HANGS] = "a write does not end",
+        [HEALTH_FLUSH_HANGS] = "the write buffer is full, and its flush does not end",
+        [HEALTH_READ_HANGS] = "a read does not end",
+    };
+    for (int i = first; i <= last; i++)
+        if (v->fails[i])
+            return words[i];
+    return NULL;
 }
 
 /* Of others: it does not keep this node from serving. */
@@ -348,45 +330,35 @@ static void note_line(void *out, const char *text)
     buf_printf(out, "[!]%s\n", text);
 }
 
-/* Whether it can answer reads, too. */
-static bool node_serves(struct node *n, struct buf *out)
+static void describe_checks(struct node *n, const struct health_verdict *v, struct buf *out)
 {
     char why[LIMIT_URL_BYTES + 600];
     struct buf forming;
     if (!n->replica) {
         buf_init(&forming, NODE_ADMIN_BODY);
         forming_describe(n, &forming);
-        check_line(out, false, "cluster", forming.data ? (const char *)forming.data : "");
+        check_line(out, "cluster", forming.data ? (const char *)forming.data : "");
         buf_release(&forming);
-        return false;
+        return;
     }
-    bool ready = check_line(out, true, "cluster", "");
-    bool paused = n->faults && faults_have(n->faults, API_FAULT_PAUSE);
-    ready &= check_line(out, n->phase != NODE_STOPPING && !paused, "running",
-                        paused ? "this node is stopped by a fault" : "this node shuts down");
-    ready &= check_line(out, !replica_removed(n->replica), "member", "this node was removed");
-    const char *missing = leader_missing(n, why, sizeof(why));
-    ready &= check_line(out, !missing, "leader", missing);
-    ready &= check_line(out, replica_applied_index(n->replica) > 0, "state", "nothing applied yet");
-    missing = snapshot_missing(n);
-    ready &= check_line(out, !missing, "snapshot", missing);
-    ready &= check_line(out, !replica_fenced(n->replica), "digest",
-                        "this node's state differs from that of a majority");
-    const char *hangs = disk_hangs(n);
-    ready &= check_line(out, !hangs, "disk", hangs);
-    return ready;
+    check_line(out, "cluster", NULL);
+    check_line(out, "running", first_failure(v, HEALTH_PAUSED, HEALTH_STOPPING));
+    check_line(out, "member", first_failure(v, HEALTH_REMOVED, HEALTH_REMOVED));
+    check_line(out, "leader", leader_missing(n, v, why, sizeof(why)));
+    check_line(out, "state", first_failure(v, HEALTH_NOTHING_APPLIED, HEALTH_NOTHING_APPLIED));
+    check_line(out, "snapshot", first_failure(v, HEALTH_INSTALLING, HEALTH_LACKS_STATE));
+    check_line(out, "digest", first_failure(v, HEALTH_DIVERGED, HEALTH_DIVERGED));
+    check_line(out, "disk", first_failure(v, HEALTH_WRITE_HANGS, HEALTH_READ_HANGS));
+    check_line(out, "space", v->full ? "the disk is nearly full" : NULL);
+    presence_describe(n, note_line, out);
 }
 
 bool node_ready(struct node *n, struct buf *out)
 {
-    bool ready = node_serves(n, out);
-    if (!n->replica)
-        return false;
-    ready &=
-        check_line(out, replica_room(n->replica) == PEER_ROOM, "space", "the disk is nearly full");
+    struct health_verdict v = presence_judge(n, false);
     if (out)
-        presence_describe(n, note_line, out);
-    return ready;
+        describe_checks(n, &v, out);
+    return v.ready;
 }
 
 static int not_ready_code(const struct node *n)
@@ -450,38 +422,37 @@ static void add_problem(void *problems, const char *text)
 
 void http_health(struct node *n, struct http_request *r)
 {
+    static const char *const statuses[] = {
+        [HEALTH_UNAVAILABLE] = "unavailable", [HEALTH_DEGRADED] = "degraded", [HEALTH_OK] = "ok"};
     struct api_status s;
     struct buf body, problems;
     char why[512];
     struct reply reply = {.status = 200, .body = &body};
-    bool serves = node_serves(n, NULL), writable = false, trouble;
     if (!no_query(n, r))
         return;
     fill_status(n, &s);
     buf_init(&problems, NODE_ADMIN_BODY);
-    trouble = refusals_describe(n, &problems);
+    presence_look(n, clock_now_us());
+    struct health_verdict v = presence_judge(n, refusals_describe(n, &problems));
     if (n->replica) {
-        presence_look(n, clock_now_us());
-        trouble |= presence_describe(n, add_problem, &problems);
-        writable = serves && presence_writable(n);
-        snapshots_describe(n, writable, add_problem, &problems);
+        presence_describe(n, add_problem, &problems);
+        snapshots_describe(n, v.writable, add_problem, &problems);
         if (presence_majority_missing(n, why, sizeof(why)))
             add_problem(&problems, why);
     }
-    trouble |= s.fault_tolerance == 0 && s.member_count > 1;
-    const char *status = !serves ? "unavailable" : trouble || !writable ? "degraded" : "ok";
     buf_init(&body, NODE_ADMIN_BODY);
-    buf_printf(&body, "{\"status\":\"%s\",\"ready\":%s,\"writable\":%s,\"leader\":", status,
-               node_ready(n, NULL) ? "true" : "false", writable ? "true" : "false");
+    buf_printf(&body,
+               "{\"status\":\"%s\",\"ready\":%s,\"writable\":%s,\"leader\":", statuses[v.status],
+               v.ready ? "true" : "false", v.writable ? "true" : "false");
     if (s.leader[0])
         json_quote(slice_str(s.leader), &body);
     else
         buf_append_str(&body, "null");
-    buf_printf(&body, ",\"fault_tolerance\":%d,\"members\":%u,\"problems\":[", s.fault_tolerance,
+    buf_printf(&body, ",\"fault_tolerance\":%d,\"members\":%u,\"problems\":[", v.fault_tolerance,
                s.member_count);
     buf_append(&body, problems.data, problems.len);
     buf_append_str(&body, "]}");
     buf_release(&problems);
-    reply.status = serves ? 200 : 503;
+    reply.status = v.status == HEALTH_UNAVAILABLE ? 503 : 200;
     reply_send(n, r, &reply);
 }

@@ -244,6 +244,8 @@ static int start_replica(struct node *n, const struct replica_start *start, stru
     int code = replica_new(&options, &io, start, &n->replica, err);
     if (code != 0)
         return code;
+    addresses_start(n);
+    presence_start(n);
     if (n->phase == NODE_STOPPING) /* the cluster was being written when the signal came */
         replica_shutdown(n->replica);
     else

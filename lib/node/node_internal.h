@@ -51,6 +51,8 @@
 #include "lib/node/node.h"
 #include "lib/node/read_cache.h"
 #include "lib/node/stages.h"
+#include "lib/policy/discovery.h"
+#include "lib/policy/health.h"
 #include "lib/replica/replica.h"
 #include "lib/threads/disk.h"
 #include "lib/threads/faults.h"
@@ -104,22 +106,6 @@ struct joining {
     char why[256]; /* the last answer */
 };
 
-/* addresses.c: what is known of a member's address beside the log, and of ours by that member */
-struct whereabouts {
-    struct member_address today; /* url "": where the log says */
-    char logged[LIMIT_URL_BYTES + 1];
-    bool own_word;      /* it says itself that it lives there */
-    bool asked;         /* an answer of it is waited for */
-    bool silent;        /* the last one did not come, or came from somebody else */
-    bool looked_for;    /* where it says that it lives */
-    bool reached;       /* it says that it reaches this node … */
-    bool reached_there; /* … where this node says that it lives … */
-    unsigned unreached; /* … or so often in a row that it does not */
-    bool loopback_said;
-    uint64_t reached_us; /* when it last said whether it does */
-    uint64_t written_us; /* by this leader, into the log */
-};
-
 /* refusals.c */
 struct refusal {
     raft_id by;
@@ -132,10 +118,9 @@ struct refusal {
 
 /* presence.c */
 struct presence {
-    struct peer_troubles troubles;  /* as a leader finds them, or has told */
-    struct peer_troubles said;      /* in the log */
-    enum replica_obstacle obstacle; /* of this node, when it last looked as a leader */
-    uint64_t alone_us;              /* since then no leader is known */
+    struct health_view health;
+    struct peer_troubles said; /* in the log */
+    uint64_t alone_us;         /* since then no leader is known */
     uint64_t why_us;
     char why[512]; /* there is none, as the log says */
 };
@@ -188,15 +173,8 @@ struct node {
     struct presence presence;
     raft_id older[RAFT_MEMBERS_MAX]; /* who has, as this leader's log says, an older copy … */
     uint32_t older_count;
-    raft_index older_here; /* … of its directory; this node: it had acknowledged so much */
-    struct whereabouts whereabouts[RAFT_MEMBERS_MAX];
-    unsigned strangers_asked;
-    bool addresses_due;     /* a leader may have one to write */
-    bool look_due;          /* … and does not know who reaches it */
-    raft_term reached_term; /* in which the members said whether they reach this node */
-    unsigned leader_missed; /* so often in a row this node did not reach its leader */
-    bool own_said;          /* the log has the line that this node has moved */
-    uint64_t unreached_said_us, hand_over_us;
+    raft_index older_here;      /* … of its directory; this node: it had acknowledged so much */
+    struct discovery discovery; /* addresses.c */
     struct loop_timer *tick, *second, *stop_timer, *service_timer;
 
     enum node_phase phase;
@@ -403,6 +381,7 @@ bool refusals_describe(struct node *n, struct buf *out);
 void refusals_forget(struct node *n); /* this node is no longer the leader */
 
 /* ---- presence.c ---- */
+void presence_start(struct node *n);                 /* as soon as there is a replica */
 void presence_look(struct node *n, uint64_t now_us); /* once a second, and before it is asked */
 void presence_turn(struct node *n, uint64_t now_us); /* once a turn */
 /* A heartbeat of our leader came, with this header or NULL. */
@@ -411,11 +390,11 @@ void presence_told(struct node *n, const char *troubles);
 bool presence_answers(const struct node *n, raft_id id);
 bool presence_takes(const struct node *n, raft_id id);  /* entries, or a snapshot */
 bool presence_counts(const struct node *n, raft_id id); /* for a write, soon */
-/* This node waits for a copy of the state: what it is asked for, it cannot read for long. */
-bool presence_lacks_state(const struct node *n);
-bool presence_writable(const struct node *n);
-/* A line for each member that is in trouble; returns whether there is any. */
-bool presence_describe(const struct node *n, void (*line)(void *argument, const char *text),
+/* The verdict of lib/policy/health.h. `refusals`: what refusals_describe has returned; only the
+ * difference between ok and degraded depends on it. */
+struct health_verdict presence_judge(const struct node *n, bool refusals);
+/* A line for each member that is in trouble. */
+void presence_describe(const struct node *n, void (*line)(void *argument, const char *text),
                        void *argument);
 /* Why there is no leader, if too few voters answer: "1 of 3 voters answers, 2 are needed: …" */
 bool presence_majority_missing(const struct node *n, char *out, size_t bytes);
@@ -440,6 +419,9 @@ void joining_ask(struct node *n); /* the next node of --join; nothing if an answ
 void joining_look(struct node *n, uint64_t now_us);
 
 /* ---- addresses.c ---- */
+void addresses_start(struct node *n); /* as soon as there is a replica */
+/* The addresses that a hello lists; returns their number. */
+uint32_t addresses_list(const struct node *n, struct member_address out[RAFT_MEMBERS_MAX]);
 /* This node hears its leader, but does not reach it: what it forwards is lost. */
 bool addresses_leader_missed(const struct node *n);
 /* Where a member lives today, as far as is known here; NULL if it is none. */

@@ -2,8 +2,8 @@
  * Who of the members is there, in words: for the log, for /health and /readyz, and for clients that
  * find no leader.
  *
- * Only a leader hears from all. What it finds it tells its followers with each heartbeat, so that
- * any member says the same of the cluster.
+ * The judgement is in lib/policy/health.h. This file gives it the facts of the node, and puts the
+ * troubles that a leader finds into its heartbeats.
  */
 #include <stdio.h>
 #include <string.h>
@@ -34,111 +34,66 @@ static const struct raft_configuration *members(const struct node *n)
     return raft_configuration_latest(replica_raft(n->replica));
 }
 
-/* ---- what a leader finds ---- */
+/* ---- the judgement ---- */
 
-static const enum peer_trouble condition_troubles[PEER_CONDITIONS] = {
-    [PEER_DIVERGED] = PEER_DIFFERS,
-    [PEER_STATE_HANGS] = PEER_SLOW,
-    [PEER_LOG_HANGS] = PEER_STALLED,
-};
-
-/* Of several troubles, the one that most keeps the member from confirming writes. */
-static enum peer_trouble trouble_of(const struct node *n, const struct raft_progress_view *v,
-                                    uint64_t now_us)
+void presence_start(struct node *n)
 {
-    enum peer_trouble told = condition_troubles[replica_condition_of(n->replica, v->id, now_us)];
-    bool is_self = v->id == n->id;
-    if (!is_self && now_us > v->awaited_us + n->options.election_timeout_ms * 1000)
-        return PEER_SILENT;
-    if (!is_self && v->last_contact_us == 0) { /* not heard yet: as it was */
-        enum peer_trouble before = peer_trouble_of(&n->presence.troubles, v->id);
-        return before == PEER_BLOCKED ? PEER_WELL : before;
-    }
-    if (replica_room_of(n->replica, v->id) != PEER_ROOM)
-        return PEER_FULL;
-    if (told == PEER_STALLED)
-        return told;
-    if (is_self)
-        return n->presence.obstacle != REPLICA_NO_OBSTACLE ? PEER_BLOCKED : told;
-    return v->next < raft_first_index(replica_raft(n->replica)) ? PEER_BEHIND : told;
+    health_init(&n->presence.health, n->replica, n->id, n->options.election_timeout_ms * 1000);
 }
 
-static void look_as_leader(struct node *n, uint64_t now_us)
+static void tell_followers(struct node *n)
 {
-    struct raft_progress_view views[RAFT_MEMBERS_MAX];
-    uint32_t count = raft_progress(replica_raft(n->replica), views);
-    struct peer_troubles found = {0};
     char text[PEER_TROUBLES_BYTES];
-    n->presence.obstacle = replica_obstacle(n->replica, now_us);
-    for (uint32_t i = 0; i < count; i++) {
-        enum peer_trouble what = trouble_of(n, &views[i], now_us);
-        if (what != PEER_WELL) {
-            found.of[found.count].id = views[i].id;
-            found.of[found.count++].what = what;
-        }
-    }
-    n->presence.troubles = found;
-    peer_troubles_write(&found, text);
+    peer_troubles_write(&n->presence.health.troubles, text);
     peer_transport_troubles(n->transport, text);
 }
 
-/* An obstacle may last only milliseconds, and followers must not report it for a second. */
 void presence_turn(struct node *n, uint64_t now_us)
 {
-    if (raft_state(replica_raft(n->replica)) == RAFT_LEADER &&
-        replica_obstacle(n->replica, now_us) != n->presence.obstacle)
-        look_as_leader(n, now_us);
+    if (health_turn(&n->presence.health, now_us))
+        tell_followers(n);
 }
 
 void presence_told(struct node *n, const char *troubles)
 {
+    struct peer_troubles told;
     if (troubles)
-        peer_troubles_read(troubles, &n->presence.troubles);
-    else /* it does not tell: nobody is back for that */
-        n->presence.troubles.count = n->presence.said.count = 0;
+        peer_troubles_read(troubles, &told);
+    else /* a leader that does not tell is no reason to log that members are back */
+        n->presence.said.count = 0;
+    health_told(&n->presence.health, troubles ? &told : NULL);
 }
-
-/* ---- what follows from it ---- */
 
 bool presence_answers(const struct node *n, raft_id id)
 {
-    return peer_trouble_of(&n->presence.troubles, id) != PEER_SILENT;
+    return health_answers(&n->presence.health, id);
 }
 
 bool presence_takes(const struct node *n, raft_id id)
 {
-    return presence_answers(n, id) && peer_trouble_of(&n->presence.troubles, id) != PEER_FULL;
+    return health_takes(&n->presence.health, id);
 }
 
 bool presence_counts(const struct node *n, raft_id id)
 {
-    enum peer_trouble what = peer_trouble_of(&n->presence.troubles, id);
-    return what != PEER_SILENT && what != PEER_BEHIND && what != PEER_STALLED;
+    return health_counts(&n->presence.health, id);
 }
 
-bool presence_lacks_state(const struct node *n)
+struct health_verdict presence_judge(const struct node *n, bool refusals)
 {
-    raft_id leader = raft_leader(replica_raft(n->replica));
-    return leader != 0 && leader != n->id &&
-           peer_trouble_of(&n->presence.troubles, n->id) == PEER_BEHIND;
-}
-
-bool presence_writable(const struct node *n)
-{
+    if (!n->replica)
+        return (struct health_verdict){.status = HEALTH_UNAVAILABLE};
     const struct raft_configuration *c = members(n);
-    raft_id leader = raft_leader(replica_raft(n->replica));
-    uint32_t voters = 0, able = 0;
-    for (uint32_t i = 0; i < c->count; i++) {
-        enum peer_trouble what = peer_trouble_of(&n->presence.troubles, c->members[i].id);
-        bool confirms = what == PEER_WELL || what == PEER_SLOW || what == PEER_DIFFERS;
-        if (!confirms && c->members[i].id == leader)
-            return false;
-        if (c->members[i].flags & RAFT_VOTER) {
-            voters++;
-            able += confirms;
-        }
-    }
-    return leader != 0 && able > voters / 2;
+    struct health_facts facts = {.stopping = n->phase == NODE_STOPPING,
+                                 .paused = n->faults && faults_have(n->faults, API_FAULT_PAUSE),
+                                 .leader_missed = addresses_leader_missed(n),
+                                 .lacks_space = snapshots_space_lacking(n),
+                                 .reads_hang = reads_hang(n),
+                                 .refusals = refusals};
+    for (uint32_t i = 0; i < c->count; i++)
+        if (refusals_last(n, c->members[i].id))
+            facts.refusing[facts.refusing_count++] = c->members[i].id;
+    return health_judge(&n->presence.health, &facts, clock_now_us());
 }
 
 /* ---- in words ---- */
@@ -170,27 +125,24 @@ static void describe_one(const struct node *n, raft_id id, enum peer_trouble wha
         snprintf(out, bytes, "the state of %s differs from that of a majority", name);
     else if (what == PEER_BLOCKED)
         snprintf(out, bytes, "the leader %s cannot commit writes: %s", name,
-                 obstacle_words[leads ? n->presence.obstacle : REPLICA_NO_OBSTACLE]);
+                 obstacle_words[leads ? n->presence.health.obstacle : REPLICA_NO_OBSTACLE]);
     else if (leads)
         snprintf(out, bytes, "%s %s", name, words[peer_transport_trouble(n->transport, id)].one);
     else
         snprintf(out, bytes, "%s does not answer the leader", name);
 }
 
-bool presence_describe(const struct node *n, void (*line)(void *argument, const char *text),
+void presence_describe(const struct node *n, void (*line)(void *argument, const char *text),
                        void *argument)
 {
-    const struct peer_troubles *t = &n->presence.troubles;
+    const struct peer_troubles *t = &n->presence.health.troubles;
     char text[PRESENCE_TEXT_BYTES];
-    bool any = false;
     for (uint32_t i = 0; i < t->count && raft_leader(replica_raft(n->replica)) != 0; i++) {
         if (raft_configuration_find(members(n), t->of[i].id)) {
             describe_one(n, t->of[i].id, t->of[i].what, text, sizeof(text));
             line(argument, text);
-            any = true;
         }
     }
-    return any;
 }
 
 /* "n2, n3 refuse connections; n4 does not answer" */
@@ -274,13 +226,13 @@ static void say_changes(struct node *n)
     for (uint32_t i = 0; i < c->count; i++) {
         raft_id id = c->members[i].id;
         enum peer_trouble before = peer_trouble_of(&n->presence.said, id);
-        enum peer_trouble now = peer_trouble_of(&n->presence.troubles, id);
+        enum peer_trouble now = peer_trouble_of(&n->presence.health.troubles, id);
         /* A node reports its own disk and state elsewhere. */
         if (now != before &&
             (id != n->id || now == PEER_BLOCKED || (before == PEER_BLOCKED && now == PEER_WELL)))
             say_change(n, id, before, now);
     }
-    n->presence.said = n->presence.troubles;
+    n->presence.said = n->presence.health.troubles;
 }
 
 static void say_alone(struct node *n, uint64_t now_us)
@@ -303,8 +255,8 @@ void presence_look(struct node *n, uint64_t now_us)
     const struct raft *raft = n->replica ? replica_raft(n->replica) : NULL;
     if (!raft || n->phase == NODE_STOPPING || replica_removed(n->replica))
         return;
-    if (raft_state(raft) == RAFT_LEADER)
-        look_as_leader(n, now_us);
+    if (health_look(&n->presence.health, now_us))
+        tell_followers(n);
     if (raft_leader(raft) != 0) {
         n->presence.alone_us = 0;
         n->presence.why[0] = '\0';

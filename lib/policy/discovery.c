@@ -1,0 +1,453 @@
+#include "lib/policy/discovery.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+enum {
+    DISCOVERY_ASK_MS = 2000,
+    DISCOVERY_PROBE_MS = 900, /* two probes fit into the timeout of the hello that they verify */
+    DISCOVERY_STRANGERS = 16, /* hellos in flight to URLs whose owner is not known */
+    DISCOVERY_UNREACHED = 3,  /* consecutive failures after which a node counts as unreachable */
+    DISCOVERY_REACHED_US = 5000000, /* between two hellos to a member that reaches this leader */
+    DISCOVERY_WRITE_US = 10000000,  /* between two addresses of one member in the log */
+    DISCOVERY_AGAIN_US = 60000000,  /* between two reports that this node is unreachable */
+    DISCOVERY_HAND_OVER_US = 10000000,
+};
+
+void discovery_init(struct discovery *d, const struct discovery_options *options,
+                    const struct discovery_io *io, struct replica *replica)
+{
+    *d = (struct discovery){.options = *options, .io = *io, .replica = replica};
+}
+
+/* ---- what is known ---- */
+
+/* Such a URL leads each machine to itself. */
+static bool is_loopback(const char *url)
+{
+    const char *host = strstr(url, "://");
+    return host && (strncmp(host + 3, "127.", 4) == 0 || strncmp(host + 3, "[::1]", 5) == 0 ||
+                    strncasecmp(host + 3, "localhost", 9) == 0);
+}
+
+static const struct raft_configuration *latest(const struct discovery *d)
+{
+    return raft_configuration_latest(replica_raft(d->replica));
+}
+
+static bool is_other_member(const struct discovery *d, raft_id id)
+{
+    return id != d->options.id && raft_configuration_find(latest(d), id);
+}
+
+/* `id` must be a member. The table has space for all members, since a new one takes the slot of a
+ * former one. */
+static struct whereabouts *whereabouts(struct discovery *d, raft_id id)
+{
+    struct whereabouts *unused = NULL;
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
+        struct whereabouts *w = &d->whereabouts[i];
+        if (w->today.id == id)
+            return w;
+        if (!raft_configuration_find(latest(d), w->today.id))
+            unused = w;
+    }
+    memset(unused, 0, sizeof(*unused));
+    unused->today.id = id;
+    return unused;
+}
+
+const struct member_address *discovery_address(const struct discovery *d, raft_id id)
+{
+    for (size_t i = 0; id != 0 && i < RAFT_MEMBERS_MAX; i++)
+        if (d->whereabouts[i].today.id == id && d->whereabouts[i].today.url[0])
+            return &d->whereabouts[i].today;
+    return replica_address(d->replica, id);
+}
+
+/* The list has the addresses that were found, not those in the log, because the leader may not have
+ * found a member that has moved. */
+uint32_t discovery_list(const struct discovery *d, struct member_address out[RAFT_MEMBERS_MAX])
+{
+    const struct membership *m = replica_membership(d->replica);
+    for (uint32_t i = 0; i < m->configuration.count; i++)
+        out[i] = *discovery_address(d, m->addresses[i].id);
+    return m->configuration.count;
+}
+
+/* The member answers at this URL. `own_word`: it also advertises that URL. */
+static void found(struct discovery *d, raft_id id, const char *url, bool own_word)
+{
+    struct member_address before = *discovery_address(d, id);
+    struct whereabouts *w = whereabouts(d, id);
+    w->silent = false;
+    w->own_word = own_word;
+    if (strcmp(before.url, url) == 0)
+        return;
+    d->io.report(d->io.self, DISCOVERY_MEMBER_MOVED, &before, url);
+    snprintf(w->today.name, sizeof(w->today.name), "%s", before.name);
+    snprintf(w->today.url, sizeof(w->today.url), "%s", url);
+    d->io.route(d->io.self, id, url);
+    d->addresses_due = true;
+}
+
+void discovery_membership(struct discovery *d, const struct membership *m)
+{
+    for (uint32_t i = 0; i < m->configuration.count; i++) {
+        const struct member_address *a = &m->addresses[i];
+        struct whereabouts *w = whereabouts(d, a->id);
+        if (strcmp(w->logged, a->url) != 0) { /* a new entry supersedes what was found before */
+            snprintf(w->logged, sizeof(w->logged), "%s", a->url);
+            w->today.url[0] = '\0';
+        }
+        if (a->id != d->options.id)
+            d->io.route(d->io.self, a->id, discovery_address(d, a->id)->url);
+    }
+    d->addresses_due = true;
+}
+
+bool discovery_met(struct discovery *d, const struct member_address *node, const char *url)
+{
+    const struct member_address *a =
+        is_other_member(d, node->id) ? discovery_address(d, node->id) : NULL;
+    if (!a || strcmp(a->name, node->name) != 0 || strcmp(node->url, url) != 0)
+        return false;
+    found(d, node->id, url, true);
+    return true;
+}
+
+/* ---- sending hellos ---- */
+
+static void ask(struct discovery *d, raft_id to, const char *url)
+{
+    struct discovery_question q = {.to = to, .timeout_ms = DISCOVERY_ASK_MS};
+    if (to == 0 && d->strangers_asked == DISCOVERY_STRANGERS)
+        return;
+    if (to == 0)
+        d->strangers_asked++;
+    else
+        whereabouts(d, to)->asked = true;
+    snprintf(q.url, sizeof(q.url), "%s", url);
+    d->io.ask(d->io.self, &q);
+}
+
+/* A URL that is the known address of a member is skipped, because that member is asked anyway. */
+static void ask_stranger(struct discovery *d, const char *url)
+{
+    for (uint32_t i = 0; i < latest(d)->count; i++)
+        if (strcmp(discovery_address(d, latest(d)->members[i].id)->url, url) == 0)
+            return;
+    if (strcmp(url, d->options.advertise) != 0)
+        ask(d, 0, url);
+}
+
+static void ask_member(struct discovery *d, raft_id id)
+{
+    if (id != d->options.id && !whereabouts(d, id)->asked)
+        ask(d, id, discovery_address(d, id)->url);
+}
+
+static void note_reached(struct discovery *d, struct whereabouts *w, enum discovery_reach reach,
+                         uint64_t now_us)
+{
+    if (reach == DISCOVERY_REACH_LATER)
+        return;
+    w->reached_us = now_us;
+    w->reached = reach != DISCOVERY_NOT_REACHED;
+    w->reached_there = reach == DISCOVERY_REACHED_THERE;
+    w->unreached = w->reached ? 0 : w->unreached + 1;
+    if (w->unreached >= DISCOVERY_UNREACHED &&
+        (d->unreached_said_us == 0 || now_us - d->unreached_said_us > DISCOVERY_AGAIN_US)) {
+        d->unreached_said_us = now_us;
+        d->io.report(d->io.self, DISCOVERY_UNREACHABLE, discovery_address(d, w->today.id),
+                     d->options.advertise);
+    }
+}
+
+/* Another member may know a newer address of a member that does not answer this node. It may also
+ * know members that joined while this node was away: a hello tells them where this node is. */
+static void try_list(struct discovery *d, const struct discovery_hello *h)
+{
+    bool has_leader = raft_leader(replica_raft(d->replica)) != 0;
+    for (uint32_t i = 0; i < h->member_count; i++) {
+        const struct member_address *a = &h->members[i];
+        bool moved = is_other_member(d, a->id) && whereabouts(d, a->id)->silent &&
+                     strcmp(discovery_address(d, a->id)->url, a->url) != 0;
+        if (moved || (!has_leader && !raft_configuration_find(latest(d), a->id)))
+            ask(d, 0, a->url);
+    }
+}
+
+static bool is_from(const struct discovery_hello *h, raft_id id)
+{
+    return h && h->id == id;
+}
+
+static void hello_answered(struct discovery *d, const struct discovery_question *q,
+                           const struct discovery_hello *h, uint64_t now_us)
+{
+    if (q->to == 0) {
+        d->strangers_asked--;
+    } else if (is_other_member(d, q->to)) {
+        struct whereabouts *w = whereabouts(d, q->to);
+        w->asked = false;
+        w->silent = !is_from(h, q->to);
+    }
+    if (h && is_other_member(d, h->id)) {
+        struct whereabouts *w = whereabouts(d, h->id);
+        if (w->silent || h->id == q->to)
+            found(d, h->id, q->url, strcmp(h->url, q->url) == 0);
+        note_reached(d, w, h->reach, now_us);
+        try_list(d, h);
+    }
+}
+
+/* ---- verifying claims ---- */
+
+bool discovery_claimed(struct discovery *d, raft_id by, const char *url, void *request)
+{
+    if (!is_other_member(d, by))
+        return false;
+    if (whereabouts(d, by)->looked_for) {
+        d->io.reply(d->io.self, request, DISCOVERY_REACH_LATER);
+        return true;
+    }
+    struct discovery_question q = {.to = by, .timeout_ms = DISCOVERY_PROBE_MS, .request = request};
+    whereabouts(d, by)->looked_for = true;
+    snprintf(q.url, sizeof(q.url), "%s", discovery_address(d, by)->url);
+    snprintf(q.claimed, sizeof(q.claimed), "%s", url);
+    d->io.ask(d->io.self, &q);
+    return true;
+}
+
+static void probe_claimed(struct discovery *d, const struct discovery_question *first,
+                          bool known_answers)
+{
+    struct discovery_question q = *first;
+    q.at_claimed = true;
+    q.known_answers = known_answers;
+    memcpy(q.url, first->claimed, sizeof(q.url));
+    d->io.ask(d->io.self, &q);
+}
+
+static void probe_answered(struct discovery *d, const struct discovery_question *q, bool answers)
+{
+    enum discovery_reach reach = DISCOVERY_NOT_REACHED;
+    if (is_other_member(d, q->to)) {
+        const char *known = discovery_address(d, q->to)->url;
+        bool same = strcmp(known, q->claimed) == 0;
+        /* A member on this machine may exchange a loopback address for one that others reach. */
+        if (!q->at_claimed && !same &&
+            (!answers || (is_loopback(known) && !is_loopback(q->claimed)))) {
+            probe_claimed(d, q, answers);
+            return;
+        }
+        if (answers && q->at_claimed)
+            found(d, q->to, q->claimed, true);
+        if (answers && (q->at_claimed || same))
+            reach = DISCOVERY_REACHED_THERE;
+        else if (answers || q->known_answers)
+            reach = DISCOVERY_REACHED_KNOWN;
+        whereabouts(d, q->to)->looked_for = false;
+    }
+    if (q->to == raft_leader(replica_raft(d->replica)))
+        d->leader_missed = reach == DISCOVERY_NOT_REACHED ? d->leader_missed + 1 : 0;
+    d->io.reply(d->io.self, q->request, reach);
+}
+
+void discovery_answered(struct discovery *d, const struct discovery_question *q,
+                        const struct discovery_hello *hello, uint64_t now_us)
+{
+    if (q->request)
+        probe_answered(d, q, is_from(hello, q->to));
+    else
+        hello_answered(d, q, hello, now_us);
+}
+
+bool discovery_misdirected(const struct discovery *d, const struct discovery_question *q,
+                           const struct discovery_hello *hello)
+{
+    return is_other_member(d, q->to) && !is_from(hello, q->to);
+}
+
+bool discovery_leader_missed(const struct discovery *d)
+{
+    raft_id leader = raft_leader(replica_raft(d->replica));
+    return d->leader_missed >= DISCOVERY_UNREACHED && leader != 0 && discovery_address(d, leader);
+}
+
+/* ---- as a leader ---- */
+
+/* A majority reaches this node at the address that it advertises. */
+static bool majority_reaches(struct discovery *d)
+{
+    uint32_t voters = 0, reach = 0;
+    for (uint32_t i = 0; i < latest(d)->count; i++) {
+        const struct raft_member *m = &latest(d)->members[i];
+        if (m->flags & RAFT_VOTER) {
+            voters++;
+            reach += m->id == d->options.id || whereabouts(d, m->id)->reached_there;
+        }
+    }
+    return reach > voters / 2;
+}
+
+/* A majority says that it does not reach this leader, so it can do without this leader. */
+static bool majority_misses(struct discovery *d)
+{
+    uint32_t voters = 0, miss = 0;
+    for (uint32_t i = 0; i < latest(d)->count; i++) {
+        const struct raft_member *m = &latest(d)->members[i];
+        if (m->flags & RAFT_VOTER) {
+            voters++;
+            miss +=
+                m->id != d->options.id && whereabouts(d, m->id)->unreached >= DISCOVERY_UNREACHED;
+        }
+    }
+    return miss > voters / 2;
+}
+
+static void forget_reach(struct whereabouts *w)
+{
+    w->reached = w->reached_there = false;
+    w->unreached = 0;
+}
+
+/* What a member has said is out of date once it no longer answers this leader. */
+static void forget_silent(struct discovery *d, uint64_t now_us)
+{
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    uint32_t count = raft_progress(replica_raft(d->replica), views);
+    for (uint32_t i = 0; i < count; i++) {
+        if (is_other_member(d, views[i].id) &&
+            now_us > views[i].last_contact_us + d->options.election_timeout_us)
+            forget_reach(whereabouts(d, views[i].id));
+    }
+}
+
+/* The address that the log should have for a member. NULL if the log has it, or if it is not
+ * confirmed. */
+static const char *to_be_written(struct discovery *d, const struct member_address *logged)
+{
+    const struct whereabouts *w = whereabouts(d, logged->id);
+    bool is_self = logged->id == d->options.id;
+    const char *url = is_self ? d->options.advertise : discovery_address(d, logged->id)->url;
+    if (strcmp(url, logged->url) == 0 || !(is_self ? majority_reaches(d) : w->own_word))
+        return NULL;
+    return url;
+}
+
+/* Writes one address at a time, like every membership change. Returns true if more may be due. */
+static bool write_addresses(struct discovery *d, uint64_t now_us)
+{
+    const struct raft *raft = replica_raft(d->replica);
+    const struct membership *m = replica_membership(d->replica);
+    for (uint32_t i = 0; i < m->configuration.count; i++) {
+        struct member_address a = m->addresses[i];
+        struct whereabouts *w = whereabouts(d, a.id);
+        const char *url = to_be_written(d, &a);
+        struct raft_change change = {.kind = RAFT_MOVE, .id = a.id};
+        if (!url || (w->written_us != 0 && now_us - w->written_us < DISCOVERY_WRITE_US))
+            continue;
+        if (!raft_leader_ready(raft) || raft_change_pending(raft) || raft_handing_over(raft))
+            return true;
+        snprintf(a.url, sizeof(a.url), "%s", url);
+        if (replica_change(d->replica, &change, &a, now_us, NULL) == 0) {
+            w->written_us = now_us;
+            d->io.report(d->io.self, DISCOVERY_MOVE_WRITTEN, &a, a.url);
+        }
+        return true;
+    }
+    return false;
+}
+
+/* Whether to ask the member if it reaches this leader. A member may stop doing so and still answer
+ * what it is sent. */
+static bool reach_doubted(const struct whereabouts *w, uint64_t now_us)
+{
+    return !w->reached || now_us - w->reached_us > DISCOVERY_REACHED_US;
+}
+
+static void hand_over_unreached(struct discovery *d, uint64_t now_us)
+{
+    if (now_us < d->hand_over_us || !majority_misses(d) ||
+        replica_transfer(d->replica, 0, now_us, NULL) != 0)
+        return;
+    d->hand_over_us = now_us + DISCOVERY_HAND_OVER_US;
+    d->io.report(d->io.self, DISCOVERY_HANDED_OVER, discovery_address(d, d->options.id),
+                 d->options.advertise);
+}
+
+/* ---- periodic work ---- */
+
+/* This is reported once for each member and address. */
+static void say_loopback(struct discovery *d)
+{
+    const struct membership *m = replica_membership(d->replica);
+    uint32_t loopback = 0;
+    for (uint32_t i = 0; i < m->configuration.count; i++)
+        loopback += is_loopback(discovery_address(d, m->addresses[i].id)->url);
+    for (uint32_t i = 0; i < m->configuration.count && loopback < m->configuration.count; i++) {
+        const struct member_address *a = discovery_address(d, m->addresses[i].id);
+        struct whereabouts *w = whereabouts(d, a->id);
+        if (is_loopback(a->url) && !w->loopback_said)
+            d->io.report(d->io.self, DISCOVERY_LOOPBACK, a, a->url);
+        w->loopback_said = is_loopback(a->url);
+    }
+}
+
+void discovery_look(struct discovery *d, uint64_t now_us)
+{
+    const struct member_address *self =
+        membership_by_id(replica_membership(d->replica), d->options.id);
+    if (!self || replica_removed(d->replica) || replica_installing(d->replica))
+        return;
+    raft_id leader = raft_leader(replica_raft(d->replica));
+    bool leads = raft_state(replica_raft(d->replica)) == RAFT_LEADER;
+    bool has_moved = strcmp(self->url, d->options.advertise) != 0, misses = leader == 0;
+    if (leads)
+        forget_silent(d, now_us);
+    if (has_moved && !d->own_said)
+        d->io.report(d->io.self, DISCOVERY_SELF_MOVED, self, d->options.advertise);
+    d->own_said = has_moved;
+    say_loopback(d);
+    for (uint32_t i = 0; i < latest(d)->count; i++) {
+        raft_id id = latest(d)->members[i].id;
+        const struct whereabouts *w = whereabouts(d, id);
+        misses |= leads && w->silent;
+        if (leader == 0 || (leads && reach_doubted(w, now_us)) ||
+            (id == leader && !w->reached && has_moved))
+            ask_member(d, id);
+    }
+    for (uint32_t i = 0; misses && i < d->options.seed_count; i++)
+        ask_stranger(d, d->options.seeds[i]);
+    if (leads) {
+        hand_over_unreached(d, now_us);
+        d->addresses_due = true;
+    }
+}
+
+void discovery_turn(struct discovery *d, uint64_t now_us)
+{
+    if (d->look_due) {
+        d->look_due = false;
+        discovery_look(d, now_us);
+    }
+    if (d->addresses_due && !replica_installing(d->replica)) {
+        d->addresses_due =
+            raft_state(replica_raft(d->replica)) == RAFT_LEADER && write_addresses(d, now_us);
+    }
+}
+
+void discovery_state_changed(struct discovery *d)
+{
+    const struct raft *raft = replica_raft(d->replica);
+    if (raft_leader(raft) == 0 || d->reached_term == raft_term_current(raft))
+        return;
+    d->reached_term = raft_term_current(raft);
+    d->leader_missed = 0;
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
+        forget_reach(&d->whereabouts[i]);
+    d->look_due = true;
+}

@@ -1,0 +1,167 @@
+/*
+ * Address discovery: where the members of the cluster can be reached now.
+ *
+ * The log records an address for each member. A member that restarts at another address, with the
+ * same member id, is found again without an operator. For that, nodes send a hello once a second:
+ *
+ *     a node that                    sends a hello to
+ *     has no leader                  every member at its known address, and every member in the
+ *                                    answers that this node does not know
+ *     is not where the log says      its leader
+ *     leads                          each member, to learn whether it reaches this node: until it
+ *                                    does, and then every few seconds
+ *     has no leader, or leads and    the seed URLs (--cluster and --join); the answer names the
+ *     misses a member                member that is there
+ *
+ * A hello carries a claim: the id and the URL of its sender. The receiver verifies the claim before
+ * it answers. It probes the sender's known address and, if the sender does not answer there, the
+ * claimed one. If the sender answers there, that is its address from then on, and the leader writes
+ * it into the log as a configuration with the same members. So a hint may come from anywhere, but
+ * an address is only taken from the member whose id answers at it. An address that works is kept
+ * whatever the member claims, because an operator may have given a better one to `member add`.
+ *
+ * A leader that a majority does not reach transfers leadership: the others would hear it, but could
+ * not forward any request to it.
+ *
+ * This module only decides (`make lint-pure`). Time comes in with each call, and everything that
+ * it wants done goes through struct discovery_io. It holds no resources and needs no release.
+ */
+#ifndef RAFTKV_POLICY_DISCOVERY_H
+#define RAFTKV_POLICY_DISCOVERY_H
+
+#include "lib/replica/replica.h"
+
+enum { DISCOVERY_SEEDS_MAX = 32 };
+
+/* What the answer to a claim says about the claim's sender. */
+enum discovery_reach {
+    DISCOVERY_REACHED_KNOWN, /* it was reached at another address, or the answer does not say */
+    DISCOVERY_REACHED_THERE, /* it was reached at the claimed address */
+    DISCOVERY_NOT_REACHED,
+    DISCOVERY_REACH_LATER, /* an earlier claim of it is still being verified */
+    DISCOVERY_REACHES
+};
+
+/* The answer to a hello, from a node of this cluster. All of it is borrowed. */
+struct discovery_hello {
+    raft_id id;
+    const char *url; /* that it advertises */
+    const struct member_address *members;
+    uint32_t member_count;
+    enum discovery_reach reach;
+};
+
+/* A hello that is to be sent. The owner keeps a copy and passes it to discovery_answered. */
+struct discovery_question {
+    char url[LIMIT_URL_BYTES + 1];
+    uint32_t timeout_ms;
+    raft_id to;    /* the member that is expected there; 0: any */
+    void *request; /* NULL: the hello carries this node's claim. Otherwise it carries none, and
+                      verifies the claim of this request */
+
+    /* Private, for a verification. */
+    char claimed[LIMIT_URL_BYTES + 1];
+    bool at_claimed;    /* this is the second probe, at the claimed address */
+    bool known_answers; /* the first probe, at the known address, succeeded */
+};
+
+/* Events for the log. Each comes with a member and a URL. */
+enum discovery_event {
+    DISCOVERY_MEMBER_MOVED, /* the member, still with its former address, was found at the URL */
+    DISCOVERY_MOVE_WRITTEN, /* this leader has appended the member's new URL to the log */
+    DISCOVERY_SELF_MOVED,   /* the log has this node at another address than the URL */
+    DISCOVERY_UNREACHABLE,  /* the member does not reach this node at the URL */
+    DISCOVERY_HANDED_OVER,  /* this leader transfers leadership: it is not reached at the URL */
+    DISCOVERY_LOOPBACK,     /* the member has a loopback URL, and others have not */
+};
+
+/* No callback may call a function of this module that changes its state. */
+struct discovery_io {
+    void *self;
+    /* Sends a hello. Exactly one discovery_answered follows, unless the node stops. */
+    void (*ask)(void *self, const struct discovery_question *q);
+    /* Answers the request that was given to discovery_claimed. */
+    void (*reply)(void *self, void *request, enum discovery_reach reach);
+    /* Messages to this member go to this URL from now on. */
+    void (*route)(void *self, raft_id id, const char *url);
+    void (*report)(void *self, enum discovery_event event, const struct member_address *member,
+                   const char *url);
+};
+
+/* The strings are borrowed for the life of the module. */
+struct discovery_options {
+    raft_id id;
+    const char *advertise;
+    uint64_t election_timeout_us;
+    const char *seeds[DISCOVERY_SEEDS_MAX];
+    uint32_t seed_count;
+};
+
+/* What is known of a member's address apart from the log, and whether it reaches this node. */
+struct whereabouts {
+    struct member_address today; /* an empty URL means the address in the log */
+    char logged[LIMIT_URL_BYTES + 1];
+    bool own_word;      /* the member itself advertises that address */
+    bool asked;         /* a hello to it is in flight */
+    bool silent;        /* the last hello was not answered, or was answered by another node */
+    bool looked_for;    /* a claim of it is being verified */
+    bool reached;       /* it says that it reaches this node */
+    bool reached_there; /* it does so at the address that this node advertises */
+    unsigned unreached; /* consecutive answers that say that it does not */
+    bool loopback_said;
+    uint64_t reached_us; /* when it last said whether it reaches this node */
+    uint64_t written_us; /* when this node last wrote its address into the log */
+};
+
+/* All fields are private. */
+struct discovery {
+    struct discovery_options options;
+    struct discovery_io io;
+    struct replica *replica;
+    struct whereabouts whereabouts[RAFT_MEMBERS_MAX];
+    unsigned strangers_asked; /* hellos in flight to URLs whose owner is not known */
+    bool addresses_due;       /* a leader may have an address to write */
+    bool look_due;            /* there is a new leader, so the next turn polls at once */
+    raft_term reached_term;   /* in which the members said whether they reach this node */
+    unsigned leader_missed;   /* consecutive claims of the leader that could not be verified */
+    bool own_said;            /* DISCOVERY_SELF_MOVED was reported */
+    uint64_t unreached_said_us, hand_over_us;
+};
+
+void discovery_init(struct discovery *d, const struct discovery_options *options,
+                    const struct discovery_io *io, struct replica *replica);
+
+/* ---- what the owner reports ---- */
+
+/* To be called after discovery_init, and from the replica's callbacks of the same names. */
+void discovery_membership(struct discovery *d, const struct membership *m);
+void discovery_state_changed(struct discovery *d);
+/* Once a second, and once in each iteration of the loop, but not while the node stops. Both may
+ * change the replica. */
+void discovery_look(struct discovery *d, uint64_t now_us);
+void discovery_turn(struct discovery *d, uint64_t now_us);
+
+/* A question has ended. `hello` is NULL if no node of this cluster has answered. */
+void discovery_answered(struct discovery *d, const struct discovery_question *q,
+                        const struct discovery_hello *hello, uint64_t now_us);
+/* A hello claims that member `by` is at `url`. Returns true if io.reply answers the request, now or
+ * later, and false if the claim is ignored and the owner has to answer. */
+bool discovery_claimed(struct discovery *d, raft_id by, const char *url, void *request);
+/* A node with this id, name and advertised URL has answered at `url`. Returns true if it is a
+ * member that advertises that URL, which is then its address. */
+bool discovery_met(struct discovery *d, const struct member_address *node, const char *url);
+
+/* ---- what the owner asks ---- */
+
+/* The current address of a member, or NULL if the id is not known. */
+const struct member_address *discovery_address(const struct discovery *d, raft_id id);
+/* The addresses that this node lists in its answer to a hello. Returns their number. */
+uint32_t discovery_list(const struct discovery *d, struct member_address out[RAFT_MEMBERS_MAX]);
+/* Whether the member that a question was meant for has not answered it, so that cached connections
+ * and name lookups for the URL are suspect. To be asked before discovery_answered. */
+bool discovery_misdirected(const struct discovery *d, const struct discovery_question *q,
+                           const struct discovery_hello *hello);
+/* This node hears its leader but does not reach it, so the requests that it forwards are lost. */
+bool discovery_leader_missed(const struct discovery *d);
+
+#endif

@@ -1,0 +1,209 @@
+#include "lib/policy/health.h"
+
+void health_init(struct health_view *h, const struct replica *replica, raft_id id,
+                 uint64_t election_timeout_us)
+{
+    *h = (struct health_view){
+        .replica = replica, .id = id, .election_timeout_us = election_timeout_us};
+}
+
+static const struct raft_configuration *members(const struct health_view *h)
+{
+    return raft_configuration_latest(replica_raft(h->replica));
+}
+
+static bool leads(const struct health_view *h)
+{
+    return raft_state(replica_raft(h->replica)) == RAFT_LEADER;
+}
+
+/* ---- what a leader finds ---- */
+
+static const enum peer_trouble condition_troubles[PEER_CONDITIONS] = {
+    [PEER_DIVERGED] = PEER_DIFFERS,
+    [PEER_STATE_HANGS] = PEER_SLOW,
+    [PEER_LOG_HANGS] = PEER_STALLED,
+};
+
+static bool needs_snapshot(const struct health_view *h, const struct raft_progress_view *v)
+{
+    return v->next < raft_first_index(replica_raft(h->replica));
+}
+
+/* Of several troubles, this returns the one that most keeps the member from confirming writes. */
+static enum peer_trouble trouble_of(const struct health_view *h, const struct raft_progress_view *v,
+                                    uint64_t now_us)
+{
+    enum peer_trouble told = condition_troubles[replica_condition_of(h->replica, v->id, now_us)];
+    bool is_self = v->id == h->id;
+    if (!is_self && now_us > v->awaited_us + h->election_timeout_us)
+        return PEER_SILENT;
+    if (!is_self && v->last_contact_us == 0) { /* not heard yet, so the last finding stands */
+        enum peer_trouble before = peer_trouble_of(&h->troubles, v->id);
+        return before == PEER_BLOCKED ? PEER_WELL : before;
+    }
+    if (replica_room_of(h->replica, v->id) != PEER_ROOM)
+        return PEER_FULL;
+    if (told == PEER_STALLED)
+        return told;
+    if (is_self)
+        return h->obstacle != REPLICA_NO_OBSTACLE ? PEER_BLOCKED : told;
+    return needs_snapshot(h, v) ? PEER_BEHIND : told;
+}
+
+bool health_look(struct health_view *h, uint64_t now_us)
+{
+    if (!leads(h))
+        return false;
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    uint32_t count = raft_progress(replica_raft(h->replica), views);
+    struct peer_troubles found = {0};
+    h->obstacle = replica_obstacle(h->replica, now_us);
+    for (uint32_t i = 0; i < count; i++) {
+        enum peer_trouble what = trouble_of(h, &views[i], now_us);
+        if (what != PEER_WELL) {
+            found.of[found.count].id = views[i].id;
+            found.of[found.count++].what = what;
+        }
+    }
+    h->troubles = found;
+    return true;
+}
+
+/* An obstacle may last only milliseconds, and followers must not report it for a second. */
+bool health_turn(struct health_view *h, uint64_t now_us)
+{
+    return leads(h) && replica_obstacle(h->replica, now_us) != h->obstacle &&
+           health_look(h, now_us);
+}
+
+void health_told(struct health_view *h, const struct peer_troubles *troubles)
+{
+    if (troubles)
+        h->troubles = *troubles;
+    else
+        h->troubles.count = 0;
+}
+
+/* ---- what follows from it ---- */
+
+bool health_answers(const struct health_view *h, raft_id id)
+{
+    return peer_trouble_of(&h->troubles, id) != PEER_SILENT;
+}
+
+bool health_takes(const struct health_view *h, raft_id id)
+{
+    return health_answers(h, id) && peer_trouble_of(&h->troubles, id) != PEER_FULL;
+}
+
+bool health_counts(const struct health_view *h, raft_id id)
+{
+    enum peer_trouble what = peer_trouble_of(&h->troubles, id);
+    return what != PEER_SILENT && what != PEER_BEHIND && what != PEER_STALLED;
+}
+
+static bool lacks_state(const struct health_view *h)
+{
+    raft_id leader = raft_leader(replica_raft(h->replica));
+    return leader != 0 && leader != h->id && peer_trouble_of(&h->troubles, h->id) == PEER_BEHIND;
+}
+
+/* The leader and a majority of the voters can confirm writes. */
+static bool can_commit(const struct health_view *h)
+{
+    const struct raft_configuration *c = members(h);
+    raft_id leader = raft_leader(replica_raft(h->replica));
+    uint32_t voters = 0, able = 0;
+    for (uint32_t i = 0; i < c->count; i++) {
+        enum peer_trouble what = peer_trouble_of(&h->troubles, c->members[i].id);
+        bool confirms = what == PEER_WELL || what == PEER_SLOW || what == PEER_DIFFERS;
+        if (!confirms && c->members[i].id == leader)
+            return false;
+        if (c->members[i].flags & RAFT_VOTER) {
+            voters++;
+            able += confirms;
+        }
+    }
+    return leader != 0 && able > voters / 2;
+}
+
+/* ---- fault tolerance ---- */
+
+/* Whether this leader's writes can have the voter's confirmation soon. A voter that needs a snapshot
+ * first may need minutes. */
+static bool counts_now(const struct health_view *h, const struct health_facts *facts,
+                       const struct raft_progress_view *v, uint64_t now_us)
+{
+    for (uint32_t i = 0; i < facts->refusing_count; i++)
+        if (facts->refusing[i] == v->id)
+            return false;
+    bool answers = v->id == h->id ||
+                   (v->last_contact_us > 0 && now_us < v->last_contact_us + h->election_timeout_us);
+    return answers && !needs_snapshot(h, v) &&
+           replica_condition_of(h->replica, v->id, now_us) != PEER_LOG_HANGS;
+}
+
+static int fault_tolerance(const struct health_view *h, const struct health_facts *facts,
+                           uint64_t now_us)
+{
+    const struct raft *raft = replica_raft(h->replica);
+    const struct raft_configuration *c = members(h);
+    struct raft_progress_view views[RAFT_MEMBERS_MAX]; /* in the order of the configuration */
+    bool has_views = raft_progress(raft, views) > 0;
+    int voters = 0, up = 0;
+    for (uint32_t i = 0; i < c->count; i++) {
+        if (c->members[i].flags & RAFT_VOTER) {
+            voters++;
+            up += has_views ? counts_now(h, facts, &views[i], now_us)
+                            : raft_leader(raft) != 0 && health_counts(h, c->members[i].id);
+        }
+    }
+    int spare = up - (voters / 2 + 1);
+    return spare > 0 ? spare : 0;
+}
+
+/* ---- the verdict ---- */
+
+static bool member_in_trouble(const struct health_view *h)
+{
+    for (uint32_t i = 0; i < h->troubles.count; i++)
+        if (raft_configuration_find(members(h), h->troubles.of[i].id))
+            return true;
+    return false;
+}
+
+struct health_verdict health_judge(const struct health_view *h, const struct health_facts *facts,
+                                   uint64_t now_us)
+{
+    const struct replica *replica = h->replica;
+    struct health_verdict v = {
+        .fails =
+            {
+                [HEALTH_PAUSED] = facts->paused,
+                [HEALTH_STOPPING] = facts->stopping,
+                [HEALTH_REMOVED] = replica_removed(replica),
+                [HEALTH_LEADER_MISSED] = facts->leader_missed,
+                [HEALTH_NO_LEADER] = raft_leader(replica_raft(replica)) == 0,
+                [HEALTH_NOTHING_APPLIED] = replica_applied_index(replica) == 0,
+                [HEALTH_INSTALLING] = replica_installing(replica),
+                [HEALTH_LACKS_SPACE] = facts->lacks_space,
+                [HEALTH_LACKS_STATE] = lacks_state(h),
+                [HEALTH_DIVERGED] = replica_fenced(replica),
+                [HEALTH_WRITE_HANGS] = replica_stalled(replica),
+                [HEALTH_FLUSH_HANGS] = replica_apply_blocked(replica, now_us),
+                [HEALTH_READ_HANGS] = facts->reads_hang,
+            },
+        .full = replica_room(replica) != PEER_ROOM,
+        .fault_tolerance = fault_tolerance(h, facts, now_us),
+    };
+    for (int i = 0; i < HEALTH_FAILURES; i++)
+        if (v.fails[i])
+            return v;
+    v.ready = !v.full;
+    v.writable = can_commit(h);
+    bool at_risk = v.fault_tolerance == 0 && members(h)->count > 1;
+    bool trouble = facts->refusals || member_in_trouble(h) || at_risk;
+    v.status = trouble || !v.writable ? HEALTH_DEGRADED : HEALTH_OK;
+    return v;
+}
