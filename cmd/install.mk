@@ -36,7 +36,7 @@ install: all install-files
 # All but the programs. The demo is left out: its keys are the source tree.
 install-files:
 	$(call placed_files,place)
-	$(Q)install -D -m 644 -t '$(to)/share/raftkv' lib/node/raftkv.proto cmd/raftkv-node/systemd/node.json \
+	$(Q)install -D -m 644 -t '$(to)/share/raftkv' lib/api_grpc/raftkv.proto cmd/raftkv-node/systemd/node.json \
 		examples/deploy/monitoring/*
 	$(Q)install -D -t '$(doc)/examples' $(filter-out %/demo.sh,$(wildcard examples/*.sh))
 	$(Q)install -D -m 644 -t '$(doc)/scenarios' tests/scenarios/*.txt

@@ -11,7 +11,7 @@
 enum { TEXT_BYTES = 4096, FINDINGS_BYTES = 1 << 20 };
 
 /* How the leader's /health words what a finding about a member may have said: the text before and
- * after the member's name. These must follow lib/node/presence.c. */
+ * after the member's name. These must follow lib/member/presence.c. */
 static const struct {
     const char *before, *after;
     unsigned topics;

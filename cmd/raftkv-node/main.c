@@ -288,38 +288,38 @@ static int parse_cluster(struct node_options *o, struct err *err)
     int code = 0;
     for (char *item; code == 0 && (item = strsep(&rest, ",")) != NULL;) {
         char *url = strchr(item, '=');
-        struct member_address *a = &o->cluster[o->cluster_count];
+        struct member_address *a = &o->member.cluster[o->member.cluster_count];
         struct err detail = {0};
         if (!url || !member_name_valid(item, (size_t)(url - item))) {
             code = err_set(err, ERR_USAGE, "--cluster: '%s' is not NAME=URL", item);
-        } else if (o->cluster_count == RAFT_MEMBERS_MAX) {
+        } else if (o->member.cluster_count == RAFT_MEMBERS_MAX) {
             code = err_set(err, ERR_USAGE, "--cluster: more than %d members", RAFT_MEMBERS_MAX);
         } else if (url_complete(url + 1, URL_PORT, a->url, &detail) != 0) {
             code = err_set(err, ERR_USAGE, "--cluster: %s", detail.text);
         } else {
             snprintf(a->name, sizeof(a->name), "%.*s", (int)(url - item), item);
-            for (uint32_t i = 0; i < o->cluster_count; i++) {
-                if (strcmp(o->cluster[i].name, a->name) == 0 ||
-                    strcmp(o->cluster[i].url, a->url) == 0) {
+            for (uint32_t i = 0; i < o->member.cluster_count; i++) {
+                if (strcmp(o->member.cluster[i].name, a->name) == 0 ||
+                    strcmp(o->member.cluster[i].url, a->url) == 0) {
                     code =
                         err_set(err, ERR_USAGE, "--cluster: %s or its URL is given twice", a->name);
                 }
             }
-            if (strcmp(a->name, o->name) == 0) {
+            if (strcmp(a->name, o->member.name) == 0) {
                 self = true;
-                if (strcmp(a->url, o->advertise) != 0) {
+                if (strcmp(a->url, o->member.advertise) != 0) {
                     code = err_set(err, ERR_USAGE,
                                    "--cluster has %s at %s, but this node advertises %s%s", a->name,
-                                   a->url, o->advertise, set.advertise_source);
+                                   a->url, o->member.advertise, set.advertise_source);
                 }
             }
-            o->cluster_count++;
+            o->member.cluster_count++;
         }
     }
     mem_free(list);
-    if (code == 0 && o->cluster_count > 0 && !self)
-        return err_set(err, ERR_USAGE, "--cluster does not name this node, %s", o->name);
-    qsort(o->cluster, o->cluster_count, sizeof(o->cluster[0]), compare_names);
+    if (code == 0 && o->member.cluster_count > 0 && !self)
+        return err_set(err, ERR_USAGE, "--cluster does not name this node, %s", o->member.name);
+    qsort(o->member.cluster, o->member.cluster_count, sizeof(o->member.cluster[0]), compare_names);
     return code;
 }
 
@@ -438,35 +438,36 @@ static int name_and_place(struct node_options *o, struct err *err)
         return err_set(err, ERR_USAGE, "--grpc-port is that of --port: gRPC has one of its own");
     if ((set.cluster != NULL) + (set.join != NULL) + set.standby > 1)
         return err_set(err, ERR_USAGE, "--cluster, --join and --standby cannot be combined");
-    o->name = set.node_id;
+    o->member.name = set.node_id;
     o->host = set.host;
     o->port = (uint16_t)set.port;
-    o->advertise = url;
-    o->data_dir = set.data_dir;
+    o->member.advertise = url;
+    o->member.data_dir = set.data_dir;
     return 0;
 }
 
 static int make_options(struct node_options *o, struct err *err)
 {
     int code = name_and_place(o, err);
-    o->standby = set.standby;
-    o->election_timeout_ms = set.election_timeout_ms;
-    o->heartbeat_interval_ms = set.heartbeat_interval_ms;
+    o->member.standby = set.standby;
+    o->member.election_timeout_ms = set.election_timeout_ms;
+    o->member.heartbeat_interval_ms = set.heartbeat_interval_ms;
     o->stop_timeout_ms = set.stop_timeout_ms;
-    o->read_mode = (enum replica_read_mode)set.read_mode;
-    o->value_bytes_max = set.value_bytes_max;
-    o->trailing_entries = set.trailing_entries;
-    o->read_cache_bytes = set.read_cache_bytes;
-    o->write_buffer_bytes = set.write_buffer_bytes;
-    o->connections_max = set.connections_max;
+    o->server.read_mode = (enum api_consistency)(API_LINEARIZABLE + set.read_mode);
+    o->server.value_bytes_max = set.value_bytes_max;
+    o->member.trailing_entries = set.trailing_entries;
+    o->server.read_cache_bytes = set.read_cache_bytes;
+    o->member.write_buffer_bytes = set.write_buffer_bytes;
+    o->server.connections_max = set.connections_max;
     o->grpc_port = (uint16_t)set.grpc_port;
-    o->faults = set.enable_faults;
+    o->member.faults = set.enable_faults;
     code = code ? code : parse_cluster(o, err);
     code = code ? code
-                : parse_list("join", set.join, o->join, NODE_JOIN_MAX, &o->join_count, true, err);
+                : parse_list("join", set.join, o->member.join, MEMBER_JOIN_MAX,
+                             &o->member.join_count, true, err);
     code = code ? code
-                : parse_list("allowed-hosts", set.allowed_hosts, o->allowed_hosts, NODE_HOSTS_MAX,
-                             &o->allowed_host_count, false, err);
+                : parse_list("allowed-hosts", set.allowed_hosts, o->allowed_hosts,
+                             HTTP_API_HOSTS_MAX, &o->allowed_host_count, false, err);
     return code ? code : check_allowed_hosts(o, err);
 }
 

@@ -53,7 +53,7 @@ static void stop_nodes(struct bench *b)
         if (b->fleet.members[i].pid != 0)
             kill(b->fleet.members[i].pid, SIGTERM); /* all at once: no leader is looked for */
     for (unsigned i = 0; i < b->fleet.count; i++)
-        member_end(&b->fleet, &b->fleet.members[i], SIGTERM, STOP_MS);
+        fleet_member_end(&b->fleet, &b->fleet.members[i], SIGTERM, STOP_MS);
 }
 
 /* ---- beginning ---- */

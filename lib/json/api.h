@@ -6,8 +6,8 @@
  * Parsing is strict (no duplicate members, no unknown ones in requests, depth at most
  * LIMIT_JSON_DEPTH); replies may carry members that a reader does not know.
  *
- * This room turns values into text and back, also between members (peer.h). What a request means,
- * and who may make it, is lib/node's; no I/O.
+ * This module converts values to text and back, also between members (peer.h), and does no I/O. The
+ * values are defined in lib/api, and lib/server decides what a request means.
  */
 #ifndef RAFTKV_JSON_API_H
 #define RAFTKV_JSON_API_H
@@ -15,6 +15,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "lib/api/cursor.h"
+#include "lib/api/types.h"
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 #include "lib/base/hash.h"
@@ -23,19 +25,6 @@
 
 /* ---- errors ---- */
 
-struct api_error {
-    int code;
-    char message[ERR_TEXT_BYTES];
-    enum outcome outcome;
-    bool retryable;
-    bool has_version; /* precondition_failed */
-    uint64_t version;
-    bool has_limit; /* too_large */
-    uint64_t limit, actual;
-    uint64_t retry_after_ms;      /* 0: absent */
-    bool has_configuration_index; /* peers: see json/peer.h */
-    uint64_t configuration_index;
-};
 int api_error_encode(const struct api_error *e, struct buf *out);
 int api_error_decode(struct slice body, struct api_error *e, struct err *err);
 
@@ -80,92 +69,33 @@ int api_page_sum_encode(const struct api_page_sum *p, struct buf *out);
 void api_page_sum_release(struct api_page_sum *p);
 int api_page_sum_decode(struct slice body, struct api_page_sum *p, struct err *err);
 
-/* Cursor of a scan: opaque text (base64url) that holds bounds, direction, keys_only and the last
- * key. `restored`: where the log of a restored cluster begins, else 0; others' are refused. */
-struct scan_cursor {
-    struct buf prefix, start, end, after;
-    bool reverse, keys_only;
-};
-int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct slice last_key,
-                       struct buf *out);
-int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor *c,
-                       struct err *err);
-void scan_cursor_release(struct scan_cursor *c);
-
 /* ---- members and status ---- */
 
-struct api_member {
-    char name[LIMIT_NAME_BYTES + 1];
-    raft_id id;
-    char url[LIMIT_URL_BYTES + 1];
-    const char *role;  /* "voter", "learner", "incoming", "outgoing" */
-    const char *state; /* "leader", "follower", …; "unknown" */
-    uint64_t match;
-    int64_t last_contact_ms; /* -1: null */
-    bool reachable;
-};
-struct api_change {    /* kind NULL: none */
-    const char *kind;  /* "add", "promote", "remove", "replace" */
-    const char *phase; /* "catching_up", "joint", "final" */
-    raft_id id;
-};
-struct api_status {
-    bool has_cluster;
-    struct digest cluster;
-    char leader[LIMIT_NAME_BYTES + 1]; /* "": null */
-    uint64_t term, commit, applied;
-    int fault_tolerance; /* voters that may be lost now */
-    uint32_t member_count;
-    struct api_member members[RAFT_MEMBERS_MAX];
-    struct api_change change;
-    uint64_t configuration_index;
-};
 int api_status_encode(const struct api_status *s, struct buf *out); /* GET /status */
 int api_members_encode(const struct api_status *s,
                        struct buf *out); /* GET /members, and the answer to changes */
 int api_status_decode(struct slice body, struct api_status *s, struct err *err); /* both */
 
-struct api_node {
-    char name[LIMIT_NAME_BYTES + 1];
-    raft_id id;
-    const char *version;
-    const char *state;
-    char leader[LIMIT_NAME_BYTES + 1];
-    uint64_t term;
-    bool ready;
-    uint64_t uptime_ms;
-    uint64_t election_timeout_ms; /* 0: a node of an earlier release */
-    uint64_t last, commit, applied, snapshot, first;
-    uint64_t digest_index;
-    struct digest digest;
-    bool has_sessions_digest; /* false: a node of an earlier release */
-    struct digest sessions_digest;
-    uint64_t log_bytes, kv_bytes, wal_bytes, disk_free, log_entries, keys;
-};
 int api_node_encode(const struct api_node *n, struct buf *out);
 /* All but `version`, which is NULL. */
 int api_node_decode(struct slice body, struct api_node *n, struct err *err);
 
 /* ---- requests with a body ---- */
 
-struct api_member_request { /* POST /members and /members/{id}/replace */
-    char name[LIMIT_NAME_BYTES + 1];
-    char url[LIMIT_URL_BYTES + 1];
-    bool auto_promote; /* default true */
-};
 int api_member_request_encode(const struct api_member_request *r, bool with_auto_promote,
                               struct buf *out);
 int api_member_request_decode(struct slice body, bool with_auto_promote,
                               struct api_member_request *r, struct err *err);
-struct api_leader_request {
-    char to[LIMIT_NAME_BYTES + 1]; /* name or id; "": the best follower */
-};
 int api_leader_request_decode(struct slice body, struct api_leader_request *r, struct err *err);
 /* POST /batch: {"ops":[{"op":"put","key":…,"value":…},{"op":"delete","key":…}]}. `writes` gets them
  * as a command bears them (kv/command.h); it is initialised here, and the caller's to release on
  * success. Over a limit `e` has limit and actual too. Returns 0 or e->code. */
 int api_batch_decode(struct slice body, size_t value_bytes_max, struct buf *writes, uint32_t *count,
                      struct api_error *e);
+/* The inverse of api_batch_decode. The text is at most twice as long as the keys and values, plus
+ * API_BATCH_OP_BYTES for each operation. */
+enum { API_BATCH_OP_BYTES = 128 };
+int api_batch_encode(struct slice writes, struct buf *out);
 /* One of its operations alone, for who puts a batch together from lines of text: ERR_BAD_REQUEST
  * unless it is one. */
 int api_batch_op_check(struct slice text, struct err *err);
@@ -177,6 +107,9 @@ struct api_batch_reply {
     uint64_t deletes, deleted; /* how many there were; … of keys that were there */
 };
 int api_batch_reply_decode(struct slice body, struct api_batch_reply *reply, struct err *err);
+/* The inverse of api_batch_reply_encode: sets version, timestamp_ms and batch_existed. */
+int api_batch_result_decode(struct slice body, struct slice writes, struct apply_result *result,
+                            struct err *err);
 /* Of a call that says all in its path: nothing, or {}. */
 int api_empty_request_decode(struct slice body, struct err *err);
 

@@ -64,3 +64,36 @@ int api_batch_reply_decode(struct slice body, struct api_batch_reply *reply, str
     json_decref(root);
     return code;
 }
+
+int api_batch_result_decode(struct slice body, struct slice writes, struct apply_result *result,
+                            struct err *err)
+{
+    json_t *root = NULL;
+    int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
+    if (code < 0)
+        return code;
+    struct json_reader r, inner;
+    struct command_write w;
+    size_t seen = 0;
+    json_reader_init(&r, root, err);
+    json_read_u64(&r, "version", true, &result->version);
+    json_read_u64(&r, "timestamp", true, &result->timestamp_ms);
+    const json_t *deletes = json_read_array(&r, "deletes", true);
+    for (uint32_t i = 0; command_write_next(&writes, &w); i++) {
+        bool deleted = false;
+        if (w.op != COMMAND_DELETE)
+            continue;
+        if (seen == json_array_size(deletes)) {
+            json_reader_fail(&r, "deletes", "has too few elements");
+            break;
+        }
+        if (!json_read_element(&r, "deletes", deletes, seen++, &inner))
+            break;
+        json_read_bool(&inner, "deleted", true, &deleted);
+        json_read_close(&r, &inner, MEMBERS_MORE);
+        result->batch_existed[i / 8] |= (uint8_t)(deleted << (i % 8));
+    }
+    code = json_reader_end(&r, MEMBERS_MORE);
+    json_decref(root);
+    return code;
+}

@@ -74,8 +74,7 @@ static void request_free(struct request *r)
 
 void http_request_drop_body(struct http_request *request)
 {
-    if (!request->bridge)
-        buf_release(&request_of(request)->body);
+    buf_release(&request_of(request)->body);
     request->body = (struct slice){0};
 }
 
@@ -92,10 +91,6 @@ static void refuse(struct request *r, int status, const char *why, uint64_t limi
 
 bool http_reply(struct http_request *request, const struct http_reply *reply)
 {
-    if (request->bridge) {
-        request->bridge->reply(request, reply);
-        return true;
-    }
     struct request *r = request_of(request);
     struct http_server *s = r->server;
     struct connection *c = r->connection;
@@ -525,13 +520,12 @@ void request_end(void *server, struct MHD_Connection *mhd, void **context,
 
 bool http_request_handed(const struct http_request *request)
 {
-    return request->bridge || ((const struct request *)request)->state == REQUEST_HANDED;
+    return ((const struct request *)request)->state == REQUEST_HANDED;
 }
 
 bool http_request_gone(const struct http_request *request)
 {
-    return request->bridge ? request->bridge->gone(request)
-                           : !((const struct request *)request)->connection;
+    return !((const struct request *)request)->connection;
 }
 
 /* A request is asked for a dozen headers that it does not have, and the first letter tells most. */
@@ -544,8 +538,6 @@ const char *http_request_header(const struct http_request *request, const char *
                                 unsigned *count)
 {
     const struct request *r = (const struct request *)request;
-    if (request->bridge)
-        return request->bridge->header(request, name, count);
     const char *value = NULL;
     unsigned seen = 0;
     for (unsigned i = 0; i < r->header_count; i++)

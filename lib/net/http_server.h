@@ -22,16 +22,6 @@
 #include "lib/base/err.h"
 #include "lib/net/loop.h"
 
-struct http_request;
-struct http_reply;
-
-/* A request that came another way, and is treated like all others. */
-struct http_bridge {
-    const char *(*header)(const struct http_request *r, const char *name, unsigned *count);
-    bool (*gone)(const struct http_request *r);
-    void (*reply)(struct http_request *r, const struct http_reply *reply); /* once */
-};
-
 enum http_method { HTTP_GET, HTTP_HEAD, HTTP_PUT, HTTP_POST, HTTP_DELETE, HTTP_OTHER };
 
 struct http_request {
@@ -39,11 +29,14 @@ struct http_request {
     struct slice path;  /* raw, as it came, not decoded: after it no '?' */
     struct slice query; /* raw, without the '?'; data NULL when there is none */
     struct slice body;
-    uint64_t received_us;             /* when its request line was there, CLOCK_BOOTTIME */
-    void *user;                       /* the handler's own, until it replies */
-    int kind;                         /* the handler's too; 0 at first */
-    const struct http_bridge *bridge; /* NULL: it came over HTTP/1.1 */
+    uint64_t received_us; /* when its request line was there, CLOCK_BOOTTIME */
+    void *user;           /* the handler's own, until it replies */
 };
+
+static inline bool http_request_writes(const struct http_request *r)
+{
+    return r->method != HTTP_GET && r->method != HTTP_HEAD;
+}
 
 /* First value of a header (case-insensitive), NULL if absent. `*count` (may be NULL): how often it
  * stands there. Inside the callback all are there, and valid; later there are none if the client
@@ -60,12 +53,6 @@ struct http_header {
     const char *name, *value;
 };
 
-/* What headers and body say, as numbers, for a bridge. version 0: they alone say it. */
-struct http_facts {
-    uint64_t index, version, timestamp_ms;
-    bool deleted, replayed;
-};
-
 struct http_reply {
     int status;
     const char *content_type;          /* NULL: application/json when there is a body */
@@ -75,7 +62,6 @@ struct http_reply {
     size_t body_len;
     bool body_take; /* `body` came from buf_take or mem_alloc and is freed by the server */
     bool close;     /* close the connection afterwards */
-    struct http_facts facts;
 };
 
 void http_reply_drop(const struct http_reply *reply); /* frees its body; nobody will hear it */

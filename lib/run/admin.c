@@ -85,8 +85,8 @@ int admin_status(struct fleet *c, struct api_status *status, struct err *err)
     return ask(c, "/status", status, err);
 }
 
-static int send_member(struct fleet *c, const char *path, const struct member *m, bool promote,
-                       struct err *err)
+static int send_member(struct fleet *c, const char *path, const struct fleet_member *m,
+                       bool promote, struct err *err)
 {
     struct api_member_request request = {.auto_promote = true};
     struct buf body;
@@ -100,12 +100,13 @@ static int send_member(struct fleet *c, const char *path, const struct member *m
     return code;
 }
 
-int admin_add(struct fleet *c, const struct member *m, struct err *err)
+int admin_add(struct fleet *c, const struct fleet_member *m, struct err *err)
 {
     return send_member(c, "/members", m, true, err);
 }
 
-int admin_replace(struct fleet *c, const char *old, const struct member *with, struct err *err)
+int admin_replace(struct fleet *c, const char *old, const struct fleet_member *with,
+                  struct err *err)
 {
     char path[PATH_BYTES];
     snprintf(path, sizeof(path), "/members/%s/replace", old);
@@ -119,7 +120,7 @@ int admin_remove(struct fleet *c, const char *name, struct err *err)
     return change_members(c, CLIENT_DELETE, path, slice_of(NULL, 0), err);
 }
 
-int admin_fault(const struct member *m, const char *json, struct err *err)
+int admin_fault(const struct fleet_member *m, const char *json, struct err *err)
 {
     struct client_options options = {.endpoints = m->url, .timeout_ms = FAULT_MS};
     struct client *client;

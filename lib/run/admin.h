@@ -13,10 +13,11 @@ int admin_transfer(struct fleet *c, const char *to, struct err *err); /* to NULL
 int admin_members(struct fleet *c, struct api_status *status, struct err *err);
 /* … and which cluster it is, as any node knows it. */
 int admin_status(struct fleet *c, struct api_status *status, struct err *err);
-int admin_add(struct fleet *c, const struct member *m, struct err *err);
+int admin_add(struct fleet *c, const struct fleet_member *m, struct err *err);
 int admin_remove(struct fleet *c, const char *name, struct err *err);
-int admin_replace(struct fleet *c, const char *old, const struct member *with, struct err *err);
+int admin_replace(struct fleet *c, const char *old, const struct fleet_member *with,
+                  struct err *err);
 /* `json` as the endpoint /faults takes it; NULL: an end to all of that node. */
-int admin_fault(const struct member *m, const char *json, struct err *err);
+int admin_fault(const struct fleet_member *m, const char *json, struct err *err);
 
 #endif

@@ -17,7 +17,7 @@ uint32_t fault_candidates(const struct fault_run *f)
 {
     uint32_t bits = 0;
     for (unsigned i = 0; i < f->fleet->count; i++)
-        if (f->fleet->members[i].votes && member_answers(&f->fleet->members[i]))
+        if (f->fleet->members[i].votes && fleet_member_answers(&f->fleet->members[i]))
             bits |= 1U << i;
     return bits;
 }
@@ -86,8 +86,8 @@ void fault_restart(struct fault_run *f, uint32_t which)
 {
     struct err err;
     for (unsigned i = 0; i < f->fleet->count; i++) {
-        struct member *m = &f->fleet->members[i];
-        if (which >> i & 1 && m->state == MEMBER_DOWN && member_start(f->fleet, m, &err) != 0)
+        struct fleet_member *m = &f->fleet->members[i];
+        if (which >> i & 1 && m->state == MEMBER_DOWN && fleet_member_start(f->fleet, m, &err) != 0)
             fault_say(f, " (%s cannot be started: %s)", m->name, err.text);
     }
     for (unsigned i = 0; i < f->fleet->count; i++)
@@ -102,7 +102,7 @@ static void kill_targets(struct fault_run *f)
     fault_say_members(f, f->targets);
     for (unsigned i = 0; i < f->fleet->count; i++)
         if (f->targets >> i & 1)
-            member_end(f->fleet, &f->fleet->members[i], SIGKILL, 0);
+            fleet_member_end(f->fleet, &f->fleet->members[i], SIGKILL, 0);
 }
 
 static void begin_kill(struct fault_run *f)
@@ -130,14 +130,14 @@ static void begin_pause(struct fault_run *f)
     fault_say_members(f, f->targets);
     for (unsigned i = 0; i < f->fleet->count; i++)
         if (f->targets >> i & 1)
-            member_stop(f->fleet, &f->fleet->members[i]);
+            fleet_member_stop(f->fleet, &f->fleet->members[i]);
 }
 
 static void end_pause(struct fault_run *f)
 {
     for (unsigned i = 0; i < f->fleet->count; i++)
         if (f->targets >> i & 1)
-            member_continue(f->fleet, &f->fleet->members[i]);
+            fleet_member_continue(f->fleet, &f->fleet->members[i]);
 }
 
 static const struct fault fault_kill = {

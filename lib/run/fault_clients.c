@@ -42,12 +42,12 @@ static bool is_closed(int fd)
 static void fill(struct fault_run *f)
 {
     for (unsigned i = 0; i < f->socket_count; i++) {
-        const struct member *m = &f->fleet->members[i / per_member(f)];
+        const struct fleet_member *m = &f->fleet->members[i / per_member(f)];
         if (f->sockets[i] >= 0 && is_closed(f->sockets[i])) {
             close(f->sockets[i]);
             f->sockets[i] = -1;
         }
-        if (f->sockets[i] < 0 && f->targets >> m->place & 1 && member_answers(m))
+        if (f->sockets[i] < 0 && f->targets >> m->place & 1 && fleet_member_answers(m))
             f->sockets[i] = dial(m->port);
     }
 }

@@ -66,7 +66,7 @@ static unsigned voters(const struct fault_run *f)
 }
 
 /* Who is to leave; a request of unknown outcome is seen to by await_members. */
-static void change_members(struct fault_run *f, struct member *in, struct member *out)
+static void change_members(struct fault_run *f, struct fleet_member *in, struct fleet_member *out)
 {
     struct err err;
     int code;
@@ -85,13 +85,13 @@ static void change_members(struct fault_run *f, struct member *in, struct member
     if (in)
         in->votes = true;
     if (out)
-        member_gone(f->fleet, out);
+        fleet_member_gone(f->fleet, out);
 }
 
 static void begin_membership(struct fault_run *f)
 {
     struct err err;
-    struct member *in = NULL, *out = NULL;
+    struct fleet_member *in = NULL, *out = NULL;
     look_at_members(f);
     unsigned have = voters(f), wanted = f->fleet->first_count;
     bool add = have <= wanted, both = have == wanted && prng_chance(&f->prng, 1, 2);
@@ -145,15 +145,16 @@ static void begin_rolling(struct fault_run *f)
     struct err err;
     char text[64];
     for (unsigned i = 0; i < f->fleet->count; i++) {
-        struct member *m = &f->fleet->members[i];
-        if (!member_answers(m))
+        struct fleet_member *m = &f->fleet->members[i];
+        if (!fleet_member_answers(m))
             continue;
-        int status = member_end(f->fleet, m, SIGTERM, STOP_MS);
+        int status = fleet_member_end(f->fleet, m, SIGTERM, STOP_MS);
         if (status != 0 && !m->may_end) {
             describe_status(status, text, sizeof(text));
             fleet_fail(f->fleet, "%s was asked to stop and ended with %s", m->name, text);
         }
-        if (member_start(f->fleet, m, &err) != 0 || !fleet_await_ready(f->fleet, m, READY_MS)) {
+        if (fleet_member_start(f->fleet, m, &err) != 0 ||
+            !fleet_await_ready(f->fleet, m, READY_MS)) {
             fault_say(f, " (%s is not ready)", m->name);
             return;
         }

@@ -23,8 +23,8 @@ static void give(struct fault_run *f, const char *json, bool may_end)
     fault_say_members(f, f->targets);
     fault_say(f, ": %s", json);
     for (unsigned i = 0; i < f->fleet->count; i++) {
-        struct member *m = &f->fleet->members[i];
-        if (!(f->targets >> i & 1) || !member_answers(m))
+        struct fleet_member *m = &f->fleet->members[i];
+        if (!(f->targets >> i & 1) || !fleet_member_answers(m))
             continue;
         m->may_end = m->may_end || may_end;
         if (admin_fault(m, json, &err) != 0 && !may_end)
@@ -37,8 +37,8 @@ static void take_back(struct fault_run *f)
 {
     struct err err;
     for (unsigned i = 0; i < f->fleet->count; i++) {
-        struct member *m = &f->fleet->members[i];
-        for (int left = CLEAR_MS; f->targets >> i & 1 && member_answers(m) && left > 0;
+        struct fleet_member *m = &f->fleet->members[i];
+        for (int left = CLEAR_MS; f->targets >> i & 1 && fleet_member_answers(m) && left > 0;
              left -= CLEAR_PAUSE_MS)
             if (admin_fault(m, NULL, &err) == 0 || !fleet_wait(f->fleet, CLEAR_PAUSE_MS))
                 break;
@@ -46,7 +46,7 @@ static void take_back(struct fault_run *f)
     if (f->fleet->program)
         fault_restart(f, f->targets);
     for (unsigned i = 0; i < f->fleet->count; i++)
-        if (f->targets >> i & 1 && member_answers(&f->fleet->members[i]))
+        if (f->targets >> i & 1 && fleet_member_answers(&f->fleet->members[i]))
             f->fleet->members[i].may_end = false;
 }
 

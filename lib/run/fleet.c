@@ -38,10 +38,11 @@ static int add_endpoints(struct fleet *c, const char *list, struct err *err)
         size_t len = strcspn(from, ",");
         if (c->count == FLEET_NODES_MAX)
             return err_set(err, ERR_USAGE, "--endpoints: more than %d", FLEET_NODES_MAX);
-        struct member *m = &c->members[c->count];
+        struct fleet_member *m = &c->members[c->count];
         char item[2 * LIMIT_URL_BYTES];
         struct err why;
-        *m = (struct member){.place = c->count, .state = MEMBER_RUNS, .votes = true, .pidfd = -1};
+        *m = (struct fleet_member){
+            .place = c->count, .state = MEMBER_RUNS, .votes = true, .pidfd = -1};
         snprintf(m->name, sizeof(m->name), "endpoint%u", c->count + 1);
         snprintf(item, sizeof(item), "%.*s", (int)len, from);
         if (url_complete(item, URL_PORT, m->url, &why) != 0)
@@ -77,20 +78,20 @@ int fleet_init(struct fleet *c, const char *program, const char *dir, const char
 void fleet_release(struct fleet *c)
 {
     for (unsigned i = 0; i < c->count; i++)
-        member_end(c, &c->members[i], SIGKILL, 0);
+        fleet_member_end(c, &c->members[i], SIGKILL, 0);
     if (c->signals >= 0)
         close(c->signals);
     pthread_mutex_destroy(&c->lock);
 }
 
-static void set_state(struct fleet *c, struct member *m, enum member_state state)
+static void set_state(struct fleet *c, struct fleet_member *m, enum member_state state)
 {
     pthread_mutex_lock(&c->lock);
     m->state = state;
     pthread_mutex_unlock(&c->lock);
 }
 
-bool member_answers(const struct member *m)
+bool fleet_member_answers(const struct fleet_member *m)
 {
     return m->state == MEMBER_RUNS;
 }
@@ -123,7 +124,7 @@ static void first_members(const struct fleet *c, struct buf *out)
                           c->members[i].peer_url) == 0);
 }
 
-static void make_arguments(const struct fleet *c, const struct member *m, struct arguments *a)
+static void make_arguments(const struct fleet *c, const struct fleet_member *m, struct arguments *a)
 {
     struct buf list;
     a->count = 0;
@@ -175,7 +176,8 @@ _Noreturn static void become(const struct arguments *a, pid_t parent, int in, in
     _exit(127);
 }
 
-static int spawn(struct member *m, const struct arguments *a, const char *log, struct err *err)
+static int spawn(struct fleet_member *m, const struct arguments *a, const char *log,
+                 struct err *err)
 {
     int in = open("/dev/null", O_RDONLY | O_CLOEXEC);
     int out = open(log, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
@@ -200,12 +202,13 @@ static int spawn(struct member *m, const struct arguments *a, const char *log, s
 }
 
 /* Its port in the proxy. */
-static int open_port(const struct fleet *c, const struct member *m, bool open, struct err *err)
+static int open_port(const struct fleet *c, const struct fleet_member *m, bool open,
+                     struct err *err)
 {
     return c->proxy ? proxy_open(c->proxy, m->place, open, err) : 0;
 }
 
-int member_start(struct fleet *c, struct member *m, struct err *err)
+int fleet_member_start(struct fleet *c, struct fleet_member *m, struct err *err)
 {
     struct arguments a;
     char log[ARGUMENT_BYTES];
@@ -225,8 +228,8 @@ int member_start(struct fleet *c, struct member *m, struct err *err)
 
 static int make_member(struct fleet *c, bool joins, struct err *err)
 {
-    struct member *m = &c->members[c->count];
-    *m = (struct member){.joins = joins, .votes = !joins, .pidfd = -1, .state = MEMBER_DOWN};
+    struct fleet_member *m = &c->members[c->count];
+    *m = (struct fleet_member){.joins = joins, .votes = !joins, .pidfd = -1, .state = MEMBER_DOWN};
     m->port = free_port();
     m->grpc_port = c->grpc ? free_port() : 0;
     if (m->port == 0 || (c->grpc && m->grpc_port == 0))
@@ -253,11 +256,11 @@ int fleet_start(struct fleet *c, unsigned count, struct err *err)
         code = make_member(c, false, err);
     c->first_count = count;
     for (unsigned i = 0; i < count && code == 0; i++)
-        code = member_start(c, &c->members[i], err);
+        code = fleet_member_start(c, &c->members[i], err);
     return code;
 }
 
-struct member *fleet_add(struct fleet *c, struct err *err)
+struct fleet_member *fleet_add(struct fleet *c, struct err *err)
 {
     if (c->count == FLEET_NODES_MAX) {
         err_set(err, ERR_OVERLOADED, "there were %d nodes already", FLEET_NODES_MAX);
@@ -265,8 +268,8 @@ struct member *fleet_add(struct fleet *c, struct err *err)
     }
     if (make_member(c, true, err) != 0)
         return NULL;
-    struct member *m = &c->members[c->count - 1];
-    return member_start(c, m, err) == 0 ? m : NULL;
+    struct fleet_member *m = &c->members[c->count - 1];
+    return fleet_member_start(c, m, err) == 0 ? m : NULL;
 }
 
 bool program_has_option(const char *program, const char *option)
@@ -306,7 +309,7 @@ void describe_status(int status, char *out, size_t bytes)
         snprintf(out, bytes, "exit status %d", WEXITSTATUS(status));
 }
 
-static int reap(struct fleet *c, struct member *m)
+static int reap(struct fleet *c, struct fleet_member *m)
 {
     int status = 0;
     struct err ignored;
@@ -330,7 +333,7 @@ bool fleet_interrupted(void *fleet)
     return atomic_load(&c->interrupted);
 }
 
-static bool ended(struct fleet *c, const struct member *m, uint32_t wait_ms)
+static bool ended(struct fleet *c, const struct fleet_member *m, uint32_t wait_ms)
 {
     struct pollfd p = {.fd = m->pidfd, .events = POLLIN};
     uint64_t until = clock_now_us() + (uint64_t)wait_ms * 1000;
@@ -343,7 +346,7 @@ static bool ended(struct fleet *c, const struct member *m, uint32_t wait_ms)
     }
 }
 
-int member_end(struct fleet *c, struct member *m, int signum, uint32_t wait_ms)
+int fleet_member_end(struct fleet *c, struct fleet_member *m, int signum, uint32_t wait_ms)
 {
     if (m->pid == 0)
         return -1;
@@ -355,7 +358,7 @@ int member_end(struct fleet *c, struct member *m, int signum, uint32_t wait_ms)
     return reap(c, m);
 }
 
-void member_stop(struct fleet *c, struct member *m)
+void fleet_member_stop(struct fleet *c, struct fleet_member *m)
 {
     if (m->state != MEMBER_RUNS)
         return;
@@ -363,7 +366,7 @@ void member_stop(struct fleet *c, struct member *m)
     set_state(c, m, MEMBER_STOPPED);
 }
 
-void member_continue(struct fleet *c, struct member *m)
+void fleet_member_continue(struct fleet *c, struct fleet_member *m)
 {
     if (m->state != MEMBER_STOPPED)
         return;
@@ -371,11 +374,11 @@ void member_continue(struct fleet *c, struct member *m)
     set_state(c, m, MEMBER_RUNS);
 }
 
-void member_gone(struct fleet *c, struct member *m)
+void fleet_member_gone(struct fleet *c, struct fleet_member *m)
 {
     set_state(c, m, MEMBER_GONE);
     m->votes = false;
-    member_end(c, m, SIGKILL, 0);
+    fleet_member_end(c, m, SIGKILL, 0);
 }
 
 /* ---- waiting ---- */
@@ -391,7 +394,7 @@ void fleet_fail(struct fleet *c, const char *fmt, ...)
     va_end(ap);
 }
 
-static void note_end(struct fleet *c, struct member *m)
+static void note_end(struct fleet *c, struct fleet_member *m)
 {
     char text[64];
     bool expected = m->may_end || m->state == MEMBER_GONE;
@@ -403,7 +406,7 @@ static void note_end(struct fleet *c, struct member *m)
 static void look(struct fleet *c, int wait_ms)
 {
     struct pollfd polls[FLEET_NODES_MAX + 1] = {{.fd = c->signals, .events = POLLIN}};
-    struct member *who[FLEET_NODES_MAX];
+    struct fleet_member *who[FLEET_NODES_MAX];
     unsigned count = 0;
     for (unsigned i = 0; i < c->count; i++)
         if (c->members[i].pid != 0) {
@@ -433,7 +436,7 @@ bool fleet_wait(struct fleet *c, uint32_t ms)
     }
 }
 
-static bool says_200(const struct member *m, const char *path)
+static bool says_200(const struct fleet_member *m, const char *path)
 {
     struct client_options options = {.endpoints = m->url, .timeout_ms = READY_TRY_MS};
     struct client *client;
@@ -447,7 +450,7 @@ static bool says_200(const struct member *m, const char *path)
     return ready;
 }
 
-bool fleet_await_alive(struct fleet *c, const struct member *m, uint32_t ms)
+bool fleet_await_alive(struct fleet *c, const struct fleet_member *m, uint32_t ms)
 {
     uint64_t until = clock_now_us() + (uint64_t)ms * 1000;
     while (!says_200(m, "/livez"))
@@ -456,12 +459,12 @@ bool fleet_await_alive(struct fleet *c, const struct member *m, uint32_t ms)
     return true;
 }
 
-bool fleet_await_ready(struct fleet *c, const struct member *m, uint32_t ms)
+bool fleet_await_ready(struct fleet *c, const struct fleet_member *m, uint32_t ms)
 {
     uint64_t until = clock_now_us() + (uint64_t)ms * 1000;
     for (unsigned i = 0; i < c->count; i++) {
-        const struct member *one = &c->members[i];
-        if ((m && m != one) || !member_answers(one))
+        const struct fleet_member *one = &c->members[i];
+        if ((m && m != one) || !fleet_member_answers(one))
             continue;
         while (!says_200(one, "/readyz"))
             if (clock_now_us() >= until || !fleet_wait(c, READY_PAUSE_MS))
@@ -472,7 +475,7 @@ bool fleet_await_ready(struct fleet *c, const struct member *m, uint32_t ms)
 
 /* ---- addresses, for any thread ---- */
 
-static unsigned list_members(struct fleet *c, const struct member **list)
+static unsigned list_members(struct fleet *c, const struct fleet_member **list)
 {
     unsigned count = 0;
     for (unsigned i = 0; i < c->count; i++)
@@ -481,7 +484,7 @@ static unsigned list_members(struct fleet *c, const struct member **list)
     return count;
 }
 
-static void put_url(const struct member *m, bool grpc, struct buf *out)
+static void put_url(const struct fleet_member *m, bool grpc, struct buf *out)
 {
     char url[sizeof(m->url)];
     int code = buf_append_str(out, grpc ? url_format("127.0.0.1", m->grpc_port, url, sizeof(url))
@@ -491,7 +494,7 @@ static void put_url(const struct member *m, bool grpc, struct buf *out)
 
 void fleet_urls(struct fleet *c, unsigned first, bool grpc, struct buf *out)
 {
-    const struct member *list[FLEET_NODES_MAX];
+    const struct fleet_member *list[FLEET_NODES_MAX];
     pthread_mutex_lock(&c->lock);
     unsigned count = list_members(c, list);
     buf_clear(out);
@@ -504,7 +507,7 @@ void fleet_urls(struct fleet *c, unsigned first, bool grpc, struct buf *out)
 
 void fleet_url(struct fleet *c, unsigned which, bool grpc, struct buf *out)
 {
-    const struct member *list[FLEET_NODES_MAX];
+    const struct fleet_member *list[FLEET_NODES_MAX];
     pthread_mutex_lock(&c->lock);
     unsigned count = list_members(c, list);
     buf_clear(out);

@@ -33,7 +33,7 @@ enum member_state {
     MEMBER_GONE,    /* removed from the cluster */
 };
 
-struct member {
+struct fleet_member {
     char name[LIMIT_NAME_BYTES + 1];
     char url[LIMIT_URL_BYTES + 1];      /* for clients */
     char peer_url[LIMIT_URL_BYTES + 1]; /* as it advertises itself: the proxy's port, if any */
@@ -59,7 +59,7 @@ struct fleet {
     char cluster[HEX128_BYTES]; /* its id, once it serves: who has one of its ports later is a
                                    stranger */
     pthread_mutex_t lock;       /* of count, name, url and state, for other threads */
-    struct member members[FLEET_NODES_MAX];
+    struct fleet_member members[FLEET_NODES_MAX];
     unsigned count, first_count;
     int signals;             /* signalfd; -1: none */
     atomic_bool interrupted; /* SIGINT or SIGTERM came */
@@ -79,16 +79,17 @@ bool program_has_option(const char *program, const char *option);
 /* Makes `count` members and starts them as one cluster. */
 int fleet_start(struct fleet *c, unsigned count, struct err *err);
 /* One more, which waits to be added; NULL: there is no room, or it could not be started. */
-struct member *fleet_add(struct fleet *c, struct err *err);
-int member_start(struct fleet *c, struct member *m, struct err *err);
+struct fleet_member *fleet_add(struct fleet *c, struct err *err);
+int fleet_member_start(struct fleet *c, struct fleet_member *m, struct err *err);
 /* The signal, and the wait for its end, for `wait_ms` at most, or until we are interrupted; then
  * SIGKILL. Returns the status of
  * waitpid, -1 if it did not run. */
-int member_end(struct fleet *c, struct member *m, int signum, uint32_t wait_ms);
-void member_stop(struct fleet *c, struct member *m);
-void member_continue(struct fleet *c, struct member *m);
-void member_gone(struct fleet *c, struct member *m); /* removed: its process is not needed */
-bool member_answers(const struct member *m);         /* MEMBER_RUNS */
+int fleet_member_end(struct fleet *c, struct fleet_member *m, int signum, uint32_t wait_ms);
+void fleet_member_stop(struct fleet *c, struct fleet_member *m);
+void fleet_member_continue(struct fleet *c, struct fleet_member *m);
+void fleet_member_gone(struct fleet *c,
+                       struct fleet_member *m);          /* removed: its process is not needed */
+bool fleet_member_answers(const struct fleet_member *m); /* MEMBER_RUNS */
 
 /* Something that must not be: the run ends. The first one stays. */
 void fleet_fail(struct fleet *c, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
@@ -98,10 +99,10 @@ bool fleet_interrupted(void *fleet);
  * seen here. */
 bool fleet_wait(struct fleet *c, uint32_t ms);
 /* Until /readyz of the member, or of all that run (NULL), says 200. */
-bool fleet_await_ready(struct fleet *c, const struct member *m, uint32_t ms);
+bool fleet_await_ready(struct fleet *c, const struct fleet_member *m, uint32_t ms);
 
 /* Until /livez of a member answers: it listens. */
-bool fleet_await_alive(struct fleet *c, const struct member *m, uint32_t ms);
+bool fleet_await_alive(struct fleet *c, const struct fleet_member *m, uint32_t ms);
 
 /* Of those that are members, as URL,URL,… from the one at `first` on (modulo their number); `grpc`:
  * of their gRPC ports. */

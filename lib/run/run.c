@@ -158,8 +158,8 @@ static void stop_nodes(struct run *r, bool in_order)
         if (r->fleet.members[i].pid != 0 && in_order)
             kill(r->fleet.members[i].pid, SIGTERM); /* all at once: no leader is looked for */
     for (unsigned i = 0; i < r->fleet.count; i++) {
-        struct member *m = &r->fleet.members[i];
-        int status = member_end(&r->fleet, m, in_order ? SIGTERM : SIGKILL, STOP_MS);
+        struct fleet_member *m = &r->fleet.members[i];
+        int status = fleet_member_end(&r->fleet, m, in_order ? SIGTERM : SIGKILL, STOP_MS);
         if (!in_order || status <= 0 || r->fleet.interrupted)
             continue;
         describe_status(status, text, sizeof(text));

@@ -34,7 +34,7 @@ static unsigned members(const struct run *r, struct buf *endpoints)
 {
     unsigned count = 0;
     for (unsigned i = 0; i < r->fleet.count; i++) {
-        const struct member *m = &r->fleet.members[i];
+        const struct fleet_member *m = &r->fleet.members[i];
         if (!m->votes || m->state == MEMBER_GONE)
             continue;
         ASSERT(buf_printf(endpoints, "%s%s", count > 0 ? "," : "", m->url) == 0);

@@ -134,11 +134,11 @@ static void end_all_faults(struct run *r)
         return; /* those of endpoints were ended by themselves */
     proxy_heal(c->proxy);
     for (unsigned i = 0; i < c->count; i++) {
-        struct member *m = &c->members[i];
-        member_continue(c, m);
-        if (c->faults && member_answers(m))
+        struct fleet_member *m = &c->members[i];
+        fleet_member_continue(c, m);
+        if (c->faults && fleet_member_answers(m))
             admin_fault(m, NULL, &err);
-        if (m->state == MEMBER_DOWN && member_start(c, m, &err) != 0)
+        if (m->state == MEMBER_DOWN && fleet_member_start(c, m, &err) != 0)
             fleet_fail(c, "%s cannot be started again: %s", m->name, err.text);
     }
 }
@@ -148,7 +148,7 @@ static bool all_ready(struct run *r)
 {
     uint64_t until = clock_now_us() + (uint64_t)HEALED_MS * 1000;
     for (unsigned i = 0; i < r->fleet.count; i++) {
-        const struct member *m = &r->fleet.members[i];
+        const struct fleet_member *m = &r->fleet.members[i];
         uint64_t now = clock_now_us();
         if (!m->votes || m->state == MEMBER_GONE)
             continue;
@@ -169,7 +169,7 @@ static void settle_members(struct run *r)
     if (!r->fleet.program || admin_members(&r->fleet, &status, NULL) != 0)
         return;
     for (unsigned i = 0; i < r->fleet.count; i++) {
-        struct member *m = &r->fleet.members[i];
+        struct fleet_member *m = &r->fleet.members[i];
         m->votes = false;
         for (uint32_t k = 0; k < status.member_count; k++)
             m->votes = m->votes || strcmp(status.members[k].name, m->name) == 0;

@@ -293,7 +293,7 @@ static void request(struct sim *s, struct sim_exchange *x)
     struct peer_message m = x->request;
     if (is_cut(s, x->from, x->to))
         return;
-    if (!n->replica || x->bytes > LIMIT_PEER_MESSAGE_BYTES) { /* as routes.c has it */
+    if (!n->replica || x->bytes > LIMIT_PEER_MESSAGE_BYTES) { /* as router.c has it */
         refused(s, x, 0);
         return;
     }

@@ -8,6 +8,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/threads/faults.h"
 
 enum {
     DISK_GROUP_MAX = 1024,       /* writes of one transaction */

@@ -12,8 +12,9 @@
 
 #include "lib/replica/replica.h"
 #include "lib/store/log_store.h"
-#include "lib/threads/faults.h"
 #include "lib/threads/work.h"
+
+struct faults;
 
 enum disk_kind { DISK_WRITE, DISK_READ, DISK_COMPACT, DISK_INSTALL, DISK_CLUSTER };
 

@@ -19,8 +19,9 @@
 #include "lib/kv/state.h"
 #include "lib/replica/replica.h"
 #include "lib/store/kv_store.h"
-#include "lib/threads/faults.h"
 #include "lib/threads/work.h"
+
+struct faults;
 
 enum { MACHINE_DIGESTS = 16 };
 

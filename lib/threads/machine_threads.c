@@ -8,6 +8,7 @@
 #include "lib/base/mem.h"
 #include "lib/store/backup.h"
 #include "lib/store/page_sum.h"
+#include "lib/threads/faults.h"
 #include "lib/threads/machine_internal.h"
 
 enum {

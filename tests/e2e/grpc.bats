@@ -4,7 +4,7 @@ load helper
 
 setup() {
     options=()
-    protoc --python_out="$BATS_TEST_TMPDIR" -I "$REPO/lib/node" raftkv.proto
+    protoc --python_out="$BATS_TEST_TMPDIR" -I "$REPO/lib/api_grpc" raftkv.proto
 }
 
 start_speaking() { # NAME…: a cluster of them with $options, and $between between them; sets grpc, the addresses
@@ -42,7 +42,7 @@ grpc_calls() { # WHAT ADDRESS…
 @test "the example of README" {
     start_speaking node1
     cd "$BATS_TEST_TMPDIR"
-    protoc --grpc_python_out=. --plugin=protoc-gen-grpc_python="$(command -v grpc_python_plugin)" -I "$REPO/lib/node" \
+    protoc --grpc_python_out=. --plugin=protoc-gen-grpc_python="$(command -v grpc_python_plugin)" -I "$REPO/lib/api_grpc" \
         raftkv.proto
     # shellcheck disable=SC2016
     sed -n '/^```python$/,/^```$/p' "$REPO/README.md" | sed "/^\`\`\`/d; s/localhost:5051/${grpc[0]}/" >example.py

@@ -8,7 +8,7 @@ setup_file() {
     free_port GRPC_PORT
     start_node node1 --grpc-port "$GRPC_PORT" --enable-faults --allowed-hosts a.example --allowed-hosts b.example
     wait_ready node1
-    protoc --python_out="$BATS_FILE_TMPDIR" -I "$REPO/lib/node" raftkv.proto
+    protoc --python_out="$BATS_FILE_TMPDIR" -I "$REPO/lib/api_grpc" raftkv.proto
 }
 
 setup() {

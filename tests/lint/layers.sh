@@ -5,7 +5,8 @@
 set -u
 cd "$(dirname "$0")/../.." || exit 70
 
-layers=(base history raft kv replica policy json store net client threads node sim scenario explore verify run bench)
+layers=(base history raft kv api replica policy json store net client threads member server api_http api_grpc page node
+    sim scenario explore verify run bench)
 declare -A rank
 for i in "${!layers[@]}"; do rank[${layers[i]}]=$i; done
 
@@ -16,6 +17,14 @@ declare -A owner=(
     [isa-l]="base" [xxhash]="base" [nettle/]="base" [systemd/]="node" [zlib]="base store" [bsd/]="any"
 )
 system='^(assert|ctype|dirent|dlfcn|endian|errno|fcntl|float|getopt|inttypes|libgen|limits|locale|math|netdb|poll|pthread|regex|sched|semaphore|setjmp|signal|spawn|stdalign|stdarg|stdatomic|stdbool|stddef|stdint|stdio|stdlib|string|strings|termios|time|ucontext|unistd|wchar|arpa/inet|execinfo|net/if|netinet/(in|tcp|ip)|sys/(epoll|eventfd|file|inotify|ioctl|mman|param|prctl|queue|quota|random|resource|select|signalfd|socket|stat|statfs|statvfs|syscall|sysinfo|time|timerfd|types|uio|un|utsname|vfs|wait)|linux/[a-z_/]+)\.h$'
+
+# Headers that a layer must not reach, not even through another header. The protocol front ends only
+# decode and encode, and the server knows no protocol.
+front_end='^lib/(replica|policy|store|threads|member|page)/'
+declare -A unreachable=(
+    [api_http]="$front_end|^lib/net/grpc" [api_grpc]="$front_end|^lib/(api_http/|json/|net/http_)"
+    [server]='^lib/(json/|net/(http_|grpc|protobuf|raftkv_proto))'
+)
 
 failed=0
 complain() {
@@ -77,4 +86,23 @@ while IFS=: read -r file include; do
         check_own "$file" "$layer" "${BASH_REMATCH[2]}"
     fi
 done < <(grep -rHE '^[[:space:]]*#[[:space:]]*include' --include='*.[ch]' lib cmd tests 2>/dev/null)
+
+# Prints the headers of the project that the files include, directly or indirectly.
+reachable() {
+    local found=("$@") before=0
+    while [ "${#found[@]}" -gt "$before" ]; do
+        before=${#found[@]}
+        mapfile -t found < <({
+            printf '%s\n' "${found[@]}"
+            sed -nE 's/^#include "([^"]+)".*/\1/p' "${found[@]}"
+        } | sort -u)
+    done
+    printf '%s\n' "${found[@]}"
+}
+
+for layer in "${!unreachable[@]}"; do
+    for header in $(reachable lib/"$layer"/*.[ch] | grep -E "${unreachable[$layer]}"); do
+        complain "lib/$layer reaches \"$header\", which it must not know"
+    done
+done
 exit $failed

@@ -1,0 +1,218 @@
+/*
+ * Typed requests and responses: the interface between the protocol front ends and the server.
+ *
+ * A front end decodes a request into a `struct api_call` and passes it to server_submit(). The server
+ * answers through the call's responder, which encodes the response. Apart from `struct
+ * api_row_encoder`, everything runs on the loop's thread.
+ */
+#ifndef RAFTKV_API_API_H
+#define RAFTKV_API_API_H
+
+#include "lib/api/types.h"
+#include "lib/kv/state.h"
+
+/* Each has a row in lib/server/operations.c. */
+enum api_op {
+    API_GET,
+    API_PUT,
+    API_DELETE,
+    API_SCAN,
+    API_BATCH,
+    API_STATUS,
+    API_MEMBERS,
+    API_NODE,
+    API_LEADER,
+    API_READY,
+    API_READY_WATCH,
+    API_HEALTH,
+    API_METRICS,
+    API_MEMBER_ADD,
+    API_MEMBER_REMOVE,
+    API_MEMBER_PROMOTE,
+    API_MEMBER_REPLACE,
+    API_LEADER_TRANSFER,
+    API_BACKUP_READ,
+    API_BACKUP_END,
+    API_FAULT_LIST,
+    API_FAULT_ADD,
+    API_FAULT_REMOVE,
+    API_FAULT_CLEAR,
+    API_OPS
+};
+
+/* Flags that say what a request does, and in which states a node admits it. */
+enum api_access {
+    API_READS = 0,
+    API_WRITES = 1 << 0,         /* it changes something, so its errors state an outcome */
+    API_BEFORE_CLUSTER = 1 << 1, /* admitted before the node belongs to a cluster */
+    API_WHILE_PAUSED = 1 << 2,   /* admitted while an injected fault pauses the node */
+    API_NEEDS_FAULTS = 1 << 3,   /* admitted only with --enable-faults */
+};
+
+/* ---- requests ---- */
+
+struct api_caller {
+    const char *cluster; /* the cluster that the caller expects; NULL: any */
+    bool member;         /* another member sent the request, so it is not forwarded again */
+};
+
+/* Makes a write idempotent. Sequence number 0 means that the write has no session. */
+struct api_session {
+    char client[COMMAND_CLIENT_BYTES + 1];
+    uint64_t seq;
+};
+
+enum api_consistency { API_CONSISTENCY_DEFAULT, API_LINEARIZABLE, API_READ_LEASE, API_STALE };
+
+struct api_read_options {
+    enum api_consistency consistency;
+    raft_index min_index;
+    uint64_t max_stale_ms; /* 0: no bound */
+};
+
+enum api_choice { API_UNSET, API_NO, API_YES };
+
+/* Arguments that are given together with a cursor must agree with it. */
+struct api_scan {
+    struct slice prefix, start, end, cursor; /* data is NULL if not given */
+    enum api_choice reverse, keys_only;
+    uint64_t limit, max_bytes; /* 0: the default */
+    bool digest;               /* return the sum of the rows' digests instead of the rows */
+    bool diverged_too;         /* a node whose state has diverged answers too */
+};
+
+struct api_change_request {
+    struct slice member; /* the name or id of the member that it concerns; may be empty */
+    const struct api_member_request *node; /* the node that is added */
+    bool force;
+};
+
+struct api_fault;
+
+/* What a write refers to must stay valid until it is answered, because it may be forwarded. What any
+ * other request refers to must stay valid until it is answered or server_submit() returns. */
+struct api_request {
+    enum api_op op;
+    uint64_t received_us;
+    uint64_t timeout_ms; /* 0: API_TIMEOUT_DEFAULT_MS */
+    struct api_caller caller;
+    bool redirect; /* name the leader instead of forwarding the request to it */
+    bool timings;  /* report where the time went */
+    struct api_session session;
+    struct api_read_options read;
+    struct slice key, value;
+    union {
+        struct {
+            enum command_condition kind;
+            uint64_t version;
+        } condition; /* put, delete */
+        struct {
+            struct slice writes; /* as in struct command */
+            uint32_t count;
+        } batch;
+        struct api_scan scan;
+        struct api_change_request change; /* membership changes, leadership transfer */
+        raft_index digest_at;             /* node; 0: the last flush */
+        struct {
+            raft_index index;
+            bool piece;
+            uint64_t offset;
+        } backup;
+        const struct api_fault *fault; /* add */
+        uint64_t fault_id;             /* remove */
+    };
+};
+
+/* Returns whether the text can identify a session's client. */
+bool api_client_valid(struct slice client);
+
+/* ---- responses ---- */
+
+/* Everything in it is borrowed for the duration of the callback, which may take a `struct buf`. */
+struct api_response {
+    const struct api_error *error;     /* NULL: success or a redirect */
+    const char *redirect;              /* the leader's URL, or NULL */
+    raft_index index;                  /* the log index that the response reflects */
+    bool replayed;                     /* it is the stored result of an earlier attempt */
+    const struct api_timings *timings; /* NULL unless they were requested and are known */
+    union {
+        struct {
+            uint64_t version, timestamp_ms;
+            struct buf *encoded;            /* by the responder's row encoder */
+        } item;                             /* get */
+        struct buf *page;                   /* scan; encoded by the responder's row encoder */
+        const struct apply_result *written; /* put, delete, batch */
+        const struct api_status *status;    /* status, members, changes, leadership transfer */
+        const struct api_node *node;
+        const struct api_leader *leader;
+        const struct api_readiness *readiness;
+        const struct api_health *health;
+        struct {
+            const struct api_sample *samples;
+            size_t count;
+        } metrics;
+        struct {
+            raft_index index;
+            bool ready;
+            uint64_t bytes;
+            struct buf *piece; /* NULL unless a piece was requested */
+        } backup;
+        struct {
+            const struct api_fault *list;
+            size_t count;
+        } faults;
+    };
+};
+
+struct api_page_end {
+    const char *next; /* the cursor; NULL at the end of the range */
+    raft_index index;
+    struct digest digest; /* of the rows, if the scan asked for a digest */
+    uint64_t rows;
+};
+
+/* Delivers the rows of a read. The functions run on the state machine's thread, where a row is valid
+ * only briefly, and may still run after the call has timed out. They therefore keep no state, and
+ * append to a buffer that the server owns. Each returns 0 or an error code. */
+struct api_row_encoder {
+    int (*item)(const struct row *row, struct buf *out); /* get; NULL: the bare value */
+    int (*page_begin)(struct buf *out);                  /* may be NULL */
+    int (*page_row)(struct buf *out, const struct row *row, bool keys_only, bool first);
+    int (*page_end)(const struct api_page_end *end, struct buf *out);
+};
+
+struct api_call;
+
+struct api_responder {
+    /* Ends the call, exactly once, possibly within server_submit(). Returns false if the client was
+     * refused instead, because it does not read its replies. */
+    bool (*done)(struct api_call *call, const struct api_response *response);
+    /* Delivers one event of a stream. Returns false if the client is too slow to take it now. */
+    bool (*event)(struct api_call *call, const struct api_response *event);
+    /* Returns whether the client has cancelled the call or disconnected. */
+    bool (*gone)(const struct api_call *call);
+};
+
+/* A front end embeds this in its own record of a request, which it frees in `done`. */
+struct api_call {
+    struct api_request request;
+    const struct api_responder *responder;
+    const struct api_row_encoder *rows; /* for get and scan */
+
+    /* Set by the server, which sees each response before the responder does. */
+    enum outcome refused_outcome; /* of a request that was refused before it had any effect */
+    void (*finish)(void *server, struct api_call *call, struct api_response *response);
+    void *server;
+};
+
+/* ---- for handlers: each of these ends the call ---- */
+
+/* If the index is 0, the node's applied index is used. */
+void api_finish(struct api_call *call, struct api_response *response);
+void api_finish_error(struct api_call *call, const struct api_error *e);
+/* These report that the request had no effect. */
+void api_refuse_err(struct api_call *call, const struct err *err);
+void api_refuse(struct api_call *call, int code, const char *fmt, ...)
+    __attribute__((format(printf, 3, 4)));
+
+#endif

@@ -1,0 +1,21 @@
+/* The cursor with which a client continues a scan. It is the same text in every protocol. */
+#ifndef RAFTKV_API_CURSOR_H
+#define RAFTKV_API_CURSOR_H
+
+#include "lib/base/buf.h"
+#include "lib/base/err.h"
+#include "lib/kv/state.h"
+
+/* Cursor of a scan: opaque text (base64url) that holds bounds, direction, keys_only and the last
+ * key. `restored`: where the log of a restored cluster begins, else 0; others' are refused. */
+struct scan_cursor {
+    struct buf prefix, start, end, after;
+    bool reverse, keys_only;
+};
+int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct slice last_key,
+                       struct buf *out);
+int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor *c,
+                       struct err *err);
+void scan_cursor_release(struct scan_cursor *c);
+
+#endif

@@ -1,0 +1,174 @@
+/* The values that requests and responses carry, independent of any protocol. */
+#ifndef RAFTKV_API_TYPES_H
+#define RAFTKV_API_TYPES_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "lib/base/buf.h"
+#include "lib/base/err.h"
+#include "lib/base/hash.h"
+#include "lib/base/hist.h"
+#include "lib/kv/command.h"
+
+enum {
+    API_TIMEOUT_DEFAULT_MS = 5000,
+    API_TIMEOUT_MAX_MS = 60000,
+    API_PAGE_BYTES = 1 << 20,   /* of the keys and values in one page of a scan */
+    API_REPORT_BYTES = 4 << 20, /* the largest status, health report or debug view */
+};
+/* The largest log index or sequence number: JSON represents integers exactly up to this. */
+#define API_NUMBER_MAX ((UINT64_C(1) << 53) - 1)
+
+/* ---- errors ---- */
+
+struct api_error {
+    int code;
+    char message[ERR_TEXT_BYTES];
+    enum outcome outcome;
+    bool retryable;
+    bool has_version; /* precondition_failed */
+    uint64_t version;
+    bool has_limit; /* too_large */
+    uint64_t limit, actual;
+    uint64_t retry_after_ms;      /* 0: absent */
+    bool has_configuration_index; /* only between members */
+    uint64_t configuration_index;
+};
+
+/* Fills `e` from `err`, marks it retryable if its code is a transient one, and returns the code. */
+int api_error_from(struct api_error *e, const struct err *err, enum outcome outcome);
+int api_error_set(struct api_error *e, int code, enum outcome outcome, const char *fmt, ...)
+    __attribute__((format(printf, 4, 5)));
+
+/* ---- the cluster ---- */
+
+struct api_member {
+    char name[LIMIT_NAME_BYTES + 1];
+    raft_id id;
+    char url[LIMIT_URL_BYTES + 1];
+    const char *role;  /* "voter", "learner", "incoming", "outgoing" */
+    const char *state; /* "leader", "follower", …; "unknown" */
+    uint64_t match;
+    int64_t last_contact_ms; /* -1: null */
+    bool reachable;
+};
+struct api_change {    /* kind NULL: none */
+    const char *kind;  /* "add", "promote", "remove", "replace" */
+    const char *phase; /* "catching_up", "joint", "final" */
+    raft_id id;
+};
+struct api_status {
+    bool has_cluster;
+    struct digest cluster;
+    char leader[LIMIT_NAME_BYTES + 1]; /* "": null */
+    uint64_t term, commit, applied;
+    int fault_tolerance; /* voters that may be lost now */
+    uint32_t member_count;
+    struct api_member members[RAFT_MEMBERS_MAX];
+    struct api_change change;
+    uint64_t configuration_index;
+};
+
+struct api_node {
+    char name[LIMIT_NAME_BYTES + 1];
+    raft_id id;
+    const char *version;
+    const char *state;
+    char leader[LIMIT_NAME_BYTES + 1];
+    uint64_t term;
+    bool ready;
+    uint64_t uptime_ms;
+    uint64_t election_timeout_ms; /* 0: a node of an earlier release */
+    uint64_t last, commit, applied, snapshot, first;
+    uint64_t digest_index;
+    struct digest digest;
+    bool has_sessions_digest; /* false: a node of an earlier release */
+    struct digest sessions_digest;
+    uint64_t log_bytes, kv_bytes, wal_bytes, disk_free, log_entries, keys;
+};
+
+struct api_leader {
+    struct member_address address;
+    uint64_t term;
+};
+
+struct api_member_request { /* a node that is added, or replaces a member */
+    char name[LIMIT_NAME_BYTES + 1];
+    char url[LIMIT_URL_BYTES + 1];
+    bool auto_promote; /* default true */
+};
+struct api_leader_request {
+    char to[LIMIT_NAME_BYTES + 1]; /* name or id; "": the best follower */
+};
+
+/* ---- health ---- */
+
+struct api_readiness {
+    bool ready;
+    int code; /* if the node is not ready, the error that stands for that */
+    /* One line for each check: "[+]NAME ok" or "[-]NAME REASON". Lines that begin with "[!]" describe
+     * other members, and do not affect `ready`. */
+    const char *checks;
+};
+
+struct api_health {
+    const char *status; /* "ok", "degraded" or "unavailable" */
+    bool serves, ready, writable;
+    char leader[LIMIT_NAME_BYTES + 1]; /* "": none */
+    int fault_tolerance;
+    uint32_t member_count;
+    struct slice problems; /* sentences, each terminated by a NUL */
+};
+
+/* One series of a metric. The series of a metric follow each other. */
+struct api_sample {
+    const char *name, *kind, *help;
+    struct {
+        const char *name; /* NULL ends the list */
+        char value[LIMIT_NAME_BYTES + 1];
+    } labels[3];
+    double value;                 /* NAN: the metric exists, but has no series now */
+    const struct hist *histogram; /* in place of `value` if the kind is "histogram" */
+};
+
+/* ---- where the time of a request went ---- */
+
+enum api_timing {
+    API_TIMING_QUEUE,
+    API_TIMING_PERSIST,
+    API_TIMING_REPLICATE, /* 0 where no other member is needed */
+    API_TIMING_COMMIT,
+    API_TIMING_APPLY,
+    API_WRITE_TIMINGS, /* the stages of a write on the leader end here */
+    API_TIMING_READ = API_WRITE_TIMINGS,
+    API_TIMING_FORWARD,
+    API_TIMINGS
+};
+extern const char *const api_timing_names[API_TIMINGS];
+
+struct api_timings {
+    unsigned given; /* bit i is set if us[i] was measured */
+    uint64_t us[API_TIMINGS];
+};
+
+static inline void api_timing_set(struct api_timings *t, enum api_timing which, uint64_t us)
+{
+    t->given |= 1U << which;
+    t->us[which] = us;
+}
+
+/* ---- the node that answers ---- */
+
+/* What all replies of a node have in common. The member keeps it current, and the code that
+ * receives and sends bodies adds to the counters. Only the loop's thread uses it. */
+struct api_site {
+    const char *name;
+    char leader[LIMIT_NAME_BYTES + 1]; /* "" if none is known */
+    char term[24];
+    char cluster[HEX128_BYTES]; /* "" before the node belongs to a cluster */
+    raft_index (*applied)(const struct api_site *site);
+    uint64_t bytes_in, bytes_out;
+};
+
+#endif

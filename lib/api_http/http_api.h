@@ -1,0 +1,38 @@
+/*
+ * The HTTP front end. It decodes requests into typed calls, encodes their responses, and routes
+ * the requests for the tables that the member and the page have mounted. Loop thread only.
+ */
+#ifndef RAFTKV_API_HTTP_HTTP_API_H
+#define RAFTKV_API_HTTP_HTTP_API_H
+
+#include "lib/net/http_route.h"
+#include "lib/server/server.h"
+
+enum { HTTP_API_HOSTS_MAX = 32 };
+
+struct http_api_options {
+    const char *host;
+    uint16_t port;
+    unsigned connections_max;
+    const char *advertise;            /* URL */
+    const char *const *allowed_hosts; /* other names that a Host header may have; borrowed */
+    uint32_t allowed_host_count;
+};
+
+struct http_api;
+struct http_client;
+
+struct http_api *http_api_new(struct loop *loop, struct server *server,
+                              const struct http_api_options *options);
+/* Adds routes. The description is copied, and its table is borrowed. */
+void http_api_mount(struct http_api *api, const struct http_routes *routes);
+int http_api_listen(struct http_api *api, struct err *err);
+struct http_server *http_api_listener(const struct http_api *api); /* NULL until it listens */
+/* Returns the link that forwards requests to the leader as HTTP requests, through `client`. */
+struct server_link http_api_link(struct http_api *api, struct http_client *client);
+/* Stops accepting connections, and ends the requests that are being relayed. */
+void http_api_quiesce(struct http_api *api);
+/* Closes all connections. The server must have ended its calls. */
+void http_api_free(struct http_api *api);
+
+#endif

@@ -1,0 +1,111 @@
+/*
+ * The private state of the HTTP front end, shared by the files of lib/api_http.
+ *
+ *   router.c        matching a route, and the checks that every request passes
+ *   origin.c        the checks of Host and Origin, against foreign web pages
+ *   routes.c        the table of operations' routes, and the path of a call through it
+ *   kv_decode.c     requests for keys: conditions, sessions and parameters
+ *   kv_encode.c     their responses
+ *   admin_decode.c  requests about the cluster and the node
+ *   admin_encode.c  their responses
+ *   prometheus.c    the text of /metrics
+ *   link.c          the other direction: requests that are forwarded to the leader
+ *   relay.c         /node and /backup of another member
+ */
+#ifndef RAFTKV_API_HTTP_HTTP_INTERNAL_H
+#define RAFTKV_API_HTTP_HTTP_INTERNAL_H
+
+#include "lib/api_http/http_api.h"
+#include "lib/json/api.h"
+
+/* One HTTP request and the call that it was decoded into. */
+struct http_exchange {
+    struct api_call call; /* first */
+    struct http_api *api;
+    struct http_request *http;
+    const struct operation_route *route;
+
+    /* What the request refers to. It is freed with the exchange. */
+    struct buf bytes; /* a decoded key, or the writes of a batch */
+    struct query_parameter *parameters;
+    size_t parameter_count;
+    void *arguments;
+
+    uint64_t limit, actual; /* set by a decoder that fails with ERR_TOO_LARGE */
+    bool by_accept;         /* get: the Accept header has selected the form of the value */
+    bool if_changed;        /* get: the request has If-None-Match */
+    bool verbose;           /* readiness */
+};
+
+/* Fills x->call. `argument` is as in struct http_route. */
+typedef int http_decoder(struct http_exchange *x, struct slice argument, struct err *err);
+/* Completes a reply that has status 200 and an empty JSON body. */
+typedef void http_encoder(const struct http_exchange *x, const struct api_response *response,
+                          struct reply *reply);
+
+struct operation_route {
+    enum api_op op;
+    enum http_method method;
+    const char *path;
+    enum route_body body;
+    http_decoder *decode;
+    http_encoder *encode;
+};
+
+/* An entry of the router's table. Exactly one of `operation` and `mount` is set. */
+struct router_entry {
+    struct http_route route;
+    const struct operation_route *operation;
+    const struct http_routes *mount;
+};
+
+enum { ROUTER_ENTRIES_MAX = 64, ROUTER_MOUNTS_MAX = 4 };
+
+struct http_api {
+    struct http_api_options options;
+    struct loop *loop;
+    struct server *server;
+    struct api_site *site;
+    struct http_server *listener;
+    struct router_entry entries[ROUTER_ENTRIES_MAX];
+    struct http_routes mounts[ROUTER_MOUNTS_MAX];
+    size_t entry_count, mount_count;
+    struct http_client *link_client;
+    struct http_client *relay_client; /* NULL until it is first used */
+    unsigned relays;                  /* in flight */
+};
+
+/* ---- origin.c ---- */
+/* Call this before a reply reveals anything. ERR_FORBIDDEN if a foreign web page may be the sender. */
+int origin_check(const struct http_api *api, const struct http_request *r, struct err *err);
+
+/* ---- routes.c ---- */
+extern const struct operation_route operation_routes[];
+extern const size_t operation_route_count;
+const struct operation_route *route_of(enum api_op op);
+/* Decodes the request and submits it to the server. */
+void exchange_begin(struct http_api *api, const struct operation_route *route,
+                    struct http_request *r, struct slice argument, const struct api_caller *caller);
+
+/* ---- kv_decode.c, kv_encode.c ---- */
+http_decoder decode_get, decode_put, decode_delete, decode_scan, decode_batch;
+http_encoder encode_get, encode_put, encode_delete, encode_scan, encode_batch;
+extern const struct api_row_encoder rows_as_json, rows_as_bytes, rows_as_digest;
+/* Returns whether the request's If-None-Match lists this version. */
+bool client_has_version(const struct http_exchange *x, uint64_t version);
+
+/* ---- admin_decode.c, admin_encode.c, prometheus.c ---- */
+http_decoder decode_nothing, decode_node, decode_ready, decode_newcomer, decode_member_change,
+    decode_transfer, decode_backup, decode_fault, decode_fault_id;
+http_encoder encode_status, encode_members, encode_node, encode_leader, encode_ready, encode_health,
+    encode_backup, encode_nothing, encode_faults, encode_fault, encode_metrics;
+/* Appends the buckets, sum and count of one series. `labels` has no braces, and may be empty. */
+void prometheus_histogram(struct buf *out, const char *name, const char *labels,
+                          const struct hist *h);
+
+/* ---- relay.c ---- */
+void relay_node(void *api, struct http_request *r, struct slice member);
+void relay_backup(void *api, struct http_request *r, struct slice member);
+void relay_stop(struct http_api *api);
+
+#endif

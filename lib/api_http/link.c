@@ -1,0 +1,237 @@
+/*
+ * The link to the leader: it encodes a typed request as the HTTP request that a client would send,
+ * and decodes the reply. Every release understands these requests, so clusters can mix versions.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "lib/api_http/http_internal.h"
+#include "lib/net/http_client.h"
+
+enum {
+    LINK_BYTES_MAX = 64 << 20, /* of a request's or a reply's body */
+    LINK_URL_BYTES = LIMIT_URL_BYTES + 3 * LIMIT_KEY_BYTES + LIMIT_QUERY_BYTES + 64,
+    LINK_HEADERS = 6,
+};
+
+/* ---- the reply ---- */
+
+/* What a decoded response refers to. */
+struct decoded {
+    struct api_response response;
+    struct api_timings timings;
+    union {
+        struct api_error error;
+        struct apply_result written;
+        struct api_status status;
+    };
+};
+
+/* Stages that this release does not know are skipped. */
+static void decode_timings(const char *text, struct api_timings *out)
+{
+    *out = (struct api_timings){0};
+    for (int i = 0; i < API_TIMINGS; i++) {
+        char lead[32], *end;
+        size_t len = (size_t)snprintf(lead, sizeof(lead), "%s;dur=", api_timing_names[i]);
+        const char *at = strstr(text, lead);
+        if (at) {
+            uint64_t ms = strtoull(at + len, &end, 10);
+            api_timing_set(out, i, ms * 1000 + (*end == '.' ? strtoull(end + 1, NULL, 10) : 0));
+        }
+    }
+}
+
+static int decode_written(const struct api_request *q, struct slice body, struct apply_result *out)
+{
+    struct api_item item;
+    struct err err;
+    *out = (struct apply_result){0};
+    if (q->op == API_BATCH)
+        return api_batch_result_decode(body, q->batch.writes, out, &err);
+    int code = api_item_decode(body, &item, &err);
+    if (code != 0)
+        return code;
+    out->version = item.version;
+    out->timestamp_ms = item.timestamp_ms;
+    out->existed = item.deleted;
+    api_item_release(&item);
+    return 0;
+}
+
+static int decode_response(const struct api_request *q, const struct http_result *result,
+                           struct decoded *d)
+{
+    const char *index = http_result_header(result, "RaftKV-Index");
+    const char *timings = q->timings ? http_result_header(result, "Server-Timing") : NULL;
+    struct err err;
+    d->response = (struct api_response){.index = index ? strtoull(index, NULL, 10) : 0,
+                                        .replayed = q->session.seq > 0 &&
+                                                    http_result_header(result, "RaftKV-Replayed")};
+    if (timings) {
+        decode_timings(timings, &d->timings);
+        d->response.timings = &d->timings;
+    }
+    if (result->status != 200) {
+        d->response.error = &d->error;
+        return api_error_decode(result->body, &d->error, &err);
+    }
+    if (q->op == API_PUT || q->op == API_DELETE || q->op == API_BATCH) {
+        d->response.written = &d->written;
+        return decode_written(q, result->body, &d->written);
+    }
+    d->response.status = &d->status;
+    return api_status_decode(result->body, &d->status, &err);
+}
+
+/* A node without free connections refuses a request before reading it. A proxy may know less, so
+ * this is believed only of a node's own error, or of the bare refusal that only a node sends without
+ * a Date header. */
+static bool refused_unread(const struct http_result *result)
+{
+    struct api_error e;
+    if (result->status != 503 && result->status != 429)
+        return false;
+    if (result->body.len == 0)
+        return !http_result_header(result, "Date") && !http_result_header(result, "Server");
+    return api_error_decode(result->body, &e, NULL) == 0 && e.code == ERR_OVERLOADED &&
+           e.outcome == OUTCOME_NOT_APPLIED;
+}
+
+static void call_ended(void *argument, const struct http_result *result)
+{
+    struct server_attempt *attempt = argument;
+    struct server_attempt_result ended = {.sent = result->sent, .replied = result->code == 0};
+    struct decoded decoded;
+    attempt->pending = NULL;
+    if (ended.replied)
+        ended.responder = http_result_header(result, "RaftKV-Node");
+    if (!ended.responder || strcmp(ended.responder, attempt->leader) != 0)
+        http_result_misdirected(result);
+    if (ended.responder && decode_response(attempt->request, result, &decoded) == 0)
+        ended.response = &decoded.response;
+    ended.refused_unread = ended.replied && !ended.responder && refused_unread(result);
+    attempt->ended(attempt, &ended);
+}
+
+/* ---- the request ---- */
+
+static void put_target(const struct server_attempt *attempt, const struct operation_route *route,
+                       struct buf *url)
+{
+    const struct api_request *q = attempt->request;
+    size_t fixed = strcspn(route->path, "*{");
+    bool for_keys = q->op == API_PUT || q->op == API_DELETE || q->op == API_BATCH;
+    buf_append(url, route->path, fixed);
+    if (route->path[fixed] == '*') {
+        target_encode(q->key, false, url);
+    } else if (route->path[fixed] == '{') { /* a longer text names no member either */
+        size_t len =
+            q->change.member.len < LIMIT_KEY_BYTES ? q->change.member.len : LIMIT_KEY_BYTES;
+        target_encode(slice_of(q->change.member.data, len), false, url);
+        buf_append_str(url, strchr(route->path, '}') + 1);
+    }
+    if (route->method == HTTP_GET)
+        return;
+    buf_printf(url, "?timeout=%ums%s%s", attempt->leader_timeout_ms, q->timings ? "&timings" : "",
+               !for_keys && q->change.force ? "&force" : "");
+}
+
+static void put_body(const struct api_request *q, struct buf *body)
+{
+    switch (q->op) {
+    case API_BATCH: api_batch_encode(q->batch.writes, body); break;
+    case API_MEMBER_ADD:
+    case API_MEMBER_REPLACE:
+        api_member_request_encode(q->change.node, q->op == API_MEMBER_ADD, body);
+        break;
+    case API_LEADER_TRANSFER:
+        buf_append_byte(body, '{');
+        if (q->change.member.len > 0)
+            json_bytes_member("to", q->change.member, body);
+        buf_append_byte(body, '}');
+        break;
+    default: break;
+    }
+}
+
+struct request_headers {
+    struct http_header list[LINK_HEADERS];
+    size_t count;
+    char sender[HEX64_BYTES], etag[DECIMAL_BYTES + 2], seq[DECIMAL_BYTES];
+};
+
+static void add_header(struct request_headers *h, const char *name, const char *value)
+{
+    h->list[h->count++] = (struct http_header){name, value};
+}
+
+static void put_headers(const struct http_api *api, const struct server_attempt *attempt,
+                        const struct operation_route *route, struct request_headers *h)
+{
+    const struct api_request *q = attempt->request;
+    bool conditional = q->op == API_PUT || q->op == API_DELETE;
+    add_header(h, "RaftKV-Forwarded", hex64(attempt->sender, h->sender));
+    add_header(h, "RaftKV-Cluster", api->site->cluster);
+    if (route->method == HTTP_POST)
+        add_header(h, "Content-Type", "application/json");
+    if (conditional && q->condition.kind == CONDITION_ABSENT)
+        add_header(h, "If-None-Match", "*");
+    if (conditional && q->condition.kind == CONDITION_VERSION) {
+        snprintf(h->etag, sizeof(h->etag), "\"%" PRIu64 "\"", q->condition.version);
+        add_header(h, "If-Match", h->etag);
+    }
+    if (q->session.seq > 0) {
+        decimal(q->session.seq, h->seq);
+        add_header(h, "RaftKV-Client", q->session.client);
+        add_header(h, "RaftKV-Seq", h->seq);
+    }
+}
+
+static void send_request(void *self, struct server_attempt *attempt, const char *leader_url)
+{
+    const struct http_api *api = self;
+    const struct api_request *q = attempt->request;
+    const struct operation_route *route = route_of(q->op);
+    struct request_headers headers = {.count = 0};
+    struct buf url, body;
+    buf_init(&url, LINK_URL_BYTES);
+    buf_init(&body, LINK_BYTES_MAX);
+    buf_append_str(&url, leader_url);
+    put_target(attempt, route, &url);
+    put_headers(api, attempt, route, &headers);
+    put_body(q, &body);
+    struct http_call call = {.method = route->method,
+                             .url = (const char *)url.data,
+                             .headers = headers.list,
+                             .header_count = headers.count,
+                             .body = q->value.data,
+                             .body_len = q->value.len,
+                             .body_take = body.len > 0,
+                             .timeout_ms = attempt->timeout_ms,
+                             .reply_max = LINK_BYTES_MAX,
+                             .idempotent = attempt->may_resend};
+    if (call.body_take)
+        call.body = buf_take(&body, &call.body_len);
+    attempt->pending = http_client_call(api->link_client, &call, call_ended, attempt);
+    buf_release(&url);
+}
+
+static bool was_sent(const struct server_attempt *attempt)
+{
+    return http_client_sent(attempt->pending);
+}
+
+static void shorten(struct server_attempt *attempt, uint64_t until_us)
+{
+    http_client_until(attempt->pending, until_us);
+}
+
+struct server_link http_api_link(struct http_api *api, struct http_client *client)
+{
+    api->link_client = client;
+    return (struct server_link){
+        .self = api, .send = send_request, .was_sent = was_sent, .shorten = shorten};
+}

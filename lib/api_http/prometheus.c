@@ -1,0 +1,66 @@
+/* Encodes metrics in the Prometheus text format, version 0.0.4. */
+#include <math.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/api_http/http_internal.h"
+
+/* Edges of the cumulative buckets, µs. */
+static const uint64_t edges_us[] = {100,   250,   500,    1000,   2500,    5000,   10000,
+                                    25000, 50000, 100000, 250000, 1000000, 5000000};
+
+void prometheus_histogram(struct buf *out, const char *name, const char *labels,
+                          const struct hist *h)
+{
+    const char *comma = *labels ? "," : "";
+    char sum[32]; /* of years, and exact: rates are made of small differences */
+    for (size_t i = 0; i < sizeof(edges_us) / sizeof(edges_us[0]); i++) {
+        buf_printf(out, "%s_bucket{%s%sle=\"%g\"} %llu\n", name, labels, comma,
+                   (double)edges_us[i] / 1e6, (unsigned long long)hist_count_below(h, edges_us[i]));
+    }
+    buf_printf(out, "%s_bucket{%s%sle=\"+Inf\"} %llu\n", name, labels, comma,
+               (unsigned long long)h->count);
+    snprintf(sum, sizeof(sum), "%llu.%06u", (unsigned long long)(h->sum_us / 1000000),
+             (unsigned)(h->sum_us % 1000000));
+    if (*labels) {
+        buf_printf(out, "%s_sum{%s} %s\n%s_count{%s} %llu\n", name, labels, sum, name, labels,
+                   (unsigned long long)h->count);
+    } else {
+        buf_printf(out, "%s_sum %s\n%s_count %llu\n", name, sum, name,
+                   (unsigned long long)h->count);
+    }
+}
+
+/* The values of labels are names, ids and versions, which need no escaping. */
+static void put_sample(const struct api_sample *s, struct buf *out)
+{
+    char labels[sizeof(s->labels) + 128] = "";
+    size_t len = 0;
+    for (size_t i = 0; i < sizeof(s->labels) / sizeof(s->labels[0]) && s->labels[i].name; i++) {
+        len += (size_t)snprintf(labels + len, sizeof(labels) - len, "%s%s=\"%s\"", i > 0 ? "," : "",
+                                s->labels[i].name, s->labels[i].value);
+    }
+    if (s->histogram)
+        prometheus_histogram(out, s->name, labels, s->histogram);
+    else if (len > 0)
+        buf_printf(out, "%s{%s} %.17g\n", s->name, labels, s->value);
+    else
+        buf_printf(out, "%s %.17g\n", s->name, s->value);
+}
+
+void encode_metrics(const struct http_exchange *x, const struct api_response *response,
+                    struct reply *reply)
+{
+    const char *previous = "";
+    (void)x;
+    reply->content_type = "text/plain; version=0.0.4; charset=utf-8";
+    for (size_t i = 0; i < response->metrics.count; i++) {
+        const struct api_sample *s = &response->metrics.samples[i];
+        if (strcmp(s->name, previous) != 0)
+            buf_printf(reply->body, "# HELP %s %s\n# TYPE %s %s\n", s->name, s->help, s->name,
+                       s->kind);
+        previous = s->name;
+        if (!isnan(s->value))
+            put_sample(s, reply->body);
+    }
+}

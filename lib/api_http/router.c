@@ -1,0 +1,394 @@
+/* Every HTTP request passes through here: its route is found, and its headers are checked. */
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "lib/api_http/http_internal.h"
+#include "lib/base/check.h"
+#include "lib/base/mem.h"
+
+enum {
+    ROUTER_SMALL_BODY = 64 << 10,
+    ROUTER_CHUNK_BODY = 2 << 20,
+    ROUTER_BATCH_BODY = 2 * LIMIT_BATCH_BYTES + LIMIT_BATCH_WRITES * API_BATCH_OP_BYTES,
+    ROUTER_HEADER_TIMEOUT_MS = 10000,
+    ROUTER_BODY_TIMEOUT_MS = 30000,
+    ROUTER_IDLE_TIMEOUT_MS = 120000,
+};
+
+/* ---- matching ---- */
+
+static bool path_matches(const char *pattern, struct slice path, struct slice *argument)
+{
+    size_t i = 0;
+    for (const char *p = pattern; *p; p++) {
+        if (*p == '*') {
+            *argument = slice_of(path.data + i, path.len - i);
+            return true;
+        }
+        if (*p == '{') {
+            size_t start = i;
+            while (i < path.len && path.data[i] != '/')
+                i++;
+            *argument = slice_of(path.data + start, i - start);
+            if (argument->len == 0)
+                return false;
+            p = strchr(p, '}');
+            continue;
+        }
+        if (i == path.len || path.data[i] != (uint8_t)*p)
+            return false;
+        i++;
+    }
+    return i == path.len;
+}
+
+static const struct router_entry *find(const struct http_api *api, const struct http_request *r,
+                                       struct slice *argument)
+{
+    enum http_method method = r->method == HTTP_HEAD ? HTTP_GET : r->method;
+    for (const struct router_entry *e = api->entries; e < api->entries + api->entry_count; e++) {
+        *argument = slice_str("");
+        if (e->route.method == method && path_matches(e->route.path, r->path, argument))
+            return e;
+    }
+    return NULL;
+}
+
+static const struct router_entry *entry_of(const struct http_api *api, const struct http_request *r)
+{
+    struct slice argument;
+    return find(api, r, &argument);
+}
+
+static bool from_peer(void *api, const struct http_request *head)
+{
+    static const char prefix[] = "/raft/";
+    (void)api;
+    return head->path.len >= sizeof(prefix) &&
+           memcmp(head->path.data, prefix, sizeof(prefix) - 1) == 0;
+}
+
+static bool forwarded(const struct http_request *r)
+{
+    return http_request_header(r, "RaftKV-Forwarded", NULL) != NULL;
+}
+
+/* A probe is a read that asks about this node alone. */
+static bool is_probe(void *api, const struct http_request *head)
+{
+    const struct router_entry *e = entry_of(api, head);
+    return e && (e->route.access & API_BEFORE_CLUSTER) && !http_request_writes(head);
+}
+
+/* --max-value-size applies to what clients send. An entry that a leader has accepted under its own
+ * option is taken by every member. */
+static size_t body_max(void *self, const struct http_request *head, struct http_reply *refuse)
+{
+    const struct http_api *api = self;
+    const struct router_entry *e = entry_of(api, head);
+    (void)refuse;
+    switch (e ? e->route.body : BODY_SMALL) {
+    case BODY_VALUE: return server_value_bytes_max(api->server);
+    case BODY_BATCH: return ROUTER_BATCH_BODY;
+    case BODY_PEER: return LIMIT_PEER_MESSAGE_BYTES;
+    case BODY_CHUNK: return ROUTER_CHUNK_BODY;
+    case BODY_SMALL: return ROUTER_SMALL_BODY;
+    case BODY_NONE: break;
+    }
+    return 0;
+}
+
+static void body_arriving(void *api, const struct http_request *head)
+{
+    const struct router_entry *e = entry_of(api, head);
+    if (e && e->route.body == BODY_PEER)
+        e->mount->part(e->mount->self);
+}
+
+/* ---- refusals ---- */
+
+static enum outcome refused_outcome(const struct http_request *r)
+{
+    return http_request_writes(r) ? OUTCOME_NOT_APPLIED : OUTCOME_NONE;
+}
+
+/* A forwarded write is counted on the node where its client waits. */
+static void count_refusal(const struct http_api *api, const struct http_request *r,
+                          const struct router_entry *e)
+{
+    if (e && e->operation && !(http_request_writes(r) && forwarded(r)))
+        server_count_refusal(api->server, e->operation->op, r->received_us);
+}
+
+static void refuse(struct http_api *api, struct http_request *r, const struct router_entry *e,
+                   const struct err *err)
+{
+    count_refusal(api, r, e);
+    reply_err(api->site, r, err, refused_outcome(r));
+}
+
+/* Replies with 405 if the path has routes for other methods, and with 404 otherwise. */
+static void refuse_unrouted(struct http_api *api, struct http_request *r)
+{
+    static const char *const names[] = {[HTTP_GET] = "GET, HEAD",
+                                        [HTTP_PUT] = "PUT",
+                                        [HTTP_POST] = "POST",
+                                        [HTTP_DELETE] = "DELETE"};
+    int shown = r->path.len < 100 ? (int)r->path.len : 100;
+    struct reply reply = {.status = 0};
+    struct api_error error;
+    struct slice argument;
+    struct buf allow;
+    buf_init(&allow, 64);
+    for (const struct router_entry *e = api->entries; e < api->entries + api->entry_count; e++)
+        if (path_matches(e->route.path, r->path, &argument))
+            buf_printf(&allow, "%s%s", allow.len > 0 ? ", " : "", names[e->route.method]);
+    if (allow.len > 0) {
+        api_error_set(&error, ERR_METHOD_NOT_ALLOWED, refused_outcome(r),
+                      "this method is not for %.*s", shown, (const char *)r->path.data);
+        reply_header(&reply, "Allow", (const char *)allow.data);
+    } else {
+        api_error_set(&error, ERR_NOT_FOUND, refused_outcome(r), "nothing at %.*s", shown,
+                      (const char *)r->path.data);
+    }
+    reply_send_error(api->site, r, &reply, &error);
+    buf_release(&allow);
+}
+
+static struct api_error listener_error(const struct http_request *r, int status, const char *why,
+                                       uint64_t limit, uint64_t actual)
+{
+    struct api_error e = {.code = ERR_BAD_REQUEST, .outcome = refused_outcome(r)};
+    snprintf(e.message, sizeof(e.message), "%s", why);
+    switch (status) {
+    case 413:
+        e.code = ERR_TOO_LARGE;
+        e.has_limit = true;
+        e.limit = limit;
+        e.actual = actual;
+        break;
+    case 429:
+        e.code = ERR_OVERLOADED;
+        e.retryable = true;
+        e.retry_after_ms = 1000;
+        break;
+    case 503:
+        e.code = ERR_SHUTTING_DOWN;
+        if (http_request_writes(r) && http_request_handed(r))
+            e.outcome = OUTCOME_UNKNOWN; /* it may have been proposed */
+        break;
+    default: break; /* 400 and the like */
+    }
+    return e;
+}
+
+/* Words a refusal of the listener like every other error. */
+static void listener_refuses(void *self, struct http_request *r, int status, const char *why,
+                             uint64_t limit, uint64_t actual)
+{
+    struct http_api *api = self;
+    const struct router_entry *e = entry_of(api, r);
+    bool reveals_route = status == 405 || status == 413;
+    struct err err;
+    if (reveals_route && origin_check(api, r, &err) != 0) {
+        refuse(api, r, e, &err);
+    } else if (reveals_route && !e) {
+        refuse_unrouted(api, r);
+    } else {
+        const struct api_error error = listener_error(r, status, why, limit, actual);
+        if (status == 413 && e->route.body == BODY_PEER)
+            e->mount->too_large(e->mount->self, why);
+        if (!http_request_handed(r)) /* the server counts the calls that it was given */
+            count_refusal(api, r, e);
+        reply_send_error(api->site, r, &(struct reply){.status = status}, &error);
+    }
+}
+
+/* ---- the checks of every request ---- */
+
+static bool content_is_json(const char *type)
+{
+    static const char json[] = "application/json";
+    size_t len = sizeof(json) - 1;
+    if (!type || strncasecmp(type, json, len) != 0)
+        return false;
+    type += len + strspn(type + len, " \t");
+    return *type == '\0' || *type == ';';
+}
+
+/* Bodies are never decoded, so an encoded one would be stored or parsed as something that its sender
+ * did not mean (RFC 9110 §8.4). Transfer-Encoding is checked by the listener. Returns false if the
+ * request was refused. */
+static bool admit_encoding(struct http_api *api, struct http_request *r,
+                           const struct router_entry *e)
+{
+    static const char *const headers[] = {"Content-Encoding", "Content-Transfer-Encoding"};
+    static const char *const unencoded[] = {"", "identity", "binary", "8bit", "7bit"};
+    for (size_t i = 0; i < sizeof(headers) / sizeof(headers[0]); i++) {
+        unsigned count;
+        const char *coding = http_request_header(r, headers[i], &count);
+        bool plain = count == 0;
+        for (size_t k = 0; count == 1 && k < sizeof(unencoded) / sizeof(unencoded[0]); k++)
+            plain = plain || strcasecmp(coding, unencoded[k]) == 0;
+        if (plain)
+            continue;
+        struct reply reply = {.status = 415};
+        struct api_error error;
+        api_error_set(
+            &error, ERR_BAD_REQUEST, refused_outcome(r),
+            "%s: %.40s%s is not supported: send the body unencoded, or omit the header to "
+            "store the encoded bytes as a value",
+            headers[i], coding, count > 1 ? ", ..." : "");
+        reply_header(&reply, "Accept-Encoding", "identity");
+        count_refusal(api, r, e);
+        reply_send_error(api->site, r, &reply, &error);
+        return false;
+    }
+    return true;
+}
+
+/* Checks the headers that do not depend on the operation, and fills `caller` from them. */
+static int check_headers(struct http_api *api, const struct http_request *r,
+                         const struct http_route *route, struct api_caller *caller, struct err *err)
+{
+    bool for_keys = strncmp(route->path, "/kv", 3) == 0; /* their decoders judge conditions */
+    unsigned count = 0;
+    *caller = (struct api_caller){.member = from_peer(api, r) || forwarded(r)};
+    if (route->body != BODY_PEER &&
+        route->body != BODY_CHUNK) /* these check the cluster themselves */
+        caller->cluster = http_request_header(r, "RaftKV-Cluster", &count);
+    if (count > 1)
+        return err_set(err, ERR_BAD_REQUEST, "RaftKV-Cluster is given %u times", count);
+    if (!for_keys && route->body != BODY_PEER &&
+        (http_request_header(r, "If-Match", NULL) || http_request_header(r, "If-None-Match", NULL)))
+        return err_set(err, ERR_BAD_REQUEST, "If-Match and If-None-Match are not supported here");
+    if ((route->body == BODY_SMALL || route->body == BODY_BATCH) &&
+        (!content_is_json(http_request_header(r, "Content-Type", &count)) || count > 1))
+        return err_set(err, ERR_BAD_REQUEST, "a POST needs Content-Type: application/json");
+    return 0;
+}
+
+static void dispatch(struct http_api *api, struct http_request *r, const struct router_entry *e,
+                     struct slice argument)
+{
+    struct api_caller caller;
+    struct api_error error;
+    struct err err;
+    if (check_headers(api, r, &e->route, &caller, &err) != 0)
+        refuse(api, r, e, &err);
+    else if (e->operation)
+        exchange_begin(api, e->operation, r, argument, &caller);
+    else if (server_admit(api->server, e->route.access, &caller, &error) != 0)
+        reply_error(api->site, r, &error);
+    else
+        e->route.handle(e->mount->self, r, argument);
+}
+
+static void handle(void *self, struct http_request *r)
+{
+    struct http_api *api = self;
+    struct slice argument = {0};
+    const struct router_entry *e = find(api, r, &argument);
+    struct err err;
+    api->site->bytes_in += r->body.len;
+    if (origin_check(api, r, &err) != 0)
+        refuse(api, r, e, &err);
+    else if (!e)
+        refuse_unrouted(api, r);
+    else if (e->route.body == BODY_NONE || admit_encoding(api, r, e))
+        dispatch(api, r, e, argument);
+}
+
+/* ---- life cycle ---- */
+
+static void serve_livez(void *self, struct http_request *r, struct slice none)
+{
+    struct http_api *api = self;
+    struct buf body;
+    (void)none;
+    if (!query_none(api->site, r))
+        return;
+    buf_init(&body, 256);
+    buf_append_str(&body, "{\"status\":\"alive\"}");
+    reply_send(api->site, r, &(struct reply){.status = 200, .body = &body});
+}
+
+static void add_entry(struct http_api *api, const struct router_entry *e)
+{
+    ASSERT(api->entry_count < ROUTER_ENTRIES_MAX);
+    api->entries[api->entry_count++] = *e;
+}
+
+void http_api_mount(struct http_api *api, const struct http_routes *routes)
+{
+    ASSERT(api->mount_count < ROUTER_MOUNTS_MAX);
+    struct http_routes *mount = &api->mounts[api->mount_count++];
+    *mount = *routes;
+    for (size_t i = 0; i < routes->count; i++)
+        add_entry(api, &(struct router_entry){.route = routes->table[i], .mount = mount});
+}
+
+struct http_api *http_api_new(struct loop *loop, struct server *server,
+                              const struct http_api_options *options)
+{
+    /* These concern the HTTP listener itself, so they are not operations. */
+    static const struct http_route own[] = {
+        {HTTP_GET, "/livez", BODY_NONE, API_BEFORE_CLUSTER | API_WHILE_PAUSED, serve_livez},
+        {HTTP_GET, "/members/{id}/node", BODY_NONE, API_READS, relay_node},
+        {HTTP_GET, "/members/{id}/backup", BODY_NONE, API_READS, relay_backup},
+        {HTTP_DELETE, "/members/{id}/backup", BODY_NONE, API_WRITES, relay_backup},
+    };
+    struct http_api *api = mem_zalloc(sizeof(*api));
+    api->options = *options;
+    api->loop = loop;
+    api->server = server;
+    api->site = server_site(server);
+    for (size_t i = 0; i < operation_route_count; i++) {
+        const struct operation_route *o = &operation_routes[i];
+        const struct http_route route = {o->method, o->path, o->body, server_access(o->op), NULL};
+        add_entry(api, &(struct router_entry){.route = route, .operation = o});
+    }
+    http_api_mount(api, &(struct http_routes){
+                            .table = own, .count = sizeof(own) / sizeof(own[0]), .self = api});
+    return api;
+}
+
+int http_api_listen(struct http_api *api, struct err *err)
+{
+    const struct http_server_options options = {
+        .host = api->options.host,
+        .port = api->options.port,
+        .connections_max = api->options.connections_max,
+        .header_timeout_ms = ROUTER_HEADER_TIMEOUT_MS,
+        .body_timeout_ms = ROUTER_BODY_TIMEOUT_MS,
+        .idle_timeout_ms = ROUTER_IDLE_TIMEOUT_MS,
+        .member = from_peer,
+        .probe = is_probe,
+        .body_max = body_max,
+        .part = body_arriving,
+        .handle = handle,
+        .refusal = listener_refuses,
+        .self = api,
+    };
+    return http_server_start(api->loop, &options, &api->listener, err);
+}
+
+struct http_server *http_api_listener(const struct http_api *api)
+{
+    return api->listener;
+}
+
+void http_api_quiesce(struct http_api *api)
+{
+    if (api->listener)
+        http_server_quiesce(api->listener);
+    relay_stop(api);
+}
+
+void http_api_free(struct http_api *api)
+{
+    if (api->listener)
+        http_server_stop(api->listener);
+    mem_free(api);
+}

@@ -1,0 +1,223 @@
+/*
+ * The I/O of address discovery: hellos as GET /raft/hello, and the log. The decisions are in
+ * lib/policy/discovery.h.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/mem.h"
+#include "lib/member/member_internal.h"
+
+_Static_assert(RAFT_MEMBERS_MAX + MEMBER_JOIN_MAX <= DISCOVERY_SEEDS_MAX,
+               "every URL of --cluster and --join is a seed");
+
+static const char by_header[] = "RaftKV-From", at_header[] = "RaftKV-Advertise",
+                  reached_header[] = "RaftKV-Reached";
+
+static const char *const reach_words[DISCOVERY_REACHES] = {
+    [DISCOVERY_REACHED_KNOWN] = "known",
+    [DISCOVERY_REACHED_THERE] = "yes",
+    [DISCOVERY_NOT_REACHED] = "no",
+    [DISCOVERY_REACH_LATER] = "later",
+};
+
+static bool is_active(const struct member *me)
+{
+    return me->replica && me->phase != MEMBER_STOPPING;
+}
+
+/* ---- sending hellos ---- */
+
+struct question {
+    struct member *member;
+    struct discovery_question asked;
+};
+
+/* An earlier release does not send the header. */
+static enum discovery_reach reach_of(const char *word)
+{
+    for (int reach = 0; word && reach < DISCOVERY_REACHES; reach++)
+        if (strcmp(word, reach_words[reach]) == 0)
+            return (enum discovery_reach)reach;
+    return DISCOVERY_REACHED_KNOWN;
+}
+
+static void take_answer(struct member *me, const struct discovery_question *q,
+                        const struct http_result *result)
+{
+    struct hello h;
+    struct discovery_hello heard;
+    const struct discovery_hello *answer = NULL;
+    if (result->code == 0 && result->status == 200 && hello_decode(result->body, &h, NULL) == 0 &&
+        h.has_cluster && digest_equal(h.cluster, me->cluster_id)) {
+        heard =
+            (struct discovery_hello){.id = h.id,
+                                     .url = h.url,
+                                     .members = h.list,
+                                     .member_count = h.count,
+                                     .reach = reach_of(http_result_header(result, reached_header))};
+        answer = &heard;
+    }
+    if (discovery_misdirected(&me->discovery, q, answer))
+        http_result_misdirected(result);
+    discovery_answered(&me->discovery, q, answer, clock_now_us());
+}
+
+static void answered(void *argument, const struct http_result *result)
+{
+    struct question *q = argument;
+    if (is_active(q->member))
+        take_answer(q->member, &q->asked, result);
+    else if (q->asked.request)
+        reply_failure(&q->member->site, q->asked.request, ERR_SHUTTING_DOWN,
+                      "this node shuts down");
+    mem_free(q);
+}
+
+static void ask(void *self, const struct discovery_question *asked)
+{
+    struct member *me = self;
+    char from[HEX64_BYTES], target[LIMIT_URL_BYTES + 16];
+    struct http_header claim[] = {{"RaftKV-Cluster", me->site.cluster},
+                                  {by_header, hex64(me->id, from)},
+                                  {at_header, me->options.advertise}};
+    struct http_call call = {.method = HTTP_GET,
+                             .url = target,
+                             .headers = claim,
+                             .header_count = asked->request ? 0 : sizeof(claim) / sizeof(claim[0]),
+                             .timeout_ms = asked->timeout_ms,
+                             .reply_max = LIMIT_PEER_HELLO_BYTES,
+                             .idempotent = true};
+    struct question *q = mem_alloc(sizeof(*q));
+    *q = (struct question){.member = me, .asked = *asked};
+    snprintf(target, sizeof(target), "%s/raft/hello", asked->url);
+    http_client_call(me->client, &call, answered, q);
+}
+
+/* ---- receiving hellos ---- */
+
+bool addresses_told(struct member *me, struct http_request *r)
+{
+    const char *by = http_request_header(r, by_header, NULL);
+    const char *url = http_request_header(r, at_header, NULL);
+    raft_id id;
+    return is_active(me) && by && url && http_request_header(r, "RaftKV-Cluster", NULL) &&
+           hex64_parse(by, strlen(by), &id) == 0 && url_valid(url, NULL) &&
+           discovery_claimed(&me->discovery, id, url, r);
+}
+
+static void reply(void *self, void *request, enum discovery_reach reach)
+{
+    reply_hello(self, request, &(struct http_header){reached_header, reach_words[reach]});
+}
+
+/* ---- results ---- */
+
+static void route(void *self, raft_id id, const char *url)
+{
+    struct member *me = self;
+    peer_transport_address(me->transport, id, url);
+}
+
+static void report(void *self, enum discovery_event event, const struct member_address *member,
+                   const char *url)
+{
+    (void)self;
+    switch (event) {
+    case DISCOVERY_MEMBER_MOVED:
+        log_info("member moved", "name=%s from=%s to=%s", member->name, member->url, url);
+        break;
+    case DISCOVERY_MOVE_WRITTEN:
+        log_info("membership change", "kind=move name=%s url=%s", member->name, url);
+        break;
+    case DISCOVERY_SELF_MOVED:
+        log_info(
+            "address changed",
+            "known=%s now=%s what=\"the members know this node at the former address, and take "
+            "the latter if they do not reach it there any more\"",
+            member->url, url);
+        break;
+    case DISCOVERY_UNREACHABLE:
+        log_warn("not reached",
+                 "by=%s url=%s what=\"this member does not reach this node there: --advertise is "
+                 "to name a URL at which the others do\"",
+                 member->name, url);
+        break;
+    case DISCOVERY_HANDED_OVER:
+        log_warn("leadership handed over",
+                 "url=%s what=\"most members do not reach this leader there, so what clients send "
+                 "to them would not come here: --advertise is to name a URL at which they do\"",
+                 url);
+        break;
+    case DISCOVERY_LOOPBACK:
+        log_warn("loopback address",
+                 "member=%s url=%s what=\"on any other machine this address leads to that "
+                 "machine itself: start %s with --advertise and a URL at which the other "
+                 "members reach it\"",
+                 member->name, url, member->name);
+        break;
+    }
+}
+
+/* ---- calls from the rest of the node ---- */
+
+void addresses_start(struct member *me)
+{
+    const struct discovery_io io = {
+        .self = me, .ask = ask, .reply = reply, .route = route, .report = report};
+    struct discovery_options o = {.id = me->id,
+                                  .advertise = me->options.advertise,
+                                  .election_timeout_us = me->options.election_timeout_ms * 1000};
+    for (uint32_t i = 0; i < me->options.cluster_count; i++)
+        o.seeds[o.seed_count++] = me->options.cluster[i].url;
+    for (uint32_t i = 0; i < me->options.join_count; i++)
+        o.seeds[o.seed_count++] = me->options.join[i];
+    discovery_init(&me->discovery, &o, &io, me->replica);
+}
+
+const struct member_address *member_address_of(const struct member *me, raft_id id)
+{
+    return discovery_address(&me->discovery, id);
+}
+
+uint32_t addresses_list(const struct member *me, struct member_address out[RAFT_MEMBERS_MAX])
+{
+    return discovery_list(&me->discovery, out);
+}
+
+bool addresses_leader_missed(const struct member *me)
+{
+    return discovery_leader_missed(&me->discovery);
+}
+
+bool addresses_moved(struct member *me, const struct hello *h, const char *url)
+{
+    struct member_address met = {.id = h->id};
+    memcpy(met.name, h->name, sizeof(met.name));
+    memcpy(met.url, h->url, sizeof(met.url));
+    return discovery_met(&me->discovery, &met, url);
+}
+
+void addresses_membership(struct member *me, const struct membership *m)
+{
+    discovery_membership(&me->discovery, m);
+}
+
+void addresses_state(struct member *me)
+{
+    discovery_state_changed(&me->discovery);
+}
+
+void addresses_look(struct member *me, uint64_t now_us)
+{
+    if (is_active(me))
+        discovery_look(&me->discovery, now_us);
+}
+
+void addresses_turn(struct member *me, uint64_t now_us)
+{
+    if (is_active(me))
+        discovery_turn(&me->discovery, now_us);
+}

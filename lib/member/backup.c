@@ -1,0 +1,271 @@
+/*
+ * A backup: the state for somebody who is no member. Its client names an index that lies ahead, at
+ * which all members are asked for their digests too, asks until the state is held there, and then
+ * for one piece after the other.
+ *
+ *   NONE --asked--> DUE --a flush ends at its index--> OPENING -> READY
+ *     '<-- nobody asks any more, the index is past, or the WAL lacks room to grow --'
+ *
+ * The source (store/backup.h) is opened on the flusher's thread, so no flush comes between it and
+ * that index. Pieces are read by the helper (snapshots.c).
+ */
+#include <inttypes.h>
+#include <stddef.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/member/snapshots_internal.h"
+#include "lib/store/backup.h"
+
+enum {
+    BACKUP_PIECE = 1 << 20,
+    BACKUP_SPARE = 32 << 20,   /* bytes of room that are left to writes, the largest one too */
+    BACKUP_KEEP_US = 60000000, /* a state that nobody asks for is held for so long … */
+    BACKUP_ASK_US = 5000000,   /* … unless another one is wanted, or it is not there yet */
+};
+
+static struct backup *of_work(struct work *w, size_t offset)
+{
+    return (struct backup *)((char *)w - offset);
+}
+
+static uint64_t bytes_of(const struct backup *b)
+{
+    return backup_source_bytes(b->held.source);
+}
+
+/* ---- the helper's thread ---- */
+
+void backup_run_read(struct snapshots *s)
+{
+    struct backup *b = &s->backup;
+    struct backup_piece *p = &b->piece;
+    uint64_t left = bytes_of(b) - p->offset;
+    size_t len = left < BACKUP_PIECE ? (size_t)left : BACKUP_PIECE;
+    buf_init(&p->data, BACKUP_PIECE);
+    p->code = buf_reserve(&p->data, len);
+    if (p->code == 0)
+        p->code = backup_source_read(b->held.source, p->offset, p->data.data, len, &p->err);
+    p->data.len = p->code == 0 ? len : 0;
+}
+
+/* ---- the state that is held ---- */
+
+static bool at_work(const struct backup *b)
+{
+    return b->stage == BACKUP_OPENING || b->piece.reading;
+}
+
+void backup_drop(struct snapshots *s)
+{
+    struct backup *b = &s->backup;
+    b->discard = at_work(b);
+    if (b->discard)
+        return;
+    backup_source_close(b->held.source);
+    b->held.source = NULL;
+    b->stage = BACKUP_NONE;
+}
+
+static void fail(struct backup *b)
+{
+    b->stage = BACKUP_FAILED;
+    log_warn("backup given up", "index=%" PRIu64 " what=\"%s\"", b->index, b->held.err.text);
+}
+
+static void opened(struct work *w)
+{
+    struct backup *b = of_work(w, offsetof(struct backup, held.work));
+    int code = b->held.code;
+    b->stage = BACKUP_READY;
+    if (code == ERR_CORRUPT) /* our own file */
+        member_fatal(b->snapshots->member, &b->held.err);
+    if (b->discard || code == ERR_AGAIN || (code == 0 && b->held.index != b->index))
+        backup_drop(b->snapshots); /* who asks again begins anew */
+    else if (code)
+        fail(b);
+    else
+        log_info("backup to be fetched", "index=%" PRIu64 " bytes=%" PRIu64, b->index, bytes_of(b));
+}
+
+static void open_source(struct backup *b)
+{
+    b->held.work.done = opened;
+    b->stage =
+        machine_post_source(b->snapshots->member->machine, &b->held) ? BACKUP_OPENING : BACKUP_NONE;
+}
+
+void backup_flushed(struct member *me, raft_index index)
+{
+    struct backup *b = &me->snapshots->backup;
+    if (b->stage != BACKUP_DUE || index < b->index)
+        return;
+    if (index == b->index)
+        open_source(b);
+    else
+        b->stage = BACKUP_NONE;
+}
+
+static raft_index flushed(const struct member *me)
+{
+    struct machine_figures machine;
+    machine_figures(me->machine, &machine);
+    return machine.flushed;
+}
+
+/* The replica also knows of a quota, and of a log on a disk of its own. */
+static bool has_room(const struct snapshots *s)
+{
+    return snapshots_room(s, BACKUP_SPARE) && replica_room(s->member->replica) == PEER_ROOM;
+}
+
+/* It costs room only while something is written. */
+static void spare_room(struct snapshots *s)
+{
+    struct backup *b = &s->backup;
+    if (b->stage != BACKUP_READY || at_work(b) || flushed(s->member) == b->index || has_room(s))
+        return;
+    backup_drop(s);
+    err_set(&b->held.err, ERR_DISK_FULL,
+            "this node's disk has no room for what is written during a backup");
+    fail(b);
+}
+
+void backup_look(struct snapshots *s, uint64_t now_us)
+{
+    const struct backup *b = &s->backup;
+    if (now_us > b->used_us + (b->stage == BACKUP_READY ? BACKUP_KEEP_US : BACKUP_ASK_US))
+        backup_drop(s);
+    spare_room(s);
+}
+
+void backup_leave(struct snapshots *s)
+{
+    backup_drop(s);
+    if (s->backup.piece.call)
+        api_refuse(s->backup.piece.call, ERR_SHUTTING_DOWN, "this node shuts down");
+    s->backup.piece.call = NULL;
+}
+
+/* ---- requests ---- */
+
+static void report_stage(struct member *me, struct api_call *call)
+{
+    const struct backup *b = &me->snapshots->backup;
+    bool ready = b->stage == BACKUP_READY;
+    api_finish(
+        call, &(struct api_response){
+                  .backup = {.index = b->index, .ready = ready, .bytes = ready ? bytes_of(b) : 0}});
+}
+
+/* false: answered. */
+static bool may_begin(struct member *me, struct api_call *call, raft_index index)
+{
+    const struct snapshots *s = me->snapshots;
+    const struct backup *b = &s->backup;
+    bool wanted = b->stage == BACKUP_DUE || b->stage == BACKUP_READY;
+    if (flushed(me) > index) {
+        api_refuse(call, ERR_CONFLICT,
+                   "this node's state is past index %" PRIu64 ": ask for a later one", index);
+    } else if (at_work(b) || (wanted && clock_now_us() < b->used_us + BACKUP_ASK_US)) {
+        api_refuse(call, ERR_OVERLOADED, "another backup is being fetched from this node");
+    } else if (s->taking || s->held || s->receive.stage != RECEIVE_IDLE) {
+        api_refuse(call, ERR_OVERLOADED, "this node is busy with a snapshot for a member");
+    } else {
+        return true;
+    }
+    return false;
+}
+
+static void begin(struct member *me, struct api_call *call, raft_index index)
+{
+    struct snapshots *s = me->snapshots;
+    struct backup *b = &s->backup;
+    if (!may_begin(me, call, index))
+        return;
+    backup_drop(s);
+    b->snapshots = s;
+    b->index = index;
+    b->used_us = clock_now_us();
+    b->stage = BACKUP_DUE;
+    if (flushed(me) == index)
+        open_source(b);
+    else if (index >= replica_applied_index(me->replica))
+        machine_end_at(me->machine, index);
+    report_stage(me, call);
+}
+
+static void piece_read(struct work *w)
+{
+    struct backup *b = of_work(w, offsetof(struct backup, piece.work));
+    struct backup_piece *p = &b->piece;
+    struct api_call *call = p->call;
+    p->call = NULL;
+    p->reading = false;
+    b->used_us = clock_now_us();
+    if (call && p->code == 0)
+        api_finish(call, &(struct api_response){.backup = {.index = b->index, .piece = &p->data}});
+    else if (call)
+        api_refuse_err(call, &p->err);
+    buf_release(&p->data);
+    if (b->discard)
+        backup_drop(b->snapshots);
+}
+
+static void read_piece(struct member *me, struct api_call *call, raft_index index, uint64_t offset)
+{
+    struct snapshots *s = me->snapshots;
+    struct backup *b = &s->backup;
+    if (b->stage != BACKUP_READY || b->index != index) {
+        api_refuse(call, ERR_NOT_FOUND, "the state at index %" PRIu64 " is not held", index);
+    } else if (offset >= bytes_of(b)) {
+        api_refuse(call, ERR_BAD_REQUEST, "the backup has %" PRIu64 " bytes", bytes_of(b));
+    } else if (b->piece.reading) {
+        api_refuse(call, ERR_OVERLOADED, "another piece is being read");
+    } else {
+        b->piece.reading = true;
+        b->piece.call = call;
+        b->piece.offset = offset;
+        snapshots_help(s, &b->piece.work, HELPER_BACKUP_READ, piece_read);
+    }
+}
+
+static void serve(struct member *me, struct api_call *call, raft_index index, bool piece,
+                  uint64_t offset)
+{
+    struct backup *b = &me->snapshots->backup;
+    bool known = b->stage != BACKUP_NONE && b->index == index;
+    spare_room(me->snapshots);
+    if (known)
+        b->used_us = clock_now_us();
+    if (known && b->stage == BACKUP_FAILED) {
+        b->stage = BACKUP_NONE;
+        api_refuse_err(call, &b->held.err);
+    } else if (piece) {
+        read_piece(me, call, index, offset);
+    } else if (known) {
+        report_stage(me, call);
+    } else {
+        begin(me, call, index);
+    }
+}
+
+void member_backup_read(struct member *me, struct api_call *call)
+{
+    const struct api_request *q = &call->request;
+    if (replica_removed(me->replica)) {
+        api_refuse(call, ERR_REMOVED, "this node was removed from the cluster");
+    } else if (replica_fenced(me->replica)) {
+        api_refuse(call, ERR_NO_LEADER,
+                   "this node's state differs from that of a majority; ask another");
+    } else {
+        serve(me, call, q->backup.index, q->backup.piece, q->backup.offset);
+    }
+}
+
+void member_backup_end(struct member *me, struct api_call *call)
+{
+    if (me->snapshots->backup.index == call->request.backup.index)
+        backup_drop(me->snapshots);
+    api_finish(call, &(struct api_response){.error = NULL});
+}

@@ -1,0 +1,234 @@
+/*
+ * Heartbeats do not show that a member can take part in a change: it may have died since the last
+ * one, a new leader has heard nobody yet, and a member whose disk hangs still answers them. The
+ * leader therefore holds the request, appends an entry without effect (the probe), and counts only
+ * the members that store it.
+ *
+ *     submitted --> held --a majority of the old and of the new voters has the probe--> applied
+ *                    '--too many voters are known to be down, or the time is over-----> refused
+ */
+#include "lib/member/change_guard_internal.h"
+
+#include <stdio.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/mem.h"
+
+enum {
+    GUARD_PATIENCE = 2,     /* election timeouts that a member has for storing the probe */
+    GUARD_NAMES_BYTES = 256 /* of a refusal, so that its advice is never cut off */
+};
+
+struct held_change {
+    struct held_change *next;
+    struct change_order order;
+    raft_index probe; /* the first index that was unused when the request arrived */
+    uint64_t until_us;
+};
+
+/* What is known of a member, from good to bad. */
+enum standing { STANDING_STORED, STANDING_AWAITED, STANDING_LATE, STANDING_FULL, STANDING_SILENT };
+
+static const char *const standing_words[] = {
+    [STANDING_LATE] = "has not stored the latest log entry",
+    [STANDING_FULL] = "has a nearly full disk",
+    [STANDING_SILENT] = "does not answer",
+};
+
+struct voter_set {
+    const char *name;
+    uint32_t count;
+    struct {
+        raft_id id;
+        enum standing standing;
+    } of[RAFT_MEMBERS_MAX];
+};
+
+/* ---- counting ---- */
+
+static uint32_t majority_of(const struct voter_set *set)
+{
+    return set->count / 2 + 1;
+}
+
+/* The number of voters whose standing is `worst` or better. */
+static uint32_t count_up_to(const struct voter_set *set, enum standing worst)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < set->count; i++)
+        count += set->of[i].standing <= worst;
+    return count;
+}
+
+static enum standing standing_of(const struct member *me, const struct held_change *h,
+                                 const struct raft_progress_view *v, uint64_t now_us)
+{
+    if (v->match >= h->probe)
+        return STANDING_STORED;
+    if (v->id != me->id && now_us > v->awaited_us + me->options.election_timeout_ms * 1000)
+        return STANDING_SILENT;
+    return now_us < h->until_us ? STANDING_AWAITED : STANDING_LATE;
+}
+
+static void add_voter(struct voter_set *set, raft_id id, enum standing standing)
+{
+    set->of[set->count].id = id;
+    set->of[set->count++].standing = standing;
+}
+
+static bool majority_has_space(const struct member *me, const struct voter_set *set)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < set->count; i++) {
+        count += set->of[i].standing <= STANDING_AWAITED &&
+                 replica_room_of(me->replica, set->of[i].id) == PEER_ROOM;
+    }
+    return count >= majority_of(set);
+}
+
+/* A node that is added or replaces another gets its vote only when it has caught up, so it cannot
+ * make the new voters weaker than the old ones; `after` leaves it out. */
+static void survey_voters(const struct member *me, const struct held_change *h, uint64_t now_us,
+                          struct voter_set *before, struct voter_set *after)
+{
+    const struct raft_change *change = &h->order.change;
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    uint32_t count = raft_progress(replica_raft(me->replica), views);
+    for (uint32_t i = 0; i < count; i++) {
+        enum standing standing = standing_of(me, h, &views[i], now_us);
+        bool votes = views[i].flags & RAFT_VOTER, named = views[i].id == change->id;
+        if (votes)
+            add_voter(before, views[i].id, standing);
+        if (votes ? !(named && change->kind == RAFT_REMOVE) : named && change->kind == RAFT_PROMOTE)
+            add_voter(after, views[i].id, standing);
+    }
+    /* A nearly full disk stores the probe but no client's write. Where too many disks are full
+     * already, a change may be the remedy, so they count only against a change that causes it. */
+    if (!majority_has_space(me, before))
+        return;
+    for (uint32_t i = 0; i < after->count; i++) {
+        if (after->of[i].standing != STANDING_SILENT &&
+            replica_room_of(me->replica, after->of[i].id) != PEER_ROOM)
+            after->of[i].standing = STANDING_FULL;
+    }
+}
+
+/* ---- deciding ---- */
+
+/* False for a change that concerns only learners, is made already, or is one that the core refuses
+ * with a reason of its own. */
+static bool needs_check(const struct member *me, const struct raft_change *change)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    const struct raft_configuration *c = raft_configuration_latest(raft);
+    const struct raft_member *m = raft_configuration_find(c, change->id);
+    bool votes = m && (m->flags & RAFT_VOTER);
+    if (me->phase == MEMBER_STOPPING || !raft_leader_ready(raft) || raft_handing_over(raft) ||
+        raft_change_pending(raft))
+        return false;
+    switch (change->kind) {
+    case RAFT_ADD_LEARNER: return !m && change->auto_promote;
+    case RAFT_PROMOTE: return m && !votes;
+    case RAFT_REMOVE:
+    case RAFT_REPLACE: return votes;
+    case RAFT_MOVE: return false;
+    }
+    return false;
+}
+
+static void refuse(struct member *me, const struct held_change *h, const struct voter_set *set)
+{
+    struct api_error e = {.code = ERR_CONFLICT, .outcome = OUTCOME_NOT_APPLIED};
+    char names[GUARD_NAMES_BYTES] = "", quoted[2 * sizeof(e.message)];
+    size_t len = 0;
+    for (uint32_t i = 0; i < set->count && len < sizeof(names); i++) {
+        if (set->of[i].standing > STANDING_AWAITED) {
+            len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s %s", len ? ", " : "",
+                                    member_name_of(me, set->of[i].id),
+                                    standing_words[set->of[i].standing]);
+        }
+    }
+    snprintf(e.message, sizeof(e.message),
+             "refused: the cluster would have no reachable majority. It needs %u of the %u %s, but "
+             "%s. Bring back or remove the failed members first; --force (?force over HTTP) "
+             "overrides this check",
+             majority_of(set), set->count, set->name, names);
+    log_warn("membership change refused", "what=%s", log_quote(e.message, quoted, sizeof(quoted)));
+    api_finish_error(h->order.call, &e);
+}
+
+/* Expiring a session that has not expired changes nothing, and members of every release can read
+ * the entry. The replica may decline for now; any later entry serves as the probe, too. */
+static void append_probe(struct member *me, uint64_t now_us)
+{
+    char session[1][COMMAND_CLIENT_BYTES + 1] = {"raftkv-membership-probe"};
+    replica_sessions_expired(me->replica, session, 1, now_us);
+}
+
+/* Returns whether the order was applied or refused. */
+static bool decide(struct member *me, const struct held_change *h, uint64_t now_us)
+{
+    struct voter_set sets[] = {{.name = "present voters"}, {.name = "voters after the change"}};
+    bool proven = true;
+    if (needs_check(me, &h->order.change)) {
+        survey_voters(me, h, now_us, &sets[0], &sets[1]);
+        /* No voter would be left: the core refuses that, with or without force. */
+        for (size_t i = 0; i < 2 && sets[1].count > 0; i++) {
+            if (count_up_to(&sets[i], STANDING_AWAITED) < majority_of(&sets[i])) {
+                refuse(me, h, &sets[i]);
+                return true;
+            }
+            proven &= count_up_to(&sets[i], STANDING_STORED) >= majority_of(&sets[i]);
+        }
+    }
+    if (proven)
+        h->order.apply(me, &h->order);
+    else if (raft_last_index(replica_raft(me->replica)) < h->probe)
+        append_probe(me, now_us);
+    return proven;
+}
+
+/* ---- the orders that wait ---- */
+
+void change_guard_submit(struct member *me, const struct change_order *order)
+{
+    uint64_t now_us = clock_now_us();
+    uint64_t until_us = now_us + GUARD_PATIENCE * me->options.election_timeout_ms * 1000;
+    struct held_change h = {
+        .next = me->held_changes,
+        .order = *order,
+        .probe = raft_last_index(replica_raft(me->replica)) + 1,
+        .until_us = until_us < order->deadline_us ? until_us : order->deadline_us,
+    };
+    if (order->force)
+        order->apply(me, order);
+    else if (!decide(me, &h, now_us))
+        me->held_changes = mem_dup(&h, sizeof(h));
+}
+
+void change_guard_turn(struct member *me, uint64_t now_us)
+{
+    struct held_change **link = &me->held_changes;
+    while (*link) {
+        struct held_change *h = *link;
+        if (decide(me, h, now_us)) {
+            *link = h->next;
+            mem_free(h);
+        } else {
+            link = &h->next;
+        }
+    }
+}
+
+void change_guard_stop(struct member *me)
+{
+    struct err err;
+    err_set(&err, ERR_SHUTTING_DOWN, "this node shuts down");
+    while (me->held_changes) {
+        struct held_change *h = me->held_changes;
+        me->held_changes = h->next;
+        api_refuse_err(h->order.call, &err);
+        mem_free(h);
+    }
+}

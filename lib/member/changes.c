@@ -1,0 +1,441 @@
+/*
+ * Changes of members and of leadership, and who waits for them.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/mem.h"
+#include "lib/member/change_guard_internal.h"
+
+/* ---- who waits ---- */
+
+enum waiter_kind { WAIT_ADDED, WAIT_VOTER, WAIT_GONE, WAIT_LEADER };
+
+struct waiter {
+    struct waiter *next;
+    struct api_call *call;
+    enum waiter_kind kind;
+    raft_id id;
+    raft_id replaced; /* WAIT_ADDED: whose place it takes; 0: nobody's */
+    uint64_t deadline_us;
+    bool told; /* WAIT_LEADER: somebody was told to campaign, and may, also after the transfer */
+};
+
+static void wait_for(struct member *me, struct waiter what)
+{
+    struct waiter *w = mem_dup(&what, sizeof(what));
+    w->next = me->waiters;
+    me->waiters = w;
+    changes_turn(me, clock_now_us());
+}
+
+/* Of a learner that was there before, only the committed replacement says that it takes a place. */
+static bool is_added(const struct waiter *w, const struct raft_configuration *committed)
+{
+    const struct raft_member *m = raft_configuration_find(committed, w->id);
+    return m && (w->replaced == 0 || m->replaces == w->replaced ||
+                 !raft_configuration_find(committed, w->replaced));
+}
+
+static bool reached(const struct member *me, const struct waiter *w)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    const struct raft_configuration *committed = raft_configuration_committed(raft);
+    const struct raft_member *m = raft_configuration_find(committed, w->id);
+    switch (w->kind) {
+    case WAIT_ADDED: return is_added(w, committed);
+    case WAIT_VOTER: return m && !committed->joint && (m->flags & RAFT_VOTER);
+    case WAIT_GONE: return !m && !committed->joint;
+    case WAIT_LEADER:
+        return w->id ? raft_leader(raft) == w->id
+                     : raft_leader(raft) != 0 && raft_leader(raft) != me->id;
+    }
+    return false;
+}
+
+/* The same change was asked for before, and is not done: it is waited for once more, since to
+ * refuse it would say that it does not happen. */
+static bool under_way(const struct member *me, const struct raft_change *change)
+{
+    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
+    const struct raft_member *m = raft_configuration_find(c, change->id);
+    const struct raft_member *next = raft_configuration_find(c, change->new_id);
+    bool leaves = m && (m->flags & (RAFT_VOTER | RAFT_VOTER_OLD)) == RAFT_VOTER_OLD;
+    switch (change->kind) {
+    case RAFT_REMOVE: return !m || leaves;
+    case RAFT_PROMOTE: return m && (m->flags & RAFT_VOTER);
+    case RAFT_REPLACE:
+        return next && (next->replaces == change->id || (leaves && (next->flags & RAFT_VOTER)));
+    case RAFT_ADD_LEARNER:
+    case RAFT_MOVE: return false; /* the replica knows */
+    }
+    return false;
+}
+
+/* NULL while it may still happen. */
+static const char *hopeless(const struct member *me, struct waiter *w, enum outcome *outcome)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    if (w->kind != WAIT_LEADER) {
+        return raft_state(raft) != RAFT_LEADER
+                   ? "leadership was lost; whether the change took effect, GET /members tells"
+                   : NULL;
+    }
+    w->told |= replica_transfer_told(me->replica);
+    if (raft_state(raft) != RAFT_LEADER || raft_transfer_target(raft) != 0)
+        return NULL;
+    *outcome = w->told ? OUTCOME_UNKNOWN : OUTCOME_NOT_APPLIED;
+    return "nobody took over leadership within an election timeout";
+}
+
+void changes_turn(struct member *me, uint64_t now_us)
+{
+    struct waiter **link = &me->waiters;
+    while (*link) {
+        struct waiter *w = *link;
+        enum outcome outcome = OUTCOME_UNKNOWN;
+        const char *why = NULL;
+        struct api_error e = {.code = ERR_NO_LEADER};
+        if (!reached(me, w)) {
+            why = hopeless(me, w, &outcome);
+            if (!why && now_us >= w->deadline_us) {
+                why = "not done in time; it may still be";
+                e.code = ERR_TIMEOUT;
+            }
+            if (!why) {
+                link = &w->next;
+                continue;
+            }
+        }
+        *link = w->next;
+        if (!why) {
+            member_report_status(me, w->call);
+        } else {
+            e.outcome = outcome;
+            e.retryable = outcome == OUTCOME_NOT_APPLIED || w->kind == WAIT_LEADER;
+            snprintf(e.message, sizeof(e.message), "%s", why);
+            api_finish_error(w->call, &e);
+        }
+        mem_free(w);
+    }
+}
+
+void changes_stop(struct member *me)
+{
+    struct waiter *w;
+    while ((w = me->waiters) != NULL) {
+        struct api_error e = {.code = ERR_SHUTTING_DOWN, .outcome = OUTCOME_UNKNOWN};
+        me->waiters = w->next;
+        snprintf(e.message, sizeof(e.message),
+                 "this node shuts down; GET /members elsewhere tells");
+        api_finish_error(w->call, &e);
+        mem_free(w);
+    }
+}
+
+static bool is_called(const struct member_address *a, const char *name, size_t len, raft_id id)
+{
+    return a && (a->id == id || (strlen(a->name) == len && memcmp(a->name, name, len) == 0));
+}
+
+/* Who leaves is a member until that is committed. */
+static const struct member_address *find_leaving(const struct member *me, const char *name,
+                                                 size_t len, raft_id id)
+{
+    const struct raft_configuration *c = raft_configuration_committed(replica_raft(me->replica));
+    for (uint32_t i = 0; i < c->count; i++) {
+        const struct member_address *a = replica_address(me->replica, c->members[i].id);
+        if (is_called(a, name, len, id))
+            return a;
+    }
+    return NULL;
+}
+
+int member_find(const struct member *me, struct slice name, bool leaving, raft_id *id,
+                struct err *err)
+{
+    const struct membership *m = replica_membership(me->replica);
+    const struct member_address *a = NULL;
+    char text[LIMIT_NAME_BYTES + 1];
+    raft_id number = 0;
+    if (member_name_valid((const char *)name.data, name.len)) { /* so is an id */
+        memcpy(text, name.data, name.len);
+        text[name.len] = '\0';
+        a = membership_by_name(m, text);
+        if (!a && hex64_parse(text, name.len, &number) == 0)
+            a = membership_by_id(m, number);
+        if (!a && leaving)
+            a = find_leaving(me, text, name.len, number);
+    }
+    *id = a ? a->id : 0;
+    return a ? 0
+             : err_set(err, ERR_NOT_FOUND, "no member has the name or id %.*s",
+                       name.len < 100 ? (int)name.len : 100, (const char *)name.data);
+}
+
+static void log_change(const struct member *me, const struct change_order *o)
+{
+    static const char *const kinds[] = {[RAFT_ADD_LEARNER] = "add",
+                                        [RAFT_PROMOTE] = "promote",
+                                        [RAFT_REMOVE] = "remove",
+                                        [RAFT_REPLACE] = "replace"};
+    bool adds = o->address.id != 0;
+    log_info("membership change", "kind=%s name=%s%s%s%s", kinds[o->change.kind],
+             adds ? o->address.name : member_name_of(me, o->change.id), adds ? " url=" : "",
+             o->address.url, o->force ? " forced=true" : "");
+}
+
+static void await_change(struct member *me, const struct change_order *o)
+{
+    struct waiter w = {.call = o->call, .id = o->change.id, .deadline_us = o->deadline_us};
+    if (o->address.id != 0) {
+        w.kind = WAIT_ADDED;
+        w.id = o->address.id;
+        w.replaced = o->change.kind == RAFT_REPLACE ? o->change.id : 0;
+    } else {
+        w.kind = o->change.kind == RAFT_REMOVE ? WAIT_GONE : WAIT_VOTER;
+    }
+    wait_for(me, w);
+}
+
+static void apply_change(struct member *me, const struct change_order *o)
+{
+    const struct member_address *address = o->address.id != 0 ? &o->address : NULL;
+    struct err err = {0};
+    if (!under_way(me, &o->change) &&
+        replica_change(me->replica, &o->change, address, clock_now_us(), &err) != 0) {
+        api_refuse_err(o->call, &err);
+        return;
+    }
+    log_change(me, o);
+    await_change(me, o);
+}
+
+/* A change that is under way cannot be refused any more. */
+static void submit_change(struct member *me, const struct change_order *o)
+{
+    if (under_way(me, &o->change))
+        apply_change(me, o);
+    else
+        change_guard_submit(me, o);
+}
+
+struct asking { /* the URL of a new member is asked for its member id */
+    struct member *member;
+    struct api_call *call;
+    struct api_member_request node;
+    raft_id replaced; /* 0: add */
+    uint64_t deadline_us;
+    bool force;
+};
+
+static bool stays_learner(const struct member *me, raft_id id)
+{
+    const struct raft_member *m =
+        raft_configuration_find(raft_configuration_latest(replica_raft(me->replica)), id);
+    return m && !(m->flags & (RAFT_VOTER | RAFT_VOTER_OLD | RAFT_AUTO_PROMOTE));
+}
+
+static int judge_newcomer(const struct member *me, const struct asking *a, const struct hello *h,
+                          struct err *err)
+{
+    if (!a->replaced && a->node.auto_promote && stays_learner(me, h->id)) {
+        return err_set(err, ERR_CONFLICT,
+                       "%s is a member already, as a learner: member promote %s makes it a voter",
+                       h->name, h->name);
+    }
+    if (strcmp(h->name, a->node.name) != 0) {
+        return err_set(err, ERR_CONFLICT, "the node at %s is called %s, not %s", a->node.url,
+                       h->name, a->node.name);
+    }
+    if (h->has_cluster && !digest_equal(h->cluster, me->cluster_id)) {
+        return err_set(err, ERR_CONFLICT, "the node at %s belongs to another cluster", a->node.url);
+    }
+    if (!h->has_cluster && !h->waits) {
+        return err_set(err, ERR_CONFLICT,
+                       "the node at %s forms a cluster of its own; start it with --join or "
+                       "--standby",
+                       a->node.url);
+    }
+    /* What a removed member has kept is not taken back: it may have been removed for that, as one
+     * whose state had diverged. Who was never more than on its way in has nothing of the kind. */
+    if (h->has_cluster && !h->waits && !membership_by_id(replica_membership(me->replica), h->id)) {
+        return err_set(err, ERR_CONFLICT,
+                       "the node at %s was a member of this cluster and was removed; it comes "
+                       "back with an empty data directory",
+                       a->node.url);
+    }
+    return 0;
+}
+
+static struct change_order order_for(const struct asking *a, raft_id newcomer)
+{
+    struct change_order o = {
+        .call = a->call,
+        .change = {.kind = a->replaced ? RAFT_REPLACE : RAFT_ADD_LEARNER,
+                   .id = a->replaced ? a->replaced : newcomer,
+                   .new_id = a->replaced ? newcomer : 0,
+                   .auto_promote = a->node.auto_promote},
+        .address.id = newcomer,
+        .deadline_us = a->deadline_us,
+        .force = a->force,
+        .apply = apply_change,
+    };
+    snprintf(o.address.name, sizeof(o.address.name), "%s", a->node.name);
+    snprintf(o.address.url, sizeof(o.address.url), "%s", a->node.url);
+    return o;
+}
+
+static void newcomer_answered(void *argument, const struct http_result *result)
+{
+    struct asking *a = argument;
+    struct member *me = a->member;
+    struct hello h;
+    struct err err = {0};
+    struct api_error refusal = {.code = ERR_CONFLICT, .outcome = OUTCOME_NOT_APPLIED};
+    bool for_good = false; /* trying again will not help */
+    bool moved = false;
+    int code;
+    struct api_error said;
+    if (result->code != 0) {
+        code = err_set(&err, ERR_NO_LEADER, "%s does not answer: %s", a->node.url, result->detail);
+    } else if (result->status != 200 && api_error_decode(result->body, &said, NULL) == 0) {
+        for_good = said.code == ERR_FORBIDDEN;
+        code = err_set(&err, ERR_NO_LEADER, "%s refuses: %s", a->node.url, said.message);
+    } else if (result->status != 200) {
+        code =
+            err_set(&err, ERR_NO_LEADER, "%s does not answer: no raftkv-node there", a->node.url);
+    } else if (!me->replica) {
+        code = err_set(&err, ERR_SHUTTING_DOWN, "this node shuts down");
+    } else {
+        code = hello_decode(result->body, &h, &err);
+        if (code == 0) {
+            code = judge_newcomer(me, a, &h, &err);
+            for_good = code != 0;
+        }
+        moved = code == 0 && addresses_moved(me, &h, a->node.url) && a->replaced == 0;
+        if (code == 0 && a->replaced == h.id) {
+            code = err_set(&err, ERR_BAD_REQUEST,
+                           "the node at %s is %s itself, with its data: there is nothing to "
+                           "replace, and a new address of it becomes known by itself",
+                           a->node.url, h.name);
+        }
+    }
+    if (for_good) {
+        snprintf(refusal.message, sizeof(refusal.message), "%s", err.text);
+        api_finish_error(a->call, &refusal);
+    } else if (code != 0) {
+        api_refuse_err(a->call, &err);
+    } else {
+        struct change_order order = order_for(a, h.id);
+        if (moved)
+            await_change(me, &order);
+        else
+            submit_change(me, &order);
+    }
+    mem_free(a);
+}
+
+static uint64_t deadline_of(const struct api_call *call)
+{
+    return clock_now_us() + call->request.timeout_ms * 1000;
+}
+
+static void ask_newcomer(struct member *me, struct api_call *call, raft_id replaced)
+{
+    const struct api_change_request *q = &call->request.change;
+    struct err err = {0};
+    char url[LIMIT_URL_BYTES + 16];
+    const struct http_call hello = {.method = HTTP_GET,
+                                    .url = url,
+                                    .timeout_ms = (uint32_t)call->request.timeout_ms,
+                                    .reply_max = LIMIT_PEER_HELLO_BYTES,
+                                    .idempotent = true};
+    if (!url_valid(q->node->url, &err)) {
+        api_refuse_err(call, &err);
+        return;
+    }
+    struct asking *a = mem_alloc(sizeof(*a));
+    *a = (struct asking){.member = me,
+                         .call = call,
+                         .node = *q->node,
+                         .replaced = replaced,
+                         .deadline_us = deadline_of(call),
+                         .force = q->force};
+    snprintf(url, sizeof(url), "%s/raft/hello", a->node.url);
+    http_client_call(me->client, &hello, newcomer_answered, a);
+}
+
+/* ---- operations ---- */
+
+/* Returns the member that the request concerns, or 0 if there is none and it has refused the call. */
+static raft_id subject_of(const struct member *me, struct api_call *call, bool leaving)
+{
+    struct err err = {0};
+    raft_id id;
+    if (member_find(me, call->request.change.member, leaving, &id, &err) != 0)
+        api_refuse_err(call, &err);
+    return id;
+}
+
+void member_add(struct member *me, struct api_call *call)
+{
+    ask_newcomer(me, call, 0);
+}
+
+void member_replace(struct member *me, struct api_call *call)
+{
+    raft_id replaced = subject_of(me, call, false);
+    if (replaced != 0)
+        ask_newcomer(me, call, replaced);
+}
+
+static void change_member(struct member *me, struct api_call *call, enum raft_change_kind kind)
+{
+    raft_id id = subject_of(me, call, kind == RAFT_REMOVE);
+    if (id == 0)
+        return;
+    const struct change_order order = {.call = call,
+                                       .change = {.kind = kind, .id = id},
+                                       .deadline_us = deadline_of(call),
+                                       .force = call->request.change.force,
+                                       .apply = apply_change};
+    if (kind == RAFT_PROMOTE && reached(me, &(struct waiter){.kind = WAIT_VOTER, .id = id}))
+        member_report_status(me, call); /* it is a voter already */
+    else
+        submit_change(me, &order);
+}
+
+void member_remove(struct member *me, struct api_call *call)
+{
+    change_member(me, call, RAFT_REMOVE);
+}
+
+void member_promote(struct member *me, struct api_call *call)
+{
+    change_member(me, call, RAFT_PROMOTE);
+}
+
+void member_transfer(struct member *me, struct api_call *call)
+{
+    struct err err = {0};
+    raft_id to = 0;
+    if (call->request.change.member.len > 0 && (to = subject_of(me, call, false)) == 0)
+        return;
+    if (to == me->id) {
+        member_report_status(me, call); /* it leads already */
+        return;
+    }
+    /* A repeated request waits for the running transfer: a refusal would say that it has no effect. */
+    raft_id running = raft_transfer_target(replica_raft(me->replica));
+    if ((running == 0 || (to != 0 && to != running)) &&
+        replica_transfer(me->replica, to, clock_now_us(), &err) != 0) {
+        api_refuse_err(call, &err);
+        return;
+    }
+    wait_for(me,
+             (struct waiter){
+                 .call = call, .kind = WAIT_LEADER, .id = to, .deadline_us = deadline_of(call)});
+}

@@ -1,0 +1,416 @@
+/*
+ * From an empty data directory to a member: a cluster of its own, a first cluster formed by
+ * several, or waiting to be added to one.
+ *
+ * Forming: every node asks all others who they are. Once all have answered, are empty and have the
+ * same list, each computes the same first membership; once all others say that they have computed
+ * the same (`view`), it is written as entry 1, of term 1. A node that was wiped in between has
+ * another member id, so another view, and nobody forms with half of them.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/mem.h"
+#include "lib/member/member_internal.h"
+
+enum {
+    FORMING_ASK_US = 100000,
+    FORMING_JOIN_US = 1000000,
+    FORMING_STANDBY_US = 10000000, /* its place may be free by now */
+    FORMING_ASK_TIMEOUT_MS = 1000,
+};
+
+enum forming_mode { FORMING_SOLO, FORMING_TOGETHER, FORMING_JOIN, FORMING_STANDBY };
+
+struct forming_peer {
+    struct forming *forming;
+    struct member_address address; /* id once it has answered well */
+    struct digest view;
+    bool asked, good;
+    char why[800]; /* not good: what is missing */
+};
+
+struct forming {
+    struct member *member;
+    enum forming_mode mode;
+    struct loop_timer *timer;
+    struct forming_peer peers[RAFT_MEMBERS_MAX];
+    uint32_t peer_count; /* without ourselves */
+    struct membership first;
+    struct digest view; /* zero while somebody is missing */
+    bool writing;       /* the cluster is being written to raft.db */
+    bool adopting;      /* … one that was there before */
+    struct disk_cluster work;
+    bool stopped;
+    uint32_t calls;                       /* under way */
+    char lost[4 * LIMIT_URL_BYTES + 800]; /* this node has lost its directory, and what to do */
+};
+
+static const struct digest no_view;
+
+static void forming_free(struct forming *f)
+{
+    if (f->stopped && f->calls == 0)
+        mem_free(f);
+}
+
+/* ---- the first membership ---- */
+
+static void first_add(struct membership *m, const struct member_address *a)
+{
+    uint32_t i = m->configuration.count++;
+    for (; i > 0 && m->configuration.members[i - 1].id > a->id; i--) {
+        m->configuration.members[i] = m->configuration.members[i - 1];
+        m->addresses[i] = m->addresses[i - 1];
+    }
+    m->configuration.members[i] = (struct raft_member){.id = a->id, .flags = RAFT_VOTER};
+    m->addresses[i] = *a;
+}
+
+static void first_make(struct forming *f)
+{
+    struct member *me = f->member;
+    struct member_address self = {.id = me->id};
+    memset(&f->first, 0, sizeof(f->first));
+    f->first.configuration.index = 1;
+    snprintf(self.name, sizeof(self.name), "%s", me->options.name);
+    snprintf(self.url, sizeof(self.url), "%s", me->options.advertise);
+    first_add(&f->first, &self);
+    for (uint32_t i = 0; i < f->peer_count; i++) {
+        if (!f->peers[i].good) {
+            f->view = no_view;
+            return;
+        }
+        first_add(&f->first, &f->peers[i].address);
+    }
+    f->view = membership_cluster_id(&f->first);
+}
+
+/* ---- writing it ---- */
+
+static void cluster_written(struct work *w)
+{
+    struct disk_cluster *c = (struct disk_cluster *)w;
+    struct forming *f = c->owner;
+    struct member *me = f->member;
+    char id[HEX128_BYTES];
+    entry_unref(c->entry);
+    if (f->stopped) {
+        f->calls--;
+        forming_free(f);
+        return;
+    }
+    f->calls--;
+    log_info(f->adopting ? "cluster entered" : "cluster formed", "cluster=%s members=%u",
+             hex128(c->write.cluster_id, id), f->first.configuration.count);
+    me->forming = NULL;
+    member_enter_cluster(me, c->write.cluster_id, f->adopting ? NULL : &f->first);
+    loop_timer_free(f->timer);
+    f->stopped = true;
+    forming_free(f);
+}
+
+static void write_cluster(struct forming *f, struct digest cluster_id)
+{
+    struct disk_cluster *c = &f->work;
+    f->writing = true;
+    f->calls++;
+    loop_timer_at(f->timer, UINT64_MAX);
+    c->work.kind = DISK_CLUSTER;
+    c->work.done = cluster_written;
+    c->owner = f;
+    c->write.set_cluster = true;
+    c->write.cluster_id = cluster_id;
+    if (!f->adopting) {
+        struct buf b;
+        buf_init(&b, LIMIT_MEMBERSHIP_BYTES);
+        membership_encode(&f->first, &b);
+        c->entry = entry_new(RAFT_CONFIGURATION, b.data, b.len);
+        entry_place(c->entry, 1, 1);
+        buf_release(&b);
+        c->write.hard_state = true;
+        c->write.hard.term = 1;
+    }
+    worker_post(disk_worker(f->member->disk), &c->work);
+    worker_flush(disk_worker(f->member->disk));
+}
+
+bool forming_adopt(struct member *me, struct digest cluster_id)
+{
+    struct forming *f = me->forming;
+    if (!f || f->mode == FORMING_SOLO || me->phase == MEMBER_STOPPING)
+        return false;
+    if (!f->writing) {
+        f->adopting = true;
+        write_cluster(f, cluster_id);
+    }
+    return true;
+}
+
+/* ---- forming together ---- */
+
+/* The lists must be equal, name by name; the first difference is told. */
+static bool same_list(const struct forming *f, const struct hello *h, char *why, size_t why_bytes)
+{
+    const struct member_options *o = &f->member->options;
+    for (uint32_t i = 0; i < o->cluster_count || i < h->count; i++) {
+        const struct member_address *ours = i < o->cluster_count ? &o->cluster[i] : NULL;
+        const struct member_address *theirs = i < h->count ? &h->list[i] : NULL;
+        if (!ours || !theirs || strcmp(ours->name, theirs->name) != 0 ||
+            strcmp(ours->url, theirs->url) != 0) {
+            snprintf(why, why_bytes, "its --cluster has %s%s%s where ours has %s%s%s",
+                     theirs ? theirs->name : "nothing", theirs ? "=" : "",
+                     theirs ? theirs->url : "", ours ? ours->name : "nothing", ours ? "=" : "",
+                     ours ? ours->url : "");
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Of the members that it lists, the one whose name or else address is ours. */
+static const struct member_address *our_place(const struct member *me, const struct hello *h)
+{
+    const struct member_address *place = NULL;
+    for (uint32_t i = 0; i < h->count; i++) {
+        if (strcmp(h->list[i].name, me->options.name) == 0)
+            return &h->list[i];
+        if (strcmp(h->list[i].url, me->options.advertise) == 0)
+            place = &h->list[i];
+    }
+    return place;
+}
+
+bool forming_stand_by(struct member *me, const char *url, const struct hello *h)
+{
+    struct forming *f = me->forming;
+    const struct member_address *place = our_place(me, h);
+    char before[sizeof(f->lost)];
+    if (!f || f->writing || !h->has_cluster || !place)
+        return false;
+    f->mode = FORMING_STANDBY;
+    loop_timer_at(f->timer,
+                  me->options.join_count > 0 ? clock_now_us() + FORMING_STANDBY_US : UINT64_MAX);
+    snprintf(before, sizeof(before), "%s", f->lost);
+    snprintf(f->lost, sizeof(f->lost),
+             "the cluster at %s has a member %s at %s with another data directory. %s until you "
+             "run: raftkv-ctl --endpoints %s member replace %s %s %s",
+             url, place->name, place->url,
+             strcmp(place->url, me->options.advertise) == 0
+                 ? "If that is lost, this node takes its place; it stands by"
+                 : "If it runs, start this node with another --node-id; if it is gone for good, "
+                   "this one takes its place; it stands by",
+             url, place->name, me->options.name, me->options.advertise);
+    if (strcmp(f->lost, before) != 0)
+        log_error("stands by", "what=\"%s\"", f->lost);
+    return true;
+}
+
+/* A node of the list has a cluster already. Ours, if it knows our member id; else this data
+ * directory is a stranger there. */
+static void peer_has_cluster(struct forming *f, struct forming_peer *p, const struct hello *h)
+{
+    struct member *me = f->member;
+    struct err err = {0};
+    if (digest_equal(h->cluster, f->view) && !digest_equal(f->view, no_view)) {
+        p->good = true;
+        p->view = f->view;
+        return;
+    }
+    if (h->count == 0) { /* it does not know yet who is a member */
+        snprintf(p->why, sizeof(p->why), "is entering a cluster");
+        return;
+    }
+    for (uint32_t i = 0; i < h->count; i++) {
+        if (h->list[i].id == me->id) {
+            snprintf(p->why, sizeof(p->why), "has formed the cluster; waiting for its leader");
+            return;
+        }
+    }
+    if (!forming_stand_by(me, p->address.url, h)) {
+        err_set(&err, ERR_LOCKED,
+                "%s at %s belongs to a cluster that %s is not part of; see --join", p->address.name,
+                p->address.url, me->options.name);
+        member_give_up(me, &err);
+    }
+}
+
+static void judge_hello(struct forming *f, struct forming_peer *p, const struct hello *h)
+{
+    p->good = false;
+    if (strcmp(h->name, p->address.name) != 0) {
+        snprintf(p->why, sizeof(p->why), "the node there is called %s", h->name);
+    } else if (h->has_cluster) {
+        peer_has_cluster(f, p, h);
+    } else if (h->waits) {
+        snprintf(p->why, sizeof(p->why), "waits to be added to another cluster");
+    } else if (same_list(f, h, p->why, sizeof(p->why))) {
+        p->good = true;
+        p->address.id = h->id;
+        p->view = h->view;
+    }
+}
+
+static void form_if_agreed(struct forming *f)
+{
+    first_make(f);
+    if (f->writing || digest_equal(f->view, no_view))
+        return;
+    for (uint32_t i = 0; i < f->peer_count; i++)
+        if (!digest_equal(f->peers[i].view, f->view))
+            return;
+    write_cluster(f, f->view);
+}
+
+static void hello_came(void *argument, const struct http_result *result)
+{
+    struct forming_peer *p = argument;
+    struct forming *f = p->forming;
+    struct hello h;
+    struct api_error said;
+    struct err err = {0};
+    f->calls--;
+    p->asked = false;
+    if (f->stopped || f->writing || f->mode != FORMING_TOGETHER ||
+        f->member->phase == MEMBER_STOPPING) {
+        forming_free(f);
+        return;
+    }
+    if (result->code != 0) {
+        p->good = false;
+        snprintf(p->why, sizeof(p->why), "does not answer (%.120s)", result->detail);
+    } else if (result->status != 200 && api_error_decode(result->body, &said, NULL) == 0) {
+        p->good = false;
+        snprintf(p->why, sizeof(p->why), "refuses: %.700s", said.message);
+    } else if (result->status != 200 || hello_decode(result->body, &h, &err) != 0) {
+        p->good = false;
+        snprintf(p->why, sizeof(p->why), "is not a raftkv-node (status %d)", result->status);
+    } else {
+        judge_hello(f, p, &h);
+    }
+    form_if_agreed(f);
+}
+
+static void ask_peers(struct forming *f)
+{
+    char url[LIMIT_URL_BYTES + 16];
+    for (uint32_t i = 0; i < f->peer_count; i++) {
+        struct forming_peer *p = &f->peers[i];
+        struct http_call call = {.method = HTTP_GET,
+                                 .url = url,
+                                 .timeout_ms = FORMING_ASK_TIMEOUT_MS,
+                                 .reply_max = LIMIT_PEER_HELLO_BYTES,
+                                 .idempotent = true};
+        if (!p->asked) {
+            snprintf(url, sizeof(url), "%s/raft/hello", p->address.url);
+            p->asked = true;
+            f->calls++;
+            http_client_call(f->member->client, &call, hello_came, p);
+        }
+    }
+}
+
+/* ---- life ---- */
+
+static void forming_due(void *argument)
+{
+    struct forming *f = argument;
+    if (f->writing || f->member->phase == MEMBER_STOPPING)
+        return;
+    if (f->mode == FORMING_TOGETHER) {
+        ask_peers(f);
+        loop_timer_at(f->timer, clock_now_us() + FORMING_ASK_US);
+    } else if (f->member->options.join_count > 0) {
+        joining_ask(f->member);
+        loop_timer_at(f->timer, clock_now_us() + (f->mode == FORMING_JOIN ? FORMING_JOIN_US
+                                                                          : FORMING_STANDBY_US));
+    }
+}
+
+bool forming_waits(const struct member *me)
+{
+    return me->forming && !me->forming->writing;
+}
+
+void forming_describe(struct member *me, struct buf *out)
+{
+    const struct forming *f = me->forming;
+    bool any = false;
+    if (!f) {
+        buf_append_str(out, "starting");
+        return;
+    }
+    switch (f->mode) {
+    case FORMING_SOLO: buf_append_str(out, "starting"); break;
+    case FORMING_STANDBY:
+        buf_append_str(out, f->lost[0] ? f->lost : "stands by until member add names it");
+        break;
+    case FORMING_JOIN:
+        buf_printf(out, "asks to join: %s", me->joining.why[0] ? me->joining.why : "no answer yet");
+        break;
+    case FORMING_TOGETHER:
+        for (uint32_t i = 0; i < f->peer_count; i++) {
+            const struct forming_peer *p = &f->peers[i];
+            if (!p->good) {
+                buf_printf(out, "%swaits for %s at %s, which %s", any ? "; " : "", p->address.name,
+                           p->address.url, p->why[0] ? p->why : "has not answered yet");
+                any = true;
+            }
+        }
+        if (!any)
+            buf_append_str(out, "all have answered; forming");
+        break;
+    }
+}
+
+void forming_hello(const struct member *me, struct hello *h)
+{
+    const struct forming *f = me->forming;
+    if (!f)
+        return;
+    h->waits = f->mode == FORMING_JOIN || f->mode == FORMING_STANDBY;
+    h->count = me->options.cluster_count;
+    memcpy(h->list, me->options.cluster, me->options.cluster_count * sizeof(h->list[0]));
+    h->view = f->view;
+}
+
+int forming_start(struct member *me, struct err *err)
+{
+    struct forming *f = mem_zalloc(sizeof(*f));
+    (void)err;
+    f->member = me;
+    me->forming = f;
+    me->phase = MEMBER_FORMING;
+    f->timer = loop_timer_new(me->loop, forming_due, f);
+    f->mode = me->options.standby          ? FORMING_STANDBY
+              : me->options.join_count > 0 ? FORMING_JOIN
+                                           : FORMING_TOGETHER;
+    for (uint32_t i = 0; i < me->options.cluster_count; i++) {
+        if (strcmp(me->options.cluster[i].name, me->options.name) != 0) {
+            struct forming_peer *p = &f->peers[f->peer_count++];
+            p->forming = f;
+            p->address = me->options.cluster[i];
+        }
+    }
+    if (f->mode == FORMING_TOGETHER && f->peer_count == 0) {
+        f->mode = FORMING_SOLO;
+        first_make(f);
+        write_cluster(f, f->view);
+        return 0;
+    }
+    loop_timer_at(f->timer, clock_now_us());
+    return 0;
+}
+
+void forming_stop(struct member *me)
+{
+    struct forming *f = me->forming;
+    if (!f)
+        return;
+    me->forming = NULL;
+    loop_timer_free(f->timer);
+    f->stopped = true;
+    forming_free(f); /* the last call under way frees it otherwise */
+}

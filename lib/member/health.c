@@ -1,0 +1,175 @@
+/* Whether a member admits a request, whether it is ready, and how healthy its cluster is. */
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "lib/base/clock.h"
+#include "lib/member/member_internal.h"
+
+/* ---- admission ---- */
+
+static int refuse_while_forming(struct member *me, struct err *err)
+{
+    struct buf why;
+    buf_init(&why, 4096);
+    forming_describe(me, &why);
+    err_set(err, ERR_NO_LEADER, "no cluster yet: %s", why.len > 0 ? (char *)why.data : "");
+    buf_release(&why);
+    return ERR_NO_LEADER;
+}
+
+int member_admit(struct member *me, unsigned access, const struct api_caller *caller,
+                 struct err *err)
+{
+    if (caller->cluster && me->has_cluster && strcasecmp(caller->cluster, me->site.cluster) != 0) {
+        return err_set(err, ERR_WRONG_CLUSTER, "this is cluster %s, not %.40s", me->site.cluster,
+                       caller->cluster);
+    }
+    if (!me->replica && !(access & API_BEFORE_CLUSTER))
+        return refuse_while_forming(me, err);
+    if (!me->faults && (access & API_NEEDS_FAULTS)) {
+        return err_set(err, ERR_FORBIDDEN,
+                       "faults are not enabled here: start the node with --enable-faults");
+    }
+    if (me->faults && !(access & API_WHILE_PAUSED) && faults_have(me->faults, API_FAULT_PAUSE))
+        return err_set(err, ERR_SHUTTING_DOWN, "%s is stopped by a fault", me->options.name);
+    if (me->faults && caller->member && faults_have(me->faults, API_FAULT_ISOLATE))
+        return err_set(err, ERR_NO_LEADER, "%s is cut off by a fault", me->options.name);
+    return 0;
+}
+
+bool member_explain(const struct member *me, const struct api_error *e, struct api_error *out)
+{
+    struct err err;
+    char why[512];
+    if (e->code != ERR_NO_LEADER || !me->replica ||
+        !presence_majority_missing(me, why, sizeof(why)) || strstr(e->message, why))
+        return false;
+    err_set(&err, e->code, "%s: %s", e->message, why);
+    *out = *e;
+    memcpy(out->message, err.text, sizeof(out->message));
+    return true;
+}
+
+/* ---- readiness ---- */
+
+/* `failure` is NULL if the check has passed. */
+static void check_line(struct buf *out, const char *check, const char *failure)
+{
+    buf_printf(out, "[%c]%s %s\n", failure ? '-' : '+', check, failure ? failure : "ok");
+}
+
+/* NULL: there is a leader, and it can be asked. */
+static const char *leader_missing(const struct member *me, const struct health_verdict *v,
+                                  char *out, size_t bytes)
+{
+    char why[512];
+    if (v->fails[HEALTH_LEADER_MISSED]) {
+        const struct member_address *leader = member_leader(me);
+        snprintf(out, bytes, "this node hears its leader %s, but does not reach it at %s",
+                 leader->name, leader->url);
+        return out;
+    }
+    if (!v->fails[HEALTH_NO_LEADER])
+        return NULL;
+
+    if (replica_left_out(me->replica)) {
+        return "no leader is known, nor a committed configuration with this node: it waits to be "
+               "added";
+    }
+    if (!presence_majority_missing(me, why, sizeof(why)))
+        return "no leader is known";
+    snprintf(out, bytes, "no leader is known: %s", why);
+    return out;
+}
+
+/* The words for the first of the failures `first` to `last` that the node has; NULL if it has none. */
+static const char *first_failure(const struct health_verdict *v, int first, int last)
+{
+    static const char *const words[HEALTH_FAILURES] = {
+        [HEALTH_PAUSED] = "this node is stopped by a fault",
+        [HEALTH_STOPPING] = "this node shuts down",
+        [HEALTH_REMOVED] = "this node was removed",
+        [HEALTH_NOTHING_APPLIED] = "nothing applied yet",
+        [HEALTH_INSTALLING] = "one is being installed",
+        [HEALTH_LACKS_SPACE] =
+            "this node needs a copy of the state, and lacks the disk space for it",
+        [HEALTH_LACKS_STATE] = "this node waits for a copy of the state",
+        [HEALTH_DIVERGED] = "this node's state differs from that of a majority",
+        [HEALTH_WRITE_HANGS] = "a write does not end",
+        [HEALTH_FLUSH_HANGS] = "the write buffer is full, and its flush does not end",
+        [HEALTH_READ_HANGS] = "a read does not end",
+    };
+    for (int i = first; i <= last; i++)
+        if (v->fails[i])
+            return words[i];
+    return NULL;
+}
+
+/* Of others: it does not keep this node from serving. */
+static void note_line(void *out, const char *text)
+{
+    buf_printf(out, "[!]%s\n", text);
+}
+
+static void describe_checks(struct member *me, const struct health_verdict *v, struct buf *out)
+{
+    char why[LIMIT_URL_BYTES + 600];
+    struct buf forming;
+    if (!me->replica) {
+        buf_init(&forming, API_REPORT_BYTES);
+        forming_describe(me, &forming);
+        check_line(out, "cluster", forming.data ? (const char *)forming.data : "");
+        buf_release(&forming);
+        return;
+    }
+    check_line(out, "cluster", NULL);
+    check_line(out, "running", first_failure(v, HEALTH_PAUSED, HEALTH_STOPPING));
+    check_line(out, "member", first_failure(v, HEALTH_REMOVED, HEALTH_REMOVED));
+    check_line(out, "leader", leader_missing(me, v, why, sizeof(why)));
+    check_line(out, "state", first_failure(v, HEALTH_NOTHING_APPLIED, HEALTH_NOTHING_APPLIED));
+    check_line(out, "snapshot", first_failure(v, HEALTH_INSTALLING, HEALTH_LACKS_STATE));
+    check_line(out, "digest", first_failure(v, HEALTH_DIVERGED, HEALTH_DIVERGED));
+    check_line(out, "disk", first_failure(v, HEALTH_WRITE_HANGS, HEALTH_READ_HANGS));
+    check_line(out, "space", v->full ? "the disk is nearly full" : NULL);
+    presence_describe(me, note_line, out);
+}
+
+bool member_ready(struct member *me, struct buf *out)
+{
+    struct health_verdict v = presence_judge(me, false);
+    if (out)
+        describe_checks(me, &v, out);
+    return v.ready;
+}
+
+/* ---- health ---- */
+
+static void add_problem(void *problems, const char *text)
+{
+    buf_append(problems, text, strlen(text) + 1);
+}
+
+void member_health(struct member *me, struct api_health *out, struct buf *problems)
+{
+    static const char *const statuses[] = {
+        [HEALTH_UNAVAILABLE] = "unavailable", [HEALTH_DEGRADED] = "degraded", [HEALTH_OK] = "ok"};
+    char why[512];
+    presence_look(me, clock_now_us());
+    struct health_verdict v = presence_judge(me, refusals_describe(me, add_problem, problems));
+    *out = (struct api_health){.status = statuses[v.status],
+                               .serves = v.status != HEALTH_UNAVAILABLE,
+                               .ready = v.ready,
+                               .writable = v.writable,
+                               .fault_tolerance = v.fault_tolerance};
+    if (me->replica) {
+        presence_describe(me, add_problem, problems);
+        snapshots_describe(me, v.writable, add_problem, problems);
+        if (presence_majority_missing(me, why, sizeof(why)))
+            add_problem(problems, why);
+        snprintf(out->leader, sizeof(out->leader), "%s",
+                 member_name_of(me, raft_leader(replica_raft(me->replica))));
+        out->member_count = replica_membership(me->replica)->configuration.count;
+    }
+    out->problems = slice_of(problems->data, problems->len);
+}

@@ -1,0 +1,139 @@
+/*
+ * Asking to be added to a running cluster, over the nodes of --join: until it is done, and again
+ * when it came to nothing.
+ *
+ * A leader of the first release that appends an addition speaks to the new node at once, and so
+ * brings it into the cluster. If it loses its quorum then, the next leader may not have that entry:
+ * the new node belongs to a cluster in which nobody knows it. It is as good as new, and may be
+ * added as it is. It asks for that itself if its own request to be added is not answered yet. Else
+ * it may have been removed before it heard that it was a member, and only people know whether it is
+ * wanted.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/member/member_internal.h"
+
+enum { JOINING_TIMEOUT_MS = 10000, JOINING_PATIENCE = 2 /* election timeouts without a leader */ };
+
+/* ---- asking ---- */
+
+static const char *asked_last(const struct member *me)
+{
+    return me->options.join[(me->joining.next - 1) % me->options.join_count];
+}
+
+/* Whoever refuses this node for good says whether that is for a member of its name or address. */
+static void judged(void *member, const struct http_result *result)
+{
+    struct member *me = member;
+    struct hello h;
+    struct err err = {0};
+    me->joining.asked = false;
+    if (me->replica || me->phase == MEMBER_STOPPING || !forming_waits(me) || result->code != 0 ||
+        result->status != 200 || hello_decode(result->body, &h, NULL) != 0 ||
+        forming_stand_by(me, asked_last(me), &h))
+        return;
+    err_set(&err, ERR_LOCKED, "this node was %s", me->joining.why);
+    member_give_up(me, &err);
+}
+
+static void ask_why(struct member *me)
+{
+    char url[LIMIT_URL_BYTES + 32];
+    struct http_call call = {.method = HTTP_GET,
+                             .url = url,
+                             .timeout_ms = JOINING_TIMEOUT_MS,
+                             .reply_max = LIMIT_PEER_HELLO_BYTES,
+                             .idempotent = true};
+    snprintf(url, sizeof(url), "%s/raft/hello", asked_last(me));
+    me->joining.asked = true;
+    http_client_call(me->client, &call, judged, me);
+}
+
+static void answered(void *member, const struct http_result *result)
+{
+    struct member *me = member;
+    struct joining *j = &me->joining;
+    struct api_error e = {0};
+    char why[sizeof(j->why)];
+    j->asked = false;
+    if (!me->replica && !forming_waits(me)) /* the leader has spoken, or this node stops */
+        return;
+    if (result->code != 0) {
+        snprintf(why, sizeof(why), "no answer (%.150s)", result->detail);
+    } else if (result->status == 200) {
+        j->added = true;
+        snprintf(why, sizeof(why), "added; waiting for the leader's first message");
+    } else if (api_error_decode(result->body, &e, NULL) == 0) {
+        snprintf(why, sizeof(why), "refused: %.200s", e.message);
+        if (e.code == ERR_BAD_REQUEST && !me->replica)
+            ask_why(me);
+    } else {
+        snprintf(why, sizeof(why), "no raftkv-node answers there (status %d)", result->status);
+    }
+    if (strcmp(why, j->why) != 0)
+        log_info("join", "what=\"%s\"", why);
+    snprintf(j->why, sizeof(j->why), "%s", why);
+}
+
+void joining_ask(struct member *me)
+{
+    static const struct http_header json[] = {{"Content-Type", "application/json"}};
+    struct joining *j = &me->joining;
+    struct api_member_request q = {.auto_promote = true};
+    char url[LIMIT_URL_BYTES + 32];
+    struct buf body;
+    struct http_call call = {.method = HTTP_POST,
+                             .url = url,
+                             .headers = json,
+                             .header_count = 1,
+                             .timeout_ms = JOINING_TIMEOUT_MS,
+                             .reply_max = 1 << 20,
+                             .idempotent = true};
+    if (j->asked || j->added)
+        return;
+    snprintf(q.name, sizeof(q.name), "%s", me->options.name);
+    snprintf(q.url, sizeof(q.url), "%s", me->options.advertise);
+    snprintf(url, sizeof(url), "%s/members", me->options.join[j->next++ % me->options.join_count]);
+    buf_init(&body, 4096);
+    api_member_request_encode(&q, true, &body);
+    call.body = body.data;
+    call.body_len = body.len;
+    j->asked = true;
+    http_client_call(me->client, &call, answered, me);
+    buf_release(&body);
+}
+
+/* Who is a member hears its leader, which then says what is committed; a start may come before an
+ * election. */
+void joining_look(struct member *me, uint64_t now_us)
+{
+    struct joining *j = &me->joining;
+    uint64_t patience_us = JOINING_PATIENCE * me->options.election_timeout_ms * 1000;
+    if (!me->replica || me->phase == MEMBER_STOPPING)
+        return;
+    if (raft_leader(replica_raft(me->replica)) != 0 || !replica_left_out(me->replica)) {
+        j->alone_us = 0;
+        return;
+    }
+    if (j->alone_us == 0) {
+        j->alone_us = now_us;
+        j->told = false;
+    }
+    if (now_us - j->alone_us < patience_us)
+        return;
+    bool asks = j->next > 0 && !j->added;
+    if (!j->told) {
+        log_warn("not added", "what=\"%s\"",
+                 asks ? "this node is in no configuration that was committed: its addition came to "
+                        "nothing; it asks again"
+                      : "this node is in no configuration that was committed: its addition came to "
+                        "nothing, or it was removed; member add takes it as it is");
+        j->told = true;
+    }
+    if (asks)
+        joining_ask(me);
+}

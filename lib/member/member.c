@@ -1,0 +1,281 @@
+/* The life cycle and the periodic work of a member; see member.h. */
+#include <stddef.h>
+#include <unistd.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/mem.h"
+#include "lib/member/change_guard_internal.h"
+
+enum { MEMBER_SECOND_US = 1000000 };
+
+/* ---- errors that end the node ---- */
+
+void member_fatal(void *member, const struct err *err)
+{
+    (void)member;
+    log_error("fatal", "code=%s what=\"%s\"", err_name(err->code), err->text);
+    log_stop();
+    _exit(err_exit_status(err->code));
+}
+
+void member_give_up(struct member *me, const struct err *err)
+{
+    me->failed = true;
+    me->fatal = *err;
+    loop_stop(me->loop);
+}
+
+/* ---- whom it knows ---- */
+
+const struct member_address *member_leader(const struct member *me)
+{
+    raft_id leader = me->replica ? raft_leader(replica_raft(me->replica)) : 0;
+    return leader != 0 ? member_address_of(me, leader) : NULL;
+}
+
+const char *member_name_of(const struct member *me, raft_id id)
+{
+    const struct member_address *a =
+        id != 0 && me->replica ? replica_address(me->replica, id) : NULL;
+    return a ? a->name : "";
+}
+
+/* ---- periodic work ---- */
+
+bool member_paused(const struct member *me)
+{
+    return me->faults && faults_have(me->faults, API_FAULT_PAUSE) && me->phase != MEMBER_STOPPING;
+}
+
+void member_wake(struct member *me)
+{
+    if (me->replica)
+        loop_timer_at(me->tick, replica_wake_us(me->replica));
+}
+
+static void tick_due(void *argument)
+{
+    struct member *me = argument;
+    if (me->replica && !member_paused(me)) {
+        uint64_t now_us = clock_now_us();
+        room_tick(me, now_us);
+        replica_tick(me->replica, now_us, clock_wall_ms());
+    }
+}
+
+bool member_turn(struct member *me, uint64_t now_us)
+{
+    if (!me->replica || member_paused(me))
+        return false;
+    room_turn(me, now_us);
+    change_guard_turn(me, now_us);
+    replica_turn(me->replica, now_us, clock_wall_ms());
+    changes_turn(me, now_us);
+    refusals_turn(me);
+    presence_turn(me, now_us);
+    addresses_turn(me, now_us);
+    return true;
+}
+
+void member_turn_end(struct member *me)
+{
+    if (!member_paused(me))
+        member_wake(me);
+    if (me->disk)
+        worker_flush(disk_worker(me->disk));
+    if (me->machine)
+        machine_hand_over(me->machine);
+}
+
+static void expired_known(struct work *w)
+{
+    struct machine_expired *e = (struct machine_expired *)w;
+    struct member *me = e->owner;
+    me->expired_asked = false;
+    if (me->replica)
+        replica_sessions_expired(me->replica, e->ids, e->count, clock_now_us());
+}
+
+static void second_passed(void *argument)
+{
+    struct member *me = argument;
+    uint64_t now_us = clock_now_us();
+    loop_timer_at(me->second, now_us + MEMBER_SECOND_US);
+    if (member_paused(me))
+        return;
+    room_look(me, now_us);
+    if (me->replica && raft_leader_ready(replica_raft(me->replica)) && !me->expired_asked &&
+        !replica_installing(me->replica)) {
+        me->expired_asked = true;
+        me->expired.work.done = expired_known;
+        me->expired.owner = me;
+        me->expired.cluster_time_ms = replica_cluster_time_ms(me->replica, now_us);
+        machine_post_expired(me->machine, &me->expired);
+    }
+    if (me->replica)
+        replica_probe_disk(me->replica, now_us);
+    snapshots_look(me, now_us);
+    joining_look(me, now_us);
+    presence_look(me, now_us);
+    addresses_look(me, now_us);
+    peer_transport_look_up(me->transport);
+}
+
+/* ---- life cycle ---- */
+
+static raft_index site_applied(const struct api_site *site)
+{
+    const struct member *me =
+        (const struct member *)((const char *)site - offsetof(struct member, site));
+    return me->replica ? replica_applied_index(me->replica) : 0;
+}
+
+struct member *member_new(struct loop *loop, const struct member_options *options)
+{
+    struct member *me = mem_zalloc(sizeof(*me));
+    me->options = *options;
+    me->loop = loop;
+    me->site = (struct api_site){.name = options->name, .term = "0", .applied = site_applied};
+    me->started_us = clock_now_us();
+    me->disk_free = UINT64_MAX;
+    me->tick = loop_timer_new(loop, tick_due, me);
+    me->second = loop_timer_new(loop, second_passed, me);
+    if (options->faults) {
+        me->faults = faults_new(member_peer_at, me);
+        log_warn("faults enabled", "what=\"whoever reaches this port can make this node fail\"");
+    }
+    return me;
+}
+
+void member_attach(struct member *me, const struct member_clients *clients)
+{
+    me->clients = *clients;
+}
+
+void member_run(struct member *me)
+{
+    second_passed(me);
+}
+
+void member_shutdown(struct member *me)
+{
+    me->phase = MEMBER_STOPPING;
+    if (!me->replica)
+        return;
+    replica_shutdown(me->replica);
+    if (raft_state(replica_raft(me->replica)) == RAFT_LEADER)
+        replica_transfer(me->replica, 0, clock_now_us(), NULL); /* fails without another voter */
+}
+
+bool member_transferring(const struct member *me)
+{
+    return me->replica && raft_handing_over(replica_raft(me->replica));
+}
+
+/* The replica goes first. It answers the writes that it has proposed with an unknown outcome, and
+ * the work that the threads still complete is discarded. */
+void member_leave(struct member *me)
+{
+    if (me->faults)
+        faults_clear(me->faults); /* a stalled disk would otherwise block the stop forever */
+    forming_stop(me);
+    replica_free(me->replica);
+    me->replica = NULL;
+    snapshots_leave(me);
+    if (me->done)
+        done_run(me->done);
+    if (me->transport)
+        peer_transport_free(me->transport); /* ends the calls in flight, and runs their callbacks */
+    change_guard_stop(me);
+    changes_stop(me);
+}
+
+void member_close(struct member *me)
+{
+    struct err err = {0};
+    snapshots_stop(me);
+    machine_stop(me->machine);
+    me->machine = NULL;
+    disk_stop(me->disk);
+    me->disk = NULL;
+    worker_stop(me->ballast.worker);
+    if (me->done)
+        done_run(me->done);
+    mem_free(me->snapshots);
+    if (me->log_store && log_store_close(me->log_store, &err) != 0)
+        log_warn("closing raft.db", "what=\"%s\"", err.text);
+}
+
+void member_free(struct member *me)
+{
+    done_queue_free(me->done);
+    if (me->dir)
+        data_dir_close(me->dir);
+    loop_timer_free(me->tick);
+    loop_timer_free(me->second);
+    faults_free(me->faults);
+    mem_free(me);
+}
+
+/* ---- its parts ---- */
+
+const struct err *member_failure(const struct member *me)
+{
+    return me->failed ? &me->fatal : NULL;
+}
+
+const struct member_options *member_options(const struct member *me)
+{
+    return &me->options;
+}
+
+raft_id member_id(const struct member *me)
+{
+    return me->id;
+}
+
+struct api_site *member_site(struct member *me)
+{
+    return &me->site;
+}
+
+struct replica *member_replica(const struct member *me)
+{
+    return me->replica;
+}
+
+struct machine *member_machine(const struct member *me)
+{
+    return me->machine;
+}
+
+struct disk *member_disk(const struct member *me)
+{
+    return me->disk;
+}
+
+struct faults *member_faults(const struct member *me)
+{
+    return me->faults;
+}
+
+struct http_client *member_http_client(const struct member *me)
+{
+    return me->client;
+}
+
+const struct kv_restored *member_restored(const struct member *me)
+{
+    return &me->restored;
+}
+
+uint64_t member_started_us(const struct member *me)
+{
+    return me->started_us;
+}
+
+bool member_stopping(const struct member *me)
+{
+    return me->phase == MEMBER_STOPPING;
+}

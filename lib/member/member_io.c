@@ -1,0 +1,287 @@
+/*
+ * What the replica asks of the node, and what the node tells it: the disk, the state machine, peers.
+ */
+#include <stdio.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/mem.h"
+#include "lib/member/member_internal.h"
+
+/* ---- asked by the replica ---- */
+
+static void written(struct work *w)
+{
+    struct disk_write *dw = (struct disk_write *)w;
+    struct member *me = dw->owner;
+    uint64_t persist = dw->persist;
+    hist_record(&me->stats.persist, dw->batch_us);
+    mem_free(dw);
+    if (me->replica)
+        replica_persisted(me->replica, persist, clock_now_us());
+}
+
+static void io_persist(void *self, struct replica_write *w)
+{
+    struct member *me = self;
+    struct disk_write *dw = mem_zalloc(sizeof(*dw));
+    dw->work.kind = DISK_WRITE;
+    dw->work.done = written;
+    dw->owner = me;
+    dw->write = w;
+    dw->persist = w->persist;
+    worker_post(disk_worker(me->disk), &dw->work);
+}
+
+static void applied(struct work *w)
+{
+    struct machine_apply *a = (struct machine_apply *)w;
+    struct member *me = a->owner;
+    hist_record(&me->stats.apply, a->took_us);
+    if (me->replica) {
+        uint64_t now_us = clock_now_us();
+        replica_overlay(me->replica, a->overlay_bytes, now_us);
+        replica_applied(me->replica, a->results, a->count, now_us);
+    }
+}
+
+static void io_apply(void *self, struct entry **entries, size_t count)
+{
+    struct member *me = self;
+    me->clients.applying(me->clients.self, entries, count);
+    machine_post_apply(me->machine, entries, count, me, applied);
+}
+
+static void io_read(void *self, struct replica_request *r)
+{
+    const struct member *me = self;
+    me->clients.read(me->clients.self, r);
+}
+
+static void io_answer(void *self, struct replica_request *r, const struct replica_answer *a)
+{
+    const struct member *me = self;
+    me->clients.answer(me->clients.self, r, a);
+}
+
+static void log_was_read(struct work *w)
+{
+    struct disk_read *r = (struct disk_read *)w;
+    struct member *me = r->owner;
+    if (me->replica) {
+        replica_log_read(me->replica, r->id, r->code, r->entries, r->count, clock_now_us());
+    } else {
+        for (size_t i = 0; i < r->count; i++)
+            entry_unref(r->entries[i]);
+        mem_free(r->entries);
+    }
+    mem_free(r);
+}
+
+static void io_log_read(void *self, uint64_t id, raft_index first, raft_index last,
+                        uint64_t bytes_max)
+{
+    struct member *me = self;
+    struct disk_read *r = mem_zalloc(sizeof(*r));
+    r->work.kind = DISK_READ;
+    r->work.done = log_was_read;
+    r->owner = me;
+    r->id = id;
+    r->first = first;
+    r->last = last;
+    r->bytes_max = bytes_max;
+    worker_post(disk_worker(me->disk), &r->work);
+}
+
+static void io_send(void *self, const struct peer_message *m)
+{
+    struct member *me = self;
+    peer_transport_send(me->transport, m);
+}
+
+static void compacted(struct work *w)
+{
+    mem_free(w);
+}
+
+static void io_compact(void *self, raft_index index, raft_term term, const struct membership *m)
+{
+    struct member *me = self;
+    struct disk_compact *c = mem_zalloc(sizeof(*c));
+    c->work.kind = DISK_COMPACT;
+    c->work.done = compacted;
+    c->index = index;
+    c->term = term;
+    c->membership = *m;
+    disk_want_cut(me->disk, c);
+    worker_post(disk_worker(me->disk), &c->work);
+}
+
+/* Leader and members are learnt apart from each other: whoever comes second makes it a name. */
+static const char *note_leader(struct member *me)
+{
+    snprintf(me->site.leader, sizeof(me->site.leader), "%s",
+             member_name_of(me, raft_leader(replica_raft(me->replica))));
+    return me->site.leader;
+}
+
+static void say_configuration(struct member *me, const struct membership *latest)
+{
+    char names[RAFT_MEMBERS_MAX * (LIMIT_NAME_BYTES + 1) + 1] = "";
+    size_t len = 0;
+    if (latest->configuration.index == me->configuration_said)
+        return;
+    me->configuration_said = latest->configuration.index;
+    for (uint32_t i = 0; i < latest->configuration.count; i++) {
+        len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", i > 0 ? "," : "",
+                                latest->addresses[i].name);
+    }
+    log_info("configuration", "index=%llu members=%u names=%s joint=%s",
+             (unsigned long long)latest->configuration.index, latest->configuration.count, names,
+             latest->configuration.joint ? "yes" : "no");
+}
+
+void member_io_membership(void *self, const struct membership *latest)
+{
+    struct member *me = self;
+    note_leader(me);
+    addresses_membership(me, latest);
+    say_configuration(me, latest);
+}
+
+static void say_stall(const struct member *me, bool begins)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    if (!begins) {
+        log_info("stall over", "applied=%llu",
+                 (unsigned long long)replica_applied_index(me->replica));
+        return;
+    }
+    log_warn("stalled",
+             "last=%llu durable=%llu applied=%llu what=\"the disk or the state machine has "
+             "finished nothing for an election timeout\"",
+             (unsigned long long)raft_last_index(raft),
+             (unsigned long long)raft_durable_index(raft),
+             (unsigned long long)replica_applied_index(me->replica));
+}
+
+static void io_stepped(void *self, const struct raft_event *event, const struct raft_update *update,
+                       int status)
+{
+    struct member *me = self;
+    (void)update;
+    (void)status;
+    if (!me->replica) /* not yet while it is being made */
+        return;
+    me->clients.stepped(me->clients.self, replica_raft(me->replica), event->now_us);
+    if (event->type == RAFT_STALL)
+        say_stall(me, event->ok);
+}
+
+/* Elections that nobody wins follow each other every second: the first is said. */
+static void say_state(struct member *me, const char *leader)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    bool searching = raft_leader(raft) == 0;
+    log_write(searching && me->searching_said ? LOG_DEBUG : LOG_INFO, "state",
+              "state=%s term=%llu leader=%s", raft_state_name(raft_state(raft)),
+              (unsigned long long)raft_term_current(raft), *leader ? leader : "-");
+    me->searching_said = searching;
+}
+
+void member_io_state_changed(void *self)
+{
+    struct member *me = self;
+    const struct raft *raft = replica_raft(me->replica);
+    const char *leader = note_leader(me);
+    snprintf(me->site.term, sizeof(me->site.term), "%llu",
+             (unsigned long long)raft_term_current(raft));
+    if (replica_fenced(me->replica) && !me->fenced_said) {
+        me->fenced_said = true;
+        log_error("state diverged",
+                  "what=\"the digest of kv.db differs from that of a majority, so this node "
+                  "serves no reads and does not stay leader; replace this member\"");
+    }
+    if (replica_removed(me->replica) && !me->removed_said) {
+        me->removed_said = true;
+        log_warn("removed",
+                 "configuration=%llu what=\"this node is not a member of the cluster any more: it "
+                 "serves nobody and never campaigns; to come back it needs an empty data "
+                 "directory\"",
+                 (unsigned long long)raft_removed_index(raft));
+    }
+    if (raft_state(raft) != RAFT_LEADER)
+        refusals_forget(me);
+    addresses_state(me);
+    say_state(me, leader);
+}
+
+/* Parts of a large append may be a while apart where several share a slow line. */
+static bool io_arriving(void *self)
+{
+    const struct member *me = self;
+    return clock_now_us() < me->part_us + me->options.election_timeout_ms * 1000 / 2;
+}
+
+/* What the replica asks of the node. */
+struct replica_io member_io(struct member *me)
+{
+    return (struct replica_io){
+        .self = me,
+        .persist = io_persist,
+        .apply = io_apply,
+        .read = io_read,
+        .log_read = io_log_read,
+        .send = io_send,
+        .reply = peers_reply,
+        .arriving = io_arriving,
+        .answer = io_answer,
+        .compact = io_compact,
+        .snapshot_send = snapshots_send,
+        .install = snapshots_install,
+        .membership = member_io_membership,
+        .state_changed = member_io_state_changed,
+        .stepped = io_stepped,
+    };
+}
+
+/* ---- told by peers ---- */
+
+void member_peer_replied(void *self, const struct peer_asked *asked,
+                         const struct peer_message *reply)
+{
+    struct member *me = self;
+    if (me->replica) {
+        uint64_t now_us = clock_now_us();
+        replica_peer_room(me->replica, asked->to, reply->room);
+        replica_peer_condition(me->replica, asked->to, reply->condition);
+        replica_peer_reply(me->replica, asked, &reply->message, now_us);
+        replica_digest_heard(me->replica, reply, now_us);
+        refusals_answered(me, &reply->message);
+    }
+}
+
+void member_peer_failed(void *self, const struct peer_asked *asked, int code,
+                        const struct peer_refusal *refusal)
+{
+    struct member *me = self;
+    if (!me->replica)
+        return;
+    if (code == ERR_OVERLOADED && !refusal && asked->type != RAFT_APPEND)
+        return; /* it never left, since others are on their way: nothing is known of the peer */
+    if (code == ERR_FORBIDDEN && refusal && refusal->configuration_index > 0)
+        replica_told_removed(me->replica, refusal->configuration_index, clock_now_us());
+    if (code == ERR_WRONG_CLUSTER && refusal) {
+        char what[ERR_TEXT_BYTES];
+        snprintf(
+            what, sizeof(what),
+            "where %s lived, a node says: %.200s. If that node was restored or recovered by "
+            "mistake, stop it; if it is to succeed this cluster, stop this node. Keep all data "
+            "directories",
+            member_name_of(me, asked->to), refusal->message);
+        refusals_stranger(me, asked->to, what);
+    }
+    if (asked->type == RAFT_APPEND || asked->type == RAFT_HEARTBEAT)
+        refusals_heard(me, asked->to, code, refusal);
+    replica_peer_failed(me->replica, asked, clock_now_us());
+}

@@ -1,0 +1,243 @@
+/*
+ * What peers ask: Raft messages, and who we are. Cluster, receiver and protocol version are checked
+ * on every message.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/mem.h"
+#include "lib/member/member_internal.h"
+
+enum { PEER_REPLY_MAX = 64 << 10 };
+
+void peers_reply(void *member, uint64_t context, const struct raft_message *reply)
+{
+    struct member *me = member;
+    struct peer_message m = {.cluster = me->cluster_id, .message = *reply};
+    struct buf body;
+    struct http_header headers[2];
+    struct http_reply out = {.status = 200, .content_type = "application/json", .headers = headers};
+    const char *room = peer_room_name(replica_room(me->replica));
+    const char *condition = peer_condition_name(replica_condition(me->replica, clock_now_us()));
+    if (room)
+        headers[out.header_count++] = (struct http_header){PEER_ROOM_HEADER, room};
+    if (condition)
+        headers[out.header_count++] = (struct http_header){PEER_CONDITION_HEADER, condition};
+    if (reply->type == RAFT_HEARTBEAT_REPLY)
+        m.digest = replica_digest_last(me->replica);
+    buf_init(&body, PEER_REPLY_MAX);
+    peer_message_encode(&m, &body);
+    out.body = buf_take(&body, &out.body_len);
+    out.body_take = true;
+    http_reply((struct http_request *)(uintptr_t)context, &out);
+}
+
+static void refuse(struct member *me, struct http_request *r, int code,
+                   raft_index configuration_index, const char *fmt, ...)
+    __attribute__((format(printf, 5, 6)));
+
+static void refuse(struct member *me, struct http_request *r, int code,
+                   raft_index configuration_index, const char *fmt, ...)
+{
+    struct api_error e = {.code = code, .retryable = code == ERR_AGAIN};
+    va_list ap;
+
+    va_start(ap, fmt);
+    vsnprintf(e.message, sizeof(e.message), fmt, ap);
+    va_end(ap);
+    if (code == ERR_FORBIDDEN && configuration_index > 0) {
+        e.has_configuration_index = true;
+        e.configuration_index = configuration_index;
+    }
+    me->stats.peer_refused++;
+    log_debug("peer refused", "code=%s what=\"%s\"", err_name(code), e.message);
+    reply_error(&me->site, r, &e);
+}
+
+/* Old members come back where a cluster was restored: by name, as they say it in User-Agent. */
+static void refuse_stranger(struct member *me, struct http_request *r, const struct peer_message *m)
+{
+    char cluster[HEX128_BYTES], id[HEX64_BYTES], what[ERR_TEXT_BYTES];
+    const char *agent = http_request_header(r, "User-Agent", NULL);
+    const char *name = agent ? strchr(agent, '(') : NULL;
+    int len = name ? (int)strcspn(name + 1, ")") : 0;
+    hex128(m->cluster, cluster);
+    snprintf(what, sizeof(what),
+             "%.*s (member %s) belongs to cluster %s and is refused. One of the two clusters was "
+             "probably restored, and both may take writes. Keep all data directories; raftkv-ctl "
+             "doctor with the URLs of all nodes shows both clusters",
+             len > 0 && len <= LIMIT_NAME_BYTES ? len : 6,
+             len > 0 && len <= LIMIT_NAME_BYTES ? name + 1 : "a node", hex64(m->message.from, id),
+             cluster);
+    refusals_stranger(me, m->message.from, what);
+    refusals_own(me, "it came from another cluster, which takes this node for one of its members; "
+                     "run raftkv-ctl doctor with the URLs of all nodes");
+    refuse(me, r, ERR_WRONG_CLUSTER, 0, "this is a member of cluster %s (%s), not of %s",
+           me->site.cluster, me->options.name, cluster);
+}
+
+/* Is it for us, and from our cluster? A node that waits for a cluster adopts the one that knows its
+ * member id. */
+static bool verify(struct member *me, struct http_request *r, const struct peer_message *m)
+{
+    char b[HEX64_BYTES], own[HEX64_BYTES];
+    if (me->replica && !digest_equal(m->cluster, me->cluster_id)) {
+        refuse_stranger(me, r, m);
+        return false;
+    }
+    if (m->message.to != me->id) {
+        refuse(me, r, ERR_FORBIDDEN, 0, "this is member %s (%s), not %s", hex64(me->id, own),
+               me->options.name, hex64(m->message.to, b));
+        return false;
+    }
+    if (!me->replica) {
+        if (forming_adopt(me, m->cluster))
+            refuse(me, r, ERR_NO_LEADER, 0, "this node is entering the cluster");
+        else
+            refuse(me, r, ERR_FORBIDDEN, 0, "this node belongs to no cluster");
+        return false;
+    }
+    return true;
+}
+
+/* Below 2^53, as all numbers of peers are; 0 without such a header. false: answered. */
+static bool read_index(struct member *me, struct http_request *r, const char *header,
+                       raft_index *out)
+{
+    const char *text = http_request_header(r, header, NULL);
+    size_t digits = text ? strspn(text, "0123456789") : 0;
+    *out = digits > 0 && digits <= 16 && text[digits] == '\0' ? strtoull(text, NULL, 10) : 0;
+    if (!text || (*out > 0 && *out >> 53 == 0))
+        return true;
+    refuse(me, r, ERR_BAD_REQUEST, 0, "%s: no log index", header);
+    return false;
+}
+
+static void serve_message(void *member, struct http_request *r, struct slice none)
+{
+    struct member *me = member;
+    (void)none;
+    struct peer_message m = {0};
+    struct err err = {0};
+    char from[HEX64_BYTES], troubles[PEER_TROUBLES_BYTES];
+    const char *header = http_request_header(r, PEER_TROUBLES_HEADER, &(unsigned){0});
+    raft_id leader = 0;
+    bool tells = false;
+    raft_index configuration_index = 0, kept = 0;
+    int code = peer_message_decode(r->body, &m, &err);
+    http_request_drop_body(r); /* the reply to an append waits for the disk */
+    if (code != 0) {
+        refusals_own(me, err.text);
+        refuse(me, r, ERR_BAD_REQUEST, 0, "%s", err.text);
+        return;
+    }
+    if (!verify(me, r, &m) || !read_index(me, r, PEER_OWES_HEADER, &m.message.owes) ||
+        !read_index(me, r, PEER_KEPT_HEADER, &kept)) {
+        peer_message_release(&m);
+        return;
+    }
+    if (m.message.type == RAFT_HEARTBEAT) {
+        leader = m.message.from;
+        snprintf(troubles, sizeof(troubles), "%s", header ? header : "");
+        tells = header != NULL;
+    }
+    code = replica_peer_request(me->replica, &m, (uint64_t)(uintptr_t)r, clock_now_us(),
+                                &configuration_index);
+    if (code == 0) { /* taken; peers_reply follows, or came: the request is gone */
+        if (leader != 0 && leader == raft_leader(replica_raft(me->replica))) {
+            presence_told(me, tells ? troubles : NULL);
+            replica_keep_log(me->replica, kept);
+        }
+        return;
+    }
+    if (code == ERR_FORBIDDEN) {
+        refuse(me, r, code, configuration_index,
+               "%s is not a member of this cluster (configuration %llu)",
+               hex64(m.message.from, from), (unsigned long long)configuration_index);
+    } else if (code == ERR_AGAIN) {
+        refuse(me, r, ERR_NO_LEADER, 0,
+               "a snapshot is being installed, this log lacks its end, or the disk is full or "
+               "does not answer");
+    } else {
+        refuse(me, r, code, 0, "a %s is not a request", raft_message_name(m.message.type));
+    }
+    peer_message_release(&m);
+}
+
+static int compare_names(const void *a, const void *b)
+{
+    return strcmp(((const struct member_address *)a)->name,
+                  ((const struct member_address *)b)->name);
+}
+
+void member_hello(struct member *me, struct hello *h)
+{
+    memset(h, 0, sizeof(*h));
+    snprintf(h->name, sizeof(h->name), "%s", me->options.name);
+    snprintf(h->url, sizeof(h->url), "%s", me->options.advertise);
+    h->id = me->id;
+    h->has_cluster = me->has_cluster;
+    h->cluster = me->cluster_id;
+    if (me->replica) {
+        h->count = addresses_list(me, h->list);
+        qsort(h->list, h->count, sizeof(h->list[0]), compare_names);
+        h->waits = replica_left_out(me->replica);
+    } else {
+        h->empty = true;
+        forming_hello(me, h);
+    }
+}
+
+void reply_hello(struct member *me, struct http_request *r, const struct http_header *extra)
+{
+    struct hello h;
+    struct buf body;
+    struct reply reply = {.status = 200, .body = &body};
+    if (extra)
+        reply.extra[reply.extra_count++] = *extra;
+    member_hello(me, &h);
+    buf_init(&body, PEER_REPLY_MAX);
+    hello_encode(&h, &body);
+    reply_send(&me->site, r, &reply);
+}
+
+static void serve_hello(void *member, struct http_request *r, struct slice none)
+{
+    (void)none;
+    if (!addresses_told(member, r))
+        reply_hello(member, r, NULL);
+}
+
+static void serve_snapshot(void *member, struct http_request *r, struct slice none)
+{
+    (void)none;
+    snapshots_receive_chunk(member, r);
+}
+
+static void message_arriving(void *member)
+{
+    struct member *me = member;
+    me->part_us = clock_now_us();
+}
+
+static void message_too_large(void *member, const char *why)
+{
+    refusals_own(member, why);
+}
+
+void member_routes(struct member *me, struct http_routes *out)
+{
+    static const struct http_route routes[] = {
+        {HTTP_POST, "/raft/message", BODY_PEER, API_WRITES | API_BEFORE_CLUSTER, serve_message},
+        {HTTP_GET, "/raft/hello", BODY_NONE, API_BEFORE_CLUSTER, serve_hello},
+        {HTTP_POST, "/raft/snapshot", BODY_CHUNK, API_WRITES | API_BEFORE_CLUSTER, serve_snapshot},
+    };
+    *out = (struct http_routes){.table = routes,
+                                .count = sizeof(routes) / sizeof(routes[0]),
+                                .self = me,
+                                .part = message_arriving,
+                                .too_large = message_too_large};
+}

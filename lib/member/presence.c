@@ -1,0 +1,268 @@
+/*
+ * Who of the members is there, in words: for the log, for /health and /readyz, and for clients that
+ * find no leader.
+ *
+ * The judgement is in lib/policy/health.h. This file gives it the facts of the node, and puts the
+ * troubles that a leader finds into its heartbeats.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/member/member_internal.h"
+
+enum {
+    PRESENCE_ALONE_TIMEOUTS = 3, /* election timeouts without a leader: more than an election */
+    PRESENCE_AGAIN_US = 60000000,
+    PRESENCE_TEXT_BYTES = LIMIT_NAME_BYTES + 128,
+};
+
+static const struct {
+    const char *one, *several;
+} words[HTTP_TROUBLES] = {
+    [HTTP_NO_TROUBLE] = {"does not answer", "do not answer"},
+    [HTTP_SILENT] = {"does not answer", "do not answer"},
+    [HTTP_CLOSED] = {"refuses connections", "refuse connections"},
+    [HTTP_NO_NAME] = {"has an address that cannot be resolved",
+                      "have addresses that cannot be resolved"},
+    [HTTP_NO_ROUTE] = {"cannot be reached", "cannot be reached"},
+};
+
+static const struct raft_configuration *members(const struct member *me)
+{
+    return raft_configuration_latest(replica_raft(me->replica));
+}
+
+/* ---- the judgement ---- */
+
+void presence_start(struct member *me)
+{
+    health_init(&me->presence.health, me->replica, me->id, me->options.election_timeout_ms * 1000);
+}
+
+static void tell_followers(struct member *me)
+{
+    char text[PEER_TROUBLES_BYTES];
+    peer_troubles_write(&me->presence.health.troubles, text);
+    peer_transport_troubles(me->transport, text);
+}
+
+void presence_turn(struct member *me, uint64_t now_us)
+{
+    if (health_turn(&me->presence.health, now_us))
+        tell_followers(me);
+}
+
+void presence_told(struct member *me, const char *troubles)
+{
+    struct peer_troubles told;
+    if (troubles)
+        peer_troubles_read(troubles, &told);
+    else /* a leader that does not tell is no reason to log that members are back */
+        me->presence.said.count = 0;
+    health_told(&me->presence.health, troubles ? &told : NULL);
+}
+
+bool presence_answers(const struct member *me, raft_id id)
+{
+    return health_answers(&me->presence.health, id);
+}
+
+bool presence_takes(const struct member *me, raft_id id)
+{
+    return health_takes(&me->presence.health, id);
+}
+
+bool presence_counts(const struct member *me, raft_id id)
+{
+    return health_counts(&me->presence.health, id);
+}
+
+struct health_verdict presence_judge(const struct member *me, bool refusals)
+{
+    if (!me->replica)
+        return (struct health_verdict){.status = HEALTH_UNAVAILABLE};
+    const struct raft_configuration *c = members(me);
+    struct health_facts facts = {.stopping = me->phase == MEMBER_STOPPING,
+                                 .paused = me->faults && faults_have(me->faults, API_FAULT_PAUSE),
+                                 .leader_missed = addresses_leader_missed(me),
+                                 .lacks_space = snapshots_space_lacking(me),
+                                 .reads_hang = me->clients.reads_hang(me->clients.self),
+                                 .refusals = refusals};
+    for (uint32_t i = 0; i < c->count; i++)
+        if (refusals_last(me, c->members[i].id))
+            facts.refusing[facts.refusing_count++] = c->members[i].id;
+    return health_judge(&me->presence.health, &facts, clock_now_us());
+}
+
+/* ---- in words ---- */
+
+static const char *const obstacle_words[REPLICA_OBSTACLES] = {
+    [REPLICA_NO_OBSTACLE] = "its /health gives the reason", /* as a follower knows it */
+    [REPLICA_HANDS_OVER] = "it is transferring leadership",
+    [REPLICA_BUFFER_FULL] = "its write buffer is full until kv.db has taken more of it",
+    [REPLICA_BACKLOG] = "too many earlier writes are not applied yet",
+    [REPLICA_NOT_READY] = "a majority has not stored the first entry of its term yet",
+    [REPLICA_NO_COMMIT] = "a majority has stored no new entry for two election timeouts",
+};
+
+static void describe_one(const struct member *me, raft_id id, enum peer_trouble what, char *out,
+                         size_t bytes)
+{
+    const char *name = member_name_of(me, id);
+    bool leads = raft_state(replica_raft(me->replica)) == RAFT_LEADER;
+    if (what == PEER_FULL)
+        snprintf(out, bytes, "the disk of %s is nearly full", name);
+    else if (what == PEER_BEHIND)
+        snprintf(out, bytes, "%s waits for a copy of the state, and counts for no write", name);
+    else if (what == PEER_STALLED)
+        snprintf(out, bytes, "the disk of %s does not answer, so it confirms no write", name);
+    else if (what == PEER_SLOW)
+        snprintf(out, bytes, "%s cannot bring its kv.db up to date: its disk hangs or is too slow",
+                 name);
+    else if (what == PEER_DIFFERS)
+        snprintf(out, bytes, "the state of %s differs from that of a majority", name);
+    else if (what == PEER_BLOCKED)
+        snprintf(out, bytes, "the leader %s cannot commit writes: %s", name,
+                 obstacle_words[leads ? me->presence.health.obstacle : REPLICA_NO_OBSTACLE]);
+    else if (leads)
+        snprintf(out, bytes, "%s %s", name, words[peer_transport_trouble(me->transport, id)].one);
+    else
+        snprintf(out, bytes, "%s does not answer the leader", name);
+}
+
+void presence_describe(const struct member *me, void (*line)(void *argument, const char *text),
+                       void *argument)
+{
+    const struct peer_troubles *t = &me->presence.health.troubles;
+    char text[PRESENCE_TEXT_BYTES];
+    for (uint32_t i = 0; i < t->count && raft_leader(replica_raft(me->replica)) != 0; i++) {
+        if (raft_configuration_find(members(me), t->of[i].id)) {
+            describe_one(me, t->of[i].id, t->of[i].what, text, sizeof(text));
+            line(argument, text);
+        }
+    }
+}
+
+/* "n2, n3 refuse connections; n4 does not answer" */
+static void describe_missing(const struct member *me, char *out, size_t bytes)
+{
+    const struct raft_configuration *c = members(me);
+    size_t len = 0;
+    for (int what = HTTP_SILENT; what < HTTP_TROUBLES; what++) {
+        uint32_t count = 0;
+        for (uint32_t i = 0; i < c->count && len < bytes; i++) {
+            raft_id id = c->members[i].id;
+            if (c->members[i].flags & RAFT_VOTER && id != me->id &&
+                (int)peer_transport_trouble(me->transport, id) == what) {
+                len += (size_t)snprintf(out + len, bytes - len, "%s%s",
+                                        count++ > 0 ? ", "
+                                        : len > 0   ? "; "
+                                                    : "",
+                                        member_name_of(me, id));
+            }
+        }
+        if (count > 0 && len < bytes) {
+            len += (size_t)snprintf(out + len, bytes - len, " %s",
+                                    count > 1 ? words[what].several : words[what].one);
+        }
+    }
+}
+
+bool presence_majority_missing(const struct member *me, char *out, size_t bytes)
+{
+    const struct raft_configuration *c = members(me);
+    const struct raft_member *self = raft_configuration_find(c, me->id);
+    uint32_t voters = 0, up = 0, needed;
+    char missing[RAFT_MEMBERS_MAX * (LIMIT_NAME_BYTES + 2)] = "";
+    /* Others ask nobody for a vote, and so do not know. */
+    if (raft_leader(replica_raft(me->replica)) != 0 || !self || !(self->flags & RAFT_VOTER))
+        return false;
+    for (uint32_t i = 0; i < c->count; i++) {
+        if (c->members[i].flags & RAFT_VOTER) {
+            raft_id id = c->members[i].id;
+            voters++;
+            up += id == me->id || peer_transport_trouble(me->transport, id) == HTTP_NO_TROUBLE;
+        }
+    }
+    needed = voters / 2 + 1;
+    if (up >= needed)
+        return false;
+    describe_missing(me, missing, sizeof(missing));
+    snprintf(out, bytes, "%u of %u voters answer%s, %u are needed: %s", up, voters,
+             up == 1 ? "s" : "", needed, missing);
+    return true;
+}
+
+/* ---- the log ---- */
+
+static void say_change(struct member *me, raft_id id, enum peer_trouble before,
+                       enum peer_trouble now)
+{
+    static const struct {
+        const char *begins, *ends;
+    } events[PEER_TROUBLE_KINDS] = {
+        [PEER_SILENT] = {"member silent", "member back"},
+        [PEER_FULL] = {"member full", "member has room"},
+        [PEER_BEHIND] = {"member behind", "member caught up"},
+        [PEER_STALLED] = {"member disk hangs", "member disk answers"},
+        [PEER_SLOW] = {"member flush hangs", "member flushes"},
+        [PEER_DIFFERS] = {"member differs", "member agrees"},
+        [PEER_BLOCKED] = {"writes blocked", "writes resume"},
+    };
+    char text[PRESENCE_TEXT_BYTES], quoted[2 * sizeof(text)];
+    const char *name = member_name_of(me, id);
+    if (now == PEER_WELL) {
+        log_info(events[before].ends, "who=%s", name);
+        return;
+    }
+    describe_one(me, id, now, text, sizeof(text));
+    log_warn(events[now].begins, "who=%s what=%s", name, log_quote(text, quoted, sizeof(quoted)));
+}
+
+static void say_changes(struct member *me)
+{
+    const struct raft_configuration *c = members(me);
+    for (uint32_t i = 0; i < c->count; i++) {
+        raft_id id = c->members[i].id;
+        enum peer_trouble before = peer_trouble_of(&me->presence.said, id);
+        enum peer_trouble now = peer_trouble_of(&me->presence.health.troubles, id);
+        /* A node reports its own disk and state elsewhere. */
+        if (now != before &&
+            (id != me->id || now == PEER_BLOCKED || (before == PEER_BLOCKED && now == PEER_WELL)))
+            say_change(me, id, before, now);
+    }
+    me->presence.said = me->presence.health.troubles;
+}
+
+static void say_alone(struct member *me, uint64_t now_us)
+{
+    struct presence *p = &me->presence;
+    char text[sizeof(p->why)], quoted[2 * sizeof(text)];
+    if (p->alone_us == 0)
+        p->alone_us = now_us;
+    if (now_us < p->alone_us + PRESENCE_ALONE_TIMEOUTS * me->options.election_timeout_ms * 1000 ||
+        !presence_majority_missing(me, text, sizeof(text)) ||
+        (strcmp(text, p->why) == 0 && now_us < p->why_us + PRESENCE_AGAIN_US))
+        return;
+    snprintf(p->why, sizeof(p->why), "%s", text);
+    p->why_us = now_us;
+    log_warn("no leader", "what=%s", log_quote(text, quoted, sizeof(quoted)));
+}
+
+void presence_look(struct member *me, uint64_t now_us)
+{
+    const struct raft *raft = me->replica ? replica_raft(me->replica) : NULL;
+    if (!raft || me->phase == MEMBER_STOPPING || replica_removed(me->replica))
+        return;
+    if (health_look(&me->presence.health, now_us))
+        tell_followers(me);
+    if (raft_leader(raft) != 0) {
+        me->presence.alone_us = 0;
+        me->presence.why[0] = '\0';
+        say_changes(me);
+    } else {
+        say_alone(me, now_us);
+    }
+}

@@ -1,0 +1,266 @@
+/*
+ * What a leader sends and a member does not take, and what a member had taken and has no more: said
+ * in the log of its leader and in its own, and in /health, in words.
+ *
+ * Whoever does not answer, or cannot for now, is none of these: /members shows it. Who refuses
+ * appends may still answer heartbeats, so that nothing else tells that no write reaches it.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/member/member_internal.h"
+
+enum {
+    REFUSALS_CHANGED_US = 1000000, /* between two lines of the log, if the words differ … */
+    REFUSALS_AGAIN_US = 60000000, /* … and if they are the same; /health tells as long of our own */
+};
+
+static bool only_for_now(int code)
+{
+    switch (code) {
+    case ERR_NO_LEADER: /* a snapshot is being installed, or the member enters the cluster */
+    case ERR_SHUTTING_DOWN:
+    case ERR_OVERLOADED:
+    case ERR_UNREACHABLE:
+    case ERR_TIMEOUT:
+    case ERR_UNKNOWN: return true;
+    default: return false;
+    }
+}
+
+/* Whether it is time for a line; the words are kept. */
+static bool to_be_said(struct refusal *f, const char *what, uint64_t now_us)
+{
+    uint64_t rest_us = strcmp(f->what, what) == 0 ? REFUSALS_AGAIN_US : REFUSALS_CHANGED_US;
+    bool due = f->said_us == 0 || now_us - f->said_us >= rest_us;
+    snprintf(f->what, sizeof(f->what), "%s", what);
+    if (due)
+        f->said_us = now_us;
+    return due;
+}
+
+/* ---- as a leader ---- */
+
+static struct refusal *find(struct member *me, raft_id by)
+{
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
+        if (me->refusals[i].by == by)
+            return &me->refusals[i];
+    return NULL;
+}
+
+/* There is room for all members: a place is free, or of one who is none any more. */
+static struct refusal *find_or_make(struct member *me, raft_id by)
+{
+    const struct raft_configuration *latest = raft_configuration_latest(replica_raft(me->replica));
+    struct refusal *f = find(me, by);
+    for (size_t i = 0; !f && i < RAFT_MEMBERS_MAX; i++) {
+        if (!raft_configuration_find(latest, me->refusals[i].by)) {
+            f = &me->refusals[i];
+            memset(f, 0, sizeof(*f));
+            f->by = by;
+        }
+    }
+    return f;
+}
+
+void refusals_heard(struct member *me, raft_id by, int code, const struct peer_refusal *refusal)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    raft_index match = raft_match_index(raft, by);
+    char what[sizeof(me->refusals[0].what)], quoted[2 * sizeof(what)];
+    struct refusal *f;
+    if (only_for_now(code) || raft_state(raft) != RAFT_LEADER ||
+        !raft_configuration_find(raft_configuration_latest(raft), by) ||
+        (f = find_or_make(me, by)) == NULL)
+        return;
+    f->lasts = true;
+    f->needed = match < raft_last_index(raft) ? match + 1 : match;
+    snprintf(what, sizeof(what),
+             "%s does not take what its leader sends, so no write reaches it: %s",
+             member_name_of(me, by), refusal ? refusal->message : err_name(code));
+    if (code == ERR_TOO_LARGE) {
+        size_t len = strlen(what);
+        snprintf(what + len, sizeof(what) - len,
+                 " (an earlier release takes no more than its own --max-value-size: raise it "
+                 "there)");
+    }
+    if (to_be_said(f, what, clock_now_us())) {
+        log_warn("append refused", "by=%s code=%s what=%s", member_name_of(me, by), err_name(code),
+                 log_quote(what, quoted, sizeof(quoted)));
+    }
+}
+
+/* ---- older copies of a directory ---- */
+
+static const char older_words[] =
+    "its data directory is an older copy of itself, without entries that it had acknowledged; its "
+    "leader sends them again, and until they are there it does not lead";
+
+static raft_index owed_by(const struct member *me, raft_id member)
+{
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    uint32_t count = raft_progress(replica_raft(me->replica), views);
+    for (uint32_t i = 0; i < count; i++)
+        if (views[i].id == member)
+            return views[i].owes;
+    return 0;
+}
+
+static bool is_older(const struct member *me, raft_id member)
+{
+    for (uint32_t i = 0; i < me->older_count; i++)
+        if (me->older[i] == member)
+            return true;
+    return false;
+}
+
+/* A refusal is where the core finds out; an acknowledgement may be the one that ends it. */
+static void look_at_copy(struct member *me, const struct raft_message *reply)
+{
+    bool was_older = is_older(me, reply->from);
+    raft_index owes = reply->accepted && !was_older ? 0 : owed_by(me, reply->from);
+    const char *name = member_name_of(me, reply->from);
+    uint32_t kept = 0;
+    if (owes > 0 && !was_older && me->older_count < RAFT_MEMBERS_MAX) {
+        me->older[me->older_count++] = reply->from;
+        log_warn("older copy", "member=%s acknowledged=%llu what=\"%s: %s\"", name,
+                 (unsigned long long)owes, name, older_words);
+    } else if (owes == 0 && was_older) {
+        for (uint32_t i = 0; i < me->older_count; i++)
+            if (me->older[i] != reply->from)
+                me->older[kept++] = me->older[i];
+        me->older_count = kept;
+        log_info("older copy", "member=%s what=\"%s has again all that it had acknowledged\"", name,
+                 name);
+    }
+}
+
+/* Only who has committed other entries than ours hints behind what it was asked for. */
+static void look_for_contradiction(struct member *me, const struct raft_message *reply)
+{
+    struct peer_refusal more = {.code = ERR_CORRUPT};
+    if (!reply->accepted && reply->hint_index > reply->reject_index) {
+        snprintf(more.message, sizeof(more.message),
+                 "it has committed entries that its leader lacks, so acknowledged writes were lost "
+                 "here: keep a copy of its data directory before it is replaced");
+        refusals_heard(me, reply->from, more.code, &more);
+    }
+}
+
+/* ---- answers ---- */
+
+void refusals_answered(struct member *me, const struct raft_message *reply)
+{
+    struct refusal *f;
+    if (reply->type == RAFT_APPEND_REPLY && raft_state(replica_raft(me->replica)) == RAFT_LEADER) {
+        look_at_copy(me, reply);
+        look_for_contradiction(me, reply);
+    }
+    if (reply->type != RAFT_APPEND_REPLY || !reply->accepted ||
+        (f = find(me, reply->from)) == NULL || !f->lasts ||
+        raft_match_index(replica_raft(me->replica), reply->from) < f->needed)
+        return;
+    f->lasts = false;
+    log_info("append taken", "by=%s what=\"it takes what its leader sends again\"",
+             member_name_of(me, reply->from));
+}
+
+bool refusals_last(const struct member *me, raft_id by)
+{
+    if (is_older(me, by))
+        return true;
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
+        if (me->refusals[i].by == by)
+            return me->refusals[i].lasts;
+    return false;
+}
+
+/* ---- as a member ---- */
+
+void refusals_own(struct member *me, const char *why)
+{
+    struct refusal *f = &me->refused_here;
+    char what[sizeof(f->what)], quoted[2 * sizeof(what)];
+    f->last_us = clock_now_us();
+    snprintf(what, sizeof(what), "a message of a peer was refused here: %s", why);
+    if (to_be_said(f, what, f->last_us))
+        log_warn("peer refused", "what=%s", log_quote(what, quoted, sizeof(quoted)));
+}
+
+void refusals_stranger(struct member *me, raft_id id, const char *what)
+{
+    uint64_t now_us = clock_now_us();
+    char quoted[2 * ERR_TEXT_BYTES];
+    size_t at = 0;
+    me->stranger_us = now_us;
+    for (size_t i = 1; i < RAFT_MEMBERS_MAX && me->strangers[at].id != id; i++)
+        if (me->strangers[i].id == id || me->strangers[i].said_us < me->strangers[at].said_us)
+            at = i;
+    if (me->strangers[at].id == id && now_us - me->strangers[at].said_us < REFUSALS_AGAIN_US)
+        return;
+    me->strangers[at].id = id;
+    me->strangers[at].said_us = now_us;
+    log_warn("other cluster", "what=%s", log_quote(what, quoted, sizeof(quoted)));
+}
+
+void refusals_turn(struct member *me)
+{
+    raft_index owes = raft_owes_index(replica_raft(me->replica));
+    if (owes == me->older_here)
+        return;
+    if (owes > 0) {
+        log_warn("older copy", "acknowledged=%llu what=\"this node: %s\"", (unsigned long long)owes,
+                 older_words);
+    } else {
+        log_info("older copy", "what=\"this node has again all that it had acknowledged\"");
+    }
+    me->older_here = owes;
+}
+
+/* ---- both ---- */
+
+static void describe_older(const char *name, void (*line)(void *argument, const char *text),
+                           void *argument)
+{
+    char what[sizeof(older_words) + LIMIT_NAME_BYTES + 8];
+    snprintf(what, sizeof(what), "%s: %s", name, older_words);
+    line(argument, what);
+}
+
+bool refusals_describe(const struct member *me, void (*line)(void *argument, const char *text),
+                       void *argument)
+{
+    const struct refusal *own = &me->refused_here;
+    const struct raft *raft = me->replica ? replica_raft(me->replica) : NULL;
+    bool any = me->older_here > 0;
+    for (size_t i = 0; raft && raft_state(raft) == RAFT_LEADER && i < RAFT_MEMBERS_MAX; i++) {
+        const struct refusal *f = &me->refusals[i];
+        if (f->lasts && raft_configuration_find(raft_configuration_latest(raft), f->by)) {
+            line(argument, f->what);
+            any = true;
+        }
+    }
+    for (uint32_t i = 0; raft && i < me->older_count; i++) {
+        if (raft_configuration_find(raft_configuration_latest(raft), me->older[i])) {
+            describe_older(member_name_of(me, me->older[i]), line, argument);
+            any = true;
+        }
+    }
+    if (me->older_here > 0)
+        describe_older("this node", line, argument);
+    if (own->last_us > 0 && clock_now_us() - own->last_us < REFUSALS_AGAIN_US) {
+        line(argument, own->what);
+        /* Two clusters that claim the same node are more than a bad message. */
+        any |= me->stranger_us > 0 && clock_now_us() - me->stranger_us < REFUSALS_AGAIN_US;
+    }
+    return any;
+}
+
+void refusals_forget(struct member *me)
+{
+    memset(me->refusals, 0, sizeof(me->refusals));
+    me->older_count = 0;
+}

@@ -1,0 +1,609 @@
+/*
+ * Snapshots are offered to followers that are behind the log, and sent in resumable chunks.
+ * snapshots_source.c provides what is sent.
+ */
+#include <stddef.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/mem.h"
+#include "lib/base/opt.h"
+#include "lib/member/snapshots_internal.h"
+
+enum {
+    SNAPSHOT_CHUNK = 1 << 20,
+    SNAPSHOT_ASK_US = 100000,  /* a receiver that verifies is asked again after */
+    SNAPSHOT_FAILED_MAX = 6,   /* the pause before the next copy is doubled so often */
+    SNAPSHOT_UNHELD_MAX = 3,   /* … or so often, after a held kv.db was given up */
+    SNAPSHOT_PIECE_MS = 10000, /* for a piece to be written; one that was lost is asked for again */
+    SNAPSHOT_LAST_MS = 60000,  /* after the last one the whole is verified */
+    SNAPSHOT_STOP_US = 50000,  /* what the helper is at is cancelled again after */
+    SNAPSHOT_AGAIN_US = 1000000, /* not again to who could not be sent one so short a time ago */
+};
+
+/* ---- the helper's thread ---- */
+
+static void run_deletion(struct snapshots *s, struct snapshot_deletion *d)
+{
+    const volatile bool *cancelled = &s->stop.set;
+    switch (d->what) {
+    case DELETE_COPY: snapshot_delete(s->member->dir, d->number, cancelled); break;
+    case DELETE_PART: snapshots_run_abandon(s); break;
+    case DELETE_RECEIVED:
+        d->code = kv_store_delete(s->member->dir, d->number, cancelled, &d->err);
+        break;
+    case DELETE_OTHERS:
+        d->code = kv_store_clean(s->member->dir, d->number, cancelled, &d->err);
+        break;
+    }
+}
+
+static void run_read(struct snapshots *s, struct snapshot_send *send)
+{
+    uint64_t left = s->info.bytes - send->offset;
+    send->chunk_len = left < SNAPSHOT_CHUNK ? (size_t)left : SNAPSHOT_CHUNK;
+    send->chunk = mem_alloc(SNAPSHOT_CHUNK);
+    send->code = send->held ? backup_source_read(send->held, send->offset, send->chunk,
+                                                 send->chunk_len, &send->err)
+                            : snapshot_read(s->member->dir, s->info.index, send->offset,
+                                            send->chunk, &send->chunk_len, &send->err);
+}
+
+static bool helper_batch(void *self, struct work_list *list)
+{
+    struct snapshots *s = self;
+    struct work *w;
+    while ((w = STAILQ_FIRST(list)) != NULL) {
+        STAILQ_REMOVE_HEAD(list, link);
+        switch ((enum helper_kind)w->kind) {
+        case HELPER_TAKE: snapshots_run_take(s); break;
+        case HELPER_READ: run_read(s, (struct snapshot_send *)w); break;
+        case HELPER_RELEASE: snapshots_run_release(w); break;
+        case HELPER_RECEIVE: snapshots_run_receive(s, &s->receive); break;
+        case HELPER_VERIFY: snapshots_run_verify(s, &s->receive); break;
+        case HELPER_DELETE: run_deletion(s, (struct snapshot_deletion *)w); break;
+        case HELPER_BACKUP_READ: backup_run_read(s); break;
+        }
+        done_post_one(s->member->done, w);
+    }
+    return false;
+}
+
+void snapshots_help(struct snapshots *s, struct work *w, int kind, void (*done)(struct work *))
+{
+    w->kind = kind;
+    w->done = done;
+    worker_post(s->helper, w);
+    worker_flush(s->helper);
+}
+
+/* ---- deleting ---- */
+
+static void deleted(struct work *w)
+{
+    struct snapshot_deletion *d = (struct snapshot_deletion *)w;
+    if (d->code != 0 && d->code != ERR_AGAIN)
+        log_warn("files left", "what=\"%s; the next start deletes them\"", d->err.text);
+    mem_free(d);
+}
+
+void snapshots_delete(struct snapshots *s, enum deletion what, uint64_t number)
+{
+    struct snapshot_deletion *d;
+    if (!s->helper)
+        return; /* the node stops */
+    d = mem_zalloc(sizeof(*d));
+    d->what = what;
+    d->number = number;
+    snapshots_help(s, &d->work, HELPER_DELETE, deleted);
+}
+
+/* ---- sending ---- */
+
+static bool leads_still(const struct snapshot_send *send)
+{
+    const struct replica *replica = send->snapshots->member->replica;
+    return replica && raft_state(replica_raft(replica)) == RAFT_LEADER &&
+           raft_term_current(replica_raft(replica)) == send->term;
+}
+
+/* NULL, or why there is no use in going on. A state is committed whoever leads, so one of which the
+ * receiver has a part is sent to its end, unless it is known to differ from the others'. */
+static const char *given_up(const struct snapshot_send *send)
+{
+    const struct replica *replica = send->snapshots->member->replica;
+    if (!leads_still(send) && (!replica || send->offset == 0 || replica_fenced(replica)))
+        return "leadership was lost";
+    return raft_configuration_find(raft_configuration_latest(replica_raft(replica)), send->peer)
+               ? NULL
+               : "it is no longer a member";
+}
+
+static void send_end(struct snapshot_send *send, bool ok, const char *why)
+{
+    struct snapshots *s = send->snapshots;
+    struct member *me = s->member;
+    raft_id peer = send->peer;
+    log_info(ok ? "snapshot sent" : "snapshot not sent", "to=%s index=%llu what=\"%s\"",
+             member_name_of(me, peer), (unsigned long long)s->info.index, why);
+    mem_free(send->chunk);
+    send->chunk = NULL;
+    send->stage = SEND_FREE;
+    send->not_before = ok ? 0 : clock_now_us() + ((uint64_t)SNAPSHOT_AGAIN_US << send->failed);
+    snapshots_source_used(s);
+    if (me->replica && !leads_still(send)) /* until the next leader says otherwise */
+        replica_keep_log(me->replica, replica_log_kept(me->replica));
+    if (ok)
+        snapshots_hold(s, peer, s->info.index);
+    if (me->replica)
+        replica_snapshot_sent(me->replica, peer, ok, s->info.index, clock_now_us());
+}
+
+/* Nothing of the copy is worth sending any more: the next one who asks gets a new one. */
+static void copy_spoilt(struct snapshot_send *send, const char *why)
+{
+    send->snapshots->spoilt = true;
+    send->failed += send->failed < SNAPSHOT_FAILED_MAX;
+    send_end(send, false, why);
+}
+
+/* What the state comes to may change; what the receiver has, too. */
+static void no_room(struct snapshot_send *send, uint64_t bytes)
+{
+    send->no_room = true;
+    send->refused_bytes = bytes;
+    send->failed += send->failed < SNAPSHOT_FAILED_MAX;
+    send_end(send, false, "the receiver has no room for it");
+}
+
+/* The source went away under the transfer. */
+static void source_lost(struct snapshot_send *send)
+{
+    send->no_hold = send->snapshots->hold_given_up;
+    send->failed += send->failed < SNAPSHOT_UNHELD_MAX;
+    send_end(send, false,
+             send->no_hold ? "this node lacks the disk space for the writes during the transfer"
+                           : "its state is no longer available");
+}
+
+static void send_chunk(struct snapshot_send *send);
+
+static void chunk_read(struct work *w)
+{
+    struct snapshot_send *send = (struct snapshot_send *)w;
+    if (send->code != 0) {
+        copy_spoilt(send, send->err.text);
+    } else if (send->snapshots->spoilt) {
+        send_end(send, false, "the copy is damaged");
+    } else if (given_up(send)) {
+        send_end(send, false, given_up(send));
+    } else {
+        send->stage = SEND_SENDING;
+        send_chunk(send);
+    }
+}
+
+static void offer(struct snapshot_send *send);
+
+static void ask_again(struct snapshot_send *send, enum send_stage meanwhile, uint64_t in_us)
+{
+    struct snapshots *s = send->snapshots;
+    uint64_t now_us = clock_now_us();
+    send->stage = meanwhile;
+    send->again_us = now_us + in_us;
+    if (s->again)
+        loop_timer_at(s->again, now_us + SNAPSHOT_ASK_US);
+}
+
+/* Whoever pauses, and is due. */
+static void again_due(void *argument)
+{
+    struct snapshots *s = argument;
+    uint64_t now_us = clock_now_us();
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
+        struct snapshot_send *send = &s->sends[i];
+        if (send->stage != SEND_PAUSING && send->stage != SEND_DEFERRING)
+            continue;
+        if (given_up(send)) {
+            send_end(send, false, given_up(send));
+        } else if (now_us < send->again_us) {
+            loop_timer_at(s->again, now_us + SNAPSHOT_ASK_US);
+        } else if (send->stage == SEND_DEFERRING) {
+            offer(send);
+        } else {
+            send->stage = SEND_ASKING;
+            send_chunk(send);
+        }
+    }
+}
+
+/* It may be starting again, or still be busy with what it got from somebody else. What it has of
+ * the snapshot, and the log behind it, stay for some time. */
+static void held_up(struct snapshot_send *send, const char *why)
+{
+    if (given_up(send) || clock_now_us() > send->moved_us + SNAPSHOT_PATIENCE_US)
+        send_end(send, false, why);
+    else
+        ask_again(send, SEND_PAUSING, SNAPSHOT_AGAIN_US);
+}
+
+static void chunk_answered(void *argument, const struct http_result *result)
+{
+    struct snapshot_send *send = argument;
+    struct snapshots *s = send->snapshots;
+    const char *state = result->code == 0 ? http_result_header(result, "RaftKV-Snapshot") : NULL;
+    const char *offset =
+        result->code == 0 ? http_result_header(result, "RaftKV-Snapshot-Offset") : NULL;
+    uint64_t next;
+    mem_free(send->chunk);
+    send->chunk = NULL;
+    if (result->code != 0) {
+        held_up(send, result->detail);
+    } else if (result->status == err_http_status(ERR_NO_LEADER)) {
+        held_up(send, "the receiver is busy");
+    } else if (result->status == err_http_status(ERR_DISK_FULL)) {
+        no_room(send, s->info.bytes);
+    } else if (result->status == err_http_status(ERR_BAD_REQUEST)) {
+        copy_spoilt(send, "the receiver calls it damaged");
+    } else if (result->status != 200 || !state || !offset || opt_parse_uint(offset, &next) != 0 ||
+               next > s->info.bytes) {
+        send_end(send, false, "the receiver refused it");
+    } else if (strcmp(state, "more") != 0 &&
+               (strcmp(state, "verifying") != 0 || !leads_still(send))) {
+        send->failed = 0;
+        send->no_room = send->no_hold = false;
+        send_end(send, true, state);
+    } else if (given_up(send)) {
+        send_end(send, false, given_up(send));
+    } else if (strcmp(state, "verifying") == 0) {
+        send->moved_us = clock_now_us();
+        send->all_sent = true;
+        ask_again(send, SEND_PAUSING, SNAPSHOT_ASK_US);
+        snapshots_source_used(s);
+    } else if (!s->have) {
+        source_lost(send);
+    } else {
+        if (next > send->offset)
+            send->moved_us = clock_now_us();
+        send->offset = next;
+        send->all_sent = false;
+        send->refused_bytes = 0;
+        send->held = s->held;
+        send->stage = SEND_READING;
+        snapshots_help(s, &send->work, HELPER_READ, chunk_read);
+    }
+}
+
+/* An empty chunk asks where the receiver is. */
+static void post(struct snapshot_send *send, const struct snapshot_info *info,
+                 void (*done)(void *, const struct http_result *))
+{
+    struct member *me = send->snapshots->member;
+    const struct member_address *to = member_address_of(me, send->peer);
+    bool last = send->chunk && send->offset + send->chunk_len == info->bytes;
+    char url[LIMIT_URL_BYTES + 200], from[HEX64_BYTES], receiver[HEX64_BYTES], term[24];
+    struct http_header headers[] = {{"RaftKV-Cluster", me->site.cluster},
+                                    {"RaftKV-From", hex64(me->id, from)},
+                                    {"RaftKV-To", hex64(send->peer, receiver)},
+                                    {"RaftKV-Term", term},
+                                    {"RaftKV-Protocol", "1"},
+                                    {"Prefer", "respond-async"},
+                                    {"Content-Type", "application/octet-stream"}};
+    struct http_call call = {
+        .method = HTTP_POST,
+        .url = url,
+        .headers = headers,
+        .header_count = sizeof(headers) / sizeof(headers[0]),
+        .body = send->chunk ? (const void *)send->chunk : "",
+        .body_len = send->chunk ? send->chunk_len : 0,
+        .timeout_ms = last ? SNAPSHOT_LAST_MS : SNAPSHOT_PIECE_MS,
+        .reply_max = 64 << 10,
+        .idempotent = true,
+    };
+    ASSERT(to); /* it is a member */
+    snprintf(term, sizeof(term), "%llu", (unsigned long long)send->term);
+    snprintf(url, sizeof(url),
+             "%s/raft/snapshot?index=%llu&term=%llu&bytes=%llu&crc=%lu&offset=%llu", to->url,
+             (unsigned long long)info->index, (unsigned long long)info->term,
+             (unsigned long long)info->bytes, (unsigned long)info->crc,
+             (unsigned long long)send->offset);
+    http_client_call(me->client, &call, done, send);
+}
+
+static void send_chunk(struct snapshot_send *send)
+{
+    post(send, &send->snapshots->info, chunk_answered);
+}
+
+static void send_begin(struct snapshot_send *send)
+{
+    struct snapshots *s = send->snapshots;
+    if (given_up(send)) {
+        send_end(send, false, given_up(send));
+        return;
+    }
+    replica_snapshot_sending(s->member->replica, send->peer, s->info.index);
+    log_info("snapshot to be sent", "to=%s index=%llu bytes=%llu",
+             member_name_of(s->member, send->peer), (unsigned long long)s->info.index,
+             (unsigned long long)s->info.bytes);
+    send->stage = SEND_ASKING;
+    send->moved_us = clock_now_us();
+    send_chunk(send);
+}
+
+void snapshots_source_ready(struct snapshots *s, const struct err *failure)
+{
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
+        struct snapshot_send *send = &s->sends[i];
+        if (send->stage != SEND_WAITING)
+            continue;
+        if (failure)
+            send_end(send, false, failure->text);
+        else if (s->have)
+            send_begin(send);
+        else if (given_up(send))
+            send_end(send, false, given_up(send));
+    }
+}
+
+bool snapshots_source_awaited(const struct snapshots *s)
+{
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
+        if (s->sends[i].stage == SEND_WAITING && !given_up(&s->sends[i]))
+            return true;
+    return false;
+}
+
+static bool has_copy_for(const struct snapshot_send *send)
+{
+    const struct snapshots *s = send->snapshots;
+    return s->have && !s->taking && !s->spoilt && s->info.index >= send->wanted && !send->no_room;
+}
+
+static void await_copy(struct snapshot_send *send)
+{
+    send->stage = SEND_WAITING;
+    if (has_copy_for(send))
+        snapshots_source_reuse(send->snapshots);
+    else
+        snapshots_source_take(send->snapshots);
+}
+
+/* ---- offering ---- */
+
+static void needless(struct snapshot_send *send)
+{
+    struct member *me = send->snapshots->member;
+    log_info("snapshot not needed", "to=%s", member_name_of(me, send->peer));
+    send->stage = SEND_FREE;
+    send->failed = 0;
+    send->no_room = send->no_hold = false;
+    send->refused_bytes = 0;
+    snapshots_hold(send->snapshots, send->peer, send->wanted);
+    replica_snapshot_needless(me->replica, send->peer, send->wanted, clock_now_us());
+}
+
+/* One that is busy with a former leader's may be so for long, and a request may fail meanwhile. */
+static void defer(struct snapshot_send *send, bool busy)
+{
+    const struct member *me = send->snapshots->member;
+    const char *why = busy ? "the receiver is busy" : "the offer failed";
+    if (send->moved_us == 0)
+        log_info("snapshot deferred", "to=%s what=\"%s\"", member_name_of(me, send->peer), why);
+    /* A proxy calls one busy that is not there. */
+    if (send->moved_us == 0 || (busy && presence_answers(me, send->peer)))
+        send->moved_us = clock_now_us();
+    if (clock_now_us() > send->moved_us + SNAPSHOT_PATIENCE_US)
+        send_end(send, false, why);
+    else
+        ask_again(send, SEND_DEFERRING, busy ? SNAPSHOT_ASK_US : SNAPSHOT_AGAIN_US);
+}
+
+static void offered(void *argument, const struct http_result *result)
+{
+    struct snapshot_send *send = argument;
+    int status = result->code == 0 ? result->status : 0;
+    const char *state = status == 200 ? http_result_header(result, "RaftKV-Snapshot") : NULL;
+    if (given_up(send)) {
+        send_end(send, false, given_up(send));
+    } else if (status == err_http_status(ERR_DISK_FULL)) {
+        no_room(send, send->expected);
+    } else if (status == 0 || status >= 500) {
+        defer(send, status == err_http_status(ERR_NO_LEADER));
+    } else if (state && strcmp(state, "not_needed") == 0) {
+        needless(send);
+    } else { /* whatever else it says, it will say again */
+        await_copy(send);
+    }
+}
+
+/* A copy costs much: first its receiver is asked, as if there were one, whether it needs one
+ * and has the room. */
+static void offer(struct snapshot_send *send)
+{
+    const struct snapshot_info info = {
+        .index = send->wanted, .term = send->term, .bytes = send->expected};
+    send->stage = SEND_OFFERING;
+    post(send, &info, offered);
+}
+
+static void too_early(struct work *w)
+{
+    struct snapshot_send *send = (struct snapshot_send *)w;
+    struct member *me = send->snapshots->member;
+    send->stage = SEND_FREE;
+    if (me->replica)
+        replica_snapshot_sent(me->replica, send->peer, false, 0, clock_now_us());
+}
+
+/* Its own, under way or from last time, or one that is free. */
+static struct snapshot_send *send_of(struct snapshots *s, raft_id peer)
+{
+    struct snapshot_send *found = NULL;
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
+        struct snapshot_send *send = &s->sends[i];
+        if (send->peer == peer)
+            return send;
+        if (send->stage == SEND_FREE && (!found || send->not_before < found->not_before))
+            found = send;
+    }
+    return found;
+}
+
+void snapshots_send(void *member, raft_id peer, raft_index index)
+{
+    struct member *me = member;
+    struct snapshots *s = me->snapshots;
+    struct snapshot_send *send = send_of(s, peer), before = {0};
+    uint64_t expected = snapshots_expected(s);
+    if (!send)
+        return;
+    if (send->stage != SEND_FREE) { /* from an earlier term, perhaps */
+        send->term = raft_term_current(replica_raft(me->replica));
+        send->wanted = index;
+        return;
+    }
+    if (send->peer == peer)
+        before = *send;
+    *send = (struct snapshot_send){
+        .snapshots = s,
+        .peer = peer,
+        .term = raft_term_current(replica_raft(me->replica)),
+        .wanted = index,
+        .failed = before.failed,
+        .no_room = before.no_room,
+        .no_hold = before.no_hold,
+        .refused_bytes = before.refused_bytes,
+        .expected = before.expected,
+    };
+    bool smaller = before.no_room && expected < before.expected - before.expected / 4;
+    if (given_up(send) || (clock_now_us() < before.not_before && !smaller)) {
+        send->not_before = before.not_before;
+        send->offset = before.offset;
+        send->stage = SEND_REFUSED;
+        send->work.done = too_early;
+        done_post_one(me->done, &send->work);
+        return;
+    }
+    send->expected = expected;
+    if (before.offset > 0 && has_copy_for(send)) {
+        send->offset = before.offset; /* an offer would make it drop the part that it has */
+        await_copy(send);
+    } else {
+        offer(send);
+    }
+}
+
+void snapshots_look(struct member *me, uint64_t now_us)
+{
+    struct snapshots *s = me->snapshots;
+    snapshots_source_look(s, now_us);
+    snapshots_hold_look(s, now_us);
+    snapshots_receive_look(s);
+    backup_look(s, now_us);
+}
+
+/* ---- in words ---- */
+
+static void describe_no_room(const struct snapshot_send *send, bool spare, struct buf *out)
+{
+    const char *name = member_name_of(send->snapshots->member, send->peer);
+    buf_printf(out,
+               "%s needs a snapshot and lacks the disk space for it: %llu MiB must be free beside "
+               "its own data. Free that much, or stop %s, move its data directory to a larger file "
+               "system and start it there: raftkv-node --data-dir NEWDIR",
+               name, (unsigned long long)((send->refused_bytes + SNAPSHOT_RESERVE) >> 20) + 1,
+               name);
+    if (spare) { /* a change of members needs a majority that commits */
+        buf_printf(out,
+                   ". Or start another node with --standby and run: raftkv-ctl member replace %s "
+                   "NAME URL",
+                   name);
+    }
+}
+
+void snapshots_describe(const struct member *me, bool spare,
+                        void (*line)(void *argument, const char *text), void *argument)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    for (size_t i = 0; me->snapshots && i < RAFT_MEMBERS_MAX; i++) {
+        const struct snapshot_send *send = &me->snapshots->sends[i];
+        struct buf text;
+        if (!(send->refused_bytes > 0 || send->no_hold) || !leads_still(send) || given_up(send) ||
+            !presence_answers(me, send->peer) ||
+            raft_match_index(raft, send->peer) >= raft_snapshot_index(raft))
+            continue;
+        buf_init(&text, API_REPORT_BYTES);
+        if (send->refused_bytes > 0) {
+            describe_no_room(send, spare, &text);
+        } else {
+            buf_printf(&text,
+                       "%s needs a snapshot, but the leader %s lacks the disk space for the writes "
+                       "that arrive while it is sent. Free space on %s, or write less for a while",
+                       member_name_of(me, send->peer), me->options.name, me->options.name);
+        }
+        buf_append(&text, "", 1);
+        line(argument, (const char *)text.data);
+        buf_release(&text);
+    }
+}
+
+/* ---- life ---- */
+
+int snapshots_start(struct member *me, struct err *err)
+{
+    struct snapshots *s = mem_zalloc(sizeof(*s));
+    struct worker_options options = {.name = "raftkv-snap", .batch = helper_batch, .self = s};
+    s->member = me;
+    int code = worker_start(&options, &s->helper, err);
+    if (code != 0) {
+        mem_free(s);
+        return code;
+    }
+    snapshot_cancel_init(&s->stop);
+    s->again = loop_timer_new(me->loop, again_due, s);
+    me->snapshots = s;
+    snapshots_delete(s, DELETE_OTHERS, me->kv_generation); /* what the process before left */
+    return 0;
+}
+
+void snapshots_leave(struct member *me)
+{
+    struct snapshots *s = me->snapshots;
+    if (s) {
+        __atomic_store_n(&s->cancelled, true, __ATOMIC_RELAXED);
+        snapshot_cancel(&s->stop);
+        s->receive.request = NULL; /* the server answers it */
+        backup_leave(s);
+    }
+}
+
+void snapshots_stop(struct member *me)
+{
+    struct snapshots *s = me->snapshots;
+    if (!s)
+        return;
+    do {
+        snapshot_cancel(&s->stop);
+    } while (!worker_finish(s->helper, SNAPSHOT_STOP_US));
+    worker_stop(s->helper);
+    s->helper = NULL;
+    snapshot_cancel_release(&s->stop);
+    loop_timer_free(s->again);
+    s->again = NULL;
+    if (s->receiver) {
+        snapshot_receive_close(s->receiver, true); /* no time to delete it */
+        s->receiver = NULL;
+    }
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
+        mem_free(s->sends[i].chunk);
+        s->sends[i].chunk = NULL;
+    }
+    backup_source_close(s->held);
+    s->held = NULL;
+    if (s->have)
+        snapshot_delete(me->dir, s->info.index, &s->stop.set); /* a large one is the next start's */
+}

@@ -1,0 +1,408 @@
+/*
+ * A snapshot comes in, and is installed.
+ */
+#include <stddef.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/mem.h"
+#include "lib/base/opt.h"
+#include "lib/member/snapshots_internal.h"
+
+/* Each piece earns its sender time in which nobody else may begin another snapshot. So one that sends
+ * 4 MiB a second may pause for a while; one that has a slow disk, or has ended, is not waited for. */
+enum { CREDIT_A_PIECE_US = 250000, CREDIT_MAX_US = 5000000 };
+
+/* ---- the helper's thread ---- */
+
+static bool same_snapshot(const struct snapshot_info *a, const struct snapshot_info *b)
+{
+    return a->index == b->index && a->term == b->term && a->bytes == b->bytes && a->crc == b->crc;
+}
+
+void snapshots_run_abandon(struct snapshots *s)
+{
+    snapshot_receive_close(s->receiver, false);
+    s->receiver = NULL;
+}
+
+void snapshots_run_receive(struct snapshots *s, struct snapshot_receive *r)
+{
+    if (!same_snapshot(&s->receiver_info, &r->info))
+        snapshots_run_abandon(s);
+    if (!s->receiver) {
+        r->code =
+            snapshot_receive_open(s->member->dir, &r->info, &s->stop.set, &s->receiver, &r->err);
+        if (r->code != 0) {
+            s->receiver = NULL;
+            return;
+        }
+        s->receiver_info = r->info;
+    }
+    r->code = 0;
+    if (r->chunk_len > 0)
+        r->code = snapshot_receive_chunk(s->receiver, r->offset, r->chunk, r->chunk_len, &r->err);
+    r->next = snapshot_receive_offset(s->receiver);
+    if (r->code == ERR_BAD_REQUEST)
+        r->code = 0; /* not at our offset: `next` says where we are */
+}
+
+void snapshots_run_verify(struct snapshots *s, struct snapshot_receive *r)
+{
+    r->code = snapshot_receive_finish(s->receiver, r->generation, &s->stop, &r->verified, &r->err);
+    snapshot_receive_close(s->receiver, r->code == ERR_AGAIN); /* no time to delete it */
+    s->receiver = NULL;
+}
+
+/* ---- receiving ---- */
+
+/* `r` may be NULL: who sends it will ask. */
+static void reply_progress(struct member *me, struct http_request *r, const char *state,
+                           uint64_t offset)
+{
+    struct reply reply = {.status = 200};
+    struct buf body;
+    char text[24];
+    if (!r)
+        return;
+    snprintf(text, sizeof(text), "%llu", (unsigned long long)offset);
+    reply.extra[reply.extra_count++] = (struct http_header){"RaftKV-Snapshot", state};
+    reply.extra[reply.extra_count++] = (struct http_header){"RaftKV-Snapshot-Offset", text};
+    buf_init(&body, 256);
+    buf_printf(&body, "{\"snapshot\":\"%s\",\"offset\":%s}", state, text);
+    reply.body = &body;
+    reply_send(&me->site, r, &reply);
+}
+
+/* The end: who waits is told, or will be when it asks again. */
+static void received(struct snapshots *s, const char *state)
+{
+    struct snapshot_receive *r = &s->receive;
+    struct http_request *request = r->request;
+    r->stage = RECEIVE_IDLE;
+    r->request = NULL;
+    reply_progress(s->member, request, state, r->info.bytes);
+}
+
+static void reply_refusal(struct member *me, struct http_request *request, int code,
+                          const struct err *err)
+{
+    if (code == ERR_CORRUPT) { /* what came, not what is here */
+        reply_failure(&me->site, request, ERR_BAD_REQUEST,
+                      "the snapshot is damaged, or none of this cluster");
+    } else {
+        reply_err(&me->site, request, err, OUTCOME_NONE);
+    }
+}
+
+static void refused(struct snapshots *s)
+{
+    struct snapshot_receive *r = &s->receive;
+    struct http_request *request = r->request;
+    log_warn("snapshot refused", "what=\"%s\"", r->err.text);
+    r->stage = RECEIVE_IDLE;
+    r->request = NULL;
+    if (request)
+        reply_refusal(s->member, request, r->code, &r->err);
+    else
+        r->verdict = r->code;
+}
+
+static void verified(struct work *w)
+{
+    struct snapshots *s =
+        (struct snapshots *)((char *)w - offsetof(struct snapshots, receive.work));
+    struct snapshot_receive *r = &s->receive;
+    struct member *me = s->member;
+    struct snapshot_cut cut;
+    if (r->code != 0) {
+        refused(s);
+        return;
+    }
+    cut.index = r->verified.index;
+    cut.term = r->verified.term;
+    cut.membership = r->verified.membership;
+    int code = me->replica
+                   ? replica_snapshot_received(me->replica, r->generation, &cut, clock_now_us())
+                   : ERR_AGAIN;
+    if (code == 0) {
+        r->stage = RECEIVE_INSTALLING;
+    } else if (code == ERR_AGAIN) {
+        r->code = err_set(&r->err, ERR_NO_LEADER, "another snapshot is being installed");
+        refused(s);
+    } else {
+        snapshots_delete(s, DELETE_RECEIVED, r->generation);
+        received(s, "not_needed");
+    }
+}
+
+/* Looked at anew: what there was of another snapshot has just been deleted. */
+static bool has_room(struct member *me, uint64_t bytes)
+{
+    data_dir_free_bytes(me->dir, &me->disk_free, NULL);
+    return bytes == 0 || me->disk_free >= bytes + SNAPSHOT_RESERVE;
+}
+
+static uint64_t credit_left(const struct snapshot_receive *r)
+{
+    uint64_t waited_us = clock_now_us() - r->answered_us;
+    return r->in_part && r->credit_us > waited_us ? r->credit_us - waited_us : 0;
+}
+
+static void written(struct work *w)
+{
+    struct snapshots *s =
+        (struct snapshots *)((char *)w - offsetof(struct snapshots, receive.work));
+    struct snapshot_receive *r = &s->receive;
+    struct http_request *request = r->request;
+    mem_free(r->chunk);
+    r->chunk = NULL;
+    if (r->code == 0 && !has_room(s->member, r->info.bytes - r->next)) {
+        r->code = err_set(&r->err, ERR_DISK_FULL, "no room for a snapshot of %llu bytes",
+                          (unsigned long long)r->info.bytes);
+    }
+    r->no_room = r->code == ERR_DISK_FULL;
+    if (r->code != 0) {
+        refused(s);
+    } else if (r->next < r->info.bytes) {
+        r->stage = RECEIVE_IDLE;
+        r->request = NULL;
+        r->answered_us = clock_now_us();
+        if (r->chunk_len > 0 && (r->credit_us += CREDIT_A_PIECE_US) > CREDIT_MAX_US)
+            r->credit_us = CREDIT_MAX_US;
+        reply_progress(s->member, request, "more", r->next);
+    } else if (s->helper) { /* else the node stops, and answers it so */
+        r->stage = RECEIVE_VERIFYING;
+        r->in_part = false;
+        if (r->patient) {
+            r->request = NULL;
+            reply_progress(s->member, request, "verifying", r->next);
+        }
+        snapshots_help(s, &r->work, HELPER_VERIFY, verified);
+    }
+}
+
+void snapshots_receive_look(struct snapshots *s)
+{
+    struct snapshot_receive *r = &s->receive;
+    struct replica *replica = s->member->replica;
+    if (!replica)
+        return;
+    if (r->stage == RECEIVE_INSTALLING && !replica_installing(replica)) {
+        snapshots_delete(s, DELETE_RECEIVED, r->generation);
+        received(s, "not_needed");
+    }
+    if (r->stage == RECEIVE_IDLE && r->in_part &&
+        r->info.index <= raft_commit_index(replica_raft(replica))) {
+        r->in_part = false;
+        snapshots_delete(s, DELETE_PART, 0);
+    }
+}
+
+bool snapshots_space_lacking(const struct member *me)
+{
+    const struct snapshot_receive *r = me->snapshots ? &me->snapshots->receive : NULL;
+    return r && r->no_room && r->info.index > raft_commit_index(replica_raft(me->replica));
+}
+
+/* Who sends it, to whom, in which cluster and term: as with a message. false: answered. */
+static bool verify_sender(struct member *me, struct http_request *r, raft_id *from, raft_term *term)
+{
+    const char *cluster = http_request_header(r, "RaftKV-Cluster", NULL);
+    const char *from_text = http_request_header(r, "RaftKV-From", NULL);
+    const char *to_text = http_request_header(r, "RaftKV-To", NULL);
+    const char *term_text = http_request_header(r, "RaftKV-Term", NULL);
+    const char *protocol = http_request_header(r, "RaftKV-Protocol", NULL);
+    struct digest id;
+    raft_id to;
+    if (!cluster || !from_text || !to_text || !term_text || !protocol ||
+        strcmp(protocol, "1") != 0 || hex128_parse(cluster, strlen(cluster), &id) != 0 ||
+        hex64_parse(from_text, strlen(from_text), from) != 0 ||
+        hex64_parse(to_text, strlen(to_text), &to) != 0 || opt_parse_uint(term_text, term) != 0) {
+        reply_failure(&me->site, r, ERR_BAD_REQUEST,
+                      "a snapshot needs RaftKV-Cluster, -From, -To, -Term and -Protocol: 1");
+        return false;
+    }
+    if (to != me->id) {
+        reply_failure(&me->site, r, ERR_FORBIDDEN, "this is not member %s", to_text);
+        return false;
+    }
+    if (!me->replica) {
+        forming_adopt(me, id);
+        reply_failure(&me->site, r, ERR_NO_LEADER, "this node is not in the cluster yet");
+        return false;
+    }
+    if (!digest_equal(id, me->cluster_id)) {
+        reply_failure(&me->site, r, ERR_WRONG_CLUSTER, "this node belongs to cluster %s, not to %s",
+                      me->site.cluster, cluster);
+        return false;
+    }
+    return true;
+}
+
+enum { Q_INDEX, Q_TERM, Q_BYTES, Q_CRC, Q_OFFSET, Q_COUNT };
+
+static int parse_announcement(const struct http_request *r, struct snapshot_info *info,
+                              uint64_t *offset, struct err *err)
+{
+    struct query_parameter p[Q_COUNT] = {[Q_INDEX] = {.name = "index"},
+                                         [Q_TERM] = {.name = "term"},
+                                         [Q_BYTES] = {.name = "bytes"},
+                                         [Q_CRC] = {.name = "crc"},
+                                         [Q_OFFSET] = {.name = "offset"}};
+    uint64_t crc = 0;
+    int code = query_parse(r->query, p, Q_COUNT, err);
+    memset(info, 0, sizeof(*info));
+    code = code ? code : query_number(&p[Q_INDEX], (1ULL << 53) - 1, &info->index, err);
+    code = code ? code : query_number(&p[Q_TERM], (1ULL << 53) - 1, &info->term, err);
+    code = code ? code : query_number(&p[Q_BYTES], (1ULL << 53) - 1, &info->bytes, err);
+    code = code ? code : query_number(&p[Q_CRC], UINT32_MAX, &crc, err);
+    code = code ? code : query_number(&p[Q_OFFSET], (1ULL << 53) - 1, offset, err);
+    for (size_t i = 0; code == 0 && i < Q_COUNT; i++)
+        if (!p[i].seen)
+            code = err_set(err, ERR_BAD_REQUEST, "%s is missing", p[i].name);
+    if (code == 0 && (info->index == 0 || info->term == 0 || info->bytes == 0))
+        code = err_set(err, ERR_BAD_REQUEST, "index, term and bytes are at least 1");
+    info->crc = (uint32_t)crc;
+    query_release(p, Q_COUNT);
+    return code;
+}
+
+/* Of a snapshot that this node is or was busy with. false: not answered. */
+static bool answer_known(struct member *me, struct http_request *request,
+                         const struct snapshot_info *info, bool patient)
+{
+    struct snapshot_receive *r = &me->snapshots->receive;
+    int verdict = r->verdict;
+    if (!same_snapshot(&r->info, info))
+        return false;
+    if (r->stage > RECEIVE_WRITING && patient && !r->request) {
+        reply_progress(me, request, "verifying", info->bytes);
+        return true;
+    }
+    if (r->stage == RECEIVE_IDLE && verdict != 0) {
+        r->verdict = 0;
+        reply_refusal(me, request, verdict, &r->err);
+        return true;
+    }
+    return false;
+}
+
+static void receive_begin(struct member *me, struct http_request *request, raft_id from,
+                          bool patient, const struct snapshot_info *info, uint64_t offset)
+{
+    struct snapshots *s = me->snapshots;
+    struct snapshot_receive *r = &s->receive;
+    r->stage = RECEIVE_WRITING;
+    r->request = request;
+    r->from = from;
+    r->credit_us = credit_left(r);
+    r->patient = patient;
+    r->info = *info;
+    r->info.cluster_id = me->cluster_id;
+    r->offset = offset;
+    r->chunk = mem_dup(request->body.data, request->body.len);
+    r->chunk_len = request->body.len;
+    r->generation = me->kv_generation + 1;
+    r->installed = false;
+    r->in_part = true;
+    r->verdict = 0;
+    memset(&r->err, 0, sizeof(r->err));
+    snapshots_help(s, &r->work, HELPER_RECEIVE, written);
+}
+
+void snapshots_receive_chunk(struct member *me, struct http_request *r)
+{
+    const struct snapshot_receive *receive = &me->snapshots->receive;
+    const char *prefer = http_request_header(r, "Prefer", NULL);
+    bool patient = prefer && strcmp(prefer, "respond-async") == 0;
+    struct snapshot_info info;
+    struct err err = {0};
+    uint64_t offset = 0;
+    raft_id from;
+    raft_term term;
+    if (!verify_sender(me, r, &from, &term))
+        return;
+    int code = parse_announcement(r, &info, &offset, &err);
+    if (code != 0) {
+        reply_err(&me->site, r, &err, OUTCOME_NONE);
+        return;
+    }
+    snapshots_receive_look(me->snapshots);
+    code = replica_snapshot_wanted(me->replica, from, term, info.index);
+    bool goes_on = (receive->in_part || receive->stage > RECEIVE_WRITING) &&
+                   receive->from == from && same_snapshot(&receive->info, &info);
+    bool reserved = receive->from != from && credit_left(receive) > 0;
+    if (code == ERR_FORBIDDEN && goes_on)
+        code = 0;
+    if (code == ERR_NOT_FOUND) {
+        bool installed = receive->installed && same_snapshot(&receive->info, &info);
+        reply_progress(me, r, installed ? "installed" : "not_needed", info.bytes);
+    } else if (code == ERR_FORBIDDEN) {
+        reply_failure(&me->site, r, ERR_FORBIDDEN, "term %llu is over", (unsigned long long)term);
+    } else if (answer_known(me, r, &info, patient)) {
+        return;
+    } else if (code != 0 || receive->stage != RECEIVE_IDLE || reserved) {
+        reply_failure(&me->site, r, ERR_NO_LEADER, "another snapshot is on its way");
+    } else {
+        receive_begin(me, r, from, patient, &info, offset);
+    }
+}
+
+/* ---- installing ---- */
+
+static void opened(void *argument)
+{
+    struct snapshots *s = argument;
+    struct member *me = s->member;
+    struct snapshot_receive *r = &s->receive;
+    me->restored = machine_restored(me->machine);
+    log_info("snapshot installed", "index=%llu term=%llu kept_tail=%s",
+             (unsigned long long)s->install.cut.index, (unsigned long long)s->install.cut.term,
+             s->install.kept_tail ? "yes" : "no");
+    me->clients.state_replaced(me->clients.self, s->install.cut.index);
+    if (me->replica)
+        replica_installed(me->replica, s->install.kept_tail, clock_now_us());
+    if (r->stage == RECEIVE_INSTALLING) {
+        r->installed = true;
+        received(s, "installed");
+    }
+}
+
+/* The old state goes at once: the new one may need its room to be opened. */
+static void installed(struct work *w)
+{
+    struct disk_install *i = (struct disk_install *)w;
+    struct snapshots *s = i->owner;
+    struct member *me = s->member;
+    if (!me->machine)
+        return; /* the node stops, and the next start opens it */
+    me->kv_generation = i->generation;
+    snapshots_source_replaced(s);
+    backup_drop(s);
+    snapshots_delete(s, DELETE_OTHERS, me->kv_generation);
+    machine_open(me->machine, i->generation, opened, s);
+}
+
+static void closed(void *argument)
+{
+    struct snapshots *s = argument;
+    s->install.work.kind = DISK_INSTALL;
+    s->install.work.done = installed;
+    worker_post(disk_worker(s->member->disk), &s->install.work);
+    worker_flush(disk_worker(s->member->disk));
+}
+
+/* All connections to the old file are closed first; then the one commit point in raft.db; then the
+ * new file is opened. */
+void snapshots_install(void *member, uint64_t generation, const struct snapshot_cut *cut)
+{
+    struct member *me = member;
+    struct snapshots *s = me->snapshots;
+    s->install.owner = s;
+    s->install.generation = generation;
+    s->install.cut = *cut;
+    machine_close(me->machine, closed, s);
+}

@@ -1,0 +1,236 @@
+/*
+ * The source of the snapshots that a node sends: the state at one index, as a file.
+ *
+ * Where the disk has space for it, the source is a copy of kv.db. A copy can leave out free pages,
+ * and lets checkpoints go on however long the transfer takes.
+ *
+ * Otherwise kv.db itself is held still, as for a backup (store/backup.h). That takes no space by
+ * itself, but everything that is flushed meanwhile stays in the WAL. So the file is released as
+ * soon as its last byte is sent, or earlier if the WAL is about to take the space that clients need.
+ * That cannot happen while the receiver is needed for a majority, because nothing commits then.
+ */
+#include <stddef.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/member/snapshots_internal.h"
+
+enum {
+    SOURCE_PAGE_BYTES = 4096,
+    SOURCE_KEEP_US = 10000000,     /* an unused copy is kept so long, for the next member to ask */
+    SOURCE_SPARE_BYTES = 32 << 20, /* left to writes while kv.db is held */
+    SOURCE_WAL_BYTES = 8 << 20,    /* a smaller WAL is not worth giving up a transfer */
+};
+
+/* ---- disk space ---- */
+
+/* While a copy is made the WAL of kv.db cannot begin anew: what waits to be flushed needs so much
+ * more room, a page for each row at worst. */
+static uint64_t wal_growth(const struct machine_figures *f)
+{
+    uint64_t pages = f->overlay_rows * SOURCE_PAGE_BYTES;
+    return f->overlay_bytes + (pages < f->kv_bytes ? pages : f->kv_bytes);
+}
+
+uint64_t snapshots_expected(const struct snapshots *s)
+{
+    struct machine_figures figures;
+    machine_figures(s->member->machine, &figures);
+    return snapshot_bytes(figures.kv_bytes + figures.kv_owed_bytes, figures.kv_free_bytes);
+}
+
+/* A copy that fills the disk would take the log's room. */
+bool snapshots_room(const struct snapshots *s, uint64_t bytes)
+{
+    struct machine_figures figures;
+    machine_figures(s->member->machine, &figures);
+    return s->member->disk_free >=
+           bytes + figures.kv_owed_bytes + wal_growth(&figures) + MEMBER_DISK_RESERVE;
+}
+
+static bool hold_hinders_writes(const struct snapshots *s)
+{
+    struct machine_figures figures;
+    machine_figures(s->member->machine, &figures);
+    return figures.wal_bytes >= SOURCE_WAL_BYTES && (!snapshots_room(s, SOURCE_SPARE_BYTES) ||
+                                                     replica_room(s->member->replica) != PEER_ROOM);
+}
+
+/* ---- giving it up ---- */
+
+struct release {
+    struct work work;
+    struct backup_source *held;
+};
+
+void snapshots_run_release(struct work *w)
+{
+    backup_source_close(((struct release *)w)->held);
+}
+
+static void released(struct work *w)
+{
+    mem_free(w);
+}
+
+/* The helper's thread closes a held file, after the reads that it was asked for. */
+static void drop(struct snapshots *s)
+{
+    if (s->held) {
+        struct release *r = mem_zalloc(sizeof(*r));
+        r->held = s->held;
+        snapshots_help(s, &r->work, HELPER_RELEASE, released);
+    } else if (s->have) {
+        snapshots_delete(s, DELETE_COPY, s->info.index);
+    }
+    s->held = NULL;
+    s->have = false;
+}
+
+/* Whether a transfer has begun; with `reading`, one that has not sent all of it. */
+static bool in_use(const struct snapshots *s, bool reading)
+{
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
+        if (s->sends[i].stage > SEND_WAITING && !(reading && s->sends[i].all_sent))
+            return true;
+    return false;
+}
+
+void snapshots_source_used(struct snapshots *s)
+{
+    s->used_us = clock_now_us();
+    if (s->spoilt && !in_use(s, false)) {
+        s->spoilt = false;
+        drop(s);
+    }
+    if (s->held && !s->taking && !in_use(s, true) && !snapshots_source_awaited(s))
+        drop(s);
+}
+
+/* The caller deletes the files of the old state, a copy among them. */
+void snapshots_source_replaced(struct snapshots *s)
+{
+    s->have = false;
+    s->discard = s->taking;
+    __atomic_store_n(&s->cancelled, true, __ATOMIC_RELAXED);
+    if (!s->taking)
+        drop(s);
+}
+
+/* ---- taking it ---- */
+
+void snapshots_run_take(struct snapshots *s)
+{
+    s->take_code = s->opened.source
+                       ? snapshot_describe(s->opened.source, &s->cancelled, &s->taken, &s->take_err)
+                       : snapshot_take(s->member->dir, s->take_generation, &s->cancelled,
+                                       &s->stop.set, &s->taken, &s->take_err);
+}
+
+static void taken(struct work *w)
+{
+    struct snapshots *s = (struct snapshots *)((char *)w - offsetof(struct snapshots, take));
+    s->taking = false;
+    if (s->take_code == ERR_CORRUPT) /* our own file */
+        member_fatal(s->member, &s->take_err);
+    s->copy_too_large |= s->take_code == ERR_DISK_FULL && !s->opened.source;
+    s->opened.source = NULL;
+    if (s->discard) {
+        s->discard = false;
+        s->take_code = err_set(&s->take_err, ERR_AGAIN, "the state was replaced");
+    }
+    if (s->take_code == 0) {
+        s->info = s->taken;
+        s->have = true;
+    } else {
+        drop(s);
+    }
+    snapshots_source_ready(s, s->take_code != 0 ? &s->take_err : NULL);
+    snapshots_source_used(s);
+}
+
+void snapshots_source_reuse(struct snapshots *s)
+{
+    s->taking = true;
+    s->taken = s->info;
+    s->take_code = 0;
+    s->take.done = taken;
+    done_post_one(s->member->done, &s->take);
+}
+
+/* ERR_AGAIN: a reader was in the way of the checkpoint. None is right after a flush, unless a backup
+ * is being fetched. */
+static void opened(struct work *w)
+{
+    struct snapshots *s = (struct snapshots *)((char *)w - offsetof(struct snapshots, opened.work));
+    int code = s->opened.code;
+    if (code == ERR_CORRUPT) /* our own file */
+        member_fatal(s->member, &s->opened.err);
+    if (code == 0 && s->helper && !s->discard) {
+        s->held = s->opened.source;
+        s->copy_too_large = false;
+        snapshots_help(s, &s->take, HELPER_TAKE, taken);
+        return;
+    }
+    backup_source_close(s->opened.source);
+    s->opened.source = NULL;
+    s->taking = s->discard = false;
+    snapshots_source_ready(s, code == 0 || code == ERR_AGAIN ? NULL : &s->opened.err);
+}
+
+void snapshots_source_take(struct snapshots *s)
+{
+    if (s->taking || in_use(s, false))
+        return;
+    drop(s);
+    s->hold_given_up = false;
+    s->take_generation = s->member->kv_generation;
+    __atomic_store_n(&s->cancelled, false, __ATOMIC_RELAXED);
+    s->holding = s->copy_too_large || !snapshots_room(s, snapshots_expected(s));
+    if (s->holding) {
+        s->opened.work.done = opened;
+        s->taking = machine_post_source(s->member->machine, &s->opened);
+    } else {
+        s->taking = true;
+        snapshots_help(s, &s->take, HELPER_TAKE, taken);
+    }
+}
+
+/* ---- time ---- */
+
+static void look_at_hold(struct snapshots *s)
+{
+    if (s->held && !s->taking && hold_hinders_writes(s)) {
+        s->hold_given_up = true;
+        drop(s);
+    }
+}
+
+void snapshots_flushed(struct member *me)
+{
+    struct snapshots *s = me->snapshots;
+    if (!me->replica)
+        return;
+    look_at_hold(s);
+    if (s->holding && snapshots_source_awaited(s))
+        snapshots_source_take(s);
+}
+
+void snapshots_source_look(struct snapshots *s, uint64_t now_us)
+{
+    bool fills_disk = s->taking && !s->holding && !snapshots_room(s, 0);
+    if (s->have && !s->taking && !in_use(s, false) && now_us > s->used_us + SOURCE_KEEP_US)
+        drop(s);
+    s->copy_too_large |= fills_disk;
+    if (fills_disk || (s->taking && !snapshots_source_awaited(s)))
+        __atomic_store_n(&s->cancelled, true, __ATOMIC_RELAXED);
+    look_at_hold(s);
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
+        if (s->sends[i].stage == SEND_WAITING)
+            snapshots_source_take(s);
+}
+
+uint64_t snapshots_bytes(const struct member *me)
+{
+    return me->snapshots && me->snapshots->have ? me->snapshots->info.bytes : 0;
+}

@@ -1,0 +1,287 @@
+/* Opens a member's stores, checks that they belong together, and starts its replica. */
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/prng.h"
+#include "lib/member/member_internal.h"
+#include "lib/member/restored_internal.h"
+#include "lib/store/restore.h"
+
+enum {
+    MEMBER_PACE_MS = 4000,         /* an unflushed state is flushed at least so often */
+    MEMBER_APPEND_BYTES = 1 << 20, /* payload of one append on the wire */
+    MEMBER_TRANSPORT_TIMEOUT_MS = 2000,
+    MEMBER_WIRE_INFLIGHT = 8,
+    MEMBER_BURST_BYTES = 256 << 10, /* a millisecond or two of the loop */
+    MEMBER_APPEND_ENTRIES = 4096,
+    MEMBER_UNCOMMITTED_MAX = 65536,
+    MEMBER_CACHE_BYTES = 32 << 20,
+    MEMBER_SENDING_BYTES = 1 << 30,
+    MEMBER_APPLY_AHEAD_BYTES = 16 << 20,
+    MEMBER_BRAKE_US = 4000000, /* longer than a flush on a busy disk */
+    MEMBER_FLUSH_TIMEOUT_US = 2 * MEMBER_BRAKE_US,
+    MEMBER_PROBE_IDLE_US = 5000000,
+    MEMBER_MEMTABLES = 6,     /* at least, in the write buffer */
+    MEMBER_DRIFT_PPM = 10000, /* of each clock: 1 % is far over what quartz does */
+};
+
+/* ---- told by the state machine ---- */
+
+/* Only where nodes flush alike is there something to compare. */
+static void state_was_flushed(void *self, raft_index index, struct digest digest)
+{
+    struct member *me = self;
+    if (me->replica && index % state_options_default.index_stride == 0)
+        replica_flushed(me->replica, index, digest, clock_now_us());
+    snapshots_flushed(me);
+    backup_flushed(me, index);
+}
+
+static void overlay_shrank(void *self, uint64_t overlay_bytes)
+{
+    struct member *me = self;
+    if (me->replica)
+        replica_overlay(me->replica, overlay_bytes, clock_now_us());
+}
+
+static void log_may_be_cut(void *self, raft_index index)
+{
+    struct member *me = self;
+    if (me->replica)
+        replica_checkpointed(me->replica, index, clock_now_us());
+}
+
+static void flush_failing(void *self, bool failing)
+{
+    (void)failing; /* the machine's figures say it, too */
+    room_look(self, clock_now_us());
+}
+
+/* ---- start ---- */
+
+static void replica_limits(const struct member *me, struct replica_options *o)
+{
+    *o = (struct replica_options){
+        .raft =
+            {
+                .id = me->id,
+                .election_timeout_us = me->options.election_timeout_ms * 1000,
+                .heartbeat_interval_us = me->options.heartbeat_interval_ms * 1000,
+                .inflight_max = MEMBER_WIRE_INFLIGHT,
+                .append_entries_max = MEMBER_APPEND_ENTRIES,
+                .uncommitted_max = MEMBER_UNCOMMITTED_MAX,
+                .clock_drift_ppm = MEMBER_DRIFT_PPM,
+                .seed = random_id(),
+            },
+        .append_bytes_max = MEMBER_APPEND_BYTES,
+        .wire_inflight_max = MEMBER_WIRE_INFLIGHT,
+        .burst_bytes_max = MEMBER_BURST_BYTES,
+        .cache_bytes_max = MEMBER_CACHE_BYTES,
+        .pending_writes_max = MEMBER_PENDING_WRITES,
+        .pending_bytes_max = MEMBER_PENDING_BYTES,
+        .pending_reads_max = MEMBER_PENDING_READS,
+        .apply_ahead_bytes = MEMBER_APPLY_AHEAD_BYTES,
+        .overlay_bytes_max = me->options.write_buffer_bytes,
+        .brake_us = MEMBER_BRAKE_US,
+        .flush_timeout_us = MEMBER_FLUSH_TIMEOUT_US,
+        .probe_idle_us = MEMBER_PROBE_IDLE_US,
+        .trailing_entries = me->options.trailing_entries,
+        .trailing_bytes = MEMBER_TRAILING_BYTES,
+        .sending_bytes_max = MEMBER_SENDING_BYTES,
+    };
+}
+
+static int start_replica(struct member *me, const struct replica_start *start, struct err *err)
+{
+    struct replica_io io = member_io(me);
+    struct replica_options options;
+    replica_limits(me, &options);
+    me->clients.state_replaced(me->clients.self, start->applied);
+    int code = replica_new(&options, &io, start, &me->replica, err);
+    if (code != 0)
+        return code;
+    addresses_start(me);
+    presence_start(me);
+    if (me->phase == MEMBER_STOPPING) /* the cluster was being written when the signal came */
+        replica_shutdown(me->replica);
+    else
+        me->phase = MEMBER_SERVING;
+    me->has_cluster = true;
+    me->cluster_id = start->cluster_id;
+    hex128(me->cluster_id, me->site.cluster);
+    peer_transport_identity(me->transport, me->cluster_id, me->id);
+    member_io_membership(me, replica_membership(me->replica));
+    member_io_state_changed(me);
+    member_wake(me);
+    return 0;
+}
+
+void member_enter_cluster(struct member *me, struct digest cluster_id,
+                          const struct membership *first)
+{
+    static const struct raft_run one = {.first = 1, .term = 1};
+    struct replica_start start = {
+        .now_us = clock_now_us(),
+        .wall_ms = clock_wall_ms(),
+        .cluster_id = cluster_id,
+        .fresh = true,
+        .applied = machine_start_applied(me->machine),
+        .cluster_time_ms = machine_start_cluster_time_ms(me->machine),
+    };
+    struct err err = {0};
+    if (first) {
+        start.hard.term = 1;
+        start.last_index = 1;
+        start.runs = &one;
+        start.run_count = 1;
+        start.memberships = first;
+        start.membership_count = 1;
+    }
+    machine_set_cluster(me->machine, cluster_id);
+    if (start_replica(me, &start, &err) != 0)
+        member_give_up(me, &err);
+}
+
+/* What raft.db and kv.db say of each other must fit: the state is never ahead of the log, nor so
+ * far behind that the log cannot replay it. */
+static int check_stores(const struct member *me, const struct log_store_state *s, struct err *err)
+{
+    raft_index at = machine_start_applied(me->machine);
+    bool ahead = at > s->last_index && at > s->snapshot_index;
+    if (!ahead && at >= s->snapshot_index)
+        return 0;
+    return err_set(
+        err, ERR_CORRUPT,
+        "%s: kv.%llu.db has applied %llu, but the log in raft.db %s %llu: one of them is "
+        "an older copy. Put both back as they were together; or, if the other members "
+        "have a leader, move this directory away, start with --standby, and run: raftkv-ctl member "
+        "replace %s %s %s",
+        data_dir_path(me->dir), (unsigned long long)s->kv_generation, (unsigned long long)at,
+        ahead ? "ends at" : "begins behind",
+        (unsigned long long)(ahead ? s->last_index : s->snapshot_index), me->options.name,
+        me->options.name, me->options.advertise);
+}
+
+static int start_member(struct member *me, const struct log_store_state *s, struct err *err)
+{
+    struct replica_start start = {
+        .now_us = clock_now_us(),
+        .wall_ms = clock_wall_ms(),
+        .cluster_id = s->cluster_id,
+        .hard = s->hard,
+        .snapshot = {.index = s->snapshot_index,
+                     .term = s->snapshot_term,
+                     .membership = s->snapshot_membership},
+        .runs = s->runs,
+        .run_count = s->run_count,
+        .last_index = s->last_index,
+        .marks = s->marks,
+        .mark_count = s->mark_count,
+        .memberships = s->memberships,
+        .membership_count = s->membership_count,
+        .applied = machine_start_applied(me->machine),
+        .cluster_time_ms = machine_start_cluster_time_ms(me->machine),
+    };
+    int code = check_stores(me, s, err);
+    if (code == 0)
+        code = restored_check_options(&me->options, s, &me->restored, err);
+    if (code == 0)
+        code = start_replica(me, &start, err);
+    if (code == 0 && !replica_left_out(me->replica) &&
+        (me->options.cluster_count > 0 || me->options.join_count > 0 || me->options.standby)) {
+        log_info("cluster known",
+                 "note=\"%s belongs to a cluster already: --cluster and --join only help to find "
+                 "members that have moved\"",
+                 data_dir_path(me->dir));
+    }
+    return code;
+}
+
+static int start_stores(struct member *me, struct log_store_state *s, struct err *err)
+{
+    struct machine_options machine = {
+        .loop = me->loop,
+        .pace_ms = MEMBER_PACE_MS,
+        .fatal = member_fatal,
+        .flushed = state_was_flushed,
+        .dropped = overlay_shrank,
+        .checkpointed = log_may_be_cut,
+        .flush_failing = flush_failing,
+        .argument = me,
+        .state = state_options_default,
+        .faults = me->faults,
+    };
+    uint64_t resealed = 0;
+    uint64_t memtable_bytes = me->options.write_buffer_bytes / MEMBER_MEMTABLES;
+    int code = data_dir_open(me->options.data_dir, &me->dir, err);
+    if (memtable_bytes < machine.state.memtable_bytes_max)
+        machine.state.memtable_bytes_max = memtable_bytes;
+    if (code == 0) {
+        room_start(me);
+        code = ballast_start(me, err);
+    }
+    if (code == 0)
+        code = log_store_open(me->dir, me->options.name, &me->log_store, s, err);
+    if (code == 0) /* before a restored directory is given its name */
+        code = restored_check_options(&me->options, s, NULL, err);
+    if (code != 0)
+        return code;
+    if (s->wal_bits_restored > 0)
+        log_warn("rotten bit restored", "file=raft.db-wal bits=%u", s->wal_bits_restored);
+    me->id = s->member_id;
+    me->kv_generation = s->kv_generation;
+    /* The state's file may be made anew only while there is nothing that it could hold. */
+    code = kv_store_ready(me->dir, s->kv_generation, s->snapshot_index == 0, err);
+    if (code == 0)
+        code = kv_store_reseal(me->dir, s->kv_generation, &resealed, err);
+    if (code == 0 && s->unnamed)
+        code = restore_settle(me->log_store, s, me->options.name, me->options.advertise, err);
+    if (code != 0)
+        return code;
+    if (resealed > 0) {
+        log_warn("kv.db was written by another program",
+                 "pages=%llu what=\"it is whole, and has its checksums again\"",
+                 (unsigned long long)resealed);
+    }
+    machine.dir = me->dir;
+    machine.generation = s->kv_generation;
+    machine.cluster_id = s->has_cluster ? &s->cluster_id : NULL;
+    machine.done = me->done;
+    code = machine_start(&machine, &me->machine, err);
+    if (code == 0) {
+        me->restored = machine_restored(me->machine);
+        room_memtables(me);
+        code = disk_start(me->log_store, me->done, member_fatal, me, me->faults, &me->disk, err);
+    }
+    return code;
+}
+
+static int start_transport(struct member *me, struct err *err)
+{
+    struct peer_transport_events events = {
+        .self = me, .reply = member_peer_replied, .failed = member_peer_failed};
+    int code =
+        peer_transport_new(me->loop, &events, MEMBER_TRANSPORT_TIMEOUT_MS, &me->transport, err);
+    if (code != 0)
+        return code;
+    peer_transport_name(me->transport, me->options.name);
+    me->client = peer_transport_client(me->transport);
+    if (me->faults)
+        peer_transport_fates(me->transport, faults_fate, me->faults);
+    return 0;
+}
+
+int member_open(struct member *me, struct err *err)
+{
+    int code = done_queue_new(me->loop, &me->done, err);
+    code = code ? code : start_stores(me, &me->stored, err);
+    code = code ? code : start_transport(me, err);
+    return code ? code : snapshots_start(me, err);
+}
+
+int member_start(struct member *me, struct err *err)
+{
+    int code = me->stored.has_cluster ? start_member(me, &me->stored, err) : forming_start(me, err);
+    log_store_forget_start(me->log_store);
+    me->stored = (struct log_store_state){0};
+    return code;
+}

@@ -1,0 +1,226 @@
+/* The status of the cluster and of this node, as this member knows them. */
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/version.h"
+#include "lib/member/member_internal.h"
+
+const char *member_role(const struct raft_configuration *c, const struct raft_member *m)
+{
+    if (!c->joint)
+        return m->flags & RAFT_VOTER ? "voter" : "learner";
+    switch (m->flags & (RAFT_VOTER | RAFT_VOTER_OLD)) {
+    case RAFT_VOTER | RAFT_VOTER_OLD: return "voter";
+    case RAFT_VOTER: return "incoming";
+    case RAFT_VOTER_OLD: return "outgoing";
+    default: return "learner";
+    }
+}
+
+static void describe_joint(const struct raft_configuration *c, struct api_change *out)
+{
+    raft_id in = 0, gone = 0;
+    for (uint32_t i = 0; i < c->count; i++) {
+        switch (c->members[i].flags & (RAFT_VOTER | RAFT_VOTER_OLD)) {
+        case RAFT_VOTER: in = c->members[i].id; break;
+        case RAFT_VOTER_OLD: gone = c->members[i].id; break;
+        default: break;
+        }
+    }
+    out->kind = in && gone ? "replace" : in ? "promote" : "remove";
+    out->id = in ? in : gone;
+}
+
+/* Then a member has moved, and that is no change to wait for. */
+static bool same_members(const struct raft_configuration *a, const struct raft_configuration *b)
+{
+    return a->count == b->count && a->joint == b->joint &&
+           memcmp(a->members, b->members, a->count * sizeof(a->members[0])) == 0;
+}
+
+static void describe_change(const struct raft *raft, struct api_change *out)
+{
+    const struct raft_configuration *latest = raft_configuration_latest(raft);
+    const struct raft_configuration *committed = raft_configuration_committed(raft);
+    memset(out, 0, sizeof(*out));
+    if (latest->joint) {
+        describe_joint(latest, out);
+        out->phase = "joint";
+        return;
+    }
+    if (latest->index > committed->index && !same_members(latest, committed)) {
+        if (committed->joint)
+            describe_joint(committed, out);
+        else
+            out->kind = latest->count > committed->count ? "add" : "remove";
+        out->phase = "final";
+        return;
+    }
+    for (uint32_t i = 0; i < latest->count; i++) {
+        const struct raft_member *m = &latest->members[i];
+        if (!(m->flags & RAFT_VOTER) && (m->flags & RAFT_AUTO_PROMOTE)) {
+            out->kind = m->replaces ? "replace" : "add";
+            out->phase = "catching_up";
+            out->id = m->id;
+        }
+    }
+}
+
+static void member_seen(const struct member *me, const struct raft_progress_view *views,
+                        uint32_t view_count, uint64_t now_us, struct api_member *out)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    raft_id leader = raft_leader(raft);
+    out->last_contact_ms = -1;
+    out->state = "unknown";
+    if (out->id == me->id) {
+        out->state = raft_state_name(raft_state(raft));
+        out->match = raft_durable_index(raft);
+        out->last_contact_ms = 0;
+        out->reachable = true;
+        return;
+    }
+    if (out->id == leader) {
+        uint64_t contact_us = raft_leader_contact_us(raft);
+        out->state = "leader";
+        if (contact_us > 0)
+            out->last_contact_ms = (int64_t)((now_us - contact_us) / 1000);
+        out->reachable = true;
+        return;
+    }
+    out->reachable =
+        view_count == 0 && leader != 0 && presence_answers(me, out->id); /* it says so */
+    for (uint32_t i = 0; i < view_count; i++) {
+        const struct raft_progress_view *v = &views[i];
+        if (v->id != out->id)
+            continue;
+        out->match = v->match;
+        if (v->last_contact_us > 0) {
+            uint64_t ago_us = now_us > v->last_contact_us ? now_us - v->last_contact_us : 0;
+            out->last_contact_ms = (int64_t)(ago_us / 1000);
+            out->reachable = ago_us < me->options.election_timeout_ms * 1000;
+            out->state = out->reachable ? "follower" : "unknown";
+        }
+    }
+}
+
+void member_status(const struct member *me, struct api_status *s)
+{
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    uint32_t view_count;
+    uint64_t now_us = clock_now_us();
+    memset(s, 0, sizeof(*s));
+    if (!me->replica)
+        return;
+    const struct raft *raft = replica_raft(me->replica);
+    const struct membership *m = replica_membership(me->replica);
+    view_count = raft_progress(raft, views);
+    s->has_cluster = true;
+    s->cluster = me->cluster_id;
+    snprintf(s->leader, sizeof(s->leader), "%s", member_name_of(me, raft_leader(raft)));
+    s->term = raft_term_current(raft);
+    s->commit = raft_commit_index(raft);
+    s->applied = replica_applied_index(me->replica);
+    s->configuration_index = m->configuration.index;
+    s->member_count = m->configuration.count;
+    for (uint32_t i = 0; i < s->member_count; i++) {
+        struct api_member *out = &s->members[i];
+        out->id = m->addresses[i].id;
+        snprintf(out->name, sizeof(out->name), "%s", m->addresses[i].name);
+        snprintf(out->url, sizeof(out->url), "%s", member_address_of(me, out->id)->url);
+        out->role = member_role(&m->configuration, &m->configuration.members[i]);
+        member_seen(me, views, view_count, now_us, out);
+    }
+    s->fault_tolerance = presence_judge(me, false).fault_tolerance;
+    describe_change(raft, &s->change);
+}
+
+void member_report_status(struct member *me, struct api_call *call)
+{
+    struct api_status status;
+    member_status(me, &status);
+    api_finish(call, &(struct api_response){.status = &status});
+}
+
+void member_report_leader(struct member *me, struct api_call *call)
+{
+    const struct member_address *address = member_leader(me);
+    if (me->replica && replica_removed(me->replica)) {
+        api_refuse(call, ERR_REMOVED, "this node was removed from the cluster");
+    } else if (!address) {
+        api_refuse(call, ERR_NO_LEADER, "no leader is known");
+    } else {
+        struct api_leader leader = {*address, raft_term_current(replica_raft(me->replica))};
+        api_finish(call, &(struct api_response){.leader = &leader});
+    }
+}
+
+/* The digest of the state at the index asked for, if it is known; else that of the last flush, and
+ * a flush will end at that index unless it is behind: whoever wants to compare nodes asks again. */
+static void digest_wanted(struct member *me, raft_index index, struct api_node *out)
+{
+    struct machine_digest digest;
+    if (machine_digest_at(me->machine, index, &digest)) {
+        out->digest_index = index;
+        out->digest = digest.rows;
+        out->sessions_digest = digest.sessions;
+    } else if (index >= out->applied) {
+        machine_end_at(me->machine, index);
+    }
+}
+
+void member_describe(struct member *me, raft_index digest_at, struct api_node *described)
+{
+    struct machine_figures machine;
+    struct disk_figures disk;
+    struct api_node out = {.id = me->id, .version = RAFTKV_VERSION, .state = "forming"};
+    machine_figures(me->machine, &machine);
+    disk_figures(me->disk, &disk);
+    snprintf(out.name, sizeof(out.name), "%s", me->options.name);
+    out.election_timeout_ms = me->options.election_timeout_ms;
+    out.uptime_ms = (clock_now_us() - me->started_us) / 1000;
+    if (me->replica) {
+        const struct raft *raft = replica_raft(me->replica);
+        out.state = replica_removed(me->replica) ? "removed" : raft_state_name(raft_state(raft));
+        snprintf(out.leader, sizeof(out.leader), "%s", member_name_of(me, raft_leader(raft)));
+        out.term = raft_term_current(raft);
+        out.last = raft_last_index(raft);
+        out.commit = raft_commit_index(raft);
+        out.applied = replica_applied_index(me->replica);
+        out.snapshot = raft_snapshot_index(raft);
+        out.first = raft_first_index(raft);
+        out.log_entries = out.last + 1 - out.first;
+    }
+    out.digest_index = machine.flushed;
+    out.digest = machine.digest.rows;
+    out.has_sessions_digest = true;
+    out.sessions_digest = machine.digest.sessions;
+    if (digest_at > 0 && me->replica)
+        digest_wanted(me, digest_at, &out);
+    out.log_bytes = disk.log.file_bytes;
+    out.kv_bytes = machine.kv_bytes;
+    out.wal_bytes = disk.log.wal_bytes + machine.wal_bytes;
+    out.disk_free = me->disk_free == UINT64_MAX ? 0 : me->disk_free;
+    out.keys = machine.keys;
+    *described = out;
+}
+
+const struct member_stats *member_stats(struct member *me)
+{
+    const struct raft_configuration *c =
+        me->replica ? raft_configuration_latest(replica_raft(me->replica)) : NULL;
+    struct member_stats *s = &me->stats;
+    s->peer_bytes_sent = peer_transport_bytes_sent(me->transport);
+    s->snapshot_bytes = snapshots_bytes(me);
+    s->faults_active = faults_count(me->faults);
+    s->disk_free = me->least_free;
+    s->voters = s->voters_up = 0;
+    for (uint32_t i = 0; c && i < c->count; i++) {
+        if (c->members[i].flags & RAFT_VOTER) {
+            s->voters++;
+            s->voters_up += member_leader(me) && presence_counts(me, c->members[i].id);
+        }
+    }
+    return s;
+}

@@ -1,0 +1,96 @@
+#include "lib/node/systemd.h"
+
+#include <pthread.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <systemd/sd-daemon.h>
+
+#include "lib/member/member.h"
+#include "lib/server/server.h"
+
+enum {
+    STATUS_BYTES = 1024,
+    INTERVAL_MAX_US = 1000000,
+    INTERVAL_MIN_US = 1000, /* the resolution of the loop's timers */
+};
+
+/* sd_notify waits while systemd does not read, so it has a thread, which lives as long as the
+ * process. */
+static struct {
+    pthread_mutex_t mutex;
+    pthread_cond_t news;
+    char status[STATUS_BYTES]; /* "": told already */
+    bool started;
+} teller = {.mutex = PTHREAD_MUTEX_INITIALIZER, .news = PTHREAD_COND_INITIALIZER};
+
+static void *tell(void *unused)
+{
+    char status[STATUS_BYTES];
+    for (bool ready_told = false;;) {
+        pthread_mutex_lock(&teller.mutex);
+        while (!teller.status[0])
+            pthread_cond_wait(&teller.news, &teller.mutex);
+        memcpy(status, teller.status, sizeof(status));
+        teller.status[0] = '\0';
+        pthread_mutex_unlock(&teller.mutex);
+        if (sd_notifyf(0, "%sWATCHDOG=1\nSTATUS=%s", ready_told ? "" : "READY=1\n", status) > 0)
+            ready_told = true;
+    }
+    return unused;
+}
+
+static bool start_teller(void)
+{
+    pthread_t thread;
+    sigset_t all, before;
+    sigfillset(&all); /* signals are the loop's business */
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    bool started = pthread_create(&thread, NULL, tell, NULL) == 0;
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (started) {
+        pthread_setname_np(thread, "service");
+        pthread_detach(thread);
+    }
+    return started;
+}
+
+/* One line: the role, and the first complaint of /readyz?verbose. */
+static void describe(const struct member *member, struct server *server, char out[STATUS_BYTES])
+{
+    struct buf checks;
+    buf_init(&checks, API_REPORT_BYTES);
+    bool ready = server_ready(server, &checks);
+    const char *line = strstr((const char *)checks.data, ready ? "[!]" : "[-]");
+    const char *why = line ? line + 3 : "";
+    if (!ready)
+        why += strcspn(why, " "); /* the name of the check */
+    why += strspn(why, " ");
+    snprintf(out, STATUS_BYTES, "%s%s%.*s",
+             ready ? raft_state_name(raft_state(replica_raft(member_replica(member))))
+                   : "not ready",
+             *why ? ": " : "", (int)strcspn(why, "\r\n"), why);
+    buf_release(&checks);
+}
+
+/* sd_watchdog_enabled(3) recommends half of the timeout. A third keeps within that half although
+ * timers fire late. */
+uint64_t systemd_interval_us(void)
+{
+    uint64_t timeout_us;
+    if (sd_watchdog_enabled(0, &timeout_us) <= 0 || timeout_us / 3 > INTERVAL_MAX_US)
+        return INTERVAL_MAX_US;
+    return timeout_us / 3 > INTERVAL_MIN_US ? timeout_us / 3 : INTERVAL_MIN_US;
+}
+
+void systemd_notify(const struct member *member, struct server *server)
+{
+    if (!getenv("NOTIFY_SOCKET"))
+        return;
+    teller.started = teller.started || start_teller();
+    pthread_mutex_lock(&teller.mutex);
+    describe(member, server, teller.status);
+    pthread_cond_signal(&teller.news);
+    pthread_mutex_unlock(&teller.mutex);
+}

@@ -1,0 +1,323 @@
+/*
+ * /debug: the inside of this member, for people who want to see Raft work. Nothing is kept or
+ * counted for it: all is read when somebody asks.
+ */
+#include <inttypes.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/page/page_internal.h"
+#include "lib/raft/trace_table.h"
+#include "lib/threads/faults.h"
+
+enum {
+    DEBUG_TRACE = RAFT_TRACE_MAX + RAFT_TRACE_OLDER_MAX,
+    DEBUG_LOG_ENTRIES = 100,
+    /* In /debug/raft, which the live page asks for several times a second: */
+    DEBUG_RECENT_US = 5000000,
+    DEBUG_RECENT_ENTRIES = 16,
+    DEBUG_RECENT_TERMS = 16,
+    DEBUG_KEY_BYTES = 40,
+    DEBUG_BUCKETS_MERGED = 1 << (HIST_SUB_BITS - 2), /* leaves four to a power of two */
+};
+
+/* A comma, unless this is the first element of an array. */
+static void put_comma(struct buf *out)
+{
+    if (out->data[out->len - 1] != '[')
+        buf_append_byte(out, ',');
+}
+
+/* ---- the log ---- */
+
+/* What an entry does to its first key. */
+static void put_command(const struct entry *e, struct buf *out)
+{
+    struct command c;
+    if (command_decode(slice_of(e->data, e->size), &c, NULL) != 0 ||
+        c.op == COMMAND_EXPIRE_SESSIONS)
+        return;
+    struct command_write first = {.op = c.op, .key = c.key};
+    if (c.op == COMMAND_BATCH)
+        command_write_next(&c.writes, &first);
+    buf_printf(out, ",\"op\":\"%s\",\"keys\":%u,\"key_bytes\":%zu,",
+               first.op == COMMAND_PUT ? "put" : "delete",
+               c.op == COMMAND_BATCH ? c.write_count : 1, first.key.len);
+    if (first.key.len > DEBUG_KEY_BYTES) {
+        first.key.len = DEBUG_KEY_BYTES;
+        for (int i = 0; i < 3 && (first.key.data[first.key.len] & 0xC0) == 0x80; i++)
+            first.key.len--; /* not inside a character: text stays text */
+    }
+    json_bytes_member("key", first.key, out);
+}
+
+static void put_entries(const struct live_page *page, uint64_t count, bool commands,
+                        struct buf *out)
+{
+    static const char *const kinds[] = {"normal", "noop", "configuration"};
+    raft_index last = member_replica(page->member)
+                          ? raft_last_index(replica_raft(member_replica(page->member)))
+                          : 0;
+    buf_append_str(out, "\"entries\":[");
+    for (raft_index i = last > count ? last - count + 1 : 1; i <= last; i++) {
+        const struct entry *e = replica_log_entry(member_replica(page->member), i);
+        raft_term term = raft_term_at(replica_raft(member_replica(page->member)), i);
+        if (term == 0)
+            continue;
+        put_comma(out);
+        buf_printf(out, "{\"index\":%" PRIu64 ",\"term\":%" PRIu64, i, term);
+        if (e)
+            buf_printf(out, ",\"kind\":\"%s\",\"bytes\":%u", kinds[e->kind], e->size);
+        if (e && commands && e->kind == RAFT_NORMAL)
+            put_command(e, out);
+        buf_append_byte(out, '}');
+    }
+    buf_append_byte(out, ']');
+}
+
+/* The first entry in the log that has the term of entry `index`. */
+static raft_index term_begin(const struct raft *raft, raft_index index)
+{
+    raft_index low = raft_first_index(raft);
+    while (low < index) {
+        raft_index middle = low + (index - low) / 2;
+        if (raft_term_at(raft, middle) == raft_term_at(raft, index))
+            index = middle;
+        else
+            low = middle + 1;
+    }
+    return index;
+}
+
+/* Where the last terms begin, newest first. */
+static void put_terms(const struct raft *raft, struct buf *out)
+{
+    raft_index end = raft_last_index(raft) + 1;
+    buf_append_str(out, "\"terms\":[");
+    for (int i = 0; i < DEBUG_RECENT_TERMS && end > raft_first_index(raft); i++) {
+        end = term_begin(raft, end - 1);
+        put_comma(out);
+        buf_printf(out, "{\"first\":%" PRIu64 ",\"term\":%" PRIu64 "}", end,
+                   raft_term_at(raft, end));
+    }
+    buf_append_byte(out, ']');
+}
+
+/* ---- decisions ---- */
+
+static const char *name_of(void *member, raft_id id)
+{
+    const char *name = member_name_of(member, id);
+    return *name ? name : NULL;
+}
+
+static void put_decision(struct live_page *page, const struct raft_trace *t, struct buf *out)
+{
+    const uint64_t numbers[] = {t->a, t->b, t->c, t->d};
+    char line[512];
+    raft_trace_format(t, line, sizeof(line), name_of, page->member);
+    buf_printf(out,
+               "{\"number\":%" PRIu64 ",\"at_us\":%" PRIu64 ",\"term\":%" PRIu64 ",\"decision\":",
+               t->number, t->now_us, t->term);
+    json_quote(slice_str(line), out);
+    buf_printf(out, ",\"kind\":\"%s\",\"peer\":\"%s\",\"numbers\":[", raft_trace_kind(t),
+               member_name_of(page->member, t->peer));
+    for (size_t i = 0; i < 4; i++) { /* what JSON cannot hold is an id, which the sentence names */
+        put_comma(out);
+        buf_printf(out, "%" PRIu64, numbers[i] >> 53 ? 0 : numbers[i]);
+    }
+    buf_append_str(out, "]}");
+}
+
+/* recent: only those of the last seconds, and no appends that were taken. */
+static void put_decisions(struct live_page *page, bool recent, struct buf *out)
+{
+    struct raft_trace *trace = mem_calloc(DEBUG_TRACE, sizeof(*trace));
+    uint32_t count =
+        member_replica(page->member)
+            ? raft_trace_read(replica_raft(member_replica(page->member)), 0, trace, DEBUG_TRACE)
+            : 0;
+    uint64_t now_us = clock_now_us();
+    buf_printf(out, "\"now_us\":%" PRIu64 ",\"decisions\":[", now_us);
+    for (const struct raft_trace *t = trace; t < trace + count; t++) {
+        if (recent && (t->decision == TRACE_APPEND_TAKEN || t->now_us + DEBUG_RECENT_US < now_us))
+            continue;
+        put_comma(out);
+        put_decision(page, t, out);
+    }
+    buf_append_byte(out, ']');
+    mem_free(trace);
+}
+
+/* ---- the state ---- */
+
+static void put_core(const struct live_page *page, const struct raft *raft, struct buf *out)
+{
+    const struct {
+        const char *name;
+        uint64_t value;
+    } numbers[] = {
+        {"term", raft_term_current(raft)},
+        {"commit", raft_commit_index(raft)},
+        {"last", raft_last_index(raft)},
+        {"durable", raft_durable_index(raft)},
+        {"snapshot", raft_snapshot_index(raft)},
+        {"first", raft_first_index(raft)},
+        {"applied", replica_applied_index(member_replica(page->member))},
+        {"runs_left", raft_runs_left(raft)},
+        {"started_us", member_started_us(page->member)},
+        {"election_us", raft_election_due_us(raft)},
+        {"election_timeout_ms", member_options(page->member)->election_timeout_ms},
+    };
+    buf_printf(out, "\"state\":\"%s\",\"vote\":\"%s\",\"leader\":\"%s\",",
+               raft_state_name(raft_state(raft)), member_name_of(page->member, raft_vote(raft)),
+               member_name_of(page->member, raft_leader(raft)));
+    for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
+        buf_printf(out, "\"%s\":%" PRIu64 ",", numbers[i].name, numbers[i].value);
+    buf_printf(out, "\"leader_ready\":%s,\"stalled\":%s",
+               raft_leader_ready(raft) ? "true" : "false",
+               replica_stalled(member_replica(page->member)) ? "true" : "false");
+}
+
+static void put_progress(const struct live_page *page, const struct raft *raft, struct buf *out)
+{
+    static const char *const states[] = {"probe", "pipeline", "snapshot"};
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    uint32_t count = raft_progress(raft, views);
+    const struct raft_configuration *c =
+        &replica_membership(member_replica(page->member))->configuration;
+    buf_append_str(out, ",\"progress\":[");
+    for (const struct raft_progress_view *v = views; v < views + count; v++) {
+        put_comma(out);
+        buf_printf(out,
+                   "{\"name\":\"%s\",\"state\":\"%s\",\"match\":%" PRIu64 ",\"next\":%" PRIu64
+                   ",\"inflight\":%u,\"contact_us\":%" PRIu64 ",\"role\":\"%s\"}",
+                   member_name_of(page->member, v->id), states[v->state], v->match, v->next,
+                   v->inflight, v->last_contact_us,
+                   member_role(c, &(struct raft_member){.flags = v->flags}));
+    }
+    buf_append_str(out, "],");
+}
+
+/* The addresses as the log has them; /members has those that were found since. */
+static void put_addresses(const struct live_page *page, struct buf *out)
+{
+    const struct membership *m = replica_membership(member_replica(page->member));
+    buf_append_str(out, ",\"logged_addresses\":[");
+    for (uint32_t i = 0; i < m->configuration.count; i++) {
+        put_comma(out);
+        buf_printf(out, "{\"name\":\"%s\",\"url\":", m->addresses[i].name);
+        json_quote(slice_str(m->addresses[i].url), out);
+        buf_append_byte(out, '}');
+    }
+    buf_append_byte(out, ']');
+}
+
+/* How long clients have waited here since the start: [up to so many µs, so many]. */
+static void put_waits(const struct live_page *page, bool reads, struct buf *out)
+{
+    buf_printf(out, ",\"%s\":[", reads ? "reads" : "writes");
+    for (unsigned first = 0; first < HIST_BUCKETS; first += DEBUG_BUCKETS_MERGED) {
+        uint64_t count = 0;
+        for (int op = 0; op < API_OPS; op++) {
+            const struct hist *waits = server_client_waits(page->server, op);
+            if (!waits || !(server_access(op) & API_WRITES) != reads)
+                continue;
+            for (unsigned i = first; i < first + DEBUG_BUCKETS_MERGED; i++)
+                count += waits->buckets[i];
+        }
+        if (count == 0)
+            continue;
+        put_comma(out);
+        buf_printf(out, "[%" PRIu64 ",%" PRIu64 "]",
+                   hist_upper_edge(first + DEBUG_BUCKETS_MERGED - 1), count);
+    }
+    buf_append_byte(out, ']');
+}
+
+/* The checks of /readyz, and the faults in force if there can be any. */
+static void put_troubles(struct live_page *page, struct buf *out)
+{
+    struct buf checks;
+    buf_init(&checks, API_REPORT_BYTES);
+    server_ready(page->server, &checks);
+    buf_append_byte(out, ',');
+    json_bytes_member("checks", slice_of(checks.data, checks.len), out);
+    buf_release(&checks);
+    if (!member_faults(page->member))
+        return;
+    struct api_fault faults[FAULTS_MAX];
+    size_t count = faults_list(member_faults(page->member), faults);
+    buf_append_str(out, ",\"faults\":[");
+    for (size_t i = 0; i < count; i++) {
+        put_comma(out);
+        api_fault_encode(&faults[i], out);
+    }
+    buf_append_byte(out, ']');
+}
+
+/* ---- views ---- */
+
+void debug_raft(struct live_page *page, struct buf *out)
+{
+    buf_append_byte(out, '{');
+    if (member_replica(page->member)) {
+        const struct raft *raft = replica_raft(member_replica(page->member));
+        put_core(page, raft, out);
+        put_addresses(page, out);
+        put_progress(page, raft, out);
+        put_terms(raft, out);
+        buf_append_byte(out, ',');
+        put_entries(page, DEBUG_RECENT_ENTRIES, true, out);
+        buf_append_byte(out, ',');
+        put_decisions(page, true, out);
+        put_waits(page, true, out);
+        put_waits(page, false, out);
+    } else {
+        buf_append_str(out, "\"state\":\"forming\"");
+    }
+    put_troubles(page, out);
+    buf_append_byte(out, '}');
+}
+
+static void debug_log(struct live_page *page, struct buf *out)
+{
+    buf_append_byte(out, '{');
+    put_entries(page, DEBUG_LOG_ENTRIES, false, out);
+    buf_append_byte(out, '}');
+}
+
+void debug_trace(struct live_page *page, struct buf *out)
+{
+    buf_append_byte(out, '{');
+    put_decisions(page, false, out);
+    buf_append_byte(out, '}');
+}
+
+static void reply_view(struct live_page *page, struct http_request *r, debug_view *view)
+{
+    struct buf body;
+    if (!query_none(page->site, r))
+        return;
+    buf_init(&body, API_REPORT_BYTES);
+    view(page, &body);
+    reply_send(page->site, r, &(struct reply){.status = 200, .body = &body});
+}
+
+void serve_debug_raft(void *page, struct http_request *r, struct slice none)
+{
+    (void)none;
+    reply_view(page, r, debug_raft);
+}
+
+void serve_debug_log(void *page, struct http_request *r, struct slice none)
+{
+    (void)none;
+    reply_view(page, r, debug_log);
+}
+
+void serve_debug_trace(void *page, struct http_request *r, struct slice none)
+{
+    (void)none;
+    reply_view(page, r, debug_trace);
+}

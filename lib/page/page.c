@@ -1,0 +1,96 @@
+/*
+ * The live page, put together from the files of this directory, and the table of its routes.
+ * Its scripts are one program, which
+ * begins in main.js.
+ */
+#include <stdio.h>
+
+#include "lib/base/embed.h"
+#include "lib/base/mem.h"
+#include "lib/base/prng.h"
+#include "lib/page/page_internal.h"
+
+EMBED(common_css, "lib/base/page.css");
+EMBED(live_css, "lib/page/live.css");
+EMBED(live_html, "lib/page/live.html");
+EMBED(dom_js, "lib/page/dom.js");
+EMBED(api_js, "lib/page/api.js");
+EMBED(story_js, "lib/page/story.js");
+EMBED(recording_js, "lib/page/recording.js");
+EMBED(members_js, "lib/page/members.js");
+EMBED(logs_js, "lib/page/logs.js");
+EMBED(curves_js, "lib/page/curves.js");
+EMBED(keys_js, "lib/page/keys.js");
+EMBED(faults_js, "lib/page/faults.js");
+EMBED(main_js, "lib/page/main.js");
+
+static const char *const scripts[] = {dom_js,  api_js,    story_js, recording_js, members_js,
+                                      logs_js, curves_js, keys_js,  faults_js,    main_js};
+
+/* Whatever a key contains, the browser runs only our script, makes no markup of any string, and
+ * speaks to this node alone. No other page may frame this one and have its buttons pressed. */
+#define POLICY                                                                                     \
+    "default-src 'none'; script-src 'nonce-%s'; style-src 'nonce-%s'; connect-src 'self'; "        \
+    "img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "                 \
+    "require-trusted-types-for 'script'"
+
+static void serve_page(void *self, struct http_request *r, struct slice none)
+{
+    const struct live_page *page = self;
+    char nonce[HEX128_BYTES], policy[sizeof(POLICY) + 2 * sizeof(nonce)];
+    struct buf body;
+    struct reply reply = {.status = 200,
+                          .content_type = "text/html; charset=utf-8",
+                          .body = &body,
+                          .extra = {{"Content-Security-Policy", policy}},
+                          .extra_count = 1};
+    (void)none;
+    hex128((struct digest){random_id(), random_id()}, nonce);
+    snprintf(policy, sizeof(policy), POLICY, nonce, nonce);
+    buf_init(&body, API_REPORT_BYTES);
+    buf_printf(&body,
+               "<!DOCTYPE html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n"
+               "<style nonce=\"%s\">\n%s%s</style>\n%s<script nonce=\"%s\">\n'use strict';\n",
+               nonce, common_css, live_css, live_html, nonce);
+    for (size_t i = 0; i < sizeof(scripts) / sizeof(scripts[0]); i++)
+        buf_append_str(&body, scripts[i]);
+    buf_append_str(&body, "</script>\n</html>\n");
+    reply_send(page->site, r, &reply);
+}
+
+enum {
+    OBSERVE = API_BEFORE_CLUSTER | API_WHILE_PAUSED,
+    RELAY = API_WHILE_PAUSED | API_NEEDS_FAULTS,
+};
+
+static const struct http_route routes[] = {
+    {HTTP_GET, "/", BODY_NONE, OBSERVE, serve_page},
+    {HTTP_GET, "/debug/raft", BODY_NONE, OBSERVE, serve_debug_raft},
+    {HTTP_GET, "/debug/log", BODY_NONE, OBSERVE, serve_debug_log},
+    {HTTP_GET, "/debug/trace", BODY_NONE, OBSERVE, serve_debug_trace},
+    {HTTP_GET, "/debug/cluster", BODY_NONE, OBSERVE, serve_survey_raft},
+    {HTTP_GET, "/debug/cluster/trace", BODY_NONE, OBSERVE, serve_survey_trace},
+    {HTTP_GET, "/debug/members/{id}/kv", BODY_NONE, RELAY, serve_survey_relay},
+    {HTTP_POST, "/debug/members/{id}/batch", BODY_BATCH, RELAY | API_WRITES, serve_survey_relay},
+    {HTTP_POST, "/debug/members/{id}/faults", BODY_SMALL, RELAY | API_WRITES, serve_survey_relay},
+    {HTTP_DELETE, "/debug/members/{id}/faults", BODY_NONE, RELAY | API_WRITES, serve_survey_relay},
+};
+
+void page_routes(struct live_page *page, struct http_routes *out)
+{
+    *out = (struct http_routes){
+        .table = routes, .count = sizeof(routes) / sizeof(routes[0]), .self = page};
+}
+
+struct live_page *page_new(struct loop *loop, struct member *member, struct server *server)
+{
+    struct live_page *page = mem_alloc(sizeof(*page));
+    *page = (struct live_page){
+        .loop = loop, .member = member, .server = server, .site = member_site(member)};
+    return page;
+}
+
+void page_free(struct live_page *page)
+{
+    mem_free(page);
+}

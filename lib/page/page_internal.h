@@ -1,0 +1,37 @@
+/*
+ * The private state of the live page.
+ *
+ *   page.c    the routes, and the page itself
+ *   debug.c   /debug: the inside of this member
+ *   survey.c  /debug/cluster and /debug/members: the same for all members
+ */
+#ifndef RAFTKV_PAGE_PAGE_INTERNAL_H
+#define RAFTKV_PAGE_PAGE_INTERNAL_H
+
+#include "lib/json/api.h"
+#include "lib/member/member.h"
+#include "lib/net/http_route.h"
+#include "lib/page/page.h"
+#include "lib/server/server.h"
+
+struct live_page {
+    struct loop *loop;
+    struct member *member;
+    struct server *server;
+    struct api_site *site;
+    struct survey *survey; /* NULL until it is first used */
+};
+
+/* ---- debug.c ---- */
+typedef void debug_view(struct live_page *page, struct buf *out); /* appends a JSON object */
+debug_view debug_raft, debug_trace;
+void serve_debug_raft(void *page, struct http_request *r, struct slice none);
+void serve_debug_log(void *page, struct http_request *r, struct slice none);
+void serve_debug_trace(void *page, struct http_request *r, struct slice none);
+
+/* ---- survey.c ---- */
+void serve_survey_raft(void *page, struct http_request *r, struct slice none);
+void serve_survey_trace(void *page, struct http_request *r, struct slice none);
+void serve_survey_relay(void *self, struct http_request *r, struct slice member);
+
+#endif

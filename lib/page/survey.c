@@ -1,0 +1,381 @@
+/*
+ * All members at a glance: /debug/cluster asks each for its view (debug.c) and answers with
+ * all of them. A browser speaks only to the node that served its page, so /debug/members passes
+ * its requests on to another member.
+ *
+ * Nobody is asked unless somebody looks, and all who look share one round of questions. These go
+ * over connections of their own, which faults spare: a member that is cut off can still be watched,
+ * and healed.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/json_text.h"
+#include "lib/base/mem.h"
+#include "lib/net/http_client.h"
+#include "lib/page/page_internal.h"
+
+enum {
+    SURVEY_FRESH_US = 200000,    /* an answer is given again for so long */
+    SURVEY_PATIENCE_US = 300000, /* a view that takes longer is for the next round */
+    SURVEY_TIMEOUT_MS = 1500,    /* of a question, and the age at which a view is dropped */
+    SURVEY_VIEW_BYTES = 512 << 10,
+    SURVEY_BYTES = RAFT_MEMBERS_MAX * (SURVEY_VIEW_BYTES + 4096),
+    SURVEY_WAITERS = 256,
+    SURVEY_RELAYS = 16,
+};
+
+enum { SUBJECT_RAFT, SUBJECT_TRACE, SUBJECTS };
+
+static const struct subject {
+    const char *path;
+    debug_view *here;
+} subjects[SUBJECTS] = {{"/debug/raft", debug_raft}, {"/debug/trace", debug_trace}};
+
+/* A member, and what it said last. */
+struct respondent {
+    struct round *round;
+    raft_id id;
+    uint64_t pending_us;            /* a question is out since then; 0: none is */
+    uint64_t asked_us, answered_us; /* the view was made between them */
+    struct buf view;
+    struct err trouble; /* why there is none */
+};
+
+struct round {
+    struct live_page *page;
+    const struct subject *subject;
+    struct respondent respondents[RAFT_MEMBERS_MAX];
+    struct http_request *waiters[SURVEY_WAITERS];
+    size_t waiter_count; /* 0: no round runs */
+    struct loop_timer *patience;
+    uint64_t begun_us, ended_us;
+    struct buf answer;
+};
+
+struct survey {
+    struct http_client *client;
+    struct round rounds[SUBJECTS];
+    unsigned relays;
+};
+
+/* Its own, or one that nobody needs any more; NULL while former members owe answers in all those. */
+static struct respondent *respondent_for(struct round *o, raft_id id)
+{
+    const struct raft_configuration *c =
+        &replica_membership(member_replica(o->page->member))->configuration;
+    struct respondent *spare = NULL;
+    for (struct respondent *p = o->respondents; p < o->respondents + RAFT_MEMBERS_MAX; p++) {
+        if (p->id == id)
+            return p;
+        if (p->pending_us == 0 && !raft_configuration_find(c, p->id))
+            spare = p;
+    }
+    if (spare) {
+        spare->id = id;
+        spare->trouble.code = 0;
+        buf_clear(&spare->view);
+    }
+    return spare;
+}
+
+/* ---- the answer ---- */
+
+static void put_member(struct round *o, const struct member_address *a, const char *role,
+                       const struct respondent *p)
+{
+    struct buf *out = &o->answer;
+    char id[HEX64_BYTES];
+    buf_printf(out, "{\"id\":\"%s\",\"name\":\"%s\",\"role\":\"%s\",", hex64(a->id, id), a->name,
+               role);
+    json_bytes_member("url", slice_str(a->url), out);
+    if (a->id == member_id(o->page->member)) {
+        buf_printf(out, ",\"asked_us\":%" PRIu64 ",\"view\":", clock_now_us());
+        o->subject->here(o->page, out);
+        buf_printf(out, ",\"answered_us\":%" PRIu64, clock_now_us());
+    } else if (p && p->view.len > 0 &&
+               (clock_now_us() - p->answered_us) / 1000 < SURVEY_TIMEOUT_MS) {
+        buf_printf(out, ",\"asked_us\":%" PRIu64 ",\"view\":%s,\"answered_us\":%" PRIu64,
+                   p->asked_us, (const char *)p->view.data, p->answered_us);
+    } else {
+        bool known = p && p->trouble.code != 0;
+        buf_append_str(out, ",\"view\":null,");
+        json_bytes_member("error", slice_str(known ? p->trouble.text : "no answer yet"), out);
+    }
+    buf_append_byte(out, '}');
+}
+
+static void make_answer(struct round *o)
+{
+    const struct live_page *page = o->page;
+    const struct raft_configuration *c =
+        member_replica(page->member)
+            ? &replica_membership(member_replica(page->member))->configuration
+            : NULL;
+    char id[HEX64_BYTES];
+    buf_clear(&o->answer);
+    buf_printf(&o->answer, "{\"self\":\"%s\",\"cluster\":\"%s\",\"members\":[",
+               hex64(member_id(page->member), id), page->site->cluster);
+    for (uint32_t i = 0; c && i < c->count; i++) {
+        buf_append_str(&o->answer, i > 0 ? "," : "");
+        put_member(o, member_address_of(page->member, c->members[i].id),
+                   member_role(c, &c->members[i]), respondent_for(o, c->members[i].id));
+    }
+    if (!c || !raft_configuration_find(c, member_id(page->member))) {
+        struct member_address self = {.id = member_id(page->member)};
+        snprintf(self.name, sizeof(self.name), "%s", member_options(page->member)->name);
+        snprintf(self.url, sizeof(self.url), "%s", member_options(page->member)->advertise);
+        buf_append_str(&o->answer, c && c->count > 0 ? "," : "");
+        put_member(o, &self, "none", NULL);
+    }
+    o->ended_us = clock_now_us();
+    buf_printf(&o->answer, "],\"now_us\":%" PRIu64 "}", o->ended_us);
+}
+
+static void reply_copy(struct live_page *page, struct http_request *r, int status,
+                       struct slice json)
+{
+    struct buf body;
+    buf_init(&body, json.len + 1);
+    buf_append(&body, json.data, json.len);
+    reply_send(page->site, r, &(struct reply){.status = status, .body = &body});
+}
+
+/* ---- rounds ---- */
+
+static void round_end(void *round)
+{
+    struct round *o = round;
+    loop_timer_at(o->patience, UINT64_MAX);
+    make_answer(o);
+    while (o->waiter_count > 0)
+        reply_copy(o->page, o->waiters[--o->waiter_count], 200,
+                   slice_of(o->answer.data, o->answer.len));
+}
+
+/* A member that still owes an answer to an earlier round holds up no other. */
+static void round_look(struct round *o)
+{
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
+        if (o->respondents[i].pending_us >= o->begun_us)
+            return;
+    if (o->waiter_count > 0)
+        round_end(o);
+}
+
+static bool is_json_object(struct slice text)
+{
+    struct json_text t;
+    struct buf scratch;
+    buf_init(&scratch, text.len + 1);
+    json_text_init(&t, text, &scratch);
+    bool is = text.len > 0 && text.data[0] == '{' && json_text_skip(&t) && json_text_end(&t);
+    buf_release(&scratch);
+    return is;
+}
+
+static int check_view(const struct respondent *p, const struct http_result *result, struct err *err)
+{
+    if (result->code != 0)
+        return err_set(err, result->code, "%s", result->detail);
+    const char *name = http_result_header(result, "RaftKV-Node");
+    if (result->status == err_http_status(ERR_WRONG_CLUSTER) || !name ||
+        strcmp(name, member_name_of(p->round->page->member, p->id)) != 0) {
+        http_result_misdirected(result);
+        return err_set(err, ERR_UNREACHABLE, "somebody else answers at its address");
+    }
+    if (result->status != 200 || !is_json_object(result->body))
+        return err_set(err, ERR_UNREACHABLE, "status %d, and no view", result->status);
+    return 0;
+}
+
+static void view_came(void *respondent, const struct http_result *result)
+{
+    struct respondent *p = respondent;
+    p->asked_us = p->pending_us;
+    p->answered_us = clock_now_us();
+    p->pending_us = 0;
+    p->trouble.code = 0;
+    buf_clear(&p->view);
+    if (check_view(p, result, &p->trouble) == 0)
+        buf_append(&p->view, result->body.data, result->body.len);
+    round_look(p->round);
+}
+
+static void ask(struct respondent *p)
+{
+    const struct live_page *page = p->round->page;
+    char url[LIMIT_URL_BYTES + 32];
+    snprintf(url, sizeof(url), "%s%s", member_address_of(page->member, p->id)->url,
+             p->round->subject->path);
+    struct http_call call = {.method = HTTP_GET,
+                             .url = url,
+                             .headers =
+                                 &(struct http_header){"RaftKV-Cluster", page->site->cluster},
+                             .header_count = 1,
+                             .timeout_ms = SURVEY_TIMEOUT_MS,
+                             .reply_max = SURVEY_VIEW_BYTES,
+                             .idempotent = true};
+    p->pending_us = clock_now_us();
+    http_client_call(page->survey->client, &call, view_came, p);
+}
+
+static void round_begin(struct round *o)
+{
+    const struct live_page *page = o->page;
+    const struct membership *m =
+        member_replica(page->member) ? replica_membership(member_replica(page->member)) : NULL;
+    o->begun_us = clock_now_us();
+    loop_timer_at(o->patience, o->begun_us + SURVEY_PATIENCE_US);
+    for (uint32_t i = 0; m && i < m->configuration.count; i++) {
+        struct respondent *p = respondent_for(o, m->addresses[i].id);
+        if (p && p->id != member_id(page->member) && p->pending_us == 0)
+            ask(p);
+    }
+    round_look(o);
+}
+
+/* ---- life ---- */
+
+/* Begins when somebody first looks. false: answered. */
+static bool survey_start(struct live_page *page, struct http_request *r)
+{
+    const struct http_client_options options = {.connections_per_host = SUBJECTS + SURVEY_RELAYS,
+                                                .connect_timeout_ms = SURVEY_TIMEOUT_MS};
+    struct http_client *client;
+    struct err err = {0};
+    if (member_stopping(page->member)) {
+        reply_failure(page->site, r, ERR_SHUTTING_DOWN, "this node shuts down");
+        return false;
+    }
+    if (page->survey)
+        return true;
+    if (http_client_new(page->loop, &options, &client, &err) != 0) {
+        reply_failure(page->site, r, ERR_INTERNAL, "%s", err.text);
+        return false;
+    }
+    page->survey = mem_zalloc(sizeof(*page->survey));
+    page->survey->client = client;
+    for (size_t s = 0; s < SUBJECTS; s++) {
+        struct round *o = &page->survey->rounds[s];
+        o->page = page;
+        o->subject = &subjects[s];
+        o->patience = loop_timer_new(page->loop, round_end, o);
+        buf_init(&o->answer, SURVEY_BYTES);
+        for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
+            o->respondents[i].round = o;
+            buf_init(&o->respondents[i].view, SURVEY_VIEW_BYTES);
+        }
+    }
+    return true;
+}
+
+void page_stop(struct live_page *page)
+{
+    if (!page->survey)
+        return;
+    http_client_free(page->survey->client); /* ends all calls, and with them the rounds */
+    for (struct round *o = page->survey->rounds; o < page->survey->rounds + SUBJECTS; o++) {
+        loop_timer_free(o->patience);
+        buf_release(&o->answer);
+        for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
+            buf_release(&o->respondents[i].view);
+    }
+    mem_free(page->survey);
+    page->survey = NULL;
+}
+
+/* ---- requests ---- */
+
+static void join_round(struct live_page *page, struct http_request *r, size_t subject)
+{
+    if (!query_none(page->site, r) || !survey_start(page, r))
+        return;
+    struct round *o = &page->survey->rounds[subject];
+    if (o->answer.len > 0 && clock_now_us() - o->ended_us < SURVEY_FRESH_US) {
+        reply_copy(page, r, 200, slice_of(o->answer.data, o->answer.len));
+    } else if (o->waiter_count == SURVEY_WAITERS) {
+        reply_failure(page->site, r, ERR_OVERLOADED, "%d others wait for the same", SURVEY_WAITERS);
+    } else {
+        o->waiters[o->waiter_count++] = r;
+        if (o->waiter_count == 1)
+            round_begin(o);
+    }
+}
+
+void serve_survey_raft(void *page, struct http_request *r, struct slice none)
+{
+    (void)none;
+    join_round(page, r, SUBJECT_RAFT);
+}
+
+void serve_survey_trace(void *page, struct http_request *r, struct slice none)
+{
+    (void)none;
+    join_round(page, r, SUBJECT_TRACE);
+}
+
+static void relayed(void *request, const struct http_result *result)
+{
+    struct http_request *r = request;
+    struct live_page *page = r->user;
+    struct err err;
+    page->survey->relays--;
+    if (result->code == 0 && http_result_header(result, "RaftKV-Node")) {
+        reply_copy(page, r, result->status, result->body);
+        return;
+    }
+    bool sent = result->code == 0 || result->sent;
+    enum outcome outcome = sent ? OUTCOME_UNKNOWN : OUTCOME_NOT_APPLIED;
+    err_set(&err, sent ? ERR_TIMEOUT : ERR_NO_LEADER, "that member does not answer: %s",
+            result->code != 0 ? result->detail : "somebody else does");
+    reply_err(page->site, r, &err, http_request_writes(r) ? outcome : OUTCOME_NONE);
+}
+
+/* `path`: what follows the member's id. */
+static void relay(struct live_page *page, struct http_request *r, const char *to, struct slice path)
+{
+    const struct http_header headers[] = {{"RaftKV-Cluster", page->site->cluster},
+                                          {"Content-Type", "application/json"}};
+    struct buf url;
+    buf_init(&url, LIMIT_URL_BYTES + path.len + 1 + r->query.len);
+    buf_printf(&url, "%s%.*s", to, (int)path.len, (const char *)path.data);
+    if (r->query.len > 0)
+        buf_printf(&url, "?%.*s", (int)r->query.len, (const char *)r->query.data);
+    struct http_call call = {.method = http_request_writes(r) ? r->method : HTTP_GET,
+                             .url = (const char *)url.data,
+                             .headers = headers,
+                             .header_count = 2,
+                             .body = r->body.data,
+                             .body_len = r->body.len,
+                             .timeout_ms = API_TIMEOUT_DEFAULT_MS + SURVEY_TIMEOUT_MS,
+                             .reply_max = LIMIT_PEER_MESSAGE_BYTES,
+                             .idempotent = r->method != HTTP_POST};
+    r->user = page;
+    page->survey->relays++;
+    http_client_call(page->survey->client, &call, relayed, r);
+    buf_release(&url);
+}
+
+void serve_survey_relay(void *self, struct http_request *r, struct slice member)
+{
+    struct live_page *page = self;
+    const uint8_t *rest = member.data + member.len;
+    char name[LIMIT_NAME_BYTES + 1];
+    struct err err;
+    raft_id id;
+    if (!survey_start(page, r))
+        return;
+    if (member_find(page->member, route_member(member, name), false, &id, &err) != 0)
+        reply_failure(page->site, r, err.code, "%s", err.text);
+    else if (http_request_header(r, "RaftKV-Client", NULL))
+        reply_failure(page->site, r, ERR_BAD_REQUEST, "RaftKV-Client is not supported here");
+    else if (page->survey->relays == SURVEY_RELAYS)
+        reply_failure(page->site, r, ERR_OVERLOADED, "%d requests are passed on already",
+                      SURVEY_RELAYS);
+    else
+        relay(page, r, member_address_of(page->member, id)->url,
+              slice_of(rest, (size_t)(r->path.data + r->path.len - rest)));
+}

@@ -1,0 +1,205 @@
+/*
+ * Forwards calls to the leader, in one hop. lib/policy/forwarder.h makes every decision, and the
+ * host's link carries the requests. This file connects the two.
+ */
+#include <stddef.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/policy/forward_window.h"
+#include "lib/policy/forwarder.h"
+#include "lib/server/server_internal.h"
+
+enum { FORWARD_QUERY_MS = 1000 }; /* after this time, a node reports what it knows itself */
+
+_Static_assert(MEMBER_PENDING_WRITES / FORWARD_WINDOW_RATE < API_TIMEOUT_DEFAULT_MS / 1000,
+               "a full queue can be forwarded within the default timeout");
+
+struct forward {
+    struct forward_item item; /* first */
+    struct server *server;
+    struct api_call *call;
+    struct server_attempt attempt;
+};
+
+static struct forward_view view_of(const struct server *s, uint64_t now_us)
+{
+    const struct member_address *leader = member_leader(s->member);
+    struct forward_view view = {.now_us = now_us};
+    if (leader) {
+        view.leader = leader->id;
+        view.members = raft_configuration_latest(replica_raft(member_replica(s->member)))->count;
+    }
+    return view;
+}
+
+/* ---- ending the call ---- */
+
+static void fail(void *server, struct forward_item *item, const struct replica_answer *answer,
+                 bool timed_out)
+{
+    struct server *s = server;
+    struct forward *f = (struct forward *)item;
+    struct api_error e;
+    s->forward_failed++;
+    s->timeouts += timed_out;
+    if (item->kind == FORWARD_QUERY) {
+        server_execute(s, f->call);
+    } else {
+        error_from_answer(&e, answer);
+        api_finish_error(f->call, &e);
+    }
+    mem_free(f);
+}
+
+static void relay(void *server, struct forward_item *item, const struct forward_result *result)
+{
+    struct forward *f = (struct forward *)item;
+    struct api_response response = *(const struct api_response *)result->reply;
+    struct api_timings timings;
+    (void)server;
+    if (response.timings) {
+        timings = *response.timings;
+        api_timing_set(&timings, API_TIMING_FORWARD, clock_now_us() - item->submitted_us);
+        response.timings = &timings;
+    }
+    api_finish(f->call, &response);
+    mem_free(f);
+}
+
+static bool abandoned(void *server, const struct forward_item *item)
+{
+    const struct api_call *call = ((const struct forward *)item)->call;
+    (void)server;
+    return call->responder->gone(call);
+}
+
+/* ---- attempts ---- */
+
+/* A reply that cannot be decoded says no more about the outcome than a missing one. */
+static enum forward_responder responder_of(const struct server_attempt *attempt,
+                                           const struct server_attempt_result *result)
+{
+    if (result->replied && !result->responder)
+        return FORWARD_BY_FOREIGN;
+    if (!result->response)
+        return FORWARD_NO_REPLY;
+    return strcmp(result->responder, attempt->leader) == 0 ? FORWARD_BY_EXPECTED
+                                                           : FORWARD_BY_OTHER_MEMBER;
+}
+
+static void attempt_ended(struct server_attempt *attempt,
+                          const struct server_attempt_result *result)
+{
+    struct forward *f = (struct forward *)((char *)attempt - offsetof(struct forward, attempt));
+    const struct forward_view view = view_of(f->server, clock_now_us());
+    const struct api_response *response = result->response;
+    const struct forward_result ended = {
+        .responder = responder_of(attempt, result),
+        .sent = result->sent,
+        .code = response && response->error ? response->error->code : 0,
+        .refused_unread = result->refused_unread,
+        .reply = response,
+    };
+    forwarder_done(f->server->forwarder, &f->item, &ended, &view);
+}
+
+static void send_attempt(void *server, struct forward_item *item,
+                         const struct forward_attempt *attempt)
+{
+    const struct server *s = server;
+    struct forward *f = (struct forward *)item;
+    const struct member_address *leader = member_address_of(s->member, attempt->leader);
+    f->attempt = (struct server_attempt){.request = &f->call->request,
+                                         .sender = member_id(s->member),
+                                         .timeout_ms = attempt->timeout_ms,
+                                         .leader_timeout_ms = attempt->leader_timeout_ms,
+                                         .may_resend = attempt->transport_may_resend,
+                                         .ended = attempt_ended};
+    memcpy(f->attempt.leader, leader->name, sizeof(f->attempt.leader));
+    s->host.link.send(s->host.link.self, &f->attempt, leader->url);
+}
+
+static bool was_sent(void *server, const struct forward_item *item)
+{
+    const struct server *s = server;
+    return s->host.link.was_sent(&((const struct forward *)item)->attempt);
+}
+
+static void shorten(void *server, struct forward_item *item, uint64_t until_us)
+{
+    const struct server *s = server;
+    s->host.link.shorten(&((struct forward *)item)->attempt, until_us);
+}
+
+static struct forward_request describe(const struct server *s, const struct api_request *q)
+{
+    uint64_t election_ms = member_options(s->member)->election_timeout_ms;
+    if (!(operations[q->op].access & API_WRITES)) {
+        uint32_t ms = election_ms < FORWARD_QUERY_MS ? (uint32_t)election_ms : FORWARD_QUERY_MS;
+        return (struct forward_request){.kind = FORWARD_QUERY, .timeout_ms = ms};
+    }
+    return (struct forward_request){
+        .kind = q->session.seq > 0 ? FORWARD_IDEMPOTENT_WRITE : FORWARD_WRITE,
+        .bytes = q->op == API_BATCH ? q->batch.writes.len : q->value.len,
+        .timeout_ms = (uint32_t)q->timeout_ms};
+}
+
+void forward_call(struct server *s, struct api_call *call)
+{
+    struct forward *f = mem_alloc(sizeof(*f));
+    const struct forward_view view = view_of(s, clock_now_us());
+    const struct forward_request request = describe(s, &call->request);
+    struct err err;
+    *f = (struct forward){.server = s, .call = call};
+    if (forwarder_submit(s->forwarder, &f->item, &request, &view, &err) != 0) {
+        mem_free(f);
+        api_refuse_err(call, &err);
+        return;
+    }
+    s->forwarded++;
+}
+
+/* ---- life cycle ---- */
+
+static void wake_at(void *server, uint64_t at_us)
+{
+    const struct server *s = server;
+    loop_timer_at(s->forward_timer, at_us);
+}
+
+static void timer_fired(void *server)
+{
+    const struct server *s = server;
+    forwarder_expire(s->forwarder, clock_now_us());
+}
+
+void forward_turn(struct server *s, uint64_t now_us)
+{
+    const struct forward_view view = view_of(s, now_us);
+    forwarder_poll(s->forwarder, &view);
+}
+
+void forward_start(struct server *s)
+{
+    const struct forwarder_options options = {.items_max = MEMBER_PENDING_WRITES,
+                                              .bytes_max = MEMBER_PENDING_BYTES,
+                                              .connections_max = s->options.connections_max};
+    const struct forwarder_io io = {.self = s,
+                                    .send = send_attempt,
+                                    .was_sent = was_sent,
+                                    .shorten = shorten,
+                                    .abandoned = abandoned,
+                                    .wake_at = wake_at,
+                                    .relay = relay,
+                                    .fail = fail};
+    s->forwarder = forwarder_new(&options, &io);
+    s->forward_timer = loop_timer_new(s->loop, timer_fired, s);
+}
+
+void forward_stop(struct server *s)
+{
+    forwarder_free(s->forwarder, clock_now_us());
+    s->forwarder = NULL;
+}

@@ -1,0 +1,147 @@
+/* Put, delete and batch: a write is proposed here, sent to the leader, or refused. */
+#include <stdio.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/server/server_internal.h"
+
+static struct command command_of(const struct api_request *q)
+{
+    struct command c = {.client = slice_str(q->session.client), .seq = q->session.seq};
+    if (q->op == API_BATCH) {
+        c.op = COMMAND_BATCH;
+        c.write_count = q->batch.count;
+        c.writes = q->batch.writes;
+        return c;
+    }
+    c.op = q->op == API_PUT ? COMMAND_PUT : COMMAND_DELETE;
+    c.key = q->key;
+    c.value = q->op == API_PUT && q->value.data ? q->value : slice_of("", 0);
+    c.condition = q->condition.kind;
+    c.expected = q->condition.version;
+    return c;
+}
+
+static void propose(struct server *s, struct api_call *call, struct command *command)
+{
+    struct kv_request *w = mem_zalloc(sizeof(*w));
+    uint64_t now_us = clock_now_us();
+    w->server = s;
+    w->call = call;
+    w->replica.write = true;
+    w->replica.received_us = call->request.received_us;
+    w->replica.deadline_us = now_us + call->request.timeout_ms * 1000;
+    replica_write_request(member_replica(s->member), &w->replica, command, now_us);
+}
+
+static void send_to_leader(struct server *s, struct api_call *call, raft_id id)
+{
+    const struct member_address *leader = member_address_of(s->member, id);
+    struct api_error e;
+    if (!leader) {
+        api_error_set(&e, ERR_NO_LEADER, OUTCOME_NOT_APPLIED,
+                      "the leader's address is not known yet");
+        server_fail_here(s, call, &e);
+    } else if (call->request.redirect) {
+        server_redirect(s, call, leader);
+    } else {
+        forward_call(s, call);
+    }
+}
+
+void kv_write(struct server *s, struct api_call *call)
+{
+    struct command command = command_of(&call->request);
+    struct replica_answer refusal;
+    struct api_error e;
+    raft_id leader = 0;
+    switch (replica_route_write(member_replica(s->member), command_encoded_bytes(&command),
+                                command_only_deletes(&command), call->request.caller.member,
+                                &leader, &refusal)) {
+    case REPLICA_HERE: propose(s, call, &command); break;
+    case REPLICA_FORWARD: send_to_leader(s, call, leader); break;
+    case REPLICA_REFUSE:
+        error_from_answer(&e, &refusal);
+        server_fail_here(s, call, &e);
+        break;
+    }
+}
+
+/* ---- the result ---- */
+
+/* Describes why the state machine has refused a committed write. */
+static void describe_refusal(const struct api_request *q, const struct apply_result *result,
+                             struct api_error *e)
+{
+    *e = (struct api_error){.code = result->status,
+                            .outcome = replica_refusal_outcome(result->status)};
+    switch (result->status) {
+    case ERR_PRECONDITION_FAILED:
+        e->has_version = true;
+        e->version = result->version;
+        if (result->version == 0) {
+            snprintf(e->message, sizeof(e->message), "there is no such key");
+        } else {
+            snprintf(e->message, sizeof(e->message), "%sthe key's version is %llu",
+                     q->condition.kind == CONDITION_ABSENT ? "it is there: " : "",
+                     (unsigned long long)result->version);
+        }
+        break;
+    case ERR_SEQ_REUSED:
+        snprintf(e->message, sizeof(e->message),
+                 "this sequence number belonged to another request");
+        break;
+    case ERR_SEQ_OLD:
+        snprintf(e->message, sizeof(e->message),
+                 "this client has used a higher sequence number; what became of this one is not "
+                 "known any more");
+        break;
+    default:
+        snprintf(e->message, sizeof(e->message),
+                 "this client has no session (it begins with 1 and can be forgotten); if this "
+                 "number was sent before, what became of it is not known any more");
+        break;
+    }
+}
+
+/* Returns false if the stages of this entry are no longer known. */
+static bool time_stages(struct server *s, const struct api_request *q, raft_index index,
+                        uint64_t now_us, struct api_timings *timings)
+{
+    if (!stages_of(&s->stages, index, q->received_us, now_us, timings->us))
+        return false;
+    timings->given = (1U << API_WRITE_TIMINGS) - 1;
+    for (int i = 0; i < API_WRITE_TIMINGS; i++)
+        hist_record(&s->stage_times[i], timings->us[i]);
+    return true;
+}
+
+static void finish_committed(struct server *s, struct api_call *call,
+                             const struct apply_result *result)
+{
+    const struct api_request *q = &call->request;
+    struct api_response response = {
+        .index = result->index, .replayed = result->replayed, .written = result};
+    struct api_timings timings;
+    struct api_error e;
+    uint64_t now_us = clock_now_us();
+    if (time_stages(s, q, result->index, now_us, &timings) && q->timings)
+        response.timings = &timings;
+    if (result->status != 0) {
+        describe_refusal(q, result, &e);
+        response.error = &e;
+    }
+    server_finish_here(s, call, &response, now_us);
+}
+
+void kv_write_answered(struct kv_request *w, const struct replica_answer *a)
+{
+    struct api_error e;
+    if (a->code == 0) {
+        finish_committed(w->server, w->call, &a->result);
+    } else {
+        error_from_answer(&e, a);
+        server_fail_here(w->server, w->call, &e);
+    }
+    mem_free(w);
+}

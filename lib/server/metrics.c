@@ -1,0 +1,327 @@
+/* Collects all metrics of a node. Gauges and counters are tables of name, kind, help and value. */
+#include <math.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/mem.h"
+#include "lib/base/usage.h"
+#include "lib/base/version.h"
+#include "lib/server/server_internal.h"
+#include "lib/threads/disk.h"
+
+enum { SAMPLES_MAX = 160 + 3 * API_OPS + 2 * RAFT_MEMBERS_MAX };
+
+struct samples {
+    struct api_sample list[SAMPLES_MAX];
+    size_t count;
+};
+
+struct metric {
+    const char *name, *kind, *help;
+    double value; /* NAN: not known */
+};
+
+static struct api_sample *add(struct samples *out, const struct metric *m)
+{
+    ASSERT(out->count < SAMPLES_MAX);
+    struct api_sample *sample = &out->list[out->count++];
+    *sample =
+        (struct api_sample){.name = m->name, .kind = m->kind, .help = m->help, .value = m->value};
+    return sample;
+}
+
+static struct api_sample *add_histogram(struct samples *out, const char *name, const char *help,
+                                        const struct hist *h)
+{
+    struct api_sample *sample = add(out, &(struct metric){name, "histogram", help, 0});
+    sample->histogram = h;
+    return sample;
+}
+
+static void label(struct api_sample *sample, const char *name, const char *value)
+{
+    size_t i = 0;
+    while (sample->labels[i].name)
+        i++;
+    sample->labels[i].name = name;
+    snprintf(sample->labels[i].value, sizeof(sample->labels[i].value), "%s", value);
+}
+
+/* Metrics whose value is not known are left out. */
+static void metrics(struct samples *out, const struct metric *table, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        if (!isnan(table[i].value))
+            add(out, &table[i]);
+}
+
+static void identity(const struct server *s, struct samples *out)
+{
+    struct api_sample *info =
+        add(out, &(struct metric){"raftkv_info", "gauge", "1; who this is", 1});
+    label(info, "version", RAFTKV_VERSION);
+    label(info, "node", s->site->name);
+    label(info, "cluster", s->site->cluster);
+}
+
+static void requests(const struct server *s, struct samples *out)
+{
+    static const char served[] = "client requests, from their first byte to the reply";
+    static const char waited[] =
+        "the same at the node that the client asked, also what the leader did for it";
+    struct metric errors = {
+        "raftkv_request_errors_total", "counter",
+        "client requests that were refused or failed, at the node that the client asked", 0};
+    for (int op = 0; op < API_OPS; op++)
+        if (s->meters[op])
+            label(add_histogram(out, "raftkv_request_seconds", served, &s->meters[op]->served),
+                  "op", operations[op].name);
+    for (int op = 0; op < API_OPS; op++)
+        if (s->meters[op])
+            label(add_histogram(out, "raftkv_client_wait_seconds", waited, &s->meters[op]->client),
+                  "op", operations[op].name);
+    for (int op = 0; op < API_OPS; op++) {
+        if (s->meters[op]) {
+            errors.value = (double)s->meters[op]->errors;
+            label(add(out, &errors), "op", operations[op].name);
+        }
+    }
+}
+
+static void writes(const struct server *s, const struct member_stats *member, struct samples *out)
+{
+    static const char stages[] =
+        "writes taken here as leader: queue, commit (persist and replicate side by side), apply";
+    for (int i = 0; i < API_WRITE_TIMINGS; i++)
+        label(add_histogram(out, "raftkv_write_stage_seconds", stages, &s->stage_times[i]), "stage",
+              api_timing_names[i]);
+    add_histogram(out, "raftkv_persist_seconds", "batches of log writes, one fsync each",
+                  &member->persist);
+    add_histogram(out, "raftkv_apply_seconds", "batches of entries in the state machine",
+                  &member->apply);
+}
+
+/* While a member is being replaced by one with the same name, the later of the two is also labelled
+ * with its id, because no two series may have the same labels. */
+static void add_peer(const struct server *s, struct samples *out, struct metric m,
+                     const struct raft_progress_view *views, uint32_t at, double value)
+{
+    const char *name = member_name_of(s->member, views[at].id);
+    char id[HEX64_BYTES];
+    m.value = value;
+    struct api_sample *sample = add(out, &m);
+    label(sample, "peer", name);
+    for (uint32_t i = 0; i < at; i++) {
+        if (strcmp(member_name_of(s->member, views[i].id), name) == 0) {
+            label(sample, "id", hex64(views[at].id, id));
+            break;
+        }
+    }
+}
+
+static void peers(const struct server *s, const struct raft *raft, struct samples *out)
+{
+    const struct metric match = {"raftkv_peer_match_index", "gauge",
+                                 "on the leader: what each member has", NAN};
+    const struct metric contact = {"raftkv_peer_last_contact_seconds", "gauge",
+                                   "on the leader: since each member's last reply", NAN};
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    uint32_t count = raft_progress(raft, views);
+    uint64_t now_us = clock_now_us();
+    add(out, &match);
+    for (uint32_t i = 0; i < count; i++)
+        add_peer(s, out, match, views, i, (double)views[i].match);
+    add(out, &contact);
+    for (uint32_t i = 0; i < count; i++)
+        if (views[i].id != member_id(s->member) && views[i].last_contact_us > 0)
+            add_peer(s, out, contact, views, i, (double)(now_us - views[i].last_contact_us) / 1e6);
+}
+
+static void consensus(const struct server *s, const struct replica *replica, struct samples *out)
+{
+    const struct raft *raft = replica_raft(replica);
+    const struct member_address *leader = member_leader(s->member);
+    struct replica_figures f;
+    replica_figures(replica, &f);
+    const struct metric table[] = {
+        {"raftkv_raft_term", "gauge", "current term", (double)raft_term_current(raft)},
+        {"raftkv_raft_is_leader", "gauge", "1 on the leader", raft_state(raft) == RAFT_LEADER},
+        {"raftkv_raft_has_leader", "gauge", "1 where a leader is known", leader != NULL},
+        {"raftkv_raft_commit_index", "gauge", "commit index", (double)raft_commit_index(raft)},
+        {"raftkv_raft_applied_index", "gauge", "applied index",
+         (double)replica_applied_index(replica)},
+        {"raftkv_raft_last_index", "gauge", "last index of the log", (double)raft_last_index(raft)},
+        {"raftkv_raft_durable_index", "gauge", "last index on this disk",
+         (double)raft_durable_index(raft)},
+        {"raftkv_raft_first_index", "gauge", "first index of the log",
+         (double)raft_first_index(raft)},
+        {"raftkv_raft_snapshot_index", "gauge", "index that the log begins behind",
+         (double)raft_snapshot_index(raft)},
+        {"raftkv_raft_elections_total", "counter", "elections that this node began",
+         (double)f.elections},
+        {"raftkv_raft_leaderships_total", "counter", "elections that this node won",
+         (double)f.leader_changes},
+        {"raftkv_raft_stalled", "gauge", "1 while a write does not end", replica_stalled(replica)},
+        {"raftkv_disk_nearly_full", "gauge", "1 while there is no room for new writes",
+         replica_room(replica) != PEER_ROOM},
+        {"raftkv_state_diverged", "gauge", "1 where this node's state differs from a majority's",
+         replica_fenced(replica)},
+        {"raftkv_state_disputed_index", "gauge",
+         "index where no majority has the same state; 0: none",
+         (double)replica_digest_disputed(replica)},
+        {"raftkv_proposals_total", "counter", "writes put into the log here", (double)f.proposals},
+        {"raftkv_reads_index_total", "counter", "reads by ReadIndex", (double)f.reads_by_index},
+        {"raftkv_reads_lease_total", "counter", "reads by lease", (double)f.reads_by_lease},
+        {"raftkv_reads_stale_total", "counter", "stale reads", (double)f.reads_stale},
+        {"raftkv_timeouts_total", "counter", "requests that ran into their deadline",
+         (double)(f.timeouts + s->timeouts)},
+        {"raftkv_refused_total", "counter", "writes refused at admission", (double)f.refused},
+        {"raftkv_appends_sent_total", "counter", "appends sent to peers", (double)f.appends_sent},
+        {"raftkv_appends_held_total", "counter", "appends that came out of order",
+         (double)f.appends_held},
+        {"raftkv_snapshots_installed_total", "counter", "snapshots installed here",
+         (double)f.snapshots_installed},
+        {"raftkv_snapshots_sent_total", "counter", "snapshots sent", (double)f.snapshots_sent},
+        {"raftkv_pending_writes", "gauge", "writes waiting for commit", f.pending_writes},
+        {"raftkv_pending_writes_limit", "gauge", "over it 429", MEMBER_PENDING_WRITES},
+        {"raftkv_pending_write_bytes", "gauge", "bytes of them", (double)f.pending_bytes},
+        {"raftkv_pending_write_bytes_limit", "gauge", "over it 429", MEMBER_PENDING_BYTES},
+        {"raftkv_pending_reads", "gauge", "reads under way", f.pending_reads},
+        {"raftkv_pending_reads_limit", "gauge", "over it 429", MEMBER_PENDING_READS},
+        {"raftkv_log_cache_bytes", "gauge", "log tail in memory", (double)f.cache_bytes},
+        {"raftkv_log_cache_entries", "gauge", "entries of it", (double)f.cache_entries},
+    };
+
+    metrics(out, table, sizeof(table) / sizeof(table[0]));
+    peers(s, raft, out);
+}
+
+static void storage(const struct server *s, const struct member_stats *member, struct samples *out)
+{
+    struct machine_figures m;
+    struct disk_figures d;
+    struct read_cache_figures cache;
+    read_cache_figures(s->cache, &cache);
+    machine_figures(member_machine(s->member), &m);
+    disk_figures(member_disk(s->member), &d);
+    const struct metric table[] = {
+        {"raftkv_log_file_bytes", "gauge", "raft.db", (double)d.log.file_bytes},
+        {"raftkv_log_wal_bytes", "gauge", "its WAL", (double)d.log.wal_bytes},
+        {"raftkv_log_entries", "gauge", "entries in the log",
+         d.log.last >= d.log.first ? (double)(d.log.last - d.log.first + 1) : 0},
+        {"raftkv_kv_file_bytes", "gauge", "kv.db", (double)m.kv_bytes},
+        {"raftkv_kv_wal_bytes", "gauge", "its WAL", (double)m.wal_bytes},
+        {"raftkv_snapshot_bytes", "gauge", "snapshot being sent", (double)member->snapshot_bytes},
+        {"raftkv_disk_free_bytes", "gauge",
+         "free on the file system of the data directory, or of a linked raft.db if that is less",
+         (double)member->disk_free},
+        {"raftkv_disk_reserve_bytes", "gauge", "below it writes are refused", MEMBER_DISK_RESERVE},
+        {"raftkv_disk_full", "gauge", "1 while a batch waits for room", d.full},
+        {"raftkv_log_batches_total", "counter", "transactions on raft.db", (double)d.batches},
+        {"raftkv_log_entries_written_total", "counter", "entries written", (double)d.entries},
+        {"raftkv_keys", "gauge", "keys in kv.db", (double)m.keys},
+        {"raftkv_sessions", "gauge", "client sessions", (double)m.sessions},
+        {"raftkv_flushed_index", "gauge", "index that kv.db stands at", (double)m.flushed},
+        {"raftkv_checkpointed_index", "gauge", "… without its WAL", (double)m.checkpointed},
+        {"raftkv_flushes_total", "counter", "flushes of the overlay", (double)m.flushes},
+        {"raftkv_flush_failures_total", "counter", "… that failed", (double)m.flush_failures},
+        {"raftkv_flush_failing", "gauge", "1 while kv.db cannot be written", m.flush_failing},
+        {"raftkv_overlay_bytes", "gauge", "applied, not flushed yet", (double)m.overlay_bytes},
+        {"raftkv_overlay_bytes_limit", "gauge", "over it 429",
+         (double)member_options(s->member)->write_buffer_bytes},
+        {"raftkv_overlay_rows", "gauge", "rows of it", (double)m.overlay_rows},
+        {"raftkv_read_cache_hits_total", "counter", "GETs answered without the state machine",
+         (double)cache.hits},
+        {"raftkv_read_cache_misses_total", "counter", "GETs that it was asked for",
+         (double)cache.misses},
+        {"raftkv_read_cache_bytes", "gauge", "answers that are kept", (double)cache.bytes},
+        {"raftkv_read_cache_bytes_limit", "gauge", "the least used go",
+         (double)s->options.read_cache_bytes},
+    };
+
+    metrics(out, table, sizeof(table) / sizeof(table[0]));
+}
+
+static void network(const struct server *s, const struct member_stats *member, struct samples *out)
+{
+    struct server_listener_stats listeners;
+    s->host.listener_stats(s->host.self, &listeners);
+    const struct metric table[] = {
+        {"raftkv_connections", "gauge", "open HTTP connections", listeners.http_connections},
+        {"raftkv_grpc_connections", "gauge", "open gRPC connections", listeners.grpc_connections},
+        {"raftkv_connections_limit", "gauge", "of each port; over it connections are refused",
+         (double)s->options.connections_max},
+        {"raftkv_requests_pending", "gauge", "requests not answered yet",
+         listeners.requests_pending},
+        {"raftkv_requests_refused_total", "counter", "requests that the server refused",
+         (double)listeners.requests_refused},
+        {"raftkv_forwarded_total", "counter", "requests passed to the leader",
+         (double)s->forwarded},
+        {"raftkv_forward_failed_total", "counter", "… without an answer",
+         (double)s->forward_failed},
+        {"raftkv_redirected_total", "counter", "requests answered with 307", (double)s->redirected},
+        {"raftkv_peer_refused_total", "counter", "messages of strangers and of other clusters",
+         (double)member->peer_refused},
+        {"raftkv_peer_bytes_sent_total", "counter", "bytes of messages to peers",
+         (double)member->peer_bytes_sent},
+        {"raftkv_bytes_received_total", "counter", "bodies of requests", (double)s->site->bytes_in},
+        {"raftkv_bytes_sent_total", "counter", "bodies of replies", (double)s->site->bytes_out},
+        {"raftkv_log_lines_dropped_total", "counter", "lines of the log that nobody read in time",
+         (double)log_dropped()},
+        {"raftkv_faults_active", "gauge", "faults in force that were asked for",
+         (double)member->faults_active},
+        {"raftkv_uptime_seconds", "gauge", "since the start",
+         (double)(clock_now_us() - member_started_us(s->member)) / 1e6},
+    };
+    metrics(out, table, sizeof(table) / sizeof(table[0]));
+}
+
+static void health(struct server *s, const struct member_stats *member, struct samples *out)
+{
+    const struct metric table[] = {
+        {"raftkv_ready", "gauge", "1 where /readyz says 200", server_ready(s, NULL)},
+        {"raftkv_voters", "gauge", "members that vote", member->voters},
+        {"raftkv_voters_up", "gauge", "those that the leader can count on; 0 without a leader",
+         member->voters_up},
+    };
+    metrics(out, table, sizeof(table) / sizeof(table[0]));
+}
+
+/* Under the names that Prometheus' own libraries give them. */
+static void process(struct samples *out)
+{
+    struct usage u = usage_now();
+    const struct metric table[] = {
+        {"process_cpu_seconds_total", "counter", "CPU time, user and system", u.cpu_seconds},
+        {"process_resident_memory_bytes", "gauge", "memory in use", u.resident_bytes},
+        {"process_virtual_memory_bytes", "gauge", "address space in use", u.virtual_bytes},
+        {"process_threads", "gauge", "threads", u.threads},
+        {"process_open_fds", "gauge", "open file descriptors", u.descriptors},
+        {"process_max_fds", "gauge", "limit of open file descriptors", u.descriptors_max},
+        {"process_start_time_seconds", "gauge", "start of the process, since 1970",
+         u.started_seconds},
+    };
+    metrics(out, table, sizeof(table) / sizeof(table[0]));
+}
+
+void report_metrics(struct server *s, struct api_call *call)
+{
+    const struct replica *replica = member_replica(s->member);
+    const struct member_stats *member = member_stats(s->member);
+    struct samples *out = mem_alloc(sizeof(*out));
+    out->count = 0;
+    identity(s, out);
+    requests(s, out);
+    writes(s, member, out);
+    if (replica)
+        consensus(s, replica, out);
+    storage(s, member, out);
+    network(s, member, out);
+    health(s, member, out);
+    process(out);
+    api_finish(call, &(struct api_response){.metrics = {out->list, out->count}});
+    mem_free(out);
+}

@@ -1,0 +1,105 @@
+/* Checks the arguments of a scan, and combines them with its cursor. */
+#include <inttypes.h>
+
+#include "lib/base/mem.h"
+#include "lib/server/server_internal.h"
+
+enum { SCAN_DEFAULT_ROWS = 1000 };
+
+static struct slice bytes_of(const struct buf *b)
+{
+    return slice_of(b->data, b->len);
+}
+
+static int check_bound(const char *name, struct slice bound, struct err *err)
+{
+    if (bound.len <= LIMIT_KEY_BYTES)
+        return 0;
+    return err_set(err, ERR_BAD_REQUEST, "%s: a key has at most %d bytes", name, LIMIT_KEY_BYTES);
+}
+
+static int check_number(const char *name, uint64_t value, uint64_t max, struct err *err)
+{
+    if (value <= max)
+        return 0;
+    return err_set(err, ERR_BAD_REQUEST, "%s=%" PRIu64 ": a number up to %" PRIu64, name, value,
+                   max);
+}
+
+static void copy_bound(struct buf *out, struct slice bound)
+{
+    buf_init(out, LIMIT_KEY_BYTES);
+    buf_append(out, bound.data, bound.len);
+}
+
+static bool bound_differs(struct slice given, const struct buf *cursor)
+{
+    return given.data && slice_compare(given, bytes_of(cursor)) != 0;
+}
+
+static bool choice_differs(enum api_choice given, bool cursor)
+{
+    return given != API_UNSET && (given == API_YES) != cursor;
+}
+
+/* A cursor holds the bounds and the direction. Arguments beside it must agree with them. */
+static int take_bounds(const struct api_scan *q, raft_index restored, struct scan_cursor *c,
+                       struct err *err)
+{
+    if (!q->cursor.data) {
+        copy_bound(&c->prefix, q->prefix);
+        copy_bound(&c->start, q->start);
+        copy_bound(&c->end, q->end);
+        c->reverse = q->reverse == API_YES;
+        c->keys_only = q->keys_only == API_YES;
+        return 0;
+    }
+    int code = scan_cursor_decode(q->cursor, restored, c, err);
+    if (code == 0 && (bound_differs(q->prefix, &c->prefix) || bound_differs(q->start, &c->start) ||
+                      bound_differs(q->end, &c->end) || choice_differs(q->reverse, c->reverse) ||
+                      choice_differs(q->keys_only, c->keys_only))) {
+        return err_set(err, ERR_BAD_REQUEST,
+                       "a parameter beside the cursor differs from the scan that it continues");
+    }
+    return code;
+}
+
+int scan_new(const struct api_scan *arguments, raft_index restored, struct scan **out,
+             struct err *err)
+{
+    struct scan *scan = mem_zalloc(sizeof(*scan));
+    const struct scan_cursor *c = &scan->bounds;
+    int code = check_bound("prefix", arguments->prefix, err);
+    code = code ? code : check_bound("start", arguments->start, err);
+    code = code ? code : check_bound("end", arguments->end, err);
+    code = code ? code : check_number("limit", arguments->limit, LIMIT_PAGE_ITEMS, err);
+    code = code ? code : check_number("max_bytes", arguments->max_bytes, API_PAGE_BYTES, err);
+    code = code ? code : take_bounds(arguments, restored, &scan->bounds, err);
+    if (code == 0 && arguments->digest && c->keys_only)
+        code = err_set(err, ERR_BAD_REQUEST, "a digest is of whole items: not with keys_only");
+    if (code != 0) {
+        scan_free(scan);
+        return code;
+    }
+    scan->restored = restored;
+    scan->digest = arguments->digest;
+    scan->range = (struct state_scan){
+        .prefix = bytes_of(&c->prefix),
+        .start = bytes_of(&c->start),
+        .end = bytes_of(&c->end),
+        .after = bytes_of(&c->after),
+        .reverse = c->reverse,
+        .keys_only = c->keys_only,
+        .limit = arguments->limit ? (uint32_t)arguments->limit : SCAN_DEFAULT_ROWS,
+        .bytes_max = arguments->max_bytes ? arguments->max_bytes : API_PAGE_BYTES,
+    };
+    *out = scan;
+    return 0;
+}
+
+void scan_free(struct scan *scan)
+{
+    if (scan)
+        scan_cursor_release(&scan->bounds);
+    mem_free(scan);
+}

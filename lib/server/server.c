@@ -1,0 +1,332 @@
+/* The path that every call takes: admission, limits, routing, and the response. */
+#include <stdio.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/server/server_internal.h"
+
+/* ---- the end of a call ---- */
+
+/* A forwarded write is counted on the node where its client waits. */
+static struct operation_meters *client_meters(const struct server *s, const struct api_request *q)
+{
+    return q->caller.member && (operations[q->op].access & API_WRITES) ? NULL : s->meters[q->op];
+}
+
+static void finish(void *server, struct api_call *call, struct api_response *response)
+{
+    struct server *s = server;
+    struct operation_meters *meters = client_meters(s, &call->request);
+    uint64_t received_us = call->request.received_us;
+    struct api_response explained;
+    struct api_error error;
+    bool failed = response->error && response->error->code != ERR_NOT_FOUND;
+    if (response->index == 0)
+        response->index = s->site->applied(s->site);
+    if (failed && member_explain(s->member, response->error, &error)) {
+        explained = *response;
+        explained.error = &error;
+        response = &explained;
+    }
+    failed |= !call->responder->done(call, response);
+    if (meters) {
+        hist_record(&meters->client, clock_now_us() - received_us);
+        meters->errors += failed;
+    }
+}
+
+void server_finish_here(struct server *s, struct api_call *call, struct api_response *response,
+                        uint64_t now_us)
+{
+    struct operation_meters *meters = s->meters[call->request.op];
+    if (meters)
+        hist_record(&meters->served, now_us - call->request.received_us);
+    finish(s, call, response);
+}
+
+void server_fail_here(struct server *s, struct api_call *call, const struct api_error *e)
+{
+    server_finish_here(s, call, &(struct api_response){.error = e}, clock_now_us());
+}
+
+void server_redirect(struct server *s, struct api_call *call, const struct member_address *leader)
+{
+    s->redirected++;
+    finish(s, call, &(struct api_response){.redirect = leader->url});
+}
+
+void server_count_refusal(struct server *s, enum api_op op, uint64_t received_us)
+{
+    if (s->meters[op]) {
+        hist_record(&s->meters[op]->client, clock_now_us() - received_us);
+        s->meters[op]->errors++;
+    }
+}
+
+void error_from_answer(struct api_error *e, const struct replica_answer *a)
+{
+    *e = (struct api_error){.code = a->code, .outcome = a->outcome, .retryable = a->retryable};
+    snprintf(e->message, sizeof(e->message), "%s", a->message);
+    if (a->code == ERR_OVERLOADED)
+        e->retry_after_ms = 1000;
+}
+
+/* ---- admission ---- */
+
+static enum outcome refused_outcome(unsigned access)
+{
+    return access & API_WRITES ? OUTCOME_NOT_APPLIED : OUTCOME_NONE;
+}
+
+unsigned server_access(enum api_op op)
+{
+    return operations[op].access;
+}
+
+int server_admit(struct server *s, unsigned access, const struct api_caller *caller,
+                 struct api_error *e)
+{
+    struct err err;
+    if (member_admit(s->member, access, caller, &err) == 0)
+        return 0;
+    return api_error_from(e, &err, refused_outcome(access));
+}
+
+/* Takes charge of the call. Returns false if the call was not admitted, and has ended. */
+static bool begin(struct server *s, struct api_call *call)
+{
+    unsigned access = operations[call->request.op].access;
+    struct api_error e;
+    call->refused_outcome = refused_outcome(access);
+    call->finish = finish;
+    call->server = s;
+    if (server_admit(s, access, &call->request.caller, &e) == 0)
+        return true;
+    api_finish_error(call, &e);
+    return false;
+}
+
+static int too_large(struct api_error *e, uint64_t limit, uint64_t actual)
+{
+    e->has_limit = true;
+    e->limit = limit;
+    e->actual = actual;
+    return e->code;
+}
+
+static int check_limits(const struct server *s, const struct api_call *call, struct api_error *e)
+{
+    const struct api_request *q = &call->request;
+    unsigned limits = operations[q->op].limits;
+    enum outcome outcome = call->refused_outcome;
+    if ((limits & LIMITS_KEY) && q->key.len == 0)
+        return api_error_set(e, ERR_BAD_REQUEST, outcome, "the key is empty");
+    if ((limits & LIMITS_KEY) && q->key.len > LIMIT_KEY_BYTES) {
+        api_error_set(e, ERR_TOO_LARGE, outcome, "a key has at most %d bytes", LIMIT_KEY_BYTES);
+        return too_large(e, LIMIT_KEY_BYTES, q->key.len);
+    }
+    if ((limits & LIMITS_VALUE) && q->value.len > s->options.value_bytes_max) {
+        api_error_set(e, ERR_TOO_LARGE, outcome, "the value is too large");
+        return too_large(e, s->options.value_bytes_max, q->value.len);
+    }
+    return 0;
+}
+
+/* ---- routing ---- */
+
+void server_execute(struct server *s, struct api_call *call)
+{
+    const struct operation *op = &operations[call->request.op];
+    if (op->serve)
+        op->serve(s, call);
+    else
+        op->serve_member(s->member, call);
+}
+
+static void route_to_leader(struct server *s, struct api_call *call)
+{
+    const struct member_address *leader = member_leader(s->member);
+    if (member_stopping(s->member))
+        api_refuse(call, ERR_SHUTTING_DOWN, "this node shuts down");
+    else if (raft_state(replica_raft(member_replica(s->member))) == RAFT_LEADER)
+        server_execute(s, call);
+    else if (!leader || call->request.caller.member)
+        api_refuse(call, ERR_NO_LEADER, "no leader is known");
+    else if (call->request.redirect)
+        server_redirect(s, call, leader);
+    else
+        forward_call(s, call);
+}
+
+static void route_to_best(struct server *s, struct api_call *call)
+{
+    const struct member_address *leader = member_leader(s->member);
+    if (!leader || leader->id == member_id(s->member) || call->request.caller.member)
+        server_execute(s, call);
+    else
+        forward_call(s, call);
+}
+
+void server_submit(struct server *s, struct api_call *call)
+{
+    enum operation_route route = operations[call->request.op].route;
+    const struct replica *replica = member_replica(s->member);
+    struct api_error e;
+    if (!begin(s, call))
+        return;
+    if (call->request.timeout_ms == 0)
+        call->request.timeout_ms = API_TIMEOUT_DEFAULT_MS;
+    if (check_limits(s, call, &e) != 0)
+        server_fail_here(s, call, &e);
+    else if (route == ROUTE_HERE)
+        server_execute(s, call);
+    else if (replica && replica_removed(replica)) /* what it knows about the cluster is obsolete */
+        api_refuse(call, ERR_REMOVED, "this node was removed from the cluster");
+    else if (route == ROUTE_LEADER)
+        route_to_leader(s, call);
+    else
+        route_to_best(s, call);
+}
+
+void server_reject(struct server *s, struct api_call *call, const struct api_error *e)
+{
+    struct api_error refusal = *e;
+    if (!begin(s, call))
+        return;
+    refusal.outcome = call->refused_outcome;
+    server_fail_here(s, call, &refusal);
+}
+
+/* ---- facts about the node ---- */
+
+struct api_site *server_site(struct server *s)
+{
+    return s->site;
+}
+
+uint64_t server_value_bytes_max(const struct server *s)
+{
+    return s->options.value_bytes_max;
+}
+
+bool server_stopping(const struct server *s)
+{
+    return member_stopping(s->member);
+}
+
+const char *server_logged_url(const struct server *s)
+{
+    const struct replica *replica = member_replica(s->member);
+    const struct member_address *self =
+        replica ? replica_address(replica, member_id(s->member)) : NULL;
+    return self ? self->url : NULL;
+}
+
+int server_find_member(const struct server *s, struct slice name, struct member_address *out,
+                       bool *self, struct err *err)
+{
+    raft_id id;
+    int code = member_find(s->member, name, false, &id, err);
+    if (code != 0)
+        return code;
+    *out = *member_address_of(s->member, id);
+    *self = id == member_id(s->member);
+    return 0;
+}
+
+const struct hist *server_client_waits(const struct server *s, enum api_op op)
+{
+    return s->meters[op] ? &s->meters[op]->client : NULL;
+}
+
+/* ---- callbacks of the member ---- */
+
+static void answered(void *server, struct replica_request *r, const struct replica_answer *a)
+{
+    (void)server;
+    if (r->write)
+        kv_write_answered((struct kv_request *)r, a);
+    else
+        kv_read_refused((struct kv_read *)r, a);
+}
+
+static void applying(void *server, struct entry *const *entries, size_t count)
+{
+    const struct server *s = server;
+    read_cache_handed(s->cache, entries, count);
+}
+
+static void state_replaced(void *server, raft_index index)
+{
+    const struct server *s = server;
+    read_cache_reset(s->cache, index);
+}
+
+static bool reads_hang(void *server)
+{
+    return watchdog_reads_hang(server);
+}
+
+static void stepped(void *server, const struct raft *raft, uint64_t now_us)
+{
+    struct server *s = server;
+    stages_stepped(&s->stages, raft, now_us);
+}
+
+/* ---- life cycle ---- */
+
+struct server *server_new(struct loop *loop, struct member *member,
+                          const struct server_options *options)
+{
+    struct server *s = mem_zalloc(sizeof(*s));
+    const struct member_clients clients = {.self = s,
+                                           .read = kv_read_ready,
+                                           .answer = answered,
+                                           .applying = applying,
+                                           .state_replaced = state_replaced,
+                                           .reads_hang = reads_hang,
+                                           .stepped = stepped};
+    s->options = *options;
+    s->loop = loop;
+    s->member = member;
+    s->site = member_site(member);
+    s->cache = read_cache_new(options->read_cache_bytes);
+    STAILQ_INIT(&s->cache_hits);
+    for (int op = 0; op < API_OPS; op++)
+        s->meters[op] = operations[op].measured ? mem_zalloc(sizeof(*s->meters[op])) : NULL;
+    watchdog_start(s);
+    forward_start(s);
+    reports_start(s);
+    member_attach(member, &clients);
+    return s;
+}
+
+void server_start(struct server *s, const struct server_host *host)
+{
+    s->host = *host;
+}
+
+void server_turn(struct server *s, uint64_t now_us)
+{
+    kv_read_turn(s);
+    forward_turn(s, now_us);
+}
+
+void server_stop(struct server *s)
+{
+    server_quiesce(s);
+    kv_read_turn(s);
+    forward_stop(s);
+    watchdog_stop(s);
+}
+
+void server_free(struct server *s)
+{
+    loop_timer_free(s->watchdog);
+    loop_timer_free(s->forward_timer);
+    loop_timer_free(s->ready_timer);
+    read_cache_free(s->cache);
+    for (int op = 0; op < API_OPS; op++)
+        mem_free(s->meters[op]);
+    mem_free(s);
+}
