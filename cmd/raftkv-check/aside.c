@@ -80,9 +80,9 @@ static char *scratch_make(const char *parent, struct err *err)
     const char *tmp = getenv("TMPDIR");
     if (!parent)
         parent = tmp && *tmp ? tmp : "/tmp";
-    size_t room = strlen(parent) + 32;
-    char *path = mem_alloc(room);
-    snprintf(path, room, "%s/raftkv-check-XXXXXX", parent);
+    size_t space = strlen(parent) + 32;
+    char *path = mem_alloc(space);
+    snprintf(path, space, "%s/raftkv-check-XXXXXX", parent);
     if (mkdtemp(path))
         return path;
     err_errno(err, ERR_IO, errno, "cannot make a directory in %s", parent);

@@ -164,7 +164,7 @@ struct audience {
     struct scenario_page *page; /* NULL: none */
     struct buf state;           /* the table that was printed last */
     char *typed;                /* getline's */
-    size_t typed_room;
+    size_t typed_space;
     bool runs_on; /* without asking */
 };
 
@@ -212,7 +212,7 @@ static const char *on_ask(void *argument, struct slice next, const char *complai
     if (isatty(STDIN_FILENO))
         fprintf(stderr, "[Enter: %.*s%s] ", (int)next.len, (const char *)next.data,
                 next.len > 0 ? "" : "the end");
-    a->runs_on = getline(&a->typed, &a->typed_room, stdin) < 0;
+    a->runs_on = getline(&a->typed, &a->typed_space, stdin) < 0;
     if (a->runs_on)
         return "";
     a->typed[strcspn(a->typed, "\r\n")] = '\0';

@@ -13,11 +13,11 @@ static int read_all(int fd, const char *name, struct buf *out, struct err *err)
     for (;;) {
         if (out->len == out->max)
             return err_set(err, ERR_TOO_LARGE, "%s has more than %zu bytes", name, out->max - 1);
-        size_t room = out->max - out->len;
-        room = room < READ_BYTES ? room : READ_BYTES;
-        if (buf_reserve(out, room) != 0)
+        size_t space = out->max - out->len;
+        space = space < READ_BYTES ? space : READ_BYTES;
+        if (buf_reserve(out, space) != 0)
             return err_set(err, ERR_TOO_LARGE, "%s is too large", name);
-        ssize_t n = read(fd, out->data + out->len, room);
+        ssize_t n = read(fd, out->data + out->len, space);
         if (n == 0)
             return 0;
         if (n < 0 && errno == EINTR)

@@ -71,7 +71,7 @@ const char *shown_key(const char *key, char out[SHOWN_KEY_BYTES])
 enum { COLUMNS_MAX = 12 };
 
 struct table {
-    size_t columns, cells, room;
+    size_t columns, cells, space;
     char **text;
 };
 
@@ -93,9 +93,9 @@ void table_cell(struct table *t, const char *fmt, ...)
     for (char *p = text; *p; p++)
         if ((unsigned char)*p < ' ' || *p == 0x7f)
             *p = ' '; /* what a node sends is not to move the cursor */
-    if (t->cells == t->room) {
-        t->room = t->room * 2 + 64;
-        t->text = mem_realloc(t->text, t->room * sizeof(*t->text));
+    if (t->cells == t->space) {
+        t->space = t->space * 2 + 64;
+        t->text = mem_realloc(t->text, t->space * sizeof(*t->text));
     }
     t->text[t->cells++] = mem_strdup(text);
 }

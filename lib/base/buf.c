@@ -83,12 +83,12 @@ int buf_printf(struct buf *b, const char *fmt, ...)
     va_list ap;
     va_start(ap, fmt);
     /* One byte after cap is the NUL's, so a text of exactly cap - len fits. */
-    size_t room = b->cap - b->len;
-    int n = vsnprintf(b->cap ? (char *)b->data + b->len : NULL, b->cap ? room + 1 : 0, fmt, ap);
+    size_t space = b->cap - b->len;
+    int n = vsnprintf(b->cap ? (char *)b->data + b->len : NULL, b->cap ? space + 1 : 0, fmt, ap);
     va_end(ap);
     ASSERT(n >= 0);
     size_t len = (size_t)n;
-    if (!b->cap || len > room) {
+    if (!b->cap || len > space) {
         if (b->cap)
             b->data[b->len] = 0;
         int code = buf_reserve(b, len);

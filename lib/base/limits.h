@@ -70,7 +70,7 @@ enum {
     LIMIT_HTTP_MEMBERS = 128,               /* connections that have borne a member's request */
     LIMIT_HTTP_DOOR = 128,     /* … that found no place: their first heads decide … */
     LIMIT_HTTP_DOOR_MS = 1000, /* … if they come so soon */
-    LIMIT_HTTP_PLACES =
+    LIMIT_HTTP_SPARE_CONNECTIONS =
         LIMIT_HTTP_MEMBERS + LIMIT_HTTP_DOOR + LIMIT_HTTP_ACCEPTS, /* beside clients' */
     LIMIT_HTTP_BACKLOG = 4096,
     LIMIT_HTTP_REPLY_HEADERS = 24,

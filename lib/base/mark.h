@@ -14,15 +14,15 @@
     /* elections */                                                                                \
     X(COUNTED_ON, "a learner must stand, since a candidate counts on its vote")                    \
     X(STANDS_DROPPED, "a member stands that the latest configuration has dropped")                 \
-    X(VOTE_OWED, "a vote is refused for what an older copy of a disk owes")                        \
-    X(VOTE_OWED_TERM, "such a vote is refused to a longer log of an earlier term")                 \
+    X(VOTE_LOST_ENTRIES, "a vote is refused for what an older copy of a disk owes")                \
+    X(VOTE_LOST_TERM, "such a vote is refused to a longer log of an earlier term")                 \
     X(ONE_VOTE_TWICE, "a candidate asks again for the vote that it has")                           \
     /* leaders */                                                                                  \
     X(STOPS_READING, "a leader steps down with reads waiting")                                     \
     X(STOPS_JOINT, "a leader steps down within a joint configuration")                             \
     X(STOPS_TRANSFER, "a leader is deposed while it hands over")                                   \
     X(WITHHELD_WAITS, "a stalled leader waits for a successor's log")                              \
-    X(LEADS_FENCED, "a fenced member is elected to pass its log on")                               \
+    X(LEADS_DIVERGED, "a fenced member is elected to pass its log on")                             \
     X(TRANSFER_TIMEOUT, "a transfer takes too long, and the leader goes on")                       \
     X(ROLLED_BACK, "a configuration is rolled back")                                               \
     X(ROLLED_BACK_JOINT, "a joint configuration is rolled back")                                   \
@@ -30,7 +30,7 @@
     X(APPEND_CUT, "an append has more terms or configurations than a follower takes at once")      \
     /* reads */                                                                                    \
     X(READ_JOINT, "a round of reads is confirmed by both majorities of a joint configuration")     \
-    X(LEASE_JOINT, "a read by lease within a joint configuration")                                 \
+    X(READ_LEASE_JOINT, "a read by lease within a joint configuration")                            \
     X(ASKER_CONFIRMS, "a follower's question confirms its leader")                                 \
     X(READ_ANEW, "a lease ends while a read is on its way, which is read anew")                    \
     X(CACHE_HIT, "a GET is answered from the read cache")                                          \
@@ -57,7 +57,7 @@
     X(SESSION_REPLAYS, "a write comes again, and gets its first answer")                           \
     X(SESSION_BEHIND, "a write comes after a later one of its client")                             \
     X(RESTORED, "a backup is restored")                                                            \
-    X(FENCED, "a node whose state has diverged is fenced")                                         \
+    X(DIVERGED, "a node whose state has diverged is fenced")                                       \
     X(UNFENCED, "a snapshot heals a node that was fenced")                                         \
     X(PAGE_FULL, "a scan ends before its range does")
 

@@ -30,8 +30,8 @@ bool program_beside(const char *name, char *out, size_t bytes)
         return false;
     out[len] = '\0';
     char *file = strrchr(out, '/');
-    size_t room = file ? bytes - (size_t)(file + 1 - out) : 0;
-    if (strlen(name) >= room)
+    size_t space = file ? bytes - (size_t)(file + 1 - out) : 0;
+    if (strlen(name) >= space)
         return false;
     memcpy(file + 1, name, strlen(name) + 1);
     return true;

@@ -42,7 +42,7 @@ static void note(struct keys *k, const char *fmt, ...)
 
 static int split(struct keys *k, size_t bytes, uint64_t *newlines, struct err *err)
 {
-    uint64_t count = 0, room = 0, line = 1;
+    uint64_t count = 0, space = 0, line = 1;
     for (size_t at = 0; at < bytes; line++) {
         const uint8_t *end = memchr(k->text + at, '\n', bytes - at);
         size_t len = end ? (size_t)(end - k->text) - at : bytes - at;
@@ -50,9 +50,9 @@ static int split(struct keys *k, size_t bytes, uint64_t *newlines, struct err *e
             return err_set(err, ERR_USAGE, "%s, line %" PRIu64 ": a key has 1 to %d bytes",
                            k->options.file, line, LIMIT_KEY_BYTES);
         if (len > 0) {
-            if (count == room) {
-                room = room ? room * 2 : 1024;
-                k->lines = mem_realloc(k->lines, room * sizeof(k->lines[0]));
+            if (count == space) {
+                space = space ? space * 2 : 1024;
+                k->lines = mem_realloc(k->lines, space * sizeof(k->lines[0]));
             }
             k->lines[count++] = slice_of(k->text + at, len);
             if (memchr(k->text + at, '\r', len))

@@ -58,7 +58,7 @@ static size_t on_body(char *data, size_t size, size_t count, void *argument)
 }
 
 /* The value of header `name` if `line` is that, without blanks around it. */
-static bool header_value(const char *line, size_t len, const char *name, char *out, size_t room)
+static bool header_value(const char *line, size_t len, const char *name, char *out, size_t space)
 {
     size_t name_len = strlen(name);
     if (len <= name_len || strncasecmp(line, name, name_len) != 0 || line[name_len] != ':')
@@ -70,7 +70,7 @@ static bool header_value(const char *line, size_t len, const char *name, char *o
     while (to > from && strchr(" \t\r\n", to[-1]))
         to--;
     size_t n = (size_t)(to - from);
-    if (n >= room || memchr(from, '\0', n))
+    if (n >= space || memchr(from, '\0', n))
         return false;
     memcpy(out, from, n);
     out[n] = '\0';

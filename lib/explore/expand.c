@@ -156,8 +156,8 @@ static void choose_lost(struct context *at, const struct child *c, const struct 
 {
     uint32_t sent = c->outcome->count;
     uint32_t left = at->state->message_count - (c->gone != UINT8_MAX ? 1u : 0u);
-    uint32_t room = (uint32_t)at->x->options->messages - left;
-    uint32_t must = sent > room ? sent - room : 0;
+    uint32_t space = (uint32_t)at->x->options->messages - left;
+    uint32_t must = sent > space ? sent - space : 0;
     uint32_t may = must + budget_left(c->budgets, EXPLORE_LOSSES);
     for (uint32_t count = must; count <= may && count <= sent; count++) {
         if (count == 0) {

@@ -85,7 +85,7 @@ static struct state *state_at(const struct search *s, struct block *b, uint32_t 
     return (struct state *)(void *)((char *)b->data + i * s->state_bytes);
 }
 
-static struct state *room(struct worker *w)
+static struct state *space(struct worker *w)
 {
     struct search *s = w->search;
     if (!w->found_last || w->found_last->count == BLOCK_STATES) {
@@ -120,7 +120,7 @@ static void add_child(struct worker *w, const struct state *from, const struct c
         end(s, s->seen.used_max == s->options->states ? EXPLORE_STATES : EXPLORE_MEMORY, 0);
     if (result != SEEN_NEW)
         return;
-    struct state *to = room(w);
+    struct state *to = space(w);
     expand_child(w->expansion, from, c, to);
     to->slot = slot;
     w->found_last->count++;
@@ -303,7 +303,7 @@ static uint64_t gather(struct search *s)
 
 static void first_state(struct search *s, struct worker *w)
 {
-    struct state *root = room(w);
+    struct state *root = space(w);
     expand_root(w->expansion, root);
     ASSERT(seen_add(&s->seen, expand_fingerprint(w->expansion, root), SEEN_NO_PARENT,
                     &root->slot) == SEEN_NEW);

@@ -60,11 +60,11 @@ static void toggle(struct fingerprint *f, enum member_type type, uint32_t which,
 
 static void set_slot(struct search *s, uint32_t slot, uint32_t value)
 {
-    if (s->undo_count == s->undo_room) {
-        s->bytes -= s->undo_room * sizeof(*s->undo);
-        s->undo_room = s->undo_room * 2 + 64;
-        s->undo = mem_realloc(s->undo, s->undo_room * sizeof(*s->undo));
-        s->bytes += s->undo_room * sizeof(*s->undo);
+    if (s->undo_count == s->undo_space) {
+        s->bytes -= s->undo_space * sizeof(*s->undo);
+        s->undo_space = s->undo_space * 2 + 64;
+        s->undo = mem_realloc(s->undo, s->undo_space * sizeof(*s->undo));
+        s->bytes += s->undo_space * sizeof(*s->undo);
     }
     s->undo[s->undo_count++] = (struct search_pair){slot, s->slots[slot]};
     toggle(&s->now, MEMBER_SLOT, slot, s->slots[slot]);

@@ -7,7 +7,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 
-enum { ROOM_AT_FIRST = 64, PROCESS_FREE = 0, PROCESS_IDLE = 1, PROCESS_ENDED = 2, PROCESS_BUSY };
+enum { SPACE_AT_FIRST = 64, PROCESS_FREE = 0, PROCESS_IDLE = 1, PROCESS_ENDED = 2, PROCESS_BUSY };
 
 static const char *const kind_names[HISTORY_KINDS] = {
     [HISTORY_GET] = "get",     [HISTORY_PUT] = "put",       [HISTORY_DELETE] = "delete",
@@ -76,8 +76,8 @@ void history_init(struct history *h)
     intern_init(&h->keys);
     intern_init(&h->values);
     h->processes = mem_zalloc(sizeof(*h->processes));
-    h->processes->slot_count = ROOM_AT_FIRST;
-    h->processes->slots = mem_calloc(ROOM_AT_FIRST, sizeof(*h->processes->slots));
+    h->processes->slot_count = SPACE_AT_FIRST;
+    h->processes->slots = mem_calloc(SPACE_AT_FIRST, sizeof(*h->processes->slots));
 }
 
 void history_release(struct history *h)
@@ -99,9 +99,9 @@ uint32_t history_process_count(const struct history *h)
 
 uint64_t history_bytes(const struct history *h)
 {
-    return h->keys.bytes + h->values.bytes + (uint64_t)h->room * sizeof(*h->operations) +
-           (uint64_t)h->return_room * sizeof(*h->returns) +
-           (uint64_t)h->item_room * sizeof(*h->items) +
+    return h->keys.bytes + h->values.bytes + (uint64_t)h->space * sizeof(*h->operations) +
+           (uint64_t)h->return_space * sizeof(*h->returns) +
+           (uint64_t)h->item_space * sizeof(*h->items) +
            (uint64_t)h->processes->slot_count * sizeof(*h->processes->slots);
 }
 
@@ -111,28 +111,28 @@ void history_event_init(struct history_event *e)
         .key = HISTORY_NO_ID, .value = HISTORY_NO_ID, .expect = HISTORY_NO_ID};
 }
 
-static uint32_t more_room(uint32_t room)
+static uint32_t more_space(uint32_t space)
 {
-    return room ? room + room / 2 : ROOM_AT_FIRST;
+    return space ? space + space / 2 : SPACE_AT_FIRST;
 }
 
 void history_reserve(struct history *h, uint32_t operations)
 {
-    if (operations > h->room) {
-        h->room = operations;
-        h->operations = mem_realloc(h->operations, h->room * sizeof(*h->operations));
+    if (operations > h->space) {
+        h->space = operations;
+        h->operations = mem_realloc(h->operations, h->space * sizeof(*h->operations));
     }
-    if (operations > h->return_room) {
-        h->return_room = operations;
-        h->returns = mem_realloc(h->returns, h->return_room * sizeof(*h->returns));
+    if (operations > h->return_space) {
+        h->return_space = operations;
+        h->returns = mem_realloc(h->returns, h->return_space * sizeof(*h->returns));
     }
 }
 
 uint32_t history_add_item(struct history *h, struct history_item item)
 {
-    if (h->item_count == h->item_room) {
-        h->item_room = more_room(h->item_room);
-        h->items = mem_realloc(h->items, h->item_room * sizeof(*h->items));
+    if (h->item_count == h->item_space) {
+        h->item_space = more_space(h->item_space);
+        h->items = mem_realloc(h->items, h->item_space * sizeof(*h->items));
     }
     h->items[h->item_count] = item;
     return h->item_count++;
@@ -189,9 +189,9 @@ static int invoke(struct history *h, const struct history_event *e, struct histo
     const char *missing = missing_of(e);
     if (missing)
         return err_set(err, ERR_BAD_REQUEST, "this %s needs '%s'", kind_names[e->kind], missing);
-    if (h->count == h->room) {
-        h->room = more_room(h->room);
-        h->operations = mem_realloc(h->operations, h->room * sizeof(*h->operations));
+    if (h->count == h->space) {
+        h->space = more_space(h->space);
+        h->operations = mem_realloc(h->operations, h->space * sizeof(*h->operations));
     }
     bool writes = e->kind == HISTORY_PUT || e->kind == HISTORY_CAS || e->kind == HISTORY_APPEND;
     h->operations[h->count] = (struct history_operation){
@@ -235,9 +235,9 @@ static int returned_ok(const struct history_event *e, struct history_operation *
 
 static void note_return(struct history *h, struct history_operation *op, uint32_t which)
 {
-    if (h->return_count == h->return_room) {
-        h->return_room = more_room(h->return_room);
-        h->returns = mem_realloc(h->returns, h->return_room * sizeof(*h->returns));
+    if (h->return_count == h->return_space) {
+        h->return_space = more_space(h->return_space);
+        h->returns = mem_realloc(h->returns, h->return_space * sizeof(*h->returns));
     }
     h->returns[h->return_count++] = which;
     op->ret = h->moment * 2 + 1;

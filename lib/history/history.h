@@ -66,11 +66,11 @@ struct history_operation {
 struct history {
     struct intern keys, values;
     struct history_operation *operations; /* in the order of their calls */
-    uint32_t count, room;
+    uint32_t count, space;
     uint32_t *returns; /* operations, in the order of their returns */
-    uint32_t return_count, return_room;
+    uint32_t return_count, return_space;
     struct history_item *items;
-    uint32_t item_count, item_room;
+    uint32_t item_count, item_space;
     struct history_processes *processes;
     bool empty_is_absent; /* "" and absent are the same (Jepsen's formats) */
     uint32_t moment;      /* of the last event */

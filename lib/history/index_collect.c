@@ -17,7 +17,7 @@ struct observation {
 
 struct observations {
     struct observation *list;
-    uint32_t count, room;
+    uint32_t count, space;
 };
 
 static const struct history_operation *operation(const struct index_check *c, uint32_t i)
@@ -28,9 +28,9 @@ static const struct history_operation *operation(const struct index_check *c, ui
 static void add_write(struct index_check *c, uint32_t i, uint32_t key, uint32_t value,
                       uint64_t version)
 {
-    if (c->write_count == c->write_room) {
-        c->write_room = c->write_room + c->write_room / 2 + 16;
-        c->writes = mem_realloc(c->writes, c->write_room * sizeof(*c->writes));
+    if (c->write_count == c->write_space) {
+        c->write_space = c->write_space + c->write_space / 2 + 16;
+        c->writes = mem_realloc(c->writes, c->write_space * sizeof(*c->writes));
     }
     c->writes[c->write_count++] = (struct index_write){
         .version = version, .key = key, .value = value, .op = c->part->ops[i], .place_in_part = i};
@@ -50,9 +50,9 @@ static void add_writes(struct index_check *c, uint32_t i, uint64_t version)
 
 static void add_unknown_key(struct index_check *c, uint32_t i, uint32_t key, uint32_t value)
 {
-    if (c->unknown_count == c->unknown_room) {
-        c->unknown_room = c->unknown_room * 2 + 16;
-        c->unknown = mem_realloc(c->unknown, c->unknown_room * sizeof(*c->unknown));
+    if (c->unknown_count == c->unknown_space) {
+        c->unknown_space = c->unknown_space * 2 + 16;
+        c->unknown = mem_realloc(c->unknown, c->unknown_space * sizeof(*c->unknown));
     }
     c->unknown[c->unknown_count++] = (struct index_unknown){.key = key,
                                                             .value = value,
@@ -225,9 +225,9 @@ static void observe(struct index_check *c, struct observations *o, uint32_t key,
 {
     if (version == 0 || is_written(c, key, version))
         return;
-    if (o->count == o->room) {
-        o->room = o->room * 2 + 16;
-        o->list = mem_realloc(o->list, o->room * sizeof(*o->list));
+    if (o->count == o->space) {
+        o->space = o->space * 2 + 16;
+        o->list = mem_realloc(o->list, o->space * sizeof(*o->list));
     }
     o->list[o->count++] =
         (struct observation){.version = version, .key = key, .value = value, .line = line};
@@ -326,8 +326,8 @@ enum history_verdict index_collect(struct index_check *c)
     enum history_verdict v = VERDICT_LINEARIZABLE;
     struct observations seen = {0};
     bool bears = false;
-    c->unknown_room = 1;
-    c->unknown = mem_calloc(c->unknown_room, sizeof(*c->unknown));
+    c->unknown_space = 1;
+    c->unknown = mem_calloc(c->unknown_space, sizeof(*c->unknown));
     c->versions = mem_calloc(c->part->count + UINT64_C(1), sizeof(*c->versions));
     for (uint32_t i = 0; i < c->part->count && v == VERDICT_LINEARIZABLE; i++)
         if (part_has(c->part, operation(c, i)))

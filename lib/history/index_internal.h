@@ -38,10 +38,10 @@ struct index_check {
     const struct history_part *part;
     const struct history_limits *limits;
     struct index_write *writes; /* by key, then version */
-    uint32_t write_count, write_room;
+    uint32_t write_count, write_space;
     uint32_t sorted_count;         /* the writes that have been sorted */
     struct index_unknown *unknown; /* by key, then value, then call */
-    uint32_t unknown_count, unknown_room;
+    uint32_t unknown_count, unknown_space;
     uint64_t *versions; /* by place in the part: where a write stands; 0: not known */
     uint64_t *places;
     bool changed; /* a write was moved */

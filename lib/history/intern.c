@@ -16,10 +16,10 @@ struct intern_block {
 
 void intern_init(struct intern *in)
 {
-    *in = (struct intern){.count = 1, .room = SLOTS_AT_FIRST, .slot_count = SLOTS_AT_FIRST};
-    in->strings = mem_calloc(in->room, sizeof(*in->strings));
+    *in = (struct intern){.count = 1, .space = SLOTS_AT_FIRST, .slot_count = SLOTS_AT_FIRST};
+    in->strings = mem_calloc(in->space, sizeof(*in->strings));
     in->slots = mem_calloc(in->slot_count, sizeof(*in->slots));
-    in->bytes = in->room * sizeof(*in->strings) + in->slot_count * sizeof(*in->slots);
+    in->bytes = in->space * sizeof(*in->strings) + in->slot_count * sizeof(*in->slots);
 }
 
 void intern_release(struct intern *in)
@@ -74,10 +74,10 @@ static void grow_slots(struct intern *in)
 
 static uint32_t add_new(struct intern *in, struct slice bytes, uint32_t hash, uint32_t at)
 {
-    if (in->count == in->room) {
-        in->bytes += in->room * sizeof(*in->strings);
-        in->room *= 2;
-        in->strings = mem_realloc(in->strings, in->room * sizeof(*in->strings));
+    if (in->count == in->space) {
+        in->bytes += in->space * sizeof(*in->strings);
+        in->space *= 2;
+        in->strings = mem_realloc(in->strings, in->space * sizeof(*in->strings));
     }
     uint32_t id = in->count++;
     in->strings[id] = (struct intern_string){keep(in, bytes), (uint32_t)bytes.len, hash};

@@ -319,12 +319,12 @@ static void put_bars(struct page *g, const char *name, const uint32_t *ops, uint
 static uint32_t put_last(struct page *g, const char *name, const uint32_t *ops, uint32_t count)
 {
     uint32_t chosen[BARS_MAX], first = BARS_MAX;
-    uint32_t room = BARS_MAX - (g->impossible != NULL);
+    uint32_t space = BARS_MAX - (g->impossible != NULL);
     for (uint32_t i = count; i-- > 0;) {
         const struct history_operation *op = operation(g, ops[i]);
-        if (op == g->impossible || (room > 0 && op->call < g->until)) {
+        if (op == g->impossible || (space > 0 && op->call < g->until)) {
             chosen[--first] = ops[i];
-            room -= op != g->impossible;
+            space -= op != g->impossible;
         }
     }
     put_bars(g, name, chosen + first, BARS_MAX - first);

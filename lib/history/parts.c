@@ -201,17 +201,17 @@ static void make_parts(struct history_parts *parts, struct ties *t)
 void history_parts_init(struct history_parts *parts, struct history *h)
 {
     struct ties t = {.h = h};
-    uint32_t room = h->keys.count;
-    t.parent = mem_calloc(room, sizeof(*t.parent));
-    t.is_key = mem_calloc(room, sizeof(*t.is_key));
-    t.several = mem_calloc(room, sizeof(*t.several));
-    t.sorted = mem_calloc(room, sizeof(*t.sorted));
-    for (uint32_t key = 0; key < room; key++)
+    uint32_t space = h->keys.count;
+    t.parent = mem_calloc(space, sizeof(*t.parent));
+    t.is_key = mem_calloc(space, sizeof(*t.is_key));
+    t.several = mem_calloc(space, sizeof(*t.several));
+    t.sorted = mem_calloc(space, sizeof(*t.sorted));
+    for (uint32_t key = 0; key < space; key++)
         t.parent[key] = key;
     note_keys(&t);
     tie_all(&t);
     *parts = (struct history_parts){.ops = mem_calloc(h->count + 1, sizeof(*parts->ops)),
-                                    .keys = mem_calloc(room, sizeof(*parts->keys))};
+                                    .keys = mem_calloc(space, sizeof(*parts->keys))};
     make_parts(parts, &t);
     mem_free(t.parent);
     mem_free(t.is_key);

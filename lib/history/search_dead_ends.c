@@ -9,7 +9,7 @@
 #include "lib/base/mem.h"
 #include "lib/history/search_internal.h"
 
-enum { ROOM_AT_FIRST = 1 << 6 };
+enum { SPACE_AT_FIRST = 1 << 6 };
 
 /* A reason is a run of numbers in `reasons`: these two, then pairs of group and use. */
 enum { REASON_NEXT, REASON_END, REASON_PAIRS };
@@ -23,7 +23,7 @@ struct dead_end {
 static struct dead_end *place_of(const struct dead_ends *d, struct fingerprint f)
 {
     for (uint64_t at = f.a;; at++) {
-        struct dead_end *e = &d->table[at & (d->room - 1)];
+        struct dead_end *e = &d->table[at & (d->space - 1)];
         if (e->reason == NO_REASON || (e->print.a == f.a && e->print.b == f.b))
             return e;
     }
@@ -32,16 +32,16 @@ static struct dead_end *place_of(const struct dead_ends *d, struct fingerprint f
 static bool grow_table(struct search *s, uint64_t bytes_max)
 {
     struct dead_ends *d = &s->dead, old = *d;
-    uint64_t room = old.room ? old.room * 2 : ROOM_AT_FIRST;
-    if (s->bytes + room * sizeof(*d->table) > bytes_max)
+    uint64_t space = old.space ? old.space * 2 : SPACE_AT_FIRST;
+    if (s->bytes + space * sizeof(*d->table) > bytes_max)
         return false;
-    d->room = room;
-    d->table = mem_calloc(room, sizeof(*d->table));
-    for (uint64_t i = 0; i < old.room; i++)
+    d->space = space;
+    d->table = mem_calloc(space, sizeof(*d->table));
+    for (uint64_t i = 0; i < old.space; i++)
         if (old.table[i].reason != NO_REASON)
             *place_of(d, old.table[i].print) = old.table[i];
     mem_free(old.table);
-    s->bytes += (room - old.room) * sizeof(*d->table);
+    s->bytes += (space - old.space) * sizeof(*d->table);
     return true;
 }
 
@@ -49,15 +49,15 @@ bool dead_ends_reserve(struct search *s, uint64_t bytes_max)
 {
     struct dead_ends *d = &s->dead;
     uint64_t needed = FIRST_REASON + d->reason_count + REASON_PAIRS + s->group_count * UINT64_C(2);
-    if (needed > d->reason_room) {
-        uint64_t room = needed * 2, more = (room - d->reason_room) * sizeof(*d->reasons);
-        if (room > UINT32_MAX || s->bytes + more > bytes_max)
+    if (needed > d->reason_space) {
+        uint64_t space = needed * 2, more = (space - d->reason_space) * sizeof(*d->reasons);
+        if (space > UINT32_MAX || s->bytes + more > bytes_max)
             return false;
-        d->reasons = mem_realloc(d->reasons, room * sizeof(*d->reasons));
-        d->reason_room = room;
+        d->reasons = mem_realloc(d->reasons, space * sizeof(*d->reasons));
+        d->reason_space = space;
         s->bytes += more;
     }
-    return d->count < d->room / 4 * 3 || grow_table(s, bytes_max);
+    return d->count < d->space / 4 * 3 || grow_table(s, bytes_max);
 }
 
 void dead_ends_add(struct search *s, struct fingerprint f, uint64_t since)

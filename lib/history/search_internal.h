@@ -60,9 +60,9 @@ struct search_level {
 /* States from which no order leads to the end. */
 struct dead_ends {
     struct dead_end *table; /* a power of two of them */
-    uint64_t room, count;
+    uint64_t space, count;
     uint32_t *reasons;
-    uint64_t reason_count, reason_room;
+    uint64_t reason_count, reason_space;
 };
 
 /* An operation that returned has these nodes in doubly linked lists, until it is linearized. */
@@ -81,7 +81,7 @@ struct search {
     struct search_group *groups;
     uint32_t group_count;
     struct search_pair *pairs;
-    uint32_t pair_count, pair_room;
+    uint32_t pair_count, pair_space;
     uint64_t *value_names; /* slot << 32 | value, in order */
     struct search_value *values;
     uint32_t value_count;
@@ -93,7 +93,7 @@ struct search {
 
     uint32_t *slots; /* the state: slot -> value */
     struct search_pair *undo;
-    uint32_t undo_count, undo_room;
+    uint32_t undo_count, undo_space;
     uint32_t *taken; /* the operations that are linearized */
     uint32_t taken_count;
     struct fingerprint now;

@@ -45,9 +45,9 @@ static uint32_t slot_of(const struct search *s, const struct key_slot *list, uin
 
 static void add_pair(struct search *s, uint32_t slot, uint32_t value)
 {
-    if (s->pair_count == s->pair_room) {
-        s->pair_room = s->pair_room * 2 + 16;
-        s->pairs = mem_realloc(s->pairs, s->pair_room * sizeof(*s->pairs));
+    if (s->pair_count == s->pair_space) {
+        s->pair_space = s->pair_space * 2 + 16;
+        s->pairs = mem_realloc(s->pairs, s->pair_space * sizeof(*s->pairs));
     }
     s->pairs[s->pair_count++] = (struct search_pair){slot, value};
 }
@@ -206,7 +206,7 @@ void search_set_up(struct search *s)
     s->op_count = s->all_count;
     add_operations(s, list, false);
     mem_free(list);
-    s->bytes += s->pair_room * sizeof(*s->pairs);
+    s->bytes += s->pair_space * sizeof(*s->pairs);
     search_find_values(s);
     make_groups(s);
     make_lists(s);

@@ -26,7 +26,7 @@ struct sources {
     uint32_t write_count;
     struct source_list *lists; /* by place */
     uint32_t *places;
-    size_t place_count, place_room;
+    size_t place_count, place_space;
     uint32_t *taken; /* by value: the last sight that got a source with it */
     uint32_t sights;
 };
@@ -110,9 +110,9 @@ static bool fits(const struct history *h, const struct write *w, const struct si
 
 static void add_source(struct sources *s, const struct write *w)
 {
-    if (s->place_count == s->place_room) {
-        s->place_room *= 2;
-        s->places = mem_realloc(s->places, s->place_room * sizeof(*s->places));
+    if (s->place_count == s->place_space) {
+        s->place_space *= 2;
+        s->places = mem_realloc(s->places, s->place_space * sizeof(*s->places));
     }
     s->places[s->place_count++] = w->place;
     s->taken[w->value] = s->sights;
@@ -209,7 +209,7 @@ const uint32_t *sources_of(struct sources *s, uint32_t place, uint32_t *count)
 
 uint64_t sources_bytes(const struct sources *s)
 {
-    return s->place_room * sizeof(*s->places);
+    return s->place_space * sizeof(*s->places);
 }
 
 struct sources *sources_new(const struct history_part *p)
@@ -225,8 +225,8 @@ struct sources *sources_new(const struct history_part *p)
     qsort(s->writes, s->write_count, sizeof(*s->writes), write_order);
     s->lists = mem_calloc(p->count + UINT64_C(1), sizeof(*s->lists));
     s->taken = mem_calloc(p->history->values.count, sizeof(*s->taken));
-    s->place_room = 64;
-    s->places = mem_alloc(s->place_room * sizeof(*s->places));
+    s->place_space = 64;
+    s->places = mem_alloc(s->place_space * sizeof(*s->places));
     return s;
 }
 

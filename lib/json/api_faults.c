@@ -294,9 +294,9 @@ int api_faults_decode(struct slice body, struct api_fault *faults, size_t *count
     if (code < 0)
         return code;
     json_t *list = json_object_get(root, "faults");
-    size_t room = *count;
+    size_t space = *count;
     *count = json_array_size(list);
-    if (!json_is_array(list) || *count > room)
+    if (!json_is_array(list) || *count > space)
         code = err_set(err, ERR_BAD_REQUEST, "member 'faults' is not a list, or too long");
     for (size_t i = 0; code == 0 && i < *count; i++) {
         json_t *element = json_array_get(list, i);

@@ -78,22 +78,22 @@ static const char *const type_names[RAFT_MESSAGE_TYPES] = {
     /* RAFT_SEND_SNAPSHOT is no message on the wire */
 };
 
-static const char *const room_names[] = {
-    [PEER_ROOM_DELETES] = "deletes",
-    [PEER_ROOM_NONE] = "none",
+static const char *const space_names[] = {
+    [PEER_SPACE_DELETES] = "deletes",
+    [PEER_SPACE_NONE] = "none",
 };
 
-const char *peer_room_name(enum peer_room room)
+const char *peer_space_name(enum peer_space space)
 {
-    return room_names[room];
+    return space_names[space];
 }
 
-enum peer_room peer_room_of(const char *name)
+enum peer_space peer_space_of(const char *name)
 {
-    for (int room = PEER_ROOM_DELETES; name && room <= PEER_ROOM_NONE; room++)
-        if (strcmp(name, room_names[room]) == 0)
-            return (enum peer_room)room;
-    return PEER_ROOM;
+    for (int space = PEER_SPACE_DELETES; name && space <= PEER_SPACE_NONE; space++)
+        if (strcmp(name, space_names[space]) == 0)
+            return (enum peer_space)space;
+    return PEER_SPACE;
 }
 
 static const char *const condition_names[PEER_CONDITIONS] = {

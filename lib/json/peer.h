@@ -23,10 +23,10 @@
 
 enum { PEER_PROTOCOL_VERSION = 1 };
 
-/* Header of a reply, and the word in it; NULL for PEER_ROOM, which needs none. */
-#define PEER_ROOM_HEADER "RaftKV-Room"
-const char *peer_room_name(enum peer_room room);
-enum peer_room peer_room_of(const char *name); /* NULL, or a word that is not known: PEER_ROOM */
+/* Header of a reply, and the word in it; NULL for PEER_SPACE, which needs none. */
+#define PEER_SPACE_HEADER "RaftKV-Room"
+const char *peer_space_name(enum peer_space space);
+enum peer_space peer_space_of(const char *name); /* NULL, or a word that is not known: PEER_SPACE */
 
 /* The same for the condition of the member that replies; PEER_SOUND has no word. */
 #define PEER_CONDITION_HEADER "RaftKV-Condition"
@@ -41,7 +41,7 @@ void peer_troubles_write(const struct peer_troubles *t, char out[PEER_TROUBLES_B
 void peer_troubles_read(const char *text, struct peer_troubles *out);
 
 /* Of a request that has message.owes: members of other releases would refuse it in the JSON. */
-#define PEER_OWES_HEADER "RaftKV-Owes"
+#define PEER_LOST_HEADER "RaftKV-Owes"
 #define PEER_KEPT_HEADER "RaftKV-Kept" /* … and one that has `kept` */
 
 int peer_message_encode(const struct peer_message *m, struct buf *out);

@@ -40,20 +40,20 @@ static int too_long(struct walk *w)
 static int descend(struct walk *w, const json_t *value) // NOLINT(misc-no-recursion)
 {
     size_t len = strlen(w->path);
-    size_t room = sizeof(w->path) - len;
+    size_t space = sizeof(w->path) - len;
     int code = 0;
     if (json_is_object(value)) {
         for (void *at = json_object_iter((json_t *)(uintptr_t)value); at && code == 0;
              at = json_object_iter_next((json_t *)(uintptr_t)value, at)) {
-            int n =
-                snprintf(w->path + len, room, "%s%s", len > 0 ? "." : "", json_object_iter_key(at));
+            int n = snprintf(w->path + len, space, "%s%s", len > 0 ? "." : "",
+                             json_object_iter_key(at));
             code =
-                n < 0 || (size_t)n >= room ? too_long(w) : descend(w, json_object_iter_value(at));
+                n < 0 || (size_t)n >= space ? too_long(w) : descend(w, json_object_iter_value(at));
         }
     } else if (json_is_array(value)) {
         for (size_t i = 0; i < json_array_size(value) && code == 0; i++) {
-            int n = snprintf(w->path + len, room, "[%zu]", i);
-            code = n < 0 || (size_t)n >= room ? too_long(w) : descend(w, json_array_get(value, i));
+            int n = snprintf(w->path + len, space, "[%zu]", i);
+            code = n < 0 || (size_t)n >= space ? too_long(w) : descend(w, json_array_get(value, i));
         }
     } else {
         return visit(w, value);

@@ -51,7 +51,7 @@ struct base_map {
         struct membership membership;
         struct row_change *rows;
         struct session_change *sessions;
-        size_t row_count, row_room, session_count, session_room;
+        size_t row_count, row_space, session_count, session_space;
     } mark;
     struct session *image_sessions;
     struct { /* cursor */
@@ -135,9 +135,9 @@ static void note_row(struct base_map *map, struct map_row *added, struct map_row
         mem_free(removed);
         return;
     }
-    if (map->mark.row_count == map->mark.row_room) {
-        map->mark.row_room = map->mark.row_room ? 2 * map->mark.row_room : 32;
-        map->mark.rows = mem_realloc(map->mark.rows, map->mark.row_room * sizeof(*map->mark.rows));
+    if (map->mark.row_count == map->mark.row_space) {
+        map->mark.row_space = map->mark.row_space ? 2 * map->mark.row_space : 32;
+        map->mark.rows = mem_realloc(map->mark.rows, map->mark.row_space * sizeof(*map->mark.rows));
     }
     map->mark.rows[map->mark.row_count++] = (struct row_change){added, removed};
 }
@@ -149,10 +149,10 @@ static void note_session(struct base_map *map, struct map_session *added,
         mem_free(removed);
         return;
     }
-    if (map->mark.session_count == map->mark.session_room) {
-        map->mark.session_room = map->mark.session_room ? 2 * map->mark.session_room : 32;
+    if (map->mark.session_count == map->mark.session_space) {
+        map->mark.session_space = map->mark.session_space ? 2 * map->mark.session_space : 32;
         map->mark.sessions =
-            mem_realloc(map->mark.sessions, map->mark.session_room * sizeof(*map->mark.sessions));
+            mem_realloc(map->mark.sessions, map->mark.session_space * sizeof(*map->mark.sessions));
     }
     map->mark.sessions[map->mark.session_count++] = (struct session_change){added, removed};
 }

@@ -109,13 +109,13 @@ struct memrow *overlay_find(const struct hash_index *overlay, struct slice key, 
 static struct memrow *memrow_new(struct memtable *m)
 {
     struct memrow_chunk *chunk = SLIST_FIRST(&m->chunks);
-    if (!chunk || chunk->used == chunk->room) {
-        uint32_t room = chunk ? chunk->room * 2 : MEMROW_CHUNK_FIRST;
-        if (room > MEMROW_CHUNK_MAX)
-            room = MEMROW_CHUNK_MAX;
-        chunk = mem_alloc(sizeof(*chunk) + room * sizeof(struct memrow));
+    if (!chunk || chunk->used == chunk->space) {
+        uint32_t space = chunk ? chunk->space * 2 : MEMROW_CHUNK_FIRST;
+        if (space > MEMROW_CHUNK_MAX)
+            space = MEMROW_CHUNK_MAX;
+        chunk = mem_alloc(sizeof(*chunk) + space * sizeof(struct memrow));
         chunk->used = 0;
-        chunk->room = room;
+        chunk->space = space;
         SLIST_INSERT_HEAD(&m->chunks, chunk, chunks);
     }
     return &chunk->rows[chunk->used++];
@@ -172,9 +172,9 @@ void memtable_note_session(struct memtable *m, const struct session *session, bo
                            uint32_t *record)
 {
     if (fresh) {
-        if (m->session_count == m->session_room) {
-            m->session_room = m->session_room ? m->session_room * 2 : 4;
-            m->sessions = mem_realloc(m->sessions, m->session_room * sizeof(*m->sessions));
+        if (m->session_count == m->session_space) {
+            m->session_space = m->session_space ? m->session_space * 2 : 4;
+            m->sessions = mem_realloc(m->sessions, m->session_space * sizeof(*m->sessions));
         }
         *record = m->session_count++;
         m->bytes += sizeof(*m->sessions);

@@ -51,7 +51,7 @@ enum { MEMROW_CHUNK_FIRST = 16, MEMROW_CHUNK_MAX = 512 };
 
 struct memrow_chunk {
     SLIST_ENTRY(memrow_chunk) chunks;
-    uint32_t used, room;
+    uint32_t used, space;
     struct memrow rows[];
 };
 
@@ -72,7 +72,7 @@ struct memtable {
     struct memrow_tree rows; /* for scans */
     struct memrow_chunks chunks;
     struct session_record *sessions;
-    uint32_t session_count, session_room;
+    uint32_t session_count, session_space;
 };
 
 struct memtable *memtable_new(uint64_t number, raft_index first, bool in_order);

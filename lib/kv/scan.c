@@ -60,16 +60,17 @@ static struct slice prefix_end(struct slice prefix, uint8_t *out)
 }
 
 /* `room` holds prefix.len + after.len + 1 bytes. */
-static struct range range_of(const struct state_scan *scan, uint8_t *room)
+static struct range range_of(const struct state_scan *scan, uint8_t *space)
 {
     struct range r = {
         .low = larger(scan->prefix, scan->start),
-        .high = tighter(prefix_end(scan->prefix, room), scan->end),
+        .high = tighter(prefix_end(scan->prefix, space), scan->end),
     };
     if (scan->after.len > 0 && scan->reverse) {
         r.high = tighter(r.high, scan->after);
     } else if (scan->after.len > 0) {
-        uint8_t *next = room + scan->prefix.len; /* the key next to `after`: a zero byte after it */
+        uint8_t *next =
+            space + scan->prefix.len; /* the key next to `after`: a zero byte after it */
         memcpy(next, scan->after.data, scan->after.len);
         next[scan->after.len] = 0;
         r.low = larger(r.low, slice_of(next, scan->after.len + 1));
@@ -247,10 +248,10 @@ int state_scan(struct state *s, const struct state_scan *scan,
 {
     ASSERT(scan->limit > 0);
     *more = false;
-    uint8_t *room = mem_alloc(scan->prefix.len + scan->after.len + 1);
+    uint8_t *space = mem_alloc(scan->prefix.len + scan->after.len + 1);
     struct merge m = {
         .state = s,
-        .range = range_of(scan, room),
+        .range = range_of(scan, space),
         .reverse = scan->reverse,
         .with_value = !scan->keys_only,
     };
@@ -260,6 +261,6 @@ int state_scan(struct state *s, const struct state_scan *scan,
     if (code == 0)
         code = merge_run(&m, scan, emit, argument, more, err);
     mem_free(m.heap);
-    mem_free(room);
+    mem_free(space);
     return code;
 }

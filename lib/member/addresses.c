@@ -210,10 +210,10 @@ void addresses_state(struct member *me)
     discovery_state_changed(&me->discovery);
 }
 
-void addresses_look(struct member *me, uint64_t now_us)
+void addresses_poll(struct member *me, uint64_t now_us)
 {
     if (is_active(me))
-        discovery_look(&me->discovery, now_us);
+        discovery_poll(&me->discovery, now_us);
 }
 
 void addresses_turn(struct member *me, uint64_t now_us)

@@ -108,22 +108,22 @@ void backup_flushed(struct member *me, raft_index index)
 
 static raft_index flushed(const struct member *me)
 {
-    struct machine_figures machine;
-    machine_figures(me->machine, &machine);
+    struct machine_stats machine;
+    machine_stats(me->machine, &machine);
     return machine.flushed;
 }
 
 /* The replica also knows of a quota, and of a log on a disk of its own. */
-static bool has_room(const struct snapshots *s)
+static bool has_space(const struct snapshots *s)
 {
-    return snapshots_room(s, BACKUP_SPARE) && replica_room(s->member->replica) == PEER_ROOM;
+    return snapshots_space(s, BACKUP_SPARE) && replica_space(s->member->replica) == PEER_SPACE;
 }
 
 /* It costs room only while something is written. */
-static void spare_room(struct snapshots *s)
+static void spare_space(struct snapshots *s)
 {
     struct backup *b = &s->backup;
-    if (b->stage != BACKUP_READY || at_work(b) || flushed(s->member) == b->index || has_room(s))
+    if (b->stage != BACKUP_READY || at_work(b) || flushed(s->member) == b->index || has_space(s))
         return;
     backup_drop(s);
     err_set(&b->held.err, ERR_DISK_FULL,
@@ -131,12 +131,12 @@ static void spare_room(struct snapshots *s)
     fail(b);
 }
 
-void backup_look(struct snapshots *s, uint64_t now_us)
+void backup_poll(struct snapshots *s, uint64_t now_us)
 {
     const struct backup *b = &s->backup;
     if (now_us > b->used_us + (b->stage == BACKUP_READY ? BACKUP_KEEP_US : BACKUP_ASK_US))
         backup_drop(s);
-    spare_room(s);
+    spare_space(s);
 }
 
 void backup_leave(struct snapshots *s)
@@ -235,7 +235,7 @@ static void serve(struct member *me, struct api_call *call, raft_index index, bo
 {
     struct backup *b = &me->snapshots->backup;
     bool known = b->stage != BACKUP_NONE && b->index == index;
-    spare_room(me->snapshots);
+    spare_space(me->snapshots);
     if (known)
         b->used_us = clock_now_us();
     if (known && b->stage == BACKUP_FAILED) {
@@ -255,7 +255,7 @@ void member_backup_read(struct member *me, struct api_call *call)
     const struct api_request *q = &call->request;
     if (replica_removed(me->replica)) {
         api_refuse(call, ERR_REMOVED, "this node was removed from the cluster");
-    } else if (replica_fenced(me->replica)) {
+    } else if (replica_diverged(me->replica)) {
         api_refuse(call, ERR_NO_LEADER,
                    "this node's state differs from that of a majority; ask another");
     } else {

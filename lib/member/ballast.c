@@ -26,13 +26,13 @@ static void done(struct work *w)
 {
     struct member *me = (struct member *)((char *)w - offsetof(struct member, ballast.work));
     struct ballast *b = &me->ballast;
-    bool was_gone = me->room_gone, was_held = b->held;
+    bool was_gone = me->space_gone, was_held = b->held;
     b->busy = false;
     if (w->kind == BALLAST_MAKE)
-        me->room_gone = b->code == ERR_DISK_FULL;
-    b->held = w->kind == BALLAST_MAKE && !me->room_gone; /* or none can be made here */
-    if ((me->room_gone != was_gone || (b->held && !was_held) || b->drop_waits) && me->replica)
-        room_look(me, clock_now_us());
+        me->space_gone = b->code == ERR_DISK_FULL;
+    b->held = w->kind == BALLAST_MAKE && !me->space_gone; /* or none can be made here */
+    if ((me->space_gone != was_gone || (b->held && !was_held) || b->drop_waits) && me->replica)
+        space_poll(me, clock_now_us());
 }
 
 static void post(struct ballast *b, int kind)
@@ -54,13 +54,13 @@ int ballast_start(struct member *me, struct err *err)
 void ballast_keep(struct member *me, uint64_t spare, bool log_full, bool full)
 {
     struct ballast *b = &me->ballast;
-    me->room_gone |= full;
+    me->space_gone |= full;
     b->drop_waits = b->busy && log_full;
     if (b->busy)
         return;
     if (log_full)
         post(b, BALLAST_DROP); /* also one that a process before has made */
-    else if (!full && (me->room_gone || !b->held) &&
+    else if (!full && (me->space_gone || !b->held) &&
              spare > (b->held ? 0 : (uint64_t)MEMBER_BALLAST))
         post(b, BALLAST_MAKE);
 }

@@ -82,7 +82,7 @@ static bool majority_has_space(const struct member *me, const struct voter_set *
     uint32_t count = 0;
     for (uint32_t i = 0; i < set->count; i++) {
         count += set->of[i].standing <= STANDING_AWAITED &&
-                 replica_room_of(me->replica, set->of[i].id) == PEER_ROOM;
+                 replica_space_of(me->replica, set->of[i].id) == PEER_SPACE;
     }
     return count >= majority_of(set);
 }
@@ -109,7 +109,7 @@ static void survey_voters(const struct member *me, const struct held_change *h, 
         return;
     for (uint32_t i = 0; i < after->count; i++) {
         if (after->of[i].standing != STANDING_SILENT &&
-            replica_room_of(me->replica, after->of[i].id) != PEER_ROOM)
+            replica_space_of(me->replica, after->of[i].id) != PEER_SPACE)
             after->of[i].standing = STANDING_FULL;
     }
 }

@@ -155,7 +155,7 @@ void member_health(struct member *me, struct api_health *out, struct buf *proble
     static const char *const statuses[] = {
         [HEALTH_UNAVAILABLE] = "unavailable", [HEALTH_DEGRADED] = "degraded", [HEALTH_OK] = "ok"};
     char why[512];
-    presence_look(me, clock_now_us());
+    presence_poll(me, clock_now_us());
     struct health_verdict v = presence_judge(me, refusals_describe(me, add_problem, problems));
     *out = (struct api_health){.status = statuses[v.status],
                                .serves = v.status != HEALTH_UNAVAILABLE,

@@ -109,7 +109,7 @@ void joining_ask(struct member *me)
 
 /* Who is a member hears its leader, which then says what is committed; a start may come before an
  * election. */
-void joining_look(struct member *me, uint64_t now_us)
+void joining_poll(struct member *me, uint64_t now_us)
 {
     struct joining *j = &me->joining;
     uint64_t patience_us = JOINING_PATIENCE * me->options.election_timeout_ms * 1000;

@@ -59,7 +59,7 @@ static void tick_due(void *argument)
     struct member *me = argument;
     if (me->replica && !member_paused(me)) {
         uint64_t now_us = clock_now_us();
-        room_tick(me, now_us);
+        space_tick(me, now_us);
         replica_tick(me->replica, now_us, clock_wall_ms());
     }
 }
@@ -68,7 +68,7 @@ bool member_turn(struct member *me, uint64_t now_us)
 {
     if (!me->replica || member_paused(me))
         return false;
-    room_turn(me, now_us);
+    space_turn(me, now_us);
     change_guard_turn(me, now_us);
     replica_turn(me->replica, now_us, clock_wall_ms());
     changes_turn(me, now_us);
@@ -104,7 +104,7 @@ static void second_passed(void *argument)
     loop_timer_at(me->second, now_us + MEMBER_SECOND_US);
     if (member_paused(me))
         return;
-    room_look(me, now_us);
+    space_poll(me, now_us);
     if (me->replica && raft_leader_ready(replica_raft(me->replica)) && !me->expired_asked &&
         !replica_installing(me->replica)) {
         me->expired_asked = true;
@@ -115,10 +115,10 @@ static void second_passed(void *argument)
     }
     if (me->replica)
         replica_probe_disk(me->replica, now_us);
-    snapshots_look(me, now_us);
-    joining_look(me, now_us);
-    presence_look(me, now_us);
-    addresses_look(me, now_us);
+    snapshots_poll(me, now_us);
+    joining_poll(me, now_us);
+    presence_poll(me, now_us);
+    addresses_poll(me, now_us);
     peer_transport_look_up(me->transport);
 }
 

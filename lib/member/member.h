@@ -14,7 +14,7 @@
 
 enum {
     MEMBER_JOIN_MAX = 16,
-    MEMBER_DISK_RESERVE = 64 << 20, /* bytes; see room.c */
+    MEMBER_DISK_RESERVE = 64 << 20, /* bytes; see space.c */
     MEMBER_PENDING_BYTES = 128 << 20,
     MEMBER_PENDING_WRITES = 16384,
     MEMBER_PENDING_READS = 65536,

@@ -17,7 +17,7 @@
  *   change_guard.c   refusing changes that would leave no majority
  *   snapshots*.c     taking, sending, receiving and installing snapshots
  *   backup.c         holding the state for a backup
- *   room.c           disk space; ballast.c keeps a reserve of it
+ *   space.c           disk space; ballast.c keeps a reserve of it
  *   fault_control.c  injected faults
  *
  * Everything runs on the loop's thread, except for the parts of the snapshot and backup files that
@@ -126,12 +126,12 @@ struct member {
     uint64_t started_us;
     uint64_t part_us; /* when a part of a peer's message came last, and more was to come */
     uint64_t disk_free, least_free; /* of the data directory; that or a linked raft.db's */
-    uint64_t room_looked;           /* replica_written at the last look at it */
+    uint64_t space_polled;          /* replica_written at the last look at it */
     raft_index flush_asked;         /* for the log's sake */
     struct ballast ballast;
-    bool room_told, room_small;
-    bool room_gone; /* a write found none, and it is not certain yet that there is some again */
-    bool failed;    /* stop with fatal */
+    bool space_told, space_small;
+    bool space_gone; /* a write found none, and it is not certain yet that there is some again */
+    bool failed;     /* stop with fatal */
     struct err fatal;
 
     struct waiter *waiters;           /* changes.c */
@@ -140,7 +140,7 @@ struct member {
 
     /* What the log said last. */
     raft_index configuration_said;
-    bool searching_said, fenced_said, removed_said;
+    bool searching_said, diverged_said, removed_said;
     struct machine_expired expired;
     struct member_stats stats;
 };
@@ -198,7 +198,7 @@ void refusals_forget(struct member *me); /* this node is no longer the leader */
 
 /* ---- presence.c ---- */
 void presence_start(struct member *me);                 /* as soon as there is a replica */
-void presence_look(struct member *me, uint64_t now_us); /* once a second, and before it is asked */
+void presence_poll(struct member *me, uint64_t now_us); /* once a second, and before it is asked */
 void presence_turn(struct member *me, uint64_t now_us); /* once a turn */
 /* A heartbeat of our leader came, with this header or NULL. */
 void presence_told(struct member *me, const char *troubles);
@@ -233,7 +233,7 @@ bool forming_stand_by(struct member *me, const char *url, const struct hello *h)
 /* ---- joining.c ---- */
 void joining_ask(struct member *me); /* the next node of --join; nothing if an answer is due */
 /* Once a second: who was left out asks again. */
-void joining_look(struct member *me, uint64_t now_us);
+void joining_poll(struct member *me, uint64_t now_us);
 
 /* ---- addresses.c ---- */
 void addresses_start(struct member *me); /* as soon as there is a replica */
@@ -242,7 +242,7 @@ uint32_t addresses_list(const struct member *me, struct member_address out[RAFT_
 /* This node hears its leader, but does not reach it: what it forwards is lost. */
 bool addresses_leader_missed(const struct member *me);
 void addresses_membership(struct member *me, const struct membership *m); /* one is in force */
-void addresses_look(struct member *me, uint64_t now_us);                  /* once a second */
+void addresses_poll(struct member *me, uint64_t now_us);                  /* once a second */
 void addresses_turn(struct member *me, uint64_t now_us);                  /* once a turn */
 void addresses_state(struct member *me); /* there may be another leader */
 /* A hello with which a member says where it lives: true if it is answered, now or later. */
@@ -259,7 +259,7 @@ void snapshots_stop(struct member *me);
 void snapshots_send(void *member, raft_id peer, raft_index index); /* replica_io */
 /* Once a second: copies that nobody needs, followers that wait for one, and a snapshot that the log
  * has overtaken. */
-void snapshots_look(struct member *me, uint64_t now_us);
+void snapshots_poll(struct member *me, uint64_t now_us);
 /* On a leader, a line for each member that gets no snapshot for lack of disk space. `spare`: the
  * cluster commits without these members. */
 void snapshots_describe(const struct member *me, bool spare,
@@ -282,13 +282,13 @@ void backup_flushed(struct member *me, raft_index index); /* a flush has ended t
 /* ---- fault_control.c ---- */
 const char *member_peer_at(void *member, const char *url); /* fault_peer_at */
 
-/* ---- room.c ---- */
-void room_start(struct member *me);                 /* before the stores are opened */
-void room_memtables(struct member *me);             /* before the log is replayed */
-void room_look(struct member *me, uint64_t now_us); /* once a second … */
-void room_turn(struct member *me, uint64_t now_us); /* … while much is written … */
-void room_tick(struct member *me,
-               uint64_t now_us); /* … and before a full disk passes for a hung one */
+/* ---- space.c ---- */
+void space_start(struct member *me);                 /* before the stores are opened */
+void space_memtables(struct member *me);             /* before the log is replayed */
+void space_poll(struct member *me, uint64_t now_us); /* once a second … */
+void space_turn(struct member *me, uint64_t now_us); /* … while much is written … */
+void space_tick(struct member *me,
+                uint64_t now_us); /* … and before a full disk passes for a hung one */
 
 /* ---- ballast.c ---- */
 int ballast_start(struct member *me, struct err *err);

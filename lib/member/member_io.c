@@ -196,8 +196,8 @@ void member_io_state_changed(void *self)
     const char *leader = note_leader(me);
     snprintf(me->site.term, sizeof(me->site.term), "%llu",
              (unsigned long long)raft_term_current(raft));
-    if (replica_fenced(me->replica) && !me->fenced_said) {
-        me->fenced_said = true;
+    if (replica_diverged(me->replica) && !me->diverged_said) {
+        me->diverged_said = true;
         log_error("state diverged",
                   "what=\"the digest of kv.db differs from that of a majority, so this node "
                   "serves no reads and does not stay leader; replace this member\"");
@@ -253,7 +253,7 @@ void member_peer_replied(void *self, const struct peer_asked *asked,
     struct member *me = self;
     if (me->replica) {
         uint64_t now_us = clock_now_us();
-        replica_peer_room(me->replica, asked->to, reply->room);
+        replica_peer_space(me->replica, asked->to, reply->space);
         replica_peer_condition(me->replica, asked->to, reply->condition);
         replica_peer_reply(me->replica, asked, &reply->message, now_us);
         replica_digest_heard(me->replica, reply, now_us);

@@ -20,10 +20,10 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
     struct buf body;
     struct http_header headers[2];
     struct http_reply out = {.status = 200, .content_type = "application/json", .headers = headers};
-    const char *room = peer_room_name(replica_room(me->replica));
+    const char *space = peer_space_name(replica_space(me->replica));
     const char *condition = peer_condition_name(replica_condition(me->replica, clock_now_us()));
-    if (room)
-        headers[out.header_count++] = (struct http_header){PEER_ROOM_HEADER, room};
+    if (space)
+        headers[out.header_count++] = (struct http_header){PEER_SPACE_HEADER, space};
     if (condition)
         headers[out.header_count++] = (struct http_header){PEER_CONDITION_HEADER, condition};
     if (reply->type == RAFT_HEARTBEAT_REPLY)
@@ -134,7 +134,7 @@ static void serve_message(void *member, struct http_request *r, struct slice non
         refuse(me, r, ERR_BAD_REQUEST, 0, "%s", err.text);
         return;
     }
-    if (!verify(me, r, &m) || !read_index(me, r, PEER_OWES_HEADER, &m.message.owes) ||
+    if (!verify(me, r, &m) || !read_index(me, r, PEER_LOST_HEADER, &m.message.lost_up_to) ||
         !read_index(me, r, PEER_KEPT_HEADER, &kept)) {
         peer_message_release(&m);
         return;

@@ -251,12 +251,12 @@ static void say_alone(struct member *me, uint64_t now_us)
     log_warn("no leader", "what=%s", log_quote(text, quoted, sizeof(quoted)));
 }
 
-void presence_look(struct member *me, uint64_t now_us)
+void presence_poll(struct member *me, uint64_t now_us)
 {
     const struct raft *raft = me->replica ? replica_raft(me->replica) : NULL;
     if (!raft || me->phase == MEMBER_STOPPING || replica_removed(me->replica))
         return;
-    if (health_look(&me->presence.health, now_us))
+    if (health_poll(&me->presence.health, now_us))
         tell_followers(me);
     if (raft_leader(raft) != 0) {
         me->presence.alone_us = 0;

@@ -105,7 +105,7 @@ static raft_index owed_by(const struct member *me, raft_id member)
     uint32_t count = raft_progress(replica_raft(me->replica), views);
     for (uint32_t i = 0; i < count; i++)
         if (views[i].id == member)
-            return views[i].owes;
+            return views[i].lost_up_to;
     return 0;
 }
 
@@ -121,14 +121,14 @@ static bool is_older(const struct member *me, raft_id member)
 static void look_at_copy(struct member *me, const struct raft_message *reply)
 {
     bool was_older = is_older(me, reply->from);
-    raft_index owes = reply->accepted && !was_older ? 0 : owed_by(me, reply->from);
+    raft_index lost_up_to = reply->accepted && !was_older ? 0 : owed_by(me, reply->from);
     const char *name = member_name_of(me, reply->from);
     uint32_t kept = 0;
-    if (owes > 0 && !was_older && me->older_count < RAFT_MEMBERS_MAX) {
+    if (lost_up_to > 0 && !was_older && me->older_count < RAFT_MEMBERS_MAX) {
         me->older[me->older_count++] = reply->from;
         log_warn("older copy", "member=%s acknowledged=%llu what=\"%s: %s\"", name,
-                 (unsigned long long)owes, name, older_words);
-    } else if (owes == 0 && was_older) {
+                 (unsigned long long)lost_up_to, name, older_words);
+    } else if (lost_up_to == 0 && was_older) {
         for (uint32_t i = 0; i < me->older_count; i++)
             if (me->older[i] != reply->from)
                 me->older[kept++] = me->older[i];
@@ -208,16 +208,16 @@ void refusals_stranger(struct member *me, raft_id id, const char *what)
 
 void refusals_turn(struct member *me)
 {
-    raft_index owes = raft_owes_index(replica_raft(me->replica));
-    if (owes == me->older_here)
+    raft_index lost_up_to = raft_lost_index(replica_raft(me->replica));
+    if (lost_up_to == me->older_here)
         return;
-    if (owes > 0) {
-        log_warn("older copy", "acknowledged=%llu what=\"this node: %s\"", (unsigned long long)owes,
-                 older_words);
+    if (lost_up_to > 0) {
+        log_warn("older copy", "acknowledged=%llu what=\"this node: %s\"",
+                 (unsigned long long)lost_up_to, older_words);
     } else {
         log_info("older copy", "what=\"this node has again all that it had acknowledged\"");
     }
-    me->older_here = owes;
+    me->older_here = lost_up_to;
 }
 
 /* ---- both ---- */

@@ -115,7 +115,7 @@ static bool leads_still(const struct snapshot_send *send)
 static const char *given_up(const struct snapshot_send *send)
 {
     const struct replica *replica = send->snapshots->member->replica;
-    if (!leads_still(send) && (!replica || send->offset == 0 || replica_fenced(replica)))
+    if (!leads_still(send) && (!replica || send->offset == 0 || replica_diverged(replica)))
         return "leadership was lost";
     return raft_configuration_find(raft_configuration_latest(replica_raft(replica)), send->peer)
                ? NULL
@@ -151,9 +151,9 @@ static void copy_spoilt(struct snapshot_send *send, const char *why)
 }
 
 /* What the state comes to may change; what the receiver has, too. */
-static void no_room(struct snapshot_send *send, uint64_t bytes)
+static void no_space(struct snapshot_send *send, uint64_t bytes)
 {
-    send->no_room = true;
+    send->no_space = true;
     send->refused_bytes = bytes;
     send->failed += send->failed < SNAPSHOT_FAILED_MAX;
     send_end(send, false, "the receiver has no room for it");
@@ -245,7 +245,7 @@ static void chunk_answered(void *argument, const struct http_result *result)
     } else if (result->status == err_http_status(ERR_NO_LEADER)) {
         held_up(send, "the receiver is busy");
     } else if (result->status == err_http_status(ERR_DISK_FULL)) {
-        no_room(send, s->info.bytes);
+        no_space(send, s->info.bytes);
     } else if (result->status == err_http_status(ERR_BAD_REQUEST)) {
         copy_spoilt(send, "the receiver calls it damaged");
     } else if (result->status != 200 || !state || !offset || opt_parse_uint(offset, &next) != 0 ||
@@ -254,7 +254,7 @@ static void chunk_answered(void *argument, const struct http_result *result)
     } else if (strcmp(state, "more") != 0 &&
                (strcmp(state, "verifying") != 0 || !leads_still(send))) {
         send->failed = 0;
-        send->no_room = send->no_hold = false;
+        send->no_space = send->no_hold = false;
         send_end(send, true, state);
     } else if (given_up(send)) {
         send_end(send, false, given_up(send));
@@ -360,7 +360,7 @@ bool snapshots_source_awaited(const struct snapshots *s)
 static bool has_copy_for(const struct snapshot_send *send)
 {
     const struct snapshots *s = send->snapshots;
-    return s->have && !s->taking && !s->spoilt && s->info.index >= send->wanted && !send->no_room;
+    return s->have && !s->taking && !s->spoilt && s->info.index >= send->wanted && !send->no_space;
 }
 
 static void await_copy(struct snapshot_send *send)
@@ -380,7 +380,7 @@ static void needless(struct snapshot_send *send)
     log_info("snapshot not needed", "to=%s", member_name_of(me, send->peer));
     send->stage = SEND_FREE;
     send->failed = 0;
-    send->no_room = send->no_hold = false;
+    send->no_space = send->no_hold = false;
     send->refused_bytes = 0;
     snapshots_hold(send->snapshots, send->peer, send->wanted);
     replica_snapshot_needless(me->replica, send->peer, send->wanted, clock_now_us());
@@ -410,7 +410,7 @@ static void offered(void *argument, const struct http_result *result)
     if (given_up(send)) {
         send_end(send, false, given_up(send));
     } else if (status == err_http_status(ERR_DISK_FULL)) {
-        no_room(send, send->expected);
+        no_space(send, send->expected);
     } else if (status == 0 || status >= 500) {
         defer(send, status == err_http_status(ERR_NO_LEADER));
     } else if (state && strcmp(state, "not_needed") == 0) {
@@ -474,12 +474,12 @@ void snapshots_send(void *member, raft_id peer, raft_index index)
         .term = raft_term_current(replica_raft(me->replica)),
         .wanted = index,
         .failed = before.failed,
-        .no_room = before.no_room,
+        .no_space = before.no_space,
         .no_hold = before.no_hold,
         .refused_bytes = before.refused_bytes,
         .expected = before.expected,
     };
-    bool smaller = before.no_room && expected < before.expected - before.expected / 4;
+    bool smaller = before.no_space && expected < before.expected - before.expected / 4;
     if (given_up(send) || (clock_now_us() < before.not_before && !smaller)) {
         send->not_before = before.not_before;
         send->offset = before.offset;
@@ -497,18 +497,18 @@ void snapshots_send(void *member, raft_id peer, raft_index index)
     }
 }
 
-void snapshots_look(struct member *me, uint64_t now_us)
+void snapshots_poll(struct member *me, uint64_t now_us)
 {
     struct snapshots *s = me->snapshots;
-    snapshots_source_look(s, now_us);
-    snapshots_hold_look(s, now_us);
-    snapshots_receive_look(s);
-    backup_look(s, now_us);
+    snapshots_source_poll(s, now_us);
+    snapshots_hold_poll(s, now_us);
+    snapshots_receive_poll(s);
+    backup_poll(s, now_us);
 }
 
 /* ---- in words ---- */
 
-static void describe_no_room(const struct snapshot_send *send, bool spare, struct buf *out)
+static void describe_no_space(const struct snapshot_send *send, bool spare, struct buf *out)
 {
     const char *name = member_name_of(send->snapshots->member, send->peer);
     buf_printf(out,
@@ -538,7 +538,7 @@ void snapshots_describe(const struct member *me, bool spare,
             continue;
         buf_init(&text, API_REPORT_BYTES);
         if (send->refused_bytes > 0) {
-            describe_no_room(send, spare, &text);
+            describe_no_space(send, spare, &text);
         } else {
             buf_printf(&text,
                        "%s needs a snapshot, but the leader %s lacks the disk space for the writes "

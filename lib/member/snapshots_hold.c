@@ -54,7 +54,7 @@ static bool leads(const struct member *me)
     return me->replica && raft_state(replica_raft(me->replica)) == RAFT_LEADER;
 }
 
-void snapshots_hold_look(struct snapshots *s, uint64_t now_us)
+void snapshots_hold_poll(struct snapshots *s, uint64_t now_us)
 {
     uint32_t left = 0;
     if (!leads(s->member))
@@ -73,7 +73,7 @@ void snapshots_hold(struct snapshots *s, raft_id peer, raft_index from)
     uint32_t at = 0;
     if (!leads(s->member))
         return;
-    snapshots_hold_look(s, now_us); /* those that are left are other members: there is a place */
+    snapshots_hold_poll(s, now_us); /* those that are left are other members: there is a place */
     while (at < s->hold_count && s->holds[at].peer != peer)
         at++;
     s->hold_count += at == s->hold_count;

@@ -61,7 +61,7 @@ struct snapshot_send {
     raft_id peer;               /* stays after the end, with the next */
     uint64_t not_before;        /* us */
     unsigned failed;            /* in a row: copies that it called damaged, or had no room for */
-    bool no_room;               /* … the last one */
+    bool no_space;              /* … the last one */
     bool no_hold;               /* the last transfer ended because this node lacked space */
     uint64_t refused_bytes;     /* of a snapshot that the receiver lacks the space for; 0: none */
     bool all_sent;              /* the receiver verifies it */
@@ -126,7 +126,7 @@ struct snapshot_receive {
     size_t chunk_len;
     bool in_part;   /* a file may have the beginning of `info` */
     bool installed; /* `info` is what this node has installed last */
-    bool no_room;   /* `info` was refused for lack of space */
+    bool no_space;  /* `info` was refused for lack of space */
     int verdict;    /* why `info` was refused, for a sender that asks again; 0: none */
     struct snapshot_info verified;
     uint64_t generation;
@@ -212,19 +212,19 @@ void snapshots_source_take(struct snapshots *s);     /* a new one, unless the ol
 void snapshots_source_reuse(struct snapshots *s);    /* the one that there is */
 void snapshots_source_used(struct snapshots *s);     /* a transfer reads no more of it */
 void snapshots_source_replaced(struct snapshots *s); /* another state is being installed */
-void snapshots_source_look(struct snapshots *s, uint64_t now_us); /* once a second */
+void snapshots_source_poll(struct snapshots *s, uint64_t now_us); /* once a second */
 uint64_t snapshots_expected(const struct snapshots *s);           /* bytes of a copy made now */
 /* A copy of so many bytes leaves the log its room, also while it is made. */
-bool snapshots_room(const struct snapshots *s, uint64_t bytes);
+bool snapshots_space(const struct snapshots *s, uint64_t bytes);
 
 /* snapshots_hold.c: nothing but on a leader */
 void snapshots_hold(struct snapshots *s, raft_id peer, raft_index from);
-void snapshots_hold_look(struct snapshots *s, uint64_t now_us); /* once a second */
+void snapshots_hold_poll(struct snapshots *s, uint64_t now_us); /* once a second */
 
 /* http_backup.c, on the helper's thread */
 void backup_run_read(struct snapshots *s);
 /* … and on the loop's */
-void backup_look(struct snapshots *s, uint64_t now_us); /* once a second */
+void backup_poll(struct snapshots *s, uint64_t now_us); /* once a second */
 void backup_drop(struct snapshots *s);                  /* the state that is held is given up */
 void backup_leave(struct snapshots *s);                 /* the node stops */
 
@@ -233,6 +233,6 @@ void snapshots_run_receive(struct snapshots *s, struct snapshot_receive *r);
 void snapshots_run_verify(struct snapshots *s, struct snapshot_receive *r);
 void snapshots_run_abandon(struct snapshots *s);
 /* … and on the loop's: the log may have overtaken what comes in, or is to be installed. */
-void snapshots_receive_look(struct snapshots *s);
+void snapshots_receive_poll(struct snapshots *s);
 
 #endif

@@ -139,7 +139,7 @@ static void verified(struct work *w)
 }
 
 /* Looked at anew: what there was of another snapshot has just been deleted. */
-static bool has_room(struct member *me, uint64_t bytes)
+static bool has_space(struct member *me, uint64_t bytes)
 {
     data_dir_free_bytes(me->dir, &me->disk_free, NULL);
     return bytes == 0 || me->disk_free >= bytes + SNAPSHOT_RESERVE;
@@ -159,11 +159,11 @@ static void written(struct work *w)
     struct http_request *request = r->request;
     mem_free(r->chunk);
     r->chunk = NULL;
-    if (r->code == 0 && !has_room(s->member, r->info.bytes - r->next)) {
+    if (r->code == 0 && !has_space(s->member, r->info.bytes - r->next)) {
         r->code = err_set(&r->err, ERR_DISK_FULL, "no room for a snapshot of %llu bytes",
                           (unsigned long long)r->info.bytes);
     }
-    r->no_room = r->code == ERR_DISK_FULL;
+    r->no_space = r->code == ERR_DISK_FULL;
     if (r->code != 0) {
         refused(s);
     } else if (r->next < r->info.bytes) {
@@ -184,7 +184,7 @@ static void written(struct work *w)
     }
 }
 
-void snapshots_receive_look(struct snapshots *s)
+void snapshots_receive_poll(struct snapshots *s)
 {
     struct snapshot_receive *r = &s->receive;
     struct replica *replica = s->member->replica;
@@ -204,7 +204,7 @@ void snapshots_receive_look(struct snapshots *s)
 bool snapshots_space_lacking(const struct member *me)
 {
     const struct snapshot_receive *r = me->snapshots ? &me->snapshots->receive : NULL;
-    return r && r->no_room && r->info.index > raft_commit_index(replica_raft(me->replica));
+    return r && r->no_space && r->info.index > raft_commit_index(replica_raft(me->replica));
 }
 
 /* Who sends it, to whom, in which cluster and term: as with a message. false: answered. */
@@ -330,7 +330,7 @@ void snapshots_receive_chunk(struct member *me, struct http_request *r)
         reply_err(&me->site, r, &err, OUTCOME_NONE);
         return;
     }
-    snapshots_receive_look(me->snapshots);
+    snapshots_receive_poll(me->snapshots);
     code = replica_snapshot_wanted(me->replica, from, term, info.index);
     bool goes_on = (receive->in_part || receive->stage > RECEIVE_WRITING) &&
                    receive->from == from && same_snapshot(&receive->info, &info);

@@ -26,7 +26,7 @@ enum {
 
 /* While a copy is made the WAL of kv.db cannot begin anew: what waits to be flushed needs so much
  * more room, a page for each row at worst. */
-static uint64_t wal_growth(const struct machine_figures *f)
+static uint64_t wal_growth(const struct machine_stats *f)
 {
     uint64_t pages = f->overlay_rows * SOURCE_PAGE_BYTES;
     return f->overlay_bytes + (pages < f->kv_bytes ? pages : f->kv_bytes);
@@ -34,26 +34,27 @@ static uint64_t wal_growth(const struct machine_figures *f)
 
 uint64_t snapshots_expected(const struct snapshots *s)
 {
-    struct machine_figures figures;
-    machine_figures(s->member->machine, &figures);
+    struct machine_stats figures;
+    machine_stats(s->member->machine, &figures);
     return snapshot_bytes(figures.kv_bytes + figures.kv_owed_bytes, figures.kv_free_bytes);
 }
 
 /* A copy that fills the disk would take the log's room. */
-bool snapshots_room(const struct snapshots *s, uint64_t bytes)
+bool snapshots_space(const struct snapshots *s, uint64_t bytes)
 {
-    struct machine_figures figures;
-    machine_figures(s->member->machine, &figures);
+    struct machine_stats figures;
+    machine_stats(s->member->machine, &figures);
     return s->member->disk_free >=
            bytes + figures.kv_owed_bytes + wal_growth(&figures) + MEMBER_DISK_RESERVE;
 }
 
 static bool hold_hinders_writes(const struct snapshots *s)
 {
-    struct machine_figures figures;
-    machine_figures(s->member->machine, &figures);
-    return figures.wal_bytes >= SOURCE_WAL_BYTES && (!snapshots_room(s, SOURCE_SPARE_BYTES) ||
-                                                     replica_room(s->member->replica) != PEER_ROOM);
+    struct machine_stats figures;
+    machine_stats(s->member->machine, &figures);
+    return figures.wal_bytes >= SOURCE_WAL_BYTES &&
+           (!snapshots_space(s, SOURCE_SPARE_BYTES) ||
+            replica_space(s->member->replica) != PEER_SPACE);
 }
 
 /* ---- giving it up ---- */
@@ -186,7 +187,7 @@ void snapshots_source_take(struct snapshots *s)
     s->hold_given_up = false;
     s->take_generation = s->member->kv_generation;
     __atomic_store_n(&s->cancelled, false, __ATOMIC_RELAXED);
-    s->holding = s->copy_too_large || !snapshots_room(s, snapshots_expected(s));
+    s->holding = s->copy_too_large || !snapshots_space(s, snapshots_expected(s));
     if (s->holding) {
         s->opened.work.done = opened;
         s->taking = machine_post_source(s->member->machine, &s->opened);
@@ -216,9 +217,9 @@ void snapshots_flushed(struct member *me)
         snapshots_source_take(s);
 }
 
-void snapshots_source_look(struct snapshots *s, uint64_t now_us)
+void snapshots_source_poll(struct snapshots *s, uint64_t now_us)
 {
-    bool fills_disk = s->taking && !s->holding && !snapshots_room(s, 0);
+    bool fills_disk = s->taking && !s->holding && !snapshots_space(s, 0);
     if (s->have && !s->taking && !in_use(s, false) && now_us > s->used_us + SOURCE_KEEP_US)
         drop(s);
     s->copy_too_large |= fills_disk;

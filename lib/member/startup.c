@@ -53,7 +53,7 @@ static void log_may_be_cut(void *self, raft_index index)
 static void flush_failing(void *self, bool failing)
 {
     (void)failing; /* the machine's figures say it, too */
-    room_look(self, clock_now_us());
+    space_poll(self, clock_now_us());
 }
 
 /* ---- start ---- */
@@ -216,7 +216,7 @@ static int start_stores(struct member *me, struct log_store_state *s, struct err
     if (memtable_bytes < machine.state.memtable_bytes_max)
         machine.state.memtable_bytes_max = memtable_bytes;
     if (code == 0) {
-        room_start(me);
+        space_start(me);
         code = ballast_start(me, err);
     }
     if (code == 0)
@@ -249,7 +249,7 @@ static int start_stores(struct member *me, struct log_store_state *s, struct err
     code = machine_start(&machine, &me->machine, err);
     if (code == 0) {
         me->restored = machine_restored(me->machine);
-        room_memtables(me);
+        space_memtables(me);
         code = disk_start(me->log_store, me->done, member_fatal, me, me->faults, &me->disk, err);
     }
     return code;

@@ -172,11 +172,11 @@ static void digest_wanted(struct member *me, raft_index index, struct api_node *
 
 void member_describe(struct member *me, raft_index digest_at, struct api_node *described)
 {
-    struct machine_figures machine;
-    struct disk_figures disk;
+    struct machine_stats machine;
+    struct disk_stats disk;
     struct api_node out = {.id = me->id, .version = RAFTKV_VERSION, .state = "forming"};
-    machine_figures(me->machine, &machine);
-    disk_figures(me->disk, &disk);
+    machine_stats(me->machine, &machine);
+    disk_stats(me->disk, &disk);
     snprintf(out.name, sizeof(out.name), "%s", me->options.name);
     out.election_timeout_ms = me->options.election_timeout_ms;
     out.uptime_ms = (clock_now_us() - me->started_us) / 1000;

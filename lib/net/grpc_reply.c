@@ -11,7 +11,7 @@
 #include "lib/base/mem.h"
 #include "lib/net/grpc_server_internal.h"
 
-static void count_room(struct grpc_stream *s, size_t bytes)
+static void count_space(struct grpc_stream *s, size_t bytes)
 {
     s->server->answer_bytes += bytes;
     s->server->answer_bytes -= s->out_counted;
@@ -23,7 +23,7 @@ static void count_room(struct grpc_stream *s, size_t bytes)
 /* Its room is given back when all of it was taken. */
 static void count_out(struct grpc_stream *s)
 {
-    count_room(s, s->out_at < s->out.len ? s->out.len : 0);
+    count_space(s, s->out_at < s->out.len ? s->out.len : 0);
 }
 
 static void stream_free(struct grpc_stream *s)
@@ -94,12 +94,12 @@ void grpc_pace(struct grpc_stream *s, size_t at)
     }
 }
 
-static ssize_t on_out(nghttp2_session *session, int32_t id, uint8_t *to, size_t room,
+static ssize_t on_out(nghttp2_session *session, int32_t id, uint8_t *to, size_t space,
                       uint32_t *flags, nghttp2_data_source *source, void *user)
 {
     struct grpc_stream *s = source->ptr;
     (void)user;
-    size_t left = s->out.len - s->out_at, len = left < room ? left : room;
+    size_t left = s->out.len - s->out_at, len = left < space ? left : space;
     if (len == 0 && !s->answered)
         return NGHTTP2_ERR_DEFERRED;
     if (len > 0) {
@@ -198,7 +198,7 @@ static struct grpc_end *end_of(const struct grpc_answer *answer)
 
 /* Those of writes always have room: only reads have others, and may be repeated. Large ones leave
  * some to small ones, and a connection that has some no less than that to others. */
-static bool has_room_for(const struct grpc_connection *c, size_t bytes)
+static bool has_space_for(const struct grpc_connection *c, size_t bytes)
 {
     uint64_t all = c->server->answer_bytes, own = c->answer_bytes;
     if (bytes < SMALL_BYTES || all == 0)
@@ -208,7 +208,7 @@ static bool has_room_for(const struct grpc_connection *c, size_t bytes)
 }
 
 static const struct grpc_trailer overloaded = {"raftkv-error", "overloaded"};
-static const struct grpc_answer no_room = {
+static const struct grpc_answer no_space = {
     .status = GRPC_UNAVAILABLE,
     .message = "too many bytes of answers are waiting for clients to read them; repeat the call",
     .trailers = &overloaded,
@@ -238,17 +238,17 @@ void grpc_resume(struct grpc_connection *c)
     struct grpc_stream *s;
     while ((s = TAILQ_FIRST(&c->deferred)) != NULL) {
         size_t bytes = s->deferred_bytes;
-        bool fits = has_room_for(c, bytes);
+        bool fits = has_space_for(c, bytes);
         if (!fits && c->stalled_looks <= STALLED_LOOKS)
             return;
         TAILQ_REMOVE(&c->deferred, s, deferred_link);
         s->deferred_bytes = 0;
         s->handed = true;
         if (fits) {
-            count_room(s, bytes); /* reserved until it is answered */
+            count_space(s, bytes); /* reserved until it is answered */
             hand_over_again(s);
         } else {
-            grpc_reply(&s->call, &no_room);
+            grpc_reply(&s->call, &no_space);
         }
     }
 }
@@ -266,13 +266,13 @@ void grpc_reply(struct grpc_call *call, const struct grpc_answer *answer)
     }
     count_out(s); /* ends the reservation of a call that was deferred */
     size_t bytes = answer->body ? answer->body->len : 0;
-    if (!has_room_for(s->connection, bytes)) {
+    if (!has_space_for(s->connection, bytes)) {
         buf_release(answer->body);
         if (s->connection->answer_bytes > 0 && !s->lasting) {
             defer(s, bytes);
             return;
         }
-        answer = &no_room;
+        answer = &no_space;
     }
     s->end = end_of(answer);
     s->due_us = loop_now_us(s->server->loop) + QUIET_US;

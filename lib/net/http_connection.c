@@ -303,7 +303,7 @@ static bool push_out(struct http_server *s, enum phase idle)
 
 /* Members speak at once. So when many crowd there, those who have had their answer go first, and
  * then who has been silent for longest. */
-static void make_room_at_door(struct http_server *s)
+static void make_space_at_door(struct http_server *s)
 {
     struct connection *silent = s->phases[PHASE_DOOR].head;
     if (s->taken[PLACE_DOOR] < LIMIT_HTTP_DOOR)
@@ -353,7 +353,7 @@ static void take_connection(struct http_server *s, int fd, const union address *
     enum place place = PLACE_CLIENT;
     if (s->taken[PLACE_CLIENT] >= s->options.connections_max && !push_out(s, PHASE_IDLE)) {
         place = PLACE_DOOR;
-        make_room_at_door(s);
+        make_space_at_door(s);
     }
     int on = 1;
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));

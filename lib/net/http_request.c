@@ -47,7 +47,7 @@ static void body_forget(struct request *r)
 
 /* Replies that clients take slowly, or not at all, stand in memory until then. To refuse a read
  * says nothing wrong; of a write it would. */
-static bool has_room_for(struct request *r, const struct http_reply *reply)
+static bool has_space_for(struct request *r, const struct http_reply *reply)
 {
     struct http_server *s = r->server;
     if (reply->body_len < LIMIT_HTTP_PACE_BYTES || r->member)
@@ -111,7 +111,7 @@ bool http_reply(struct http_request *request, const struct http_reply *reply)
         request_free(r);
         return true;
     }
-    if (!has_room_for(r, reply)) {
+    if (!has_space_for(r, reply)) {
         http_reply_drop(reply);
         refuse(r, 429, replies_full, 0, 0);
         return false;
@@ -292,7 +292,7 @@ static const char *head_fault(const struct head *h, const char *version)
 }
 
 /* What the request leaves of libmicrohttpd's pool for the head of its reply. */
-static size_t room_left(const struct request *r, const struct head *h)
+static size_t space_left(const struct request *r, const struct head *h)
 {
     const union MHD_ConnectionInfo *info =
         MHD_get_connection_info(r->mhd, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
@@ -354,13 +354,13 @@ static enum MHD_Result on_head(struct request *r, const char *method, const char
     r->pub.path = slice_of(path, (size_t)((query ? query : end) - path));
     if (query)
         r->pub.query = slice_of(query + 1, (size_t)(end - query) - 1);
-    r->room = room_left(r, &h);
+    r->space = space_left(r, &h);
     if (h.too_many) /* what follows may be among those that were not looked at */
         return request_refuse(r, 431, "too many headers", 0, 0);
     const char *fault = head_fault(&h, version);
     if (fault)
         return request_refuse(r, 400, fault, 0, 0);
-    if (r->room < LIMIT_HTTP_REPLY_HEAD_BYTES)
+    if (r->space < LIMIT_HTTP_REPLY_HEAD_BYTES)
         return request_refuse(r, 431, "the head is too large", 0, 0);
     if (r->pub.method == HTTP_OTHER)
         return request_refuse(r, 405, "unknown method", 0, 0);

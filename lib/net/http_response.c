@@ -167,12 +167,12 @@ void response_free_kept(struct http_server *s)
 /* ---- queueing ---- */
 
 /* Whether libmicrohttpd has room for them. */
-static bool has_room(const struct request *r, const struct http_header *headers, size_t count)
+static bool has_space(const struct request *r, const struct http_header *headers, size_t count)
 {
     size_t bytes = STATUS_LINE_BYTES;
     for (size_t i = 0; i < count; i++)
         bytes += strlen(headers[i].name) + strlen(headers[i].value) + 4;
-    return bytes <= r->room;
+    return bytes <= r->space;
 }
 
 void response_send(const struct request *r, const struct http_reply *reply)
@@ -210,7 +210,7 @@ bool response_queue(struct request *r, const struct http_reply *reply, bool clos
         MHD_queue_response(r->mhd, (unsigned)reply->status, k->response);
         return true;
     }
-    if (!has_room(r, headers, count)) {
+    if (!has_space(r, headers, count)) {
         http_reply_drop(reply);
         return false;
     }

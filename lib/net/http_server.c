@@ -83,7 +83,7 @@ static int start_daemon(struct http_server *s, struct err *err)
     s->daemon = MHD_start_daemon(
         flags, 0, NULL, NULL, request_step, s, MHD_OPTION_EXTERNAL_LOGGER, log_parser, s,
         MHD_OPTION_STRICT_FOR_CLIENT, 1, MHD_OPTION_CONNECTION_LIMIT,
-        s->options.connections_max + LIMIT_HTTP_PLACES + LIMIT_HTTP_ACCEPTS,
+        s->options.connections_max + LIMIT_HTTP_SPARE_CONNECTIONS + LIMIT_HTTP_ACCEPTS,
         MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)LIMIT_HTTP_CONNECTION_BYTES,
         MHD_OPTION_URI_LOG_CALLBACK, request_begin, s, MHD_OPTION_UNESCAPE_CALLBACK, no_unescape, s,
         MHD_OPTION_NOTIFY_COMPLETED, request_end, s, MHD_OPTION_NOTIFY_CONNECTION,

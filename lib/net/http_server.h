@@ -72,7 +72,7 @@ struct http_server_options {
     const char *host;  /* numeric address */
     uint16_t port;     /* 0: any free one */
     size_t bodies_max; /* bytes of unfinished bodies, and as many of members'; 0: the usual */
-    unsigned connections_max; /* of clients; LIMIT_HTTP_PLACES more may be open */
+    unsigned connections_max; /* of clients; LIMIT_HTTP_SPARE_CONNECTIONS more may be open */
     /* A body, of a request or a reply, has its time again while LIMIT_HTTP_PACE_BYTES move
      * in it. */
     unsigned header_timeout_ms, body_timeout_ms, idle_timeout_ms;

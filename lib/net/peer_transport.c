@@ -108,7 +108,7 @@ static void on_reply(struct sending *s, const struct http_result *result)
         report(t, &s->asked, ERR_BAD_REQUEST, NULL);
         return;
     }
-    m.room = peer_room_of(http_result_header(result, PEER_ROOM_HEADER));
+    m.space = peer_space_of(http_result_header(result, PEER_SPACE_HEADER));
     m.condition = peer_condition_of(http_result_header(result, PEER_CONDITION_HEADER));
     if (!digest_equal(m.cluster, s->cluster))
         report(t, &s->asked, ERR_WRONG_CLUSTER, NULL);
@@ -161,8 +161,8 @@ static void refuse_sending(struct peer_transport *t, const struct peer_message *
     bool is_append = m->message.type == RAFT_APPEND;
     /* Appends are counted by who sends them, and have their own room; of the rest the core hears
      * often enough. */
-    unsigned room = LIMIT_PEER_REFUSED + (is_append ? REFUSED_APPENDS : 0);
-    if (t->refused_count >= room) {
+    unsigned space = LIMIT_PEER_REFUSED + (is_append ? REFUSED_APPENDS : 0);
+    if (t->refused_count >= space) {
         ASSERT(!is_append);
         return;
     }
@@ -207,10 +207,10 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
     }
     struct http_header headers[4] = {{"Content-Type", "application/json"}};
     size_t header_count = 1;
-    char owes[24], kept[24];
-    if (raft->owes > 0) {
-        snprintf(owes, sizeof(owes), "%" PRIu64, raft->owes);
-        headers[header_count++] = (struct http_header){PEER_OWES_HEADER, owes};
+    char lost_up_to[24], kept[24];
+    if (raft->lost_up_to > 0) {
+        snprintf(lost_up_to, sizeof(lost_up_to), "%" PRIu64, raft->lost_up_to);
+        headers[header_count++] = (struct http_header){PEER_LOST_HEADER, lost_up_to};
     }
     if (m->kept > 0) {
         snprintf(kept, sizeof(kept), "%" PRIu64, m->kept);

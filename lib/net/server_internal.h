@@ -91,7 +91,7 @@ struct request {
     bool member;         /* by the word of the user */
     bool body_too_large; /* said at its end */
     int fd;
-    size_t room; /* for the head of the reply */
+    size_t space; /* for the head of the reply */
     size_t body_max;
     uint64_t body_length; /* as its head says; 0: it does not */
     uint64_t body_seen;

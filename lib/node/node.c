@@ -172,7 +172,7 @@ static void listener_stats(void *self, struct server_listener_stats *out)
  * shell. Of few, clients get half. */
 static void raise_descriptors(struct node *n)
 {
-    const uint64_t others = NODE_OWN_DESCRIPTORS + LIMIT_HTTP_PLACES;
+    const uint64_t others = NODE_OWN_DESCRIPTORS + LIMIT_HTTP_SPARE_CONNECTIONS;
     struct rlimit limit;
     uint64_t kept, most; /* where there are many, also for a long way to the leader */
     if (getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur < limit.rlim_max) {

@@ -156,7 +156,7 @@ static void round_end(void *round)
 }
 
 /* A member that still owes an answer to an earlier round holds up no other. */
-static void round_look(struct round *o)
+static void round_poll(struct round *o)
 {
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
         if (o->respondents[i].pending_us >= o->begun_us)
@@ -201,7 +201,7 @@ static void view_came(void *respondent, const struct http_result *result)
     buf_clear(&p->view);
     if (check_view(p, result, &p->trouble) == 0)
         buf_append(&p->view, result->body.data, result->body.len);
-    round_look(p->round);
+    round_poll(p->round);
 }
 
 static void ask(struct respondent *p)
@@ -234,7 +234,7 @@ static void round_begin(struct round *o)
         if (p && p->id != member_id(page->member) && p->pending_us == 0)
             ask(p);
     }
-    round_look(o);
+    round_poll(o);
 }
 
 /* ---- life ---- */

@@ -397,7 +397,7 @@ static void say_loopback(struct discovery *d)
     }
 }
 
-void discovery_look(struct discovery *d, uint64_t now_us)
+void discovery_poll(struct discovery *d, uint64_t now_us)
 {
     const struct member_address *self =
         membership_by_id(replica_membership(d->replica), d->options.id);
@@ -432,7 +432,7 @@ void discovery_turn(struct discovery *d, uint64_t now_us)
 {
     if (d->look_due) {
         d->look_due = false;
-        discovery_look(d, now_us);
+        discovery_poll(d, now_us);
     }
     if (d->addresses_due && !replica_installing(d->replica)) {
         d->addresses_due =

@@ -138,7 +138,7 @@ void discovery_membership(struct discovery *d, const struct membership *m);
 void discovery_state_changed(struct discovery *d);
 /* Once a second, and once in each iteration of the loop, but not while the node stops. Both may
  * change the replica. */
-void discovery_look(struct discovery *d, uint64_t now_us);
+void discovery_poll(struct discovery *d, uint64_t now_us);
 void discovery_turn(struct discovery *d, uint64_t now_us);
 
 /* A question has ended. `hello` is NULL if no node of this cluster has answered. */

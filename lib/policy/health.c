@@ -42,7 +42,7 @@ static enum peer_trouble trouble_of(const struct health_view *h, const struct ra
         enum peer_trouble before = peer_trouble_of(&h->troubles, v->id);
         return before == PEER_BLOCKED ? PEER_WELL : before;
     }
-    if (replica_room_of(h->replica, v->id) != PEER_ROOM)
+    if (replica_space_of(h->replica, v->id) != PEER_SPACE)
         return PEER_FULL;
     if (told == PEER_STALLED)
         return told;
@@ -51,7 +51,7 @@ static enum peer_trouble trouble_of(const struct health_view *h, const struct ra
     return needs_snapshot(h, v) ? PEER_BEHIND : told;
 }
 
-bool health_look(struct health_view *h, uint64_t now_us)
+bool health_poll(struct health_view *h, uint64_t now_us)
 {
     if (!leads(h))
         return false;
@@ -74,7 +74,7 @@ bool health_look(struct health_view *h, uint64_t now_us)
 bool health_turn(struct health_view *h, uint64_t now_us)
 {
     return leads(h) && replica_obstacle(h->replica, now_us) != h->obstacle &&
-           health_look(h, now_us);
+           health_poll(h, now_us);
 }
 
 void health_told(struct health_view *h, const struct peer_troubles *troubles)
@@ -189,12 +189,12 @@ struct health_verdict health_judge(const struct health_view *h, const struct hea
                 [HEALTH_INSTALLING] = replica_installing(replica),
                 [HEALTH_LACKS_SPACE] = facts->lacks_space,
                 [HEALTH_LACKS_STATE] = lacks_state(h),
-                [HEALTH_DIVERGED] = replica_fenced(replica),
+                [HEALTH_DIVERGED] = replica_diverged(replica),
                 [HEALTH_WRITE_HANGS] = replica_stalled(replica),
                 [HEALTH_FLUSH_HANGS] = replica_apply_blocked(replica, now_us),
                 [HEALTH_READ_HANGS] = facts->reads_hang,
             },
-        .full = replica_room(replica) != PEER_ROOM,
+        .full = replica_space(replica) != PEER_SPACE,
         .fault_tolerance = fault_tolerance(h, facts, now_us),
     };
     for (int i = 0; i < HEALTH_FAILURES; i++)

@@ -28,9 +28,9 @@ void health_init(struct health_view *h, const struct replica *replica, raft_id i
 /* ---- the troubles of members ---- */
 
 /* These two return true if this node leads and has found the troubles again; its heartbeats carry
- * them from then on. health_look is called once a second and before health_judge, health_turn once
+ * them from then on. health_poll is called once a second and before health_judge, health_turn once
  * in each iteration of the loop. */
-bool health_look(struct health_view *h, uint64_t now_us);
+bool health_poll(struct health_view *h, uint64_t now_us);
 bool health_turn(struct health_view *h, uint64_t now_us);
 /* The replica has accepted a heartbeat of this node's leader. NULL: it carries no troubles. */
 void health_told(struct health_view *h, const struct peer_troubles *troubles);

@@ -39,7 +39,7 @@ struct read_cache {
     uint64_t mask;
     uint64_t hand;         /* the set that gives way next */
     struct place expected; /* last */
-    struct read_cache_figures figures;
+    struct read_cache_stats figures;
 };
 
 static struct place place_of(const struct read_cache *c, struct slice key)
@@ -253,7 +253,7 @@ void read_cache_keep(struct read_cache *c, struct slice key, const struct read_a
     }
 }
 
-void read_cache_figures(const struct read_cache *c, struct read_cache_figures *out)
+void read_cache_stats(const struct read_cache *c, struct read_cache_stats *out)
 {
     *out = c->figures;
 }

@@ -46,10 +46,10 @@ bool read_cache_find(struct read_cache *c, struct slice key, struct read_answer 
 void read_cache_keep(struct read_cache *c, struct slice key, const struct read_answer *a,
                      struct slice body);
 
-struct read_cache_figures {
+struct read_cache_stats {
     uint64_t hits, misses;
     size_t bytes;
 };
-void read_cache_figures(const struct read_cache *c, struct read_cache_figures *out);
+void read_cache_stats(const struct read_cache *c, struct read_cache_stats *out);
 
 #endif

@@ -90,7 +90,7 @@ static raft_index extend(struct raft *r, const struct raft_message *m, raft_inde
         raft_index to = i + 1 < m->run_count ? m->runs[i + 1].first - 1 : last;
         if (from > to)
             continue;
-        if (!raft_terms_room(&r->terms, m->runs[i].term)) {
+        if (!raft_terms_space(&r->terms, m->runs[i].term)) {
             raft_trace_add(r, TRACE_RUNS_FULL, m->from, from, last, 0, 0);
             break;
         }
@@ -181,6 +181,6 @@ void raft_append_heartbeat(struct raft *r, const struct raft_message *m)
     raft_election_follow(r, m->term, m->from);
     raft_election_heard(r, m->from);
     raft_commit_to(r, m->commit < r->verified ? m->commit : r->verified);
-    raft_election_owes(r, m);
+    raft_election_has_lost(r, m);
     reply_to(r, m);
 }

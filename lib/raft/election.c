@@ -94,28 +94,28 @@ static bool is_shorter(raft_term term, raft_index index, raft_term than_term, ra
 /* We had acknowledged entries that our disk has no more, and the leader may have committed them by
  * that. So we vote as who still had them would: every log that has them all reaches, in the
  * leader's term or a later one, as far as they did. */
-void raft_election_owes(struct raft *r, const struct raft_message *m)
+void raft_election_has_lost(struct raft *r, const struct raft_message *m)
 {
     raft_term term = raft_terms_at(&r->terms, r->durable);
-    if (m->owes == 0 || !is_shorter(term, r->durable, m->term, m->owes) ||
-        !is_shorter(r->owes_term, r->owes_index, m->term, m->owes))
+    if (m->lost_up_to == 0 || !is_shorter(term, r->durable, m->term, m->lost_up_to) ||
+        !is_shorter(r->lost_term, r->lost_index, m->term, m->lost_up_to))
         return;
-    r->owes_term = m->term;
-    r->owes_index = m->owes;
+    r->lost_term = m->term;
+    r->lost_index = m->lost_up_to;
     r->out.hard_state = true; /* started again it is to know it still */
-    raft_trace_add(r, TRACE_OWES, m->from, m->owes, r->terms.last, 0, 0);
+    raft_trace_add(r, TRACE_OWES, m->from, m->lost_up_to, r->terms.last, 0, 0);
 }
 
 void raft_election_repaid(struct raft *r)
 {
     if (r->told_commit <= r->terms.last)
         r->told_commit = 0;
-    if (r->owes_index == 0 ||
-        is_shorter(raft_terms_at(&r->terms, r->durable), r->durable, r->owes_term, r->owes_index))
+    if (r->lost_index == 0 ||
+        is_shorter(raft_terms_at(&r->terms, r->durable), r->durable, r->lost_term, r->lost_index))
         return;
-    raft_trace_add(r, TRACE_REPAID, 0, r->owes_index, r->durable, 0, 0);
-    r->owes_term = 0;
-    r->owes_index = 0;
+    raft_trace_add(r, TRACE_REPAID, 0, r->lost_index, r->durable, 0, 0);
+    r->lost_term = 0;
+    r->lost_index = 0;
     r->out.hard_state = true;
 }
 
@@ -143,8 +143,8 @@ static bool is_needed(const struct raft *r)
  * its log on: see count_on. */
 bool raft_election_eligible(const struct raft *r)
 {
-    return is_needed(r) && !raft_removed(r) && !r->stalled && (!r->fenced || r->counted_on) &&
-           !is_shorter(raft_terms_last(&r->terms), r->terms.last, r->owes_term, r->owes_index) &&
+    return is_needed(r) && !raft_removed(r) && !r->stalled && (!r->diverged || r->counted_on) &&
+           !is_shorter(raft_terms_last(&r->terms), r->terms.last, r->lost_term, r->lost_index) &&
            r->terms.last >= r->told_commit && r->terms.run_count < RAFT_RUNS_MAX;
 }
 
@@ -255,7 +255,7 @@ static void count_on(struct raft *r, raft_id candidate)
     const struct raft_configuration *c = raft_latest(r);
     bool votes = raft_configuration_is_voter(c, r->options.id);
     if (r->counted_on || r->leader != 0 || !raft_configuration_find(c, r->options.id) ||
-        (votes && !r->fenced))
+        (votes && !r->diverged))
         return;
     r->counted_on = true;
     if (!votes)
@@ -270,10 +270,10 @@ static bool judge(struct raft *r, const struct raft_message *m, bool is_free)
                        r->state == RAFT_LEADER ? r->options.id : r->promise_to, 0, 0);
     } else if (!is_free) {
         raft_trace_add(r, TRACE_VOTE_GIVEN, m->from, m->term, r->vote ? r->vote : r->leader, 0, 0);
-    } else if (is_shorter(m->last_term, m->last_index, r->owes_term, r->owes_index)) {
-        MARK(VOTE_OWED);
-        raft_trace_add(r, TRACE_VOTE_OWED, m->from, m->last_index, m->last_term, r->owes_index,
-                       r->owes_term);
+    } else if (is_shorter(m->last_term, m->last_index, r->lost_term, r->lost_index)) {
+        MARK(VOTE_LOST_ENTRIES);
+        raft_trace_add(r, TRACE_VOTE_OWED, m->from, m->last_index, m->last_term, r->lost_index,
+                       r->lost_term);
     } else if (m->last_index < r->told_commit) {
         raft_trace_add(r, TRACE_VOTE_OWED, m->from, m->last_index, m->last_term, r->told_commit, 0);
     } else if (!is_up_to_date(r, m)) {

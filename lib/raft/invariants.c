@@ -194,7 +194,7 @@ static const char *check_leader(const struct raft *r)
             "commit index is advanced where it can be");
     REQUIRE(!raft_leader_ready(r) || !raft_latest(r)->joint || raft_latest(r)->index > r->commit,
             "a committed joint configuration is left");
-    REQUIRE(r->handover_due_us == 0 || r->stalled || r->fenced, "a sound leader goes on leading");
+    REQUIRE(r->handover_due_us == 0 || r->stalled || r->diverged, "a sound leader goes on leading");
     REQUIRE(r->transfer_to == 0 || raft_configuration_is_voter(raft_latest(r), r->transfer_to),
             "leadership goes to a voter");
     return NULL;
@@ -293,7 +293,7 @@ static bool same_configurations(const struct raft_configurations *a,
 /* Or what it has lost of that, and owes. */
 static raft_index matched(const struct raft_follower *f)
 {
-    return f->owes > f->match ? f->owes : f->match;
+    return f->lost_up_to > f->match ? f->lost_up_to : f->match;
 }
 
 /* Positions change with the configuration only. */

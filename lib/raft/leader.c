@@ -5,9 +5,9 @@
 
 #include "lib/raft/raft_internal.h"
 
-/* A fenced leader has so many election timeouts to commit its no-op. It cannot lead until then
+/* A diverged leader has so many election timeouts to commit its no-op. It cannot lead until then
  * without a limit: a follower may need a snapshot, which only another leader can send. */
-enum { FENCED_TIMEOUTS = 4 };
+enum { DIVERGED_TIMEOUTS = 4 };
 
 static void follow_previous_configuration(struct raft *r)
 {
@@ -33,9 +33,9 @@ void raft_leader_start(struct raft *r)
     raft_leader_await_quorum(r);
     raft_append_made(r, RAFT_NOOP);
     raft_transfer_led(r);
-    if (r->fenced && !raft_configuration_sole_voter(raft_latest(r), r->options.id)) {
-        MARK(LEADS_FENCED);
-        r->handover_due_us = r->now_us + FENCED_TIMEOUTS * r->options.election_timeout_us;
+    if (r->diverged && !raft_configuration_sole_voter(raft_latest(r), r->options.id)) {
+        MARK(LEADS_DIVERGED);
+        r->handover_due_us = r->now_us + DIVERGED_TIMEOUTS * r->options.election_timeout_us;
     }
 }
 
@@ -49,9 +49,9 @@ void raft_leader_stop(struct raft *r)
     if (r->transfer_to != 0)
         MARK(STOPS_TRANSFER);
     /* Our own vote was part of the lease under which reads may still be on their way (§6.4.1). */
-    uint64_t lease_until_us = raft_lease_until_us(r);
-    if (lease_until_us != UINT64_MAX && lease_until_us > r->promise_until_us) {
-        r->promise_until_us = lease_until_us;
+    uint64_t read_lease_until_us = raft_read_lease_until_us(r);
+    if (read_lease_until_us != UINT64_MAX && read_lease_until_us > r->promise_until_us) {
+        r->promise_until_us = read_lease_until_us;
         r->promise_to = 0;
     }
     raft_read_index_drop(r);
@@ -61,9 +61,9 @@ void raft_leader_stop(struct raft *r)
     r->noop = 0;
     r->round = 0;
     r->heartbeat_due_us = r->quorum_due_us = r->handover_due_us = 0;
-    r->lease_void = false;
+    r->read_lease_void = false;
     r->leader = 0;
-    if (r->fenced) /* it campaigns again only if another candidate still lacks its entries */
+    if (r->diverged) /* it campaigns again only if another candidate still lacks its entries */
         r->counted_on = false;
 }
 
@@ -73,7 +73,7 @@ void raft_leader_heartbeat(struct raft *r, struct raft_follower *f)
     struct raft_message *m = raft_send(r, RAFT_HEARTBEAT, f->id);
     m->commit = r->commit < f->match ? r->commit : f->match;
     m->round = r->round;
-    m->owes = f->owes;
+    m->lost_up_to = f->lost_up_to;
     if (f->leaving_index != 0 && !f->told && m->commit >= f->leaving_index) {
         f->told = true;
         f->told_us = r->now_us;

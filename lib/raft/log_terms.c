@@ -55,7 +55,7 @@ bool raft_terms_find(const struct raft_terms *t, raft_index index, raft_term ter
     return t->snapshot_term <= term;
 }
 
-bool raft_terms_room(const struct raft_terms *t, raft_term term)
+bool raft_terms_space(const struct raft_terms *t, raft_term term)
 {
     return t->run_count < RAFT_RUNS_MAX ||
            (t->run_count > 0 && t->runs[t->run_count - 1].term == term);

@@ -77,12 +77,12 @@ static uint64_t behind(uint64_t number, uint64_t done)
 enum {
     WAS_MEMBER = 1,
     STALLED = 2,
-    FENCED = 4,
+    DIVERGED = 4,
     WAITS_FOR_VOTE = 8,
     TRANSFERRING = 16,
     TRANSFER_TOLD = 32,
     TRANSFER_OVER = 64,
-    LEASE_VOID = 128,
+    READ_LEASE_VOID = 128,
     READ_DUE = 256,
     COUNTED_ON = 512,
     HANDING_OVER = 1024,
@@ -93,11 +93,11 @@ enum {
 static uint64_t flags_of(const struct raft *r)
 {
     return (r->was_member ? WAS_MEMBER : 0u) | (r->stalled ? STALLED : 0u) |
-           (r->fenced ? FENCED : 0u) | (r->waits_for_vote ? WAITS_FOR_VOTE : 0u) |
+           (r->diverged ? DIVERGED : 0u) | (r->waits_for_vote ? WAITS_FOR_VOTE : 0u) |
            (r->transferring ? TRANSFERRING : 0u) | (r->transfer_told ? TRANSFER_TOLD : 0u) |
-           (r->transfer_over ? TRANSFER_OVER : 0u) | (r->lease_void ? LEASE_VOID : 0u) |
+           (r->transfer_over ? TRANSFER_OVER : 0u) | (r->read_lease_void ? READ_LEASE_VOID : 0u) |
            (r->read_due_us != 0 ? READ_DUE : 0u) | (r->counted_on ? COUNTED_ON : 0u) |
-           (r->handover_due_us != 0 ? HANDING_OVER : 0u) | (r->owes_index != 0 ? OWING : 0u) |
+           (r->handover_due_us != 0 ? HANDING_OVER : 0u) | (r->lost_index != 0 ? OWING : 0u) |
            r->state << STATE_SHIFT;
 }
 
@@ -105,12 +105,12 @@ static void set_flags(struct raft *r, uint64_t flags)
 {
     r->was_member = flags & WAS_MEMBER;
     r->stalled = flags & STALLED;
-    r->fenced = flags & FENCED;
+    r->diverged = flags & DIVERGED;
     r->waits_for_vote = flags & WAITS_FOR_VOTE;
     r->transferring = flags & TRANSFERRING;
     r->transfer_told = flags & TRANSFER_TOLD;
     r->transfer_over = flags & TRANSFER_OVER;
-    r->lease_void = flags & LEASE_VOID;
+    r->read_lease_void = flags & READ_LEASE_VOID;
     r->counted_on = flags & COUNTED_ON;
     r->state = (uint32_t)(flags >> STATE_SHIFT) & 3;
     if (flags & READ_DUE)
@@ -121,7 +121,14 @@ static void set_flags(struct raft *r, uint64_t flags)
         r->handover_due_us = r->now_us + 2 * r->options.heartbeat_interval_us;
 }
 
-enum { PAUSED = 1, CAUGHT_UP = 2, TOLD = 4, ANSWERED = 8, OWES = 16, PROGRESS_SHIFT = 5 };
+enum {
+    PAUSED = 1,
+    CAUGHT_UP = 2,
+    TOLD = 4,
+    ANSWERED = 8,
+    HAS_LOST_ENTRIES = 16,
+    PROGRESS_SHIFT = 5
+};
 
 /* ---- packing ---- */
 
@@ -168,10 +175,10 @@ static void put_follower(struct pack *p, const struct raft_follower *f)
 {
     put_id(p, f->id);
     put(p, (f->paused ? PAUSED : 0u) | (f->caught_up ? CAUGHT_UP : 0u) | (f->told ? TOLD : 0u) |
-               (f->answered ? ANSWERED : 0u) | (f->owes != 0 ? OWES : 0u) |
+               (f->answered ? ANSWERED : 0u) | (f->lost_up_to != 0 ? HAS_LOST_ENTRIES : 0u) |
                f->state << PROGRESS_SHIFT);
-    if (f->owes != 0)
-        put(p, f->owes);
+    if (f->lost_up_to != 0)
+        put(p, f->lost_up_to);
     put(p, f->match);
     put(p, f->next - f->match);
     put(p, f->probe_last);
@@ -245,9 +252,9 @@ size_t raft_pack(const struct raft *r, const raft_id *rename, uint8_t *out, size
     put(&p, r->term);
     put_id(&p, r->vote);
     put(&p, r->removed);
-    if (r->owes_index != 0) {
-        put(&p, r->owes_term);
-        put(&p, r->owes_index);
+    if (r->lost_index != 0) {
+        put(&p, r->lost_term);
+        put(&p, r->lost_index);
     }
     put_id(&p, r->leader);
     put_id(&p, r->term_leader);
@@ -310,8 +317,8 @@ static void get_follower(struct unpack *u, const struct raft *r, struct raft_fol
     f->told = flags & TOLD;
     f->answered = flags & ANSWERED;
     f->state = (uint32_t)(flags >> PROGRESS_SHIFT);
-    if (flags & OWES)
-        f->owes = get(u);
+    if (flags & HAS_LOST_ENTRIES)
+        f->lost_up_to = get(u);
     f->match = get(u);
     f->next = f->match + get(u);
     f->probe_last = get(u);
@@ -413,8 +420,8 @@ int raft_unpack(struct raft *r, const struct raft_options *options, uint64_t now
     r->vote = get(&u);
     r->removed = get(&u);
     if (flags & OWING) {
-        r->owes_term = get(&u);
-        r->owes_index = get(&u);
+        r->lost_term = get(&u);
+        r->lost_index = get(&u);
     }
     r->leader = get(&u);
     r->term_leader = get(&u);

@@ -51,8 +51,8 @@ void raft_persist_finish(struct raft *r, struct raft_update *update)
         .term = r->term,
         .vote = r->vote,
         .removed = r->removed,
-        .owes_term = r->owes_term,
-        .owes_index = r->owes_index,
+        .lost_term = r->lost_term,
+        .lost_index = r->lost_index,
     };
     update->truncate_from = out->truncate_from;
     update->write_first = out->write_first;

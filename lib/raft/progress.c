@@ -101,8 +101,8 @@ void raft_progress_acknowledged(const struct raft *r, struct raft_follower *f, r
         f->match_us = r->now_us;
         f->inflight_since_us = f->inflight_count > 0 ? r->now_us : 0;
     }
-    if (f->match >= f->owes)
-        f->owes = 0;
+    if (f->match >= f->lost_up_to)
+        f->lost_up_to = 0;
     if (f->next <= f->match)
         f->next = f->match + 1;
     while (f->inflight_count > 0 && f->inflight[f->inflight_first] <= match) {
@@ -118,8 +118,8 @@ void raft_progress_acknowledged(const struct raft *r, struct raft_follower *f, r
 /* Its disk is an older copy: nothing that it has acknowledged counts any more. */
 void raft_progress_lost(const struct raft *r, struct raft_follower *f)
 {
-    if (f->owes < f->match)
-        f->owes = f->match;
+    if (f->lost_up_to < f->match)
+        f->lost_up_to = f->match;
     f->match = 0;
     f->lost_us = r->now_us;
     f->caught_up = false;

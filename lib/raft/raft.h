@@ -161,9 +161,10 @@ struct raft_message {
                             receipt (§6.4.1) */
     uint64_t sent_us;    /* the sender's clock; the reply returns its request's (0: not known) */
     raft_term asked_term; /* replies: term of the request */
-    bool on_way;     /* HEARTBEAT_REPLY, said by the replica that has it: an append to this peer has
+    bool on_way; /* HEARTBEAT_REPLY, said by the replica that has it: an append to this peer has
                         neither been answered nor failed, so it is not lost */
-    raft_index owes; /* HEARTBEAT: the receiver had acknowledged so much to this leader, and its
+    raft_index
+        lost_up_to; /* HEARTBEAT: the receiver had acknowledged so much to this leader, and its
                         disk has it no more; 0: it has */
 
     raft_index read_index; /* READ_INDEX_REPLY */
@@ -198,9 +199,9 @@ enum raft_event_type {
     RAFT_SNAPSHOT_SENT, /* peer, ok, snapshot.index: the receiver has installed it, or it failed */
     RAFT_CHANGE,        /* change (leader) */
     RAFT_TRANSFER,      /* peer (0: the best), leader (§3.10) */
-    RAFT_STALL,   /* ok = true: a write is outstanding longer than an election timeout; false: it
+    RAFT_STALL,    /* ok = true: a write is outstanding longer than an election timeout; false: it
                    ended */
-    RAFT_FENCE,   /* ok = true: this node's state diverged: it steps down, and campaigns only if
+    RAFT_DIVERGED, /* ok = true: this node's state diverged: it steps down, and campaigns only if
                    another candidate lacks its entries; false: lifted */
     RAFT_REMOVED, /* index: a peer says that the configuration there is committed, and without us */
     RAFT_PROBE_DISK, /* write the hard state again, unchanged, to learn whether the disk answers */
@@ -226,8 +227,8 @@ struct raft_event {
         uint32_t count;
     } propose;
     struct {
-        uint64_t id; /* the replica's, unique among those in progress */
-        bool lease;  /* answer at once if the lease holds (§6.4.1) */
+        uint64_t id;     /* the replica's, unique among those in progress */
+        bool read_lease; /* answer at once if the lease holds (§6.4.1) */
     } read;
     bool ok;
 };
@@ -253,9 +254,10 @@ struct raft_event {
 struct raft_read_result {
     uint64_t id;
     int status; /* 0, or ERR_NO_LEADER: dropped (leadership or term changed): nothing was served */
-    raft_index index;        /* serve when applied >= index */
-    uint64_t lease_until_us; /* lease reads: valid only if, after evaluation, the clock, read anew,
-                                is below and raft_lease_until_us() not 0 (a transfer ends leases
+    raft_index index; /* serve when applied >= index */
+    uint64_t
+        read_lease_until_us; /* lease reads: valid only if, after evaluation, the clock, read anew,
+                                is below and raft_read_lease_until_us() not 0 (a transfer ends leases
                                 at once); 0: by ReadIndex */
 };
 
@@ -276,8 +278,8 @@ struct raft_hard_state {
     raft_index removed; /* see raft_removed_index; 0: never */
     /* The member acknowledged the log up to this entry and then lost part of it; see
      * raft_owes_index. Both are 0 if nothing is missing. */
-    raft_term owes_term;
-    raft_index owes_index;
+    raft_term lost_term;
+    raft_index lost_index;
 };
 
 struct raft_update {
@@ -392,7 +394,8 @@ struct raft_progress_view {
     /* when its last reply came, in the core's clock; 0: never in this term */
     uint64_t last_contact_us;
     uint64_t awaited_us; /* the same; if none came, since when we wait for one */
-    raft_index owes;     /* it had acknowledged so much, lost it, and has not got it back; 0: no */
+    raft_index
+        lost_up_to; /* it had acknowledged so much, lost it, and has not got it back; 0: no */
 };
 
 raft_id raft_self(const struct raft *r);
@@ -408,15 +411,15 @@ raft_index raft_first_index(
 raft_index raft_durable_index(const struct raft *r);
 raft_index raft_snapshot_index(const struct raft *r);
 raft_term raft_term_at(const struct raft *r,
-                       raft_index index);           /* 0: compacted, or beyond the end */
-bool raft_leader_ready(const struct raft *r);       /* leads, and its no-op is committed */
-uint64_t raft_lease_until_us(const struct raft *r); /* 0: no lease */
+                       raft_index index);                /* 0: compacted, or beyond the end */
+bool raft_leader_ready(const struct raft *r);            /* leads, and its no-op is committed */
+uint64_t raft_read_lease_until_us(const struct raft *r); /* 0: no lease */
 uint64_t raft_leader_contact_us(
     const struct raft *r); /* when a follower last heard its leader; 0: never */
 /* When it stands for election unless a leader is heard before; 0: it leads, or may not stand. */
 uint64_t raft_election_due_us(const struct raft *r);
 raft_id raft_transfer_target(const struct raft *r); /* 0: no transfer runs */
-/* Leads, but proposes nothing: a transfer runs, or it is stalled or fenced and about to step
+/* Leads, but proposes nothing: a transfer runs, or it is stalled or diverged and about to step
  * down. */
 bool raft_handing_over(const struct raft *r);
 const struct raft_configuration *raft_configuration_latest(const struct raft *r); /* in force */
@@ -432,7 +435,7 @@ raft_index raft_removed_index(const struct raft *r); /* that configuration's; 0:
 /* This node's disk is an older copy of itself, says a leader: it had acknowledged entries up to
  * here, and has not got them back. Until then it stands for no election, and votes for nobody whose
  * log may lack one of them. 0: none is known to be missing. */
-raft_index raft_owes_index(const struct raft *r);
+raft_index raft_lost_index(const struct raft *r);
 const struct raft_member *raft_configuration_find(const struct raft_configuration *c, raft_id id);
 /* Members in order, flags that go together, a voter: what the core accepts from others. */
 bool raft_configuration_valid(const struct raft_configuration *c);

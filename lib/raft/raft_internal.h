@@ -12,7 +12,7 @@
  *      |  +-------------------------------------------------+                 |
  *      |        higher term, leader heard, lost                               |
  *      +----------------------------------------------------------------------+
- *               higher term, no quorum heard, stalled, fenced, removed
+ *               higher term, no quorum heard, stalled, diverged, removed
  *
  * A follower that its leader tells to (TIMEOUT_NOW), or that is the only voter, becomes a candidate
  * without a pre-vote.
@@ -106,7 +106,7 @@ struct raft_follower {
     /* Its disk is an older copy of itself (raft_progress_lost): it had acknowledged entries up to
      * `owes`, and 0 when it has them again. Replies to what was sent before lost_us are of the disk
      * that is gone; match_us is when match last grew. */
-    raft_index owes;
+    raft_index lost_up_to;
     uint64_t lost_us, match_us;
     uint32_t inflight_first; /* ring of the last indexes of the appends on their way */
     uint32_t inflight_count;
@@ -156,15 +156,15 @@ struct raft {
     raft_index removed; /* a committed configuration there is without us; durable; 0: none */
     bool was_member;    /* a configuration with us was seen */
     bool stalled;       /* a write of ours hangs: no candidacy */
-    bool fenced;        /* our state diverged: no candidacy, unless counted_on */
-    bool counted_on;    /* a learner or fenced, and a candidate with a shorter log needs our vote */
+    bool diverged;      /* our state diverged: no candidacy, unless counted_on */
+    bool counted_on; /* a learner or diverged, and a candidate with a shorter log needs our vote */
     bool waits_for_vote; /* CANDIDATE: votes are asked for once our own is durable */
     bool transferring;   /* CANDIDATE: the old leader asked for this election (§3.10) */
     raft_id leader;      /* 0: not known */
     /* Our disk is an older copy: a log that does not reach so far lacks what we had
      * acknowledged. */
-    raft_term owes_term;
-    raft_index owes_index; /* 0: ours lacks nothing */
+    raft_term lost_term;
+    raft_index lost_index; /* 0: ours lacks nothing */
     /* A leader has committed so much, and our log ends before it: who has less cannot lead. */
     raft_index told_commit;
     /* the leader of this term as once known; never forgotten within the term */
@@ -197,8 +197,8 @@ struct raft {
     uint64_t transfer_due_us;
     bool transfer_told;       /* TIMEOUT_NOW is out */
     bool transfer_over;       /* follower that handed over: reports when somebody else leads */
-    uint64_t handover_due_us; /* stalled or fenced: leads until then, or until it can hand over */
-    bool lease_void;          /* a TIMEOUT_NOW is out in this term: its vote may come at any time */
+    uint64_t handover_due_us; /* stalled or diverged: leads until then, or until it can hand over */
+    bool read_lease_void;     /* a TIMEOUT_NOW is out in this term: its vote may come at any time */
     uint32_t follower_count;  /* by position in the latest configuration, then those leaving */
 
     /* reads */
@@ -233,7 +233,8 @@ raft_term raft_terms_at(const struct raft_terms *t,
 /* Largest index <= `index`, at or after the snapshot, whose term is <= `term`; false: none. */
 bool raft_terms_find(const struct raft_terms *t, raft_index index, raft_term term,
                      raft_index *found);
-bool raft_terms_room(const struct raft_terms *t, raft_term term); /* an entry of `term` would fit */
+bool raft_terms_space(const struct raft_terms *t,
+                      raft_term term); /* an entry of `term` would fit */
 void raft_terms_append(struct raft_terms *t, raft_term term, raft_index count);
 void raft_terms_truncate(struct raft_terms *t, raft_index from);
 void raft_terms_compact(struct raft_terms *t, raft_index index);
@@ -269,7 +270,7 @@ void raft_election_start(struct raft *r, bool transfer);
 void raft_election_persisted(struct raft *r);
 void raft_election_follow(struct raft *r, raft_term term, raft_id leader);
 void raft_election_heard(struct raft *r, raft_id leader);
-void raft_election_owes(struct raft *r, const struct raft_message *m);
+void raft_election_has_lost(struct raft *r, const struct raft_message *m);
 void raft_election_repaid(struct raft *r); /* after every event: have we got it back? */
 bool raft_election_eligible(const struct raft *r);
 bool raft_election_promised(const struct raft *r, const struct raft_message *request);
@@ -287,7 +288,7 @@ uint64_t raft_leader_wake_us(const struct raft *r);
 int raft_leader_propose(struct raft *r, uint32_t count);
 void raft_leader_heartbeat(struct raft *r, struct raft_follower *f);
 void raft_leader_await_quorum(struct raft *r); /* check-quorum, after the configuration changed */
-void raft_leader_withhold(struct raft *r);     /* stalled or fenced: hand over and step down */
+void raft_leader_withhold(struct raft *r);     /* stalled or diverged: hand over and step down */
 
 /* quorum.c */
 enum raft_quorum_of {
@@ -349,7 +350,7 @@ void raft_membership_notice(struct raft *r);  /* after every event: were we remo
 int raft_membership_told(struct raft *r, raft_index index);
 
 /* read_index.c */
-int raft_read_index_add(struct raft *r, uint64_t id, bool lease);
+int raft_read_index_add(struct raft *r, uint64_t id, bool read_lease);
 void raft_read_index_asked(struct raft *r, const struct raft_message *m);
 void raft_read_index_reply(struct raft *r, const struct raft_message *m);
 void raft_read_index_advance(struct raft *r); /* leader */

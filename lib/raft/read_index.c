@@ -18,7 +18,7 @@ enum { ROUND_SHARE = 4 }; /* of a heartbeat's interval: so long a round waits fo
 /* ---- results ---- */
 
 static void result(struct raft *r, uint64_t id, int status, raft_index index,
-                   uint64_t lease_until_us)
+                   uint64_t read_lease_until_us)
 {
     ASSERT(r->out.result_count <= RAFT_READS_MAX);
     struct raft_read_result *read = &r->out.results[r->out.result_count++];
@@ -26,7 +26,7 @@ static void result(struct raft *r, uint64_t id, int status, raft_index index,
     read->id = id;
     read->status = status;
     read->index = index;
-    read->lease_until_us = lease_until_us;
+    read->read_lease_until_us = read_lease_until_us;
 }
 
 static void answer(struct raft *r, const struct raft_read *read, bool granted, raft_index index)
@@ -69,9 +69,9 @@ void raft_read_index_drop(struct raft *r)
 
 /* The earliest time at which a majority of either configuration could elect somebody else; none
  * while leadership is handed over, nor after: that election does not wait for promises. */
-uint64_t raft_lease_until_us(const struct raft *r)
+uint64_t raft_read_lease_until_us(const struct raft *r)
 {
-    if (!raft_leader_ready(r) || r->transfer_to != 0 || r->lease_void)
+    if (!raft_leader_ready(r) || r->transfer_to != 0 || r->read_lease_void)
         return 0;
     uint64_t until = raft_quorum(r, RAFT_QUORUM_PROMISE);
     return until > r->now_us ? until : 0;
@@ -85,15 +85,15 @@ static void push(struct raft *r, const struct raft_read *read)
     r->reads[r->read_count++] = *read;
 }
 
-int raft_read_index_add(struct raft *r, uint64_t id, bool lease)
+int raft_read_index_add(struct raft *r, uint64_t id, bool read_lease)
 {
     if (r->leader == 0)
         return ERR_NO_LEADER;
-    if (lease && r->state == RAFT_LEADER) {
-        uint64_t until = raft_lease_until_us(r);
+    if (read_lease && r->state == RAFT_LEADER) {
+        uint64_t until = raft_read_lease_until_us(r);
         if (until != 0) {
             if (raft_latest(r)->joint)
-                MARK(LEASE_JOINT);
+                MARK(READ_LEASE_JOINT);
             result(r, id, 0, r->commit, until == UINT64_MAX ? 0 : until);
             return 0;
         }

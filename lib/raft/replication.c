@@ -6,10 +6,10 @@
 enum { PROMISE_SHIFT_MAX = 40 }; /* a promise over twelve days is not believed */
 
 /* The entry before the next append is compacted: a snapshot, once, to a peer that answers (§5). A
- * fenced leader sends none, because that would spread its diverged state. */
+ * diverged leader sends none, because that would spread its diverged state. */
 static void send_snapshot(struct raft *r, struct raft_follower *f)
 {
-    if (!raft_progress_answers(r, f) || r->fenced) { /* its next heartbeat reply begins anew */
+    if (!raft_progress_answers(r, f) || r->diverged) { /* its next heartbeat reply begins anew */
         raft_progress_probe(r, f, f->next);
         f->paused = true;
         f->probe_sent_us = r->now_us;
@@ -146,7 +146,7 @@ static bool has_lost(const struct raft_follower *f, const struct raft_message *m
 }
 
 /* It is told at once what it owes: from here on we no longer count what it had acknowledged, and
- * what we have committed by that it must not vote away (raft_election_owes). */
+ * what we have committed by that it must not vote away (raft_election_has_lost). */
 static void begin_again(struct raft *r, struct raft_follower *f, const struct raft_message *m)
 {
     raft_trace_add(r, TRACE_LOST, f->id, m->reject_index, f->match, m->hint_index, m->hint_term);

@@ -181,7 +181,7 @@ static int withhold(struct raft *r, bool *flag, enum raft_decision decision, boo
         raft_leader_withhold(r);
     else if (r->state == RAFT_FOLLOWER)
         raft_election_rest(r);
-    else if (!r->stalled && !r->fenced)
+    else if (!r->stalled && !r->diverged)
         r->handover_due_us = 0; /* in time: it goes on leading */
     return 0;
 }
@@ -193,7 +193,7 @@ static int dispatch(struct raft *r, const struct raft_event *event)
     case RAFT_MESSAGE: return receive(r, event->message);
     case RAFT_UNREACHABLE: raft_replication_unreachable(r, event->peer); return 0;
     case RAFT_PROPOSE: return raft_leader_propose(r, event->propose.count);
-    case RAFT_READ: return raft_read_index_add(r, event->read.id, event->read.lease);
+    case RAFT_READ: return raft_read_index_add(r, event->read.id, event->read.read_lease);
     case RAFT_PERSISTED: return raft_persist_done(r, event->persist);
     case RAFT_COMPACTED: return raft_snapshot_compacted(r, event->snapshot);
     case RAFT_SNAPSHOT_INSTALLED: return raft_snapshot_installed(r, event->snapshot);
@@ -202,7 +202,7 @@ static int dispatch(struct raft *r, const struct raft_event *event)
     case RAFT_CHANGE: return raft_membership_change(r, event->change);
     case RAFT_TRANSFER: return raft_transfer_start(r, event->peer);
     case RAFT_STALL: return withhold(r, &r->stalled, TRACE_STALLED, event->ok);
-    case RAFT_FENCE: return withhold(r, &r->fenced, TRACE_FENCED, event->ok);
+    case RAFT_DIVERGED: return withhold(r, &r->diverged, TRACE_FENCED, event->ok);
     case RAFT_REMOVED: return raft_membership_told(r, event->index);
     case RAFT_PROBE_DISK: r->out.probe = true; return 0;
     case RAFT_EVENT_TYPES: break;

@@ -7,6 +7,7 @@
 #ifndef RAFTKV_RAFT_TRACE_TABLE_H
 #define RAFTKV_RAFT_TRACE_TABLE_H
 
+/* The names are reported by /debug/trace as "kind", and so cannot change. */
 #define RAFT_TRACE_TABLE(X)                                                                        \
     X(STARTS, "starts in term {t}: snapshot {a}, log to {b}, commit {c}, vote {id}")               \
     /* terms and messages */                                                                       \

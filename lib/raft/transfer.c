@@ -23,7 +23,7 @@ struct raft_follower *raft_transfer_best(struct raft *r)
  * have no lease any more (§6.4.1). */
 static void send_timeout_now(struct raft *r, raft_id to)
 {
-    r->lease_void = true;
+    r->read_lease_void = true;
     raft_send(r, RAFT_TIMEOUT_NOW, to);
     raft_trace_add(r, TRACE_TIMEOUT_NOW, to, r->terms.last, 0, 0, 0);
 }
@@ -35,16 +35,16 @@ void raft_transfer_hand_over(struct raft *r)
         send_timeout_now(r, best->id);
 }
 
-/* Stalled or fenced. Whoever has our whole log is elected whatever the others have. The log known
+/* Stalled or diverged. Whoever has our whole log is elected whatever the others have. The log known
  * to be the longest may be shorter than another by entries on their way, whose owner then refuses
  * its vote: those are waited for, but not for long.
  *
- * A fenced leader that was elected to pass its log on first commits its no-op. A majority then has
- * its whole log, and every majority includes a member that is not fenced. */
+ * A diverged leader that was elected to pass its log on first commits its no-op. A majority then has
+ * its whole log, and every majority includes a member that is not diverged. */
 void raft_transfer_withheld(struct raft *r)
 {
     const struct raft_follower *best = raft_transfer_best(r);
-    if (r->fenced && r->counted_on && !raft_leader_ready(r) && r->now_us < r->handover_due_us)
+    if (r->diverged && r->counted_on && !raft_leader_ready(r) && r->now_us < r->handover_due_us)
         return;
     if (best && best->match < r->terms.last && r->now_us < r->handover_due_us) {
         MARK(WITHHELD_WAITS);
@@ -151,7 +151,7 @@ void raft_transfer_timeout_now(struct raft *r, const struct raft_message *m)
         raft_election_start(r, true);
 }
 
-/* The target cannot campaign (stalled, fenced): no use in waiting for it. */
+/* The target cannot campaign (stalled, diverged): no use in waiting for it. */
 void raft_transfer_reply(struct raft *r, const struct raft_message *m)
 {
     uint64_t since_us = r->transfer_due_us - r->options.election_timeout_us;

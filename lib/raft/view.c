@@ -115,8 +115,8 @@ int raft_init(struct raft *r, const struct raft_options *options, const struct r
     r->term = start->hard.term;
     r->vote = start->hard.vote;
     r->removed = start->hard.removed;
-    r->owes_term = start->hard.owes_term;
-    r->owes_index = start->hard.owes_index;
+    r->lost_term = start->hard.lost_term;
+    r->lost_index = start->hard.lost_index;
     r->commit = r->verified = start->commit;
     load_log(r, start);
     r->durable = start->last_index;
@@ -204,9 +204,9 @@ raft_term raft_term_at(const struct raft *r, raft_index index)
     return raft_terms_at(&r->terms, index);
 }
 
-raft_index raft_owes_index(const struct raft *r)
+raft_index raft_lost_index(const struct raft *r)
 {
-    return r->owes_index;
+    return r->lost_index;
 }
 
 bool raft_leader_ready(const struct raft *r)
@@ -258,7 +258,7 @@ uint32_t raft_progress(const struct raft *r, struct raft_progress_view *views)
                                : f->answered ? f->contact_us
                                              : 0,
             .awaited_us = self ? r->now_us : f->contact_us,
-            .owes = f->owes,
+            .lost_up_to = f->lost_up_to,
         };
     }
     return c->count;

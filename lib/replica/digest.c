@@ -2,7 +2,7 @@
  * Are the replicas the same? Each flush that ends at a common index leaves the digest of the state
  * there. Followers tell theirs in heartbeat replies; the leader looks for an index where a majority
  * agrees and announces that digest in its heartbeats; whoever has another one at that index, itself
- * included, is in the minority: fenced. It serves no reads and leads only to pass its log on, but
+ * included, is in the minority: diverged. It serves no reads and leads only to pass its log on, but
  * still votes and appends. Where all voters have told and no majority agrees, nobody can say who is
  * right: that is an alarm, until a majority agrees again.
  */
@@ -27,28 +27,29 @@ static const struct peer_digest *history_at(const struct replica_digests *h, raf
     return NULL;
 }
 
-static const struct peer_digest *digest_of(const struct replica *c, raft_id id, raft_index index)
+static const struct peer_digest *digest_of(const struct replica *replica, raft_id id,
+                                           raft_index index)
 {
-    if (id == raft_self(c->raft))
-        return history_at(&c->digests, index);
-    for (uint32_t i = 0; i < c->peer_count; i++)
-        if (c->peers[i].id == id)
-            return history_at(&c->peers[i].digests, index);
+    if (id == raft_self(replica->raft))
+        return history_at(&replica->digests, index);
+    for (uint32_t i = 0; i < replica->peer_count; i++)
+        if (replica->peers[i].id == id)
+            return history_at(&replica->peers[i].digests, index);
     return NULL;
 }
 
 /* How many voters of one of the two configurations have this digest, and whether that is a majority
  * of it. */
-static bool majority_has(const struct replica *c, uint32_t voter_flag, const struct peer_digest *d,
-                         uint32_t *missing)
+static bool majority_has(const struct replica *replica, uint32_t voter_flag,
+                         const struct peer_digest *d, uint32_t *missing)
 {
-    const struct raft_configuration *latest = raft_configuration_latest(c->raft);
+    const struct raft_configuration *latest = raft_configuration_latest(replica->raft);
     uint32_t voters = 0, same = 0;
     for (uint32_t i = 0; i < latest->count; i++) {
         if (!(latest->members[i].flags & voter_flag))
             continue;
         voters++;
-        const struct peer_digest *other = digest_of(c, latest->members[i].id, d->index);
+        const struct peer_digest *other = digest_of(replica, latest->members[i].id, d->index);
         if (!other)
             (*missing)++;
         else
@@ -57,137 +58,138 @@ static bool majority_has(const struct replica *c, uint32_t voter_flag, const str
     return voters == 0 || same > voters / 2;
 }
 
-static void compare(struct replica *c, const struct peer_digest *verdict)
+static void compare(struct replica *replica, const struct peer_digest *verdict)
 {
-    const struct peer_digest *own = history_at(&c->digests, verdict->index);
+    const struct peer_digest *own = history_at(&replica->digests, verdict->index);
     if (own && !digest_equal(own->value, verdict->value))
-        c->differs = true;
+        replica->differs = true;
 }
 
 /* Who flushes later than the majority never reaches the newest verdict. So none makes room for a
  * newer one before it is reached. */
-static void verdict_await(struct replica *c, const struct peer_digest *d)
+static void verdict_await(struct replica *replica, const struct peer_digest *d)
 {
     struct peer_digest *place = NULL;
     for (uint32_t i = 0; i < REPLICA_VERDICTS; i++) {
-        if (c->awaited[i].index == d->index)
+        if (replica->awaited[i].index == d->index)
             return;
-        if (c->awaited[i].index <= c->digest_last.index)
-            place = &c->awaited[i];
+        if (replica->awaited[i].index <= replica->digest_last.index)
+            place = &replica->awaited[i];
     }
     if (place)
         *place = *d;
 }
 
-static void verdict_take(struct replica *c, const struct peer_digest *d)
+static void verdict_take(struct replica *replica, const struct peer_digest *d)
 {
-    if (d->index > c->digest_last.index)
-        verdict_await(c, d);
+    if (d->index > replica->digest_last.index)
+        verdict_await(replica, d);
     else
-        compare(c, d);
-    if (d->index >= c->verdict.index)
-        c->verdict = *d;
-    if (d->index >= c->disputed)
-        c->disputed = 0;
+        compare(replica, d);
+    if (d->index >= replica->verdict.index)
+        replica->verdict = *d;
+    if (d->index >= replica->disputed)
+        replica->disputed = 0;
 }
 
 /* Looks whether `d` settles its index: a verdict, or an alarm. */
-static void judge(struct replica *c, const struct peer_digest *d)
+static void judge(struct replica *replica, const struct peer_digest *d)
 {
-    const struct raft_configuration *latest = raft_configuration_latest(c->raft);
+    const struct raft_configuration *latest = raft_configuration_latest(replica->raft);
     uint32_t missing = 0;
-    bool agreed =
-        majority_has(c, RAFT_VOTER, d, &missing) && majority_has(c, RAFT_VOTER_OLD, d, &missing);
+    bool agreed = majority_has(replica, RAFT_VOTER, d, &missing) &&
+                  majority_has(replica, RAFT_VOTER_OLD, d, &missing);
     if (agreed)
-        verdict_take(c, d);
+        verdict_take(replica, d);
     if (agreed || missing > 0)
         return;
     for (uint32_t i = 0; i < latest->count; i++) { /* another value may have the majority */
-        const struct peer_digest *other = digest_of(c, latest->members[i].id, d->index);
+        const struct peer_digest *other = digest_of(replica, latest->members[i].id, d->index);
         uint32_t unused = 0;
 
-        if (other && majority_has(c, RAFT_VOTER, other, &unused) &&
-            majority_has(c, RAFT_VOTER_OLD, other, &unused))
+        if (other && majority_has(replica, RAFT_VOTER, other, &unused) &&
+            majority_has(replica, RAFT_VOTER_OLD, other, &unused))
             return;
     }
-    if (d->index > c->disputed)
-        c->disputed = d->index;
+    if (d->index > replica->disputed)
+        replica->disputed = d->index;
 }
 
-void replica_fence(struct replica *c, uint64_t now_us)
+void replica_mark_diverged(struct replica *replica, uint64_t now_us)
 {
-    struct raft_event event = {.type = RAFT_FENCE, .now_us = now_us, .ok = true};
-    if (c->fenced)
+    struct raft_event event = {.type = RAFT_DIVERGED, .now_us = now_us, .ok = true};
+    if (replica->diverged)
         return;
-    c->fenced = true;
-    replica_step(c, &event, NULL, 0);
-    c->io.state_changed(c->io.self);
+    replica->diverged = true;
+    replica_step(replica, &event, NULL, 0);
+    replica->io.state_changed(replica->io.self);
 }
 
 /* A snapshot that is being installed may heal it. */
-static void fence_if_different(struct replica *c, uint64_t now_us)
+static void mark_diverged_if_different(struct replica *replica, uint64_t now_us)
 {
-    if (c->differs && c->install == INSTALL_NONE)
-        replica_fence(c, now_us);
+    if (replica->differs && replica->install == INSTALL_NONE)
+        replica_mark_diverged(replica, now_us);
 }
 
-void replica_flushed(struct replica *c, raft_index index, struct digest value, uint64_t now_us)
+void replica_flushed(struct replica *replica, raft_index index, struct digest value,
+                     uint64_t now_us)
 {
     struct peer_digest d = {.index = index, .value = value};
-    history_add(&c->digests, &d);
-    c->digest_last = d;
+    history_add(&replica->digests, &d);
+    replica->digest_last = d;
     for (uint32_t i = 0; i < REPLICA_VERDICTS; i++)
-        if (c->awaited[i].index == index)
-            compare(c, &c->awaited[i]);
-    compare(c, &c->verdict);
-    if (raft_state(c->raft) == RAFT_LEADER)
-        judge(c, &d);
-    fence_if_different(c, now_us);
+        if (replica->awaited[i].index == index)
+            compare(replica, &replica->awaited[i]);
+    compare(replica, &replica->verdict);
+    if (raft_state(replica->raft) == RAFT_LEADER)
+        judge(replica, &d);
+    mark_diverged_if_different(replica, now_us);
 }
 
-void replica_digest_heard(struct replica *c, const struct peer_message *m, uint64_t now_us)
+void replica_digest_heard(struct replica *replica, const struct peer_message *m, uint64_t now_us)
 {
     const struct peer_digest *d = &m->digest;
-    struct replica_peer *p = replica_peer(c, m->message.from, true);
-    if (d->index == 0 || m->message.term != raft_term_current(c->raft))
+    struct replica_peer *p = replica_peer(replica, m->message.from, true);
+    if (d->index == 0 || m->message.term != raft_term_current(replica->raft))
         return;
     if (m->message.type == RAFT_HEARTBEAT) {
-        verdict_take(c, d);
-    } else if (p && raft_state(c->raft) == RAFT_LEADER) {
+        verdict_take(replica, d);
+    } else if (p && raft_state(replica->raft) == RAFT_LEADER) {
         history_add(&p->digests, d);
-        judge(c, d);
+        judge(replica, d);
     }
-    fence_if_different(c, now_us);
+    mark_diverged_if_different(replica, now_us);
 }
 
 /* The state was replaced by a snapshot: what was wrong with the old one is gone. */
-void replica_digests_forget(struct replica *c, uint64_t now_us)
+void replica_digests_forget(struct replica *replica, uint64_t now_us)
 {
-    struct raft_event event = {.type = RAFT_FENCE, .now_us = now_us, .ok = false};
-    c->digests = (struct replica_digests){0};
-    c->differs = false;
+    struct raft_event event = {.type = RAFT_DIVERGED, .now_us = now_us, .ok = false};
+    replica->digests = (struct replica_digests){0};
+    replica->differs = false;
     for (uint32_t i = 0; i < REPLICA_VERDICTS; i++)
-        if (c->awaited[i].index <= c->applied)
-            c->awaited[i].index = 0;
-    c->digest_last = (struct peer_digest){0};
-    if (c->fenced) {
-        c->fenced = false;
-        replica_step(c, &event, NULL, 0);
-        c->io.state_changed(c->io.self);
+        if (replica->awaited[i].index <= replica->applied)
+            replica->awaited[i].index = 0;
+    replica->digest_last = (struct peer_digest){0};
+    if (replica->diverged) {
+        replica->diverged = false;
+        replica_step(replica, &event, NULL, 0);
+        replica->io.state_changed(replica->io.self);
     }
 }
 
-bool replica_fenced(const struct replica *c)
+bool replica_diverged(const struct replica *replica)
 {
-    return c->fenced;
+    return replica->diverged;
 }
 
-struct peer_digest replica_digest_last(const struct replica *c)
+struct peer_digest replica_digest_last(const struct replica *replica)
 {
-    return c->digest_last;
+    return replica->digest_last;
 }
 
-raft_index replica_digest_disputed(const struct replica *c)
+raft_index replica_digest_disputed(const struct replica *replica)
 {
-    return c->disputed;
+    return replica->disputed;
 }

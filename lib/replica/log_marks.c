@@ -6,9 +6,9 @@
 
 static void append(struct log_marks *m, raft_index index)
 {
-    if (m->count == m->room) {
-        m->room = m->room ? 2 * m->room : 64;
-        m->marks = mem_realloc(m->marks, m->room * sizeof(*m->marks));
+    if (m->count == m->space) {
+        m->space = m->space ? 2 * m->space : 64;
+        m->marks = mem_realloc(m->marks, m->space * sizeof(*m->marks));
     }
     m->marks[m->count++] = (struct entry_mark){.index = index, .bytes = m->bytes};
 }

@@ -12,7 +12,7 @@
 
 struct log_marks {
     struct entry_mark *marks; /* in order */
-    size_t count, room;
+    size_t count, space;
     uint64_t step;  /* bytes between two */
     uint64_t bytes; /* of all entries that were ever told of */
 };

@@ -11,65 +11,66 @@
 /* The core knows who is a member, and the replica keeps with each configuration of the core the
  * addresses that its entry has: a member may have moved in between, and the log may be cut, and so
  * a membership written down, at each of them. */
-static struct membership *known_at(struct replica *c, raft_index index)
+static struct membership *known_at(struct replica *replica, raft_index index)
 {
-    for (uint32_t i = 0; i < c->known_count; i++)
-        if (c->known[i].configuration.index == index)
-            return &c->known[i];
+    for (uint32_t i = 0; i < replica->known_count; i++)
+        if (replica->known[i].configuration.index == index)
+            return &replica->known[i];
     return NULL;
 }
 
-static bool core_has(const struct replica *c, raft_index index)
+static bool core_has(const struct replica *replica, raft_index index)
 {
-    const struct raft_configuration *at = raft_configuration_at(c->raft, index);
+    const struct raft_configuration *at = raft_configuration_at(replica->raft, index);
     return at && at->index == index;
 }
 
 /* That of an entry which is gone, or of a configuration that the core has dropped. */
-static struct membership *place_for(struct replica *c, raft_index index)
+static struct membership *place_for(struct replica *replica, raft_index index)
 {
-    struct membership *m = known_at(c, index);
-    for (uint32_t i = 0; !m && i < c->known_count; i++)
-        if (!core_has(c, c->known[i].configuration.index))
-            m = &c->known[i];
+    struct membership *m = known_at(replica, index);
+    for (uint32_t i = 0; !m && i < replica->known_count; i++)
+        if (!core_has(replica, replica->known[i].configuration.index))
+            m = &replica->known[i];
     if (!m) {
-        ASSERT(c->known_count < RAFT_CONFIGURATIONS_MAX);
-        m = &c->known[c->known_count++];
+        ASSERT(replica->known_count < RAFT_CONFIGURATIONS_MAX);
+        m = &replica->known[replica->known_count++];
     }
     return m;
 }
 
-void replica_members_know(struct replica *c, const struct membership *m)
+void replica_members_know(struct replica *replica, const struct membership *m)
 {
-    if (core_has(c, m->configuration.index))
-        membership_copy(place_for(c, m->configuration.index), m);
+    if (core_has(replica, m->configuration.index))
+        membership_copy(place_for(replica, m->configuration.index), m);
 }
 
-void replica_members_only(struct replica *c, const struct membership *m)
+void replica_members_only(struct replica *replica, const struct membership *m)
 {
-    c->known[0] = *m;
-    c->known_count = 1;
+    replica->known[0] = *m;
+    replica->known_count = 1;
 }
 
 /* As in the configuration before it, but for the one who comes or has moved. */
-static void know_made(struct replica *c, const struct raft_configuration *made)
+static void know_made(struct replica *replica, const struct raft_configuration *made)
 {
-    const struct raft_configuration *before = raft_configuration_at(c->raft, made->index - 1);
-    struct membership *m = place_for(c, made->index);
-    const struct membership *last = known_at(c, before->index);
+    const struct raft_configuration *before = raft_configuration_at(replica->raft, made->index - 1);
+    struct membership *m = place_for(replica, made->index);
+    const struct membership *last = known_at(replica, before->index);
     ASSERT(last && last != m);
     memset(m, 0, sizeof(*m));
     m->configuration = *made;
     for (uint32_t i = 0; i < made->count; i++) {
         raft_id id = made->members[i].id;
-        const struct member_address *a =
-            c->newcomer && c->newcomer->id == id ? c->newcomer : membership_by_id(last, id);
+        const struct member_address *a = replica->newcomer && replica->newcomer->id == id
+                                             ? replica->newcomer
+                                             : membership_by_id(last, id);
         ASSERT(a);
         m->addresses[i] = *a;
     }
 }
 
-void replica_members_written(struct replica *c, const struct raft_update *u,
+void replica_members_written(struct replica *replica, const struct raft_update *u,
                              struct entry **attached, size_t attached_count)
 {
     struct membership m;
@@ -78,75 +79,75 @@ void replica_members_written(struct replica *c, const struct raft_update *u,
         if (e->kind == RAFT_CONFIGURATION && e->index >= u->write_first &&
             e->index <= u->write_last &&
             membership_decode(slice_of(e->data, e->size), e->index, &m, NULL) == 0)
-            replica_members_know(c, &m);
+            replica_members_know(replica, &m);
     }
     for (uint32_t i = 0; i < u->made_count; i++)
         if (u->made[i].kind == RAFT_CONFIGURATION)
-            know_made(c, u->made[i].configuration);
+            know_made(replica, u->made[i].configuration);
 }
 
 /* Whoever has gone is still known by name for some time. */
-const struct member_address *replica_address(const struct replica *c, raft_id id)
+const struct member_address *replica_address(const struct replica *replica, raft_id id)
 {
-    const struct member_address *a = membership_by_id(&c->membership, id);
-    for (uint32_t i = 0; !a && i < c->known_count; i++)
-        a = membership_by_id(&c->known[i], id);
+    const struct member_address *a = membership_by_id(&replica->membership, id);
+    for (uint32_t i = 0; !a && i < replica->known_count; i++)
+        a = membership_by_id(&replica->known[i], id);
     return a;
 }
 
-void replica_membership_of(struct replica *c, const struct raft_configuration *configuration,
+void replica_membership_of(struct replica *replica, const struct raft_configuration *configuration,
                            struct membership *out)
 {
-    const struct membership *m = known_at(c, configuration->index);
+    const struct membership *m = known_at(replica, configuration->index);
     ASSERT(m);
     membership_copy(out, m);
 }
 
-void replica_note_members(struct replica *c)
+void replica_note_members(struct replica *replica)
 {
-    const struct raft_configuration *latest = raft_configuration_latest(c->raft);
+    const struct raft_configuration *latest = raft_configuration_latest(replica->raft);
     for (uint32_t i = 0; i < latest->count; i++)
-        if (!raft_configuration_find(&c->membership.configuration, latest->members[i].id))
-            replica_peer_entered(c, latest->members[i].id);
-    replica_membership_of(c, latest, &c->membership);
+        if (!raft_configuration_find(&replica->membership.configuration, latest->members[i].id))
+            replica_peer_entered(replica, latest->members[i].id);
+    replica_membership_of(replica, latest, &replica->membership);
 }
 
-bool replica_single_voter(const struct replica *c)
+bool replica_single_voter(const struct replica *replica)
 {
-    const struct raft_configuration *latest = raft_configuration_latest(c->raft);
+    const struct raft_configuration *latest = raft_configuration_latest(replica->raft);
     uint32_t voters = 0;
     for (uint32_t i = 0; i < latest->count; i++)
         voters += (latest->members[i].flags & (RAFT_VOTER | RAFT_VOTER_OLD)) != 0;
-    return voters == 1 && raft_configuration_is_voter(latest, raft_self(c->raft));
+    return voters == 1 && raft_configuration_is_voter(latest, raft_self(replica->raft));
 }
 
 /* A vote in any configuration, committed or not, is only given to who was a member before. */
-bool replica_left_out(const struct replica *c)
+bool replica_left_out(const struct replica *replica)
 {
-    raft_id self = raft_self(c->raft);
+    raft_id self = raft_self(replica->raft);
     const struct raft_member *latest =
-        raft_configuration_find(raft_configuration_latest(c->raft), self);
+        raft_configuration_find(raft_configuration_latest(replica->raft), self);
     bool votes = latest && (latest->flags & (RAFT_VOTER | RAFT_VOTER_OLD));
-    return !raft_removed(c->raft) && !votes &&
-           !raft_configuration_find(raft_configuration_committed(c->raft), self);
+    return !raft_removed(replica->raft) && !votes &&
+           !raft_configuration_find(raft_configuration_committed(replica->raft), self);
 }
 
-void replica_told_removed(struct replica *c, raft_index configuration_index, uint64_t now_us)
+void replica_told_removed(struct replica *replica, raft_index configuration_index, uint64_t now_us)
 {
     struct raft_event event = {
         .type = RAFT_REMOVED, .now_us = now_us, .index = configuration_index};
-    if (c->install != INSTALL_SWITCHING)
-        replica_step(c, &event, NULL, 0);
+    if (replica->install != INSTALL_SWITCHING)
+        replica_step(replica, &event, NULL, 0);
 }
 
 /* ---- changes ---- */
 
-static int check_address(const struct replica *c, const struct member_address *a, raft_id replaced,
-                         bool *there, struct err *err)
+static int check_address(const struct replica *replica, const struct member_address *a,
+                         raft_id replaced, bool *there, struct err *err)
 {
     *there = false;
-    for (uint32_t i = 0; i < c->membership.configuration.count; i++) {
-        const struct member_address *other = &c->membership.addresses[i];
+    for (uint32_t i = 0; i < replica->membership.configuration.count; i++) {
+        const struct member_address *other = &replica->membership.addresses[i];
         if (other->id == a->id) {
             if (strcmp(other->name, a->name) != 0 || strcmp(other->url, a->url) != 0) {
                 return err_set(err, ERR_BAD_REQUEST, "this member is %s at %s already", other->name,
@@ -166,27 +167,27 @@ static int check_address(const struct replica *c, const struct member_address *a
     return 0;
 }
 
-int replica_change(struct replica *c, const struct raft_change *change,
+int replica_change(struct replica *replica, const struct raft_change *change,
                    const struct member_address *address, uint64_t now_us, struct err *err)
 {
     struct raft_event event = {.type = RAFT_CHANGE, .now_us = now_us, .change = change};
     bool there;
     int code;
-    if (raft_state(c->raft) != RAFT_LEADER)
+    if (raft_state(replica->raft) != RAFT_LEADER)
         return err_set(err, ERR_NO_LEADER, "this node does not lead");
-    if (c->shutting_down)
+    if (replica->shutting_down)
         return err_set(err, ERR_SHUTTING_DOWN, "this node shuts down");
     if (address && change->kind != RAFT_MOVE) {
-        code =
-            check_address(c, address, change->kind == RAFT_REPLACE ? change->id : 0, &there, err);
+        code = check_address(replica, address, change->kind == RAFT_REPLACE ? change->id : 0,
+                             &there, err);
         if (code != 0)
             return code;
         if (there && change->kind == RAFT_ADD_LEARNER)
             return 0; /* the same member again: the same answer */
     }
-    c->newcomer = address;
-    code = replica_step(c, &event, NULL, 0);
-    c->newcomer = NULL;
+    replica->newcomer = address;
+    code = replica_step(replica, &event, NULL, 0);
+    replica->newcomer = NULL;
     switch (code) {
     case 0: return 0;
     case ERR_CONFLICT:
@@ -207,10 +208,10 @@ int replica_change(struct replica *c, const struct raft_change *change,
     }
 }
 
-int replica_transfer(struct replica *c, raft_id to, uint64_t now_us, struct err *err)
+int replica_transfer(struct replica *replica, raft_id to, uint64_t now_us, struct err *err)
 {
     struct raft_event event = {.type = RAFT_TRANSFER, .now_us = now_us, .peer = to};
-    int code = replica_step(c, &event, NULL, 0);
+    int code = replica_step(replica, &event, NULL, 0);
     switch (code) {
     case 0: return 0;
     case ERR_NOT_FOUND:
@@ -221,7 +222,7 @@ int replica_transfer(struct replica *c, raft_id to, uint64_t now_us, struct err 
     }
 }
 
-bool replica_transfer_told(const struct replica *c)
+bool replica_transfer_told(const struct replica *replica)
 {
-    return c->transfer_told;
+    return replica->transfer_told;
 }

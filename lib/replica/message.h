@@ -17,14 +17,14 @@ struct peer_digest {
 
 /* What a member's disk has room for. No part of the JSON, which members of other releases would
  * refuse: a header of the reply bears it, and none means PEER_ROOM. */
-enum peer_room {
-    PEER_ROOM,
-    PEER_ROOM_DELETES, /* only */
-    PEER_ROOM_NONE,
+enum peer_space {
+    PEER_SPACE,
+    PEER_SPACE_DELETES, /* only */
+    PEER_SPACE_NONE,
 };
 
 /* Whether a member is able to store entries and to lead. A header of its replies carries this, as
- * it does enum peer_room; a reply without that header means PEER_SOUND. */
+ * it does enum peer_space; a reply without that header means PEER_SOUND. */
 enum peer_condition {
     PEER_SOUND,
     PEER_DIVERGED,    /* it stores entries, but its state differs from that of the majority */
@@ -66,7 +66,7 @@ struct peer_message {
      * has. */
     struct peer_digest digest;
     raft_index kept;               /* HEARTBEAT, in a header too: the sender's replica_log_kept */
-    enum peer_room room;           /* a reply's */
+    enum peer_space space;         /* a reply's */
     enum peer_condition condition; /* a reply's */
     struct entry **entries; /* APPEND: message.entry_count of them, one reference each; owned */
 };

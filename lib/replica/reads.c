@@ -13,117 +13,122 @@
 /* What was committed when a read index was asked for, this node has handed out: so it was up to
  * date then. Nothing else says so much: a leader that speaks may be none any more, and what it
  * sends may have lain somewhere. */
-static void note_fresh(struct replica *c, uint64_t asked_us, raft_index index)
+static void note_fresh(struct replica *replica, uint64_t asked_us, raft_index index)
 {
-    if (asked_us > c->fresh_us && index <= c->handed) {
-        c->fresh_us = asked_us;
-    } else if (asked_us > c->fresh_us && c->fresh_next_us == 0) {
-        c->fresh_next_us = asked_us;
-        c->fresh_next = index;
+    if (asked_us > replica->fresh_us && index <= replica->handed) {
+        replica->fresh_us = asked_us;
+    } else if (asked_us > replica->fresh_us && replica->fresh_next_us == 0) {
+        replica->fresh_next_us = asked_us;
+        replica->fresh_next = index;
     }
 }
 
-static void note_handed(struct replica *c)
+static void note_handed(struct replica *replica)
 {
-    if (c->fresh_next_us > 0 && c->fresh_next <= c->handed) {
-        c->fresh_us = c->fresh_next_us > c->fresh_us ? c->fresh_next_us : c->fresh_us;
-        c->fresh_next_us = 0;
+    if (replica->fresh_next_us > 0 && replica->fresh_next <= replica->handed) {
+        replica->fresh_us =
+            replica->fresh_next_us > replica->fresh_us ? replica->fresh_next_us : replica->fresh_us;
+        replica->fresh_next_us = 0;
     }
 }
 
 /* Whether a stale read with a bound must ask for a read index: one that did is not older than
  * itself. */
-static bool must_ask(struct replica *c, const struct replica_request *r, uint64_t now_us)
+static bool must_ask(struct replica *replica, const struct replica_request *r, uint64_t now_us)
 {
-    note_handed(c);
+    note_handed(replica);
     return r->mode == REPLICA_STALE && r->max_stale_us > 0 && r->term == 0 &&
-           (c->fresh_us == 0 || now_us - c->fresh_us > r->max_stale_us);
+           (replica->fresh_us == 0 || now_us - replica->fresh_us > r->max_stale_us);
 }
 
 /* Why a read is not served by this node's state as it is now; 0: it is. */
-static int unfit(const struct replica *c, const struct replica_request *r, const char **why)
+static int unfit(const struct replica *replica, const struct replica_request *r, const char **why)
 {
-    if (raft_removed(c->raft)) {
+    if (raft_removed(replica->raft)) {
         *why = "this node was removed from the cluster";
         return ERR_REMOVED;
     }
-    if (c->fenced && !r->fenced_too) {
+    if (replica->diverged && !r->diverged_too) {
         *why = "this node's state differs from that of a majority; ask another";
         return ERR_NO_LEADER;
     }
     return 0;
 }
 
-static void batch_read(struct replica *c, struct replica_request *r, enum replica_read_list list)
+static void batch_read(struct replica *replica, struct replica_request *r,
+                       enum replica_read_list list)
 {
     r->state = REPLICA_BATCHED;
     r->list = (uint8_t)list;
-    r->lease_until_us = 0;
-    TAILQ_INSERT_TAIL(&c->read_lists[list], r, link);
+    r->read_lease_until_us = 0;
+    TAILQ_INSERT_TAIL(&replica->read_lists[list], r, link);
 }
 
 /* While the state machine changes its files nothing may be asked of it. */
-static void dispatch_read(struct replica *c, struct replica_request *r, uint64_t now_us)
+static void dispatch_read(struct replica *replica, struct replica_request *r, uint64_t now_us)
 {
     const char *why;
-    if (r->index > c->handed || c->install == INSTALL_SWITCHING) {
+    if (r->index > replica->handed || replica->install == INSTALL_SWITCHING) {
         r->state = REPLICA_APPLYING;
-        RB_INSERT(replica_index_tree, &c->reads, r);
-        replica_deadline_set(c, r);
+        RB_INSERT(replica_index_tree, &replica->reads, r);
+        replica_deadline_set(replica, r);
         return;
     }
-    int code = unfit(c, r, &why); /* it may have waited long */
+    int code = unfit(replica, r, &why); /* it may have waited long */
     if (code != 0) {
-        replica_answer_error(c, r, code, OUTCOME_NONE, why);
+        replica_answer_error(replica, r, code, OUTCOME_NONE, why);
         return;
     }
-    if (must_ask(c, r, now_us)) {
-        batch_read(c, r, READS_BY_INDEX);
+    if (must_ask(replica, r, now_us)) {
+        batch_read(replica, r, READS_BY_INDEX);
         return;
     }
-    replica_deadline_clear(c, r);
+    replica_deadline_clear(replica, r);
     r->state = REPLICA_READING;
-    c->io.read(c->io.self, r);
+    replica->io.read(replica->io.self, r);
 }
 
-void replica_reads_ready(struct replica *c, uint64_t now_us)
+void replica_reads_ready(struct replica *replica, uint64_t now_us)
 {
     struct replica_request *r;
-    if (c->install == INSTALL_SWITCHING)
+    if (replica->install == INSTALL_SWITCHING)
         return;
-    note_handed(c);
-    while ((r = RB_MIN(replica_index_tree, &c->reads)) != NULL && r->index <= c->handed) {
-        RB_REMOVE(replica_index_tree, &c->reads, r);
-        dispatch_read(c, r, now_us);
+    note_handed(replica);
+    while ((r = RB_MIN(replica_index_tree, &replica->reads)) != NULL &&
+           r->index <= replica->handed) {
+        RB_REMOVE(replica_index_tree, &replica->reads, r);
+        dispatch_read(replica, r, now_us);
     }
 }
 
-void replica_read_request(struct replica *c, struct replica_request *r, uint64_t now_us)
+void replica_read_request(struct replica *replica, struct replica_request *r, uint64_t now_us)
 {
     const char *why;
     ASSERT(r->state == REPLICA_IDLE && !r->write);
     r->entry = NULL;
     r->term = 0;
     r->index = r->min_index;
-    r->lease_until_us = 0;
-    c->pending_reads++;
-    int code = unfit(c, r, &why);
-    if (c->pending_reads > c->options.pending_reads_max) {
-        replica_answer_error(c, r, ERR_OVERLOADED, OUTCOME_NONE, "too many reads are pending");
+    r->read_lease_until_us = 0;
+    replica->pending_reads++;
+    int code = unfit(replica, r, &why);
+    if (replica->pending_reads > replica->options.pending_reads_max) {
+        replica_answer_error(replica, r, ERR_OVERLOADED, OUTCOME_NONE,
+                             "too many reads are pending");
     } else if (code != 0) {
-        replica_answer_error(c, r, code, OUTCOME_NONE, why);
+        replica_answer_error(replica, r, code, OUTCOME_NONE, why);
     } else if (r->mode == REPLICA_STALE) { /* one that must ask does so from there */
-        c->figures.reads_stale++;
-        dispatch_read(c, r, now_us);
+        replica->figures.reads_stale++;
+        dispatch_read(replica, r, now_us);
     } else {
-        batch_read(c, r, r->mode == REPLICA_LEASE ? READS_BY_LEASE : READS_BY_INDEX);
+        batch_read(replica, r,
+                   r->mode == REPLICA_READ_LEASE ? READS_BY_READ_LEASE : READS_BY_INDEX);
     }
 }
 
-static struct replica_read_batch *find_batch(struct replica *c, uint64_t id)
+static struct replica_read_batch *find_batch(struct replica *replica, uint64_t id)
 {
     struct replica_read_batch *b;
-    TAILQ_FOREACH(b, &c->read_batches, link)
+    TAILQ_FOREACH(b, &replica->read_batches, link)
     {
         if (b->id == id)
             return b;
@@ -132,17 +137,18 @@ static struct replica_read_batch *find_batch(struct replica *c, uint64_t id)
 }
 
 /* One that was to be fresh only says so: whoever asked for it can do with less. */
-void replica_read_fail(struct replica *c, struct replica_request *r, int code, const char *why)
+void replica_read_fail(struct replica *replica, struct replica_request *r, int code,
+                       const char *why)
 {
     if (r->mode == REPLICA_STALE && r->max_stale_us > 0 && r->term == 0 &&
         (code == ERR_NO_LEADER || code == ERR_TIMEOUT)) {
         code = ERR_TOO_STALE;
         why = "this node cannot say that it is as fresh as asked for";
     }
-    replica_answer_error(c, r, code, OUTCOME_NONE, why);
+    replica_answer_error(replica, r, code, OUTCOME_NONE, why);
 }
 
-void replica_reads_fail(struct replica *c, struct replica_list *reads, int code)
+void replica_reads_fail(struct replica *replica, struct replica_list *reads, int code)
 {
     struct replica_request *r;
     const char *why = "no leader is known";
@@ -153,84 +159,85 @@ void replica_reads_fail(struct replica *c, struct replica_list *reads, int code)
     }
     while ((r = TAILQ_FIRST(reads)) != NULL) {
         TAILQ_REMOVE(reads, r, link);
-        replica_read_fail(c, r, code, why);
+        replica_read_fail(replica, r, code, why);
     }
 }
 
-void replica_reads_ask(struct replica *c, enum replica_read_list list, uint64_t now_us)
+void replica_reads_ask(struct replica *replica, enum replica_read_list list, uint64_t now_us)
 {
-    bool lease = list == READS_BY_LEASE;
-    struct raft_event event = {.type = RAFT_READ, .now_us = now_us, .read.lease = lease};
+    bool read_lease = list == READS_BY_READ_LEASE;
+    struct raft_event event = {.type = RAFT_READ, .now_us = now_us, .read.read_lease = read_lease};
     struct replica_read_batch *b = mem_zalloc(sizeof(*b));
     struct replica_request *r;
-    uint64_t id = ++c->next_read;
+    uint64_t id = ++replica->next_read;
     b->id = event.read.id = id;
-    b->lease = lease;
+    b->read_lease = read_lease;
     b->asked_us = now_us;
-    b->leader = raft_leader(c->raft);
-    b->term = raft_term_current(c->raft);
+    b->leader = raft_leader(replica->raft);
+    b->term = raft_term_current(replica->raft);
     TAILQ_INIT(&b->reads);
-    TAILQ_CONCAT(&b->reads, &c->read_lists[list], link);
+    TAILQ_CONCAT(&b->reads, &replica->read_lists[list], link);
     TAILQ_FOREACH(r, &b->reads, link)
     {
         r->state = REPLICA_INDEXING;
         r->batch = b;
     }
-    TAILQ_INSERT_TAIL(&c->read_batches, b, link);
-    int code = replica_step(c, &event, NULL, 0);
-    b = find_batch(c, id); /* often answered in the same step, and gone */
+    TAILQ_INSERT_TAIL(&replica->read_batches, b, link);
+    int code = replica_step(replica, &event, NULL, 0);
+    b = find_batch(replica, id); /* often answered in the same step, and gone */
     if (!b)
         return;
     if (code != 0) {
-        TAILQ_REMOVE(&c->read_batches, b, link);
-        replica_reads_fail(c, &b->reads, code);
+        TAILQ_REMOVE(&replica->read_batches, b, link);
+        replica_reads_fail(replica, &b->reads, code);
         mem_free(b);
         return;
     }
     TAILQ_FOREACH(r, &b->reads, link)
     {
-        replica_deadline_set(c, r);
+        replica_deadline_set(replica, r);
     }
 }
 
 /* Nothing was served: the new leader is asked at once, the one that refused after a while. */
-static void ask_again(struct replica *c, struct replica_request *r,
+static void ask_again(struct replica *replica, struct replica_request *r,
                       const struct replica_read_batch *b, uint64_t now_us)
 {
-    if (b->leader == raft_leader(c->raft) && b->term == raft_term_current(c->raft)) {
-        if (TAILQ_EMPTY(&c->read_lists[READS_LATER]))
-            c->later_us = now_us + c->options.raft.heartbeat_interval_us;
-        batch_read(c, r, READS_LATER);
+    if (b->leader == raft_leader(replica->raft) && b->term == raft_term_current(replica->raft)) {
+        if (TAILQ_EMPTY(&replica->read_lists[READS_LATER]))
+            replica->later_us = now_us + replica->options.raft.heartbeat_interval_us;
+        batch_read(replica, r, READS_LATER);
     } else {
-        batch_read(c, r, b->lease ? READS_BY_LEASE : READS_BY_INDEX);
+        batch_read(replica, r, b->read_lease ? READS_BY_READ_LEASE : READS_BY_INDEX);
     }
 }
 
-void replica_read_result(struct replica *c, const struct raft_read_result *result, uint64_t now_us)
+void replica_read_result(struct replica *replica, const struct raft_read_result *result,
+                         uint64_t now_us)
 {
-    struct replica_read_batch *b = find_batch(c, result->id);
+    struct replica_read_batch *b = find_batch(replica, result->id);
     struct replica_request *r;
     if (!b) /* all its reads have run into their deadlines */
         return;
-    TAILQ_REMOVE(&c->read_batches, b, link);
+    TAILQ_REMOVE(&replica->read_batches, b, link);
     if (result->status == 0)
-        note_fresh(c, b->asked_us, result->index);
+        note_fresh(replica, b->asked_us, result->index);
     while ((r = TAILQ_FIRST(&b->reads)) != NULL) {
         TAILQ_REMOVE(&b->reads, r, link);
         r->batch = NULL;
         if (result->status == 0) {
             r->index = result->index > r->min_index ? result->index : r->min_index;
-            r->lease_until_us = result->lease_until_us;
-            r->term = raft_term_current(c->raft);
-            if (result->lease_until_us > 0)
-                c->figures.reads_by_lease++;
+            r->read_lease_until_us = result->read_lease_until_us;
+            r->term = raft_term_current(replica->raft);
+            if (result->read_lease_until_us > 0)
+                replica->figures.reads_by_read_lease++;
             else
-                c->figures.reads_by_index++;
-            dispatch_read(c, r, now_us);
-        } else if (raft_leader(c->raft) != 0 && r->deadline_us > now_us) {
-            ask_again(c, r, b, now_us);
+                replica->figures.reads_by_index++;
+            dispatch_read(replica, r, now_us);
+        } else if (raft_leader(replica->raft) != 0 && r->deadline_us > now_us) {
+            ask_again(replica, r, b, now_us);
         } else {
-            replica_read_fail(c, r, ERR_NO_LEADER, "leadership changed during the read");
+            replica_read_fail(replica, r, ERR_NO_LEADER, "leadership changed during the read");
         }
     }
     mem_free(b);
@@ -238,21 +245,23 @@ void replica_read_result(struct replica *c, const struct raft_read_result *resul
 
 /* A lease ends by the clock, and at once when leadership is handed over: that election waits for
  * nobody's promise. One of a later term says nothing of the time between (§6.4.1). */
-static bool lease_held(const struct replica *c, const struct replica_request *r, uint64_t now_us)
+static bool read_lease_held(const struct replica *replica, const struct replica_request *r,
+                            uint64_t now_us)
 {
-    return now_us < r->lease_until_us && r->term == raft_term_current(c->raft) &&
-           raft_lease_until_us(c->raft) != 0;
+    return now_us < r->read_lease_until_us && r->term == raft_term_current(replica->raft) &&
+           raft_read_lease_until_us(replica->raft) != 0;
 }
 
-bool replica_read_done(struct replica *c, struct replica_request *r, uint64_t now_us)
+bool replica_read_done(struct replica *replica, struct replica_request *r, uint64_t now_us)
 {
     ASSERT(r->state == REPLICA_READING);
-    if ((c->fenced && !r->fenced_too) || (r->lease_until_us > 0 && !lease_held(c, r, now_us))) {
+    if ((replica->diverged && !r->diverged_too) ||
+        (r->read_lease_until_us > 0 && !read_lease_held(replica, r, now_us))) {
         MARK(READ_ANEW);
-        batch_read(c, r, READS_BY_INDEX);
+        batch_read(replica, r, READS_BY_INDEX);
         return false;
     }
     r->state = REPLICA_IDLE;
-    c->pending_reads--;
+    replica->pending_reads--;
     return true;
 }

@@ -14,14 +14,14 @@ enum { REPLICA_APPLY_BATCH = 1024 }; /* entries handed to the state machine in o
 
 /* ---- an update, carried out ---- */
 
-static struct entry *entry_made(struct replica *c, const struct raft_made_entry *made,
+static struct entry *entry_made(struct replica *replica, const struct raft_made_entry *made,
                                 raft_term term)
 {
     struct entry *e;
     if (made->kind == RAFT_CONFIGURATION) {
         struct membership m;
         struct buf b;
-        replica_membership_of(c, made->configuration, &m);
+        replica_membership_of(replica, made->configuration, &m);
         buf_init(&b, LIMIT_ENTRY_BYTES);
         membership_encode(&m, &b);
         e = entry_new(RAFT_CONFIGURATION, b.data, b.len);
@@ -35,27 +35,27 @@ static struct entry *entry_made(struct replica *c, const struct raft_made_entry 
 
 /* A leader that learns of a later time only now (its log reached farther than what was applied, or
  * a snapshot did) goes on from there: else its own time would stand still until it caught up. */
-static void note_cluster_time(struct replica *c, uint64_t time_ms, uint64_t now_us)
+static void note_cluster_time(struct replica *replica, uint64_t time_ms, uint64_t now_us)
 {
-    if (time_ms > replica_cluster_time_ms(c, now_us)) {
-        c->cluster_base_ms = time_ms;
-        c->cluster_base_us = now_us;
+    if (time_ms > replica_cluster_time_ms(replica, now_us)) {
+        replica->cluster_base_ms = time_ms;
+        replica->cluster_base_us = now_us;
     }
-    if (time_ms > c->cluster_time_ms)
-        c->cluster_time_ms = time_ms;
+    if (time_ms > replica->cluster_time_ms)
+        replica->cluster_time_ms = time_ms;
 }
 
-static void note_entry_time(struct replica *c, const struct entry *e, uint64_t now_us)
+static void note_entry_time(struct replica *replica, const struct entry *e, uint64_t now_us)
 {
     struct command command;
     if (e->kind == RAFT_NORMAL && command_decode(slice_of(e->data, e->size), &command, NULL) == 0)
-        note_cluster_time(c, command.cluster_time_ms, now_us);
+        note_cluster_time(replica, command.cluster_time_ms, now_us);
 }
 
 /* The write for the disk; its entries enter the cache first, so that appends of the same update
  * find them there. */
-static void take_write(struct replica *c, const struct raft_update *u, struct entry **attached,
-                       size_t attached_count, uint64_t now_us)
+static void take_write(struct replica *replica, const struct raft_update *u,
+                       struct entry **attached, size_t attached_count, uint64_t now_us)
 {
     struct replica_write *w = mem_alloc(sizeof(*w));
     raft_index attached_first = attached_count > 0 ? attached[0]->index : 0;
@@ -67,8 +67,8 @@ static void take_write(struct replica *c, const struct raft_update *u, struct en
         .truncate_from = u->truncate_from,
     };
     if (u->truncate_from > 0) {
-        log_cache_truncate(&c->cache, u->truncate_from);
-        log_marks_truncate(&c->marks, u->truncate_from);
+        log_cache_truncate(&replica->cache, u->truncate_from);
+        log_marks_truncate(&replica->marks, u->truncate_from);
     }
     if (u->write_first > 0) {
         w->entry_count = (size_t)(u->write_last - u->write_first + 1);
@@ -77,105 +77,109 @@ static void take_write(struct replica *c, const struct raft_update *u, struct en
     for (size_t k = 0; k < w->entry_count; k++) {
         raft_index index = u->write_first + k;
         if (made < u->made_count && u->made[made].index == index) {
-            w->entries[k] = entry_made(c, &u->made[made++], raft_term_at(c->raft, index));
+            w->entries[k] =
+                entry_made(replica, &u->made[made++], raft_term_at(replica->raft, index));
         } else {
             ASSERT(attached_first > 0 && index >= attached_first &&
                    index - attached_first < attached_count);
             w->entries[k] = entry_ref(attached[index - attached_first]);
-            note_entry_time(c, w->entries[k], now_us);
+            note_entry_time(replica, w->entries[k], now_us);
         }
-        log_marks_add(&c->marks, index, w->entries[k]->size);
-        log_cache_append(&c->cache, w->entries[k]);
+        log_marks_add(&replica->marks, index, w->entries[k]->size);
+        log_cache_append(&replica->cache, w->entries[k]);
     }
-    if (c->persist_issued == c->persist_done)
-        c->persist_since_us = now_us;
-    ASSERT(u->persist > c->persist_issued);
-    c->persist_issued = u->persist;
-    c->io.persist(c->io.self, w);
+    if (replica->persist_issued == replica->persist_done)
+        replica->persist_since_us = now_us;
+    ASSERT(u->persist > replica->persist_issued);
+    replica->persist_issued = u->persist;
+    replica->io.persist(replica->io.self, w);
 }
 
-static void hand_out_message(struct replica *c, const struct raft_message *m)
+static void hand_out_message(struct replica *replica, const struct raft_message *m)
 {
     struct peer_message out;
     if (!raft_message_is_request(m->type) && m->type != RAFT_SEND_SNAPSHOT) {
-        c->io.reply(c->io.self, m->context, m);
+        replica->io.reply(replica->io.self, m->context, m);
     } else if (m->type == RAFT_APPEND) {
-        replica_append_out(c, m);
+        replica_append_out(replica, m);
     } else if (m->type == RAFT_SEND_SNAPSHOT) {
-        replica_snapshot_sending(c, m->to, m->snapshot_index); /* a copy may reach no farther */
-        c->io.snapshot_send(c->io.self, m->to, m->snapshot_index);
+        replica_snapshot_sending(replica, m->to,
+                                 m->snapshot_index); /* a copy may reach no farther */
+        replica->io.snapshot_send(replica->io.self, m->to, m->snapshot_index);
     } else {
         memset(&out, 0, sizeof(out));
-        out.cluster = c->cluster_id;
+        out.cluster = replica->cluster_id;
         out.message = *m;
         if (m->type == RAFT_HEARTBEAT) {
-            out.digest = c->verdict;
-            out.kept = replica_log_kept(c);
+            out.digest = replica->verdict;
+            out.kept = replica_log_kept(replica);
         }
-        c->transfer_told |= m->type == RAFT_TIMEOUT_NOW;
-        c->io.send(c->io.self, &out);
+        replica->transfer_told |= m->type == RAFT_TIMEOUT_NOW;
+        replica->io.send(replica->io.self, &out);
     }
 }
 
-static void note_state(struct replica *c, uint64_t now_us)
+static void note_state(struct replica *replica, uint64_t now_us)
 {
-    enum raft_state state = raft_state(c->raft);
-    if (state == c->seen_state)
+    enum raft_state state = raft_state(replica->raft);
+    if (state == replica->seen_state)
         return;
-    if (state == RAFT_CANDIDATE || (state == RAFT_LEADER && c->seen_state != RAFT_CANDIDATE))
-        c->figures.elections++;
+    if (state == RAFT_CANDIDATE || (state == RAFT_LEADER && replica->seen_state != RAFT_CANDIDATE))
+        replica->figures.elections++;
     if (state == RAFT_LEADER) {
-        c->figures.leader_changes++;
-        c->cluster_base_ms = c->cluster_time_ms;
-        c->cluster_base_us = now_us;
-        c->expiring = 0;
-        c->answered_footprint = c->commit_waits_us = 0;
-        for (uint32_t i = 0; i < c->peer_count; i++) /* it may be long since they last replied */
-            c->peers[i].condition = PEER_SOUND;
-        c->transfer_told = false; /* who is told may campaign as long as this term lasts */
+        replica->figures.leader_changes++;
+        replica->cluster_base_ms = replica->cluster_time_ms;
+        replica->cluster_base_us = now_us;
+        replica->expiring = 0;
+        replica->answered_footprint = replica->commit_waits_us = 0;
+        for (uint32_t i = 0; i < replica->peer_count;
+             i++) /* it may be long since they last replied */
+            replica->peers[i].condition = PEER_SOUND;
+        replica->transfer_told = false; /* who is told may campaign as long as this term lasts */
     }
-    if (c->seen_state == RAFT_LEADER)
-        replica_outboxes_clear(c);
-    c->seen_state = state;
+    if (replica->seen_state == RAFT_LEADER)
+        replica_outboxes_clear(replica);
+    replica->seen_state = state;
 }
 
-int replica_step(struct replica *c, struct raft_event *event, struct entry **attached,
+int replica_step(struct replica *replica, struct raft_event *event, struct entry **attached,
                  size_t attached_count)
 {
     struct raft_update u;
-    bool was_removed = c->removed;
-    int code = raft_step(c->raft, event, &u);
-    bool removed_changed = (c->removed = raft_removed(c->raft)) != was_removed;
-    if (c->io.stepped)
-        c->io.stepped(c->io.self, event, &u, code);
-    c->wake_us = u.wake_us;
-    c->contradicted |= u.contradicted;
+    bool was_removed = replica->removed;
+    int code = raft_step(replica->raft, event, &u);
+    bool removed_changed = (replica->removed = raft_removed(replica->raft)) != was_removed;
+    if (replica->io.stepped)
+        replica->io.stepped(replica->io.self, event, &u, code);
+    replica->wake_us = u.wake_us;
+    replica->contradicted |= u.contradicted;
     if (u.proposed_first > 0)
         for (size_t i = 0; i < attached_count; i++)
             entry_place(attached[i], u.proposed_first + i, u.proposed_term);
     if (u.state_changed)
-        note_state(c, event->now_us);
+        note_state(replica, event->now_us);
     if (u.configuration_changed)
-        replica_members_written(c, &u, attached, attached_count);
+        replica_members_written(replica, &u, attached, attached_count);
     if (u.persist > 0)
-        take_write(c, &u, attached, attached_count, event->now_us);
-    ASSERT(c->cache.next == raft_last_index(c->raft) + 1);
-    if (c->seen_state == RAFT_LEADER)
-        replica_note_commit(c, event->now_us);
+        take_write(replica, &u, attached, attached_count, event->now_us);
+    ASSERT(replica->cache.next == raft_last_index(replica->raft) + 1);
+    if (replica->seen_state == RAFT_LEADER)
+        replica_note_commit(replica, event->now_us);
     if (u.configuration_changed) { /* before anything is sent to a new member */
-        replica_note_members(c);
-        c->io.membership(c->io.self, &c->membership);
+        replica_note_members(replica);
+        replica->io.membership(replica->io.self, &replica->membership);
     }
     for (uint32_t i = 0; i < u.message_count; i++)
-        hand_out_message(c, &u.messages[i]);
+        hand_out_message(replica, &u.messages[i]);
     for (uint32_t i = 0; i < u.read_count; i++)
-        replica_read_result(c, &u.reads[i], event->now_us);
+        replica_read_result(replica, &u.reads[i], event->now_us);
     if (u.state_changed)
-        c->later_us = event->now_us; /* another leader, perhaps: what it refused is asked again */
+        replica->later_us =
+            event->now_us; /* another leader, perhaps: what it refused is asked again */
     if (u.state_changed || removed_changed)
-        c->io.state_changed(c->io.self);
-    replica_install_continue(c);
-    replica_hand_out(c, event->now_us);
+        replica->io.state_changed(replica->io.self);
+    replica_install_continue(replica);
+    replica_hand_out(replica, event->now_us);
     return code;
 }
 
@@ -183,160 +187,164 @@ int replica_step(struct replica *c, struct raft_event *event, struct entry **att
 
 /* What our own disk and the state machine have still to take is little: all of it in the cache, and
  * in writes under way, which one transaction can finish. Otherwise clients wait for them, too. */
-static bool keeps_up(const struct replica *c)
+static bool keeps_up(const struct replica *replica)
 {
-    return c->cache.first <= c->handed + 1 &&
-           !log_cache_over(&c->cache, c->options.cache_bytes_max) &&
-           c->persist_issued - c->persist_done <= RAFT_WRITES_MAX;
+    return replica->cache.first <= replica->handed + 1 &&
+           !log_cache_over(&replica->cache, replica->options.cache_bytes_max) &&
+           replica->persist_issued - replica->persist_done <= RAFT_WRITES_MAX;
 }
 
 /* What is not in kv.db yet takes all the memory that it may. Who admits writes does not get here by
  * them (replica_route_write): this is for members that hear of entries, or replay them, faster than
  * their disk takes them. */
-static bool overlay_full(const struct replica *c)
+static bool overlay_full(const struct replica *replica)
 {
-    return c->overlay_bytes > c->options.overlay_bytes_max;
+    return replica->overlay_bytes > replica->options.overlay_bytes_max;
 }
 
 /* Of the log's tail there must be in memory what is not durable. What waits for the state machine
  * can be read again from raft.db; a leader keeps it all the same while it is only a moment behind,
  * since reading costs its disk more than one write of large values saves. It never keeps more for
  * that purpose than its waiting clients could hold. */
-static void trim_cache(struct replica *c, raft_index durable)
+static void trim_cache(struct replica *replica, raft_index durable)
 {
-    bool waits = c->handed < durable && c->seen_state == RAFT_LEADER && !overlay_full(c);
-    log_cache_trim(&c->cache, (waits ? c->handed : durable) + 1, c->options.cache_bytes_max);
+    bool waits =
+        replica->handed < durable && replica->seen_state == RAFT_LEADER && !overlay_full(replica);
+    log_cache_trim(&replica->cache, (waits ? replica->handed : durable) + 1,
+                   replica->options.cache_bytes_max);
     if (waits)
-        log_cache_trim(&c->cache, durable + 1, c->options.cache_bytes_max + c->pending_bytes);
+        log_cache_trim(&replica->cache, durable + 1,
+                       replica->options.cache_bytes_max + replica->pending_bytes);
 }
 
 /* Entries go to the state machine only up to min(commit index, own durable index), on every
  * node. */
-void replica_hand_out(struct replica *c, uint64_t now_us)
+void replica_hand_out(struct replica *replica, uint64_t now_us)
 {
-    raft_index durable = raft_durable_index(c->raft);
-    raft_index commit = raft_commit_index(c->raft);
+    raft_index durable = raft_durable_index(replica->raft);
+    raft_index commit = raft_commit_index(replica->raft);
     raft_index limit = commit < durable ? commit : durable;
     struct entry *batch[REPLICA_APPLY_BATCH];
-    if (limit > c->applied + REPLICA_AHEAD_ENTRIES)
-        limit = c->applied + REPLICA_AHEAD_ENTRIES;
-    while (c->handed < limit && c->install == INSTALL_NONE && !overlay_full(c) &&
-           c->handed_bytes < c->options.apply_ahead_bytes) {
+    if (limit > replica->applied + REPLICA_AHEAD_ENTRIES)
+        limit = replica->applied + REPLICA_AHEAD_ENTRIES;
+    while (replica->handed < limit && replica->install == INSTALL_NONE && !overlay_full(replica) &&
+           replica->handed_bytes < replica->options.apply_ahead_bytes) {
         size_t n = 0;
-        while (n < REPLICA_APPLY_BATCH && c->handed + n < limit &&
-               c->handed_bytes < c->options.apply_ahead_bytes) {
-            struct entry *e = log_cache_get(&c->cache, c->handed + n + 1);
+        while (n < REPLICA_APPLY_BATCH && replica->handed + n < limit &&
+               replica->handed_bytes < replica->options.apply_ahead_bytes) {
+            struct entry *e = log_cache_get(&replica->cache, replica->handed + n + 1);
             if (!e)
                 break;
             batch[n++] = entry_ref(e);
-            c->handed_bytes += command_weight(e);
+            replica->handed_bytes += command_weight(e);
         }
         if (n == 0) {
-            if (c->apply_read == 0) {
-                c->apply_read = ++c->next_log_read;
-                c->io.log_read(c->io.self, c->apply_read, c->handed + 1, limit,
-                               c->options.append_bytes_max);
+            if (replica->apply_read == 0) {
+                replica->apply_read = ++replica->next_log_read;
+                replica->io.log_read(replica->io.self, replica->apply_read, replica->handed + 1,
+                                     limit, replica->options.append_bytes_max);
             }
             break;
         }
-        if (c->handed == c->applied)
-            c->apply_since_us = now_us;
-        c->handed += n;
-        c->io.apply(c->io.self, batch, n);
+        if (replica->handed == replica->applied)
+            replica->apply_since_us = now_us;
+        replica->handed += n;
+        replica->io.apply(replica->io.self, batch, n);
     }
-    replica_reads_ready(c, now_us);
-    trim_cache(c, durable);
-    replica_writes_committed(c, keeps_up(c) ? commit : c->handed);
+    replica_reads_ready(replica, now_us);
+    trim_cache(replica, durable);
+    replica_writes_committed(replica, keeps_up(replica) ? commit : replica->handed);
 }
 
-void replica_log_read(struct replica *c, uint64_t id, int code, struct entry **entries,
+void replica_log_read(struct replica *replica, uint64_t id, int code, struct entry **entries,
                       size_t count, uint64_t now_us)
 {
-    if (id != c->apply_read) {
-        if (!replica_peer_log_read(c, id, code, entries, count, now_us)) {
+    if (id != replica->apply_read) {
+        if (!replica_peer_log_read(replica, id, code, entries, count, now_us)) {
             for (size_t i = 0; i < count; i++)
                 entry_unref(entries[i]);
             mem_free(entries);
         }
         return;
     }
-    c->apply_read = 0;
-    if (code == 0 && c->install == INSTALL_NONE && count > 0 &&
-        entries[0]->index == c->handed + 1) {
+    replica->apply_read = 0;
+    if (code == 0 && replica->install == INSTALL_NONE && count > 0 &&
+        entries[0]->index == replica->handed + 1) {
         for (size_t i = 0; i < count; i++) {
-            c->handed_bytes += command_weight(entries[i]);
-            note_entry_time(c, entries[i], now_us);
+            replica->handed_bytes += command_weight(entries[i]);
+            note_entry_time(replica, entries[i], now_us);
         }
-        if (c->handed == c->applied)
-            c->apply_since_us = now_us;
-        c->handed += count;
-        c->io.apply(c->io.self, entries, count); /* takes the references */
+        if (replica->handed == replica->applied)
+            replica->apply_since_us = now_us;
+        replica->handed += count;
+        replica->io.apply(replica->io.self, entries, count); /* takes the references */
     } else {
         for (size_t i = 0; i < count; i++)
             entry_unref(entries[i]);
     }
     mem_free(entries);
-    replica_hand_out(c, now_us);
+    replica_hand_out(replica, now_us);
 }
 
-void replica_applied(struct replica *c, const struct replica_applied_entry *results, size_t count,
-                     uint64_t now_us)
+void replica_applied(struct replica *replica, const struct replica_applied_entry *results,
+                     size_t count, uint64_t now_us)
 {
     for (size_t i = 0; i < count; i++) {
-        ASSERT(results[i].result.index == c->applied + 1);
-        c->applied++;
-        c->handed_bytes -= results[i].bytes;
-        note_cluster_time(c, results[i].cluster_time_ms, now_us);
-        replica_resolve(c, &results[i]);
+        ASSERT(results[i].result.index == replica->applied + 1);
+        replica->applied++;
+        replica->handed_bytes -= results[i].bytes;
+        note_cluster_time(replica, results[i].cluster_time_ms, now_us);
+        replica_resolve(replica, &results[i]);
     }
-    c->apply_since_us = now_us;
-    replica_check_stall(c, now_us);
-    replica_install_continue(c);
-    replica_hand_out(c, now_us);
+    replica->apply_since_us = now_us;
+    replica_check_stall(replica, now_us);
+    replica_install_continue(replica);
+    replica_hand_out(replica, now_us);
 }
 
-void replica_persisted(struct replica *c, uint64_t persist, uint64_t now_us)
+void replica_persisted(struct replica *replica, uint64_t persist, uint64_t now_us)
 {
     struct raft_event event = {.type = RAFT_PERSISTED, .now_us = now_us, .persist = persist};
-    ASSERT(persist > c->persist_done && persist <= c->persist_issued);
-    c->persist_done = persist;
-    c->persist_since_us = now_us;
-    replica_step(c, &event, NULL, 0); /* first: with it an installation may begin */
-    replica_check_stall(c, now_us);
+    ASSERT(persist > replica->persist_done && persist <= replica->persist_issued);
+    replica->persist_done = persist;
+    replica->persist_since_us = now_us;
+    replica_step(replica, &event, NULL, 0); /* first: with it an installation may begin */
+    replica_check_stall(replica, now_us);
 }
 
 /* ---- stalls ---- */
 
 /* A full disk is not a hung one: a leader goes on for those who read, unless another member has
  * room. */
-static bool writes_hang(const struct replica *c)
+static bool writes_hang(const struct replica *replica)
 {
-    return c->persist_done < c->persist_issued &&
-           !(replica_room(c) == PEER_ROOM_NONE && raft_state(c->raft) == RAFT_LEADER);
+    return replica->persist_done < replica->persist_issued &&
+           !(replica_space(replica) == PEER_SPACE_NONE && raft_state(replica->raft) == RAFT_LEADER);
 }
 
 /* A write that is outstanding longer than an election timeout, on the disk or on the state machine,
  * is a stall. */
-void replica_check_stall(struct replica *c, uint64_t now_us)
+void replica_check_stall(struct replica *replica, uint64_t now_us)
 {
-    uint64_t limit_us = c->options.raft.election_timeout_us;
-    bool stalled = (writes_hang(c) && now_us > c->persist_since_us + limit_us) ||
-                   (c->applied < c->handed && now_us > c->apply_since_us + limit_us);
+    uint64_t limit_us = replica->options.raft.election_timeout_us;
+    bool stalled =
+        (writes_hang(replica) && now_us > replica->persist_since_us + limit_us) ||
+        (replica->applied < replica->handed && now_us > replica->apply_since_us + limit_us);
     struct raft_event event = {.type = RAFT_STALL, .now_us = now_us, .ok = stalled};
-    if (stalled != c->stalled && c->install != INSTALL_SWITCHING) {
-        c->stalled = stalled;
-        replica_step(c, &event, NULL, 0);
+    if (stalled != replica->stalled && replica->install != INSTALL_SWITCHING) {
+        replica->stalled = stalled;
+        replica_step(replica, &event, NULL, 0);
     }
 }
 
-void replica_overlay(struct replica *c, uint64_t bytes, uint64_t now_us)
+void replica_overlay(struct replica *replica, uint64_t bytes, uint64_t now_us)
 {
-    bool was_full = overlay_full(c);
-    if (bytes < c->overlay_bytes || !replica_overlay_nearly_full(c))
-        c->overlay_since_us = now_us;
-    c->overlay_bytes = bytes;
-    if (was_full && !overlay_full(c) && c->install == INSTALL_NONE)
-        replica_hand_out(c, now_us);
+    bool was_full = overlay_full(replica);
+    if (bytes < replica->overlay_bytes || !replica_overlay_nearly_full(replica))
+        replica->overlay_since_us = now_us;
+    replica->overlay_bytes = bytes;
+    if (was_full && !overlay_full(replica) && replica->install == INSTALL_NONE)
+        replica_hand_out(replica, now_us);
 }
 
 /* ---- time ---- */
@@ -346,49 +354,49 @@ static uint64_t min_u64(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
-uint64_t replica_wake_us(const struct replica *c)
+uint64_t replica_wake_us(const struct replica *replica)
 {
-    uint64_t limit_us = c->options.raft.election_timeout_us + 1;
-    uint64_t wake = c->install == INSTALL_SWITCHING ? UINT64_MAX : c->wake_us;
-    wake = min_u64(wake, replica_requests_wake_us(c));
-    wake = min_u64(wake, replica_peers_wake_us(c));
-    if (!c->stalled && writes_hang(c))
-        wake = min_u64(wake, c->persist_since_us + limit_us);
-    if (!c->stalled && c->applied < c->handed)
-        wake = min_u64(wake, c->apply_since_us + limit_us);
+    uint64_t limit_us = replica->options.raft.election_timeout_us + 1;
+    uint64_t wake = replica->install == INSTALL_SWITCHING ? UINT64_MAX : replica->wake_us;
+    wake = min_u64(wake, replica_requests_wake_us(replica));
+    wake = min_u64(wake, replica_peers_wake_us(replica));
+    if (!replica->stalled && writes_hang(replica))
+        wake = min_u64(wake, replica->persist_since_us + limit_us);
+    if (!replica->stalled && replica->applied < replica->handed)
+        wake = min_u64(wake, replica->apply_since_us + limit_us);
     return wake;
 }
 
-void replica_tick(struct replica *c, uint64_t now_us, uint64_t wall_ms)
+void replica_tick(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
 {
     struct raft_event event = {.type = RAFT_TICK, .now_us = now_us};
-    c->now_us = now_us;
-    c->wall_ms = wall_ms;
-    replica_check_stall(c, now_us);
-    if (c->install != INSTALL_SWITCHING) {
-        replica_step(c, &event, NULL, 0);
-        replica_peers_tick(c, now_us);
+    replica->now_us = now_us;
+    replica->wall_ms = wall_ms;
+    replica_check_stall(replica, now_us);
+    if (replica->install != INSTALL_SWITCHING) {
+        replica_step(replica, &event, NULL, 0);
+        replica_peers_tick(replica, now_us);
     }
-    replica_requests_expire(c, now_us);
+    replica_requests_expire(replica, now_us);
 }
 
-void replica_turn(struct replica *c, uint64_t now_us, uint64_t wall_ms)
+void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
 {
-    c->now_us = now_us;
-    c->wall_ms = wall_ms;
-    replica_requests_turn(c, now_us);
+    replica->now_us = now_us;
+    replica->wall_ms = wall_ms;
+    replica_requests_turn(replica, now_us);
 }
 
 /* The value in the last entry plus the monotonic time since this leader was elected. */
-uint64_t replica_cluster_time_ms(const struct replica *c, uint64_t now_us)
+uint64_t replica_cluster_time_ms(const struct replica *replica, uint64_t now_us)
 {
-    uint64_t by_clock = c->cluster_base_ms + (now_us - c->cluster_base_us) / 1000;
-    return by_clock > c->cluster_time_ms ? by_clock : c->cluster_time_ms;
+    uint64_t by_clock = replica->cluster_base_ms + (now_us - replica->cluster_base_us) / 1000;
+    return by_clock > replica->cluster_time_ms ? by_clock : replica->cluster_time_ms;
 }
 
 /* ---- life ---- */
 
-static int start_core(struct replica *c, const struct replica_start *s, struct err *err)
+static int start_core(struct replica *replica, const struct replica_start *s, struct err *err)
 {
     struct raft_start start = {
         .now_us = s->now_us,
@@ -408,7 +416,7 @@ static int start_core(struct replica *c, const struct replica_start *s, struct e
     for (uint32_t i = 0; i < s->membership_count; i++)
         configurations[i] = s->memberships[i].configuration;
     start.configurations = configurations;
-    int code = raft_init(c->raft, &c->options.raft, &start);
+    int code = raft_init(replica->raft, &replica->options.raft, &start);
     if (code != 0) {
         err_set(err, code,
                 "what is on disk is not a state that this node can start from (term %llu, "
@@ -419,109 +427,109 @@ static int start_core(struct replica *c, const struct replica_start *s, struct e
     mem_free(configurations);
     if (code != 0)
         return code;
-    replica_members_know(c, &s->snapshot.membership);
+    replica_members_know(replica, &s->snapshot.membership);
     for (uint32_t i = 0; i < s->membership_count; i++)
-        replica_members_know(c, &s->memberships[i]);
+        replica_members_know(replica, &s->memberships[i]);
     return 0;
 }
 
 int replica_new(const struct replica_options *options, const struct replica_io *io,
                 const struct replica_start *start, struct replica **out, struct err *err)
 {
-    struct replica *c = mem_alloc(sizeof(*c));
-    memset(c, 0, offsetof(struct replica, known));
-    c->options = *options;
-    c->io = *io;
-    c->raft = mem_alloc(raft_size());
-    c->cluster_id = start->cluster_id;
-    c->now_us = c->persist_since_us = start->now_us;
-    c->wall_ms = start->wall_ms;
-    c->room = c->delete_room = UINT64_MAX;
-    c->handed = c->applied = c->checkpointed = start->applied;
-    c->cluster_time_ms = c->cluster_base_ms = start->cluster_time_ms;
-    c->cluster_base_us = start->now_us;
-    log_cache_init(&c->cache, start->last_index + 1);
-    log_marks_init(&c->marks, start->marks, start->mark_count,
+    struct replica *replica = mem_alloc(sizeof(*replica));
+    memset(replica, 0, offsetof(struct replica, known));
+    replica->options = *options;
+    replica->io = *io;
+    replica->raft = mem_alloc(raft_size());
+    replica->cluster_id = start->cluster_id;
+    replica->now_us = replica->persist_since_us = start->now_us;
+    replica->wall_ms = start->wall_ms;
+    replica->space = replica->delete_space = UINT64_MAX;
+    replica->handed = replica->applied = replica->checkpointed = start->applied;
+    replica->cluster_time_ms = replica->cluster_base_ms = start->cluster_time_ms;
+    replica->cluster_base_us = start->now_us;
+    log_cache_init(&replica->cache, start->last_index + 1);
+    log_marks_init(&replica->marks, start->marks, start->mark_count,
                    options->trailing_bytes / REPLICA_MARKS);
-    replica_requests_init(c);
-    int code = start_core(c, start, err);
+    replica_requests_init(replica);
+    int code = start_core(replica, start, err);
     if (code != 0) {
-        replica_free(c);
+        replica_free(replica);
         return code;
     }
-    c->seen_state = raft_state(c->raft);
-    c->removed = raft_removed(c->raft);
-    replica_note_members(c);
-    c->wake_us = start->now_us;
-    *out = c;
+    replica->seen_state = raft_state(replica->raft);
+    replica->removed = raft_removed(replica->raft);
+    replica_note_members(replica);
+    replica->wake_us = start->now_us;
+    *out = replica;
     return 0;
 }
 
-void replica_shutdown(struct replica *c)
+void replica_shutdown(struct replica *replica)
 {
-    c->shutting_down = true;
+    replica->shutting_down = true;
 }
 
-void replica_free(struct replica *c)
+void replica_free(struct replica *replica)
 {
-    if (!c)
+    if (!replica)
         return;
-    replica_requests_free(c);
-    replica_peers_free(c);
-    log_cache_release(&c->cache);
-    log_marks_release(&c->marks);
-    mem_free(c->raft);
-    mem_free(c);
+    replica_requests_free(replica);
+    replica_peers_free(replica);
+    log_cache_release(&replica->cache);
+    log_marks_release(&replica->marks);
+    mem_free(replica->raft);
+    mem_free(replica);
 }
 
 /* ---- looking at it ---- */
 
-const struct raft *replica_raft(const struct replica *c)
+const struct raft *replica_raft(const struct replica *replica)
 {
-    return c->raft;
+    return replica->raft;
 }
 
-bool replica_removed(const struct replica *c)
+bool replica_removed(const struct replica *replica)
 {
-    return raft_removed(c->raft);
+    return raft_removed(replica->raft);
 }
 
-bool replica_stalled(const struct replica *c)
+bool replica_stalled(const struct replica *replica)
 {
-    return c->stalled;
+    return replica->stalled;
 }
 
-const struct membership *replica_membership(const struct replica *c)
+const struct membership *replica_membership(const struct replica *replica)
 {
-    return &c->membership;
+    return &replica->membership;
 }
 
-raft_index replica_applied_index(const struct replica *c)
+raft_index replica_applied_index(const struct replica *replica)
 {
-    return c->applied;
+    return replica->applied;
 }
 
-const struct entry *replica_log_entry(const struct replica *c, raft_index index)
+const struct entry *replica_log_entry(const struct replica *replica, raft_index index)
 {
-    return log_cache_get(&c->cache, index);
+    return log_cache_get(&replica->cache, index);
 }
 
-uint64_t replica_written(const struct replica *c)
+uint64_t replica_written(const struct replica *replica)
 {
-    return c->marks.bytes;
+    return replica->marks.bytes;
 }
 
-uint64_t replica_log_ahead(const struct replica *c)
+uint64_t replica_log_ahead(const struct replica *replica)
 {
-    return log_marks_behind(&c->marks, c->checkpointed);
+    return log_marks_behind(&replica->marks, replica->checkpointed);
 }
 
-void replica_figures(const struct replica *c, struct replica_figures *out)
+void replica_stats(const struct replica *replica, struct replica_stats *out)
 {
-    *out = c->figures;
-    out->pending_writes = c->pending_writes;
-    out->pending_reads = c->pending_reads;
-    out->pending_bytes = c->pending_bytes;
-    out->cache_bytes = c->cache.bytes;
-    out->cache_entries = c->cache.next - c->cache.first;
+    *out = replica->figures;
+    out->pending_writes = replica->pending_writes;
+    out->pending_reads = replica->pending_reads;
+    out->pending_bytes = replica->pending_bytes;
+    out->cache_bytes = replica->cache.bytes;
+    out->cache_entries = replica->cache.next - replica->cache.first;
 }

@@ -7,7 +7,7 @@
  * - requests.c: what those two share, turns and deadlines
  * - peers.c: appends out, in order and in slices; appends in, ordered for the core
  * - snapshot.c: cutting the log, sending and installing snapshots
- * - room.c: room on the disks, ours and the others'
+ * - space.c: room on the disks, ours and the others'
  * - health.c: whether the disks answer, and whether writes can commit
  * - digest.c: whether this node's state is what a majority has
  */
@@ -77,7 +77,7 @@ struct replica_peer {
     raft_index sending;
     uint64_t sending_from; /* marks.bytes when it began */
     struct replica_digests digests;
-    enum peer_room room;
+    enum peer_space space;
     enum peer_condition condition;
     raft_index starved_at;         /* what it has, while it has no room for more … */
     uint64_t starves_us, heard_us; /* … since when, and when it last said so */
@@ -92,14 +92,14 @@ TAILQ_HEAD(replica_list, replica_request);
 
 /* Reads that wait to be asked for; LATER: the leader refused them, and nothing else is known
  * yet. */
-enum replica_read_list { READS_BY_INDEX, READS_BY_LEASE, READS_LATER, READ_LISTS };
+enum replica_read_list { READS_BY_INDEX, READS_BY_READ_LEASE, READS_LATER, READ_LISTS };
 
 /* Reads that share one ReadIndex request. */
 struct replica_read_batch {
     uint64_t id, asked_us;
     raft_id leader; /* who was asked, in which term */
     raft_term term;
-    bool lease;
+    bool read_lease;
     struct replica_list reads;
     TAILQ_ENTRY(replica_read_batch) link;
 };
@@ -173,10 +173,10 @@ struct replica {
     raft_index fresh_next;
 
     bool stalled, shutting_down;
-    uint64_t now_us;            /* of the last tick or turn */
-    uint64_t room, delete_room; /* see replica_disk_room */
-    uint64_t low_due_us;        /* without room leadership is not handed over before */
-    bool transfer_told;         /* see replica_transfer_told */
+    uint64_t now_us;              /* of the last tick or turn */
+    uint64_t space, delete_space; /* see replica_disk_space */
+    uint64_t low_due_us;          /* without room leadership is not handed over before */
+    bool transfer_told;           /* see replica_transfer_told */
     uint64_t next_stream;
     uint64_t overlay_bytes;
     uint64_t overlay_since_us; /* when it last shrank, or was below its last quarter */
@@ -187,13 +187,13 @@ struct replica {
     struct peer_digest awaited[REPLICA_VERDICTS]; /* … and had, ahead of our flushes */
     raft_index disputed;
     bool differs; /* a digest of ours is not the majority's */
-    bool fenced, contradicted;
+    bool diverged, contradicted;
 
     enum replica_install install;
     uint64_t install_generation;
     struct snapshot_cut install_cut;
 
-    struct replica_figures figures;
+    struct replica_stats figures;
 
     /* Of these, so many are in use as known_count and peer_count say; the rest is never
      * looked at. */
@@ -204,92 +204,96 @@ struct replica {
 /* replica.c */
 /* Steps the core and carries the update out. `attached`: the entries of RAFT_PROPOSE (placed here)
  * or of an incoming append. */
-int replica_step(struct replica *c, struct raft_event *event, struct entry **attached,
+int replica_step(struct replica *replica, struct raft_event *event, struct entry **attached,
                  size_t attached_count);
-void replica_hand_out(struct replica *c, uint64_t now_us);
-void replica_check_stall(struct replica *c, uint64_t now_us);
+void replica_hand_out(struct replica *replica, uint64_t now_us);
+void replica_check_stall(struct replica *replica, uint64_t now_us);
 
 /* members.c */
-void replica_note_members(struct replica *c); /* latest configuration -> membership */
+void replica_note_members(struct replica *replica); /* latest configuration -> membership */
 /* The membership of a configuration; nothing if the core does not have that. */
-void replica_members_know(struct replica *c, const struct membership *m);
-void replica_members_only(struct replica *c, const struct membership *m); /* … of the only one */
+void replica_members_know(struct replica *replica, const struct membership *m);
+void replica_members_only(struct replica *replica,
+                          const struct membership *m); /* … of the only one */
 /* Those among the entries that the core has just written. */
-void replica_members_written(struct replica *c, const struct raft_update *u,
+void replica_members_written(struct replica *replica, const struct raft_update *u,
                              struct entry **attached, size_t attached_count);
-void replica_membership_of(struct replica *c, const struct raft_configuration *configuration,
+void replica_membership_of(struct replica *replica, const struct raft_configuration *configuration,
                            struct membership *out);
 
 /* requests.c */
 RB_PROTOTYPE(replica_index_tree, replica_request, by_index, replica_index_compare)
 RB_PROTOTYPE(replica_deadline_tree, replica_request, by_deadline, replica_deadline_compare)
-void replica_requests_init(struct replica *c);
-void replica_requests_free(struct replica *c);
-void replica_requests_turn(struct replica *c, uint64_t now_us);
-void replica_requests_expire(struct replica *c, uint64_t now_us);
-uint64_t replica_requests_wake_us(const struct replica *c);
-void replica_deadline_set(struct replica *c, struct replica_request *r);
-void replica_deadline_clear(struct replica *c, struct replica_request *r);
+void replica_requests_init(struct replica *replica);
+void replica_requests_free(struct replica *replica);
+void replica_requests_turn(struct replica *replica, uint64_t now_us);
+void replica_requests_expire(struct replica *replica, uint64_t now_us);
+uint64_t replica_requests_wake_us(const struct replica *replica);
+void replica_deadline_set(struct replica *replica, struct replica_request *r);
+void replica_deadline_clear(struct replica *replica, struct replica_request *r);
 /* The request leaves the replica; it must be in no list and no index any more. */
-void replica_give_back(struct replica *c, struct replica_request *r,
+void replica_give_back(struct replica *replica, struct replica_request *r,
                        const struct replica_answer *a);
-void replica_answer_error(struct replica *c, struct replica_request *r, int code,
+void replica_answer_error(struct replica *replica, struct replica_request *r, int code,
                           enum outcome outcome, const char *message);
 
 /* reads.c */
-void replica_reads_ask(struct replica *c, enum replica_read_list list, uint64_t now_us);
-void replica_read_fail(struct replica *c, struct replica_request *r, int code, const char *why);
-void replica_reads_fail(struct replica *c, struct replica_list *reads, int code);
-void replica_read_result(struct replica *c, const struct raft_read_result *result, uint64_t now_us);
-void replica_reads_ready(struct replica *c, uint64_t now_us);
+void replica_reads_ask(struct replica *replica, enum replica_read_list list, uint64_t now_us);
+void replica_read_fail(struct replica *replica, struct replica_request *r, int code,
+                       const char *why);
+void replica_reads_fail(struct replica *replica, struct replica_list *reads, int code);
+void replica_read_result(struct replica *replica, const struct raft_read_result *result,
+                         uint64_t now_us);
+void replica_reads_ready(struct replica *replica, uint64_t now_us);
 
 /* writes.c */
-bool replica_overlay_nearly_full(const struct replica *c); /* its last quarter is in use */
+bool replica_overlay_nearly_full(const struct replica *replica); /* its last quarter is in use */
 /* The memory of entries that no client waits for, beyond what the log cache may hold anyway. */
-uint64_t replica_backlog(const struct replica *c);
-uint64_t replica_writes_wake_us(const struct replica *c);
-void replica_writes_propose(struct replica *c,
+uint64_t replica_backlog(const struct replica *replica);
+uint64_t replica_writes_wake_us(const struct replica *replica);
+void replica_writes_propose(struct replica *replica,
                             uint64_t now_us); /* the batch, or what the brake lets go */
-void replica_writes_refuse(struct replica *c, struct replica_list *batch,
+void replica_writes_refuse(struct replica *replica, struct replica_list *batch,
                            int code); /* not proposed */
-void replica_writes_committed(struct replica *c, raft_index up_to);
-void replica_resolve(struct replica *c, const struct replica_applied_entry *e);
-void replica_writes_superseded(struct replica *c,
+void replica_writes_committed(struct replica *replica, raft_index up_to);
+void replica_resolve(struct replica *replica, const struct replica_applied_entry *e);
+void replica_writes_superseded(struct replica *replica,
                                raft_index up_to); /* a snapshot covers them: unknown */
 
 /* peers.c */
-struct replica_peer *replica_peer(struct replica *c, raft_id id, bool make);
-void replica_peer_entered(struct replica *c, raft_id id); /* it has become a member */
-void replica_append_out(struct replica *c, const struct raft_message *m);
-void replica_outboxes_clear(struct replica *c);
-void replica_pump(struct replica *c, struct replica_peer *p);
-void replica_peers_tick(struct replica *c, uint64_t now_us);
-uint64_t replica_peers_wake_us(const struct replica *c);
-void replica_peers_free(struct replica *c);
-bool replica_peer_log_read(struct replica *c, uint64_t id, int code, struct entry **entries,
+struct replica_peer *replica_peer(struct replica *replica, raft_id id, bool make);
+void replica_peer_entered(struct replica *replica, raft_id id); /* it has become a member */
+void replica_append_out(struct replica *replica, const struct raft_message *m);
+void replica_outboxes_clear(struct replica *replica);
+void replica_pump(struct replica *replica, struct replica_peer *p);
+void replica_peers_tick(struct replica *replica, uint64_t now_us);
+uint64_t replica_peers_wake_us(const struct replica *replica);
+void replica_peers_free(struct replica *replica);
+bool replica_peer_log_read(struct replica *replica, uint64_t id, int code, struct entry **entries,
                            size_t count, uint64_t now_us);
-void replica_held_deliver(struct replica *c, uint64_t now_us); /* all appends held back */
+void replica_held_deliver(struct replica *replica, uint64_t now_us); /* all appends held back */
 
 /* snapshot.c */
-void replica_install_continue(struct replica *c);
-raft_index replica_sending_floor(const struct replica *c);
+void replica_install_continue(struct replica *replica);
+raft_index replica_sending_floor(const struct replica *replica);
 
-/* room.c */
-bool replica_has_room(const struct replica *c, size_t bytes, bool deletes);
+/* space.c */
+bool replica_has_space(const struct replica *replica, size_t bytes, bool deletes);
 /* Cuts off the entries of an append that have no room here. false: none of them has. */
-bool replica_room_take(const struct replica *c, struct peer_message *m);
+bool replica_space_take(const struct replica *replica, struct peer_message *m);
 /* Leader: up to where, at most `end`, the log is of no use to who still lacks it, for want of room;
  * 0: there is nobody like that. */
-raft_index replica_room_cut(const struct replica *c, raft_index end);
+raft_index replica_space_cut(const struct replica *replica, raft_index end);
 
 /* health.c */
-bool replica_log_hangs(const struct replica *c, uint64_t now_us);
-bool replica_flush_hangs(const struct replica *c, uint64_t now_us);
-void replica_note_commit(struct replica *c, uint64_t now_us); /* after each step of a leader */
+bool replica_log_hangs(const struct replica *replica, uint64_t now_us);
+bool replica_flush_hangs(const struct replica *replica, uint64_t now_us);
+void replica_note_commit(struct replica *replica,
+                         uint64_t now_us); /* after each step of a leader */
 
 /* digest.c */
-void replica_digests_forget(struct replica *c, uint64_t now_us);
+void replica_digests_forget(struct replica *replica, uint64_t now_us);
 /* Our state is not the cluster's: it is not read any more. */
-void replica_fence(struct replica *c, uint64_t now_us);
+void replica_mark_diverged(struct replica *replica, uint64_t now_us);
 
 #endif

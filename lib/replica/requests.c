@@ -27,172 +27,174 @@ static int replica_deadline_compare(const struct replica_request *a,
 RB_GENERATE(replica_index_tree, replica_request, by_index, replica_index_compare)
 RB_GENERATE(replica_deadline_tree, replica_request, by_deadline, replica_deadline_compare)
 
-void replica_requests_init(struct replica *c)
+void replica_requests_init(struct replica *replica)
 {
-    TAILQ_INIT(&c->write_batch);
+    TAILQ_INIT(&replica->write_batch);
     for (int i = 0; i < READ_LISTS; i++)
-        TAILQ_INIT(&c->read_lists[i]);
-    TAILQ_INIT(&c->read_batches);
-    RB_INIT(&c->writes);
-    RB_INIT(&c->reads);
-    RB_INIT(&c->deadlines);
-    c->deadline_us = UINT64_MAX;
+        TAILQ_INIT(&replica->read_lists[i]);
+    TAILQ_INIT(&replica->read_batches);
+    RB_INIT(&replica->writes);
+    RB_INIT(&replica->reads);
+    RB_INIT(&replica->deadlines);
+    replica->deadline_us = UINT64_MAX;
 }
 
 /* ---- answers ---- */
 
-void replica_give_back(struct replica *c, struct replica_request *r, const struct replica_answer *a)
+void replica_give_back(struct replica *replica, struct replica_request *r,
+                       const struct replica_answer *a)
 {
-    replica_deadline_clear(c, r);
+    replica_deadline_clear(replica, r);
     if (r->write) {
         uint64_t footprint = entry_footprint(command_weight(r->entry));
-        c->pending_writes--;
-        c->pending_bytes -= r->entry->size;
-        c->pending_footprint -= footprint;
-        if (r->state == REPLICA_APPLYING && r->index > c->applied &&
-            r->term == raft_term_current(c->raft))
-            c->answered_footprint += footprint;
+        replica->pending_writes--;
+        replica->pending_bytes -= r->entry->size;
+        replica->pending_footprint -= footprint;
+        if (r->state == REPLICA_APPLYING && r->index > replica->applied &&
+            r->term == raft_term_current(replica->raft))
+            replica->answered_footprint += footprint;
         entry_unref(r->entry);
         r->entry = NULL;
     } else {
-        c->pending_reads--;
+        replica->pending_reads--;
     }
     r->state = REPLICA_IDLE;
-    c->io.answer(c->io.self, r, a);
+    replica->io.answer(replica->io.self, r, a);
 }
 
-void replica_answer_error(struct replica *c, struct replica_request *r, int code,
+void replica_answer_error(struct replica *replica, struct replica_request *r, int code,
                           enum outcome outcome, const char *message)
 {
     struct replica_answer a = {.code = code, .outcome = r->write ? outcome : OUTCOME_NONE};
     a.retryable = code != ERR_REMOVED && (!r->write || outcome == OUTCOME_NOT_APPLIED);
     snprintf(a.message, sizeof(a.message), "%s", message);
-    replica_give_back(c, r, &a);
+    replica_give_back(replica, r, &a);
 }
 
 /* ---- turns and deadlines ---- */
 
-static void note_first_deadline(struct replica *c)
+static void note_first_deadline(struct replica *replica)
 {
-    const struct replica_request *r = RB_MIN(replica_deadline_tree, &c->deadlines);
-    c->deadline_us = r ? r->deadline_us : UINT64_MAX;
+    const struct replica_request *r = RB_MIN(replica_deadline_tree, &replica->deadlines);
+    replica->deadline_us = r ? r->deadline_us : UINT64_MAX;
 }
 
-void replica_deadline_set(struct replica *c, struct replica_request *r)
+void replica_deadline_set(struct replica *replica, struct replica_request *r)
 {
     if (!r->in_deadlines) {
         r->in_deadlines = true;
-        RB_INSERT(replica_deadline_tree, &c->deadlines, r);
-        if (r->deadline_us < c->deadline_us)
-            c->deadline_us = r->deadline_us;
+        RB_INSERT(replica_deadline_tree, &replica->deadlines, r);
+        if (r->deadline_us < replica->deadline_us)
+            replica->deadline_us = r->deadline_us;
     }
 }
 
-void replica_deadline_clear(struct replica *c, struct replica_request *r)
+void replica_deadline_clear(struct replica *replica, struct replica_request *r)
 {
     if (r->in_deadlines) {
         r->in_deadlines = false;
-        RB_REMOVE(replica_deadline_tree, &c->deadlines, r);
-        if (r->deadline_us == c->deadline_us)
-            note_first_deadline(c);
+        RB_REMOVE(replica_deadline_tree, &replica->deadlines, r);
+        if (r->deadline_us == replica->deadline_us)
+            note_first_deadline(replica);
     }
 }
 
 /* The core stands still: reads wait, for their deadline too. Only a follower installs snapshots, so
  * writes are those that were taken when it led. */
-static void turn_while_switching(struct replica *c)
+static void turn_while_switching(struct replica *replica)
 {
     struct replica_request *r;
-    replica_writes_refuse(c, &c->write_batch, ERR_NO_LEADER);
-    c->write_batch_count = 0;
+    replica_writes_refuse(replica, &replica->write_batch, ERR_NO_LEADER);
+    replica->write_batch_count = 0;
     for (int i = 0; i < READ_LISTS; i++) {
-        TAILQ_FOREACH(r, &c->read_lists[i], link)
+        TAILQ_FOREACH(r, &replica->read_lists[i], link)
         {
-            replica_deadline_set(c, r);
+            replica_deadline_set(replica, r);
         }
     }
 }
 
-void replica_requests_turn(struct replica *c, uint64_t now_us)
+void replica_requests_turn(struct replica *replica, uint64_t now_us)
 {
-    if (c->install == INSTALL_SWITCHING) {
-        turn_while_switching(c);
+    if (replica->install == INSTALL_SWITCHING) {
+        turn_while_switching(replica);
         return;
     }
-    replica_writes_propose(c, now_us);
-    if (now_us >= c->later_us)
-        TAILQ_CONCAT(&c->read_lists[READS_BY_INDEX], &c->read_lists[READS_LATER], link);
-    for (int i = READS_BY_INDEX; i <= READS_BY_LEASE; i++)
-        if (!TAILQ_EMPTY(&c->read_lists[i]))
-            replica_reads_ask(c, (enum replica_read_list)i, now_us);
+    replica_writes_propose(replica, now_us);
+    if (now_us >= replica->later_us)
+        TAILQ_CONCAT(&replica->read_lists[READS_BY_INDEX], &replica->read_lists[READS_LATER], link);
+    for (int i = READS_BY_INDEX; i <= READS_BY_READ_LEASE; i++)
+        if (!TAILQ_EMPTY(&replica->read_lists[i]))
+            replica_reads_ask(replica, (enum replica_read_list)i, now_us);
 }
 
-uint64_t replica_requests_wake_us(const struct replica *c)
+uint64_t replica_requests_wake_us(const struct replica *replica)
 {
-    uint64_t wake = c->deadline_us;
-    if (c->install == INSTALL_SWITCHING)
+    uint64_t wake = replica->deadline_us;
+    if (replica->install == INSTALL_SWITCHING)
         return wake;
-    if (!TAILQ_EMPTY(&c->read_lists[READS_BY_INDEX]) ||
-        !TAILQ_EMPTY(&c->read_lists[READS_BY_LEASE]))
+    if (!TAILQ_EMPTY(&replica->read_lists[READS_BY_INDEX]) ||
+        !TAILQ_EMPTY(&replica->read_lists[READS_BY_READ_LEASE]))
         return 0; /* asked again by the last turn: there must be another */
-    if (!TAILQ_EMPTY(&c->read_lists[READS_LATER]) && c->later_us < wake)
-        wake = c->later_us;
-    uint64_t writes_us = replica_writes_wake_us(c);
+    if (!TAILQ_EMPTY(&replica->read_lists[READS_LATER]) && replica->later_us < wake)
+        wake = replica->later_us;
+    uint64_t writes_us = replica_writes_wake_us(replica);
     return writes_us < wake ? writes_us : wake;
 }
 
-static void take_out(struct replica *c, struct replica_request *r)
+static void take_out(struct replica *replica, struct replica_request *r)
 {
     if (r->state == REPLICA_APPLYING) {
-        RB_REMOVE(replica_index_tree, r->write ? &c->writes : &c->reads, r);
+        RB_REMOVE(replica_index_tree, r->write ? &replica->writes : &replica->reads, r);
     } else if (r->state == REPLICA_BATCHED) {
         ASSERT(!r->write);
-        TAILQ_REMOVE(&c->read_lists[r->list], r, link);
+        TAILQ_REMOVE(&replica->read_lists[r->list], r, link);
     } else {
         ASSERT(r->state == REPLICA_INDEXING);
         TAILQ_REMOVE(&r->batch->reads, r, link);
         if (TAILQ_EMPTY(&r->batch->reads)) {
-            TAILQ_REMOVE(&c->read_batches, r->batch, link);
+            TAILQ_REMOVE(&replica->read_batches, r->batch, link);
             mem_free(r->batch);
         }
         r->batch = NULL;
     }
 }
 
-void replica_requests_expire(struct replica *c, uint64_t now_us)
+void replica_requests_expire(struct replica *replica, uint64_t now_us)
 {
     struct replica_request *r;
-    while ((r = RB_MIN(replica_deadline_tree, &c->deadlines)) != NULL && r->deadline_us <= now_us) {
-        take_out(c, r);
-        c->figures.timeouts++;
+    while ((r = RB_MIN(replica_deadline_tree, &replica->deadlines)) != NULL &&
+           r->deadline_us <= now_us) {
+        take_out(replica, r);
+        replica->figures.timeouts++;
         if (r->write) {
-            replica_answer_error(c, r, ERR_TIMEOUT, OUTCOME_UNKNOWN,
+            replica_answer_error(replica, r, ERR_TIMEOUT, OUTCOME_UNKNOWN,
                                  "not committed in time; whether it will be is unknown");
         } else {
-            replica_read_fail(c, r, ERR_TIMEOUT, "not readable in time");
+            replica_read_fail(replica, r, ERR_TIMEOUT, "not readable in time");
         }
     }
 }
 
-void replica_requests_free(struct replica *c)
+void replica_requests_free(struct replica *replica)
 {
     struct replica_request *r;
     struct replica_read_batch *b;
-    replica_writes_refuse(c, &c->write_batch, ERR_SHUTTING_DOWN);
+    replica_writes_refuse(replica, &replica->write_batch, ERR_SHUTTING_DOWN);
     for (int i = 0; i < READ_LISTS; i++)
-        replica_reads_fail(c, &c->read_lists[i], ERR_SHUTTING_DOWN);
-    while ((b = TAILQ_FIRST(&c->read_batches)) != NULL) {
-        TAILQ_REMOVE(&c->read_batches, b, link);
-        replica_reads_fail(c, &b->reads, ERR_SHUTTING_DOWN);
+        replica_reads_fail(replica, &replica->read_lists[i], ERR_SHUTTING_DOWN);
+    while ((b = TAILQ_FIRST(&replica->read_batches)) != NULL) {
+        TAILQ_REMOVE(&replica->read_batches, b, link);
+        replica_reads_fail(replica, &b->reads, ERR_SHUTTING_DOWN);
         mem_free(b);
     }
-    while ((r = RB_MIN(replica_index_tree, &c->writes)) != NULL) {
-        RB_REMOVE(replica_index_tree, &c->writes, r);
-        replica_answer_error(c, r, ERR_SHUTTING_DOWN, OUTCOME_UNKNOWN,
+    while ((r = RB_MIN(replica_index_tree, &replica->writes)) != NULL) {
+        RB_REMOVE(replica_index_tree, &replica->writes, r);
+        replica_answer_error(replica, r, ERR_SHUTTING_DOWN, OUTCOME_UNKNOWN,
                              "this node stopped before the write was settled");
     }
-    while ((r = RB_MIN(replica_index_tree, &c->reads)) != NULL) {
-        RB_REMOVE(replica_index_tree, &c->reads, r);
-        replica_answer_error(c, r, ERR_SHUTTING_DOWN, OUTCOME_NONE, "this node shuts down");
+    while ((r = RB_MIN(replica_index_tree, &replica->reads)) != NULL) {
+        RB_REMOVE(replica_index_tree, &replica->reads, r);
+        replica_answer_error(replica, r, ERR_SHUTTING_DOWN, OUTCOME_NONE, "this node shuts down");
     }
 }

@@ -253,7 +253,7 @@ void proxy_heal(struct proxy *p)
     wake(p);
 }
 
-void proxy_figures(struct proxy *p, struct proxy_figures *figures)
+void proxy_stats(struct proxy *p, struct proxy_stats *figures)
 {
     pthread_mutex_lock(&p->lock);
     *figures = p->figures;

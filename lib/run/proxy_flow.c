@@ -100,8 +100,8 @@ static void take_piece(struct proxy *p, struct connection *c, unsigned way, cons
     f->queued += len;
     p->figures.bytes += len;
     if (way == 0 && !c->identified) {
-        size_t room = PROXY_HEAD_BYTES - c->head_len;
-        size_t take = len < room ? len : room;
+        size_t space = PROXY_HEAD_BYTES - c->head_len;
+        size_t take = len < space ? len : space;
         memcpy(c->head + c->head_len, data, take);
         c->head_len += take;
         identify(p, c);

@@ -136,7 +136,7 @@ void recorder_return(struct recorder *r, uint32_t process, const struct record_c
 static ssize_t write_out(void *recorder, const char *data, size_t len)
 {
     struct recorder *r = recorder;
-    struct pollfd room = {.fd = r->fd, .events = POLLOUT};
+    struct pollfd space = {.fd = r->fd, .events = POLLOUT};
     size_t done = 0;
     while (done < len && r->error == 0) {
         ssize_t n = write(r->fd, data + done, len - done);
@@ -144,7 +144,7 @@ static ssize_t write_out(void *recorder, const char *data, size_t len)
             done += (size_t)n;
         else if (errno != EAGAIN && errno != EINTR)
             r->error = errno;
-        else if (poll(&room, 1, STALLED_MS) == 0 && r->give_up && r->give_up(r->argument))
+        else if (poll(&space, 1, STALLED_MS) == 0 && r->give_up && r->give_up(r->argument))
             r->error = ECANCELED;
     }
     return (ssize_t)done;

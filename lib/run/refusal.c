@@ -15,18 +15,18 @@ bool refusal_fits(const struct refusal *r, char why[REFUSAL_WHY_BYTES])
     int len = snprintf(why, REFUSAL_WHY_BYTES,
                        "a write that expected version %" PRIu64 " was refused, ", r->expected);
     char *rest = why + len;
-    size_t room = REFUSAL_WHY_BYTES - (size_t)len;
+    size_t space = REFUSAL_WHY_BYTES - (size_t)len;
     if (!r->has_named)
-        snprintf(rest, room, "and no version named");
+        snprintf(rest, space, "and no version named");
     else if (r->named == r->expected)
-        snprintf(rest, room, "since it met version %" PRIu64, r->named);
+        snprintf(rest, space, "since it met version %" PRIu64, r->named);
     else if (goes_back(r->expected, r->named))
-        snprintf(rest, room, "since it met version %" PRIu64 ", an older one", r->named);
+        snprintf(rest, space, "since it met version %" PRIu64 ", an older one", r->named);
     else if (r->has_after && r->after == r->expected && r->expected != 0)
-        snprintf(rest, room, "and the key has that version still");
+        snprintf(rest, space, "and the key has that version still");
     else if (r->has_after && goes_back(r->named, r->after))
-        snprintf(rest, room, "since it met version %" PRIu64 "; now the key has %" PRIu64, r->named,
-                 r->after);
+        snprintf(rest, space, "since it met version %" PRIu64 "; now the key has %" PRIu64,
+                 r->named, r->after);
     else
         return true;
     return false;

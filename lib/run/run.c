@@ -271,7 +271,7 @@ int run_execute(const struct run_options *options, struct run_report *report, st
             run_compare(r);
         report->proxied = r->fleet.proxy != NULL;
         if (r->fleet.proxy)
-            proxy_figures(r->fleet.proxy, &report->proxy);
+            proxy_stats(r->fleet.proxy, &report->proxy);
         stop_nodes(r, whole && !fleet_interrupted(&r->fleet));
         judge_all(r, whole);
     } else if (r->recording) {

@@ -77,7 +77,7 @@ struct run_report {
     char backups[RUN_TEXT_BYTES];  /* how many were taken and restored */
     uint64_t recovery_us;          /* from healing to the first success after it */
     bool proxied;
-    struct proxy_figures proxy;
+    struct proxy_stats proxy;
     uint64_t terms; /* leaders seen */
 };
 

@@ -21,11 +21,11 @@ void stats_release(struct stats *s)
 static struct stats_second *second_at(struct stats *s, uint64_t at_us)
 {
     size_t second = (size_t)(at_us / 1000000);
-    if (second >= s->second_room) {
-        size_t room = second + 64;
-        s->seconds = mem_realloc(s->seconds, room * sizeof(s->seconds[0]));
-        memset(s->seconds + s->second_room, 0, (room - s->second_room) * sizeof(s->seconds[0]));
-        s->second_room = room;
+    if (second >= s->second_space) {
+        size_t space = second + 64;
+        s->seconds = mem_realloc(s->seconds, space * sizeof(s->seconds[0]));
+        memset(s->seconds + s->second_space, 0, (space - s->second_space) * sizeof(s->seconds[0]));
+        s->second_space = space;
     }
     if (second >= s->second_count)
         s->second_count = second + 1;
@@ -36,9 +36,9 @@ static void end_gap(struct stats *s, uint64_t at_us)
 {
     ASSERT(at_us >= s->last_write_us);
     if (at_us - s->last_write_us >= STATS_GAP_MIN_US) {
-        if (s->gap_count == s->gap_room) {
-            s->gap_room = s->gap_room * 2 + 16;
-            s->gaps = mem_realloc(s->gaps, s->gap_room * sizeof(s->gaps[0]));
+        if (s->gap_count == s->gap_space) {
+            s->gap_space = s->gap_space * 2 + 16;
+            s->gaps = mem_realloc(s->gaps, s->gap_space * sizeof(s->gaps[0]));
         }
         s->gaps[s->gap_count++] = (struct stats_gap){s->last_write_us, at_us};
     }

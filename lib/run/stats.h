@@ -35,9 +35,9 @@ struct stats_gap {
 
 struct stats {
     struct stats_second *seconds;
-    size_t second_count, second_room;
+    size_t second_count, second_space;
     struct stats_gap *gaps; /* in order, and without overlap */
-    size_t gap_count, gap_room;
+    size_t gap_count, gap_space;
     uint64_t totals[STATS_KINDS];
     uint64_t last_write_us;
 };

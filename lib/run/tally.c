@@ -36,9 +36,9 @@ __attribute__((format(printf, 2, 3))) static void violated(struct tally *t, cons
 uint32_t tally_new(struct tally *t, uint32_t group)
 {
     pthread_mutex_lock(&t->lock);
-    if (t->count == t->room) {
-        t->room = t->room * 2 + 1024;
-        t->elements = mem_realloc(t->elements, t->room * sizeof(t->elements[0]));
+    if (t->count == t->space) {
+        t->space = t->space * 2 + 1024;
+        t->elements = mem_realloc(t->elements, t->space * sizeof(t->elements[0]));
     }
     uint32_t number = t->count++;
     t->elements[number] = (struct tally_element){.group = group, .added = TALLY_UNKNOWN};

@@ -21,7 +21,7 @@ struct tally_element {
 struct tally {
     pthread_mutex_t lock;
     struct tally_element *elements; /* by number */
-    uint32_t count, room;
+    uint32_t count, space;
     uint64_t acknowledged, unknown, failed; /* set by tally_judge */
     uint64_t unknown_applied;
     uint64_t lost,

@@ -121,7 +121,7 @@ struct cluster {
     struct cluster_node nodes[CLUSTER_NODES]; /* by id */
     uint32_t node_count;                      /* ids 1 … node_count */
     struct cluster_packet *packets;           /* in order of sending */
-    uint32_t packet_count, packet_room;
+    uint32_t packet_count, packet_space;
     bool cut[CLUSTER_NODES][CLUSTER_NODES];  /* from, to: dropped */
     bool held[CLUSTER_NODES][CLUSTER_NODES]; /* from, to: not delivered by settling */
     bool dropped[RAFT_MESSAGE_TYPES];        /* types that get lost */
@@ -185,12 +185,12 @@ bool cluster_run_until(struct cluster *c, uint64_t us, bool (*reached)(struct cl
 int cluster_step(struct cluster *c, raft_id id, struct raft_event event); /* now_us is filled in */
 int cluster_propose(struct cluster *c, raft_id id, uint32_t count);
 int cluster_read(struct cluster *c, raft_id id, uint64_t read);
-int cluster_lease_read(struct cluster *c, raft_id id, uint64_t read);
+int cluster_read_by_read_lease(struct cluster *c, raft_id id, uint64_t read);
 int cluster_transfer(struct cluster *c, raft_id id, raft_id to);
 int cluster_change(struct cluster *c, raft_id id, struct raft_change change);
 void cluster_unreachable(struct cluster *c, raft_id id, raft_id peer);
 void cluster_stall(struct cluster *c, raft_id id, bool begins);
-void cluster_fence(struct cluster *c, raft_id id, bool fenced);
+void cluster_diverge(struct cluster *c, raft_id id, bool diverged);
 
 /* ---- elections ---- */
 /* Time passes until `id` leads, nobody else getting a pre-vote, and its no-op is committed; false

@@ -42,9 +42,9 @@ static void tell_carried(const struct cluster *c, const struct raft_message *m, 
 
 static void enqueue(struct cluster *c, struct cluster_packet packet)
 {
-    if (c->packet_count == c->packet_room) {
-        c->packet_room = c->packet_room * 2 + 16;
-        c->packets = mem_realloc(c->packets, c->packet_room * sizeof(c->packets[0]));
+    if (c->packet_count == c->packet_space) {
+        c->packet_space = c->packet_space * 2 + 16;
+        c->packets = mem_realloc(c->packets, c->packet_space * sizeof(c->packets[0]));
     }
     c->packets[c->packet_count++] = packet;
 }

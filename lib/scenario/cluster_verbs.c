@@ -169,10 +169,10 @@ int cluster_read(struct cluster *c, raft_id id, uint64_t read)
     return cluster_step(c, id, (struct raft_event){.type = RAFT_READ, .read = {.id = read}});
 }
 
-int cluster_lease_read(struct cluster *c, raft_id id, uint64_t read)
+int cluster_read_by_read_lease(struct cluster *c, raft_id id, uint64_t read)
 {
     return cluster_step(
-        c, id, (struct raft_event){.type = RAFT_READ, .read = {.id = read, .lease = true}});
+        c, id, (struct raft_event){.type = RAFT_READ, .read = {.id = read, .read_lease = true}});
 }
 
 int cluster_transfer(struct cluster *c, raft_id id, raft_id to)
@@ -195,9 +195,9 @@ void cluster_stall(struct cluster *c, raft_id id, bool begins)
     cluster_step(c, id, (struct raft_event){.type = RAFT_STALL, .ok = begins});
 }
 
-void cluster_fence(struct cluster *c, raft_id id, bool fenced)
+void cluster_diverge(struct cluster *c, raft_id id, bool diverged)
 {
-    cluster_step(c, id, (struct raft_event){.type = RAFT_FENCE, .ok = fenced});
+    cluster_step(c, id, (struct raft_event){.type = RAFT_DIVERGED, .ok = diverged});
 }
 
 void cluster_snapshot_sent(struct cluster *c, raft_id id, raft_id peer, bool success,

@@ -9,7 +9,7 @@
 
 #define ELECTION_TIMEOUT CLUSTER_ELECTION_TIMEOUT_US
 
-enum { LOG_ROOM = 100 }; /* left for what the cores append themselves */
+enum { LOG_SPACE = 100 }; /* left for what the cores append themselves */
 
 static const char *name(const struct scenario *s, raft_id id)
 {
@@ -207,16 +207,16 @@ static void run_stall_ends(struct scenario *s, const struct scenario_command *c)
         cluster_stall(s->cluster, c->nodes[0], false);
 }
 
-static void run_fence(struct scenario *s, const struct scenario_command *c)
+static void run_diverge(struct scenario *s, const struct scenario_command *c)
 {
     if (runs(s, c))
-        cluster_fence(s->cluster, c->nodes[0], true);
+        cluster_diverge(s->cluster, c->nodes[0], true);
 }
 
-static void run_fence_ends(struct scenario *s, const struct scenario_command *c)
+static void run_divergence_ends(struct scenario *s, const struct scenario_command *c)
 {
     if (runs(s, c))
-        cluster_fence(s->cluster, c->nodes[0], false);
+        cluster_diverge(s->cluster, c->nodes[0], false);
 }
 
 /* ---- clients ---- */
@@ -227,7 +227,7 @@ static void run_propose(struct scenario *s, const struct scenario_command *c)
     s->proposal = c;
     if (!runs(s, c))
         return;
-    if (node(s, c, 0)->last + count > s->cluster->log_max - LOG_ROOM)
+    if (node(s, c, 0)->last + count > s->cluster->log_max - LOG_SPACE)
         scenario_say(s, "no script needs so many entries");
     else
         cluster_propose(s->cluster, c->nodes[0], count);
@@ -239,10 +239,10 @@ static void run_read(struct scenario *s, const struct scenario_command *c)
         cluster_read(s->cluster, c->nodes[0], ++s->reads);
 }
 
-static void run_lease_read(struct scenario *s, const struct scenario_command *c)
+static void run_read_by_read_lease(struct scenario *s, const struct scenario_command *c)
 {
     if (runs(s, c))
-        cluster_lease_read(s->cluster, c->nodes[0], ++s->reads);
+        cluster_read_by_read_lease(s->cluster, c->nodes[0], ++s->reads);
 }
 
 static void run_transfer(struct scenario *s, const struct scenario_command *c)
@@ -354,13 +354,13 @@ const struct scenario_verb scenario_verbs[] = {
     {.usage = "continue NODE", .run = run_continue},
     {.usage = "stall NODE", .run = run_stall},
     {.usage = "stall NODE ends", .run = run_stall_ends},
-    {.usage = "fence NODE", .run = run_fence},
-    {.usage = "fence NODE ends", .run = run_fence_ends},
+    {.usage = "fence NODE", .run = run_diverge},
+    {.usage = "fence NODE ends", .run = run_divergence_ends},
     /* clients */
     {.usage = "propose NODE VALUE…", .run = run_propose},
     {.usage = "propose NODE COUNT entries", .run = run_propose},
     {.usage = "read NODE", .run = run_read},
-    {.usage = "read NODE by lease", .run = run_lease_read},
+    {.usage = "read NODE by lease", .run = run_read_by_read_lease},
     {.usage = "transfer NODE [TO]", .run = run_transfer},
     {.usage = "compact NODE INDEX", .run = run_compact},
     /* members */

@@ -90,7 +90,7 @@ static void tell_reads(struct scenario *s, const struct cluster_node *n)
         else
             scenario_say(s, "%s: read %" PRIu64 " is served from index %" PRIu64 "%s",
                          scenario_name(s, n->id), read->id, read->index,
-                         read->lease_until_us ? ", by lease" : "");
+                         read->read_lease_until_us ? ", by lease" : "");
     }
 }
 

@@ -167,7 +167,7 @@ void kv_read_abandon(struct kv_read *r, int code, const char *why)
 static enum replica_read_mode mode_of(const struct server *s, const struct api_request *q)
 {
     static const enum replica_read_mode modes[] = {[API_LINEARIZABLE] = REPLICA_LINEARIZABLE,
-                                                   [API_READ_LEASE] = REPLICA_LEASE,
+                                                   [API_READ_LEASE] = REPLICA_READ_LEASE,
                                                    [API_STALE] = REPLICA_STALE};
     return modes[q->read.consistency ? q->read.consistency : s->options.read_mode];
 }
@@ -224,7 +224,7 @@ static void submit(struct server *s, struct api_call *call, struct scan *scan)
     request->mode = mode;
     request->min_index = q->read.min_index;
     request->max_stale_us = q->read.max_stale_ms * 1000;
-    request->fenced_too = scan && q->scan.diverged_too;
+    request->diverged_too = scan && q->scan.diverged_too;
     request->received_us = q->received_us;
     request->deadline_us = now_us + q->timeout_ms * 1000;
     replica_read_request(member_replica(s->member), request, now_us);

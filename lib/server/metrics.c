@@ -144,8 +144,8 @@ static void consensus(const struct server *s, const struct replica *replica, str
 {
     const struct raft *raft = replica_raft(replica);
     const struct member_address *leader = member_leader(s->member);
-    struct replica_figures f;
-    replica_figures(replica, &f);
+    struct replica_stats f;
+    replica_stats(replica, &f);
     const struct metric table[] = {
         {"raftkv_raft_term", "gauge", "current term", (double)raft_term_current(raft)},
         {"raftkv_raft_is_leader", "gauge", "1 on the leader", raft_state(raft) == RAFT_LEADER},
@@ -166,15 +166,15 @@ static void consensus(const struct server *s, const struct replica *replica, str
          (double)f.leader_changes},
         {"raftkv_raft_stalled", "gauge", "1 while a write does not end", replica_stalled(replica)},
         {"raftkv_disk_nearly_full", "gauge", "1 while there is no room for new writes",
-         replica_room(replica) != PEER_ROOM},
+         replica_space(replica) != PEER_SPACE},
         {"raftkv_state_diverged", "gauge", "1 where this node's state differs from a majority's",
-         replica_fenced(replica)},
+         replica_diverged(replica)},
         {"raftkv_state_disputed_index", "gauge",
          "index where no majority has the same state; 0: none",
          (double)replica_digest_disputed(replica)},
         {"raftkv_proposals_total", "counter", "writes put into the log here", (double)f.proposals},
         {"raftkv_reads_index_total", "counter", "reads by ReadIndex", (double)f.reads_by_index},
-        {"raftkv_reads_lease_total", "counter", "reads by lease", (double)f.reads_by_lease},
+        {"raftkv_reads_lease_total", "counter", "reads by lease", (double)f.reads_by_read_lease},
         {"raftkv_reads_stale_total", "counter", "stale reads", (double)f.reads_stale},
         {"raftkv_timeouts_total", "counter", "requests that ran into their deadline",
          (double)(f.timeouts + s->timeouts)},
@@ -201,12 +201,12 @@ static void consensus(const struct server *s, const struct replica *replica, str
 
 static void storage(const struct server *s, const struct member_stats *member, struct samples *out)
 {
-    struct machine_figures m;
-    struct disk_figures d;
-    struct read_cache_figures cache;
-    read_cache_figures(s->cache, &cache);
-    machine_figures(member_machine(s->member), &m);
-    disk_figures(member_disk(s->member), &d);
+    struct machine_stats m;
+    struct disk_stats d;
+    struct read_cache_stats cache;
+    read_cache_stats(s->cache, &cache);
+    machine_stats(member_machine(s->member), &m);
+    disk_stats(member_disk(s->member), &d);
     const struct metric table[] = {
         {"raftkv_log_file_bytes", "gauge", "raft.db", (double)d.log.file_bytes},
         {"raftkv_log_wal_bytes", "gauge", "its WAL", (double)d.log.wal_bytes},

@@ -57,7 +57,7 @@ static void note_taken(struct sim *s, struct sim_job *job, const struct raft *r,
     if (job->taken == 0)
         return;
     s->accepted =
-        sim_room(s->accepted, &s->accepted_room, s->accepted_count + 1, sizeof(s->accepted[0]));
+        sim_space(s->accepted, &s->accepted_space, s->accepted_count + 1, sizeof(s->accepted[0]));
     s->accepted[s->accepted_count++] =
         (struct sim_accepted){.index = index, .term = job->taken_in, .change = job->change};
 }

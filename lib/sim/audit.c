@@ -11,8 +11,8 @@ void audit_start(struct sim_node *n)
                                 .applied = n->handed,
                                 .checkpointed = n->handed,
                                 .members_changed = true,
-                                .room = UINT64_MAX,
-                                .delete_room = UINT64_MAX};
+                                .space = UINT64_MAX,
+                                .delete_space = UINT64_MAX};
 }
 
 /* ---- writes ---- */
@@ -25,7 +25,8 @@ void audit_route(struct sim_node *n, size_t bytes, bool deletes, bool forwarded,
     const struct raft *r = replica_raft(n->replica);
     bool leads = raft_state(r) == RAFT_LEADER;
     uint64_t backlog = route == REPLICA_REFUSE ? audit_backlog(n) : 0;
-    bool full = COPIES * (backlog + l->write_bytes + bytes) > (deletes ? l->delete_room : l->room);
+    bool full =
+        COPIES * (backlog + l->write_bytes + bytes) > (deletes ? l->delete_space : l->space);
     const struct {
         int code;
         bool holds;
@@ -35,7 +36,7 @@ void audit_route(struct sim_node *n, size_t bytes, bool deletes, bool forwarded,
         {ERR_NO_LEADER,
          leads ? raft_handing_over(r) || n->witness.stalled : forwarded || raft_leader(r) == 0},
         {ERR_DISK_FULL,
-         leads && (full || audit_others_lack_room(n, deletes, route != REPLICA_REFUSE))},
+         leads && (full || audit_others_lack_space(n, deletes, route != REPLICA_REFUSE))},
         {ERR_OVERLOADED,
          leads && (l->writes >= n->options.pending_writes_max ||
                    backlog + l->write_bytes + bytes > n->options.pending_bytes_max ||
@@ -123,7 +124,7 @@ static bool may_refuse_read(const struct sim_node *n, const struct replica_reque
     case ERR_TIMEOUT: return late;
     case ERR_TOO_STALE: return r->max_stale_us > 0 && (late || alone);
     case ERR_NO_LEADER:
-        return n->witness.fenced || ((late || alone) && (r->max_stale_us == 0 || r->term > 0));
+        return n->witness.diverged || ((late || alone) && (r->max_stale_us == 0 || r->term > 0));
     default: return false;
     }
 }
@@ -149,9 +150,9 @@ void audit_read(struct sim_node *n, const struct sim_op *op)
 {
     const struct sim *s = n->sim;
     const struct replica_request *r = &op->replica;
-    SIM_MUST(n, !n->witness.fenced && !raft_removed(replica_raft(n->replica)),
+    SIM_MUST(n, !n->witness.diverged && !raft_removed(replica_raft(n->replica)),
              "reads its state, though it is fenced or removed");
-    SIM_MUST(n, r->mode == REPLICA_LEASE || r->lease_until_us == 0,
+    SIM_MUST(n, r->mode == REPLICA_READ_LEASE || r->read_lease_until_us == 0,
              "serves a read by lease that did not ask for that");
     if (n->handed >= op->commit || (r->mode == REPLICA_STALE && r->max_stale_us == 0))
         return;
@@ -165,11 +166,12 @@ void audit_read(struct sim_node *n, const struct sim_op *op)
 void audit_read_served(struct sim_node *n, const struct sim_op *op)
 {
     const struct raft *r = replica_raft(n->replica);
-    uint64_t lease_us = op->replica.lease_until_us;
-    SIM_MUST(n, !n->witness.fenced, "gives out what it has read, though it is fenced");
+    uint64_t read_lease_us = op->replica.read_lease_until_us;
+    SIM_MUST(n, !n->witness.diverged, "gives out what it has read, though it is fenced");
     SIM_MUST(n,
-             lease_us == 0 || (sim_clock(n) < lease_us && raft_lease_until_us(r) != 0 &&
-                               op->replica.term == raft_term_current(r)),
+             read_lease_us == 0 ||
+                 (sim_clock(n) < read_lease_us && raft_read_lease_until_us(r) != 0 &&
+                  op->replica.term == raft_term_current(r)),
              "gives out what it has read by a lease that has ended");
     n->ledger.reads--;
 }
@@ -227,11 +229,11 @@ void audit_step(struct sim_node *n, const struct raft_event *event, const struct
     else if (event->type == RAFT_UNREACHABLE)
         l->peers[event->peer].flows = false;
     else if (event->type == RAFT_STALL && event->ok)
-        SIM_MUST(n, event->now_us >= stall_us(n, !led || l->delete_room > 0),
+        SIM_MUST(n, event->now_us >= stall_us(n, !led || l->delete_space > 0),
                  "takes itself for stalled, and nothing hangs");
-    else if (event->type == RAFT_FENCE && event->ok)
-        MARK(FENCED);
-    else if (event->type == RAFT_FENCE)
+    else if (event->type == RAFT_DIVERGED && event->ok)
+        MARK(DIVERGED);
+    else if (event->type == RAFT_DIVERGED)
         MARK(UNFENCED);
     for (uint32_t i = 0; i < u->message_count; i++) {
         const struct raft_message *m = &u->messages[i];
@@ -275,11 +277,11 @@ static void check_requests(const struct sim_node *n, uint64_t wake_us)
 static void check_memory(const struct sim_node *n, const struct raft *r)
 {
     const struct ledger *l = &n->ledger;
-    struct replica_figures f;
+    struct replica_stats f;
     bool full = l->overlay_bytes > n->options.overlay_bytes_max;
     raft_index durable = raft_durable_index(r);
     raft_index spare = raft_state(r) == RAFT_LEADER ? n->handed : durable;
-    replica_figures(n->replica, &f);
+    replica_stats(n->replica, &f);
     SIM_MUST(n,
              f.pending_writes == l->writes && f.pending_bytes == l->write_bytes &&
                  f.pending_reads == l->reads && l->reads <= n->options.pending_reads_max,
@@ -342,8 +344,8 @@ static void check_disk(struct sim_node *n, const struct raft *r)
     SIM_MUST(n,
              d->hard.term == raft_term_current(r) && d->hard.vote == raft_vote(r) &&
                  d->hard.removed == raft_removed_index(r) &&
-                 d->hard.owes_index == n->witness.owes.index &&
-                 d->hard.owes_term == n->witness.owes.term,
+                 d->hard.lost_index == n->witness.lost_up_to.index &&
+                 d->hard.lost_term == n->witness.lost_up_to.term,
              "has another term, vote, removal or debt than its disk");
     SIM_MUST(n,
              sim_disk_last(n) == raft_last_index(r) && sim_disk_last(n) == raft_durable_index(r) &&
@@ -370,10 +372,11 @@ void audit_rest(struct sim_node *n)
     if (w->stalled)
         SIM_MUST(n, now_us >= stall_us(n, true), "stays stalled, and nothing hangs");
     else
-        SIM_MUST(n, wake_us <= stall_us(n, !leads || n->ledger.delete_room > 0),
+        SIM_MUST(n, wake_us <= stall_us(n, !leads || n->ledger.delete_space > 0),
                  "will not notice a stall");
     SIM_MUST(n,
-             replica_fenced(n->replica) == w->fenced && (!w->fenced || n->ledger.wrong_since > 0),
+             replica_diverged(n->replica) == w->diverged &&
+                 (!w->diverged || n->ledger.wrong_since > 0),
              "is fenced without a reason, or its core does not know");
     check_requests(n, wake_us);
     check_memory(n, r);

@@ -6,7 +6,7 @@
  * - audit_peers.c: appends on the wire, refusals, room
  * - audit_log.c: where the log is cut, which snapshots are taken in
  * - audit_health.c: memory while nothing commits, disks that hang, what is said of writes
- * - audit_digests.c: who is fenced
+ * - audit_digests.c: who is diverged
  */
 #ifndef RAFTKV_SIM_AUDIT_H
 #define RAFTKV_SIM_AUDIT_H
@@ -26,7 +26,7 @@ struct ledger_peer {
     raft_index sent, decided;    /* where the last append ends, on the wire and of the core */
     uint64_t quiet_us, question; /* since when none is answered; the empty one that asks for them */
     bool flows;                  /* nothing of that stream has failed */
-    enum peer_room room;
+    enum peer_space space;
     enum peer_condition condition;
     bool log_hung;       /* before its last reply */
     uint64_t starves_us; /* since when it answers, has no room and takes nothing */
@@ -52,7 +52,7 @@ struct ledger {
     uint64_t commit_us;                /* when entries began to wait behind the commit index */
     bool truncated, members_changed;
 
-    uint64_t room, delete_room, handed_over_us;
+    uint64_t space, delete_space, handed_over_us;
     bool lack_heard;  /* a peer had no room */
     uint64_t arrives; /* context of the request that it is being given */
     bool at_once;     /* … and the core's step is of that */
@@ -91,9 +91,9 @@ void audit_message(struct sim_node *n, const struct raft_message *m); /* the cor
 void audit_ticked(struct sim_node *n);
 void audit_wire(const struct sim_node *n);
 void audit_write(struct sim_node *n, const struct replica_write *w);
-void audit_room(struct sim_node *n, uint64_t room, uint64_t deletes); /* replica_disk_room */
+void audit_space(struct sim_node *n, uint64_t space, uint64_t deletes); /* replica_disk_space */
 /* Whether too many members lack room: for certain, or as far as the leader can tell. */
-bool audit_others_lack_room(const struct sim_node *n, bool deletes, bool for_certain);
+bool audit_others_lack_space(const struct sim_node *n, bool deletes, bool for_certain);
 
 /* audit_log.c */
 void audit_cut(const struct sim_node *n, raft_index index);

@@ -1,5 +1,5 @@
 /*
- * The audit of a replica: who is fenced. A node that has diverged makes digests that nobody else
+ * The audit of a replica: who is diverged. A node that has diverged makes digests that nobody else
  * has; its rows stay right, so that all else can be judged as ever. Those of the others stand for
  * the state at their index, which model_state.c has compared with the log.
  */
@@ -18,7 +18,7 @@ void audit_verdict_heard(struct sim_node *n, raft_index index)
         l->verdict > l->digest.index)
         return;
     bool remembered = l->digest.index - l->verdict <= 4 * (uint64_t)n->sim->plan.index_stride;
-    SIM_MUST(n, !remembered || n->witness.fenced || replica_installing(n->replica),
+    SIM_MUST(n, !remembered || n->witness.diverged || replica_installing(n->replica),
              "knows that a majority has another state, and is not fenced");
 }
 

@@ -29,12 +29,12 @@ static raft_index needed_from(const struct sim_node *n)
 }
 
 /* A member that has no room is sent a snapshot, if no other one that answers needs the log. */
-static bool is_for_want_of_room(const struct sim_node *n, raft_index index)
+static bool is_for_want_of_space(const struct sim_node *n, raft_index index)
 {
     bool lack = false;
     for (uint32_t left = n->witness.sets.members; left != 0;) {
         raft_id id = witness_take(&left);
-        if (n->ledger.peers[id].room != PEER_ROOM)
+        if (n->ledger.peers[id].space != PEER_SPACE)
             lack = true;
         else if (n->witness.peers[id].acknowledged < index &&
                  witness_answering(n, sim_clock(n) + 1) & witness_bit(id))
@@ -51,7 +51,7 @@ void audit_cut(const struct sim_node *n, raft_index index)
     SIM_MUST(n, index <= end, "cuts its log beyond what it knows to be applied and synced");
     SIM_MUST(n, index <= needed_from(n), "cuts off what the receiver of its snapshot will need");
     SIM_MUST(n,
-             end - index >= n->options.trailing_entries || is_for_want_of_room(n, index) ||
+             end - index >= n->options.trailing_entries || is_for_want_of_space(n, index) ||
                  (bytes < UINT64_MAX &&
                   (l->truncated || bytes_of(n, index, end) > bytes - bytes / AUDIT_CUT_SHARE)),
              "cuts off what it is to keep for slow followers");
@@ -68,7 +68,7 @@ static bool is_kept_in_vain(const struct sim_node *n, raft_index end)
         const struct witness_peer *w = &n->witness.peers[views[i].id];
         const struct ledger_peer *p = &n->ledger.peers[views[i].id];
         uint64_t since_us = sim_max(p->starves_us, sim_max(w->acknowledged_us, w->lost_us));
-        if (p->room == PEER_ROOM || !w->answered || now_us >= w->heard_us + n->election_us ||
+        if (p->space == PEER_SPACE || !w->answered || now_us >= w->heard_us + n->election_us ||
             now_us < since_us + AUDIT_STARVED_TIMEOUTS * n->election_us)
             end = sim_min(end, views[i].match);
         else if (views[i].next > raft_snapshot_index(r))

@@ -79,13 +79,13 @@ void audit_settled(struct sim_node *n, const struct sim_exchange *x, bool replie
     if (replied) {
         const struct witness_peer *w = &n->witness.peers[x->to];
         uint64_t now_us = sim_clock(n);
-        if (p->room == PEER_ROOM || !w->answered || now_us > w->heard_us + n->election_us / 2 ||
+        if (p->space == PEER_SPACE || !w->answered || now_us > w->heard_us + n->election_us / 2 ||
             w->acknowledged == raft_last_index(n->before))
             p->starves_us = now_us;
-        p->room = x->room;
+        p->space = x->space;
         p->log_hung = p->condition == PEER_LOG_HANGS;
         p->condition = x->condition;
-        n->ledger.lack_heard |= x->room != PEER_ROOM;
+        n->ledger.lack_heard |= x->space != PEER_SPACE;
     }
     if (x->type != RAFT_APPEND)
         return;
@@ -197,13 +197,13 @@ static void check_refusal(const struct sim_node *n, const struct peer_message *m
 {
     const struct raft *r = replica_raft(n->replica);
     const struct entry *e = m->message.entry_count > 0 ? m->entries[0] : NULL;
-    bool no_room = e && e->kind == RAFT_NORMAL && raft_term_at(r, e->index) != e->term &&
-                   n->ledger.delete_room < UINT64_MAX;
-    if (no_room &&
+    bool no_space = e && e->kind == RAFT_NORMAL && raft_term_at(r, e->index) != e->term &&
+                    n->ledger.delete_space < UINT64_MAX;
+    if (no_space &&
         n->options.trailing_bytes == UINT64_MAX) /* what it has not applied is not counted */
-        no_room = (only_deletes(e) ? n->ledger.delete_room : n->ledger.room) == 0;
+        no_space = (only_deletes(e) ? n->ledger.delete_space : n->ledger.space) == 0;
     SIM_MUST(n,
-             n->installing || no_room || (e && audit_log_hangs(n)) ||
+             n->installing || no_space || (e && audit_log_hangs(n)) ||
                  (m->message.type == RAFT_APPEND && replica_installing(n->replica)),
              "refuses a peer's request without a reason");
 }
@@ -271,26 +271,26 @@ void audit_write(struct sim_node *n, const struct replica_write *w)
         l->command = e->index;
         audit_own_written(n, e);
         SIM_MUST(n,
-                 !l->at_once || l->room > 0 || l->delete_room == UINT64_MAX || l->truncated ||
-                     (l->delete_room > 0 && only_deletes(e)),
+                 !l->at_once || l->space > 0 || l->delete_space == UINT64_MAX || l->truncated ||
+                     (l->delete_space > 0 && only_deletes(e)),
                  "takes an entry for which its disk has no room");
     }
 }
 
-static uint32_t with_room(const struct sim_node *n, bool deletes)
+static uint32_t with_space(const struct sim_node *n, bool deletes)
 {
     uint32_t nodes = 0;
     for (raft_id id = 1; id <= n->sim->node_count; id++)
-        if (n->ledger.peers[id].room <= (deletes ? PEER_ROOM_DELETES : PEER_ROOM))
+        if (n->ledger.peers[id].space <= (deletes ? PEER_SPACE_DELETES : PEER_SPACE))
             nodes |= witness_bit(id);
     return nodes;
 }
 
-bool audit_others_lack_room(const struct sim_node *n, bool deletes, bool for_certain)
+bool audit_others_lack_space(const struct sim_node *n, bool deletes, bool for_certain)
 {
     if (!n->ledger.lack_heard)
         return false;
-    uint32_t able = with_room(n, deletes);
+    uint32_t able = with_space(n, deletes);
     if (__builtin_popcount(able) == (int)n->sim->node_count)
         return false;
     for (raft_id id = 1; id <= n->sim->node_count; id++) {
@@ -305,23 +305,23 @@ bool audit_others_lack_room(const struct sim_node *n, bool deletes, bool for_cer
 
 /* A leader without room, or whose flush hangs, hands over to a sound voter that has room, but not
  * again and again. */
-void audit_room(struct sim_node *n, uint64_t room, uint64_t deletes)
+void audit_space(struct sim_node *n, uint64_t space, uint64_t deletes)
 {
     struct ledger *l = &n->ledger;
     const struct raft *r = replica_raft(n->replica);
     uint64_t now_us = sim_clock(n);
     bool could = raft_state(r) == RAFT_LEADER && !raft_handing_over(r);
-    l->room = room;
-    l->delete_room = deletes;
-    replica_disk_room(n->replica, room, deletes, now_us);
+    l->space = space;
+    l->delete_space = deletes;
+    replica_disk_space(n->replica, space, deletes, now_us);
     if (!could)
         return;
     raft_id to = raft_transfer_target(r);
     uint32_t fit =
-        witness_answering(n, now_us + 1) & n->witness.sets.voters & with_room(n, deletes == 0);
+        witness_answering(n, now_us + 1) & n->witness.sets.voters & with_space(n, deletes == 0);
     for (raft_id id = 1; id <= n->sim->node_count; id++)
         fit &= l->peers[id].condition == PEER_SOUND ? UINT32_MAX : ~witness_bit(id);
-    bool due = (room == 0 || audit_flush_hangs(n)) &&
+    bool due = (space == 0 || audit_flush_hangs(n)) &&
                (l->handed_over_us == 0 ||
                 now_us >= l->handed_over_us + AUDIT_LOW_TIMEOUTS * n->election_us);
     SIM_MUST(n, to == 0 ? !due || fit == 0 : due && fit & witness_bit(to),

@@ -43,7 +43,7 @@ void sim_calm_stepped(const struct sim_node *n, const struct raft_event *event,
     if (event->type == RAFT_MESSAGE && m->type == RAFT_APPEND && m->entry_count > 0)
         SIM_MUST(n, u->write_first == m->prev_index + 1,
                  "gets entries twice or out of order while all is calm");
-    if (event->type == RAFT_READ && event->read.lease && raft_leader(n->before) == n->id &&
+    if (event->type == RAFT_READ && event->read.read_lease && raft_leader(n->before) == n->id &&
         n->asked_in != u->hard.term)
         SIM_MUST(n, u->read_count > 0, "has no lease while all is calm");
 }
@@ -71,7 +71,7 @@ static void settle(struct sim *s)
     p->think_us = p->call_us = SIM_QUICK_US;
     for (raft_id id = 1; id <= s->node_count; id++) {
         if (s->nodes[id].replica)
-            sim_node_room(&s->nodes[id]);
+            sim_node_space(&s->nodes[id]);
         sim_node_after(&s->nodes[id]);
     }
     for (uint32_t i = 0; i < s->exchange_count; i++)

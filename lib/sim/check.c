@@ -29,7 +29,7 @@ static struct sim_known *find_known(const struct sim_check *c, raft_index index,
 {
     uint64_t slot = (index * 0x9e3779b97f4a7c15U ^ term * 0xc2b2ae3d27d4eb4fU) >> 40;
     for (;; slot++) {
-        struct sim_known *k = &c->known[slot & (c->known_room - 1)];
+        struct sim_known *k = &c->known[slot & (c->known_space - 1)];
         if (k->index == 0 || (k->index == index && k->term == term))
             return k;
     }
@@ -38,9 +38,9 @@ static struct sim_known *find_known(const struct sim_check *c, raft_index index,
 static void grow_known(struct sim_check *c)
 {
     struct sim_check old = *c;
-    c->known_room = old.known_room ? 2 * old.known_room : 512;
-    c->known = mem_calloc(c->known_room, sizeof(*c->known));
-    for (size_t i = 0; i < old.known_room; i++)
+    c->known_space = old.known_space ? 2 * old.known_space : 512;
+    c->known = mem_calloc(c->known_space, sizeof(*c->known));
+    for (size_t i = 0; i < old.known_space; i++)
         if (old.known[i].index > 0)
             *find_known(c, old.known[i].index, old.known[i].term) = old.known[i];
     mem_free(old.known);
@@ -50,7 +50,7 @@ void sim_check_written(struct sim_node *n, const struct entry *e)
 {
     struct sim_check *c = &n->sim->check;
     n->written_bytes += sim_entry_bytes(n->sim, e);
-    if (2 * c->known_count >= c->known_room)
+    if (2 * c->known_count >= c->known_space)
         grow_known(c);
     struct sim_known *k = find_known(c, e->index, e->term);
     if (k->index == 0) {
@@ -86,7 +86,7 @@ static void check_leader(struct sim_node *n, const struct raft *r)
     s->result->elections++;
     sim_fault_leads(n);
     sim_note(s, n->id, "leads term %" PRIu64, term);
-    c->leaders = sim_room(c->leaders, &c->leaders_room, term + 1, sizeof(c->leaders[0]));
+    c->leaders = sim_space(c->leaders, &c->leaders_space, term + 1, sizeof(c->leaders[0]));
     if (c->leaders[term] != 0 && c->leaders[term] != n->id)
         sim_violated(s, "Election Safety: n%" PRIu64 " and n%" PRIu64 " lead term %" PRIu64,
                      c->leaders[term], n->id, term);
@@ -158,7 +158,7 @@ static void check_commit(struct sim_node *n, const struct raft *r, raft_index in
     for (uint32_t i = 1; i <= s->node_count; i++) {
         const struct sim_node *other = &s->nodes[i];
         const struct raft *o = other->replica && other != n ? replica_raft(other->replica) : NULL;
-        if (o && raft_state(o) == RAFT_LEADER && raft_lease_until_us(o) > sim_clock(other))
+        if (o && raft_state(o) == RAFT_LEADER && raft_read_lease_until_us(o) > sim_clock(other))
             sim_violated(s, "n%" PRIu64 " commits while n%u has a lease", n->id, i);
     }
 }
@@ -180,14 +180,14 @@ static void check_committed(struct sim_node *n, const struct raft *r, bool leads
     struct sim *s = n->sim;
     struct sim_check *c = &s->check;
     raft_index commit = raft_commit_index(r);
-    size_t room = c->committed_room;
+    size_t space = c->committed_space;
     if (leads && commit > c->commit)
         check_commit(n, r, commit);
     if (leads)
         note_members(s, r);
-    c->committed = sim_room(c->committed, &room, commit + 1, sizeof(c->committed[0]));
+    c->committed = sim_space(c->committed, &space, commit + 1, sizeof(c->committed[0]));
     c->committed_in =
-        sim_room(c->committed_in, &c->committed_room, commit + 1, sizeof(c->committed_in[0]));
+        sim_space(c->committed_in, &c->committed_space, commit + 1, sizeof(c->committed_in[0]));
     for (raft_index i = raft_commit_index(n->before) + 1; i <= commit; i++) {
         raft_term term = raft_term_at(r, i);
         if (i <= raft_snapshot_index(r))
@@ -314,7 +314,7 @@ void sim_check_stepped(void *self, const struct raft_event *event, const struct 
         sim_violated(s, "n%" PRIu64 ": %s", n->id, broken);
     if (leads && !led)
         check_leader(n, r);
-    if (leads && n->asked_in == raft_term_current(r) && raft_lease_until_us(r) != 0)
+    if (leads && n->asked_in == raft_term_current(r) && raft_read_lease_until_us(r) != 0)
         sim_violated(s,
                      "n%" PRIu64 " has a lease in a term in which it has asked for an election, "
                      "which waits for no promise",

@@ -346,13 +346,13 @@ static void draw_condition(struct sim *s, struct sim_record *r)
 /* From a generator of its own, and without conditions, which batches have not. */
 static void draw_batch(struct sim *s, struct sim_record *r)
 {
-    uint32_t room = s->plan.keys - r->key < SIM_SPAN_MAX ? s->plan.keys - r->key : SIM_SPAN_MAX;
+    uint32_t space = s->plan.keys - r->key < SIM_SPAN_MAX ? s->plan.keys - r->key : SIM_SPAN_MAX;
     if (r->kind != SIM_PUT || r->condition != CONDITION_NONE || !sim_has(s, SIM_WITH_BATCHES) ||
         !prng_chance(&s->batches, 1, 4) ||
         (r->value_bytes + 32) * s->plan.value_scale * SIM_SPAN_MAX > LIMIT_BATCH_BYTES)
         return;
     r->kind = SIM_BATCH;
-    r->span = 1 + (uint32_t)prng_below(&s->batches, room);
+    r->span = 1 + (uint32_t)prng_below(&s->batches, space);
     for (uint32_t i = 1; i < r->span; i++)
         if (prng_chance(&s->batches, 1, 3))
             r->deletes |= 1u << i;

@@ -46,7 +46,7 @@ void sim_disk_put(struct sim_node *n, struct entry *e)
     if (e->index != sim_disk_last(n) + 1)
         sim_violated(n->sim, "n%" PRIu64 " writes entry %" PRIu64 " behind %" PRIu64, n->id,
                      e->index, sim_disk_last(n));
-    d->log = sim_room(d->log, &d->room, d->count + 1, sizeof(d->log[0]));
+    d->log = sim_space(d->log, &d->space, d->count + 1, sizeof(d->log[0]));
     d->log[d->count++] = entry_ref(e);
     sim_check_written(n, e);
 }
@@ -61,14 +61,14 @@ uint64_t sim_disk_lag_us(const struct sim_node *n, enum sim_file file)
 
 static struct sim_write *queued(struct sim_disk *d, size_t i)
 {
-    return &d->queue[(d->queue_first + i) & (d->queue_room - 1)];
+    return &d->queue[(d->queue_first + i) & (d->queue_space - 1)];
 }
 
 static struct sim_write *add(struct sim_node *n)
 {
     struct sim_disk *d = &n->disk;
-    if (d->queue_count == d->queue_room)
-        d->queue = sim_ring_grow(d->queue, &d->queue_room, d->queue_first, sizeof(d->queue[0]));
+    if (d->queue_count == d->queue_space)
+        d->queue = sim_ring_grow(d->queue, &d->queue_space, d->queue_first, sizeof(d->queue[0]));
     struct sim_write *w = queued(d, d->queue_count++);
     *w = (struct sim_write){0};
     return w;
@@ -146,7 +146,7 @@ static void drop(struct sim_disk *d, size_t count)
             write_free(w->write);
         mem_free(w->cut);
     }
-    d->queue_first = (d->queue_first + count) & (d->queue_room - 1);
+    d->queue_first = (d->queue_first + count) & (d->queue_space - 1);
     d->queue_count -= count;
     d->batch = 0;
 }
@@ -157,7 +157,7 @@ void sim_disk_done(struct sim_node *n)
     struct sim_disk *d = &n->disk;
     uint64_t persists[SIM_BATCH_MAX];
     size_t count = 0;
-    if (n->disk_stalled_until_us > s->now_us || n->delete_room == 0) { /* full: tried again */
+    if (n->disk_stalled_until_us > s->now_us || n->delete_space == 0) { /* full: tried again */
         uint64_t again_us = s->now_us + 50000;
         sim_node_due(n, SIM_DUE_DISK,
                      again_us > n->disk_stalled_until_us ? again_us : n->disk_stalled_until_us);
@@ -252,7 +252,7 @@ void sim_disk_log_read(void *self, uint64_t id, raft_index first, raft_index las
     struct sim_disk *d = &n->disk;
     if (n->installing)
         sim_violated(n->sim, "n%" PRIu64 " reads its log while a snapshot is installed", n->id);
-    d->reads = sim_room(d->reads, &d->read_room, d->read_count + 1, sizeof(d->reads[0]));
+    d->reads = sim_space(d->reads, &d->read_space, d->read_count + 1, sizeof(d->reads[0]));
     d->reads[d->read_count++] = (struct sim_log_read){id, first, last, bytes_max};
     if (d->read_count == 1)
         read_begin(n);

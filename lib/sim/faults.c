@@ -288,10 +288,10 @@ static void fill_disk(struct sim_node *n, uint64_t pick)
     static const uint64_t rooms[][2] = {
         {0, 0}, {0, 0}, {0, 100000}, {0, UINT64_MAX}, {2000, 100000}};
     const uint64_t *left = rooms[pick % (sizeof(rooms) / sizeof(rooms[0]))];
-    n->room = left[0];
-    n->delete_room = left[1];
+    n->space = left[0];
+    n->delete_space = left[1];
     if (pick >> 8 & 1 && sim_runs(n)) { /* else it notices within a second */
-        sim_node_room(n);
+        sim_node_space(n);
         sim_node_after(n);
     }
 }
@@ -393,17 +393,17 @@ static void of_one(struct sim *s, const struct sim_fault *f, struct sim_node *n)
 }
 
 /* Some states matter only if something more happens while they last: who owes entries is to meet an
- * election, who is fenced is to fall so far behind that it gets a snapshot. */
+ * election, who is diverged is to fall so far behind that it gets a snapshot. */
 static void follow_up(struct sim_node *n, const struct raft_event *event,
                       const struct raft_update *u)
 {
     struct sim *s = n->sim;
-    raft_id id = u->hard.owes_index > raft_owes_index(n->before) ? sim_leader(s)
-                 : event->type == RAFT_FENCE && event->ok        ? n->id
+    raft_id id = u->hard.lost_index > raft_lost_index(n->before) ? sim_leader(s)
+                 : event->type == RAFT_DIVERGED && event->ok     ? n->id
                                                                  : 0;
     if (id == 0 || s->calm)
         return;
-    if (event->type != RAFT_FENCE && s->older.deposed != 0)
+    if (event->type != RAFT_DIVERGED && s->older.deposed != 0)
         sim_older_told(s);
     else if (!prng_chance(&s->rivals, 1, 2))
         sim_isolate(s, id, sim_draw(&s->rivals, n->election_us, 4 * n->election_us));
@@ -486,7 +486,7 @@ void sim_fault_end(struct sim *s, uint32_t fault, raft_id id)
     const struct sim_fault *f = &s->plan.faults[fault];
     struct sim_node *n = &s->nodes[id];
     if (f->kind == SIM_DISK_FULL)
-        n->room = n->delete_room = UINT64_MAX;
+        n->space = n->delete_space = UINT64_MAX;
     else if (f->kind == SIM_FLUSH_ERROR)
         n->flush_breaks = false;
     else if (n->replica && (n->ledger.stopping || (n->ledger.diverged && f->pick >> 12 & 1)))
@@ -512,7 +512,7 @@ void sim_heal_node(struct sim_node *n)
     n->slow_until_us = n->flap_until_us = 0;
     n->disk_stalled_until_us = n->disk_slow_until_us = n->state_stalled_until_us = 0;
     n->flush_stalled_until_us = 0;
-    n->room = n->delete_room = UINT64_MAX;
+    n->space = n->delete_space = UINT64_MAX;
     n->disk_breaks = n->sync_breaks = n->flush_breaks = false;
     n->paused_until_us = 0;
     if (n->ledger.stopping || n->ledger.diverged)

@@ -8,7 +8,7 @@
 
 enum {
     HARDSHIP_BUILD_US = 8000000, /* at most, for a state to come about */
-    HARDSHIP_ROOM_BYTES = 6000,  /* enough for three copies of a usual write */
+    HARDSHIP_SPACE_BYTES = 6000, /* enough for three copies of a usual write */
 };
 
 static struct sim_node *leader_of(struct sim *s)
@@ -44,8 +44,8 @@ static void break_disk(struct sim *s, struct sim_node *n)
     if (how == 1)
         n->disk_stalled_until_us = s->now_us + SIM_NEVER_US;
     if (how >= 2) {
-        n->room = 0;
-        n->delete_room = how == 2 ? 0 : HARDSHIP_ROOM_BYTES;
+        n->space = 0;
+        n->delete_space = how == 2 ? 0 : HARDSHIP_SPACE_BYTES;
     }
 }
 
@@ -85,15 +85,15 @@ static void long_tail(struct sim *s)
     write_until(s, sim_draw(&s->fault, 0, HARDSHIP_BUILD_US), NULL);
     s->plan.timeout_us = timeout_us;
 
-    uint64_t room = sim_max(tail_bytes(leader), HARDSHIP_ROOM_BYTES);
+    uint64_t space = sim_max(tail_bytes(leader), HARDSHIP_SPACE_BYTES);
     sim_node_kill(leader, false);
     sim_node_start(leader);
     for (uint32_t left = others; left != 0;) {
         struct sim_node *n = &s->nodes[witness_take(&left)];
         sim_heal_node(n);
-        n->room = n->delete_room = sim_draw(&s->fault, room, room);
+        n->space = n->delete_space = sim_draw(&s->fault, space, space);
         if (n->replica)
-            sim_node_room(n);
+            sim_node_space(n);
         sim_node_after(n);
     }
     sim_freeze(s, spare);
@@ -104,7 +104,7 @@ static void long_tail(struct sim *s)
 
 static bool victim_is_fenced(struct sim *s)
 {
-    return s->nodes[s->victim].witness.fenced;
+    return s->nodes[s->victim].witness.diverged;
 }
 
 static bool victim_is_ahead(struct sim *s)

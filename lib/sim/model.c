@@ -21,9 +21,9 @@
 uint64_t sim_model_record(struct sim *s, const struct sim_record *r)
 {
     struct sim_model *m = &s->model;
-    size_t room = m->records_room;
-    m->records = sim_room(m->records, &room, ++m->record_count + 1, sizeof(*r));
-    m->records_room = room;
+    size_t space = m->records_space;
+    m->records = sim_space(m->records, &space, ++m->record_count + 1, sizeof(*r));
+    m->records_space = space;
     m->records[m->record_count] = *r;
     return m->record_count;
 }
@@ -31,9 +31,9 @@ uint64_t sim_model_record(struct sim *s, const struct sim_record *r)
 uint32_t sim_model_session(struct sim *s)
 {
     struct sim_model *m = &s->model;
-    size_t room = m->sessions_room;
-    m->sessions = sim_room(m->sessions, &room, ++m->session_count + 1, sizeof(*m->sessions));
-    m->sessions_room = (uint32_t)room;
+    size_t space = m->sessions_space;
+    m->sessions = sim_space(m->sessions, &space, ++m->session_count + 1, sizeof(*m->sessions));
+    m->sessions_space = (uint32_t)space;
     return m->session_count;
 }
 
@@ -93,7 +93,7 @@ static uint64_t current_version(const struct sim_versions *v)
 
 static void version_add(struct sim_versions *v, raft_index index, uint64_t record)
 {
-    v->items = sim_room(v->items, &v->room, v->count + 1, sizeof(v->items[0]));
+    v->items = sim_space(v->items, &v->space, v->count + 1, sizeof(v->items[0]));
     v->items[v->count++] = (struct sim_version){.index = index, .record = record};
 }
 
@@ -166,7 +166,7 @@ static void session_ends(struct sim_model *m, struct sim_session *one, bool earl
 
 /* For one more session: the one that was not used for the longest time goes. Its client's first
  * write, should it come again, is that of a new client. */
-static void make_room(struct sim *s)
+static void make_space(struct sim *s)
 {
     struct sim_model *m = &s->model;
     struct sim_session *oldest = NULL;
@@ -211,7 +211,7 @@ static void apply_in_session(struct sim *s, const struct command *c, raft_index 
                 c->seq, number, r->applied, index);
         apply_write(s, c, index, record, out);
         if (!known->lives)
-            make_room(s);
+            make_space(s);
         *known = (struct sim_session){.lives = true,
                                       .seq = c->seq,
                                       .record = record,
@@ -269,13 +269,13 @@ void sim_model_apply(struct sim *s, const struct entry *e)
 {
     struct sim_model *m = &s->model;
     ASSERT(e->index == m->applied + 1);
-    m->results = sim_room(m->results, &m->results_room, e->index + 1, sizeof(m->results[0]));
+    m->results = sim_space(m->results, &m->results_space, e->index + 1, sizeof(m->results[0]));
     struct sim_expected out = {.term = e->term, .crc = e->crc};
     if (e->kind == RAFT_NORMAL)
         apply_command(s, e, &out);
     else if (e->kind == RAFT_CONFIGURATION)
         apply_members(s, e);
-    m->after = sim_room(m->after, &m->after_room, e->index + 1, sizeof(m->after[0]));
+    m->after = sim_space(m->after, &m->after_space, e->index + 1, sizeof(m->after[0]));
     m->after[e->index] = m->now;
     m->results[e->index] = out;
     m->applied = e->index;

@@ -83,7 +83,7 @@ struct sim_version { /* of a key, from `index` on */
 
 struct sim_versions {
     struct sim_version *items;
-    size_t count, room;
+    size_t count, space;
 };
 
 struct sim_session {
@@ -104,16 +104,16 @@ struct sim_after { /* an entry: the state but for its rows */
 struct sim_model {
     raft_index applied;
     struct sim_after now, *after; /* by index */
-    size_t after_room;
+    size_t after_space;
     uint32_t members;                  /* bits by id */
     uint32_t ports[SIM_NODES_MAX + 1]; /* of the members' addresses */
     struct sim_expected *results;      /* by index */
-    size_t results_room;
+    size_t results_space;
     struct sim_versions keys[SIM_KEYS_MAX];
     struct sim_session *sessions; /* by number */
-    uint32_t session_count, sessions_room;
+    uint32_t session_count, sessions_space;
     struct sim_record *records; /* by number */
-    uint64_t record_count, records_room;
+    uint64_t record_count, records_space;
     raft_index floor; /* highest index that a client was told something of */
 };
 

@@ -57,9 +57,9 @@ static struct sim_exchange *exchange_new(struct sim *s)
 {
     struct sim_exchange *x;
     if (s->exchange_free == 0) {
-        size_t room = s->exchange_room;
-        s->exchanges = sim_room(s->exchanges, &room, s->exchange_count + 1, sizeof(*x));
-        s->exchange_room = (uint32_t)room;
+        size_t space = s->exchange_space;
+        s->exchanges = sim_space(s->exchanges, &space, s->exchange_count + 1, sizeof(*x));
+        s->exchange_space = (uint32_t)space;
         s->exchange_free = ++s->exchange_count;
         s->exchanges[s->exchange_free - 1].next_free = 0;
     }
@@ -129,7 +129,7 @@ static void through_codec(struct sim *s, const struct peer_message *in, struct p
     ASSERT(peer_message_encode(in, &text) == 0);
     if (peer_message_decode(slice_of(text.data, text.len), out, &err) != 0)
         sim_violated(s, "a message is not read back: %s", err.text);
-    out->message.owes = in->message.owes; /* in a header */
+    out->message.lost_up_to = in->message.lost_up_to; /* in a header */
     buf_release(&text);
 }
 
@@ -146,10 +146,10 @@ static void take(struct sim *s, const struct peer_message *in, struct peer_messa
 
 static void push_timeout(struct sim *s, const struct sim_exchange *x)
 {
-    if (s->timeout_count == s->timeout_room)
+    if (s->timeout_count == s->timeout_space)
         s->timeouts =
-            sim_ring_grow(s->timeouts, &s->timeout_room, s->timeout_first, sizeof(s->timeouts[0]));
-    s->timeouts[(s->timeout_first + s->timeout_count++) & (s->timeout_room - 1)] =
+            sim_ring_grow(s->timeouts, &s->timeout_space, s->timeout_first, sizeof(s->timeouts[0]));
+    s->timeouts[(s->timeout_first + s->timeout_count++) & (s->timeout_space - 1)] =
         (struct sim_timeout){.at_us = s->now_us + SIM_PEER_TIMEOUT_US,
                              .generation = x->generation,
                              .exchange = index_of(s, x)};
@@ -254,13 +254,13 @@ void sim_net_reply(void *self, uint64_t context, const struct raft_message *m)
                      raft_message_name(x->type), x->from, raft_message_name(m->type), m->to);
     sim_check_reply(n, &x->request.message, m);
     x->waiting = false;
-    x->room = replica_room(n->replica);
+    x->space = replica_space(n->replica);
     x->digest = replica_digest_last(n->replica);
     x->condition = replica_condition(n->replica, sim_clock(n));
     audit_condition(n, x->condition);
     SIM_MUST(n,
-             (x->room == PEER_ROOM) == (n->ledger.room > 0) &&
-                 (x->room == PEER_ROOM_NONE) == (n->ledger.delete_room == 0),
+             (x->space == PEER_SPACE) == (n->ledger.space > 0) &&
+                 (x->space == PEER_SPACE_NONE) == (n->ledger.delete_space == 0),
              "tells of other room than its disk has");
     if (!x->double_ && sim_net_latency(s, x->to, x->from, &at_us)) {
         if (sim_has(s, SIM_WITH_CODEC)) {
@@ -336,7 +336,7 @@ static void settle(struct sim *s, struct sim_exchange *x, enum sim_event_kind ki
     audit_settled(n, x, kind == SIM_REPLY);
     if (kind == SIM_REPLY) {
         sim_check_vote(n, &x->request.message, &x->reply);
-        replica_peer_room(n->replica, asked.to, x->room);
+        replica_peer_space(n->replica, asked.to, x->space);
         replica_peer_condition(n->replica, asked.to, x->condition);
         replica_peer_reply(n->replica, &asked, &x->reply, sim_clock(n));
         x = &s->exchanges[index]; /* it may have sent something */
@@ -365,14 +365,14 @@ void sim_net_event(struct sim *s, const struct sim_event *e)
 
 uint64_t sim_net_timeout_us(const struct sim *s)
 {
-    return s->timeout_count > 0 ? s->timeouts[s->timeout_first & (s->timeout_room - 1)].at_us
+    return s->timeout_count > 0 ? s->timeouts[s->timeout_first & (s->timeout_space - 1)].at_us
                                 : UINT64_MAX;
 }
 
 void sim_net_timeout(struct sim *s)
 {
-    struct sim_timeout t = s->timeouts[s->timeout_first & (s->timeout_room - 1)];
-    s->timeout_first = (s->timeout_first + 1) & (s->timeout_room - 1);
+    struct sim_timeout t = s->timeouts[s->timeout_first & (s->timeout_space - 1)];
+    s->timeout_first = (s->timeout_first + 1) & (s->timeout_space - 1);
     s->timeout_count--;
     struct sim_exchange *x = &s->exchanges[t.exchange];
     if (x->generation != t.generation || x->settled)

@@ -123,7 +123,7 @@ void sim_node_after(struct sim_node *n)
         n->due_us[SIM_DUE_WAKE] = n->due_us[SIM_DUE_TURN];
     if (n->calls++ % SIM_AUDIT_CALLS == 0)
         audit_rest(n);
-    sim_snapshot_look(n);
+    sim_snapshot_poll(n);
     sim_forward_poll(n);
     unsettle(n);
 }
@@ -135,15 +135,15 @@ static void turn(struct sim_node *n)
     replica_turn(n->replica, sim_clock(n), n->ledger.wall_ms);
 }
 
-void sim_node_room(struct sim_node *n)
+void sim_node_space(struct sim_node *n)
 {
-    audit_room(n, n->flush_breaks ? 0 : n->room, n->flush_breaks ? 0 : n->delete_room);
+    audit_space(n, n->flush_breaks ? 0 : n->space, n->flush_breaks ? 0 : n->delete_space);
 }
 
 static void second_passed(struct sim_node *n)
 {
     n->due_us[SIM_DUE_SECOND] = n->sim->now_us + SIM_SECOND_US;
-    sim_node_room(n);
+    sim_node_space(n);
     if (sim_has(n->sim, SIM_WITH_HARDSHIPS))
         replica_probe_disk(n->replica, sim_clock(n));
     if (raft_leader_ready(replica_raft(n->replica)) && !replica_installing(n->replica))
@@ -380,7 +380,7 @@ struct sim_node *sim_node_new(struct sim *s)
     struct sim_node *n = &s->nodes[++s->node_count];
     n->id = s->node_count;
     n->sim = s;
-    n->room = n->delete_room = UINT64_MAX;
+    n->space = n->delete_space = UINT64_MAX;
     n->before = mem_alloc(raft_size()); /* written at each start */
     n->map = base_map_new();
     if (s->plan.loses_unsynced)

@@ -41,7 +41,7 @@ static void log_copy(struct sim_disk *to, const struct sim_disk *from)
 {
     to->hard = from->hard;
     to->base = from->base;
-    to->count = to->room = from->count;
+    to->count = to->space = from->count;
     to->log = mem_calloc(from->count + 1, sizeof(to->log[0]));
     for (size_t i = 0; i < from->count; i++)
         to->log[i] = entry_ref(from->log[i]);
@@ -88,12 +88,12 @@ static bool nobody_else_stands(const struct sim *s, raft_id leader)
     return true;
 }
 
-static raft_index owes(const struct raft *leader, raft_id peer)
+static raft_index lost_up_to(const struct raft *leader, raft_id peer)
 {
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
     for (uint32_t i = raft_progress(leader, views); i > 0; i--)
         if (views[i - 1].id == peer)
-            return views[i - 1].owes;
+            return views[i - 1].lost_up_to;
     return 0;
 }
 
@@ -106,7 +106,7 @@ static bool may_be_set_back(struct sim *s, const struct sim_node *n)
            !raft_change_pending(r) && raft_configuration_latest(r)->index == s->older.members &&
            raft_configuration_find(raft_configuration_latest(r), n->id) &&
            sim_disk_last(n) > s->older.disk.base.index + s->older.disk.count &&
-           owes(r, n->id) == 0 && nobody_else_stands(s, leader) &&
+           lost_up_to(r, n->id) == 0 && nobody_else_stands(s, leader) &&
            sim_check_is_held_without(s, r, n);
 }
 
@@ -196,7 +196,7 @@ void sim_older_free(struct sim *s)
 
 void sim_older_heard(struct sim *s, const struct raft *leader, raft_id peer)
 {
-    if (sim_older_excuses(s, leader, peer, 0) && owes(leader, peer) > 0)
+    if (sim_older_excuses(s, leader, peer, 0) && lost_up_to(leader, peer) > 0)
         s->older.trusted_in = 0;
 }
 

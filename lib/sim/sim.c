@@ -12,23 +12,23 @@
 
 /* ---- small things ---- */
 
-void *sim_room(void *items, size_t *room, size_t wanted, size_t item_bytes)
+void *sim_space(void *items, size_t *space, size_t wanted, size_t item_bytes)
 {
-    size_t grown = *room ? *room : 8;
-    if (wanted <= *room)
+    size_t grown = *space ? *space : 8;
+    if (wanted <= *space)
         return items;
     while (grown < wanted)
         grown *= 2;
     items = mem_realloc(items, grown * item_bytes);
-    memset((char *)items + *room * item_bytes, 0, (grown - *room) * item_bytes);
-    *room = grown;
+    memset((char *)items + *space * item_bytes, 0, (grown - *space) * item_bytes);
+    *space = grown;
     return items;
 }
 
-void *sim_ring_grow(void *items, size_t *room, size_t first, size_t item_bytes)
+void *sim_ring_grow(void *items, size_t *space, size_t first, size_t item_bytes)
 {
-    size_t end = *room;
-    char *grown = sim_room(items, room, end + 1, item_bytes);
+    size_t end = *space;
+    char *grown = sim_space(items, space, end + 1, item_bytes);
     memcpy(grown + end * item_bytes, grown, first * item_bytes);
     return grown;
 }
@@ -116,8 +116,8 @@ static void assertion_failed(void *argument, const char *text)
 static void centre(struct sim_queue *q)
 {
     size_t count = q->end - q->first;
-    q->events = sim_room(q->events, &q->room, 3 * count + 64, sizeof(q->events[0]));
-    size_t first = (q->room - count) / 2;
+    q->events = sim_space(q->events, &q->space, 3 * count + 64, sizeof(q->events[0]));
+    size_t first = (q->space - count) / 2;
     memmove(&q->events[first], &q->events[q->first], count * sizeof(q->events[0]));
     q->first = first;
     q->end = first + count;
@@ -128,7 +128,7 @@ static void centre(struct sim_queue *q)
 static struct sim_event *make_way(struct sim_queue *q, uint64_t order)
 {
     struct sim_event *gap;
-    if (q->first == 0 || q->end == q->room)
+    if (q->first == 0 || q->end == q->space)
         centre(q);
     if (q->first == q->end)
         return &q->events[q->end++];

@@ -98,7 +98,7 @@ struct sim_event {
 
 struct sim_queue {
     struct sim_event *events; /* first … end - 1 */
-    size_t first, end, room;
+    size_t first, end, space;
 };
 
 /* ---- a request to a peer, and its reply ---- */
@@ -122,7 +122,7 @@ struct sim_exchange {
     uint64_t latency_us;
     struct peer_message request;
     struct raft_message reply;
-    enum peer_room room;       /* what its sender has on its disk */
+    enum peer_space space;     /* what its sender has on its disk */
     struct peer_digest digest; /* … and in its state */
     enum peer_condition condition;
     uint64_t arrived_us; /* by the clock of the receiver */
@@ -243,16 +243,16 @@ struct sim_disk {
     struct raft_hard_state hard;
     struct snapshot_cut base; /* where the log begins */
     struct entry **log;       /* base.index + 1 … */
-    size_t count, room;
+    size_t count, space;
     struct sim_write *queue; /* ring */
-    size_t queue_first, queue_count, queue_room;
+    size_t queue_first, queue_count, queue_space;
     size_t batch;         /* of the queue: in the transaction under way */
     struct sim_log_read { /* asked for, and asked again after a change of leaders */
         uint64_t id;
         raft_index first, last;
         uint64_t bytes_max;
     } * reads;
-    size_t read_count, read_room;
+    size_t read_count, read_space;
 };
 
 struct sim_work { /* of the state machine */
@@ -268,7 +268,7 @@ struct sim_work { /* of the state machine */
 
 struct sim_works {
     struct sim_work *items; /* ring */
-    size_t first, count, room;
+    size_t first, count, space;
 };
 
 struct sim_base {
@@ -314,7 +314,7 @@ struct sim_node {
     struct sim_disk disk;
     uint64_t written_bytes; /* of entries, since somebody began to count */
     uint64_t disk_stalled_until_us, disk_slow_until_us;
-    uint64_t room, delete_room;                  /* on its disk */
+    uint64_t space, delete_space;                /* on its disk */
     bool disk_breaks, sync_breaks, flush_breaks; /* raft.db once, kv.db once, kv.db for a time */
     uint32_t flush_failures;
     uint64_t state_stalled_until_us, flush_stalled_until_us;
@@ -359,13 +359,13 @@ struct sim_known {    /* an entry that was in somebody's log */
 
 struct sim_check {
     struct sim_known *known; /* hash table */
-    size_t known_count, known_room;
+    size_t known_count, known_space;
     struct sim_known *committed; /* by index */
     raft_term *committed_in;     /* term of the leader that did */
-    size_t committed_room;
+    size_t committed_space;
     raft_index commit; /* highest of all */
     raft_id *leaders;  /* by term */
-    size_t leaders_room;
+    size_t leaders_space;
 };
 
 /* ---- older copies ---- */
@@ -434,9 +434,9 @@ struct sim {
     uint64_t generation; /* of exchanges, transfers, ops */
 
     struct sim_exchange *exchanges;
-    uint32_t exchange_count, exchange_room, exchange_free; /* free: index + 1 */
-    struct sim_timeout *timeouts;                          /* ring, in order of time */
-    size_t timeout_first, timeout_count, timeout_room;
+    uint32_t exchange_count, exchange_space, exchange_free; /* free: index + 1 */
+    struct sim_timeout *timeouts;                           /* ring, in order of time */
+    size_t timeout_first, timeout_count, timeout_space;
     uint64_t lossy_until_us;
     struct sim_line *lines; /* by sender and receiver; NULL: not needed yet */
 
@@ -456,7 +456,7 @@ struct sim {
     struct sim_job jobs[SIM_ADMIN_JOBS];
     uint32_t job_count;
     struct sim_accepted *accepted;
-    size_t accepted_count, accepted_room;
+    size_t accepted_count, accepted_space;
 
     struct sim_older older;
     bool calm;               /* the faults are over */
@@ -493,10 +493,10 @@ void sim_note(struct sim *s, raft_id id, const char *fmt, ...)
 void sim_push(struct sim *s, uint64_t at_us, enum sim_event_kind kind, uint32_t index,
               uint64_t generation);
 void sim_run_until(struct sim *s, uint64_t until_us, bool (*enough)(struct sim *));
-void *sim_room(void *items, size_t *room, size_t wanted,
-               size_t item_bytes); /* grown, new ones zero */
+void *sim_space(void *items, size_t *space, size_t wanted,
+                size_t item_bytes); /* grown, new ones zero */
 /* A full ring that begins at `first`, with twice the room. */
-void *sim_ring_grow(void *items, size_t *room, size_t first, size_t item_bytes);
+void *sim_ring_grow(void *items, size_t *space, size_t first, size_t item_bytes);
 
 /* least … least + range. Scaled, not divided: this is drawn for every event. */
 static inline uint64_t sim_draw(struct prng *p, uint64_t least, uint64_t range)
@@ -525,7 +525,7 @@ void sim_node_due(struct sim_node *n, enum sim_due due, uint64_t at_us);
 struct sim_node *sim_node_soonest(struct sim *s, uint64_t *at_us); /* whose turn is first */
 void sim_node_next(struct sim_node *n);                            /* does what is due first */
 void sim_node_after(struct sim_node *n); /* after each call of its replica */
-void sim_node_room(struct sim_node *n);  /* looks how much its disk has */
+void sim_node_space(struct sim_node *n); /* looks how much its disk has */
 uint64_t sim_clock(const struct sim_node *n);
 uint64_t sim_drift_us(const struct sim *s,
                       uint64_t us); /* a clock is wrong in that time, at most */
@@ -584,7 +584,7 @@ void sim_snapshot_send(void *self, raft_id peer, raft_index index);
 void sim_snapshot_install(void *self, uint64_t generation, const struct snapshot_cut *cut);
 void sim_snapshot_installed(struct sim_node *n);
 void sim_snapshot_crash(struct sim_node *n);
-void sim_snapshot_look(struct sim_node *n);
+void sim_snapshot_poll(struct sim_node *n);
 void sim_snapshot_event(struct sim *s, const struct sim_event *e);
 void sim_snapshot_stray(struct sim *s);
 void sim_copy_release(struct sim_copy *copy);

@@ -202,7 +202,7 @@ static void arrived(struct sim *s, struct sim_transfer *t)
 }
 
 /* Whether somebody waits for an installation that is over. */
-void sim_snapshot_look(struct sim_node *n)
+void sim_snapshot_poll(struct sim_node *n)
 {
     struct sim *s = n->sim;
     if (n->incoming == 0 || replica_installing(n->replica))
@@ -252,7 +252,7 @@ void sim_snapshot_install(void *self, uint64_t generation, const struct snapshot
     if (n->installing || generation != n->generation + 1)
         sim_violated(s, "n%" PRIu64 " installs a snapshot twice", n->id);
     for (size_t i = 0; i < n->disk.queue_count; i++)
-        if (n->disk.queue[(n->disk.queue_first + i) & (n->disk.queue_room - 1)].write)
+        if (n->disk.queue[(n->disk.queue_first + i) & (n->disk.queue_space - 1)].write)
             sim_violated(s, "n%" PRIu64 " installs a snapshot while it writes its log", n->id);
     audit_install(n, cut->index);
     n->installing = true;

@@ -16,20 +16,20 @@ enum { SIM_FAILING_AFTER = 5, SIM_FLUSH_AGAIN_US = 200000 };
 
 static struct sim_work *works_at(struct sim_works *w, size_t i)
 {
-    return &w->items[(w->first + i) & (w->room - 1)];
+    return &w->items[(w->first + i) & (w->space - 1)];
 }
 
 static void works_add(struct sim_works *w, const struct sim_work *work)
 {
-    if (w->count == w->room)
-        w->items = sim_ring_grow(w->items, &w->room, w->first, sizeof(w->items[0]));
+    if (w->count == w->space)
+        w->items = sim_ring_grow(w->items, &w->space, w->first, sizeof(w->items[0]));
     *works_at(w, w->count++) = *work;
 }
 
 static struct sim_work works_take(struct sim_works *w)
 {
     struct sim_work work = *works_at(w, 0);
-    w->first = (w->first + 1) & (w->room - 1);
+    w->first = (w->first + 1) & (w->space - 1);
     w->count--;
     return work;
 }
@@ -259,7 +259,7 @@ void sim_state_open(struct sim_node *n)
 static void flush_failed(struct sim_node *n)
 {
     if (++n->flush_failures == SIM_FAILING_AFTER)
-        sim_node_room(n);
+        sim_node_space(n);
     sim_node_due(n, SIM_DUE_FLUSH, n->sim->now_us + SIM_FLUSH_AGAIN_US);
 }
 

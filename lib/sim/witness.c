@@ -146,19 +146,21 @@ static void check_follower(const struct witness_step *x)
 static void check_debt(const struct witness_step *x)
 {
     struct witness *w = x->w;
-    if (x->heard == RAFT_HEARTBEAT && x->m->owes > 0) {
-        struct witness_place told = {x->m->term, x->m->owes};
-        w->owes = witness_is_behind(w->owes, told) ? told : w->owes;
+    if (x->heard == RAFT_HEARTBEAT && x->m->lost_up_to > 0) {
+        struct witness_place told = {x->m->term, x->m->lost_up_to};
+        w->lost_up_to = witness_is_behind(w->lost_up_to, told) ? told : w->lost_up_to;
     }
-    if (w->owes.index > 0) {
+    if (w->lost_up_to.index > 0) {
         raft_index durable = raft_durable_index(x->after);
         struct witness_place has = {raft_term_at(x->after, durable), durable};
-        if (!witness_is_behind(has, w->owes))
-            w->owes = (struct witness_place){0};
+        if (!witness_is_behind(has, w->lost_up_to))
+            w->lost_up_to = (struct witness_place){0};
     }
     if (w->told_commit <= raft_last_index(x->after))
         w->told_commit = 0;
-    SIM_MUST(x->n, x->u->hard.owes_index == w->owes.index && x->u->hard.owes_term == w->owes.term,
+    SIM_MUST(x->n,
+             x->u->hard.lost_index == w->lost_up_to.index &&
+                 x->u->hard.lost_term == w->lost_up_to.term,
              "is wrong about what its older disk owes");
 }
 
@@ -168,7 +170,7 @@ static void check_saved(const struct witness_step *x)
     SIM_MUST(x->n,
              x->u->hard_state || (x->same_term && raft_vote(x->before) == raft_vote(x->after) &&
                                   raft_removed_index(x->before) == raft_removed_index(x->after) &&
-                                  raft_owes_index(x->before) == raft_owes_index(x->after)),
+                                  raft_lost_index(x->before) == raft_lost_index(x->after)),
              "changes its term, vote, removal or debt, and does not save it");
     if (x->event->type == RAFT_PERSISTED || w->durable == w->issued)
         w->write_us = x->now_us;
@@ -191,7 +193,7 @@ void witness_start(struct sim_node *n, bool fresh)
     uint64_t now_us = sim_clock(n);
     memset(w, 0, sizeof(*w));
     w->sets = witness_sets_of(raft_configuration_latest(r));
-    w->owes = (struct witness_place){n->disk.hard.owes_term, n->disk.hard.owes_index};
+    w->lost_up_to = (struct witness_place){n->disk.hard.lost_term, n->disk.hard.lost_index};
     w->verified = last && last->term == n->disk.hard.term ? last->index : n->handed;
     w->wake_us = UINT64_MAX;
     w->not_after_us = now_us + 2 * n->election_us;
@@ -233,7 +235,7 @@ void witness_step(struct sim_node *n, const struct raft_event *event, const stru
         w->unanswered -= is_reply(u->messages[i].type);
     }
     w->stalled = event->type == RAFT_STALL ? event->ok : w->stalled;
-    w->fenced = event->type == RAFT_FENCE ? event->ok : w->fenced;
+    w->diverged = event->type == RAFT_DIVERGED ? event->ok : w->diverged;
     if (!x.same_term)
         w->verified = raft_commit_index(n->before);
     if (u->configuration_changed)

@@ -26,7 +26,7 @@ struct witness_sets {
 
 /* What a leader was told by a peer in its term, and has sent to it. */
 struct witness_peer {
-    raft_index acknowledged, owes;
+    raft_index acknowledged, lost_up_to;
     uint64_t acknowledged_us, lost_us;
     uint64_t heard_us;     /* its last reply came; before the first, the term began */
     uint64_t confirmed_us; /* the newest request that it answered was sent */
@@ -60,9 +60,9 @@ struct witness {
     uint64_t issued, durable, write_us; /* numbers of writes; since when one is waited for */
     uint32_t unanswered;                /* requests of peers */
     uint32_t reads;                     /* of its own, without a result */
-    bool stalled, fenced;
+    bool stalled, diverged;
     raft_index verified, told_commit;
-    struct witness_place owes;
+    struct witness_place lost_up_to;
 
     raft_id promised_to;
     uint64_t promised_us, may_refuse_us;  /* until then it must refuse others its vote, and may */
@@ -71,10 +71,10 @@ struct witness {
     uint32_t votes;
     bool told_to_stand;
     bool may_count,
-        counted_on; /* a learner, or fenced, whose vote a candidate needs: perhaps, for certain */
+        counted_on; /* a learner, or diverged, whose vote a candidate needs: perhaps, for certain */
 
     raft_index first; /* of its term as leader */
-    uint64_t transfer_us, withheld_us, lease_us;
+    uint64_t transfer_us, withheld_us, read_lease_us;
     uint64_t told_us; /* its successor was last told to stand; 0: not yet */
     uint32_t leaving; /* those that have still to learn that they were dropped */
     struct witness_peer peers[SIM_NODES_MAX + 1];

@@ -48,13 +48,13 @@ static void hears_of_append(const struct witness_step *x, struct witness_peer *p
     if (m->accepted && m->sent_us >= p->lost_us) {
         p->acknowledged_us = m->match_index > p->acknowledged ? x->now_us : p->acknowledged_us;
         p->acknowledged = sim_max(p->acknowledged, m->match_index);
-        p->owes = p->acknowledged < p->owes ? p->owes : 0;
+        p->lost_up_to = p->acknowledged < p->lost_up_to ? p->lost_up_to : 0;
         p->probed = false;
         p->snapshot &= p->acknowledged < raft_snapshot_index(x->after);
     } else if (!m->accepted && m->reject_index > p->acknowledged) {
         p->may_repeat |= m->sent_us >= p->anew_us;
     } else if (!m->accepted && m->reject_index > 0 && m->sent_us > p->acknowledged_us) {
-        p->owes = sim_max(p->owes, p->acknowledged); /* its disk is an older copy */
+        p->lost_up_to = sim_max(p->lost_up_to, p->acknowledged); /* its disk is an older copy */
         p->acknowledged = 0;
         p->lost_us = x->now_us;
         p->may_repeat = true;
@@ -149,7 +149,7 @@ static void check_snapshot(const struct witness_step *x, const struct raft_messa
              "sends a snapshot that is not needed");
     SIM_MUST(x->n, !p->silent && witness_answering(x->n, x->now_us) & witness_bit(m->to),
              "sends a snapshot to a member that does not answer");
-    SIM_MUST(x->n, !x->w->fenced, "sends a snapshot of a state that has diverged");
+    SIM_MUST(x->n, !x->w->diverged, "sends a snapshot of a state that has diverged");
     p->snapshot = p->may_repeat = true;
 }
 
@@ -171,7 +171,8 @@ static void check_sent(const struct witness_step *x)
             check_snapshot(x, m);
         } else if (m->type == RAFT_HEARTBEAT) {
             SIM_MUST(x->n,
-                     m->commit == sim_min(x->u->commit, p->acknowledged) && m->owes == p->owes,
+                     m->commit == sim_min(x->u->commit, p->acknowledged) &&
+                         m->lost_up_to == p->lost_up_to,
                      "tells a member by heartbeat another commit index or debt than is its");
         }
     }
@@ -284,7 +285,7 @@ static void check_steps_down(const struct witness_step *x)
 static void note_withheld(const struct witness_step *x)
 {
     struct witness *w = x->w;
-    if (!w->stalled && !w->fenced)
+    if (!w->stalled && !w->diverged)
         w->withheld_us = 0;
     else if (x->event->ok && (w->sets.voters | w->sets.old) != witness_bit(x->n->id))
         w->withheld_us = x->now_us + x->n->sim->plan.heartbeat_us;
@@ -350,7 +351,7 @@ void witness_leader(const struct witness_step *x)
         meets(x, witness_bit(SIM_NODES_MAX + 1) - 1);
         w->first = raft_last_index(x->before) + 1;
         bool is_alone = (w->sets.voters | w->sets.old) == witness_bit(x->n->id);
-        w->withheld_us = w->fenced && !is_alone ? x->now_us + 4 * x->n->election_us : 0;
+        w->withheld_us = w->diverged && !is_alone ? x->now_us + 4 * x->n->election_us : 0;
         SIM_MUST(x->n, raft_transfer_target(x->after) == 0, "begins its term with a transfer");
     } else if (type == RAFT_CHANGE) {
         meets(x, w->sets.members & ~witness_sets_of(raft_configuration_latest(x->before)).members);
@@ -358,7 +359,7 @@ void witness_leader(const struct witness_step *x)
         hears(x);
     } else if (type == RAFT_UNREACHABLE || type == RAFT_SNAPSHOT_SENT) {
         hears_of_transport(x);
-    } else if (type == RAFT_STALL || type == RAFT_FENCE) {
+    } else if (type == RAFT_STALL || type == RAFT_DIVERGED) {
         note_withheld(x);
     } else if (type == RAFT_PROPOSE) {
         check_proposal(x);

@@ -12,7 +12,7 @@ static uint32_t confirming(const struct witness_step *x, uint64_t since_us)
     return nodes;
 }
 
-static void check_lease(const struct witness_step *x, uint64_t until_us)
+static void check_read_lease(const struct witness_step *x, uint64_t until_us)
 {
     struct witness *w = x->w;
     uint32_t nodes = witness_bit(x->n->id);
@@ -24,7 +24,7 @@ static void check_lease(const struct witness_step *x, uint64_t until_us)
              "has a lease for longer than a majority has promised");
     SIM_MUST(x->n, x->u->commit >= w->first && raft_transfer_target(x->after) == 0,
              "has a lease before an entry of its term is committed, or while it hands over");
-    w->lease_us = until_us == UINT64_MAX ? 0 : until_us;
+    w->read_lease_us = until_us == UINT64_MAX ? 0 : until_us;
 }
 
 static void check_confirmed(const struct witness_step *x, const struct witness_read *read,
@@ -47,8 +47,8 @@ static void check_result(const struct witness_step *x, const struct raft_read_re
         return;
     SIM_MUST(x->n, result->index >= read->commit,
              "gives a read index behind what was committed when it was asked for");
-    if (result->lease_until_us > 0)
-        check_lease(x, result->lease_until_us);
+    if (result->read_lease_until_us > 0)
+        check_read_lease(x, result->read_lease_until_us);
     else if (x->led)
         check_confirmed(x, read, 0);
     else
@@ -79,7 +79,7 @@ void witness_reads(const struct witness_step *x)
         w->reads++;
     }
     if (!x->leads || x->u->configuration_changed || e->type == RAFT_TRANSFER)
-        w->lease_us = 0;
+        w->read_lease_us = 0;
     for (uint32_t i = 0; i < x->u->read_count; i++)
         check_result(x, &x->u->reads[i]);
     w->reads -= x->u->read_count;
@@ -87,8 +87,8 @@ void witness_reads(const struct witness_step *x)
         check_replies(x);
     if (x->leads &&
         (x->u->configuration_changed || x->u->state_changed || e->type == RAFT_TRANSFER) &&
-        raft_lease_until_us(x->after) != 0)
-        check_lease(x, raft_lease_until_us(x->after));
+        raft_read_lease_until_us(x->after) != 0)
+        check_read_lease(x, raft_read_lease_until_us(x->after));
     if (w->reads == 0)
         return;
     SIM_MUST(x->n, !x->u->state_changed, "keeps reads beyond the leader that they were asked of");

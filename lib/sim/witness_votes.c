@@ -38,7 +38,7 @@ static void check_voter(const struct witness_step *x)
     bool real = x->heard == RAFT_VOTE, wished = real && m->transfer;
     bool bound = !wished && (x->led || (x->now_us < w->promised_us && m->from != w->promised_to));
     bool may_be_bound = bound || (!wished && x->now_us < w->may_refuse_us);
-    bool owed = witness_is_behind(theirs, w->owes) || m->last_index < w->told_commit;
+    bool owed = witness_is_behind(theirs, w->lost_up_to) || m->last_index < w->told_commit;
     bool behind = witness_is_behind(theirs, end_of(x->before));
     SIM_MUST(x->n, (real && !bound) || (!x->u->state_changed && !x->u->hard_state),
              "is moved by a pre-vote, or by a vote that it has promised not to give");
@@ -53,10 +53,11 @@ static void check_voter(const struct witness_step *x)
         if (real && raft_vote(x->after) ==
                         m->from) /* given, perhaps, with no place for the reply to wait in */
             w->not_after_us = x->now_us + 2 * x->n->election_us;
-        if (witness_is_behind(theirs, w->owes) && theirs.index >= w->owes.index && !may_be_bound)
-            MARK(VOTE_OWED_TERM);
-        bool stands_back =
-            w->sets.members & witness_bit(x->n->id) && (!has_vote(&w->sets, x->n->id) || w->fenced);
+        if (witness_is_behind(theirs, w->lost_up_to) && theirs.index >= w->lost_up_to.index &&
+            !may_be_bound)
+            MARK(VOTE_LOST_TERM);
+        bool stands_back = w->sets.members & witness_bit(x->n->id) &&
+                           (!has_vote(&w->sets, x->n->id) || w->diverged);
         w->may_count |= stands_back && behind && !bound && raft_leader(x->after) == 0;
         w->counted_on |= w->may_count && behind && stands_back && !may_be_bound && is_free(x) &&
                          !owed && raft_leader(x->after) == 0;
@@ -87,13 +88,13 @@ static void hears_leader(const struct witness_step *x)
 static void led_until_now(const struct witness_step *x)
 {
     struct witness *w = x->w;
-    if (w->fenced)
+    if (w->diverged)
         w->may_count = w->counted_on = false;
     for (raft_id id = 1; id <= SIM_NODES_MAX; id++)
         w->may_refuse_us = sim_max(w->may_refuse_us, w->peers[id].promised_us);
-    if (w->lease_us > w->promised_us && !(x->sent & witness_bit(RAFT_TIMEOUT_NOW)) &&
+    if (w->read_lease_us > w->promised_us && !(x->sent & witness_bit(RAFT_TIMEOUT_NOW)) &&
         !x->u->configuration_changed) {
-        w->promised_us = w->lease_us;
+        w->promised_us = w->read_lease_us;
         w->promised_to = 0;
     }
 }
@@ -104,8 +105,8 @@ static void led_until_now(const struct witness_step *x)
 static bool is_fit(const struct witness_step *x, bool counted_on)
 {
     const struct witness *w = x->w;
-    return !w->stalled && (!w->fenced || counted_on) && !raft_removed(x->after) &&
-           w->told_commit == 0 && !witness_is_behind(end_of(x->after), w->owes);
+    return !w->stalled && (!w->diverged || counted_on) && !raft_removed(x->after) &&
+           w->told_commit == 0 && !witness_is_behind(end_of(x->after), w->lost_up_to);
 }
 
 /* By the latest configuration, or by the one before while that may come back (§4.2.2). */
@@ -193,7 +194,8 @@ static void check_candidate(const struct witness_step *x)
     }
     SIM_MUST(x->n, !x->leads || witness_majority(&w->sets, w->votes),
              "leads without the votes of a majority");
-    SIM_MUST(x->n, !w->stalled && (!w->fenced || (w->may_count && x->event->type != RAFT_FENCE)),
+    SIM_MUST(x->n,
+             !w->stalled && (!w->diverged || (w->may_count && x->event->type != RAFT_DIVERGED)),
              "goes on standing, though it is stalled or fenced");
     if (x->sent & witness_bit(RAFT_PRE_VOTE))
         check_requests(x, RAFT_PRE_VOTE);
@@ -229,7 +231,7 @@ void witness_votes(const struct witness_step *x)
     if (!follows)
         check_candidate(x);
     else if (raft_state(x->before) != RAFT_FOLLOWER ||
-             ((type == RAFT_STALL || type == RAFT_FENCE) && !x->event->ok))
+             ((type == RAFT_STALL || type == RAFT_DIVERGED) && !x->event->ok))
         rests(x);
     SIM_MUST(x->n, x->leads || x->u->wake_us <= w->not_after_us,
              "puts its candidacy off without a reason");

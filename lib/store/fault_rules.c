@@ -81,13 +81,13 @@ int fault_rules_replace(uint64_t owner, const struct fault_rule *list, size_t co
 bool fault_rules_add(const struct fault_rule *rule)
 {
     fault_rules_lock();
-    bool room = rules.count < FAULT_RULES_MAX;
-    if (room) {
+    bool space = rules.count < FAULT_RULES_MAX;
+    if (space) {
         rules.list[rules.count++] = *rule;
         tell_change();
     }
     fault_rules_unlock();
-    return room;
+    return space;
 }
 
 void fault_rules_remove(uint64_t owner)

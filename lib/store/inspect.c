@@ -181,12 +181,12 @@ static int copy_file(void *argument, const char *name)
 int state_file_copy(const char *from, struct data_dir *to, uint64_t generation, struct err *err)
 {
     static const char *const suffixes[] = {"", "-wal"};
-    size_t room = strlen(from) + 8;
-    char *path = mem_alloc(room);
+    size_t space = strlen(from) + 8;
+    char *path = mem_alloc(space);
     int code = 0;
     for (size_t i = 0; i < 2 && code == 0; i++) {
         char name[64];
-        snprintf(path, room, "%s%s", from, suffixes[i]);
+        snprintf(path, space, "%s%s", from, suffixes[i]);
         snprintf(name, sizeof(name), "kv.%" PRIu64 ".db%s", generation, suffixes[i]);
         struct plain_file in = {.fd = open(path, O_RDONLY | O_CLOEXEC), .path = mem_strdup(path)};
         if (in.fd >= 0) {
@@ -203,7 +203,7 @@ int state_file_copy(const char *from, struct data_dir *to, uint64_t generation, 
     return code;
 }
 
-static int room_check(const struct copying *c, struct err *err)
+static int space_check(const struct copying *c, struct err *err)
 {
     uint64_t there = 0;
     int code = data_dir_free_bytes(c->to, &there, err);
@@ -230,7 +230,7 @@ int data_dir_copy(const char *from, const char *to, struct data_dir **copy, stru
     if (code == 0)
         code = data_dir_each(&source, count_bytes, &c, err);
     if (code == 0)
-        code = room_check(&c, err);
+        code = space_check(&c, err);
     if (code == 0)
         code = data_dir_each(&source, copy_file, &c, err);
     /* Without a lock file nobody was kept out. */

@@ -105,8 +105,8 @@ static void meta_read(struct look *l)
     meta_u64(l, &meta, "vote", &f->hard.vote, LOG_HAS_VOTE);
     meta_u64(l, &meta, "removed", &f->hard.removed, LOG_HAS_REMOVED);
     meta_u64(l, &meta, "kv_generation", &f->kv_generation, LOG_HAS_GENERATION);
-    told_ok(l, sq_meta_u64_or_0(&meta, "owes_term", &f->hard.owes_term, &err), &err);
-    told_ok(l, sq_meta_u64_or_0(&meta, "owes_index", &f->hard.owes_index, &err), &err);
+    told_ok(l, sq_meta_u64_or_0(&meta, "owes_term", &f->hard.lost_term, &err), &err);
+    told_ok(l, sq_meta_u64_or_0(&meta, "owes_index", &f->hard.lost_index, &err), &err);
     meta_base(l, &meta);
     sq_meta_close(&meta);
     inspect_meta_names(l->in, l->db, FILE_NAME, meta_names);

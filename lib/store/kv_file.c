@@ -106,11 +106,11 @@ int kv_sessions_read(sqlite3 *db, struct session **out, size_t *out_count, struc
 {
     sqlite3_stmt *st = NULL;
     struct session *sessions = NULL;
-    size_t count = 0, room = 0;
+    size_t count = 0, space = 0;
     int code = sq_prepare(db, KV_SESSIONS_SELECT, &st, err);
     while (code == 0 && (code = sq_row(st, err)) == 0) {
-        if (count == room)
-            sessions = mem_realloc(sessions, sizeof(*sessions) * (room = room ? room * 2 : 64));
+        if (count == space)
+            sessions = mem_realloc(sessions, sizeof(*sessions) * (space = space ? space * 2 : 64));
         code = kv_session_read(st, &sessions[count++], err);
     }
     sqlite3_finalize(st);

@@ -33,7 +33,7 @@ enum {
 
 struct reseal {
     struct plain_file file;
-    bool has_room; /* for checksums, in each page */
+    bool has_space; /* for checksums, in each page */
     bool lacks_wal;
     uint64_t wrong, first_wrong; /* pages; the first's number */
 };
@@ -42,9 +42,9 @@ struct reseal {
 static int bytes_beside(const char *path, const char *suffix, int64_t *bytes, struct err *err)
 {
     struct stat st;
-    size_t room = strlen(path) + strlen(suffix) + 1;
-    char *beside = mem_alloc(room);
-    snprintf(beside, room, "%s%s", path, suffix);
+    size_t space = strlen(path) + strlen(suffix) + 1;
+    char *beside = mem_alloc(space);
+    snprintf(beside, space, "%s%s", path, suffix);
     int code = file_stat(AT_FDCWD, beside, 0, &st, err);
     *bytes = st.st_mode != 0 ? (int64_t)st.st_size : -1;
     mem_free(beside);
@@ -88,11 +88,11 @@ static int look_for_signs(struct reseal *r, const char *path, bool *found, struc
     if (code)
         return code;
     code = plain_read(&r->file, 0, page, &len, err);
-    r->has_room = len == sizeof(page) && page[AT_RESERVED] == PAGE_SUM_BYTES;
+    r->has_space = len == sizeof(page) && page[AT_RESERVED] == PAGE_SUM_BYTES;
     r->lacks_wal = page[AT_WRITING] == HAS_WAL && wal_bytes < 0;
     *found = code == 0 && len == sizeof(page) &&
              (r->lacks_wal || (wal_bytes <= 0 && !page_sum_is_right(page, 1)));
-    if (code == 0 && !*found && r->has_room && wal_bytes == 0)
+    if (code == 0 && !*found && r->has_space && wal_bytes == 0)
         code = look_at_meta(path, found, err);
     return code;
 }
@@ -199,7 +199,7 @@ int kv_store_reseal(struct data_dir *dir, uint64_t generation, uint64_t *pages, 
         code = each_wrong(&r, count, err);
     if (code || !suspicious || (r.wrong == 0 && !r.lacks_wal))
         goto out;
-    if (r.has_room)
+    if (r.has_space)
         code = prove(path, &why);
     else
         code = err_set(&why, ERR_CORRUPT, "its pages have no room for checksums");

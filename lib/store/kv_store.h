@@ -116,7 +116,7 @@ void kv_writer_scarce(struct kv_writer *w, bool scarce);
 uint64_t kv_writer_file_bytes(const struct kv_writer *w);
 uint64_t kv_writer_wal_bytes(const struct kv_writer *w);
 uint64_t kv_writer_free_bytes(const struct kv_writer *w); /* free pages of the file */
-uint64_t kv_writer_wal_room(const struct kv_writer *w);   /* what the file of the WAL has taken */
+uint64_t kv_writer_wal_space(const struct kv_writer *w);  /* what the file of the WAL has taken */
 uint64_t kv_writer_owed_bytes(const struct kv_writer *w); /* the next checkpoint adds to the file */
 
 /* ---- a reader: the state machine thread ---- */

@@ -38,7 +38,7 @@ struct kv_writer {
     uint64_t wal_needed; /* bytes, by the last commit */
     bool failed;         /* an error but for a full disk: no more writes, no more syncs */
     /* Any thread may read these, and set the last. */
-    atomic_uint_fast64_t file_bytes, wal_bytes, free_bytes, wal_room, owed_bytes;
+    atomic_uint_fast64_t file_bytes, wal_bytes, free_bytes, wal_space, owed_bytes;
     atomic_bool calm, scarce, given_up;
     bool settled; /* nothing is in the WAL */
 };
@@ -128,7 +128,7 @@ static void show(struct kv_writer *w)
     }
     char wal[KV_NAME_BYTES + sizeof("-wal")];
     snprintf(wal, sizeof(wal), "%s-wal", w->name);
-    atomic_store(&w->wal_room, data_dir_file_bytes(w->dir, wal));
+    atomic_store(&w->wal_space, data_dir_file_bytes(w->dir, wal));
     if (sq_integer(w->db, "PRAGMA freelist_count", &free_pages, NULL) == 0)
         atomic_store(&w->free_bytes, (uint64_t)free_pages * PAGE_BYTES);
     atomic_store(&w->wal_bytes, frames ? WAL_HEADER + frames * (FRAME_HEADER + PAGE_BYTES) : 0);
@@ -260,9 +260,9 @@ uint64_t kv_writer_file_bytes(const struct kv_writer *w)
     return atomic_load(&w->file_bytes);
 }
 
-uint64_t kv_writer_wal_room(const struct kv_writer *w)
+uint64_t kv_writer_wal_space(const struct kv_writer *w)
 {
-    return atomic_load(&w->wal_room);
+    return atomic_load(&w->wal_space);
 }
 
 uint64_t kv_writer_owed_bytes(const struct kv_writer *w)
@@ -476,7 +476,7 @@ static int rows_flush(struct kv_writer *w, struct kv_head *head, const struct me
 static void give_wal(struct kv_writer *w)
 {
     int frames, moved;
-    if (atomic_load(&w->scarce) && w->wal_frames == 0 && atomic_load(&w->wal_room) > 0 &&
+    if (atomic_load(&w->scarce) && w->wal_frames == 0 && atomic_load(&w->wal_space) > 0 &&
         sq_checkpoint(w->db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, NULL) == 0)
         show(w);
 }
@@ -486,7 +486,7 @@ static void give_wal(struct kv_writer *w)
 static int begin_flush(struct kv_writer *w, struct err *err)
 {
     char sql[80];
-    uint64_t bytes = atomic_load(&w->wal_room);
+    uint64_t bytes = atomic_load(&w->wal_space);
     uint64_t kept = 2 * w->wal_needed > WAL_KEPT_BYTES ? 2 * w->wal_needed : WAL_KEPT_BYTES;
     snprintf(sql, sizeof(sql), "PRAGMA journal_size_limit=%" PRIu64 "; BEGIN IMMEDIATE",
              bytes > kept + WAL_STEP_BYTES ? bytes - WAL_STEP_BYTES : kept);

@@ -23,7 +23,7 @@ int log_store_open(struct data_dir *dir, const char *name, struct log_store **ou
 {
     struct log_store *s = mem_zalloc(sizeof(*s));
     s->dir = dir;
-    s->room.fd = -1;
+    s->space.fd = -1;
     int code = log_store_start(s, name, state, err);
     if (code) {
         s->failed = true;
@@ -66,7 +66,7 @@ int log_store_close(struct log_store *s, struct err *err)
     if (!s->failed)
         code = sq_drop_wal(s->db, err);
     sq_close(s->db);
-    log_room_close(s);
+    log_space_close(s);
     mem_free(s);
     return code;
 }
@@ -74,9 +74,9 @@ int log_store_close(struct log_store *s, struct err *err)
 void log_store_show(struct log_store *s)
 {
     const char *path = sqlite3_db_filename(s->db, "main");
-    uint64_t holes = (uint64_t)s->room.given * LOG_PAGE_BYTES;
+    uint64_t holes = (uint64_t)s->space.given * LOG_PAGE_BYTES;
     uint64_t bytes = data_dir_file_bytes(s->dir, path);
-    s->room.pages = (uint32_t)(bytes / LOG_PAGE_BYTES);
+    s->space.pages = (uint32_t)(bytes / LOG_PAGE_BYTES);
     atomic_store(&s->file_bytes, bytes > holes ? bytes - holes : 0);
     atomic_store(&s->wal_bytes, data_dir_file_bytes(s->dir, sqlite3_filename_wal(path)));
     atomic_store(&s->wal_pages, (uint64_t)s->wal_frames);
@@ -89,7 +89,7 @@ struct data_dir *log_store_dir(const struct log_store *s)
     return s->dir;
 }
 
-void log_store_figures(struct log_store *s, struct log_store_figures *out)
+void log_store_stats(struct log_store *s, struct log_store_stats *out)
 {
     out->file_bytes = atomic_load(&s->file_bytes);
     out->free_bytes = atomic_load(&s->free_bytes);
@@ -166,7 +166,7 @@ static int end(struct log_store *s, const struct change *c, int code, struct err
     atomic_store(&s->wal_pages, (uint64_t)s->wal_frames);
     atomic_store(&s->shown_first, s->base + 1);
     atomic_store(&s->shown_last, s->last);
-    log_room_look(s);
+    log_space_poll(s);
     return 0;
 }
 
@@ -176,7 +176,7 @@ static int slice_end(struct log_store *s, raft_index first, uint64_t bytes_max, 
                      struct err *err)
 {
     enum { UNEVEN = 4 }; /* a slice may have so much more than the mean */
-    uint32_t pages = s->room.pages > s->room.free ? s->room.pages - s->room.free : 0;
+    uint32_t pages = s->space.pages > s->space.free ? s->space.pages - s->space.free : 0;
     uint64_t bytes = 0, used = (uint64_t)pages * LOG_PAGE_BYTES;
     raft_index last = *until;
     if (used / (s->last - first + 1) * (last - first + 1) * UNEVEN <= bytes_max)
@@ -248,10 +248,10 @@ static int hard_state_store(struct log_store *s, const struct change *c, struct 
         code = sq_meta_set_u64(&s->meta, "vote", c->hard.vote, err);
     if (code == 0 && c->hard.removed != s->hard.removed)
         code = sq_meta_set_u64(&s->meta, "removed", c->hard.removed, err);
-    if (code == 0 && c->hard.owes_term != s->hard.owes_term)
-        code = sq_meta_set_u64(&s->meta, "owes_term", c->hard.owes_term, err);
-    if (code == 0 && c->hard.owes_index != s->hard.owes_index)
-        code = sq_meta_set_u64(&s->meta, "owes_index", c->hard.owes_index, err);
+    if (code == 0 && c->hard.lost_term != s->hard.lost_term)
+        code = sq_meta_set_u64(&s->meta, "owes_term", c->hard.lost_term, err);
+    if (code == 0 && c->hard.lost_index != s->hard.lost_index)
+        code = sq_meta_set_u64(&s->meta, "owes_index", c->hard.lost_index, err);
     return code;
 }
 
@@ -267,7 +267,7 @@ static bool keeps_hard_state(const struct change *c, const struct log_write *w)
 {
     const struct raft_hard_state *a = &c->hard, *b = &w->hard;
     return a->term == b->term && a->vote == b->vote && a->removed == b->removed &&
-           a->owes_term == b->owes_term && a->owes_index == b->owes_index;
+           a->lost_term == b->lost_term && a->lost_index == b->lost_index;
 }
 
 /* SQLite neither writes nor syncs a row that is set to what it holds, so the term is changed and
@@ -487,7 +487,7 @@ int log_store_read(struct log_store *s, struct log_read read, struct entry ***en
         return err_set(err, ERR_AGAIN, "entry %" PRIu64 " is not written yet", first);
     if (last > s->last)
         last = s->last;
-    size_t room = 0, n = 0;
+    size_t space = 0, n = 0;
     uint64_t bytes = 0;
     struct entry **found = NULL;
     sq_bind_u64(s->range, 1, first);
@@ -502,8 +502,8 @@ int log_store_read(struct log_store *s, struct log_read read, struct entry ***en
         bytes += (uint64_t)sqlite3_column_bytes(s->range, 4);
         if (n && bytes > read.bytes_max)
             break;
-        if (n == room)
-            found = mem_realloc(found, sizeof(found[0]) * (room = room ? room * 2 : 16));
+        if (n == space)
+            found = mem_realloc(found, sizeof(found[0]) * (space = space ? space * 2 : 16));
         code = row_read(s, first + n, &found[n], err);
         n += code == 0;
         if (read.until_us && bytes >= read.bytes_min && clock_now_us() >= read.until_us)

@@ -15,7 +15,7 @@
  *   meta(name TEXT PRIMARY KEY, value, crc) WITHOUT ROWID, with the rows
  *       member_id, name, cluster_id, term, vote, removed, kv_generation,
  *       snapshot_index, snapshot_term, snapshot_membership, snapshot_membership_index,
- *       owes_term, owes_index (these two only once something was owed)
+ *       lost_term, lost_index (these two only once something was owed)
  *
  * The format is the database's user_version, the kind of file its application_id.
  */
@@ -131,8 +131,8 @@ int log_store_compact_slice(struct log_store *s,
 
 /* Free pages of the file have more room than its next writes need; a slice of it is given back to
  * the file system, when there is nothing else to do. */
-bool log_store_has_room(const struct log_store *s);
-int log_store_give_room(struct log_store *s, struct err *err);
+bool log_store_has_space(const struct log_store *s);
+int log_store_give_space(struct log_store *s, struct err *err);
 
 /* Entries first … last: one, and more as long as the bounds allow. Bytes are of payload. */
 struct log_read {
@@ -171,14 +171,14 @@ int log_store_name(struct log_store *s, const char *name, const struct membershi
  */
 int log_store_checkpoint(struct log_store *s, bool *done, struct err *err);
 
-struct log_store_figures {
+struct log_store_stats {
     uint64_t file_bytes, wal_bytes; /* as of the last checkpoint; without holes */
     uint64_t free_bytes;            /* of the file, that cannot be given back here */
     uint64_t wal_pages;             /* not in the file yet */
     raft_index first, last;
 };
 /* Any thread; never waits. */
-void log_store_figures(struct log_store *s, struct log_store_figures *out);
+void log_store_stats(struct log_store *s, struct log_store_stats *out);
 struct data_dir *log_store_dir(const struct log_store *s);
 
 #endif

@@ -12,11 +12,11 @@ enum { LOG_PAGE_BYTES = 4096 };
 
 extern const struct sq_format log_format;
 
-struct log_room {
+struct log_space {
     int fd;               /* our own, -1: none yet */
     uint64_t failed_us;   /* when a slice failed: this file system may make no holes; 0: none */
     uint32_t pages;       /* of the file, as of the last checkpoint */
-    uint32_t free, given; /* pages: see log_room.c */
+    uint32_t free, given; /* pages: see log_space.c */
     uint32_t top, resume; /* of the pass that is being made */
     uint32_t leaf;        /* so many of the trunk at `resume` are done */
 };
@@ -46,14 +46,14 @@ struct log_store {
                        start that had no room */
     int wal_frames; /* after the last commit */
 
-    struct log_room room;
+    struct log_space space;
 
     /* What log_store_open gave out. */
     struct raft_run *runs;
     struct membership *memberships;
     struct entry_mark *marks;
 
-    /* For log_store_figures, which any thread may call. */
+    /* For log_store_stats, which any thread may call. */
     atomic_uint_fast64_t file_bytes, free_bytes, wal_bytes, wal_pages, shown_first, shown_last;
 };
 
@@ -65,8 +65,8 @@ int log_store_start(struct log_store *s, const char *name, struct log_store_stat
                     struct err *err);
 void log_store_show(struct log_store *s); /* refreshes the figures */
 
-void log_room_look(struct log_store *s); /* how many pages are free; after a transaction */
-void log_room_close(struct log_store *s);
+void log_space_poll(struct log_store *s); /* how many pages are free; after a transaction */
+void log_space_close(struct log_store *s);
 
 int log_store_set_base(struct log_store *s, raft_index index, raft_term term,
                        const struct membership *membership, struct err *err);

@@ -281,9 +281,9 @@ static int meta_read(struct log_store *s, const char *name, struct log_store_sta
     if (code == 0)
         code = sq_meta_u64(&s->meta, "removed", &state->hard.removed, err);
     if (code == 0)
-        code = sq_meta_u64_or_0(&s->meta, "owes_term", &state->hard.owes_term, err);
+        code = sq_meta_u64_or_0(&s->meta, "owes_term", &state->hard.lost_term, err);
     if (code == 0)
-        code = sq_meta_u64_or_0(&s->meta, "owes_index", &state->hard.owes_index, err);
+        code = sq_meta_u64_or_0(&s->meta, "owes_index", &state->hard.lost_index, err);
     if (code == 0)
         code = sq_meta_u64(&s->meta, "kv_generation", &state->kv_generation, err);
     if (code == 0)

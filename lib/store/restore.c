@@ -74,9 +74,9 @@ static int owner_read(const char *dir, char name[LIMIT_NAME_BYTES + 1], bool *un
     struct digest cluster = {0};
     sqlite3 *db = NULL;
     bool empty = false;
-    size_t room = strlen(dir) + sizeof("/raft.db");
-    char *path = mem_alloc(room);
-    snprintf(path, room, "%s/raft.db", dir);
+    size_t space = strlen(dir) + sizeof("/raft.db");
+    char *path = mem_alloc(space);
+    snprintf(path, space, "%s/raft.db", dir);
     /* SQLite would delete the WAL of an empty file. */
     int code = access(path, F_OK) == 0 || errno != ENOENT
                    ? sq_format_probe(path, &log_format, &empty, err)

@@ -108,9 +108,9 @@ static const char *prefix_of(const char *path)
 
 int sq_open(const char *path, int flags, sqlite3 **db, struct err *err)
 {
-    size_t room = strlen(path) + sizeof("./");
-    char *name = mem_alloc(room);
-    snprintf(name, room, "%s%s", prefix_of(path), path);
+    size_t space = strlen(path) + sizeof("./");
+    char *name = mem_alloc(space);
+    snprintf(name, space, "%s%s", prefix_of(path), path);
     int code = open_with(name, path, flags & ~OURS, vfs_of(flags), db, err);
     mem_free(name);
     if (code == 0 && (flags & SQ_SUMS) && (flags & SQLITE_OPEN_READWRITE))

@@ -203,9 +203,9 @@ static int put_aside(const char *path, char **aside)
     static unsigned number;
     const char *slash = strrchr(path, '/');
     ASSERT(slash);
-    size_t room = strlen(path) + 40;
-    char *target = mem_alloc(room);
-    snprintf(target, room, "%.*s/.lost-%ld-%u", (int)(slash - path), path, (long)getpid(),
+    size_t space = strlen(path) + 40;
+    char *target = mem_alloc(space);
+    snprintf(target, space, "%.*s/.lost-%ld-%u", (int)(slash - path), path, (long)getpid(),
              number++);
     if (rename(path, target) != 0) {
         mem_free(target);

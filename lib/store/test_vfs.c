@@ -105,7 +105,7 @@ static int rules_set(const char *text, struct err *err)
 }
 
 /* From the first call on: plain files may be written before there is a database. */
-static void control_look(void)
+static void control_poll(void)
 {
     struct stat st = {0};
     if (!vfs.begun)
@@ -150,7 +150,7 @@ static bool is_dead(void)
 }
 
 const struct fault_memory test_vfs_memory = {
-    .look = control_look,
+    .look = control_poll,
     .dead = is_dead,
     .end = end_process,
     .write = test_undo_write,

@@ -36,7 +36,7 @@ struct disk {
     struct worker *worker;
     atomic_bool stopping, scarce;
     pthread_mutex_t mutex; /* figures */
-    struct disk_figures figures;
+    struct disk_stats figures;
     struct disk_compact uncut; /* asked for and not made yet; index 0: none; mutex */
     uint64_t quota_us;         /* when it was last asked */
     uint64_t rested_us;        /* no room is given back before, if … */
@@ -91,7 +91,7 @@ static int cut(struct disk *d, struct err *err)
 }
 
 /* What the log does not need any more may be the room that a write waits for. */
-static void make_room(struct disk *d)
+static void make_space(struct disk *d)
 {
     struct err err = {0};
     int code = cut(d, &err);
@@ -99,15 +99,15 @@ static void make_room(struct disk *d)
     while (code == 0 && slices-- > 0 && log_store_compacting(d->store) &&
            !atomic_load(&d->stopping))
         code = log_store_compact_slice(d->store, &err);
-    if (code == 0 && log_store_has_room(d->store))
-        code = log_store_give_room(d->store, &err);
+    if (code == 0 && log_store_has_space(d->store))
+        code = log_store_give_space(d->store, &err);
     if (code != 0 && code != ERR_DISK_FULL)
         d->fatal(d->argument, &err);
 }
 
 /* Whether to try again what did not fit: SQLITE_FULL changed nothing, so until there is room, or
  * the node stops. Disk space gives no event to wait for. */
-static bool wait_for_room(struct disk *d, bool *full)
+static bool wait_for_space(struct disk *d, bool *full)
 {
     if (!*full) {
         log_error("disk full", "what=\"raft.db cannot grow; the batch is tried again\"");
@@ -116,11 +116,11 @@ static bool wait_for_room(struct disk *d, bool *full)
     if (atomic_load(&d->stopping))
         return false;
     pause_ms(DISK_RETRY_MS);
-    make_room(d);
+    make_space(d);
     return true;
 }
 
-static void has_room(struct disk *d, bool was_full)
+static void has_space(struct disk *d, bool was_full)
 {
     if (was_full) {
         log_info("disk has room again", "file=raft.db");
@@ -137,11 +137,11 @@ static void commit_writes(struct disk *d, const struct log_write *writes, size_t
     fault_point(d->faults, API_FAULT_BEFORE_PERSIST);
     do {
         code = log_store_write(d->store, writes, count, &err);
-    } while (code == ERR_DISK_FULL && wait_for_room(d, &full));
+    } while (code == ERR_DISK_FULL && wait_for_space(d, &full));
     if (code != 0)
         d->fatal(d->argument, &err);
     fault_point(d->faults, API_FAULT_AFTER_PERSIST);
-    has_room(d, full);
+    has_space(d, full);
 }
 
 /* The commit point of a snapshot that was received: nothing else goes on until it is passed. */
@@ -154,11 +154,11 @@ static void commit_install(struct disk *d, struct disk_install *i)
     do {
         code = log_store_install(d->store, i->generation, i->cut.index, i->cut.term,
                                  &i->cut.membership, &i->kept_tail, &err);
-    } while (code == ERR_DISK_FULL && wait_for_room(d, &full));
+    } while (code == ERR_DISK_FULL && wait_for_space(d, &full));
     if (code != 0)
         d->fatal(d->argument, &err);
     fault_point(d->faults, API_FAULT_AFTER_INSTALL);
-    has_room(d, full);
+    has_space(d, full);
 }
 
 static void write_release(struct replica_write *w)
@@ -302,16 +302,16 @@ static void ask_quota(struct disk *d)
 }
 
 /* A disk that discards takes long for holes. */
-static bool gives_room(const struct disk *d)
+static bool gives_space(const struct disk *d)
 {
-    return log_store_has_room(d->store) &&
+    return log_store_has_space(d->store) &&
            (!d->written || atomic_load(&d->scarce) || clock_now_us() >= d->rested_us);
 }
 
-static int give_room(struct disk *d, struct err *err)
+static int give_space(struct disk *d, struct err *err)
 {
     uint64_t began_us = clock_now_us();
-    int code = log_store_give_room(d->store, err);
+    int code = log_store_give_space(d->store, err);
     uint64_t now_us = clock_now_us(), rest_us = DISK_RESTS * (now_us - began_us);
     d->rested_us = now_us + (rest_us < DISK_IDLE_US ? rest_us : DISK_IDLE_US);
     d->written = false;
@@ -321,7 +321,7 @@ static int give_room(struct disk *d, struct err *err)
 static bool disk_batch(void *self, struct work_list *list)
 {
     struct disk *d = self;
-    struct log_store_figures figures;
+    struct log_store_stats figures;
     struct err err = {0};
     struct work *w;
     bool idle = STAILQ_EMPTY(list), moved;
@@ -340,10 +340,10 @@ static bool disk_batch(void *self, struct work_list *list)
         code = cut(d, &err);
     else if (idle && log_store_compacting(d->store))
         code = log_store_compact_slice(d->store, &err);
-    else if (idle && gives_room(d))
-        code = give_room(d, &err);
+    else if (idle && gives_space(d))
+        code = give_space(d, &err);
     ask_quota(d);
-    log_store_figures(d->store, &figures);
+    log_store_stats(d->store, &figures);
     if (code == 0 && figures.wal_pages > DISK_CHECKPOINT_PAGES)
         code = log_store_checkpoint(d->store, &moved, &err);
     if (code != 0 && code != ERR_DISK_FULL)
@@ -354,7 +354,8 @@ static bool disk_batch(void *self, struct work_list *list)
     pthread_mutex_unlock(&d->mutex);
     if (code == ERR_DISK_FULL)
         pause_ms(DISK_RETRY_MS);
-    return code == ERR_DISK_FULL || wants_cut(d) || log_store_compacting(d->store) || gives_room(d);
+    return code == ERR_DISK_FULL || wants_cut(d) || log_store_compacting(d->store) ||
+           gives_space(d);
 }
 
 int disk_start(struct log_store *store, struct done_queue *done,
@@ -370,7 +371,7 @@ int disk_start(struct log_store *store, struct done_queue *done,
     d->argument = argument;
     d->faults = faults;
     pthread_mutex_init(&d->mutex, NULL);
-    log_store_figures(store, &d->figures.log);
+    log_store_stats(store, &d->figures.log);
     int code = worker_start(&options, &d->worker, err);
     if (code != 0) {
         mem_free(d);
@@ -390,7 +391,7 @@ void disk_scarce(struct disk *d, bool scarce)
     atomic_store(&d->scarce, scarce);
 }
 
-void disk_figures(struct disk *d, struct disk_figures *out)
+void disk_stats(struct disk *d, struct disk_stats *out)
 {
     pthread_mutex_lock(&d->mutex);
     *out = d->figures;

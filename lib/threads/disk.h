@@ -60,8 +60,8 @@ struct disk_cluster { /* DISK_CLUSTER: the first write of a member's life in a c
 };
 
 /* Figures of raft.db as of the last batch; any thread. */
-struct disk_figures {
-    struct log_store_figures log;
+struct disk_stats {
+    struct log_store_stats log;
     uint64_t batches, entries;
     bool full; /* a batch is being tried again: no room */
 };
@@ -76,7 +76,7 @@ struct worker *disk_worker(struct disk *d);
 void disk_want_cut(struct disk *d, const struct disk_compact *c);
 /* While room is scarce, the log's is given back without rests for the sake of writes. */
 void disk_scarce(struct disk *d, bool scarce);
-void disk_figures(struct disk *d, struct disk_figures *out);
+void disk_stats(struct disk *d, struct disk_stats *out);
 void disk_stop(struct disk *d); /* finishes what is queued */
 
 #endif

@@ -204,7 +204,7 @@ struct kv_restored machine_restored(const struct machine *m)
     return m->image.restored;
 }
 
-void machine_figures(struct machine *m, struct machine_figures *out)
+void machine_stats(struct machine *m, struct machine_stats *out)
 {
     *out = m->figures;
     pthread_mutex_lock(&m->mutex);
@@ -220,7 +220,7 @@ void machine_figures(struct machine *m, struct machine_figures *out)
         out->wal_bytes = kv_writer_wal_bytes(m->writer);
         out->kv_free_bytes = kv_writer_free_bytes(m->writer);
         out->kv_owed_bytes = kv_writer_owed_bytes(m->writer);
-        out->kv_wal_room = kv_writer_wal_room(m->writer);
+        out->kv_wal_space = kv_writer_wal_space(m->writer);
     }
 }
 

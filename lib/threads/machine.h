@@ -70,12 +70,12 @@ struct machine_digest { /* of a state */
     struct digest rows, sessions;
 };
 
-struct machine_figures {
+struct machine_stats {
     raft_index applied, flushed, checkpointed;
     uint64_t overlay_bytes, overlay_rows, sessions, keys;
     uint32_t frozen, memtable_rows; /* those of the largest memtable */
     struct machine_digest digest;   /* of the state at `flushed` */
-    uint64_t kv_bytes, wal_bytes, kv_free_bytes, kv_wal_room, kv_owed_bytes;
+    uint64_t kv_bytes, wal_bytes, kv_free_bytes, kv_wal_space, kv_owed_bytes;
     uint64_t flushes, flush_failures;
     bool flush_failing;
 };
@@ -135,7 +135,7 @@ void machine_hand_over(struct machine *m); /* loop, once a turn: hands over what
 void machine_close(struct machine *m, void (*closed)(void *), void *argument);
 void machine_open(struct machine *m, uint64_t generation, void (*opened)(void *), void *argument);
 
-void machine_figures(struct machine *m, struct machine_figures *out); /* loop thread */
+void machine_stats(struct machine *m, struct machine_stats *out); /* loop thread */
 /* The first half of machine_stop: what was posted is applied, or as much of it as a second allows,
  * and nothing is read any more. An apply has the count of what was applied. */
 void machine_halt(struct machine *m);

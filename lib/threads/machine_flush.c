@@ -176,7 +176,7 @@ static void note_digest(struct machine *m)
 
 static bool gives_wal(const struct machine *m)
 {
-    return m->rows_max < m->options.state.memtable_rows_max && kv_writer_wal_room(m->writer) > 0;
+    return m->rows_max < m->options.state.memtable_rows_max && kv_writer_wal_space(m->writer) > 0;
 }
 
 static void flush_next(struct work *w)

@@ -16,7 +16,7 @@ enum {
     MACHINE_SLICE_READS = 64,
     MACHINE_SLICE_US = 5000,
     MACHINE_SLICE_LOOK = 8,
-    MACHINE_ROOM_MS = 50, /* between two looks for room on the disk */
+    MACHINE_SPACE_MS = 50, /* between two looks for room on the disk */
     /* At a stop, what is left of a long replay is for the next start. */
     MACHINE_LAST_APPLIES_US = 1000000,
 };
@@ -32,9 +32,9 @@ static bool ends(const struct machine *m)
 }
 
 /* 0, or the node stops. */
-static int with_room(struct machine *m, int (*act)(struct machine *, struct err *))
+static int with_space(struct machine *m, int (*act)(struct machine *, struct err *))
 {
-    const struct timespec pause = {.tv_nsec = MACHINE_ROOM_MS * 1000000};
+    const struct timespec pause = {.tv_nsec = MACHINE_SPACE_MS * 1000000};
     struct err err = {0};
     bool full = false;
     int code;
@@ -171,7 +171,7 @@ static void run_machine_work(struct machine *m, struct work *w)
         m->reader = NULL;
         break;
     case MACHINE_OPEN:
-        if (with_room(m, open_reader) == 0) {
+        if (with_space(m, open_reader) == 0) {
             kv_reader_base(m->reader, &m->base);
             state_reset(m->state, &m->image.image);
             m->sessions_digest = state_sessions_digest(m->state);
@@ -280,13 +280,13 @@ bool machine_flusher_batch(void *self, struct work_list *list)
                                          &s->index, &s->err);
             break;
         }
-        case FLUSHER_CLUSTER: with_room(m, set_cluster); break;
+        case FLUSHER_CLUSTER: with_space(m, set_cluster); break;
         case FLUSHER_CLOSE:
             kv_writer_give_up(m->writer); /* another file takes its place */
             kv_writer_close(m->writer);
             m->writer = NULL;
             break;
-        case FLUSHER_OPEN: with_room(m, open_writer); break;
+        case FLUSHER_OPEN: with_space(m, open_writer); break;
         case FLUSHER_LAST: run_last(m); break;
         }
         done_post_one(m->options.done, w);

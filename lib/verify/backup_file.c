@@ -108,9 +108,9 @@ static int create_locked(struct backup_file *f, struct err *err)
 
 static char *concatenate(const char *first, const char *second)
 {
-    size_t room = strlen(first) + strlen(second) + 1;
-    char *both = mem_alloc(room);
-    snprintf(both, room, "%s%s", first, second);
+    size_t space = strlen(first) + strlen(second) + 1;
+    char *both = mem_alloc(space);
+    snprintf(both, space, "%s%s", first, second);
     return both;
 }
 

@@ -57,7 +57,7 @@ static int newest_first(const void *x, const void *y)
 
 static int list(const char *directory, struct kept **out, size_t *count, struct err *err)
 {
-    size_t room = 0;
+    size_t space = 0;
     struct dirent *entry;
     DIR *d = opendir(directory);
     *out = NULL;
@@ -73,8 +73,8 @@ static int list(const char *directory, struct kept **out, size_t *count, struct 
         if (fstatat(dirfd(d), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISLNK(st.st_mode))
             continue;
         memcpy(k.name, entry->d_name, strlen(entry->d_name) + 1);
-        if (*count == room)
-            *out = mem_realloc(*out, sizeof(**out) * (room = room ? 2 * room : 16));
+        if (*count == space)
+            *out = mem_realloc(*out, sizeof(**out) * (space = space ? 2 * space : 16));
         (*out)[(*count)++] = k;
     }
     closedir(d);
@@ -94,9 +94,9 @@ int backup_keep(const struct backup_options *options, const struct backup_result
     for (size_t i = 0; i < count && code == 0; i++) {
         struct backup_facts facts;
         struct err line;
-        size_t room = strlen(directory) + BACKUP_NAME_BYTES + 1;
-        char *path = mem_alloc(room);
-        snprintf(path, room, "%s/%s", directory, all[i].name);
+        size_t space = strlen(directory) + BACKUP_NAME_BYTES + 1;
+        char *path = mem_alloc(space);
+        snprintf(path, space, "%s/%s", directory, all[i].name);
         bool readable = backup_read(path, &facts, &line) == 0;
         bool ours = readable && digest_equal(facts.cluster_id, made->facts.cluster_id) &&
                     facts.index == all[i].index;

@@ -64,9 +64,9 @@ static void row_note(struct data_directory *d, struct data_line *line, const str
                      const struct command *c, struct slice key, struct slice value)
 {
     struct row row = {.key = key, .value = value, .version = e->index, .timestamp_ms = c->wall_ms};
-    if (d->row_count == d->row_room) {
-        d->row_room = d->row_room ? 2 * d->row_room : 1024;
-        d->rows = mem_realloc(d->rows, sizeof(d->rows[0]) * d->row_room);
+    if (d->row_count == d->row_space) {
+        d->row_space = d->row_space ? 2 * d->row_space : 1024;
+        d->rows = mem_realloc(d->rows, sizeof(d->rows[0]) * d->row_space);
     }
     d->rows[d->row_count++] = row_hash(&row);
     line->row_count++;
@@ -74,9 +74,9 @@ static void row_note(struct data_directory *d, struct data_line *line, const str
 
 static void name_note(struct data_directory *d, struct data_line *line, uint64_t name)
 {
-    if (d->name_count == d->name_room) {
-        d->name_room = d->name_room ? 2 * d->name_room : 1024;
-        d->names = mem_realloc(d->names, sizeof(d->names[0]) * d->name_room);
+    if (d->name_count == d->name_space) {
+        d->name_space = d->name_space ? 2 * d->name_space : 1024;
+        d->names = mem_realloc(d->names, sizeof(d->names[0]) * d->name_space);
     }
     d->names[d->name_count++] = name;
     line->name_count++;
@@ -125,10 +125,10 @@ static bool line_puts(const struct data_directory *d, const struct data_line *li
 
 static void membership_note(struct data_directory *d, raft_index index, const struct membership *m)
 {
-    if (d->membership_count == d->membership_room) {
-        d->membership_room = d->membership_room ? d->membership_room * 2 : 8;
+    if (d->membership_count == d->membership_space) {
+        d->membership_space = d->membership_space ? d->membership_space * 2 : 8;
         d->memberships =
-            mem_realloc(d->memberships, sizeof(d->memberships[0]) * d->membership_room);
+            mem_realloc(d->memberships, sizeof(d->memberships[0]) * d->membership_space);
     }
     d->memberships[d->membership_count++] = (struct data_membership){
         .index = index,
@@ -142,9 +142,9 @@ static void line_add(struct data_directory *d, const struct entry *e)
     size_t at = (size_t)(e->index - d->log.base - 1);
     if (at < d->line_count || at - d->line_count > LINES_GAP_MAX)
         return;
-    if (at >= d->line_room) {
-        d->line_room = at + 1 < 2 * d->line_room ? 2 * d->line_room : at + 1024;
-        d->lines = mem_realloc(d->lines, sizeof(d->lines[0]) * d->line_room);
+    if (at >= d->line_space) {
+        d->line_space = at + 1 < 2 * d->line_space ? 2 * d->line_space : at + 1024;
+        d->lines = mem_realloc(d->lines, sizeof(d->lines[0]) * d->line_space);
     }
     memset(&d->lines[d->line_count], 0, sizeof(d->lines[0]) * (at - d->line_count));
     struct data_line *line = &d->lines[at];
@@ -212,9 +212,9 @@ struct rows_look {
 static void item_note(struct data_items *items, uint64_t name, struct digest content,
                       raft_index index)
 {
-    if (items->count == items->room) {
-        items->room = items->room ? 2 * items->room : 1024;
-        items->list = mem_realloc(items->list, sizeof(items->list[0]) * items->room);
+    if (items->count == items->space) {
+        items->space = items->space ? 2 * items->space : 1024;
+        items->list = mem_realloc(items->list, sizeof(items->list[0]) * items->space);
     }
     items->list[items->count++] =
         (struct data_item){.name = name, .content = content.lo, .index = index};

@@ -24,7 +24,7 @@ struct data_item {
 
 struct data_items { /* in the order of names, once the state was looked at */
     struct data_item *list;
-    size_t count, room;
+    size_t count, space;
 };
 
 /* A configuration entry of the log. */
@@ -47,13 +47,13 @@ struct data_directory {
     struct inspection in;
     struct log_facts log;
     struct data_line *lines; /* lines[i] is entry log.base + 1 + i */
-    size_t line_count, line_room;
+    size_t line_count, line_space;
     uint64_t *rows; /* hashes of the rows that entries put */
-    size_t row_count, row_room;
+    size_t row_count, row_space;
     uint64_t *names; /* data_key_name and data_client_name of what entries may change */
-    size_t name_count, name_room;
+    size_t name_count, name_space;
     struct data_membership *memberships;
-    size_t membership_count, membership_room;
+    size_t membership_count, membership_space;
     struct membership latest;  /* of them, committed or not */
     uint64_t written_ms;       /* wall clock of the leader that took the last write in the log */
     struct data_state *states; /* states[0] is the state in force, if has_state */

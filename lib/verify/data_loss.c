@@ -19,11 +19,11 @@ void data_note_loss(const struct data_directory *d)
                      "it, the entries after %" PRIu64 " are in that file: copy it, too. Where "
                      "raft.db was a symbolic link, it is beside the link's target",
                      f->last);
-    if (f->hard.owes_index > 0 && ends_before(d, f->hard.owes_term, f->hard.owes_index))
+    if (f->hard.lost_index > 0 && ends_before(d, f->hard.lost_term, f->hard.lost_index))
         inspect_tell(&d->in, FINDING_NOTE, "raft.db",
                      "an older copy of its directory: %s had acknowledged entries up to %" PRIu64
                      ", and this log ends at %" PRIu64,
-                     f->name, f->hard.owes_index, f->last);
+                     f->name, f->hard.lost_index, f->last);
 }
 
 static bool any_has(const struct data_directory *all, size_t count, raft_term term,
@@ -40,8 +40,8 @@ bool data_tell_owed(const struct data_directory *all, size_t count, const struct
     const struct log_facts *most = NULL;
     for (size_t i = 0; i < count; i++) {
         const struct log_facts *f = &all[i].log;
-        if (f->hard.owes_index > (most ? most->hard.owes_index : 0) &&
-            !any_has(all, count, f->hard.owes_term, f->hard.owes_index))
+        if (f->hard.lost_index > (most ? most->hard.lost_index : 0) &&
+            !any_has(all, count, f->hard.lost_term, f->hard.lost_index))
             most = f;
     }
     if (!most)
@@ -51,9 +51,9 @@ bool data_tell_owed(const struct data_directory *all, size_t count, const struct
               "of these directories. Keep the disks of the other members: the leader of term "
               "%" PRIu64 " had them. To go on without them, use recover --write, or see \"Copies "
               "of a data directory\" in raftkv-node(1)",
-              most->hard.owes_index, most->name, most->hard.owes_term);
+              most->hard.lost_index, most->name, most->hard.lost_term);
     data_tell(sink, FINDING_LOSS,
               "acknowledged writes are missing: no directory has the log up to entry %" PRIu64,
-              most->hard.owes_index);
+              most->hard.lost_index);
     return true;
 }

@@ -253,9 +253,9 @@ static int copy_and_found(const char *from, const char *to, const char *scratch,
         code = apply_log(copy, &generation, err);
     data_dir_close(copy);
     if (code == 0) {
-        size_t room = strlen(path) + 64;
-        char *file = mem_alloc(room);
-        snprintf(file, room, "%s/kv.%" PRIu64 ".db", path, generation);
+        size_t space = strlen(path) + 64;
+        char *file = mem_alloc(space);
+        snprintf(file, space, "%s/kv.%" PRIu64 ".db", path, generation);
         code = restore_state(file, to, restored, err);
         mem_free(file);
     }

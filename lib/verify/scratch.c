@@ -9,9 +9,9 @@ static const char *const names[] = {[SCRATCH_COPY] = "copy", [SCRATCH_BUILT] = "
 
 char *path_join(const char *directory, const char *name)
 {
-    size_t room = strlen(directory) + strlen(name) + 2;
-    char *path = mem_alloc(room);
-    snprintf(path, room, "%s/%s", directory, name);
+    size_t space = strlen(directory) + strlen(name) + 2;
+    char *path = mem_alloc(space);
+    snprintf(path, space, "%s/%s", directory, name);
     return path;
 }
 

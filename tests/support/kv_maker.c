@@ -55,29 +55,29 @@ struct command with_time(struct command c, uint64_t wall_ms, uint64_t cluster_ti
     return c;
 }
 
-static struct slice random_text(struct prng *p, uint8_t *room, size_t len)
+static struct slice random_text(struct prng *p, uint8_t *space, size_t len)
 {
     for (size_t i = 0; i < len; i++)
-        room[i] = (uint8_t)(0x20 + prng_below(p, 0x5f));
-    return slice_of(room, len);
+        space[i] = (uint8_t)(0x20 + prng_below(p, 0x5f));
+    return slice_of(space, len);
 }
 
-struct command make_batch(struct buf *room, const struct command_write *writes, uint32_t count)
+struct command make_batch(struct buf *space, const struct command_write *writes, uint32_t count)
 {
-    buf_clear(room);
+    buf_clear(space);
     for (uint32_t i = 0; i < count; i++)
-        ASSERT(command_write_append(room, &writes[i]) == 0);
+        ASSERT(command_write_append(space, &writes[i]) == 0);
     return (struct command){.op = COMMAND_BATCH,
                             .wall_ms = 1000,
                             .write_count = count,
-                            .writes = slice_of(room->data, room->len)};
+                            .writes = slice_of(space->data, space->len)};
 }
 
 /* In `room` itself, encoded as make_batch would. */
-static void random_batch(struct prng *p, struct command *c, uint8_t *room, size_t room_bytes)
+static void random_batch(struct prng *p, struct command *c, uint8_t *space, size_t space_bytes)
 {
     struct buf writes;
-    buf_init(&writes, room_bytes);
+    buf_init(&writes, space_bytes);
     c->op = COMMAND_BATCH;
     uint32_t wanted = 1 + (uint32_t)prng_below(p, prng_chance(p, 1, 8) ? LIMIT_BATCH_WRITES : 6);
     for (uint32_t i = 0; i < wanted; i++) {
@@ -95,30 +95,30 @@ static void random_batch(struct prng *p, struct command *c, uint8_t *room, size_
             break;
         c->write_count++;
     }
-    memcpy(room, writes.data, writes.len);
-    c->writes = slice_of(room, writes.len);
+    memcpy(space, writes.data, writes.len);
+    c->writes = slice_of(space, writes.len);
     buf_release(&writes);
 }
 
-struct command make_random_command(struct prng *p, uint8_t *room, size_t room_bytes)
+struct command make_random_command(struct prng *p, uint8_t *space, size_t space_bytes)
 {
     struct command c = {.wall_ms = prng_next(p), .cluster_time_ms = prng_next(p)};
-    ASSERT(room_bytes >= (size_t)COMMAND_EXPIRE_MAX * COMMAND_CLIENT_BYTES);
+    ASSERT(space_bytes >= (size_t)COMMAND_EXPIRE_MAX * COMMAND_CLIENT_BYTES);
     if (prng_chance(p, 1, 5)) {
         c.op = COMMAND_EXPIRE_SESSIONS;
         c.expire_count = 1 + (uint32_t)prng_below(p, prng_chance(p, 1, 4) ? COMMAND_EXPIRE_MAX : 3);
         for (uint32_t i = 0; i < c.expire_count; i++) {
-            c.expire[i] = random_text(p, room, 1 + prng_below(p, COMMAND_CLIENT_BYTES));
-            room += c.expire[i].len;
+            c.expire[i] = random_text(p, space, 1 + prng_below(p, COMMAND_CLIENT_BYTES));
+            space += c.expire[i].len;
         }
         return c;
     }
     if (prng_chance(p, 1, 5)) {
         if (prng_chance(p, 1, 2)) {
-            c.client = random_text(p, room, 1 + prng_below(p, COMMAND_CLIENT_BYTES));
+            c.client = random_text(p, space, 1 + prng_below(p, COMMAND_CLIENT_BYTES));
             c.seq = 1 + prng_below(p, UINT64_MAX);
         }
-        random_batch(p, &c, room + c.client.len, room_bytes - c.client.len);
+        random_batch(p, &c, space + c.client.len, space_bytes - c.client.len);
         return c;
     }
     c.op = prng_chance(p, 1, 3) ? COMMAND_DELETE : COMMAND_PUT;
@@ -126,19 +126,19 @@ struct command make_random_command(struct prng *p, uint8_t *room, size_t room_by
     if (c.condition == CONDITION_VERSION)
         c.expected = 1 + prng_below(p, UINT64_MAX);
     if (prng_chance(p, 1, 2)) {
-        c.client = random_text(p, room, 1 + prng_below(p, COMMAND_CLIENT_BYTES));
-        room += c.client.len;
+        c.client = random_text(p, space, 1 + prng_below(p, COMMAND_CLIENT_BYTES));
+        space += c.client.len;
         c.seq = 1 + prng_below(p, UINT64_MAX);
     }
-    size_t left = room_bytes - c.client.len;
+    size_t left = space_bytes - c.client.len;
     size_t key_max = left / 2 < LIMIT_KEY_BYTES ? left / 2 : LIMIT_KEY_BYTES;
     size_t key_len = 1 + prng_below(p, prng_chance(p, 1, 8) ? key_max : 20);
-    prng_fill(p, room, key_len);
-    c.key = slice_of(room, key_len);
+    prng_fill(p, space, key_len);
+    c.key = slice_of(space, key_len);
     if (c.op == COMMAND_PUT) {
         size_t value_len = prng_below(p, prng_chance(p, 1, 8) ? left - key_len : 50);
-        prng_fill(p, room + key_len, value_len);
-        c.value = slice_of(room + key_len, value_len);
+        prng_fill(p, space + key_len, value_len);
+        c.value = slice_of(space + key_len, value_len);
     }
     return c;
 }
@@ -343,27 +343,27 @@ void kv_rig_settle(struct kv_rig *rig, int mode)
 }
 
 struct scan_text {
-    char *room;
-    size_t len, room_bytes;
+    char *space;
+    size_t len, space_bytes;
 };
 
 static int emit_text(void *argument, const struct row *row)
 {
     struct scan_text *t = argument;
-    int n = snprintf(t->room + t->len, t->room_bytes - t->len, "%s%.*s=%.*s@%llu",
+    int n = snprintf(t->space + t->len, t->space_bytes - t->len, "%s%.*s=%.*s@%llu",
                      t->len > 0 ? " " : "", (int)row->key.len, (const char *)row->key.data,
                      (int)row->value.len, row->value.data ? (const char *)row->value.data : "",
                      (unsigned long long)row->version);
-    ASSERT(n > 0 && (size_t)n < t->room_bytes - t->len);
+    ASSERT(n > 0 && (size_t)n < t->space_bytes - t->len);
     t->len += (size_t)n;
     return 0;
 }
 
-int kv_rig_scan(struct kv_rig *rig, const struct state_scan *scan, bool *more, char *room,
-                size_t room_bytes)
+int kv_rig_scan(struct kv_rig *rig, const struct state_scan *scan, bool *more, char *space,
+                size_t space_bytes)
 {
-    struct scan_text t = {.room = room, .room_bytes = room_bytes};
-    room[0] = '\0';
+    struct scan_text t = {.space = space, .space_bytes = space_bytes};
+    space[0] = '\0';
     return state_scan(rig->state, scan, emit_text, &t, more, NULL);
 }
 

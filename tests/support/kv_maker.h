@@ -12,7 +12,7 @@
 struct command make_put(const char *key, const char *value);
 struct command make_delete(const char *key);
 /* Its writes stand in `room`; keys in ascending order. */
-struct command make_batch(struct buf *room, const struct command_write *writes, uint32_t count);
+struct command make_batch(struct buf *space, const struct command_write *writes, uint32_t count);
 struct command make_expire(const char *const *clients, uint32_t count, uint64_t cluster_time_ms);
 /* The same with a session, or a condition. */
 struct command with_client(struct command c, const char *client, uint64_t seq);
@@ -20,7 +20,7 @@ struct command with_version(struct command c, uint64_t version);
 struct command with_absent(struct command c);
 struct command with_time(struct command c, uint64_t wall_ms, uint64_t cluster_time_ms);
 /* Any valid command; its bytes are in `room`. */
-struct command make_random_command(struct prng *p, uint8_t *room, size_t room_bytes);
+struct command make_random_command(struct prng *p, uint8_t *space, size_t space_bytes);
 
 struct entry *make_entry(const struct command *c, raft_index index, raft_term term);
 struct entry *make_noop(raft_index index, raft_term term);
@@ -64,8 +64,8 @@ enum { KV_AS_IS, KV_FROZEN, KV_FLUSHED, KV_RESTARTED, KV_MODES };
 extern const char *const kv_modes[KV_MODES];
 void kv_rig_settle(struct kv_rig *rig, int mode);
 /* "key=value@version …" of a scan; `room` is NUL-terminated. Returns what state_scan did. */
-int kv_rig_scan(struct kv_rig *rig, const struct state_scan *scan, bool *more, char *room,
-                size_t room_bytes);
+int kv_rig_scan(struct kv_rig *rig, const struct state_scan *scan, bool *more, char *space,
+                size_t space_bytes);
 /* Version of the key, 0: not there. */
 uint64_t kv_rig_version(struct kv_rig *rig, const char *key);
 

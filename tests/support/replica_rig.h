@@ -72,7 +72,7 @@ struct rig_read {
     enum replica_read_mode mode;
     raft_index min_index;
     uint64_t max_stale_us, timeout_us;
-    bool fenced_too;
+    bool diverged_too;
 };
 
 /* ---- a message on its way ---- */

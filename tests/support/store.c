@@ -75,9 +75,9 @@ const char *store_fresh_path(const char *name)
 {
     static struct fresh_path *all;
     static unsigned number;
-    size_t room = strlen(store_scratch()) + strlen(name) + 16;
-    struct fresh_path *p = mem_alloc(sizeof(*p) + room);
-    snprintf(p->path, room, "%s/%s-%u", store_scratch(), name, number++);
+    size_t space = strlen(store_scratch()) + strlen(name) + 16;
+    struct fresh_path *p = mem_alloc(sizeof(*p) + space);
+    snprintf(p->path, space, "%s/%s-%u", store_scratch(), name, number++);
     p->next = all;
     all = p;
     return p->path;

@@ -75,13 +75,13 @@ static const char *failed_or(int code, const char *difference)
 /* What begins at a key, and just behind it: a row, and those next to it, or none. */
 static const char *seeks_differ(const struct state_base *a, struct slice key, bool reverse)
 {
-    uint8_t room[64];
+    uint8_t space[64];
     struct row x, after;
     struct err err = {0};
-    must(key.len < sizeof(room));
-    memcpy(room, key.data, key.len);
-    room[key.len] = 0;
-    struct slice here = slice_of(room, key.len), behind = slice_of(room, key.len + 1);
+    must(key.len < sizeof(space));
+    memcpy(space, key.data, key.len);
+    space[key.len] = 0;
+    struct slice here = slice_of(space, key.len), behind = slice_of(space, key.len + 1);
     if (a->seek(a->self, here, reverse, false, &err))
         return "seeking a key";
     int code = a->next(a->self, &x, &err);

@@ -353,7 +353,7 @@ struct found {
 
 struct found_list {
     struct found *items;
-    size_t count, room;
+    size_t count, space;
 };
 
 static int by_key(const void *a, const void *b)
@@ -366,9 +366,9 @@ static void found_add(struct found_list *list, const struct api_item *item)
     struct found *f;
     size_t len = item->key.len;
 
-    if (list->count == list->room) {
-        list->room = list->room ? 2 * list->room : 1024;
-        list->items = mem_realloc(list->items, list->room * sizeof *list->items);
+    if (list->count == list->space) {
+        list->space = list->space ? 2 * list->space : 1024;
+        list->items = mem_realloc(list->items, list->space * sizeof *list->items);
     }
     f = &list->items[list->count++];
     f->key = mem_zalloc(len + 1);
@@ -419,11 +419,11 @@ static void violated(const char *what, const char *key)
 }
 
 /* "WHAT KEY VERSION" */
-static bool log_line(char **line, size_t *room, const char **what, char **key, uint64_t *version)
+static bool log_line(char **line, size_t *space, const char **what, char **key, uint64_t *version)
 {
     char *rest = NULL, *number;
 
-    if (getline(line, room, set.log) < 0) {
+    if (getline(line, space, set.log) < 0) {
         return false;
     }
     *what = strtok_r(*line, " \n", &rest);
@@ -437,9 +437,9 @@ static void compare(const struct found_list *list)
     const char *what;
     char *line = NULL, *key;
     uint64_t version;
-    size_t seen = 0, room = 0;
+    size_t seen = 0, space = 0;
 
-    while (log_line(&line, &room, &what, &key, &version)) {
+    while (log_line(&line, &space, &what, &key, &version)) {
         struct found wanted = {.key = key};
         struct found *f = list->count == 0 ? NULL
                                            : bsearch(&wanted, list->items, list->count,

@@ -191,13 +191,13 @@ static int call(struct client *c, enum call which, struct client_reply *reply, s
 }
 
 /* The steps of a row and its last one until the request log would be full. */
-static size_t lengthen(const struct expected *row, struct fake_step *steps, size_t room)
+static size_t lengthen(const struct expected *row, struct fake_step *steps, size_t space)
 {
     size_t count = 0;
     while (count < STEPS_MAX &&
            (row->steps[count].act != FAKE_REPLY || row->steps[count].status != 0))
         count++;
-    for (size_t i = 0; i < room; i++)
+    for (size_t i = 0; i < space; i++)
         steps[i] = row->steps[i < count ? i : count - 1];
     return count;
 }

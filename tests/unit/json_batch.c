@@ -10,7 +10,7 @@
 enum { VALUE_MAX = 100 };
 
 /* "p key=value" or "d key" for each write, in their order. */
-static int decode(const char *body, struct api_error *e, char *out, size_t room)
+static int decode(const char *body, struct api_error *e, char *out, size_t space)
 {
     struct buf writes;
     uint32_t count = 0, seen = 0;
@@ -23,7 +23,7 @@ static int decode(const char *body, struct api_error *e, char *out, size_t room)
         return code;
     for (struct slice rest = slice_of(writes.data, writes.len); command_write_next(&rest, &w);) {
         size_t len = strlen(out);
-        (void)snprintf(out + len, room - len, "%s%c %.*s%s%.*s", seen++ ? ", " : "",
+        (void)snprintf(out + len, space - len, "%s%c %.*s%s%.*s", seen++ ? ", " : "",
                        w.op == COMMAND_PUT ? 'p' : 'd', (int)w.key.len, (const char *)w.key.data,
                        w.op == COMMAND_PUT ? "=" : "", (int)w.value.len,
                        w.value.len ? (const char *)w.value.data : "");

@@ -24,7 +24,7 @@
         }                                                                                          \
     }
 
-static struct buf room;
+static struct buf space;
 
 static void rig_default(struct kv_rig *rig)
 {
@@ -42,7 +42,7 @@ static void test_writes(bool flushed)
     (void)kv_rig_apply(&rig, make_put("c", "0"));
     if (flushed)
         kv_rig_flush(&rig);
-    struct apply_result r = kv_rig_apply(&rig, make_batch(&room, writes, 4));
+    struct apply_result r = kv_rig_apply(&rig, make_batch(&space, writes, 4));
     is_i64(r.status, 0, "applied");
     is_u64(r.version, 3, "its version is its index");
     is_u64(r.batch_existed[0], 1 << 2, "only the key that was there is told as deleted");
@@ -65,7 +65,7 @@ static void test_replay(void)
     struct kv_rig rig;
     rig_default(&rig);
     (void)kv_rig_apply(&rig, make_put("b", "0"));
-    struct command batch = with_client(make_batch(&room, writes, 3), "c", 1);
+    struct command batch = with_client(make_batch(&space, writes, 3), "c", 1);
     (void)kv_rig_apply(&rig, batch);
     kv_rig_flush(&rig);
     kv_rig_restart(&rig);
@@ -75,7 +75,7 @@ static void test_replay(void)
     is_u64(r.batch_existed[0], 1 << 1, "with what the first try deleted");
     is_u64(kv_rig_version(&rig, "a"), 3, "and writes nothing");
     writes[2] = (struct command_write)PUT("c", "2");
-    r = kv_rig_apply(&rig, with_client(make_batch(&room, writes, 3), "c", 1));
+    r = kv_rig_apply(&rig, with_client(make_batch(&space, writes, 3), "c", 1));
     is_i64(r.status, ERR_SEQ_REUSED, "another batch under its number is refused");
     (void)kv_rig_apply(&rig, with_client(make_put("x", "y"), "c", 2));
     r = kv_rig_apply(&rig, with_client(make_put("x", "y"), "c", 2));
@@ -92,7 +92,7 @@ static void test_failing_base(void)
     (void)kv_rig_apply(&rig, make_put("c", "0"));
     kv_rig_flush(&rig);
     for (unsigned at = 1; at <= 2; at++) {
-        struct command batch = make_batch(&room, writes, 3);
+        struct command batch = make_batch(&space, writes, 3);
         struct entry *e = make_entry(&batch, 3, 1);
         struct apply_result r;
         rig.trap.calls = 0;
@@ -103,7 +103,7 @@ static void test_failing_base(void)
         ok(kv_rig_version(&rig, "a") == 0 && kv_rig_version(&rig, "b") == 1, "none of it is");
         entry_unref(e);
     }
-    struct apply_result r = kv_rig_apply(&rig, make_batch(&room, writes, 3));
+    struct apply_result r = kv_rig_apply(&rig, make_batch(&space, writes, 3));
     is_u64(r.batch_existed[0], 6, "applied when the disk answers");
     kv_rig_release(&rig);
 }
@@ -123,7 +123,7 @@ static void test_memory(void)
             {COMMAND_PUT, KEY("large"), slice_of(value, LARGE)},
             {COMMAND_PUT, slice_str(key), slice_str("v")},
         };
-        (void)kv_rig_apply(&rig, make_batch(&room, writes, 2));
+        (void)kv_rig_apply(&rig, make_batch(&space, writes, 2));
     }
     state_limits(rig.state, &limits);
     is_u64(limits.overlay_rows, ROUNDS + 1, "rows");
@@ -143,12 +143,12 @@ static void test_most(void)
         (void)snprintf(keys[i], sizeof(keys[i]), "k%04d", i);
         writes[i] = (struct command_write){COMMAND_PUT, slice_str(keys[i]), slice_str("v")};
     }
-    (void)kv_rig_apply(&rig, make_batch(&room, writes, LIMIT_BATCH_WRITES));
+    (void)kv_rig_apply(&rig, make_batch(&space, writes, LIMIT_BATCH_WRITES));
     for (int i = 0; i < LIMIT_BATCH_WRITES; i++) {
         writes[i].op = COMMAND_DELETE;
         writes[i].value = slice_of(NULL, 0);
     }
-    struct apply_result r = kv_rig_apply(&rig, make_batch(&room, writes, LIMIT_BATCH_WRITES));
+    struct apply_result r = kv_rig_apply(&rig, make_batch(&space, writes, LIMIT_BATCH_WRITES));
     bool all = true;
     for (uint32_t i = 0; i < LIMIT_BATCH_WRITES; i++)
         all = all && batch_existed(r.batch_existed, i);
@@ -161,7 +161,7 @@ static void test_most(void)
 
 static bool refused(const struct command_write *writes, uint32_t count, const char *want)
 {
-    struct command c = make_batch(&room, writes, count);
+    struct command c = make_batch(&space, writes, count);
     /* command_encode asserts, so the bytes are put together from those of a good one. */
     static const struct command_write good[] = {PUT("a", "b")};
     struct buf one;
@@ -197,7 +197,7 @@ static void test_order(void)
 
 int main(void)
 {
-    buf_init(&room, LIMIT_ENTRY_BYTES);
+    buf_init(&space, LIMIT_ENTRY_BYTES);
     test_writes(false);
     test_writes(true);
     test_replay();
@@ -205,6 +205,6 @@ int main(void)
     test_memory();
     test_most();
     test_order();
-    buf_release(&room);
+    buf_release(&space);
     return done();
 }

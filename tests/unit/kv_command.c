@@ -54,10 +54,10 @@ static struct command samples(size_t i, bool *last)
         {COMMAND_DELETE, {(const uint8_t *)"ab", 2}, {NULL, 0}},
         {COMMAND_PUT, {(const uint8_t *)"b", 1}, {NULL, 0}},
     };
-    static struct buf room;
-    buf_init(&room, sizeof(batch_bytes));
-    room.data = batch_bytes;
-    room.cap = sizeof(batch_bytes) - 1;
+    static struct buf space;
+    buf_init(&space, sizeof(batch_bytes));
+    space.data = batch_bytes;
+    space.cap = sizeof(batch_bytes) - 1;
     *last = i == 11;
     switch (i) {
     case 0: return make_put("k", "v");
@@ -69,8 +69,8 @@ static struct command samples(size_t i, bool *last)
     case 6: return with_version(with_client(make_delete("key"), "c", 1), UINT64_MAX);
     case 7: return with_time(make_delete("key"), UINT64_MAX, UINT64_MAX);
     case 8: return make_expire(clients, 1, 5);
-    case 9: return make_batch(&room, writes, 1);
-    case 10: return with_client(make_batch(&room, writes, 3), "client", 3);
+    case 9: return make_batch(&space, writes, 1);
+    case 10: return with_client(make_batch(&space, writes, 3), "client", 3);
     default: return make_expire(clients, 3, UINT64_MAX);
     }
 }
@@ -209,14 +209,14 @@ static void test_fuzz(void)
 {
     struct prng p;
     prng_seed(&p, test_seed());
-    enum { ROOM = 16384, ROUNDS = 60000 };
-    uint8_t *room = mem_alloc(ROOM), *bytes = mem_alloc((size_t)2 * ROOM);
+    enum { SPACE = 16384, ROUNDS = 60000 };
+    uint8_t *space = mem_alloc(SPACE), *bytes = mem_alloc((size_t)2 * SPACE);
     bool round_trip = true, all_strict = true, accepted;
     size_t taken = 0;
     for (int round = 0; round < ROUNDS; round++) {
-        struct command c = make_random_command(&p, room, ROOM), back;
+        struct command c = make_random_command(&p, space, SPACE), back;
         size_t len = command_encoded_bytes(&c);
-        must(len <= (size_t)2 * ROOM);
+        must(len <= (size_t)2 * SPACE);
         command_encode(&c, bytes);
         round_trip = round_trip && command_decode(slice_of(bytes, len), &back, NULL) == 0 &&
                      command_equal(&c, &back) &&
@@ -246,7 +246,7 @@ static void test_fuzz(void)
         all_strict = strict(bytes, len, &accepted) && all_strict;
     }
     ok(all_strict, "random bytes are refused or commands");
-    mem_free(room);
+    mem_free(space);
     mem_free(bytes);
 }
 

@@ -204,13 +204,13 @@ static void differ(struct world *w, const char *what)
         w->failure = what;
 }
 
-static struct slice random_key(struct world *w, uint8_t room[KEY_MAX], bool may_be_empty)
+static struct slice random_key(struct world *w, uint8_t space[KEY_MAX], bool may_be_empty)
 {
     static const uint8_t alphabet[] = {0x00, 'a', 'b', 0xff};
     size_t len = may_be_empty && below(w, 3) == 0 ? 0 : 1 + below(w, KEY_MAX);
     for (size_t i = 0; i < len; i++)
-        room[i] = alphabet[below(w, sizeof(alphabet))];
-    return slice_of(room, len);
+        space[i] = alphabet[below(w, sizeof(alphabet))];
+    return slice_of(space, len);
 }
 
 static int by_key(const void *a, const void *b)
@@ -220,7 +220,7 @@ static int by_key(const void *a, const void *b)
 }
 
 /* Distinct keys in order; often such as are there. */
-static struct command random_batch(struct world *w, const char *value, struct buf *room)
+static struct command random_batch(struct world *w, const char *value, struct buf *space)
 {
     enum { WRITES = 20 };
     uint8_t keys[WRITES][KEY_MAX];
@@ -238,7 +238,7 @@ static struct command random_batch(struct world *w, const char *value, struct bu
     for (uint32_t i = 0; i < wanted; i++)
         if (count == 0 || slice_compare(writes[count - 1].key, writes[i].key) != 0)
             writes[count++] = writes[i];
-    return make_batch(room, writes, count);
+    return make_batch(space, writes, count);
 }
 
 static struct entry *random_write(struct world *w, raft_index index)
@@ -256,11 +256,11 @@ static struct entry *random_write(struct world *w, raft_index index)
         return make_entry(&x, index, w->rig.term);
     }
     struct command c = below(w, 3) == 0 ? make_delete("") : make_put("", below(w, 9) ? value : "");
-    struct buf room;
-    buf_init(&room, 4096);
+    struct buf space;
+    buf_init(&space, 4096);
     bool batch = below(w, 4) == 0;
     if (batch)
-        c = random_batch(w, value, &room);
+        c = random_batch(w, value, &space);
     c = with_time(c, w->wall_ms, cluster_ms);
     if (!batch)
         c.key = random_key(w, key, false);
@@ -276,7 +276,7 @@ static struct entry *random_write(struct world *w, raft_index index)
         c = with_client(c, client, seq > 0 ? seq : 1);
     }
     struct entry *e = make_entry(&c, index, w->rig.term);
-    buf_release(&room);
+    buf_release(&space);
     return e;
 }
 
@@ -365,8 +365,8 @@ static void step_restart(struct world *w)
 
 static void check_get(struct world *w)
 {
-    uint8_t room[KEY_MAX];
-    struct slice key = random_key(w, room, false);
+    uint8_t space[KEY_MAX];
+    struct slice key = random_key(w, space, false);
     const struct model_row *want = model_find(&w->model, key);
     struct row row;
     int code = state_get(w->rig.state, key, &row, NULL);
@@ -422,12 +422,12 @@ static int emit(void *argument, const struct row *row)
 static void check_scan(struct world *w)
 {
     struct model *m = &w->model;
-    uint8_t room[4][KEY_MAX];
+    uint8_t space[4][KEY_MAX];
     struct state_scan s = {
-        .prefix = random_key(w, room[0], true),
-        .start = random_key(w, room[1], true),
-        .end = random_key(w, room[2], true),
-        .after = random_key(w, room[3], true),
+        .prefix = random_key(w, space[0], true),
+        .start = random_key(w, space[1], true),
+        .end = random_key(w, space[2], true),
+        .after = random_key(w, space[3], true),
         .reverse = below(w, 2) == 0,
         .keys_only = below(w, 3) == 0,
         .limit = below(w, 2) ? 1000 : 1 + (uint32_t)below(w, 8),

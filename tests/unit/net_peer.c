@@ -46,7 +46,7 @@ struct fixture {
     unsigned held_count;
     unsigned replies, failures, wanted; /* the loop stops when as many came */
     struct raft_message reply;
-    enum peer_room room;
+    enum peer_space space;
     struct peer_asked asked; /* what it answers */
     struct failure failure;
     struct peer_message seen; /* what the peer got last; its entries released */
@@ -89,10 +89,10 @@ static void answer(struct http_request *r, enum manner manner)
     };
     if (manner == WRONG_TYPE)
         a.message.type = RAFT_TIMEOUT_NOW_REPLY;
-    static const struct http_header room = {PEER_ROOM_HEADER, "deletes"};
+    static const struct http_header space = {PEER_SPACE_HEADER, "deletes"};
     struct http_reply reply = {.status = 200};
     if (m.message.type == RAFT_HEARTBEAT) {
-        reply.headers = &room;
+        reply.headers = &space;
         reply.header_count = 1;
     }
     if (manner == NOT_JSON) {
@@ -150,7 +150,7 @@ static void on_reply(void *self, const struct peer_asked *asked, const struct pe
     f.asked = *asked;
     f.replies++;
     f.reply = *reply;
-    f.room = message->room;
+    f.space = message->space;
     if (f.stop_at_reply)
         loop_stop(f.loop);
     count();
@@ -227,7 +227,7 @@ static void test_good(void)
         is_u64(f.replies, 1, "%s is answered", raft_message_name(types[i]));
         is_i64(f.reply.type, types[i] + RAFT_PRE_VOTE_REPLY, "by its reply");
         ok(f.reply.from == PEER && f.reply.to == SELF && f.reply.term == 7, "from there to here");
-        is_i64(f.room, types[i] == RAFT_HEARTBEAT ? PEER_ROOM_DELETES : PEER_ROOM,
+        is_i64(f.space, types[i] == RAFT_HEARTBEAT ? PEER_SPACE_DELETES : PEER_SPACE,
                "with what its disk has room for, if it says so");
         is_i64(f.seen.message.type, types[i], "as it was sent");
         ok(f.asked.to == PEER && f.asked.type == types[i] && f.asked.term == 7 &&

@@ -36,10 +36,10 @@ static void fatal(void *argument, const struct err *err)
 /* There is room again as soon as the thread says that it waits for some. */
 static void look(void *argument)
 {
-    struct disk_figures figures;
+    struct disk_stats figures;
 
     (void)argument;
-    disk_figures(f.disk, &figures);
+    disk_stats(f.disk, &figures);
     if (figures.full) {
         f.was_full = true;
         CHECK_EQ(f.done, 0);

@@ -8,7 +8,7 @@
 #include "tests/support/kv_maker.h"
 #include "tests/unit/tap.h"
 
-enum { ROOM = 1 << 20 };
+enum { SPACE = 1 << 20 };
 
 static struct read_cache *cache;
 
@@ -42,7 +42,7 @@ static const char *find(const char *key, bool raw)
     struct read_answer a = {.raw = raw};
     struct buf body;
 
-    buf_init(&body, ROOM);
+    buf_init(&body, SPACE);
     text[0] = '\0';
     read_cache_expect(cache, slice_str(key));
     if (read_cache_find(cache, slice_str(key), &a, &body)) {
@@ -58,10 +58,10 @@ static void test_rules(void)
     static const struct command_write writes[] = {
         {.op = COMMAND_PUT, .key = {(const uint8_t *)"a", 1}, .value = {(const uint8_t *)"x", 1}},
         {.op = COMMAND_DELETE, .key = {(const uint8_t *)"b", 1}}};
-    struct read_cache_figures f;
-    struct buf room;
+    struct read_cache_stats f;
+    struct buf space;
 
-    cache = read_cache_new(ROOM);
+    cache = read_cache_new(SPACE);
     read_cache_reset(cache, 5);
     is_str(find("a", false), "", "nothing is there at the start");
     keep("a", false, 5, 3, "json");
@@ -84,9 +84,9 @@ static void test_rules(void)
     is_str(find("a", false), "7@8 still", "a condition did not hold: it may be kept again");
     keep("b", false, 8, 6, "b");
     keep("c", false, 8, 1, "c");
-    buf_init(&room, ROOM);
-    hand(9, make_batch(&room, writes, 2));
-    buf_release(&room);
+    buf_init(&space, SPACE);
+    hand(9, make_batch(&space, writes, 2));
+    buf_release(&space);
     is_str(find("a", false), "", "written by a batch");
     is_str(find("b", false), "", "deleted by it");
     is_str(find("c", false), "1@9 c", "not in it");
@@ -95,7 +95,7 @@ static void test_rules(void)
     is_str(find("a", false), "", "a snapshot was installed: forgotten");
     keep("a", false, 9, 7, "old");
     is_str(find("a", false), "", "an answer from before it is not kept");
-    read_cache_figures(cache, &f);
+    read_cache_stats(cache, &f);
     is_u64(f.bytes, 0, "nothing is counted for nothing");
     is_u64(f.hits, 6, "hits");
     read_cache_free(cache);
@@ -103,7 +103,7 @@ static void test_rules(void)
 
 static void test_bounds(void)
 {
-    struct read_cache_figures f;
+    struct read_cache_stats f;
     char key[20], body[100];
     unsigned found = 0;
 
@@ -116,25 +116,25 @@ static void test_bounds(void)
     read_cache_reset(cache, 7);
     read_cache_free(cache);
 
-    cache = read_cache_new(ROOM / 16);
+    cache = read_cache_new(SPACE / 16);
     for (int i = 0; i < 5000; i++) {
         snprintf(key, sizeof key, "key%d", i);
         keep(key, false, 1, 1, body);
-        read_cache_figures(cache, &f);
-        if (f.bytes > ROOM / 16) {
+        read_cache_stats(cache, &f);
+        if (f.bytes > SPACE / 16) {
             break;
         }
     }
-    ok(f.bytes <= ROOM / 16 && f.bytes > ROOM / 64, "never over its bound: %zu", f.bytes);
+    ok(f.bytes <= SPACE / 16 && f.bytes > SPACE / 64, "never over its bound: %zu", f.bytes);
     is_str(find(key, false) + 4, body, "the last one is there");
     for (int i = 0; i < 5000; i++) {
         snprintf(key, sizeof key, "key%d", i);
         found += *find(key, false) != '\0';
     }
     ok(found > 100, "%u of those before are, too", found);
-    char *large = mem_alloc(ROOM / 16);
-    memset(large, 'x', ROOM / 16 - 1);
-    large[ROOM / 16 - 1] = '\0';
+    char *large = mem_alloc(SPACE / 16);
+    memset(large, 'x', SPACE / 16 - 1);
+    large[SPACE / 16 - 1] = '\0';
     keep("large", false, 1, 1, large);
     is_str(find("large", false), "", "what would take most of it is not kept");
     mem_free(large);
@@ -150,7 +150,7 @@ static unsigned hand_many(unsigned count)
     raft_index written[MOST] = {0}, index = 0;
     unsigned wrong = 0;
 
-    cache = read_cache_new(ROOM);
+    cache = read_cache_new(SPACE);
     for (unsigned i = 0; i < count; i++) {
         snprintf(keys[i], sizeof keys[i], "k%03u", i);
         keep(keys[i], false, 0, 1, "old");
@@ -159,19 +159,19 @@ static unsigned hand_many(unsigned count)
     for (unsigned i = 0; i < count; index++) {
         struct command_write writes[3];
         struct command c = make_put(keys[i], "x");
-        struct buf room;
+        struct buf space;
         uint32_t n = 0;
 
-        buf_init(&room, ROOM);
+        buf_init(&space, SPACE);
         for (; n < (index % 2 ? 3 : 1) && i < count; n++, i++) {
             writes[n] = (struct command_write){.op = COMMAND_DELETE, .key = slice_str(keys[i])};
             written[i] = index + 1;
         }
         if (n > 1) {
-            c = make_batch(&room, writes, n);
+            c = make_batch(&space, writes, n);
         }
         entries[index] = make_entry(&c, index + 1, 1);
-        buf_release(&room);
+        buf_release(&space);
     }
     read_cache_handed(cache, entries, index);
     for (unsigned i = 0; i < count; i++) {

@@ -184,12 +184,12 @@ static void step_something(struct fuzz *f)
     case 1:
         e.type = RAFT_READ;
         e.read.id = below(f, 1000);
-        e.read.lease = below(f, 2);
+        e.read.read_lease = below(f, 2);
         break;
     case 2: e.type = RAFT_CHANGE; break;
     case 3: e.type = RAFT_TRANSFER; break;
     case 4:
-        e.type = below(f, 2) ? RAFT_STALL : RAFT_FENCE;
+        e.type = below(f, 2) ? RAFT_STALL : RAFT_DIVERGED;
         e.ok = below(f, 5) == 0;
         break;
     case 5:

@@ -27,15 +27,15 @@ static void served_without_a_round(void)
     uint64_t sent = c->now_us;
     cluster_sleep(c, 1000);
     promise(c, 2, sent, ELECTION_TIMEOUT);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)),
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)),
              sent + ELECTION_TIMEOUT); /* from sending, not from the answer */
     cluster_forget(c);
-    CHECK_EQ(cluster_lease_read(c, 1, 1), 0);
+    CHECK_EQ(cluster_read_by_read_lease(c, 1, 1), 0);
     const struct raft_read_result *read = cluster_read_result(c, 1, 1);
     REQUIRE(read);
     CHECK_EQ(read->status, 0);
     CHECK_EQ(read->index, 2);
-    CHECK_EQ(read->lease_until_us, sent + ELECTION_TIMEOUT);
+    CHECK_EQ(read->read_lease_until_us, sent + ELECTION_TIMEOUT);
     CHECK_EQ(c->packet_count, 0);
     cluster_free(c);
 }
@@ -46,7 +46,7 @@ static void falls_back_to_a_round(void)
     struct cluster *c = leader_of(3, 0);
     promise(c, 2, c->now_us, 500);
     cluster_sleep(c, 500);
-    CHECK_EQ(cluster_lease_read(c, 1, 1), 0);
+    CHECK_EQ(cluster_read_by_read_lease(c, 1, 1), 0);
     CHECK(!cluster_read_result(c, 1, 1));
     const struct raft_message *m = cluster_sent(c, RAFT_HEARTBEAT, 1, 2);
     REQUIRE(m);
@@ -54,7 +54,7 @@ static void falls_back_to_a_round(void)
     const struct raft_read_result *read = cluster_read_result(c, 1, 1);
     REQUIRE(read);
     CHECK_EQ(read->status, 0);
-    CHECK_EQ(read->lease_until_us, 0);
+    CHECK_EQ(read->read_lease_until_us, 0);
     cluster_free(c);
 }
 
@@ -64,15 +64,15 @@ static void minimum_over_a_majority(void)
     struct cluster *c = leader_of(5, 0);
     uint64_t now = c->now_us;
     promise(c, 2, now, 900);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), 0); /* two of five */
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), 0); /* two of five */
     promise(c, 3, now, 300);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), now + 300);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), now + 300);
     promise(c, 4, now, 600);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), now + 600);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), now + 600);
     promise(c, 5, now, 100);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), now + 600);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), now + 600);
     promise(c, 4, now, 10); /* a promise once given is not shortened by a late reply */
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), now + 600);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), now + 600);
     cluster_free(c);
 }
 
@@ -80,12 +80,12 @@ static void shortened_by_drift(void)
 {
     struct cluster *c = leader_of(3, 100000); /* a tenth */
     promise(c, 2, c->now_us, ELECTION_TIMEOUT);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)),
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)),
              c->now_us + ELECTION_TIMEOUT - ELECTION_TIMEOUT / 10);
     cluster_free(c);
     c = leader_of(3, 100000);
     promise(c, 2, c->now_us, 15); /* a fraction counts as a whole: 1.5 */
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), c->now_us + 13);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), c->now_us + 13);
     cluster_free(c);
 }
 
@@ -93,11 +93,11 @@ static void unbelievable_promises(void)
 {
     struct cluster *c = leader_of(3, 0);
     promise(c, 2, c->now_us + 5, ELECTION_TIMEOUT); /* an answer to what was not sent yet */
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), 0);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), 0);
     promise(c, 2, c->now_us, UINT64_MAX - 5);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), 0);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), 0);
     promise(c, 2, c->now_us, 0);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), 0);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), 0);
     cluster_free(c);
 }
 
@@ -118,21 +118,21 @@ static void both_majorities_while_joint(void)
     CHECK(raft_leader_ready(cluster_core(c, 1)));
     CHECK(!raft_configuration_latest(cluster_core(c, 1))->joint);
     promise(c, 2, c->now_us, 900); /* of C_old only: C_new is in force since it was appended */
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), 0);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), 0);
     promise(c, 4, c->now_us, 700);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), c->now_us + 700);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), c->now_us + 700);
     cluster_free(c);
 
     c = cluster_new((struct cluster_plan){.alone = true, .voters = 3, .learners = 1});
     cluster_become_ready(c, 1);
     cluster_ack(c, 1, 4, 2);
     promise(c, 2, c->now_us, 900);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), c->now_us + 900);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), c->now_us + 900);
     REQUIRE(cluster_change(c, 1, (struct raft_change){.kind = RAFT_PROMOTE, .id = 4}) == 0);
     REQUIRE(raft_configuration_latest(cluster_core(c, 1))->joint);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), 0); /* two of three, but two of four */
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), 0); /* two of three, but two of four */
     promise(c, 4, c->now_us, 800);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), c->now_us + 800);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), c->now_us + 800);
     cluster_free(c);
 }
 
@@ -142,8 +142,8 @@ static void none_before_the_noop(void)
     cluster_become(c, 1, RAFT_LEADER);
     promise(c, 2, c->now_us, ELECTION_TIMEOUT);
     promise(c, 3, c->now_us, ELECTION_TIMEOUT);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), 0);
-    CHECK_EQ(cluster_lease_read(c, 1, 1), 0);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), 0);
+    CHECK_EQ(cluster_read_by_read_lease(c, 1, 1), 0);
     CHECK(!cluster_read_result(c, 1, 1));
     cluster_free(c);
 }
@@ -155,10 +155,10 @@ static void given_up_before_a_transfer(void)
     struct cluster *c = leader_of(3, 0);
     promise(c, 2, c->now_us, ELECTION_TIMEOUT);
     promise(c, 3, c->now_us, ELECTION_TIMEOUT);
-    CHECK(raft_lease_until_us(cluster_core(c, 1)) != 0);
+    CHECK(raft_read_lease_until_us(cluster_core(c, 1)) != 0);
     CHECK_EQ(cluster_transfer(c, 1, 2), 0);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), 0);
-    CHECK_EQ(cluster_lease_read(c, 1, 1), 0);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), 0);
+    CHECK_EQ(cluster_read_by_read_lease(c, 1, 1), 0);
     CHECK(!cluster_read_result(c, 1, 1));
     for (int i = 0; i < 11; i++) {
         cluster_sleep(c, HEARTBEAT);
@@ -167,7 +167,7 @@ static void given_up_before_a_transfer(void)
     }
     CHECK_EQ(raft_transfer_target(cluster_core(c, 1)), 0); /* it has failed */
     promise(c, 3, c->now_us, ELECTION_TIMEOUT);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), 0);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), 0);
     /* In another term there may be one again. */
     cluster_append(c, 1, APPEND(2, 3, 2, 2, NULL, 2));
     cluster_become_ready(c, 1);
@@ -177,14 +177,14 @@ static void given_up_before_a_transfer(void)
                                        .term = raft_term_current(cluster_core(c, 1)),
                                        .sent_us = c->now_us,
                                        .promise_us = 700});
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), c->now_us + 700);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), c->now_us + 700);
     cluster_free(c);
     c = leader_of(3, 0); /* also while the target is only being brought up to date */
     cluster_propose(c, 1, 1);
     promise(c, 3, c->now_us, ELECTION_TIMEOUT);
     CHECK_EQ(cluster_transfer(c, 1, 2), 0);
     CHECK_EQ(cluster_count(c, RAFT_TIMEOUT_NOW, 1, 2), 0);
-    CHECK_EQ(raft_lease_until_us(cluster_core(c, 1)), 0);
+    CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), 0);
     cluster_free(c);
 }
 
@@ -199,17 +199,17 @@ static void lease_excludes_another_leader(void)
         cluster_elect(c, 1);
         cluster_run(c, 5 * HEARTBEAT);
         cluster_isolate(c, 1);
-        uint64_t lease = raft_lease_until_us(cluster_core(c, 1));
-        CHECK(lease > c->now_us && lease <= c->now_us + ELECTION_TIMEOUT);
+        uint64_t read_lease = raft_read_lease_until_us(cluster_core(c, 1));
+        CHECK(read_lease > c->now_us && read_lease <= c->now_us + ELECTION_TIMEOUT);
         uint64_t elected_us = 0;
-        while (!elected_us && c->now_us < lease + 10 * ELECTION_TIMEOUT) {
+        while (!elected_us && c->now_us < read_lease + 10 * ELECTION_TIMEOUT) {
             cluster_run(c, 1000);
             if (raft_state(cluster_core(c, 2)) == RAFT_LEADER ||
                 raft_state(cluster_core(c, 3)) == RAFT_LEADER)
                 elected_us = c->now_us;
-            CHECK(!elected_us || raft_lease_until_us(cluster_core(c, 1)) == 0);
+            CHECK(!elected_us || raft_read_lease_until_us(cluster_core(c, 1)) == 0);
         }
-        CHECK(elected_us >= lease);
+        CHECK(elected_us >= read_lease);
         cluster_free(c);
     }
 }
@@ -221,12 +221,12 @@ static void restart_does_not_break_a_promise(void)
     cluster_elect(c, 1);
     cluster_run(c, 5 * HEARTBEAT);
     cluster_isolate(c, 1);
-    uint64_t lease = raft_lease_until_us(cluster_core(c, 1));
+    uint64_t read_lease = raft_read_lease_until_us(cluster_core(c, 1));
     cluster_restart(c, 2);
     cluster_restart(c, 3);
-    while (c->now_us < lease) {
+    while (c->now_us < read_lease) {
         cluster_run(c, 10000);
-        CHECK(cluster_leader(c) == 1 || c->now_us >= lease);
+        CHECK(cluster_leader(c) == 1 || c->now_us >= read_lease);
     }
     cluster_run(c, 10 * ELECTION_TIMEOUT);
     CHECK(cluster_leader(c) == 2 || cluster_leader(c) == 3);
@@ -249,7 +249,7 @@ static void restart_elects_nobody_beside_a_lease(void)
     cluster_cut_both(c, 1, 2);
     cluster_restart(c, 2);
     cluster_run(c, 10000);
-    CHECK(raft_lease_until_us(cluster_core(c, 1)) > c->now_us);
+    CHECK(raft_read_lease_until_us(cluster_core(c, 1)) > c->now_us);
     CHECK_EQ(cluster_leader(c), 1);
     cluster_run(c, 10 * ELECTION_TIMEOUT);
     CHECK(cluster_leader(c) == 2 || cluster_leader(c) == 3);
@@ -261,7 +261,7 @@ static void follower_takes_a_round(void)
 {
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
     cluster_append(c, 1, APPEND(2, 2, 1, 1, TERMS(2), 2));
-    CHECK_EQ(cluster_lease_read(c, 1, 1), 0);
+    CHECK_EQ(cluster_read_by_read_lease(c, 1, 1), 0);
     CHECK_EQ(cluster_count(c, RAFT_READ_INDEX, 1, 2), 1);
     CHECK(!cluster_read_result(c, 1, 1));
     cluster_free(c);

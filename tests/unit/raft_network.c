@@ -86,10 +86,10 @@ static void paused_leader(void)
     cluster_propose(c, 2, 5);
     cluster_run(c, HEARTBEAT);
     raft_index commit = raft_commit_index(cluster_core(c, 2));
-    CHECK_EQ(raft_state(cluster_core(c, 1)), RAFT_LEADER);       /* it does not know yet */
-    CHECK(raft_lease_until_us(cluster_core(c, 1)) <= c->now_us); /* but its lease is over */
+    CHECK_EQ(raft_state(cluster_core(c, 1)), RAFT_LEADER);            /* it does not know yet */
+    CHECK(raft_read_lease_until_us(cluster_core(c, 1)) <= c->now_us); /* but its lease is over */
     cluster_read(c, 1, 1);
-    cluster_lease_read(c, 1, 2);
+    cluster_read_by_read_lease(c, 1, 2);
     cluster_propose(c, 1, 1);
     cluster_pause(c, 1, false);
     cluster_run(c, 2 * ELECTION_TIMEOUT);

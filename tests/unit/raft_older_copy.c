@@ -36,10 +36,10 @@ static void leader_begins_again(void)
     refuse(c, 5, 2, 1);
     struct raft_progress_view view = cluster_progress(c, 1, 2);
     CHECK_EQ(view.match, 0);
-    CHECK_EQ(view.owes, 5);
+    CHECK_EQ(view.lost_up_to, 5);
     const struct raft_message *beat = cluster_sent(c, RAFT_HEARTBEAT, 1, 2);
     REQUIRE(beat);
-    CHECK_EQ(beat->owes, 5);
+    CHECK_EQ(beat->lost_up_to, 5);
     CHECK_EQ(beat->commit, 0);
     const struct raft_message *append = cluster_sent(c, RAFT_APPEND, 1, 2);
     REQUIRE(append);
@@ -48,7 +48,7 @@ static void leader_begins_again(void)
     CHECK_EQ(raft_commit_index(cluster_core(c, 1)), 5); /* it never goes back */
     cluster_sleep(c, HEARTBEAT);
     cluster_ack(c, 1, 2, 5);
-    CHECK_EQ(cluster_progress(c, 1, 2).owes, 0);
+    CHECK_EQ(cluster_progress(c, 1, 2).lost_up_to, 0);
     CHECK_EQ(cluster_progress(c, 1, 2).match, 5);
     cluster_free(c);
 }
@@ -64,7 +64,7 @@ static void other_refusals_are_none(void)
     CHECK_EQ(cluster_progress(c, 1, 2).match, 5);
     refuse(c, 4, 5, 1);
     CHECK_EQ(cluster_progress(c, 1, 2).match, 5);
-    CHECK_EQ(cluster_progress(c, 1, 2).owes, 0);
+    CHECK_EQ(cluster_progress(c, 1, 2).lost_up_to, 0);
     cluster_free(c);
 }
 
@@ -76,7 +76,7 @@ static void late_acknowledgement_does_not_count(void)
     uint64_t sent_us = c->now_us;
     cluster_sleep(c, HEARTBEAT);
     refuse(c, 5, 2, 0);
-    CHECK_EQ(cluster_progress(c, 1, 2).owes, 5);
+    CHECK_EQ(cluster_progress(c, 1, 2).lost_up_to, 5);
     struct raft_message late = {.type = RAFT_APPEND_REPLY,
                                 .from = 2,
                                 .term = raft_term_current(cluster_core(c, 1)),
@@ -120,9 +120,9 @@ static bool votes_for(struct cluster *c, raft_id candidate, raft_term last_term,
 static struct cluster *member_that_owes(void)
 {
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true, .log = TERMS(1, 2, 2)});
-    cluster_feed(c, 1,
-                 (struct raft_message){.type = RAFT_HEARTBEAT, .from = 2, .term = 3, .owes = 5});
-    CHECK_EQ(raft_owes_index(cluster_core(c, 1)), 5);
+    cluster_feed(
+        c, 1, (struct raft_message){.type = RAFT_HEARTBEAT, .from = 2, .term = 3, .lost_up_to = 5});
+    CHECK_EQ(raft_lost_index(cluster_core(c, 1)), 5);
     return c;
 }
 
@@ -145,13 +145,13 @@ static void member_has_it_again_on_its_disk(void)
     struct cluster *c = member_that_owes();
     cluster_disk_hold(c, 1);
     cluster_append(c, 1, APPEND(2, 3, 3, 2, TERMS(3, 3), 5));
-    CHECK_EQ(raft_owes_index(cluster_core(c, 1)), 5);
+    CHECK_EQ(raft_lost_index(cluster_core(c, 1)), 5);
     cluster_disk_release(c, 1);
-    CHECK_EQ(raft_owes_index(cluster_core(c, 1)), 0);
+    CHECK_EQ(raft_lost_index(cluster_core(c, 1)), 0);
     /* A heartbeat that overtook nothing, but was long on its way. */
-    cluster_feed(c, 1,
-                 (struct raft_message){.type = RAFT_HEARTBEAT, .from = 2, .term = 3, .owes = 5});
-    CHECK_EQ(raft_owes_index(cluster_core(c, 1)), 0);
+    cluster_feed(
+        c, 1, (struct raft_message){.type = RAFT_HEARTBEAT, .from = 2, .term = 3, .lost_up_to = 5});
+    CHECK_EQ(raft_lost_index(cluster_core(c, 1)), 0);
     cluster_sleep(c, 2 * ELECTION_TIMEOUT);
     cluster_tick(c, 1);
     CHECK_EQ(raft_state(cluster_core(c, 1)), RAFT_PRE_CANDIDATE);

@@ -39,7 +39,7 @@ static void confirmed_by_a_majority(void)
     REQUIRE(read);
     CHECK_EQ(read->status, 0);
     CHECK_EQ(read->index, 2);
-    CHECK_EQ(read->lease_until_us, 0);
+    CHECK_EQ(read->read_lease_until_us, 0);
     cluster_beat_reply(c, 1, 5, round);
     CHECK_EQ(c->nodes[1].read_count, 1);
     cluster_free(c);

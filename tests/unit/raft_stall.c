@@ -1,4 +1,4 @@
-/* A node that cannot write (stalled), or whose state diverged (fenced): it hands leadership over
+/* A node that cannot write (stalled), or whose state diverged (diverged): it hands leadership over
  * and does not stand; it goes on voting and appending. */
 #include "lib/base/err.h"
 #include "tests/support/cluster.h"
@@ -8,24 +8,24 @@ static struct cluster *three(void)
     return cluster_elected((struct cluster_plan){.voters = 3});
 }
 
-static void withhold(struct cluster *c, raft_id id, bool fence, bool on)
+static void withhold(struct cluster *c, raft_id id, bool mark_diverged, bool on)
 {
-    if (fence)
-        cluster_fence(c, id, on);
+    if (mark_diverged)
+        cluster_diverge(c, id, on);
     else
         cluster_stall(c, id, on);
 }
 
 static void leader_hands_over(void)
 {
-    for (int fence = 0; fence <= 1; fence++) {
-        case_row(fence ? "fenced" : "stalled");
+    for (int mark_diverged = 0; mark_diverged <= 1; mark_diverged++) {
+        case_row(mark_diverged ? "fenced" : "stalled");
         struct cluster *c = three();
         cluster_hold(c, 1, 3);
         cluster_propose(c, 1, 5); /* 2 has more of the log */
         cluster_settle(c);
         uint64_t begin = c->now_us;
-        withhold(c, 1, fence, true);
+        withhold(c, 1, mark_diverged, true);
         CHECK_EQ(raft_state(cluster_core(c, 1)), RAFT_FOLLOWER);
         CHECK_EQ(cluster_count(c, RAFT_TIMEOUT_NOW, 1, 2), 1);
         CHECK_EQ(cluster_propose(c, 1, 1), ERR_NO_LEADER);
@@ -54,12 +54,12 @@ static struct cluster *three_with_entries_under_way(void)
 
 static void waits_for_the_longest_log(void)
 {
-    for (int fence = 0; fence <= 1; fence++) {
-        case_row(fence ? "fenced" : "stalled");
+    for (int mark_diverged = 0; mark_diverged <= 1; mark_diverged++) {
+        case_row(mark_diverged ? "fenced" : "stalled");
         struct cluster *c = three_with_entries_under_way();
         const struct raft *leader = cluster_core(c, 1);
         uint64_t begin = c->now_us;
-        withhold(c, 1, fence, true);
+        withhold(c, 1, mark_diverged, true);
         CHECK_EQ(raft_state(leader), RAFT_LEADER);
         CHECK(raft_handing_over(leader));
         CHECK_EQ(cluster_count(c, RAFT_TIMEOUT_NOW, 1, 0), 0);
@@ -98,14 +98,14 @@ static void does_not_wait_for_long(void)
 
 static void ends_before_it_is_handed_over(void)
 {
-    for (int fence = 0; fence <= 1; fence++) {
-        case_row(fence ? "fenced" : "stalled");
+    for (int mark_diverged = 0; mark_diverged <= 1; mark_diverged++) {
+        case_row(mark_diverged ? "fenced" : "stalled");
         struct cluster *c = three_with_entries_under_way();
-        withhold(c, 1, fence, true);
-        withhold(c, 1, !fence, true);
-        withhold(c, 1, !fence, false);
+        withhold(c, 1, mark_diverged, true);
+        withhold(c, 1, !mark_diverged, true);
+        withhold(c, 1, !mark_diverged, false);
         CHECK(raft_handing_over(cluster_core(c, 1))); /* one reason is left */
-        withhold(c, 1, fence, false);
+        withhold(c, 1, mark_diverged, false);
         CHECK(!raft_handing_over(cluster_core(c, 1)));
         cluster_heal(c);
         cluster_run(c, 2 * ELECTION_TIMEOUT);
@@ -200,10 +200,10 @@ static void candidates_give_up(void)
 
 static void told_to_stand(void)
 {
-    for (int fence = 0; fence <= 1; fence++) {
+    for (int mark_diverged = 0; mark_diverged <= 1; mark_diverged++) {
         struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
         cluster_append(c, 1, APPEND(2, 2, 1, 1, TERMS(2), 2));
-        withhold(c, 1, fence, true);
+        withhold(c, 1, mark_diverged, true);
         const struct raft_message *reply = cluster_feed(
             c, 1, (struct raft_message){.type = RAFT_TIMEOUT_NOW, .from = 2, .term = 2});
         CHECK(reply && !reply->granted);
@@ -216,9 +216,9 @@ static void told_to_stand(void)
 /* It votes, and appends: what it promises waits for its disk as ever. */
 static void still_votes(void)
 {
-    for (int fence = 0; fence <= 1; fence++) {
+    for (int mark_diverged = 0; mark_diverged <= 1; mark_diverged++) {
         struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
-        withhold(c, 1, fence, true);
+        withhold(c, 1, mark_diverged, true);
         const struct raft_message *reply = cluster_feed(
             c, 1,
             (struct raft_message){
@@ -284,14 +284,14 @@ static void both_must_end(void)
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
     cluster_stall(c, 1, true);
     cluster_stall(c, 1, true);
-    cluster_fence(c, 1, true);
+    cluster_diverge(c, 1, true);
     cluster_stall(c, 1, false);
     for (int i = 0; i < 50; i++) {
         cluster_sleep(c, HEARTBEAT);
         cluster_tick(c, 1);
     }
     CHECK_EQ(c->packet_count, 0);
-    cluster_fence(c, 1, false);
+    cluster_diverge(c, 1, false);
     for (int i = 0; i < 25; i++) {
         cluster_sleep(c, HEARTBEAT);
         cluster_tick(c, 1);
@@ -303,14 +303,14 @@ static void both_must_end(void)
 /* Its end is no reason for haste: whoever leads by then is heard first. */
 static void no_haste_at_the_end(void)
 {
-    for (int fence = 0; fence <= 1; fence++) {
-        case_row(fence ? "fenced" : "stalled");
+    for (int mark_diverged = 0; mark_diverged <= 1; mark_diverged++) {
+        case_row(mark_diverged ? "fenced" : "stalled");
         struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
         cluster_append(c, 1, APPEND(2, 2, 1, 1, TERMS(2), 2));
-        withhold(c, 1, fence, true);
+        withhold(c, 1, mark_diverged, true);
         cluster_sleep(c, 10 * ELECTION_TIMEOUT); /* a process that stood still */
         cluster_forget(c);
-        withhold(c, 1, fence, false);
+        withhold(c, 1, mark_diverged, false);
         cluster_tick(c, 1);
         cluster_sleep(c, ELECTION_TIMEOUT - 1);
         cluster_tick(c, 1);

@@ -714,7 +714,7 @@ static void gap_is_waited_for(void)
 {
     struct rig *r = rig_new((struct rig_plan){.alone = true});
     struct raft_message beat = {.type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 5};
-    struct replica_figures f;
+    struct replica_stats f;
 
     rig_feed(r, append_in(1, 1), 1, 1, 10);
     rig_feed(r, append_in(3, 1), 1, 3, 10);
@@ -729,7 +729,7 @@ static void gap_is_waited_for(void)
     rig_feed(r, append_in(2, 1), 1, 2, 10);
     rig_settle(r);
     CHECK_EQ(replies(r, true), 4);
-    replica_figures(rig_replica(r, 1), &f);
+    replica_stats(rig_replica(r, 1), &f);
     CHECK_EQ(f.appends_held, 2);
     rig_free(r);
 }

@@ -1,4 +1,4 @@
-/* Replicas that differ: the minority is found by the digests that heartbeats bear, and fenced. */
+/* Replicas that differ: the minority is found by the digests that heartbeats bear, and diverged. */
 #include <string.h>
 
 #include "tests/support/replica_rig.h"
@@ -51,7 +51,7 @@ static void equal_states_fence_nobody(void)
     struct rig *r = three(right, right, right);
 
     for (raft_id id = 1; id <= 3; id++) {
-        CHECK(!replica_fenced(rig_replica(r, id)));
+        CHECK(!replica_diverged(rig_replica(r, id)));
         CHECK_EQ(replica_digest_disputed(rig_replica(r, id)), 0);
     }
     CHECK_EQ(raft_state(rig_core(r, 1)), RAFT_LEADER);
@@ -63,14 +63,14 @@ static void a_follower_in_the_minority_is_fenced(void)
     struct rig *r = three(right, right, wrong);
     struct rig_request *q;
 
-    CHECK(!replica_fenced(rig_replica(r, 1)));
-    CHECK(!replica_fenced(rig_replica(r, 2)));
-    CHECK(replica_fenced(rig_replica(r, 3)));
+    CHECK(!replica_diverged(rig_replica(r, 1)));
+    CHECK(!replica_diverged(rig_replica(r, 2)));
+    CHECK(replica_diverged(rig_replica(r, 3)));
     q = rig_get(r, 3, "k", REPLICA_STALE);
     rig_settle(r);
     CHECK_EQ(q->answers, 1);
     CHECK_EQ(q->answer.code, ERR_NO_LEADER);
-    q = rig_read(r, 3, (struct rig_read){.key = "k", .mode = REPLICA_STALE, .fenced_too = true});
+    q = rig_read(r, 3, (struct rig_read){.key = "k", .mode = REPLICA_STALE, .diverged_too = true});
     rig_settle(r);
     CHECK(q->served); /* who asks for it wants to see what differs */
     q = rig_get(r, 2, "k", REPLICA_LINEARIZABLE);
@@ -103,7 +103,7 @@ static void reads_that_wait_when_it_is_fenced(void)
     tell(r, 2, 1);
     tell(r, 3, 1);
     heartbeat(r);
-    REQUIRE(replica_fenced(rig_replica(r, 3)));
+    REQUIRE(replica_diverged(rig_replica(r, 3)));
     CHECK_EQ(waits->answers + evaluated->answers, 0);
     r->nodes[3].hold.results = false;
     rig_put_now(r, 1, "k", "v2"); /* what the one waited for */
@@ -130,7 +130,7 @@ static void a_leader_in_the_minority_steps_down(void)
 {
     struct rig *r = three(wrong, right, right);
 
-    CHECK(replica_fenced(rig_replica(r, 1)));
+    CHECK(replica_diverged(rig_replica(r, 1)));
     CHECK(raft_state(rig_core(r, 1)) != RAFT_LEADER);
     rig_run(r, 10 * RIG_ELECTION);
     CHECK(rig_leader(r) == 2 || rig_leader(r) == 3);
@@ -143,7 +143,7 @@ static void without_a_majority_it_is_an_alarm(void)
 
     CHECK_EQ(replica_digest_disputed(rig_replica(r, 1)), 8);
     for (raft_id id = 1; id <= 3; id++) {
-        CHECK(!replica_fenced(rig_replica(r, id)));
+        CHECK(!replica_diverged(rig_replica(r, id)));
     }
     rig_free(r);
 }
@@ -194,11 +194,11 @@ static void who_has_not_told_yet_is_waited_for(void)
     tell(r, 2, 1);
     heartbeat(r);
     CHECK_EQ(replica_digest_disputed(rig_replica(r, 1)), 0);
-    CHECK(!replica_fenced(rig_replica(r, 1)) && !replica_fenced(rig_replica(r, 2)));
+    CHECK(!replica_diverged(rig_replica(r, 1)) && !replica_diverged(rig_replica(r, 2)));
     flushed(r, 3, 8, right);
     tell(r, 3, 1);
     heartbeat(r);
-    CHECK(replica_fenced(rig_replica(r, 2)));
+    CHECK(replica_diverged(rig_replica(r, 2)));
     rig_free(r);
 }
 
@@ -211,7 +211,7 @@ static void digests_of_another_term_say_nothing(void)
     rig_elect(r, 1);
     flushed(r, 1, 8, right);
     replica_digest_heard(rig_replica(r, 1), &m, r->now_us);
-    CHECK(!replica_fenced(rig_replica(r, 1)));
+    CHECK(!replica_diverged(rig_replica(r, 1)));
     rig_free(r);
 }
 
@@ -230,9 +230,9 @@ static void lags_and_differs(raft_id id, raft_index lag, raft_index differs_at)
     }
     for (raft_index index = 16; index < differs_at; index += 8)
         flushed(r, id, index, right);
-    CHECK(!replica_fenced(rig_replica(r, id)));
+    CHECK(!replica_diverged(rig_replica(r, id)));
     flushed(r, id, differs_at, wrong);
-    CHECK(replica_fenced(rig_replica(r, id)));
+    CHECK(replica_diverged(rig_replica(r, id)));
     rig_free(r);
 }
 

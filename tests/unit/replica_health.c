@@ -6,10 +6,10 @@
 
 enum { VALUE = 100000, PLENTY = 1 << 30 };
 
-static struct replica_figures figures(struct rig *r, raft_id id)
+static struct replica_stats figures(struct rig *r, raft_id id)
 {
-    struct replica_figures f;
-    replica_figures(rig_replica(r, id), &f);
+    struct replica_stats f;
+    replica_stats(rig_replica(r, id), &f);
     return f;
 }
 
@@ -126,7 +126,7 @@ static void inherited_tail_commits(void)
         hasty_put(r);
     rig_stop(r, 1);
     r->nodes[2].hold.disk = false;
-    replica_disk_room(rig_replica(r, 2), TAIL * VALUE, 0, r->now_us);
+    replica_disk_space(rig_replica(r, 2), TAIL * VALUE, 0, r->now_us);
     rig_start(r, 1);
     rig_run(r, 10 * RIG_ELECTION);
     CHECK_EQ(rig_leader(r), 1);
@@ -142,7 +142,7 @@ static void flush_hangs(struct rig *r, raft_id id)
 static void run_and_look(struct rig *r, uint64_t us)
 {
     rig_run(r, us);
-    replica_disk_room(rig_replica(r, 1), PLENTY, PLENTY, r->now_us);
+    replica_disk_space(rig_replica(r, 1), PLENTY, PLENTY, r->now_us);
     rig_run(r, 2 * RIG_HEARTBEAT);
 }
 

@@ -9,9 +9,9 @@ enum { VALUE = 100000, MANY = 60 };
 
 static uint64_t cached(struct rig *r, raft_id id)
 {
-    struct replica_figures figures;
+    struct replica_stats figures;
 
-    replica_figures(rig_replica(r, id), &figures);
+    replica_stats(rig_replica(r, id), &figures);
     return figures.cache_bytes;
 }
 

@@ -116,9 +116,9 @@ static void disk_is_low(void)
     struct rig *r = rig_new((struct rig_plan){.voters = 1});
 
     rig_elect(r, 1);
-    replica_disk_room(rig_replica(r, 1), 0, 0, r->now_us);
+    replica_disk_space(rig_replica(r, 1), 0, 0, r->now_us);
     refused_now(r, 1, false, ERR_DISK_FULL, "full");
-    replica_disk_room(rig_replica(r, 1), UINT64_MAX, 0, r->now_us);
+    replica_disk_space(rig_replica(r, 1), UINT64_MAX, 0, r->now_us);
     rig_put_now(r, 1, "k", "v");
     rig_free(r);
 }
@@ -569,7 +569,7 @@ static void node_stops(void)
     rig_settle(r);
     batched = rig_put(r, 1, "k", "v");
     read[2] = rig_get(r, 1, "k", REPLICA_LINEARIZABLE);
-    read[3] = rig_get(r, 1, "k", REPLICA_LEASE);
+    read[3] = rig_get(r, 1, "k", REPLICA_READ_LEASE);
     rig_stop(r, 1);
     check_unknown(proposed, ERR_SHUTTING_DOWN);
     check_refused(batched, ERR_SHUTTING_DOWN, "shuts down");

@@ -108,7 +108,7 @@ static void leader_reads_wait_for_its_no_op(void)
         }
     }
     q[0] = rig_get(r, 1, "k", REPLICA_LINEARIZABLE);
-    q[1] = rig_get(r, 1, "k", REPLICA_LEASE);
+    q[1] = rig_get(r, 1, "k", REPLICA_READ_LEASE);
     rig_settle(r);
     rig_beat(r);
     CHECK_EQ(q[0]->answers + q[1]->answers, 0);
@@ -174,7 +174,7 @@ static void the_leader_refuses(void)
     struct rig_request *q, *late;
 
     rig_feed(r, beat, 0, 0, 0);
-    q = rig_get(r, 1, "k", REPLICA_LEASE);
+    q = rig_get(r, 1, "k", REPLICA_READ_LEASE);
     late = rig_read(r, 1, (struct rig_read){.key = "k", .timeout_us = RIG_HEARTBEAT / 2});
     rig_settle(r);
     while (rig_find(r, RAFT_READ_INDEX, 1, 2)) {
@@ -204,7 +204,7 @@ static void no_leader_is_known(void)
     struct rig_request *q[2];
 
     q[0] = rig_get(r, 1, "k", REPLICA_LINEARIZABLE);
-    q[1] = rig_get(r, 1, "k", REPLICA_LEASE);
+    q[1] = rig_get(r, 1, "k", REPLICA_READ_LEASE);
     rig_settle(r);
     check_failed(q[0], ERR_NO_LEADER);
     check_failed(q[1], ERR_NO_LEADER);
@@ -313,7 +313,7 @@ static void random_reads_and_writes(void)
 /* ---- by lease ---- */
 
 /* A lone leader with a lease, its clock just after the beat that gave it. */
-static struct rig *with_lease(void)
+static struct rig *with_read_lease(void)
 {
     struct rig *r = rig_new((struct rig_plan){.alone = true});
 
@@ -321,21 +321,21 @@ static struct rig *with_lease(void)
     rig_run(r, RIG_HEARTBEAT);
     rig_beat(r);
     rig_forget_all(r);
-    REQUIRE(raft_lease_until_us(rig_core(r, 1)) > r->now_us);
+    REQUIRE(raft_read_lease_until_us(rig_core(r, 1)) > r->now_us);
     return r;
 }
 
 static void lease_needs_no_round(void)
 {
-    struct rig *r = with_lease();
-    struct rig_request *q = rig_get(r, 1, "k", REPLICA_LEASE);
-    struct replica_figures f;
+    struct rig *r = with_read_lease();
+    struct rig_request *q = rig_get(r, 1, "k", REPLICA_READ_LEASE);
+    struct replica_stats f;
 
     rig_settle(r);
     check_served(q, "");
     CHECK_EQ(rig_count(r, RAFT_HEARTBEAT, 1, 0), 0);
-    replica_figures(rig_replica(r, 1), &f);
-    CHECK_EQ(f.reads_by_lease, 1);
+    replica_stats(rig_replica(r, 1), &f);
+    CHECK_EQ(f.reads_by_read_lease, 1);
     rig_free(r);
 }
 
@@ -343,9 +343,9 @@ static void lease_needs_no_round(void)
 static void lease_ends_before_the_value_is_read(void)
 {
     for (int evaluated = 0; evaluated < 2; evaluated++) {
-        struct rig *r = with_lease();
-        uint64_t until_us = raft_lease_until_us(rig_core(r, 1));
-        struct rig_request *q = rig_get(r, 1, "k", REPLICA_LEASE);
+        struct rig *r = with_read_lease();
+        uint64_t until_us = raft_read_lease_until_us(rig_core(r, 1));
+        struct rig_request *q = rig_get(r, 1, "k", REPLICA_READ_LEASE);
 
         case_row("%s", evaluated ? "after it was read" : "before it was read");
         r->nodes[1].hold.machine = true;
@@ -372,12 +372,12 @@ static void lease_ends_before_the_value_is_read(void)
     }
     case_row_done();
     /* One microsecond earlier it is good. */
-    struct rig *r = with_lease();
-    struct rig_request *q = rig_get(r, 1, "k", REPLICA_LEASE);
+    struct rig *r = with_read_lease();
+    struct rig_request *q = rig_get(r, 1, "k", REPLICA_READ_LEASE);
 
     r->nodes[1].hold.machine = true;
     rig_settle(r);
-    r->now_us = raft_lease_until_us(rig_core(r, 1)) - 1;
+    r->now_us = raft_read_lease_until_us(rig_core(r, 1)) - 1;
     r->nodes[1].hold.machine = false;
     rig_settle(r);
     check_served(q, "");
@@ -388,8 +388,8 @@ static void lease_ends_before_the_value_is_read(void)
 /* A transfer ends the lease at once, whatever the clock says: the next leader does not wait. */
 static void transfer_ends_the_lease(void)
 {
-    struct rig *r = with_lease();
-    struct rig_request *q = rig_get(r, 1, "k", REPLICA_LEASE);
+    struct rig *r = with_read_lease();
+    struct rig_request *q = rig_get(r, 1, "k", REPLICA_READ_LEASE);
 
     r->nodes[1].hold.results = true;
     rig_settle(r);
@@ -414,11 +414,11 @@ static void lease_of_an_earlier_term(void)
     rig_elect(r, 1);
     rig_put_now(r, 1, "k", "1");
     rig_run(r, 2 * RIG_HEARTBEAT);
-    q = rig_get(r, 1, "k", REPLICA_LEASE);
+    q = rig_get(r, 1, "k", REPLICA_READ_LEASE);
     r->nodes[1].hold.results = true;
     rig_settle(r);
     CHECK_EQ(q->evaluations, 1);
-    CHECK(q->replica.lease_until_us > r->now_us + RIG_ELECTION / 2);
+    CHECK(q->replica.read_lease_until_us > r->now_us + RIG_ELECTION / 2);
     CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, NULL), 0);
     rig_run(r, 1);
     REQUIRE(rig_leader(r) == 2);
@@ -431,8 +431,8 @@ static void lease_of_an_earlier_term(void)
     rig_run(r, 1);
     REQUIRE(rig_leader(r) == 1);
     rig_run(r, RIG_HEARTBEAT);
-    CHECK(raft_lease_until_us(rig_core(r, 1)) > 0);
-    CHECK(q->replica.lease_until_us > r->now_us);
+    CHECK(raft_read_lease_until_us(rig_core(r, 1)) > 0);
+    CHECK(q->replica.read_lease_until_us > r->now_us);
     r->nodes[1].hold.results = false;
     rig_settle(r);
     check_served(q, "2");
@@ -468,9 +468,9 @@ static struct rig_request *bounded(struct rig *r, raft_id id, uint64_t max_stale
 
 static uint64_t asked_by_index(struct rig *r, raft_id id)
 {
-    struct replica_figures figures;
+    struct replica_stats figures;
 
-    replica_figures(rig_replica(r, id), &figures);
+    replica_stats(rig_replica(r, id), &figures);
     return figures.reads_by_index;
 }
 
@@ -642,9 +642,9 @@ static void new_leader_that_replays(void)
     rig_stop(r, 1);
     rig_elect(r, 2);
     rig_run(r, RIG_HEARTBEAT);
-    CHECK(raft_lease_until_us(rig_core(r, 2)) > r->now_us);
+    CHECK(raft_read_lease_until_us(rig_core(r, 2)) > r->now_us);
     struct rig_request *stale = bounded(r, 2, 1000);
-    struct rig_request *q = rig_get(r, 2, "k", REPLICA_LEASE);
+    struct rig_request *q = rig_get(r, 2, "k", REPLICA_READ_LEASE);
     rig_settle(r);
     CHECK_EQ(q->answers + stale->answers, 0);
     r->nodes[2].hold.log_reads = false;

@@ -37,7 +37,7 @@ static void bytes_count(void)
     struct rig_write w = {.key = "k", .value_bytes = 10000};
 
     rig_elect(r, 1);
-    replica_disk_room(rig_replica(r, 1), 70000, 0, r->now_us);
+    replica_disk_space(rig_replica(r, 1), 70000, 0, r->now_us);
     CHECK_EQ(rig_write(r, 1, w)->route, REPLICA_HERE);
     CHECK_EQ(rig_write(r, 1, w)->route, REPLICA_HERE);
     CHECK_EQ(rig_write(r, 1, w)->answer.code, ERR_DISK_FULL);
@@ -52,11 +52,11 @@ static void deletes_make_room(void)
 
     rig_elect(r, 1);
     rig_put_now(r, 1, "k", "v");
-    replica_disk_room(rig_replica(r, 1), 0, PLENTY, r->now_us);
-    CHECK_EQ(replica_room(rig_replica(r, 1)), PEER_ROOM_DELETES);
+    replica_disk_space(rig_replica(r, 1), 0, PLENTY, r->now_us);
+    CHECK_EQ(replica_space(rig_replica(r, 1)), PEER_SPACE_DELETES);
     CHECK_EQ(put_code(r, 1), ERR_DISK_FULL);
     CHECK_EQ(delete_code(r, 1), 0);
-    replica_disk_room(rig_replica(r, 1), 0, 0, r->now_us);
+    replica_disk_space(rig_replica(r, 1), 0, 0, r->now_us);
     CHECK_EQ(delete_code(r, 1), ERR_DISK_FULL);
     rig_free(r);
 }
@@ -69,16 +69,16 @@ static void majority_without_room(void)
     rig_elect(r, 1);
     rig_put_now(r, 1, "k", "v");
     rig_run(r, 2 * RIG_HEARTBEAT);
-    replica_peer_room(rig_replica(r, 1), 2, PEER_ROOM_DELETES);
+    replica_peer_space(rig_replica(r, 1), 2, PEER_SPACE_DELETES);
     CHECK_EQ(put_code(r, 1), 0); /* the third is enough */
-    replica_peer_room(rig_replica(r, 1), 3, PEER_ROOM_DELETES);
+    replica_peer_space(rig_replica(r, 1), 3, PEER_SPACE_DELETES);
     CHECK_EQ(put_code(r, 1), ERR_DISK_FULL);
     CHECK_EQ(get_code(r, 1), 0);
     CHECK_EQ(delete_code(r, 1), 0);
-    replica_peer_room(rig_replica(r, 1), 3, PEER_ROOM_NONE);
-    replica_peer_room(rig_replica(r, 1), 2, PEER_ROOM_NONE);
+    replica_peer_space(rig_replica(r, 1), 3, PEER_SPACE_NONE);
+    replica_peer_space(rig_replica(r, 1), 2, PEER_SPACE_NONE);
     CHECK_EQ(delete_code(r, 1), ERR_DISK_FULL);
-    replica_peer_room(rig_replica(r, 1), 2, PEER_ROOM);
+    replica_peer_space(rig_replica(r, 1), 2, PEER_SPACE);
     CHECK_EQ(put_code(r, 1), 0);
     rig_cut(r, 2, true); /* the one with room does not answer any more */
     rig_run(r, 2 * RIG_ELECTION);
@@ -93,10 +93,10 @@ static void leadership_to_room(void)
 
     rig_elect(r, 1);
     for (raft_id id = 2; id <= 4; id++) {
-        replica_peer_room(rig_replica(r, 1), id, PEER_ROOM_DELETES);
+        replica_peer_space(rig_replica(r, 1), id, PEER_SPACE_DELETES);
     }
     rig_run(r, 2 * RIG_HEARTBEAT);
-    replica_disk_room(rig_replica(r, 1), 0, 0, r->now_us);
+    replica_disk_space(rig_replica(r, 1), 0, 0, r->now_us);
     rig_run(r, RIG_ELECTION);
     CHECK_EQ(rig_leader(r), 5);
     rig_free(r);
@@ -119,8 +119,8 @@ static void all_full(void)
     waits = rig_put(r, 1, "k", "w");
     rig_settle(r);
     for (raft_id id = 1; id <= 3; id++) {
-        replica_disk_room(rig_replica(r, id), 0, 0, r->now_us);
-        replica_peer_room(rig_replica(r, 1), id, PEER_ROOM_NONE);
+        replica_disk_space(rig_replica(r, id), 0, 0, r->now_us);
+        replica_peer_space(rig_replica(r, 1), id, PEER_SPACE_NONE);
     }
     rig_run(r, 5 * RIG_ELECTION);
     CHECK_EQ(rig_leader(r), 1);
@@ -130,8 +130,8 @@ static void all_full(void)
     CHECK_EQ(put_code(r, 1), ERR_DISK_FULL);
     for (raft_id id = 1; id <= 3; id++) {
         r->nodes[id].hold.disk = false;
-        replica_disk_room(rig_replica(r, id), PLENTY, 0, r->now_us);
-        replica_peer_room(rig_replica(r, 1), id, PEER_ROOM);
+        replica_disk_space(rig_replica(r, id), PLENTY, 0, r->now_us);
+        replica_peer_space(rig_replica(r, 1), id, PEER_SPACE);
     }
     rig_run(r, 2 * RIG_HEARTBEAT);
     CHECK_EQ(waits->answers, 1);
@@ -150,17 +150,17 @@ static raft_index last_of(struct rig *r, raft_id id)
 static void follower_takes_nothing(void)
 {
     struct rig *r = rig_new((struct rig_plan){0});
-    struct replica_figures before, after;
+    struct replica_stats before, after;
     raft_index last;
 
     rig_elect(r, 1);
     rig_run(r, RIG_ELECTION);
     last = last_of(r, 3);
-    replica_disk_room(rig_replica(r, 3), 0, 0, r->now_us);
+    replica_disk_space(rig_replica(r, 3), 0, 0, r->now_us);
     rig_put_now(r, 1, "k", "v");
-    replica_figures(rig_replica(r, 1), &before);
+    replica_stats(rig_replica(r, 1), &before);
     rig_run(r, 10 * RIG_HEARTBEAT);
-    replica_figures(rig_replica(r, 1), &after);
+    replica_stats(rig_replica(r, 1), &after);
     CHECK(after.appends_sent - before.appends_sent <= 20);
     CHECK_EQ(last_of(r, 3), last);
     CHECK_EQ(raft_leader(rig_core(r, 3)), 1);
@@ -168,7 +168,7 @@ static void follower_takes_nothing(void)
     rig_run(r, 8 * RIG_ELECTION);
     CHECK_EQ(rig_leader(r), 2); /* by its vote */
     rig_cut(r, 1, false);
-    replica_disk_room(rig_replica(r, 3), PLENTY, PLENTY, r->now_us);
+    replica_disk_space(rig_replica(r, 3), PLENTY, PLENTY, r->now_us);
     rig_run(r, 4 * RIG_ELECTION);
     CHECK_EQ(last_of(r, 3), last_of(r, 2));
     rig_free(r);
@@ -185,7 +185,7 @@ static void follower_takes_what_must_be(void)
     rig_elect(r, 1);
     rig_run(r, RIG_ELECTION);
     rig_cut(r, 2, true);
-    replica_disk_room(rig_replica(r, 3), 0, PLENTY, r->now_us);
+    replica_disk_space(rig_replica(r, 3), 0, PLENTY, r->now_us);
     q = rig_put(r, 1, "k", "v");
     rig_run(r, 2 * RIG_HEARTBEAT);
     CHECK_EQ(q->answers, 1);
@@ -212,19 +212,19 @@ static void follower_gets_a_snapshot(void)
 
     rig_elect(r, 1);
     rig_run(r, RIG_ELECTION);
-    replica_disk_room(rig_replica(r, 3), 0, 0, r->now_us);
+    replica_disk_space(rig_replica(r, 3), 0, 0, r->now_us);
     rig_put_now(r, 1, "k", "v");
     rig_run(r, 2 * RIG_ELECTION);
     rig_checkpoint(r, 1);
     rig_run(r, RIG_ELECTION);
     CHECK_EQ(r->nodes[1].snapshots_asked, 0); /* nobody says that it has no room */
-    replica_peer_room(rig_replica(r, 1), 3, PEER_ROOM_NONE);
+    replica_peer_space(rig_replica(r, 1), 3, PEER_SPACE_NONE);
     rig_checkpoint(r, 1);
     rig_run(r, RIG_ELECTION);
     CHECK_EQ(r->nodes[1].snapshots_asked, 0); /* it may only have been away */
     for (int i = 0; i < 24; i++) {
         rig_run(r, RIG_ELECTION / 2);
-        replica_peer_room(rig_replica(r, 1), 3, PEER_ROOM_NONE);
+        replica_peer_space(rig_replica(r, 1), 3, PEER_SPACE_NONE);
     }
     rig_checkpoint(r, 1);
     rig_run(r, 2 * RIG_ELECTION);

@@ -219,12 +219,12 @@ static void kept_up_to_so_many_bytes(void)
     replica_snapshot_sending(rig_replica(r, 1), 3, asked);
     rig_checkpoint(r, 1);
     CHECK_EQ(n->compacted, asked);
-    replica_log_room(rig_replica(r, 1), 40000); /* the disk has more */
+    replica_log_space(rig_replica(r, 1), 40000); /* the disk has more */
     rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = 10000});
     rig_settle(r);
     rig_checkpoint(r, 1);
     CHECK_EQ(n->compacted, asked);
-    replica_log_room(rig_replica(r, 1), 20000); /* … and then no more */
+    replica_log_space(rig_replica(r, 1), 20000); /* … and then no more */
     rig_checkpoint(r, 1);
     CHECK_EQ(n->compacted, replica_applied_index(rig_replica(r, 1)));
     n->hold.snapshots = false;
@@ -245,7 +245,7 @@ static void kept_by_a_follower_while_it_fits(void)
     rig_checkpoint(r, 2);
     CHECK_EQ(r->nodes[2].compacted, 100);
     CHECK_EQ(replica_log_kept(follower), 100);
-    replica_log_room(follower, 1000);
+    replica_log_space(follower, 1000);
     CHECK_EQ(replica_log_kept(follower), 0);
     rig_checkpoint(r, 2);
     CHECK_EQ(r->nodes[2].compacted, replica_applied_index(follower));
@@ -625,7 +625,7 @@ static void requests_while_switching(void)
     REQUIRE(r->nodes[3].installing);
     q[0] = rig_get(r, 3, "k", REPLICA_STALE);
     q[1] = rig_get(r, 3, "k", REPLICA_LINEARIZABLE);
-    q[2] = rig_get(r, 3, "k", REPLICA_LEASE);
+    q[2] = rig_get(r, 3, "k", REPLICA_READ_LEASE);
     q[3] = rig_read(r, 3, (struct rig_read){.key = "k", .mode = REPLICA_STALE, .min_index = 8});
     for (int mode = REPLICA_LINEARIZABLE; mode <= REPLICA_STALE; mode++) {
         late[mode] =
@@ -741,7 +741,7 @@ static void laggard_catches_up(void)
 {
     struct rig *r = laggard(3, 200);
     struct rig_request *q;
-    struct replica_figures f;
+    struct replica_stats f;
 
     rig_checkpoint(r, 1);
     rig_checkpoint(r, 2);
@@ -753,9 +753,9 @@ static void laggard_catches_up(void)
     q = rig_get(r, 3, "k", REPLICA_LINEARIZABLE);
     rig_settle(r);
     CHECK_EQ(q->version, 210);
-    replica_figures(rig_replica(r, 3), &f);
+    replica_stats(rig_replica(r, 3), &f);
     CHECK_EQ(f.snapshots_installed, 1);
-    replica_figures(rig_replica(r, 1), &f);
+    replica_stats(rig_replica(r, 1), &f);
     CHECK_EQ(f.snapshots_sent, 1);
     rig_free(r);
 }
@@ -906,7 +906,7 @@ static void low_disk_hands_over(void)
 
     rig_elect(r, 1);
     rig_run(r, RIG_ELECTION);
-    replica_disk_room(rig_replica(r, 1), 0, deletes, r->now_us);
+    replica_disk_space(rig_replica(r, 1), 0, deletes, r->now_us);
     rig_run(r, RIG_ELECTION);
     leader = rig_leader(r);
     CHECK(leader == 2 || leader == 3);
@@ -916,11 +916,11 @@ static void low_disk_hands_over(void)
     CHECK_EQ(replica_transfer(rig_replica(r, leader), 1, r->now_us, NULL), 0);
     rig_run(r, RIG_ELECTION);
     REQUIRE(rig_leader(r) == 1);
-    replica_disk_room(rig_replica(r, 1), 0, deletes, r->now_us);
+    replica_disk_space(rig_replica(r, 1), 0, deletes, r->now_us);
     rig_run(r, RIG_ELECTION);
     CHECK_EQ(rig_leader(r), 1); /* not at once: all disks may be full */
     rig_run(r, 20 * RIG_ELECTION);
-    replica_disk_room(rig_replica(r, 1), 0, deletes, r->now_us);
+    replica_disk_space(rig_replica(r, 1), 0, deletes, r->now_us);
     rig_run(r, RIG_ELECTION);
     CHECK(rig_leader(r) != 1);
     rig_free(r);
@@ -931,9 +931,10 @@ static void low_disk_tries_again(void)
 {
     struct rig *r = rig_new((struct rig_plan){0});
 
-    replica_disk_room(rig_replica(r, 1), 0, 0, r->now_us); /* a follower has nothing to hand over */
+    replica_disk_space(rig_replica(r, 1), 0, 0,
+                       r->now_us); /* a follower has nothing to hand over */
     rig_elect(r, 1);
-    replica_disk_room(rig_replica(r, 1), 0, 0, r->now_us); /* leads since then */
+    replica_disk_space(rig_replica(r, 1), 0, 0, r->now_us); /* leads since then */
     rig_run(r, RIG_ELECTION);
     CHECK(rig_leader(r) != 1);
     rig_free(r);
@@ -998,7 +999,7 @@ static void larger_from_before(void)
 }
 
 /* The room on the disk shrinks, and nobody writes. */
-static void less_room(void)
+static void less_space(void)
 {
     struct rig *r = keeps_bytes(10 * KEPT);
 
@@ -1047,6 +1048,6 @@ static const struct test_case cases[] = {
     {"a low disk hands over what it gets later", low_disk_tries_again},
     {"the log is cut by bytes", cut_by_bytes},
     {"one that was larger before is cut at the first checkpoint", larger_from_before},
-    {"with less room it is cut at once", less_room},
+    {"with less room it is cut at once", less_space},
 };
 CASES_MAIN(cases)

@@ -875,7 +875,7 @@ static void test_wal_shrinks_in_steps(void)
     kv_rig_release(&rig);
 }
 
-static void test_wal_goes_when_room_is_scarce(void)
+static void test_wal_goes_when_space_is_scarce(void)
 {
     const char *path = store_fresh_path("scarce");
     struct kv_rig rig;
@@ -938,7 +938,7 @@ int main(void)
     test_reads_fail();
     test_wal_stays_small();
     test_wal_shrinks_in_steps();
-    test_wal_goes_when_room_is_scarce();
+    test_wal_goes_when_space_is_scarce();
     test_wal_keeps_what_flushes_take();
     test_every_call_fails();
     test_opening_fails();

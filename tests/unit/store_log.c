@@ -101,8 +101,8 @@ static const char *model_differs(const struct model *m, struct log_store *s,
                                  const struct log_store_state *state)
 {
     if (state->hard.term != m->hard.term || state->hard.vote != m->hard.vote ||
-        state->hard.removed != m->hard.removed || state->hard.owes_term != m->hard.owes_term ||
-        state->hard.owes_index != m->hard.owes_index)
+        state->hard.removed != m->hard.removed || state->hard.lost_term != m->hard.lost_term ||
+        state->hard.lost_index != m->hard.lost_index)
         return "hard state";
     if (state->snapshot_index != m->base || state->snapshot_term != m->base_term)
         return "snapshot";
@@ -195,8 +195,8 @@ static void plan_write(struct world *w, struct log_write *out, struct entry **en
         out->hard.term = m->hard.term;
         out->hard.vote = m->hard.vote;
         out->hard.removed = m->hard.removed += pick(w, 4) == 0;
-        out->hard.owes_term = m->hard.owes_term = pick(w, 4) == 0 ? m->hard.term : 0;
-        out->hard.owes_index = m->hard.owes_index = m->hard.owes_term ? m->last + 5 : 0;
+        out->hard.lost_term = m->hard.lost_term = pick(w, 4) == 0 ? m->hard.term : 0;
+        out->hard.lost_index = m->hard.lost_index = m->hard.lost_term ? m->last + 5 : 0;
     }
     if (!m->cluster_id.hi && pick(w, 4) == 0) {
         out->set_cluster = true;
@@ -407,8 +407,8 @@ static void test_life(void)
         {.hard_state = true, .hard.term = 5, .hard.vote = 77, .entries = e, .entry_count = 2},
         {.entries = e + 2, .entry_count = 1, .set_cluster = true, .cluster_id = {1, 2}}};
     is_i64(log_store_write(s, w, 2, &err), 0, "write");
-    struct log_store_figures figures;
-    log_store_figures(s, &figures);
+    struct log_store_stats figures;
+    log_store_stats(s, &figures);
     ok(figures.first == 1 && figures.last == 3 && figures.wal_pages > 0 && figures.file_bytes > 0,
        "figures");
     is_i64(log_store_close(s, &err), 0, "close");
@@ -526,13 +526,13 @@ static void test_cutting_behind_install(void)
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         const char *path = store_fresh_path("install");
         bool kept = !cases[i].kept;
-        struct log_store_figures f;
+        struct log_store_stats f;
         must(data_dir_open(path, &dir, &err) == 0);
         must(log_store_open(dir, "n", &s, &state, &err) == 0);
         write_at(s, 1, 100);
         must(log_store_compact(s, 20, 1, &m, &err) == 0);
         must(log_store_install(s, 2, cases[i].index, cases[i].term, &m, &kept, &err) == 0);
-        log_store_figures(s, &f);
+        log_store_stats(s, &f);
         ok(kept == cases[i].kept && f.first == cases[i].index + 1 && f.last == cases[i].last,
            "installed at %" PRIu64 ", term %" PRIu64 ": the tail", cases[i].index, cases[i].term);
         ok(log_store_compacting(s), "there are rows to cut");
@@ -658,7 +658,7 @@ static void test_checkpoint(void)
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    struct log_store_figures f;
+    struct log_store_stats f;
     struct err err = {0};
     bool done = false;
     must(data_dir_open(store_fresh_path("checkpoint"), &dir, &err) == 0);
@@ -668,10 +668,10 @@ static void test_checkpoint(void)
     is_i64(log_store_checkpoint(s, &done, &err), ERR_DISK_FULL, "a checkpoint on a full disk");
     must(test_vfs_rules("", NULL) == 0);
     write_at(s, 101, 100);
-    log_store_figures(s, &f);
+    log_store_stats(s, &f);
     ok(!done && f.last == 200 && f.wal_pages > 0, "is no end: writes go on");
     is_i64(log_store_checkpoint(s, &done, &err), 0, "and it is tried again");
-    log_store_figures(s, &f);
+    log_store_stats(s, &f);
     ok(done && f.wal_pages == 0, "nothing waits for it any more");
     write_at(s, 201, 1);
     must(test_vfs_rules("raft.db sync error count=1", NULL) == 0);

@@ -30,13 +30,13 @@ struct fixture {
 static unsigned hole_us, holes;
 static int hole_errno; /* of the next one */
 static struct log_store *watched;
-static struct log_store_figures at_first_hole;
+static struct log_store_stats at_first_hole;
 
 /* Before libc's: a disk that takes its time for each hole. */
 int fallocate(int fd, int mode, off_t offset, off_t len)
 {
     if (holes++ == 0 && watched)
-        log_store_figures(watched, &at_first_hole);
+        log_store_stats(watched, &at_first_hole);
     usleep(hole_us);
     if (hole_errno) {
         errno = hole_errno;
@@ -82,8 +82,8 @@ static void idle(struct fixture *f)
     while (log_store_compacting(f->store)) {
         REQUIRE(log_store_compact_slice(f->store, NULL) == 0);
     }
-    for (unsigned slices = 0; log_store_has_room(f->store); slices++) {
-        REQUIRE(log_store_give_room(f->store, NULL) == 0);
+    for (unsigned slices = 0; log_store_has_space(f->store); slices++) {
+        REQUIRE(log_store_give_space(f->store, NULL) == 0);
         REQUIRE(slices < 1000);
     }
 }
@@ -108,7 +108,7 @@ static void cut(struct fixture *f, raft_index index)
 static void gives_back(void)
 {
     struct fixture f = {0};
-    struct log_store_figures figures;
+    struct log_store_stats figures;
     uint64_t before;
 
     REQUIRE(data_dir_open(store_fresh_path("room"), &f.dir, NULL) == 0);
@@ -120,7 +120,7 @@ static void gives_back(void)
     cut(&f, ENTRIES - 3);
     idle(&f);
     CHECK(on_disk(&f) < 50 * MIB); /* some are kept for what comes */
-    log_store_figures(f.store, &figures);
+    log_store_stats(f.store, &figures);
     CHECK(figures.file_bytes < 50 * MIB);
     write_entries(&f, ENTRIES, LARGE); /* into the holes */
     CHECK(on_disk(&f) < before + 16 * MIB);
@@ -152,9 +152,9 @@ static void slow_holes(void)
     while (log_store_compacting(f.store))
         REQUIRE(log_store_compact_slice(f.store, NULL) == 0);
     hole_us = 25000;
-    for (unsigned slices = 0; log_store_has_room(f.store); slices++) {
+    for (unsigned slices = 0; log_store_has_space(f.store); slices++) {
         holes = 0;
-        REQUIRE(log_store_give_room(f.store, NULL) == 0);
+        REQUIRE(log_store_give_space(f.store, NULL) == 0);
         CHECK(holes <= 1);
         REQUIRE(slices < 1000);
         write_entries(&f, 1, 10000);
@@ -170,7 +170,7 @@ static void slow_holes(void)
 static void failed_hole(void)
 {
     struct fixture f = {0};
-    struct log_store_figures figures;
+    struct log_store_stats figures;
 
     REQUIRE(data_dir_open(store_fresh_path("failed"), &f.dir, NULL) == 0);
     open_store(&f);
@@ -178,12 +178,13 @@ static void failed_hole(void)
     cut(&f, f.last - 1);
     hole_errno = ENOSPC;
     idle(&f);
-    log_store_figures(f.store, &figures);
+    log_store_stats(f.store, &figures);
     CHECK(figures.free_bytes > 50 * MIB);
-    for (uint64_t until_us = clock_now_us() + 10000000; !log_store_has_room(f.store); usleep(10000))
+    for (uint64_t until_us = clock_now_us() + 10000000; !log_store_has_space(f.store);
+         usleep(10000))
         REQUIRE(clock_now_us() < until_us);
     idle(&f);
-    log_store_figures(f.store, &figures);
+    log_store_stats(f.store, &figures);
     CHECK_EQ(figures.free_bytes, 0);
     CHECK(on_disk(&f) < 40 * MIB);
     close_store(&f);

@@ -135,8 +135,8 @@ static void test_stall(void)
     while (test_vfs_calls("sync") == syncs)
         ; /* the call that stalls has been made */
     ok(!atomic_load(&w.done), "a write waits for its sync");
-    struct log_store_figures f;
-    log_store_figures(w.store, &f);
+    struct log_store_stats f;
+    log_store_stats(w.store, &f);
     is_u64(f.last, 0, "the figures do not wait");
     must(test_vfs_rules("kv any stall", &err) == 0);
     pthread_join(thread, NULL);
@@ -202,10 +202,10 @@ static void test_owners(void)
     ok(clock_now_us() - began_us >= 40000, "does so behind the delay");
     fault_rules_remove(7);
     must(test_vfs_rules("", &err) == 0);
-    unsigned room = 0;
-    while (room <= FAULT_RULES_MAX && fault_rules_add(&full))
-        room++;
-    is_u64(room, FAULT_RULES_MAX, "there is a limit");
+    unsigned space = 0;
+    while (space <= FAULT_RULES_MAX && fault_rules_add(&full))
+        space++;
+    is_u64(space, FAULT_RULES_MAX, "there is a limit");
     fault_rules_remove(8);
     log_store_close(store, NULL);
     data_dir_close(dir);

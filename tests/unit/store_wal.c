@@ -43,7 +43,7 @@ static void make_crashed(void)
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    struct log_store_figures f;
+    struct log_store_stats f;
     struct err err = {0};
     bool done;
     raft_index last = 0;
@@ -59,7 +59,7 @@ static void make_crashed(void)
     last_before = last;
     for (unsigned i = 0; i < COMMITS; i++) {
         write_entries(s, &last, 1 + i % 3, 2000 * (i % 4));
-        log_store_figures(s, &f);
+        log_store_stats(s, &f);
         commit_at[i] = f.wal_pages;
         last_at[i] = last;
     }
@@ -306,9 +306,9 @@ struct image {
 
 static struct image image_of(const char *path, struct log_store *s)
 {
-    struct log_store_figures f;
+    struct log_store_stats f;
     char name[600];
-    log_store_figures(s, &f);
+    log_store_stats(s, &f);
     struct image i = {.len = store_file_bytes(path, "raft.db-wal"), .frames = f.wal_pages};
     snprintf(name, sizeof(name), "%s/raft.db-wal", path);
     i.bytes = mem_alloc(i.len + 1);

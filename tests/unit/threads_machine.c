@@ -446,7 +446,7 @@ static void checkpoints_that_fail(void)
     end(1, 2);
 }
 
-static void room_again(void *argument)
+static void space_again(void *argument)
 {
     (void)argument;
     CHECK_EQ(f.switched, 1);
@@ -454,14 +454,14 @@ static void room_again(void *argument)
 }
 
 /* raft.db names the new file, so there is no way back: it waits for room. */
-static void no_room_for_the_other_file(void)
+static void no_space_for_the_other_file(void)
 {
     begin(NEVER_MS);
     machine_close(f.machine, switched, NULL);
     loop_run(f.loop);
     REQUIRE(kv_store_prepare(f.dir, 2, true, NULL) == 0);
     REQUIRE(test_vfs_rules("kv.2 any full", NULL) == 0);
-    f.look = loop_timer_new(f.loop, room_again, NULL);
+    f.look = loop_timer_new(f.loop, space_again, NULL);
     loop_timer_at(f.look, clock_now_us() + 200000);
     machine_open(f.machine, 2, switched, NULL);
     loop_run(f.loop);
@@ -492,7 +492,7 @@ static void stopped_without_room(void)
 static const struct test_case cases[] = {
     {"a memtable of many pages at the end is left to the log", large_one_at_the_end},
 #ifdef RAFTKV_TEST_VFS
-    {"no room for another generation", no_room_for_the_other_file},
+    {"no room for another generation", no_space_for_the_other_file},
     {"stopped while that waits for room", stopped_without_room},
     {"checkpoints that fail", checkpoints_that_fail},
 #endif

@@ -21,11 +21,11 @@
 #include "lib/store/log_store_internal.h"
 
 enum {
-    ROOM_KEPT = 8192,  /* pages, 32 MiB: taken again and again by a log that is cut as it grows */
-    ROOM_WORTH = 2048, /* pages that are worth a slice */
+    SPACE_KEPT = 8192,  /* pages, 32 MiB: taken again and again by a log that is cut as it grows */
+    SPACE_WORTH = 2048, /* pages that are worth a slice */
     /* Writes wait meanwhile. One hole takes microseconds, or on a busy disk tens of milliseconds. */
-    ROOM_SLICE_US = 10000,
-    ROOM_AGAIN_US = 1000000, /* after a failure: a hole can need a block for an extent */
+    SPACE_SLICE_US = 10000,
+    SPACE_AGAIN_US = 1000000, /* after a failure: a hole can need a block for an extent */
     TRUNK_LEAVES = LOG_PAGE_BYTES / 4 - 2,
     AT_FIRST_TRUNK = 32, /* in the header of the file, with the number of free pages after it */
 };
@@ -41,10 +41,10 @@ static int compare_pages(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-void log_room_look(struct log_store *s)
+void log_space_poll(struct log_store *s)
 {
-    struct log_room *r = &s->room;
-    if (r->pages < ROOM_KEPT || sq_row(s->free_pages, NULL))
+    struct log_space *r = &s->space;
+    if (r->pages < SPACE_KEPT || sq_row(s->free_pages, NULL))
         return;
     r->free = (uint32_t)sq_column_u64(s->free_pages, 0);
     sqlite3_reset(s->free_pages);
@@ -56,16 +56,16 @@ void log_room_look(struct log_store *s)
                  r->failed_us ? (uint64_t)(r->free - r->given) * LOG_PAGE_BYTES : 0);
 }
 
-bool log_store_has_room(const struct log_store *s)
+bool log_store_has_space(const struct log_store *s)
 {
-    const struct log_room *r = &s->room;
-    return !s->failed && r->free > ROOM_KEPT + ROOM_WORTH + r->given &&
-           (r->failed_us == 0 || clock_now_us() > r->failed_us + ROOM_AGAIN_US);
+    const struct log_space *r = &s->space;
+    return !s->failed && r->free > SPACE_KEPT + SPACE_WORTH + r->given &&
+           (r->failed_us == 0 || clock_now_us() > r->failed_us + SPACE_AGAIN_US);
 }
 
 /* The leaves of one trunk from `leaf` on, neighbours together: one hole, and more while there is
  * time. */
-static bool punch(struct log_room *r, uint32_t *pages, uint32_t count, uint64_t until_us)
+static bool punch(struct log_space *r, uint32_t *pages, uint32_t count, uint64_t until_us)
 {
     qsort(pages, count, sizeof(pages[0]), compare_pages);
     while (r->leaf < count) {
@@ -84,7 +84,7 @@ static bool punch(struct log_room *r, uint32_t *pages, uint32_t count, uint64_t 
 
 /* From the end of what the last slice did, or from the first pages that are not kept, towards the
  * end of the chain. `left`: pages from a trunk on. */
-static bool give(struct log_room *r)
+static bool give(struct log_space *r)
 {
     uint8_t page[LOG_PAGE_BYTES];
     uint32_t leaves[TRUNK_LEAVES];
@@ -92,12 +92,12 @@ static bool give(struct log_room *r)
     if (pread(r->fd, page, sizeof(page), 0) != sizeof(page))
         return false;
     uint32_t trunk = get_be32(page + AT_FIRST_TRUNK), left = get_be32(page + AT_FIRST_TRUNK + 4);
-    uint32_t kept = left > ROOM_KEPT ? left - ROOM_KEPT : 0;
+    uint32_t kept = left > SPACE_KEPT ? left - SPACE_KEPT : 0;
     if (r->resume == 0 || r->resume > kept) {
         r->resume = r->top = kept;
         r->leaf = 0;
     }
-    uint64_t until_us = clock_now_us() + ROOM_SLICE_US;
+    uint64_t until_us = clock_now_us() + SPACE_SLICE_US;
     for (bool late = false; trunk && left > r->given && !late;) {
         if (pread(r->fd, page, sizeof(page), (off_t)(trunk - 1) * LOG_PAGE_BYTES) != sizeof(page))
             return false;
@@ -128,9 +128,9 @@ static bool give(struct log_room *r)
     return true;
 }
 
-int log_store_give_room(struct log_store *s, struct err *err)
+int log_store_give_space(struct log_store *s, struct err *err)
 {
-    struct log_room *r = &s->room;
+    struct log_space *r = &s->space;
     bool done = true;
     int code = s->wal_frames ? log_store_checkpoint(s, &done, err) : 0;
     if (code || !done)
@@ -143,13 +143,13 @@ int log_store_give_room(struct log_store *s, struct err *err)
         log_warn("no holes", "file=raft.db what=\"room is not given back, only used again: %s\"",
                  strerror(errno));
     r->failed_us = given ? 0 : clock_now_us();
-    log_room_look(s);
+    log_space_poll(s);
     log_store_show(s);
     return 0;
 }
 
-void log_room_close(struct log_store *s)
+void log_space_close(struct log_store *s)
 {
-    if (s->room.fd >= 0)
-        close(s->room.fd);
+    if (s->space.fd >= 0)
+        close(s->space.fd);
 }

@@ -13,15 +13,15 @@
 #include "lib/member/member_internal.h"
 
 enum {
-    ROOM_LOOK_BYTES = 4 << 20, /* written between two looks */
-    ROOM_PAGE = 4096,
-    ROOM_FLUSH_ROWS = 65536,   /* of one memtable: the WAL begins anew after each … */
-    ROOM_FLUSH_SHARE = 4,      /* … and may take a quarter of what is free: on a … */
-    ROOM_FLUSH_ROWS_MIN = 512, /* … small disk they have fewer rows */
-    ROOM_DELETES = MEMBER_DISK_RESERVE / 2, /* of the reserve: for what makes room */
-    ROOM_KV_FREE = 16 << 20,                /* free pages of kv.db that let writes have that, too */
-    ROOM_LOG_SHARE = 4,    /* the log may have a quarter of what it and nobody have */
-    ROOM_SCARCE = 1 << 30, /* with less for writes, the log's is given back in a hurry */
+    SPACE_POLL_BYTES = 4 << 20, /* written between two looks */
+    SPACE_PAGE = 4096,
+    SPACE_FLUSH_ROWS = 65536,   /* of one memtable: the WAL begins anew after each … */
+    SPACE_FLUSH_SHARE = 4,      /* … and may take a quarter of what is free: on a … */
+    SPACE_FLUSH_ROWS_MIN = 512, /* … small disk they have fewer rows */
+    SPACE_DELETES = MEMBER_DISK_RESERVE / 2, /* of the reserve: for what makes room */
+    SPACE_KV_FREE = 16 << 20, /* free pages of kv.db that let writes have that, too */
+    SPACE_LOG_SHARE = 4,      /* the log may have a quarter of what it and nobody have */
+    SPACE_SCARCE = 1 << 30,   /* with less for writes, the log's is given back in a hurry */
 };
 
 static uint64_t min_u64(uint64_t a, uint64_t b)
@@ -37,11 +37,11 @@ static uint64_t above(uint64_t a, uint64_t b)
 /* What is not in kv.db yet needs it twice. The WAL's file keeps its room from flush to flush.
  * What a backup or a copy keeps in the WAL takes of that, and needs its place in kv.db besides:
  * without it neither the WAL nor the log could ever be cut. */
-static uint64_t flush_needs(const struct machine_figures *m)
+static uint64_t flush_needs(const struct machine_stats *m)
 {
-    uint64_t pages = min_u64((uint64_t)m->memtable_rows * ROOM_PAGE, m->kv_bytes);
+    uint64_t pages = min_u64((uint64_t)m->memtable_rows * SPACE_PAGE, m->kv_bytes);
     uint64_t wal = m->overlay_bytes + pages;
-    return m->kv_owed_bytes + m->overlay_bytes + above(m->wal_bytes + wal, m->kv_wal_room);
+    return m->kv_owed_bytes + m->overlay_bytes + above(m->wal_bytes + wal, m->kv_wal_space);
 }
 
 /* At once, and once for what is committed now. */
@@ -59,31 +59,31 @@ static void ask_flush(struct member *me)
  * flush, for which their few rows would give no reason. */
 static void bound_log(struct member *me, uint64_t free_bytes, uint64_t log_bytes, uint64_t now_us)
 {
-    uint64_t keep = min_u64(MEMBER_TRAILING_BYTES, (free_bytes + log_bytes) / ROOM_LOG_SHARE);
+    uint64_t keep = min_u64(MEMBER_TRAILING_BYTES, (free_bytes + log_bytes) / SPACE_LOG_SHARE);
     replica_trailing(me->replica, keep, now_us);
     if (replica_log_ahead(me->replica) > keep / 2)
         ask_flush(me);
 }
 
-static void say_changes(struct member *me, enum peer_room before)
+static void say_changes(struct member *me, enum peer_space before)
 {
-    enum peer_room now = replica_room(me->replica);
-    if (before == PEER_ROOM && now != PEER_ROOM && !me->room_told) {
+    enum peer_space now = replica_space(me->replica);
+    if (before == PEER_SPACE && now != PEER_SPACE && !me->space_told) {
         log_warn("disk nearly full", "free=%llu what=\"writes are refused until there is room\"",
                  (unsigned long long)me->least_free);
-        me->room_told = true;
-    } else if (me->room_told && now == PEER_ROOM &&
+        me->space_told = true;
+    } else if (me->space_told && now == PEER_SPACE &&
                me->least_free > 2 * (uint64_t)MEMBER_DISK_RESERVE) {
         log_info("disk has room again", "free=%llu", (unsigned long long)me->least_free);
-        me->room_told = false;
+        me->space_told = false;
     }
 }
 
 static void say_small(struct member *me)
 {
     uint64_t whole = data_dir_disk_bytes(me->dir);
-    if (!me->room_small && whole <= MEMBER_DISK_RESERVE) {
-        me->room_small = true;
+    if (!me->space_small && whole <= MEMBER_DISK_RESERVE) {
+        me->space_small = true;
         log_warn("disk too small",
                  "bytes=%llu what=\"no write is taken unless %u MiB stay free: give %s a larger "
                  "file system\"",
@@ -92,15 +92,15 @@ static void say_small(struct member *me)
 }
 
 /* Small writes may come much faster than the disk is looked at, and each may need a page. */
-void room_memtables(struct member *me)
+void space_memtables(struct member *me)
 {
-    uint64_t free_bytes, rows = ROOM_FLUSH_ROWS;
+    uint64_t free_bytes, rows = SPACE_FLUSH_ROWS;
     if (data_dir_free_bytes(me->dir, &free_bytes, NULL) == 0)
-        rows = min_u64(rows, free_bytes / (ROOM_FLUSH_SHARE * ROOM_PAGE));
-    machine_rows(me->machine, rows > ROOM_FLUSH_ROWS_MIN ? (uint32_t)rows : ROOM_FLUSH_ROWS_MIN);
+        rows = min_u64(rows, free_bytes / (SPACE_FLUSH_SHARE * SPACE_PAGE));
+    machine_rows(me->machine, rows > SPACE_FLUSH_ROWS_MIN ? (uint32_t)rows : SPACE_FLUSH_ROWS_MIN);
 }
 
-void room_start(struct member *me)
+void space_start(struct member *me)
 {
     uint64_t free_bytes;
     data_dir_ask_quota(me->dir);
@@ -113,56 +113,56 @@ void room_start(struct member *me)
     }
 }
 
-void room_look(struct member *me, uint64_t now_us)
+void space_poll(struct member *me, uint64_t now_us)
 {
-    struct machine_figures m;
-    struct disk_figures d;
-    uint64_t needed, reserve = MEMBER_DISK_RESERVE, room, deletes, log_free;
+    struct machine_stats m;
+    struct disk_stats d;
+    uint64_t needed, reserve = MEMBER_DISK_RESERVE, space, deletes, log_free;
     if (data_dir_free_bytes(me->dir, &me->disk_free, NULL) != 0)
         return;
     log_free = data_dir_log_free_bytes(me->dir);
     me->least_free = min_u64(me->disk_free, log_free);
     if (!me->replica)
         return;
-    room_memtables(me);
-    machine_figures(me->machine, &m);
-    disk_figures(me->disk, &d);
-    enum peer_room before = replica_room(me->replica);
-    me->room_looked = replica_written(me->replica);
+    space_memtables(me);
+    machine_stats(me->machine, &m);
+    disk_stats(me->disk, &d);
+    enum peer_space before = replica_space(me->replica);
+    me->space_polled = replica_written(me->replica);
     needed = flush_needs(&m);
-    if (m.kv_free_bytes >= ROOM_KV_FREE)
-        reserve = ROOM_DELETES;
+    if (m.kv_free_bytes >= SPACE_KV_FREE)
+        reserve = SPACE_DELETES;
     else /* Where there are no holes. Only the log can use them: deletes must keep their part. */
-        reserve -= min_u64(d.log.free_bytes, ROOM_DELETES / 2);
+        reserve -= min_u64(d.log.free_bytes, SPACE_DELETES / 2);
     ballast_keep(me, above(me->least_free, reserve), d.full, d.full || m.flush_failing);
     reserve += ballast_to_come(&me->ballast);
-    deletes = above(me->disk_free, needed + ROOM_DELETES);
-    room = me->room_gone ? 0 : above(me->disk_free, needed + reserve);
-    deletes = min_u64(deletes, above(log_free + d.log.free_bytes, ROOM_DELETES));
-    room = min_u64(room, above(log_free + d.log.free_bytes, reserve));
+    deletes = above(me->disk_free, needed + SPACE_DELETES);
+    space = me->space_gone ? 0 : above(me->disk_free, needed + reserve);
+    deletes = min_u64(deletes, above(log_free + d.log.free_bytes, SPACE_DELETES));
+    space = min_u64(space, above(log_free + d.log.free_bytes, reserve));
     if (d.full || m.flush_failing) /* whatever the file system says */
         deletes = 0;
-    replica_disk_room(me->replica, room, deletes, now_us);
-    disk_scarce(me->disk, room < ROOM_SCARCE);
+    replica_disk_space(me->replica, space, deletes, now_us);
+    disk_scarce(me->disk, space < SPACE_SCARCE);
     /* What is kept for a snapshot's receiver may take half of the room that there was. */
-    replica_log_room(me->replica, above(me->least_free, MEMBER_DISK_RESERVE));
+    replica_log_space(me->replica, above(me->least_free, MEMBER_DISK_RESERVE));
     bound_log(me, me->least_free, d.log.file_bytes, now_us);
-    if (replica_room(me->replica) != PEER_ROOM && m.overlay_rows > 0)
+    if (replica_space(me->replica) != PEER_SPACE && m.overlay_rows > 0)
         ask_flush(me); /* what it needs is kept free for it */
     say_small(me);
     say_changes(me, before);
 }
 
-void room_turn(struct member *me, uint64_t now_us)
+void space_turn(struct member *me, uint64_t now_us)
 {
-    if (replica_written(me->replica) - me->room_looked >= ROOM_LOOK_BYTES)
-        room_look(me, now_us);
+    if (replica_written(me->replica) - me->space_polled >= SPACE_POLL_BYTES)
+        space_poll(me, now_us);
 }
 
-void room_tick(struct member *me, uint64_t now_us)
+void space_tick(struct member *me, uint64_t now_us)
 {
-    struct disk_figures d;
-    disk_figures(me->disk, &d);
-    if (d.full && replica_room(me->replica) != PEER_ROOM_NONE)
-        room_look(me, now_us);
+    struct disk_stats d;
+    disk_stats(me->disk, &d);
+    if (d.full && replica_space(me->replica) != PEER_SPACE_NONE)
+        space_poll(me, now_us);
 }

@@ -1,0 +1,252 @@
+/*
+ * Room on the disks, ours and those of the others: what may be written still, and who should lead.
+ *
+ * A write needs its entry on a majority's disks. Each member looks at its own and says in its
+ * replies how much room it has, so a leader refuses at once what could only run into its deadline.
+ * What only deletes may use more of what is kept free: it is the way out.
+ *
+ * A follower takes no entry that its disk has no room for. It goes on voting and hearing its
+ * leader, and its state can still be flushed. What its log then lacks it gets as a snapshot, once
+ * that is small enough.
+ */
+#include "lib/replica/replica_internal.h"
+
+enum {
+    REPLICA_COPIES = 3, /* an entry is written to the log, to the WAL of kv.db and to kv.db */
+    REPLICA_DELETES = 8 << 20,     /* of the room for deletes: never for anything else */
+    REPLICA_STARVED_TIMEOUTS = 10, /* election timeouts without taking anything */
+};
+
+enum peer_space replica_space(const struct replica *replica)
+{
+    return replica->space > 0          ? PEER_SPACE
+           : replica->delete_space > 0 ? PEER_SPACE_DELETES
+                                       : PEER_SPACE_NONE;
+}
+
+static bool has_space(enum peer_space space, bool deletes)
+{
+    return space == PEER_SPACE || (deletes && space == PEER_SPACE_DELETES);
+}
+
+/* Voters that answer, so the progress views of the core, in one of the two sets. Who has not had
+ * the time to answer a new leader is as he was told last. */
+static bool majority_has_space(const struct replica *replica, uint32_t voter, bool deletes)
+{
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    const struct raft_configuration *latest = raft_configuration_latest(replica->raft);
+    uint32_t view_count = raft_progress(replica->raft, views), voters = 0, able = 0;
+    for (uint32_t i = 0; i < latest->count; i++) {
+        raft_id id = latest->members[i].id;
+        enum peer_space space =
+            id == raft_self(replica->raft) ? replica_space(replica) : PEER_SPACE_NONE;
+        if (!(latest->members[i].flags & voter))
+            continue;
+        for (uint32_t k = 0; k < view_count; k++)
+            if (views[k].id == id &&
+                replica->now_us < views[k].awaited_us + replica->options.raft.election_timeout_us)
+                space = replica_space_of(replica, id);
+        voters++;
+        able += has_space(space, deletes);
+    }
+    return able > voters / 2;
+}
+
+/* Who only does not answer is another matter: what the others can do is then tried. */
+bool replica_others_have_space(const struct replica *replica, bool deletes)
+{
+    const struct raft_configuration *latest = raft_configuration_latest(replica->raft);
+    bool all = true;
+    for (uint32_t i = 0; i < replica->peer_count; i++)
+        all &= has_space(replica->peers[i].space, deletes);
+    return all || raft_state(replica->raft) != RAFT_LEADER ||
+           (majority_has_space(replica, RAFT_VOTER, deletes) &&
+            (!latest->joint || majority_has_space(replica, RAFT_VOTER_OLD, deletes)));
+}
+
+bool replica_has_space(const struct replica *replica, size_t bytes, bool deletes)
+{
+    uint64_t space = deletes ? replica->delete_space : replica->space;
+    return space > 0 && replica->pending_bytes + bytes <= space / REPLICA_COPIES;
+}
+
+/* ---- appends ---- */
+
+static bool only_deletes(const struct entry *e)
+{
+    struct command command;
+    return command_decode(slice_of(e->data, e->size), &command, NULL) == 0 &&
+           command_only_deletes(&command);
+}
+
+/* `ahead`: bytes of the entries before it that are not applied yet. A put was taken from a client
+ * when there seemed to be room: refused, it would stand before the deletes that make some. What the
+ * leader adds itself is small. */
+static bool has_place(const struct replica *replica, const struct entry *e, uint64_t ahead)
+{
+    if (e->kind != RAFT_NORMAL || (replica->space > 0 && ahead <= replica->space / REPLICA_COPIES))
+        return true;
+    if (replica->delete_space > 0 && ahead <= replica->delete_space / REPLICA_COPIES &&
+        only_deletes(e))
+        return true;
+    return replica->delete_space > REPLICA_DELETES &&
+           ahead + e->size <= (replica->delete_space - REPLICA_DELETES) / REPLICA_COPIES;
+}
+
+/* The bytes of the log after `index`. The last mark before it may be a step behind. */
+static uint64_t bytes_after(const struct replica *replica, raft_index index)
+{
+    uint64_t bytes = log_marks_behind(&replica->marks, index);
+    return bytes > replica->marks.step ? bytes - replica->marks.step : 0;
+}
+
+/* Refusing an entry usually lets the entries before it be applied first. That never happens to a
+ * tail that a leader has inherited, which commits only with the no-op after it (§3.6.2), or to a
+ * tail of ours that this entry replaces. Such an entry needs space in the log alone. */
+static bool must_come_first(const struct replica *replica, const struct raft_message *m,
+                            const struct entry *e)
+{
+    return (e->term < m->term && e->index > m->commit) ||
+           e->index <= raft_last_index(replica->raft);
+}
+
+bool replica_space_take(const struct replica *replica, struct peer_message *m)
+{
+    uint64_t ahead = bytes_after(replica, replica->applied);
+    uint64_t unwritten = bytes_after(replica, raft_durable_index(replica->raft));
+    uint32_t n = 0;
+    for (; n < m->message.entry_count; n++) {
+        const struct entry *e = m->entries[n];
+        if (e->index <= raft_snapshot_index(replica->raft) ||
+            raft_term_at(replica->raft, e->index) == e->term)
+            continue; /* it is there */
+        if (!has_place(replica, e, ahead)) {
+            if (!must_come_first(replica, &m->message, e) || unwritten >= replica->space)
+                break;
+            MARK(TAIL_TAKEN);
+        }
+        ahead += e->size;
+        unwritten += e->size;
+    }
+    if (n == 0 && m->message.entry_count > 0)
+        return false;
+    for (uint32_t i = n; i < m->message.entry_count; i++)
+        entry_unref(m->entries[i]);
+    m->message.entry_count = n;
+    return true;
+}
+
+/* Whether it answers, and has taken nothing for long, for want of room. One that was only away
+ * takes more as soon as it is back. */
+static bool is_starved(const struct replica *replica, raft_id id)
+{
+    for (uint32_t i = 0; i < replica->peer_count; i++) {
+        if (replica->peer_ids[i] == id) {
+            return replica->peers[i].space != PEER_SPACE &&
+                   replica->now_us >
+                       replica->peers[i].starves_us +
+                           REPLICA_STARVED_TIMEOUTS * replica->options.raft.election_timeout_us;
+        }
+    }
+    return false;
+}
+
+static void note_starved(struct replica *replica, struct replica_peer *p)
+{
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    uint32_t count = p->space == PEER_SPACE ? 0 : raft_progress(replica->raft, views);
+    raft_index match = 0;
+    for (uint32_t i = 0; i < count; i++)
+        if (views[i].id == p->id)
+            match = views[i].match;
+    if (count == 0 || match != p->starved_at || match >= raft_last_index(replica->raft) ||
+        replica->now_us > p->heard_us + replica->options.raft.election_timeout_us)
+        p->starves_us = replica->now_us;
+    p->starved_at = match;
+    p->heard_us = replica->now_us;
+}
+
+/* A member without room is no reason to keep the log: it can take a smaller state only. Nor is one
+ * that does not answer, if another one is waiting for that. */
+raft_index replica_space_cut(const struct replica *replica, raft_index end)
+{
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    uint32_t count = raft_progress(replica->raft, views);
+    raft_index began = raft_snapshot_index(replica->raft), stuck = UINT64_MAX;
+    for (uint32_t i = 0; i < count; i++) {
+        if (views[i].id == raft_self(replica->raft) ||
+            replica->now_us >= views[i].last_contact_us + replica->options.raft.election_timeout_us)
+            continue;
+        if (!is_starved(replica, views[i].id))
+            end = views[i].match < end ? views[i].match : end;
+        else if (views[i].next > began && views[i].next - 1 < stuck)
+            stuck = views[i].next - 1;
+    }
+    return stuck < end ? end : 0;
+}
+
+/* ---- who should lead ---- */
+
+/* The voter with the longest log among those that answer, are sound and have that much room; 0:
+ * none. */
+static raft_id best_with_space(const struct replica *replica, enum peer_space space)
+{
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    uint32_t count = raft_progress(replica->raft, views);
+    raft_index match = 0;
+    raft_id best = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        if ((views[i].flags & RAFT_VOTER) && views[i].id != raft_self(replica->raft) &&
+            replica->now_us <
+                views[i].last_contact_us + replica->options.raft.election_timeout_us &&
+            replica_condition_of(replica, views[i].id, replica->now_us) == PEER_SOUND &&
+            replica_space_of(replica, views[i].id) == space &&
+            (best == 0 || views[i].match > match)) {
+            best = views[i].id;
+            match = views[i].match;
+        }
+    }
+    return best;
+}
+
+/* Without room leadership goes where there is some: whenever this node has it, but not without end,
+ * should everybody else think so too. Nobody has any: then it stays, and reads are served.
+ *
+ * A flush that hangs is treated alike, and not as a stall, at which a leader steps down in any case:
+ * under a heavy load the flushes of all members may be that slow. */
+void replica_disk_space(struct replica *replica, uint64_t space, uint64_t deletes, uint64_t now_us)
+{
+    replica->now_us = now_us;
+    replica->space = space;
+    replica->delete_space = deletes > space ? deletes : space;
+    if ((space > 0 && !replica_flush_hangs(replica, now_us)) || now_us < replica->low_due_us ||
+        raft_state(replica->raft) != RAFT_LEADER)
+        return;
+    raft_id to = best_with_space(replica, PEER_SPACE);
+    if (to == 0 && replica->delete_space == 0) /* keys can be deleted there */
+        to = best_with_space(replica, PEER_SPACE_DELETES);
+    if (to == 0 || replica_transfer(replica, to, now_us, NULL) != 0)
+        return;
+    if (space > 0)
+        MARK(FLUSH_HANGS);
+    replica->low_due_us = now_us + REPLICA_LOW_TIMEOUTS * replica->options.raft.election_timeout_us;
+}
+
+enum peer_space replica_space_of(const struct replica *replica, raft_id id)
+{
+    if (id == raft_self(replica->raft))
+        return replica_space(replica);
+    for (uint32_t i = 0; i < replica->peer_count; i++)
+        if (replica->peer_ids[i] == id)
+            return replica->peers[i].space;
+    return PEER_SPACE;
+}
+
+void replica_peer_space(struct replica *replica, raft_id peer, enum peer_space space)
+{
+    struct replica_peer *p = replica_peer(replica, peer, space != PEER_SPACE);
+    if (p) {
+        p->space = space;
+        note_starved(replica, p);
+    }
+}
