@@ -63,8 +63,16 @@ static void tell(const char *file, const struct restored *r)
            r->keys, hex128(r->from_cluster, from), r->after);
     printf("%s: the first member of cluster %s, whose log begins at index %" PRIu64 "\n", data_dir,
            hex128(r->cluster_id, now), r->begins);
-    printf("start it: raftkv-node --data-dir %s --node-id NAME …\n", data_dir);
-    printf("start it without --cluster, and the other members with empty directories and --join\n");
+    printf("If a majority of the former cluster still serves, leave those members as they are: "
+           "they have writes that this backup lacks. Move %s away, start this node with --standby "
+           "in place of --cluster or --join, and run: raftkv-ctl --endpoints URL-OF-A-MEMBER "
+           "member replace NAME NAME URL\n",
+           data_dir);
+    printf("If the former cluster is lost, stop all of its members, and move their data "
+           "directories away and keep them. Start this node without --cluster, --join and "
+           "--standby, and each other node with a new data directory and --join with the URL of "
+           "this one. To start it: raftkv-node --data-dir %s --node-id NAME …\n",
+           data_dir);
 }
 
 int restore_main(int argc, char **argv)

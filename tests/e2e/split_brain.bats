@@ -51,9 +51,12 @@ well() { ctl doctor >/dev/null; }
 @test "restored on one member while the others serve: nobody is told to give up a healthy member" {
     local name
     backed_up_cluster
-    restore_in_place node3
+    run -0 restore_in_place node3
+    assert_output --regexp 'If a majority .* still serves, leave .*member replace.*If the former cluster is lost.*away and keep them'
+    refute_output --partial empty
     restart_node node3
     refuses node3 --cluster
+    grep -F -- '--standby in place of --cluster or --join' "$(log_of node3)"
     grep -F "member replace node3 node3 $(url_of node3)" "$(log_of node3)"
     ctl put color green
 
