@@ -6,6 +6,10 @@
  *
  *     submitted --> held --a majority of the old and of the new voters has the probe--> applied
  *                    '--too many voters are known to be down, or the time is over-----> refused
+ *
+ * The probe proves only the leader's own links, which are of no use once the leader has left. A
+ * leader that is to be removed or replaced therefore hands leadership over instead of applying the
+ * change, and forwards the request to its successor, which checks it again.
  */
 #include "lib/node/change_guard.h"
 
@@ -25,6 +29,7 @@ struct held_change {
     struct change_order order;
     raft_index probe; /* the first index that was unused when the request arrived */
     uint64_t until_us;
+    raft_index last_own; /* the end of the log when the transfer of leadership began; 0: none has */
 };
 
 /* What is known of a member, from good to bad. */
@@ -137,10 +142,20 @@ static bool needs_check(const struct node *n, const struct raft_change *change)
     return false;
 }
 
-static void refuse(struct node *n, const struct held_change *h, const struct voter_set *set)
+static void refuse(struct node *n, const struct held_change *h, const char *reason)
 {
     struct api_error e = {.code = ERR_CONFLICT, .outcome = OUTCOME_NOT_APPLIED};
-    char names[GUARD_NAMES_BYTES] = "", quoted[2 * sizeof(e.message)];
+    char quoted[2 * sizeof(e.message)];
+    snprintf(e.message, sizeof(e.message),
+             "refused: %s; --force (?force over HTTP) overrides this check", reason);
+    log_warn("membership change refused", "what=%s", log_quote(e.message, quoted, sizeof(quoted)));
+    reply_error(n, h->order.request, &e);
+}
+
+static void refuse_for(struct node *n, const struct held_change *h, const struct voter_set *set)
+{
+    char names[GUARD_NAMES_BYTES] = "";
+    struct err why;
     size_t len = 0;
     for (uint32_t i = 0; i < set->count && len < sizeof(names); i++) {
         if (set->of[i].standing > STANDING_AWAITED) {
@@ -149,13 +164,11 @@ static void refuse(struct node *n, const struct held_change *h, const struct vot
                                     standing_words[set->of[i].standing]);
         }
     }
-    snprintf(e.message, sizeof(e.message),
-             "refused: the cluster would have no reachable majority. It needs %u of the %u %s, but "
-             "%s. Bring back or remove the failed members first; --force (?force over HTTP) "
-             "overrides this check",
-             majority_of(set), set->count, set->name, names);
-    log_warn("membership change refused", "what=%s", log_quote(e.message, quoted, sizeof(quoted)));
-    reply_error(n, h->order.request, &e);
+    err_set(&why, ERR_CONFLICT,
+            "the cluster would have no reachable majority. It needs %u of the %u %s, but "
+            "%s. Bring back or remove the failed members first",
+            majority_of(set), set->count, set->name, names);
+    refuse(n, h, why.text);
 }
 
 /* Expiring a session that has not expired changes nothing, and members of every release can read
@@ -166,22 +179,67 @@ static void append_probe(struct node *n, uint64_t now_us)
     replica_sessions_expired(n->replica, session, 1, now_us);
 }
 
-/* Returns whether the order was applied or refused. */
-static bool decide(struct node *n, const struct held_change *h, uint64_t now_us)
+/* Returns whether the request was answered, because the transfer cannot begin. */
+static bool hand_over(struct node *n, struct held_change *h, uint64_t now_us)
+{
+    struct err err;
+    h->last_own = raft_last_index(replica_raft(n->replica));
+    if (replica_transfer(n->replica, 0, now_us, &err) == 0)
+        return false;
+    reply_err(n, h->order.request, &err, OUTCOME_NOT_APPLIED);
+    return true;
+}
+
+/* A successor accepts changes once it has committed an entry of its own. Returns whether the
+ * request was forwarded or answered. */
+static bool await_successor(struct node *n, const struct held_change *h, uint64_t now_us)
+{
+    const struct raft *raft = replica_raft(n->replica);
+    struct http_request *r = h->order.request;
+    struct err err;
+    if (now_us >= h->order.deadline_us) {
+        err_set(&err, ERR_NO_LEADER, "no other voter has taken over leadership in time");
+        reply_err(n, r, &err, OUTCOME_NOT_APPLIED);
+    } else if (raft_state(raft) == RAFT_LEADER) {
+        if (raft_transfer_target(raft) != 0)
+            return false;
+        refuse(n, h,
+               "the leader is to leave, but no other voter has taken over leadership, so the "
+               "cluster might have no reachable majority. Check the network between the others");
+    } else if (node_leader(n) && raft_commit_index(raft) > h->last_own) {
+        struct buf target;
+        buf_init(&target, r->path.len + 1);
+        buf_append(&target, r->path.data, r->path.len);
+        forward_request(n, r, (const char *)target.data,
+                        (uint32_t)((h->order.deadline_us - now_us) / 1000 + 1), false, NULL);
+        buf_release(&target);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* Returns whether the order was applied, forwarded or refused. */
+static bool decide(struct node *n, struct held_change *h, uint64_t now_us)
 {
     struct voter_set sets[] = {{.name = "present voters"}, {.name = "voters after the change"}};
     bool proven = true;
+    if (h->last_own != 0)
+        return await_successor(n, h, now_us);
     if (needs_check(n, &h->order.change)) {
         survey_voters(n, h, now_us, &sets[0], &sets[1]);
         /* No voter would be left: the core refuses that, with or without force. */
         for (size_t i = 0; i < 2 && sets[1].count > 0; i++) {
             if (count_up_to(&sets[i], STANDING_AWAITED) < majority_of(&sets[i])) {
-                refuse(n, h, &sets[i]);
+                refuse_for(n, h, &sets[i]);
                 return true;
             }
             proven &= count_up_to(&sets[i], STANDING_STORED) >= majority_of(&sets[i]);
         }
     }
+    /* Only a removal or a replacement names the leader. A single voter needs no links. */
+    if (proven && h->order.change.id == n->id && sets[1].count > 1)
+        return hand_over(n, h, now_us);
     if (proven)
         h->order.apply(n, &h->order);
     else if (raft_last_index(replica_raft(n->replica)) < h->probe)

@@ -101,3 +101,23 @@ unchanged() { # NUMBER_OF_VOTERS
     removed() { ask "$second" /members | jq -e '.change == null and (.members | length) == 2' >/dev/null; }
     wait_until "$E2E_WAIT_SECONDS" removed
 }
+
+@test "the leader is removed only if the remaining voters reach each other" {
+    local gone name
+    three --enable-faults
+    gone=$lead
+    ctl --endpoints "$(url_of "$first")" fault add drop "peer=$second"
+    ctl --endpoints "$(url_of "$second")" fault add drop "peer=$first"
+    run -4 ctl --endpoints "$(url_of "$gone")" member remove "$gone"
+    assert_output --regexp 'refused: .*no reachable majority'
+    lead=$gone
+    unchanged 3
+    for name in "$first" "$second"; do
+        ctl --endpoints "$(url_of "$name")" fault clear
+    done
+    wait_until "$E2E_WAIT_SECONDS" ctl doctor
+    gone=$(leader)
+    http DELETE "$(followers | head -n 1)" "/members/$gone"
+    replied 200
+    holds '(.members | length) == 2 and all(.members[]; .name != $gone)' --arg gone "$gone"
+}
