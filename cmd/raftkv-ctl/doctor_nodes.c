@@ -368,11 +368,32 @@ static void report_outsider(struct doctor *d, const struct sighting *s)
     doctor_find(d, url_of(s), what.text, advice);
 }
 
+/* Reports a node that has the ids of a member but another name, and returns whether it is one. */
+static bool report_clone(struct doctor *d, const struct sighting *s)
+{
+    char id[HEX64_BYTES];
+    struct err what;
+    for (uint32_t i = 0; i < d->status.member_count; i++) {
+        const struct api_member *m = &d->status.members[i];
+        if (!is_member(d, s, i) || strcmp(m->name, s->node.name) == 0)
+            continue;
+        err_set(&what, 0,
+                "%s and %s have the same member id, %s: they run on copies of one data directory",
+                s->node.name, m->name, hex64(m->id, id));
+        doctor_find(d, url_of(s), what.text,
+                    "each copy may take writes of its own, so keep all data directories. Decide "
+                    "which node is to go on; stop the others, move their directories away, and "
+                    "start them with --join and the URL of that node");
+        return true;
+    }
+    return false;
+}
+
 void doctor_examine_endpoints(struct doctor *d)
 {
     for (size_t i = 0; i < d->endpoint_count; i++) {
         const struct sighting *s = &d->endpoints[i];
-        if (is_covered(d, s) || endpoint_at(d, url_of(s)) != s)
+        if (endpoint_at(d, url_of(s)) != s || report_clone(d, s) || is_covered(d, s))
             continue;
         if (!s->answers)
             doctor_find(d, url_of(s), s->trouble.text,

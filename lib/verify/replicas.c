@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdarg.h>
+#include <string.h>
 #include <time.h>
 
 #include "lib/base/clock.h"
@@ -68,6 +69,25 @@ static bool identify_all(struct replicas *r)
                 return false;
             }
             replicas_pause();
+        }
+    }
+    return true;
+}
+
+/* Copies of a restored directory get their names only at their first start. False: reported. */
+static bool no_clones(const struct replicas *r)
+{
+    char id[HEX64_BYTES];
+    for (size_t i = 0; i < r->count; i++) {
+        for (size_t j = i + 1; j < r->count; j++) {
+            const struct replica *a = &r->all[i], *b = &r->all[j];
+            if (a->node.id != b->node.id || strcmp(a->node.name, b->node.name) == 0)
+                continue;
+            replicas_tell(r, FINDING_WRONG,
+                          "%s, %s, and %s, %s, have the same member id, %s: they run on copies of "
+                          "one data directory, and each may take writes of its own",
+                          a->url, a->node.name, b->url, b->node.name, hex64(a->node.id, id));
+            return false;
         }
     }
     return true;
@@ -329,7 +349,7 @@ int verify_replicas(const struct replicas_options *options, const struct finding
     if (r.count < 2)
         code = err_set(err, ERR_USAGE, "one endpoint, %s: there is nothing to compare it with",
                        r.all[0].url);
-    if (code == 0 && identify_all(&r)) {
+    if (code == 0 && identify_all(&r) && no_clones(&r)) {
         code = all_different(&r, err);
         if (code == 0 && one_cluster(&r)) {
             tell_others(&r);

@@ -99,3 +99,20 @@ well() { ctl doctor >/dev/null; }
     start_node node2 --cluster "node2=$(url_of node2)"
     wait_ready node2
 }
+
+@test "copies of one restored directory are reported by doctor and by check replicas" {
+    start_node node1
+    wait_ready
+    ctl backup "$BATS_TEST_TMPDIR/backup.db"
+    backup=$BATS_TEST_TMPDIR/backup.db restore_in_place node1
+    prepare_node node2
+    cp -aT "$(data_dir_of node1)" "$(data_dir_of node2)"
+    start_node node1
+    start_node node2
+    wait_ready node1 node2
+    run -4 ctl doctor
+    assert_line --index 0 --regexp 'node[12] and node[12] have the same member id'
+    run "$RAFTKV_BIN/raftkv-check" replicas --endpoints "$(endpoints)"
+    assert_output --partial 'have the same member id'
+    assert_regex "${lines[-1]}" '^result: something is wrong'
+}
