@@ -113,16 +113,19 @@ static void print_result(FILE *out, const struct ctl *c, const struct backup_res
                 "%s: %" PRIu64 " keys at index %" PRIu64
                 ", from %s, the same on %zu of %zu members\n",
                 r->path, r->facts.keys, r->facts.index, r->from, r->same, r->voters);
+        if (!r->confirmed)
+            fprintf(out, "acknowledged writes may be missing: no leader has confirmed that the "
+                         "backup is up to date\n");
         return;
     }
     buf_init(&path, 1 << 20);
     json_bytes_member("file", slice_str(r->path), &path);
     fprintf(out,
             "{%s,\"bytes\":%" PRIu64 ",\"cluster\":\"%s\",\"index\":%" PRIu64 ",\"keys\":%" PRIu64
-            ",\"digest\":\"%s\",\"from\":\"%s\",\"same\":%zu,\"voters\":%zu}\n",
+            ",\"digest\":\"%s\",\"from\":\"%s\",\"same\":%zu,\"voters\":%zu,\"confirmed\":%s}\n",
             (const char *)path.data, r->facts.bytes, hex128(r->facts.cluster_id, cluster),
             r->facts.index, r->facts.keys, hex128(r->facts.digest, digest), r->from, r->same,
-            r->voters);
+            r->voters, r->confirmed ? "true" : "false");
     buf_release(&path);
 }
 

@@ -29,6 +29,7 @@ struct fetch {
     char state[16]; /* of the copy, as its member says */
     struct digest agreed;
     size_t same;
+    uint64_t acknowledged; /* with `alone`: the index that a leader has confirmed; 0: none has */
 };
 
 static void progress(const struct fetch *f, const char *what, uint64_t done, uint64_t bytes)
@@ -53,6 +54,17 @@ static int ask_acknowledged(struct fetch *f, struct err *err)
             err, "no majority says what was acknowledged (--without-majority does without)");
     r->least = r->reply.index;
     return 0;
+}
+
+/* A backup that does without a majority neither waits long for that answer nor depends on it. */
+static void try_acknowledged(struct fetch *f)
+{
+    const struct client_scan any = {.limit = 1, .keys_only = true};
+    struct client_reply *reply = &f->members.replicas.reply;
+    struct err ignored;
+    if (f->members.status.leader[0] &&
+        client_scan(f->members.impatient, &any, reply, NULL, &ignored) == 0)
+        f->acknowledged = reply->index;
 }
 
 /* ---- the copy ---- */
@@ -267,6 +279,8 @@ static int fetch_from_any(struct fetch *f, struct backup_facts *facts, struct er
     int code = f->options->alone ? 0 : ask_acknowledged(f, err);
     if (code)
         return code;
+    if (f->options->alone)
+        try_acknowledged(f);
     for (size_t at = 0; at < f->members.replicas.count; at++) {
         code = fetch_from(f, at, facts, err);
         if (code == 0 || is_ours(f, err) || stopped(f) || at + 1 == f->members.replicas.count)
@@ -294,6 +308,7 @@ int backup_fetch(const struct backup_options *options, struct backup_result *out
         code = backup_file_finish(&f->file, &out->facts, err);
     if (code == 0) {
         out->path = mem_strdup(options->is_directory ? f->file.final : options->path);
+        out->confirmed = !options->alone || (f->acknowledged > 0 && f->index >= f->acknowledged);
         out->same = f->same;
         out->voters = f->members.voters;
         snprintf(out->from, sizeof(out->from), "%s", f->source->node.name);

@@ -41,10 +41,13 @@ struct backup_result {
     char from[LIMIT_NAME_BYTES + 1];
     struct backup_facts facts;
     size_t same, voters; /* members with that digest, and all that vote */
+    bool
+        confirmed; /* a leader has confirmed that it has every write acknowledged before it began */
 };
 
 /* ERR_UNREACHABLE, ERR_NO_LEADER: no majority answers, or nobody makes a copy. ERR_CORRUPT: what came
- * is damaged, or differs from the majority. */
+ * is damaged, or differs from the majority. ERR_USAGE: the endpoints belong to different clusters,
+ * and the options name none. */
 int backup_fetch(const struct backup_options *options, struct backup_result *out, struct err *err);
 
 /* Whether the path is "-", or another name of standard output, such as /dev/stdout. */

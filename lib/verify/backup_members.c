@@ -67,8 +67,8 @@ static int ask_status(struct backup_members *m, enum client_wanted wanted, struc
     return code;
 }
 
-/* The first endpoint that has a cluster decides which one is meant, because a node that has lost its
- * disk may lead one of its own. A leader, if there is one, says who the members are by now. */
+/* The first endpoint that has a cluster says which one is meant, and the others are compared with it
+ * later. A leader, if there is one, says who the members are by now. */
 static int ask_cluster(struct backup_members *m, struct err *err)
 {
     struct err why;
@@ -185,15 +185,27 @@ static void detour(struct replicas *r, const struct replica *misdirected)
 
 /* ---- finding them ---- */
 
-static void find_at_endpoints(struct backup_members *m)
+/* Which of two clusters has the data that the user wants cannot be known here. */
+static int find_at_endpoints(struct backup_members *m, struct err *err)
 {
     struct replicas *r = &m->replicas;
+    char cluster[HEX128_BYTES];
+    hex128(m->status.cluster, cluster);
     for (size_t i = 0; i < m->named; i++) {
         struct replica x = {.endpoint = i, .url = client_endpoint(r->client, i)};
-        if (!is_repeated(m, i) && replicas_ask(r, &x, 0) == 0 && member_of(&m->status, x.node.id) &&
-            !replica_by_id(r, x.node.id))
+        if (is_repeated(m, i))
+            continue;
+        int code = replicas_ask(r, &x, 0);
+        if (!m->options->cluster && r->reply.cluster[0] && strcmp(r->reply.cluster, cluster) != 0)
+            return err_set(err, ERR_USAGE,
+                           "the endpoints belong to different clusters: %s is in %s, and not in "
+                           "%s. Name the endpoints of one cluster only; raftkv-ctl doctor shows "
+                           "which they are",
+                           x.url, r->reply.cluster, cluster);
+        if (code == 0 && member_of(&m->status, x.node.id) && !replica_by_id(r, x.node.id))
             r->all[r->count++] = x;
     }
+    return 0;
 }
 
 static void find_others(struct backup_members *m,
@@ -228,9 +240,10 @@ int backup_members_find(struct backup_members *m, struct err *err)
     int code = ask_cluster(m, err);
     if (code == 0)
         code = connect_members(m, err);
+    if (code == 0)
+        code = find_at_endpoints(m, err);
     if (code)
         return code;
-    find_at_endpoints(m);
     if (!m->options->only_endpoints) {
         find_others(m, at_own_url_soon);
         find_others(m, by_relay);

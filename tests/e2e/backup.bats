@@ -174,7 +174,11 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
     start_node stray
     wait_ready stray
     wait_until "$E2E_WAIT_SECONDS" leaderless node1
-    run -0 backup_from "$(url_of node1),$(url_of stray)" --without-majority --timeout 3s b.db
+    run -2 backup_from "$(url_of node1),$(url_of stray)" --without-majority --timeout 3s b.db
+    assert_output --partial "different clusters: $(url_of stray) is in"
+    run -2 backup_from "$(url_of stray),$(url_of node1)" b.db
+    assert_equal "$(ls)" ''
+    run -0 backup_from "$(url_of node1)" --without-majority --timeout 3s b.db
     assert_output --regexp '1 key.* from node1'
     hanging=$(url_of node2),$(url_of node3) # twice: they take all the time that there is
     run "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1),$hanging,$hanging" --timeout 3s -o json status
@@ -260,12 +264,15 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
     go_on
     assert_success
     assert_output --partial 'the same on 2 of 3 members'
+    assert_equal "$(ctl -o json backup --without-majority b.db | jq .confirmed)" true
     kill_node "$third"
     run -4 ctl backup none.db
     assert_output --partial '1 of 3 voting members answers'
     assert_equal "$(ls)" b.db
     run -0 ctl backup --without-majority alone.db
     assert_output --partial 'the same on 1 of 3 members'
+    assert_regex "${lines[-1]}" '^acknowledged writes may be missing'
+    assert_equal "$(ctl -o json backup --without-majority alone.db | jq .confirmed)" false
     assert_equal "$(rows alone.db)" "$(rows b.db)"
 }
 
