@@ -80,7 +80,7 @@ static void ask_leader(struct doctor *d)
     for (uint32_t i = 0; i < d->status.member_count && !d->health.leader; i++) {
         const struct sighting *s = doctor_locate(d, i);
         if (s && strcmp(d->status.members[i].name, d->status.leader) == 0 &&
-            client_read_from(s->client, s->at, "/health", &d->reply, &err) == 0 &&
+            doctor_ask(d, s, client_read_from, "/health", &err) == 0 &&
             json_walk(slice_of(d->reply.body.data, d->reply.body.len), take_health, &d->health,
                       &err) == 0)
             d->health.leader = s;

@@ -17,8 +17,9 @@ struct sighting {
     struct client *client; /* reaches it as endpoint `at` */
     size_t at;
     bool answers;
-    struct err trouble;         /* why it does not */
-    char cluster[HEX128_BYTES]; /* "": it has none */
+    struct err trouble;                /* why it does not, or why it gave no status */
+    char sender[LIMIT_NAME_BYTES + 1]; /* RaftKV-Node of the first answer; "": any node will do */
+    char cluster[HEX128_BYTES];        /* "": it has none */
     struct api_node node;
 };
 
@@ -68,6 +69,12 @@ bool doctor_has_command(const char *problem);
 
 /* ---- doctor_nodes.c ---- */
 
+typedef int doctor_question(struct client *c, size_t endpoint, const char *path,
+                            struct client_reply *reply, struct err *err);
+/* A GET whose answer is left in d->reply. It is repeated while a load balancer sends it to a node
+ * that is down, or to another node than the one that was sighted. */
+int doctor_ask(struct doctor *d, const struct sighting *s, doctor_question *ask, const char *path,
+               struct err *err);
 /* Asks every endpoint, chooses the cluster to examine, and asks each of its members. */
 int doctor_survey(struct doctor *d, struct err *err);
 /* Where the member answers, at its own URL or else at an endpoint; NULL if nowhere. */

@@ -9,8 +9,13 @@
 #include <string.h>
 
 #include "cmd/raftkv-ctl/doctor.h"
+#include "lib/base/clock.h"
 
-enum { BEHIND = 1000 }; /* entries that a follower may lack under load */
+enum {
+    BEHIND = 1000,     /* entries that a follower may lack under load */
+    TRIES = 32,        /* of a question that a load balancer sends to the wrong node ... */
+    RETRY_US = 500000, /* ... within this time, so that a node that hangs is asked once */
+};
 
 /* What a failed check of /readyz calls for. The first row that matches counts. */
 static const struct check_advice {
@@ -62,13 +67,37 @@ static const char *url_of(const struct sighting *s)
     return client_endpoint(s->client, s->at);
 }
 
+/* ---- asking ---- */
+
+int doctor_ask(struct doctor *d, const struct sighting *s, doctor_question *ask, const char *path,
+               struct err *err)
+{
+    uint64_t until_us = clock_now_us() + RETRY_US;
+    for (unsigned tries = 1;; tries++) {
+        int code = ask(s->client, s->at, path, &d->reply, err);
+        bool by_another = s->sender[0] && d->reply.node[0] && strcmp(d->reply.node, s->sender) != 0;
+        bool by_none =
+            !d->reply.node[0] && (d->reply.status >= 500 || (code && d->reply.sends > 0));
+        if (!by_another && !by_none)
+            return code;
+        if (tries < TRIES && clock_now_us() < until_us)
+            continue;
+        if (by_another)
+            return err_set(err, ERR_UNREACHABLE, "%s led to %s first, but now leads to %s",
+                           url_of(s), s->sender, d->reply.node);
+        return code ? code
+                    : err_set(err, ERR_UNREACHABLE, "%s: status %d", url_of(s), d->reply.status);
+    }
+}
+
 /* ---- the survey ---- */
 
 static void sight(struct doctor *d, struct client *client, size_t at, struct sighting *s)
 {
     *s = (struct sighting){.client = client, .at = at};
-    if (client_fetch_from(client, at, "/node", &d->reply, &s->trouble) != 0)
+    if (doctor_ask(d, s, client_fetch_from, "/node", &s->trouble) != 0)
         return;
+    memcpy(s->sender, d->reply.node, sizeof(s->sender));
     s->answers = api_node_decode(reply_body(d), &s->node, &s->trouble) == 0;
     if (s->answers)
         memcpy(s->cluster, d->reply.cluster, sizeof(s->cluster));
@@ -95,13 +124,15 @@ static void survey_endpoints(struct doctor *d)
 {
     struct client *client = d->c->client;
     struct api_status status;
-    struct err err;
     d->endpoint_count = client_endpoint_count(client);
     for (size_t i = 0; i < d->endpoint_count; i++) {
-        sight(d, client, i, &d->endpoints[i]);
-        if (d->endpoints[i].answers &&
-            client_fetch_from(client, i, "/status", &d->reply, &err) == 0 &&
-            api_status_decode(reply_body(d), &status, &err) == 0 && knows_more(&status, &d->status))
+        struct sighting *s = &d->endpoints[i];
+        const struct sighting any_node = {.client = client, .at = i};
+        sight(d, client, i, s);
+        if (s->answers &&
+            doctor_ask(d, &any_node, client_fetch_from, "/status", &s->trouble) == 0 &&
+            api_status_decode(reply_body(d), &status, &s->trouble) == 0 &&
+            knows_more(&status, &d->status))
             d->status = status;
     }
     hex128(d->status.cluster, d->cluster);
@@ -165,7 +196,7 @@ const struct sighting *doctor_locate(const struct doctor *d, uint32_t member)
 /* The lines of /readyz?verbose, valid until the next question. NULL: no answer, as `err` says. */
 static const char *ask_checks(struct doctor *d, const struct sighting *s, struct err *err)
 {
-    if (client_text_from(s->client, s->at, "/readyz?verbose", &d->reply, err) != 0)
+    if (doctor_ask(d, s, client_text_from, "/readyz?verbose", err) != 0)
         return NULL;
     return d->reply.body.len > 0 ? (const char *)d->reply.body.data : "";
 }
@@ -389,6 +420,21 @@ static bool report_clone(struct doctor *d, const struct sighting *s)
     return false;
 }
 
+/* Without a status, only a node's own word shows that it is not a member. */
+static bool membership_is_unknown(const struct doctor *d, const struct sighting *s)
+{
+    return d->status.member_count == 0 && s->cluster[0] && strcmp(s->node.state, "removed") != 0;
+}
+
+static void report_without_status(struct doctor *d, const struct sighting *s)
+{
+    struct err what;
+    err_set(&what, 0, "%s answers, but the list of members could not be read: %s", s->node.name,
+            s->trouble.text[0] ? s->trouble.text : "it knows of none yet");
+    doctor_find(d, url_of(s), what.text,
+                "run doctor again, with the members' own URLs as endpoints");
+}
+
 void doctor_examine_endpoints(struct doctor *d)
 {
     for (size_t i = 0; i < d->endpoint_count; i++) {
@@ -401,6 +447,8 @@ void doctor_examine_endpoints(struct doctor *d)
                             ? "no member has this address: correct the list of endpoints, or "
                               "start what should answer there"
                             : "start it, or correct the list of endpoints");
+        else if (membership_is_unknown(d, s))
+            report_without_status(d, s);
         else if (is_foreign(d, s))
             report_foreign(d, url_of(s), s, two_clusters_advice);
         else

@@ -98,3 +98,17 @@ balancer() { start_proxy balancer.py "$1" "$(port_of node1)" "$(port_of node2)" 
     http GET node1 /members/node3/node
     refused 503 no_leader
 }
+
+@test "doctor: through a balancer, it names the dead member and no other" {
+    local dead
+    start_cluster 3
+    dead=$(followers | head -n 1)
+    balancer in-turn
+    kill_node "$dead"
+    for _ in 1 2 3; do
+        run -4 ctl --endpoints "$via" doctor
+        assert_line --index 0 --regexp "^$dead: Failed to connect"
+        refute_output --regexp 'not a member|status 502'
+        curl -s "$via/livez" # the next run begins at another node
+    done
+}

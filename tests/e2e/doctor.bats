@@ -132,3 +132,15 @@ played_doctor() {
     run -4 played_doctor
     assert_output "cluster: $lacks"
 }
+
+@test "doctor makes no claim about membership without a status" {
+    start_node node1
+    wait_ready
+    local port
+    free_port port
+    python3 -B "$REPO/tests/e2e/between.py" silent:/status "$port" "$(port_of node1)" >"$BATS_TEST_TMPDIR/out" 3>&- 4>&- &
+    echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
+    wait_until "$E2E_WAIT_SECONDS" grep -q ready "$BATS_TEST_TMPDIR/out"
+    run -4 ctl --endpoints "127.0.0.1:$port" --timeout 1s doctor
+    assert_line --index 0 --partial 'node1 answers, but the list of members could not be read'
+}
