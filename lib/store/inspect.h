@@ -89,6 +89,7 @@ struct log_facts {
     uint64_t rows;   /* in the table, those that are not needed any more too */
     bool whole;      /* every row could be read, in its place and with the right CRC */
     bool lacks_wal;  /* raft.db was last used with a WAL, and none is there: its end may be gone */
+    bool empty_wal;  /* its WAL has no header, and may stand in for one that was not copied */
 };
 
 /*

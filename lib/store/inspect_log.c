@@ -256,10 +256,16 @@ static void wal_look(const struct inspection *in)
 }
 
 /* A node that stops cleanly takes raft.db out of WAL mode; one that is killed leaves the WAL. So a
- * file in WAL mode without a WAL was copied without it, or sqlite3 has merged it since. */
-static int wal_is_missing(struct data_dir *dir, bool *missing, struct err *err)
+ * file in WAL mode without a WAL was copied without it, or sqlite3 has merged it since. A WAL
+ * without a header proves nothing: a node that is killed between its start and its first write
+ * leaves one, and so does sqlite3 when it reads a copy that has none. */
+static int wal_presence(struct data_dir *dir, struct log_facts *facts, struct err *err)
 {
-    enum { AT_WRITING = 18, HAS_WAL = 2 }; /* https://www.sqlite.org/fileformat2.html */
+    enum {
+        AT_WRITING = 18,
+        HAS_WAL = 2,
+        WAL_HEADER = 32
+    }; /* https://www.sqlite.org/fileformat2.html */
     struct plain_file file = {.fd = -1};
     struct stat wal;
     uint8_t writing = 0;
@@ -270,12 +276,15 @@ static int wal_is_missing(struct data_dir *dir, bool *missing, struct err *err)
     plain_close(&file);
     if (code == 0)
         code = file_stat(dir->fd, FILE_NAME "-wal", 0, &wal, err);
-    *missing = code == 0 && writing == HAS_WAL && !S_ISREG(wal.st_mode);
+    if (code == 0 && writing == HAS_WAL) {
+        facts->lacks_wal = !S_ISREG(wal.st_mode);
+        facts->empty_wal = !facts->lacks_wal && wal.st_size < WAL_HEADER;
+    }
     return code;
 }
 
 /* False: it cannot be looked at; told. */
-static bool file_open(const struct inspection *in, sqlite3 **db, bool *lacks_wal)
+static bool file_open(const struct inspection *in, sqlite3 **db, struct log_facts *facts)
 {
     bool empty = false;
     struct err err = {0};
@@ -285,7 +294,7 @@ static bool file_open(const struct inspection *in, sqlite3 **db, bool *lacks_wal
     if (code == 0 && empty)
         code = err_set(&err, ERR_CORRUPT, "%s: missing or empty", path);
     if (code == 0)
-        code = wal_is_missing(in->copy, lacks_wal, &err);
+        code = wal_presence(in->copy, facts, &err);
     if (code == 0)
         wal_look(in);
     if (code == 0)
@@ -307,7 +316,7 @@ void log_inspect(const struct inspection *in, void (*entry)(void *self, const st
 {
     struct look l = {.in = in, .facts = out, .entry = entry, .self = self};
     memset(out, 0, sizeof(*out));
-    if (file_open(in, &l.db, &out->lacks_wal)) {
+    if (file_open(in, &l.db, out)) {
         inspect_pages(in, l.db);
         meta_read(&l);
         meta_judge(&l);

@@ -19,6 +19,12 @@ void data_note_loss(const struct data_directory *d)
                      "it, the entries after %" PRIu64 " are in that file: copy it, too. Where "
                      "raft.db was a symbolic link, it is beside the link's target",
                      f->last);
+    if (f->empty_wal)
+        inspect_tell(&d->in, FINDING_NOTE, "raft.db-wal",
+                     "empty. A node that was killed before its first write leaves such a file, but "
+                     "so does sqlite3 in a copy that was made without it. If this directory is a "
+                     "copy, look in the original for entries after %" PRIu64,
+                     f->last);
     if (f->owes_index > 0 && ends_before(d, f->owes_term, f->owes_index))
         inspect_tell(&d->in, FINDING_NOTE, "raft.db",
                      "an older copy of its directory: %s had acknowledged entries up to %" PRIu64

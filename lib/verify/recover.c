@@ -166,6 +166,20 @@ static void list_missing(const struct recovery *r, const struct membership *m, s
                              is_here(r, m->addresses[i].id, true) ? " (its raft.db-wal)" : "");
 }
 
+/* Whether a majority of the voters would be missing if the empty WALs were not the nodes' own. */
+static bool rests_on_empty_wal(const struct recovery *r, const struct membership *m, unsigned flag)
+{
+    struct voters v = count_voters(r, m, flag);
+    for (uint32_t i = 0; i < m->configuration.count; i++) {
+        const struct raft_member *member = &m->configuration.members[i];
+        bool empty = false;
+        for (size_t k = 0; k < r->count; k++)
+            empty |= r->all[k].log.member_id == member->id && r->all[k].log.empty_wal;
+        v.missing += empty && (member->flags & flag) && is_here(r, member->id, false);
+    }
+    return majority_is_missing(v);
+}
+
 static void tell_loss(const struct recovery *r, const struct data_directory *newest)
 {
     const struct membership *m = &newest->latest;
@@ -176,6 +190,8 @@ static void tell_loss(const struct recovery *r, const struct data_directory *new
     if (majority_is_missing(old) || majority_is_here(v))
         v = old;
     bool lost = majority_is_missing(v);
+    bool doubtful = !lost && (rests_on_empty_wal(r, m, RAFT_VOTER) ||
+                              (m->configuration.joint && rests_on_empty_wal(r, m, RAFT_VOTER_OLD)));
     buf_init(&names, ERR_TEXT_BYTES);
     list_missing(r, m, &names);
     const char *missing = names.len ? (const char *)names.data : "nobody";
@@ -186,7 +202,7 @@ static void tell_loss(const struct recovery *r, const struct data_directory *new
              " voters. What they acknowledged after entry "
              "%" PRIu64 " is lost; whether there was anything, nobody can tell without them",
              missing, v.all, newest->log.last);
-    else if (owed)
+    else if (owed || doubtful)
         tell(r, FINDING_FACT, "missing: %s", missing);
     else
         tell(r, FINDING_FACT,
@@ -200,6 +216,11 @@ static void tell_loss(const struct recovery *r, const struct data_directory *new
              "acknowledged writes may be missing after entry %" PRIu64
              ": a complete log is here for %" PRIu32 " of %" PRIu32 " voters",
              newest->log.last, v.all - v.missing, v.all);
+    if (doubtful && !owed)
+        tell(r, FINDING_LOSS,
+             "acknowledged writes may be missing after entry %" PRIu64
+             ", unless each empty raft.db-wal is the one that its node left",
+             newest->log.last);
     buf_release(&names);
 }
 

@@ -45,4 +45,9 @@ check() { run "$RAFTKV_BIN/raftkv-check" "$@"; }
         refute_output --partial 'nothing that was acknowledged is lost'
         assert_regex "${lines[-1]}" '^result: (acknowledged writes may be missing|something is wrong)'
     done
+    : >brought/raft.db-wal # as sqlite3 -readonly leaves it
+    check recover brought
+    assert_line --partial 'note: brought/raft.db-wal: empty'
+    refute_output --partial 'nothing that was acknowledged is lost'
+    assert_regex "${lines[-1]}" '^result: (acknowledged writes may be missing|something is wrong)'
 }
