@@ -196,7 +196,12 @@ static void tell_loss(const struct recovery *r, const struct data_directory *new
     list_missing(r, m, &names);
     const char *missing = names.len ? (const char *)names.data : "nobody";
     bool owed = data_tell_owed(r->all, r->count, r->sink);
-    if (lost)
+    if (lost && v.all == 1)
+        tell(r, FINDING_FACT,
+             "missing: %s, the only voter. What it acknowledged after entry %" PRIu64
+             " is lost; whether there was anything, nobody can tell without it",
+             missing, newest->log.last);
+    else if (lost)
         tell(r, FINDING_FACT,
              "missing: %s, a majority of the %" PRIu32
              " voters. What they acknowledged after entry "
