@@ -82,8 +82,7 @@ static void rewrite(struct history_parser *p, struct slice json, struct buf *edn
     ASSERT(edn_next(&text, form));
 }
 
-/* JSON has a string where EDN has a keyword. A process such as "1" is not taken for a keyword,
- * because its operations would be ignored like those of "nemesis". */
+/* JSON has a string where EDN has a keyword. */
 static void make_keyword(struct edn_form *form)
 {
     if (form->type == EDN_STRING && form->text.len > 0 && isalpha(form->text.data[0]))
@@ -120,7 +119,9 @@ int parse_jepsen_object(struct history_parser *p, struct slice text, uint32_t li
         return parse_fail(p, line, err, "%s", t.why);
     for (size_t i = 0; i < MEMBER_COUNT; i++)
         rewrite(p, members[i], &edn[i], forms[i]);
-    make_keyword(&o.process);
+    /* The operations of a keyword are ignored, so any other string stays one and is refused. */
+    if (o.process.type == EDN_STRING && slice_is(o.process.text, "nemesis"))
+        make_keyword(&o.process);
     make_keyword(&o.type);
     make_keyword(&o.f);
     int code = parse_operation(p, &o, line, err);

@@ -259,6 +259,8 @@ static void refuses(void)
         {"{\n\"process\":1,\n\"type\":\"invoke\"}", "x:1: 'op' is missing"},
         {"{\"process\":\"1\",\"type\":\"invoke\",\"f\":\"read\"}",
          ":process is not a whole number"},
+        {"{\"process\":\"c1\",\"type\":\"invoke\",\"f\":\"read\"}",
+         ":process is not a whole number"},
         {CALL "\"read\",\"f\":\"read\"}", "'f' is given twice"},
         {CALL "\"write\",\"value\":{\"a\":1}}", ":value is neither"},
         {CALL "\"write\",\"value\":[1,}", "a value is wanted"},
