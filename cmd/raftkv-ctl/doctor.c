@@ -79,10 +79,16 @@ static void ask_leader(struct doctor *d)
     struct err err;
     for (uint32_t i = 0; i < d->status.member_count && !d->health.leader; i++) {
         const struct sighting *s = doctor_locate(d, i);
-        if (s && strcmp(d->status.members[i].name, d->status.leader) == 0 &&
-            doctor_ask(d, s, client_read_from, "/health", &err) == 0 &&
-            json_walk(slice_of(d->reply.body.data, d->reply.body.len), take_health, &d->health,
-                      &err) == 0)
+        if (!s || strcmp(d->status.members[i].name, d->status.leader) != 0)
+            continue;
+        if (s->relayed)
+            doctor_find(d, d->status.leader,
+                        "leads, but can be reached only through another member, so the problems "
+                        "that it knows of cannot be read",
+                        "run doctor with an endpoint that leads to @");
+        else if (doctor_ask(d, s, client_read_from, "/health", &err) == 0 &&
+                 json_walk(slice_of(d->reply.body.data, d->reply.body.len), take_health, &d->health,
+                           &err) == 0)
             d->health.leader = s;
     }
 }

@@ -17,7 +17,8 @@ struct sighting {
     struct client *client; /* reaches it as endpoint `at` */
     size_t at;
     bool answers;
-    struct err trouble;                /* why it does not, or why it gave no status */
+    bool relayed;       /* only its /node could be read, through the node at that endpoint */
+    struct err trouble; /* why it does not, or why it gave no status */
     char sender[LIMIT_NAME_BYTES + 1]; /* RaftKV-Node of the first answer; "": any node will do */
     char cluster[HEX128_BYTES];        /* "": it has none */
     struct api_node node;

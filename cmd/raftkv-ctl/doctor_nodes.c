@@ -146,6 +146,33 @@ static const struct sighting *endpoint_at(const struct doctor *d, const char *ur
     return NULL;
 }
 
+/* From outside the cluster's network, a member may answer only at an endpoint, or through one. */
+static void find_detour(struct doctor *d, uint32_t member)
+{
+    const struct api_member *m = &d->status.members[member];
+    const struct sighting *s = doctor_locate(d, member);
+    char path[sizeof("/members//node") + HEX64_BYTES], id[HEX64_BYTES];
+    if (s) {
+        d->members[member] = *s;
+        return;
+    }
+    if (d->status.leader[0] && !m->reachable)
+        return;
+    snprintf(path, sizeof(path), "/members/%s/node", hex64(m->id, id));
+    for (size_t i = 0; i < d->endpoint_count; i++) {
+        struct sighting relay = d->endpoints[i];
+        if (!relay.answers || strcmp(relay.cluster, d->cluster) != 0)
+            continue;
+        relay.relayed = true;
+        relay.sender[0] = '\0';
+        if (doctor_ask(d, &relay, client_fetch_from, path, &relay.trouble) == 0 &&
+            api_node_decode(reply_body(d), &relay.node, &relay.trouble) == 0 &&
+            relay.node.id == m->id)
+            d->members[member] = relay;
+        return;
+    }
+}
+
 int doctor_survey(struct doctor *d, struct err *err)
 {
     const struct api_status *s = &d->status;
@@ -166,6 +193,8 @@ int doctor_survey(struct doctor *d, struct err *err)
             d->members[i] = *known;
         else
             sight(d, d->member_client, i, &d->members[i]);
+        if (!d->members[i].answers)
+            find_detour(d, i);
     }
     return code;
 }
@@ -345,9 +374,12 @@ static void examine_member(struct doctor *d, uint32_t member)
         report_impostor(d, member);
         return;
     }
-    const char *checks = s->answers ? ask_checks(d, s, &err) : NULL;
+    const char *checks = s->relayed ? "" : s->answers ? ask_checks(d, s, &err) : NULL;
     if (!checks) {
         report_silent(d, member, err.text);
+    } else if (s->relayed && !s->node.ready) {
+        doctor_find(d, m->name, "is not ready, and can be reached only through another member",
+                    "to see why, run doctor with an endpoint that leads to @");
     } else if (report_checks(d, member, checks)) {
         return;
     } else if (d->status.leader[0] && !m->reachable) {

@@ -112,3 +112,15 @@ balancer() { start_proxy balancer.py "$1" "$(port_of node1)" "$(port_of node2)" 
         curl -s "$via/livez" # the next run begins at another node
     done
 }
+
+@test "doctor: through one tunnelled port, it reaches every member" {
+    local lead
+    start_cluster 3
+    lead=$(leader)
+    tunnel_to "$(port_of "$lead")"
+    wait_until "$E2E_WAIT_SECONDS" ctl --endpoints "$via" doctor
+    tunnel_to "$(port_of "$(followers | head -n 1)")"
+    run -4 ctl --endpoints "$via" doctor
+    assert_line --index 0 --partial "$lead: leads, but can be reached only through another member"
+    assert_equal "${#lines[@]}" 2
+}
