@@ -124,6 +124,15 @@ static bool report_problems(struct doctor *d)
         const char *problem = d->health.problems[i];
         if (is_repetition(d, problem))
             continue;
+        if (strstr(problem, "came from another cluster")) {
+            doctor_find(d, "cluster",
+                        "within the last minute, the leader has refused a message that came from "
+                        "another cluster, but none of the nodes that were asked belongs to one",
+                        "if the members of a former cluster were just stopped, this ends within a "
+                        "minute; otherwise the leader's log names the sender: add its URL to the "
+                        "endpoints");
+            continue;
+        }
         said |= strstr(problem, "commit") != NULL;
         doctor_find(d, "cluster", problem,
                     doctor_has_command(problem) ? "" : "the leader's log says more");
