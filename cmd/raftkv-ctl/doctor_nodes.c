@@ -302,7 +302,12 @@ static bool report_checks(struct doctor *d, uint32_t member, const char *checks)
         if (is_consequence(d, name, a, checks) || (leaderless && d->leaderless_told))
             continue;
         d->leaderless_told |= leaderless;
-        doctor_find(d, name, detail_of(line.text), a->advice);
+        if (is_member(d, &d->members[member], member) && strstr(line.text, "until member add"))
+            doctor_find(d, name, "was added, but has not entered the cluster yet",
+                        "if that lasts, its disk hangs or the leader does not reach it: see its "
+                        "log and the system's");
+        else
+            doctor_find(d, name, detail_of(line.text), a->advice);
     }
     return rest != checks;
 }

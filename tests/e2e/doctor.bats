@@ -144,3 +144,11 @@ played_doctor() {
     run -4 ctl --endpoints "127.0.0.1:$port" --timeout 1s doctor
     assert_line --index 0 --partial 'node1 answers, but the list of members could not be read'
 }
+
+@test "doctor does not say that a member which was added still waits for member add" {
+    play_cluster
+    echo '[-]cluster stands by until member add names it' >"$play/node2/readyz"
+    run -4 played_doctor
+    assert_line --index 0 'node2: was added, but has not entered the cluster yet'
+    assert_line --index 1 --partial 'its disk hangs'
+}
