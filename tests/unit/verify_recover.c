@@ -46,6 +46,12 @@ static void test_newest(void)
     snprintf(text, sizeof(text), "the newest is %s", paths[1]);
     found_sound(&f, "two directories");
     found_fact(&f, text, "a later term counts more than a longer log");
+    /* Setting the member id has emptied the WAL of the directory that was killed. */
+    found_fact(&f, "missing: node3", "a majority is there, but rests on an empty WAL");
+    found_release(&f);
+    const struct dir_plan stopped = {.seed = SEED, .last = 90, .applied = 60};
+    const char *whole[] = {make_dir("stopped", &stopped, 0), paths[1]};
+    find_recover(whole, 2, NULL, &f);
     found_fact(&f, "nothing that was acknowledged is lost", "a majority is there");
     found_release(&f);
     find_recover(paths, 1, NULL, &f);
