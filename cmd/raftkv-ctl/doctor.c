@@ -79,10 +79,16 @@ static void ask_leader(struct doctor *d)
     struct err err;
     for (uint32_t i = 0; i < d->status.member_count && !d->health.leader; i++) {
         const struct sighting *s = doctor_locate(d, i);
-        if (s && strcmp(d->status.members[i].name, d->status.leader) == 0 &&
-            client_read_from(s->client, s->at, "/health", &d->reply, &err) == 0 &&
-            json_walk(slice_of(d->reply.body.data, d->reply.body.len), take_health, &d->health,
-                      &err) == 0)
+        if (!s || strcmp(d->status.members[i].name, d->status.leader) != 0)
+            continue;
+        if (s->relayed)
+            doctor_find(d, d->status.leader,
+                        "leads, but can be reached only through another member, so the problems "
+                        "that it knows of cannot be read",
+                        "run doctor with an endpoint that leads to @");
+        else if (doctor_ask(d, s, client_read_from, "/health", &err) == 0 &&
+                 json_walk(slice_of(d->reply.body.data, d->reply.body.len), take_health, &d->health,
+                           &err) == 0)
             d->health.leader = s;
     }
 }
@@ -118,6 +124,15 @@ static bool report_problems(struct doctor *d)
         const char *problem = d->health.problems[i];
         if (is_repetition(d, problem))
             continue;
+        if (strstr(problem, "came from another cluster")) {
+            doctor_find(d, "cluster",
+                        "within the last minute, the leader has refused a message that came from "
+                        "another cluster, but none of the nodes that were asked belongs to one",
+                        "if the members of a former cluster were just stopped, this ends within a "
+                        "minute; otherwise the leader's log names the sender: add its URL to the "
+                        "endpoints");
+            continue;
+        }
         said |= strstr(problem, "commit") != NULL;
         doctor_find(d, "cluster", problem,
                     doctor_has_command(problem) ? "" : "the leader's log says more");

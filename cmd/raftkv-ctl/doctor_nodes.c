@@ -9,8 +9,13 @@
 #include <string.h>
 
 #include "cmd/raftkv-ctl/doctor.h"
+#include "lib/base/clock.h"
 
-enum { BEHIND = 1000 }; /* entries that a follower may lack under load */
+enum {
+    BEHIND = 1000,     /* entries that a follower may lack under load */
+    TRIES = 32,        /* of a question that a load balancer sends to the wrong node ... */
+    RETRY_US = 500000, /* ... within this time, so that a node that hangs is asked once */
+};
 
 /* What a failed check of /readyz calls for. The first row that matches counts. */
 static const struct check_advice {
@@ -62,13 +67,37 @@ static const char *url_of(const struct sighting *s)
     return client_endpoint(s->client, s->at);
 }
 
+/* ---- asking ---- */
+
+int doctor_ask(struct doctor *d, const struct sighting *s, doctor_question *ask, const char *path,
+               struct err *err)
+{
+    uint64_t until_us = clock_now_us() + RETRY_US;
+    for (unsigned tries = 1;; tries++) {
+        int code = ask(s->client, s->at, path, &d->reply, err);
+        bool by_another = s->sender[0] && d->reply.node[0] && strcmp(d->reply.node, s->sender) != 0;
+        bool by_none =
+            !d->reply.node[0] && (d->reply.status >= 500 || (code && d->reply.sends > 0));
+        if (!by_another && !by_none)
+            return code;
+        if (tries < TRIES && clock_now_us() < until_us)
+            continue;
+        if (by_another)
+            return err_set(err, ERR_UNREACHABLE, "%s led to %s first, but now leads to %s",
+                           url_of(s), s->sender, d->reply.node);
+        return code ? code
+                    : err_set(err, ERR_UNREACHABLE, "%s: status %d", url_of(s), d->reply.status);
+    }
+}
+
 /* ---- the survey ---- */
 
 static void sight(struct doctor *d, struct client *client, size_t at, struct sighting *s)
 {
     *s = (struct sighting){.client = client, .at = at};
-    if (client_fetch_from(client, at, "/node", &d->reply, &s->trouble) != 0)
+    if (doctor_ask(d, s, client_fetch_from, "/node", &s->trouble) != 0)
         return;
+    memcpy(s->sender, d->reply.node, sizeof(s->sender));
     s->answers = api_node_decode(reply_body(d), &s->node, &s->trouble) == 0;
     if (s->answers)
         memcpy(s->cluster, d->reply.cluster, sizeof(s->cluster));
@@ -95,13 +124,15 @@ static void survey_endpoints(struct doctor *d)
 {
     struct client *client = d->c->client;
     struct api_status status;
-    struct err err;
     d->endpoint_count = client_endpoint_count(client);
     for (size_t i = 0; i < d->endpoint_count; i++) {
-        sight(d, client, i, &d->endpoints[i]);
-        if (d->endpoints[i].answers &&
-            client_fetch_from(client, i, "/status", &d->reply, &err) == 0 &&
-            api_status_decode(reply_body(d), &status, &err) == 0 && knows_more(&status, &d->status))
+        struct sighting *s = &d->endpoints[i];
+        const struct sighting any_node = {.client = client, .at = i};
+        sight(d, client, i, s);
+        if (s->answers &&
+            doctor_ask(d, &any_node, client_fetch_from, "/status", &s->trouble) == 0 &&
+            api_status_decode(reply_body(d), &status, &s->trouble) == 0 &&
+            knows_more(&status, &d->status))
             d->status = status;
     }
     hex128(d->status.cluster, d->cluster);
@@ -113,6 +144,33 @@ static const struct sighting *endpoint_at(const struct doctor *d, const char *ur
         if (strcmp(url_of(&d->endpoints[i]), url) == 0)
             return &d->endpoints[i];
     return NULL;
+}
+
+/* From outside the cluster's network, a member may answer only at an endpoint, or through one. */
+static void find_detour(struct doctor *d, uint32_t member)
+{
+    const struct api_member *m = &d->status.members[member];
+    const struct sighting *s = doctor_locate(d, member);
+    char path[sizeof("/members//node") + HEX64_BYTES], id[HEX64_BYTES];
+    if (s) {
+        d->members[member] = *s;
+        return;
+    }
+    if (d->status.leader[0] && !m->reachable)
+        return;
+    snprintf(path, sizeof(path), "/members/%s/node", hex64(m->id, id));
+    for (size_t i = 0; i < d->endpoint_count; i++) {
+        struct sighting relay = d->endpoints[i];
+        if (!relay.answers || strcmp(relay.cluster, d->cluster) != 0)
+            continue;
+        relay.relayed = true;
+        relay.sender[0] = '\0';
+        if (doctor_ask(d, &relay, client_fetch_from, path, &relay.trouble) == 0 &&
+            api_node_decode(reply_body(d), &relay.node, &relay.trouble) == 0 &&
+            relay.node.id == m->id)
+            d->members[member] = relay;
+        return;
+    }
 }
 
 int doctor_survey(struct doctor *d, struct err *err)
@@ -135,6 +193,8 @@ int doctor_survey(struct doctor *d, struct err *err)
             d->members[i] = *known;
         else
             sight(d, d->member_client, i, &d->members[i]);
+        if (!d->members[i].answers)
+            find_detour(d, i);
     }
     return code;
 }
@@ -165,7 +225,7 @@ const struct sighting *doctor_locate(const struct doctor *d, uint32_t member)
 /* The lines of /readyz?verbose, valid until the next question. NULL: no answer, as `err` says. */
 static const char *ask_checks(struct doctor *d, const struct sighting *s, struct err *err)
 {
-    if (client_text_from(s->client, s->at, "/readyz?verbose", &d->reply, err) != 0)
+    if (doctor_ask(d, s, client_text_from, "/readyz?verbose", err) != 0)
         return NULL;
     return d->reply.body.len > 0 ? (const char *)d->reply.body.data : "";
 }
@@ -242,7 +302,12 @@ static bool report_checks(struct doctor *d, uint32_t member, const char *checks)
         if (is_consequence(d, name, a, checks) || (leaderless && d->leaderless_told))
             continue;
         d->leaderless_told |= leaderless;
-        doctor_find(d, name, detail_of(line.text), a->advice);
+        if (is_member(d, &d->members[member], member) && strstr(line.text, "until member add"))
+            doctor_find(d, name, "was added, but has not entered the cluster yet",
+                        "if that lasts, its disk hangs or the leader does not reach it: see its "
+                        "log and the system's");
+        else
+            doctor_find(d, name, detail_of(line.text), a->advice);
     }
     return rest != checks;
 }
@@ -314,9 +379,12 @@ static void examine_member(struct doctor *d, uint32_t member)
         report_impostor(d, member);
         return;
     }
-    const char *checks = s->answers ? ask_checks(d, s, &err) : NULL;
+    const char *checks = s->relayed ? "" : s->answers ? ask_checks(d, s, &err) : NULL;
     if (!checks) {
         report_silent(d, member, err.text);
+    } else if (s->relayed && !s->node.ready) {
+        doctor_find(d, m->name, "is not ready, and can be reached only through another member",
+                    "to see why, run doctor with an endpoint that leads to @");
     } else if (report_checks(d, member, checks)) {
         return;
     } else if (d->status.leader[0] && !m->reachable) {
@@ -368,11 +436,47 @@ static void report_outsider(struct doctor *d, const struct sighting *s)
     doctor_find(d, url_of(s), what.text, advice);
 }
 
+/* Reports a node that has the ids of a member but another name, and returns whether it is one. */
+static bool report_clone(struct doctor *d, const struct sighting *s)
+{
+    char id[HEX64_BYTES];
+    struct err what;
+    for (uint32_t i = 0; i < d->status.member_count; i++) {
+        const struct api_member *m = &d->status.members[i];
+        if (!is_member(d, s, i) || strcmp(m->name, s->node.name) == 0)
+            continue;
+        err_set(&what, 0,
+                "%s and %s have the same member id, %s: they run on copies of one data directory",
+                s->node.name, m->name, hex64(m->id, id));
+        doctor_find(d, url_of(s), what.text,
+                    "each copy may take writes of its own, so keep all data directories. Decide "
+                    "which node is to go on; stop the others, move their directories away, and "
+                    "start them with --join and the URL of that node");
+        return true;
+    }
+    return false;
+}
+
+/* Without a status, only a node's own word shows that it is not a member. */
+static bool membership_is_unknown(const struct doctor *d, const struct sighting *s)
+{
+    return d->status.member_count == 0 && s->cluster[0] && strcmp(s->node.state, "removed") != 0;
+}
+
+static void report_without_status(struct doctor *d, const struct sighting *s)
+{
+    struct err what;
+    err_set(&what, 0, "%s answers, but the list of members could not be read: %s", s->node.name,
+            s->trouble.text[0] ? s->trouble.text : "it knows of none yet");
+    doctor_find(d, url_of(s), what.text,
+                "run doctor again, with the members' own URLs as endpoints");
+}
+
 void doctor_examine_endpoints(struct doctor *d)
 {
     for (size_t i = 0; i < d->endpoint_count; i++) {
         const struct sighting *s = &d->endpoints[i];
-        if (is_covered(d, s) || endpoint_at(d, url_of(s)) != s)
+        if (endpoint_at(d, url_of(s)) != s || report_clone(d, s) || is_covered(d, s))
             continue;
         if (!s->answers)
             doctor_find(d, url_of(s), s->trouble.text,
@@ -380,6 +484,8 @@ void doctor_examine_endpoints(struct doctor *d)
                             ? "no member has this address: correct the list of endpoints, or "
                               "start what should answer there"
                             : "start it, or correct the list of endpoints");
+        else if (membership_is_unknown(d, s))
+            report_without_status(d, s);
         else if (is_foreign(d, s))
             report_foreign(d, url_of(s), s, two_clusters_advice);
         else

@@ -47,6 +47,8 @@ struct member_clients {
     void (*applying)(void *self, struct entry *const *entries, size_t count);
     /* The state machine starts from the state at `index`: at startup, or from a snapshot. */
     void (*state_replaced)(void *self, raft_index index);
+    /* Takes back a call that must go to another leader. */
+    void (*forward)(void *self, struct api_call *call);
     bool (*reads_hang)(void *self); /* the state machine has stopped answering reads */
     void (*stepped)(void *self, const struct raft *raft,
                     uint64_t now_us); /* after each Raft event */

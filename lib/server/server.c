@@ -262,6 +262,11 @@ static void state_replaced(void *server, raft_index index)
     read_cache_reset(s->cache, index);
 }
 
+static void forward(void *server, struct api_call *call)
+{
+    forward_call(server, call);
+}
+
 static bool reads_hang(void *server)
 {
     return watchdog_reads_hang(server);
@@ -284,6 +289,7 @@ struct server *server_new(struct loop *loop, struct member *member,
                                            .answer = answered,
                                            .applying = applying,
                                            .state_replaced = state_replaced,
+                                           .forward = forward,
                                            .reads_hang = reads_hang,
                                            .stepped = stepped};
     s->options = *options;

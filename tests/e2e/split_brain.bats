@@ -51,9 +51,12 @@ well() { ctl doctor >/dev/null; }
 @test "restored on one member while the others serve: nobody is told to give up a healthy member" {
     local name
     backed_up_cluster
-    restore_in_place node3
+    run -0 restore_in_place node3
+    assert_output --regexp 'If a majority .* still serves, leave .*member replace.*If the former cluster is lost.*away and keep them'
+    refute_output --partial empty
     restart_node node3
     refuses node3 --cluster
+    grep -F -- '--standby in place of --cluster or --join' "$(log_of node3)"
     grep -F "member replace node3 node3 $(url_of node3)" "$(log_of node3)"
     ctl put color green
 
@@ -61,7 +64,8 @@ well() { ctl doctor >/dev/null; }
     start_node node3
     wait_until "$E2E_WAIT_SECONDS" problem_named node3 'another cluster'
     run -4 ctl --endpoints "$(url_of node3)" doctor
-    assert_output --partial 'another cluster'
+    assert_output --regexp 'another cluster.*this ends within a minute; otherwise'
+    refute_output --partial 'run raftkv-ctl doctor'
     run -4 ctl --endpoints "$(url_of node3),$(url_of node1)" doctor
     assert_line --index 0 --regexp '^node3: the node node3 at .* belongs to a different cluster'
     assert_line --index 1 --partial 'member replace node3 node3 URL'
@@ -95,4 +99,21 @@ well() { ctl doctor >/dev/null; }
     refuses node2 --standby
     start_node node2 --cluster "node2=$(url_of node2)"
     wait_ready node2
+}
+
+@test "copies of one restored directory are reported by doctor and by check replicas" {
+    start_node node1
+    wait_ready
+    ctl backup "$BATS_TEST_TMPDIR/backup.db"
+    backup=$BATS_TEST_TMPDIR/backup.db restore_in_place node1
+    prepare_node node2
+    cp -aT "$(data_dir_of node1)" "$(data_dir_of node2)"
+    start_node node1
+    start_node node2
+    wait_ready node1 node2
+    run -4 ctl doctor
+    assert_line --index 0 --regexp 'node[12] and node[12] have the same member id'
+    run "$RAFTKV_BIN/raftkv-check" replicas --endpoints "$(endpoints)"
+    assert_output --partial 'have the same member id'
+    assert_regex "${lines[-1]}" '^result: something is wrong'
 }
