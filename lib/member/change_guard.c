@@ -142,7 +142,7 @@ static bool needs_check(const struct member *me, const struct raft_change *chang
     return false;
 }
 
-static void refuse(struct member *me, const struct held_change *h, const char *reason)
+static void refuse(const struct held_change *h, const char *reason)
 {
     struct api_error e = {.code = ERR_CONFLICT, .outcome = OUTCOME_NOT_APPLIED};
     char quoted[2 * sizeof(e.message)];
@@ -168,7 +168,7 @@ static void refuse_for(struct member *me, const struct held_change *h, const str
             "the cluster would have no reachable majority. It needs %u of the %u %s, but "
             "%s. Bring back or remove the failed members first",
             majority_of(set), set->count, set->name, names);
-    refuse(me, h, why.text);
+    refuse(h, why.text);
 }
 
 /* Expiring a session that has not expired changes nothing, and members of every release can read
@@ -201,9 +201,8 @@ static bool await_successor(struct member *me, const struct held_change *h, uint
     } else if (raft_state(raft) == RAFT_LEADER) {
         if (raft_transfer_target(raft) != 0)
             return false;
-        refuse(me, h,
-               "the leader is to leave, but no other voter has taken over leadership, so the "
-               "cluster might have no reachable majority. Check the network between the others");
+        refuse(h, "the leader is to leave, but no other voter has taken over leadership, so the "
+                  "cluster might have no reachable majority. Check the network between the others");
     } else if (member_leader(me) && raft_commit_index(raft) > h->last_own) {
         call->request.timeout_ms = (h->order.deadline_us - now_us) / 1000 + 1;
         me->clients.forward(me->clients.self, call);

@@ -28,7 +28,7 @@
  * - snapshots_source.c: the copy of kv.db that is sent, or kv.db itself
  * - snapshots_receive.c: receiving, installing
  * - snapshots_hold.c: the log that a receiver goes on from
- * - http_backup.c: the state for somebody who is no member
+ * - backup.c: the state for somebody who is no member
  */
 #ifndef RAFTKV_MEMBER_SNAPSHOTS_INTERNAL_H
 #define RAFTKV_MEMBER_SNAPSHOTS_INTERNAL_H
@@ -221,7 +221,7 @@ bool snapshots_space(const struct snapshots *s, uint64_t bytes);
 void snapshots_hold(struct snapshots *s, raft_id peer, raft_index from);
 void snapshots_hold_poll(struct snapshots *s, uint64_t now_us); /* once a second */
 
-/* http_backup.c, on the helper's thread */
+/* backup.c, on the helper's thread */
 void backup_run_read(struct snapshots *s);
 /* … and on the loop's */
 void backup_poll(struct snapshots *s, uint64_t now_us); /* once a second */

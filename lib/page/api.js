@@ -1,4 +1,4 @@
-/* What nodes say (http_debug.c, survey.c), and how they are asked. */
+/* What nodes say (debug.c, survey.c), and how they are asked. */
 
 /**
  * @typedef {{key?: string, key_base64?: string, value?: string, value_base64?: string}} Bytes

@@ -62,7 +62,7 @@ static void note_taken(struct sim *s, struct sim_job *job, const struct raft *r,
         (struct sim_accepted){.index = index, .term = job->taken_in, .change = job->change};
 }
 
-/* Who has met the cluster comes back only if its addition came to nothing (http_members.c). */
+/* Who has met the cluster comes back only if its addition came to nothing (member/changes.c). */
 static bool is_welcome(const struct sim_node *newcomer, const struct membership *m)
 {
     return !newcomer->replica || newcomer->disk.hard.term == 0 ||
