@@ -86,6 +86,21 @@ static int decode_response(const struct api_request *q, const struct http_result
     return api_status_decode(result->body, &d->status, &err);
 }
 
+/* A garbled reply to a write leaves its outcome unknown. One to a read is as good as none. */
+static const struct api_response *response_of(const struct server_attempt *attempt,
+                                              const struct http_result *result, struct decoded *d)
+{
+    if (decode_response(attempt->request, result, d) == 0)
+        return &d->response;
+    if (!(server_access(attempt->request->op) & API_WRITES))
+        return NULL;
+    api_error_set(&d->error, ERR_INTERNAL, OUTCOME_UNKNOWN,
+                  "the reply of the leader %s, with HTTP status %d, cannot be decoded",
+                  attempt->leader, result->status);
+    d->response = (struct api_response){.error = &d->error};
+    return &d->response;
+}
+
 /* A node without free connections refuses a request before reading it. A proxy may know less, so
  * this is believed only of a node's own error, or of the bare refusal that only a node sends without
  * a Date header. */
@@ -110,8 +125,8 @@ static void call_ended(void *argument, const struct http_result *result)
         ended.responder = http_result_header(result, "RaftKV-Node");
     if (!ended.responder || strcmp(ended.responder, attempt->leader) != 0)
         http_result_misdirected(result);
-    if (ended.responder && decode_response(attempt->request, result, &decoded) == 0)
-        ended.response = &decoded.response;
+    if (ended.responder)
+        ended.response = response_of(attempt, result, &decoded);
     ended.refused_unread = ended.replied && !ended.responder && refused_unread(result);
     attempt->ended(attempt, &ended);
 }

@@ -77,7 +77,6 @@ static bool abandoned(void *server, const struct forward_item *item)
 
 /* ---- attempts ---- */
 
-/* A reply that cannot be decoded says no more about the outcome than a missing one. */
 static enum forward_responder responder_of(const struct server_attempt *attempt,
                                            const struct server_attempt_result *result)
 {

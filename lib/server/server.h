@@ -50,7 +50,7 @@ struct server_attempt_result {
     bool replied;          /* something has replied, though possibly not a node */
     const char *responder; /* the name of the node that has replied, or NULL */
     bool refused_unread;   /* a node without free connections has refused the request unread */
-    const struct api_response *response; /* of the responder; NULL if it cannot be decoded */
+    const struct api_response *response; /* of the responder; NULL if it is unusable */
 };
 
 /* One transmission of a request. It stays in place until the link has called `ended`. */

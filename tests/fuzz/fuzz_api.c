@@ -263,6 +263,17 @@ static void fuzz_batch(struct slice body)
     FUZZ_CHECK(api_batch_reply_encode(slice_of_buf(&writes), &result, &text) == 0);
     FUZZ_CHECK(api_batch_reply_decode(slice_of_buf(&text), &reply, NULL) == 0);
     FUZZ_CHECK(reply.puts + reply.deletes == count && reply.deleted == 0);
+    FUZZ_CHECK(api_batch_result_decode(slice_of_buf(&text), c.writes, &result, NULL) == 0);
+    api_batch_result_decode(body, c.writes, &result, NULL); /* any text is a possible reply */
+
+    struct buf forwarded;
+    buf_clear(&text);
+    FUZZ_CHECK(api_batch_encode(c.writes, &text) == 0);
+    FUZZ_CHECK(text.len <= 2 * writes.len + (size_t)count * API_BATCH_OP_BYTES);
+    FUZZ_CHECK(api_batch_decode(slice_of_buf(&text), LIMIT_VALUE_BYTES_DEFAULT, &forwarded, &count,
+                                &e) == 0);
+    FUZZ_CHECK(slice_compare(slice_of_buf(&forwarded), c.writes) == 0);
+    buf_release(&forwarded);
     buf_release(&text);
     buf_release(&writes);
 }

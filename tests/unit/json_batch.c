@@ -218,6 +218,43 @@ static void test_random(void)
     ok(taken > rounds / 20 && taken < rounds - rounds / 20, "both happened");
 }
 
+/* A follower encodes a batch again for the leader, and decodes the leader's reply. */
+static void test_forwarding(void)
+{
+    static const char body[] = "{\"ops\":[" D("gone") "," D("absent") "," P(
+        "empty", "") ","
+                     "{\"op\":\"put\",\"key\":\"text\",\"value\":\"\\u0022\\u00e9\\n\"},"
+                     "{\"op\":\"put\",\"key_base64\":\"/wA=\","
+                     "\"value_base64\":\"AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB\"}]}";
+    const struct apply_result sent = {.version = 7, .timestamp_ms = 9, .batch_existed = {1 << 2}};
+    struct apply_result received = {0};
+    struct buf writes, again, text;
+    struct api_error e;
+    uint32_t count;
+    buf_init(&text, 4096);
+    must(api_batch_decode(slice_str(body), VALUE_MAX, &writes, &count, &e) == 0);
+    const struct slice original = slice_of(writes.data, writes.len);
+
+    must(api_batch_encode(original, &text) == 0);
+    ok(!strstr((const char *)text.data, "\\u0001"), "control characters do not inflate the text");
+    must(api_batch_decode(slice_of(text.data, text.len), VALUE_MAX, &again, &count, &e) == 0);
+    ok(slice_compare(original, slice_of(again.data, again.len)) == 0, "the writes are unchanged");
+
+    buf_clear(&text);
+    must(api_batch_reply_encode(original, &sent, &text) == 0);
+    is_i64(api_batch_result_decode(slice_of(text.data, text.len), original, &received, NULL), 0,
+           "the reply is decoded");
+    ok(received.version == 7 && received.timestamp_ms == 9 &&
+           memcmp(received.batch_existed, sent.batch_existed, sizeof(sent.batch_existed)) == 0,
+       "it says which deleted keys existed");
+    is_i64(api_batch_result_decode(slice_str("{\"version\":7,\"timestamp\":9,\"deletes\":[]}"),
+                                   original, &received, NULL),
+           ERR_BAD_REQUEST, "a reply that lacks a delete is refused");
+    buf_release(&writes);
+    buf_release(&again);
+    buf_release(&text);
+}
+
 int main(void)
 {
     test_good();
@@ -225,6 +262,7 @@ int main(void)
     test_limits();
     test_line();
     test_reply();
+    test_forwarding();
     test_random();
     return done();
 }
