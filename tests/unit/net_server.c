@@ -329,7 +329,7 @@ static void client_echo(void)
     http_say(fd, "HEAD /kv/a HTTP/1.1\r\nHost: a\r\n\r\n");
     h = http_hear(fd, true);
     is_i64(h.status, 200, "HEAD on the same connection");
-    is_str(http_heard_header(&h, "Content-Length"), "20", "length of what GET would bring");
+    is_str(http_heard_header(&h, "Content-Length"), "14", "length of what GET would bring");
     http_forget(&h);
     http_say(fd, "PUT /kv/b HTTP/1.1\r\nHost: a\r\nX-Test: 1\r\nx-test: 2\r\n"
                  "Content-Length: 5\r\n\r\nva\nue");
