@@ -9,6 +9,7 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "lib/base/check.h"
@@ -309,6 +310,17 @@ static uint64_t away_us(struct sim *s)
                : sim_draw(&s->returns, life_us - sim_min(life_us, SIM_AWAY_US / 2), SIM_AWAY_US);
 }
 
+/* The tests of the simulator's own reports need runs that fail. In builds for tests, this variable
+ * makes clients repeat a write of unknown outcome even without a session, so it is applied twice. */
+static bool retries_carelessly(void)
+{
+#ifdef RAFTKV_TEST_VFS
+    return getenv("RAFTKV_TEST_CARELESS_CLIENTS") != NULL;
+#else
+    return false;
+#endif
+}
+
 static void again(struct sim *s, struct sim_client *c, bool may_be_applied)
 {
     const struct sim_record *r = &s->model.records[c->record];
@@ -316,7 +328,7 @@ static void again(struct sim *s, struct sim_client *c, bool may_be_applied)
     c->doubt |= may_be_applied && writes;
     c->op_generation = 0;
     c->node = 0; /* another one, perhaps */
-    if (c->tries >= s->plan.tries || (c->doubt && r->session == 0)) {
+    if (c->tries >= s->plan.tries || (c->doubt && r->session == 0 && !retries_carelessly())) {
         give_up(s, c, writes && !c->doubt);
         return;
     }

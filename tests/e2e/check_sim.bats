@@ -103,13 +103,19 @@ check() {
     done
 }
 
-# Its nodes keep a single session: see "Known and left" in DESIGN.md.
+# The build for tests can make clients repeat writes that have no session.
 @test "sim: a seed that fails ends in a scenario file that fails alike" {
     cd "$BATS_TEST_TMPDIR"
-    run check sim --seed 635717 --story story
+    local RAFTKV_BIN=$RAFTKV_TEST_BIN seed
+    export RAFTKV_TEST_CARELESS_CLIENTS=1
+    local options=(--nodes 3 --clients 2 --until 3s --without sessions)
+    for seed in {1..50}; do
+        run check sim --seed "$seed" "${options[@]}" --story story
+        [ "$status" = 0 ] || break
+    done
     assert_failure 9
     assert_equal "${output#*were tried):$'\n\n'}" "$(<story)"
-    grep -q '^simulate --seed 635717 .*--faults ' story
+    grep -q "^simulate --seed $seed .*--faults " story
     run check scenario story
     assert_failure 9
     assert_output --regexp '^story:[0-9]+: BREACH: .* is applied twice, at [0-9]+ and [0-9]+$'
