@@ -32,6 +32,19 @@ put_at_once() { # NODE COUNT TIMEOUT
     same_everywhere
 }
 
+@test "the leader hangs: a resent write whose condition fails is told so" {
+    local lead other
+    start_cluster 3 --election-timeout 1s
+    lead=$(leader)
+    other=$(followers | head -n 1)
+    put "$other" taken x
+    pause_node "$lead"
+    http PUT "$other" '/kv/taken?timeout=20s' -d y -H 'If-None-Match: *' -H 'RaftKV-Client: c' -H 'RaftKV-Seq: 1'
+    replied 412
+    holds '.error.code == "precondition_failed"'
+    resume_node "$lead"
+}
+
 @test "the leader hangs: what never left the follower is done by the next one" {
     local lead other
     start_cluster 3 --election-timeout 1s
