@@ -132,6 +132,8 @@ static void turn(struct sim_node *n)
     n->due_us[SIM_DUE_TURN] = UINT64_MAX;
     n->ledger.wall_ms = sim_wall_ms(n);
     replica_turn(n->replica, sim_clock(n), n->ledger.wall_ms);
+    sim_health_turn(n);
+    sim_discovery_turn(n);
 }
 
 void sim_node_room(struct sim_node *n)
@@ -147,6 +149,8 @@ static void second_passed(struct sim_node *n)
         replica_probe_disk(n->replica, sim_clock(n));
     if (raft_leader_ready(replica_raft(n->replica)) && !replica_installing(n->replica))
         sim_state_expired(n);
+    sim_health_look(n);
+    sim_discovery_look(n);
 }
 
 void sim_node_next(struct sim_node *n)
@@ -182,13 +186,16 @@ void sim_node_next(struct sim_node *n)
 
 static void note_membership(void *self, const struct membership *latest)
 {
-    (void)self;
-    (void)latest;
+    struct sim_node *n = self;
+    if (n->discovery)
+        discovery_membership(n->discovery, latest);
 }
 
 static void note_state(void *self)
 {
-    (void)self;
+    struct sim_node *n = self;
+    if (n->discovery)
+        discovery_state_changed(n->discovery);
 }
 
 static struct replica_options replica_limits(const struct sim_node *n)
@@ -325,6 +332,8 @@ void sim_node_start(struct sim_node *n)
     sim_check_started(n);
     witness_start(n, start.fresh);
     audit_start(n);
+    sim_health_start(n);
+    sim_discovery_start(n);
     n->wake_us = n->calls = 0;
     n->due_us[SIM_DUE_FLUSH] = s->now_us + s->plan.flush_us;
     n->due_us[SIM_DUE_SECOND] = s->now_us + prng_below(&s->state, SIM_SECOND_US);
@@ -340,6 +349,7 @@ void sim_node_kill(struct sim_node *n, bool power)
     sim_note(s, n->id, power ? "loses its power" : "is killed");
     n->life++;
     n->dying = true;
+    sim_discovery_end(n);
     replica_free(n->replica);
     n->replica = NULL;
     sim_snapshot_crash(n);

@@ -149,7 +149,7 @@ static void draw_trait(struct sim_plan *p, struct prng *g, const struct sim_setu
 {
     bool seldom = trait == SIM_WITH_LINES || trait == SIM_WITH_OPTIONS ||
                   trait == SIM_WITH_RETURNS || trait == SIM_WITH_NEWCOMERS ||
-                  trait == SIM_WITH_LAGGARD;
+                  trait == SIM_WITH_LAGGARD || trait == SIM_WITH_MOVES;
     bool often = trait == SIM_WITH_LIMITS || trait == SIM_WITH_PAIRS || trait == SIM_WITH_COPIES ||
                  trait >= SIM_WITH_AMBUSHES;
     bool on = trait == SIM_WITH_CODEC    ? prng_chance(g, 1, 32)
@@ -262,6 +262,7 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
     draw_laggard(p, &g, setup);
     draw_trait(p, &g, setup, SIM_WITH_BURSTS);
     draw_hardships(p, &g, setup);
+    draw_trait(p, &g, setup, SIM_WITH_MOVES);
     if (setup->clients > 0 && setup->clients < p->clients)
         p->clients = (uint32_t)setup->clients;
 }

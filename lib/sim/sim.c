@@ -160,6 +160,9 @@ static void do_event(struct sim *s, const struct sim_event *e)
     case SIM_REQUEST:
     case SIM_REPLY:
     case SIM_FAILED: sim_net_event(s, e); break;
+    case SIM_HELLO:
+    case SIM_HELLO_ANSWER:
+    case SIM_HELLO_FAILED: sim_hello_event(s, e); break;
     case SIM_LINE: sim_line_event(s, e); break;
     case SIM_COPIED:
     case SIM_ARRIVED:
@@ -239,10 +242,10 @@ static struct sim *make(const struct sim_setup *setup, struct sim_result *result
     s->now_us = SIM_START_US;
     memset(s->turns, 0xff, sizeof(s->turns)); /* nobody's, ever */
     prng_seed(&g, setup->seed ^ 0x5eed);
-    struct prng *const streams[] = {&s->net,     &s->disk,    &s->state,    &s->client,
-                                    &s->fault,   &s->admin,   &s->clock,    &s->batches,
-                                    &s->options, &s->returns, &s->restarts, &s->copies,
-                                    &s->limits,  &s->errors,  &s->backups,  &s->rivals};
+    struct prng *const streams[] = {&s->net,      &s->disk,   &s->state,   &s->client,  &s->fault,
+                                    &s->admin,    &s->clock,  &s->batches, &s->options, &s->returns,
+                                    &s->restarts, &s->copies, &s->limits,  &s->errors,  &s->backups,
+                                    &s->rivals,   &s->moves};
     for (size_t i = 0; i < sizeof(streams) / sizeof(streams[0]); i++)
         prng_seed(streams[i], prng_next(&g));
     return s;
@@ -251,6 +254,7 @@ static struct sim *make(const struct sim_setup *setup, struct sim_result *result
 static void dispose(struct sim *s)
 {
     sim_net_free(s);
+    sim_hellos_free(s);
     sim_model_free(s);
     sim_older_free(s);
     base_map_free(s->backup.copy);

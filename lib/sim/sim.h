@@ -107,7 +107,8 @@ enum sim_fault_kind {
     X(LAGGARD, "laggard", "one disk is slow for as long as there are faults")                      \
     X(BURSTS, "bursts", "leaders pause between bursts of appends, and of proposals")               \
     X(HARDSHIPS, "hardships",                                                                      \
-      "a majority must commit beside full or dead disks and diverged states")
+      "a majority must commit beside full or dead disks and diverged states")                      \
+    X(MOVES, "moves", "members come back at other addresses")
 
 enum sim_trait {
 #define SIM_TRAIT_ENUM_(id, word, sentence) SIM_WITH_##id,

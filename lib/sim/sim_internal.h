@@ -9,6 +9,9 @@
  * - state.c: state machine, flusher, snapshots and their installation
  * - base.c: kv.db as the state machine reads it
  * - net.c: messages between nodes
+ * - hello.c: address discovery and its hellos
+ * - moves.c: members come back at other addresses
+ * - health.c: what /health says, against what clients experience
  * - line.c: how long large ones take
  * - client.c: clients, what they ask, when they try again
  * - keys.c: their keys, values and commands
@@ -35,6 +38,8 @@
 
 #include "lib/base/prng.h"
 #include "lib/kv/base_map.h"
+#include "lib/policy/discovery.h"
+#include "lib/policy/health.h"
 #include "lib/replica/replica.h"
 #include "lib/sim/audit.h"
 #include "lib/sim/model.h"
@@ -66,6 +71,9 @@ enum sim_event_kind {
     SIM_REQUEST, /* a message arrives: exchange */
     SIM_REPLY,
     SIM_FAILED,
+    SIM_HELLO, /* a hello arrives: hello */
+    SIM_HELLO_ANSWER,
+    SIM_HELLO_FAILED,
     SIM_LINE,   /* the next message is through: line */
     SIM_COPIED, /* a snapshot was copied: transfer */
     SIM_ARRIVED,
@@ -123,6 +131,7 @@ struct sim_exchange {
     enum peer_condition condition;
     uint64_t arrived_us; /* by the clock of the receiver */
     uint32_t next_free;
+    struct peer_troubles troubles; /* of a heartbeat */
 };
 
 struct sim_timeout {
@@ -325,6 +334,18 @@ struct sim_node {
     uint64_t slow_until_us; /* its links */
     uint64_t flap_until_us;
     uint32_t echo; /* bits by type: the next such request to it arrives many times */
+
+    uint32_t port;                      /* at which it listens, or will after its next start */
+    uint32_t routes[SIM_NODES_MAX + 1]; /* the ports to which it sends */
+    struct member_address advertised;
+    struct discovery *discovery; /* NULL: it is down, or members do not move in this run */
+    struct health_view health;
+    struct peer_troubles tells; /* in its heartbeats */
+    struct sim_unserved {       /* writes that it was asked for while it called itself writable */
+        uint32_t writes;
+        uint64_t since_us, asked_us, watched_us;
+        raft_index commit; /* of the cluster, all that time */
+    } unserved;
 };
 
 /* ---- what is known of logs ---- */
@@ -397,7 +418,7 @@ struct sim {
     struct sim_queue queue;
 
     struct prng net, disk, state, client, fault, admin, clock, batches, options, returns, restarts,
-        limits, copies, errors, backups, rivals;
+        limits, copies, errors, backups, rivals, moves;
     raft_id victim;       /* of the last fault */
     uint64_t faults_left; /* bits by number: they are still to begin */
 
@@ -418,6 +439,10 @@ struct sim {
     size_t timeout_first, timeout_count, timeout_room;
     uint64_t lossy_until_us;
     struct sim_line *lines; /* by sender and receiver; NULL: not needed yet */
+    struct sim_hello **hellos;
+    size_t hello_count, hello_room;
+    struct member_address seeds[SIM_NODES_MAX]; /* for the nodes that start from now on */
+    uint32_t seed_count;
 
     struct sim_transfer transfers[SIM_NODES_MAX * SIM_NODES_MAX];
     uint32_t transfers_used;    /* the others never were */
@@ -577,8 +602,39 @@ uint64_t sim_net_timeout_us(const struct sim *s);
 uint64_t sim_net_patience_us(uint64_t bytes); /* so long a reply is waited for */
 void sim_net_crash(struct sim_node *n);
 void sim_net_free(struct sim *s);
-/* false: it is lost. */
+/* When a message arrives; false: it is lost. sim_net_latency sends it to the address that its sender
+ * has for the receiver. sim_net_link needs no address, like a reply on an open connection. */
 bool sim_net_latency(struct sim *s, raft_id from, raft_id to, uint64_t *at_us);
+bool sim_net_link(struct sim *s, raft_id from, raft_id to, uint64_t *at_us);
+
+/* hello.c */
+struct member_address sim_address(raft_id id, uint32_t port);
+uint32_t sim_port_of(const char *url);
+bool sim_finds(const struct sim *s, raft_id from, raft_id to); /* it has the current address */
+void sim_hello_event(struct sim *s, const struct sim_event *e);
+void sim_hellos_free(struct sim *s);
+void sim_discovery_start(struct sim_node *n);
+void sim_discovery_end(struct sim_node *n);
+void sim_discovery_look(struct sim_node *n);
+void sim_discovery_turn(struct sim_node *n);
+
+/* moves.c */
+bool sim_may_move(const struct sim_node *n);
+void sim_move(struct sim_node *n); /* it must be down, or be killed at once */
+bool sim_addresses_logged(const struct sim *s, const struct membership *m);
+/* Makes sure that members can find each other. Returns, as bits by id, the nodes that they need. */
+uint32_t sim_moves_end(struct sim *s);
+void sim_relocation(struct sim *s);
+
+/* health.c */
+void sim_health_start(struct sim_node *n);
+void sim_health_look(struct sim_node *n);
+void sim_health_turn(struct sim_node *n);
+void sim_health_send(const struct sim_node *n, struct peer_troubles *out); /* `out` is empty */
+void sim_health_asked(struct sim_node *n);                                 /* for a write */
+/* For so long a node may call itself writable while nothing is committed. */
+uint64_t sim_health_bound_us(const struct sim *s);
+void sim_health_calm(struct sim *s, struct witness_sets sets, uint32_t wiped);
 
 /* line.c */
 uint64_t sim_entry_bytes(const struct sim *s, const struct entry *e);
@@ -657,6 +713,7 @@ void sim_end(struct sim *s);
 void sim_everybody_agrees(struct sim *s);
 /* Bits by id: as many nodes as a majority can do without, `first` among them if possible. */
 uint32_t sim_spare(struct sim *s, uint32_t first, uint32_t never);
+bool sim_join(struct sim *s); /* adds s->joiner; false: it has not become a voter */
 void sim_freeze(struct sim *s, uint32_t nodes);
 /* Clients write, and one of them must succeed within a bound. `when` ends the verdict's sentence. */
 void sim_write_succeeds(struct sim *s, const char *when);
