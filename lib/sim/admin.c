@@ -26,14 +26,6 @@ void sim_admin_job(struct sim *s, const struct raft_change *change, bool until_d
         sim_push(s, s->now_us, SIM_ADMIN, 0, 0);
 }
 
-static struct member_address address_of(raft_id id, uint32_t port)
-{
-    struct member_address a = {.id = id};
-    snprintf(a.name, sizeof(a.name), "n%" PRIu64, id);
-    snprintf(a.url, sizeof(a.url), "http://n%" PRIu64 ":%u", id, port);
-    return a;
-}
-
 static bool is_done(struct sim *s, const struct sim_job *job)
 {
     raft_id leader = sim_leader(s);
@@ -109,10 +101,11 @@ static bool ask(struct sim *s, struct sim_job *job)
         return true;
     }
     if (adds)
-        ask_as_another(n, job->change, address_of(added, 0));
+        ask_as_another(n, job->change, sim_address(added, s->nodes[added].port));
     raft_index before = raft_configuration_latest(r)->index;
     bool moves = job->change.kind == RAFT_MOVE; /* to the port with the number of its entry */
-    struct member_address address = address_of(added, moves ? (uint32_t)raft_last_index(r) + 1 : 0);
+    struct member_address address =
+        sim_address(added, moves ? (uint32_t)raft_last_index(r) + 1 : s->nodes[added].port);
     int code = replica_change(n->replica, &job->change, adds || moves ? &address : NULL,
                               sim_clock(n), &err);
     if (code == 0)
@@ -169,8 +162,10 @@ void sim_admin_committed(struct sim *s, const struct membership *m)
             ports[a->change.id] = (uint32_t)index;
     }
     for (raft_id id = 1; id <= s->node_count; id++) {
-        const struct member_address *has = membership_by_id(m, id),
-                                    want = address_of(id, ports[id]);
+        const struct member_address *has = membership_by_id(m, id);
+        if (has && sim_has(s, SIM_WITH_MOVES)) /* any port that it has had */
+            ports[id] = (uint32_t)sim_min(sim_port_of(has->url), s->nodes[id].port);
+        const struct member_address want = sim_address(id, ports[id]);
         ports[id] = has ? ports[id] : 0;
         SIM_MUST(&s->nodes[id],
                  !has || (strcmp(has->name, want.name) == 0 && strcmp(has->url, want.url) == 0),

@@ -41,6 +41,7 @@ void audit_route(struct sim_node *n, size_t bytes, bool deletes, bool forwarded,
                    backlog + l->write_bytes + bytes > n->options.pending_bytes_max ||
                    backlog + l->write_footprint + l->overlay_bytes > n->options.overlay_bytes_max)},
     };
+    sim_health_asked(n);
     bool founded = route == (leads ? REPLICA_HERE : REPLICA_FORWARD);
     for (size_t i = 0; i < sizeof(reasons) / sizeof(reasons[0]); i++) {
         SIM_MUST(n, route == REPLICA_REFUSE || !reasons[i].holds,
@@ -78,7 +79,7 @@ static void begins_to_lead(struct sim_node *n, uint64_t now_us)
     struct command c;
     if (e && e->kind == RAFT_NORMAL && command_decode(slice_of(e->data, e->size), &c, NULL) == 0)
         l->time_ms = sim_max(l->time_ms, c.cluster_time_ms);
-    l->led_us = l->commit_us = now_us;
+    l->led_us = now_us;
     l->own_bytes = l->own_footprint = 0;
     for (raft_id id = 1; id <= SIM_NODES_MAX; id++)
         l->peers[id].condition = PEER_SOUND;
@@ -220,8 +221,6 @@ void audit_step(struct sim_node *n, const struct raft_event *event, const struct
     bool led = raft_state(n->before) == RAFT_LEADER;
     SIM_MUST(n, !n->installing, "steps its core while a snapshot is installed");
     l->at_once = false;
-    if (u->commit > raft_commit_index(n->before) || u->commit == raft_last_index(n->before))
-        l->commit_us = event->now_us;
     if (event->type == RAFT_MESSAGE)
         audit_message(n, event->message);
     else if (event->type == RAFT_UNREACHABLE)
@@ -376,10 +375,8 @@ void audit_rest(struct sim_node *n)
              "is fenced without a reason, or its core does not know");
     check_requests(n, wake_us);
     check_memory(n, r);
-    if (leads) {
+    if (leads)
         audit_wire(n);
-        audit_health(n);
-    }
     if (n->disk.queue_count == 0)
         check_disk(n, r);
 }

@@ -5,7 +5,7 @@
  * - audit.c: clients' requests, the cluster's time, the state machine, stalls, the disk
  * - audit_peers.c: appends on the wire, refusals, room
  * - audit_log.c: where the log is cut, which snapshots are taken in
- * - audit_health.c: memory while nothing commits, disks that hang, what is said of writes
+ * - audit_health.c: memory while nothing commits, disks that hang
  * - audit_digests.c: who is fenced
  */
 #ifndef RAFTKV_SIM_AUDIT_H
@@ -49,7 +49,6 @@ struct ledger {
     uint64_t overlay_us;               /* when it last shrank, or was below its last quarter */
     uint64_t own_bytes, own_footprint; /* of the commands of its term that are not applied */
     uint64_t largest_bytes;            /* of any entry that it wrote */
-    uint64_t commit_us;                /* when entries began to wait behind the commit index */
     bool truncated, members_changed;
 
     uint64_t room, delete_room, handed_over_us;
@@ -109,7 +108,6 @@ void audit_condition(const struct sim_node *n, enum peer_condition told); /* in 
 void audit_own_written(struct sim_node *n, const struct entry *e);
 void audit_own_applied(struct sim_node *n, const struct replica_applied_entry *e);
 uint64_t audit_backlog(const struct sim_node *n); /* what a leader may count as that, at most */
-void audit_health(const struct sim_node *n);      /* of a leader at rest */
 
 /* audit_digests.c */
 void audit_flushed(struct sim_node *n, raft_index index);                 /* replica_flushed */

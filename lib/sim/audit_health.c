@@ -1,6 +1,5 @@
 /*
- * The audit of a replica: its memory while nothing commits, disks that hang, and whether it admits
- * that writes cannot commit.
+ * The audit of a replica: its memory while nothing commits, and disks that hang.
  */
 #include "lib/sim/sim_internal.h"
 
@@ -71,21 +70,4 @@ void audit_own_applied(struct sim_node *n, const struct replica_applied_entry *a
 uint64_t audit_backlog(const struct sim_node *n)
 {
     return n->ledger.own_footprint - sim_min(n->ledger.own_footprint, n->options.cache_bytes_max);
-}
-
-/* ---- what /health is told ---- */
-
-void audit_health(const struct sim_node *n)
-{
-    const struct ledger *l = &n->ledger;
-    const struct raft *r = replica_raft(n->replica);
-    uint64_t now_us = sim_clock(n);
-    bool waits = raft_commit_index(r) < raft_last_index(r);
-    bool blocked = raft_handing_over(r) || !raft_leader_ready(r) ||
-                   l->overlay_bytes > n->options.overlay_bytes_max ||
-                   (waits && now_us > l->commit_us + 2 * n->election_us);
-    bool says_so = replica_obstacle(n->replica, now_us) != REPLICA_NO_OBSTACLE;
-    SIM_MUST(n, says_so || !blocked, "calls itself writable while writes cannot commit");
-    SIM_MUST(n, !says_so || blocked || audit_backlog(n) > 0,
-             "calls itself unwritable without a reason");
 }

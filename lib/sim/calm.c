@@ -157,6 +157,7 @@ void sim_calm(struct sim *s)
     struct witness_sets sets = leader_of(s)->witness.sets;
     for (raft_id id = 1; id <= s->node_count; id++)
         wiped |= s->nodes[id].wiped ? witness_bit(id) : 0;
+    sim_health_calm(s, sets, wiped);
     serve(s, sets.members & ~wiped);
     if (s->plan.session_ttl_ms < SIM_SESSION_MS)
         sessions_end(s);

@@ -125,7 +125,7 @@ static bool agree(struct sim *s)
         if (!n->wiped && (!n->replica || replica_applied_index(n->replica) < raft_last_index(r)))
             return false;
     }
-    return true;
+    return sim_addresses_logged(s, replica_membership(s->nodes[leader].replica));
 }
 
 /* Why they do not agree. */
@@ -141,6 +141,8 @@ static void describe_missing(struct sim *s, char *out, size_t bytes)
              : s->op_free_count < SIM_OPS ? "a request lies somewhere"
              : raft_commit_index(r) < raft_last_index(r)
                  ? "the leader does not commit its last entry"
+             : !sim_addresses_logged(s, replica_membership(s->nodes[leader].replica))
+                 ? "the log lacks the address of a member"
                  : "a change of members does not end");
     uint32_t count = r ? raft_progress(r, views) : 0;
     for (uint32_t i = 0; i < count; i++) {
@@ -210,6 +212,16 @@ static void add(struct sim *s, raft_id id)
 {
     sim_admin_job(
         s, &(struct raft_change){.kind = RAFT_ADD_LEARNER, .id = id, .auto_promote = true}, false);
+}
+
+bool sim_join(struct sim *s)
+{
+    s->joiner = sim_new_member(s);
+    if (s->joiner == 0)
+        return false;
+    add(s, s->joiner);
+    sim_run_until(s, s->now_us + bound_us(s), joiner_votes);
+    return joiner_votes(s);
 }
 
 /* Who was added becomes a voter, though another one that was added before does not answer. */
@@ -282,7 +294,7 @@ static void progress(struct sim *s)
 {
     for (uint32_t i = 1; i <= s->node_count; i++)
         sim_heal_node(&s->nodes[i]);
-    uint32_t frozen = sim_spare(s, 0, 0);
+    uint32_t frozen = sim_spare(s, 0, sim_moves_end(s));
     sim_freeze(s, frozen);
     sim_write_succeeds(s, "");
     s->quiet = true;
@@ -311,6 +323,8 @@ void sim_end(struct sim *s)
     sim_admin_end(s);
     if (sim_has(s, SIM_WITH_HARDSHIPS))
         sim_hardship(s);
+    if (sim_has(s, SIM_WITH_MOVES))
+        sim_relocation(s);
     sim_calm(s);
     const struct raft_configuration *c =
         raft_configuration_latest(replica_raft(s->nodes[sim_leader(s)].replica));

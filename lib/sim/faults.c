@@ -44,6 +44,8 @@ static uint32_t voters(const struct raft_configuration *c)
 
 static void kill_one(struct sim *s, struct sim_node *n, bool power, uint64_t for_us)
 {
+    if (sim_may_move(n) && !s->calm && prng_chance(&s->moves, 1, 4))
+        sim_move(n);
     sim_node_kill(n, power);
     sim_push(s, s->now_us + for_us, SIM_RESTART, (uint32_t)n->id, n->life);
 }
@@ -250,6 +252,17 @@ static void change_members(struct sim *s, const struct sim_fault *f)
     }
 }
 
+/* The member really moves. In runs without discovery only its address in the log changes. */
+static bool move_member(struct sim *s, const struct sim_fault *f)
+{
+    struct sim_node *n = target(s, f->pick);
+    if (!n || !sim_may_move(n))
+        return false;
+    sim_move(n);
+    kill_one(s, n, false, f->for_us);
+    return true;
+}
+
 /* Only where the others are a majority, whatever configuration comes out of what is on its way. */
 static void wipe(struct sim *s, const struct sim_fault *f)
 {
@@ -329,6 +342,8 @@ static bool is_of_nobody(enum sim_fault_kind kind)
 static bool of_nobody(struct sim *s, const struct sim_fault *f)
 {
     uint32_t jobs = s->job_count;
+    if (f->kind == SIM_MOVE && sim_has(s, SIM_WITH_MOVES))
+        return move_member(s, f);
     switch (f->kind) {
     case SIM_KILL_ALL: kill_all(s, false, f->for_us); break;
     case SIM_POWER_ALL: kill_all(s, true, f->for_us); break;

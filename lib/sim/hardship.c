@@ -3,6 +3,8 @@
  * Random faults end before such a state has done its harm, and frozen nodes do not disturb the
  * others as a member does that answers but cannot write. So each hardship begins when all members
  * agree, is built up step by step with drawn details, and lasts until a write has succeeded.
+ *
+ * The opposite state may follow: a majority cannot write, and the nodes have to admit that.
  */
 #include "lib/sim/sim_internal.h"
 
@@ -140,15 +142,48 @@ static void diverged_ahead(struct sim *s)
     s->cuts_wait = false;
 }
 
+/* ---- no majority ---- */
+
+/* So many voters are frozen, or have dead or full disks, that nothing can commit. Clients go on
+ * writing for longer than a node may call itself writable then; health.c watches. */
+static void no_majority(struct sim *s)
+{
+    const struct sim_node *leader = leader_of(s);
+    uint32_t voters = leader->witness.sets.voters, others = voters & ~witness_bit(leader->id);
+    uint64_t how = prng_below(&s->fault, 4);
+    sim_note(s, leader->id, "loses its majority");
+    for (int left = (__builtin_popcount(voters) + 1) / 2; left > 0 && others != 0; left--) {
+        struct sim_node *n = &s->nodes[witness_take(&others)];
+        uint64_t own = how < 3 ? how : prng_below(&s->fault, 3);
+        if (own == 0)
+            sim_freeze(s, witness_bit(n->id));
+        else if (own == 1)
+            n->disk_stalled_until_us = s->now_us + SIM_NEVER_US;
+        else
+            n->room = n->delete_room = 0;
+    }
+    s->only_writes = true;
+    write_until(s, 2 * sim_health_bound_us(s), NULL);
+}
+
 /* ---- one of them ---- */
+
+static void recover(struct sim *s)
+{
+    s->quiet = true;
+    for (raft_id id = 1; id <= s->node_count; id++)
+        sim_heal_node(&s->nodes[id]);
+    sim_everybody_agrees(s);
+}
 
 void sim_hardship(struct sim *s)
 {
     static void (*const hardships[])(struct sim *) = {dead_disks, dead_disks, long_tail, long_tail,
                                                       diverged_ahead};
     hardships[prng_below(&s->fault, sizeof(hardships) / sizeof(hardships[0]))](s);
-    s->quiet = true;
-    for (raft_id id = 1; id <= s->node_count; id++)
-        sim_heal_node(&s->nodes[id]);
-    sim_everybody_agrees(s);
+    recover(s);
+    if (__builtin_popcount(leader_of(s)->witness.sets.voters) > 1 && prng_chance(&s->fault, 1, 2)) {
+        no_majority(s);
+        recover(s);
+    }
 }

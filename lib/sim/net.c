@@ -23,7 +23,7 @@ static bool is_cut(const struct sim *s, raft_id from, raft_id to)
            s->now_us / SIM_FLAP_US % 2 == 1;
 }
 
-bool sim_net_latency(struct sim *s, raft_id from, raft_id to, uint64_t *at_us)
+bool sim_net_link(struct sim *s, raft_id from, raft_id to, uint64_t *at_us)
 {
     const struct sim_plan *p = &s->plan;
     const struct sim_node *a = &s->nodes[from], *b = &s->nodes[to];
@@ -40,6 +40,11 @@ bool sim_net_latency(struct sim *s, raft_id from, raft_id to, uint64_t *at_us)
     if (s->lossy_until_us > s->now_us)
         return !sim_chance(&s->net, SIM_LOSSY_SHARE);
     return s->calm || !sim_has(s, SIM_WITH_LOSS) || !sim_chance(&s->net, p->loss);
+}
+
+bool sim_net_latency(struct sim *s, raft_id from, raft_id to, uint64_t *at_us)
+{
+    return sim_net_link(s, from, to, at_us) && sim_finds(s, from, to);
 }
 
 /* So that campaigns overlap, and answers arrive in the next one. */
@@ -72,6 +77,7 @@ static struct sim_exchange *exchange_new(struct sim *s)
     x->to_life = 0;
     x->bytes = x->give_up_us = 0;
     x->on_line = false;
+    x->troubles.count = 0;
     return x;
 }
 
@@ -158,9 +164,11 @@ static void push_timeout(struct sim *s, const struct sim_exchange *x)
 static void send_double(struct sim *s, const struct sim_exchange *first, uint64_t at_us)
 {
     struct peer_message copy = first->request;
+    struct peer_troubles troubles = first->troubles;
     raft_id from = first->from, to = first->to;
     struct sim_exchange *x = exchange_new(s); /* `first` may have moved */
     x->request = copy;
+    x->troubles = troubles;
     entries_copy(&x->request);
     x->from = from;
     x->to = to;
@@ -210,6 +218,8 @@ void sim_net_send(void *self, const struct peer_message *m)
     x->type = m->message.type;
     if (x->type == RAFT_TIMEOUT_NOW)
         n->asked_in = m->message.term;
+    if (x->type == RAFT_HEARTBEAT)
+        sim_health_send(n, &x->troubles);
     x->asked = peer_asked_of(m);
     ASSERT(x->to >= 1 && x->to <= s->node_count && x->to != n->id);
     push_timeout(s, x);
@@ -262,7 +272,7 @@ void sim_net_reply(void *self, uint64_t context, const struct raft_message *m)
              (x->room == PEER_ROOM) == (n->ledger.room > 0) &&
                  (x->room == PEER_ROOM_NONE) == (n->ledger.delete_room == 0),
              "tells of other room than its disk has");
-    if (!x->double_ && sim_net_latency(s, x->to, x->from, &at_us)) {
+    if (!x->double_ && sim_net_link(s, x->to, x->from, &at_us)) {
         if (sim_has(s, SIM_WITH_CODEC)) {
             struct peer_message in = {.cluster = s->cluster_id, .message = *m}, out = {0};
             through_codec(s, &in, &out);
@@ -281,7 +291,7 @@ static void refused(struct sim *s, struct sim_exchange *x, raft_index stranger)
 {
     uint64_t at_us;
     x->stranger = stranger;
-    if (!x->double_ && sim_net_latency(s, x->to, x->from, &at_us))
+    if (!x->double_ && sim_net_link(s, x->to, x->from, &at_us))
         later(s, x, SIM_FAILED, at_us);
 }
 
@@ -293,7 +303,8 @@ static void request(struct sim *s, struct sim_exchange *x)
     struct peer_message m = x->request;
     if (is_cut(s, x->from, x->to))
         return;
-    if (!n->replica || x->bytes > LIMIT_PEER_MESSAGE_BYTES) { /* as routes.c has it */
+    if (!n->replica || !sim_finds(s, x->from, x->to) ||
+        x->bytes > LIMIT_PEER_MESSAGE_BYTES) { /* as routes.c has it */
         refused(s, x, 0);
         return;
     }
@@ -313,6 +324,8 @@ static void request(struct sim *s, struct sim_exchange *x)
         x->waiting = false;
         peer_message_release(&m);
         refused(s, x, code == ERR_FORBIDDEN ? stranger : 0);
+    } else if (x->type == RAFT_HEARTBEAT && x->from == raft_leader(replica_raft(n->replica))) {
+        health_told(&n->health, &x->troubles);
     }
     sim_node_after(n);
 }

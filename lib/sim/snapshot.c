@@ -149,7 +149,7 @@ void sim_snapshot_stray(struct sim *s)
 static void answer(struct sim *s, struct sim_transfer *t, bool ok)
 {
     uint64_t at_us;
-    if (!sim_net_latency(s, t->to, t->from, &at_us))
+    if (!sim_net_link(s, t->to, t->from, &at_us))
         return;
     t->ok = ok;
     later(s, t, SIM_SENT, at_us - s->now_us);
