@@ -21,6 +21,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/net/server_internal.h"
+#include "lib/net/url.h"
 
 enum {
     LOOKS_MAX = 16, /* at a request that waits for its reply, before it is suspended … */
@@ -337,7 +338,7 @@ static enum MHD_Result look_at_body(struct request *r, const struct head *h)
 /* Proxies may send "GET http://HOST/PATH" (RFC 9112 §3.2.2); Host says the same. */
 static size_t authority_bytes(const char *target)
 {
-    static const char scheme[] = "http://";
+    static const char scheme[] = URL_PREFIX;
     size_t len = sizeof(scheme) - 1;
     return strncasecmp(target, scheme, len) == 0 ? len + strcspn(target + len, "/?") : 0;
 }
