@@ -50,6 +50,7 @@ void raft_election_follow(struct raft *r, raft_term term, raft_id leader)
         return;
     r->leader = r->term_leader = leader;
     r->counted_on = false;
+    r->leaderless_timeouts = 0;
     raft_trace_add(r, TRACE_FOLLOWS, leader, 0, 0, 0, 0);
     raft_transfer_led(r);
 }
@@ -219,6 +220,18 @@ void raft_election_persisted(struct raft *r)
         ask_voters(r, RAFT_VOTE, r->term);
 }
 
+/* A member that knows of committed entries which it lacks does not campaign, so a diverged member
+ * that has them is never asked for its vote, and cannot learn in count_on that it is needed. It
+ * therefore concludes the same when the others have elected nobody for long. */
+static void count_leaderless(struct raft *r)
+{
+    enum { PATIENCE_TIMEOUTS = 6 };
+    if (!r->diverged || r->counted_on ||
+        !raft_configuration_is_voter(raft_latest(r), r->options.id))
+        return;
+    r->counted_on = ++r->leaderless_timeouts >= PATIENCE_TIMEOUTS;
+}
+
 void raft_election_tick(struct raft *r)
 {
     if (r->now_us < r->election_due_us)
@@ -227,6 +240,7 @@ void raft_election_tick(struct raft *r)
         raft_trace_add(r, TRACE_LEADER_SILENT, r->leader, r->now_us - r->contact_us, 0, 0, 0);
         forget_leader(r);
     }
+    count_leaderless(r);
     if (raft_election_eligible(r)) {
         if (!raft_configuration_find(raft_latest(r), r->options.id))
             MARK(STANDS_DROPPED);

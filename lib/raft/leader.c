@@ -63,6 +63,7 @@ void raft_leader_stop(struct raft *r)
     r->heartbeat_due_us = r->quorum_due_us = r->handover_due_us = 0;
     r->read_lease_void = false;
     r->leader = 0;
+    r->leaderless_timeouts = 0;
     if (r->diverged) /* it campaigns again only if another candidate still lacks its entries */
         r->counted_on = false;
 }

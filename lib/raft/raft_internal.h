@@ -157,6 +157,8 @@ struct raft {
     bool was_member;    /* a configuration with us was seen */
     bool stalled;       /* a write of ours hangs: no candidacy */
     bool diverged;      /* our state diverged: no candidacy, unless counted_on */
+    uint8_t
+        leaderless_timeouts; /* election timeouts that have passed without a leader, if diverged */
     bool counted_on; /* a learner or diverged, and a candidate with a shorter log needs our vote */
     bool waits_for_vote; /* CANDIDATE: votes are asked for once our own is durable */
     bool transferring;   /* CANDIDATE: the old leader asked for this election (§3.10) */

@@ -68,6 +68,7 @@ struct witness {
     uint64_t promised_us, may_refuse_us;  /* until then it must refuse others its vote, and may */
     uint64_t not_before_us, not_after_us; /* it stands */
     uint64_t stood_us, timeouts_us[2];
+    uint64_t led_us; /* when it last led, or heard a leader */
     uint32_t votes;
     bool told_to_stand;
     bool may_count,

@@ -79,6 +79,7 @@ static void hears_leader(const struct witness_step *x)
     w->may_count = w->counted_on = false;
     if (x->heard == RAFT_TIMEOUT_NOW)
         return;
+    w->led_us = x->now_us;
     w->promised_to = x->m->from;
     w->promised_us = x->now_us + x->n->election_us;
     rests(x);
@@ -88,6 +89,7 @@ static void hears_leader(const struct witness_step *x)
 static void led_until_now(const struct witness_step *x)
 {
     struct witness *w = x->w;
+    w->led_us = x->now_us;
     if (w->diverged)
         w->may_count = w->counted_on = false;
     for (raft_id id = 1; id <= SIM_NODES_MAX; id++)
@@ -179,6 +181,8 @@ static void check_candidate(const struct witness_step *x)
 {
     struct witness *w = x->w;
     enum raft_state was = raft_state(x->before), is = raft_state(x->after);
+    bool long_leaderless = x->now_us >= w->led_us + 5 * x->n->election_us;
+    bool may_stand = (w->may_count || long_leaderless) && x->event->type != RAFT_DIVERGED;
     bool campaigns = is == RAFT_CANDIDATE && !x->same_term;
     if (((was == RAFT_PRE_CANDIDATE && x->heard == RAFT_PRE_VOTE_REPLY) ||
          (was == RAFT_CANDIDATE && x->heard == RAFT_VOTE_REPLY)) &&
@@ -194,8 +198,7 @@ static void check_candidate(const struct witness_step *x)
     }
     SIM_MUST(x->n, !x->leads || witness_majority(&w->sets, w->votes),
              "leads without the votes of a majority");
-    SIM_MUST(x->n,
-             !w->stalled && (!w->diverged || (w->may_count && x->event->type != RAFT_DIVERGED)),
+    SIM_MUST(x->n, !w->stalled && (!w->diverged || may_stand),
              "goes on standing, though it is stalled or fenced");
     if (x->sent & witness_bit(RAFT_PRE_VOTE))
         check_requests(x, RAFT_PRE_VOTE);
