@@ -152,7 +152,7 @@ void audit_read(struct sim_node *n, const struct sim_op *op)
     const struct sim *s = n->sim;
     const struct replica_request *r = &op->replica;
     SIM_MUST(n, !n->witness.diverged && !raft_removed(replica_raft(n->replica)),
-             "reads its state, though it is fenced or removed");
+             "reads its state, though it is diverged or removed");
     SIM_MUST(n, r->mode == REPLICA_READ_LEASE || r->read_lease_until_us == 0,
              "serves a read by lease that did not ask for that");
     if (n->handed >= op->commit || (r->mode == REPLICA_STALE && r->max_stale_us == 0))
@@ -168,7 +168,7 @@ void audit_read_served(struct sim_node *n, const struct sim_op *op)
 {
     const struct raft *r = replica_raft(n->replica);
     uint64_t read_lease_us = op->replica.read_lease_until_us;
-    SIM_MUST(n, !n->witness.diverged, "gives out what it has read, though it is fenced");
+    SIM_MUST(n, !n->witness.diverged, "gives out what it has read, though it has diverged");
     SIM_MUST(n,
              read_lease_us == 0 ||
                  (sim_clock(n) < read_lease_us && raft_read_lease_until_us(r) != 0 &&
@@ -376,7 +376,7 @@ void audit_rest(struct sim_node *n)
     SIM_MUST(n,
              replica_diverged(n->replica) == w->diverged &&
                  (!w->diverged || n->ledger.wrong_since > 0),
-             "is fenced without a reason, or its core does not know");
+             "has diverged without a reason, or its core does not know");
     check_requests(n, wake_us);
     check_memory(n, r);
     if (leads)

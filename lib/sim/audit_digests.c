@@ -19,7 +19,7 @@ void audit_verdict_heard(struct sim_node *n, raft_index index)
         return;
     bool remembered = l->digest.index - l->verdict <= 4 * (uint64_t)n->sim->plan.index_stride;
     SIM_MUST(n, !remembered || n->witness.diverged || replica_installing(n->replica),
-             "knows that a majority has another state, and is not fenced");
+             "knows that a majority has another state, and has not marked itself as diverged");
 }
 
 /* A leader has learnt of this digest. true: all voters have told theirs, and no majority agrees. */

@@ -34,7 +34,7 @@ void audit_condition(const struct sim_node *n, enum peer_condition told)
     SIM_MUST(n, (told == PEER_LOG_HANGS) == audit_log_hangs(n),
              "is wrong in a reply about whether its log hangs");
     SIM_MUST(n, told != PEER_SOUND || !(n->witness.diverged || audit_flush_hangs(n)),
-             "hides in a reply that it is fenced, or that its flush hangs");
+             "hides in a reply that it has diverged, or that its flush hangs");
 }
 
 /* ---- memory ---- */

@@ -329,7 +329,7 @@ static void check_leads(const struct witness_step *x)
              "is wrong about whether an entry of its term is committed");
     SIM_MUST(x->n,
              w->withheld_us == 0 || (x->now_us < w->withheld_us && x->u->wake_us <= w->withheld_us),
-             "goes on leading, though it is stalled or fenced");
+             "goes on leading, though it is stalled or diverged");
     if (x->event->type == RAFT_TICK)
         check_tick(x);
     if (x->event->type == RAFT_TRANSFER)

@@ -152,7 +152,7 @@ static void stands(const struct witness_step *x)
 {
     struct witness *w = x->w;
     SIM_MUST(x->n, is_fit(x, w->may_count),
-             "stands, though it is stalled, fenced, removed or lacks entries");
+             "stands, though it is stalled, diverged, removed or lacks entries");
     SIM_MUST(x->n, is_needed(x) || (w->may_count && w->sets.members & witness_bit(x->n->id)),
              "stands, and nobody needs its vote");
     w->votes = witness_bit(x->n->id);
@@ -199,7 +199,7 @@ static void check_candidate(const struct witness_step *x)
     SIM_MUST(x->n, !x->leads || witness_majority(&w->sets, w->votes),
              "leads without the votes of a majority");
     SIM_MUST(x->n, !w->stalled && (!w->diverged || may_stand),
-             "goes on standing, though it is stalled or fenced");
+             "goes on standing, though it is stalled or diverged");
     if (x->sent & witness_bit(RAFT_PRE_VOTE))
         check_requests(x, RAFT_PRE_VOTE);
     if (x->sent & witness_bit(RAFT_VOTE))
