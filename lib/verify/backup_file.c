@@ -144,30 +144,49 @@ static int sync_directory_of(const char *path, struct err *err)
 static bool is_descriptor(const char *link)
 {
     struct stat st, proc;
-    return lstat(link, &st) == 0 && stat("/proc/self", &proc) == 0 && st.st_dev == proc.st_dev;
+    return lstat(link, &st) == 0 && S_ISLNK(st.st_mode) && stat("/proc/self", &proc) == 0 &&
+           st.st_dev == proc.st_dev;
+}
+
+/* Replaces *path by the target of that link. Returns false, with errno set, if it cannot be read. */
+static bool follow_link(char **path)
+{
+    char target[PATH_MAX], *link = *path, *slash = strrchr(link, '/');
+    ssize_t len = readlink(link, target, sizeof(target) - 1);
+    if (len < 0)
+        return false;
+    target[len] = '\0';
+    link[slash && target[0] != '/' ? slash + 1 - link : 0] = '\0';
+    *path = concatenate(link, target);
+    mem_free(link);
+    return true;
+}
+
+bool backup_names_descriptor(const char *path)
+{
+    char *at = mem_strdup(path);
+    unsigned links = 0;
+    while (!is_descriptor(at) && links < LINKS_MAX && follow_link(&at))
+        links++;
+    bool found = is_descriptor(at);
+    mem_free(at);
+    return found;
 }
 
 /* A rename would replace a symbolic link, so the backup goes where the links lead, even if no file
  * is there yet. No name on the way may be that of a node's file. */
 static int follow_links(struct backup_file *f, struct err *err)
 {
-    char target[PATH_MAX];
     for (unsigned links = 0; links <= LINKS_MAX; links++) {
         if (backup_refuse_name(f->final, err) != 0)
             return ERR_USAGE;
-        ssize_t len = readlink(f->final, target, sizeof(target) - 1);
-        if (len < 0)
-            return errno == EINVAL || errno == ENOENT ? 0 : fail_path(f->final, "look at it", err);
         if (is_descriptor(f->final))
             return err_set(err, ERR_USAGE,
                            "%s: this names a file descriptor; give - and redirect "
                            "standard output instead",
                            f->options->path);
-        target[len] = '\0';
-        char *link = f->final, *slash = strrchr(link, '/');
-        link[slash && target[0] != '/' ? slash + 1 - link : 0] = '\0';
-        f->final = concatenate(link, target);
-        mem_free(link);
+        if (!follow_link(&f->final))
+            return errno == EINVAL || errno == ENOENT ? 0 : fail_path(f->final, "look at it", err);
     }
     return err_errno(err, ERR_USAGE, ELOOP, "%s", f->options->path);
 }

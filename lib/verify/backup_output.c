@@ -17,11 +17,15 @@ enum {
     READER_WAIT_US = 2000000, /* for a process to open a named pipe for reading */
 };
 
+/* A file that is given by its own name is replaced, even if standard output is redirected to it. */
 bool backup_goes_to_stdout(const char *path)
 {
     struct stat named, out;
-    return strcmp(path, "-") == 0 || (stat(path, &named) == 0 && fstat(STDOUT_FILENO, &out) == 0 &&
-                                      named.st_dev == out.st_dev && named.st_ino == out.st_ino);
+    if (strcmp(path, "-") == 0)
+        return true;
+    return stat(path, &named) == 0 && fstat(STDOUT_FILENO, &out) == 0 &&
+           named.st_dev == out.st_dev && named.st_ino == out.st_ino &&
+           (S_ISFIFO(named.st_mode) || backup_names_descriptor(path));
 }
 
 bool backup_goes_to_stream(const char *path)
@@ -50,11 +54,16 @@ static int open_pipe(const char *path, int *fd, struct err *err)
 
 int backup_output_open(const char *path, int *fd, struct err *err)
 {
+    struct stat out;
     if (!backup_goes_to_stdout(path))
         return open_pipe(path, fd, err);
     if (isatty(STDOUT_FILENO))
         return err_set(err, ERR_USAGE,
                        "standard output is a terminal; redirect it to a file or a pipe");
+    if (fstat(STDOUT_FILENO, &out) == 0 && S_ISREG(out.st_mode) && out.st_size > 0)
+        return err_set(err, ERR_USAGE,
+                       "standard output is a file that already has contents, and a backup must be "
+                       "the only thing in its file; redirect with > instead of >>");
     *fd = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0);
     return *fd >= 0 ? 0 : err_errno(err, ERR_IO, errno, "%s: cannot open", name_of(path));
 }

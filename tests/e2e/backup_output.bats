@@ -118,3 +118,18 @@ load backup
     wait "$held" || status=$?
     assert_equal "$status $(wc -c <../out.db) $(ls -A)" '143 0 '
 }
+
+@test "backup: is never appended to a file that standard output is redirected to" {
+    one_node
+    ctl backup b.db
+    ctl put later v
+    # shellcheck disable=SC2094 # the mistake that is tested
+    ctl backup b.db >>b.db 2>&1
+    run -0 check backup b.db
+    assert_output --partial '21 keys'
+    appended() { ctl backup "$1" >>b.db; }
+    run -2 appended -
+    assert_output --partial 'already has contents'
+    run -2 appended /dev/stdout
+    check backup b.db
+}
