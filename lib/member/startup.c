@@ -216,11 +216,14 @@ static int start_stores(struct member *me, struct log_store_state *s, struct err
     if (memtable_bytes < machine.state.memtable_bytes_max)
         machine.state.memtable_bytes_max = memtable_bytes;
     if (code == 0) {
+        data_dir_log_deletions(me->dir);
         space_start(me);
         code = ballast_start(me, err);
     }
     if (code == 0)
         code = log_store_open(me->dir, me->options.name, &me->log_store, s, err);
+    if (code == 0 && s->unnamed)
+        code = restore_check_start(me->dir, s, err);
     if (code == 0) /* before a restored directory is given its name */
         code = restored_check_options(&me->options, s, NULL, err);
     if (code != 0)

@@ -133,18 +133,6 @@ int backup_prove(const char *path, struct backup_facts *out, struct err *err)
 
 /* ---- where none may stand ---- */
 
-static bool is_of_a_node(const char *name)
-{
-    static const char *const names[] = {"raft.db",         "raft.db-wal",    "raft.db-shm",
-                                        "raft.db-journal", "raftkv.ballast", "lock"};
-    uint64_t generation;
-    const char *suffix;
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
-        if (strcmp(name, names[i]) == 0)
-            return true;
-    return kv_file_parse(name, &generation, &suffix) || kv_file_is_left_over(name);
-}
-
 /* ERR_USAGE if it is there. A path that leads nowhere is named by whoever opens it. */
 static int refuse_beside(const char *path, size_t len, const char *end, const char *why,
                          struct err *err)
@@ -165,7 +153,7 @@ int backup_refuse_name(const char *path, struct err *err)
 {
     const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
     int code = 0;
-    if (is_of_a_node(name))
+    if (data_dir_name_is_reserved(name))
         code =
             refuse_beside(path, (size_t)(name - path), "raft.db", "belongs to a node's data", err);
     return code ? code

@@ -11,7 +11,7 @@
 #include "lib/base/mem.h"
 #include "lib/store/store_internal.h"
 
-static const char name[] = "raftkv.ballast";
+static const char name[] = BALLAST_NAME;
 
 /* mem_free; NULL: raft.db is no link. */
 static char *beside_log(const struct data_dir *d)

@@ -62,7 +62,7 @@ void data_dir_share_new(const struct data_dir *d, int fd)
 static int lock_take(struct data_dir *d, struct err *err)
 {
     bool made = faccessat(d->fd, "lock", F_OK, 0) != 0;
-    d->lock_fd = openat(d->fd, "lock", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    d->lock_fd = openat(d->fd, "lock", O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (d->lock_fd < 0)
         return err_errno(err, ERR_IO, errno, "%s/lock: cannot create", d->path);
     if (made)
@@ -110,6 +110,8 @@ int data_dir_open(const char *path, struct data_dir **out, struct err *err)
     if (made)
         code = parent_sync(d->path, err);
     if (code == 0)
+        code = data_dir_refuse_foreign(d->path, ERR_CORRUPT, err);
+    if (code == 0)
         code = lock_take(d, err);
 out:
     if (code) {
@@ -136,6 +138,11 @@ void data_dir_close(struct data_dir *d)
 const char *data_dir_path(const struct data_dir *d)
 {
     return d->path;
+}
+
+void data_dir_log_deletions(struct data_dir *d)
+{
+    d->logs_deletions = true;
 }
 
 /* What a quota leaves to `id`: statvfs knows only those of whole directories. */

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "lib/base/check.h"
+#include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/store/kv_file_internal.h"
 #include "lib/store/snapshot_internal.h"
@@ -205,9 +206,13 @@ static int delete_other(void *argument, const char *name)
     else
         other = kv_file_is_left_over(name);
     /* A directory is none of ours, whatever its name is. */
-    if (other && fstatat(p->dir->fd, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISDIR(st.st_mode))
+    if (!other || (fstatat(p->dir->fd, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISDIR(st.st_mode)))
         return 0;
-    return other ? store_delete(p->dir, name, p->cancelled, p->err) : 0;
+    uint64_t bytes = data_dir_file_bytes(p->dir, name);
+    int code = store_delete(p->dir, name, p->cancelled, p->err);
+    if (code == 0 && p->dir->logs_deletions)
+        log_info("unused file deleted", "file=%s bytes=%llu", name, (unsigned long long)bytes);
+    return code;
 }
 
 static int fill_new(sqlite3 *db, struct err *err)

@@ -36,10 +36,13 @@
 
 struct data_dir;
 /* Creates the directory if need be (0700) and takes its lock file (flock; ERR_LOCKED names the
- * directory and the pid that has it). ERR_IO names what could not be done. */
+ * directory and the pid that has it). ERR_IO names what could not be done, and ERR_CORRUPT a
+ * user's file that has the name of the lock or of another auxiliary file. */
 int data_dir_open(const char *path, struct data_dir **out, struct err *err);
 void data_dir_close(struct data_dir *d);
 const char *data_dir_path(const struct data_dir *d);
+/* From now on, kv_store_clean logs each file that it deletes. */
+void data_dir_log_deletions(struct data_dir *d);
 /* What statvfs says, or less: what the quota left when it was last asked. */
 int data_dir_free_bytes(const struct data_dir *d, uint64_t *bytes, struct err *err);
 /* Waits while the file system is frozen, for a backup say: not for a thread that others wait

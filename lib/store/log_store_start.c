@@ -61,10 +61,7 @@ static int refuse_orphans(struct log_store *s, struct err *err)
     if (code == 0)
         code = data_dir_each(s->dir, refuse_left_over, name, err);
     if (code == ERR_CORRUPT)
-        return err_set(err, code,
-                       "%s/%s: a node uses this name for its own files, and would delete this one; "
-                       "move it away, or start with an empty directory",
-                       s->dir->path, name);
+        return data_dir_name_taken(s->dir->path, name, code, err);
     return code;
 }
 

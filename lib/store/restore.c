@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
@@ -126,7 +127,6 @@ static bool is_blank_state(const char *path, const struct stat *st)
  * The files that an unfinished restore has left are its own to replace. */
 static bool is_in_the_way(const char *dir, const char *name, bool unfinished)
 {
-    enum { LOCK_BYTES_MAX = 32 }; /* a lock file holds a process id */
     char path[PATH_MAX + NAME_MAX + 1];
     struct stat st;
     uint64_t generation;
@@ -139,7 +139,7 @@ static bool is_in_the_way(const char *dir, const char *name, bool unfinished)
     if (kv_file_is_left_over(name))
         return !unfinished || (strcmp(name, SNAPSHOT_TEMPORARY) != 0 &&
                                strncmp(name, "kv.new", strlen("kv.new")) != 0);
-    return strcmp(name, "lock") == 0 && st.st_size > LOCK_BYTES_MAX;
+    return false;
 }
 
 static int refuse_files(const char *path, bool unfinished, struct err *err)
@@ -156,10 +156,7 @@ static int refuse_files(const char *path, bool unfinished, struct err *err)
     } while (entry && !is_in_the_way(path, entry->d_name, unfinished));
     int code = 0;
     if (entry)
-        code = err_set(err, ERR_USAGE,
-                       "%s/%s: a node uses this name for its own files, and would delete or "
-                       "overwrite this one; move it away, or restore into an empty directory",
-                       path, entry->d_name);
+        code = data_dir_name_taken(path, entry->d_name, ERR_USAGE, err);
     else if (errno)
         code = err_errno(err, ERR_IO, errno, "%s: cannot list", path);
     closedir(dir);
@@ -171,7 +168,10 @@ int restore_refuse_data(const char *dir, struct err *err)
     char name[LIMIT_NAME_BYTES + 1], whose[LIMIT_NAME_BYTES + 16];
     struct err why = {0};
     bool unfinished = false;
-    int code = data_dir_recognise(dir, &why);
+    int code = data_dir_refuse_foreign(dir, ERR_USAGE, err);
+    if (code)
+        return code;
+    code = data_dir_recognise(dir, &why);
     if (code == ERR_NOT_FOUND)
         return refuse_files(dir, false, err);
     if (code)
@@ -387,16 +387,23 @@ int restore_state(const char *file, const char *dir, struct restored *out, struc
     return code ? code : closed;
 }
 
-int restore_settle(struct log_store *log, struct log_store_state *state, const char *name,
-                   const char *url, struct err *err)
+int restore_check_start(const struct data_dir *dir, const struct log_store_state *state,
+                        struct err *err)
 {
-    struct data_dir *dir = log_store_dir(log);
     if (!state->has_cluster)
         return err_set(
             err, ERR_CORRUPT,
             "%s: a restore into this directory was not finished: repeat it, or begin with "
             "an empty directory",
             data_dir_path(dir));
+    return refuse_files(data_dir_path(dir), true, err);
+}
+
+int restore_settle(struct log_store *log, struct log_store_state *state, const char *name,
+                   const char *url, struct err *err)
+{
+    struct data_dir *dir = log_store_dir(log);
+    ASSERT(state->has_cluster);
     state->snapshot_membership =
         first_membership(state->member_id, state->snapshot_index, name, url);
     int code = kv_change(dir, state->kv_generation, NULL, 0, &state->snapshot_membership, err);

@@ -46,8 +46,13 @@ int restore_state(const char *file, const char *dir, struct restored *out, struc
  * restore_state checks this itself; a caller with much to do beforehand can ask early. */
 int restore_refuse_data(const char *dir, struct err *err);
 
-/* The first start of such a directory: the member's name and address go into both files, and into
- * `state`. Nothing else has kv.<generation>.db open. ERR_CORRUPT: the restore was not finished. */
+/* The first start of such a directory calls this before it changes anything. ERR_CORRUPT: the restore
+ * was not finished. ERR_USAGE names a file that the restore has not made and the node would delete. */
+int restore_check_start(const struct data_dir *dir, const struct log_store_state *state,
+                        struct err *err);
+
+/* After that check, the member's name and address go into both files, and into
+ * `state`. Nothing else has kv.<generation>.db open. */
 int restore_settle(struct log_store *log, struct log_store_state *state, const char *name,
                    const char *url, struct err *err);
 

@@ -18,6 +18,7 @@ struct data_dir {
     char *path; /* absolute */
     int fd;
     int lock_fd;
+    bool logs_deletions;
     /* Goes up when kv.db has something new for its reader: a flush, a complete checkpoint. */
     atomic_uint_fast64_t kv_epoch;
     atomic_uint_fast64_t quota_left, log_quota_left; /* bytes, when that was last asked */
@@ -54,6 +55,13 @@ bool kv_file_parse(const char *name, uint64_t *generation, const char **suffix);
  * itself. Users keep files of their own beside ours. */
 bool data_dir_name_is(const char *name, const char *pattern);
 #define INCOMING_PATTERN "incoming.#.#.#.@.db"
+#define BALLAST_NAME     "raftkv.ballast"
+/* Whether a node uses this name in its data directory. */
+bool data_dir_name_is_reserved(const char *name);
+/* Returns `code` if the lock, the ballast or the journal in `dir` is a file that no node has made. */
+int data_dir_refuse_foreign(const char *dir, int code, struct err *err);
+/* Returns `code`, with the message for a user's file that has a reserved name. */
+int data_dir_name_taken(const char *dir, const char *name, int code, struct err *err);
 
 /* Plain files, none of which SQLite has open. */
 struct plain_file {

@@ -142,3 +142,51 @@ CASES
     assert_output --partial 'rows do not agree with its digest'
     run -70 restore new changed.db
 }
+
+start_in() { # DIR
+    local port
+    free_port port
+    timeout 20 "$RAFTKV_BIN/raftkv-node" --port "$port" --data-dir "$1"
+}
+
+@test "restore and a start leave a user's file alone that has the name of an auxiliary file" {
+    local name
+    with_backup
+    mkdir volume
+    echo 'my notes' >notes
+    for name in lock raftkv.ballast raft.db-journal; do
+        cp b.db "volume/$name"
+        run -2 restore volume "volume/$name"
+        run -70 start_in volume
+        assert_output --partial "volume/$name: a node uses this name"
+        cmp b.db "volume/$name"
+        ln -sf ../notes "volume/$name"
+        run -70 start_in volume
+        rm "volume/$name"
+        cp notes "volume/$name"
+        run -70 start_in volume
+        assert_equal "$(cat notes volume/*)" $'my notes\nmy notes'
+        rm "volume/$name"
+    done
+}
+
+@test "a start deletes nothing after a restore, and later logs what it deletes" {
+    local name
+    with_backup
+    run -70 restore unfinished - < <(head -c 9000 b.db)
+    restore finished b.db
+    for name in kv.7.db snapshot.1.db; do
+        cp b.db "unfinished/$name"
+        run -70 start_in unfinished
+        assert_output --partial 'was not finished'
+        cmp b.db "unfinished/$name"
+        cp b.db "finished/$name"
+        run -2 start_in finished
+        assert_output --partial "$name: a node uses this name"
+        rm "finished/$name"
+    done
+    stop_node node1
+    cp b.db "$(data_dir_of node1)/kv.7.db"
+    restart_node node1
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'unused file deleted.* file=kv.7.db' "$(log_of node1)"
+}

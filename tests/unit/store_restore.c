@@ -69,6 +69,8 @@ static const char *start(const char *path, const struct backup *b, struct err *e
     int code = data_dir_open(path, &dir, err);
     if (code == 0)
         code = log_store_open(dir, "node9", &log, &s, err);
+    if (code == 0 && s.unnamed)
+        code = restore_check_start(dir, &s, err);
     if (code == 0)
         code = kv_store_ready(dir, s.kv_generation, s.snapshot_index == 0, err);
     if (code == 0)
