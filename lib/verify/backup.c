@@ -285,6 +285,7 @@ int backup_fetch(const struct backup_options *options, struct backup_result *out
     f->members.replicas.suffice = is_agreed;
     f->members.replicas.chosen = ask_copy;
     f->members.replicas.self = f;
+    f->members.replicas.wants_members = true;
     int code = backup_file_open(&f->file, options, err);
     if (code == 0)
         code = backup_members_find(&f->members, err);

@@ -8,6 +8,7 @@
  */
 #include <string.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/verify/backup_internal.h"
 
@@ -49,6 +50,19 @@ bool backup_members_votes(const struct backup_members *m, const struct replica *
     return votes(member_of(&m->status, x->node.id));
 }
 
+/* Behind a load balancer, the next request may reach a node that has a cluster. */
+static int status_of_member(struct client *client, enum client_wanted wanted,
+                            struct client_reply *reply, struct api_status *status, struct err *err)
+{
+    enum { TRIES = 32, RETRY_US = 500000 };
+    uint64_t until_us = clock_now_us() + RETRY_US;
+    for (unsigned tries = 1;; tries++) {
+        int code = client_status(client, "/status", wanted, reply, status, err);
+        if (code || status->member_count > 0 || tries == TRIES || clock_now_us() > until_us)
+            return code;
+    }
+}
+
 static int ask_status(struct backup_members *m, enum client_wanted wanted, struct err *err)
 {
     struct client *client = NULL;
@@ -56,7 +70,7 @@ static int ask_status(struct backup_members *m, enum client_wanted wanted, struc
     int code = connect_to(m, m->options->endpoints, UINT32_MAX, &client, err);
     if (code == 0) {
         m->named = client_endpoint_count(client);
-        code = client_status(client, "/status", wanted, &m->replicas.reply, &status, err);
+        code = status_of_member(client, wanted, &m->replicas.reply, &status, err);
     }
     if (code == 0 && (!status.has_cluster || status.member_count == 0))
         code =

@@ -62,6 +62,13 @@ static bool is_gateway_error(const struct replicas *r)
     return !r->reply.node[0] && (r->reply.status == 502 || r->reply.status == 503);
 }
 
+/* A balancer may have a node in its pool that waits to be added. If every try ends there, its answer
+ * stands. */
+static bool is_from_standby(const struct replicas *r)
+{
+    return r->wants_members && r->reply.node[0] && !r->reply.cluster[0];
+}
+
 static int another_answered(const struct replica *to, const char *other, struct err *err)
 {
     return err_set(err, ERR_UNREACHABLE,
@@ -86,7 +93,7 @@ int replicas_send(struct replicas *r, const struct replica *to, enum replicas_re
                 err_set(&why, ERR_NOT_FOUND,
                         "%s: this node runs an earlier release, which cannot relay requests to %s",
                         to->url, to->node.name);
-        } else if (!is_gateway_error(r)) {
+        } else if (!is_gateway_error(r) && !is_from_standby(r)) {
             break;
         }
     }

@@ -41,8 +41,9 @@ struct replicas {
     void *self;
     /* May be NULL. Another node has answered in place of `x`, which may get a new route. */
     void (*detour)(struct replicas *r, const struct replica *x);
-    void *router; /* for `detour` */
-    bool refused; /* `chosen` ended the last search: in the next it is told first */
+    void *router;       /* for `detour` */
+    bool wants_members; /* a request that a node without a cluster answers is sent again */
+    bool refused;       /* `chosen` ended the last search: in the next it is told first */
 };
 
 void replicas_tell(const struct replicas *r, enum finding kind, const char *fmt, ...)

@@ -33,6 +33,20 @@ balancer() { start_proxy balancer.py "$1" "$(port_of node1)" "$(port_of node2)" 
     assert_output --regexp '1 of 3 voting members answers.*cannot reach the member'
 }
 
+@test "backup: a balancer may have standby nodes in its pool" {
+    local standby
+    start_cluster 3
+    three_pieces
+    start_node spare --standby
+    standby=$(port_of spare)
+    start_proxy balancer.py in-turn "$(port_of node1)" "$standby" "$(port_of node2)" "$standby" "$(port_of node3)" "$standby"
+    tunnel_to "${via##*:}"
+    for _ in 1 2 3; do
+        run -0 backup_from "$via" b.db
+        assert_output --regexp '^b.db: 3 keys .* the same on [23] of 3 members$'
+    done
+}
+
 @test "backup: through a tunnel to a damaged member, it comes from another, which may run 727ee6e" {
     local old status=0
     old=$("$REPO/tests/compat/release.sh" 727ee6e "$REPO/build/releases") || status=$?
