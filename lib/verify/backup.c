@@ -240,10 +240,37 @@ static bool is_worth_another(int code)
     return code == ERR_NOT_FOUND || code == ERR_CONFLICT;
 }
 
+static bool has_state(const struct replica *x)
+{
+    return x->node.applied > 0;
+}
+
+/* A member that still waits for its first snapshot has nothing to send, and its failure would hide
+ * why the others could not. Otherwise the order stays that of the endpoints. */
+static void put_stateless_last(struct replicas *r)
+{
+    for (size_t i = 1; i < r->count; i++) {
+        for (size_t k = i; k > 0 && has_state(&r->all[k]) && !has_state(&r->all[k - 1]); k--) {
+            const struct replica x = r->all[k];
+            r->all[k] = r->all[k - 1];
+            r->all[k - 1] = x;
+        }
+    }
+}
+
+/* Whether no member after this one could send a backup, as far as they have said. */
+static bool is_last_source(const struct replicas *r, size_t at)
+{
+    while (++at < r->count)
+        if (has_state(&r->all[at]))
+            return false;
+    return true;
+}
+
 static int fetch_from(struct fetch *f, size_t at, struct backup_facts *facts, struct err *err)
 {
     int code;
-    bool last = at + 1 == f->members.replicas.count;
+    bool last = is_last_source(&f->members.replicas, at);
     f->moved_us = clock_now_us();
     f->patience_us = last ? PATIENCE_US : TURN_US;
     f->source = &f->members.replicas.all[at];
@@ -264,12 +291,13 @@ static bool is_ours(const struct fetch *f, const struct err *err)
 
 static int fetch_from_any(struct fetch *f, struct backup_facts *facts, struct err *err)
 {
+    put_stateless_last(&f->members.replicas);
     int code = f->options->alone ? 0 : ask_acknowledged(f, err);
     if (code)
         return code;
     for (size_t at = 0; at < f->members.replicas.count; at++) {
         code = fetch_from(f, at, facts, err);
-        if (code == 0 || is_ours(f, err) || stopped(f) || at + 1 == f->members.replicas.count)
+        if (code == 0 || is_ours(f, err) || stopped(f) || is_last_source(&f->members.replicas, at))
             break;
         f->options->note(f->options->self, err);
     }

@@ -47,6 +47,21 @@ balancer() { start_proxy balancer.py "$1" "$(port_of node1)" "$(port_of node2)" 
     done
 }
 
+@test "backup: a learner without a state is neither asked first nor blamed" {
+    one_node
+    start_node node2 --standby
+    between "hold:/raft/:$BATS_TEST_TMPDIR/never" node2
+    ctl member add --learner --wait 0s node2 "$via"
+    is_listed() { ctl member list | grep -q node2; }
+    wait_until "$E2E_WAIT_SECONDS" is_listed
+    run -0 backup_from "$(url_of node2),$(url_of node1)" b.db
+    assert_output --regexp '^b.db: 20 keys .* from node1'
+    between 'replace:("bytes".)[0-9]+:\g<1>5' node1
+    run ! backup_from "$via,$(url_of node2)" none.db
+    assert_output --partial "$via"
+    refute_output --partial node2
+}
+
 @test "backup: through a tunnel to a damaged member, it comes from another, which may run 727ee6e" {
     local old status=0
     old=$("$REPO/tests/compat/release.sh" 727ee6e "$REPO/build/releases") || status=$?
