@@ -28,7 +28,8 @@ enum {
 
 struct backup_stream {
     const char *name; /* for messages */
-    gzFile in;        /* zlib passes on unchanged what is not gzipped */
+    bool named_pipe;
+    gzFile in; /* zlib passes on unchanged what is not gzipped */
     struct backup_header header;
     size_t len; /* of the bytes in `block` */
     uint8_t block[BLOCK_BYTES];
@@ -116,7 +117,8 @@ static int read_header(struct backup_stream *s, struct err *err)
     if (code)
         return code;
     if (s->len == 0)
-        return err_set(err, ERR_CORRUPT, "%s: it is empty", s->name);
+        return err_set(err, ERR_CORRUPT, "%s: %s", s->name,
+                       s->named_pipe ? "no process writes to this pipe" : "it is empty");
     const struct compression *other = compression_of(s->block, s->len);
     if (other)
         return err_set(err, ERR_USAGE,
@@ -137,7 +139,9 @@ int backup_stream_open(const char *path, struct backup_stream **out, struct err 
         return err_set(err, ERR_USAGE, "%s is a terminal; redirect it from a backup", name);
     }
     struct backup_stream *s = mem_zalloc(sizeof(*s));
+    struct stat st;
     s->name = name;
+    s->named_pipe = strcmp(path, "-") != 0 && fstat(fd, &st) == 0 && S_ISFIFO(st.st_mode);
     s->in = gzdopen(fd, "rb");
     ASSERT(s->in); /* it fails only for lack of memory */
     (void)gzbuffer(s->in, BLOCK_BYTES / 2);

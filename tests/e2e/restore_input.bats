@@ -190,3 +190,12 @@ start_in() { # DIR
     restart_node node1
     wait_until "$E2E_WAIT_SECONDS" grep -q 'unused file deleted.* file=kv.7.db' "$(log_of node1)"
 }
+
+@test "restore and check backup say that a pipe has no writer" {
+    mkfifo pipe
+    check backup pipe >../said 2>&1 3>&- &
+    run -70 restore new pipe
+    assert_output --partial 'pipe: no process writes to this pipe'
+    wait $! || true
+    grep 'no process writes to this pipe' ../said
+}
