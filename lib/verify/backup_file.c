@@ -191,6 +191,22 @@ static int follow_links(struct backup_file *f, struct err *err)
     return err_errno(err, ERR_USAGE, ELOOP, "%s", f->options->path);
 }
 
+static void note_uncompressed(const struct backup_options *o)
+{
+    static const char *const suffixes[] = {".gz", ".zst", ".xz", ".bz2", ".lz4", ".zip"};
+    const char *suffix = strrchr(o->path, '.');
+    struct err what;
+    for (size_t i = 0; suffix && i < sizeof(suffixes) / sizeof(suffixes[0]); i++) {
+        if (strcmp(suffix, suffixes[i]) != 0)
+            continue;
+        err_set(&what, 0,
+                "%s will not be compressed, despite its name; to compress a backup, give - as the "
+                "file and pipe it into a program such as gzip",
+                o->path);
+        o->note(o->self, &what);
+    }
+}
+
 static int open_for_file(struct backup_file *f, const char *path, struct err *err)
 {
     struct stat st;
@@ -205,6 +221,7 @@ static int open_for_file(struct backup_file *f, const char *path, struct err *er
     int code = follow_links(f, err);
     if (code)
         return code;
+    note_uncompressed(f->options);
     f->path = concatenate(f->final, PART);
     return create_locked(f, err);
 }

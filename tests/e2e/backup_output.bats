@@ -133,3 +133,9 @@ load backup
     run -2 appended /dev/stdout
     check backup b.db
 }
+
+@test "backup: says that a file with the name of an archive is not compressed" {
+    one_node
+    run -0 ctl backup b.db.gz
+    assert_line --partial 'b.db.gz will not be compressed'
+}
