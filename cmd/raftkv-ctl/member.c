@@ -107,17 +107,20 @@ static bool reached(const struct goal *g, const struct api_status *s)
     return m && (!g->role || strcmp(m->role, g->role) == 0);
 }
 
-/* On stderr, whenever something has moved. */
+/* On stderr, whenever the member has moved. The commit index alone changes with every write. */
 static void show_progress(const struct goal *g, const struct api_status *s, char last[160])
 {
     char line[160];
     const struct api_member *m = comer(g, s);
     if (m)
-        snprintf(line, sizeof(line), "%s: %s, %" PRIu64 " of %" PRIu64 " entries", m->name, m->role,
-                 m->match, s->commit > m->match ? s->commit : m->match);
+        snprintf(line, sizeof(line), "%s: %s, %" PRIu64, m->name, m->role, m->match);
     else
         snprintf(line, sizeof(line), "%s: waiting", g->verb);
-    if (strcmp(line, last) != 0)
+    if (strcmp(line, last) == 0)
+        return;
+    if (m)
+        ctl_note("%s of %" PRIu64 " entries", line, s->commit > m->match ? s->commit : m->match);
+    else
         ctl_note("%s", line);
     memcpy(last, line, sizeof(line));
 }

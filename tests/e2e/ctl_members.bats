@@ -32,6 +32,21 @@ member_names() {
     assert_success
 }
 
+@test "member add: a member that does not advance is reported once, however much is written" {
+    local adding port
+    start_node node4 --standby
+    free_port port
+    python3 "$REPO/tests/e2e/between.py" "hold:/raft/:$BATS_TEST_TMPDIR/never" "$port" "$(port_of node4)" >"$BATS_TEST_TMPDIR/heard" 3>&- 4>&- &
+    echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
+    wait_until "$E2E_WAIT_SECONDS" grep -q ready "$BATS_TEST_TMPDIR/heard"
+    ctl member add --wait 1s node4 "http://127.0.0.1:$port" 2>"$BATS_TEST_TMPDIR/said" 3>&- &
+    adding=$!
+    while kill -0 "$adding" 2>/dev/null; do
+        ctl put k v >/dev/null
+    done
+    assert_equal "$(grep -c 'node4: learner, 0 of' "$BATS_TEST_TMPDIR/said")" 1
+}
+
 @test "any endpoint will do, the first that answers" {
     for name in node1 node2 node3; do
         "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of $name)" put "by/$name" "$name" >/dev/null
