@@ -410,6 +410,7 @@ static void offered(void *argument, const struct http_result *result)
     if (given_up(send)) {
         send_end(send, false, given_up(send));
     } else if (status == err_http_status(ERR_DISK_FULL)) {
+        send->failed = 0; /* an offer costs little, so the pause after it stays at two seconds */
         no_space(send, send->expected);
     } else if (status == 0 || status >= 500) {
         defer(send, status == err_http_status(ERR_NO_LEADER));
@@ -508,15 +509,22 @@ void snapshots_poll(struct member *me, uint64_t now_us)
 
 /* ---- in words ---- */
 
+static unsigned long long mib_above(uint64_t bytes)
+{
+    return (bytes >> 20) + 1;
+}
+
+/* The receiver accepts a snapshot with less than is named here, but could then take no writes. */
 static void describe_no_space(const struct snapshot_send *send, bool spare, struct buf *out)
 {
     const char *name = member_name_of(send->snapshots->member, send->peer);
+    uint64_t needed =
+        send->refused_bytes + MEMBER_DISK_RESERVE + MEMBER_BALLAST + SNAPSHOT_SPARE_BYTES;
     buf_printf(out,
                "%s needs a snapshot and lacks the disk space for it: %llu MiB must be free beside "
                "its own data. Free that much, or stop %s, move its data directory to a larger file "
                "system and start it there: raftkv-node --data-dir NEWDIR",
-               name, (unsigned long long)((send->refused_bytes + SNAPSHOT_RESERVE) >> 20) + 1,
-               name);
+               name, mib_above(needed), name);
     if (spare) { /* a change of members needs a majority that commits */
         buf_printf(out,
                    ". Or start another node with --standby and run: raftkv-ctl member replace %s "

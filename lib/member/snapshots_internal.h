@@ -40,6 +40,8 @@
  * may have no other way to get some. */
 enum { SNAPSHOT_RESERVE = MEMBER_BALLAST };
 
+enum { SNAPSHOT_SPARE_BYTES = 32 << 20 }; /* left to writes, beyond the disk reserve */
+
 enum { SNAPSHOT_PATIENCE_US = 30000000 }; /* with one that cannot be reached, or does not move */
 
 enum send_stage {

@@ -97,11 +97,13 @@ static void reply_refusal(struct member *me, struct http_request *request, int c
     }
 }
 
-static void refused(struct snapshots *s)
+/* A refusal that is `repeated` every few seconds is logged only the first time. */
+static void refused(struct snapshots *s, bool repeated)
 {
     struct snapshot_receive *r = &s->receive;
     struct http_request *request = r->request;
-    log_warn("snapshot refused", "what=\"%s\"", r->err.text);
+    if (!repeated)
+        log_warn("snapshot refused", "what=\"%s\"", r->err.text);
     r->stage = RECEIVE_IDLE;
     r->request = NULL;
     if (request)
@@ -118,7 +120,7 @@ static void verified(struct work *w)
     struct member *me = s->member;
     struct snapshot_cut cut;
     if (r->code != 0) {
-        refused(s);
+        refused(s, false);
         return;
     }
     cut.index = r->verified.index;
@@ -131,7 +133,7 @@ static void verified(struct work *w)
         r->stage = RECEIVE_INSTALLING;
     } else if (code == ERR_AGAIN) {
         r->code = err_set(&r->err, ERR_NO_LEADER, "another snapshot is being installed");
-        refused(s);
+        refused(s, false);
     } else {
         snapshots_delete(s, DELETE_RECEIVED, r->generation);
         received(s, "not_needed");
@@ -163,9 +165,10 @@ static void written(struct work *w)
         r->code = err_set(&r->err, ERR_DISK_FULL, "no room for a snapshot of %llu bytes",
                           (unsigned long long)r->info.bytes);
     }
+    bool lacked_space = r->no_space;
     r->no_space = r->code == ERR_DISK_FULL;
     if (r->code != 0) {
-        refused(s);
+        refused(s, lacked_space && r->no_space);
     } else if (r->next < r->info.bytes) {
         r->stage = RECEIVE_IDLE;
         r->request = NULL;

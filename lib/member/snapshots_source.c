@@ -17,9 +17,8 @@
 
 enum {
     SOURCE_PAGE_BYTES = 4096,
-    SOURCE_KEEP_US = 10000000,     /* an unused copy is kept so long, for the next member to ask */
-    SOURCE_SPARE_BYTES = 32 << 20, /* left to writes while kv.db is held */
-    SOURCE_WAL_BYTES = 8 << 20,    /* a smaller WAL is not worth giving up a transfer */
+    SOURCE_KEEP_US = 10000000,  /* an unused copy is kept so long, for the next member to ask */
+    SOURCE_WAL_BYTES = 8 << 20, /* a smaller WAL is not worth giving up a transfer */
 };
 
 /* ---- disk space ---- */
@@ -53,7 +52,7 @@ static bool hold_hinders_writes(const struct snapshots *s)
     struct machine_stats figures;
     machine_stats(s->member->machine, &figures);
     return figures.wal_bytes >= SOURCE_WAL_BYTES &&
-           (!snapshots_space(s, SOURCE_SPARE_BYTES) ||
+           (!snapshots_space(s, SNAPSHOT_SPARE_BYTES) ||
             replica_space(s->member->replica) != PEER_SPACE);
 }
 

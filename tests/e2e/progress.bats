@@ -103,6 +103,7 @@ resident_mib() { # NODE
     wait_until "$E2E_WAIT_SECONDS" problem_named "$lead" "$victim needs a snapshot and lacks the disk space"
     run -4 ctl doctor
     assert_output --partial "raftkv-ctl member replace $victim NAME URL"
+    assert_output --partial '113 MiB must be free' # with the reserve, the ballast and a margin
     refute_output --partial 'catches up: wait'
 
     # Without it there is no majority, and so no change of members.
