@@ -220,6 +220,8 @@ static bool is_consequence(const struct doctor *d, const char *name, const struc
                            const char *checks)
 {
     bool needs_help = leader_says(d, name, NULL);
+    if (a->topic == TOPIC_SNAPSHOT && !a->text[0] && leader_says(d, name, "needs a snapshot, but"))
+        return true;
     if (strcmp(a->check, "state") == 0) {
         return needs_help || strstr(checks, "[-]snapshot") || strstr(checks, "[-]leader") ||
                leader_says(d, name, "waits for a copy");

@@ -550,8 +550,10 @@ void snapshots_describe(const struct member *me, bool spare,
         } else {
             buf_printf(&text,
                        "%s needs a snapshot, but the leader %s lacks the disk space for the writes "
-                       "that arrive while it is sent. Free space on %s, or write less for a while",
-                       member_name_of(me, send->peer), me->options.name, me->options.name);
+                       "that arrive while it is sent. Free %llu MiB on %s, or write less until the "
+                       "snapshot is sent",
+                       member_name_of(me, send->peer), me->options.name,
+                       mib_above(snapshots_space_to_free(me->snapshots)), me->options.name);
         }
         buf_append(&text, "", 1);
         line(argument, (const char *)text.data);

@@ -218,6 +218,8 @@ void snapshots_source_poll(struct snapshots *s, uint64_t now_us); /* once a seco
 uint64_t snapshots_expected(const struct snapshots *s);           /* bytes of a copy made now */
 /* A copy of so many bytes leaves the log its room, also while it is made. */
 bool snapshots_space(const struct snapshots *s, uint64_t bytes);
+/* The bytes to free so that a copy can be sent instead of kv.db itself, with a margin for writes. */
+uint64_t snapshots_space_to_free(const struct snapshots *s);
 
 /* snapshots_hold.c: nothing but on a leader */
 void snapshots_hold(struct snapshots *s, raft_id peer, raft_index from);

@@ -7,7 +7,9 @@
  * Otherwise kv.db itself is held still, as for a backup (store/backup.h). That takes no space by
  * itself, but everything that is flushed meanwhile stays in the WAL. So the file is released as
  * soon as its last byte is sent, or earlier if the WAL is about to take the space that clients need.
- * That cannot happen while the receiver is needed for a majority, because nothing commits then.
+ * That can happen even while the receiver is needed for a majority, because entries that committed
+ * earlier are still flushed. The transfer then begins again, and under steady writes it may not end
+ * until space is freed.
  */
 #include <stddef.h>
 
@@ -39,12 +41,22 @@ uint64_t snapshots_expected(const struct snapshots *s)
 }
 
 /* A copy that fills the disk would take the log's room. */
-bool snapshots_space(const struct snapshots *s, uint64_t bytes)
+static uint64_t must_stay_free(const struct snapshots *s)
 {
     struct machine_stats figures;
     machine_stats(s->member->machine, &figures);
-    return s->member->disk_free >=
-           bytes + figures.kv_owed_bytes + wal_growth(&figures) + MEMBER_DISK_RESERVE;
+    return figures.kv_owed_bytes + wal_growth(&figures) + MEMBER_DISK_RESERVE;
+}
+
+bool snapshots_space(const struct snapshots *s, uint64_t bytes)
+{
+    return s->member->disk_free >= bytes + must_stay_free(s);
+}
+
+uint64_t snapshots_space_to_free(const struct snapshots *s)
+{
+    uint64_t needed = snapshots_expected(s) + must_stay_free(s), free_bytes = s->member->disk_free;
+    return (needed > free_bytes ? needed - free_bytes : 0) + SNAPSHOT_SPARE_BYTES;
 }
 
 static bool hold_hinders_writes(const struct snapshots *s)
