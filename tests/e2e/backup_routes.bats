@@ -50,7 +50,7 @@ balancer() { start_proxy balancer.py "$1" "$(port_of node1)" "$(port_of node2)" 
 @test "backup: a learner without a state is neither asked first nor blamed" {
     one_node
     start_node node2 --standby
-    between "hold:/raft/:$BATS_TEST_TMPDIR/never" node2
+    between "hold:/raft/message:$BATS_TEST_TMPDIR/never" node2
     ctl member add --learner --wait 0s node2 "$via"
     is_listed() { ctl member list | grep -q node2; }
     wait_until "$E2E_WAIT_SECONDS" is_listed
