@@ -47,8 +47,26 @@ void replica_probe_disk(struct replica *replica, uint64_t now_us)
 {
     struct raft_event event = {.type = RAFT_PROBE_DISK, .now_us = now_us};
     if (replica->persist_done == replica->persist_issued && replica->install == INSTALL_NONE &&
-        replica->space > 0 && now_us >= replica->persist_since_us + replica->options.probe_idle_us)
+        replica->space > 0 &&
+        now_us >= replica->persist_since_us + replica->options.probe_idle_us) {
+        replica->persist_probe = replica->persist_issued + 1;
         replica_step(replica, &event, NULL, 0);
+    }
+}
+
+bool replica_only_probes(const struct replica *replica)
+{
+    return replica->persist_done < replica->persist_issued &&
+           replica->persist_issued == replica->persist_probe;
+}
+
+/* No client waits for a probe, so it is given time: the other members may be about to find that
+ * their disks are just as slow. */
+bool replica_disk_unfit(const struct replica *replica, uint64_t now_us)
+{
+    uint64_t limit_us = REPLICA_SLOW_TIMEOUTS * replica->options.raft.election_timeout_us;
+    return replica_flush_hangs(replica, now_us) ||
+           (replica_only_probes(replica) && now_us > replica->persist_since_us + limit_us);
 }
 
 /* ---- the others ---- */

@@ -315,11 +315,12 @@ void replica_persisted(struct replica *replica, uint64_t persist, uint64_t now_u
 /* ---- stalls ---- */
 
 /* A full disk is not a hung one: a leader goes on for those who read, unless another member has
- * room. */
+ * room. The same holds for a leader that waits only for its probe (see replica_disk_space). */
 static bool writes_hang(const struct replica *replica)
 {
+    bool excused = replica_space(replica) == PEER_SPACE_NONE || replica_only_probes(replica);
     return replica->persist_done < replica->persist_issued &&
-           !(replica_space(replica) == PEER_SPACE_NONE && raft_state(replica->raft) == RAFT_LEADER);
+           !(excused && raft_state(replica->raft) == RAFT_LEADER);
 }
 
 /* A write that is outstanding longer than an election timeout, on the disk or on the state machine,

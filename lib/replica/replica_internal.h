@@ -27,6 +27,7 @@ enum {
     REPLICA_VERDICTS = 64,     /* kept until our flushes reach them */
     REPLICA_BATCH_MAX = 4096,  /* writes proposed in one step */
     REPLICA_LOW_TIMEOUTS = 20, /* between hand-overs because of a full disk, in election timeouts */
+    REPLICA_SLOW_TIMEOUTS = 4, /* election timeouts that a write may take on a slow disk */
     REPLICA_MARKS = 64,        /* in the bytes that are kept of the log */
 };
 
@@ -133,6 +134,7 @@ struct replica {
     struct log_marks marks;    /* of all that was given to it */
     uint64_t persist_since_us; /* when the oldest outstanding one was issued, or the one before it
                                   ended */
+    uint64_t persist_probe;    /* number of the last write of replica_probe_disk */
 
     /* the state machine */
     raft_index handed, applied; /* entries handed out, and applied */
@@ -287,6 +289,9 @@ raft_index replica_space_cut(const struct replica *replica, raft_index end);
 
 /* health.c */
 bool replica_log_hangs(const struct replica *replica, uint64_t now_us);
+bool replica_only_probes(const struct replica *replica); /* no other write is outstanding */
+/* Whether this member's disk is a reason to transfer leadership to a sound member. */
+bool replica_disk_unfit(const struct replica *replica, uint64_t now_us);
 bool replica_flush_hangs(const struct replica *replica, uint64_t now_us);
 void replica_note_commit(struct replica *replica,
                          uint64_t now_us); /* after each step of a leader */

@@ -212,14 +212,14 @@ static raft_id best_with_space(const struct replica *replica, enum peer_space sp
 /* Without room leadership goes where there is some: whenever this node has it, but not without end,
  * should everybody else think so too. Nobody has any: then it stays, and reads are served.
  *
- * A flush that hangs is treated alike, and not as a stall, at which a leader steps down in any case:
- * under a heavy load the flushes of all members may be that slow. */
+ * A flush or a probe that hangs is treated alike, and not as a stall, at which a leader steps down in
+ * any case: the disks of all members may be that slow. */
 void replica_disk_space(struct replica *replica, uint64_t space, uint64_t deletes, uint64_t now_us)
 {
     replica->now_us = now_us;
     replica->space = space;
     replica->delete_space = deletes > space ? deletes : space;
-    if ((space > 0 && !replica_flush_hangs(replica, now_us)) || now_us < replica->low_due_us ||
+    if ((space > 0 && !replica_disk_unfit(replica, now_us)) || now_us < replica->low_due_us ||
         raft_state(replica->raft) != RAFT_LEADER)
         return;
     raft_id to = best_with_space(replica, PEER_SPACE);
@@ -227,7 +227,7 @@ void replica_disk_space(struct replica *replica, uint64_t space, uint64_t delete
         to = best_with_space(replica, PEER_SPACE_DELETES);
     if (to == 0 || replica_transfer(replica, to, now_us, NULL) != 0)
         return;
-    if (space > 0)
+    if (space > 0 && replica_flush_hangs(replica, now_us))
         MARK(FLUSH_HANGS);
     replica->low_due_us = now_us + REPLICA_LOW_TIMEOUTS * replica->options.raft.election_timeout_us;
 }

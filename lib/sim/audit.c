@@ -206,6 +206,11 @@ void audit_applied(struct sim_node *n, const struct replica_applied_entry *resul
     l->time_ms = sim_max(l->time_ms, results[count - 1].cluster_time_ms);
 }
 
+static bool disk_can_stall(const struct sim_node *n, bool leads)
+{
+    return !leads || (n->ledger.delete_space > 0 && n->witness.issued != n->witness.probe);
+}
+
 /* When the disk or the state machine will have taken too long; UINT64_MAX: nothing is waited for. */
 static uint64_t stall_us(const struct sim_node *n, bool disk_counts)
 {
@@ -229,7 +234,7 @@ void audit_step(struct sim_node *n, const struct raft_event *event, const struct
     else if (event->type == RAFT_UNREACHABLE)
         l->peers[event->peer].flows = false;
     else if (event->type == RAFT_STALL && event->ok)
-        SIM_MUST(n, event->now_us >= stall_us(n, !led || l->delete_space > 0),
+        SIM_MUST(n, event->now_us >= stall_us(n, disk_can_stall(n, led)),
                  "takes itself for stalled, and nothing hangs");
     else if (event->type == RAFT_DIVERGED && event->ok)
         MARK(DIVERGED);
@@ -372,8 +377,7 @@ void audit_rest(struct sim_node *n)
     if (w->stalled)
         SIM_MUST(n, now_us >= stall_us(n, true), "stays stalled, and nothing hangs");
     else
-        SIM_MUST(n, wake_us <= stall_us(n, !leads || n->ledger.delete_space > 0),
-                 "will not notice a stall");
+        SIM_MUST(n, wake_us <= stall_us(n, disk_can_stall(n, leads)), "will not notice a stall");
     SIM_MUST(n,
              replica_diverged(n->replica) == w->diverged &&
                  (!w->diverged || n->ledger.wrong_since > 0),

@@ -104,6 +104,7 @@ void audit_install(struct sim_node *n, raft_index index);
 /* audit_health.c */
 void audit_overlay(struct sim_node *n, uint64_t bytes);
 bool audit_log_hangs(const struct sim_node *n);
+bool audit_disk_unfit(const struct sim_node *n);
 bool audit_flush_hangs(const struct sim_node *n);
 void audit_condition(const struct sim_node *n, enum peer_condition told); /* in a reply */
 void audit_own_written(struct sim_node *n, const struct entry *e);

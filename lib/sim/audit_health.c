@@ -30,6 +30,13 @@ bool audit_flush_hangs(const struct sim_node *n)
     return is_nearly_full(n) && sim_clock(n) > n->ledger.overlay_us + n->options.flush_timeout_us;
 }
 
+bool audit_disk_unfit(const struct sim_node *n)
+{
+    const struct witness *w = &n->witness;
+    return audit_flush_hangs(n) || (w->durable < w->issued && w->issued == w->probe &&
+                                    sim_clock(n) > w->write_us + 4 * n->election_us);
+}
+
 void audit_condition(const struct sim_node *n, enum peer_condition told)
 {
     SIM_MUST(n, (told == PEER_LOG_HANGS) == audit_log_hangs(n),

@@ -321,7 +321,7 @@ void audit_space(struct sim_node *n, uint64_t space, uint64_t deletes)
         witness_answering(n, now_us + 1) & n->witness.sets.voters & with_space(n, deletes == 0);
     for (raft_id id = 1; id <= n->sim->node_count; id++)
         fit &= l->peers[id].condition == PEER_SOUND ? UINT32_MAX : ~witness_bit(id);
-    bool due = (space == 0 || audit_flush_hangs(n)) &&
+    bool due = (space == 0 || audit_disk_unfit(n)) &&
                (l->handed_over_us == 0 ||
                 now_us >= l->handed_over_us + AUDIT_LOW_TIMEOUTS * n->election_us);
     SIM_MUST(n, to == 0 ? !due || fit == 0 : due && fit & witness_bit(to),

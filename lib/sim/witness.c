@@ -178,6 +178,8 @@ static void check_saved(const struct witness_step *x)
         w->durable = x->event->persist;
     if (w->unanswered == RAFT_REPLIES_MAX)
         MARK(REPLIES_FULL);
+    if (x->event->type == RAFT_PROBE_DISK)
+        w->probe = x->u->persist;
     w->issued = sim_max(w->issued, x->u->persist);
     SIM_MUST(x->n, w->unanswered == 0 || x->leads || w->durable < w->issued,
              "owes a reply, and waits for nothing");

@@ -58,6 +58,7 @@ struct witness {
     struct witness_sets sets; /* of the latest configuration */
     uint64_t wake_us;
     uint64_t issued, durable, write_us; /* numbers of writes; since when one is waited for */
+    uint64_t probe;                     /* number of the last write that only probes the disk */
     uint32_t unanswered;                /* requests of peers */
     uint32_t reads;                     /* of its own, without a result */
     bool stalled, diverged;

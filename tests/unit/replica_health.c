@@ -187,11 +187,32 @@ static void idle_dead_disk_is_noticed(void)
     rig_run(r, RIG_PROBE_IDLE);
     CHECK_EQ(r->nodes[1].write_count, 0); /* it had just written */
     replica_probe_disk(rig_replica(r, 1), r->now_us);
-    rig_run(r, 2 * RIG_ELECTION);
+    run_and_look(r, 2 * RIG_ELECTION);
+    CHECK_EQ(condition(r, 1, 1), PEER_LOG_HANGS);
+    run_and_look(r, 2 * RIG_ELECTION);
     CHECK(replica_stalled(rig_replica(r, 1)));
     CHECK(rig_leader(r) > 1);
     r->nodes[1].hold.disk = false;
     rig_settle(r);
+    rig_free(r);
+}
+
+static void all_probes_hang(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    rig_elect(r, 1);
+    rig_put_now(r, 1, "k", "v");
+    rig_run(r, RIG_PROBE_IDLE);
+    for (raft_id id = 1; id <= 3; id++) {
+        r->nodes[id].hold.disk = true;
+        replica_probe_disk(rig_replica(r, id), r->now_us);
+    }
+    run_and_look(r, 10 * RIG_ELECTION);
+    CHECK_EQ(rig_leader(r), 1);
+    CHECK_EQ(condition(r, 1, 1), PEER_LOG_HANGS);
+    struct rig_request *q = rig_get(r, 2, "k", REPLICA_LINEARIZABLE);
+    rig_run(r, RIG_HEARTBEAT);
+    CHECK(q->served);
     rig_free(r);
 }
 
@@ -235,6 +256,7 @@ static const struct test_case cases[] = {
      hung_flush_hands_over},
     {"… and goes on serving reads if there is none", all_flushes_hang},
     {"an idle leader notices that its disk is dead", idle_dead_disk_is_noticed},
+    {"… and goes on serving reads if all disks are", all_probes_hang},
     {"a leader names what keeps writes from committing", obstacles_are_named},
 };
 CASES_MAIN(cases)
