@@ -99,6 +99,7 @@ enum peer_space peer_space_of(const char *name)
 static const char *const condition_names[PEER_CONDITIONS] = {
     [PEER_DIVERGED] = "diverged",
     [PEER_STATE_HANGS] = "state-hangs",
+    [PEER_LOG_SLOW] = "log-slow",
     [PEER_LOG_HANGS] = "log-hangs",
 };
 
@@ -118,7 +119,7 @@ enum peer_condition peer_condition_of(const char *name)
 static const char *const trouble_names[PEER_TROUBLE_KINDS] = {
     [PEER_SILENT] = "silent",   [PEER_FULL] = "full", [PEER_BEHIND] = "behind",
     [PEER_STALLED] = "stalled", [PEER_SLOW] = "slow", [PEER_DIFFERS] = "differs",
-    [PEER_BLOCKED] = "blocked",
+    [PEER_BLOCKED] = "blocked", [PEER_LAGS] = "lags",
 };
 
 void peer_troubles_write(const struct peer_troubles *t, char out[PEER_TROUBLES_BYTES])

@@ -121,6 +121,9 @@ static void describe_one(const struct member *me, raft_id id, enum peer_trouble 
     else if (what == PEER_SLOW)
         snprintf(out, bytes, "%s cannot bring its kv.db up to date: its disk hangs or is too slow",
                  name);
+    else if (what == PEER_LAGS)
+        snprintf(out, bytes,
+                 "the disk of %s is slow: its writes take longer than an election timeout", name);
     else if (what == PEER_DIFFERS)
         snprintf(out, bytes, "the state of %s differs from that of a majority", name);
     else if (what == PEER_BLOCKED)
@@ -208,6 +211,7 @@ static void say_change(struct member *me, raft_id id, enum peer_trouble before,
         [PEER_BEHIND] = {"member behind", "member caught up"},
         [PEER_STALLED] = {"member disk hangs", "member disk answers"},
         [PEER_SLOW] = {"member flush hangs", "member flushes"},
+        [PEER_LAGS] = {"member disk slow", "member disk keeps up"},
         [PEER_DIFFERS] = {"member differs", "member agrees"},
         [PEER_BLOCKED] = {"writes blocked", "writes resume"},
     };

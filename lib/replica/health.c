@@ -6,14 +6,36 @@
  */
 #include "lib/replica/replica_internal.h"
 
-enum { REPLICA_COMMIT_TIMEOUTS = 2 }; /* election timeouts without a commit while entries wait */
+enum {
+    REPLICA_COMMIT_TIMEOUTS = 2, /* election timeouts without a commit while entries wait */
+    REPLICA_SLOW_REPORTED = 2,   /* slow writes in a row after which the member reports its disk */
+    REPLICA_SLOW_UNFIT = 3, /* … and a leader hands over; the others have reported theirs by then */
+};
 
 /* ---- this member ---- */
+
+/* A disk is slow from a write that takes longer than an election timeout until one that takes less
+ * than half of that. */
+void replica_note_write(struct replica *replica, uint64_t took_us)
+{
+    uint64_t timeout_us = replica->options.raft.election_timeout_us;
+    if (took_us < timeout_us / 2)
+        replica->slow_writes = 0;
+    else if (took_us > timeout_us && replica->slow_writes < REPLICA_SLOW_UNFIT)
+        replica->slow_writes++;
+}
+
+/* A slow disk is given more time, or it would seem to die and recover with every write. */
+uint64_t replica_write_limit_us(const struct replica *replica)
+{
+    return (replica->slow_writes > 0 ? REPLICA_SLOW_TIMEOUTS : 1) *
+           replica->options.raft.election_timeout_us;
+}
 
 bool replica_log_hangs(const struct replica *replica, uint64_t now_us)
 {
     return replica->persist_done < replica->persist_issued &&
-           now_us > replica->persist_since_us + replica->options.raft.election_timeout_us;
+           now_us > replica->persist_since_us + replica_write_limit_us(replica);
 }
 
 /* A flush may take seconds on a busy disk, and no client notices that while the write buffer has
@@ -39,7 +61,9 @@ enum peer_condition replica_condition(const struct replica *replica, uint64_t no
         return PEER_LOG_HANGS;
     if (apply_hangs || replica_flush_hangs(replica, now_us))
         return PEER_STATE_HANGS;
-    return replica->diverged ? PEER_DIVERGED : PEER_SOUND;
+    if (replica->diverged)
+        return PEER_DIVERGED;
+    return replica->slow_writes >= REPLICA_SLOW_REPORTED ? PEER_LOG_SLOW : PEER_SOUND;
 }
 
 /* A disk that is nearly full is left alone, because the probe could fail for lack of space. */
@@ -65,7 +89,7 @@ bool replica_only_probes(const struct replica *replica)
 bool replica_disk_unfit(const struct replica *replica, uint64_t now_us)
 {
     uint64_t limit_us = REPLICA_SLOW_TIMEOUTS * replica->options.raft.election_timeout_us;
-    return replica_flush_hangs(replica, now_us) ||
+    return replica_flush_hangs(replica, now_us) || replica->slow_writes >= REPLICA_SLOW_UNFIT ||
            (replica_only_probes(replica) && now_us > replica->persist_since_us + limit_us);
 }
 
@@ -100,6 +124,15 @@ void replica_note_commit(struct replica *replica, uint64_t now_us)
     replica->commit_seen = commit;
 }
 
+static uint64_t commit_limit_us(const struct replica *replica)
+{
+    uint64_t timeouts = REPLICA_COMMIT_TIMEOUTS;
+    for (uint32_t i = 0; i < replica->peer_count; i++)
+        if (replica->peers[i].condition == PEER_LOG_SLOW)
+            timeouts = REPLICA_SLOW_TIMEOUTS;
+    return timeouts * replica->options.raft.election_timeout_us;
+}
+
 enum replica_obstacle replica_obstacle(const struct replica *replica, uint64_t now_us)
 {
     const struct replica_options *o = &replica->options;
@@ -110,7 +143,7 @@ enum replica_obstacle replica_obstacle(const struct replica *replica, uint64_t n
     if (!raft_leader_ready(replica->raft))
         return REPLICA_NOT_READY;
     if (replica->commit_waits_us > 0 &&
-        now_us > replica->commit_waits_us + REPLICA_COMMIT_TIMEOUTS * o->raft.election_timeout_us)
+        now_us > replica->commit_waits_us + commit_limit_us(replica))
         return REPLICA_NO_COMMIT;
     if (replica->overlay_bytes > o->overlay_bytes_max)
         return REPLICA_BUFFER_FULL;

@@ -30,6 +30,7 @@ enum peer_condition {
     PEER_DIVERGED,    /* it stores entries, but its state differs from that of the majority */
     PEER_STATE_HANGS, /* it stores entries, but cannot apply or flush them */
     PEER_LOG_HANGS,   /* it stores no entries */
+    PEER_LOG_SLOW, /* it stores entries, but each write takes about an election timeout or more */
     PEER_CONDITIONS
 };
 
@@ -44,6 +45,7 @@ enum peer_trouble {
     PEER_SLOW,    /* PEER_STATE_HANGS */
     PEER_DIFFERS, /* PEER_DIVERGED */
     PEER_BLOCKED, /* the leader itself has an obstacle: see replica_obstacle */
+    PEER_LAGS,    /* PEER_LOG_SLOW */
     PEER_TROUBLE_KINDS
 };
 

@@ -307,6 +307,8 @@ void replica_persisted(struct replica *replica, uint64_t persist, uint64_t now_u
     struct raft_event event = {.type = RAFT_PERSISTED, .now_us = now_us, .persist = persist};
     ASSERT(persist > replica->persist_done && persist <= replica->persist_issued);
     replica->persist_done = persist;
+    if (now_us >= replica->persist_since_us)
+        replica_note_write(replica, now_us - replica->persist_since_us);
     replica->persist_since_us = now_us;
     replica_step(replica, &event, NULL, 0); /* first: with it an installation may begin */
     replica_check_stall(replica, now_us);
@@ -324,12 +326,12 @@ static bool writes_hang(const struct replica *replica)
 }
 
 /* A write that is outstanding longer than an election timeout, on the disk or on the state machine,
- * is a stall. */
+ * is a stall. A disk that is known to be slow has longer: see replica_write_limit_us. */
 void replica_check_stall(struct replica *replica, uint64_t now_us)
 {
     uint64_t limit_us = replica->options.raft.election_timeout_us;
     bool stalled =
-        (writes_hang(replica) && now_us > replica->persist_since_us + limit_us) ||
+        (writes_hang(replica) && replica_log_hangs(replica, now_us)) ||
         (replica->applied < replica->handed && now_us > replica->apply_since_us + limit_us);
     struct raft_event event = {.type = RAFT_STALL, .now_us = now_us, .ok = stalled};
     if (stalled != replica->stalled && replica->install != INSTALL_SWITCHING) {
@@ -362,7 +364,7 @@ uint64_t replica_wake_us(const struct replica *replica)
     wake = min_u64(wake, replica_requests_wake_us(replica));
     wake = min_u64(wake, replica_peers_wake_us(replica));
     if (!replica->stalled && writes_hang(replica))
-        wake = min_u64(wake, replica->persist_since_us + limit_us);
+        wake = min_u64(wake, replica->persist_since_us + replica_write_limit_us(replica) + 1);
     if (!replica->stalled && replica->applied < replica->handed)
         wake = min_u64(wake, replica->apply_since_us + limit_us);
     return wake;

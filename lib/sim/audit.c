@@ -215,10 +215,11 @@ static bool disk_can_stall(const struct sim_node *n, bool leads)
 static uint64_t stall_us(const struct sim_node *n, bool disk_counts)
 {
     const struct witness *w = &n->witness;
-    uint64_t since_us = n->ledger.applied < n->handed ? n->ledger.apply_us : UINT64_MAX;
+    uint64_t due_us =
+        n->ledger.applied < n->handed ? n->ledger.apply_us + n->election_us + 1 : UINT64_MAX;
     if (disk_counts && w->durable < w->issued)
-        since_us = sim_min(since_us, w->write_us);
-    return since_us == UINT64_MAX ? since_us : since_us + n->election_us + 1;
+        due_us = sim_min(due_us, audit_write_due_us(n) + 1);
+    return due_us;
 }
 
 void audit_step(struct sim_node *n, const struct raft_event *event, const struct raft_update *u)

@@ -103,6 +103,7 @@ void audit_install(struct sim_node *n, raft_index index);
 
 /* audit_health.c */
 void audit_overlay(struct sim_node *n, uint64_t bytes);
+uint64_t audit_write_due_us(const struct sim_node *n); /* the oldest write hangs after that */
 bool audit_log_hangs(const struct sim_node *n);
 bool audit_disk_unfit(const struct sim_node *n);
 bool audit_flush_hangs(const struct sim_node *n);

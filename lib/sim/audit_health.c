@@ -19,10 +19,15 @@ void audit_overlay(struct sim_node *n, uint64_t bytes)
     n->ledger.overlay_bytes = bytes;
 }
 
+uint64_t audit_write_due_us(const struct sim_node *n)
+{
+    return n->witness.write_us + (n->witness.slow_writes > 0 ? 4 : 1) * n->election_us;
+}
+
 bool audit_log_hangs(const struct sim_node *n)
 {
     const struct witness *w = &n->witness;
-    return w->durable < w->issued && sim_clock(n) > w->write_us + n->election_us;
+    return w->durable < w->issued && sim_clock(n) > audit_write_due_us(n);
 }
 
 bool audit_flush_hangs(const struct sim_node *n)
@@ -33,8 +38,9 @@ bool audit_flush_hangs(const struct sim_node *n)
 bool audit_disk_unfit(const struct sim_node *n)
 {
     const struct witness *w = &n->witness;
-    return audit_flush_hangs(n) || (w->durable < w->issued && w->issued == w->probe &&
-                                    sim_clock(n) > w->write_us + 4 * n->election_us);
+    return audit_flush_hangs(n) || w->slow_writes >= 3 ||
+           (w->durable < w->issued && w->issued == w->probe &&
+            sim_clock(n) > w->write_us + 4 * n->election_us);
 }
 
 void audit_condition(const struct sim_node *n, enum peer_condition told)
@@ -88,9 +94,13 @@ void audit_health(const struct sim_node *n)
     const struct raft *r = replica_raft(n->replica);
     uint64_t now_us = sim_clock(n);
     bool waits = raft_commit_index(r) < raft_last_index(r);
+    uint64_t timeouts = 2;
+    for (raft_id id = 1; id <= n->sim->node_count; id++)
+        if (id != n->id && replica_condition_of(n->replica, id, now_us) == PEER_LOG_SLOW)
+            timeouts = 4;
     bool blocked = raft_handing_over(r) || !raft_leader_ready(r) ||
                    l->overlay_bytes > n->options.overlay_bytes_max ||
-                   (waits && now_us > l->commit_us + 2 * n->election_us);
+                   (waits && now_us > l->commit_us + timeouts * n->election_us);
     bool says_so = replica_obstacle(n->replica, now_us) != REPLICA_NO_OBSTACLE;
     SIM_MUST(n, says_so || !blocked, "calls itself writable while writes cannot commit");
     SIM_MUST(n, !says_so || blocked || audit_backlog(n) > 0,

@@ -172,6 +172,10 @@ static void check_saved(const struct witness_step *x)
                                   raft_removed_index(x->before) == raft_removed_index(x->after) &&
                                   raft_lost_index(x->before) == raft_lost_index(x->after)),
              "changes its term, vote, removal or debt, and does not save it");
+    if (x->event->type == RAFT_PERSISTED) {
+        uint64_t took_us = x->now_us - w->write_us, timeout_us = x->n->election_us;
+        w->slow_writes = took_us < timeout_us / 2 ? 0 : w->slow_writes + (took_us > timeout_us);
+    }
     if (x->event->type == RAFT_PERSISTED || w->durable == w->issued)
         w->write_us = x->now_us;
     if (x->event->type == RAFT_PERSISTED)

@@ -59,8 +59,9 @@ struct witness {
     uint64_t wake_us;
     uint64_t issued, durable, write_us; /* numbers of writes; since when one is waited for */
     uint64_t probe;                     /* number of the last write that only probes the disk */
-    uint32_t unanswered;                /* requests of peers */
-    uint32_t reads;                     /* of its own, without a result */
+    uint32_t slow_writes; /* longer than an election timeout, since the last quick one */
+    uint32_t unanswered;  /* requests of peers */
+    uint32_t reads;       /* of its own, without a result */
     bool stalled, diverged;
     raft_index verified, told_commit;
     struct witness_place lost_up_to;

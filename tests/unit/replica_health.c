@@ -216,6 +216,38 @@ static void all_probes_hang(void)
     rig_free(r);
 }
 
+/* The disks that are held finish what they have been given once in 1.2 election timeouts. */
+static void slow_sync(struct rig *r)
+{
+    rig_run(r, RIG_ELECTION * 6 / 5);
+    for (raft_id id = 1; id <= r->node_count; id++) {
+        struct rig_node *n = &r->nodes[id];
+        if (n->write_count > 0)
+            rig_disk_one(r, id);
+    }
+}
+
+static void slow_disk_is_called_slow(void)
+{
+    struct rig *r = without_commits(NULL);
+    for (int i = 0; i < 2; i++) {
+        hasty_put(r);
+        slow_sync(r);
+    }
+    hasty_put(r);
+    rig_run(r, 3 * RIG_ELECTION);
+    CHECK_EQ(condition(r, 1, 2), PEER_LOG_SLOW);
+    CHECK_EQ(obstacle(r, 1), REPLICA_NO_OBSTACLE);
+    rig_run(r, 2 * RIG_ELECTION);
+    CHECK_EQ(condition(r, 1, 2), PEER_LOG_HANGS);
+    CHECK_EQ(obstacle(r, 1), REPLICA_NO_COMMIT);
+    r->nodes[2].hold.disk = false;
+    rig_run(r, RIG_ELECTION);
+    rig_put_now(r, 1, "k", "v");
+    CHECK_EQ(condition(r, 1, 2), PEER_SOUND);
+    rig_free(r);
+}
+
 /* ---- what is said ---- */
 
 static void obstacles_are_named(void)
@@ -257,6 +289,7 @@ static const struct test_case cases[] = {
     {"… and goes on serving reads if there is none", all_flushes_hang},
     {"an idle leader notices that its disk is dead", idle_dead_disk_is_noticed},
     {"… and goes on serving reads if all disks are", all_probes_hang},
+    {"a disk whose writes end late is called slow, not dead", slow_disk_is_called_slow},
     {"a leader names what keeps writes from committing", obstacles_are_named},
 };
 CASES_MAIN(cases)
