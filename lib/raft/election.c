@@ -207,6 +207,17 @@ void raft_election_start(struct raft *r, bool transfer)
     raft_trace_add(r, TRACE_CAMPAIGNS, 0, r->terms.last, raft_terms_last(&r->terms), transfer, 0);
 }
 
+/* The voters are asked only now, so the timeout begins again. Their disks may be as slow as ours:
+ * they get the time that our vote took in addition, up to a limit. */
+static void await_votes(struct raft *r)
+{
+    uint64_t took_us = r->now_us - (r->election_due_us - r->election_timeout_us);
+    uint64_t limit_us = 2 * r->options.election_timeout_us;
+    r->election_due_us =
+        r->now_us + r->election_timeout_us + (took_us < limit_us ? took_us : limit_us);
+    ask_voters(r, RAFT_VOTE, r->term);
+}
+
 void raft_election_persisted(struct raft *r)
 {
     if (r->state != RAFT_CANDIDATE || !r->waits_for_vote || !raft_persist_hard_durable(r))
@@ -216,7 +227,7 @@ void raft_election_persisted(struct raft *r)
     if (raft_quorum_votes(r) == RAFT_VOTE_WON)
         raft_leader_start(r);
     else
-        ask_voters(r, RAFT_VOTE, r->term);
+        await_votes(r);
 }
 
 void raft_election_tick(struct raft *r)

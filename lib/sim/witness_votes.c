@@ -199,8 +199,11 @@ static void check_candidate(const struct witness_step *x)
              "goes on standing, though it is stalled or fenced");
     if (x->sent & witness_bit(RAFT_PRE_VOTE))
         check_requests(x, RAFT_PRE_VOTE);
-    if (x->sent & witness_bit(RAFT_VOTE))
+    if (x->sent & witness_bit(RAFT_VOTE)) {
         check_requests(x, RAFT_VOTE);
+        rests(x);
+        w->not_after_us += sim_min(x->now_us - w->stood_us, 2 * x->n->election_us);
+    }
 }
 
 static void check_told_to_stand(const struct witness_step *x)

@@ -248,6 +248,26 @@ static void slow_disk_is_called_slow(void)
     rig_free(r);
 }
 
+static void slow_disks_elect(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    for (raft_id id = 1; id <= 3; id++)
+        r->nodes[id].hold.disk = true;
+    uint64_t since_us[4] = {0};
+    for (int i = 0; i < 400 && !(rig_leader(r) && raft_leader_ready(rig_core(r, rig_leader(r))));
+         i++) {
+        rig_run(r, RIG_ELECTION / 10);
+        for (raft_id id = 1; id <= 3; id++) {
+            bool synced = r->now_us >= since_us[id] + RIG_ELECTION * 6 / 5;
+            if (r->nodes[id].write_count == 0 || (synced && rig_disk_one(r, id)))
+                since_us[id] = r->now_us;
+        }
+    }
+    REQUIRE(rig_leader(r) != 0);
+    CHECK(raft_leader_ready(rig_core(r, rig_leader(r))));
+    rig_free(r);
+}
+
 /* ---- what is said ---- */
 
 static void obstacles_are_named(void)
@@ -290,6 +310,7 @@ static const struct test_case cases[] = {
     {"an idle leader notices that its disk is dead", idle_dead_disk_is_noticed},
     {"… and goes on serving reads if all disks are", all_probes_hang},
     {"a disk whose writes end late is called slow, not dead", slow_disk_is_called_slow},
+    {"members whose disks are all slow elect a leader", slow_disks_elect},
     {"a leader names what keeps writes from committing", obstacles_are_named},
 };
 CASES_MAIN(cases)
