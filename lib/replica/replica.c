@@ -325,6 +325,16 @@ static bool writes_hang(const struct replica *replica)
            !(excused && raft_state(replica->raft) == RAFT_LEADER);
 }
 
+/* A leader whose tail is stuck serves nobody. It steps down and sits out the next elections, as in a
+ * stall, so that the others can elect a member with a shorter log. */
+static bool abstains(struct replica *replica, uint64_t now_us)
+{
+    if (!replica->withheld && replica_tail_is_stuck(replica, now_us))
+        replica->abstains_until_us =
+            now_us + REPLICA_ABSTAIN_TIMEOUTS * replica->options.raft.election_timeout_us;
+    return now_us < replica->abstains_until_us;
+}
+
 /* A write that is outstanding longer than an election timeout, on the disk or on the state machine,
  * is a stall. A disk that is known to be slow has longer: see replica_write_limit_us. */
 void replica_check_stall(struct replica *replica, uint64_t now_us)
@@ -334,8 +344,12 @@ void replica_check_stall(struct replica *replica, uint64_t now_us)
         (writes_hang(replica) && replica_log_hangs(replica, now_us)) ||
         (replica->applied < replica->handed && now_us > replica->apply_since_us + limit_us);
     struct raft_event event = {.type = RAFT_STALL, .now_us = now_us, .ok = stalled};
-    if (stalled != replica->stalled && replica->install != INSTALL_SWITCHING) {
-        replica->stalled = stalled;
+    if (replica->install == INSTALL_SWITCHING)
+        return;
+    replica->stalled = stalled;
+    event.ok = stalled || abstains(replica, now_us);
+    if (event.ok != replica->withheld) {
+        replica->withheld = event.ok;
         replica_step(replica, &event, NULL, 0);
     }
 }
@@ -367,6 +381,8 @@ uint64_t replica_wake_us(const struct replica *replica)
         wake = min_u64(wake, replica->persist_since_us + replica_write_limit_us(replica) + 1);
     if (!replica->stalled && replica->applied < replica->handed)
         wake = min_u64(wake, replica->apply_since_us + limit_us);
+    if (replica->withheld && !replica->stalled && replica->install != INSTALL_SWITCHING)
+        wake = min_u64(wake, replica->abstains_until_us);
     return wake;
 }
 

@@ -28,7 +28,8 @@ enum {
     REPLICA_BATCH_MAX = 4096,  /* writes proposed in one step */
     REPLICA_LOW_TIMEOUTS = 20, /* between hand-overs because of a full disk, in election timeouts */
     REPLICA_SLOW_TIMEOUTS = 4, /* election timeouts that a write may take on a slow disk */
-    REPLICA_MARKS = 64,        /* in the bytes that are kept of the log */
+    REPLICA_ABSTAIN_TIMEOUTS = 5, /* election timeouts: enough for two elections */
+    REPLICA_MARKS = 64,           /* in the bytes that are kept of the log */
 };
 
 /* An append as the core wants it; the replica cuts it into messages. */
@@ -176,6 +177,8 @@ struct replica {
     raft_index fresh_next;
 
     bool stalled, shutting_down;
+    bool withheld; /* the core was told of a stall: there is one, or this member abstains */
+    uint64_t abstains_until_us;   /* it neither leads nor campaigns until then */
     uint64_t now_us;              /* of the last tick or turn */
     uint64_t space, delete_space; /* see replica_disk_space */
     uint64_t low_due_us;          /* without room leadership is not handed over before */
@@ -282,6 +285,8 @@ raft_index replica_sending_floor(const struct replica *replica);
 
 /* space.c */
 bool replica_has_space(const struct replica *replica, size_t bytes, bool deletes);
+/* This leader cannot commit its no-op, because the others lack the space for the entries before it. */
+bool replica_tail_is_stuck(const struct replica *replica, uint64_t now_us);
 /* Cuts off the entries of an append that have no room here. false: none of them has. */
 bool replica_space_take(const struct replica *replica, struct peer_message *m);
 /* Leader: up to where, at most `end`, the log is of no use to who still lacks it, for want of room;

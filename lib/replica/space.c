@@ -15,6 +15,7 @@ enum {
     REPLICA_COPIES = 3, /* an entry is written to the log, to the WAL of kv.db and to kv.db */
     REPLICA_DELETES = 8 << 20,     /* of the room for deletes: never for anything else */
     REPLICA_STARVED_TIMEOUTS = 10, /* election timeouts without taking anything */
+    REPLICA_STUCK_TIMEOUTS = 3,    /* … after which a leader gives its inherited tail up */
 };
 
 enum peer_space replica_space(const struct replica *replica)
@@ -186,6 +187,25 @@ raft_index replica_space_cut(const struct replica *replica, raft_index end)
 }
 
 /* ---- who should lead ---- */
+
+/* A snapshot that is being sent may still help. */
+bool replica_tail_is_stuck(const struct replica *replica, uint64_t now_us)
+{
+    if (raft_state(replica->raft) != RAFT_LEADER || raft_leader_ready(replica->raft) ||
+        replica_others_have_space(replica, false))
+        return false;
+    uint64_t timeout_us = replica->options.raft.election_timeout_us;
+    bool stuck = false;
+    for (uint32_t i = 0; i < replica->peer_count; i++) {
+        const struct replica_peer *p = &replica->peers[i];
+        if (p->sending > 0)
+            return false;
+        stuck |= p->space != PEER_SPACE && now_us < p->heard_us + timeout_us &&
+                 now_us > p->starves_us + REPLICA_STUCK_TIMEOUTS * timeout_us &&
+                 raft_configuration_is_voter(raft_configuration_latest(replica->raft), p->id);
+    }
+    return stuck;
+}
 
 /* The voter with the longest log among those that answer, are sound and have that much room; 0:
  * none. */

@@ -222,6 +222,15 @@ static uint64_t stall_us(const struct sim_node *n, bool disk_counts)
     return due_us;
 }
 
+static void check_abstention(struct sim_node *n, uint64_t now_us)
+{
+    SIM_MUST(n,
+             raft_state(n->before) == RAFT_LEADER && !raft_leader_ready(n->before) &&
+                 n->ledger.lack_heard,
+             "abstains, and no lack of space keeps it from committing its no-op");
+    n->ledger.abstains_until_us = now_us + 5 * n->election_us;
+}
+
 void audit_step(struct sim_node *n, const struct raft_event *event, const struct raft_update *u)
 {
     struct ledger *l = &n->ledger;
@@ -234,6 +243,8 @@ void audit_step(struct sim_node *n, const struct raft_event *event, const struct
         audit_message(n, event->message);
     else if (event->type == RAFT_UNREACHABLE)
         l->peers[event->peer].flows = false;
+    else if (event->type == RAFT_STALL && event->ok && !replica_stalled(n->replica))
+        check_abstention(n, event->now_us);
     else if (event->type == RAFT_STALL && event->ok)
         SIM_MUST(n, event->now_us >= stall_us(n, disk_can_stall(n, led)),
                  "takes itself for stalled, and nothing hangs");
@@ -375,7 +386,9 @@ void audit_rest(struct sim_node *n)
     SIM_MUST(n, wake_us <= w->wake_us, "will not wake its core in time");
     SIM_MUST(n, n->ledger.held == 0 || wake_us <= now_us + n->sim->plan.heartbeat_us,
              "holds appends back for longer than a heartbeat");
-    if (w->stalled)
+    if (w->stalled && !replica_stalled(n->replica))
+        SIM_MUST(n, wake_us <= n->ledger.abstains_until_us, "abstains for too long");
+    else if (w->stalled)
         SIM_MUST(n, now_us >= stall_us(n, true), "stays stalled, and nothing hangs");
     else
         SIM_MUST(n, wake_us <= stall_us(n, disk_can_stall(n, leads)), "will not notice a stall");

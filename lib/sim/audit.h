@@ -53,12 +53,13 @@ struct ledger {
     bool truncated, members_changed;
 
     uint64_t space, delete_space, handed_over_us;
-    bool lack_heard;  /* a peer had no room */
-    uint64_t arrives; /* context of the request that it is being given */
-    bool at_once;     /* … and the core's step is of that */
-    bool beyond;      /* the last heartbeat spoke of more than its log has */
-    uint32_t held;    /* appends that it took, and the core has not seen */
-    uint32_t left;    /* bits by id: were members, and then not */
+    uint64_t abstains_until_us; /* after it gave up an inherited tail */
+    bool lack_heard;            /* a peer had no room */
+    uint64_t arrives;           /* context of the request that it is being given */
+    bool at_once;               /* … and the core's step is of that */
+    bool beyond;                /* the last heartbeat spoke of more than its log has */
+    uint32_t held;              /* appends that it took, and the core has not seen */
+    uint32_t left;              /* bits by id: were members, and then not */
     struct ledger_peer peers[SIM_NODES_MAX + 1];
 
     bool diverged;          /* its digests are wrong … */

@@ -268,6 +268,53 @@ static void slow_disks_elect(void)
     rig_free(r);
 }
 
+/* Node 1 is elected again with a tail that the others lack. They have `space` bytes. */
+static struct rig *with_tail(uint64_t space)
+{
+    struct replica_options o = rig_options();
+    o.trailing_bytes = 64 * VALUE;
+    struct rig *r = without_commits(&o);
+    hasty_put(r);
+    rig_run(r, 2 * RIG_ELECTION);
+    for (int i = 1; i < 30; i++)
+        hasty_put(r);
+    rig_stop(r, 1);
+    r->nodes[2].hold.disk = false;
+    replica_disk_space(rig_replica(r, 2), space, 0, r->now_us);
+    rig_start(r, 1);
+    for (int i = 0; i < 100 && rig_leader(r) != 1; i++)
+        rig_run(r, RIG_HEARTBEAT);
+    REQUIRE(rig_leader(r) == 1);
+    rig_start(r, 3);
+    replica_disk_space(rig_replica(r, 3), space, 0, r->now_us);
+    return r;
+}
+
+/* The replies of the rig do not carry the space of their senders. */
+static void run_and_tell_space(struct rig *r, uint64_t us)
+{
+    for (uint64_t end_us = r->now_us + us; r->now_us < end_us;) {
+        rig_run(r, RIG_HEARTBEAT);
+        for (raft_id id = 2; id <= 3; id++)
+            if (r->nodes[id].replica)
+                replica_peer_space(rig_replica(r, 1), id, replica_space(rig_replica(r, id)));
+    }
+}
+
+static void stuck_tail_is_given_up(void)
+{
+    struct rig *r = with_tail(0);
+    run_and_tell_space(r, 6 * RIG_ELECTION);
+    CHECK(rig_leader(r) != 1);
+    CHECK(!replica_stalled(rig_replica(r, 1)));
+    for (raft_id id = 2; id <= 3; id++)
+        replica_disk_space(rig_replica(r, id), 0, PLENTY, r->now_us);
+    run_and_tell_space(r, 6 * RIG_ELECTION);
+    REQUIRE(rig_leader(r) > 1);
+    CHECK(raft_leader_ready(rig_core(r, rig_leader(r))));
+    rig_free(r);
+}
+
 /* ---- what is said ---- */
 
 static void obstacles_are_named(void)
@@ -311,6 +358,7 @@ static const struct test_case cases[] = {
     {"… and goes on serving reads if all disks are", all_probes_hang},
     {"a disk whose writes end late is called slow, not dead", slow_disk_is_called_slow},
     {"members whose disks are all slow elect a leader", slow_disks_elect},
+    {"a leader steps down if nobody has space for its inherited tail", stuck_tail_is_given_up},
     {"a leader names what keeps writes from committing", obstacles_are_named},
 };
 CASES_MAIN(cases)
