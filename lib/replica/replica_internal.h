@@ -181,6 +181,7 @@ struct replica {
     uint64_t abstains_until_us;   /* it neither leads nor campaigns until then */
     uint64_t now_us;              /* of the last tick or turn */
     uint64_t space, delete_space; /* see replica_disk_space */
+    raft_term tail_refused;       /* in which an inherited tail was first refused: see takes_tail */
     uint64_t low_due_us;          /* without room leadership is not handed over before */
     bool transfer_told;           /* see replica_transfer_told */
     uint64_t next_stream;
@@ -288,7 +289,7 @@ bool replica_has_space(const struct replica *replica, size_t bytes, bool deletes
 /* This leader cannot commit its no-op, because the others lack the space for the entries before it. */
 bool replica_tail_is_stuck(const struct replica *replica, uint64_t now_us);
 /* Cuts off the entries of an append that have no room here. false: none of them has. */
-bool replica_space_take(const struct replica *replica, struct peer_message *m);
+bool replica_space_take(struct replica *replica, struct peer_message *m);
 /* Leader: up to where, at most `end`, the log is of no use to who still lacks it, for want of room;
  * 0: there is nobody like that. */
 raft_index replica_space_cut(const struct replica *replica, raft_index end);

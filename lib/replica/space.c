@@ -18,11 +18,20 @@ enum {
     REPLICA_STUCK_TIMEOUTS = 3,    /* … after which a leader gives its inherited tail up */
 };
 
+/* This member has refused an inherited tail, and no leader has committed anything since. */
+static bool tail_is_open(const struct replica *replica)
+{
+    return replica->tail_refused > 0 &&
+           raft_term_at(replica->raft, raft_commit_index(replica->raft)) < replica->tail_refused;
+}
+
 enum peer_space replica_space(const struct replica *replica)
 {
-    return replica->space > 0          ? PEER_SPACE
-           : replica->delete_space > 0 ? PEER_SPACE_DELETES
-                                       : PEER_SPACE_NONE;
+    bool refuses =
+        tail_is_open(replica) && replica->tail_refused == raft_term_current(replica->raft);
+    return replica->space > 0 && !refuses ? PEER_SPACE
+           : replica->delete_space > 0    ? PEER_SPACE_DELETES
+                                          : PEER_SPACE_NONE;
 }
 
 static bool has_space(enum peer_space space, bool deletes)
@@ -103,7 +112,7 @@ static uint64_t bytes_after(const struct replica *replica, raft_index index)
 
 /* Refusing an entry usually lets the entries before it be applied first. That never happens to a
  * tail that a leader has inherited, which commits only with the no-op after it (§3.6.2), or to a
- * tail of ours that this entry replaces. Such an entry needs space in the log alone. */
+ * tail of ours that this entry replaces. Such an entry may need less space: see takes_tail. */
 static bool must_come_first(const struct replica *replica, const struct raft_message *m,
                             const struct entry *e)
 {
@@ -111,7 +120,20 @@ static bool must_come_first(const struct replica *replica, const struct raft_mes
            e->index <= raft_last_index(replica->raft);
 }
 
-bool replica_space_take(const struct replica *replica, struct peer_message *m)
+/* A tail should leave space for applying it: once in kv.db, and a write buffer of it in the WAL.
+ * Otherwise it is refused, and its leader steps down (replica_tail_is_stuck). If it is offered again
+ * in a later term, the others could not do without it, and space in the log has to suffice. */
+static bool takes_tail(struct replica *replica, raft_term term, uint64_t ahead, uint64_t unwritten)
+{
+    uint64_t buffer = replica->options.overlay_bytes_max;
+    if (unwritten + ahead + (ahead < buffer ? ahead : buffer) < replica->space)
+        return true;
+    if (!tail_is_open(replica))
+        replica->tail_refused = term;
+    return term > replica->tail_refused;
+}
+
+bool replica_space_take(struct replica *replica, struct peer_message *m)
 {
     uint64_t ahead = bytes_after(replica, replica->applied);
     uint64_t unwritten = bytes_after(replica, raft_durable_index(replica->raft));
@@ -123,6 +145,9 @@ bool replica_space_take(const struct replica *replica, struct peer_message *m)
             continue; /* it is there */
         if (!has_place(replica, e, ahead)) {
             if (!must_come_first(replica, &m->message, e) || unwritten >= replica->space)
+                break;
+            if (e->index > raft_last_index(replica->raft) &&
+                !takes_tail(replica, m->message.term, ahead, unwritten))
                 break;
             MARK(TAIL_TAKEN);
         }

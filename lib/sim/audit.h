@@ -53,6 +53,7 @@ struct ledger {
     bool truncated, members_changed;
 
     uint64_t space, delete_space, handed_over_us;
+    raft_term tail_term; /* in which it was last offered an inherited tail while short of space */
     uint64_t abstains_until_us; /* after it gave up an inherited tail */
     bool lack_heard;            /* a peer had no room */
     uint64_t arrives;           /* context of the request that it is being given */

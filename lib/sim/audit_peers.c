@@ -231,6 +231,9 @@ int audit_request(struct sim_node *n, struct peer_message *m, uint64_t context,
                         (type == RAFT_PRE_VOTE && (raft_leader(r) != 0 || raft_removed(r))));
     bool older = shows_older_disk(n, &m->message);
     bool piles_up = append && m->message.entry_count > 0 && audit_log_hangs(n);
+    if (append && m->message.entry_count > 0 && m->entries[0]->term < m->message.term &&
+        l->space < UINT64_MAX)
+        l->tail_term = sim_max(l->tail_term, m->message.term);
     l->arrives = context;
     l->held += append;
     int code = replica_peer_request(n->replica, m, context, sim_clock(n), stranger);

@@ -258,8 +258,12 @@ void sim_net_reply(void *self, uint64_t context, const struct raft_message *m)
     x->digest = replica_digest_last(n->replica);
     x->condition = replica_condition(n->replica, sim_clock(n));
     audit_condition(n, x->condition);
+    const struct raft *r = replica_raft(n->replica);
+    bool refuses_tail = x->space == PEER_SPACE_DELETES &&
+                        n->ledger.tail_term >= raft_term_current(r) &&
+                        raft_term_at(r, raft_commit_index(r)) < raft_term_current(r);
     SIM_MUST(n,
-             (x->space == PEER_SPACE) == (n->ledger.space > 0) &&
+             (x->space == PEER_SPACE) == (n->ledger.space > 0 && !refuses_tail) &&
                  (x->space == PEER_SPACE_NONE) == (n->ledger.delete_space == 0),
              "tells of other room than its disk has");
     if (!x->double_ && sim_net_latency(s, x->to, x->from, &at_us)) {

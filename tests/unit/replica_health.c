@@ -114,6 +114,17 @@ static void hung_log_is_sent_nothing(void)
 
 /* ---- progress ---- */
 
+/* The replies of the rig do not carry the space of their senders. */
+static void run_and_tell_space(struct rig *r, uint64_t us)
+{
+    for (uint64_t end_us = r->now_us + us; r->now_us < end_us;) {
+        rig_run(r, RIG_HEARTBEAT);
+        for (raft_id id = 2; id <= 3; id++)
+            if (r->nodes[id].replica)
+                replica_peer_space(rig_replica(r, 1), id, replica_space(rig_replica(r, id)));
+    }
+}
+
 static void inherited_tail_commits(void)
 {
     enum { TAIL = 30 };
@@ -128,7 +139,7 @@ static void inherited_tail_commits(void)
     r->nodes[2].hold.disk = false;
     replica_disk_space(rig_replica(r, 2), TAIL * VALUE, 0, r->now_us);
     rig_start(r, 1);
-    rig_run(r, 10 * RIG_ELECTION);
+    run_and_tell_space(r, 20 * RIG_ELECTION);
     CHECK_EQ(rig_leader(r), 1);
     CHECK(raft_leader_ready(rig_core(r, 1)));
     rig_free(r);
@@ -290,17 +301,6 @@ static struct rig *with_tail(uint64_t space)
     return r;
 }
 
-/* The replies of the rig do not carry the space of their senders. */
-static void run_and_tell_space(struct rig *r, uint64_t us)
-{
-    for (uint64_t end_us = r->now_us + us; r->now_us < end_us;) {
-        rig_run(r, RIG_HEARTBEAT);
-        for (raft_id id = 2; id <= 3; id++)
-            if (r->nodes[id].replica)
-                replica_peer_space(rig_replica(r, 1), id, replica_space(rig_replica(r, id)));
-    }
-}
-
 static void stuck_tail_is_given_up(void)
 {
     struct rig *r = with_tail(0);
@@ -312,6 +312,17 @@ static void stuck_tail_is_given_up(void)
     run_and_tell_space(r, 6 * RIG_ELECTION);
     REQUIRE(rig_leader(r) > 1);
     CHECK(raft_leader_ready(rig_core(r, rig_leader(r))));
+    rig_free(r);
+}
+
+static void tail_leaves_space_to_apply(void)
+{
+    struct rig *r = with_tail(30 * VALUE);
+    run_and_tell_space(r, 12 * RIG_ELECTION);
+    REQUIRE(rig_leader(r) > 1);
+    CHECK(raft_leader_ready(rig_core(r, rig_leader(r))));
+    CHECK(raft_last_index(rig_core(r, 2)) < 25);
+    CHECK_EQ(replica_space(rig_replica(r, 2)), PEER_SPACE);
     rig_free(r);
 }
 
@@ -359,6 +370,7 @@ static const struct test_case cases[] = {
     {"a disk whose writes end late is called slow, not dead", slow_disk_is_called_slow},
     {"members whose disks are all slow elect a leader", slow_disks_elect},
     {"a leader steps down if nobody has space for its inherited tail", stuck_tail_is_given_up},
+    {"… or for applying it", tail_leaves_space_to_apply},
     {"a leader names what keeps writes from committing", obstacles_are_named},
 };
 CASES_MAIN(cases)
