@@ -142,6 +142,7 @@ void space_poll(struct member *me, uint64_t now_us)
     space = min_u64(space, above(log_free + d.log.free_bytes, reserve));
     if (d.full || m.flush_failing) /* whatever the file system says */
         deletes = 0;
+    replica_flush_pending(me->replica, m.frozen > 0, now_us);
     replica_disk_space(me->replica, space, deletes, now_us);
     disk_scarce(me->disk, space < SPACE_SCARCE);
     /* What is kept for a snapshot's receiver may take half of the room that there was. */

@@ -38,12 +38,32 @@ bool replica_log_hangs(const struct replica *replica, uint64_t now_us)
            now_us > replica->persist_since_us + replica_write_limit_us(replica);
 }
 
+void replica_flush_pending(struct replica *replica, bool pending, uint64_t now_us)
+{
+    if (!pending)
+        replica->flush_since_us = 0;
+    else if (replica->flush_since_us == 0)
+        replica->flush_since_us = now_us;
+}
+
+static bool owes_snapshot(const struct replica *replica)
+{
+    for (uint32_t i = 0; i < replica->peer_count; i++)
+        if (replica->peers[i].sending > 0)
+            return replica->seen_state == RAFT_LEADER;
+    return false;
+}
+
 /* A flush may take seconds on a busy disk, and no client notices that while the write buffer has
- * space. A slow flush therefore counts only once the leader would have to slow writes down. */
+ * space. A slow flush therefore counts only once the leader would have to slow writes down, or
+ * while a follower waits for a snapshot, which may in turn wait for the flush. */
 bool replica_flush_hangs(const struct replica *replica, uint64_t now_us)
 {
-    return replica_overlay_nearly_full(replica) &&
-           now_us > replica->overlay_since_us + replica->options.flush_timeout_us;
+    uint64_t limit_us = replica->options.flush_timeout_us;
+    if (replica_overlay_nearly_full(replica) && now_us > replica->overlay_since_us + limit_us)
+        return true;
+    return replica->flush_since_us > 0 && now_us > replica->flush_since_us + limit_us &&
+           owes_snapshot(replica);
 }
 
 bool replica_apply_blocked(const struct replica *replica, uint64_t now_us)

@@ -359,6 +359,8 @@ void replica_overlay(struct replica *replica, uint64_t bytes, uint64_t now_us)
     bool was_full = overlay_full(replica);
     if (bytes < replica->overlay_bytes || !replica_overlay_nearly_full(replica))
         replica->overlay_since_us = now_us;
+    if (bytes < replica->overlay_bytes)
+        replica->flush_since_us = 0;
     replica->overlay_bytes = bytes;
     if (was_full && !overlay_full(replica) && replica->install == INSTALL_NONE)
         replica_hand_out(replica, now_us);

@@ -270,6 +270,8 @@ void replica_trailing(struct replica *replica, uint64_t bytes, uint64_t now_us);
 /* What is applied and not in kv.db yet. Over options.overlay_bytes_max nothing is handed to the
  * state machine until this says that it shrank. */
 void replica_overlay(struct replica *replica, uint64_t bytes, uint64_t now_us);
+/* Whether a flush is running or waits to run. To be called about once a second. */
+void replica_flush_pending(struct replica *replica, bool pending, uint64_t now_us);
 /* Our disk has room for so many bytes, all that an entry comes to counted, and for so many if they
  * only delete. 0: such writes are refused here, and leadership goes to a member that has room, if
  * there is one. Without any, a leader whose writes wait for room has no stall. To be called about

@@ -186,6 +186,8 @@ struct replica {
     bool transfer_told;           /* see replica_transfer_told */
     uint64_t next_stream;
     uint64_t overlay_bytes;
+    uint64_t
+        flush_since_us; /* since when a flush has been awaited and none has ended; 0: none is */
     uint64_t overlay_since_us; /* when it last shrank, or was below its last quarter */
 
     struct replica_digests digests;               /* our own */

@@ -326,6 +326,19 @@ static void tail_leaves_space_to_apply(void)
     rig_free(r);
 }
 
+static void hung_flush_withholds_snapshot(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    rig_elect(r, 1);
+    replica_flush_pending(rig_replica(r, 1), true, r->now_us);
+    run_and_look(r, 2 * RIG_FLUSH_TIMEOUT);
+    CHECK_EQ(rig_leader(r), 1); /* nobody waits for it */
+    replica_snapshot_sending(rig_replica(r, 1), 3, 1);
+    run_and_look(r, RIG_HEARTBEAT);
+    CHECK(rig_leader(r) > 1);
+    rig_free(r);
+}
+
 /* ---- what is said ---- */
 
 static void obstacles_are_named(void)
@@ -371,6 +384,7 @@ static const struct test_case cases[] = {
     {"members whose disks are all slow elect a leader", slow_disks_elect},
     {"a leader steps down if nobody has space for its inherited tail", stuck_tail_is_given_up},
     {"… or for applying it", tail_leaves_space_to_apply},
+    {"a leader hands over if a snapshot waits for its hung flush", hung_flush_withholds_snapshot},
     {"a leader names what keeps writes from committing", obstacles_are_named},
 };
 CASES_MAIN(cases)
