@@ -52,10 +52,24 @@ static enum peer_trouble trouble_of(const struct health_view *h, const struct ra
     return needs_snapshot(h, v) ? PEER_BEHIND : told;
 }
 
+/* Only a leader has obstacles. */
+static void forget_former_leader(struct health_view *h)
+{
+    struct peer_troubles *t = &h->troubles;
+    raft_id leader = raft_leader(replica_raft(h->replica));
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < t->count; i++)
+        if (t->of[i].what != PEER_BLOCKED || leader == 0 || t->of[i].id == leader)
+            t->of[kept++] = t->of[i];
+    t->count = kept;
+}
+
 bool health_poll(struct health_view *h, uint64_t now_us)
 {
-    if (!leads(h))
+    if (!leads(h)) {
+        forget_former_leader(h);
         return false;
+    }
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
     uint32_t count = raft_progress(replica_raft(h->replica), views);
     struct peer_troubles found = {0};

@@ -2,6 +2,7 @@
  * A connected majority with working disks commits, memory stays bounded while nothing commits, and
  * a leader knows when writes cannot commit.
  */
+#include "lib/policy/health.h"
 #include "tests/support/replica_rig.h"
 
 enum { VALUE = 100000, PLENTY = 1 << 30 };
@@ -370,6 +371,23 @@ static void obstacles_are_named(void)
     rig_free(r);
 }
 
+static void former_leader_is_not_blocked(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    struct peer_troubles told = {.count = 1, .of = {{.id = 1, .what = PEER_BLOCKED}}};
+    struct health_view h;
+    rig_elect(r, 1);
+    health_init(&h, rig_replica(r, 3), 3, RIG_ELECTION);
+    health_told(&h, &told);
+    health_poll(&h, r->now_us);
+    CHECK_EQ(peer_trouble_of(&h.troubles, 1), PEER_BLOCKED);
+    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, NULL), 0);
+    rig_run(r, RIG_ELECTION);
+    health_poll(&h, r->now_us);
+    CHECK_EQ(peer_trouble_of(&h.troubles, 1), PEER_WELL);
+    rig_free(r);
+}
+
 static const struct test_case cases[] = {
     {"writes that timed out count against the bound on memory", timed_out_writes_count},
     {"a follower whose log hangs takes no entries", hung_log_takes_nothing},
@@ -386,5 +404,6 @@ static const struct test_case cases[] = {
     {"… or for applying it", tail_leaves_space_to_apply},
     {"a leader hands over if a snapshot waits for its hung flush", hung_flush_withholds_snapshot},
     {"a leader names what keeps writes from committing", obstacles_are_named},
+    {"… which is forgotten when another member leads", former_leader_is_not_blocked},
 };
 CASES_MAIN(cases)
