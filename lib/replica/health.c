@@ -15,14 +15,19 @@ enum {
 /* ---- this member ---- */
 
 /* A disk is slow from a write that takes longer than an election timeout until one that takes less
- * than half of that. */
-void replica_note_write(struct replica *replica, uint64_t took_us)
+ * than half of that. Writes that share a sync end together, so those that end soon after a slow one
+ * prove nothing. */
+void replica_note_write(struct replica *replica, uint64_t now_us)
 {
+    uint64_t since_us = replica->persist_since_us;
+    uint64_t took_us = now_us > since_us ? now_us - since_us : 0;
     uint64_t timeout_us = replica->options.raft.election_timeout_us;
-    if (took_us < timeout_us / 2)
+    if (took_us > timeout_us) {
+        replica->slow_writes += replica->slow_writes < REPLICA_SLOW_UNFIT;
+        replica->slow_ended_us = now_us;
+    } else if (took_us < timeout_us / 2 && now_us > replica->slow_ended_us + timeout_us / 2) {
         replica->slow_writes = 0;
-    else if (took_us > timeout_us && replica->slow_writes < REPLICA_SLOW_UNFIT)
-        replica->slow_writes++;
+    }
 }
 
 /* A slow disk is given more time, or it would seem to die and recover with every write. */

@@ -307,8 +307,7 @@ void replica_persisted(struct replica *replica, uint64_t persist, uint64_t now_u
     struct raft_event event = {.type = RAFT_PERSISTED, .now_us = now_us, .persist = persist};
     ASSERT(persist > replica->persist_done && persist <= replica->persist_issued);
     replica->persist_done = persist;
-    if (now_us >= replica->persist_since_us)
-        replica_note_write(replica, now_us - replica->persist_since_us);
+    replica_note_write(replica, now_us);
     replica->persist_since_us = now_us;
     replica_step(replica, &event, NULL, 0); /* first: with it an installation may begin */
     replica_check_stall(replica, now_us);

@@ -136,6 +136,7 @@ struct replica {
     uint64_t persist_since_us; /* when the oldest outstanding one was issued, or the one before it
                                   ended */
     uint32_t slow_writes;      /* consecutive ones; see replica_note_write */
+    uint64_t slow_ended_us;    /* when the last of them ended */
     uint64_t persist_probe;    /* number of the last write of replica_probe_disk */
 
     /* the state machine */
@@ -297,8 +298,8 @@ bool replica_space_take(struct replica *replica, struct peer_message *m);
 raft_index replica_space_cut(const struct replica *replica, raft_index end);
 
 /* health.c */
-void replica_note_write(struct replica *replica, uint64_t took_us); /* one has ended */
-uint64_t replica_write_limit_us(const struct replica *replica);     /* a longer write hangs */
+void replica_note_write(struct replica *replica, uint64_t now_us); /* one has ended */
+uint64_t replica_write_limit_us(const struct replica *replica);    /* a longer write hangs */
 bool replica_log_hangs(const struct replica *replica, uint64_t now_us);
 bool replica_only_probes(const struct replica *replica); /* no other write is outstanding */
 /* Whether this member's disk is a reason to transfer leadership to a sound member. */

@@ -174,7 +174,9 @@ static void check_saved(const struct witness_step *x)
              "changes its term, vote, removal or debt, and does not save it");
     if (x->event->type == RAFT_PERSISTED) {
         uint64_t took_us = x->now_us - w->write_us, timeout_us = x->n->election_us;
-        w->slow_writes = took_us < timeout_us / 2 ? 0 : w->slow_writes + (took_us > timeout_us);
+        w->slow_us = took_us > timeout_us ? x->now_us : w->slow_us;
+        bool quick = took_us < timeout_us / 2 && x->now_us > w->slow_us + timeout_us / 2;
+        w->slow_writes = quick ? 0 : w->slow_writes + (took_us > timeout_us);
     }
     if (x->event->type == RAFT_PERSISTED || w->durable == w->issued)
         w->write_us = x->now_us;

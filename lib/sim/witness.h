@@ -59,6 +59,7 @@ struct witness {
     uint64_t wake_us;
     uint64_t issued, durable, write_us; /* numbers of writes; since when one is waited for */
     uint64_t probe;                     /* number of the last write that only probes the disk */
+    uint64_t slow_us;                   /* when the last slow write ended */
     uint32_t slow_writes; /* longer than an election timeout, since the last quick one */
     uint32_t unanswered;  /* requests of peers */
     uint32_t reads;       /* of its own, without a result */

@@ -234,7 +234,7 @@ static void slow_sync(struct rig *r)
     rig_run(r, RIG_ELECTION * 6 / 5);
     for (raft_id id = 1; id <= r->node_count; id++) {
         struct rig_node *n = &r->nodes[id];
-        if (n->write_count > 0)
+        for (size_t left = n->write_count; left > 0; left--)
             rig_disk_one(r, id);
     }
 }
@@ -243,6 +243,7 @@ static void slow_disk_is_called_slow(void)
 {
     struct rig *r = without_commits(NULL);
     for (int i = 0; i < 2; i++) {
+        hasty_put(r);
         hasty_put(r);
         slow_sync(r);
     }
