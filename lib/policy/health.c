@@ -23,11 +23,26 @@ static const enum peer_trouble condition_troubles[PEER_CONDITIONS] = {
     [PEER_DIVERGED] = PEER_DIFFERS,
     [PEER_STATE_HANGS] = PEER_SLOW,
     [PEER_LOG_HANGS] = PEER_STALLED,
+    [PEER_LOG_SLOW] = PEER_LAGS,
 };
 
 static bool needs_snapshot(const struct health_view *h, const struct raft_progress_view *v)
 {
     return v->next < raft_first_index(replica_raft(h->replica));
+}
+
+/* Returns whether so many voters' disks are full that no majority is left. */
+static bool majority_full(const struct health_view *h)
+{
+    const struct raft_configuration *c = members(h);
+    uint32_t voters = 0, with_space = 0;
+    for (uint32_t i = 0; i < c->count; i++) {
+        if (c->members[i].flags & RAFT_VOTER) {
+            voters++;
+            with_space += replica_space_of(h->replica, c->members[i].id) == PEER_SPACE;
+        }
+    }
+    return with_space <= voters / 2;
 }
 
 /* Of several troubles, this returns the one that most keeps the member from confirming writes. */
@@ -46,15 +61,30 @@ static enum peer_trouble trouble_of(const struct health_view *h, const struct ra
         return PEER_FULL;
     if (told == PEER_STALLED)
         return told;
+    /* Full disks are reported for their members, and already explain why nothing commits. */
     if (is_self)
-        return h->obstacle != REPLICA_NO_OBSTACLE ? PEER_BLOCKED : told;
+        return h->obstacle != REPLICA_NO_OBSTACLE && !majority_full(h) ? PEER_BLOCKED : told;
     return needs_snapshot(h, v) ? PEER_BEHIND : told;
+}
+
+/* Only a leader has obstacles. */
+static void forget_former_leader(struct health_view *h)
+{
+    struct peer_troubles *t = &h->troubles;
+    raft_id leader = raft_leader(replica_raft(h->replica));
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < t->count; i++)
+        if (t->of[i].what != PEER_BLOCKED || leader == 0 || t->of[i].id == leader)
+            t->of[kept++] = t->of[i];
+    t->count = kept;
 }
 
 bool health_poll(struct health_view *h, uint64_t now_us)
 {
-    if (!leads(h))
+    if (!leads(h)) {
+        forget_former_leader(h);
         return false;
+    }
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
     uint32_t count = raft_progress(replica_raft(h->replica), views);
     struct peer_troubles found = {0};
@@ -117,7 +147,8 @@ static bool can_commit(const struct health_view *h)
     uint32_t voters = 0, able = 0;
     for (uint32_t i = 0; i < c->count; i++) {
         enum peer_trouble what = peer_trouble_of(&h->troubles, c->members[i].id);
-        bool confirms = what == PEER_WELL || what == PEER_SLOW || what == PEER_DIFFERS;
+        bool confirms =
+            what == PEER_WELL || what == PEER_SLOW || what == PEER_LAGS || what == PEER_DIFFERS;
         if (!confirms && c->members[i].id == leader)
             return false;
         if (c->members[i].flags & RAFT_VOTER) {

@@ -307,6 +307,7 @@ void replica_persisted(struct replica *replica, uint64_t persist, uint64_t now_u
     struct raft_event event = {.type = RAFT_PERSISTED, .now_us = now_us, .persist = persist};
     ASSERT(persist > replica->persist_done && persist <= replica->persist_issued);
     replica->persist_done = persist;
+    replica_note_write(replica, now_us);
     replica->persist_since_us = now_us;
     replica_step(replica, &event, NULL, 0); /* first: with it an installation may begin */
     replica_check_stall(replica, now_us);
@@ -315,24 +316,39 @@ void replica_persisted(struct replica *replica, uint64_t persist, uint64_t now_u
 /* ---- stalls ---- */
 
 /* A full disk is not a hung one: a leader goes on for those who read, unless another member has
- * room. */
+ * room. The same holds for a leader that waits only for its probe (see replica_disk_space). */
 static bool writes_hang(const struct replica *replica)
 {
+    bool excused = replica_space(replica) == PEER_SPACE_NONE || replica_only_probes(replica);
     return replica->persist_done < replica->persist_issued &&
-           !(replica_space(replica) == PEER_SPACE_NONE && raft_state(replica->raft) == RAFT_LEADER);
+           !(excused && raft_state(replica->raft) == RAFT_LEADER);
+}
+
+/* A leader whose tail is stuck serves nobody. It steps down and sits out the next elections, as in a
+ * stall, so that the others can elect a member with a shorter log. */
+static bool abstains(struct replica *replica, uint64_t now_us)
+{
+    if (!replica->withheld && replica_tail_is_stuck(replica, now_us))
+        replica->abstains_until_us =
+            now_us + REPLICA_ABSTAIN_TIMEOUTS * replica->options.raft.election_timeout_us;
+    return now_us < replica->abstains_until_us;
 }
 
 /* A write that is outstanding longer than an election timeout, on the disk or on the state machine,
- * is a stall. */
+ * is a stall. A disk that is known to be slow has longer: see replica_write_limit_us. */
 void replica_check_stall(struct replica *replica, uint64_t now_us)
 {
     uint64_t limit_us = replica->options.raft.election_timeout_us;
     bool stalled =
-        (writes_hang(replica) && now_us > replica->persist_since_us + limit_us) ||
+        (writes_hang(replica) && replica_log_hangs(replica, now_us)) ||
         (replica->applied < replica->handed && now_us > replica->apply_since_us + limit_us);
     struct raft_event event = {.type = RAFT_STALL, .now_us = now_us, .ok = stalled};
-    if (stalled != replica->stalled && replica->install != INSTALL_SWITCHING) {
-        replica->stalled = stalled;
+    if (replica->install == INSTALL_SWITCHING)
+        return;
+    replica->stalled = stalled;
+    event.ok = stalled || abstains(replica, now_us);
+    if (event.ok != replica->withheld) {
+        replica->withheld = event.ok;
         replica_step(replica, &event, NULL, 0);
     }
 }
@@ -342,6 +358,8 @@ void replica_overlay(struct replica *replica, uint64_t bytes, uint64_t now_us)
     bool was_full = overlay_full(replica);
     if (bytes < replica->overlay_bytes || !replica_overlay_nearly_full(replica))
         replica->overlay_since_us = now_us;
+    if (bytes < replica->overlay_bytes)
+        replica->flush_since_us = 0;
     replica->overlay_bytes = bytes;
     if (was_full && !overlay_full(replica) && replica->install == INSTALL_NONE)
         replica_hand_out(replica, now_us);
@@ -361,9 +379,11 @@ uint64_t replica_wake_us(const struct replica *replica)
     wake = min_u64(wake, replica_requests_wake_us(replica));
     wake = min_u64(wake, replica_peers_wake_us(replica));
     if (!replica->stalled && writes_hang(replica))
-        wake = min_u64(wake, replica->persist_since_us + limit_us);
+        wake = min_u64(wake, replica->persist_since_us + replica_write_limit_us(replica) + 1);
     if (!replica->stalled && replica->applied < replica->handed)
         wake = min_u64(wake, replica->apply_since_us + limit_us);
+    if (replica->withheld && !replica->stalled && replica->install != INSTALL_SWITCHING)
+        wake = min_u64(wake, replica->abstains_until_us);
     return wake;
 }
 

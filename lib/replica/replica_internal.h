@@ -27,7 +27,9 @@ enum {
     REPLICA_VERDICTS = 64,     /* kept until our flushes reach them */
     REPLICA_BATCH_MAX = 4096,  /* writes proposed in one step */
     REPLICA_LOW_TIMEOUTS = 20, /* between hand-overs because of a full disk, in election timeouts */
-    REPLICA_MARKS = 64,        /* in the bytes that are kept of the log */
+    REPLICA_SLOW_TIMEOUTS = 4, /* election timeouts that a write may take on a slow disk */
+    REPLICA_ABSTAIN_TIMEOUTS = 5, /* election timeouts: enough for two elections */
+    REPLICA_MARKS = 64,           /* in the bytes that are kept of the log */
 };
 
 /* An append as the core wants it; the replica cuts it into messages. */
@@ -133,6 +135,9 @@ struct replica {
     struct log_marks marks;    /* of all that was given to it */
     uint64_t persist_since_us; /* when the oldest outstanding one was issued, or the one before it
                                   ended */
+    uint32_t slow_writes;      /* consecutive ones; see replica_note_write */
+    uint64_t slow_ended_us;    /* when the last of them ended */
+    uint64_t persist_probe;    /* number of the last write of replica_probe_disk */
 
     /* the state machine */
     raft_index handed, applied; /* entries handed out, and applied */
@@ -173,12 +178,17 @@ struct replica {
     raft_index fresh_next;
 
     bool stalled, shutting_down;
+    bool withheld; /* the core was told of a stall: there is one, or this member abstains */
+    uint64_t abstains_until_us;   /* it neither leads nor campaigns until then */
     uint64_t now_us;              /* of the last tick or turn */
     uint64_t space, delete_space; /* see replica_disk_space */
+    raft_term tail_refused;       /* in which an inherited tail was first refused: see takes_tail */
     uint64_t low_due_us;          /* without room leadership is not handed over before */
     bool transfer_told;           /* see replica_transfer_told */
     uint64_t next_stream;
     uint64_t overlay_bytes;
+    uint64_t
+        flush_since_us; /* since when a flush has been awaited and none has ended; 0: none is */
     uint64_t overlay_since_us; /* when it last shrank, or was below its last quarter */
 
     struct replica_digests digests;               /* our own */
@@ -279,14 +289,21 @@ raft_index replica_sending_floor(const struct replica *replica);
 
 /* space.c */
 bool replica_has_space(const struct replica *replica, size_t bytes, bool deletes);
+/* This leader cannot commit its no-op, because the others lack the space for the entries before it. */
+bool replica_tail_is_stuck(const struct replica *replica, uint64_t now_us);
 /* Cuts off the entries of an append that have no room here. false: none of them has. */
-bool replica_space_take(const struct replica *replica, struct peer_message *m);
+bool replica_space_take(struct replica *replica, struct peer_message *m);
 /* Leader: up to where, at most `end`, the log is of no use to who still lacks it, for want of room;
  * 0: there is nobody like that. */
 raft_index replica_space_cut(const struct replica *replica, raft_index end);
 
 /* health.c */
+void replica_note_write(struct replica *replica, uint64_t now_us); /* one has ended */
+uint64_t replica_write_limit_us(const struct replica *replica);    /* a longer write hangs */
 bool replica_log_hangs(const struct replica *replica, uint64_t now_us);
+bool replica_only_probes(const struct replica *replica); /* no other write is outstanding */
+/* Whether this member's disk is a reason to transfer leadership to a sound member. */
+bool replica_disk_unfit(const struct replica *replica, uint64_t now_us);
 bool replica_flush_hangs(const struct replica *replica, uint64_t now_us);
 void replica_note_commit(struct replica *replica,
                          uint64_t now_us); /* after each step of a leader */

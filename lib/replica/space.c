@@ -15,13 +15,23 @@ enum {
     REPLICA_COPIES = 3, /* an entry is written to the log, to the WAL of kv.db and to kv.db */
     REPLICA_DELETES = 8 << 20,     /* of the room for deletes: never for anything else */
     REPLICA_STARVED_TIMEOUTS = 10, /* election timeouts without taking anything */
+    REPLICA_STUCK_TIMEOUTS = 3,    /* … after which a leader gives its inherited tail up */
 };
+
+/* This member has refused an inherited tail, and no leader has committed anything since. */
+static bool tail_is_open(const struct replica *replica)
+{
+    return replica->tail_refused > 0 &&
+           raft_term_at(replica->raft, raft_commit_index(replica->raft)) < replica->tail_refused;
+}
 
 enum peer_space replica_space(const struct replica *replica)
 {
-    return replica->space > 0          ? PEER_SPACE
-           : replica->delete_space > 0 ? PEER_SPACE_DELETES
-                                       : PEER_SPACE_NONE;
+    bool refuses =
+        tail_is_open(replica) && replica->tail_refused == raft_term_current(replica->raft);
+    return replica->space > 0 && !refuses ? PEER_SPACE
+           : replica->delete_space > 0    ? PEER_SPACE_DELETES
+                                          : PEER_SPACE_NONE;
 }
 
 static bool has_space(enum peer_space space, bool deletes)
@@ -102,7 +112,7 @@ static uint64_t bytes_after(const struct replica *replica, raft_index index)
 
 /* Refusing an entry usually lets the entries before it be applied first. That never happens to a
  * tail that a leader has inherited, which commits only with the no-op after it (§3.6.2), or to a
- * tail of ours that this entry replaces. Such an entry needs space in the log alone. */
+ * tail of ours that this entry replaces. Such an entry may need less space: see takes_tail. */
 static bool must_come_first(const struct replica *replica, const struct raft_message *m,
                             const struct entry *e)
 {
@@ -110,7 +120,20 @@ static bool must_come_first(const struct replica *replica, const struct raft_mes
            e->index <= raft_last_index(replica->raft);
 }
 
-bool replica_space_take(const struct replica *replica, struct peer_message *m)
+/* A tail should leave space for applying it: once in kv.db, and a write buffer of it in the WAL.
+ * Otherwise it is refused, and its leader steps down (replica_tail_is_stuck). If it is offered again
+ * in a later term, the others could not do without it, and space in the log has to suffice. */
+static bool takes_tail(struct replica *replica, raft_term term, uint64_t ahead, uint64_t unwritten)
+{
+    uint64_t buffer = replica->options.overlay_bytes_max;
+    if (unwritten + ahead + (ahead < buffer ? ahead : buffer) < replica->space)
+        return true;
+    if (!tail_is_open(replica))
+        replica->tail_refused = term;
+    return term > replica->tail_refused;
+}
+
+bool replica_space_take(struct replica *replica, struct peer_message *m)
 {
     uint64_t ahead = bytes_after(replica, replica->applied);
     uint64_t unwritten = bytes_after(replica, raft_durable_index(replica->raft));
@@ -122,6 +145,9 @@ bool replica_space_take(const struct replica *replica, struct peer_message *m)
             continue; /* it is there */
         if (!has_place(replica, e, ahead)) {
             if (!must_come_first(replica, &m->message, e) || unwritten >= replica->space)
+                break;
+            if (e->index > raft_last_index(replica->raft) &&
+                !takes_tail(replica, m->message.term, ahead, unwritten))
                 break;
             MARK(TAIL_TAKEN);
         }
@@ -187,6 +213,25 @@ raft_index replica_space_cut(const struct replica *replica, raft_index end)
 
 /* ---- who should lead ---- */
 
+/* A snapshot that is being sent may still help. */
+bool replica_tail_is_stuck(const struct replica *replica, uint64_t now_us)
+{
+    if (raft_state(replica->raft) != RAFT_LEADER || raft_leader_ready(replica->raft) ||
+        replica_others_have_space(replica, false))
+        return false;
+    uint64_t timeout_us = replica->options.raft.election_timeout_us;
+    bool stuck = false;
+    for (uint32_t i = 0; i < replica->peer_count; i++) {
+        const struct replica_peer *p = &replica->peers[i];
+        if (p->sending > 0)
+            return false;
+        stuck |= p->space != PEER_SPACE && now_us < p->heard_us + timeout_us &&
+                 now_us > p->starves_us + REPLICA_STUCK_TIMEOUTS * timeout_us &&
+                 raft_configuration_is_voter(raft_configuration_latest(replica->raft), p->id);
+    }
+    return stuck;
+}
+
 /* The voter with the longest log among those that answer, are sound and have that much room; 0:
  * none. */
 static raft_id best_with_space(const struct replica *replica, enum peer_space space)
@@ -212,14 +257,14 @@ static raft_id best_with_space(const struct replica *replica, enum peer_space sp
 /* Without room leadership goes where there is some: whenever this node has it, but not without end,
  * should everybody else think so too. Nobody has any: then it stays, and reads are served.
  *
- * A flush that hangs is treated alike, and not as a stall, at which a leader steps down in any case:
- * under a heavy load the flushes of all members may be that slow. */
+ * A flush or a probe that hangs is treated alike, and not as a stall, at which a leader steps down in
+ * any case: the disks of all members may be that slow. */
 void replica_disk_space(struct replica *replica, uint64_t space, uint64_t deletes, uint64_t now_us)
 {
     replica->now_us = now_us;
     replica->space = space;
     replica->delete_space = deletes > space ? deletes : space;
-    if ((space > 0 && !replica_flush_hangs(replica, now_us)) || now_us < replica->low_due_us ||
+    if ((space > 0 && !replica_disk_unfit(replica, now_us)) || now_us < replica->low_due_us ||
         raft_state(replica->raft) != RAFT_LEADER)
         return;
     raft_id to = best_with_space(replica, PEER_SPACE);
@@ -227,7 +272,7 @@ void replica_disk_space(struct replica *replica, uint64_t space, uint64_t delete
         to = best_with_space(replica, PEER_SPACE_DELETES);
     if (to == 0 || replica_transfer(replica, to, now_us, NULL) != 0)
         return;
-    if (space > 0)
+    if (space > 0 && replica_flush_hangs(replica, now_us))
         MARK(FLUSH_HANGS);
     replica->low_due_us = now_us + REPLICA_LOW_TIMEOUTS * replica->options.raft.election_timeout_us;
 }

@@ -207,14 +207,29 @@ void audit_applied(struct sim_node *n, const struct replica_applied_entry *resul
     l->time_ms = sim_max(l->time_ms, results[count - 1].cluster_time_ms);
 }
 
+static bool disk_can_stall(const struct sim_node *n, bool leads)
+{
+    return !leads || (n->ledger.delete_space > 0 && n->witness.issued != n->witness.probe);
+}
+
 /* When the disk or the state machine will have taken too long; UINT64_MAX: nothing is waited for. */
 static uint64_t stall_us(const struct sim_node *n, bool disk_counts)
 {
     const struct witness *w = &n->witness;
-    uint64_t since_us = n->ledger.applied < n->handed ? n->ledger.apply_us : UINT64_MAX;
+    uint64_t due_us =
+        n->ledger.applied < n->handed ? n->ledger.apply_us + n->election_us + 1 : UINT64_MAX;
     if (disk_counts && w->durable < w->issued)
-        since_us = sim_min(since_us, w->write_us);
-    return since_us == UINT64_MAX ? since_us : since_us + n->election_us + 1;
+        due_us = sim_min(due_us, audit_write_due_us(n) + 1);
+    return due_us;
+}
+
+static void check_abstention(struct sim_node *n, uint64_t now_us)
+{
+    SIM_MUST(n,
+             raft_state(n->before) == RAFT_LEADER && !raft_leader_ready(n->before) &&
+                 n->ledger.lack_heard,
+             "abstains, and no lack of space keeps it from committing its no-op");
+    n->ledger.abstains_until_us = now_us + 5 * n->election_us;
 }
 
 void audit_step(struct sim_node *n, const struct raft_event *event, const struct raft_update *u)
@@ -227,8 +242,10 @@ void audit_step(struct sim_node *n, const struct raft_event *event, const struct
         audit_message(n, event->message);
     else if (event->type == RAFT_UNREACHABLE)
         l->peers[event->peer].flows = false;
+    else if (event->type == RAFT_STALL && event->ok && !replica_stalled(n->replica))
+        check_abstention(n, event->now_us);
     else if (event->type == RAFT_STALL && event->ok)
-        SIM_MUST(n, event->now_us >= stall_us(n, !led || l->delete_space > 0),
+        SIM_MUST(n, event->now_us >= stall_us(n, disk_can_stall(n, led)),
                  "takes itself for stalled, and nothing hangs");
     else if (event->type == RAFT_DIVERGED && event->ok)
         MARK(DIVERGED);
@@ -368,11 +385,12 @@ void audit_rest(struct sim_node *n)
     SIM_MUST(n, wake_us <= w->wake_us, "will not wake its core in time");
     SIM_MUST(n, n->ledger.held == 0 || wake_us <= now_us + n->sim->plan.heartbeat_us,
              "holds appends back for longer than a heartbeat");
-    if (w->stalled)
+    if (w->stalled && !replica_stalled(n->replica))
+        SIM_MUST(n, wake_us <= n->ledger.abstains_until_us, "abstains for too long");
+    else if (w->stalled)
         SIM_MUST(n, now_us >= stall_us(n, true), "stays stalled, and nothing hangs");
     else
-        SIM_MUST(n, wake_us <= stall_us(n, !leads || n->ledger.delete_space > 0),
-                 "will not notice a stall");
+        SIM_MUST(n, wake_us <= stall_us(n, disk_can_stall(n, leads)), "will not notice a stall");
     SIM_MUST(n,
              replica_diverged(n->replica) == w->diverged &&
                  (!w->diverged || n->ledger.wrong_since > 0),

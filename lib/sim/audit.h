@@ -52,12 +52,14 @@ struct ledger {
     bool truncated, members_changed;
 
     uint64_t space, delete_space, handed_over_us;
-    bool lack_heard;  /* a peer had no room */
-    uint64_t arrives; /* context of the request that it is being given */
-    bool at_once;     /* … and the core's step is of that */
-    bool beyond;      /* the last heartbeat spoke of more than its log has */
-    uint32_t held;    /* appends that it took, and the core has not seen */
-    uint32_t left;    /* bits by id: were members, and then not */
+    raft_term tail_term; /* in which it was last offered an inherited tail while short of space */
+    uint64_t abstains_until_us; /* after it gave up an inherited tail */
+    bool lack_heard;            /* a peer had no room */
+    uint64_t arrives;           /* context of the request that it is being given */
+    bool at_once;               /* … and the core's step is of that */
+    bool beyond;                /* the last heartbeat spoke of more than its log has */
+    uint32_t held;              /* appends that it took, and the core has not seen */
+    uint32_t left;              /* bits by id: were members, and then not */
     struct ledger_peer peers[SIM_NODES_MAX + 1];
 
     bool diverged;          /* its digests are wrong … */
@@ -102,7 +104,9 @@ void audit_install(struct sim_node *n, raft_index index);
 
 /* audit_health.c */
 void audit_overlay(struct sim_node *n, uint64_t bytes);
+uint64_t audit_write_due_us(const struct sim_node *n); /* the oldest write hangs after that */
 bool audit_log_hangs(const struct sim_node *n);
+bool audit_disk_unfit(const struct sim_node *n);
 bool audit_flush_hangs(const struct sim_node *n);
 void audit_condition(const struct sim_node *n, enum peer_condition told); /* in a reply */
 void audit_own_written(struct sim_node *n, const struct entry *e);

@@ -18,15 +18,28 @@ void audit_overlay(struct sim_node *n, uint64_t bytes)
     n->ledger.overlay_bytes = bytes;
 }
 
+uint64_t audit_write_due_us(const struct sim_node *n)
+{
+    return n->witness.write_us + (n->witness.slow_writes > 0 ? 4 : 1) * n->election_us;
+}
+
 bool audit_log_hangs(const struct sim_node *n)
 {
     const struct witness *w = &n->witness;
-    return w->durable < w->issued && sim_clock(n) > w->write_us + n->election_us;
+    return w->durable < w->issued && sim_clock(n) > audit_write_due_us(n);
 }
 
 bool audit_flush_hangs(const struct sim_node *n)
 {
     return is_nearly_full(n) && sim_clock(n) > n->ledger.overlay_us + n->options.flush_timeout_us;
+}
+
+bool audit_disk_unfit(const struct sim_node *n)
+{
+    const struct witness *w = &n->witness;
+    return audit_flush_hangs(n) || w->slow_writes >= 3 ||
+           (w->durable < w->issued && w->issued == w->probe &&
+            sim_clock(n) > w->write_us + 4 * n->election_us);
 }
 
 void audit_condition(const struct sim_node *n, enum peer_condition told)

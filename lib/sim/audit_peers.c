@@ -231,6 +231,9 @@ int audit_request(struct sim_node *n, struct peer_message *m, uint64_t context,
                         (type == RAFT_PRE_VOTE && (raft_leader(r) != 0 || raft_removed(r))));
     bool older = shows_older_disk(n, &m->message);
     bool piles_up = append && m->message.entry_count > 0 && audit_log_hangs(n);
+    if (append && m->message.entry_count > 0 && m->entries[0]->term < m->message.term &&
+        l->space < UINT64_MAX)
+        l->tail_term = sim_max(l->tail_term, m->message.term);
     l->arrives = context;
     l->held += append;
     int code = replica_peer_request(n->replica, m, context, sim_clock(n), stranger);
@@ -321,7 +324,7 @@ void audit_space(struct sim_node *n, uint64_t space, uint64_t deletes)
         witness_answering(n, now_us + 1) & n->witness.sets.voters & with_space(n, deletes == 0);
     for (raft_id id = 1; id <= n->sim->node_count; id++)
         fit &= l->peers[id].condition == PEER_SOUND ? UINT32_MAX : ~witness_bit(id);
-    bool due = (space == 0 || audit_flush_hangs(n)) &&
+    bool due = (space == 0 || audit_disk_unfit(n)) &&
                (l->handed_over_us == 0 ||
                 now_us >= l->handed_over_us + AUDIT_LOW_TIMEOUTS * n->election_us);
     SIM_MUST(n, to == 0 ? !due || fit == 0 : due && fit & witness_bit(to),

@@ -172,12 +172,20 @@ static void check_saved(const struct witness_step *x)
                                   raft_removed_index(x->before) == raft_removed_index(x->after) &&
                                   raft_lost_index(x->before) == raft_lost_index(x->after)),
              "changes its term, vote, removal or debt, and does not save it");
+    if (x->event->type == RAFT_PERSISTED) {
+        uint64_t took_us = x->now_us - w->write_us, timeout_us = x->n->election_us;
+        w->slow_us = took_us > timeout_us ? x->now_us : w->slow_us;
+        bool quick = took_us < timeout_us / 2 && x->now_us > w->slow_us + timeout_us / 2;
+        w->slow_writes = quick ? 0 : w->slow_writes + (took_us > timeout_us);
+    }
     if (x->event->type == RAFT_PERSISTED || w->durable == w->issued)
         w->write_us = x->now_us;
     if (x->event->type == RAFT_PERSISTED)
         w->durable = x->event->persist;
     if (w->unanswered == RAFT_REPLIES_MAX)
         MARK(REPLIES_FULL);
+    if (x->event->type == RAFT_PROBE_DISK)
+        w->probe = x->u->persist;
     w->issued = sim_max(w->issued, x->u->persist);
     SIM_MUST(x->n, w->unanswered == 0 || x->leads || w->durable < w->issued,
              "owes a reply, and waits for nothing");

@@ -2,6 +2,7 @@
  * A connected majority with working disks commits, memory stays bounded while nothing commits, and
  * a leader knows when writes cannot commit.
  */
+#include "lib/policy/health.h"
 #include "tests/support/replica_rig.h"
 
 enum { VALUE = 100000, PLENTY = 1 << 30 };
@@ -114,6 +115,17 @@ static void hung_log_is_sent_nothing(void)
 
 /* ---- progress ---- */
 
+/* The replies of the rig do not carry the space of their senders. */
+static void run_and_tell_space(struct rig *r, uint64_t us)
+{
+    for (uint64_t end_us = r->now_us + us; r->now_us < end_us;) {
+        rig_run(r, RIG_HEARTBEAT);
+        for (raft_id id = 2; id <= 3; id++)
+            if (r->nodes[id].replica)
+                replica_peer_space(rig_replica(r, 1), id, replica_space(rig_replica(r, id)));
+    }
+}
+
 static void inherited_tail_commits(void)
 {
     enum { TAIL = 30 };
@@ -128,7 +140,7 @@ static void inherited_tail_commits(void)
     r->nodes[2].hold.disk = false;
     replica_disk_space(rig_replica(r, 2), TAIL * VALUE, 0, r->now_us);
     rig_start(r, 1);
-    rig_run(r, 10 * RIG_ELECTION);
+    run_and_tell_space(r, 20 * RIG_ELECTION);
     CHECK_EQ(rig_leader(r), 1);
     CHECK(raft_leader_ready(rig_core(r, 1)));
     rig_free(r);
@@ -187,11 +199,145 @@ static void idle_dead_disk_is_noticed(void)
     rig_run(r, RIG_PROBE_IDLE);
     CHECK_EQ(r->nodes[1].write_count, 0); /* it had just written */
     replica_probe_disk(rig_replica(r, 1), r->now_us);
-    rig_run(r, 2 * RIG_ELECTION);
+    run_and_look(r, 2 * RIG_ELECTION);
+    CHECK_EQ(condition(r, 1, 1), PEER_LOG_HANGS);
+    run_and_look(r, 2 * RIG_ELECTION);
     CHECK(replica_stalled(rig_replica(r, 1)));
     CHECK(rig_leader(r) > 1);
     r->nodes[1].hold.disk = false;
     rig_settle(r);
+    rig_free(r);
+}
+
+static void all_probes_hang(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    rig_elect(r, 1);
+    rig_put_now(r, 1, "k", "v");
+    rig_run(r, RIG_PROBE_IDLE);
+    for (raft_id id = 1; id <= 3; id++) {
+        r->nodes[id].hold.disk = true;
+        replica_probe_disk(rig_replica(r, id), r->now_us);
+    }
+    run_and_look(r, 10 * RIG_ELECTION);
+    CHECK_EQ(rig_leader(r), 1);
+    CHECK_EQ(condition(r, 1, 1), PEER_LOG_HANGS);
+    struct rig_request *q = rig_get(r, 2, "k", REPLICA_LINEARIZABLE);
+    rig_run(r, RIG_HEARTBEAT);
+    CHECK(q->served);
+    rig_free(r);
+}
+
+/* The disks that are held finish what they have been given once in 1.2 election timeouts. */
+static void slow_sync(struct rig *r)
+{
+    rig_run(r, RIG_ELECTION * 6 / 5);
+    for (raft_id id = 1; id <= r->node_count; id++) {
+        struct rig_node *n = &r->nodes[id];
+        for (size_t left = n->write_count; left > 0; left--)
+            rig_disk_one(r, id);
+    }
+}
+
+static void slow_disk_is_called_slow(void)
+{
+    struct rig *r = without_commits(NULL);
+    for (int i = 0; i < 2; i++) {
+        hasty_put(r);
+        hasty_put(r);
+        slow_sync(r);
+    }
+    hasty_put(r);
+    rig_run(r, 3 * RIG_ELECTION);
+    CHECK_EQ(condition(r, 1, 2), PEER_LOG_SLOW);
+    CHECK_EQ(obstacle(r, 1), REPLICA_NO_OBSTACLE);
+    rig_run(r, 2 * RIG_ELECTION);
+    CHECK_EQ(condition(r, 1, 2), PEER_LOG_HANGS);
+    CHECK_EQ(obstacle(r, 1), REPLICA_NO_COMMIT);
+    r->nodes[2].hold.disk = false;
+    rig_run(r, RIG_ELECTION);
+    rig_put_now(r, 1, "k", "v");
+    CHECK_EQ(condition(r, 1, 2), PEER_SOUND);
+    rig_free(r);
+}
+
+static void slow_disks_elect(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    for (raft_id id = 1; id <= 3; id++)
+        r->nodes[id].hold.disk = true;
+    uint64_t since_us[4] = {0};
+    for (int i = 0; i < 400 && !(rig_leader(r) && raft_leader_ready(rig_core(r, rig_leader(r))));
+         i++) {
+        rig_run(r, RIG_ELECTION / 10);
+        for (raft_id id = 1; id <= 3; id++) {
+            bool synced = r->now_us >= since_us[id] + RIG_ELECTION * 6 / 5;
+            if (r->nodes[id].write_count == 0 || (synced && rig_disk_one(r, id)))
+                since_us[id] = r->now_us;
+        }
+    }
+    REQUIRE(rig_leader(r) != 0);
+    CHECK(raft_leader_ready(rig_core(r, rig_leader(r))));
+    rig_free(r);
+}
+
+/* Node 1 is elected again with a tail that the others lack. They have `space` bytes. */
+static struct rig *with_tail(uint64_t space)
+{
+    struct replica_options o = rig_options();
+    o.trailing_bytes = 64 * VALUE;
+    struct rig *r = without_commits(&o);
+    hasty_put(r);
+    rig_run(r, 2 * RIG_ELECTION);
+    for (int i = 1; i < 30; i++)
+        hasty_put(r);
+    rig_stop(r, 1);
+    r->nodes[2].hold.disk = false;
+    replica_disk_space(rig_replica(r, 2), space, 0, r->now_us);
+    rig_start(r, 1);
+    for (int i = 0; i < 100 && rig_leader(r) != 1; i++)
+        rig_run(r, RIG_HEARTBEAT);
+    REQUIRE(rig_leader(r) == 1);
+    rig_start(r, 3);
+    replica_disk_space(rig_replica(r, 3), space, 0, r->now_us);
+    return r;
+}
+
+static void stuck_tail_is_given_up(void)
+{
+    struct rig *r = with_tail(0);
+    run_and_tell_space(r, 6 * RIG_ELECTION);
+    CHECK(rig_leader(r) != 1);
+    CHECK(!replica_stalled(rig_replica(r, 1)));
+    for (raft_id id = 2; id <= 3; id++)
+        replica_disk_space(rig_replica(r, id), 0, PLENTY, r->now_us);
+    run_and_tell_space(r, 6 * RIG_ELECTION);
+    REQUIRE(rig_leader(r) > 1);
+    CHECK(raft_leader_ready(rig_core(r, rig_leader(r))));
+    rig_free(r);
+}
+
+static void tail_leaves_space_to_apply(void)
+{
+    struct rig *r = with_tail(30 * VALUE);
+    run_and_tell_space(r, 12 * RIG_ELECTION);
+    REQUIRE(rig_leader(r) > 1);
+    CHECK(raft_leader_ready(rig_core(r, rig_leader(r))));
+    CHECK(raft_last_index(rig_core(r, 2)) < 25);
+    CHECK_EQ(replica_space(rig_replica(r, 2)), PEER_SPACE);
+    rig_free(r);
+}
+
+static void hung_flush_withholds_snapshot(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    rig_elect(r, 1);
+    replica_flush_pending(rig_replica(r, 1), true, r->now_us);
+    run_and_look(r, 2 * RIG_FLUSH_TIMEOUT);
+    CHECK_EQ(rig_leader(r), 1); /* nobody waits for it */
+    replica_snapshot_sending(rig_replica(r, 1), 3, 1);
+    run_and_look(r, RIG_HEARTBEAT);
+    CHECK(rig_leader(r) > 1);
     rig_free(r);
 }
 
@@ -226,6 +372,23 @@ static void obstacles_are_named(void)
     rig_free(r);
 }
 
+static void former_leader_is_not_blocked(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    struct peer_troubles told = {.count = 1, .of = {{.id = 1, .what = PEER_BLOCKED}}};
+    struct health_view h;
+    rig_elect(r, 1);
+    health_init(&h, rig_replica(r, 3), 3, RIG_ELECTION);
+    health_told(&h, &told);
+    health_poll(&h, r->now_us);
+    CHECK_EQ(peer_trouble_of(&h.troubles, 1), PEER_BLOCKED);
+    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, NULL), 0);
+    rig_run(r, RIG_ELECTION);
+    health_poll(&h, r->now_us);
+    CHECK_EQ(peer_trouble_of(&h.troubles, 1), PEER_WELL);
+    rig_free(r);
+}
+
 static const struct test_case cases[] = {
     {"writes that timed out count against the bound on memory", timed_out_writes_count},
     {"a follower whose log hangs takes no entries", hung_log_takes_nothing},
@@ -235,6 +398,13 @@ static const struct test_case cases[] = {
      hung_flush_hands_over},
     {"… and goes on serving reads if there is none", all_flushes_hang},
     {"an idle leader notices that its disk is dead", idle_dead_disk_is_noticed},
+    {"… and goes on serving reads if all disks are", all_probes_hang},
+    {"a disk whose writes end late is called slow, not dead", slow_disk_is_called_slow},
+    {"members whose disks are all slow elect a leader", slow_disks_elect},
+    {"a leader steps down if nobody has space for its inherited tail", stuck_tail_is_given_up},
+    {"… or for applying it", tail_leaves_space_to_apply},
+    {"a leader hands over if a snapshot waits for its hung flush", hung_flush_withholds_snapshot},
     {"a leader names what keeps writes from committing", obstacles_are_named},
+    {"… which is forgotten when another member leads", former_leader_is_not_blocked},
 };
 CASES_MAIN(cases)
