@@ -42,6 +42,20 @@ static const enum peer_trouble condition_troubles[PEER_CONDITIONS] = {
     [PEER_LOG_HANGS] = PEER_STALLED,
 };
 
+/* Returns whether so many voters' disks are full that no majority is left. */
+static bool majority_full(const struct node *n)
+{
+    const struct raft_configuration *c = raft_configuration_latest(replica_raft(n->replica));
+    uint32_t voters = 0, with_room = 0;
+    for (uint32_t i = 0; i < c->count; i++) {
+        if (c->members[i].flags & RAFT_VOTER) {
+            voters++;
+            with_room += replica_room_of(n->replica, c->members[i].id) == PEER_ROOM;
+        }
+    }
+    return with_room <= voters / 2;
+}
+
 /* Of several troubles, the one that most keeps the member from confirming writes. */
 static enum peer_trouble trouble_of(const struct node *n, const struct raft_progress_view *v,
                                     uint64_t now_us)
@@ -58,8 +72,11 @@ static enum peer_trouble trouble_of(const struct node *n, const struct raft_prog
         return PEER_FULL;
     if (told == PEER_STALLED)
         return told;
+    /* Full disks are reported for their members, and already explain why nothing commits. */
+    if (is_self && n->presence.obstacle != REPLICA_NO_OBSTACLE && !majority_full(n))
+        return PEER_BLOCKED;
     if (is_self)
-        return n->presence.obstacle != REPLICA_NO_OBSTACLE ? PEER_BLOCKED : told;
+        return told;
     return v->next < raft_first_index(replica_raft(n->replica)) ? PEER_BEHIND : told;
 }
 
