@@ -106,7 +106,7 @@ sources := $(lib_sources) $(cmd_sources) $(support_sources) $(unit_sources) $(to
 	$(fuzz_sources)
 programs := $(sort $(notdir $(patsubst %/,%,$(dir $(cmd_sources)))))
 # Those that take longest first, so that nobody waits for one alone in the end.
-e2e_files := $(wildcard $(patsubst %,tests/e2e/%.bats,faults disk snapshots members cluster backup room check_run \
+e2e_files := $(wildcard $(patsubst %,tests/e2e/%.bats,faults disk snapshots members cluster backup space check_run \
 	examples api_limits bench check_replicas check_data live bad_http forward ctl trouble upgrade))
 e2e_files += $(filter-out $(e2e_files),$(sort $(wildcard tests/e2e/*.bats)))
 shell_files := $(sort $(wildcard cmd/*.sh tests/*.sh tests/*/*.sh tests/*/*.bash \

@@ -546,11 +546,11 @@ static int write_hdr(const char *path, const struct bench_result *r, unsigned op
 static int write_hdrs(const struct bench_result *r)
 {
     char path[PATH_BYTES];
-    int status = hdr_path ? write_hdr(hdr_path, r, FIGURES_ALL) : EXIT_DONE;
+    int status = hdr_path ? write_hdr(hdr_path, r, BENCH_STATS_ALL) : EXIT_DONE;
     for (unsigned op = 0; hdr_path && status == EXIT_DONE && op < BENCH_OPS; op++) {
-        if (r->report->figures.ops[op].latency.count == 0)
+        if (r->report->stats.ops[op].latency.count == 0)
             continue;
-        if (snprintf(path, sizeof(path), "%s.%s", hdr_path, figures_op_name(op)) >=
+        if (snprintf(path, sizeof(path), "%s.%s", hdr_path, bench_stats_op_name(op)) >=
             (int)sizeof(path))
             errno = ENAMETOOLONG, status = write_failed(hdr_path);
         else
@@ -576,14 +576,14 @@ static int write_reports(const struct bench_result *r)
 static bool anything_answered(const struct bench_report *report)
 {
     for (unsigned op = 0; op < BENCH_OPS; op++)
-        if (report->figures.ops[op].rated > 0 || report->figures.ops[op].latency.count > 0)
+        if (report->stats.ops[op].rated > 0 || report->stats.ops[op].latency.count > 0)
             return true;
     return false;
 }
 
 static int judge(const struct bench_report *report)
 {
-    enum slo_verdict verdict = slo_judge(&slo, &report->figures, report->measured_us);
+    enum slo_verdict verdict = slo_judge(&slo, &report->stats, report->measured_us);
     if (verdict == SLO_VIOLATED)
         return EXIT_VIOLATED;
     if (report->why[0]) {

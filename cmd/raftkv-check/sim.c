@@ -191,7 +191,7 @@ static int parse_setup(struct sim_setup *s, uint64_t *first, uint64_t *last)
 
 /* ---- what is said ---- */
 
-static void print_figures(const struct sim_totals *t, double seconds)
+static void print_stats(const struct sim_totals *t, double seconds)
 {
     printf("%" PRIu64 " seeds, %" PRIu64 " steps of cores, %" PRIu64
            " events, %.1f virtual hours in %.1f s: %.0f steps/s, %.0f times real time\n",
@@ -323,7 +323,7 @@ static int run_seed(struct sim_setup *s)
     if (code != 0)
         return command_failed(&sim_command, &err);
     sim_totals_add(&t, &result);
-    print_figures(&t, (double)(clock_now_us() - began_us + 1) / 1e6);
+    print_stats(&t, (double)(clock_now_us() - began_us + 1) / 1e6);
     if (!result.violated)
         return save_story(s);
     if (trace_file)
@@ -350,7 +350,7 @@ static int run_seeds(struct sim_setup *s, uint64_t first, uint64_t last)
     uint64_t took_ms = clock_now_us() / 1000 - began_ms + 1;
     double seconds = (double)took_ms / 1000;
     struct sim_totals t = sim_jobs_totals();
-    print_figures(&t, seconds);
+    print_stats(&t, seconds);
     int status = json_file ? write_json(s, first, &t, seconds, s->seed > 0) : EXIT_DONE;
     if (s->seed == 0) {
         int covered = coverage ? print_coverage(&t) : EXIT_DONE;

@@ -48,7 +48,9 @@ static const struct check_advice {
      "it, start it with --standby, then: raftkv-ctl member replace @ @ URL",
      TOPIC_DIGEST},
     {"disk", "", "its disk does not answer: see what the system's log says of it", TOPIC_DISK},
-    {"space", "", "delete keys (raftkv-ctl delete KEY), or give it a larger file system",
+    {"space", "",
+     "free space on its file system or give it a larger one. While deletes are still accepted, "
+     "deleting keys (raftkv-ctl delete KEY) also helps",
      TOPIC_SPACE},
 };
 

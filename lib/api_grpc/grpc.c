@@ -83,7 +83,7 @@ static bool done(struct api_call *call, const struct api_response *response)
     struct grpc_exchange *x = (struct grpc_exchange *)call;
     struct api_error e;
     struct buf out;
-    if (response->error && response->error->code != x->method->answered_error) {
+    if (response->error && (x->rejected || response->error->code != x->method->answered_error)) {
         e = *response->error;
         if (call->refused_outcome != OUTCOME_NONE && e.outcome == OUTCOME_NONE)
             e.outcome = OUTCOME_UNKNOWN; /* nothing says that the write was not applied */
@@ -143,6 +143,7 @@ static void handle(void *server, struct grpc_call *call)
     q->caller.cluster = call->cluster;
     if (x->method->decode(x, call->message, &err) != 0) {
         api_error_from(&e, &err, OUTCOME_NONE);
+        x->rejected = true;
         server_reject(server, &x->call, &e);
     } else if (x->method->streams && !grpc_keep(call)) {
         mem_free(x);

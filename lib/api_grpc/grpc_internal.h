@@ -22,6 +22,7 @@ struct grpc_exchange {
     const struct grpc_method *method;
     bool unknown_service; /* health: the call asks about a service that this node does not have */
     bool event_sent;
+    bool rejected; /* the request could not be decoded, so the answer is always an error */
 };
 
 /* Fills x->call from the message. */

@@ -129,6 +129,9 @@ static struct slice if_given(struct slice bytes)
 static int decode_scan(struct grpc_exchange *x, struct slice message, struct err *err)
 {
     struct proto_scan_request m = {.limit = 0};
+    if (message.len > LIMIT_QUERY_BYTES)
+        return err_set(err, ERR_TOO_LARGE, "a Scan request has at most %d bytes",
+                       LIMIT_QUERY_BYTES);
     int code = protobuf_decode(message, &proto_scan_request, &m, err);
     x->call.request.scan = (struct api_scan){.prefix = if_given(m.prefix),
                                              .start = if_given(m.start),

@@ -22,7 +22,7 @@
     X(STOPS_JOINT, "a leader steps down within a joint configuration")                             \
     X(STOPS_TRANSFER, "a leader is deposed while it hands over")                                   \
     X(WITHHELD_WAITS, "a stalled leader waits for a successor's log")                              \
-    X(LEADS_DIVERGED, "a fenced member is elected to pass its log on")                             \
+    X(LEADS_DIVERGED, "a diverged member is elected to pass its log on")                           \
     X(TRANSFER_TIMEOUT, "a transfer takes too long, and the leader goes on")                       \
     X(ROLLED_BACK, "a configuration is rolled back")                                               \
     X(ROLLED_BACK_JOINT, "a joint configuration is rolled back")                                   \
@@ -57,8 +57,8 @@
     X(SESSION_REPLAYS, "a write comes again, and gets its first answer")                           \
     X(SESSION_BEHIND, "a write comes after a later one of its client")                             \
     X(RESTORED, "a backup is restored")                                                            \
-    X(DIVERGED, "a node whose state has diverged is fenced")                                       \
-    X(UNFENCED, "a snapshot heals a node that was fenced")                                         \
+    X(DIVERGED, "a node whose state has diverged is quarantined")                                  \
+    X(HEALED, "a snapshot heals a node that had diverged")                                         \
     X(PAGE_FULL, "a scan ends before its range does")
 
 enum mark {

@@ -19,8 +19,8 @@
 #include <stdio.h>
 
 #include "lib/bench/arrivals.h"
-#include "lib/bench/figures.h"
 #include "lib/bench/keys.h"
+#include "lib/bench/stats.h"
 #include "lib/bench/workload.h"
 
 enum {
@@ -61,8 +61,8 @@ struct bench_options {
 };
 
 struct bench_report {
-    struct figures figures;   /* measured, all threads */
-    struct figures_row *rows; /* a second each, from the beginning of the load on */
+    struct bench_stats stats;     /* measured, all threads */
+    struct bench_stats_row *rows; /* a second each, from the beginning of the load on */
     size_t row_count;
     uint64_t measured_us; /* length of the measured time */
     uint64_t excluded;    /* operations answered before it: ramp and warm-up */

@@ -60,7 +60,7 @@ struct phase {
  * they are ready. */
 int phase_start(struct phase *p, struct err *err);
 /* Adds what ended since the last time to `second`, from all threads. */
-void phase_collect(struct phase *p, struct figures_second *second);
+void phase_collect(struct phase *p, struct bench_stats_second *second);
 /* What a thread did with its time, in µs. */
 struct thread_time {
     uint64_t wall, ran;
@@ -69,7 +69,7 @@ struct thread_time {
 
 /* Waits for the threads and sums up. */
 struct phase_sum {
-    struct figures figures;
+    struct bench_stats stats;
     uint64_t excluded, due, begun, under_way_us;
     struct thread_time busiest; /* of the thread that had least time left while it measured */
 };
@@ -99,8 +99,8 @@ struct worker {
     uint64_t under_way_us;       /* closed loop: of all requests, within the measured time */
     struct thread_time from, to; /* the measured time, as far as it lasted; wall 0: not yet */
     pthread_mutex_t lock;        /* of the two below, which others read */
-    struct figures_second second;
-    struct figures figures;
+    struct bench_stats_second second;
+    struct bench_stats stats;
 };
 
 struct bench_client {
@@ -133,10 +133,11 @@ void bench_client_reply(void *client, const struct channel_reply *reply);
 /* Interrupted: what it had asked for has no answer. */
 void bench_client_give_up(struct bench_client *c);
 /* client.c -> worker.c: the operation is over. `pause`: the client rests before the next one. */
-void worker_ended(struct worker *w, struct bench_client *c, struct figures_end *end, bool pause);
+void worker_ended(struct worker *w, struct bench_client *c, struct bench_stats_end *end,
+                  bool pause);
 
 /* What a reply says of an operation: an answer, an error, or a write of unknown outcome. */
 void outcome_of(enum bench_op op, bool writing, const struct channel_reply *reply,
-                struct figures_end *end);
+                struct bench_stats_end *end);
 
 #endif

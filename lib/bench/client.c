@@ -86,7 +86,7 @@ static void record_invoke(struct bench_client *c)
     c->open = true;
 }
 
-static void record_return(struct bench_client *c, const struct figures_end *end,
+static void record_return(struct bench_client *c, const struct bench_stats_end *end,
                           const struct channel_reply *reply)
 {
     struct recorder *r = c->worker->phase->recorder;
@@ -230,7 +230,7 @@ static void send_conditional(struct bench_client *c, const struct channel_reply 
     send_request(c, CHANNEL_PUT, condition);
 }
 
-static void end_operation(struct bench_client *c, struct figures_end *end)
+static void end_operation(struct bench_client *c, struct bench_stats_end *end)
 {
     bool failed = end->code != 0;
     end->latency_us = clock_now_us() - c->begun_us;
@@ -243,7 +243,7 @@ void bench_client_reply(void *client, const struct channel_reply *reply)
 {
     struct bench_client *c = client;
     bool writing = bench_op_writes(c->op) && (c->op != BENCH_CONDITIONAL || c->writing);
-    struct figures_end end = {.op = c->op, .begun = true};
+    struct bench_stats_end end = {.op = c->op, .begun = true};
     outcome_of(c->op, writing, reply, &end);
     if (c->worker->phase->targets->leader_only && reply->leader[0])
         targets_follow(c->worker->phase->targets, reply->leader);
@@ -264,7 +264,8 @@ void bench_client_reply(void *client, const struct channel_reply *reply)
 void bench_client_give_up(struct bench_client *c)
 {
     bool writing = bench_op_writes(c->op) && (c->op != BENCH_CONDITIONAL || c->writing);
-    struct figures_end end = {.op = c->op, .begun = true, .code = ERR_UNKNOWN, .unknown = writing};
+    struct bench_stats_end end = {
+        .op = c->op, .begun = true, .code = ERR_UNKNOWN, .unknown = writing};
     record_return(c, &end, NULL);
     end_operation(c, &end);
 }

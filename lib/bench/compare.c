@@ -17,7 +17,7 @@ static const struct {
     enum kind kind;
     bool judged;    /* it counts for compare_worst */
     double answers; /* … if so large a part of all operations was answered */
-} figures[COMPARE_FIGURES] = {
+} stats[COMPARE_STATS] = {
     {"rate", "rate", KIND_RATE, true, 0},        {"mean_us", "mean", KIND_LATENCY, false, 0},
     {"p50_us", "P50", KIND_LATENCY, true, 0.5},  {"p95_us", "P95", KIND_LATENCY, true, 0.95},
     {"p99_us", "P99", KIND_LATENCY, true, 0.99}, {"p999_us", "P99.9", KIND_LATENCY, true, 0.999},
@@ -42,12 +42,12 @@ static double number_of(struct slice text)
 
 static void take_figure(struct compare_side *s, const char *path, struct slice text)
 {
-    for (unsigned op = 0; op <= FIGURES_ALL; op++) {
-        size_t len = strlen(figures_op_name(op));
-        if (strncmp(path, figures_op_name(op), len) != 0 || path[len] != '.')
+    for (unsigned op = 0; op <= BENCH_STATS_ALL; op++) {
+        size_t len = strlen(bench_stats_op_name(op));
+        if (strncmp(path, bench_stats_op_name(op), len) != 0 || path[len] != '.')
             continue;
-        for (unsigned f = 0; f < COMPARE_FIGURES; f++)
-            if (strcmp(path + len + 1, figures[f].member) == 0) {
+        for (unsigned f = 0; f < COMPARE_STATS; f++)
+            if (strcmp(path + len + 1, stats[f].member) == 0) {
                 s->has[op][f] = true;
                 s->value[op][f] = number_of(text);
             }
@@ -92,10 +92,10 @@ static void put_value(const struct compare_side *s, unsigned op, unsigned f, cha
 {
     if (!s->has[op][f])
         snprintf(out, bytes, "-");
-    else if (figures[f].kind == KIND_LATENCY)
+    else if (stats[f].kind == KIND_LATENCY)
         text_latency(s->value[op][f], out, bytes);
     else
-        snprintf(out, bytes, figures[f].kind == KIND_RATE ? "%.0f/s" : "%.0f", s->value[op][f]);
+        snprintf(out, bytes, stats[f].kind == KIND_RATE ? "%.0f/s" : "%.0f", s->value[op][f]);
 }
 
 static void print_figure(FILE *out, const struct compare_side *a, const struct compare_side *b,
@@ -104,7 +104,7 @@ static void print_figure(FILE *out, const struct compare_side *a, const struct c
     char left[NUMBER_BYTES], right[NUMBER_BYTES];
     put_value(a, op, f, left, sizeof(left));
     put_value(b, op, f, right, sizeof(right));
-    fprintf(out, "%-12s %-8s %12s %12s", figures_op_name(op), figures[f].title, left, right);
+    fprintf(out, "%-12s %-8s %12s %12s", bench_stats_op_name(op), stats[f].title, left, right);
     double more = change(a, b, op, f);
     if (a->has[op][f] && b->has[op][f] && isfinite(more))
         fprintf(out, " %+8.1f %%", more);
@@ -117,8 +117,8 @@ void compare_print(FILE *out, const struct compare_side *a, const struct compare
         if (strcmp(a->settings[i], b->settings[i]) != 0)
             fprintf(out, "differs      %s: %s, %s\n", settings[i], a->settings[i], b->settings[i]);
     fprintf(out, "%-12s %-8s %12s %12s %10s\n", "", "", "first", "second", "change");
-    for (unsigned op = 0; op <= FIGURES_ALL; op++)
-        for (unsigned f = 0; f < COMPARE_FIGURES; f++)
+    for (unsigned op = 0; op <= BENCH_STATS_ALL; op++)
+        for (unsigned f = 0; f < COMPARE_STATS; f++)
             if (a->has[op][f] || b->has[op][f])
                 print_figure(out, a, b, op, f);
 }
@@ -127,21 +127,21 @@ static bool has_answers(const struct compare_side *s, unsigned op, unsigned f)
 {
     const double *of = s->value[op];
     double all = of[COMPARE_ANSWERED] + of[COMPARE_ERRORS] + of[COMPARE_UNKNOWN];
-    return of[COMPARE_ANSWERED] >= figures[f].answers * all;
+    return of[COMPARE_ANSWERED] >= stats[f].answers * all;
 }
 
 /* By how many per cent b is worse; less than 0: better, or there is nothing to compare. */
 static double worse_by(const struct compare_side *a, const struct compare_side *b, unsigned op,
                        unsigned f)
 {
-    if (!figures[f].judged || !a->has[op][f] || !has_answers(a, op, f))
+    if (!stats[f].judged || !a->has[op][f] || !has_answers(a, op, f))
         return -1;
     if (!has_answers(b, op, f))
         return INFINITY;
     double more = change(a, b, op, f);
     if (!b->has[op][f] || !isfinite(more))
         return -1;
-    return figures[f].kind == KIND_RATE ? -more : more;
+    return stats[f].kind == KIND_RATE ? -more : more;
 }
 
 double compare_worst(const struct compare_side *a, const struct compare_side *b, char *where,
@@ -149,13 +149,13 @@ double compare_worst(const struct compare_side *a, const struct compare_side *b,
 {
     double worst = 0;
     snprintf(where, bytes, "%s", "");
-    for (unsigned op = 0; op <= FIGURES_ALL; op++)
-        for (unsigned f = 0; f < COMPARE_FIGURES; f++) {
+    for (unsigned op = 0; op <= BENCH_STATS_ALL; op++)
+        for (unsigned f = 0; f < COMPARE_STATS; f++) {
             double worse = worse_by(a, b, op, f);
             if (worse <= worst)
                 continue;
             worst = worse;
-            snprintf(where, bytes, "%s %s", figures_op_name(op), figures[f].title);
+            snprintf(where, bytes, "%s %s", bench_stats_op_name(op), stats[f].title);
         }
     return worst;
 }

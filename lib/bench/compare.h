@@ -6,7 +6,7 @@
 
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
-#include "lib/bench/figures.h"
+#include "lib/bench/stats.h"
 
 enum compare_figure {
     COMPARE_RATE,
@@ -19,15 +19,16 @@ enum compare_figure {
     COMPARE_ANSWERED,
     COMPARE_ERRORS,
     COMPARE_UNKNOWN,
-    COMPARE_FIGURES
+    COMPARE_STATS
 };
 
 enum { COMPARE_SETTINGS = 11, COMPARE_SETTING_BYTES = 64 };
 
 struct compare_side {
     bool is_result;
-    bool has[FIGURES_ALL + 1][COMPARE_FIGURES];
-    double value[FIGURES_ALL + 1][COMPARE_FIGURES]; /* as in the file: µs, a second, or a number */
+    bool has[BENCH_STATS_ALL + 1][COMPARE_STATS];
+    double value[BENCH_STATS_ALL + 1]
+                [COMPARE_STATS]; /* as in the file: µs, a second, or a number */
     char settings[COMPARE_SETTINGS][COMPARE_SETTING_BYTES]; /* what was asked for */
 };
 

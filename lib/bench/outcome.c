@@ -11,7 +11,7 @@ static bool is_success(const struct channel_reply *reply)
 }
 
 void outcome_of(enum bench_op op, bool writing, const struct channel_reply *reply,
-                struct figures_end *end)
+                struct bench_stats_end *end)
 {
     struct api_error error;
     end->code = reply->code;

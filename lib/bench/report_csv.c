@@ -9,7 +9,7 @@ void report_csv(FILE *out, const struct bench_result *r)
         "from_s,length_s,phase,answered,rate,errors,unknown,p50_us,p95_us,p99_us,p999_us,max_us\n",
         out);
     for (size_t i = 0; i < r->report->row_count; i++) {
-        const struct figures_row *row = &r->report->rows[i];
+        const struct bench_stats_row *row = &r->report->rows[i];
         fprintf(out,
                 "%.3f,%.3f,%s,%" PRIu64 ",%.1f,%" PRIu64 ",%" PRIu64 ",%" PRIu64 ",%" PRIu64
                 ",%" PRIu64 ",%" PRIu64 ",%" PRIu64 "\n",

@@ -36,9 +36,9 @@ static void put_line(FILE *out, const struct hist *h, double percentile)
 
 void report_hdr(FILE *out, const struct bench_result *r, unsigned op)
 {
-    struct figures_op *f = mem_alloc(sizeof(*f));
+    struct bench_stats_op *f = mem_alloc(sizeof(*f));
     const struct hist *h = &f->latency;
-    figures_of(&r->report->figures, op, f);
+    stats_of(&r->report->stats, op, f);
     fprintf(out, "%12s %14s %10s %14s\n\n", "Value", "Percentile", "TotalCount",
             "1/(1-Percentile)");
     for (double p = 0; h->count > 0 && p < 100;) {

@@ -19,7 +19,7 @@ static void put_chart(FILE *out, const struct chart *c)
     fputs("</section>\n", out);
 }
 
-static double value_of(const struct figures_row *row, enum curve curve)
+static double value_of(const struct bench_stats_row *row, enum curve curve)
 {
     const uint64_t values[CURVES] = {row->answered, row->errors + row->unknown,
                                      row->p50_us,   row->p95_us,
@@ -49,7 +49,7 @@ static void put_over_time(FILE *out, const struct bench_result *r, const char *t
     for (enum curve curve = first; curve <= last; curve++) {
         struct chart_point *line = points + curve * b->row_count;
         for (size_t i = 0; i < b->row_count; i++) {
-            const struct figures_row *row = &b->rows[i];
+            const struct bench_stats_row *row = &b->rows[i];
             line[i] = (struct chart_point){row->from_s + row->seconds / 2, value_of(row, curve)};
             c.x_to = fmax(c.x_to, row->from_s + row->seconds);
         }
@@ -66,7 +66,7 @@ static void put_percentiles(FILE *out, const struct bench_result *r)
     struct chart c = {
         .title = "Latency by percentile", .x = CHART_NINES, .y = CHART_MICROSECONDS, .x_to = 1};
     for (unsigned op = 0; op < BENCH_OPS; op++) {
-        const struct hist *h = &r->report->figures.ops[op].latency;
+        const struct hist *h = &r->report->stats.ops[op].latency;
         if (h->count == 0)
             continue;
         double reach = fmin(log10((double)h->count), NINES);
@@ -77,7 +77,7 @@ static void put_percentiles(FILE *out, const struct bench_result *r)
                 (struct chart_point){nines, (double)hist_quantile(h, 1 - pow(10, -nines))};
         }
         c.x_to = fmax(c.x_to, ceil(reach));
-        c.lines[c.line_count++] = (struct chart_line){figures_op_name(op), points[op], count};
+        c.lines[c.line_count++] = (struct chart_line){bench_stats_op_name(op), points[op], count};
     }
     put_chart(out, &c);
 }
@@ -89,17 +89,17 @@ static void put_latency(FILE *out, const char *name, const struct hist *h, uint6
     html_tile(out, name, "%s", h->count > 0 ? text : "-");
 }
 
-static void put_figures(FILE *out, const struct bench_report *b)
+static void put_stats(FILE *out, const struct bench_report *b)
 {
-    struct figures_op *f = mem_alloc(sizeof(*f));
-    figures_of(&b->figures, FIGURES_ALL, f);
+    struct bench_stats_op *f = mem_alloc(sizeof(*f));
+    stats_of(&b->stats, BENCH_STATS_ALL, f);
     fputs("<dl class=\"tiles\">", out);
-    html_tile(out, "answers a second", "%.0f", figures_rate(f, b->measured_us));
+    html_tile(out, "answers a second", "%.0f", bench_stats_rate(f, b->measured_us));
     put_latency(out, "median latency", &f->latency, hist_quantile(&f->latency, 0.5));
     put_latency(out, "P99", &f->latency, hist_quantile(&f->latency, 0.99));
     put_latency(out, "slowest", &f->latency, f->latency.max_us);
-    html_tile(out, "errors", "%" PRIu64, figures_errors(f));
-    html_tile(out, "unknown outcomes", "%" PRIu64, figures_unknown(f));
+    html_tile(out, "errors", "%" PRIu64, bench_stats_errors(f));
+    html_tile(out, "unknown outcomes", "%" PRIu64, bench_stats_unknown(f));
     fputs("</dl>\n", out);
     mem_free(f);
     if (b->why[0])
@@ -130,7 +130,7 @@ void report_html(FILE *out, const struct bench_result *r)
 {
     struct html_draft text;
     put_head(out, r);
-    put_figures(out, r->report);
+    put_stats(out, r->report);
     put_over_time(out, r, "Answers and failures a second", ANSWERED, FAILED);
     put_over_time(out, r, "Latency over time", P50, SLOWEST);
     put_percentiles(out, r);

@@ -27,7 +27,7 @@ static void put_options(FILE *out, const struct bench_options *o)
     put_text(out, "workload", o->workload.name);
     fputs(",\"ratio\":{", out);
     for (unsigned op = 0; op < BENCH_OPS; op++)
-        fprintf(out, "\"%s\":%u,", figures_op_name(op), o->workload.ratio[op]);
+        fprintf(out, "\"%s\":%u,", bench_stats_op_name(op), o->workload.ratio[op]);
     fprintf(out, "\"insert\":%u},", o->workload.inserts);
     fprintf(out, "\"keys\":%" PRIu64 ",\"key_order\":\"%s\",", o->keys.count,
             orders[o->keys.order]);
@@ -46,28 +46,29 @@ static void put_options(FILE *out, const struct bench_options *o)
     put_text(out, "consistency", o->consistency ? o->consistency : "node");
 }
 
-static void put_kinds(FILE *out, const char *name, const uint64_t kinds[FIGURES_KINDS])
+static void put_kinds(FILE *out, const char *name, const uint64_t kinds[BENCH_STATS_KINDS])
 {
     const char *comma = "";
     fprintf(out, ",\"%s\":{", name);
-    for (unsigned k = 0; k < FIGURES_KINDS; k++)
+    for (unsigned k = 0; k < BENCH_STATS_KINDS; k++)
         if (kinds[k] > 0) {
-            fprintf(out, "%s\"%s\":%" PRIu64, comma, figures_kind_name(k), kinds[k]);
+            fprintf(out, "%s\"%s\":%" PRIu64, comma, bench_stats_kind_name(k), kinds[k]);
             comma = ",";
         }
     fputc('}', out);
 }
 
-static void put_op(FILE *out, const struct figures_op *f, uint64_t measured_us)
+static void put_op(FILE *out, const struct bench_stats_op *f, uint64_t measured_us)
 {
     const struct hist *h = &f->latency;
     fprintf(out,
             "{\"total\":%" PRIu64 ",\"answered\":%" PRIu64 ",\"absent\":%" PRIu64
             ",\"unmet\":%" PRIu64 ",\"errors\":%" PRIu64 ",\"unknown\":%" PRIu64,
-            figures_total(f), h->count, f->absent, f->unmet, figures_errors(f), figures_unknown(f));
+            bench_stats_total(f), h->count, f->absent, f->unmet, bench_stats_errors(f),
+            bench_stats_unknown(f));
     put_kinds(out, "error_kinds", f->errors);
     put_kinds(out, "unknown_kinds", f->unknown);
-    fprintf(out, ",\"rate\":%.3f", figures_rate(f, measured_us));
+    fprintf(out, ",\"rate\":%.3f", bench_stats_rate(f, measured_us));
     if (h->count > 0)
         fprintf(out,
                 ",\"mean_us\":%.1f,\"p50_us\":%" PRIu64 ",\"p95_us\":%" PRIu64
@@ -79,14 +80,14 @@ static void put_op(FILE *out, const struct figures_op *f, uint64_t measured_us)
 
 static void put_ops(FILE *out, const struct bench_report *b)
 {
-    struct figures_op *f = mem_alloc(sizeof(*f));
+    struct bench_stats_op *f = mem_alloc(sizeof(*f));
     const char *comma = "";
     fputs(",\"operations\":{", out);
-    for (unsigned op = 0; op <= FIGURES_ALL; op++) {
-        figures_of(&b->figures, op, f);
-        if (op < FIGURES_ALL && figures_total(f) == 0)
+    for (unsigned op = 0; op <= BENCH_STATS_ALL; op++) {
+        stats_of(&b->stats, op, f);
+        if (op < BENCH_STATS_ALL && bench_stats_total(f) == 0)
             continue;
-        fprintf(out, "%s\"%s\":", comma, figures_op_name(op));
+        fprintf(out, "%s\"%s\":", comma, bench_stats_op_name(op));
         put_op(out, f, b->measured_us);
         comma = ",";
     }
@@ -113,7 +114,7 @@ static void put_seconds(FILE *out, const struct bench_report *b)
 {
     fputs(",\"seconds\":[", out);
     for (size_t i = 0; i < b->row_count; i++) {
-        const struct figures_row *row = &b->rows[i];
+        const struct bench_stats_row *row = &b->rows[i];
         fprintf(out,
                 "%s{\"from_s\":%.3f,\"length_s\":%.3f,\"phase\":\"%s\",\"answered\":%" PRIu64
                 ",\"errors\":%" PRIu64 ",\"unknown\":%" PRIu64 ",\"p50_us\":%" PRIu64

@@ -50,14 +50,14 @@ static void print_times(FILE *out, const struct bench_result *r)
     fputc('\n', out);
 }
 
-static void print_latencies(FILE *out, const char *name, const struct figures_op *f,
+static void print_latencies(FILE *out, const char *name, const struct bench_stats_op *f,
                             uint64_t measured_us)
 {
     static const double quantiles[] = {0.5, 0.95, 0.99, 0.999};
     const struct hist *h = &f->latency;
     char text[TEXT_LATENCY_BYTES];
     fprintf(out, "%-12s %10" PRIu64 " %9.0f/s %8" PRIu64 " %8" PRIu64, name, h->count,
-            figures_rate(f, measured_us), figures_errors(f), figures_unknown(f));
+            bench_stats_rate(f, measured_us), bench_stats_errors(f), bench_stats_unknown(f));
     text_latency(h->count ? (double)h->sum_us / (double)h->count : 0, text, sizeof(text));
     fprintf(out, " %8s", h->count ? text : "-");
     for (size_t i = 0; i < sizeof(quantiles) / sizeof(quantiles[0]); i++) {
@@ -68,33 +68,33 @@ static void print_latencies(FILE *out, const char *name, const struct figures_op
     fprintf(out, " %8s\n", h->count ? text : "-");
 }
 
-static void print_table(FILE *out, const struct bench_result *r, struct figures_op *f)
+static void print_table(FILE *out, const struct bench_result *r, struct bench_stats_op *f)
 {
     unsigned kinds = 0;
     fprintf(out, "\n%-12s %10s %11s %8s %8s %8s %8s %8s %8s %8s %8s\n", "", "answered", "rate",
             "errors", "unknown", "mean", "P50", "P95", "P99", "P99.9", "max");
-    for (unsigned op = 0; op <= FIGURES_ALL; op++) {
-        figures_of(&r->report->figures, op, f);
-        if (op < FIGURES_ALL && figures_total(f) == 0)
+    for (unsigned op = 0; op <= BENCH_STATS_ALL; op++) {
+        stats_of(&r->report->stats, op, f);
+        if (op < BENCH_STATS_ALL && bench_stats_total(f) == 0)
             continue;
-        if (op < FIGURES_ALL || kinds != 1)
-            print_latencies(out, figures_op_name(op), f, r->report->measured_us);
+        if (op < BENCH_STATS_ALL || kinds != 1)
+            print_latencies(out, bench_stats_op_name(op), f, r->report->measured_us);
         kinds++;
     }
     fputc('\n', out);
 }
 
 static void print_kinds(FILE *out, const char *title, const struct bench_result *r, bool unknown,
-                        struct figures_op *f)
+                        struct bench_stats_op *f)
 {
     bool first = true;
     for (unsigned op = 0; op < BENCH_OPS; op++) {
-        figures_of(&r->report->figures, op, f);
+        stats_of(&r->report->stats, op, f);
         const uint64_t *kinds = unknown ? f->unknown : f->errors;
-        for (unsigned k = 0; k < FIGURES_KINDS; k++)
+        for (unsigned k = 0; k < BENCH_STATS_KINDS; k++)
             if (kinds[k] > 0) {
-                fprintf(out, "%s%s %s %" PRIu64, first ? title : ", ", figures_op_name(op),
-                        figures_kind_name(k), kinds[k]);
+                fprintf(out, "%s%s %s %" PRIu64, first ? title : ", ", bench_stats_op_name(op),
+                        bench_stats_kind_name(k), kinds[k]);
                 first = false;
             }
     }
@@ -102,9 +102,9 @@ static void print_kinds(FILE *out, const char *title, const struct bench_result 
         fputc('\n', out);
 }
 
-static void print_answers(FILE *out, const struct bench_result *r, struct figures_op *f)
+static void print_answers(FILE *out, const struct bench_result *r, struct bench_stats_op *f)
 {
-    figures_of(&r->report->figures, FIGURES_ALL, f);
+    stats_of(&r->report->stats, BENCH_STATS_ALL, f);
     if (f->absent > 0)
         fprintf(out, "absent         %" PRIu64 " answers said that there is no such key\n",
                 f->absent);
@@ -149,7 +149,7 @@ static void print_slo(FILE *out, const struct slo_set *set)
 
 void report_text(FILE *out, const struct bench_result *r)
 {
-    struct figures_op *f = mem_alloc(sizeof(*f));
+    struct bench_stats_op *f = mem_alloc(sizeof(*f));
     fputs("load           ", out);
     report_load(out, r->options);
     fputc('\n', out);

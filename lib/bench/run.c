@@ -120,7 +120,7 @@ static const char *phase_name(const struct phase *p, uint64_t from_us)
     return from_us < p->to_us ? "measured" : "last answers";
 }
 
-static void add_row(struct bench_report *r, const struct figures_row *row)
+static void add_row(struct bench_report *r, const struct bench_stats_row *row)
 {
     if ((r->row_count & (r->row_count - 1)) == 0)
         r->rows = mem_realloc(r->rows, (r->row_count ? 2 * r->row_count : 1) * sizeof(*row));
@@ -130,12 +130,12 @@ static void add_row(struct bench_report *r, const struct figures_row *row)
 /* Of all that ended between the two times. */
 static void end_second(struct bench *b, struct phase *p, uint64_t from_us, uint64_t to_us)
 {
-    struct figures_second *second = mem_zalloc(sizeof(*second));
-    struct figures_row row = {.from_s = (double)(from_us - p->began_us) / 1e6,
-                              .seconds = (double)(to_us - from_us) / 1e6,
-                              .phase = phase_name(p, from_us)};
+    struct bench_stats_second *second = mem_zalloc(sizeof(*second));
+    struct bench_stats_row row = {.from_s = (double)(from_us - p->began_us) / 1e6,
+                                  .seconds = (double)(to_us - from_us) / 1e6,
+                                  .phase = phase_name(p, from_us)};
     phase_collect(p, second);
-    figures_second_row(second, &row);
+    bench_stats_second_row(second, &row);
     mem_free(second);
     b->answered += row.answered;
     b->failed += row.errors;
@@ -235,7 +235,7 @@ static void sum_up(struct bench *b, struct phase *p, const struct phase_sum *sum
 {
     struct bench_report *r = b->report;
     uint64_t end_us = measured_until_us(p);
-    r->figures = sum->figures;
+    r->stats = sum->stats;
     r->excluded = sum->excluded;
     r->measured_us = end_us > p->from_us ? end_us - p->from_us : 0;
     r->thread_cpu = part(sum->busiest.ran, sum->busiest.wall);

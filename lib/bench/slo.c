@@ -59,10 +59,10 @@ static bool parse_metric(struct slo *s, const char *name)
 
 static int parse_subject(struct slo *s, const char *name, struct err *err)
 {
-    s->op = FIGURES_ALL;
-    for (unsigned op = 0; op <= FIGURES_ALL; op++) {
-        size_t len = strlen(figures_op_name(op));
-        if (strncmp(name, figures_op_name(op), len) == 0 && name[len] == '.') {
+    s->op = BENCH_STATS_ALL;
+    for (unsigned op = 0; op <= BENCH_STATS_ALL; op++) {
+        size_t len = strlen(bench_stats_op_name(op));
+        if (strncmp(name, bench_stats_op_name(op), len) == 0 && name[len] == '.') {
             s->op = op;
             name += len + 1;
             break;
@@ -131,32 +131,32 @@ int slo_parse(struct slo_set *set, const char *text, struct err *err)
 /* ---- judging ---- */
 
 /* Of all operations; `at_least`: it was not answered, and is no less than the slowest answer. */
-static double quantile_of_all(const struct figures_op *f, double quantile, bool *at_least)
+static double quantile_of_all(const struct bench_stats_op *f, double quantile, bool *at_least)
 {
     const struct hist *h = &f->latency;
-    double place = quantile * (double)figures_total(f);
+    double place = quantile * (double)bench_stats_total(f);
     *at_least = place > (double)h->count;
     return *at_least || h->count == 0 ? (double)h->max_us
                                       : (double)hist_quantile(h, place / (double)h->count);
 }
 
 /* false: there is nothing to say. */
-static bool value_of(const struct slo *s, const struct figures_op *f, uint64_t measured_us,
+static bool value_of(const struct slo *s, const struct bench_stats_op *f, uint64_t measured_us,
                      double *out, bool *at_least)
 {
     const struct hist *h = &f->latency;
-    double total = (double)figures_total(f);
+    double total = (double)bench_stats_total(f);
     if (total == 0 || measured_us == 0)
         return false;
     switch (s->metric) {
     case SLO_QUANTILE: *out = quantile_of_all(f, s->quantile, at_least); break;
     case SLO_MAX_LATENCY: *out = (double)h->max_us; break;
     case SLO_MEAN: *out = h->count ? (double)h->sum_us / (double)h->count : 0; break;
-    case SLO_RATE: *out = figures_rate(f, measured_us); return true;
+    case SLO_RATE: *out = bench_stats_rate(f, measured_us); return true;
     case SLO_ERRORS:
-        *out = 100 * (double)(figures_errors(f) + figures_unknown(f)) / total;
+        *out = 100 * (double)(bench_stats_errors(f) + bench_stats_unknown(f)) / total;
         return true;
-    case SLO_UNKNOWN: *out = 100 * (double)figures_unknown(f) / total; return true;
+    case SLO_UNKNOWN: *out = 100 * (double)bench_stats_unknown(f) / total; return true;
     }
     return h->count > 0;
 }
@@ -168,13 +168,13 @@ static bool is_met(const struct slo *s)
     return s->below ? s->value < s->limit : s->value > s->limit;
 }
 
-enum slo_verdict slo_judge(struct slo_set *set, const struct figures *f, uint64_t measured_us)
+enum slo_verdict slo_judge(struct slo_set *set, const struct bench_stats *f, uint64_t measured_us)
 {
     enum slo_verdict worst = SLO_HELD;
-    struct figures_op *op = mem_alloc(sizeof(*op));
+    struct bench_stats_op *op = mem_alloc(sizeof(*op));
     for (unsigned i = 0; i < set->count; i++) {
         struct slo *s = &set->list[i];
-        figures_of(f, s->op, op);
+        stats_of(f, s->op, op);
         bool at_least = false;
         if (!value_of(s, op, measured_us, &s->value, &at_least) ||
             (at_least && is_met(s) == s->below))

@@ -19,7 +19,7 @@
 #include <stdbool.h>
 
 #include "lib/base/err.h"
-#include "lib/bench/figures.h"
+#include "lib/bench/stats.h"
 
 enum { SLO_MAX = 32, SLO_TEXT_BYTES = 64 };
 
@@ -44,7 +44,7 @@ struct slo_set {
 
 int slo_parse(struct slo_set *s, const char *text, struct err *err); /* ERR_USAGE */
 /* Fills verdict and value of each; returns the worst. */
-enum slo_verdict slo_judge(struct slo_set *s, const struct figures *f, uint64_t measured_us);
+enum slo_verdict slo_judge(struct slo_set *s, const struct bench_stats *f, uint64_t measured_us);
 const char *slo_verdict_word(enum slo_verdict v); /* "held", "inconclusive", "violated" */
 /* The value as people write it: "3.1ms", "0.02%", "1204/s"; "-" if inconclusive. */
 void slo_value_text(const struct slo *s, char *out, size_t bytes);

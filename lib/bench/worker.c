@@ -47,14 +47,15 @@ static bool is_measured(const struct phase *p, uint64_t at_us)
     return at_us >= p->from_us && at_us < p->to_us;
 }
 
-static void count(struct worker *w, uint64_t begun_us, uint64_t ended_us, struct figures_end *end)
+static void count(struct worker *w, uint64_t begun_us, uint64_t ended_us,
+                  struct bench_stats_end *end)
 {
     end->early = !is_measured(w->phase, begun_us);
     end->late = !is_measured(w->phase, ended_us);
     pthread_mutex_lock(&w->lock);
-    figures_second_add(&w->second, end);
+    bench_stats_second_add(&w->second, end);
     if (!end->early || !end->late)
-        figures_add(&w->figures, end);
+        bench_stats_add(&w->stats, end);
     pthread_mutex_unlock(&w->lock);
     if (end->early && end->late && end->begun && end->code == 0)
         w->excluded++;
@@ -94,14 +95,14 @@ static void rest(struct worker *w, struct bench_client *c, uint64_t until_us)
 
 /* A preload is faster than disks are: what a node had no room for, and surely did not do, is asked
  * for again, or keys would be missing in what is measured. */
-static bool is_to_repeat(const struct worker *w, const struct figures_end *end, uint64_t now_us)
+static bool is_to_repeat(const struct worker *w, const struct bench_stats_end *end, uint64_t now_us)
 {
     return w->phase->preload && !end->unknown && now_us < w->answered_us + INSIST_US &&
            (end->code == ERR_OVERLOADED || end->code == ERR_NO_LEADER) &&
            !atomic_load(&w->phase->stop);
 }
 
-void worker_ended(struct worker *w, struct bench_client *c, struct figures_end *end, bool pause)
+void worker_ended(struct worker *w, struct bench_client *c, struct bench_stats_end *end, bool pause)
 {
     uint64_t now_us = c->begun_us + end->latency_us;
     if (is_to_repeat(w, end, now_us)) {
@@ -194,8 +195,8 @@ static void count_not_begun(struct worker *w)
 {
     for (; w->due_us != UINT64_MAX; next_arrival(w)) {
         bool insert;
-        struct figures_end end = {.op = bench_workload_draw(w->phase->workload, &w->prng, &insert),
-                                  .begun = false};
+        struct bench_stats_end end = {
+            .op = bench_workload_draw(w->phase->workload, &w->prng, &insert), .begun = false};
         count(w, w->due_us, UINT64_MAX, &end);
     }
 }
@@ -374,12 +375,12 @@ int phase_start(struct phase *p, struct err *err)
     return code;
 }
 
-void phase_collect(struct phase *p, struct figures_second *second)
+void phase_collect(struct phase *p, struct bench_stats_second *second)
 {
     for (unsigned i = 0; i < p->options->threads; i++) {
         struct worker *w = &p->workers[i];
         pthread_mutex_lock(&w->lock);
-        figures_second_merge(second, &w->second);
+        bench_stats_second_merge(second, &w->second);
         memset(&w->second, 0, sizeof(w->second));
         pthread_mutex_unlock(&w->lock);
     }
@@ -405,7 +406,7 @@ void phase_end(struct phase *p, struct phase_sum *sum)
     for (unsigned i = 0; i < p->options->threads; i++) {
         struct worker *w = &p->workers[i];
         pthread_join(w->thread, NULL);
-        figures_merge(&sum->figures, &w->figures);
+        bench_stats_merge(&sum->stats, &w->stats);
         sum->excluded += w->excluded;
         sum->due += w->due;
         sum->begun += w->begun;

@@ -35,17 +35,17 @@ static uint64_t wal_growth(const struct machine_stats *f)
 
 uint64_t snapshots_expected(const struct snapshots *s)
 {
-    struct machine_stats figures;
-    machine_stats(s->member->machine, &figures);
-    return snapshot_bytes(figures.kv_bytes + figures.kv_owed_bytes, figures.kv_free_bytes);
+    struct machine_stats stats;
+    machine_stats(s->member->machine, &stats);
+    return snapshot_bytes(stats.kv_bytes + stats.kv_owed_bytes, stats.kv_free_bytes);
 }
 
 /* A copy that fills the disk would take the log's room. */
 static uint64_t must_stay_free(const struct snapshots *s)
 {
-    struct machine_stats figures;
-    machine_stats(s->member->machine, &figures);
-    return figures.kv_owed_bytes + wal_growth(&figures) + MEMBER_DISK_RESERVE;
+    struct machine_stats stats;
+    machine_stats(s->member->machine, &stats);
+    return stats.kv_owed_bytes + wal_growth(&stats) + MEMBER_DISK_RESERVE;
 }
 
 bool snapshots_space(const struct snapshots *s, uint64_t bytes)
@@ -61,11 +61,10 @@ uint64_t snapshots_space_to_free(const struct snapshots *s)
 
 static bool hold_hinders_writes(const struct snapshots *s)
 {
-    struct machine_stats figures;
-    machine_stats(s->member->machine, &figures);
-    return figures.wal_bytes >= SOURCE_WAL_BYTES &&
-           (!snapshots_space(s, SNAPSHOT_SPARE_BYTES) ||
-            replica_space(s->member->replica) != PEER_SPACE);
+    struct machine_stats stats;
+    machine_stats(s->member->machine, &stats);
+    return stats.wal_bytes >= SOURCE_WAL_BYTES && (!snapshots_space(s, SNAPSHOT_SPARE_BYTES) ||
+                                                   replica_space(s->member->replica) != PEER_SPACE);
 }
 
 /* ---- giving it up ---- */
@@ -210,7 +209,7 @@ void snapshots_source_take(struct snapshots *s)
 
 /* ---- time ---- */
 
-static void look_at_hold(struct snapshots *s)
+static void poll_hold(struct snapshots *s)
 {
     if (s->held && !s->taking && hold_hinders_writes(s)) {
         s->hold_given_up = true;
@@ -223,7 +222,7 @@ void snapshots_flushed(struct member *me)
     struct snapshots *s = me->snapshots;
     if (!me->replica)
         return;
-    look_at_hold(s);
+    poll_hold(s);
     if (s->holding && snapshots_source_awaited(s))
         snapshots_source_take(s);
 }
@@ -236,7 +235,7 @@ void snapshots_source_poll(struct snapshots *s, uint64_t now_us)
     s->copy_too_large |= fills_disk;
     if (fills_disk || (s->taking && !snapshots_source_awaited(s)))
         __atomic_store_n(&s->cancelled, true, __ATOMIC_RELAXED);
-    look_at_hold(s);
+    poll_hold(s);
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
         if (s->sends[i].stage == SEND_WAITING)
             snapshots_source_take(s);

@@ -59,7 +59,7 @@ void waiting_init(struct http_client *c);
 void waiting_release(struct http_client *c);
 /* The call has been made: it goes out now or later, or is given up. */
 void waiting_begin(struct http_pending *call, const char *url);
-void waiting_look(struct http_client *c);    /* first stage of a turn: who need not wait any more */
+void waiting_poll(struct http_client *c);    /* first stage of a turn: who need not wait any more */
 void waiting_overdue(struct http_client *c); /* … after the results: whose time is over */
 void waiting_look_up(struct http_pending *call); /* its name, anew */
 

@@ -194,7 +194,7 @@ void waiting_begin(struct http_pending *call, const char *url)
         start(call);
 }
 
-void waiting_look(struct http_client *c)
+void waiting_poll(struct http_client *c)
 {
     if (c->held > 0)
         release_held(c);

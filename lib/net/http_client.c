@@ -288,7 +288,7 @@ static void hand_out(void *client)
     if (!c->handing)
         return;
     c->handing = false;
-    waiting_look(c);
+    waiting_poll(c);
     while ((m = curl_multi_info_read(c->multi, &left))) {
         if (m->msg != CURLMSG_DONE)
             continue;

@@ -440,7 +440,7 @@ static enum MHD_Result on_end(struct request *r)
     return MHD_YES;
 }
 
-static enum MHD_Result on_look(struct request *r)
+static enum MHD_Result on_poll(struct request *r)
 {
     unsigned looks = r->server->pending / LOOKS_FOR;
     if (++r->looks >= (looks < LOOKS_MAX ? looks : LOOKS_MAX)) {
@@ -463,7 +463,7 @@ enum MHD_Result request_step(void *server, struct MHD_Connection *mhd, const cha
     if (r->state == REQUEST_HEAD)
         return on_head(r, method, version);
     if (r->state == REQUEST_HANDED)
-        return on_look(r);
+        return on_poll(r);
     return *len ? on_body(r, data, len) : on_end(r);
 }
 

@@ -430,8 +430,8 @@ void discovery_poll(struct discovery *d, uint64_t now_us)
 
 void discovery_turn(struct discovery *d, uint64_t now_us)
 {
-    if (d->look_due) {
-        d->look_due = false;
+    if (d->poll_due) {
+        d->poll_due = false;
         discovery_poll(d, now_us);
     }
     if (d->addresses_due && !replica_installing(d->replica)) {
@@ -449,5 +449,5 @@ void discovery_state_changed(struct discovery *d)
     d->leader_missed = 0;
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
         forget_reach(&d->whereabouts[i]);
-    d->look_due = true;
+    d->poll_due = true;
 }

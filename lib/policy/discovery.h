@@ -121,7 +121,7 @@ struct discovery {
     struct whereabouts whereabouts[RAFT_MEMBERS_MAX];
     unsigned strangers_asked; /* hellos in flight to URLs whose owner is not known */
     bool addresses_due;       /* a leader may have an address to write */
-    bool look_due;            /* there is a new leader, so the next turn polls at once */
+    bool poll_due;            /* there is a new leader, so the next turn polls at once */
     raft_term reached_term;   /* in which the members said whether they reach this node */
     unsigned leader_missed;   /* consecutive claims of the leader that could not be verified */
     bool own_said;            /* DISCOVERY_SELF_MOVED was reported */

@@ -39,7 +39,7 @@ struct read_cache {
     uint64_t mask;
     uint64_t hand;         /* the set that gives way next */
     struct place expected; /* last */
-    struct read_cache_stats figures;
+    struct read_cache_stats stats;
 };
 
 static struct place place_of(const struct read_cache *c, struct slice key)
@@ -63,7 +63,7 @@ static void drop(struct read_cache *c, struct set *s, int way)
 {
     if (!s->items[way])
         return;
-    c->figures.bytes -= item_bytes(s->items[way]);
+    c->stats.bytes -= item_bytes(s->items[way]);
     mem_free(s->items[way]);
     for (; way + 1 < WAYS; way++) {
         s->items[way] = s->items[way + 1];
@@ -209,11 +209,11 @@ bool read_cache_find(struct read_cache *c, struct slice key, struct read_answer 
             a->version = i->version;
             a->timestamp_ms = i->timestamp_ms;
             a->index = c->handed;
-            c->figures.hits++;
+            c->stats.hits++;
             return buf_append(body, i->bytes + i->key_len, i->body_len) == 0;
         }
     }
-    c->figures.misses++;
+    c->stats.misses++;
     return false;
 }
 
@@ -241,8 +241,8 @@ void read_cache_keep(struct read_cache *c, struct slice key, const struct read_a
     if (body.len > 0)
         memcpy(i->bytes + key.len, body.data, body.len);
     put_first(p.set, i, p.tag, WAYS - 1);
-    c->figures.bytes += item_bytes(i);
-    while (c->figures.bytes > c->bytes_max) {
+    c->stats.bytes += item_bytes(i);
+    while (c->stats.bytes > c->bytes_max) {
         struct set *s = &c->sets[c->hand++ & c->mask];
         for (int way = WAYS - 1; way >= 0; way--) {
             if (s->items[way]) {
@@ -255,5 +255,5 @@ void read_cache_keep(struct read_cache *c, struct slice key, const struct read_a
 
 void read_cache_stats(const struct read_cache *c, struct read_cache_stats *out)
 {
-    *out = c->figures;
+    *out = c->stats;
 }

@@ -277,7 +277,7 @@ struct raft_hard_state {
     raft_id vote;
     raft_index removed; /* see raft_removed_index; 0: never */
     /* The member acknowledged the log up to this entry and then lost part of it; see
-     * raft_owes_index. Both are 0 if nothing is missing. */
+     * raft_lost_index. Both are 0 if nothing is missing. */
     raft_term lost_term;
     raft_index lost_index;
 };

@@ -194,7 +194,7 @@ static bool send_slice(struct replica *replica, struct replica_peer *p)
     p->wire++;
     if (p->wire_now++ == 0)
         p->quiet_us = a->sent_us;
-    replica->figures.appends_sent++;
+    replica->stats.appends_sent++;
     replica->io.send(replica->io.self, &m);
     return true;
 }
@@ -424,7 +424,7 @@ static void hold(struct replica *replica, struct replica_peer *p, const struct p
             if (p->held_count++ == 0)
                 p->held_until_us = now_us + replica->options.raft.heartbeat_interval_us;
             replica->held_count++;
-            replica->figures.appends_held++;
+            replica->stats.appends_held++;
             return;
         }
     }

@@ -117,7 +117,7 @@ void replica_read_request(struct replica *replica, struct replica_request *r, ui
     } else if (code != 0) {
         replica_answer_error(replica, r, code, OUTCOME_NONE, why);
     } else if (r->mode == REPLICA_STALE) { /* one that must ask does so from there */
-        replica->figures.reads_stale++;
+        replica->stats.reads_stale++;
         dispatch_read(replica, r, now_us);
     } else {
         batch_read(replica, r,
@@ -230,9 +230,9 @@ void replica_read_result(struct replica *replica, const struct raft_read_result 
             r->read_lease_until_us = result->read_lease_until_us;
             r->term = raft_term_current(replica->raft);
             if (result->read_lease_until_us > 0)
-                replica->figures.reads_by_read_lease++;
+                replica->stats.reads_by_read_lease++;
             else
-                replica->figures.reads_by_index++;
+                replica->stats.reads_by_index++;
             dispatch_read(replica, r, now_us);
         } else if (raft_leader(replica->raft) != 0 && r->deadline_us > now_us) {
             ask_again(replica, r, b, now_us);

@@ -125,9 +125,9 @@ static void note_state(struct replica *replica, uint64_t now_us)
     if (state == replica->seen_state)
         return;
     if (state == RAFT_CANDIDATE || (state == RAFT_LEADER && replica->seen_state != RAFT_CANDIDATE))
-        replica->figures.elections++;
+        replica->stats.elections++;
     if (state == RAFT_LEADER) {
-        replica->figures.leader_changes++;
+        replica->stats.leader_changes++;
         replica->cluster_base_ms = replica->cluster_time_ms;
         replica->cluster_base_us = now_us;
         replica->expiring = 0;
@@ -546,7 +546,7 @@ uint64_t replica_log_ahead(const struct replica *replica)
 
 void replica_stats(const struct replica *replica, struct replica_stats *out)
 {
-    *out = replica->figures;
+    *out = replica->stats;
     out->pending_writes = replica->pending_writes;
     out->pending_reads = replica->pending_reads;
     out->pending_bytes = replica->pending_bytes;

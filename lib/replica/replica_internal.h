@@ -203,7 +203,7 @@ struct replica {
     uint64_t install_generation;
     struct snapshot_cut install_cut;
 
-    struct replica_stats figures;
+    struct replica_stats stats;
 
     /* Of these, so many are in use as known_count and peer_count say; the rest is never
      * looked at. */

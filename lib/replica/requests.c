@@ -166,7 +166,7 @@ void replica_requests_expire(struct replica *replica, uint64_t now_us)
     while ((r = RB_MIN(replica_deadline_tree, &replica->deadlines)) != NULL &&
            r->deadline_us <= now_us) {
         take_out(replica, r);
-        replica->figures.timeouts++;
+        replica->stats.timeouts++;
         if (r->write) {
             replica_answer_error(replica, r, ERR_TIMEOUT, OUTCOME_UNKNOWN,
                                  "not committed in time; whether it will be is unknown");

@@ -148,7 +148,7 @@ static void sending_over(struct replica *replica, raft_id peer, bool ok, raft_in
 void replica_snapshot_sent(struct replica *replica, raft_id peer, bool ok, raft_index index,
                            uint64_t now_us)
 {
-    replica->figures.snapshots_sent += ok;
+    replica->stats.snapshots_sent += ok;
     sending_over(replica, peer, ok, index, now_us);
 }
 
@@ -228,7 +228,7 @@ void replica_installed(struct replica *replica, bool kept_tail, uint64_t now_us)
     replica->overlay_bytes = 0; /* went with the former state */
     replica->apply_read = 0;
     replica->install = INSTALL_NONE;
-    replica->figures.snapshots_installed++;
+    replica->stats.snapshots_installed++;
     replica_writes_superseded(replica, snapshot.index);
     replica_step(replica, &event, NULL, 0);
     replica_digests_forget(replica, now_us);

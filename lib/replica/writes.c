@@ -32,7 +32,7 @@ static enum replica_route refuse(struct replica *replica, struct replica_answer 
     a->outcome = OUTCOME_NOT_APPLIED;
     a->retryable = code != ERR_REMOVED;
     snprintf(a->message, sizeof(a->message), "%s", message);
-    replica->figures.refused++;
+    replica->stats.refused++;
     return REPLICA_REFUSE;
 }
 
@@ -161,7 +161,7 @@ static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_
         replica_writes_refuse(replica, &batch, code);
         return 0;
     }
-    replica->figures.proposals += n;
+    replica->stats.proposals += n;
     /* The step that proposes them does not commit them, so it is early enough to index them now. */
     while ((r = TAILQ_FIRST(&batch)) != NULL) {
         TAILQ_REMOVE(&batch, r, link);

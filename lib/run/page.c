@@ -154,7 +154,7 @@ static void put_course(FILE *out, const struct run_report *r)
     mem_free(points);
 }
 
-static void put_figures(FILE *out, const struct run_report *r)
+static void put_stats(FILE *out, const struct run_report *r)
 {
     const struct stats *s = &r->stats;
     fputs("<dl class=\"tiles\">", out);
@@ -187,7 +187,7 @@ void run_print_page(FILE *out, const struct run_options *o, const struct run_rep
             "<code>raftkv-check history --html history.html history.jsonl</code></section>\n",
             out);
     if (r->measured_us > 0) {
-        put_figures(out, r);
+        put_stats(out, r);
         put_course(out, r);
         rest.event_count = 0; /* they have their table */
     }

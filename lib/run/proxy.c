@@ -253,9 +253,9 @@ void proxy_heal(struct proxy *p)
     wake(p);
 }
 
-void proxy_stats(struct proxy *p, struct proxy_stats *figures)
+void proxy_stats(struct proxy *p, struct proxy_stats *stats)
 {
     pthread_mutex_lock(&p->lock);
-    *figures = p->figures;
+    *stats = p->stats;
     pthread_mutex_unlock(&p->lock);
 }

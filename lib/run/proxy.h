@@ -50,7 +50,7 @@ int proxy_open(struct proxy *p, unsigned place, bool open, struct err *err);
 void proxy_set(struct proxy *p, unsigned from, unsigned to, const struct proxy_link *link);
 struct proxy_link proxy_get(struct proxy *p, unsigned from, unsigned to);
 void proxy_heal(struct proxy *p); /* all links */
-void proxy_stats(struct proxy *p, struct proxy_stats *figures);
+void proxy_stats(struct proxy *p, struct proxy_stats *stats);
 
 /* A TCP port of 127.0.0.1 that can be bound now and was given to nobody in this process before,
  * below the ports that connections get; 0: none. Any thread. */

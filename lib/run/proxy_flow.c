@@ -48,7 +48,7 @@ static void identify(struct proxy *p, struct connection *c)
     for (unsigned i = 0; i < p->node_count; i++)
         if (name[0] && strcmp(p->nodes[i].name, name) == 0)
             c->from = i;
-    p->figures.strangers += c->from == PROXY_NOBODY;
+    p->stats.strangers += c->from == PROXY_NOBODY;
 }
 
 /* ---- pieces ---- */
@@ -84,7 +84,7 @@ static bool schedule(struct proxy *p, struct connection *c, unsigned way, struct
     }
     piece->due_us = due > f->last_due_us ? due : f->last_due_us;
     f->last_due_us = piece->due_us;
-    p->figures.held += piece->due_us > now;
+    p->stats.held += piece->due_us > now;
     return true;
 }
 
@@ -98,7 +98,7 @@ static void take_piece(struct proxy *p, struct connection *c, unsigned way, cons
     *f->tail = piece;
     f->tail = &piece->next;
     f->queued += len;
-    p->figures.bytes += len;
+    p->stats.bytes += len;
     if (way == 0 && !c->identified) {
         size_t space = PROXY_HEAD_BYTES - c->head_len;
         size_t take = len < space ? len : space;
@@ -252,7 +252,7 @@ void connection_accept(struct proxy *p, unsigned place)
         c->next->previous = c;
     p->connections = c;
     p->connection_count++;
-    p->figures.connections++;
+    p->stats.connections++;
 }
 
 static void detach(struct proxy *p, struct watch *w)
@@ -304,7 +304,7 @@ void connection_close(struct proxy *p, struct connection *c, bool reset)
     if (c->closed)
         return;
     c->closed = true;
-    p->figures.resets += reset;
+    p->stats.resets += reset;
     for (unsigned side = 0; side < 2; side++) {
         if (reset)
             setsockopt(c->sides[side].fd, SOL_SOCKET, SO_LINGER, &at_once, sizeof(at_once));

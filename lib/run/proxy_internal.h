@@ -78,7 +78,7 @@ struct proxy {
     uint64_t busy_until_us[PROXY_NODES_MAX + 1][PROXY_NODES_MAX + 1];
     struct connection *connections;
     unsigned connection_count;
-    struct proxy_stats figures;
+    struct proxy_stats stats;
 };
 
 /* Takes one connection of a node's port. */

@@ -143,17 +143,33 @@ void server_execute(struct server *s, struct api_call *call)
         op->serve_member(s->member, call);
 }
 
-static void route_to_leader(struct server *s, struct api_call *call)
+static bool leads(const struct server *s)
+{
+    return raft_state(replica_raft(member_replica(s->member))) == RAFT_LEADER;
+}
+
+/* Ends a call for the leader that is neither executed here nor forwarded, and returns whether it
+ * has ended. */
+static bool turn_away(struct server *s, struct api_call *call)
 {
     const struct member_address *leader = member_leader(s->member);
     if (member_stopping(s->member))
         api_refuse(call, ERR_SHUTTING_DOWN, "this node shuts down");
-    else if (raft_state(replica_raft(member_replica(s->member))) == RAFT_LEADER)
-        server_execute(s, call);
-    else if (!leader || call->request.caller.member)
-        api_refuse(call, ERR_NO_LEADER, "no leader is known");
-    else if (call->request.redirect)
+    else if (!leads(s) && leader && call->request.redirect && !call->request.caller.member)
         server_redirect(s, call, leader);
+    else
+        return false;
+    return true;
+}
+
+static void route_to_leader(struct server *s, struct api_call *call)
+{
+    if (turn_away(s, call))
+        return;
+    if (leads(s))
+        server_execute(s, call);
+    else if (!member_leader(s->member) || call->request.caller.member)
+        api_refuse(call, ERR_NO_LEADER, "no leader is known");
     else
         forward_call(s, call);
 }
@@ -188,10 +204,13 @@ void server_submit(struct server *s, struct api_call *call)
         route_to_best(s, call);
 }
 
+/* Only the leader judges the arguments of its operations, so redirects and refusals come first. */
 void server_reject(struct server *s, struct api_call *call, const struct api_error *e)
 {
     struct api_error refusal = *e;
     if (!begin(s, call))
+        return;
+    if (operations[call->request.op].route == ROUTE_LEADER && turn_away(s, call))
         return;
     refusal.outcome = call->refused_outcome;
     server_fail_here(s, call, &refusal);

@@ -250,7 +250,7 @@ void audit_step(struct sim_node *n, const struct raft_event *event, const struct
     else if (event->type == RAFT_DIVERGED && event->ok)
         MARK(DIVERGED);
     else if (event->type == RAFT_DIVERGED)
-        MARK(UNFENCED);
+        MARK(HEALED);
     for (uint32_t i = 0; i < u->message_count; i++) {
         const struct raft_message *m = &u->messages[i];
         if (m->type != RAFT_APPEND)

@@ -104,7 +104,7 @@ static void long_tail(struct sim *s)
 
 /* ---- a diverged member with the longest log ---- */
 
-static bool victim_is_fenced(struct sim *s)
+static bool victim_has_diverged(struct sim *s)
 {
     return s->nodes[s->victim].witness.diverged;
 }
@@ -132,7 +132,7 @@ static void diverged_ahead(struct sim *s)
     sim_note(s, s->victim, "diverges");
     s->nodes[s->victim].ledger.diverged = true;
     s->cuts_wait = true; /* a member that needed a snapshot could get none from a diverged one */
-    write_until(s, HARDSHIP_BUILD_US, victim_is_fenced);
+    write_until(s, HARDSHIP_BUILD_US, victim_has_diverged);
     for (raft_id id = 1; id <= s->node_count; id++)
         if (id != s->victim)
             leader->cut_until_us[id] = UINT64_MAX;

@@ -78,7 +78,7 @@ void sim_health_turn(struct sim_node *n)
     watch(n);
 }
 
-void sim_health_look(struct sim_node *n)
+void sim_health_poll(struct sim_node *n)
 {
     if (health_poll(&n->health, sim_clock(n)))
         n->tells = n->health.troubles;

@@ -231,7 +231,7 @@ void sim_discovery_end(struct sim_node *n)
     n->discovery = NULL;
 }
 
-void sim_discovery_look(struct sim_node *n)
+void sim_discovery_poll(struct sim_node *n)
 {
     if (is_active(n))
         discovery_poll(n->discovery, sim_clock(n));

@@ -150,8 +150,8 @@ static void second_passed(struct sim_node *n)
         replica_probe_disk(n->replica, sim_clock(n));
     if (raft_leader_ready(replica_raft(n->replica)) && !replica_installing(n->replica))
         sim_state_expired(n);
-    sim_health_look(n);
-    sim_discovery_look(n);
+    sim_health_poll(n);
+    sim_discovery_poll(n);
 }
 
 void sim_node_next(struct sim_node *n)

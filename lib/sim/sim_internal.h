@@ -636,7 +636,7 @@ void sim_hello_event(struct sim *s, const struct sim_event *e);
 void sim_hellos_free(struct sim *s);
 void sim_discovery_start(struct sim_node *n);
 void sim_discovery_end(struct sim_node *n);
-void sim_discovery_look(struct sim_node *n);
+void sim_discovery_poll(struct sim_node *n);
 void sim_discovery_turn(struct sim_node *n);
 
 /* moves.c */
@@ -649,7 +649,7 @@ void sim_relocation(struct sim *s);
 
 /* health.c */
 void sim_health_start(struct sim_node *n);
-void sim_health_look(struct sim_node *n);
+void sim_health_poll(struct sim_node *n);
 void sim_health_turn(struct sim_node *n);
 void sim_health_send(const struct sim_node *n, struct peer_troubles *out); /* `out` is empty */
 void sim_health_asked(struct sim_node *n);                                 /* for a write */

@@ -36,7 +36,7 @@ struct disk {
     struct worker *worker;
     atomic_bool stopping, scarce;
     pthread_mutex_t mutex; /* figures */
-    struct disk_stats figures;
+    struct disk_stats stats;
     struct disk_compact uncut; /* asked for and not made yet; index 0: none; mutex */
     uint64_t quota_us;         /* when it was last asked */
     uint64_t rested_us;        /* no room is given back before, if … */
@@ -55,7 +55,7 @@ static void pause_ms(unsigned ms)
 static void set_full(struct disk *d, bool full)
 {
     pthread_mutex_lock(&d->mutex);
-    d->figures.full = full;
+    d->stats.full = full;
     pthread_mutex_unlock(&d->mutex);
 }
 
@@ -202,8 +202,8 @@ static void run_writes(struct disk *d, struct work_list *list)
         dw->batch_us = end_us - start_us;
     }
     pthread_mutex_lock(&d->mutex);
-    d->figures.batches++;
-    d->figures.entries += entries;
+    d->stats.batches++;
+    d->stats.entries += entries;
     pthread_mutex_unlock(&d->mutex);
     done_post(d->done, &group);
 }
@@ -321,7 +321,7 @@ static int give_space(struct disk *d, struct err *err)
 static bool disk_batch(void *self, struct work_list *list)
 {
     struct disk *d = self;
-    struct log_store_stats figures;
+    struct log_store_stats stats;
     struct err err = {0};
     struct work *w;
     bool idle = STAILQ_EMPTY(list), moved;
@@ -343,14 +343,14 @@ static bool disk_batch(void *self, struct work_list *list)
     else if (idle && gives_space(d))
         code = give_space(d, &err);
     ask_quota(d);
-    log_store_stats(d->store, &figures);
-    if (code == 0 && figures.wal_pages > DISK_CHECKPOINT_PAGES)
+    log_store_stats(d->store, &stats);
+    if (code == 0 && stats.wal_pages > DISK_CHECKPOINT_PAGES)
         code = log_store_checkpoint(d->store, &moved, &err);
     if (code != 0 && code != ERR_DISK_FULL)
         d->fatal(d->argument, &err);
     pthread_mutex_lock(&d->mutex);
-    d->figures.log = figures;
-    d->figures.full = code == ERR_DISK_FULL; /* the ballast is for this, too */
+    d->stats.log = stats;
+    d->stats.full = code == ERR_DISK_FULL; /* the ballast is for this, too */
     pthread_mutex_unlock(&d->mutex);
     if (code == ERR_DISK_FULL)
         pause_ms(DISK_RETRY_MS);
@@ -371,7 +371,7 @@ int disk_start(struct log_store *store, struct done_queue *done,
     d->argument = argument;
     d->faults = faults;
     pthread_mutex_init(&d->mutex, NULL);
-    log_store_stats(store, &d->figures.log);
+    log_store_stats(store, &d->stats.log);
     int code = worker_start(&options, &d->worker, err);
     if (code != 0) {
         mem_free(d);
@@ -394,7 +394,7 @@ void disk_scarce(struct disk *d, bool scarce)
 void disk_stats(struct disk *d, struct disk_stats *out)
 {
     pthread_mutex_lock(&d->mutex);
-    *out = d->figures;
+    *out = d->stats;
     pthread_mutex_unlock(&d->mutex);
 }
 

@@ -98,8 +98,8 @@ void machine_rows(struct machine *m, uint32_t max)
 
 bool machine_digest_at(const struct machine *m, raft_index index, struct machine_digest *out)
 {
-    if (index == m->figures.flushed) { /* also as the file said at the start */
-        *out = m->figures.digest;
+    if (index == m->stats.flushed) { /* also as the file said at the start */
+        *out = m->stats.digest;
         return true;
     }
     for (size_t i = 0; i < MACHINE_DIGESTS; i++) {
@@ -167,10 +167,10 @@ int machine_start(const struct machine_options *options, struct machine **out, s
     m->checkpointed = m->image.image.applied;
     m->digest = m->image.digest;
     m->keys = m->image.keys;
-    m->figures.flushed = m->figures.checkpointed = m->image.image.applied;
-    m->figures.digest =
+    m->stats.flushed = m->stats.checkpointed = m->image.image.applied;
+    m->stats.digest =
         (struct machine_digest){.rows = m->digest, .sessions = state_sessions_digest(m->state)};
-    m->figures.keys = m->keys;
+    m->stats.keys = m->keys;
     m->open = true;
     m->pace = loop_timer_new(options->loop, machine_flush_due, m);
     code = worker_start(&machine, &m->machine, err);
@@ -206,7 +206,7 @@ struct kv_restored machine_restored(const struct machine *m)
 
 void machine_stats(struct machine *m, struct machine_stats *out)
 {
-    *out = m->figures;
+    *out = m->stats;
     pthread_mutex_lock(&m->mutex);
     out->applied = m->limits.applied;
     out->overlay_bytes = m->limits.overlay_bytes;

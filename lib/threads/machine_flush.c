@@ -43,10 +43,10 @@ static void opened_reader(struct work *w)
     struct machine *m = (struct machine *)((char *)w - offsetof(struct machine, switching));
     m->open = true;
     memset(m->digests, 0, sizeof(m->digests));
-    m->figures.flushed = m->figures.checkpointed = m->checkpointed = m->image.image.applied;
+    m->stats.flushed = m->stats.checkpointed = m->checkpointed = m->image.image.applied;
     m->digest = m->image.digest;
-    m->figures.digest = (struct machine_digest){.rows = m->digest, .sessions = m->sessions_digest};
-    m->figures.keys = m->keys = m->image.keys;
+    m->stats.digest = (struct machine_digest){.rows = m->digest, .sessions = m->sessions_digest};
+    m->stats.keys = m->keys = m->image.keys;
     if (m->stopped) /* nobody waits for it any more */
         return;
     loop_timer_at(m->pace, clock_now_us() + (uint64_t)m->options.pace_ms * 1000);
@@ -141,7 +141,7 @@ static void flush_end(struct machine *m, uint64_t again_in_us)
 static void flush_failed(struct machine *m)
 {
     m->failures++;
-    m->figures.flush_failures++;
+    m->stats.flush_failures++;
     if (m->failures == 1 || clock_now_us() >= m->said_us + MACHINE_SAY_US) {
         m->said_us = clock_now_us();
         log_warn("flush failed", "tries=%u code=%s what=\"%s\"", m->failures,
@@ -151,7 +151,7 @@ static void flush_failed(struct machine *m)
         m->options.fatal(m->options.argument, &m->flush_err);
     if (m->failures == MACHINE_FAILING_AFTER) {
         log_error("kv.db cannot be written", "what=\"%s\"", m->flush_err.text);
-        m->figures.flush_failing = true;
+        m->stats.flush_failing = true;
         m->options.flush_failing(m->options.argument, true);
     }
     flush_end(m, MACHINE_RETRY_US);
@@ -160,8 +160,8 @@ static void flush_failed(struct machine *m)
 static void flush_succeeded(struct machine *m)
 {
     m->failures = 0;
-    if (m->figures.flush_failing) {
-        m->figures.flush_failing = false;
+    if (m->stats.flush_failing) {
+        m->stats.flush_failing = false;
         m->options.flush_failing(m->options.argument, false);
     }
 }
@@ -169,9 +169,9 @@ static void flush_succeeded(struct machine *m)
 /* Where this flush ended. */
 static void note_digest(struct machine *m)
 {
-    m->figures.digest = (struct machine_digest){.rows = m->digest, .sessions = m->sessions_digest};
+    m->stats.digest = (struct machine_digest){.rows = m->digest, .sessions = m->sessions_digest};
     m->digests[m->digests_next++ % MACHINE_DIGESTS] =
-        (struct digest_point){.index = m->memtable_last, .value = m->figures.digest};
+        (struct digest_point){.index = m->memtable_last, .value = m->stats.digest};
 }
 
 static bool gives_wal(const struct machine *m)
@@ -192,7 +192,7 @@ static void flush_next(struct work *w)
             kv_writer_calm(m->writer,
                            !m->more_frozen && !m->closing && m->memtable_last != m->awaited);
             flush_send(m, m->flusher, FLUSHER_FLUSH, FLUSH_WRITING);
-        } else if (m->failures > 0 || m->checkpointed < m->figures.flushed || gives_wal(m)) {
+        } else if (m->failures > 0 || m->checkpointed < m->stats.flushed || gives_wal(m)) {
             /* A checkpoint failed, or a reader was in its way; or to give room back. */
             flush_send(m, m->flusher, FLUSHER_CHECKPOINT, FLUSH_CHECKPOINTING);
         } else {
@@ -208,9 +208,9 @@ static void flush_next(struct work *w)
         }
         break;
     case FLUSH_DROPPING: /* told only now that the reader is in the way of no checkpoint */
-        m->figures.flushes++;
-        m->figures.keys = m->keys;
-        m->figures.flushed = m->memtable_last;
+        m->stats.flushes++;
+        m->stats.keys = m->keys;
+        m->stats.flushed = m->memtable_last;
         note_digest(m);
         m->options.flushed(m->options.argument, m->memtable_last, m->digest);
         m->options.dropped(m->options.argument, m->overlay_left);
@@ -225,7 +225,7 @@ static void flush_next(struct work *w)
         }
         break;
     case FLUSH_REFRESHING:
-        m->figures.checkpointed = m->checkpointed;
+        m->stats.checkpointed = m->checkpointed;
         m->options.checkpointed(m->options.argument, m->checkpointed);
         m->stage = FLUSH_IDLE;
         if (m->more_frozen && !m->closing)

@@ -105,7 +105,7 @@ struct machine {
     struct work cluster, last;
     void (*switched)(void *);
     void *switched_argument;
-    struct machine_stats figures;
+    struct machine_stats stats;
 
     pthread_mutex_t mutex; /* what the machine's thread tells in between */
     struct state_limits limits;

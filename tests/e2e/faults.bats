@@ -453,7 +453,8 @@ END
     begin_load -c 4
     await_acks 50
     old=$(leader)
-    fault "$old" '{"kind":"fsync-error","file":"raft.db"}'
+    # The next sync can fail before the reply is sent; the exit status shows that the fault was set.
+    run fault "$old" '{"kind":"fsync-error","file":"raft.db"}'
     run wait_exit "$old" 10
     [ "$status" -eq 70 ]
     log_has "$old" 'error fatal'

@@ -262,6 +262,8 @@ send_to_victim() { # MEGABYTES RULE: of its disk
     fill "$lead" "$1"
     checkpoint "$other"
     wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$other" 50
+    # With two members left, a pause of either disk can have caused an election.
+    wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$lead"
     first=$(($(last_index "$lead") + 10))
     disk "$victim" "$2"
     on_disk restart_node "$victim"

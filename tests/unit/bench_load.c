@@ -153,7 +153,7 @@ static struct bench_options usual(const struct stub *s)
 }
 
 static struct bench_report report;
-static struct figures_op puts_;
+static struct bench_stats_op puts_;
 
 static void run(const struct bench_options *o, struct stub *s)
 {
@@ -163,7 +163,7 @@ static void run(const struct bench_options *o, struct stub *s)
     stub_stop(s);
     if (code != 0)
         case_fail("%s", err.text);
-    figures_of(&report.figures, FIGURES_ALL, &puts_);
+    stats_of(&report.stats, BENCH_STATS_ALL, &puts_);
     bench_report_release(&report);
 }
 
@@ -192,7 +192,7 @@ static void closed_loop_counts_one(void)
     CHECK_EQ(puts_.latency.count, 200);
     CHECK(puts_.latency.max_us >= STALL_MS * 1000);
     CHECK(hist_quantile(&puts_.latency, 0.87) < STALL_MS * 1000 / 2);
-    CHECK_EQ(figures_total(&puts_), 200);
+    CHECK_EQ(bench_stats_total(&puts_), 200);
 }
 
 /* Nothing is answered behind the first ones: what was due is there in the end, as unknown, which
@@ -206,10 +206,10 @@ static void a_schedule_that_cannot_be_kept_is_told(void)
     run(&o, &s);
     CHECK(report.rate_missed);
     CHECK_EQ(report.due, 200);
-    CHECK_EQ(figures_total(&puts_), 200);
+    CHECK_EQ(bench_stats_total(&puts_), 200);
     CHECK_EQ(puts_.latency.count, 10);
     CHECK(puts_.unknown[ERR_TIMEOUT - ERR_FIRST_] >= 2);
-    CHECK(puts_.errors[FIGURES_NOT_BEGUN] >= 150);
+    CHECK(puts_.errors[BENCH_STATS_NOT_BEGUN] >= 150);
 }
 
 /* 200 a second are asked for, and 100 answered at most: the measured time is spent on the backlog of
@@ -225,7 +225,7 @@ static void an_overloaded_open_loop_has_the_rate_of_the_answers(void)
     run(&o, &s);
     CHECK(puts_.rated > 0 && puts_.rated + report.excluded <= atomic_load(&s.requests));
     CHECK(puts_.rated + report.excluded + puts_.latency.count >= atomic_load(&s.requests) - 1);
-    CHECK(figures_rate(&puts_, report.measured_us) == (double)puts_.rated);
+    CHECK(bench_stats_rate(&puts_, report.measured_us) == (double)puts_.rated);
     CHECK(report.rate_missed);
 }
 
@@ -266,7 +266,7 @@ static void each_end_has_its_kind(void)
         case_row("%s, act %d", rows[i].workload, rows[i].act);
         run(&o, &s);
         CHECK_EQ(puts_.latency.count, 3);
-        CHECK_EQ(figures_total(&puts_), 4);
+        CHECK_EQ(bench_stats_total(&puts_), 4);
         CHECK_EQ(rows[i].unknown ? puts_.unknown[rows[i].code - ERR_FIRST_]
                                  : puts_.errors[rows[i].code - ERR_FIRST_],
                  1);

@@ -13,7 +13,7 @@
 static struct bench_options options;
 static struct bench_report report;
 static struct slo_set slo;
-static struct figures_row rows[] = {
+static struct bench_stats_row rows[] = {
     {0, 1, "warm-up", 50, 0, 0, 900, 950, 990, 999, 1000},
     {1, 1, "measured", 100, 1, 2, 1000, 1900, 1980, 2000, 2000},
     {2, 0.5, "last answers", 0, 3, 0, 0, 0, 0, 0, 0},
@@ -23,7 +23,7 @@ static struct figures_row rows[] = {
  * 2 gets that were never begun. */
 static void fill(unsigned factor)
 {
-    struct figures_end end = {.op = BENCH_PUT, .begun = true};
+    struct bench_stats_end end = {.op = BENCH_PUT, .begun = true};
     memset(&report, 0, sizeof(report));
     options = (struct bench_options){.workload = *bench_workload_find("mixed"),
                                      .keys = {.count = 10, .prefix = "k"},
@@ -37,20 +37,20 @@ static void fill(unsigned factor)
     for (unsigned i = 1; i <= 1000; i++) {
         end.latency_us = i * factor;
         end.late = i <= 10;
-        figures_add(&report.figures, &end);
+        bench_stats_add(&report.stats, &end);
     }
-    end =
-        (struct figures_end){.op = BENCH_PUT, .begun = true, .code = ERR_UNKNOWN, .unknown = true};
+    end = (struct bench_stats_end){
+        .op = BENCH_PUT, .begun = true, .code = ERR_UNKNOWN, .unknown = true};
     for (int i = 0; i < 4; i++)
-        figures_add(&report.figures, &end);
-    end = (struct figures_end){.op = BENCH_GET, .begun = false};
+        bench_stats_add(&report.stats, &end);
+    end = (struct bench_stats_end){.op = BENCH_GET, .begun = false};
     for (int i = 0; i < 2; i++)
-        figures_add(&report.figures, &end);
+        bench_stats_add(&report.stats, &end);
     report.measured_us = 2000000;
     report.rows = rows;
     report.row_count = sizeof(rows) / sizeof(rows[0]);
     must(slo_parse(&slo, "put.p99<10s,scan.p99<1s", NULL) == 0);
-    slo_judge(&slo, &report.figures, report.measured_us);
+    slo_judge(&slo, &report.stats, report.measured_us);
 }
 
 static char *text_of(void (*print)(FILE *, const struct bench_result *))
@@ -70,20 +70,20 @@ static void print_hdr(FILE *out, const struct bench_result *r)
     report_hdr(out, r, BENCH_PUT);
 }
 
-static void figures_are_sums(void)
+static void bench_stats_are_sums(void)
 {
-    static struct figures_op all;
+    static struct bench_stats_op all;
     fill(1);
-    figures_of(&report.figures, FIGURES_ALL, &all);
+    stats_of(&report.stats, BENCH_STATS_ALL, &all);
     CHECK_EQ(all.latency.count, 1000);
-    CHECK_EQ(figures_errors(&all), 2);
-    CHECK_EQ(figures_unknown(&all), 4);
-    CHECK_EQ(figures_total(&all), 1006);
-    CHECK_EQ(all.errors[FIGURES_NOT_BEGUN], 2);
-    CHECK(figures_rate(&all, report.measured_us) == 495);
-    CHECK(strcmp(figures_kind_name(FIGURES_NOT_BEGUN), "not_begun") == 0);
-    CHECK(strcmp(figures_kind_name(ERR_UNKNOWN - ERR_FIRST_), "no_reply") == 0);
-    CHECK(strcmp(figures_kind_name(ERR_TIMEOUT - ERR_FIRST_), "timeout") == 0);
+    CHECK_EQ(bench_stats_errors(&all), 2);
+    CHECK_EQ(bench_stats_unknown(&all), 4);
+    CHECK_EQ(bench_stats_total(&all), 1006);
+    CHECK_EQ(all.errors[BENCH_STATS_NOT_BEGUN], 2);
+    CHECK(bench_stats_rate(&all, report.measured_us) == 495);
+    CHECK(strcmp(bench_stats_kind_name(BENCH_STATS_NOT_BEGUN), "not_begun") == 0);
+    CHECK(strcmp(bench_stats_kind_name(ERR_UNKNOWN - ERR_FIRST_), "no_reply") == 0);
+    CHECK(strcmp(bench_stats_kind_name(ERR_TIMEOUT - ERR_FIRST_), "timeout") == 0);
 }
 
 static void json_is_read_back_by_compare(void)
@@ -100,7 +100,7 @@ static void json_is_read_back_by_compare(void)
     CHECK(side.value[BENCH_GET][COMPARE_ERRORS] == 2);
     CHECK(!side.has[BENCH_GET][COMPARE_P99]);
     CHECK(!side.has[BENCH_SCAN][COMPARE_RATE]);
-    CHECK(side.value[FIGURES_ALL][COMPARE_ERRORS] == 2);
+    CHECK(side.value[BENCH_STATS_ALL][COMPARE_ERRORS] == 2);
     CHECK(strstr(text, "\"unknown_kinds\":{\"no_reply\":4}") != NULL);
     CHECK(strstr(text, "\"error_kinds\":{\"not_begun\":2}") != NULL);
     CHECK(strstr(text, "{\"objective\":\"scan.p99<1s\",\"verdict\":\"inconclusive\"}") != NULL);
@@ -143,7 +143,7 @@ static void compare_says_what_is_worse(void)
 static void compare_judges_what_was_not_answered(void)
 {
     static struct compare_side a, b;
-    struct figures_end lost = {.op = BENCH_PUT, .begun = true, .code = ERR_TIMEOUT};
+    struct bench_stats_end lost = {.op = BENCH_PUT, .begun = true, .code = ERR_TIMEOUT};
     char where[64], *text;
     fill(2);
     text = text_of(report_json);
@@ -151,7 +151,7 @@ static void compare_judges_what_was_not_answered(void)
     free(text);
     fill(1);
     for (int i = 0; i < 20; i++)
-        figures_add(&report.figures, &lost);
+        bench_stats_add(&report.stats, &lost);
     text = text_of(report_json);
     REQUIRE(compare_read(&b, slice_str(text), NULL) == 0);
     free(text);
@@ -258,7 +258,7 @@ static void nothing_measured_is_printed_too(void)
 }
 
 static const struct test_case cases[] = {
-    {"figures_are_sums", figures_are_sums},
+    {"figures_are_sums", bench_stats_are_sums},
     {"json_is_read_back_by_compare", json_is_read_back_by_compare},
     {"compare_says_what_is_worse", compare_says_what_is_worse},
     {"compare_judges_what_was_not_answered", compare_judges_what_was_not_answered},

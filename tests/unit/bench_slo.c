@@ -17,11 +17,11 @@ static void objectives_are_understood(void)
     } rows[] = {
         {"put.p99<10ms", BENCH_PUT, SLO_QUANTILE, 0.99, 10000, true, false},
         {"get.p99.9<=1.5ms", BENCH_GET, SLO_QUANTILE, 0.999, 1500, true, true},
-        {"p50<250us", FIGURES_ALL, SLO_QUANTILE, 0.5, 250, true, false},
-        {"all.max<2s", FIGURES_ALL, SLO_MAX_LATENCY, 0, 2e6, true, false},
+        {"p50<250us", BENCH_STATS_ALL, SLO_QUANTILE, 0.5, 250, true, false},
+        {"all.max<2s", BENCH_STATS_ALL, SLO_MAX_LATENCY, 0, 2e6, true, false},
         {"scan.mean<5ms", BENCH_SCAN, SLO_MEAN, 0, 5000, true, false},
         {"conditional.rate>=1000", BENCH_CONDITIONAL, SLO_RATE, 0, 1000, false, true},
-        {"errors<0.1%", FIGURES_ALL, SLO_ERRORS, 0, 0.1, true, false},
+        {"errors<0.1%", BENCH_STATS_ALL, SLO_ERRORS, 0, 0.1, true, false},
         {"delete.unknown<=0%", BENCH_DELETE, SLO_UNKNOWN, 0, 0, true, true},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
@@ -73,21 +73,21 @@ static void what_is_no_objective_is_named(void)
 }
 
 /* 100 puts of 1 … 100 ms in ten seconds, 2 more of unknown outcome, 3 refused. */
-static struct figures *sample(void)
+static struct bench_stats *sample(void)
 {
-    struct figures *f = mem_zalloc(sizeof(*f));
-    struct figures_end end = {.op = BENCH_PUT, .begun = true};
+    struct bench_stats *f = mem_zalloc(sizeof(*f));
+    struct bench_stats_end end = {.op = BENCH_PUT, .begun = true};
     for (unsigned i = 1; i <= 100; i++) {
         end.latency_us = 1000 * i;
-        figures_add(f, &end);
+        bench_stats_add(f, &end);
     }
     end.code = ERR_NO_LEADER;
     for (int i = 0; i < 3; i++)
-        figures_add(f, &end);
+        bench_stats_add(f, &end);
     end.code = ERR_TIMEOUT;
     end.unknown = true;
     for (int i = 0; i < 2; i++)
-        figures_add(f, &end);
+        bench_stats_add(f, &end);
     return f;
 }
 
@@ -108,7 +108,7 @@ static void objectives_are_judged(void)
         {"put.unknown<2%", SLO_HELD},     {"put.unknown<1.9%", SLO_VIOLATED},
         {"get.p99<1s", SLO_INCONCLUSIVE}, {"get.errors<1%", SLO_INCONCLUSIVE},
     };
-    struct figures *f = sample();
+    struct bench_stats *f = sample();
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct slo_set set;
         case_row("%s", rows[i].text);
@@ -122,7 +122,7 @@ static void objectives_are_judged(void)
 
 static void the_worst_verdict_counts(void)
 {
-    struct figures *f = sample();
+    struct bench_stats *f = sample();
     struct slo_set set;
     REQUIRE(slo_parse(&set, "errors<50%,get.p99<1s", NULL) == 0);
     CHECK_EQ(slo_judge(&set, f, 10000000), SLO_INCONCLUSIVE);
@@ -133,10 +133,10 @@ static void the_worst_verdict_counts(void)
 
 static void nothing_answered_has_no_latency_but_errors(void)
 {
-    struct figures *f = mem_zalloc(sizeof(*f));
-    struct figures_end end = {.op = BENCH_GET, .begun = false};
+    struct bench_stats *f = mem_zalloc(sizeof(*f));
+    struct bench_stats_end end = {.op = BENCH_GET, .begun = false};
     struct slo_set set;
-    figures_add(f, &end);
+    bench_stats_add(f, &end);
     REQUIRE(slo_parse(&set, "get.p99<1s,errors<50%", NULL) == 0);
     CHECK_EQ(slo_judge(&set, f, 1000000), SLO_VIOLATED);
     CHECK_EQ(set.list[0].verdict, SLO_INCONCLUSIVE);

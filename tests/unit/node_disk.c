@@ -36,11 +36,11 @@ static void fatal(void *argument, const struct err *err)
 /* There is room again as soon as the thread says that it waits for some. */
 static void look(void *argument)
 {
-    struct disk_stats figures;
+    struct disk_stats stats;
 
     (void)argument;
-    disk_stats(f.disk, &figures);
-    if (figures.full) {
+    disk_stats(f.disk, &stats);
+    if (stats.full) {
         f.was_full = true;
         CHECK_EQ(f.done, 0);
         REQUIRE(test_vfs_rules("", NULL) == 0);

@@ -58,7 +58,7 @@ static void equal_states_fence_nobody(void)
     rig_free(r);
 }
 
-static void a_follower_in_the_minority_is_fenced(void)
+static void a_follower_in_the_minority_is_quarantined(void)
 {
     struct rig *r = three(right, right, wrong);
     struct rig_request *q;
@@ -82,7 +82,7 @@ static void a_follower_in_the_minority_is_fenced(void)
 }
 
 /* Reads that came before it was known: none is told what the wrong state says. */
-static void reads_that_wait_when_it_is_fenced(void)
+static void reads_that_wait_when_it_is_quarantined(void)
 {
     struct rig *r = rig_new((struct rig_plan){0});
     struct rig_request *waits, *evaluated;
@@ -115,7 +115,7 @@ static void reads_that_wait_when_it_is_fenced(void)
     rig_free(r);
 }
 
-static void a_fenced_node_stands_for_no_election(void)
+static void a_diverged_node_stands_for_no_election(void)
 {
     struct rig *r = three(right, right, wrong);
 
@@ -236,7 +236,7 @@ static void lags_and_differs(raft_id id, raft_index lag, raft_index differs_at)
     rig_free(r);
 }
 
-static void who_flushes_late_is_fenced(void)
+static void who_flushes_late_is_quarantined(void)
 {
     for (raft_id id = 1; id <= 2; id++) { /* the leader, a follower */
         lags_and_differs(id, 8, 16);
@@ -248,10 +248,11 @@ static void who_flushes_late_is_fenced(void)
 
 static const struct test_case cases[] = {
     {"equal states fence nobody", equal_states_fence_nobody},
-    {"a follower in the minority is fenced", a_follower_in_the_minority_is_fenced},
-    {"reads that wait when their node is fenced are refused", reads_that_wait_when_it_is_fenced},
-    {"who flushes later than the majority is fenced, too", who_flushes_late_is_fenced},
-    {"a fenced node stands for no election", a_fenced_node_stands_for_no_election},
+    {"a follower in the minority is fenced", a_follower_in_the_minority_is_quarantined},
+    {"reads that wait when their node is fenced are refused",
+     reads_that_wait_when_it_is_quarantined},
+    {"who flushes later than the majority is fenced, too", who_flushes_late_is_quarantined},
+    {"a fenced node stands for no election", a_diverged_node_stands_for_no_election},
     {"a leader in the minority steps down", a_leader_in_the_minority_steps_down},
     {"without a majority it is an alarm", without_a_majority_it_is_an_alarm},
     {"a later majority ends the alarm", a_later_majority_ends_the_alarm},

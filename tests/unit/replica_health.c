@@ -7,7 +7,7 @@
 
 enum { VALUE = 100000, PLENTY = 1 << 30 };
 
-static struct replica_stats figures(struct rig *r, raft_id id)
+static struct replica_stats stats(struct rig *r, raft_id id)
 {
     struct replica_stats f;
     replica_stats(rig_replica(r, id), &f);
@@ -60,7 +60,7 @@ static void timed_out_writes_count(void)
     CHECK(taken * VALUE <= o.pending_bytes_max + o.cache_bytes_max);
     CHECK_EQ(hasty_put(r), ERR_OVERLOADED);
     rig_run(r, RIG_HEARTBEAT);
-    CHECK(figures(r, 1).cache_bytes <= o.cache_bytes_max);
+    CHECK(stats(r, 1).cache_bytes <= o.cache_bytes_max);
     r->nodes[2].hold.disk = false;
     rig_run(r, 2 * RIG_ELECTION);
     CHECK_EQ(obstacle(r, 1), REPLICA_NO_OBSTACLE);
@@ -104,10 +104,10 @@ static void hung_log_is_sent_nothing(void)
     r->nodes[2].hold.disk = true;
     hasty_put(r);
     rig_run(r, 2 * RIG_ELECTION);
-    uint64_t sent = figures(r, 1).appends_sent;
+    uint64_t sent = stats(r, 1).appends_sent;
     hasty_put(r);
     rig_run(r, 10 * RIG_ELECTION);
-    CHECK_EQ(figures(r, 1).appends_sent, sent);
+    CHECK_EQ(stats(r, 1).appends_sent, sent);
     r->nodes[2].hold.disk = false;
     rig_settle(r);
     rig_free(r);
@@ -151,7 +151,7 @@ static void flush_hangs(struct rig *r, raft_id id)
     replica_overlay(rig_replica(r, id), r->options.overlay_bytes_max + 1, r->now_us);
 }
 
-static void run_and_look(struct rig *r, uint64_t us)
+static void run_and_poll(struct rig *r, uint64_t us)
 {
     rig_run(r, us);
     replica_disk_space(rig_replica(r, 1), PLENTY, PLENTY, r->now_us);
@@ -165,9 +165,9 @@ static void hung_flush_hands_over(void)
     flush_hangs(r, 1);
     flush_hangs(r, 2);
     CHECK_EQ(obstacle(r, 1), REPLICA_BUFFER_FULL);
-    run_and_look(r, RIG_FLUSH_TIMEOUT / 2);
+    run_and_poll(r, RIG_FLUSH_TIMEOUT / 2);
     CHECK_EQ(rig_leader(r), 1);
-    run_and_look(r, RIG_FLUSH_TIMEOUT);
+    run_and_poll(r, RIG_FLUSH_TIMEOUT);
     CHECK_EQ(rig_leader(r), 3);
     rig_put_now(r, 3, "k", "v");
     rig_run(r, 2 * RIG_HEARTBEAT);
@@ -182,7 +182,7 @@ static void all_flushes_hang(void)
     rig_put_now(r, 1, "k", "v");
     for (raft_id id = 1; id <= 3; id++)
         flush_hangs(r, id);
-    run_and_look(r, 2 * RIG_FLUSH_TIMEOUT);
+    run_and_poll(r, 2 * RIG_FLUSH_TIMEOUT);
     CHECK_EQ(rig_leader(r), 1);
     struct rig_request *q = rig_get(r, 1, "k", REPLICA_LINEARIZABLE);
     rig_run(r, RIG_HEARTBEAT);
@@ -199,9 +199,9 @@ static void idle_dead_disk_is_noticed(void)
     rig_run(r, RIG_PROBE_IDLE);
     CHECK_EQ(r->nodes[1].write_count, 0); /* it had just written */
     replica_probe_disk(rig_replica(r, 1), r->now_us);
-    run_and_look(r, 2 * RIG_ELECTION);
+    run_and_poll(r, 2 * RIG_ELECTION);
     CHECK_EQ(condition(r, 1, 1), PEER_LOG_HANGS);
-    run_and_look(r, 2 * RIG_ELECTION);
+    run_and_poll(r, 2 * RIG_ELECTION);
     CHECK(replica_stalled(rig_replica(r, 1)));
     CHECK(rig_leader(r) > 1);
     r->nodes[1].hold.disk = false;
@@ -219,7 +219,7 @@ static void all_probes_hang(void)
         r->nodes[id].hold.disk = true;
         replica_probe_disk(rig_replica(r, id), r->now_us);
     }
-    run_and_look(r, 10 * RIG_ELECTION);
+    run_and_poll(r, 10 * RIG_ELECTION);
     CHECK_EQ(rig_leader(r), 1);
     CHECK_EQ(condition(r, 1, 1), PEER_LOG_HANGS);
     struct rig_request *q = rig_get(r, 2, "k", REPLICA_LINEARIZABLE);
@@ -333,10 +333,10 @@ static void hung_flush_withholds_snapshot(void)
     struct rig *r = rig_new((struct rig_plan){0});
     rig_elect(r, 1);
     replica_flush_pending(rig_replica(r, 1), true, r->now_us);
-    run_and_look(r, 2 * RIG_FLUSH_TIMEOUT);
+    run_and_poll(r, 2 * RIG_FLUSH_TIMEOUT);
     CHECK_EQ(rig_leader(r), 1); /* nobody waits for it */
     replica_snapshot_sending(rig_replica(r, 1), 3, 1);
-    run_and_look(r, RIG_HEARTBEAT);
+    run_and_poll(r, RIG_HEARTBEAT);
     CHECK(rig_leader(r) > 1);
     rig_free(r);
 }

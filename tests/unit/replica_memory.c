@@ -9,10 +9,10 @@ enum { VALUE = 100000, MANY = 60 };
 
 static uint64_t cached(struct rig *r, raft_id id)
 {
-    struct replica_stats figures;
+    struct replica_stats stats;
 
-    replica_stats(rig_replica(r, id), &figures);
-    return figures.cache_bytes;
+    replica_stats(rig_replica(r, id), &stats);
+    return stats.cache_bytes;
 }
 
 static void full(struct rig *r, raft_id id, bool is_full)

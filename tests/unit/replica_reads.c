@@ -468,10 +468,10 @@ static struct rig_request *bounded(struct rig *r, raft_id id, uint64_t max_stale
 
 static uint64_t asked_by_index(struct rig *r, raft_id id)
 {
-    struct replica_stats figures;
+    struct replica_stats stats;
 
-    replica_stats(rig_replica(r, id), &figures);
-    return figures.reads_by_index;
+    replica_stats(rig_replica(r, id), &stats);
+    return stats.reads_by_index;
 }
 
 static void stale_within_a_bound(void)

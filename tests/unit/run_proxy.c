@@ -103,16 +103,16 @@ static void the_sender_stands_in_the_head(void)
 
 static void what_is_said_arrives_both_ways(void)
 {
-    struct proxy_stats figures;
+    struct proxy_stats stats;
     set_up();
     introduce();
     CHECK(http_say(f.server, "yes") && hears_text(f.client, "yes"));
     shutdown(f.client, SHUT_WR);
     CHECK(hears(f.server, SOON_MS) && http_closed(f.server));
     CHECK(http_say(f.server, "still") && hears_text(f.client, "still"));
-    proxy_stats(f.proxy, &figures);
-    CHECK_EQ(figures.connections, 1);
-    CHECK_EQ(figures.strangers, 0);
+    proxy_stats(f.proxy, &stats);
+    CHECK_EQ(stats.connections, 1);
+    CHECK_EQ(stats.strangers, 0);
     tear_down();
 }
 
@@ -181,14 +181,14 @@ static void a_slow_link_delays_in_order(void)
 
 static void a_lost_piece_is_a_pause_or_a_reset(void)
 {
-    struct proxy_stats figures;
+    struct proxy_stats stats;
     set_up();
     introduce();
     proxy_set(f.proxy, f.one, f.two, &(struct proxy_link){.loss_per_mille = 1000});
     uint64_t from = clock_now_us();
     CHECK(http_say(f.client, "x") && hears(f.server, SOON_MS));
-    proxy_stats(f.proxy, &figures);
-    CHECK(clock_now_us() - from >= PROXY_RESEND_MS * 1000 || figures.resets == 1);
+    proxy_stats(f.proxy, &stats);
+    CHECK(clock_now_us() - from >= PROXY_RESEND_MS * 1000 || stats.resets == 1);
     tear_down();
 }
 

@@ -407,9 +407,9 @@ static void test_life(void)
         {.hard_state = true, .hard.term = 5, .hard.vote = 77, .entries = e, .entry_count = 2},
         {.entries = e + 2, .entry_count = 1, .set_cluster = true, .cluster_id = {1, 2}}};
     is_i64(log_store_write(s, w, 2, &err), 0, "write");
-    struct log_store_stats figures;
-    log_store_stats(s, &figures);
-    ok(figures.first == 1 && figures.last == 3 && figures.wal_pages > 0 && figures.file_bytes > 0,
+    struct log_store_stats stats;
+    log_store_stats(s, &stats);
+    ok(stats.first == 1 && stats.last == 3 && stats.wal_pages > 0 && stats.file_bytes > 0,
        "figures");
     is_i64(log_store_close(s, &err), 0, "close");
     is_u64(store_file_bytes(path, "raft.db-wal"), 0, "nothing is left in the WAL");

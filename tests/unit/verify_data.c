@@ -204,7 +204,7 @@ static void wrong_after(const char *path, const char *text, const char *what)
 }
 
 /* Rows that are whole, and cannot be. */
-static void test_figures(void)
+static void test_stats(void)
 {
     static const struct {
         const char *file, *name;
@@ -646,7 +646,7 @@ int main(void)
     test_several_places();
     test_lost_on_one();
     test_sql();
-    test_figures();
+    test_stats();
     test_entries();
     test_removed();
     test_files();

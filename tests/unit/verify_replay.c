@@ -170,7 +170,7 @@ static void test_differences(void)
     }
 }
 
-static void test_figures(void)
+static void test_stats(void)
 {
     static const struct {
         const char *file, *name;
@@ -302,7 +302,7 @@ int main(void)
     test_seeds();
     test_from();
     test_differences();
-    test_figures();
+    test_stats();
     test_sessions();
     test_log();
     test_refused();

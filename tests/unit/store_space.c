@@ -108,7 +108,7 @@ static void cut(struct fixture *f, raft_index index)
 static void gives_back(void)
 {
     struct fixture f = {0};
-    struct log_store_stats figures;
+    struct log_store_stats stats;
     uint64_t before;
 
     REQUIRE(data_dir_open(store_fresh_path("room"), &f.dir, NULL) == 0);
@@ -120,8 +120,8 @@ static void gives_back(void)
     cut(&f, ENTRIES - 3);
     idle(&f);
     CHECK(on_disk(&f) < 50 * MIB); /* some are kept for what comes */
-    log_store_stats(f.store, &figures);
-    CHECK(figures.file_bytes < 50 * MIB);
+    log_store_stats(f.store, &stats);
+    CHECK(stats.file_bytes < 50 * MIB);
     write_entries(&f, ENTRIES, LARGE); /* into the holes */
     CHECK(on_disk(&f) < before + 16 * MIB);
     cut(&f, f.last - 60);
@@ -170,7 +170,7 @@ static void slow_holes(void)
 static void failed_hole(void)
 {
     struct fixture f = {0};
-    struct log_store_stats figures;
+    struct log_store_stats stats;
 
     REQUIRE(data_dir_open(store_fresh_path("failed"), &f.dir, NULL) == 0);
     open_store(&f);
@@ -178,14 +178,14 @@ static void failed_hole(void)
     cut(&f, f.last - 1);
     hole_errno = ENOSPC;
     idle(&f);
-    log_store_stats(f.store, &figures);
-    CHECK(figures.free_bytes > 50 * MIB);
+    log_store_stats(f.store, &stats);
+    CHECK(stats.free_bytes > 50 * MIB);
     for (uint64_t until_us = clock_now_us() + 10000000; !log_store_has_space(f.store);
          usleep(10000))
         REQUIRE(clock_now_us() < until_us);
     idle(&f);
-    log_store_stats(f.store, &figures);
-    CHECK_EQ(figures.free_bytes, 0);
+    log_store_stats(f.store, &stats);
+    CHECK_EQ(stats.free_bytes, 0);
     CHECK(on_disk(&f) < 40 * MIB);
     close_store(&f);
     data_dir_close(f.dir);
