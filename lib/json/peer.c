@@ -97,6 +97,7 @@ enum peer_space peer_space_of(const char *name)
 }
 
 static const char *const condition_names[PEER_CONDITIONS] = {
+    [PEER_SOUND] = "sound",
     [PEER_DIVERGED] = "diverged",
     [PEER_STATE_HANGS] = "state-hangs",
     [PEER_LOG_SLOW] = "log-slow",
@@ -110,10 +111,10 @@ const char *peer_condition_name(enum peer_condition condition)
 
 enum peer_condition peer_condition_of(const char *name)
 {
-    for (int condition = PEER_SOUND + 1; name && condition < PEER_CONDITIONS; condition++)
+    for (int condition = PEER_SOUND; name && condition < PEER_UNREPORTED; condition++)
         if (strcmp(name, condition_names[condition]) == 0)
             return (enum peer_condition)condition;
-    return PEER_SOUND;
+    return PEER_UNREPORTED;
 }
 
 static const char *const trouble_names[PEER_TROUBLE_KINDS] = {

@@ -28,7 +28,7 @@ enum { PEER_PROTOCOL_VERSION = 1 };
 const char *peer_space_name(enum peer_space space);
 enum peer_space peer_space_of(const char *name); /* NULL, or a word that is not known: PEER_SPACE */
 
-/* The same for the condition of the member that replies; PEER_SOUND has no word. */
+/* The same for the condition of the member that replies; PEER_UNREPORTED has no word. */
 #define PEER_CONDITION_HEADER "RaftKV-Condition"
 const char *peer_condition_name(enum peer_condition condition);
 enum peer_condition peer_condition_of(const char *name);

@@ -157,12 +157,14 @@ static void say_stall(const struct member *me, bool begins)
                  (unsigned long long)replica_applied_index(me->replica));
         return;
     }
-    log_warn("stalled",
-             "last=%llu durable=%llu applied=%llu what=\"the disk or the state machine has "
-             "finished nothing for an election timeout\"",
+    log_warn("stalled", "last=%llu durable=%llu applied=%llu what=\"%s\"",
              (unsigned long long)raft_last_index(raft),
              (unsigned long long)raft_durable_index(raft),
-             (unsigned long long)replica_applied_index(me->replica));
+             (unsigned long long)replica_applied_index(me->replica),
+             replica_stalled(me->replica)
+                 ? "the disk or the state machine has finished nothing for an election timeout"
+                 : "a majority lacks the disk space for this leader's uncommitted entries, so it "
+                   "steps down to let a member without them be elected");
 }
 
 static void io_stepped(void *self, const struct raft_event *event, const struct raft_update *update,

@@ -10,6 +10,7 @@ enum {
     MEMBER_PACE_MS = 4000,         /* an unflushed state is flushed at least so often */
     MEMBER_APPEND_BYTES = 1 << 20, /* payload of one append on the wire */
     MEMBER_TRANSPORT_TIMEOUT_MS = 2000,
+    MEMBER_VOTE_TIMEOUTS = 5, /* election timeouts that a candidate may wait for a vote */
     MEMBER_WIRE_INFLIGHT = 8,
     MEMBER_BURST_BYTES = 256 << 10, /* a millisecond or two of the loop */
     MEMBER_APPEND_ENTRIES = 4096,
@@ -266,6 +267,8 @@ static int start_transport(struct member *me, struct err *err)
         peer_transport_new(me->loop, &events, MEMBER_TRANSPORT_TIMEOUT_MS, &me->transport, err);
     if (code != 0)
         return code;
+    peer_transport_vote_timeout(me->transport,
+                                MEMBER_VOTE_TIMEOUTS * (uint32_t)me->options.election_timeout_ms);
     peer_transport_name(me->transport, me->options.name);
     me->client = peer_transport_client(me->transport);
     if (me->faults)

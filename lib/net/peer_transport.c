@@ -53,7 +53,7 @@ struct peer_transport {
     struct loop *loop;
     struct peer_transport_events events;
     struct http_client *messages, *client;
-    uint32_t timeout_ms;
+    uint32_t timeout_ms, vote_timeout_ms;
     struct digest cluster;
     raft_id self;
     struct peer *peers[PEERS_MAX];
@@ -234,6 +234,8 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
     p->bytes += call.body_len;
     call.timeout_ms = t->timeout_ms +
                       (uint32_t)(bytes_with(p, raft->type, call.body_len) / LIMIT_PEER_BYTES_A_MS);
+    if (raft->type == RAFT_VOTE && call.timeout_ms < t->vote_timeout_ms)
+        call.timeout_ms = t->vote_timeout_ms;
     struct sending *s = mem_alloc(sizeof(*s));
     *s = (struct sending){t, p, peer_asked_of(m), call.body_len, t->cluster, t->self};
     ++*sent;
@@ -262,6 +264,11 @@ int peer_transport_new(struct loop *l, const struct peer_transport_events *event
     }
     *out = t;
     return 0;
+}
+
+void peer_transport_vote_timeout(struct peer_transport *t, uint32_t timeout_ms)
+{
+    t->vote_timeout_ms = timeout_ms;
 }
 
 void peer_transport_free(struct peer_transport *t)

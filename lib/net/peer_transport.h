@@ -33,6 +33,8 @@ struct peer_transport_events {
  * millisecond more for each LIMIT_PEER_BYTES_A_MS on their way. */
 int peer_transport_new(struct loop *l, const struct peer_transport_events *events,
                        uint32_t timeout_ms, struct peer_transport **out, struct err *err);
+/* Waits at least this long for a vote, which the voter has to sync before it replies. */
+void peer_transport_vote_timeout(struct peer_transport *t, uint32_t timeout_ms);
 void peer_transport_free(struct peer_transport *t);
 void peer_transport_identity(struct peer_transport *t, struct digest cluster, raft_id self);
 /* The name that each request bears, in its User-Agent: "raftkv-node/0.1.0 (NAME)". For those on the

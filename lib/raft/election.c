@@ -63,6 +63,15 @@ void raft_election_rest(struct raft *r)
     r->election_due_us = r->now_us + r->election_timeout_us;
 }
 
+/* Restarts the election timer, unless the member is waiting longer for the result of an election. */
+void raft_election_postpone(struct raft *r)
+{
+    uint64_t due_us = r->election_due_us;
+    raft_election_rest(r);
+    if (due_us > r->now_us + 2 * r->options.election_timeout_us)
+        r->election_due_us = due_us;
+}
+
 /* The leader of our term was heard: no election, and no vote for anybody else, for a minimum
  * election timeout from now (§4.2.3); the leader may found its lease on that (§6.4.1). */
 void raft_election_heard(struct raft *r, raft_id leader)
@@ -194,6 +203,14 @@ static void start_pre_vote(struct raft *r)
         ask_voters(r, RAFT_PRE_VOTE, r->term + 1);
 }
 
+/* A majority has just answered a pre-vote, so silence now probably means that votes are being
+ * synced. Another election would only queue more syncs behind those. The wait ends early when a
+ * leader is heard, or when a refusal shows that the vote may be split. */
+static void await_result(struct raft *r)
+{
+    r->election_due_us = r->now_us + r->election_timeout_us + r->options.vote_wait_us;
+}
+
 /* A new term with our own vote (§3.4). It counts, and others are asked for theirs, once it is
  * durable: a vote given to a candidate that forgot its term could elect its shorter log (§3.8). */
 void raft_election_start(struct raft *r, bool transfer)
@@ -205,18 +222,8 @@ void raft_election_start(struct raft *r, bool transfer)
     r->waits_for_vote = true;
     r->transferring = transfer;
     raft_election_rest(r);
+    await_result(r);
     raft_trace_add(r, TRACE_CAMPAIGNS, 0, r->terms.last, raft_terms_last(&r->terms), transfer, 0);
-}
-
-/* The voters are asked only now, so the timeout begins again. Their disks may be as slow as ours:
- * they get the time that our vote took in addition, up to a limit. */
-static void await_votes(struct raft *r)
-{
-    uint64_t took_us = r->now_us - (r->election_due_us - r->election_timeout_us);
-    uint64_t limit_us = 2 * r->options.election_timeout_us;
-    r->election_due_us =
-        r->now_us + r->election_timeout_us + (took_us < limit_us ? took_us : limit_us);
-    ask_voters(r, RAFT_VOTE, r->term);
 }
 
 void raft_election_persisted(struct raft *r)
@@ -225,10 +232,12 @@ void raft_election_persisted(struct raft *r)
         return;
     r->waits_for_vote = false;
     count_vote(r, r->options.id, true);
-    if (raft_quorum_votes(r) == RAFT_VOTE_WON)
+    if (raft_quorum_votes(r) == RAFT_VOTE_WON) {
         raft_leader_start(r);
-    else
-        await_votes(r);
+    } else {
+        await_result(r);
+        ask_voters(r, RAFT_VOTE, r->term);
+    }
 }
 
 /* A member that knows of committed entries which it lacks does not campaign, so a diverged member
@@ -347,6 +356,7 @@ void raft_election_vote(struct raft *r, const struct raft_message *m)
     if (r->state != RAFT_FOLLOWER)
         raft_election_follow(r, r->term, 0);
     raft_election_rest(r); /* §3.4: granting a vote puts our own candidacy off */
+    await_result(r);
     raft_persist_defer(r, m, 0);
 }
 
@@ -378,6 +388,8 @@ void raft_election_vote_reply(struct raft *r, const struct raft_message *m)
 {
     if (r->state != RAFT_CANDIDATE || r->waits_for_vote)
         return;
+    if (!m->granted && r->election_due_us > r->now_us + r->election_timeout_us)
+        r->election_due_us = r->now_us + r->election_timeout_us;
     if (tally(r, m))
         raft_leader_start(r);
 }

@@ -330,6 +330,9 @@ struct raft_options {
     uint32_t clock_drift_ppm;    /* lease shortened by it (both clocks may drift) */
     uint64_t catch_up_us;        /* a learner is caught up when a round took no longer (§4.2.1); 0:
                                  election timeout */
+    /* How much longer than its election timeout a member waits for the result of an election in
+     * which it has voted, so that the voters' disks have time to sync. */
+    uint64_t vote_wait_us;
     uint64_t seed;
 };
 

@@ -268,6 +268,7 @@ void raft_append_made(struct raft *r, enum raft_entry_kind kind);
 /* election.c */
 void raft_election_tick(struct raft *r);
 void raft_election_rest(struct raft *r); /* a new random timeout from now on */
+void raft_election_postpone(struct raft *r);
 void raft_election_start(struct raft *r, bool transfer);
 void raft_election_persisted(struct raft *r);
 void raft_election_follow(struct raft *r, raft_term term, raft_id leader);

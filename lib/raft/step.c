@@ -180,7 +180,7 @@ static int withhold(struct raft *r, bool *flag, enum raft_decision decision, boo
     if (on)
         raft_leader_withhold(r);
     else if (r->state == RAFT_FOLLOWER)
-        raft_election_rest(r);
+        raft_election_postpone(r);
     else if (!r->stalled && !r->diverged)
         r->handover_due_us = 0; /* in time: it goes on leading */
     return 0;

@@ -24,13 +24,14 @@ enum peer_space {
 };
 
 /* Whether a member is able to store entries and to lead. A header of its replies carries this, as
- * it does enum peer_space; a reply without that header means PEER_SOUND. */
+ * it does enum peer_space. */
 enum peer_condition {
     PEER_SOUND,
     PEER_DIVERGED,    /* it stores entries, but its state differs from that of the majority */
     PEER_STATE_HANGS, /* it stores entries, but cannot apply or flush them */
     PEER_LOG_HANGS,   /* it stores no entries */
-    PEER_LOG_SLOW, /* it stores entries, but each write takes about an election timeout or more */
+    PEER_LOG_SLOW,   /* it stores entries, but each write takes about an election timeout or more */
+    PEER_UNREPORTED, /* the reply had no such header, as those of earlier releases */
     PEER_CONDITIONS
 };
 

@@ -436,6 +436,8 @@ static int start_core(struct replica *replica, const struct replica_start *s, st
     for (uint32_t i = 0; i < s->membership_count; i++)
         configurations[i] = s->memberships[i].configuration;
     start.configurations = configurations;
+    replica->options.raft.vote_wait_us =
+        (REPLICA_SLOW_TIMEOUTS - 1) * replica->options.raft.election_timeout_us;
     int code = raft_init(replica->raft, &replica->options.raft, &start);
     if (code != 0) {
         err_set(err, code,

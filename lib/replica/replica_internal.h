@@ -28,8 +28,9 @@ enum {
     REPLICA_BATCH_MAX = 4096,  /* writes proposed in one step */
     REPLICA_LOW_TIMEOUTS = 20, /* between hand-overs because of a full disk, in election timeouts */
     REPLICA_SLOW_TIMEOUTS = 4, /* election timeouts that a write may take on a slow disk */
-    REPLICA_ABSTAIN_TIMEOUTS = 5, /* election timeouts: enough for two elections */
-    REPLICA_MARKS = 64,           /* in the bytes that are kept of the log */
+    /* In election timeouts. Two more members may be elected with the same tail and give it up. */
+    REPLICA_ABSTAIN_TIMEOUTS = 12,
+    REPLICA_MARKS = 64, /* in the bytes that are kept of the log */
 };
 
 /* An append as the core wants it; the replica cuts it into messages. */
@@ -70,6 +71,7 @@ struct replica_peer {
     size_t slice_count;
     /* in */
     raft_term in_term;
+    raft_term tail_refused; /* the term in which we refused its inherited tail: see takes_tail */
     uint64_t in_stream, in_next;
     uint32_t held_count;
     bool held_used[REPLICA_HELD];
@@ -182,7 +184,7 @@ struct replica {
     uint64_t abstains_until_us;   /* it neither leads nor campaigns until then */
     uint64_t now_us;              /* of the last tick or turn */
     uint64_t space, delete_space; /* see replica_disk_space */
-    raft_term tail_refused;       /* in which an inherited tail was first refused: see takes_tail */
+    raft_term tail_refused;       /* in which an inherited tail was last refused: see takes_tail */
     uint64_t low_due_us;          /* without room leadership is not handed over before */
     bool transfer_told;           /* see replica_transfer_told */
     uint64_t next_stream;

@@ -121,16 +121,25 @@ static bool must_come_first(const struct replica *replica, const struct raft_mes
 }
 
 /* A tail should leave space for applying it: once in kv.db, and a write buffer of it in the WAL.
- * Otherwise it is refused, and its leader steps down (replica_tail_is_stuck). If it is offered again
- * in a later term, the others could not do without it, and space in the log has to suffice. */
-static bool takes_tail(struct replica *replica, raft_term term, uint64_t ahead, uint64_t unwritten)
+ * Otherwise it is refused, and its leader steps down (replica_tail_is_stuck). If the same leader offers
+ * it again in a later term, the others could elect nobody else meanwhile, and space in the log has to
+ * suffice. An offer from another leader proves nothing, since several members may hold the tail. */
+static bool takes_tail(struct replica *replica, const struct raft_message *m, uint64_t ahead,
+                       uint64_t unwritten)
 {
     uint64_t buffer = replica->options.overlay_bytes_max;
     if (unwritten + ahead + (ahead < buffer ? ahead : buffer) < replica->space)
         return true;
-    if (!tail_is_open(replica))
-        replica->tail_refused = term;
-    return term > replica->tail_refused;
+    for (uint32_t i = 0; i < replica->peer_count && !tail_is_open(replica); i++)
+        replica->peers[i].tail_refused = 0;
+    struct replica_peer *leader = replica_peer(replica, m->from, false);
+    if (leader && leader->tail_refused > 0 && leader->tail_refused < m->term)
+        return true;
+    if (leader)
+        leader->tail_refused = m->term;
+    if (replica->tail_refused < m->term)
+        replica->tail_refused = m->term;
+    return false;
 }
 
 bool replica_space_take(struct replica *replica, struct peer_message *m)
@@ -147,7 +156,7 @@ bool replica_space_take(struct replica *replica, struct peer_message *m)
             if (!must_come_first(replica, &m->message, e) || unwritten >= replica->space)
                 break;
             if (e->index > raft_last_index(replica->raft) &&
-                !takes_tail(replica, m->message.term, ahead, unwritten))
+                !takes_tail(replica, &m->message, ahead, unwritten))
                 break;
             MARK(TAIL_TAKEN);
         }
@@ -232,6 +241,16 @@ bool replica_tail_is_stuck(const struct replica *replica, uint64_t now_us)
     return stuck;
 }
 
+/* A member of an earlier release does not report its disk, which may be as slow as ours. It is a
+ * successor only if we cannot accept writes at all. */
+static bool may_succeed(const struct replica *replica, raft_id id)
+{
+    enum peer_condition condition = replica_condition_of(replica, id, replica->now_us);
+    return condition == PEER_SOUND ||
+           (condition == PEER_UNREPORTED &&
+            (replica->space == 0 || replica_flush_hangs(replica, replica->now_us)));
+}
+
 /* The voter with the longest log among those that answer, are sound and have that much room; 0:
  * none. */
 static raft_id best_with_space(const struct replica *replica, enum peer_space space)
@@ -244,8 +263,7 @@ static raft_id best_with_space(const struct replica *replica, enum peer_space sp
         if ((views[i].flags & RAFT_VOTER) && views[i].id != raft_self(replica->raft) &&
             replica->now_us <
                 views[i].last_contact_us + replica->options.raft.election_timeout_us &&
-            replica_condition_of(replica, views[i].id, replica->now_us) == PEER_SOUND &&
-            replica_space_of(replica, views[i].id) == space &&
+            may_succeed(replica, views[i].id) && replica_space_of(replica, views[i].id) == space &&
             (best == 0 || views[i].match > match)) {
             best = views[i].id;
             match = views[i].match;

@@ -229,7 +229,7 @@ static void check_abstention(struct sim_node *n, uint64_t now_us)
              raft_state(n->before) == RAFT_LEADER && !raft_leader_ready(n->before) &&
                  n->ledger.lack_heard,
              "abstains, and no lack of space keeps it from committing its no-op");
-    n->ledger.abstains_until_us = now_us + 5 * n->election_us;
+    n->ledger.abstains_until_us = now_us + 12 * n->election_us;
 }
 
 void audit_step(struct sim_node *n, const struct raft_event *event, const struct raft_update *u)

@@ -146,7 +146,8 @@ static void second_passed(struct sim_node *n)
 {
     n->due_us[SIM_DUE_SECOND] = n->sim->now_us + SIM_SECOND_US;
     sim_node_space(n);
-    if (sim_has(n->sim, SIM_WITH_HARDSHIPS))
+    /* A disk that was slow is known to be sound again only after its next write. */
+    if (sim_has(n->sim, SIM_WITH_HARDSHIPS) || n->witness.slow_writes > 0)
         replica_probe_disk(n->replica, sim_clock(n));
     if (raft_leader_ready(replica_raft(n->replica)) && !replica_installing(n->replica))
         sim_state_expired(n);

@@ -18,6 +18,13 @@ static void rests(const struct witness_step *x)
     x->w->not_after_us = x->now_us + 2 * x->n->election_us;
 }
 
+/* It has voted, and waits longer for the result. */
+static void awaits_result(const struct witness_step *x)
+{
+    rests(x);
+    x->w->not_after_us += 3 * x->n->election_us;
+}
+
 /* ---- a voter (§3.4, §3.6.1, §4.2.3, §9.6) ---- */
 
 static bool is_free(const struct witness_step *x)
@@ -52,7 +59,7 @@ static void check_voter(const struct witness_step *x)
                  "refuses its vote in another term than its own");
         if (real && raft_vote(x->after) ==
                         m->from) /* given, perhaps, with no place for the reply to wait in */
-            w->not_after_us = x->now_us + 2 * x->n->election_us;
+            w->not_after_us = x->now_us + 5 * x->n->election_us;
         if (witness_is_behind(theirs, w->lost_up_to) && theirs.index >= w->lost_up_to.index &&
             !may_be_bound)
             MARK(VOTE_LOST_TERM);
@@ -69,7 +76,7 @@ static void check_voter(const struct witness_step *x)
     SIM_MUST(x->n, !behind, "grants its vote to a log that is behind its own");
     if (real) {
         SIM_MUST(x->n, raft_state(x->after) == RAFT_FOLLOWER, "votes for another, and stands");
-        rests(x);
+        awaits_result(x);
     }
 }
 
@@ -109,6 +116,12 @@ static bool is_fit(const struct witness_step *x, bool counted_on)
     const struct witness *w = x->w;
     return !w->stalled && (!w->diverged || counted_on) && !raft_removed(x->after) &&
            w->told_commit == 0 && !witness_is_behind(end_of(x->after), w->lost_up_to);
+}
+
+/* A diverged member also campaigns when it has had no leader for long. */
+static bool may_be_needed(const struct witness_step *x)
+{
+    return x->w->may_count || x->now_us >= x->w->led_us + 5 * x->n->election_us;
 }
 
 /* By the latest configuration, or by the one before while that may come back (§4.2.2). */
@@ -151,7 +164,7 @@ static void check_requests(const struct witness_step *x, enum raft_message_type 
 static void stands(const struct witness_step *x)
 {
     struct witness *w = x->w;
-    SIM_MUST(x->n, is_fit(x, w->may_count),
+    SIM_MUST(x->n, is_fit(x, may_be_needed(x)),
              "stands, though it is stalled, diverged, removed or lacks entries");
     SIM_MUST(x->n, is_needed(x) || (w->may_count && w->sets.members & witness_bit(x->n->id)),
              "stands, and nobody needs its vote");
@@ -173,7 +186,7 @@ static void check_timeout(const struct witness_step *x)
         w->timeouts_us[0] = timeout_us;
         stands(x);
     } else if (raft_leader(x->after) == 0 && !(is_fit(x, w->counted_on) && is_needed(x))) {
-        w->not_after_us = x->now_us + 2 * x->n->election_us;
+        w->not_after_us = sim_max(w->not_after_us, x->now_us + 2 * x->n->election_us);
     }
 }
 
@@ -181,8 +194,7 @@ static void check_candidate(const struct witness_step *x)
 {
     struct witness *w = x->w;
     enum raft_state was = raft_state(x->before), is = raft_state(x->after);
-    bool long_leaderless = x->now_us >= w->led_us + 5 * x->n->election_us;
-    bool may_stand = (w->may_count || long_leaderless) && x->event->type != RAFT_DIVERGED;
+    bool may_stand = may_be_needed(x) && x->event->type != RAFT_DIVERGED;
     bool campaigns = is == RAFT_CANDIDATE && !x->same_term;
     if (((was == RAFT_PRE_CANDIDATE && x->heard == RAFT_PRE_VOTE_REPLY) ||
          (was == RAFT_CANDIDATE && x->heard == RAFT_VOTE_REPLY)) &&
@@ -195,6 +207,7 @@ static void check_candidate(const struct witness_step *x)
         SIM_MUST(x->n, x->heard == RAFT_TIMEOUT_NOW || witness_majority(&w->sets, w->votes),
                  "begins a term without the pre-votes of a majority");
         stands(x);
+        awaits_result(x);
     }
     SIM_MUST(x->n, !x->leads || witness_majority(&w->sets, w->votes),
              "leads without the votes of a majority");
@@ -204,8 +217,7 @@ static void check_candidate(const struct witness_step *x)
         check_requests(x, RAFT_PRE_VOTE);
     if (x->sent & witness_bit(RAFT_VOTE)) {
         check_requests(x, RAFT_VOTE);
-        rests(x);
-        w->not_after_us += sim_min(x->now_us - w->stood_us, 2 * x->n->election_us);
+        awaits_result(x);
     }
 }
 
@@ -234,11 +246,16 @@ void witness_votes(const struct witness_step *x)
         check_told_to_stand(x);
     if (type == RAFT_TICK && !x->led)
         check_timeout(x);
-    if (!follows)
+    bool voted = x->heard == RAFT_VOTE && raft_vote(x->after) == x->m->from;
+    if (!follows) {
         check_candidate(x);
-    else if (raft_state(x->before) != RAFT_FOLLOWER ||
-             ((type == RAFT_STALL || type == RAFT_DIVERGED) && !x->event->ok))
+    } else if (raft_state(x->before) != RAFT_FOLLOWER && !voted) {
         rests(x);
+    } else if ((type == RAFT_STALL || type == RAFT_DIVERGED) && !x->event->ok) {
+        uint64_t awaited_us = w->not_after_us;
+        rests(x);
+        w->not_after_us = sim_max(w->not_after_us, awaited_us);
+    }
     SIM_MUST(x->n, x->leads || x->u->wake_us <= w->not_after_us,
              "puts its candidacy off without a reason");
 }

@@ -578,7 +578,8 @@ static void test_troubles(void)
     for (int c = PEER_SOUND; c < PEER_CONDITIONS; c++)
         is_i64(peer_condition_of(peer_condition_name((enum peer_condition)c)), c,
                "condition %d is read back", c);
-    is_i64(peer_condition_of("of a later release"), PEER_SOUND, "an unknown condition is none");
+    is_i64(peer_condition_of("of a later release"), PEER_UNREPORTED,
+           "an unknown condition is none");
     ok(peer_trouble_of(&back, 8) == PEER_WELL, "who is not named is well");
     static const char *const odd[] = {"",
                                       "none",

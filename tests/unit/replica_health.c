@@ -209,6 +209,25 @@ static void idle_dead_disk_is_noticed(void)
     rig_free(r);
 }
 
+static void no_transfer_to_unreported_disks(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    rig_elect(r, 1);
+    r->nodes[1].hold.disk = true;
+    rig_run(r, RIG_PROBE_IDLE);
+    replica_probe_disk(rig_replica(r, 1), r->now_us);
+    rig_run(r, 5 * RIG_ELECTION);
+    for (raft_id id = 2; id <= 3; id++)
+        replica_peer_condition(rig_replica(r, 1), id, PEER_UNREPORTED);
+    replica_disk_space(rig_replica(r, 1), PLENTY, PLENTY, r->now_us);
+    CHECK(!raft_handing_over(rig_core(r, 1)));
+    replica_disk_space(rig_replica(r, 1), 0, 0, r->now_us);
+    CHECK(raft_handing_over(rig_core(r, 1)));
+    r->nodes[1].hold.disk = false;
+    rig_settle(r);
+    rig_free(r);
+}
+
 static void all_probes_hang(void)
 {
     struct rig *r = rig_new((struct rig_plan){0});
@@ -261,17 +280,21 @@ static void slow_disk_is_called_slow(void)
     rig_free(r);
 }
 
-static void slow_disks_elect(void)
+/* Each write of member `id` takes `tenths[id]` tenths of an election timeout; 0: it is stopped. */
+static void elect_with_disks(const uint64_t tenths[4])
 {
     struct rig *r = rig_new((struct rig_plan){0});
-    for (raft_id id = 1; id <= 3; id++)
-        r->nodes[id].hold.disk = true;
     uint64_t since_us[4] = {0};
+    for (raft_id id = 1; id <= 3; id++) {
+        r->nodes[id].hold.disk = true;
+        if (tenths[id] == 0)
+            rig_stop(r, id);
+    }
     for (int i = 0; i < 400 && !(rig_leader(r) && raft_leader_ready(rig_core(r, rig_leader(r))));
          i++) {
         rig_run(r, RIG_ELECTION / 10);
         for (raft_id id = 1; id <= 3; id++) {
-            bool synced = r->now_us >= since_us[id] + RIG_ELECTION * 6 / 5;
+            bool synced = r->now_us >= since_us[id] + RIG_ELECTION * tenths[id] / 10;
             if (r->nodes[id].write_count == 0 || (synced && rig_disk_one(r, id)))
                 since_us[id] = r->now_us;
         }
@@ -279,6 +302,15 @@ static void slow_disks_elect(void)
     REQUIRE(rig_leader(r) != 0);
     CHECK(raft_leader_ready(rig_core(r, rig_leader(r))));
     rig_free(r);
+}
+
+static void slow_disks_elect(void)
+{
+    static const uint64_t disks[][4] = {{0, 12, 12, 12}, {0, 1, 14, 14}, {0, 1, 25, 0}};
+    for (size_t i = 0; i < sizeof(disks) / sizeof(disks[0]); i++) {
+        case_row("disks %zu", i);
+        elect_with_disks(disks[i]);
+    }
 }
 
 /* Node 1 is elected again with a tail that the others lack. They have `space` bytes. */
@@ -325,6 +357,38 @@ static void tail_leaves_space_to_apply(void)
     CHECK(raft_leader_ready(rig_core(r, rig_leader(r))));
     CHECK(raft_last_index(rig_core(r, 2)) < 25);
     CHECK_EQ(replica_space(rig_replica(r, 2)), PEER_SPACE);
+    rig_free(r);
+}
+
+static void tail_with_two_holders(void)
+{
+    struct replica_options o = rig_options();
+    o.trailing_bytes = 64 * VALUE;
+    struct rig *r = rig_new((struct rig_plan){.voters = 5, .options = &o});
+    rig_elect(r, 1);
+    rig_put_now(r, 1, "k", "v");
+    rig_run(r, 2 * RIG_HEARTBEAT);
+    for (raft_id id = 3; id <= 5; id++)
+        rig_stop(r, id);
+    for (int i = 0; i < 30; i++)
+        hasty_put(r);
+    rig_run(r, 3 * RIG_ELECTION);
+    for (raft_id id = 3; id <= 5; id++) {
+        rig_start(r, id);
+        replica_disk_space(rig_replica(r, id), 30 * VALUE, 0, r->now_us);
+        for (int i = 0; id == 3 && i < 100 && rig_leader(r) == 0; i++)
+            rig_run(r, RIG_HEARTBEAT);
+    }
+    REQUIRE(rig_leader(r) == 1 || rig_leader(r) == 2);
+    for (int i = 0; i < 140; i++) {
+        rig_run(r, RIG_ELECTION / 10);
+        for (raft_id id = 3; id <= 5 && rig_leader(r) != 0; id++)
+            replica_peer_space(rig_replica(r, rig_leader(r)), id,
+                               replica_space(rig_replica(r, id)));
+    }
+    REQUIRE(rig_leader(r) > 2);
+    CHECK(raft_leader_ready(rig_core(r, rig_leader(r))));
+    CHECK(raft_last_index(rig_core(r, 3)) < 25);
     rig_free(r);
 }
 
@@ -399,10 +463,13 @@ static const struct test_case cases[] = {
     {"… and goes on serving reads if there is none", all_flushes_hang},
     {"an idle leader notices that its disk is dead", idle_dead_disk_is_noticed},
     {"… and goes on serving reads if all disks are", all_probes_hang},
+    {"… and hands over to an earlier release only for lack of space",
+     no_transfer_to_unreported_disks},
     {"a disk whose writes end late is called slow, not dead", slow_disk_is_called_slow},
-    {"members whose disks are all slow elect a leader", slow_disks_elect},
+    {"members elect a leader although a majority needs slow disks", slow_disks_elect},
     {"a leader steps down if nobody has space for its inherited tail", stuck_tail_is_given_up},
     {"… or for applying it", tail_leaves_space_to_apply},
+    {"… also if a second member holds that tail", tail_with_two_holders},
     {"a leader hands over if a snapshot waits for its hung flush", hung_flush_withholds_snapshot},
     {"a leader names what keeps writes from committing", obstacles_are_named},
     {"… which is forgotten when another member leads", former_leader_is_not_blocked},
