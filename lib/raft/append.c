@@ -3,7 +3,7 @@
  */
 #include "lib/raft/raft_internal.h"
 
-/* What a message says of its entries must hang together before anything is done with it. */
+/* Checks that a message describes its entries consistently, before anything acts on it. */
 static bool is_well_formed(const struct raft_message *m)
 {
     raft_index last = m->prev_index + m->entry_count;
@@ -48,8 +48,9 @@ static struct raft_message *reply_to(struct raft *r, const struct raft_message *
     return reply;
 }
 
-/* The hint lets the leader skip what cannot match: our last entry, up to its prev_index, whose term
- * is not over prev_term (§3.5). What we know to be committed matches in any case. */
+/* Refuses an append with a hint that lets the leader skip entries that cannot match. The hint is
+ * our last entry at or before prev_index whose term is at most prev_term (§3.5). It is never
+ * below our commit index, because committed entries always match. */
 static void refuse_append(struct raft *r, const struct raft_message *m)
 {
     raft_index hint = 0;
@@ -67,8 +68,9 @@ static void refuse_append(struct raft *r, const struct raft_message *m)
                        raft_terms_at(&r->terms, m->prev_index), m->prev_term, hint);
 }
 
-/* Its log contradicts what is committed here, which no leader's does (§3.6.3), or what itself has
- * sent in this term, which it never takes back (§3.5): refused, nothing touched. */
+/* Refuses an append without changing the log. The append contradicts either an entry that is
+ * committed here, which no leader's log does (§3.6.3), or an entry that the same leader sent
+ * earlier in this term, which a leader never retracts (§3.5). */
 static void refuse_contradiction(struct raft *r, const struct raft_message *m, raft_index at)
 {
     raft_trace_add(r, TRACE_APPEND_CONTRADICTS, m->from, at, r->verified, 0, 0);
@@ -79,8 +81,8 @@ static void refuse_contradiction(struct raft *r, const struct raft_message *m, r
     reply->hint_term = raft_terms_at(&r->terms, r->commit);
 }
 
-/* Appends the message's entries from `first` on; as many as there is room for the runs of. Returns
- * the last index that the log now shares with the message. */
+/* Appends the message's entries from `first` on, for as long as the table of runs has space.
+ * Returns the last index that the log now shares with the message. */
 static raft_index extend(struct raft *r, const struct raft_message *m, raft_index first)
 {
     raft_index last = m->prev_index + m->entry_count;
@@ -108,9 +110,10 @@ static raft_index extend(struct raft *r, const struct raft_message *m, raft_inde
     return last;
 }
 
-/* Takes over the entries that are not there yet; what conflicts goes first, with all after it. An
- * entry that is there and equal is left alone, and so is what follows it: the message may be an old
- * one. False: it contradicts what stands fast. */
+/* Stores the entries that the log does not have yet, after truncating the log at the first
+ * conflict. If there is no conflict, nothing is truncated, not even entries beyond the end of
+ * the message, because the message may be an old one. Returns false, having refused the append,
+ * if it contradicts an entry that is committed or already verified. */
 static bool take_entries(struct raft *r, const struct raft_message *m, raft_index *verified)
 {
     raft_index first = m->prev_index + 1, last = m->prev_index + m->entry_count;
@@ -167,8 +170,8 @@ int raft_append_receive(struct raft *r, const struct raft_message *m)
         return 0;
     if (r->verified < verified)
         r->verified = verified;
-    /* §3.5: what the leader has committed is committed here as far as this leader has verified that
-     * our log is its own; what lies behind that may yet be replaced. */
+    /* §3.5: adopt the leader's commit index only as far as this leader has verified that our log
+     * matches its own. Later entries may still be replaced. */
     raft_commit_to(r, m->commit < r->verified ? m->commit : r->verified);
     raft_trace_add(r, TRACE_APPEND_TAKEN, m->from, m->prev_index, m->entry_count, verified,
                    r->commit);

@@ -1,12 +1,13 @@
 /*
- * One configuration as a value: lookup, validity, and the steps between configurations (§4.1,
- * §4.3). Which one is in force is membership.c's.
+ * Operations on a single configuration: lookup, validation, and the transitions between
+ * configurations (§4.1, §4.3). membership.c tracks which configuration is in effect.
  */
 #include <string.h>
 
 #include "lib/raft/raft_internal.h"
 
-/* c->count: none. To look at all of so few is quicker than a branch that cannot be foreseen. */
+/* Returns c->count if `id` is absent. With so few members, scanning them all is faster than an
+ * unpredictable branch that exits early. */
 static uint32_t position_of(const struct raft_configuration *c, raft_id id)
 {
     uint32_t at = c->count;
@@ -66,7 +67,7 @@ bool raft_configuration_valid(const struct raft_configuration *c)
     return (seen & RAFT_VOTER) && c->joint == ((seen & RAFT_VOTER_OLD) != 0);
 }
 
-/* Byte by byte the same for equal configurations, padding included. */
+/* Copies of equal configurations are identical byte for byte, including padding. */
 void raft_configuration_copy(struct raft_configuration *to, const struct raft_configuration *from)
 {
     memset(to, 0, sizeof(*to));
@@ -90,7 +91,8 @@ bool raft_configuration_insert(struct raft_configuration *c, struct raft_member 
     return true;
 }
 
-/* Nobody replaces a member that is gone: the learner is promoted all the same. */
+/* A learner that was to replace the removed member no longer replaces any, but is still
+ * promoted. */
 void raft_configuration_remove(struct raft_configuration *c, raft_id id)
 {
     uint32_t kept = 0;
@@ -106,7 +108,8 @@ void raft_configuration_remove(struct raft_configuration *c, raft_id id)
     c->count = kept;
 }
 
-/* C_new becomes C_old as well; the caller then changes who has RAFT_VOTER (§4.3). */
+/* Makes the current voters C_old as well as C_new. The caller then changes which members have
+ * RAFT_VOTER (§4.3). */
 void raft_configuration_enter_joint(struct raft_configuration *c)
 {
     ASSERT(!c->joint);
@@ -116,7 +119,7 @@ void raft_configuration_enter_joint(struct raft_configuration *c)
             c->members[i].flags |= RAFT_VOTER_OLD;
 }
 
-/* C_old goes: those that voted only there leave the cluster (§4.3). */
+/* Drops C_old. Members that were voters only in C_old leave the cluster (§4.3). */
 void raft_configuration_leave_joint(struct raft_configuration *c)
 {
     ASSERT(c->joint);

@@ -1,12 +1,13 @@
 /*
- * Elections: pre-vote (§9.6), votes (§3.4, §3.6.1), refusing them while a leader is heard (§4.2.3),
- * and becoming a follower (§3.3).
+ * Elections: pre-vote (§9.6), voting (§3.4, §3.6.1), refusing votes while in contact with a
+ * leader (§4.2.3), and becoming a follower (§3.3).
  */
 #include "lib/raft/raft_internal.h"
 
 /* ---- terms and followers ---- */
 
-/* Replies promised in the earlier term, and reads begun in it, end here: their truth ended too. */
+/* Deferred replies and reads in progress are valid only in the term in which they began, so they
+ * are refused and dropped here. */
 static void enter_term(struct raft *r, raft_term term, raft_id vote)
 {
     ASSERT(term > r->term);
@@ -31,7 +32,8 @@ static void forget_votes(struct raft *r)
     r->waits_for_vote = r->transferring = false;
 }
 
-/* Follower of `leader` (0: of nobody known) in `term`, which is ours or a later one (§3.3). */
+/* Becomes a follower of `leader` (0 if unknown) in `term`, which is the current term or a later
+ * one (§3.3). */
 void raft_election_follow(struct raft *r, raft_term term, raft_id leader)
 {
     bool was_follower = r->state == RAFT_FOLLOWER;
@@ -55,7 +57,8 @@ void raft_election_follow(struct raft *r, raft_term term, raft_id leader)
     raft_transfer_led(r);
 }
 
-/* A random timeout from [1, 2) times the minimum, drawn anew each time, splits few votes (§3.4). */
+/* Each timeout is drawn afresh from [1, 2) times the minimum, which makes split votes rare
+ * (§3.4). */
 void raft_election_rest(struct raft *r)
 {
     uint64_t minimum = r->options.election_timeout_us;
@@ -63,8 +66,9 @@ void raft_election_rest(struct raft *r)
     r->election_due_us = r->now_us + r->election_timeout_us;
 }
 
-/* The leader of our term was heard: no election, and no vote for anybody else, for a minimum
- * election timeout from now (§4.2.3); the leader may found its lease on that (§6.4.1). */
+/* Records contact with the leader of our term. For one minimum election timeout from now, this
+ * node neither campaigns nor votes for another node (§4.2.3). The leader may base its read lease
+ * on this promise (§6.4.1). */
 void raft_election_heard(struct raft *r, raft_id leader)
 {
     r->contact_us = r->now_us;
@@ -73,28 +77,30 @@ void raft_election_heard(struct raft *r, raft_id leader)
     r->election_due_us = r->now_us + r->election_timeout_us;
 }
 
-/* Whether a vote would break what we promised by answering a leader, or may have promised before
- * we were started (§4.2.3). A leader that asks for the election itself takes its lease back first
- * (§6.4.1), so that one is let through. */
+/* Returns true if granting this vote would break the promise that we made by answering a leader,
+ * or may have made before we restarted (§4.2.3). An election that the leader itself requested is
+ * exempt, because the leader gives up its read lease first (§6.4.1). */
 bool raft_election_promised(const struct raft *r, const struct raft_message *request)
 {
     if (request->type == RAFT_VOTE && request->transfer)
         return false;
-    if (r->state == RAFT_LEADER) /* by check-quorum it has heard a majority lately (§6.2) */
+    /* Check-quorum ensures that a leader has heard from a majority recently (§6.2). */
+    if (r->state == RAFT_LEADER)
         return true;
     return r->now_us < r->promise_until_us && request->from != r->promise_to;
 }
 
-/* ---- what an older copy of a disk owes ---- */
+/* ---- entries lost by a rolled-back disk ---- */
 
 static bool is_shorter(raft_term term, raft_index index, raft_term than_term, raft_index than_index)
 {
     return term < than_term || (term == than_term && index < than_index);
 }
 
-/* We had acknowledged entries that our disk has no more, and the leader may have committed them by
- * that. So we vote as who still had them would: every log that has them all reaches, in the
- * leader's term or a later one, as far as they did. */
+/* The leader reports that our disk no longer has entries that we acknowledged, and it may have
+ * committed them on the strength of that acknowledgement. We must therefore vote as if we still
+ * had them. Any log that contains them all ends at or after lost_up_to in the leader's term, or
+ * in a later term, so we refuse candidates whose logs are less up to date than that. */
 void raft_election_has_lost(struct raft *r, const struct raft_message *m)
 {
     raft_term term = raft_terms_at(&r->terms, r->durable);
@@ -103,7 +109,7 @@ void raft_election_has_lost(struct raft *r, const struct raft_message *m)
         return;
     r->lost_term = m->term;
     r->lost_index = m->lost_up_to;
-    r->out.hard_state = true; /* started again it is to know it still */
+    r->out.hard_state = true; /* the restriction must survive a restart */
     raft_trace_add(r, TRACE_OWES, m->from, m->lost_up_to, r->terms.last, 0, 0);
 }
 
@@ -120,14 +126,21 @@ void raft_election_repaid(struct raft *r)
     r->out.hard_state = true;
 }
 
-/* ---- who may stand ---- */
+/* ---- eligibility to campaign ---- */
 
-/* A voter of the latest configuration; or of the one before while the latest, which drops us, is
- * not known to be committed: perhaps nobody else has its entry, and those who need our vote by the
- * one before cannot get it, their logs being behind ours. Or a learner in just that place: by a
- * configuration that we have not, or have no more, a candidate needs our vote, and its log is
- * behind ours. We lead only to commit what we have, and do not count ourselves (§4.2.2,
- * figure 4.6). */
+/*
+ * Returns true if the configurations allow this node to campaign. There are three cases:
+ * - It is a voter in the latest configuration.
+ * - It is a learner, and a candidate whose log is behind ours needs our vote. That candidate
+ *   uses a configuration that we do not have, or no longer have, in which we are a voter.
+ * - It is a voter in the previous configuration, and the latest one, which removes it, is not
+ *   known to be committed. We may be the only node with that entry. Candidates that need our
+ *   vote under the previous configuration then cannot get it, because their logs are behind
+ *   ours.
+ *
+ * In the last two cases the node leads only to commit its entries, and does not count itself in
+ * majorities (§4.2.2, figure 4.6).
+ */
 static bool is_needed(const struct raft *r)
 {
     const struct raft_configurations *all = &r->configurations;
@@ -139,9 +152,9 @@ static bool is_needed(const struct raft *r)
            raft_configuration_is_voter(&all->items[all->count - 2], r->options.id);
 }
 
-/* A member does not campaign if it was removed, cannot write, lacks entries that it once had, or
- * has no room for the run of a new term. A member whose state has diverged campaigns only to pass
- * its log on: see count_on. */
+/* A member does not campaign if it was removed, cannot write, lacks entries that it once had or
+ * knows to be committed, or has no space for the run of a new term. A member whose state has
+ * diverged campaigns only to replicate its log to the others: see count_on. */
 bool raft_election_eligible(const struct raft *r)
 {
     return is_needed(r) && !raft_removed(r) && !r->stalled && (!r->diverged || r->counted_on) &&
@@ -179,7 +192,7 @@ static void ask_voters(struct raft *r, enum raft_message_type type, raft_term te
     }
 }
 
-/* Pre-vote: would a majority vote for us? Our term stays until it would (§9.6). */
+/* Asks whether a majority would vote for us. Our term does not increase until it would (§9.6). */
 static void start_pre_vote(struct raft *r)
 {
     r->state = RAFT_PRE_CANDIDATE;
@@ -194,8 +207,10 @@ static void start_pre_vote(struct raft *r)
         ask_voters(r, RAFT_PRE_VOTE, r->term + 1);
 }
 
-/* A new term with our own vote (§3.4). It counts, and others are asked for theirs, once it is
- * durable: a vote given to a candidate that forgot its term could elect its shorter log (§3.8). */
+/* Starts a new term and votes for ourselves (§3.4). The vote counts, and other votes are
+ * requested, only once it is durable. Otherwise a candidate could crash, forget its term,
+ * campaign in it again with a shorter log, and be elected by a vote that was granted before the
+ * crash (§3.8). */
 void raft_election_start(struct raft *r, bool transfer)
 {
     ASSERT(r->state != RAFT_LEADER);
@@ -208,8 +223,9 @@ void raft_election_start(struct raft *r, bool transfer)
     raft_trace_add(r, TRACE_CAMPAIGNS, 0, r->terms.last, raft_terms_last(&r->terms), transfer, 0);
 }
 
-/* The voters are asked only now, so the timeout begins again. Their disks may be as slow as ours:
- * they get the time that our vote took in addition, up to a limit. */
+/* The votes are requested only now, so the election timer restarts. The voters' disks may be as
+ * slow as ours, so the timeout is extended by the time that our own vote took to become durable,
+ * up to a limit. */
 static void await_votes(struct raft *r)
 {
     uint64_t took_us = r->now_us - (r->election_due_us - r->election_timeout_us);
@@ -231,9 +247,10 @@ void raft_election_persisted(struct raft *r)
         await_votes(r);
 }
 
-/* A member that knows of committed entries which it lacks does not campaign, so a diverged member
- * that has them is never asked for its vote, and cannot learn in count_on that it is needed. It
- * therefore concludes the same when the others have elected nobody for long. */
+/* A member that knows that it lacks committed entries does not campaign. A diverged member that
+ * has those entries may thus never be asked for its vote, and cannot learn in count_on that its
+ * log is needed. It therefore assumes so when no leader has been elected for several election
+ * timeouts. */
 static void count_leaderless(struct raft *r)
 {
     enum { PATIENCE_TIMEOUTS = 6 };
@@ -264,7 +281,7 @@ void raft_election_tick(struct raft *r)
         raft_election_rest(r);
 }
 
-/* ---- votes asked of us ---- */
+/* ---- answering vote requests ---- */
 
 /* §3.6.1: the voter's log must not be more up to date than the candidate's. */
 static bool is_up_to_date(const struct raft *r, const struct raft_message *m)
@@ -311,8 +328,8 @@ static bool judge(struct raft *r, const struct raft_message *m, bool is_free)
     return false;
 }
 
-/* Granting changes nothing here: neither term, vote nor timeout (§9.6). A refusal tells our term,
- * so that a candidate after it can take it over. */
+/* Granting a pre-vote changes neither our term, our vote nor our timer (§9.6). A refusal carries
+ * our term, so that a candidate in an earlier term can adopt it. */
 void raft_election_pre_vote(struct raft *r, const struct raft_message *m)
 {
     bool is_free = m->term > r->term ||
@@ -326,14 +343,14 @@ void raft_election_pre_vote(struct raft *r, const struct raft_message *m)
     }
 }
 
-/* In our own term. One vote a term, first come first served, the same candidate again the same
- * answer (§3.4); a member that is no voter answers too, since a configuration that it has not seen
- * may count on it (§4.1). */
+/* Handles a vote request. A node grants one vote per term, to the first acceptable candidate,
+ * and grants it again if that candidate repeats the request (§3.4). A non-voter answers too,
+ * because a configuration that it has not seen yet may have made it a voter (§4.1). */
 void raft_election_vote(struct raft *r, const struct raft_message *m)
 {
     bool is_free = r->vote == m->from || (r->vote == 0 && r->leader == 0);
     if (!judge(r, m, is_free)) {
-        raft_refuse(r, m); /* binds us to nothing: no need to wait for the disk */
+        raft_refuse(r, m); /* a refusal promises nothing, so it need not wait for the disk */
         return;
     }
     if (r->vote == 0) {
@@ -346,11 +363,11 @@ void raft_election_vote(struct raft *r, const struct raft_message *m)
                    raft_terms_last(&r->terms));
     if (r->state != RAFT_FOLLOWER)
         raft_election_follow(r, r->term, 0);
-    raft_election_rest(r); /* §3.4: granting a vote puts our own candidacy off */
+    raft_election_rest(r); /* §3.4: granting a vote postpones our own campaign */
     raft_persist_defer(r, m, 0);
 }
 
-/* ---- votes given to us ---- */
+/* ---- counting votes ---- */
 
 static bool tally(struct raft *r, const struct raft_message *m)
 {
@@ -362,8 +379,10 @@ static bool tally(struct raft *r, const struct raft_message *m)
     return result == RAFT_VOTE_WON;
 }
 
-/* Granted ones bear the term that we asked for, one after ours; refusals the voter's, which is
- * ours here. Several campaigns may fall into one term, and a new one waits for a new timeout. */
+/* A granted pre-vote carries the term that we proposed, which is ours plus one. A refusal
+ * carries the voter's term, which equals ours if it gets this far. Several pre-vote rounds can
+ * occur in one term, each with a new timer, so replies to requests sent before the current timer
+ * started are ignored. */
 void raft_election_pre_vote_reply(struct raft *r, const struct raft_message *m)
 {
     raft_term expected = m->granted ? r->term + 1 : r->term;

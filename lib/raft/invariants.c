@@ -1,6 +1,6 @@
 /*
- * What must hold of one state, and of a step from one state to the next (after LogCabin's
- * RaftConsensusInvariants). The simulator and the tests ask after every event.
+ * The invariants of a single state, and of a step from one state to the next (modelled on
+ * LogCabin's RaftConsensusInvariants). The simulator and the tests check them after every event.
  */
 #include <string.h>
 
@@ -49,7 +49,8 @@ static const char *check_each_configuration(const struct raft_configurations *al
     return NULL;
 }
 
-/* They are in order: so the last one and the second speak for the rest. */
+/* The configurations are known to be in order, so checking the second and the last covers them
+ * all. */
 static const char *check_configurations(const struct raft *r)
 {
     const struct raft_configurations *all = &r->configurations;
@@ -127,7 +128,7 @@ static const char *check_follower(const struct raft *r, uint32_t position)
     return NULL;
 }
 
-/* Counted, where the core sorts. */
+/* This counts voters, whereas the core sorts them, so that the check is independent. */
 static bool majority_has_more(const struct raft *r, uint32_t flag, raft_index than)
 {
     const struct raft_configuration *c = raft_latest(r);
@@ -142,7 +143,8 @@ static bool majority_has_more(const struct raft *r, uint32_t flag, raft_index th
     return have > voters / 2;
 }
 
-/* A majority, while joint of both sets, has an entry of this term that is not committed. */
+/* Returns true if a majority (both majorities, in a joint configuration) has an entry of this
+ * term that is not committed. */
 static bool is_commit_behind(const struct raft *r)
 {
     raft_index than = r->commit < r->noop ? r->noop - 1 : r->commit;
@@ -150,7 +152,8 @@ static bool is_commit_behind(const struct raft *r)
            (!raft_latest(r)->joint || majority_has_more(r, RAFT_VOTER_OLD, than));
 }
 
-/* Whether a majority of these voters has confirmed the round, and promised its vote until then. */
+/* Returns true if a majority of the voters with `flag` has confirmed `round`, and a majority has
+ * promised not to vote for another node before `until_us`. */
 static bool majority_answers(const struct raft *r, uint32_t flag, uint64_t round, uint64_t until_us)
 {
     const struct raft_configuration *c = raft_latest(r);
@@ -166,7 +169,7 @@ static bool majority_answers(const struct raft *r, uint32_t flag, uint64_t round
     return voters == 0 || (confirm > voters / 2 && promise > voters / 2);
 }
 
-/* Reads are founded on what both majorities of a joint configuration have said. */
+/* Reads must rest on the replies of both majorities of a joint configuration. */
 static bool majorities_answer(const struct raft *r)
 {
     uint64_t round = raft_quorum(r, RAFT_QUORUM_ROUND);
@@ -189,7 +192,7 @@ static const char *check_leader(const struct raft *r)
         if (broken)
             return broken;
     }
-    /* No match index is over the last. */
+    /* No match index exceeds the last index, so a fully committed log needs no count. */
     REQUIRE(r->commit == r->terms.last || !is_commit_behind(r),
             "commit index is advanced where it can be");
     REQUIRE(!raft_leader_ready(r) || !raft_latest(r)->joint || raft_latest(r)->index > r->commit,
@@ -218,7 +221,7 @@ static const char *check_state(const struct raft *r)
     return NULL;
 }
 
-/* All but what the runs and the configurations are by themselves. */
+/* Checks everything except the internal consistency of the runs and of the configurations. */
 static const char *check_relations(const struct raft *r)
 {
     const char *broken = check_log(r);
@@ -256,7 +259,8 @@ static size_t configuration_bytes(const struct raft_configuration *c)
     return offsetof(struct raft_configuration, members) + c->count * sizeof(c->members[0]);
 }
 
-/* Whether the logs agree from what both know up to `last`. `same`: their runs are. */
+/* Returns true if the logs agree from the later of their snapshots up to `last`. `same` says
+ * that their runs are known to be identical. */
 static bool agree_up_to(const struct raft_terms *a, const struct raft_terms *b, raft_index last,
                         bool same)
 {
@@ -290,13 +294,14 @@ static bool same_configurations(const struct raft_configurations *a,
     return true;
 }
 
-/* Or what it has lost of that, and owes. */
+/* Returns the match index, or the index that the follower had acknowledged before its disk was
+ * rolled back if that is higher. */
 static raft_index matched(const struct raft_follower *f)
 {
     return f->lost_up_to > f->match ? f->lost_up_to : f->match;
 }
 
-/* Positions change with the configuration only. */
+/* Position `likely` is tried first, because positions change only with the configuration. */
 static raft_index match_of(const struct raft *r, raft_id id, uint32_t likely)
 {
     if (likely < r->follower_count && r->followers[likely].id == id)
@@ -380,8 +385,9 @@ const char *raft_invariant_step(const struct raft *before, const struct raft *af
     return check_step(before, after, same_runs(&before->terms, &after->terms));
 }
 
-/* By induction: the state before was looked at, so what is in it and has not changed need not be
- * looked at again by itself. What it has to do with the rest is. */
+/* This works by induction. The previous state has been checked, so runs and configurations that
+ * have not changed need no check of their own. Their relations to the rest of the state are
+ * checked again. */
 const char *raft_invariant_next(const struct raft *before, const struct raft *after)
 {
     bool same_log = same_runs(&before->terms, &after->terms);

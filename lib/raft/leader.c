@@ -1,23 +1,25 @@
 /*
- * The leader's life: its no-op, heartbeats, check-quorum, proposals, and what follows every event.
+ * The leader: its initial no-op, heartbeats, check-quorum, proposals, and the work that follows
+ * every event.
  */
 #include <string.h>
 
 #include "lib/raft/raft_internal.h"
 
-/* A diverged leader has so many election timeouts to commit its no-op. It cannot lead until then
- * without a limit: a follower may need a snapshot, which only another leader can send. */
+/* A diverged leader has this many election timeouts to commit its no-op. The limit is needed
+ * because a follower may require a snapshot, which only another leader can send. */
 enum { DIVERGED_TIMEOUTS = 4 };
 
 static void follow_previous_configuration(struct raft *r)
 {
-    /* Who was dropped by the latest configuration may not have learnt it from our predecessor. */
+    /* Members that the latest configuration removes may not have been notified by the previous
+     * leader. */
     const struct raft_configurations *all = &r->configurations;
     if (all->count > 1 && raft_latest(r)->index > r->commit)
         raft_progress_sync(r, &all->items[all->count - 2]);
 }
 
-/* A no-op of our own term lets everything before it commit (§3.6.2, §6.4). */
+/* Committing a no-op of our own term also commits all earlier entries (§3.6.2, §6.4). */
 void raft_leader_start(struct raft *r)
 {
     ASSERT(r->state == RAFT_CANDIDATE && r->vote == r->options.id);
@@ -48,7 +50,8 @@ void raft_leader_stop(struct raft *r)
         MARK(STOPS_JOINT);
     if (r->transfer_to != 0)
         MARK(STOPS_TRANSFER);
-    /* Our own vote was part of the lease under which reads may still be on their way (§6.4.1). */
+    /* Reads may still be in progress under our read lease, and our own vote was part of that
+     * lease. We must therefore not vote until it expires (§6.4.1). */
     uint64_t read_lease_until_us = raft_read_lease_until_us(r);
     if (read_lease_until_us != UINT64_MAX && read_lease_until_us > r->promise_until_us) {
         r->promise_until_us = read_lease_until_us;
@@ -64,11 +67,12 @@ void raft_leader_stop(struct raft *r)
     r->read_lease_void = false;
     r->leader = 0;
     r->leaderless_timeouts = 0;
-    if (r->diverged) /* it campaigns again only if another candidate still lacks its entries */
+    if (r->diverged) /* It campaigns again only if the other members still need its log. */
         r->counted_on = false;
 }
 
-/* May overtake appends, so it never bears a commit index that this follower may not have (§3.5). */
+/* A heartbeat may overtake appends, so its commit index never exceeds what this follower is
+ * known to have (§3.5). */
 void raft_leader_heartbeat(struct raft *r, struct raft_follower *f)
 {
     struct raft_message *m = raft_send(r, RAFT_HEARTBEAT, f->id);
@@ -95,18 +99,20 @@ static void heartbeat_all(struct raft *r)
         }
         raft_leader_heartbeat(r, f);
     }
-    r->read_due_us = 0; /* all are asked */
+    r->read_due_us = 0; /* the round has now been sent to every follower */
     r->heartbeat_due_us = r->now_us + r->options.heartbeat_interval_us;
 }
 
-/* When a majority has not answered for an election timeout; never, if nobody else is needed. */
+/* The check is due when a majority has not replied for an election timeout. It is never due if
+ * the leader alone is a majority. */
 void raft_leader_await_quorum(struct raft *r)
 {
     uint64_t heard = raft_quorum(r, RAFT_QUORUM_CONTACT);
     r->quorum_due_us = heard == UINT64_MAX ? heard : heard + r->options.election_timeout_us;
 }
 
-/* §6.2: a leader without a quorum steps down. Answers that came meanwhile have put that off. */
+/* §6.2: a leader that has lost contact with a majority steps down. The deadline is recomputed
+ * first, because replies may have arrived since it was set. */
 static bool has_quorum(struct raft *r)
 {
     if (r->now_us >= r->quorum_due_us)
@@ -159,8 +165,8 @@ int raft_leader_propose(struct raft *r, uint32_t count)
         return ERR_NO_LEADER;
     if (count == 0)
         return ERR_BAD_REQUEST;
-    /* §3.10: while leadership is handed over, and while we lead only to end our own removal
-     * (§4.2.2), a new entry's outcome would be unknown. */
+    /* Refuse proposals during a leadership transfer (§3.10), and while we lead only to commit
+     * our own removal (§4.2.2), because the outcome of a new entry would be unknown. */
     if (raft_handing_over(r) || !raft_configuration_is_voter(raft_latest(r), r->options.id))
         return ERR_AGAIN;
     uint64_t waiting = r->terms.last - r->commit;
@@ -174,8 +180,9 @@ int raft_leader_propose(struct raft *r, uint32_t count)
     return 0;
 }
 
-/* A leader never serves beside a disk that hangs, or from a state that diverged: the best voter
- * takes over, within a heartbeat. The only voter has nobody to hand over to. */
+/* A leader must not keep serving with a hung disk or a diverged state, so it transfers
+ * leadership to the best voter within one heartbeat interval. A sole voter has no successor and
+ * stays leader. */
 void raft_leader_withhold(struct raft *r)
 {
     if (r->state == RAFT_FOLLOWER)
@@ -186,7 +193,8 @@ void raft_leader_withhold(struct raft *r)
         r->handover_due_us = r->now_us + r->options.heartbeat_interval_us;
 }
 
-/* Whom the latest configuration dropped is told as soon as that is committed and arrived. */
+/* Notifies each removed member as soon as the configuration that removes it is committed and the
+ * member has stored it. */
 static void tell_leaving(struct raft *r)
 {
     for (uint32_t i = raft_latest(r)->count; i < r->follower_count; i++) {

@@ -1,17 +1,17 @@
 /*
- * The terms of the log as runs of equal terms: all that consensus needs of it. Payloads are the
- * replica's.
+ * The terms of the log, stored as runs of entries with equal terms. Consensus needs nothing else
+ * from the log; the replica keeps the payloads.
  */
 #include <string.h>
 
 #include "lib/raft/raft_internal.h"
 
-/* Position of the run that holds `index`, which is in the log. */
+/* Returns the position of the run that contains `index`, which must be in the log. */
 static uint32_t run_of(const struct raft_terms *t, raft_index index)
 {
     uint32_t low = 0, high = t->run_count - 1;
     if (index >= t->runs[high].first)
-        return high; /* nearly always: the end of the log */
+        return high; /* the common case: the end of the log */
     while (low < high) {
         uint32_t middle = (low + high + 1) / 2;
         if (t->runs[middle].first <= index)
@@ -71,7 +71,7 @@ void raft_terms_append(struct raft_terms *t, raft_term term, raft_index count)
     t->last += count;
 }
 
-/* What falls out of use is cleared, so that equal states are equal bytes. */
+/* Unused runs are cleared, so that equal states have equal bytes. */
 static void clear_runs(struct raft_terms *t, uint32_t from, uint32_t count)
 {
     memset(&t->runs[from], 0, count * sizeof(t->runs[0]));
@@ -120,7 +120,7 @@ raft_index raft_terms_conflict(const struct raft_terms *t, raft_index first, raf
     for (uint32_t i = 0; i < run_count; i++) {
         raft_index from = runs[i].first > first ? runs[i].first : first;
         raft_index to = i + 1 < run_count ? runs[i + 1].first - 1 : last;
-        while (from <= to) { /* over our own runs within this one */
+        while (from <= to) { /* visit each of our runs that overlaps runs[i] */
             if (from > t->last)
                 return from;
             uint32_t own = run_of(t, from);

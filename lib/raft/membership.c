@@ -1,11 +1,14 @@
 /*
- * The configuration in force, from log and snapshot, and how it changes (§4).
+ * The configuration in effect, as given by the log and the snapshot, and how it changes (§4).
  *
- *     ADD_LEARNER, PROMOTE of one that lags, REMOVE of a learner:  C ------------------------> C'
- *     PROMOTE, REMOVE of a voter, a caught-up learner's turn:      C --> C_old,new (joint) --> C_new
+ *     adding, removing or marking a learner:     C ------------------------> C'
+ *     promoting a learner, or removing a voter:  C --> C_old,new (joint) --> C_new
  *
- * A configuration is in force from when it is appended (§4.1). Everything that is still to happen
- * stands in it (joint, RAFT_AUTO_PROMOTE, `replaces`), so the leader of any term goes on with it.
+ * PROMOTE of a learner that has not caught up only marks it with RAFT_AUTO_PROMOTE.
+ *
+ * A configuration takes effect when it is appended (§4.1). It records all remaining steps of a
+ * change (`joint`, RAFT_AUTO_PROMOTE and `replaces`), so the leader of any later term can
+ * complete the change.
  */
 #include <string.h>
 
@@ -36,8 +39,8 @@ void raft_membership_reset(struct raft *r, const struct raft_configuration *c)
     note_self(r, c);
 }
 
-/* A leader appends one only when all before it are committed (§4.1), so at most the last one of any
- * log is ever rolled back, and the oldest can go. */
+/* A leader appends a configuration only when all earlier ones are committed (§4.1). Only the
+ * last configuration in a log can therefore be rolled back, and it is safe to drop the oldest. */
 void raft_membership_push(struct raft *r, const struct raft_configuration *c)
 {
     struct raft_configurations *all = &r->configurations;
@@ -54,8 +57,9 @@ void raft_membership_push(struct raft *r, const struct raft_configuration *c)
                    raft_configuration_voters(c, RAFT_VOTER_OLD), c->count);
 }
 
-/* §4.1: the entry is gone, so the configuration before it is in force again. Who was a member by it
- * alone was none: the core forgets that, or it would take what is committed without it for its
+/* §4.1: when a configuration entry is truncated, the previous configuration takes effect again.
+ * A node that appeared only in the truncated configuration was never a member. was_member is
+ * therefore recomputed, or the node would mistake a committed configuration without it for its
  * removal. */
 void raft_membership_truncate(struct raft *r, raft_index from)
 {
@@ -100,8 +104,8 @@ const struct raft_configuration *raft_configuration_at(const struct raft *r, raf
     return NULL;
 }
 
-/* After a start the commit index may lie before all that are kept; the oldest is committed all the
- * same, since there are later ones. */
+/* After a restart, the commit index may be lower than the index of every retained configuration.
+ * The oldest is committed nevertheless, because later ones exist. */
 const struct raft_configuration *raft_configuration_committed(const struct raft *r)
 {
     const struct raft_configuration *c = raft_configuration_at(r, r->commit);
@@ -113,10 +117,11 @@ bool raft_change_pending(const struct raft *r)
     return raft_latest(r)->joint || raft_latest(r)->index > r->commit;
 }
 
-/* ---- are we still in it? ---- */
+/* ---- removal of this node ---- */
 
-/* A later configuration with us takes it back, though the latest be one without us again: that is
- * not committed, or it would be the removal that we know of. */
+/* A later configuration that includes this node cancels the removal, even if the latest
+ * configuration excludes it again. The latest cannot be known to be committed, or r->removed
+ * would already point to it. */
 bool raft_removed(const struct raft *r)
 {
     const struct raft_configurations *all = &r->configurations;
@@ -142,8 +147,8 @@ static void set_removed(struct raft *r, raft_index index, bool told)
         raft_election_follow(r, r->term, 0);
 }
 
-/* Who reads the log from its beginning meets configurations from before its time: those say
- * nothing, so only one who was a member has been removed. */
+/* A node that replays the log from its beginning sees configurations from before it was added.
+ * Those do not imply a removal, so only a node that has been a member can be removed. */
 void raft_membership_notice(struct raft *r)
 {
     if (!r->was_member || raft_configuration_find(raft_latest(r), r->options.id))
@@ -153,8 +158,9 @@ void raft_membership_notice(struct raft *r)
         set_removed(r, c->index, false);
 }
 
-/* From one who knows more: we missed our removal, or that it is committed. Nobody needs us then,
- * since a majority of those who stayed have it (§4.2.2). A later configuration knows better. */
+/* A better-informed peer reports our removal; we had missed either the entry or its commit. The
+ * cluster no longer needs us, because a majority of the remaining voters has that entry
+ * (§4.2.2). The report is ignored if we know a later configuration. */
 int raft_membership_told(struct raft *r, raft_index index)
 {
     const struct raft_configuration *latest = raft_latest(r);
@@ -166,7 +172,7 @@ int raft_membership_told(struct raft *r, raft_index index)
     return 0;
 }
 
-/* ---- the leader changes it ---- */
+/* ---- changes requested of the leader ---- */
 
 static void append_configuration(struct raft *r, struct raft_configuration *c)
 {
@@ -179,7 +185,8 @@ static void append_configuration(struct raft *r, struct raft_configuration *c)
     raft_transfer_check(r);
 }
 
-/* The joint configuration in which the learner has become a voter, and whom it replaces none. */
+/* Appends the joint configuration that makes the learner a voter and takes the vote from the
+ * member that it replaces, if any. */
 static void promote(struct raft *r, raft_id id)
 {
     struct raft_configuration c = *raft_latest(r);
@@ -221,7 +228,7 @@ static int promote_learner(struct raft *r, struct raft_configuration *c,
         return 0;
     }
     if (member->flags & RAFT_AUTO_PROMOTE)
-        return 0; /* it is going to be */
+        return 0; /* its promotion is already scheduled */
     member->flags |= RAFT_AUTO_PROMOTE;
     append_configuration(r, c);
     return 0;
@@ -235,7 +242,7 @@ static int remove_member(struct raft *r, struct raft_configuration *c,
         return ERR_NOT_FOUND;
     if (member->flags & RAFT_VOTER) {
         if (raft_configuration_voters(c, RAFT_VOTER) == 1)
-            return ERR_BAD_REQUEST; /* nobody could vote any more */
+            return ERR_BAD_REQUEST; /* no voter would remain */
         raft_configuration_enter_joint(c);
         member->flags &= ~(uint32_t)RAFT_VOTER;
     } else {
@@ -245,7 +252,8 @@ static int remove_member(struct raft *r, struct raft_configuration *c,
     return 0;
 }
 
-/* The new one learns first; the exchange then is one joint change (§4.2.1, §4.3). */
+/* The new member first catches up as a learner. A single joint change then swaps the two
+ * (§4.2.1, §4.3). */
 static int replace_member(struct raft *r, struct raft_configuration *c,
                           const struct raft_change *change)
 {
@@ -255,7 +263,8 @@ static int replace_member(struct raft *r, struct raft_configuration *c,
         return ERR_NOT_FOUND;
     if (change->new_id == 0 || change->new_id == change->id)
         return ERR_BAD_REQUEST;
-    /* Whom it is to replace already would stay without a word. */
+    /* If the new member is already due to replace another one, accepting this change would
+     * silently cancel that removal. */
     if (new && ((new->flags &RAFT_VOTER) || (new->replaces != 0 && new->replaces != change->id)))
         return ERR_CONFLICT;
     for (uint32_t i = 0; i < c->count; i++) {
@@ -265,7 +274,7 @@ static int replace_member(struct raft *r, struct raft_configuration *c,
     }
     struct raft_member member = {
         .id = change->new_id, .replaces = change->id, .flags = RAFT_AUTO_PROMOTE};
-    if (!(old->flags & RAFT_VOTER)) { /* a learner is just exchanged */
+    if (!(old->flags & RAFT_VOTER)) { /* a learner is swapped without a joint change */
         member.replaces = old->replaces;
         member.flags = old->flags | (new ? new->flags : 0);
         raft_configuration_remove(c, change->id);
@@ -279,7 +288,7 @@ static int replace_member(struct raft *r, struct raft_configuration *c,
     return 0;
 }
 
-/* Addresses are the replica's, so nothing changes that the core knows of. */
+/* The replica keeps the addresses, so the new configuration looks unchanged to the core. */
 static int move_member(struct raft *r, struct raft_configuration *c,
                        const struct raft_change *change)
 {
@@ -295,8 +304,9 @@ int raft_membership_change(struct raft *r, const struct raft_change *change)
         return ERR_NO_LEADER;
     if (change->id == 0)
         return ERR_BAD_REQUEST;
-    /* Not before an entry of our own term is committed: an earlier leader's change may be pending
-     * that our log has not, with a majority that ours does not overlap (Ongaro, raft-dev, 2015). */
+    /* No change may start before an entry of our own term is committed. An earlier leader may
+     * have appended a change that our log lacks, whose majority does not overlap with ours
+     * (Ongaro, raft-dev, 2015). */
     if (r->commit < r->noop || raft_handing_over(r))
         return ERR_AGAIN;
     if (raft_change_pending(r))
@@ -314,10 +324,10 @@ int raft_membership_change(struct raft *r, const struct raft_change *change)
     return ERR_BAD_REQUEST;
 }
 
-/* ---- what is due by the log ---- */
+/* ---- completing changes that the log records ---- */
 
-/* A leader without a vote in the configuration has led until that was committed; now the best of
- * those who have one takes over (§4.2.2). */
+/* A leader that is not a voter in the latest configuration leads only until that configuration
+ * is committed. It then transfers leadership to the best voter (§4.2.2). */
 static void retire(struct raft *r)
 {
     bool learner = raft_configuration_find(raft_latest(r), r->options.id) != NULL;
@@ -346,7 +356,7 @@ bool raft_membership_advance(struct raft *r)
 {
     if (r->commit < r->noop || raft_latest(r)->index > r->commit)
         return false;
-    if (raft_latest(r)->joint) { /* C_old,new is committed: C_new (§4.3) */
+    if (raft_latest(r)->joint) { /* C_old,new is committed, so append C_new (§4.3) */
         struct raft_configuration c = *raft_latest(r);
         raft_configuration_leave_joint(&c);
         append_configuration(r, &c);

@@ -1,8 +1,8 @@
 /*
- * A core in few bytes, for a search that keeps millions of them. What does not decide is left out,
- * and what only counts is counted from where it matters, so that cores that behave alike are equal
- * bytes: write numbers begin after the last durable one, rings at their first slot, and of times
- * nothing is kept but whether something waits for one.
+ * A compact serialization of a core, for the exhaustive search, which stores millions of them.
+ * Cores that behave alike should have equal bytes. Fields that affect no decision are therefore
+ * omitted, and counters are normalized: write numbers are relative to the last durable write,
+ * rings start at their first slot, and a timer is reduced to whether it is running.
  */
 #include <string.h>
 
@@ -19,7 +19,7 @@ struct unpack {
     bool bad;
 };
 
-/* ---- numbers, seven bits a byte, the lowest first ---- */
+/* ---- variable-length integers: seven bits per byte, lowest bits first ---- */
 
 static void put(struct pack *p, uint64_t v)
 {
@@ -132,7 +132,7 @@ enum {
 
 /* ---- packing ---- */
 
-/* Positions of the members in the order of their new ids. */
+/* Computes the positions of the members, sorted by their renamed ids. */
 static void order_of(const struct pack *p, const struct raft_configuration *c, uint32_t *order)
 {
     for (uint32_t i = 0; i < c->count; i++) {
@@ -329,7 +329,7 @@ static void get_follower(struct unpack *u, const struct raft *r, struct raft_fol
     for (uint32_t i = 0; i < f->inflight_count; i++)
         f->inflight[i] = get(u);
     f->contact_us = r->now_us;
-    if (f->inflight_count > 0) /* overdue */
+    if (f->inflight_count > 0) /* appends in flight count as overdue */
         f->inflight_since_us = r->now_us - 2 * r->options.election_timeout_us;
     if (f->round_target != 0)
         f->round_start_us = r->now_us;
@@ -384,7 +384,7 @@ static void get_terms(struct unpack *u, struct raft_terms *t)
     }
 }
 
-/* The times as raft.h says. */
+/* Sets the timers as described for raft_unpack in raft.h. */
 static void begin_clock(struct raft *r, const struct raft_options *options, uint64_t now_us)
 {
     r->options = *options;

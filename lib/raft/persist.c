@@ -1,6 +1,7 @@
 /*
- * Writes on their way to the disk, by number, and the replies that wait for them (§3.8: what a
- * reply promises is on stable storage before it is sent; §10.2.1: the leader writes in parallel).
+ * Tracks the numbered disk writes that are in flight, and the replies that wait for them.
+ * Whatever a reply promises is on stable storage before the reply is sent (§3.8). The leader
+ * writes to its own disk in parallel with replication (§10.2.1).
  */
 #include <string.h>
 
@@ -25,8 +26,9 @@ void raft_persist_write(struct raft *r, raft_index first, raft_index last)
     out->write_last = last;
 }
 
-/* The entries that are still being written from `from` on are not the log's any more: their
- * acknowledgement says nothing of what has come in their place, though the indexes be the same. */
+/* Writes in flight may contain entries at or after `from`, which are no longer part of the log.
+ * Their completion says nothing about the entries that replace them at the same indexes, so
+ * these writes and the deferred replies are lowered to from - 1. */
 void raft_persist_truncate(struct raft *r, raft_index from)
 {
     struct raft_output *out = &r->out;
@@ -64,7 +66,8 @@ void raft_persist_finish(struct raft *r, struct raft_update *update)
         r->hard_persist = update->persist;
     if (out->write_first == 0)
         return;
-    /* A full table joins the newest two: the older then counts only when the newer is durable. */
+    /* If the table is full, this write is merged with the previous one, which then counts as
+     * durable only when this one is. */
     if (r->write_count == (r->options.writes_max ? r->options.writes_max : RAFT_WRITES_MAX)) {
         MARK(WRITES_FULL);
         r->write_count--;
@@ -98,7 +101,7 @@ static void reply_to(struct raft *r, const struct raft_deferred *d, bool kept)
     m->promise_us = r->options.election_timeout_us;
 }
 
-/* Number of the write that makes term and vote of now durable. */
+/* Returns the number of the write that makes the current term and vote durable. */
 static uint64_t hard_number(const struct raft *r)
 {
     return r->out.hard_state ? r->persist_issued + 1 : r->hard_persist;
@@ -109,8 +112,8 @@ static bool is_durable(const struct raft *r, const struct raft_deferred *d)
     return r->persist_done >= d->persist && r->durable >= d->match;
 }
 
-/* A reply that must be true on disk: a vote granted, or an append accepted up to `match`. Both bind
- * us in the request's term, so term and vote must be durable in either case. */
+/* Sends a reply once what it asserts is durable: either a granted vote, or an append accepted up
+ * to `match`. Both commit us to the request's term, so both also wait for the term and vote. */
 void raft_persist_defer(struct raft *r, const struct raft_message *request, raft_index match)
 {
     bool is_vote = request->type == RAFT_VOTE;
@@ -155,8 +158,8 @@ static void release_durable(struct raft *r)
         clear_deferred(r, kept);
 }
 
-/* They answer what was asked in the term that ends, and say so: in the next one they would be taken
- * for answers to what is asked there. */
+/* Refuses the deferred replies while the old term is still current, so that they carry that
+ * term. If they were sent in the next term, they could be mistaken for replies to its requests. */
 void raft_persist_refuse_all(struct raft *r)
 {
     for (uint32_t i = 0; i < r->deferred_count; i++)
@@ -164,7 +167,7 @@ void raft_persist_refuse_all(struct raft *r)
     clear_deferred(r, 0);
 }
 
-/* ---- what has become durable ---- */
+/* ---- completed writes ---- */
 
 int raft_persist_done(struct raft *r, uint64_t persist)
 {
@@ -191,7 +194,8 @@ int raft_persist_done(struct raft *r, uint64_t persist)
     return 0;
 }
 
-/* Everything up to `index` is durable in a snapshot; without the tail nothing after it is left. */
+/* A snapshot has made everything up to `index` durable. Unless `keeps_tail` is set, the log has
+ * no entries after it. */
 void raft_persist_snapshot(struct raft *r, raft_index index, bool keeps_tail)
 {
     if (!keeps_tail) {

@@ -1,5 +1,5 @@
 /*
- * What the leader knows of each follower, and how much it may send it.
+ * What the leader knows about each follower, and the flow control of appends to it.
  *
  *            refused, unreachable, lost             accepted
  *     PIPELINE ------------------------> PROBE -----------------> PIPELINE
@@ -8,8 +8,9 @@
  *         +-------------> SNAPSHOT <------+  |
  *                            +---------------+---> PIPELINE: its log reaches ours after all
  *
- * PROBE: one append at a time, where the logs may meet (§3.5). PIPELINE: appends follow each other,
- * `inflight_max` at most without an answer (§10.2.1). SNAPSHOT: none (§5).
+ * In PROBE, the leader sends one append at a time to find the point where the logs match (§3.5).
+ * In PIPELINE, it sends appends without waiting for replies, with at most `inflight_max` in
+ * flight (§10.2.1). In SNAPSHOT, it sends no appends (§5).
  */
 #include <string.h>
 
@@ -48,7 +49,8 @@ void raft_progress_pipeline(const struct raft *r, struct raft_follower *f)
     f->paused = false;
     f->probe_last = 0;
     clear_inflight(f);
-    if (last > f->match) { /* the rest of the probe, which the replica has cut, is on its way */
+    /* The replica split the probe into several messages, and the rest are still in flight. */
+    if (last > f->match) {
         f->next = last + 1;
         f->inflight[0] = last;
         f->inflight_count = 1;
@@ -93,7 +95,7 @@ void raft_progress_sent(const struct raft *r, struct raft_follower *f, uint32_t 
     f->inflight[slot] = f->next - 1;
 }
 
-/* The replica may have cut one append into several, and one reply covers all before it. */
+/* Acknowledgements are cumulative, and may cover only part of an append that the replica split. */
 void raft_progress_acknowledged(const struct raft *r, struct raft_follower *f, raft_index match)
 {
     if (f->match < match) {
@@ -115,7 +117,7 @@ void raft_progress_acknowledged(const struct raft *r, struct raft_follower *f, r
         f->inflight_since_us = 0;
 }
 
-/* Its disk is an older copy: nothing that it has acknowledged counts any more. */
+/* The follower's disk was rolled back, so none of its earlier acknowledgements count any longer. */
 void raft_progress_lost(const struct raft *r, struct raft_follower *f)
 {
     if (f->lost_up_to < f->match)
@@ -137,10 +139,13 @@ bool raft_progress_answers(const struct raft *r, const struct raft_follower *f)
 
 /* ---- catching up (§4.2.1) ---- */
 
-/* A round replicates what the log held when it began; the next begins with what came meanwhile. A
- * learner whose last round took no longer than an election timeout may vote without holding up
- * commitment. When nothing came meanwhile the next round is empty, over at once, and none runs
- * (round_target 0). */
+/*
+ * A catch-up round replicates the entries that the log held when the round began, and the next
+ * round covers those that arrived meanwhile. A learner whose last round took no longer than
+ * catch_up_us (by default an election timeout) can become a voter without delaying commits. If
+ * no entries arrived meanwhile, the next round is empty and ends immediately, which leaves
+ * round_target 0.
+ */
 void raft_progress_rounds(const struct raft *r, struct raft_follower *f)
 {
     if (f->round_target == 0 || f->match < f->round_target)
@@ -169,10 +174,11 @@ bool raft_progress_caught_up(const struct raft *r, const struct raft_follower *f
            (f->round_target == 0 || r->now_us - f->round_start_us <= r->options.catch_up_us);
 }
 
-/* ---- members come and go ---- */
+/* ---- adding and removing members ---- */
 
-/* Nobody speaks to a newcomer before its addition is committed: one that is rolled back would leave
- * it in a cluster that does not know it. It has no vote yet, so nobody waits for it. */
+/* Returns true for a new member whose addition is not committed yet. The leader sends it
+ * nothing, because a rollback of the addition would leave it attached to a cluster that does not
+ * know it. It is not a voter yet, so this delays nothing. */
 bool raft_progress_enters(const struct raft *r, const struct raft_follower *f)
 {
     const struct raft_configuration *latest = raft_latest(r);
@@ -188,13 +194,14 @@ static struct raft_follower new_follower(const struct raft *r, raft_id id)
     f.id = id;
     f.state = raft_id_is_self(r, id) ? RAFT_PIPELINE : RAFT_PROBE;
     f.next = r->terms.last + 1;
-    f.contact_us = r->now_us; /* check-quorum gives it a timeout to answer */
+    f.contact_us = r->now_us; /* check-quorum allows it one election timeout to reply */
     f.round_target = r->terms.last + 1;
     f.round_start_us = r->now_us;
     return f;
 }
 
-/* Who is in `c`, by position; after them those dropped, who still have to learn it. */
+/* Rebuilds `followers` for configuration `c`: first its members, in the same order, and then the
+ * removed members that have yet to be notified. */
 void raft_progress_sync(struct raft *r, const struct raft_configuration *c)
 {
     struct raft_follower before[RAFT_PROGRESS_MAX];
@@ -211,7 +218,8 @@ void raft_progress_sync(struct raft *r, const struct raft_configuration *c)
             f->leaving_index = f->leaving_until_us = f->told_us = 0;
             f->told = false;
         }
-        if (c->members[i].flags & (RAFT_VOTER | RAFT_VOTER_OLD)) { /* no learner any more */
+        /* Voters have no catch-up rounds. */
+        if (c->members[i].flags & (RAFT_VOTER | RAFT_VOTER_OLD)) {
             f->caught_up = false;
             f->round_target = f->round_start_us = 0;
         }

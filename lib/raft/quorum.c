@@ -1,13 +1,14 @@
 /*
- * Majorities: of the voters, and while joint of both sets of voters separately (§4.3). A leader
- * that is no voter does not count itself (§4.2.2).
+ * Majorities of the voters. A joint configuration requires separate majorities of both sets of
+ * voters (§4.3). A leader that is not a voter does not count itself (§4.2.2).
  */
 #include "lib/raft/raft_internal.h"
 
 static uint64_t value_of(const struct raft *r, uint32_t position, enum raft_quorum_of what)
 {
     const struct raft_follower *f = &r->followers[position];
-    if (raft_id_is_self(r, f->id)) /* our own log counts once our disk has it (§10.2.1) */
+    /* The leader's own log counts only once it is durable (§10.2.1). */
+    if (raft_id_is_self(r, f->id))
         return what == RAFT_QUORUM_MATCH ? r->durable : UINT64_MAX;
     switch (what) {
     case RAFT_QUORUM_MATCH: return f->match;
@@ -18,7 +19,8 @@ static uint64_t value_of(const struct raft *r, uint32_t position, enum raft_quor
     return 0;
 }
 
-/* The largest value that a majority of the voters with `flag` has reached; 0 if there are none. */
+/* Returns the largest value that a majority of the voters with `flag` has reached, or 0 if there
+ * are no such voters. */
 static uint64_t majority(const struct raft *r, uint32_t flag, enum raft_quorum_of what)
 {
     const struct raft_configuration *c = raft_latest(r);
@@ -28,7 +30,7 @@ static uint64_t majority(const struct raft *r, uint32_t flag, enum raft_quorum_o
         if (!(c->members[i].flags & flag))
             continue;
         uint64_t value = value_of(r, i, what);
-        for (uint32_t k = 0; k < count; k++) { /* descending, without a branch on the values */
+        for (uint32_t k = 0; k < count; k++) { /* branch-free insertion, in descending order */
             uint64_t other = values[k];
             values[k] = other > value ? other : value;
             value = other > value ? value : other;
@@ -74,7 +76,7 @@ enum raft_vote_result raft_quorum_votes(const struct raft *r)
     return old == RAFT_VOTE_WON ? result : old;
 }
 
-/* The commit index never goes back (§3.5). */
+/* The commit index never decreases (§3.5). */
 void raft_commit_to(struct raft *r, raft_index commit)
 {
     ASSERT(commit <= r->terms.last);
@@ -88,8 +90,8 @@ void raft_commit_to(struct raft *r, raft_index commit)
         r->verified = commit;
 }
 
-/* An entry of our own term on a majority commits itself and all before it; one of an earlier term
- * is never committed by counting (§3.6.2). */
+/* An entry of our own term is committed, along with all earlier entries, once a majority has
+ * stored it. An entry of an earlier term is never committed by counting replicas (§3.6.2). */
 bool raft_quorum_advance(struct raft *r)
 {
     raft_index index = raft_quorum(r, RAFT_QUORUM_MATCH);

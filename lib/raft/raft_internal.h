@@ -1,5 +1,5 @@
 /*
- * The state of the core, and what its files call in each other. Private to lib/raft.
+ * The state of the core, and the functions that its files share. Private to lib/raft.
  *
  *                timeout               pre-votes of a          votes of a
  *                                      majority                majority
@@ -8,14 +8,14 @@
  *      |  |  |                |     |     timeout     |     |                 |
  *      |  |  |                |     +-----------------+     |                 |
  *      |  |  +----------------+                             |                 |
- *      |  |     higher term, leader heard, lost             |                 |
+ *      |  |     higher term, leader heard, election lost    |                 |
  *      |  +-------------------------------------------------+                 |
- *      |        higher term, leader heard, lost                               |
+ *      |        higher term, leader heard, election lost                      |
  *      +----------------------------------------------------------------------+
  *               higher term, no quorum heard, stalled, diverged, removed
  *
- * A follower that its leader tells to (TIMEOUT_NOW), or that is the only voter, becomes a candidate
- * without a pre-vote.
+ * A follower becomes a candidate without exchanging pre-votes if its leader tells it to campaign
+ * (TIMEOUT_NOW), or if it is the only voter.
  */
 #ifndef RAFTKV_RAFT_RAFT_INTERNAL_H
 #define RAFTKV_RAFT_RAFT_INTERNAL_H
@@ -27,14 +27,15 @@
 #include "lib/raft/trace_table.h"
 
 enum {
-    RAFT_PROGRESS_MAX =
-        2 * RAFT_MEMBERS_MAX,    /* members, and those that shall learn their removal */
-    RAFT_READS_REMOTE_MAX = 128, /* followers' read requests that wait at a leader */
-    RAFT_APPENDS_A_STEP = 256,   /* appends of one step; what is left goes out 1 µs later */
-    RAFT_MADE_MAX = 4,           /* entries that one step makes by itself */
+    /* The members, plus removed members that have yet to be notified of their removal. */
+    RAFT_PROGRESS_MAX = 2 * RAFT_MEMBERS_MAX,
+    RAFT_READS_REMOTE_MAX = 128, /* followers' read requests waiting on a leader */
+    RAFT_APPENDS_A_STEP = 256,   /* appends per step; the rest are sent 1 µs later */
+    RAFT_MADE_MAX = 4,           /* entries that the core can create in one step */
 };
 
-/* A step ends all reads and flushes all replies at worst, and sends a round to everybody. */
+/* In the worst case, one step ends all reads, releases all deferred replies, and sends a round
+ * of heartbeats to every follower. */
 _Static_assert(RAFT_REPLIES_MAX + RAFT_READS_REMOTE_MAX + 3 * RAFT_PROGRESS_MAX + 8 <=
                    RAFT_MESSAGES_MAX,
                "messages of a step that loses leadership");
@@ -42,19 +43,20 @@ _Static_assert(RAFT_APPENDS_A_STEP + RAFT_READS_REMOTE_MAX + 3 * RAFT_PROGRESS_M
                    RAFT_MESSAGES_MAX,
                "messages of a leader's step");
 
-#define RAFT_TERM_MAX ((raft_term)1 << 62) /* a message over it is not from this cluster */
+/* A message with a higher term than this cannot come from this cluster. */
+#define RAFT_TERM_MAX ((raft_term)1 << 62)
 
 /* The terms of the log (log_terms.c). */
 struct raft_terms {
-    raft_index snapshot_index; /* last index that the snapshot covers; 0: none */
+    raft_index snapshot_index; /* the last index that the snapshot covers; 0: none */
     raft_term snapshot_term;
-    raft_index last;    /* last index of the log, snapshot_index when it is empty */
-    uint32_t run_count; /* used of `runs` */
+    raft_index last;    /* the last index of the log, or snapshot_index if it is empty */
+    uint32_t run_count; /* elements of `runs` in use */
     uint32_t pad;
-    struct raft_run runs[RAFT_RUNS_MAX]; /* of entries snapshot_index+1 … last */
+    struct raft_run runs[RAFT_RUNS_MAX]; /* for entries snapshot_index+1 to last */
 };
 
-/* Configurations of the log, oldest first; [0] is at or below the commit index (membership.c). */
+/* The configurations in the log, oldest first. items[0] is committed (membership.c). */
 struct raft_configurations {
     uint32_t count;
     uint32_t pad;
@@ -64,7 +66,8 @@ struct raft_configurations {
 /* Entries up to `last` are durable once write number `persist` is (persist.c). */
 struct raft_write {
     uint64_t persist;
-    /* lowered when they are truncated meanwhile: the numbers may come back (ABA) */
+    /* Lowered if entries are truncated while the write is in flight, because the same indexes
+     * may be reused for other entries (the ABA problem). */
     raft_index last;
 };
 
@@ -74,8 +77,8 @@ struct raft_deferred {
     uint32_t pad;
     raft_id to;
     uint64_t context;
-    uint64_t persist; /* number of the write with our term and vote */
-    raft_index match; /* APPEND_REPLY: to be durable */
+    uint64_t persist; /* the number of the write that holds our term and vote */
+    raft_index match; /* APPEND_REPLY: the index that must be durable */
     uint64_t round;
     uint64_t sent_us;
 };
@@ -84,49 +87,57 @@ struct raft_deferred {
 struct raft_follower {
     raft_id id;
     uint32_t state; /* enum raft_progress_state */
-    bool paused;    /* PROBE: one append is out; wait for its reply or a later heartbeat's */
-    bool caught_up; /* learner: the last finished round took no longer than catch_up_us (§4.2.1) */
-    bool told;      /* leaving: was sent the commit index of the configuration without it */
+    /* PROBE: an append was sent; wait for its reply or for the reply to a later heartbeat. */
+    bool paused;
+    /* Learner: its last completed catch-up round took no longer than catch_up_us (§4.2.1). */
+    bool caught_up;
+    bool told; /* Removed member: it was sent a commit index that covers its removal. */
     bool pad;
-    raft_index match;           /* known to be equal to ours, and durable there */
-    raft_index next;            /* the next append begins here; optimistic in PIPELINE */
-    uint64_t since_us;          /* when we began anew there: what was sent before is over */
-    raft_index probe_last;      /* PROBE: last entry of what was sent; 0: nothing is */
-    uint64_t contact_us;        /* when its last reply came; of a new one: when we began to count */
-    bool answered;              /* in this term */
-    uint64_t promise_until_us;  /* it votes for nobody else until then, drift taken off (§6.4.1) */
-    uint64_t round;             /* newest ReadIndex round that it confirmed (§6.4) */
+    raft_index match; /* its log is known to match ours, durably, up to here */
+    raft_index next;  /* where the next append begins; optimistic in PIPELINE */
+    /* When replication to it last restarted. Refusals of appends sent earlier are stale. */
+    uint64_t since_us;
+    raft_index probe_last; /* PROBE: the last entry that was sent; 0 if none is in flight */
+    /* When its last reply arrived or, before the first reply, when the leader began to wait. */
+    uint64_t contact_us;
+    bool answered; /* it has replied in this term */
+    /* It will not vote for another node before this time, after allowing for clock drift
+     * (§6.4.1). */
+    uint64_t promise_until_us;
+    uint64_t round;             /* the newest ReadIndex round that it confirmed (§6.4) */
     uint64_t probe_sent_us;     /* when the append that `paused` waits for was sent */
-    uint64_t inflight_since_us; /* PIPELINE: since when nothing was acknowledged */
-    raft_index round_target;    /* learner: the catch-up round ends when match reaches it */
+    uint64_t inflight_since_us; /* PIPELINE: since when no append was acknowledged */
+    raft_index round_target;    /* learner: the catch-up round ends when `match` reaches this */
     uint64_t round_start_us;
-    raft_index leaving_index; /* dropped by the configuration at this index; 0: a member */
+    raft_index leaving_index; /* index of the configuration that removed it; 0 for a member */
     uint64_t leaving_until_us;
     uint64_t told_us;
-    /* Its disk is an older copy of itself (raft_progress_lost): it had acknowledged entries up to
-     * `owes`, and 0 when it has them again. Replies to what was sent before lost_us are of the disk
-     * that is gone; match_us is when match last grew. */
+    /* Set if its disk was rolled back (raft_progress_lost). It had acknowledged entries up to
+     * lost_up_to, which returns to 0 once it has them again. Replies to requests sent before
+     * lost_us describe the disk before the rollback. match_us is when `match` last increased. */
     raft_index lost_up_to;
     uint64_t lost_us, match_us;
-    uint32_t inflight_first; /* ring of the last indexes of the appends on their way */
+    /* `inflight` is a ring that holds the last index of each append in flight. */
+    uint32_t inflight_first;
     uint32_t inflight_count;
     raft_index inflight[RAFT_INFLIGHT_MAX];
 };
 
 /* A read in progress (read_index.c). */
 struct raft_read {
-    uint64_t id;      /* the replica's, or the follower's number of its request */
-    raft_id from;     /* 0: our own replica; else the follower to answer */
-    uint64_t context; /* of the follower's request */
-    raft_index index; /* leader: the read index, once taken */
-    /* leader: confirmed with this round; follower: number of its request; 0: not yet */
+    uint64_t id;      /* the replica's id for the read, or the number of the follower's request */
+    raft_id from;     /* the follower to answer; 0 for our own replica */
+    uint64_t context; /* the context of the follower's request */
+    raft_index index; /* leader: the read index, once it is recorded */
+    /* On a leader, the round that will confirm this read. On a follower, the number of the
+     * request that covers it. 0 if it is not assigned yet. */
     uint64_t round;
 };
 
-/* What one step says; not part of the state. */
+/* The output of one step. It is not part of the state. */
 struct raft_output {
     bool hard_state;
-    bool probe; /* RAFT_PROBE_DISK: the hard state is written, but nothing waits for that */
+    bool probe; /* RAFT_PROBE_DISK: write the hard state, but let nothing wait for that write */
     raft_index truncate_from, write_first, write_last;
     raft_index proposed_first;
     raft_term proposed_term;
@@ -136,7 +147,7 @@ struct raft_output {
     bool sends_left; /* RAFT_APPENDS_A_STEP was reached */
     uint32_t appends;
     uint32_t message_count, result_count, made_count;
-    /* before the step */
+    /* Their values before the step. */
     enum raft_state state;
     raft_term term;
     raft_id leader;
@@ -148,67 +159,81 @@ struct raft_output {
 struct raft {
     struct raft_options options;
     struct prng prng;
-    uint64_t now_us; /* time of the latest event */
+    uint64_t now_us; /* the time of the latest event */
 
     raft_term term;
     raft_id vote;
     uint32_t state;     /* enum raft_state */
-    raft_index removed; /* a committed configuration there is without us; durable; 0: none */
-    bool was_member;    /* a configuration with us was seen */
-    bool stalled;       /* a write of ours hangs: no candidacy */
-    bool diverged;      /* our state diverged: no candidacy, unless counted_on */
-    uint8_t
-        leaderless_timeouts; /* election timeouts that have passed without a leader, if diverged */
-    bool counted_on; /* a learner or diverged, and a candidate with a shorter log needs our vote */
-    bool waits_for_vote; /* CANDIDATE: votes are asked for once our own is durable */
-    bool transferring;   /* CANDIDATE: the old leader asked for this election (§3.10) */
-    raft_id leader;      /* 0: not known */
-    /* Our disk is an older copy: a log that does not reach so far lacks what we had
-     * acknowledged. */
+    raft_index removed; /* index of a committed configuration that removed us; durable; 0: none */
+    bool was_member;    /* a known configuration has included this node */
+    bool stalled;       /* one of our writes hangs, so we do not campaign */
+    bool diverged;      /* our state has diverged, so we campaign only if counted_on */
+    /* While diverged, the number of election timeouts that have passed without a leader. */
+    uint8_t leaderless_timeouts;
+    /* This node is a learner or has diverged, but may campaign because the other members need
+     * its log: see count_on and count_leaderless in election.c. */
+    bool counted_on;
+    bool waits_for_vote; /* CANDIDATE: votes will be requested once our own is durable */
+    bool transferring;   /* CANDIDATE: the previous leader requested this election (§3.10) */
+    raft_id leader;      /* 0 if unknown */
+    /* Set if our disk was rolled back. A log that is less up to date than (lost_term,
+     * lost_index) lacks entries that we had acknowledged. */
     raft_term lost_term;
-    raft_index lost_index; /* 0: ours lacks nothing */
-    /* A leader has committed so much, and our log ends before it: who has less cannot lead. */
+    raft_index lost_index; /* 0 if our log lacks nothing */
+    /* A commit index reported by a leader that lies beyond the end of our log. A node whose log
+     * is shorter than this must not become leader. */
     raft_index told_commit;
-    /* the leader of this term as once known; never forgotten within the term */
+    /* The leader of this term, once known. Unlike `leader`, it is kept until the term ends. */
     raft_id term_leader;
     raft_index commit;
-    /* follower: up to here this term's leader has verified our log by an append */
+    /* Follower: appends from this term's leader have verified that our log matches its log up to
+     * this index. */
     raft_index verified;
-    raft_index durable; /* up to here our own disk has the log */
+    raft_index durable; /* our own disk has the log up to here */
 
-    uint64_t persist_issued; /* number of the last write given out */
-    uint64_t persist_done;   /* … and known to be durable */
-    uint64_t hard_persist;   /* number of the last write of term and vote */
-    uint32_t write_count;    /* writes of entries on their way, oldest first */
-    uint32_t deferred_count; /* replies that wait for the disk, oldest first */
+    uint64_t persist_issued; /* the number of the last write issued */
+    uint64_t persist_done;   /* the number of the last write known to be durable */
+    uint64_t hard_persist;   /* the number of the last write of the hard state */
+    uint32_t write_count;    /* elements of `writes`: log writes in flight, oldest first */
+    /* Elements of `deferred`: replies that wait for the disk, oldest first. */
+    uint32_t deferred_count;
 
-    uint64_t election_timeout_us; /* as drawn (§3.4) */
+    uint64_t election_timeout_us; /* the current randomized timeout (§3.4) */
     uint64_t election_due_us;
-    uint64_t promise_until_us; /* until then no vote for anybody but promise_to (§4.2.3, §6.4.1) */
-    raft_id promise_to;        /* 0, after a start: we forgot to whom */
-    uint64_t contact_us;       /* when our leader was last heard; 0: never */
-    uint32_t votes_granted;    /* bits by position in the latest configuration */
+    /* Until this time we vote for no node but promise_to (§4.2.3, §6.4.1). */
+    uint64_t promise_until_us;
+    raft_id promise_to;     /* 0 after a restart, when the promised leader is unknown */
+    uint64_t contact_us;    /* when we last heard from our leader; 0: never */
+    uint32_t votes_granted; /* one bit for each position in the latest configuration */
     uint32_t votes_refused;
 
-    /* leader */
-    raft_index noop; /* index of the entry that began our term; 0: not leader */
+    /* Used only by a leader. */
+    raft_index noop; /* the index of the first entry of our term; 0 if not the leader */
     uint64_t heartbeat_due_us;
-    uint64_t quorum_due_us; /* check-quorum: not before then (§6.2) */
-    uint64_t round;         /* last ReadIndex round sent */
-    raft_id transfer_to;    /* 0: no transfer */
+    uint64_t quorum_due_us; /* the earliest time of the next check-quorum (§6.2) */
+    uint64_t round;         /* the last ReadIndex round sent */
+    raft_id transfer_to;    /* 0 if no transfer is in progress */
     uint64_t transfer_due_us;
-    bool transfer_told;       /* TIMEOUT_NOW is out */
-    bool transfer_over;       /* follower that handed over: reports when somebody else leads */
-    uint64_t handover_due_us; /* stalled or diverged: leads until then, or until it can hand over */
-    bool read_lease_void;     /* a TIMEOUT_NOW is out in this term: its vote may come at any time */
-    uint32_t follower_count;  /* by position in the latest configuration, then those leaving */
+    bool transfer_told; /* TIMEOUT_NOW has been sent */
+    /* We stepped down during a transfer, and report its result once a leader is known. */
+    bool transfer_over;
+    /* A stalled or diverged leader steps down at this time, or earlier if it can transfer
+     * leadership. */
+    uint64_t handover_due_us;
+    /* TIMEOUT_NOW was sent in this term, so its election may start at any time and there can be
+     * no read lease. */
+    bool read_lease_void;
+    /* Elements of `followers`: the members in the order of the latest configuration, then
+     * removed members that have yet to be notified. */
+    uint32_t follower_count;
 
-    /* reads */
+    /* Reads. */
     uint32_t read_count, read_remote_count;
-    /* follower: numbers of our requests begin after it, differently in each life */
+    /* Follower: our request numbers start after this value, which differs after each restart. */
     uint64_t read_base;
-    uint64_t read_number; /* … the last one sent */
-    uint64_t read_due_us; /* question, or leader's round, sent again then; 0: none is out */
+    uint64_t read_number; /* follower: the number of the last request sent */
+    /* When a follower's request or a leader's round is sent again; 0 if none is outstanding. */
+    uint64_t read_due_us;
 
     struct raft_write writes[RAFT_WRITES_MAX];
     struct raft_deferred deferred[RAFT_REPLIES_MAX];
@@ -217,11 +242,11 @@ struct raft {
     struct raft_read reads[RAFT_READS_MAX];
     struct raft_terms terms;
 
-    /* From here on nothing decides: see raft_state_size(). */
+    /* The remaining fields affect no decision: see raft_state_size(). */
     struct raft_output out;
     uint64_t trace_number;
     struct raft_trace traces[RAFT_TRACE_MAX];
-    uint64_t trace_older; /* how many left `traces` for here */
+    uint64_t trace_older; /* decisions moved from `traces` to `older_traces` so far */
     struct raft_trace older_traces[RAFT_TRACE_OLDER_MAX];
 };
 
@@ -230,21 +255,22 @@ void raft_trace_add(struct raft *r, enum raft_decision decision, raft_id peer, u
                     uint64_t b, uint64_t c, uint64_t d);
 
 /* log_terms.c */
-raft_term raft_terms_at(const struct raft_terms *t,
-                        raft_index index); /* also at the snapshot's index */
-/* Largest index <= `index`, at or after the snapshot, whose term is <= `term`; false: none. */
+/* The term is also known for the snapshot's index. */
+raft_term raft_terms_at(const struct raft_terms *t, raft_index index);
+/* Finds the largest index that is <= `index`, is not before the snapshot's index, and has a term
+ * <= `term`. Returns false if there is none. */
 bool raft_terms_find(const struct raft_terms *t, raft_index index, raft_term term,
                      raft_index *found);
-bool raft_terms_space(const struct raft_terms *t,
-                      raft_term term); /* an entry of `term` would fit */
+/* Returns true if the table of runs has space for an entry of `term`. */
+bool raft_terms_space(const struct raft_terms *t, raft_term term);
 void raft_terms_append(struct raft_terms *t, raft_term term, raft_index count);
 void raft_terms_truncate(struct raft_terms *t, raft_index from);
 void raft_terms_compact(struct raft_terms *t, raft_index index);
 void raft_terms_reset(struct raft_terms *t, raft_index index, raft_term term);
 raft_term raft_terms_last(const struct raft_terms *t);
-/* First index in first … last at which the log ends or has another term than `runs` say; last+1 if
- * there is none. The runs reach to `last`, and may begin before `first`, which is behind the
- * snapshot. */
+/* Returns the first index from `first` to `last` at which the log has no entry or a different
+ * term than `runs`, or last+1 if there is none. The runs extend to `last` and may begin before
+ * `first`. `first` must be after the snapshot. */
 raft_index raft_terms_conflict(const struct raft_terms *t, raft_index first, raft_index last,
                                const struct raft_run *runs, uint32_t run_count);
 
@@ -257,7 +283,7 @@ int raft_persist_done(struct raft *r, uint64_t persist);
 void raft_persist_snapshot(struct raft *r, raft_index index, bool keeps_tail);
 bool raft_persist_hard_durable(const struct raft *r);
 void raft_persist_defer(struct raft *r, const struct raft_message *request, raft_index match);
-void raft_persist_refuse_all(struct raft *r); /* before the term changes */
+void raft_persist_refuse_all(struct raft *r); /* call before the term changes */
 
 /* step.c */
 struct raft_message *raft_send(struct raft *r, enum raft_message_type type, raft_id to);
@@ -267,13 +293,14 @@ void raft_append_made(struct raft *r, enum raft_entry_kind kind);
 
 /* election.c */
 void raft_election_tick(struct raft *r);
-void raft_election_rest(struct raft *r); /* a new random timeout from now on */
+void raft_election_rest(struct raft *r); /* restarts the timer with a new random timeout */
 void raft_election_start(struct raft *r, bool transfer);
 void raft_election_persisted(struct raft *r);
 void raft_election_follow(struct raft *r, raft_term term, raft_id leader);
 void raft_election_heard(struct raft *r, raft_id leader);
 void raft_election_has_lost(struct raft *r, const struct raft_message *m);
-void raft_election_repaid(struct raft *r); /* after every event: have we got it back? */
+/* Called after every event, to notice when lost entries have been received again. */
+void raft_election_repaid(struct raft *r);
 bool raft_election_eligible(const struct raft *r);
 bool raft_election_promised(const struct raft *r, const struct raft_message *request);
 void raft_election_pre_vote(struct raft *r, const struct raft_message *m);
@@ -283,14 +310,17 @@ void raft_election_vote_reply(struct raft *r, const struct raft_message *m);
 
 /* leader.c */
 void raft_leader_start(struct raft *r);
-void raft_leader_stop(struct raft *r); /* before the state changes */
+void raft_leader_stop(struct raft *r); /* call before the state changes */
 void raft_leader_tick(struct raft *r);
-void raft_leader_advance(struct raft *r); /* after every event of a leader */
+void raft_leader_advance(struct raft *r); /* called after every event on a leader */
 uint64_t raft_leader_wake_us(const struct raft *r);
 int raft_leader_propose(struct raft *r, uint32_t count);
 void raft_leader_heartbeat(struct raft *r, struct raft_follower *f);
-void raft_leader_await_quorum(struct raft *r); /* check-quorum, after the configuration changed */
-void raft_leader_withhold(struct raft *r);     /* stalled or diverged: hand over and step down */
+/* Schedules the next check-quorum. Call it after the configuration has changed. */
+void raft_leader_await_quorum(struct raft *r);
+/* On a stall or divergence: ends a campaign, or makes a leader transfer leadership and step
+ * down. */
+void raft_leader_withhold(struct raft *r);
 
 /* quorum.c */
 enum raft_quorum_of {
@@ -302,11 +332,12 @@ enum raft_quorum_of {
 uint64_t raft_quorum(const struct raft *r, enum raft_quorum_of what);
 enum raft_vote_result { RAFT_VOTE_PENDING, RAFT_VOTE_WON, RAFT_VOTE_LOST };
 enum raft_vote_result raft_quorum_votes(const struct raft *r);
-bool raft_quorum_advance(struct raft *r); /* the leader's commit index */
+bool raft_quorum_advance(struct raft *r); /* advances the leader's commit index */
 void raft_commit_to(struct raft *r, raft_index commit);
 
 /* progress.c */
-struct raft_follower *raft_progress_find(struct raft *r, raft_id id); /* NULL: not replicated to */
+/* Returns NULL if the leader does not replicate to `id`. */
+struct raft_follower *raft_progress_find(struct raft *r, raft_id id);
 void raft_progress_sync(struct raft *r, const struct raft_configuration *c);
 void raft_progress_new_entries(struct raft *r);
 void raft_progress_probe(const struct raft *r, struct raft_follower *f, raft_index next);
@@ -342,13 +373,16 @@ void raft_configuration_enter_joint(struct raft_configuration *c);
 void raft_configuration_leave_joint(struct raft_configuration *c);
 
 /* membership.c */
-void raft_membership_reset(struct raft *r, const struct raft_configuration *c); /* c alone */
+/* Replaces all known configurations with `c`. */
+void raft_membership_reset(struct raft *r, const struct raft_configuration *c);
 void raft_membership_push(struct raft *r, const struct raft_configuration *c);
 void raft_membership_truncate(struct raft *r, raft_index from);
 void raft_membership_compact(struct raft *r, raft_index index);
 int raft_membership_change(struct raft *r, const struct raft_change *change);
-bool raft_membership_advance(struct raft *r); /* leader: goes on with what the log says is due */
-void raft_membership_notice(struct raft *r);  /* after every event: were we removed? */
+/* Leader: takes the next step of any change that the latest configuration records. */
+bool raft_membership_advance(struct raft *r);
+/* Called after every event, to notice when this node has been removed. */
+void raft_membership_notice(struct raft *r);
 int raft_membership_told(struct raft *r, raft_index index);
 
 /* read_index.c */
@@ -356,9 +390,9 @@ int raft_read_index_add(struct raft *r, uint64_t id, bool read_lease);
 void raft_read_index_asked(struct raft *r, const struct raft_message *m);
 void raft_read_index_reply(struct raft *r, const struct raft_message *m);
 void raft_read_index_advance(struct raft *r); /* leader */
-void raft_read_index_open(
-    struct raft *r);                      /* leader: what waits goes with the heartbeats sent now */
-void raft_read_index_ask(struct raft *r); /* follower */
+/* Leader: assigns the waiting reads to a new round, which the next heartbeats will carry. */
+void raft_read_index_open(struct raft *r);
+void raft_read_index_ask(struct raft *r);  /* follower */
 void raft_read_index_tick(struct raft *r); /* follower */
 void raft_read_index_drop(struct raft *r);
 
@@ -371,12 +405,14 @@ int raft_snapshot_sent(struct raft *r, raft_id peer, bool ok, raft_index index);
 int raft_transfer_start(struct raft *r, raft_id to);
 void raft_transfer_advance(struct raft *r);
 void raft_transfer_tick(struct raft *r);
-void raft_transfer_stopped(struct raft *r); /* leadership is lost */
-void raft_transfer_led(struct raft *r);     /* a leader is known, perhaps ourselves */
-void raft_transfer_check(struct raft *r);   /* the configuration changed */
+void raft_transfer_stopped(struct raft *r); /* called when leadership is lost */
+void raft_transfer_led(struct raft *r);     /* called when a leader, possibly this node, is known */
+void raft_transfer_check(struct raft *r);   /* called when the configuration has changed */
 struct raft_follower *raft_transfer_best(struct raft *r);
-void raft_transfer_hand_over(struct raft *r); /* TIMEOUT_NOW to the best voter, if any answers */
-void raft_transfer_withheld(struct raft *r);  /* hands over once the best voter has it all */
+/* Sends TIMEOUT_NOW to the best voter, if any voter responds. */
+void raft_transfer_hand_over(struct raft *r);
+/* Stalled or diverged leader: transfers leadership once the best voter has the whole log. */
+void raft_transfer_withheld(struct raft *r);
 void raft_transfer_timeout_now(struct raft *r, const struct raft_message *m);
 void raft_transfer_reply(struct raft *r, const struct raft_message *m);
 
@@ -385,7 +421,7 @@ static inline bool raft_id_is_self(const struct raft *r, raft_id id)
     return id == r->options.id;
 }
 
-/* Whether a reply may be to a request sent at `since_us` or later. */
+/* Returns true if `reply` may answer a request that was sent at `since_us` or later. */
 static inline bool raft_asked_since(const struct raft_message *reply, uint64_t since_us)
 {
     return reply->sent_us == 0 || reply->sent_us >= since_us;

@@ -1,19 +1,25 @@
 /*
- * Linearizable reads without a log entry (§6.4): the commit index when the read came, served once a
- * majority has confirmed, by answering something sent after that, that we still led.
+ * Linearizable reads without a log entry (ReadIndex, §6.4). After a read arrives, the leader
+ * records its commit index as the read index. The read may be served once a majority has
+ * confirmed that this node is still the leader, by replying to a message sent after that point.
  *
- * Rounds are numbered within the term; a confirmed round confirms all before it, and any number of
- * reads share one: those that come while a round is out go with the next. Where one round follows
- * on another, it is sent only to those who have confirmed that, so a majority, and to everybody
- * when they take long. A follower asks its leader in the same way, one request for all reads that
- * wait, and serves them itself; where leader and follower are a majority, as of three voters, that
- * request is all that is sent.
+ * Confirmation happens in rounds, which are numbered within the term. Confirming a round also
+ * confirms all earlier ones. Any number of reads share a round, and reads that arrive while a
+ * round is in flight join the next. When one round directly follows another, it is sent only to
+ * the voters that confirmed the previous one, which form a majority with the leader. If they are
+ * slow, it is then sent to all voters.
+ *
+ * A follower batches in the same way: it sends its leader one request for all waiting reads, and
+ * serves them itself. If the leader and that follower form a majority, as they do among three
+ * voters, the request needs no round.
  */
 #include <string.h>
 
 #include "lib/raft/raft_internal.h"
 
-enum { ROUND_SHARE = 4 }; /* of a heartbeat's interval: so long a round waits for some */
+/* A round that is unconfirmed after 1/ROUND_SHARE of the heartbeat interval is sent to all
+ * voters. */
+enum { ROUND_SHARE = 4 };
 
 /* ---- results ---- */
 
@@ -54,7 +60,7 @@ static void remove_first(struct raft *r, uint32_t count)
     memset(&r->reads[r->read_count], 0, count * sizeof(r->reads[0]));
 }
 
-/* Leadership or the leader is lost: nothing was served. */
+/* Fails all reads in progress, unserved, because leadership or contact with the leader was lost. */
 void raft_read_index_drop(struct raft *r)
 {
     if (r->read_count > 0)
@@ -67,8 +73,9 @@ void raft_read_index_drop(struct raft *r)
 
 /* ---- the lease (§6.4.1) ---- */
 
-/* The earliest time at which a majority of either configuration could elect somebody else; none
- * while leadership is handed over, nor after: that election does not wait for promises. */
+/* The lease ends at the earliest time at which a majority of either configuration could vote for
+ * another leader. There is no lease during a leadership transfer, nor for the rest of the term
+ * once TIMEOUT_NOW has been sent, because that election ignores vote promises. */
 uint64_t raft_read_lease_until_us(const struct raft *r)
 {
     if (!raft_leader_ready(r) || r->transfer_to != 0 || r->read_lease_void)
@@ -77,7 +84,7 @@ uint64_t raft_read_lease_until_us(const struct raft *r)
     return until > r->now_us ? until : 0;
 }
 
-/* ---- reads come in ---- */
+/* ---- incoming reads ---- */
 
 static void push(struct raft *r, const struct raft_read *read)
 {
@@ -107,10 +114,13 @@ int raft_read_index_add(struct raft *r, uint64_t id, bool read_lease)
     return 0;
 }
 
-/* A follower that asks in our term had voted for nobody later when it asked, which was behind the
- * reads that it asks for. If with it we are a majority, nobody else can have led before these
- * reads: its question is the confirmation, and no round is needed. It says nothing for reads of
- * others, which may have come since. */
+/*
+ * A request in our term proves that the follower had not voted in a later term when it sent the
+ * request, which was after the reads that it covers had begun. If that follower and this leader
+ * form a majority, no later leader can have been elected before those reads. The request is then
+ * itself the confirmation, and no round is needed. It confirms no other reads, because they may
+ * have begun after it was sent.
+ */
 static bool asker_confirms(struct raft *r, raft_id from)
 {
     struct raft_follower *f = raft_progress_find(r, from);
@@ -123,7 +133,7 @@ static bool asker_confirms(struct raft *r, raft_id from)
     return confirmed;
 }
 
-/* A follower's request; in our term. */
+/* Handles a follower's ReadIndex request, which is in our term. */
 void raft_read_index_asked(struct raft *r, const struct raft_message *m)
 {
     if (r->state != RAFT_LEADER || r->read_count == RAFT_READS_MAX ||
@@ -143,8 +153,9 @@ void raft_read_index_asked(struct raft *r, const struct raft_message *m)
 
 /* ---- leader ---- */
 
-/* The read index is taken now, and only what is sent from now on confirms it. Without an entry of
- * our own term committed, our commit index may lie behind what others have answered (§6.4). */
+/* The read index is recorded now, and only messages sent from now on can confirm it. Reads wait
+ * until an entry of our own term is committed, because until then our commit index may be lower
+ * than that of writes which earlier leaders have acknowledged (§6.4). */
 void raft_read_index_open(struct raft *r)
 {
     if (!raft_leader_ready(r) || r->read_count == 0)
@@ -158,7 +169,8 @@ void raft_read_index_open(struct raft *r)
     r->round += opened;
 }
 
-/* To the voters that have confirmed round `since`; 0: to all of them. */
+/* Sends the current round to the voters that have confirmed round `since`, or to all voters if
+ * `since` is 0. */
 static void send_round(struct raft *r, uint64_t since)
 {
     const struct raft_configuration *c = raft_latest(r);
@@ -176,7 +188,7 @@ void raft_read_index_advance(struct raft *r)
         return;
     uint64_t confirmed = raft_quorum(r, RAFT_QUORUM_ROUND);
     bool waits = r->reads[r->read_count - 1].round == 0;
-    if (waits && confirmed >= r->round) { /* no round is out any more */
+    if (waits && confirmed >= r->round) { /* no round is in flight */
         uint64_t since = r->read_due_us != 0 ? r->round : 0;
         raft_read_index_open(r);
         if (confirmed != UINT64_MAX) {
@@ -196,7 +208,7 @@ void raft_read_index_advance(struct raft *r)
 
 /* ---- follower ---- */
 
-/* One request is out at a time, for all reads that came before it was sent. */
+/* One request is in flight at a time. It covers all reads that arrived before it was sent. */
 void raft_read_index_ask(struct raft *r)
 {
     if (r->read_due_us != 0 || r->read_count == 0)
@@ -208,8 +220,8 @@ void raft_read_index_ask(struct raft *r)
     r->read_due_us = r->now_us + r->options.heartbeat_interval_us;
 }
 
-/* A leader's round takes long: everybody is asked. A follower's question was lost, or its leader is
- * not ready: once more, under a new number. */
+/* On a leader, the round is overdue, so it is sent to all voters. On a follower, the request was
+ * lost or the leader is not ready, so it is repeated under a new number. */
 void raft_read_index_tick(struct raft *r)
 {
     if (r->read_due_us == 0 || r->now_us < r->read_due_us)
@@ -221,13 +233,16 @@ void raft_read_index_tick(struct raft *r)
         send_round(r, 0);
 }
 
-/* Numbers of another life of ours are out of range: they begin elsewhere each time. */
+/* Replies to requests from before a restart are out of range, because the numbering starts at a
+ * different base each time. */
 void raft_read_index_reply(struct raft *r, const struct raft_message *m)
 {
     bool is_ours = m->read_id > r->read_base && m->read_id <= r->read_number;
     if (r->state != RAFT_FOLLOWER || r->leader != m->from || !is_ours)
         return;
-    if (m->granted) /* an idle follower would wait for the next heartbeat to reach the read index */
+    /* Adopt the commit index now. Otherwise an idle follower would not reach the read index
+     * until the next heartbeat. */
+    if (m->granted)
         raft_commit_to(r, m->commit < r->verified ? m->commit : r->verified);
     uint32_t done = 0;
     while (done < r->read_count && r->reads[done].round != 0 &&

@@ -1,15 +1,15 @@
-/*
- * The leader's side of replication: appends out, replies in (§3.5, §10.2.1).
- */
+/* The leader's side of replication: sending appends and handling their replies (§3.5, §10.2.1). */
 #include "lib/raft/raft_internal.h"
 
-enum { PROMISE_SHIFT_MAX = 40 }; /* a promise over twelve days is not believed */
+enum { PROMISE_SHIFT_MAX = 40 }; /* a promise of 2^40 µs (twelve days) or more is ignored */
 
-/* The entry before the next append is compacted: a snapshot, once, to a peer that answers (§5). A
- * diverged leader sends none, because that would spread its diverged state. */
+/* The entry before the next append has been compacted, so the follower needs a snapshot (§5). It
+ * is requested once, and only for a follower that responds. A diverged leader sends none,
+ * because that would spread its diverged state. */
 static void send_snapshot(struct raft *r, struct raft_follower *f)
 {
-    if (!raft_progress_answers(r, f) || r->diverged) { /* its next heartbeat reply begins anew */
+    /* Wait, and try again after the follower's next heartbeat reply. */
+    if (!raft_progress_answers(r, f) || r->diverged) {
         raft_progress_probe(r, f, f->next);
         f->paused = true;
         f->probe_sent_us = r->now_us;
@@ -59,9 +59,10 @@ void raft_replication_send_all(struct raft *r)
 
 /* ---- replies ---- */
 
-/* Any reply of our term: the peer is there (§6.2), confirms a round (§6.4), and promises its vote
- * for a while, counted from when we sent, since it began to count only later (§6.4.1). Clocks may
- * drift, so less of it is believed. */
+/* Any reply in our term shows that the peer is reachable (§6.2), confirms a read round (§6.4),
+ * and promises not to vote for another node for a while (§6.4.1). The promise is counted from
+ * when we sent the request, which is safe because the peer started counting later. It is further
+ * shortened to allow for clock drift. */
 static void note_answer(struct raft *r, struct raft_follower *f, const struct raft_message *m)
 {
     f->answered = true;
@@ -76,7 +77,8 @@ static void note_answer(struct raft *r, struct raft_follower *f, const struct ra
         f->promise_until_us = until;
 }
 
-/* The removed member has the configuration without it, and knows that it is committed. */
+/* Stops replicating to a removed member once it has the configuration that removes it and knows
+ * that this is committed. */
 static void let_leave(struct raft *r, struct raft_follower *f, const struct raft_message *m)
 {
     if (f->leaving_index == 0 || !f->told || m->sent_us < f->told_us)
@@ -91,13 +93,14 @@ static void accepted(struct raft *r, struct raft_follower *f, const struct raft_
         raft_trace_add(r, TRACE_ACK_LOST, f->id, m->match_index, 0, 0, 0);
         return;
     }
-    if (m->match_index > r->terms.last) { /* it cannot have what we have not */
+    if (m->match_index > r->terms.last) { /* it cannot match entries that we do not have */
         raft_trace_add(r, TRACE_ACK_BEYOND, f->id, m->match_index, r->terms.last, 0, 0);
         return;
     }
     raft_progress_acknowledged(r, f, m->match_index);
     raft_progress_rounds(r, f);
-    /* Its log is known to meet ours at `match` now, and an older reply says nothing of that. */
+    /* Start pipelining only if this reply establishes the current match index. An older reply
+     * does not show where the logs match now. */
     bool meets = m->match_index == f->match && f->match >= r->terms.snapshot_index;
     if (f->state != RAFT_PIPELINE && meets) {
         raft_trace_add(r, TRACE_PIPELINE, f->id, f->match, 0, 0, 0);
@@ -105,8 +108,9 @@ static void accepted(struct raft *r, struct raft_follower *f, const struct raft_
     }
 }
 
-/* Where the logs may meet, from the follower's hint: the last entry of ours, up to the hinted one,
- * whose term is not over the hinted term. Skips a conflicting term at a time (§3.5). */
+/* Chooses the next index from the follower's hint. The logs may match at our last entry at or
+ * before the hinted index whose term is at most the hinted term. Each refusal thus skips a whole
+ * conflicting term (§3.5). */
 static raft_index next_by_hint(const struct raft *r, const struct raft_message *m)
 {
     raft_index meet = 0;
@@ -115,9 +119,10 @@ static raft_index next_by_hint(const struct raft *r, const struct raft_message *
     return meet + 1 < m->reject_index ? meet + 1 : m->reject_index;
 }
 
-/* Only what was sent since we began anew can be refused; where several are on the way, each of them
- * is. We go back to where the logs may meet, but never below what has matched: a refusal may be
- * older than that. */
+/* Handles a refused append. A refusal counts only if the append was sent since replication last
+ * restarted, because when several appends are in flight, all of them are refused. The leader
+ * backs up to where the logs may match, but never below the match index, because the refusal may
+ * be older than that acknowledgement. */
 static void refused(struct raft *r, struct raft_follower *f, const struct raft_message *m)
 {
     bool is_stale = m->reject_index <= f->match ||
@@ -135,18 +140,25 @@ static void refused(struct raft *r, struct raft_follower *f, const struct raft_m
     raft_progress_probe(r, f, next);
 }
 
-/* A member keeps what it has acknowledged to the leader of its term. One that was asked after it
- * had done so, and refuses what lies at or before that, has another disk than then: an older copy.
- * (A refusal without an index is of another kind, and a hint behind what was asked contradicts us:
- * that member has more, not less.) */
+/*
+ * Detects a rolled-back disk. A member never discards entries that it has acknowledged to the
+ * leader of its term. If an append was sent after such an acknowledgement, and the member
+ * refuses it at or before the acknowledged index, then its disk has been replaced by an older
+ * copy.
+ *
+ * Two cases are excluded. A refusal without an index has some other cause. A hint beyond the
+ * refused index means that the member's committed entries contradict our log, so it has more
+ * entries rather than fewer.
+ */
 static bool has_lost(const struct raft_follower *f, const struct raft_message *m)
 {
     return m->reject_index > 0 && m->reject_index <= f->match && m->hint_index <= m->reject_index &&
            m->sent_us > f->match_us;
 }
 
-/* It is told at once what it owes: from here on we no longer count what it had acknowledged, and
- * what we have committed by that it must not vote away (raft_election_has_lost). */
+/* Restarts replication to a follower whose disk was rolled back. Its earlier acknowledgements no
+ * longer count. A heartbeat tells it immediately which entries it lost, because we may have
+ * committed them and it must not elect a leader that lacks them (raft_election_has_lost). */
 static void begin_again(struct raft *r, struct raft_follower *f, const struct raft_message *m)
 {
     raft_trace_add(r, TRACE_LOST, f->id, m->reject_index, f->match, m->hint_index, m->hint_term);
@@ -171,9 +183,10 @@ void raft_replication_reply(struct raft *r, const struct raft_message *m)
     let_leave(r, f, m);
 }
 
-/* A peer that answers heartbeats and not appends has lost one, unless the replica knows better: on
- * a slow line, or before a slow disk, an append that is sent again only makes both slower. A
- * probe's reply is waited for until the next heartbeat's, a pipeline's for an election timeout. */
+/* If a peer answers heartbeats but not appends, an append is presumed lost, unless the replica
+ * reports that it is still in flight (`on_way`). Resending over a slow link or to a slow disk
+ * would only slow them further. A probe is given until the reply to the next heartbeat, and a
+ * pipeline is given one election timeout. */
 void raft_replication_heartbeat_reply(struct raft *r, const struct raft_message *m)
 {
     struct raft_follower *f = raft_progress_find(r, m->from);

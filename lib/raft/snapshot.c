@@ -1,10 +1,11 @@
 /*
- * Snapshots, as the core sees them: index, term and configuration (§5). Taking, sending and
- * installing them is the replica's.
+ * Snapshots, of which the core sees only the index, term and configuration (§5). The replica
+ * creates, sends and installs them.
  */
 #include "lib/raft/raft_internal.h"
 
-/* Our own snapshot covers the log up to its index; the log before is gone (§5.1). */
+/* Our own snapshot covers the log up to its index, and that part of the log has been deleted
+ * (§5.1). */
 int raft_snapshot_compacted(struct raft *r, const struct raft_snapshot *s)
 {
     if (s->index <= r->terms.snapshot_index)
@@ -18,8 +19,9 @@ int raft_snapshot_compacted(struct raft *r, const struct raft_snapshot *s)
     return 0;
 }
 
-/* State and log are the snapshot's now, durably. Entries after it stay if our log holds the
- * snapshot's last entry, else nothing of it can be trusted, configurations included (§5.3). */
+/* A received snapshot has durably replaced the state and the log. Later entries are kept if our
+ * log contains the snapshot's last entry. Otherwise none of the log can be trusted, and it is
+ * discarded along with its configurations (§5.3). */
 int raft_snapshot_installed(struct raft *r, const struct raft_snapshot *s)
 {
     if (s->index == 0 || s->term == 0 || s->term > RAFT_TERM_MAX || s->index >> 62 != 0 ||
@@ -43,11 +45,11 @@ int raft_snapshot_installed(struct raft *r, const struct raft_snapshot *s)
     }
     if (r->verified > r->terms.last)
         r->verified = r->terms.last;
-    if (!keeps_tail) /* as if all that is not committed were rolled back */
+    if (!keeps_tail) /* as if all uncommitted configurations were rolled back */
         r->was_member = r->removed != 0 ||
                         raft_configuration_find(raft_configuration_committed(r), r->options.id);
     raft_commit_to(r, s->index);
-    if (keeps_tail) { /* the log says the same of the configuration */
+    if (keeps_tail) { /* the log already has the snapshot's configuration */
         raft_membership_compact(r, s->index);
     } else {
         raft_membership_reset(r, &s->configuration);
@@ -57,7 +59,7 @@ int raft_snapshot_installed(struct raft *r, const struct raft_snapshot *s)
     return 0;
 }
 
-/* The leader's replica has sent one, or failed to. */
+/* The leader's replica has finished sending a snapshot, or has failed to. */
 int raft_snapshot_sent(struct raft *r, raft_id peer, bool ok, raft_index index)
 {
     struct raft_follower *f = raft_progress_find(r, peer);
@@ -67,7 +69,7 @@ int raft_snapshot_sent(struct raft *r, raft_id peer, bool ok, raft_index index)
         return ERR_BAD_REQUEST;
     raft_trace_add(r, TRACE_SNAPSHOT_SENT, peer, ok, index, 0, 0);
     raft_progress_probe(r, f, ok && index > f->match ? index + 1 : f->match + 1);
-    if (!ok) { /* not again before it answers a heartbeat */
+    if (!ok) { /* do not retry until the peer answers a heartbeat */
         f->paused = true;
         f->probe_sent_us = r->now_us;
     }

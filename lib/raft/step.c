@@ -1,11 +1,12 @@
 /*
- * One event in, one update out: dispatch, and the rules about terms (§3.3).
+ * raft_step, which turns one event into one update: event dispatch, and the rules about terms
+ * (§3.3).
  */
 #include <string.h>
 
 #include "lib/raft/raft_internal.h"
 
-/* ---- messages out ---- */
+/* ---- outgoing messages ---- */
 
 struct raft_message *raft_send(struct raft *r, enum raft_message_type type, raft_id to)
 {
@@ -31,7 +32,7 @@ struct raft_message *raft_reply(struct raft *r, const struct raft_message *reque
     return m;
 }
 
-/* A reply that grants nothing; our term tells a stale sender why. */
+/* Sends a reply that grants nothing. It carries our term, from which a stale sender learns why. */
 void raft_refuse(struct raft *r, const struct raft_message *request)
 {
     struct raft_message *m = raft_reply(r, request);
@@ -39,7 +40,7 @@ void raft_refuse(struct raft *r, const struct raft_message *request)
     m->reject_index = request->prev_index;
 }
 
-/* An entry that the leader makes itself, at the end of its log. */
+/* Appends an entry that the leader creates itself: a no-op or a configuration. */
 void raft_append_made(struct raft *r, enum raft_entry_kind kind)
 {
     struct raft_output *out = &r->out;
@@ -51,22 +52,22 @@ void raft_append_made(struct raft *r, enum raft_entry_kind kind)
     raft_progress_new_entries(r);
 }
 
-/* ---- messages in ---- */
+/* ---- incoming messages ---- */
 
 static bool comes_from_leader(enum raft_message_type type)
 {
     return type == RAFT_APPEND || type == RAFT_HEARTBEAT || type == RAFT_TIMEOUT_NOW;
 }
 
-/* A term has one leader at most (§3.4): who claims to be another is refused. */
+/* A term has at most one leader (§3.4), so a second node that claims to lead it is refused. */
 static bool claims_our_term(const struct raft *r, const struct raft_message *m)
 {
     return m->term == r->term && comes_from_leader(m->type) && r->term_leader != 0 &&
            r->term_leader != m->from;
 }
 
-/* What was asked in an earlier term is no longer the question. Pre-votes are asked for the next
- * one. */
+/* A reply counts only if its request was sent in the current term. A pre-vote request carries
+ * the next term instead. */
 static bool answers_our_term(const struct raft *r, const struct raft_message *m)
 {
     return m->asked_term == r->term + (m->type == RAFT_PRE_VOTE_REPLY);
@@ -93,11 +94,15 @@ static int dispatch_message(struct raft *r, const struct raft_message *m)
     return 0;
 }
 
-/* §3.3: a later term makes us its follower; a request of an earlier one is refused with ours, and a
- * reply of an earlier one is forgotten. The term of who replies counts in any case, all else that a
- * reply says only while we are in the term that it was asked in. A pre-vote names a term that
- * nobody is in yet (§9.6), and a vote that we promised not to give does not move us to its term
- * either (§4.2.3). */
+/*
+ * The rules about terms (§3.3). A message from a later term makes us a follower in that term. A
+ * request from an earlier term is refused with our term, and a reply from an earlier term is
+ * ignored. The term of a reply always counts, but its other contents count only if we are still
+ * in the term of its request.
+ *
+ * There are two exceptions. A pre-vote names a term that no node has entered yet (§9.6), so it
+ * does not change ours. Neither does a vote request that we have promised not to grant (§4.2.3).
+ */
 static int step_message(struct raft *r, const struct raft_message *m)
 {
     bool is_request = raft_message_is_request(m->type);
@@ -126,7 +131,8 @@ static int step_message(struct raft *r, const struct raft_message *m)
             return 0;
         }
         raft_trace_add(r, TRACE_LATER_TERM, m->from, m->type, m->term, 0, 0);
-        if (!comes_from_leader(m->type)) /* those say themselves whom to follow */
+        /* The handlers of a leader's messages enter the term themselves, and record the leader. */
+        if (!comes_from_leader(m->type))
             raft_election_follow(r, m->term, 0);
     } else if (!is_request && !answers_our_term(r, m)) {
         raft_trace_add(r, TRACE_ASKED_EARLIER, m->from, m->type, m->asked_term, 0, 0);
@@ -182,7 +188,7 @@ static int withhold(struct raft *r, bool *flag, enum raft_decision decision, boo
     else if (r->state == RAFT_FOLLOWER)
         raft_election_rest(r);
     else if (!r->stalled && !r->diverged)
-        r->handover_due_us = 0; /* in time: it goes on leading */
+        r->handover_due_us = 0; /* it recovered in time and remains the leader */
     return 0;
 }
 

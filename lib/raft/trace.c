@@ -1,11 +1,10 @@
-/*
- * The ring of the last decisions, and their sentences (trace_table.h).
- */
+/* The ring buffers of recent decisions, and their formatting as sentences (trace_table.h). */
 #include <string.h>
 
 #include "lib/raft/raft_internal.h"
 
-/* What goes on for ever under load or on a bad line, and must not push elections out. */
+/* These decisions recur constantly under load or on a bad link. They are not moved to the older
+ * ring, so that they cannot displace the record of elections. */
 static const bool routine[TRACE_DECISIONS] = {
     [TRACE_APPEND_TAKEN] = true, [TRACE_APPEND_GAP] = true,  [TRACE_REPLIES_FULL] = true,
     [TRACE_PIPELINE] = true,     [TRACE_PROBE] = true,       [TRACE_REFUSAL_STALE] = true,
@@ -29,7 +28,8 @@ void raft_trace_add(struct raft *r, enum raft_decision decision, raft_id peer, u
     t->d = d;
 }
 
-/* The newest of a ring into which `written` were put, oldest first. */
+/* Copies the newest decisions of a ring, oldest first. `written` is the total number ever added
+ * to it. */
 static uint32_t read_ring(const struct raft_trace *ring, uint32_t size, uint64_t written,
                           uint64_t after, struct raft_trace *out, uint32_t max)
 {
@@ -117,11 +117,11 @@ static uint64_t argument(const struct raft_trace *trace, char letter)
     case 'b': return trace->b;
     case 'c': return trace->c;
     case 'd': return trace->d;
-    default: return trace->term; /* t */
+    default: return trace->term; /* {t} */
     }
 }
 
-/* What stands between braces, `at` after the opening one. */
+/* Formats one placeholder. `at` points just after its opening brace. */
 static void put_field(struct text *t, const struct raft_trace *trace, const char *at)
 {
     if (at[0] == 'p')
@@ -143,7 +143,7 @@ static const char *skip_field(const char *at)
     return at + 1;
 }
 
-/* {?a:yes|no}: copies the text chosen, whose fields are filled in, and skips the other. */
+/* Formats {?a:yes|no}: copies the chosen text, filling in its placeholders, and skips the other. */
 static const char *put_choice(struct text *t, const struct raft_trace *trace, const char *at)
 {
     bool yes = argument(trace, at[0]) != 0, in_first = true;

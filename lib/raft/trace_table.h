@@ -1,8 +1,14 @@
 /*
- * The decisions of the core and the sentences that state them. In a sentence {p} is the peer, {t}
- * our term, {a} to {d} are numbers, {ia} to {id} members, {ma} a type of message, {sa} to {sd} a
- * state,
- * {?a:yes|no} one of two texts.
+ * The decisions of the core and the sentence that describes each. Scenario files contain these
+ * sentences as expected lines. The placeholders are:
+ *
+ *     {p}           the peer
+ *     {t}           our term
+ *     {a} to {d}    the arguments, as numbers
+ *     {ia} to {id}  the arguments, as members
+ *     {ma}          argument a, as a message type
+ *     {sa} to {sd}  the arguments, as states
+ *     {?a:yes|no}   the first text if argument a is nonzero, otherwise the second
  */
 #ifndef RAFTKV_RAFT_TRACE_TABLE_H
 #define RAFTKV_RAFT_TRACE_TABLE_H

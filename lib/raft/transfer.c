@@ -1,9 +1,10 @@
 /*
- * Leadership transfer (§3.10): bring the target's log up to ours, then have it campaign at once.
+ * Leadership transfer (§3.10): the leader brings the target's log up to date, and then tells it
+ * to campaign immediately.
  */
 #include "lib/raft/raft_internal.h"
 
-/* The voter of C_new that has most of the log, among those that answer. */
+/* Returns the responsive voter of C_new that has the highest match index, or NULL. */
 struct raft_follower *raft_transfer_best(struct raft *r)
 {
     const struct raft_configuration *c = raft_latest(r);
@@ -19,8 +20,8 @@ struct raft_follower *raft_transfer_best(struct raft *r)
     return best;
 }
 
-/* Its vote requests are let through whatever was promised to us, now or later, so this term can
- * have no lease any more (§6.4.1). */
+/* Voters will grant the target's vote requests regardless of any promise that they have made or
+ * will make to us, so there can be no read lease for the rest of this term (§6.4.1). */
 static void send_timeout_now(struct raft *r, raft_id to)
 {
     r->read_lease_void = true;
@@ -35,12 +36,15 @@ void raft_transfer_hand_over(struct raft *r)
         send_timeout_now(r, best->id);
 }
 
-/* Stalled or diverged. Whoever has our whole log is elected whatever the others have. The log known
- * to be the longest may be shorter than another by entries on their way, whose owner then refuses
- * its vote: those are waited for, but not for long.
+/*
+ * Transfers leadership away from a stalled or diverged leader. A voter that has our whole log
+ * can be elected whatever the others have. A voter that merely has the highest match index may
+ * be behind another by entries that are still in flight, and that other voter would refuse its
+ * vote. The leader therefore waits for those entries, but only until handover_due_us.
  *
- * A diverged leader that was elected to pass its log on first commits its no-op. A majority then has
- * its whole log, and every majority includes a member that is not diverged. */
+ * A diverged leader that was elected to replicate its log first commits its no-op. A majority
+ * then has its whole log, and every majority includes a member that has not diverged.
+ */
 void raft_transfer_withheld(struct raft *r)
 {
     const struct raft_follower *best = raft_transfer_best(r);
@@ -104,7 +108,8 @@ void raft_transfer_advance(struct raft *r)
     send_timeout_now(r, r->transfer_to);
 }
 
-/* Not done within an election timeout: we go on leading (§3.10). */
+/* A transfer that takes longer than an election timeout is abandoned, and we continue to lead
+ * (§3.10). */
 void raft_transfer_tick(struct raft *r)
 {
     if (r->transfer_to == 0)
@@ -113,11 +118,11 @@ void raft_transfer_tick(struct raft *r)
         MARK(TRANSFER_TIMEOUT);
         finish(r, ERR_TIMEOUT);
     } else if (r->transfer_told && r->state == RAFT_LEADER && r->now_us >= r->heartbeat_due_us) {
-        send_timeout_now(r, r->transfer_to); /* the first may be lost */
+        send_timeout_now(r, r->transfer_to); /* the first one may have been lost */
     }
 }
 
-/* Deposed meanwhile: how it ended is known when somebody leads. */
+/* We stepped down during a transfer. Its result is known only once a new leader is. */
 void raft_transfer_stopped(struct raft *r)
 {
     if (r->transfer_to == 0)
@@ -132,15 +137,15 @@ void raft_transfer_led(struct raft *r)
         finish(r, raft_id_is_self(r, r->leader) ? ERR_TIMEOUT : 1);
 }
 
-/* The target is no voter any more. */
+/* Fails the transfer if its target is no longer a voter. */
 void raft_transfer_check(struct raft *r)
 {
     if (r->transfer_to != 0 && !is_target(r, r->transfer_to))
         finish(r, ERR_CONFLICT);
 }
 
-/* The leader of our term asks us to campaign, without waiting and without pre-vote, since it wants
- * it; whoever has promised it their votes lets us through (§3.10, §4.2.3). */
+/* The leader of our term asks us to campaign immediately. No pre-vote is needed, because the
+ * leader itself wants the election, and voters waive their promises to it (§3.10, §4.2.3). */
 void raft_transfer_timeout_now(struct raft *r, const struct raft_message *m)
 {
     raft_election_follow(r, m->term, m->from);
@@ -151,7 +156,8 @@ void raft_transfer_timeout_now(struct raft *r, const struct raft_message *m)
         raft_election_start(r, true);
 }
 
-/* The target cannot campaign (stalled, diverged): no use in waiting for it. */
+/* If the target cannot campaign, for example because it is stalled or diverged, the transfer
+ * fails without waiting for its timeout. */
 void raft_transfer_reply(struct raft *r, const struct raft_message *m)
 {
     uint64_t since_us = r->transfer_due_us - r->options.election_timeout_us;

@@ -1,6 +1,4 @@
-/*
- * The core's beginning, and what may be asked of it without an event.
- */
+/* Initialization of the core, and its read-only accessors. */
 #include <string.h>
 
 #include "lib/raft/raft_internal.h"
@@ -78,9 +76,10 @@ static void load_log(struct raft *r, const struct raft_start *start)
         raft_membership_push(r, &start->configurations[i]);
 }
 
-/* Whether nobody else can hold a lease that our vote once supported: then the only voter need not
- * wait before it leads. That it is the only one is committed, and who led until then, if it was
- * somebody else, ended with that (§4.2.2). */
+/* Returns true if this node is the only voter and no other node can still hold a read lease that
+ * our vote supported, in which case it need not wait before it campaigns. That is so once the
+ * configuration is committed, because any other node that led until then stepped down at that
+ * commit (§4.2.2). */
 static bool may_lead_at_once(const struct raft *r, const struct raft_start *start)
 {
     const struct raft_configuration *c = raft_latest(r);
@@ -120,20 +119,22 @@ int raft_init(struct raft *r, const struct raft_options *options, const struct r
     r->commit = r->verified = start->commit;
     load_log(r, start);
     r->durable = start->last_index;
-    /* An entry of our term came from its leader, so all before it is the leader's too (Log
-     * Matching, §3.5): else an idle leader, which knows that we have it, could not tell us what to
-     * commit. */
+    /* An entry of the current term came from that term's leader, so all earlier entries match
+     * that leader's log too (Log Matching, §3.5). They must count as verified: an idle leader
+     * knows that we have them and sends no append, so we could otherwise never commit them. */
     if (raft_terms_last(&r->terms) == r->term)
         r->verified = r->terms.last;
     raft_election_rest(r);
-    /* §4.2.3: whom we have promised our vote is forgotten, so nobody gets it for one timeout. */
+    /* §4.2.3: a restarted node has forgotten which leader it made a promise to, so it votes for
+     * no node for one election timeout. */
     if (start->fresh)
         r->election_due_us = start->now_us + prng_below(&r->prng, own->election_timeout_us);
     else
         r->promise_until_us = start->now_us + own->election_timeout_us;
     if (may_lead_at_once(r, start))
         r->election_due_us = start->now_us;
-    /* Requests of different lives differ by time and term, even if all lives draw the same. */
+    /* Mixing in the time and the term makes request numbers differ between restarts, even if the
+     * generator always yields the same values. */
     r->read_base = (prng_next(&r->prng) ^ (start->now_us << 20) ^ start->hard.term) >>
                    13; /* stays below 2^53 */
     r->read_number = r->read_base;
@@ -141,7 +142,7 @@ int raft_init(struct raft *r, const struct raft_options *options, const struct r
     return 0;
 }
 
-/* ---- looking at it ---- */
+/* ---- inspection ---- */
 
 raft_id raft_self(const struct raft *r)
 {
