@@ -1,10 +1,15 @@
 /*
- * Are the replicas the same? Each flush that ends at a common index leaves the digest of the state
- * there. Followers tell theirs in heartbeat replies; the leader looks for an index where a majority
- * agrees and announces that digest in its heartbeats; whoever has another one at that index, itself
- * included, is in the minority: diverged. It serves no reads and leads only to pass its log on, but
- * still votes and appends. Where all voters have told and no majority agrees, nobody can say who is
- * right: that is an alarm, until a majority agrees again.
+ * Detects members whose state has diverged.
+ *
+ * Each flush that ends at an index common to all nodes yields a digest of the state at that
+ * index. Followers report their digests in heartbeat replies. The leader looks for an index at
+ * which a majority agrees, and announces that digest, called the verdict, in its heartbeats. A
+ * node with a different digest at that index, which may be the leader itself, has diverged and
+ * is quarantined: it serves only diagnostic reads and leads only to replicate its log, but it
+ * still votes and accepts appends.
+ *
+ * If all voters have reported and no majority agrees, there is no way to tell which state is
+ * correct. The index is then reported as disputed until a majority agrees again.
  */
 #include "lib/replica/replica_internal.h"
 
@@ -38,8 +43,8 @@ static const struct peer_digest *digest_of(const struct replica *replica, raft_i
     return NULL;
 }
 
-/* How many voters of one of the two configurations have this digest, and whether that is a majority
- * of it. */
+/* Returns true if a majority of the voters with `voter_flag` has digest `d`. Adds to *missing
+ * the number of those voters that have reported no digest at its index. */
 static bool majority_has(const struct replica *replica, uint32_t voter_flag,
                          const struct peer_digest *d, uint32_t *missing)
 {
@@ -65,8 +70,8 @@ static void compare(struct replica *replica, const struct peer_digest *verdict)
         replica->differs = true;
 }
 
-/* Who flushes later than the majority never reaches the newest verdict. So none makes room for a
- * newer one before it is reached. */
+/* Keeps a verdict until our own flushes reach its index. A newer verdict never evicts it,
+ * because a node that always flushes later than the majority would then never reach any verdict. */
 static void verdict_await(struct replica *replica, const struct peer_digest *d)
 {
     struct peer_digest *place = NULL;
@@ -92,7 +97,7 @@ static void verdict_take(struct replica *replica, const struct peer_digest *d)
         replica->disputed = 0;
 }
 
-/* Looks whether `d` settles its index: a verdict, or an alarm. */
+/* Checks whether `d` decides its index, either as a verdict or as a dispute. */
 static void judge(struct replica *replica, const struct peer_digest *d)
 {
     const struct raft_configuration *latest = raft_configuration_latest(replica->raft);
@@ -103,7 +108,7 @@ static void judge(struct replica *replica, const struct peer_digest *d)
         verdict_take(replica, d);
     if (agreed || missing > 0)
         return;
-    for (uint32_t i = 0; i < latest->count; i++) { /* another value may have the majority */
+    for (uint32_t i = 0; i < latest->count; i++) { /* another digest may have the majority */
         const struct peer_digest *other = digest_of(replica, latest->members[i].id, d->index);
         uint32_t unused = 0;
 
@@ -125,7 +130,7 @@ void replica_mark_diverged(struct replica *replica, uint64_t now_us)
     replica->io.state_changed(replica->io.self);
 }
 
-/* A snapshot that is being installed may heal it. */
+/* Quarantine is deferred while a snapshot is being installed, because that may repair the state. */
 static void mark_diverged_if_different(struct replica *replica, uint64_t now_us)
 {
     if (replica->differs && replica->install == INSTALL_NONE)
@@ -162,7 +167,7 @@ void replica_digest_heard(struct replica *replica, const struct peer_message *m,
     mark_diverged_if_different(replica, now_us);
 }
 
-/* The state was replaced by a snapshot: what was wrong with the old one is gone. */
+/* A snapshot has replaced the state, so any divergence of the old state no longer applies. */
 void replica_digests_forget(struct replica *replica, uint64_t now_us)
 {
     struct raft_event event = {.type = RAFT_DIVERGED, .now_us = now_us, .ok = false};

@@ -1,22 +1,24 @@
 /*
- * Whether this member's disk answers, what the other members report about theirs, and whether a
- * leader can commit writes. The health endpoints of the node report these judgements, and the
- * replica acts on them: peers.c neither sends nor accepts entries for a log that hangs, and space.c
- * transfers leadership away from a flush that hangs.
+ * Judges whether this member's disk responds, records what the other members report about
+ * theirs, and judges whether a leader can commit writes. The node's health endpoints report the
+ * results, and the replica acts on them: peers.c neither sends nor accepts entries for a log
+ * that hangs, and space.c transfers leadership away from a member whose flush hangs.
  */
 #include "lib/replica/replica_internal.h"
 
 enum {
     REPLICA_COMMIT_TIMEOUTS = 2, /* election timeouts without a commit while entries wait */
-    REPLICA_SLOW_REPORTED = 2,   /* slow writes in a row after which the member reports its disk */
-    REPLICA_SLOW_UNFIT = 3, /* … and a leader hands over; the others have reported theirs by then */
+    REPLICA_SLOW_REPORTED = 2,   /* consecutive slow writes after which the disk is reported */
+    /* Consecutive slow writes after which a leader transfers leadership. By then, other members
+     * with slow disks have reported theirs. */
+    REPLICA_SLOW_UNFIT = 3,
 };
 
 /* ---- this member ---- */
 
-/* A disk is slow from a write that takes longer than an election timeout until one that takes less
- * than half of that. Writes that share a sync end together, so those that end soon after a slow one
- * prove nothing. */
+/* A disk counts as slow after a write that takes longer than an election timeout, until a write
+ * takes less than half of that. Writes that share an fsync end together, so a fast write that
+ * ends soon after a slow one is ignored. */
 void replica_note_write(struct replica *replica, uint64_t now_us)
 {
     uint64_t since_us = replica->persist_since_us;
@@ -30,7 +32,7 @@ void replica_note_write(struct replica *replica, uint64_t now_us)
     }
 }
 
-/* A slow disk is given more time, or it would seem to die and recover with every write. */
+/* A slow disk is given more time, or it would appear to fail and recover with every write. */
 uint64_t replica_write_limit_us(const struct replica *replica)
 {
     return (replica->slow_writes > 0 ? REPLICA_SLOW_TIMEOUTS : 1) *
@@ -91,7 +93,7 @@ enum peer_condition replica_condition(const struct replica *replica, uint64_t no
     return replica->slow_writes >= REPLICA_SLOW_REPORTED ? PEER_LOG_SLOW : PEER_SOUND;
 }
 
-/* A disk that is nearly full is left alone, because the probe could fail for lack of space. */
+/* A disk that is nearly full is not probed, because the probe could fail for lack of space. */
 void replica_probe_disk(struct replica *replica, uint64_t now_us)
 {
     struct raft_event event = {.type = RAFT_PROBE_DISK, .now_us = now_us};
@@ -118,7 +120,7 @@ bool replica_disk_unfit(const struct replica *replica, uint64_t now_us)
            (replica_only_probes(replica) && now_us > replica->persist_since_us + limit_us);
 }
 
-/* ---- the others ---- */
+/* ---- other members ---- */
 
 void replica_peer_condition(struct replica *replica, raft_id peer, enum peer_condition condition)
 {

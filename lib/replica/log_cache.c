@@ -55,7 +55,7 @@ void log_cache_truncate(struct log_cache *c, raft_index from)
 {
     while (c->next > c->first && c->next > from)
         drop(c, --c->next);
-    if (c->next > from) /* all of it was behind */
+    if (c->next > from) /* `from` precedes all cached entries */
         c->first = c->next = from;
 }
 

@@ -1,7 +1,7 @@
 /*
- * The log's tail in memory: consecutive entries, by reference. What is not durable or not handed to
- * the state machine must be here; beyond that a bounded number of bytes, so that followers that
- * keep up and the state machine never wait for the disk.
+ * The tail of the log in memory, as references to consecutive entries. Entries that are not
+ * durable yet must stay here. A bounded number of bytes is kept beyond that, so that neither the
+ * state machine nor followers that keep up have to wait for the disk.
  */
 #ifndef RAFTKV_REPLICA_LOG_CACHE_H
 #define RAFTKV_REPLICA_LOG_CACHE_H
@@ -12,27 +12,31 @@
 
 #include "lib/kv/entry.h"
 
-enum { LOG_CACHE_ENTRIES = 100000 }; /* a small one takes three times its payload */
+/* The number of entries is limited too, because a small entry takes three times its payload in
+ * memory. */
+enum { LOG_CACHE_ENTRIES = 100000 };
 
 struct log_cache {
-    struct entry **ring; /* ring[index & mask] */
+    struct entry **ring; /* an entry is at ring[index & mask] */
     size_t mask;         /* capacity - 1 */
-    raft_index first;    /* first entry held; == next: none */
-    raft_index next;     /* one after the last */
-    uint64_t bytes;      /* payload */
+    raft_index first;    /* the first entry held; equals `next` if the cache is empty */
+    raft_index next;     /* one past the last entry held */
+    uint64_t bytes;      /* the total size of the payloads */
 };
 
-/* Empty; the first entry to come is `next`. */
+/* Creates an empty cache whose first entry will have index `next`. */
 void log_cache_init(struct log_cache *c, raft_index next);
 void log_cache_release(struct log_cache *c);
-/* The entry's index must be c->next. Takes a reference of its own. */
+/* The entry's index must be c->next. The cache takes its own reference. */
 void log_cache_append(struct log_cache *c, struct entry *e);
-void log_cache_truncate(struct log_cache *c, raft_index from);      /* drops from … on */
-bool log_cache_over(const struct log_cache *c, uint64_t bytes_max); /* or LOG_CACHE_ENTRIES */
-/* Drops from the old end while it is over, never at or after `keep`. */
+/* Drops the entries at and after `from`. */
+void log_cache_truncate(struct log_cache *c, raft_index from);
+/* Returns true if the cache exceeds `bytes_max` or LOG_CACHE_ENTRIES. */
+bool log_cache_over(const struct log_cache *c, uint64_t bytes_max);
+/* Drops the oldest entries while the cache exceeds its limits, but none at or after `keep`. */
 void log_cache_trim(struct log_cache *c, raft_index keep, uint64_t bytes_max);
-void log_cache_reset(struct log_cache *c, raft_index next); /* drops all */
-struct entry *log_cache_get(const struct log_cache *c,
-                            raft_index index); /* borrowed; NULL if not held */
+void log_cache_reset(struct log_cache *c, raft_index next); /* drops all entries */
+/* Returns a borrowed entry, or NULL if it is not cached. */
+struct entry *log_cache_get(const struct log_cache *c, raft_index index);
 
 #endif

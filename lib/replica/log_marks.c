@@ -42,7 +42,7 @@ void log_marks_truncate(struct log_marks *m, raft_index from)
         m->count--;
 }
 
-/* The last one that is cut off stays: bytes are counted from there. */
+/* The last mark at or before `index` is kept, because sizes are measured from it. */
 void log_marks_cut(struct log_marks *m, raft_index index)
 {
     size_t gone = 0;
@@ -54,7 +54,7 @@ void log_marks_cut(struct log_marks *m, raft_index index)
     }
 }
 
-/* Number of marks up to there. */
+/* Returns the number of marks at or before `index`. */
 static size_t marks_until(const struct log_marks *m, raft_index index)
 {
     size_t last = m->count;

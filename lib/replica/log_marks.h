@@ -1,6 +1,7 @@
 /*
- * How many bytes of entries lie between two places of the log, roughly: a mark every so many bytes.
- * So the log can be cut by bytes without a look at its rows.
+ * Estimates the number of bytes between two positions in the log, by recording a mark (an index
+ * and a running total of bytes) every `step` bytes. The log can thus be compacted by size
+ * without reading its rows.
  */
 #ifndef RAFTKV_REPLICA_LOG_MARKS_H
 #define RAFTKV_REPLICA_LOG_MARKS_H
@@ -11,22 +12,26 @@
 #include "lib/kv/entry.h"
 
 struct log_marks {
-    struct entry_mark *marks; /* in order */
+    struct entry_mark *marks; /* in order of index */
     size_t count, space;
-    uint64_t step;  /* bytes between two */
-    uint64_t bytes; /* of all entries that were ever told of */
+    uint64_t step;  /* the number of bytes between two marks */
+    uint64_t bytes; /* the total size of all entries ever added */
 };
 
-/* `marks` are copied: of the log as it is, the last one at its end. */
+/* Copies `marks`, which describe the existing log. The last one must be at the end of the log. */
 void log_marks_init(struct log_marks *m, const struct entry_mark *marks, size_t count,
                     uint64_t step);
 void log_marks_release(struct log_marks *m);
-void log_marks_add(struct log_marks *m, raft_index index, uint64_t bytes); /* one more entry */
-void log_marks_truncate(struct log_marks *m, raft_index from);             /* from … on */
-void log_marks_cut(struct log_marks *m, raft_index index);                 /* up to … */
-uint64_t log_marks_behind(const struct log_marks *m, raft_index index);    /* bytes, about */
-/* Where to cut, so that the entries after it up to `index` have no more than `bytes`, and a step:
- * 0 if all may stay. */
+/* Accounts for one appended entry. */
+void log_marks_add(struct log_marks *m, raft_index index, uint64_t bytes);
+/* Drops the marks at and after `from`. */
+void log_marks_truncate(struct log_marks *m, raft_index from);
+/* Drops the marks that are not needed after the log is compacted up to `index`. */
+void log_marks_cut(struct log_marks *m, raft_index index);
+/* Returns the approximate size of the entries after `index`. */
+uint64_t log_marks_behind(const struct log_marks *m, raft_index index);
+/* Returns the index up to which the log must be compacted so that the remaining entries up to
+ * `index` take at most `bytes` plus one step. Returns 0 if no compaction is needed. */
 raft_index log_marks_find(const struct log_marks *m, raft_index index, uint64_t bytes);
 
 #endif

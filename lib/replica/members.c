@@ -1,6 +1,4 @@
-/*
- * Who the members are and where they live; changes of members and of leadership.
- */
+/* The members and their addresses, membership changes, and leadership transfers. */
 #include <string.h>
 
 #include "lib/base/check.h"
@@ -8,9 +6,10 @@
 
 /* ---- addresses ---- */
 
-/* The core knows who is a member, and the replica keeps with each configuration of the core the
- * addresses that its entry has: a member may have moved in between, and the log may be cut, and so
- * a membership written down, at each of them. */
+/* The core knows only the ids of members. For each of its configurations, the replica keeps the
+ * addresses from that configuration's entry. One set of addresses would not do: a member may
+ * move between two configurations, and compaction may have to record the membership as of any of
+ * them. */
 static struct membership *known_at(struct replica *replica, raft_index index)
 {
     for (uint32_t i = 0; i < replica->known_count; i++)
@@ -25,7 +24,8 @@ static bool core_has(const struct replica *replica, raft_index index)
     return at && at->index == index;
 }
 
-/* That of an entry which is gone, or of a configuration that the core has dropped. */
+/* Returns a slot for the membership at `index`. It reuses the slot of a truncated entry, or of a
+ * configuration that the core has dropped, if there is one. */
 static struct membership *place_for(struct replica *replica, raft_index index)
 {
     struct membership *m = known_at(replica, index);
@@ -51,7 +51,8 @@ void replica_members_only(struct replica *replica, const struct membership *m)
     replica->known_count = 1;
 }
 
-/* As in the configuration before it, but for the one who comes or has moved. */
+/* Records the membership of a configuration that the core has created. Its addresses are those
+ * of the previous configuration, except for the member that is added or has moved. */
 static void know_made(struct replica *replica, const struct raft_configuration *made)
 {
     const struct raft_configuration *before = raft_configuration_at(replica->raft, made->index - 1);
@@ -86,7 +87,7 @@ void replica_members_written(struct replica *replica, const struct raft_update *
             know_made(replica, u->made[i].configuration);
 }
 
-/* Whoever has gone is still known by name for some time. */
+/* A removed member is still found for as long as an older configuration is remembered. */
 const struct member_address *replica_address(const struct replica *replica, raft_id id)
 {
     const struct member_address *a = membership_by_id(&replica->membership, id);
@@ -121,7 +122,8 @@ bool replica_single_voter(const struct replica *replica)
     return voters == 1 && raft_configuration_is_voter(latest, raft_self(replica->raft));
 }
 
-/* A vote in any configuration, committed or not, is only given to who was a member before. */
+/* A voter in any configuration, committed or not, is not left out, because only an existing
+ * member can be made a voter. */
 bool replica_left_out(const struct replica *replica)
 {
     raft_id self = raft_self(replica->raft);
@@ -183,7 +185,7 @@ int replica_change(struct replica *replica, const struct raft_change *change,
         if (code != 0)
             return code;
         if (there && change->kind == RAFT_ADD_LEARNER)
-            return 0; /* the same member again: the same answer */
+            return 0; /* adding the same member again is idempotent */
     }
     replica->newcomer = address;
     code = replica_step(replica, &event, NULL, 0);
@@ -199,7 +201,7 @@ int replica_change(struct replica *replica, const struct raft_change *change,
         return err_set(err, ERR_NO_LEADER,
                        "the leader is not ready yet: its first entry is not committed");
     case ERR_BAD_REQUEST:
-    case ERR_OVERLOADED: /* there is no place for another member */
+    case ERR_OVERLOADED: /* the configuration is full */
         return err_set(err, ERR_BAD_REQUEST,
                        "this change is not possible: the last voter stays, and a "
                        "cluster has at most %d members",

@@ -1,6 +1,6 @@
 /*
- * What members send each other: a message of the core, and what goes with it. lib/json puts it on
- * the wire.
+ * The messages between members: a message of the core, plus the data that accompanies it.
+ * lib/json encodes them for the network.
  */
 #ifndef RAFTKV_REPLICA_MESSAGE_H
 #define RAFTKV_REPLICA_MESSAGE_H
@@ -9,17 +9,18 @@
 #include "lib/kv/entry.h"
 #include "lib/raft/raft.h"
 
-/* The state digest at a log index: index 0 is none. */
+/* The digest of the state at a log index. Index 0 means that there is none. */
 struct peer_digest {
     raft_index index;
     struct digest value;
 };
 
-/* What a member's disk has room for. No part of the JSON, which members of other releases would
- * refuse: a header of the reply bears it, and none means PEER_ROOM. */
+/* Which writes a member has the disk space for. This is sent in a header of each reply rather
+ * than in the JSON body, where members of other releases would reject it. A reply without that
+ * header means PEER_SPACE. */
 enum peer_space {
     PEER_SPACE,
-    PEER_SPACE_DELETES, /* only */
+    PEER_SPACE_DELETES, /* space for deletes only */
     PEER_SPACE_NONE,
 };
 
@@ -34,13 +35,14 @@ enum peer_condition {
     PEER_CONDITIONS
 };
 
-/* What a leader knows of the members and its followers cannot. A header of its heartbeats bears it,
- * for the same reason; leaders of the first release send none. */
+/* The leader's view of each member's problems, which followers cannot observe themselves. It is
+ * sent in a header of the heartbeats, for the same reason as enum peer_space. Leaders of the
+ * first release do not send it. */
 enum peer_trouble {
     PEER_WELL,
     PEER_SILENT,
-    PEER_FULL,    /* no room for writes */
-    PEER_BEHIND,  /* needs a snapshot first */
+    PEER_FULL,    /* it has no disk space for writes */
+    PEER_BEHIND,  /* it needs a snapshot before it can accept entries */
     PEER_STALLED, /* PEER_LOG_HANGS */
     PEER_SLOW,    /* PEER_STATE_HANGS */
     PEER_DIFFERS, /* PEER_DIVERGED */
@@ -61,20 +63,24 @@ enum peer_trouble peer_trouble_of(const struct peer_troubles *t, raft_id id);
 
 struct peer_message {
     struct digest cluster;
-    struct raft_message message; /* from, to inside; runs and configurations are not set here */
-    uint64_t stream,
-        seq; /* APPEND: order within what one leader sends to one follower; 0 otherwise */
-    /* HEARTBEAT: what a majority has at that index, if one is known; its reply: what the sender
-     * has. */
+    /* Includes sender and receiver; runs and configurations are unset. */
+    struct raft_message message;
+    /* APPEND: the message's position among the appends from one leader to one follower (see
+     * peers.c). Both are 0 for other types. */
+    uint64_t stream, seq;
+    /* In a HEARTBEAT, a digest that a majority agrees on, if one is known. In its reply, the
+     * sender's own latest digest. */
     struct peer_digest digest;
-    raft_index kept;               /* HEARTBEAT, in a header too: the sender's replica_log_kept */
-    enum peer_space space;         /* a reply's */
-    enum peer_condition condition; /* a reply's */
-    struct entry **entries; /* APPEND: message.entry_count of them, one reference each; owned */
+    raft_index kept;       /* HEARTBEAT: the sender's replica_log_kept; also sent as a header */
+    enum peer_space space; /* in replies */
+    enum peer_condition condition; /* in replies */
+    /* APPEND: an array of message.entry_count entries. The message owns the array and one
+     * reference to each entry. */
+    struct entry **entries;
 };
 
-/* What its sender keeps of a request, and gives back beside the reply or the failure, so that none
- * is taken for that of another request, whatever a peer says. */
+/* What the sender remembers about a request. It is passed back to the replica with the reply or
+ * the failure, so that neither can be attributed to another request, whatever the peer claims. */
 struct peer_asked {
     raft_id to;
     enum raft_message_type type;

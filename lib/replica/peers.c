@@ -1,10 +1,12 @@
 /*
- * Appends on the wire. The core decides which entries a follower is to get; here they are given
- * their payloads, cut into slices, numbered, and on the other side put back into order before the
- * core sees them, since they travel over several connections.
+ * Sending and receiving appends. The core decides which entries a follower should get. This file
+ * attaches their payloads, splits the appends into messages called slices, and numbers them.
+ * Because they travel over several connections, the receiving side restores their order before
+ * the core sees them.
  *
- * A stream is a run of appends without gap or step back from one leader to one follower. When the
- * core starts anew somewhere else (probing after a loss or a refusal), so does the stream.
+ * A stream is a sequence of appends from one leader to one follower, without a gap or a step
+ * back. When the core restarts at another index, to probe after a loss or a refusal, a new
+ * stream begins.
  */
 #include <string.h>
 
@@ -14,8 +16,10 @@
 
 enum {
     REPLICA_SLICE_ENTRIES = 4096,
-    REPLICA_QUIET_SHARE = 2,      /* of an election timeout: so long appends may go unanswered */
-    REPLICA_TRY_BYTES = 64 << 10, /* of an append to who may have no room for it */
+    /* Appends may go unanswered for an election timeout divided by this: see ask_for_appends. */
+    REPLICA_QUIET_SHARE = 2,
+    /* The size limit of an append to a peer that may have no disk space for it. */
+    REPLICA_TRY_BYTES = 64 << 10,
 };
 
 static void slice_drop(struct replica_peer *p)
@@ -27,9 +31,10 @@ static void slice_drop(struct replica_peer *p)
     p->slice_count = 0;
 }
 
-/* Whose place may be taken, if there is no other: that of one who is no member; rather (2) where
- * nothing of it is left. What is on the wire to the others is never heard of, if the transport
- * forgot them. */
+/* Rates a peer's slot for reuse. 0 means that it is in use. 2 means that the peer is not a
+ * member and has nothing outstanding. 1 means that it is not a member but has appends
+ * outstanding, which may never complete if the transport has forgotten the peer; such a slot is
+ * reused only if there is no other. */
 static int dispensable(const struct replica *replica, const struct replica_peer *p)
 {
     if (p->held_count > 0 || p->delivering || p->sending > 0 ||
@@ -43,7 +48,8 @@ struct replica_peer *replica_peer(struct replica *replica, raft_id id, bool make
     struct replica_peer *taken = NULL;
     int best = 0;
     uint32_t at = replica->peer_count;
-    for (uint32_t i = 0; i < replica->peer_count; i++) /* to the end, as in a configuration */
+    /* Scan without an early exit, which is faster for so few ids (see lib/raft/configuration.c). */
+    for (uint32_t i = 0; i < replica->peer_count; i++)
         at = replica->peer_ids[i] == id ? i : at;
     if (at < replica->peer_count)
         return &replica->peers[at];
@@ -67,11 +73,11 @@ struct replica_peer *replica_peer(struct replica *replica, raft_id id, bool make
     return taken;
 }
 
-/* ---- out ---- */
+/* ---- outgoing appends ---- */
 
-/* The stream ends: what comes next begins another. A read of the log goes on, since the core asks
- * for much the same again with every heartbeat: begun anew each time, a slow disk would never end
- * one. */
+/* Ends the current stream, so that the next append begins a new one. A log read in progress is
+ * not cancelled. The core requests much the same entries again with every heartbeat, and a slow
+ * disk would never finish the read if it were restarted each time. */
 static void outbox_clear(struct replica_peer *p)
 {
     p->outbox_head = p->outbox_count = 0;
@@ -79,7 +85,8 @@ static void outbox_clear(struct replica_peer *p)
     p->wire_now = 0;
 }
 
-/* What was sent to it in an earlier membership may never be heard of. */
+/* Appends sent to the peer during an earlier membership may never complete, so they are no
+ * longer counted. */
 void replica_peer_entered(struct replica *replica, raft_id id)
 {
     struct replica_peer *p = replica_peer(replica, id, false);
@@ -89,7 +96,8 @@ void replica_peer_entered(struct replica *replica, raft_id id)
     }
 }
 
-/* What is read for a leader may be truncated once it leads no more. */
+/* Also discards the log read and its result, because those entries may be truncated once this
+ * node is no longer the leader. */
 static void outbox_forget(struct replica_peer *p)
 {
     outbox_clear(p);
@@ -107,7 +115,9 @@ void replica_outboxes_clear(struct replica *replica)
 void replica_append_out(struct replica *replica, const struct raft_message *m)
 {
     struct replica_peer *p = replica_peer(replica, m->to, true);
-    if (!p) /* more peers than members: one that was just removed; it may go without */
+    /* No slot is free, which can affect only a member that was just removed. It can do without
+     * the append. */
+    if (!p)
         return;
     if (p->stream == 0 || m->prev_index != p->outbox_end || p->outbox_count == REPLICA_OUTBOX) {
         outbox_clear(p);
@@ -143,7 +153,8 @@ static struct entry *entry_for(struct replica *replica, struct replica_peer *p, 
     return e;
 }
 
-/* Sends the next slice of the head of the outbox; false when it must wait for the disk. */
+/* Sends the next slice of the append at the head of the outbox. Returns false if the entries
+ * must first be read from the disk. */
 static bool send_slice(struct replica *replica, struct replica_peer *p)
 {
     struct replica_append *a = &p->outbox[p->outbox_head];
@@ -209,9 +220,10 @@ void replica_pump(struct replica *replica, struct replica_peer *p)
             outbox_forget(p);
             return;
         }
-        if (p->condition == PEER_LOG_HANGS) /* a reply to a heartbeat says when that is over */
+        if (p->condition == PEER_LOG_HANGS) /* a heartbeat reply will report its recovery */
             return;
-        /* To encode all that the wire takes would keep clients waiting for tens of milliseconds. */
+        /* Encoding everything that the network accepts would delay clients by tens of
+         * milliseconds. */
         if (p->burst_bytes > replica->options.burst_bytes_max) {
             replica->sends_left = true;
             return;
@@ -231,7 +243,9 @@ bool replica_peer_log_read(struct replica *replica, uint64_t id, int code, struc
         if (p->log_read != id)
             continue;
         p->log_read = 0;
-        if (code != 0 || count == 0) { /* compacted meanwhile: let the core look again */
+        /* The entries were compacted in the meantime, so the core must decide again what to
+         * send. */
+        if (code != 0 || count == 0) {
             struct raft_event event = {.type = RAFT_UNREACHABLE, .now_us = now_us, .peer = p->id};
 
             outbox_clear(p);
@@ -247,8 +261,8 @@ bool replica_peer_log_read(struct replica *replica, uint64_t id, int code, struc
     return false;
 }
 
-/* An append has been answered or has failed. false: its stream had ended before, and what came
- * after it has been begun anew since. */
+/* Accounts for an append that was answered or has failed. Returns false if its stream had
+ * already ended, in which case replication has been restarted since. */
 static bool append_back(struct replica_peer *p, const struct peer_asked *asked, uint64_t now_us)
 {
     p->wire -= p->wire > 0;
@@ -259,9 +273,10 @@ static bool append_back(struct replica_peer *p, const struct peer_asked *asked, 
     return true;
 }
 
-/* One of those on the wire may be lost without a word from the connection, or wait for the peer's
- * disk: who has not answered them for long is asked by an empty append after them. If they are
- * there, or still arriving, its answer waits; else it is refused. */
+/* An unanswered append may have been lost without any error from the connection, or may just be
+ * waiting for the peer's disk. To find out, the leader sends an empty append after the others
+ * once they have gone unanswered for a while. If the others have arrived or are still arriving,
+ * the reply to the empty append waits with theirs. Otherwise it is refused. */
 static void ask_for_appends(struct replica *replica, struct replica_peer *p, uint64_t now_us)
 {
     if (p->wire_now == 0 || p->question != 0 || p->wire >= replica->options.wire_inflight_max ||
@@ -288,7 +303,7 @@ static void ask_for_appends(struct replica *replica, struct replica_peer *p, uin
 void replica_peer_reply(struct replica *replica, const struct peer_asked *asked,
                         const struct raft_message *reply, uint64_t now_us)
 {
-    struct raft_message m = *reply; /* which may be gone once something is sent */
+    struct raft_message m = *reply; /* copied, because sending may invalidate `reply` */
     struct raft_event event = {.type = RAFT_MESSAGE, .now_us = now_us, .message = &m};
     struct replica_peer *p = replica_peer(replica, asked->to, false);
     m.asked_term = asked->term;
@@ -302,7 +317,8 @@ void replica_peer_reply(struct replica *replica, const struct peer_asked *asked,
     }
     if (p && asked->type == RAFT_HEARTBEAT && raft_state(replica->raft) == RAFT_LEADER)
         ask_for_appends(replica, p, now_us);
-    /* Those of an earlier stream do not count: the peer may hold them until the next begins. */
+    /* Appends of an earlier stream do not count as in flight, because the peer may hold them
+     * until the next stream begins. */
     m.on_way = p && (p->wire_now > 0 || p->outbox_count > 0);
     if (replica->install == INSTALL_SWITCHING)
         return;
@@ -315,11 +331,12 @@ void replica_peer_failed(struct replica *replica, const struct peer_asked *asked
 {
     struct raft_event event = {.type = RAFT_UNREACHABLE, .now_us = now_us, .peer = asked->to};
     struct replica_peer *p = replica_peer(replica, asked->to, false);
-    bool is_news = asked->type != RAFT_APPEND; /* who has lost its place has no stream */
+    /* A peer whose slot was reused has no stream, so the failure of an append to it is ignored. */
+    bool is_news = asked->type != RAFT_APPEND;
     if (p && asked->type == RAFT_APPEND) {
         is_news = append_back(p, asked, now_us);
         if (is_news)
-            outbox_clear(p); /* what follows it in its stream would only wait for it there */
+            outbox_clear(p); /* the peer would only hold the later appends of this stream */
     }
     if (replica->install == INSTALL_SWITCHING)
         return;
@@ -329,10 +346,11 @@ void replica_peer_failed(struct replica *replica, const struct peer_asked *asked
         replica_pump(replica, p);
 }
 
-/* ---- in ---- */
+/* ---- incoming appends ---- */
 
-/* Tells the core what it must know of the entries: their terms, and the configurations among them.
- * What does not fit is cut off: the core then acknowledges a shorter append. */
+/* Steps the core with a message. For an append, the core is also given the terms of the entries
+ * and the configurations among them. If those exceed their limits, the remaining entries are
+ * dropped, and the core acknowledges a shorter append. */
 static void deliver(struct replica *replica, struct peer_message *m, uint64_t context,
                     uint64_t now_us)
 {
@@ -380,7 +398,8 @@ static void deliver(struct replica *replica, struct peer_message *m, uint64_t co
     }
 }
 
-/* Held appends that continue the stream; with `all`, the rest too, in order, gap or not. */
+/* Delivers the held appends that continue the stream. With `all`, delivers the others too, in
+ * order and despite any gaps. */
 static void release_held(struct replica *replica, struct replica_peer *p, bool all, uint64_t now_us)
 {
     while (p->held_count > 0) {
@@ -428,7 +447,7 @@ static void hold(struct replica *replica, struct replica_peer *p, const struct p
             return;
         }
     }
-    ASSERT(p->held_count == REPLICA_HELD); /* the caller looked for room */
+    ASSERT(p->held_count == REPLICA_HELD); /* the caller has checked for a free slot */
 }
 
 static void append_in(struct replica *replica, struct peer_message *m, uint64_t context,
@@ -463,7 +482,7 @@ static void append_in(struct replica *replica, struct peer_message *m, uint64_t 
     p->held_until_us = now_us + replica->options.raft.heartbeat_interval_us;
 }
 
-/* In no configuration that could be in force, as far as we know. */
+/* Returns true if `id` is a member of neither the committed nor the latest configuration. */
 static bool is_stranger(const struct replica *replica, raft_id id)
 {
     const struct raft_configuration *committed = raft_configuration_committed(replica->raft);
@@ -471,11 +490,17 @@ static bool is_stranger(const struct replica *replica, raft_id id)
            !raft_configuration_find(&replica->membership.configuration, id);
 }
 
-/* §4.1 has servers answer those who are not in their latest configuration, since that may be an old
- * one. A leader knows better than that. And who would refuse a pre-vote anyway, because it hears a
- * leader or was removed itself, may as well say what it knows: else a member that missed its
- * removal would ask for ever where the leader is none of those it asks. It knows best: what is no
- * news to it changes nothing (raft_membership_told). */
+/*
+ * Decides whether a non-member's request may be refused. §4.1 has servers answer nodes outside
+ * their latest configuration, because that configuration may be out of date. There are two
+ * exceptions here:
+ * - A leader that has committed its no-op knows that its configuration is current.
+ * - A node that would refuse a pre-vote anyway, because it has a leader or was itself removed,
+ *   reports its committed configuration instead. Otherwise a member that missed its removal
+ *   would ask forever if the leader is not among the nodes that it asks.
+ *
+ * The sender ignores the report if it knows a later configuration (raft_membership_told).
+ */
 static bool may_refuse(const struct replica *replica, enum raft_message_type type)
 {
     return raft_leader_ready(replica->raft) ||
@@ -483,9 +508,10 @@ static bool may_refuse(const struct replica *replica, enum raft_message_type typ
             (raft_leader(replica->raft) != 0 || raft_removed(replica->raft)));
 }
 
-/* A heartbeat bears no commit index beyond what we have acknowledged, so one beyond our log says
- * that our disk is an older copy. A leader that did not notice our absence, and has nothing to
- * send, would not find out: refused once, it looks with an append where we are. */
+/* Detects that our disk was rolled back. A heartbeat's commit index never exceeds what we have
+ * acknowledged, so one beyond the end of our log proves that we lost entries. A leader that did
+ * not notice our absence and has nothing to send would never find out. The first such heartbeat
+ * is therefore refused, which makes the leader probe our log with an append. */
 static bool was_set_back(struct replica *replica, const struct raft_message *m)
 {
     bool beyond = m->type == RAFT_HEARTBEAT && m->term >= raft_term_current(replica->raft) &&
@@ -501,8 +527,9 @@ int replica_peer_request(struct replica *replica, struct peer_message *m, uint64
 {
     enum raft_message_type type = m->message.type;
     bool from_leader = type == RAFT_APPEND || type == RAFT_HEARTBEAT || type == RAFT_TIMEOUT_NOW;
+    /* The core would not reply to these. */
     if (!raft_message_is_request(type) || m->message.to != raft_self(replica->raft) ||
-        m->message.from == raft_self(replica->raft)) /* these the core does not answer */
+        m->message.from == raft_self(replica->raft))
         return ERR_BAD_REQUEST;
     if (replica->install == INSTALL_SWITCHING ||
         (replica->install == INSTALL_DRAINING && type == RAFT_APPEND) ||
@@ -512,7 +539,7 @@ int replica_peer_request(struct replica *replica, struct peer_message *m, uint64
         *configuration_index = raft_configuration_committed(replica->raft)->index;
         return ERR_FORBIDDEN;
     }
-    /* Every append that is taken waits in memory for the disk, also one that is sent again. */
+    /* Every accepted append, even a retransmitted one, would wait in memory for the hung disk. */
     if (type == RAFT_APPEND && m->message.entry_count > 0 && replica_log_hangs(replica, now_us)) {
         MARK(LOG_HANGS);
         return ERR_AGAIN;
@@ -522,7 +549,7 @@ int replica_peer_request(struct replica *replica, struct peer_message *m, uint64
     if (type == RAFT_APPEND && m->stream > 0) {
         append_in(replica, m, context, now_us);
     } else if (type == RAFT_HEARTBEAT) {
-        struct peer_message heartbeat = *m; /* bears no entries */
+        struct peer_message heartbeat = *m; /* carries no entries, so it can be copied */
         deliver(replica, m, context, now_us);
         replica_digest_heard(replica, &heartbeat, now_us);
     } else {
@@ -533,9 +560,10 @@ int replica_peer_request(struct replica *replica, struct peer_message *m, uint64
 
 /* ---- time ---- */
 
-/* An append waits for its predecessors while something is arriving: on a slow line small ones
- * overtake large ones. When nothing has come for a heartbeat, what is missing was lost, or came
- * before we were started: the core will say so. */
+/* An out-of-order append waits for its predecessors for as long as data is arriving, because
+ * small appends overtake large ones on a slow link. If nothing has arrived for a heartbeat
+ * interval, the missing append was lost or was sent before this node started. The held appends
+ * are then delivered, and the core refuses them. */
 uint64_t replica_peers_wake_us(const struct replica *replica)
 {
     uint64_t wake = replica->sends_left ? 0 : UINT64_MAX;
@@ -547,7 +575,8 @@ uint64_t replica_peers_wake_us(const struct replica *replica)
     return wake;
 }
 
-/* The count begins anew after the sending, or one turn of the loop would have two bursts. */
+/* The byte count is reset after sending rather than before. Otherwise one loop iteration could
+ * send two bursts. */
 static void end_bursts(struct replica *replica)
 {
     replica->sends_left = false;

@@ -1,18 +1,19 @@
 /*
- * Clients' reads, and what each is told.
+ * Client reads and their answers.
  *
- *   BATCHED --asked--> INDEXING --index known--> APPLYING --handed out--> READING--> result
- *      ^                  |                                                  |
- *      '------------------+----leadership or lease lost: asked again---------'
+ *   BATCHED --requested--> INDEXING --index known--> APPLYING --handed out--> READING --> result
+ *      ^                      |                                                  |
+ *      '----------------------+------leadership or lease lost: retried-----------'
  */
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/replica/replica_internal.h"
 
-/* What was committed when a read index was asked for, this node has handed out: so it was up to
- * date then. Nothing else says so much: a leader that speaks may be none any more, and what it
- * sends may have lain somewhere. */
+/* Records a read index that was requested at `asked_us`. Once this node has handed that index to
+ * the state machine, it has everything that was committed at that time. Only a read index proves
+ * freshness: a deposed leader keeps sending until it notices, and its messages may have been
+ * delayed. */
 static void note_fresh(struct replica *replica, uint64_t asked_us, raft_index index)
 {
     if (asked_us > replica->fresh_us && index <= replica->handed) {
@@ -32,8 +33,8 @@ static void note_handed(struct replica *replica)
     }
 }
 
-/* Whether a stale read with a bound must ask for a read index: one that did is not older than
- * itself. */
+/* Returns true if a stale read with a bound must obtain a read index. A read that has already
+ * obtained one (r->term != 0) does not, because that index is newer than the read itself. */
 static bool must_ask(struct replica *replica, const struct replica_request *r, uint64_t now_us)
 {
     note_handed(replica);
@@ -41,7 +42,7 @@ static bool must_ask(struct replica *replica, const struct replica_request *r, u
            (replica->fresh_us == 0 || now_us - replica->fresh_us > r->max_stale_us);
 }
 
-/* Why a read is not served by this node's state as it is now; 0: it is. */
+/* Returns the error with which this node must refuse a read at present, or 0 if it may serve it. */
 static int unfit(const struct replica *replica, const struct replica_request *r, const char **why)
 {
     if (raft_removed(replica->raft)) {
@@ -64,7 +65,8 @@ static void batch_read(struct replica *replica, struct replica_request *r,
     TAILQ_INSERT_TAIL(&replica->read_lists[list], r, link);
 }
 
-/* While the state machine changes its files nothing may be asked of it. */
+/* A read waits until its index is handed out, and also while the state machine switches files,
+ * when it accepts no requests. */
 static void dispatch_read(struct replica *replica, struct replica_request *r, uint64_t now_us)
 {
     const char *why;
@@ -74,7 +76,7 @@ static void dispatch_read(struct replica *replica, struct replica_request *r, ui
         replica_deadline_set(replica, r);
         return;
     }
-    int code = unfit(replica, r, &why); /* it may have waited long */
+    int code = unfit(replica, r, &why); /* checked again: the read may have waited long */
     if (code != 0) {
         replica_answer_error(replica, r, code, OUTCOME_NONE, why);
         return;
@@ -116,7 +118,8 @@ void replica_read_request(struct replica *replica, struct replica_request *r, ui
                              "too many reads are pending");
     } else if (code != 0) {
         replica_answer_error(replica, r, code, OUTCOME_NONE, why);
-    } else if (r->mode == REPLICA_STALE) { /* one that must ask does so from there */
+        /* dispatch_read requests a read index if one is needed. */
+    } else if (r->mode == REPLICA_STALE) {
         replica->stats.reads_stale++;
         dispatch_read(replica, r, now_us);
     } else {
@@ -136,7 +139,8 @@ static struct replica_read_batch *find_batch(struct replica *replica, uint64_t i
     return NULL;
 }
 
-/* One that was to be fresh only says so: whoever asked for it can do with less. */
+/* A stale read that could not establish its bound fails with ERR_TOO_STALE, which tells the
+ * client that a looser bound may succeed. */
 void replica_read_fail(struct replica *replica, struct replica_request *r, int code,
                        const char *why)
 {
@@ -184,7 +188,7 @@ void replica_reads_ask(struct replica *replica, enum replica_read_list list, uin
     }
     TAILQ_INSERT_TAIL(&replica->read_batches, b, link);
     int code = replica_step(replica, &event, NULL, 0);
-    b = find_batch(replica, id); /* often answered in the same step, and gone */
+    b = find_batch(replica, id); /* the step often completes and frees the batch */
     if (!b)
         return;
     if (code != 0) {
@@ -199,7 +203,8 @@ void replica_reads_ask(struct replica *replica, enum replica_read_list list, uin
     }
 }
 
-/* Nothing was served: the new leader is asked at once, the one that refused after a while. */
+/* Retries a read that was dropped unserved. A new leader is asked immediately, and the leader
+ * that refused it is asked again after a heartbeat interval. */
 static void ask_again(struct replica *replica, struct replica_request *r,
                       const struct replica_read_batch *b, uint64_t now_us)
 {
@@ -217,7 +222,7 @@ void replica_read_result(struct replica *replica, const struct raft_read_result 
 {
     struct replica_read_batch *b = find_batch(replica, result->id);
     struct replica_request *r;
-    if (!b) /* all its reads have run into their deadlines */
+    if (!b) /* all of its reads have timed out */
         return;
     TAILQ_REMOVE(&replica->read_batches, b, link);
     if (result->status == 0)
@@ -243,8 +248,9 @@ void replica_read_result(struct replica *replica, const struct raft_read_result 
     mem_free(b);
 }
 
-/* A lease ends by the clock, and at once when leadership is handed over: that election waits for
- * nobody's promise. One of a later term says nothing of the time between (§6.4.1). */
+/* A read lease ends when it expires, and immediately on a leadership transfer, because that
+ * election ignores vote promises. A lease from a later term does not count, because another node
+ * may have led in between (§6.4.1). */
 static bool read_lease_held(const struct replica *replica, const struct replica_request *r,
                             uint64_t now_us)
 {

@@ -1,6 +1,6 @@
 /*
- * Events into the core, updates out of it: what goes to the disk, what is handed to the state
- * machine, what is told to whom.
+ * Steps the core and carries out its updates: disk writes, entries for the state machine, and
+ * messages to peers.
  */
 #include "lib/replica/replica.h"
 
@@ -12,7 +12,7 @@
 
 enum { REPLICA_APPLY_BATCH = 1024 }; /* entries handed to the state machine in one call */
 
-/* ---- an update, carried out ---- */
+/* ---- carrying out an update ---- */
 
 static struct entry *entry_made(struct replica *replica, const struct raft_made_entry *made,
                                 raft_term term)
@@ -33,8 +33,9 @@ static struct entry *entry_made(struct replica *replica, const struct raft_made_
     return e;
 }
 
-/* A leader that learns of a later time only now (its log reached farther than what was applied, or
- * a snapshot did) goes on from there: else its own time would stand still until it caught up. */
+/* A leader may learn of a later cluster time after its election, from a part of its log that was
+ * not applied yet or from a snapshot. It then continues from that time. Otherwise cluster time
+ * would stand still until the leader's own count caught up. */
 static void note_cluster_time(struct replica *replica, uint64_t time_ms, uint64_t now_us)
 {
     if (time_ms > replica_cluster_time_ms(replica, now_us)) {
@@ -52,8 +53,8 @@ static void note_entry_time(struct replica *replica, const struct entry *e, uint
         note_cluster_time(replica, command.cluster_time_ms, now_us);
 }
 
-/* The write for the disk; its entries enter the cache first, so that appends of the same update
- * find them there. */
+/* Submits the update's disk write. Its entries enter the cache first, so that the appends of the
+ * same update find them there. */
 static void take_write(struct replica *replica, const struct raft_update *u,
                        struct entry **attached, size_t attached_count, uint64_t now_us)
 {
@@ -103,8 +104,8 @@ static void hand_out_message(struct replica *replica, const struct raft_message 
     } else if (m->type == RAFT_APPEND) {
         replica_append_out(replica, m);
     } else if (m->type == RAFT_SEND_SNAPSHOT) {
-        replica_snapshot_sending(replica, m->to,
-                                 m->snapshot_index); /* a copy may reach no farther */
+        /* Retain the log from this index, because the snapshot may reach no further. */
+        replica_snapshot_sending(replica, m->to, m->snapshot_index);
         replica->io.snapshot_send(replica->io.self, m->to, m->snapshot_index);
     } else {
         memset(&out, 0, sizeof(out));
@@ -132,10 +133,12 @@ static void note_state(struct replica *replica, uint64_t now_us)
         replica->cluster_base_us = now_us;
         replica->expiring = 0;
         replica->answered_footprint = replica->commit_waits_us = 0;
-        for (uint32_t i = 0; i < replica->peer_count;
-             i++) /* it may be long since they last replied */
+        /* The conditions that the peers last reported may be long out of date. */
+        for (uint32_t i = 0; i < replica->peer_count; i++)
             replica->peers[i].condition = PEER_SOUND;
-        replica->transfer_told = false; /* who is told may campaign as long as this term lasts */
+        /* A node that is told to campaign may do so at any time in that term, so only a new term
+         * clears this. */
+        replica->transfer_told = false;
     }
     if (replica->seen_state == RAFT_LEADER)
         replica_outboxes_clear(replica);
@@ -174,8 +177,8 @@ int replica_step(struct replica *replica, struct raft_event *event, struct entry
     for (uint32_t i = 0; i < u.read_count; i++)
         replica_read_result(replica, &u.reads[i], event->now_us);
     if (u.state_changed)
-        replica->later_us =
-            event->now_us; /* another leader, perhaps: what it refused is asked again */
+        /* The leader may have changed, so retry the refused reads now. */
+        replica->later_us = event->now_us;
     if (u.state_changed || removed_changed)
         replica->io.state_changed(replica->io.self);
     replica_install_continue(replica);
@@ -183,10 +186,11 @@ int replica_step(struct replica *replica, struct raft_event *event, struct entry
     return code;
 }
 
-/* ---- to the state machine ---- */
+/* ---- handing entries to the state machine ---- */
 
-/* What our own disk and the state machine have still to take is little: all of it in the cache, and
- * in writes under way, which one transaction can finish. Otherwise clients wait for them, too. */
+/* Returns true if this node's disk and state machine are not far behind: all entries that they
+ * still need are in the cache, and the writes in flight fit into one transaction. Otherwise
+ * plain puts are not answered at commit, but wait for them too. */
 static bool keeps_up(const struct replica *replica)
 {
     return replica->cache.first <= replica->handed + 1 &&
@@ -194,18 +198,18 @@ static bool keeps_up(const struct replica *replica)
            replica->persist_issued - replica->persist_done <= RAFT_WRITES_MAX;
 }
 
-/* What is not in kv.db yet takes all the memory that it may. Who admits writes does not get here by
- * them (replica_route_write): this is for members that hear of entries, or replay them, faster than
- * their disk takes them. */
+/* Returns true if the write buffer is over its limit. A leader's own admission control prevents
+ * that (replica_route_write). This check is for members that receive or replay entries faster
+ * than their disk can flush them. */
 static bool overlay_full(const struct replica *replica)
 {
     return replica->overlay_bytes > replica->options.overlay_bytes_max;
 }
 
-/* Of the log's tail there must be in memory what is not durable. What waits for the state machine
- * can be read again from raft.db; a leader keeps it all the same while it is only a moment behind,
- * since reading costs its disk more than one write of large values saves. It never keeps more for
- * that purpose than its waiting clients could hold. */
+/* Entries that are not durable must stay in the cache. Durable entries that wait for the state
+ * machine could be read again from raft.db. A leader that is only briefly behind keeps them
+ * anyway, because reading them back costs its disk more than one write of large values saves. It
+ * keeps no more for that purpose than the size of its pending writes. */
 static void trim_cache(struct replica *replica, raft_index durable)
 {
     bool waits =
@@ -217,8 +221,8 @@ static void trim_cache(struct replica *replica, raft_index durable)
                        replica->options.cache_bytes_max + replica->pending_bytes);
 }
 
-/* Entries go to the state machine only up to min(commit index, own durable index), on every
- * node. */
+/* On every node, entries are handed to the state machine only up to min(commit index, own
+ * durable index). */
 void replica_hand_out(struct replica *replica, uint64_t now_us)
 {
     raft_index durable = raft_durable_index(replica->raft);
@@ -309,14 +313,16 @@ void replica_persisted(struct replica *replica, uint64_t persist, uint64_t now_u
     replica->persist_done = persist;
     replica_note_write(replica, now_us);
     replica->persist_since_us = now_us;
-    replica_step(replica, &event, NULL, 0); /* first: with it an installation may begin */
+    /* First, because this step may start the installation of a snapshot. */
+    replica_step(replica, &event, NULL, 0);
     replica_check_stall(replica, now_us);
 }
 
 /* ---- stalls ---- */
 
-/* A full disk is not a hung one: a leader goes on for those who read, unless another member has
- * room. The same holds for a leader that waits only for its probe (see replica_disk_space). */
+/* Returns true if an outstanding write can count as a stall. On a leader, a full disk does not:
+ * the leader continues to serve reads unless another member has space. Neither does an
+ * outstanding probe of the disk (see replica_disk_space). */
 static bool writes_hang(const struct replica *replica)
 {
     bool excused = replica_space(replica) == PEER_SPACE_NONE || replica_only_probes(replica);
@@ -324,8 +330,9 @@ static bool writes_hang(const struct replica *replica)
            !(excused && raft_state(replica->raft) == RAFT_LEADER);
 }
 
-/* A leader whose tail is stuck serves nobody. It steps down and sits out the next elections, as in a
- * stall, so that the others can elect a member with a shorter log. */
+/* A leader that cannot commit its inherited tail (replica_tail_is_stuck) can serve no requests.
+ * It steps down and abstains from the next elections, as in a stall, so that the others can
+ * elect a member with a shorter log. */
 static bool abstains(struct replica *replica, uint64_t now_us)
 {
     if (!replica->withheld && replica_tail_is_stuck(replica, now_us))
@@ -334,8 +341,8 @@ static bool abstains(struct replica *replica, uint64_t now_us)
     return now_us < replica->abstains_until_us;
 }
 
-/* A write that is outstanding longer than an election timeout, on the disk or on the state machine,
- * is a stall. A disk that is known to be slow has longer: see replica_write_limit_us. */
+/* A stall is a disk write or an apply that is outstanding for longer than an election timeout. A
+ * disk that is known to be slow is allowed longer: see replica_write_limit_us. */
 void replica_check_stall(struct replica *replica, uint64_t now_us)
 {
     uint64_t limit_us = replica->options.raft.election_timeout_us;
@@ -407,14 +414,15 @@ void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
     replica_requests_turn(replica, now_us);
 }
 
-/* The value in the last entry plus the monotonic time since this leader was elected. */
+/* Cluster time is the value in the last entry plus the monotonic time since this leader was
+ * elected. */
 uint64_t replica_cluster_time_ms(const struct replica *replica, uint64_t now_us)
 {
     uint64_t by_clock = replica->cluster_base_ms + (now_us - replica->cluster_base_us) / 1000;
     return by_clock > replica->cluster_time_ms ? by_clock : replica->cluster_time_ms;
 }
 
-/* ---- life ---- */
+/* ---- creation and shutdown ---- */
 
 static int start_core(struct replica *replica, const struct replica_start *s, struct err *err)
 {
@@ -502,7 +510,7 @@ void replica_free(struct replica *replica)
     mem_free(replica);
 }
 
-/* ---- looking at it ---- */
+/* ---- inspection ---- */
 
 const struct raft *replica_raft(const struct replica *replica)
 {

@@ -1,15 +1,15 @@
 /*
- * The inside of the replica.
+ * The state of the replica, and the functions that its files share.
  *
- * - replica.c: life, events into the core, updates out of it
- * - members.c: who the members are, where they live, changes
- * - writes.c, reads.c: clients' requests, and what each is told
- * - requests.c: what those two share, turns and deadlines
- * - peers.c: appends out, in order and in slices; appends in, ordered for the core
- * - snapshot.c: cutting the log, sending and installing snapshots
- * - space.c: room on the disks, ours and the others'
- * - health.c: whether the disks answer, and whether writes can commit
- * - digest.c: whether this node's state is what a majority has
+ * - replica.c: creation, stepping the core, and carrying out its updates
+ * - members.c: members, their addresses, and membership changes
+ * - writes.c, reads.c: client requests and their answers
+ * - requests.c: batching and deadlines, which writes and reads share
+ * - peers.c: splitting and numbering outgoing appends, and reordering incoming ones
+ * - snapshot.c: log compaction, and sending and installing snapshots
+ * - space.c: the disk space of this member and of its peers
+ * - health.c: whether the disks respond, and whether writes can commit
+ * - digest.c: whether this node's state matches the majority's
  */
 #ifndef RAFTKV_REPLICA_REPLICA_INTERNAL_H
 #define RAFTKV_REPLICA_REPLICA_INTERNAL_H
@@ -20,22 +20,24 @@
 #include "lib/replica/replica.h"
 
 enum {
-    REPLICA_OUTBOX =
-        2 * RAFT_INFLIGHT_MAX, /* appends of the core to one peer, not on the wire yet */
-    REPLICA_HELD = 32,         /* appends of one leader that came too early */
-    REPLICA_DIGESTS = 8,       /* of each member */
-    REPLICA_VERDICTS = 64,     /* kept until our flushes reach them */
-    REPLICA_BATCH_MAX = 4096,  /* writes proposed in one step */
-    REPLICA_LOW_TIMEOUTS = 20, /* between hand-overs because of a full disk, in election timeouts */
-    REPLICA_SLOW_TIMEOUTS = 4, /* election timeouts that a write may take on a slow disk */
-    REPLICA_ABSTAIN_TIMEOUTS = 5, /* election timeouts: enough for two elections */
-    REPLICA_MARKS = 64,           /* in the bytes that are kept of the log */
+    /* The limit on appends that the core has requested for one peer and that are not sent yet. */
+    REPLICA_OUTBOX = 2 * RAFT_INFLIGHT_MAX,
+    REPLICA_HELD = 32,        /* out-of-order appends buffered for one leader */
+    REPLICA_DIGESTS = 8,      /* digests remembered for each member */
+    REPLICA_VERDICTS = 64,    /* majority digests kept until our flushes reach their indexes */
+    REPLICA_BATCH_MAX = 4096, /* writes proposed in one step */
+    /* The minimum interval between leadership transfers because of a full or unfit disk, in
+     * election timeouts. */
+    REPLICA_LOW_TIMEOUTS = 20,
+    REPLICA_SLOW_TIMEOUTS = 4,    /* election timeouts that a write may take on a slow disk */
+    REPLICA_ABSTAIN_TIMEOUTS = 5, /* election timeouts to abstain: enough for two elections */
+    REPLICA_MARKS = 64,           /* log marks in each options.trailing_bytes of the log */
 };
 
-/* An append as the core wants it; the replica cuts it into messages. */
+/* An append that the core has requested. The replica splits it into messages, called slices. */
 struct replica_append {
     raft_term term;
-    raft_index prev_index; /* moves on as slices are sent */
+    raft_index prev_index; /* advances as slices are sent */
     raft_term prev_term;
     uint32_t left; /* entries still to send */
     raft_index commit;
@@ -47,7 +49,7 @@ struct replica_held {
     uint64_t context;
 };
 
-/* The digests that a node told last. */
+/* The most recent digests that a node has reported. */
 struct replica_digests {
     struct peer_digest ring[REPLICA_DIGESTS];
     uint32_t next;
@@ -55,35 +57,40 @@ struct replica_digests {
 
 struct replica_peer {
     raft_id id;
-    /* out */
+    /* Outgoing appends. */
     uint32_t outbox_head, outbox_count;
-    raft_index outbox_end; /* last entry of the newest append taken in */
+    raft_index outbox_end; /* the last entry of the newest append queued */
     uint64_t stream, seq;  /* of the last message sent */
-    uint32_t wire;         /* appends on the wire, or with the peer … */
-    uint32_t wire_now;     /* … of the present stream */
-    raft_index sent_end;   /* last entry of the newest of them */
-    uint64_t quiet_us;     /* since when none of them was answered */
-    uint64_t question;     /* number of the empty one that asks whether they are there; 0: none */
-    uint64_t burst_bytes;  /* payload sent since the last tick */
-    uint64_t log_read;     /* id of the read under way for its head; 0: none */
-    struct entry **slice;  /* what the read brought, by reference */
+    uint32_t wire;         /* appends in flight, which includes those that the peer holds */
+    uint32_t wire_now;     /* those of them that belong to the current stream */
+    raft_index sent_end;   /* the last entry of the newest append in flight */
+    uint64_t quiet_us;     /* since when no append of the current stream was answered */
+    /* The `seq` of the empty append that tests whether the others arrived (see ask_for_appends);
+     * 0 if none is in flight. */
+    uint64_t question;
+    uint64_t burst_bytes; /* payload sent since the last tick */
+    uint64_t log_read;    /* id of the log read in progress for the outbox's head; 0: none */
+    struct entry **slice; /* references to the entries that the log read returned */
     size_t slice_count;
-    /* in */
+    /* Incoming appends. */
     raft_term in_term;
     uint64_t in_stream, in_next;
     uint32_t held_count;
     bool held_used[REPLICA_HELD];
-    uint64_t held_until_us; /* then, if nothing arrives any more, the core says what is missing */
-    bool delivering;        /* stays what it is meanwhile */
-    /* snapshot being sent: its index; 0: none */
+    /* If nothing is arriving at this time, the held appends are delivered despite the gap, and
+     * the core reports the missing entries. */
+    uint64_t held_until_us;
+    bool delivering; /* appends are being delivered, so this slot must not be reused */
+    /* The index of the snapshot that is being sent to it; 0 if there is none. */
     raft_index sending;
-    uint64_t sending_from; /* marks.bytes when it began */
+    uint64_t sending_from; /* marks.bytes when sending began */
     struct replica_digests digests;
     enum peer_space space;
     enum peer_condition condition;
-    raft_index starved_at;         /* what it has, while it has no room for more … */
-    uint64_t starves_us, heard_us; /* … since when, and when it last said so */
-    /* Of these, only what is in use is ever looked at. */
+    raft_index starved_at; /* its match index while it has no space for more entries */
+    /* Since when it has accepted nothing for lack of space, and when it last reported its space. */
+    uint64_t starves_us, heard_us;
+    /* These arrays are not initialized. Only the elements in use are read. */
     struct replica_append outbox[REPLICA_OUTBOX];
     struct replica_held held[REPLICA_HELD];
 };
@@ -92,14 +99,14 @@ RB_HEAD(replica_index_tree, replica_request);
 RB_HEAD(replica_deadline_tree, replica_request);
 TAILQ_HEAD(replica_list, replica_request);
 
-/* Reads that wait to be asked for; LATER: the leader refused them, and nothing else is known
- * yet. */
+/* The lists of reads that wait for a read index to be requested. READS_LATER holds reads that
+ * the leader has refused; they are retried after a delay, or when the leader changes. */
 enum replica_read_list { READS_BY_INDEX, READS_BY_READ_LEASE, READS_LATER, READ_LISTS };
 
 /* Reads that share one ReadIndex request. */
 struct replica_read_batch {
     uint64_t id, asked_us;
-    raft_id leader; /* who was asked, in which term */
+    raft_id leader; /* the leader that was asked, and the term */
     raft_term term;
     bool read_lease;
     struct replica_list reads;
@@ -115,88 +122,100 @@ struct replica {
     struct raft *raft;
     struct digest cluster_id;
     uint64_t wall_ms;
-    uint64_t wake_us; /* the core's */
+    uint64_t wake_us; /* when the core next needs a tick */
     enum raft_state seen_state;
-    bool removed; /* of the core, after its last step */
-    bool beyond;  /* the last heartbeat spoke of more than our log has */
+    bool removed; /* raft_removed after the core's last step */
+    bool beyond;  /* the last heartbeat's commit index lay beyond the end of our log */
 
     struct log_cache cache;
     uint32_t known_count, peer_count;
-    raft_index checkpointed;                /* kv.db holds everything up to there */
-    raft_index kept;                        /* replica_keep_log */
-    uint32_t held_count;                    /* appends held back, of all peers */
-    bool sends_left;                        /* a burst was cut short */
-    raft_id peer_ids[RAFT_MEMBERS_MAX + 1]; /* of `peers`, which lie far apart */
-    struct membership membership;           /* latest, with addresses */
-    const struct member_address *newcomer;  /* of the change that the core is asked for */
+    raft_index checkpointed; /* kv.db durably holds everything up to here */
+    raft_index kept;         /* see replica_keep_log */
+    uint32_t held_count;     /* out-of-order appends held, for all peers together */
+    bool sends_left;         /* sending was interrupted by options.burst_bytes_max */
+    /* A compact copy of the ids in `peers`, whose elements are large, for fast lookup. */
+    raft_id peer_ids[RAFT_MEMBERS_MAX + 1];
+    struct membership membership; /* the latest membership, with addresses */
+    /* The address in the change that the core is processing. */
+    const struct member_address *newcomer;
 
-    /* writes on their way to the disk */
+    /* Disk writes in flight. */
     uint64_t persist_issued, persist_done;
-    struct log_marks marks;    /* of all that was given to it */
-    uint64_t persist_since_us; /* when the oldest outstanding one was issued, or the one before it
-                                  ended */
-    uint32_t slow_writes;      /* consecutive ones; see replica_note_write */
-    uint64_t slow_ended_us;    /* when the last of them ended */
-    uint64_t persist_probe;    /* number of the last write of replica_probe_disk */
+    struct log_marks marks; /* covers all entries submitted to the disk */
+    /* When the oldest outstanding write was issued or, if that is later, when the one before it
+     * ended. */
+    uint64_t persist_since_us;
+    uint32_t slow_writes;   /* consecutive slow writes; see replica_note_write */
+    uint64_t slow_ended_us; /* when the last slow write ended */
+    uint64_t persist_probe; /* the number of the last write of replica_probe_disk */
 
-    /* the state machine */
-    raft_index handed, applied; /* entries handed out, and applied */
-    raft_index told;            /* up to there, plain puts were answered */
+    /* The state machine. */
+    raft_index handed, applied; /* the last entry handed to it, and the last one applied */
+    raft_index told;            /* plain puts up to this index have been answered */
     uint64_t handed_bytes;
-    uint64_t apply_since_us; /* as persist_since_us */
-    uint64_t apply_read;     /* log read under way for it; 0: none */
+    uint64_t apply_since_us; /* like persist_since_us, for applies */
+    uint64_t apply_read;     /* id of the log read in progress for it; 0: none */
     uint64_t next_log_read;
 
-    /* clients */
-    struct replica_list write_batch; /* REPLICA_BATCHED */
+    /* Client requests. */
+    struct replica_list write_batch; /* writes in REPLICA_BATCHED */
     uint32_t write_batch_count;
-    uint64_t step_us;    /* a leader that brakes proposes the next of them then … */
-    uint64_t release_us; /* … and all when one has waited for half of its time */
-    struct replica_list read_lists[READ_LISTS]; /* REPLICA_BATCHED */
-    uint64_t later_us;                          /* when READS_LATER are asked for again */
+    uint64_t step_us;    /* under backpressure, when the next of them are proposed */
+    uint64_t release_us; /* when one has waited half its timeout, and all are proposed */
+    struct replica_list read_lists[READ_LISTS]; /* reads in REPLICA_BATCHED */
+    uint64_t later_us;                          /* when the reads in READS_LATER are retried */
     struct replica_read_batches read_batches;
     uint64_t next_read;
-    struct replica_index_tree writes, reads; /* REPLICA_APPLYING, by (index, term) */
+    struct replica_index_tree writes, reads; /* requests in REPLICA_APPLYING, by (index, term) */
     struct replica_deadline_tree deadlines;
-    uint64_t deadline_us; /* the first of them; UINT64_MAX: none */
+    uint64_t deadline_us; /* the earliest deadline; UINT64_MAX: none */
     uint32_t pending_writes, pending_reads;
     uint64_t pending_bytes, pending_footprint;
-    /* Leader: footprint of the writes of this term that were answered but are not applied yet. */
+    /* Leader: the memory footprint of this term's writes that were answered but are not applied
+     * yet. */
     uint64_t answered_footprint;
-    /* Leader: the commit index at the last step, and since when entries have waited behind it. */
+    /* Leader: the commit index at the last step, and since when entries have been waiting for it
+     * to advance. */
     raft_index commit_seen;
-    uint64_t commit_waits_us; /* 0: none waits */
+    uint64_t commit_waits_us; /* 0 if no entry is waiting */
 
-    /* cluster time: §6.3 of the dissertation, and design: never a wall clock */
-    uint64_t cluster_time_ms;                  /* highest seen in the log */
-    uint64_t cluster_base_ms, cluster_base_us; /* as of this leader's election */
-    raft_index expiring; /* the last entry that expires sessions: no other before it is applied */
+    /* Cluster time, by which sessions expire (§6.3). It never depends on a wall clock. */
+    uint64_t cluster_time_ms; /* the highest value seen in the log */
+    /* The cluster time and the local time at this leader's election. */
+    uint64_t cluster_base_ms, cluster_base_us;
+    /* The last proposed entry that expires sessions. No other is proposed until it is applied. */
+    raft_index expiring;
 
-    /* How fresh this node is: when it asked for the last read index that it has handed out, and for
-     * the next one that it waits for. */
+    /* Freshness, for stale reads with a bound. fresh_us is when this node requested the latest
+     * read index whose entries it has handed to the state machine. fresh_next is a later read
+     * index that it has not reached yet, and fresh_next_us is when that was requested. */
     uint64_t fresh_us, fresh_next_us;
     raft_index fresh_next;
 
     bool stalled, shutting_down;
-    bool withheld; /* the core was told of a stall: there is one, or this member abstains */
-    uint64_t abstains_until_us;   /* it neither leads nor campaigns until then */
-    uint64_t now_us;              /* of the last tick or turn */
+    /* The core was sent RAFT_STALL, for a real stall or because this member abstains. */
+    bool withheld;
+    uint64_t abstains_until_us;   /* this member neither leads nor campaigns until then */
+    uint64_t now_us;              /* the time of the last tick or loop iteration */
     uint64_t space, delete_space; /* see replica_disk_space */
-    raft_term tail_refused;       /* in which an inherited tail was first refused: see takes_tail */
-    uint64_t low_due_us;          /* without room leadership is not handed over before */
-    bool transfer_told;           /* see replica_transfer_told */
+    /* The term in which an inherited tail was first refused: see takes_tail in space.c. */
+    raft_term tail_refused;
+    uint64_t low_due_us; /* the earliest next transfer because of a full or unfit disk */
+    bool transfer_told;  /* see replica_transfer_told */
     uint64_t next_stream;
     uint64_t overlay_bytes;
-    uint64_t
-        flush_since_us; /* since when a flush has been awaited and none has ended; 0: none is */
-    uint64_t overlay_since_us; /* when it last shrank, or was below its last quarter */
+    /* Since when a flush has been pending without one ending; 0 if none is pending. */
+    uint64_t flush_since_us;
+    /* When the write buffer last shrank, or was last seen below three quarters full. */
+    uint64_t overlay_since_us;
 
-    struct replica_digests digests;               /* our own */
-    struct peer_digest digest_last;               /* … the newest */
-    struct peer_digest verdict;                   /* what a majority has */
-    struct peer_digest awaited[REPLICA_VERDICTS]; /* … and had, ahead of our flushes */
+    struct replica_digests digests; /* our own recent digests */
+    struct peer_digest digest_last; /* the newest of them */
+    struct peer_digest verdict;     /* the newest digest that a majority agrees on */
+    /* Majority digests at indexes that our flushes have not reached yet. */
+    struct peer_digest awaited[REPLICA_VERDICTS];
     raft_index disputed;
-    bool differs; /* a digest of ours is not the majority's */
+    bool differs; /* one of our digests differs from the majority's */
     bool diverged, contradicted;
 
     enum replica_install install;
@@ -205,27 +224,29 @@ struct replica {
 
     struct replica_stats stats;
 
-    /* Of these, so many are in use as known_count and peer_count say; the rest is never
-     * looked at. */
-    struct membership known[RAFT_CONFIGURATIONS_MAX]; /* of the core's configurations */
+    /* Only the first known_count and peer_count elements of these arrays are initialized and
+     * read. */
+    struct membership known[RAFT_CONFIGURATIONS_MAX]; /* one for each configuration in the core */
     struct replica_peer peers[RAFT_MEMBERS_MAX + 1];
 };
 
 /* replica.c */
-/* Steps the core and carries the update out. `attached`: the entries of RAFT_PROPOSE (placed here)
- * or of an incoming append. */
+/* Steps the core and carries out its update. `attached` holds the entries of an incoming append,
+ * or those of RAFT_PROPOSE, which get their indexes and terms here. */
 int replica_step(struct replica *replica, struct raft_event *event, struct entry **attached,
                  size_t attached_count);
 void replica_hand_out(struct replica *replica, uint64_t now_us);
 void replica_check_stall(struct replica *replica, uint64_t now_us);
 
 /* members.c */
-void replica_note_members(struct replica *replica); /* latest configuration -> membership */
-/* The membership of a configuration; nothing if the core does not have that. */
+/* Updates replica->membership from the core's latest configuration. */
+void replica_note_members(struct replica *replica);
+/* Records the membership of a configuration. Does nothing if the core does not have that
+ * configuration. */
 void replica_members_know(struct replica *replica, const struct membership *m);
-void replica_members_only(struct replica *replica,
-                          const struct membership *m); /* … of the only one */
-/* Those among the entries that the core has just written. */
+/* Replaces all recorded memberships with `m`. */
+void replica_members_only(struct replica *replica, const struct membership *m);
+/* Records the memberships among the entries that the core has just appended. */
 void replica_members_written(struct replica *replica, const struct raft_update *u,
                              struct entry **attached, size_t attached_count);
 void replica_membership_of(struct replica *replica, const struct raft_configuration *configuration,
@@ -241,7 +262,8 @@ void replica_requests_expire(struct replica *replica, uint64_t now_us);
 uint64_t replica_requests_wake_us(const struct replica *replica);
 void replica_deadline_set(struct replica *replica, struct replica_request *r);
 void replica_deadline_clear(struct replica *replica, struct replica_request *r);
-/* The request leaves the replica; it must be in no list and no index any more. */
+/* Answers a request and returns it to its owner. It must already be removed from all lists and
+ * index trees. */
 void replica_give_back(struct replica *replica, struct replica_request *r,
                        const struct replica_answer *a);
 void replica_answer_error(struct replica *replica, struct replica_request *r, int code,
@@ -257,22 +279,24 @@ void replica_read_result(struct replica *replica, const struct raft_read_result 
 void replica_reads_ready(struct replica *replica, uint64_t now_us);
 
 /* writes.c */
-bool replica_overlay_nearly_full(const struct replica *replica); /* its last quarter is in use */
-/* The memory of entries that no client waits for, beyond what the log cache may hold anyway. */
+/* Returns true if the last quarter of the write buffer is in use. */
+bool replica_overlay_nearly_full(const struct replica *replica);
+/* Returns the memory taken by unapplied entries that no client waits for, beyond what the log
+ * cache may hold anyway. */
 uint64_t replica_backlog(const struct replica *replica);
 uint64_t replica_writes_wake_us(const struct replica *replica);
-void replica_writes_propose(struct replica *replica,
-                            uint64_t now_us); /* the batch, or what the brake lets go */
-void replica_writes_refuse(struct replica *replica, struct replica_list *batch,
-                           int code); /* not proposed */
+/* Proposes the batched writes, or as many as backpressure allows. */
+void replica_writes_propose(struct replica *replica, uint64_t now_us);
+/* Refuses writes that were never proposed. */
+void replica_writes_refuse(struct replica *replica, struct replica_list *batch, int code);
 void replica_writes_committed(struct replica *replica, raft_index up_to);
 void replica_resolve(struct replica *replica, const struct replica_applied_entry *e);
-void replica_writes_superseded(struct replica *replica,
-                               raft_index up_to); /* a snapshot covers them: unknown */
+/* Answers the writes that an installed snapshot covers, with the outcome unknown. */
+void replica_writes_superseded(struct replica *replica, raft_index up_to);
 
 /* peers.c */
 struct replica_peer *replica_peer(struct replica *replica, raft_id id, bool make);
-void replica_peer_entered(struct replica *replica, raft_id id); /* it has become a member */
+void replica_peer_entered(struct replica *replica, raft_id id); /* `id` has become a member */
 void replica_append_out(struct replica *replica, const struct raft_message *m);
 void replica_outboxes_clear(struct replica *replica);
 void replica_pump(struct replica *replica, struct replica_peer *p);
@@ -281,7 +305,8 @@ uint64_t replica_peers_wake_us(const struct replica *replica);
 void replica_peers_free(struct replica *replica);
 bool replica_peer_log_read(struct replica *replica, uint64_t id, int code, struct entry **entries,
                            size_t count, uint64_t now_us);
-void replica_held_deliver(struct replica *replica, uint64_t now_us); /* all appends held back */
+/* Delivers all held appends to the core, despite any gaps. */
+void replica_held_deliver(struct replica *replica, uint64_t now_us);
 
 /* snapshot.c */
 void replica_install_continue(struct replica *replica);
@@ -289,28 +314,32 @@ raft_index replica_sending_floor(const struct replica *replica);
 
 /* space.c */
 bool replica_has_space(const struct replica *replica, size_t bytes, bool deletes);
-/* This leader cannot commit its no-op, because the others lack the space for the entries before it. */
+/* Returns true if this leader cannot commit its no-op because the other members lack the disk
+ * space for the entries before it. */
 bool replica_tail_is_stuck(const struct replica *replica, uint64_t now_us);
-/* Cuts off the entries of an append that have no room here. false: none of them has. */
+/* Removes from the end of an append the entries for which this member has no disk space. Returns
+ * false if it has space for none of them. */
 bool replica_space_take(struct replica *replica, struct peer_message *m);
-/* Leader: up to where, at most `end`, the log is of no use to who still lacks it, for want of room;
- * 0: there is nobody like that. */
+/* Leader: returns the index, at most `end`, up to which the log can be compacted because the
+ * only responsive members that still lack it have no disk space for it. Returns 0 if there is no
+ * such member. */
 raft_index replica_space_cut(const struct replica *replica, raft_index end);
 
 /* health.c */
-void replica_note_write(struct replica *replica, uint64_t now_us); /* one has ended */
-uint64_t replica_write_limit_us(const struct replica *replica);    /* a longer write hangs */
+void replica_note_write(struct replica *replica, uint64_t now_us); /* a log write has ended */
+/* Returns the time after which a log write counts as hung. */
+uint64_t replica_write_limit_us(const struct replica *replica);
 bool replica_log_hangs(const struct replica *replica, uint64_t now_us);
-bool replica_only_probes(const struct replica *replica); /* no other write is outstanding */
-/* Whether this member's disk is a reason to transfer leadership to a sound member. */
+bool replica_only_probes(const struct replica *replica); /* no write but the probe is outstanding */
+/* Returns true if this member's disk is a reason to transfer leadership to a sound member. */
 bool replica_disk_unfit(const struct replica *replica, uint64_t now_us);
 bool replica_flush_hangs(const struct replica *replica, uint64_t now_us);
-void replica_note_commit(struct replica *replica,
-                         uint64_t now_us); /* after each step of a leader */
+/* Called after each step of a leader. */
+void replica_note_commit(struct replica *replica, uint64_t now_us);
 
 /* digest.c */
 void replica_digests_forget(struct replica *replica, uint64_t now_us);
-/* Our state is not the cluster's: it is not read any more. */
+/* Quarantines this node, whose state differs from the cluster's and must no longer be read. */
 void replica_mark_diverged(struct replica *replica, uint64_t now_us);
 
 #endif

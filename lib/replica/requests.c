@@ -1,5 +1,6 @@
 /*
- * Clients' requests: what they share. writes.c and reads.c say what each goes through.
+ * What client writes and reads share: answering, batching and deadlines. writes.c and reads.c
+ * describe the states of each kind.
  */
 #include <stdio.h>
 
@@ -71,7 +72,7 @@ void replica_answer_error(struct replica *replica, struct replica_request *r, in
     replica_give_back(replica, r, &a);
 }
 
-/* ---- turns and deadlines ---- */
+/* ---- loop iterations and deadlines ---- */
 
 static void note_first_deadline(struct replica *replica)
 {
@@ -99,8 +100,9 @@ void replica_deadline_clear(struct replica *replica, struct replica_request *r)
     }
 }
 
-/* The core stands still: reads wait, for their deadline too. Only a follower installs snapshots, so
- * writes are those that were taken when it led. */
+/* The core is paused while a snapshot is switched in. Reads wait, subject to their deadlines.
+ * Only a follower installs snapshots, so any batched writes date from when this node led, and
+ * are refused. */
 static void turn_while_switching(struct replica *replica)
 {
     struct replica_request *r;
@@ -135,7 +137,7 @@ uint64_t replica_requests_wake_us(const struct replica *replica)
         return wake;
     if (!TAILQ_EMPTY(&replica->read_lists[READS_BY_INDEX]) ||
         !TAILQ_EMPTY(&replica->read_lists[READS_BY_READ_LEASE]))
-        return 0; /* asked again by the last turn: there must be another */
+        return 0; /* the last iteration requeued reads, so another one is needed now */
     if (!TAILQ_EMPTY(&replica->read_lists[READS_LATER]) && replica->later_us < wake)
         wake = replica->later_us;
     uint64_t writes_us = replica_writes_wake_us(replica);

@@ -1,12 +1,12 @@
 /*
- * Cutting the log, sending snapshots, installing one.
+ * Log compaction, and sending and installing snapshots. An installation has these states:
  *
- *     NONE --received--> DRAINING --nothing on its way any more--> SWITCHING --installed--> NONE
- *                           '--overtaken by the log, or leader--> NONE
+ *     NONE --received--> DRAINING --no write or apply in flight--> SWITCHING --installed--> NONE
+ *                           '--overtaken by the log, or elected leader--> NONE
  *
- * While draining, nothing new is handed to the state machine and no append is taken in; while
- * switching, the core stands still: no message, no tick, no proposal. So nothing that was decided
- * before can reach the disk or the state machine after.
+ * While draining, no new entries are handed to the state machine and no append is accepted.
+ * While switching, the core is paused: it gets no messages, ticks or proposals. No decision made
+ * before the installation can therefore reach the disk or the state machine after it.
  */
 #include <string.h>
 
@@ -14,17 +14,18 @@
 #include "lib/base/mem.h"
 #include "lib/replica/replica_internal.h"
 
-enum { REPLICA_COMPACT_STEP = 64 }; /* cut when it gains at least so many entries */
+enum { REPLICA_COMPACT_STEP = 64 }; /* the fewest entries that are worth a compaction */
 
-/* ---- cutting ---- */
+/* ---- log compaction ---- */
 
 static bool has_many_terms(const struct replica *replica)
 {
     return raft_runs_left(replica->raft) < RAFT_RUNS_MAX / 4;
 }
 
-/* A receiver that takes too long for what is written meanwhile needs another snapshot in the end;
- * it must not fill the disk. */
+/* Returns the index after which the log is retained for the receivers of snapshots, or
+ * UINT64_MAX. Retention ends at sending_bytes_max, so that a slow receiver cannot fill the disk.
+ * Such a receiver will need another snapshot. */
 raft_index replica_sending_floor(const struct replica *replica)
 {
     raft_index floor = UINT64_MAX;
@@ -40,10 +41,13 @@ raft_index replica_sending_floor(const struct replica *replica)
     return floor;
 }
 
-/* Up to what kv.db holds for certain, less what slow followers may still want, so many entries and
- * bytes, and not past a snapshot that is being sent: its receiver goes on from the log. A log with
- * too many terms is cut without mercy, and so is one that is kept for a member without room. 0: not
- * worth it. */
+/*
+ * Returns the index up to which the log should be compacted, or 0 if that is not worthwhile. The
+ * upper bound is what kv.db durably holds. A trailing part, limited in entries and bytes, is
+ * retained for slow followers. So is the log after a snapshot that is being sent, because its
+ * receiver continues from there. No trailing part is retained if the log has too many terms, or
+ * if only a member without disk space needs it.
+ */
 static raft_index where_to_cut(const struct replica *replica)
 {
     raft_index began = raft_snapshot_index(replica->raft), floor = replica_sending_floor(replica);
@@ -179,7 +183,7 @@ int replica_snapshot_received(struct replica *replica, uint64_t generation,
     if (cut->term == 0 || cut->membership.configuration.index > cut->index ||
         !raft_configuration_valid(&cut->membership.configuration))
         return ERR_CORRUPT;
-    replica_held_deliver(replica, now_us); /* no append is taken in from now on */
+    replica_held_deliver(replica, now_us); /* no append is accepted from now on */
     if (raft_state(replica->raft) == RAFT_LEADER || cut->index <= raft_commit_index(replica->raft))
         return ERR_NOT_FOUND;
     replica->install = INSTALL_DRAINING;
@@ -189,7 +193,7 @@ int replica_snapshot_received(struct replica *replica, uint64_t generation,
     return 0;
 }
 
-/* The caller hands out what may have waited behind it. */
+/* If the installation is dropped, the caller must hand out the entries that waited for it. */
 void replica_install_continue(struct replica *replica)
 {
     if (replica->install != INSTALL_DRAINING)
@@ -197,7 +201,7 @@ void replica_install_continue(struct replica *replica)
     if (raft_state(replica->raft) == RAFT_LEADER ||
         replica->install_cut.index <= raft_commit_index(replica->raft)) {
         MARK(INSTALL_OVERTAKEN);
-        replica->install = INSTALL_NONE; /* overtaken by events; the next start deletes the file */
+        replica->install = INSTALL_NONE; /* no longer needed; the next start deletes the file */
         return;
     }
     if (replica->persist_done < replica->persist_issued || replica->applied < replica->handed)
@@ -217,7 +221,8 @@ void replica_installed(struct replica *replica, bool kept_tail, uint64_t now_us)
         .type = RAFT_SNAPSHOT_INSTALLED, .now_us = now_us, .snapshot = &snapshot};
     ASSERT(replica->install == INSTALL_SWITCHING && replica->handed == replica->applied &&
            replica->handed_bytes == 0);
-    /* The core and raft.db keep the tail by the same rule: the term at the snapshot's index. */
+    /* The core and raft.db decide by the same rule whether to keep the tail of the log: the term
+     * at the snapshot's index must match. */
     ASSERT(kept_tail == (raft_term_at(replica->raft, snapshot.index) == snapshot.term));
     if (!kept_tail) {
         log_cache_reset(&replica->cache, snapshot.index + 1);
@@ -225,7 +230,7 @@ void replica_installed(struct replica *replica, bool kept_tail, uint64_t now_us)
         replica_members_only(replica, &replica->install_cut.membership);
     }
     replica->handed = replica->applied = replica->checkpointed = snapshot.index;
-    replica->overlay_bytes = 0; /* went with the former state */
+    replica->overlay_bytes = 0; /* the write buffer was discarded with the old state */
     replica->apply_read = 0;
     replica->install = INSTALL_NONE;
     replica->stats.snapshots_installed++;

@@ -1,24 +1,33 @@
 /*
- * Room on the disks, ours and those of the others: what may be written still, and who should lead.
+ * The disk space of this member and its peers, which determines what may still be written and
+ * which member should lead.
  *
- * A write needs its entry on a majority's disks. Each member looks at its own and says in its
- * replies how much room it has, so a leader refuses at once what could only run into its deadline.
- * What only deletes may use more of what is kept free: it is the way out.
+ * A write needs its entry on the disks of a majority. Each member checks its own disk and
+ * reports the result in its replies, so that a leader can immediately refuse a write that could
+ * only time out. Writes that only delete may use more of the reserved space, because deleting is
+ * how a full cluster recovers.
  *
- * A follower takes no entry that its disk has no room for. It goes on voting and hearing its
- * leader, and its state can still be flushed. What its log then lacks it gets as a snapshot, once
- * that is small enough.
+ * A follower accepts no entry for which it lacks the space. It still votes and follows its
+ * leader, and its state can still be flushed. It later receives the missing entries as a
+ * snapshot, once that is small enough.
+ *
+ * An inherited tail is the uncommitted entries of earlier terms in a new leader's log.
  */
 #include "lib/replica/replica_internal.h"
 
 enum {
     REPLICA_COPIES = 3, /* an entry is written to the log, to the WAL of kv.db and to kv.db */
-    REPLICA_DELETES = 8 << 20,     /* of the room for deletes: never for anything else */
-    REPLICA_STARVED_TIMEOUTS = 10, /* election timeouts without taking anything */
-    REPLICA_STUCK_TIMEOUTS = 3,    /* … after which a leader gives its inherited tail up */
+    REPLICA_DELETES = 8 << 20, /* the part of the space for deletes that nothing else may use */
+    /* A member without space counts as starved after accepting nothing for this many election
+     * timeouts. */
+    REPLICA_STARVED_TIMEOUTS = 10,
+    /* A leader gives up its inherited tail when a voter without space has accepted nothing for
+     * this many election timeouts. */
+    REPLICA_STUCK_TIMEOUTS = 3,
 };
 
-/* This member has refused an inherited tail, and no leader has committed anything since. */
+/* Returns true if this member has refused an inherited tail and no leader has committed anything
+ * since. */
 static bool tail_is_open(const struct replica *replica)
 {
     return replica->tail_refused > 0 &&
@@ -39,8 +48,9 @@ static bool has_space(enum peer_space space, bool deletes)
     return space == PEER_SPACE || (deletes && space == PEER_SPACE_DELETES);
 }
 
-/* Voters that answer, so the progress views of the core, in one of the two sets. Who has not had
- * the time to answer a new leader is as he was told last. */
+/* Returns true if a majority of the voters with the flag `voter` responds and has space. A
+ * member that has not yet had time to reply to a new leader is assumed to have the space that it
+ * last reported. */
 static bool majority_has_space(const struct replica *replica, uint32_t voter, bool deletes)
 {
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
@@ -62,7 +72,8 @@ static bool majority_has_space(const struct replica *replica, uint32_t voter, bo
     return able > voters / 2;
 }
 
-/* Who only does not answer is another matter: what the others can do is then tried. */
+/* If no member reports a lack of space, the write is attempted even if some members do not
+ * respond. */
 bool replica_others_have_space(const struct replica *replica, bool deletes)
 {
     const struct raft_configuration *latest = raft_configuration_latest(replica->raft);
@@ -89,9 +100,10 @@ static bool only_deletes(const struct entry *e)
            command_only_deletes(&command);
 }
 
-/* `ahead`: bytes of the entries before it that are not applied yet. A put was taken from a client
- * when there seemed to be room: refused, it would stand before the deletes that make some. What the
- * leader adds itself is small. */
+/* Returns true if there is space for entry `e`. `ahead` is the size of the earlier entries that
+ * are not applied yet. A put may use part of the space for deletes: the leader accepted it when
+ * there seemed to be space, and refusing it would block the later deletes that free some.
+ * Entries that the leader creates itself are small and always accepted. */
 static bool has_place(const struct replica *replica, const struct entry *e, uint64_t ahead)
 {
     if (e->kind != RAFT_NORMAL || (replica->space > 0 && ahead <= replica->space / REPLICA_COPIES))
@@ -103,16 +115,17 @@ static bool has_place(const struct replica *replica, const struct entry *e, uint
            ahead + e->size <= (replica->delete_space - REPLICA_DELETES) / REPLICA_COPIES;
 }
 
-/* The bytes of the log after `index`. The last mark before it may be a step behind. */
+/* Returns the size of the log after `index`. One step is subtracted, because the nearest mark
+ * may precede `index` by that much. */
 static uint64_t bytes_after(const struct replica *replica, raft_index index)
 {
     uint64_t bytes = log_marks_behind(&replica->marks, index);
     return bytes > replica->marks.step ? bytes - replica->marks.step : 0;
 }
 
-/* Refusing an entry usually lets the entries before it be applied first. That never happens to a
- * tail that a leader has inherited, which commits only with the no-op after it (§3.6.2), or to a
- * tail of ours that this entry replaces. Such an entry may need less space: see takes_tail. */
+/* Refusing an entry usually lets the entries before it be applied first. That never happens with
+ * an inherited tail, which commits only with the no-op after it (§3.6.2), or with a tail of our
+ * log that this entry replaces. Such an entry may be accepted with less space: see takes_tail. */
 static bool must_come_first(const struct replica *replica, const struct raft_message *m,
                             const struct entry *e)
 {
@@ -120,9 +133,10 @@ static bool must_come_first(const struct replica *replica, const struct raft_mes
            e->index <= raft_last_index(replica->raft);
 }
 
-/* A tail should leave space for applying it: once in kv.db, and a write buffer of it in the WAL.
- * Otherwise it is refused, and its leader steps down (replica_tail_is_stuck). If it is offered again
- * in a later term, the others could not do without it, and space in the log has to suffice. */
+/* An inherited tail should leave the space for applying it: one copy in kv.db, and up to one
+ * write buffer in the WAL. Otherwise it is refused, and its leader steps down
+ * (replica_tail_is_stuck). If it is offered again in a later term, no leader could be elected
+ * without it, and space in the log has to suffice. */
 static bool takes_tail(struct replica *replica, raft_term term, uint64_t ahead, uint64_t unwritten)
 {
     uint64_t buffer = replica->options.overlay_bytes_max;
@@ -142,7 +156,7 @@ bool replica_space_take(struct replica *replica, struct peer_message *m)
         const struct entry *e = m->entries[n];
         if (e->index <= raft_snapshot_index(replica->raft) ||
             raft_term_at(replica->raft, e->index) == e->term)
-            continue; /* it is there */
+            continue; /* the log already has it */
         if (!has_place(replica, e, ahead)) {
             if (!must_come_first(replica, &m->message, e) || unwritten >= replica->space)
                 break;
@@ -162,8 +176,9 @@ bool replica_space_take(struct replica *replica, struct peer_message *m)
     return true;
 }
 
-/* Whether it answers, and has taken nothing for long, for want of room. One that was only away
- * takes more as soon as it is back. */
+/* Returns true if a member responds but has accepted nothing for a long time, for lack of space.
+ * A member that was merely unreachable is not starved, because it accepts entries as soon as it
+ * is back. */
 static bool is_starved(const struct replica *replica, raft_id id)
 {
     for (uint32_t i = 0; i < replica->peer_count; i++) {
@@ -192,8 +207,9 @@ static void note_starved(struct replica *replica, struct replica_peer *p)
     p->heard_us = replica->now_us;
 }
 
-/* A member without room is no reason to keep the log: it can take a smaller state only. Nor is one
- * that does not answer, if another one is waiting for that. */
+/* The log is not retained for a starved member, which can only accept a snapshot of a smaller
+ * state. While such a member waits for the compaction, the log is not retained for unresponsive
+ * members either. */
 raft_index replica_space_cut(const struct replica *replica, raft_index end)
 {
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
@@ -211,9 +227,9 @@ raft_index replica_space_cut(const struct replica *replica, raft_index end)
     return stuck < end ? end : 0;
 }
 
-/* ---- who should lead ---- */
+/* ---- choosing the leader ---- */
 
-/* A snapshot that is being sent may still help. */
+/* The tail is not stuck while a snapshot is being sent, because that may still help. */
 bool replica_tail_is_stuck(const struct replica *replica, uint64_t now_us)
 {
     if (raft_state(replica->raft) != RAFT_LEADER || raft_leader_ready(replica->raft) ||
@@ -232,8 +248,8 @@ bool replica_tail_is_stuck(const struct replica *replica, uint64_t now_us)
     return stuck;
 }
 
-/* The voter with the longest log among those that answer, are sound and have that much room; 0:
- * none. */
+/* Returns the voter with the highest match index among those that respond, are sound and report
+ * `space`, or 0 if there is none. */
 static raft_id best_with_space(const struct replica *replica, enum peer_space space)
 {
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
@@ -254,11 +270,14 @@ static raft_id best_with_space(const struct replica *replica, enum peer_space sp
     return best;
 }
 
-/* Without room leadership goes where there is some: whenever this node has it, but not without end,
- * should everybody else think so too. Nobody has any: then it stays, and reads are served.
+/*
+ * A leader without disk space transfers leadership to a member that has some. It does so
+ * whenever it is the leader, but with a minimum interval, in case every member does the same. If
+ * no member has space, it remains the leader and serves reads.
  *
- * A flush or a probe that hangs is treated alike, and not as a stall, at which a leader steps down in
- * any case: the disks of all members may be that slow. */
+ * A hung flush or probe is treated in the same way. It is not treated as a stall, at which a
+ * leader always steps down, because the disks of all members may be that slow.
+ */
 void replica_disk_space(struct replica *replica, uint64_t space, uint64_t deletes, uint64_t now_us)
 {
     replica->now_us = now_us;
@@ -268,7 +287,7 @@ void replica_disk_space(struct replica *replica, uint64_t space, uint64_t delete
         raft_state(replica->raft) != RAFT_LEADER)
         return;
     raft_id to = best_with_space(replica, PEER_SPACE);
-    if (to == 0 && replica->delete_space == 0) /* keys can be deleted there */
+    if (to == 0 && replica->delete_space == 0) /* that member can at least delete keys */
         to = best_with_space(replica, PEER_SPACE_DELETES);
     if (to == 0 || replica_transfer(replica, to, now_us, NULL) != 0)
         return;

@@ -1,16 +1,16 @@
 /*
- * Clients' writes, and what each is told.
+ * Client writes and their answers.
  *
  *   BATCHED --proposed--> APPLYING --applied, same term--> its result
- *      |                     |------applied, another term--> not applied: another entry is
- *      |                     |                               committed there
- *      |                     |------deadline, snapshot, end of the node--> unknown
- *      |                     '------a plain put is committed--> its index and time
+ *      |                     |------applied, another term--> not applied: another entry was
+ *      |                     |                               committed at its index
+ *      |                     |------deadline, snapshot or shutdown--> outcome unknown
+ *      |                     '------a plain put is committed--> its index and timestamp
  *      '--refused by the core--> not applied
  *
- * A write that was proposed is never called failed but for one reason: another entry is committed
- * at its index. Loss of leadership says nothing: its entry may still be committed by the next
- * leader.
+ * Once a write is proposed, it is reported as not applied only if another entry is committed at
+ * its index. Losing leadership proves nothing, because the next leader may still commit the
+ * entry.
  */
 #include <stdio.h>
 #include <string.h>
@@ -19,9 +19,9 @@
 #include "lib/replica/replica_internal.h"
 
 enum {
-    REPLICA_BRAKE_SHARE = 4,   /* of the overlay: its last part, in which the leader brakes */
-    REPLICA_BRAKE_STEPS = 400, /* proposals in which it would take all that is left of it */
-    REPLICA_BRAKE_PAUSES = 80, /* of the longest kind, in brake_us */
+    REPLICA_BRAKE_SHARE = 4,   /* backpressure applies in the last 1/N of the write buffer */
+    REPLICA_BRAKE_STEPS = 400, /* each proposal takes about 1/N of the remaining space */
+    REPLICA_BRAKE_PAUSES = 80, /* the pause between proposals is at most brake_us / N */
 };
 
 static enum replica_route refuse(struct replica *replica, struct replica_answer *a, int code,
@@ -72,7 +72,8 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes, bo
     if (replica->pending_writes >= replica->options.pending_writes_max ||
         replica->pending_bytes + bytes > replica->options.pending_bytes_max)
         return refuse(replica, a, ERR_OVERLOADED, "too many writes are pending");
-    /* All that is admitted fits, or reads would wait until something of it is in kv.db. */
+    /* Admit only writes that fit into the write buffer. Otherwise applying would pause, and
+     * reads would have to wait for a flush. */
     if (replica->overlay_bytes + replica->pending_footprint > replica->options.overlay_bytes_max)
         return refuse(replica, a, ERR_OVERLOADED, "the disk does not keep up with the writes");
     if (backlog + replica->pending_bytes + bytes > replica->options.pending_bytes_max ||
@@ -84,8 +85,8 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes, bo
     return REPLICA_HERE;
 }
 
-/* Of an old number, or one whose session is forgotten, nothing is known any more: it may have been
- * applied when it was sent first. */
+/* If the sequence number is old or the session has been forgotten, the outcome is unknown,
+ * because an earlier attempt may have been applied. */
 enum outcome replica_refusal_outcome(int status)
 {
     return status == ERR_SEQ_OLD || status == ERR_SESSION_UNKNOWN ? OUTCOME_UNKNOWN
@@ -121,7 +122,7 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
     replica->write_batch_count++;
 }
 
-/* Writes that were not proposed. */
+/* The writes were never proposed, so their outcome is not_applied. */
 void replica_writes_refuse(struct replica *replica, struct replica_list *batch, int code)
 {
     struct replica_request *r;
@@ -138,7 +139,8 @@ void replica_writes_refuse(struct replica *replica, struct replica_list *batch, 
     }
 }
 
-/* The first ones, until they take more than `footprint_max` of the overlay; returns what they take. */
+/* Proposes writes from the head of the batch until they take more than `footprint_max` of the
+ * write buffer. Returns the amount that they take. */
 static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_t now_us)
 {
     struct entry *entries[REPLICA_BATCH_MAX];
@@ -162,7 +164,8 @@ static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_
         return 0;
     }
     replica->stats.proposals += n;
-    /* The step that proposes them does not commit them, so it is early enough to index them now. */
+    /* The step that proposes the writes never commits them, so it is safe to index them
+     * afterwards. */
     while ((r = TAILQ_FIRST(&batch)) != NULL) {
         TAILQ_REMOVE(&batch, r, link);
         r->index = r->entry->index;
@@ -180,9 +183,10 @@ bool replica_overlay_nearly_full(const struct replica *replica)
     return replica->overlay_bytes > max - max / REPLICA_BRAKE_SHARE;
 }
 
-/* The overlay shrinks by whole memtables, and a busy disk takes seconds for one. Were it filled at
- * full speed, all writes would be refused for so long. So its last part is given out slowly, the
- * less is left the slower: clients that wait for their answers then send less. */
+/* Returns true if the leader applies backpressure. The write buffer shrinks only by whole
+ * memtables, and a busy disk takes seconds to flush one. If the buffer filled at full speed, all
+ * writes would be refused for that long. The last part of it is therefore filled slowly, and
+ * more slowly the less is left. Clients that wait for their answers then send less. */
 static bool brakes(const struct replica *replica)
 {
     return replica->options.brake_us > 0 && replica_overlay_nearly_full(replica) &&
@@ -199,7 +203,8 @@ uint64_t replica_writes_wake_us(const struct replica *replica)
     return replica->step_us < replica->release_us ? replica->step_us : replica->release_us;
 }
 
-/* Whether one has waited for half of its time. Who set release_us may have gone since. */
+/* Returns true if a held write has waited for half of its timeout. release_us is recomputed
+ * first, because the write that set it may have been proposed since. */
 static bool must_release(struct replica *replica, uint64_t now_us)
 {
     const struct replica_request *r;
@@ -235,9 +240,10 @@ void replica_writes_propose(struct replica *replica, uint64_t now_us)
     }
 }
 
-/* Entries up to there are committed: a majority has them on disk, whether that is ours or not. What
- * a plain put is told depends on nothing else, and a read that is asked for from now on waits until
- * they are handed to the state machine, unless it may be stale. */
+/* Answers the plain puts up to `up_to`, which are committed: a majority has them on disk, though
+ * perhaps not this node. That is safe before they are applied. The answer to a plain put does
+ * not depend on the state, and any later read, other than a stale one, waits until these entries
+ * are handed to the state machine. */
 void replica_writes_committed(struct replica *replica, raft_index up_to)
 {
     struct replica_list settled = TAILQ_HEAD_INITIALIZER(settled);
@@ -262,7 +268,7 @@ void replica_writes_committed(struct replica *replica, raft_index up_to)
     }
 }
 
-/* The entry at this index is applied: that settles every write that was proposed for it. */
+/* An entry has been applied, which decides the outcome of every write proposed at its index. */
 void replica_resolve(struct replica *replica, const struct replica_applied_entry *e)
 {
     struct replica_request key = {.index = e->result.index};
@@ -281,7 +287,7 @@ void replica_resolve(struct replica *replica, const struct replica_applied_entry
                                  "leadership was lost and another entry was committed instead");
         }
     }
-    /* The few entries that the leader made itself were never counted, hence the lower bound. */
+    /* The few entries that the leader created itself were never counted, so stop at zero. */
     if (!awaited && replica->answered_footprint > 0 &&
         e->term == raft_term_current(replica->raft)) {
         uint64_t footprint = entry_footprint(e->bytes);
@@ -314,7 +320,7 @@ void replica_sessions_expired(struct replica *replica, char (*ids)[COMMAND_CLIEN
     for (uint32_t i = 0; i < command.expire_count; i++)
         command.expire[i] = slice_str(ids[i]);
     struct entry *e = command_entry(&command);
-    if (replica_step(replica, &event, &e, 1) == 0) /* refused: the next round tries again */
+    if (replica_step(replica, &event, &e, 1) == 0) /* if refused, the next periodic check retries */
         replica->expiring = e->index;
     entry_unref(e);
 }
