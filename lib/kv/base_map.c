@@ -1,4 +1,4 @@
-/* The in-memory base: two trees, of rows and of sessions. */
+/* The in-memory base, which consists of a tree of rows and a tree of sessions. */
 #include "lib/kv/base_map.h"
 
 #include <bsd/sys/tree.h>
@@ -21,7 +21,7 @@ struct map_session {
 RB_HEAD(map_rows, map_row);
 RB_HEAD(map_sessions, map_session);
 
-/* What is behind the rows and sessions. */
+/* The map's metadata. */
 struct map_head {
     raft_index applied;
     raft_term applied_term;
@@ -29,8 +29,9 @@ struct map_head {
     size_t row_count, session_count;
 };
 
-/* A change since the mark: what came into a tree, and what it took the place of. NULL: nothing.
- * With both, a session has stayed in its place, and `removed` is what it was. */
+/* A change since the mark: the element that was added to a tree, and the one that it replaced.
+ * Either may be NULL. If both are set for a session, it was updated in place, and `removed` is a
+ * copy of its old contents. */
 struct row_change {
     struct map_row *added, *removed;
 };
@@ -54,7 +55,7 @@ struct base_map {
         size_t row_count, row_space, session_count, session_space;
     } mark;
     struct session *image_sessions;
-    struct { /* cursor */
+    struct {
         struct map_row *at;
         bool reverse, with_value;
     } cursor;
@@ -74,7 +75,7 @@ RB_GENERATE_INTERNAL(map_rows, map_row, node, row_compare, static __attribute__(
 RB_GENERATE_INTERNAL(map_sessions, map_session, node, session_compare,
                      static __attribute__((unused)))
 
-/* ---- as the state sees it */
+/* ---- the functions of struct state_base ---- */
 
 static struct row view(const struct map_row *r, bool with_value)
 {
@@ -126,9 +127,9 @@ const struct state_base *base_map_base(struct base_map *map)
     return &map->base;
 }
 
-/* ---- changes */
+/* ---- changes ---- */
 
-/* Until the next mark, what was taken out is kept. */
+/* While a mark is set, a removed row is kept until the next mark. */
 static void note_row(struct base_map *map, struct map_row *added, struct map_row *removed)
 {
     if (!map->mark.set) {
@@ -157,7 +158,7 @@ static void note_session(struct base_map *map, struct map_session *added,
     map->mark.sessions[map->mark.session_count++] = (struct session_change){added, removed};
 }
 
-/* By one of the same key: the tree keeps its shape. */
+/* Replaces a row with one of the same key, without rebalancing the tree. */
 static void replace_row(struct map_rows *rows, const struct map_row *old, struct map_row *row)
 {
     struct map_row *parent = RB_PARENT(old, node);
@@ -221,7 +222,7 @@ static void put_session(struct base_map *map, const struct session *session, boo
     }
 }
 
-/* The index of a membership's entry says which one it is. */
+/* A membership is identified by the index of its entry, so equal indexes need no copy. */
 static void set_membership(struct membership *to, const struct membership *from)
 {
     if (to->configuration.index != from->configuration.index)
@@ -251,7 +252,7 @@ void base_map_flush(struct base_map *map, const struct memtable *m)
     map->cursor.at = NULL;
 }
 
-/* ---- life */
+/* ---- creation, marks and inspection ---- */
 
 struct base_map *base_map_new(void)
 {
@@ -266,7 +267,8 @@ struct base_map *base_map_new(void)
 struct base_map *base_map_clone(const struct base_map *map)
 {
     struct base_map *clone = base_map_new();
-    struct map_rows rows = map->rows; /* the heads only: walking asks for what may be changed */
+    /* Copy the tree heads, because the traversal macros do not accept const pointers. */
+    struct map_rows rows = map->rows;
     struct map_sessions sessions = map->sessions;
     struct map_row *row;
     struct map_session *session;
@@ -294,7 +296,7 @@ void base_map_mark(struct base_map *map)
 void base_map_return(struct base_map *map)
 {
     ASSERT(map->mark.set);
-    for (size_t i = map->mark.row_count; i > 0; i--) { /* the newest first */
+    for (size_t i = map->mark.row_count; i > 0; i--) { /* undo the newest change first */
         struct row_change *c = &map->mark.rows[i - 1];
         if (c->added)
             RB_REMOVE(map_rows, &map->rows, c->added);
@@ -324,7 +326,7 @@ void base_map_free(struct base_map *map)
 {
     if (!map)
         return;
-    base_map_mark(map); /* nothing taken out is left */
+    base_map_mark(map); /* frees the removed elements that were kept */
     struct map_row *row;
     while ((row = RB_ROOT(&map->rows))) {
         RB_REMOVE(map_rows, &map->rows, row);

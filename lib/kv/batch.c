@@ -1,6 +1,7 @@
 /*
- * Applying a batch: all of its writes have the version of its entry. As with single writes,
- * whatever may fail comes first, for all of them, and what changes something cannot fail.
+ * Applies a batch. All of its writes get the index of its entry as their version. As with single
+ * writes, every step that can fail is done first, for all writes, and the steps that change the
+ * state cannot fail.
  */
 #include <string.h>
 
@@ -9,12 +10,13 @@
 
 struct place {
     struct command_write write;
-    uint64_t hash;         /* of the key in the overlay */
-    struct memrow *newest; /* the key's row there */
+    uint64_t hash;         /* the key's hash in the overlay */
+    struct memrow *newest; /* the key's row in the overlay */
 };
 
-/* Returns how many they are. To find a key waits for memory three times: bucket, row, key. All of a
- * batch wait together. gcc would drop a function that only prefetches. */
+/* Decodes the writes and returns their number. Looking up a key takes three cache misses, for
+ * the bucket, the row and the key, so these are prefetched for the whole batch together. The
+ * prefetching is done here because gcc would optimize away a function that did nothing else. */
 static uint32_t read_writes(const struct hash_index *overlay, struct slice writes,
                             struct place *places)
 {
@@ -52,11 +54,9 @@ static int evaluate(struct state *s, struct place *places, uint32_t count,
     return 0;
 }
 
-/*
- * Each row gets an entry of its own that holds just its key and value: were it the whole batch, a
- * row could keep two megabytes in memory that are accounted to no one, or to each of a thousand
- * rows.
- */
+/* Each row gets its own entry, which holds only its key and value. If rows pointed into the
+ * batch's entry, one row could keep two megabytes alive, and that memory would be charged either
+ * to no row or to each of a thousand. */
 static void write_row(struct state *s, const struct place *place, uint64_t version,
                       uint64_t wall_ms)
 {

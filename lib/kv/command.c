@@ -1,5 +1,5 @@
 /*
- * The codec of commands.
+ * The encoding of commands.
  *
  *     command    = format u8, op u8, wall_ms u64, cluster_time_ms u64, then
  *     put/delete = condition u8, client_len u8, key_len u16, value_len u32,
@@ -9,8 +9,8 @@
  *     batch      = client_len u8, count u16, [seq u64] if client_len > 0, client,
  *                  { op u8, key_len u16, value_len u32, key, value }…  keys strictly ascending
  *
- * Little endian. Every command has one encoding only, so that equal bytes mean equal commands and
- * nothing else.
+ * Integers are little endian. Every command has exactly one encoding, so two commands are equal
+ * if and only if their bytes are.
  */
 #include "lib/kv/command.h"
 
@@ -53,7 +53,8 @@ bool client_id_valid(const void *id, size_t len)
     return true;
 }
 
-/* NULL, or what is wrong. These are used both ways: we never write what we would not read. */
+/* The *_flaw functions return NULL or a description of the problem. Both encoding and decoding
+ * use them, so a node never writes a command that it could not read. */
 static const char *session_flaw(const struct command *c)
 {
     if (c->client.len > 0 && !client_id_valid(c->client.data, c->client.len))
@@ -328,7 +329,7 @@ static void decode_expire(struct reader *r, struct command *c)
 
 int command_decode(struct slice in, struct command *c, struct err *err)
 {
-    /* Not the whole struct: `expire` is a kilobyte that a write has no use for. */
+    /* Do not clear the whole struct: `expire` takes a kilobyte and writes do not use it. */
     c->client = c->key = c->value = c->writes = (struct slice){NULL, 0};
     c->write_count = 0;
     c->seq = 0;
@@ -367,7 +368,8 @@ uint32_t command_weight(const struct entry *e)
     return e->size + writes * COMMAND_ROW_BYTES;
 }
 
-/* Kept in sessions on disk and in snapshots: its value must never change for a given request. */
+/* Fingerprints are stored in sessions, on disk and in snapshots, so the value for a given
+ * request must never change. */
 uint64_t command_fingerprint(const struct command *c)
 {
     uint8_t head[1 + 1 + 8 + 8 + 8];

@@ -1,5 +1,5 @@
 /*
- * Entries: reference counts, checksums, and the run of bytes in which an append carries them.
+ * Log entries: reference counting, checksums, and the encoding in which an append carries them.
  *
  *     run = { index u64, term u64, kind u8, crc u32, size u32, data }…      little endian
  */
@@ -48,8 +48,8 @@ void entry_seal(struct entry *e)
     e->crc = crc32c(0, e->data, e->size);
 }
 
-/* Payload first: what was sealed at the proposal goes on in the entry's CRC, and is never computed
- * anew. */
+/* The payload comes first in the CRC, so that the value computed at the proposal is extended
+ * with the index and term, and never has to be recomputed. */
 static uint32_t crc_of_place(uint32_t payload, enum raft_entry_kind kind, raft_index index,
                              raft_term term, uint32_t size)
 {
@@ -150,7 +150,7 @@ int entries_encode(struct buf *out, struct entry *const *entries, size_t count)
     return 0;
 }
 
-/* How many entries the run has, by its heads alone; 0 also for a run that is cut. */
+/* Counts the encoded entries by their headers alone. Returns 0 if the input is truncated. */
 static size_t entries_count(struct slice in)
 {
     size_t count = 0;

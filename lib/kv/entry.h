@@ -1,11 +1,11 @@
 /*
- * A log entry with its payload: made once, shared by reference between loop, disk, state machine
- * and flusher.
+ * A log entry with its payload. It is allocated once and shared by reference among the event
+ * loop, the disk thread, the state machine thread and the flusher.
  *
- * Immutable once index and term are set (by the loop thread, before anybody else sees it), save for
- * the reference count, which is atomic. The CRC32C covers payload, index, term and kind, and goes
- * with the entry from proposal to apply: on disk, on the wire and in memory; whoever reads an entry
- * from outside verifies it.
+ * The event loop sets the index and term before any other thread sees the entry. After that the
+ * entry is immutable, except for its atomic reference count. A CRC32C covers the payload, index,
+ * term and kind. It accompanies the entry from proposal to apply, on disk, on the network and in
+ * memory, and is verified whenever an entry is read from disk or from the network.
  */
 #ifndef RAFTKV_KV_ENTRY_H
 #define RAFTKV_KV_ENTRY_H
@@ -19,7 +19,7 @@
 #include "lib/base/err.h"
 #include "lib/raft/raft.h"
 
-/* The entries up to `index` have so many bytes in all, counted from anywhere. */
+/* The total size of the entries up to `index`, counted from an arbitrary origin. */
 struct entry_mark {
     raft_index index;
     uint64_t bytes;
@@ -31,31 +31,32 @@ struct entry {
     raft_index index;
     raft_term term;
     uint32_t crc;
-    uint32_t size; /* of data */
+    uint32_t size; /* the size of `data` */
     uint8_t data[];
 };
 
-/* One reference for the caller. The CRC of the payload is taken here; `entry_place`
- * completes it. */
+/* Returns a new entry with one reference for the caller. This computes the CRC of the payload,
+ * and entry_place completes it. */
 struct entry *entry_new(enum raft_entry_kind kind, const void *data, size_t size);
-struct entry *entry_alloc(enum raft_entry_kind kind,
-                          size_t size); /* data to be filled, then entry_seal */
+/* Like entry_new, but the caller fills in `data` and then calls entry_seal. */
+struct entry *entry_alloc(enum raft_entry_kind kind, size_t size);
 void entry_seal(struct entry *e);
-void entry_place(struct entry *e, raft_index index, raft_term term); /* once */
+void entry_place(struct entry *e, raft_index index, raft_term term); /* call only once */
 struct entry *entry_ref(struct entry *e);
-void entry_unref(struct entry *e);        /* NULL is fine */
-size_t entry_footprint(size_t size);      /* the memory that one with so much data takes */
-bool entry_intact(const struct entry *e); /* CRC agrees */
-/* As read from outside: index, term, crc as stored; NULL and ERR_CORRUPT (with index in the text)
- * if the CRC disagrees. */
+void entry_unref(struct entry *e);   /* accepts NULL */
+size_t entry_footprint(size_t size); /* the memory taken by an entry with `size` bytes of data */
+bool entry_intact(const struct entry *e); /* verifies the CRC */
+/* Creates an entry from the index, term, CRC and data read from disk or from the network. If the
+ * CRC does not match, returns NULL and sets ERR_CORRUPT, with the index in the message. */
 struct entry *entry_restore(enum raft_entry_kind kind, raft_index index, raft_term term,
                             uint32_t crc, const void *data, size_t size, struct err *err);
 
-/* Entries of an append as one run of bytes, for the wire: for each of them index, term, kind, crc,
- * size, data (little endian). */
+/* Encodes the entries of an append for the network, as one sequence of bytes. Each consists of
+ * index, term, kind, crc, size and data (little endian). */
 int entries_encode(struct buf *out, struct entry *const *entries, size_t count);
-/* Strict: consecutive indexes from `first`, terms not decreasing, CRCs right, nothing after. On
- * success `*entries` is an array (mem_free) of `*count` entries with one reference each. */
+/* Decoding is strict: indexes must be consecutive from `first`, terms must not decrease, CRCs
+ * must match, and no bytes may remain. On success, `*entries` is an array of `*count` entries
+ * with one reference each. The caller frees the array with mem_free. */
 int entries_decode(struct slice in, raft_index first, struct entry ***entries, size_t *count,
                    struct err *err);
 size_t entry_encoded_bytes(const struct entry *e);

@@ -1,4 +1,4 @@
-/* The intrusive hash table under rows and sessions. */
+/* The intrusive hash table that indexes rows and sessions. */
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
@@ -13,8 +13,8 @@ void hash_index_init(struct hash_index *h, size_t expected)
         h->bucket_count *= 2;
     h->buckets = mem_calloc(h->bucket_count, sizeof(struct hash_link *));
     h->count = 0;
-    /* Another one in every process (address space randomisation), so that nobody can choose keys
-     * that share a chain. Nothing that anybody sees depends on it. */
+    /* Address space randomization makes the seed differ between processes, so clients cannot
+     * choose keys that collide. No visible behaviour depends on the seed. */
     h->seed = (uint64_t)(uintptr_t)h->buckets;
 }
 
@@ -60,7 +60,7 @@ void hash_index_insert(struct hash_index *h, struct hash_link *link)
     h->count++;
 }
 
-/* The pointer that points to `link`, which must be in the table. */
+/* Returns the pointer that points to `link`, which must be in the table. */
 static struct hash_link **place_of(struct hash_index *h, const struct hash_link *link)
 {
     struct hash_link **place = &h->buckets[link->hash & (h->bucket_count - 1)];

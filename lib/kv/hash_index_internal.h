@@ -1,10 +1,11 @@
 /*
- * An intrusive hash table: things carry a link as their first member, chains are compared by the
- * owner. Found by the whole 64-bit hash first, so that growing and most misses never touch the
- * things' keys.
+ * An intrusive hash table. Each element has a struct hash_link as its first field, and the owner
+ * walks the chains and compares keys. Links store the full 64-bit hash, so growing the table and
+ * most failed lookups never touch the elements' keys.
  *
- * It only grows, by doubling at two things a bucket: a pause of some milliseconds at 100,000
- * things, so the owner begins with the size that it expects.
+ * The table never shrinks, and doubles when it reaches two elements per bucket. At 100,000
+ * elements that takes a few milliseconds, so the owner should start with the size that it
+ * expects.
  */
 #ifndef RAFTKV_KV_HASH_INDEX_INTERNAL_H
 #define RAFTKV_KV_HASH_INDEX_INTERNAL_H
@@ -27,14 +28,15 @@ struct hash_index {
 };
 
 void hash_index_init(struct hash_index *h, size_t expected);
-void hash_index_release(struct hash_index *h); /* not the things in it */
+void hash_index_release(struct hash_index *h); /* does not free the elements */
 uint64_t hash_index_hash(const struct hash_index *h, struct slice key);
-void hash_index_insert(struct hash_index *h, struct hash_link *link); /* link->hash is set */
+/* The caller must have set link->hash. */
+void hash_index_insert(struct hash_index *h, struct hash_link *link);
 void hash_index_remove(struct hash_index *h, struct hash_link *link);
-/* `link` takes the place of `old`, which has the same hash. */
+/* Replaces `old` with `link`, which has the same hash. */
 void hash_index_replace(struct hash_index *h, struct hash_link *old, struct hash_link *link);
 
-/* First of the chain in which things with this hash are, among others. */
+/* Returns the head of the chain for `hash`. The chain also holds elements with other hashes. */
 static inline struct hash_link *hash_index_chain(const struct hash_index *h, uint64_t hash)
 {
     return h->buckets[hash & (h->bucket_count - 1)];

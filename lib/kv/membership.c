@@ -1,5 +1,5 @@
 /*
- * Membership: the codec of configuration entries, look-up, and the cluster id.
+ * Memberships: the encoding of configuration entries, lookup, and the cluster id.
  *
  *     membership = format u8, joint u8, count u8, member…
  *     member     = id u64, replaces u64, flags u8, name_len u8, url_len u8, name, url
@@ -41,8 +41,8 @@ bool member_name_valid(const char *name, size_t len)
     return true;
 }
 
-/* Only what would break a line or a header; whether it is a URL is for those who take it from a
- * user. */
+/* Rejects only text that would break a log line or an HTTP header. The code that accepts a URL
+ * from a user checks its syntax. */
 static bool url_valid(const char *url, size_t len)
 {
     if (len < 1 || len > LIMIT_URL_BYTES)
@@ -53,8 +53,8 @@ static bool url_valid(const char *url, size_t len)
     return true;
 }
 
-/* NULL, or what is wrong; for both directions. Whether it is a sensible configuration the core
- * judges. */
+/* Returns NULL or a description of the problem, for both encoding and decoding. The core checks
+ * separately whether the configuration is valid for consensus. */
 static const char *membership_flaw(const struct membership *m)
 {
     const struct raft_configuration *c = &m->configuration;
@@ -109,7 +109,8 @@ size_t membership_encode(const struct membership *m, struct buf *out)
     return buf_append(out, bytes, len) == 0 ? len : 0;
 }
 
-/* False if it is too long or has a NUL inside: that would be another string after the decoding. */
+/* Returns false if the text is too long, or contains a NUL and so would decode to a different
+ * string. */
 static bool copy_text(char *to, size_t to_bytes, struct slice from)
 {
     if (from.len >= to_bytes || (from.len > 0 && memchr(from.data, 0, from.len)))
@@ -166,8 +167,8 @@ const struct member_address *membership_by_id(const struct membership *m, raft_i
     return NULL;
 }
 
-/* A wiped node comes back under its old name: while it is replaced, the name is there twice, and
- * means the one that votes. */
+/* A node whose data directory was wiped returns under its old name. While the old member is
+ * being replaced, the name appears twice and refers to the voter. */
 const struct member_address *membership_by_name(const struct membership *m, const char *name)
 {
     const struct member_address *found = NULL;

@@ -1,4 +1,4 @@
-/* Memtables: rows and session changes of a run of log indexes. */
+/* Memtables, which hold the rows and session changes of a consecutive range of log indexes. */
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,7 +14,8 @@ static int memrow_compare(const struct memrow *a, const struct memrow *b)
     return slice_compare(a->row.key, b->row.key);
 }
 
-/* Not RB_GENERATE_STATIC: its __unused is not defined by libbsd without the overlay headers. */
+/* RB_GENERATE_STATIC is not used, because it needs __unused, which libbsd defines only in its
+ * overlay headers. */
 RB_GENERATE_INTERNAL(memrow_tree, memrow, node, memrow_compare, static __attribute__((unused)))
 
 struct shared_membership *shared_membership_new(const struct membership *value)
@@ -104,8 +105,8 @@ struct memrow *overlay_find(const struct hash_index *overlay, struct slice key, 
     return NULL;
 }
 
-/* Rows are never freed one by one, so they come out of chunks; a memtable of a few rows has a small
- * one. */
+/* Rows are never freed individually, so they are allocated in chunks. The first chunk is small,
+ * for memtables with few rows. */
 static struct memrow *memrow_new(struct memtable *m)
 {
     struct memrow_chunk *chunk = SLIST_FIRST(&m->chunks);
@@ -143,7 +144,7 @@ void memtable_write(struct memtable *m, struct hash_index *overlay, struct memro
         m->bytes -= memrow_bytes(to->entry);
         entry_ref(e);
         entry_unref(to->entry);
-        to->row = *row; /* the equal key too: the old one goes with its entry */
+        to->row = *row; /* also replaces the key, which pointed into the old entry */
     } else {
         to = memrow_new(m);
         memset(to, 0, sizeof(*to));
@@ -183,22 +184,25 @@ void memtable_note_session(struct memtable *m, const struct session *session, bo
     m->sessions[*record] = (struct session_record){.session = *session, .gone = gone};
 }
 
-/* ---- order ----
- * Nobody but scans and the flusher asks for it, and to sort many rows at once costs a fraction of
- * what it does to let them into a large tree one by one. So that comes with the first scan; from
- * then on rows enter the tree as they are written, until a whole memtable was not scanned: else
- * each scan would wait for a sort.
+/*
+ * ---- sorting ----
+ *
+ * Only scans and the flusher need the rows in order, and sorting many rows at once costs a
+ * fraction of inserting them into a large tree one by one. The tree is therefore built at the
+ * first scan. From then on, rows are inserted as they are written, so that later scans need not
+ * wait for a sort. That continues until a whole memtable has been filled without a scan.
  */
 
-enum { REST_STEPS = 8192 }; /* comparisons or rows, less than a millisecond */
+/* Comparisons or rows between calls of `rest`, which take less than a millisecond. */
+enum { REST_STEPS = 8192 };
 
 struct place {
-    uint64_t bytes; /* eight of the key */
+    uint64_t bytes; /* eight bytes of the key, as a big-endian number */
     struct memrow *row;
 };
 
 struct pause {
-    void (*rest)(void *); /* NULL: none */
+    void (*rest)(void *); /* may be NULL */
     void *argument;
     uint32_t steps;
 };
@@ -231,7 +235,8 @@ static uint64_t key_bytes(struct slice key, size_t from)
     return bytes;
 }
 
-/* Where keys that are equal up to `from` begin to differ, `most` at most. */
+/* Returns the offset at which two keys that are equal up to `from` first differ, but at most
+ * `most`. */
 static size_t common_bytes(struct slice a, struct slice b, size_t from, size_t most)
 {
     while (from < most && from < a.len && from < b.len && a.data[from] == b.data[from])
@@ -239,8 +244,8 @@ static size_t common_bytes(struct slice a, struct slice b, size_t from, size_t m
     return from;
 }
 
-/* Keys that are equal up to `from`: by the eight bytes after what they have in common, which are
- * at hand, and then those that are equal there in the same way. */
+/* Sorts rows whose keys are equal up to `from`. It sorts by the eight bytes after their common
+ * prefix, which are cached in `places`, and then recursively sorts each group that ties. */
 static void sort(struct place *places, uint32_t count, size_t from, struct pause *pause)
 {
     size_t common = SIZE_MAX;
@@ -252,14 +257,14 @@ static void sort(struct place *places, uint32_t count, size_t from, struct pause
     for (uint32_t i = 0, end; i < count; i = end) {
         for (end = i + 1; end < count && places[end].bytes == places[i].bytes;)
             end++;
-        if (end - i == count) /* one ends where others have zeros */
+        if (end - i == count) /* all tie: one key ends where the others have zero bytes */
             qsort_r(places, count, sizeof(*places), by_key, pause);
         else if (end - i > 1)
             sort(places + i, end - i, common + sizeof(places->bytes), pause);
     }
 }
 
-/* All rows, in order of keys; mem_free. */
+/* Returns all rows in key order, in an array that the caller frees with mem_free. */
 static struct place *sorted(const struct memtable *m, struct pause *pause)
 {
     struct place *places = mem_alloc(m->row_count * sizeof(*places));
@@ -303,7 +308,7 @@ struct memrow *memtable_step(struct memrow *row, bool reverse)
     return reverse ? RB_PREV(memrow_tree, NULL, row) : RB_NEXT(memrow_tree, NULL, row);
 }
 
-/* ---- for the flusher */
+/* ---- for the flusher ---- */
 
 raft_index memtable_first_index(const struct memtable *m)
 {

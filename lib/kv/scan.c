@@ -1,6 +1,6 @@
 /*
- * Scans: a merge of all memtables and the base, in either direction. Of equal keys the newest
- * source has the say; a delete there hides the rest.
+ * A scan merges all memtables and the base, in either direction. If several sources have the
+ * same key, the newest wins, and a delete in it hides the older rows.
  */
 #include <string.h>
 
@@ -9,14 +9,14 @@
 #include "lib/base/mem.h"
 #include "lib/kv/state_internal.h"
 
-/* The keys from `low` (included) to `high` (not included; empty: no bound). */
+/* The keys from `low` (inclusive) to `high` (exclusive; empty means unbounded). */
 struct range {
     struct slice low, high;
 };
 
 struct source {
-    struct slice key;  /* where it stands */
-    struct memrow *at; /* NULL: the base, whose row is in merge.base_row */
+    struct slice key;  /* the source's current key */
+    struct memrow *at; /* NULL for the base, whose row is in merge.base_row */
     uint32_t age;      /* 0 is the active memtable; the base is the oldest */
 };
 
@@ -25,19 +25,20 @@ struct merge {
     struct range range;
     bool reverse, with_value;
     struct row base_row;
-    /* the next one in the order of the scan on top; of equal keys, the newest */
+    /* The top is the source with the next key in scan order; among equal keys, the newest
+     * source. */
     struct source *heap;
     uint32_t count;
 };
 
-/* ---- the range */
+/* ---- the range ---- */
 
 static struct slice larger(struct slice a, struct slice b)
 {
     return slice_compare(a, b) >= 0 ? a : b;
 }
 
-/* Of upper bounds, where empty is none. */
+/* Returns the lower of two upper bounds, where an empty one means unbounded. */
 static struct slice tighter(struct slice a, struct slice b)
 {
     if (a.len == 0 || b.len == 0)
@@ -45,8 +46,8 @@ static struct slice tighter(struct slice a, struct slice b)
     return slice_compare(a, b) <= 0 ? a : b;
 }
 
-/* The first key above all that begin with `prefix`, into `out`; empty if there is none: a prefix of
- * 0xff bytes. */
+/* Writes to `out` the first key after all keys that begin with `prefix`. Returns an empty slice
+ * if there is none, because the prefix consists only of 0xff bytes. */
 static struct slice prefix_end(struct slice prefix, uint8_t *out)
 {
     size_t len = prefix.len;
@@ -59,7 +60,7 @@ static struct slice prefix_end(struct slice prefix, uint8_t *out)
     return slice_of(out, len);
 }
 
-/* `room` holds prefix.len + after.len + 1 bytes. */
+/* `space` must hold prefix.len + after.len + 1 bytes. */
 static struct range range_of(const struct state_scan *scan, uint8_t *space)
 {
     struct range r = {
@@ -69,8 +70,8 @@ static struct range range_of(const struct state_scan *scan, uint8_t *space)
     if (scan->after.len > 0 && scan->reverse) {
         r.high = tighter(r.high, scan->after);
     } else if (scan->after.len > 0) {
-        uint8_t *next =
-            space + scan->prefix.len; /* the key next to `after`: a zero byte after it */
+        /* The smallest key greater than `after` is `after` followed by a zero byte. */
+        uint8_t *next = space + scan->prefix.len;
         memcpy(next, scan->after.data, scan->after.len);
         next[scan->after.len] = 0;
         r.low = larger(r.low, slice_of(next, scan->after.len + 1));
@@ -85,7 +86,7 @@ static bool range_has(const struct range *r, struct slice key, bool reverse)
     return r->high.len == 0 || slice_compare(key, r->high) < 0;
 }
 
-/* ---- the heap */
+/* ---- the heap ---- */
 
 static bool source_before(const struct merge *m, const struct source *a, const struct source *b)
 {
@@ -111,13 +112,13 @@ static void sift_down(struct merge *m, uint32_t i)
     }
 }
 
-/* ---- the merge */
+/* ---- the merge ---- */
 
-/* Reads the base's next row. 0 with *found, or the base's error. */
+/* Reads the base's next row. Returns 0 and sets *found, or returns an error from the base. */
 static int base_next(struct merge *m, bool *found, struct err *err)
 {
     const struct state_base *base = m->state->base;
-    struct err detail; /* the end is no error here, and leaves `err` alone */
+    struct err detail; /* reaching the end is not an error here, and must not change `err` */
     int code = base->next(base->self, &m->base_row, &detail);
     *found = code == 0 && range_has(&m->range, m->base_row.key, m->reverse);
     if (code == 0 || code == ERR_NOT_FOUND)
@@ -127,7 +128,8 @@ static int base_next(struct merge *m, bool *found, struct err *err)
     return code;
 }
 
-/* A retired row may be there as well: it is the base's own, and no newer one. */
+/* The overlay may also hold a row of the retired memtable. That is the same row as the base's,
+ * so the versions are compared. */
 static bool has_newer(const void *state, struct slice key, uint64_t version)
 {
     const struct state *s = state;
@@ -150,7 +152,9 @@ static int merge_start(struct merge *m, struct err *err)
             m->heap[m->count++] = (struct source){.key = at->row.key, .at = at, .age = age};
         age++;
     }
-    if (m->with_value && base->hide) /* a million deleted values would take seconds to read */
+    /* Skip the values that the memtables hide: reading a million deleted ones would take
+     * seconds. */
+    if (m->with_value && base->hide)
         base->hide(base->self, has_newer, m->state);
     int code = base->seek(base->self, from, m->reverse, m->with_value, err);
     if (code != 0)
@@ -166,7 +170,7 @@ static int merge_start(struct merge *m, struct err *err)
     return 0;
 }
 
-/* Moves the source on top to its next row. */
+/* Advances the source at the top of the heap to its next row. */
 static int merge_step(struct merge *m, struct err *err)
 {
     struct source *top = &m->heap[0];
@@ -188,11 +192,11 @@ static int merge_step(struct merge *m, struct err *err)
     return 0;
 }
 
-/* Moves after the key on top, in all sources. */
+/* Advances all sources past the key at the top of the heap. */
 static int merge_skip(struct merge *m, struct err *err)
 {
-    /* The base is the oldest: on top, it is alone with its key, which is not valid any more after
-     * the step. */
+    /* The base is the oldest source, so if it is at the top, no other source has its key. That
+     * key must not be compared, because the step invalidates it. */
     bool alone = m->heap[0].at == NULL;
     struct slice key = m->heap[0].key;
     int code = merge_step(m, err);
@@ -201,7 +205,7 @@ static int merge_skip(struct merge *m, struct err *err)
     return code;
 }
 
-/* The row on top; false if it is deleted. */
+/* Gets the row at the top of the heap. Returns false if it is a delete. */
 static bool merge_row(const struct merge *m, struct row *row)
 {
     const struct memrow *at = m->heap[0].at;

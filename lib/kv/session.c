@@ -1,4 +1,4 @@
-/* Client sessions: look-up, judgement of sequence numbers, eviction and expiry. */
+/* Client sessions: lookup, checking of sequence numbers, eviction and expiry. */
 #include <bsd/sys/endian.h>
 #include <stdlib.h>
 #include <string.h>
@@ -43,7 +43,7 @@ void sessions_release(struct session_table *t)
     t->count = 0;
 }
 
-/* Gone ones too. */
+/* Also finds sessions that are marked as gone. */
 static struct live_session *find_any(const struct session_table *t, struct slice client,
                                      uint64_t hash)
 {
@@ -92,7 +92,7 @@ static void remove_session(struct session_table *t, struct memtable *m, struct l
     note(m, live);
 }
 
-/* A session that is not there yet, or only as gone; the last of `used`. */
+/* Adds a session that does not exist or is marked as gone, at the end of `used`. */
 static struct live_session *add_session(struct session_table *t, const char *client)
 {
     struct slice id = slice_str(client);
@@ -162,7 +162,7 @@ struct digest session_digest(const struct session *s)
     return digest_bytes(all, sizeof(all), 2);
 }
 
-/* Those used since the last time are the last ones of the list. */
+/* The sessions used since the last update are at the end of the list, so only they are visited. */
 static void digest_update(struct session_table *t)
 {
     struct live_session *live = TAILQ_LAST(&t->used, session_list);

@@ -1,9 +1,9 @@
 /*
- * The state machine: applying entries, reading single keys, and the life of memtables. Batches are
- * in batch.c, scans in scan.c, sessions in session.c.
+ * The state machine: applying entries, reading single keys, and the life cycle of memtables.
+ * Batches are in batch.c, scans in scan.c, and sessions in session.c.
  *
- * Applying has two halves: evaluate, which may read the base and fail, and change, which cannot
- * fail. Whatever goes wrong happens in the first half.
+ * An entry is applied in two phases. The first evaluates it, and may read the base and fail. The
+ * second changes the state and cannot fail.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -14,8 +14,10 @@
 #include "lib/kv/state_internal.h"
 
 enum {
-    OVERLAY_TABLES_EXPECTED = 4, /* full memtables that the overlay's index holds without growing */
-    RETIRED_ROWS_A_STEP = 32, /* rows dropped with each apply: 8,192 at once pause for over 1 ms */
+    /* The number of full memtables that the overlay's hash index holds without growing. */
+    OVERLAY_TABLES_EXPECTED = 4,
+    /* Rows dropped with each apply. Dropping 8,192 at once would pause for over 1 ms. */
+    RETIRED_ROWS_A_STEP = 32,
 };
 
 const struct state_options state_options_default = {
@@ -26,7 +28,7 @@ const struct state_options state_options_default = {
     .session_ttl_ms = UINT64_C(24) * 3600 * 1000,
 };
 
-/* ---- life */
+/* ---- creation and reset ---- */
 
 static void publish(struct state *s)
 {
@@ -103,13 +105,12 @@ void state_reset(struct state *s, const struct state_image *image)
     load(s, image);
 }
 
-/* ---- memtables */
+/* ---- memtables ---- */
 
-/*
- * A row of a retired memtable that is still the newest of its key is what the base says too, so the
- * overlay may show it or not. That needs older rows to go before newer ones: only one memtable is
- * retired at a time.
- */
+/* Drops rows of the retired memtable, which has already been flushed. If such a row is still the
+ * newest for its key, the base has the same row, so reads are correct whether or not it is still
+ * in the overlay. That requires older rows to be dropped before newer ones, so only one memtable
+ * is retired at a time. */
 static void drop_retired(struct state *s, uint32_t rows)
 {
     if (!s->retired || memtable_drop(s->retired, &s->overlay, rows))
@@ -130,10 +131,12 @@ static void freeze(struct state *s)
         s->frozen_rows_most = m->row_count;
     sessions_frozen(&s->sessions);
     m->sessions_digest = s->sessions.digest;
-    /* A scan that came when many wait for the flusher would have to sort them all. */
+    /* Keep the next memtable sorted if this one was scanned, or if several wait for the flusher,
+     * because a scan would otherwise have to sort them all. */
     bool in_order = m->scanned || s->frozen > 1;
     struct memtable *active = memtable_new(++s->table_number, m->last + 1, in_order);
-    TAILQ_INSERT_HEAD(&s->tables, active, tables); /* a macro: its arguments are evaluated often */
+    /* This macro evaluates its arguments repeatedly. */
+    TAILQ_INSERT_HEAD(&s->tables, active, tables);
 }
 
 static bool ends_here(const struct state *s)
@@ -206,17 +209,17 @@ void state_flushed(struct state *s, const struct memtable *m)
     publish(s);
 }
 
-/* ---- applying */
+/* ---- applying ---- */
 
-/* A write in the course of being evaluated. */
+/* A write that is being evaluated. */
 struct write {
     struct entry *entry;
     const struct command *command;
     uint64_t now_ms; /* cluster time at this entry */
     uint64_t fingerprint;
-    struct live_session *session; /* NULL: unknown client, or none */
-    uint64_t hash;                /* of the key in the overlay */
-    struct memrow *newest;        /* the key's row there */
+    struct live_session *session; /* NULL if the client is unknown or the write has no session */
+    uint64_t hash;                /* the key's hash in the overlay */
+    struct memrow *newest;        /* the key's row in the overlay */
 };
 
 int state_key_version(struct state *s, struct slice key, const struct memrow *newest,
@@ -228,7 +231,7 @@ int state_key_version(struct state *s, struct slice key, const struct memrow *ne
         return 0;
     }
     struct row row;
-    struct err detail; /* a key that is not there is no error here, and leaves `err` alone */
+    struct err detail; /* a missing key is not an error here, and must not change `err` */
     int code = s->base->get(s->base->self, key, false, &row, &detail);
     if (code == 0)
         *version = row.version;
@@ -246,10 +249,10 @@ static bool condition_holds(const struct command *c, uint64_t version)
     case CONDITION_VERSION: return version == c->expected;
     case CONDITION_ABSENT: return version == 0;
     }
-    return false; /* not decoded, then */
+    return false; /* unreachable for a decoded command */
 }
 
-/* What the write comes to; changes nothing. */
+/* Computes the result of a write without changing the state. */
 static int evaluate(struct state *s, struct write *w, struct apply_result *result, struct err *err)
 {
     const struct command *c = w->command;
@@ -275,7 +278,7 @@ static int evaluate(struct state *s, struct write *w, struct apply_result *resul
 static void change(struct state *s, const struct write *w, const struct apply_result *result)
 {
     const struct command *c = w->command;
-    /* Deleting what is not there leaves nothing to write. */
+    /* Deleting a missing key writes no row. */
     if (result->status != 0 || (c->op == COMMAND_DELETE && !result->existed))
         return;
     struct row row = {
@@ -306,7 +309,8 @@ static void remember(struct state *s, const struct write *w, const struct apply_
     sessions_put(&s->sessions, state_active(s), w->session, &next);
 }
 
-/* The first answer again. Being asked for it is a use of the session, other than being refused. */
+/* Returns the stored answer to a retry. A replay counts as a use of the session, whereas a
+ * refusal does not. */
 static void replay(struct state *s, const struct write *w, struct apply_result *result)
 {
     struct session next = w->session->session;
@@ -360,7 +364,8 @@ static int apply_command(struct state *s, struct entry *e, struct apply_result *
     uint64_t now_ms =
         c.cluster_time_ms > s->cluster_time_ms ? c.cluster_time_ms : s->cluster_time_ms;
     if (c.op == COMMAND_EXPIRE_SESSIONS) {
-        /* By the entry's own time: whoever was used since its leader looked stays. */
+        /* Expiry is checked again at the entry's own time, so a session that was used after the
+         * leader selected it survives. */
         for (uint32_t i = 0; i < c.expire_count; i++)
             sessions_expire(&s->sessions, state_active(s), c.expire[i], c.cluster_time_ms);
     } else {
@@ -416,14 +421,14 @@ int state_apply(struct state *s, struct entry *e, struct apply_result *result, s
     s->applied_term = e->term;
     active->last = e->index;
     active->last_term = e->term;
-    uint32_t rows = active->row_count - rows_before; /* of a batch many */
+    uint32_t rows = active->row_count - rows_before; /* a batch adds many rows */
     freeze_if_full(s);
     drop_retired(s, RETIRED_ROWS_A_STEP + rows);
     publish(s);
     return 0;
 }
 
-/* ---- looking at it */
+/* ---- inspection ---- */
 
 raft_index state_applied(const struct state *s)
 {

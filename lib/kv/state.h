@@ -1,17 +1,18 @@
 /*
- * The state machine: committed entries in, results out. Deterministic and without I/O.
+ * The state machine, which applies committed entries and returns their results. It is
+ * deterministic and does no I/O of its own.
  *
- * What is applied but not yet in `kv.db` lives in memtables, each covering a
- * consecutive range of log indexes. The newest is active; a frozen one never changes again and is
- * written by the flusher in one transaction that ends at its last index, after which it is dropped.
- * Reading looks through active, frozen (newest first) and the base underneath. So the file is
- * always exactly the state at one index, and nobody ever sees a half-done flush.
+ * Changes that are applied but not yet in kv.db are held in memtables, each of which covers a
+ * consecutive range of log indexes. Together they form the write buffer. The newest memtable is
+ * active. A frozen one never changes again: the flusher writes it in one transaction that ends
+ * at its last index, and it is then dropped. A read consults the active memtable, the frozen
+ * ones from newest to oldest, and finally the base, which is kv.db. The file therefore always
+ * holds exactly the state at one index, and no reader sees a partial flush.
  *
  *     applied entries -> [active] -> freeze -> [frozen n … frozen 1] -> flusher -> base (kv.db)
  *
- * Threads: all functions belong to the state machine thread, but the const reading of a frozen
- * memtable (`memtable_*`), which the flusher does meanwhile, and state_limits, which anybody may
- * call.
+ * All functions must be called on the state machine thread, with two exceptions. The flusher may
+ * read a frozen memtable concurrently (`memtable_*`), and any thread may call state_limits.
  */
 #ifndef RAFTKV_KV_STATE_H
 #define RAFTKV_KV_STATE_H
@@ -26,86 +27,93 @@
 #include "lib/kv/command.h"
 #include "lib/kv/entry.h"
 
-/* A row of the store. Views are borrowed: see who gives it. */
+/* A row of the store. Its slices are borrowed; the function that returns a row says for how
+ * long. */
 struct row {
     struct slice key;
     struct slice value;
-    uint64_t version;      /* log index of the last write */
-    uint64_t timestamp_ms; /* wall clock of the leader that took it */
+    uint64_t version;      /* the log index of the last write */
+    uint64_t timestamp_ms; /* the wall clock of the leader that accepted that write */
 };
 
 enum { BATCH_EXISTED_BYTES = LIMIT_BATCH_WRITES / 8 };
 
-/* A client session: what it needs to give a retry its first answer. */
+/* A client session, which holds what is needed to give a retry the same answer as the first
+ * attempt. */
 struct session {
     char client[COMMAND_CLIENT_BYTES + 1];
-    uint64_t seq;         /* last sequence number applied */
-    uint64_t fingerprint; /* of that request */
+    uint64_t seq;         /* the last sequence number applied */
+    uint64_t fingerprint; /* the fingerprint of that request */
     int32_t status;       /* its result: 0 or ERR_PRECONDITION_FAILED */
-    bool existed;         /* delete: the key was there */
+    bool existed;         /* delete: the key existed */
     uint64_t version;     /* its result's version */
     uint64_t timestamp_ms;
-    uint64_t used_ms;                           /* cluster time of its last use */
-    uint64_t used_index;                        /* log index of its last use: order of eviction */
+    uint64_t used_ms;    /* the cluster time of its last use */
+    uint64_t used_index; /* the log index of its last use, which orders eviction */
     uint8_t batch_existed[BATCH_EXISTED_BYTES]; /* as in apply_result */
 };
 
-/* Of all that it has; those of a state are added up, as those of rows are. */
+/* Returns a digest of all fields of a session. The digests of a state's sessions are summed,
+ * like those of its rows. */
 struct digest session_digest(const struct session *s);
 
 typedef bool state_has_newer(const void *argument, struct slice key, uint64_t version);
 
-/*
- * The rows underneath: kv.db in the node, a map in the simulator. All its functions are called by
- * the state machine thread. Slices of a row are valid until the next call of any of them.
- */
+/* The base is the store below the memtables: kv.db in a node, and a map in the simulator. The
+ * state machine thread calls all of its functions. The slices of a row are valid until the next
+ * call of any of them. */
 struct state_base {
     void *self;
-    /* 0 with *row filled, ERR_NOT_FOUND, or an error of the disk. */
+    /* Returns 0 and fills in *row, or returns ERR_NOT_FOUND or a disk error. */
     int (*get)(void *self, struct slice key, bool with_value, struct row *row, struct err *err);
-    /* A cursor at the first key >= `from` (reverse: the last key < `from`, or the last of all if
-     * `from` is empty). */
+    /* Positions the cursor at the first key >= `from`. If `reverse`, positions it at the last
+     * key < `from`, or at the last key of all if `from` is empty. */
     int (*seek)(void *self, struct slice from, bool reverse, bool with_value, struct err *err);
-    /* Next row of the cursor; ERR_NOT_FOUND at the end. */
+    /* Returns the cursor's next row, or ERR_NOT_FOUND at the end. */
     int (*next)(void *self, struct row *row, struct err *err);
-    /* May be NULL. Before a seek, and for that one: where `has` knows a newer row of the key, or its
-     * delete, `next` leaves a long value empty rather than read it. */
+    /* May be NULL. It is called before a seek and affects only that seek. If `has` reports a
+     * newer row or a delete for a key, `next` leaves a long value empty instead of reading it. */
     void (*hide)(void *self, state_has_newer *has, const void *argument);
 };
 
-/* What a state starts from: what kv.db says of its applied index. */
+/* The initial contents of a state: what kv.db records as of its applied index. */
 struct state_image {
     raft_index applied;
     raft_term applied_term;
     uint64_t cluster_time_ms;
-    struct membership membership; /* at applied */
+    struct membership membership; /* as of `applied` */
     const struct session *sessions;
     size_t session_count;
 };
 
 struct state_options {
-    uint32_t memtable_rows_max;  /* a memtable is frozen when it has so many rows (65,536) … */
-    uint64_t memtable_bytes_max; /* … or bytes … */
-    uint32_t index_stride; /* … or when the applied index is a multiple of this (65,536), so that
-                              nodes flush alike; 0: off */
-    uint32_t sessions_max; /* 100,000 */
-    uint64_t session_ttl_ms; /* 24 h of cluster time */
+    uint32_t memtable_rows_max;  /* freeze a memtable at this many rows (default 65,536) */
+    uint64_t memtable_bytes_max; /* freeze a memtable at this size */
+    /* Also freeze it when the applied index is a multiple of this (default 65,536), so that all
+     * nodes flush at common indexes. 0 disables this. */
+    uint32_t index_stride;
+    uint32_t sessions_max;   /* default 100,000 */
+    uint64_t session_ttl_ms; /* in cluster time; default 24 h */
 };
 
-/* What nodes use. That sessions end alike on all of them is part of what the log means. */
+/* The options that nodes use. Sessions must end at the same entry on all nodes, so the session
+ * limits are part of the meaning of the log. */
 extern const struct state_options state_options_default;
 
 struct apply_result {
     raft_index index;
-    int status; /* 0; ERR_PRECONDITION_FAILED, ERR_SEQ_OLD, ERR_SEQ_REUSED, ERR_SESSION_UNKNOWN, or
-                   an error of the base */
-    bool replayed;    /* the answer of an earlier try */
-    bool existed;     /* delete: the key was there */
-    uint64_t version; /* put, delete, batch: of this write (a delete of a missing key: its own
-                         index); failed condition: current, 0 = absent */
+    /* 0, ERR_PRECONDITION_FAILED, ERR_SEQ_OLD, ERR_SEQ_REUSED, ERR_SESSION_UNKNOWN, or an error
+     * from the base. */
+    int status;
+    bool replayed; /* this is the stored answer to an earlier attempt */
+    bool existed;  /* delete: the key existed */
+    /* For a put, delete or batch, the version of this write, which is its log index even if it
+     * deletes a missing key. For a failed condition, the key's current version, or 0 if it does
+     * not exist. */
+    uint64_t version;
     uint64_t timestamp_ms;
-    /* Batch: bit i % 8 of byte i / 8: write i (in the order of keys) is a delete, and its key was
-     * there. */
+    /* Batch: bit i % 8 of byte i / 8 is set if write i, in key order, deleted a key that
+     * existed. */
     uint8_t batch_existed[BATCH_EXISTED_BYTES];
 };
 
@@ -119,91 +127,97 @@ enum { STATE_ENDS_MAX = 4 };
 struct state;
 struct memtable;
 
-/* `base` and what it points to outlive the state. */
+/* `base` and what it points to must outlive the state. */
 struct state *state_new(const struct state_options *options, const struct state_base *base,
                         const struct state_image *image);
 void state_free(struct state *s);
-/* From the next entry on: the more rows a flush has, the more room it needs. */
+/* Sets the row limit of memtables, from the next entry on. A flush with fewer rows needs less
+ * disk space. */
 void state_memtable_rows(struct state *s, uint32_t max);
 
-/* Entries in order without gaps. Verifies the CRC. ERR_CORRUPT and errors of the base leave the
- * state as it was: nothing is half applied, the same entry may be tried again. */
+/* Verifies an entry's CRC and applies it. Entries must be passed in order, without gaps.
+ * ERR_CORRUPT and errors from the base leave the state unchanged, so the same entry may be tried
+ * again. */
 int state_apply(struct state *s, struct entry *e, struct apply_result *result, struct err *err);
 
 raft_index state_applied(const struct state *s);
 raft_term state_applied_term(const struct state *s);
 uint64_t state_cluster_time_ms(const struct state *s);
-const struct membership *state_membership(const struct state *s); /* at applied */
+const struct membership *state_membership(const struct state *s); /* as of the applied index */
 size_t state_session_count(const struct state *s);
-/* Of all sessions, where the newest frozen memtable ended, or the state began. */
+/* Returns the digest of all sessions as of the end of the newest frozen memtable, or as of the
+ * initial state. */
 struct digest state_sessions_digest(const struct state *s);
-/* Sessions whose time is over at `cluster_time_ms`, oldest first, at most COMMAND_EXPIRE_MAX; ids
- * copied. For the leader. */
+/* Copies the ids of the sessions that have expired at `cluster_time_ms`, oldest first and at
+ * most COMMAND_EXPIRE_MAX, and returns their number. The leader proposes their removal. */
 size_t state_sessions_expired(const struct state *s, uint64_t cluster_time_ms,
                               char ids[COMMAND_EXPIRE_MAX][COMMAND_CLIENT_BYTES + 1]);
 
-/* row's slices are valid until the next call that changes or reads the state. 0, ERR_NOT_FOUND, or
- * the base's error. */
+/* Returns 0, ERR_NOT_FOUND, or an error from the base. The row's slices are valid until the next
+ * call that changes or reads the state. */
 int state_get(struct state *s, struct slice key, struct row *row, struct err *err);
 
 struct state_scan {
-    struct slice prefix;     /* empty: all */
-    struct slice start, end; /* included, excluded; empty: open */
-    struct slice after; /* cursor: go on after this key (in the direction of the scan); empty: from
-                           the beginning */
+    struct slice prefix;     /* empty matches all keys */
+    struct slice start, end; /* start is inclusive, end is exclusive; empty means unbounded */
+    /* The cursor: continue after this key, in the direction of the scan. If it is empty, start
+     * at the beginning. */
+    struct slice after;
     bool reverse, keys_only;
-    uint32_t limit;     /* rows, > 0 */
-    uint64_t bytes_max; /* of keys and values; one row always fits */
+    uint32_t limit;     /* limit on rows; must be > 0 */
+    uint64_t bytes_max; /* limit on keys and values; one row is always allowed */
 };
-/* Calls `emit` for each row in order; `*more` says that the page ended before the range did. emit's
- * non-zero return ends it. */
+/* Calls `emit` for each row in order, and stops if it returns nonzero. Sets `*more` if the page
+ * ended before the range did. */
 int state_scan(struct state *s, const struct state_scan *scan,
                int (*emit)(void *, const struct row *), void *argument, bool *more,
                struct err *err);
 
 /* ---- flushing ---- */
 
-/* Freezes the active memtable (if it holds anything, rows or only an index). Returns the oldest
- * frozen one that is not flushed, or NULL. It stays valid until state_flushed. */
+/* Freezes the active memtable if it covers any entry, even one without rows. Returns the oldest
+ * frozen memtable that is not flushed, or NULL. The result is valid until state_flushed. */
 const struct memtable *state_freeze(struct state *s);
 const struct memtable *state_oldest_frozen(const struct state *s);
-/* A memtable is to end at `index`: at once if that is the applied index, else when it is; never if
- * it is behind. For who wants the digest of the state there. Only the STATE_ENDS_MAX last ones are
- * kept in mind. */
+/* Requests that a memtable end at `index`, so that the digest of the state there becomes
+ * available. The memtable is frozen immediately if that is the applied index, and otherwise when
+ * that index is applied. An earlier index is ignored. Only the last STATE_ENDS_MAX requests are
+ * remembered. */
 void state_end_at(struct state *s, raft_index index);
-/* The base now has it. Its rows are dropped, a few with each state_apply, or all with the next
- * state_freeze: `m` is not to be used any more. */
+/* Reports that the base now contains `m`, which must not be used afterwards. Its rows are
+ * dropped a few at a time by each state_apply, or all at once by the next state_freeze. */
 void state_flushed(struct state *s, const struct memtable *m);
-/* A snapshot was installed: everything is forgotten, the base underneath has been changed. */
+/* Discards the whole state, after the installation of a snapshot has replaced the base. */
 void state_reset(struct state *s, const struct state_image *image);
 
 struct state_limits {
     uint64_t overlay_bytes, overlay_rows; /* in all memtables */
     uint32_t frozen;
-    uint32_t memtable_rows; /* of the largest */
+    uint32_t memtable_rows; /* the rows in the largest memtable */
     raft_index applied, flushed;
 };
-void state_limits(const struct state *s, struct state_limits *out); /* atomics inside */
+void state_limits(const struct state *s, struct state_limits *out); /* safe on any thread */
 
 /* ---- a frozen memtable, for the flusher ---- */
 
 struct memtable_change {
-    const struct row *row; /* the memtable's */
-    bool deleted;          /* row->value is empty, row->version the index of the delete */
+    const struct row *row; /* belongs to the memtable */
+    bool deleted; /* if true, row->value is empty and row->version is the index of the delete */
 };
 raft_index memtable_first_index(const struct memtable *m);
 raft_index memtable_last_index(const struct memtable *m);
 raft_term memtable_last_term(const struct memtable *m);
 uint64_t memtable_cluster_time_ms(const struct memtable *m);
-struct digest memtable_sessions_digest(
-    const struct memtable *m); /* of the state's, at last_index */
-const struct membership *memtable_membership(const struct memtable *m); /* at last_index */
+/* Returns the digest of the state's sessions as of the memtable's last index. */
+struct digest memtable_sessions_digest(const struct memtable *m);
+const struct membership *memtable_membership(const struct memtable *m); /* as of its last index */
 uint32_t memtable_row_count(const struct memtable *m);
-/* All memtable_row_count of them, sorted by key; mem_free. Unless `rest` is NULL, it is called
- * whenever about a millisecond was spent on that. */
+/* Returns all memtable_row_count changes, sorted by key, in an array that the caller frees with
+ * mem_free. Unless `rest` is NULL, it is called after about every millisecond of sorting. */
 struct memtable_change *memtable_changes(const struct memtable *m, void (*rest)(void *),
                                          void *argument);
-/* Sessions changed in its range, as they were at last_index; `gone`: to be deleted. */
+/* The sessions that changed in the memtable's range, as of its last index. `*gone` is set for a
+ * session that must be deleted. */
 uint32_t memtable_session_count(const struct memtable *m);
 const struct session *memtable_session(const struct memtable *m, uint32_t i, bool *gone);
 

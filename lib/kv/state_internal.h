@@ -1,4 +1,4 @@
-/* What state.c, batch.c and scan.c share. */
+/* The state that state.c, batch.c and scan.c share. */
 #ifndef RAFTKV_KV_STATE_INTERNAL_H
 #define RAFTKV_KV_STATE_INTERNAL_H
 
@@ -21,18 +21,18 @@ struct state {
     struct shared_membership *membership;
 
     struct memtable_queue tables; /* newest first: the active one, then the frozen ones */
-    uint64_t table_number;        /* of the active one; counts up, over resets too */
+    uint64_t table_number;        /* the active memtable's number; increases even across resets */
     uint32_t frozen;
     uint64_t frozen_bytes, frozen_rows;
-    uint32_t frozen_rows_most; /* of one */
+    uint32_t frozen_rows_most; /* the rows in the largest frozen memtable */
     raft_index flushed;
     raft_index ends[STATE_ENDS_MAX]; /* see state_end_at; a ring */
     uint32_t ends_next;
-    struct memtable *retired;  /* flushed, and dropped a little with each apply; NULL: none */
-    struct hash_index overlay; /* newest row of each key in the memtables */
+    struct memtable *retired;  /* a flushed memtable that each apply shrinks; may be NULL */
+    struct hash_index overlay; /* the newest row of each key in the memtables */
     struct session_table sessions;
 
-    struct { /* for state_limits in other threads */
+    struct { /* read by state_limits on other threads */
         _Atomic uint64_t bytes, rows, applied, flushed;
         _Atomic uint32_t frozen, rows_most;
     } published;
@@ -43,13 +43,14 @@ static inline struct memtable *state_active(const struct state *s)
     return TAILQ_FIRST(&s->tables);
 }
 
-/* The key's version, 0 if it is not there; `newest` is its row in the overlay, if it has one. */
+/* Sets *version to the key's version, or to 0 if it does not exist. `newest` is the key's row in
+ * the overlay, if it has one. */
 int state_key_version(struct state *s, struct slice key, const struct memrow *newest,
                       uint64_t *version, struct err *err);
 
 /* ---- batch.c ---- */
 
-/* All writes of a batch, or on an error of the base none. */
+/* Applies all writes of a batch, or none of them if the base returns an error. */
 int batch_apply(struct state *s, const struct entry *e, const struct command *c,
                 struct apply_result *result, struct err *err);
 

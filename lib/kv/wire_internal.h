@@ -1,6 +1,6 @@
 /*
- * Reading little-endian fields out of bytes that came from outside: a reader never goes past the
- * end; it remembers that it would have, so that a decoder checks once, at the end of a group of
+ * Reads little-endian fields from untrusted bytes. A reader never goes past the end of its
+ * input. It records the attempt instead, so that a decoder needs only one check after a group of
  * fields.
  */
 #ifndef RAFTKV_KV_WIRE_INTERNAL_H
@@ -16,7 +16,7 @@
 struct reader {
     const uint8_t *at;
     size_t left;
-    bool failed; /* more was asked for than there is */
+    bool failed; /* a read went beyond the input */
 };
 
 static inline struct reader reader_of(struct slice in)
