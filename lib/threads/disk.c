@@ -11,20 +11,27 @@
 #include "lib/threads/faults.h"
 
 enum {
-    DISK_GROUP_MAX = 1024,       /* writes of one transaction */
-    DISK_CHECKPOINT_PAGES = 250, /* each is a pause of the log: short ones rather than rare ones */
-    DISK_QUOTA_US = 20000, /* between two questions for it: a few MiB can be written meanwhile */
-    DISK_IDLE_US = 500000, /* without writes, too: all are refused until it is seen to be raised */
-    DISK_RETRY_MS = 50,    /* while the disk is full */
-    DISK_READ_US = 10000,  /* of one read of the log */
+    DISK_GROUP_MAX = 1024, /* limit on writes in one transaction */
+    /* The WAL size that triggers a checkpoint. Each checkpoint pauses the log, and frequent
+     * short pauses are better than rare long ones. */
+    DISK_CHECKPOINT_PAGES = 250,
+    /* The interval between quota checks, in which a few MiB can be written. */
+    DISK_QUOTA_US = 20000,
+    /* The quota is also checked this often while idle, because all writes are refused until a
+     * raised quota is noticed. */
+    DISK_IDLE_US = 500000,
+    DISK_RETRY_MS = 50,   /* the interval between retries while the disk is full */
+    DISK_READ_US = 10000, /* the time limit of one log read */
     DISK_READERS = 2 * RAFT_MEMBERS_MAX,
-    DISK_RESTS = 9, /* beside writes, giving room back rests so many times as long as it works */
+    /* While writes are arriving, returning free space to the file system pauses for this many
+     * times as long as it works. */
+    DISK_RESTS = 9,
 };
 
-/* Somebody who reads along the log: a member that lags, or our state machine. */
+/* A sequential reader of the log: a lagging follower, or this node's state machine. */
 struct log_reader {
-    raft_index next;  /* by which it is known again */
-    uint64_t made_up; /* it has read twice what was written, up to this bytes_written */
+    raft_index next;  /* the next index that it will read, which identifies it */
+    uint64_t made_up; /* it has read twice the bytes written, up to this value of bytes_written */
 };
 
 struct disk {
@@ -35,13 +42,13 @@ struct disk {
     struct faults *faults;
     struct worker *worker;
     atomic_bool stopping, scarce;
-    pthread_mutex_t mutex; /* figures */
+    pthread_mutex_t mutex; /* protects `stats` and `uncut` */
     struct disk_stats stats;
-    struct disk_compact uncut; /* asked for and not made yet; index 0: none; mutex */
-    uint64_t quota_us;         /* when it was last asked */
-    uint64_t rested_us;        /* no room is given back before, if … */
-    bool written;              /* … writes have come since the last slice */
-    uint64_t bytes_written;    /* of all entries */
+    struct disk_compact uncut; /* a compaction that is requested but not done; index 0: none */
+    uint64_t quota_us;         /* when the quota was last checked */
+    uint64_t rested_us;        /* if `written`, no space is returned before this time */
+    bool written;              /* writes have arrived since space was last returned */
+    uint64_t bytes_written;    /* the total size of all entries written */
     struct log_reader readers[DISK_READERS];
     unsigned readers_seen;
 };
@@ -74,7 +81,8 @@ static bool wants_cut(struct disk *d)
     return wants;
 }
 
-/* The core asks once, so what finds no room stays wanted. */
+/* Performs the requested compaction. Each one is requested only once, so it stays pending if it
+ * fails for lack of disk space. */
 static int cut(struct disk *d, struct err *err)
 {
     int code = 0;
@@ -90,7 +98,7 @@ static int cut(struct disk *d, struct err *err)
     return code;
 }
 
-/* What the log does not need any more may be the room that a write waits for. */
+/* Frees the compacted part of the log, which may provide the space that a write waits for. */
 static void make_space(struct disk *d)
 {
     struct err err = {0};
@@ -105,8 +113,9 @@ static void make_space(struct disk *d)
         d->fatal(d->argument, &err);
 }
 
-/* Whether to try again what did not fit: SQLITE_FULL changed nothing, so until there is room, or
- * the node stops. Disk space gives no event to wait for. */
+/* Waits after a write failed for lack of disk space, and returns true if it should be retried.
+ * SQLITE_FULL changes nothing, so the write is retried until there is space or the node stops.
+ * This polls, because no event signals free space. */
 static bool wait_for_space(struct disk *d, bool *full)
 {
     if (!*full) {
@@ -128,7 +137,7 @@ static void has_space(struct disk *d, bool was_full)
     }
 }
 
-/* One transaction. */
+/* Commits the writes in one transaction. */
 static void commit_writes(struct disk *d, const struct log_write *writes, size_t count)
 {
     struct err err = {0};
@@ -144,7 +153,7 @@ static void commit_writes(struct disk *d, const struct log_write *writes, size_t
     has_space(d, full);
 }
 
-/* The commit point of a snapshot that was received: nothing else goes on until it is passed. */
+/* The commit point of a received snapshot. No other work proceeds until it has succeeded. */
 static void commit_install(struct disk *d, struct disk_install *i)
 {
     struct err err = {0};
@@ -225,8 +234,10 @@ static struct log_reader *reader_at(struct disk *d, raft_index next)
     return reader;
 }
 
-/* Writes wait meanwhile, and a megabyte of a log that the kernel does not have any more may lie in
- * a hundred places. So a read is short, unless its reader would not gain on the writes then. */
+/* Writes wait during a log read, and a megabyte of log that has left the page cache may be
+ * scattered over a hundred places. A read therefore stops after DISK_READ_US, but not before its
+ * reader has received twice the bytes written in the meantime, so that a lagging reader catches
+ * up. */
 static int run_read(struct disk *d, struct disk_read *r, struct err *err)
 {
     struct log_reader *reader = reader_at(d, r->first);
@@ -234,7 +245,8 @@ static int run_read(struct disk *d, struct disk_read *r, struct err *err)
     read.until_us = clock_now_us() + DISK_READ_US;
     read.bytes_min = 2 * (d->bytes_written - reader->made_up);
     r->code = log_store_read(d->store, read, &r->entries, &r->count, err);
-    /* Cut off or truncated meanwhile: the replica asks again for what it still wants. */
+    /* The entries were compacted or truncated in the meantime. The replica requests again what
+     * it still needs. */
     if (r->code != 0)
         return r->code == ERR_NOT_FOUND || r->code == ERR_AGAIN ? 0 : r->code;
     uint64_t bytes = 0;
@@ -256,7 +268,7 @@ static void run_other(struct disk *d, struct work *w)
         code = cut(d, &err);
         fault_point(d->faults, API_FAULT_AFTER_COMPACTION);
         if (code == ERR_DISK_FULL)
-            code = 0; /* it is tried again */
+            code = 0; /* it will be retried */
         break;
     }
     case DISK_INSTALL: commit_install(d, (struct disk_install *)w); break;
@@ -268,8 +280,8 @@ static void run_other(struct disk *d, struct work *w)
     done_post_one(d->done, w);
 }
 
-/* Reads wait until the writes are done, unless something whose place in the order counts stands
- * among them. */
+/* Moves the writes ahead of the reads and compactions, unless the list contains an item whose
+ * position in the order matters. */
 static void writes_first(struct work_list *list)
 {
     struct work_list reads = STAILQ_HEAD_INITIALIZER(reads);
@@ -291,7 +303,8 @@ static void writes_first(struct work_list *list)
     STAILQ_CONCAT(list, &reads);
 }
 
-/* Here, since that waits while the file system is frozen, as writes do. */
+/* The quota is checked on this thread because the call blocks while the file system is frozen,
+ * as writes do anyway. */
 static void ask_quota(struct disk *d)
 {
     uint64_t now_us = clock_now_us();
@@ -301,7 +314,8 @@ static void ask_quota(struct disk *d)
     }
 }
 
-/* A disk that discards takes long for holes. */
+/* Returns true if free space should be returned to the file system now. This is paced, because
+ * punching holes is slow on a disk that discards blocks. */
 static bool gives_space(const struct disk *d)
 {
     return log_store_has_space(d->store) &&
@@ -350,7 +364,7 @@ static bool disk_batch(void *self, struct work_list *list)
         d->fatal(d->argument, &err);
     pthread_mutex_lock(&d->mutex);
     d->stats.log = stats;
-    d->stats.full = code == ERR_DISK_FULL; /* the ballast is for this, too */
+    d->stats.full = code == ERR_DISK_FULL; /* the ballast file is released for this case too */
     pthread_mutex_unlock(&d->mutex);
     if (code == ERR_DISK_FULL)
         pause_ms(DISK_RETRY_MS);

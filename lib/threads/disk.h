@@ -1,11 +1,12 @@
 /*
- * The disk thread: the only user of raft.db once the node runs. Takes all that queued up meanwhile,
- * writes it in one transaction with one fsync, reads old entries between the batches.
+ * The disk thread, which is the only user of raft.db while the node runs. It takes all queued
+ * writes and commits them in one transaction with one fsync. Between these batches it reads old
+ * entries.
  *
- * An error of raft.db ends the process (fatal): what is on disk is then unknown, and only reading
- * everything again at a start can tell. A full disk is the exception: the batch, or the commit
- * point of a received snapshot, is tried again until there is room; of a batch the replica sees the
- * stall meanwhile.
+ * An error in raft.db ends the process (`fatal`), because the contents of the disk are then
+ * unknown until a restart reads them again. A full disk is the exception. The batch, or the
+ * commit of a received snapshot, is retried until there is space. While a batch is retried, the
+ * replica sees a stall.
  */
 #ifndef RAFTKV_THREADS_DISK_H
 #define RAFTKV_THREADS_DISK_H
@@ -18,10 +19,10 @@ struct faults;
 
 enum disk_kind { DISK_WRITE, DISK_READ, DISK_COMPACT, DISK_INSTALL, DISK_CLUSTER };
 
-struct disk_write { /* DISK_WRITE; made by disk_post_write */
+struct disk_write { /* DISK_WRITE */
     struct work work;
     void *owner;
-    struct replica_write *write; /* released before done */
+    struct replica_write *write; /* released before the work's `done` callback runs */
     uint64_t persist;
     uint64_t batch_us; /* how long its batch took */
 };
@@ -52,31 +53,33 @@ struct disk_install { /* DISK_INSTALL */
     bool kept_tail; /* result */
 };
 
-struct disk_cluster { /* DISK_CLUSTER: the first write of a member's life in a cluster */
+struct disk_cluster { /* DISK_CLUSTER: a member's first write in a cluster */
     struct work work;
     void *owner;
     struct log_write write;
-    struct entry *entry; /* entry 1, or NULL when it will come from a leader */
+    struct entry *entry; /* entry 1, or NULL if it will come from a leader */
 };
 
-/* Figures of raft.db as of the last batch; any thread. */
+/* Statistics of raft.db as of the last batch. Any thread may request them. */
 struct disk_stats {
     struct log_store_stats log;
     uint64_t batches, entries;
-    bool full; /* a batch is being tried again: no room */
+    bool full; /* a batch is being retried for lack of disk space */
 };
 
 struct disk;
-/* `fatal` does not return; `faults` may be NULL. */
+/* `fatal` must not return. `faults` may be NULL. */
 int disk_start(struct log_store *store, struct done_queue *done,
                void (*fatal)(void *, const struct err *), void *argument, struct faults *faults,
                struct disk **out, struct err *err);
 struct worker *disk_worker(struct disk *d);
-/* Besides posting it: a write that waits for room stands in its way, and may need what it gives. */
+/* Announces a compaction, which the caller must also post. A write that waits for disk space
+ * blocks the queue, and may need the space that this compaction frees. */
 void disk_want_cut(struct disk *d, const struct disk_compact *c);
-/* While room is scarce, the log's is given back without rests for the sake of writes. */
+/* While disk space is scarce, the log's free space is returned to the file system without the
+ * usual pauses that make way for writes. */
 void disk_scarce(struct disk *d, bool scarce);
 void disk_stats(struct disk *d, struct disk_stats *out);
-void disk_stop(struct disk *d); /* finishes what is queued */
+void disk_stop(struct disk *d); /* finishes the queued work first */
 
 #endif

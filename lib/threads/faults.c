@@ -17,18 +17,18 @@
 
 struct active {
     struct api_fault fault;
-    uint64_t passed; /* crash: how often its point was passed */
+    uint64_t passed; /* crash: how often its point has been reached */
 };
 
 struct faults {
     fault_peer_at *peer_at;
     void *argument;
-    struct prng prng; /* the loop thread's */
+    struct prng prng; /* used only by the event loop */
     pthread_mutex_t mutex;
     struct active list[FAULTS_MAX]; /* in the order of their ids */
     size_t count;
     uint64_t last_id;
-    atomic_uint kinds; /* in force, a bit each; looked at without the mutex */
+    atomic_uint kinds; /* one bit for each active kind; read without the mutex */
 };
 
 /* ---- disks ---- */
@@ -43,12 +43,12 @@ static void add_rule(const struct api_fault *f, enum fault_action action, unsign
                               .count = count};
     const char *file = "*";
     if (api_fault_has(f, API_FAULT_FILE)) {
-        /* kv.db stands for that of any generation. */
+        /* "kv.db" means the file of any generation. */
         file = f->value[API_FAULT_FILE] == API_FAULT_RAFT_DB ? "raft.db" : "kv.";
     }
     snprintf(rule.file, sizeof(rule.file), "%s", file);
     bool added = fault_rules_add(&rule);
-    ASSERT(added); /* there is room for all of ours */
+    ASSERT(added); /* the rule table is large enough for all faults */
 }
 
 static void act_on_disk(const struct api_fault *f)
@@ -68,7 +68,7 @@ static void act_on_disk(const struct api_fault *f)
 
 /* ---- clocks ---- */
 
-/* Several add up, within what a clock can do. */
+/* Several clock faults add up, and the total rate is clamped to what the clock supports. */
 static void act_on_clocks(const struct faults *f)
 {
     int64_t offset_ms = 0, ppm = 0;
@@ -93,7 +93,7 @@ static bool is_network(const struct api_fault *f)
     return f->kind == API_FAULT_DROP || f->kind == API_FAULT_DELAY;
 }
 
-/* With the mutex held: everything but rules of the VFS follows the table as a whole. */
+/* Recomputes from the table all effects except the rules of the VFS. The mutex must be held. */
 static void table_changed(struct faults *f)
 {
     unsigned kinds = 0;
@@ -109,7 +109,7 @@ bool faults_have(struct faults *f, enum api_fault_kind kind)
     return atomic_load_explicit(&f->kinds, memory_order_relaxed) & 1U << kind;
 }
 
-/* `what`: "fault added", "fault cleared", "fault hit". */
+/* Logs the event `what`: "fault added", "fault cleared" or "fault hit". */
 static void tell(const char *what, const struct api_fault *f)
 {
     struct buf text;
@@ -158,7 +158,7 @@ int faults_add(struct faults *f, struct api_fault *fault, struct err *err)
     return code;
 }
 
-/* With the mutex held. */
+/* The mutex must be held. */
 static void remove_at(struct faults *f, size_t at)
 {
     struct api_fault gone = f->list[at].fault;
@@ -239,8 +239,8 @@ struct http_fate faults_fate(void *faults, const char *url)
 
 /* ---- crashes ---- */
 
-/* As by kill -9, but for the line that says so. Other threads may go on until it is written; what
- * this one has in hand goes nowhere. */
+/* Ends the process like kill -9, except that it logs the crash first. Other threads may run
+ * until that line is written, but the calling thread's work has no further effect. */
 static _Noreturn void crash(const struct api_fault *f)
 {
     tell("fault hit", f);

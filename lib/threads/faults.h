@@ -1,14 +1,15 @@
 /*
- * Faults of a running node (--enable-faults): what is in force, and where it acts.
+ * Fault injection in a running node (--enable-faults): the table of active faults, and the
+ * places where they act.
  *
- *   drop, delay                what goes out to peers: asked by the HTTP client for each call
- *   isolate, pause             the same; what comes in, and the time of the core, are the node's
- *   fsync-…, disk-…            rules of the fault VFS (lib/store/fault_vfs.h)
- *   clock-…                    lib/base/clock.h
- *   crash                      fault_point, on the thread that passes it
+ *   drop, delay      outgoing requests to peers; the HTTP client checks each one
+ *   isolate, pause   likewise; the node itself handles incoming requests and the core's time
+ *   fsync-…, disk-…  rules of the fault VFS (lib/store/fault_vfs.h)
+ *   clock-…          lib/base/clock.h
+ *   crash            fault_point, on whichever thread reaches that point
  *
- * The table is set from the loop's thread and asked from any. A node without the option has none
- * (NULL), and each place where one could act costs it that comparison.
+ * The event loop changes the table, and any thread may query it. A node started without the
+ * option has no table (NULL), so each injection point costs it only one comparison.
  */
 #ifndef RAFTKV_THREADS_FAULTS_H
 #define RAFTKV_THREADS_FAULTS_H
@@ -24,26 +25,29 @@ enum { FAULTS_MAX = 64 };
 
 struct faults;
 
-/* The name of the peer at this URL (complete, with a path), NULL if none is known there. */
+/* Returns the name of the peer at `url`, a full URL with a path, or NULL if no peer is known
+ * there. */
 typedef const char *fault_peer_at(void *argument, const char *url);
 
-/* Before the stores are opened and threads started. Ends with faults_free, once a process. */
+/* Must be called before the stores are opened and the threads are started, and only once in a
+ * process. Free the result with faults_free. */
 struct faults *faults_new(fault_peer_at *peer_at, void *argument);
 void faults_free(struct faults *f);
 
-/* Gives it an id. ERR_OVERLOADED: there are FAULTS_MAX. */
+/* Adds a fault and assigns its id. Returns ERR_OVERLOADED if FAULTS_MAX faults are active. */
 int faults_add(struct faults *f, struct api_fault *fault, struct err *err);
-int faults_remove(struct faults *f, uint64_t id); /* ERR_NOT_FOUND */
+int faults_remove(struct faults *f, uint64_t id); /* ERR_NOT_FOUND for an unknown id */
 void faults_clear(struct faults *f);
 size_t faults_list(struct faults *f, struct api_fault out[FAULTS_MAX]); /* oldest first */
-size_t faults_count(struct faults *f);                                  /* NULL: 0 */
+size_t faults_count(struct faults *f); /* returns 0 if `f` is NULL */
 bool faults_have(struct faults *f, enum api_fault_kind kind);
 
-/* Loop thread: an http_fate_of; `faults` is a struct faults. */
+/* An http_fate_of callback, for the event loop. `faults` is a struct faults. */
 struct http_fate faults_fate(void *faults, const char *url);
 
 void faults_pass(struct faults *f, enum api_fault_point point);
-/* Any thread passes that point of its work; may not return. */
+/* Reports that the calling thread has reached `point`. Does not return if a crash fault fires
+ * there. */
 static inline void fault_point(struct faults *f, enum api_fault_point point)
 {
     if (f) {

@@ -5,12 +5,13 @@
 #include "lib/base/mem.h"
 #include "lib/threads/machine_internal.h"
 
-enum { MACHINE_STOP_US = 1500000 }; /* for the last applies and the last flush together */
+/* The time limit for the last applies and the last flush together. */
+enum { MACHINE_STOP_US = 1500000 };
 
-/* ---- posting (loop thread) ---- */
+/* ---- posting work (event loop) ---- */
 
 struct apply_with_done {
-    struct machine_apply apply; /* first */
+    struct machine_apply apply; /* must be the first field */
     struct machine *machine;
     void (*done)(struct work *);
 };
@@ -98,7 +99,7 @@ void machine_rows(struct machine *m, uint32_t max)
 
 bool machine_digest_at(const struct machine *m, raft_index index, struct machine_digest *out)
 {
-    if (index == m->stats.flushed) { /* also as the file said at the start */
+    if (index == m->stats.flushed) { /* also covers the state loaded at the start */
         *out = m->stats.digest;
         return true;
     }
@@ -118,7 +119,7 @@ void machine_hand_over(struct machine *m)
 
 static void cluster_done(struct work *w)
 {
-    (void)w; /* errors are fatal where they happen */
+    (void)w; /* errors are fatal on the thread where they occur */
 }
 
 void machine_set_cluster(struct machine *m, struct digest cluster_id)
@@ -130,7 +131,7 @@ void machine_set_cluster(struct machine *m, struct digest cluster_id)
     worker_flush(m->flusher);
 }
 
-/* ---- life ---- */
+/* ---- starting, inspection and stopping ---- */
 
 static int open_files(struct machine *m, struct err *err)
 {
@@ -179,7 +180,7 @@ int machine_start(const struct machine_options *options, struct machine **out, s
     if (code != 0)
         goto out;
     loop_timer_at(m->pace, clock_now_us() + (uint64_t)options->pace_ms * 1000);
-    if (options->cluster_id) /* where there was no room for it */
+    if (options->cluster_id) /* in case there was no disk space to record it earlier */
         machine_set_cluster(m, *options->cluster_id);
     *out = m;
     return 0;
@@ -215,7 +216,7 @@ void machine_stats(struct machine *m, struct machine_stats *out)
     out->memtable_rows = m->limits.memtable_rows;
     out->sessions = m->sessions;
     pthread_mutex_unlock(&m->mutex);
-    if (m->open) { /* else the writer is the flusher's alone */
+    if (m->open) { /* otherwise only the flusher may touch the writer */
         out->kv_bytes = kv_writer_file_bytes(m->writer);
         out->wal_bytes = kv_writer_wal_bytes(m->writer);
         out->kv_free_bytes = kv_writer_free_bytes(m->writer);
@@ -224,7 +225,7 @@ void machine_stats(struct machine *m, struct machine_stats *out)
     }
 }
 
-/* Its thread has ended. */
+/* Returns the queued reads as skipped. The state machine thread has ended. */
 static void skip_reads(struct machine *m)
 {
     struct work *w;
@@ -245,7 +246,7 @@ void machine_halt(struct machine *m)
     if (!m || m->stopped)
         return;
     m->stopped_us = clock_now_us();
-    __atomic_store_n(&m->stopped, true, __ATOMIC_RELEASE); /* asked by the threads too */
+    __atomic_store_n(&m->stopped, true, __ATOMIC_RELEASE); /* the threads read it too */
     if (m->pace)
         loop_timer_at(m->pace, UINT64_MAX);
     machine_flush_hurry(m);
@@ -260,7 +261,7 @@ void machine_stop(struct machine *m)
     if (!m)
         return;
     machine_halt(m);
-    if (m->reader) /* in the way of emptying the WAL */
+    if (m->reader) /* an open reader would prevent emptying the WAL */
         kv_reader_close(m->reader);
     if (m->flusher && m->open) {
         uint64_t spent_us = clock_now_us() - m->stopped_us;

@@ -1,6 +1,6 @@
 /*
- * A flush is one work that travels between the threads; a switch to another generation of the file
- * waits for its end.
+ * The stages of a flush, which is a single work item that passes between the threads, and the
+ * switch to another generation of kv.db, which waits for the flush to end.
  */
 #include <stddef.h>
 #include <string.h>
@@ -11,14 +11,16 @@
 #include "lib/threads/machine_internal.h"
 
 enum {
-    MACHINE_RETRY_US = 200000, /* a failed flush is tried again after */
-    MACHINE_FAILING_AFTER = 5, /* failures in a row that make an alarm */
-    MACHINE_SAY_US = 60000000, /* between two lines of the log on the same failure */
+    MACHINE_RETRY_US = 200000, /* the delay before a failed flush is retried */
+    MACHINE_FAILING_AFTER = 5, /* consecutive failures that raise an alarm */
+    MACHINE_SAY_US = 60000000, /* the interval between log lines about the same failure */
 };
 
-/* ---- another generation ----
- * Once stopped it goes no further: the threads have ended, and the next start finds what raft.db
- * names.
+/*
+ * ---- switching generations ----
+ *
+ * A switch goes no further once the machine is stopped. The threads have ended, and the next
+ * start opens the generation that raft.db names.
  */
 
 static void closed_writer(struct work *w)
@@ -47,7 +49,7 @@ static void opened_reader(struct work *w)
     m->digest = m->image.digest;
     m->stats.digest = (struct machine_digest){.rows = m->digest, .sessions = m->sessions_digest};
     m->stats.keys = m->keys = m->image.keys;
-    if (m->stopped) /* nobody waits for it any more */
+    if (m->stopped) /* no caller waits for the switch any longer */
         return;
     loop_timer_at(m->pace, clock_now_us() + (uint64_t)m->options.pace_ms * 1000);
     m->switched(m->switched_argument);
@@ -101,7 +103,7 @@ void machine_open(struct machine *m, uint64_t generation, void (*opened)(void *)
     worker_flush(m->flusher);
 }
 
-/* ---- the travelling flush ---- */
+/* ---- the stages of a flush ---- */
 
 static void flush_next(struct work *w);
 
@@ -120,7 +122,8 @@ void machine_flush_start(struct machine *m)
         flush_send(m, m->machine, MACHINE_FREEZE, FLUSH_FREEZING);
 }
 
-/* Somebody waits for the flush in progress: the next memtable, a new generation, the end. */
+/* Runs the current flush at full speed, because the next memtable, a new generation or the
+ * shutdown is waiting for it. */
 void machine_flush_hurry(struct machine *m)
 {
     if (m->open)
@@ -136,8 +139,9 @@ static void flush_end(struct machine *m, uint64_t again_in_us)
         loop_timer_at(m->pace, clock_now_us() + again_in_us);
 }
 
-/* A flush that found no room changed nothing that anybody saw: it begins again from the overlay,
- * which still has every row. Behind any other error only a new start knows what is on the disk. */
+/* A flush that failed for lack of disk space changed nothing visible, so it is retried from the
+ * write buffer, which still has every row. Any other error is fatal, because only a restart can
+ * determine what is on the disk. */
 static void flush_failed(struct machine *m)
 {
     m->failures++;
@@ -166,7 +170,7 @@ static void flush_succeeded(struct machine *m)
     }
 }
 
-/* Where this flush ended. */
+/* Records the digest at the index where this flush ended. */
 static void note_digest(struct machine *m)
 {
     m->stats.digest = (struct machine_digest){.rows = m->digest, .sessions = m->sessions_digest};
@@ -183,7 +187,7 @@ static void flush_next(struct work *w)
 {
     struct machine *m = (struct machine *)((char *)w - offsetof(struct machine, flush));
     if (m->stopped)
-        return; /* machine_stop looks where it got to */
+        return; /* machine_stop checks which stage was reached */
     switch (m->stage) {
     case FLUSH_IDLE: ASSERT(m->stage != FLUSH_IDLE); break;
     case FLUSH_FREEZING:
@@ -193,7 +197,8 @@ static void flush_next(struct work *w)
                            !m->more_frozen && !m->closing && m->memtable_last != m->awaited);
             flush_send(m, m->flusher, FLUSHER_FLUSH, FLUSH_WRITING);
         } else if (m->failures > 0 || m->checkpointed < m->stats.flushed || gives_wal(m)) {
-            /* A checkpoint failed, or a reader was in its way; or to give room back. */
+            /* Checkpoint without a flush: an earlier checkpoint failed or was blocked by a
+             * reader, or the WAL's space should be returned. */
             flush_send(m, m->flusher, FLUSHER_CHECKPOINT, FLUSH_CHECKPOINTING);
         } else {
             flush_end(m, (uint64_t)m->options.pace_ms * 1000);
@@ -207,7 +212,8 @@ static void flush_next(struct work *w)
             flush_send(m, m->machine, MACHINE_FLUSHED, FLUSH_DROPPING);
         }
         break;
-    case FLUSH_DROPPING: /* told only now that the reader is in the way of no checkpoint */
+    /* The flush is reported only now, when the reader no longer blocks a checkpoint. */
+    case FLUSH_DROPPING:
         m->stats.flushes++;
         m->stats.keys = m->keys;
         m->stats.flushed = m->memtable_last;

@@ -1,9 +1,9 @@
 /*
- * The inside of the machine, shared by machine*.c only.
+ * The state of the machine, shared by machine*.c only.
  *
- * - machine.c: start, posting, figures, stop (loop thread)
- * - machine_flush.c: the flush that travels from thread to thread; another generation (loop thread)
- * - machine_threads.c: what the state machine's and the flusher's threads do
+ * - machine.c: starting, posting work, statistics and stopping (event loop)
+ * - machine_flush.c: the stages of a flush, and switching to another generation (event loop)
+ * - machine_threads.c: the work done by the state machine thread and the flusher
  */
 #ifndef RAFTKV_THREADS_MACHINE_INTERNAL_H
 #define RAFTKV_THREADS_MACHINE_INTERNAL_H
@@ -46,7 +46,7 @@ struct digest_point {
     struct machine_digest value;
 };
 
-/* Where the flush is; it is one work that travels. */
+/* The stage of the flush, which is a single work item that passes between the threads. */
 enum flush_stage {
     FLUSH_IDLE,
     FLUSH_FREEZING,
@@ -56,48 +56,49 @@ enum flush_stage {
     FLUSH_REFRESHING
 };
 
-/* Pages of the WAL that the flush at a stop may need: a start replays more rows sooner than it reads
- * a WAL that was not emptied in time. */
+/* The most WAL pages that the flush at shutdown may need. Beyond that, the next start replays
+ * the rows from the log faster than it could recover a WAL that was not emptied in time. */
 enum { MACHINE_LAST_PAGES = 16384 };
 
 struct machine {
     struct machine_options options;
     struct worker *machine, *flusher;
 
-    /* state machine thread, once it runs */
+    /* Owned by the state machine thread once it runs. */
     struct state *state;
     struct kv_reader *reader;
     struct state_base base;
-    struct work_list reads; /* that wait */
-    bool leaves;            /* at a stop: nothing more is applied */
+    struct work_list reads; /* reads that wait to be evaluated */
+    bool leaves;            /* shutting down: no more entries are applied */
 
-    /* flusher thread, once it runs */
+    /* Owned by the flusher once it runs. */
     struct kv_writer *writer;
     struct digest cluster_id;
 
-    /* what the file said at the start, or at the last switch (handed from flusher to machine) */
+    /* The image that was read from kv.db at the start or at the last switch. The flusher passes
+     * it to the state machine thread. */
     struct kv_image image;
     uint64_t generation;
 
-    /* loop thread */
-    struct work flush; /* the travelling work */
+    /* Owned by the event loop. */
+    struct work flush; /* the work item of the flush */
     enum flush_stage stage;
-    const struct memtable *memtable; /* being flushed */
+    const struct memtable *memtable; /* the one being flushed */
     raft_index memtable_last;
     raft_index checkpointed;
-    struct digest digest;                         /* of the rows */
-    struct digest sessions_digest;                /* as the state was opened, or flushed last */
-    struct digest_point digests[MACHINE_DIGESTS]; /* where the last flushes ended; a ring */
+    struct digest digest;                         /* the digest of the rows */
+    struct digest sessions_digest;                /* as of the last flush, or of opening the file */
+    struct digest_point digests[MACHINE_DIGESTS]; /* a ring of the last flushes' digests */
     uint32_t digests_next;
     uint64_t keys;
     int flush_code;
     struct err flush_err;
     unsigned failures;
-    uint64_t said_us;      /* in the log */
-    uint64_t overlay_left; /* at FLUSHED */
-    bool more_frozen;      /* at REFRESH or apply: another one waits */
-    raft_index awaited;    /* somebody waits for the flush that ends here */
-    uint32_t rows_max;     /* of a memtable; atomic */
+    uint64_t said_us;      /* when a failed flush was last logged */
+    uint64_t overlay_left; /* the size of the write buffer after FLUSHED */
+    bool more_frozen;      /* another frozen memtable is waiting */
+    raft_index awaited;    /* a caller waits for the flush that ends at this index */
+    uint32_t rows_max;     /* the row limit of a memtable; atomic */
     bool closing, open, stopped;
     uint64_t stopped_us;
     struct loop_timer *pace;
@@ -107,20 +108,22 @@ struct machine {
     void *switched_argument;
     struct machine_stats stats;
 
-    pthread_mutex_t mutex; /* what the machine's thread tells in between */
+    /* Protects the fields below, which the state machine thread publishes after each batch. */
+    pthread_mutex_t mutex;
     struct state_limits limits;
     size_t sessions;
 };
 
 /* machine_threads.c */
-void machine_sessions_forget(struct machine *m); /* those of the image: the state has its own */
-/* struct worker_options.batch, with the machine as self */
+/* Frees the image's sessions, which the state has copied. */
+void machine_sessions_forget(struct machine *m);
+/* The `batch` functions of the two workers. `self` is the machine. */
 bool machine_state_batch(void *self, struct work_list *list);
 bool machine_flusher_batch(void *self, struct work_list *list);
 
 /* machine_flush.c */
 void machine_flush_start(struct machine *m);
 void machine_flush_hurry(struct machine *m);
-void machine_flush_due(void *machine); /* struct machine.pace */
+void machine_flush_due(void *machine); /* the callback of the timer machine.pace */
 
 #endif

@@ -1,5 +1,6 @@
 /*
- * What the two threads do: one applies and reads, the other writes kv.db.
+ * The work of the two threads. The state machine thread applies entries and serves reads, and
+ * the flusher writes kv.db.
  */
 #include <time.h>
 
@@ -12,18 +13,21 @@
 #include "lib/threads/machine_internal.h"
 
 enum {
-    /* Reads of a slice: so many, or as long as that, looked at every few of them. */
+    /* A slice of reads ends after MACHINE_SLICE_READS reads or MACHINE_SLICE_US. The clock is
+     * checked after every MACHINE_SLICE_LOOK reads. */
     MACHINE_SLICE_READS = 64,
     MACHINE_SLICE_US = 5000,
     MACHINE_SLICE_LOOK = 8,
-    MACHINE_SPACE_MS = 50, /* between two looks for room on the disk */
-    /* At a stop, what is left of a long replay is for the next start. */
+    MACHINE_SPACE_MS = 50, /* the interval between retries while the disk is full */
+    /* At shutdown, applying stops after this long, and the next start replays the rest. */
     MACHINE_LAST_APPLIES_US = 1000000,
 };
 
-/* ---- no way back ----
- * raft.db names the other file, or the cluster, already: where kv.db finds no room to follow, that
- * is waited for, as the log does.
+/*
+ * ---- steps that cannot be abandoned ----
+ *
+ * raft.db already names the new generation or the cluster. If kv.db lacks the disk space to
+ * follow, the thread waits for space, as log writes do.
  */
 
 static bool ends(const struct machine *m)
@@ -31,7 +35,7 @@ static bool ends(const struct machine *m)
     return __atomic_load_n(&m->stopped, __ATOMIC_ACQUIRE);
 }
 
-/* 0, or the node stops. */
+/* Retries `act` while the disk is full. Returns 0 unless the node is stopping. */
 static int with_space(struct machine *m, int (*act)(struct machine *, struct err *))
 {
     const struct timespec pause = {.tv_nsec = MACHINE_SPACE_MS * 1000000};
@@ -78,7 +82,8 @@ static int set_cluster(struct machine *m, struct err *err)
 
 /* ---- the state machine ---- */
 
-/* The log is applied without gaps: who leaves one entry leaves all that follow. */
+/* Entries must be applied without gaps, so once one is skipped at shutdown, all later ones are
+ * too. */
 static bool leaves_the_rest(struct machine *m)
 {
     if (!m->leaves && ends(m))
@@ -127,8 +132,8 @@ static void run_machine_work(struct machine *m, struct work *w)
     case MACHINE_APPLY: run_apply(m, (struct machine_apply *)w); break;
     case MACHINE_READ: {
         struct machine_read *r = (struct machine_read *)w;
-        /* Thousands may wait, and a stop does not. An overload would never end if what comes too
-         * late were read all the same. */
+        /* A shutdown does not wait for reads, of which thousands may be queued. Late reads are
+         * skipped too, because an overload would never end if they were still evaluated. */
         r->skipped = ends(m) || __atomic_load_n(&r->late, __ATOMIC_RELAXED);
         if (!r->skipped)
             r->evaluate(r->request, m->state);
@@ -155,8 +160,9 @@ static void run_machine_work(struct machine *m, struct work *w)
         state_limits(m->state, &limits);
         m->more_frozen = limits.frozen > 1;
         break;
-    case MACHINE_FLUSHED: /* first the reader sees the rows underneath, then they leave the overlay:
-                             never a gap */
+    /* The reader sees the flushed rows before they leave the write buffer, so no row is ever
+     * invisible. */
+    case MACHINE_FLUSHED:
         kv_reader_refresh(m->reader);
         state_flushed(m->state, m->memtable);
         state_limits(m->state, &limits);
@@ -233,14 +239,14 @@ void machine_sessions_forget(struct machine *m)
     m->image.image.session_count = 0;
 }
 
-/* At worst each row changes a page of its own, if the file has so many. */
+/* In the worst case each row dirties a different page, if the file has that many. */
 static bool takes_many_pages(const struct machine *m, const struct memtable *t)
 {
     return memtable_row_count(t) > MACHINE_LAST_PAGES &&
            kv_writer_file_bytes(m->writer) / PAGE_BYTES > MACHINE_LAST_PAGES;
 }
 
-/* The state machine's thread has ended, and the loop's waits. */
+/* The flush at shutdown. The state machine thread has ended, and the event loop is waiting. */
 static void run_last(struct machine *m)
 {
     struct state_limits limits;
@@ -249,8 +255,8 @@ static void run_last(struct machine *m)
         state_flushed(m->state, m->memtable);
     const struct memtable *t = state_freeze(m->state);
     state_limits(m->state, &limits);
-    /* The flush before leaves the WAL first: if time runs out, two in it would make the next start
-     * slower than a kill does. */
+    /* Checkpoint the previous flush first. If time ran out with two flushes in the WAL, the next
+     * start would be slower than after a kill. */
     if (t && (limits.frozen > 1 || takes_many_pages(m, t)))
         log_warn("last flush left out",
                  "what=\"kv.db lacks the last writes; the log replays them\"");
@@ -282,7 +288,7 @@ bool machine_flusher_batch(void *self, struct work_list *list)
         }
         case FLUSHER_CLUSTER: with_space(m, set_cluster); break;
         case FLUSHER_CLOSE:
-            kv_writer_give_up(m->writer); /* another file takes its place */
+            kv_writer_give_up(m->writer); /* another file replaces this one */
             kv_writer_close(m->writer);
             m->writer = NULL;
             break;

@@ -7,7 +7,7 @@
 
 #include "lib/base/mem.h"
 
-/* ---- what comes back ---- */
+/* ---- finished work ---- */
 
 struct done_queue {
     pthread_mutex_t mutex;
@@ -76,7 +76,7 @@ void done_post_one(struct done_queue *q, struct work *w)
     done_post(q, &one);
 }
 
-/* ---- a worker ---- */
+/* ---- workers ---- */
 
 struct worker {
     struct worker_options options;
@@ -86,7 +86,7 @@ struct worker {
     struct work_list queue;
     bool stopping, ended;
     pthread_cond_t end;
-    struct work_list posted; /* the loop's: not handed over yet */
+    struct work_list posted; /* posted but not yet flushed; used only by the event loop */
 };
 
 static struct timespec from_now(uint64_t us)
@@ -102,7 +102,7 @@ static struct timespec from_now(uint64_t us)
     return until;
 }
 
-/* False: it has been idle for long enough. */
+/* Returns false if the idle timeout expired. */
 static bool wait_for_more(struct worker *w)
 {
     if (w->options.idle_us == 0)
@@ -148,7 +148,7 @@ int worker_start(const struct worker_options *options, struct worker **out, stru
     pthread_condattr_destroy(&monotonic);
     STAILQ_INIT(&w->queue);
     STAILQ_INIT(&w->posted);
-    sigfillset(&all); /* signals are the loop's business */
+    sigfillset(&all); /* only the event loop handles signals */
     pthread_sigmask(SIG_SETMASK, &all, &before);
     int failed = pthread_create(&w->thread, NULL, worker_main, w);
     pthread_sigmask(SIG_SETMASK, &before, NULL);

@@ -1,16 +1,17 @@
 /*
- * The room of the threads: work queues, the disk's thread, the state machine's with its flusher, and
- * the faults that tests add to them. None of them knows `struct node`, or what a request is.
+ * Work queues between the event loop and its worker threads. The rest of this layer consists of
+ * the disk thread, the state machine thread with its flusher, and fault injection. None of it
+ * depends on `struct node` or on the form of a client request.
  *
- * Work between the loop and its threads: a worker takes everything that has queued up meanwhile at
- * once (that is what makes group commit), and what is finished comes back through a queue of the
- * loop's, in the order in which it was finished.
+ * A worker takes all queued work items at once, which is what enables group commit. Finished
+ * items return through a queue of the event loop, in the order in which they finished.
  *
- *   loop     worker_post … worker_flush -> queue of the worker
- *   worker   batch(), done_post            -> queue of the loop
+ *   loop     worker_post … worker_flush -> the worker's queue
+ *   worker   batch(), done_post         -> the loop's queue
  *   loop     work->done()
  *
- * Nothing here bounds the queues: everything in them was admitted against a limit before (replica).
+ * The queues are unbounded, because the replica has already admitted their contents against its
+ * limits.
  */
 #ifndef RAFTKV_THREADS_WORK_H
 #define RAFTKV_THREADS_WORK_H
@@ -23,35 +24,38 @@
 
 struct work {
     STAILQ_ENTRY(work) link;
-    int kind;                    /* the worker's own */
-    void (*done)(struct work *); /* on the loop's thread; the work is the owner's again */
+    int kind;                    /* its meaning depends on the worker */
+    void (*done)(struct work *); /* runs on the event loop, and returns the item to its owner */
 };
 STAILQ_HEAD(work_list, work);
 
 struct done_queue;
 int done_queue_new(struct loop *l, struct done_queue **out, struct err *err);
-void done_queue_free(struct done_queue *q); /* what is in it is run */
-/* Any thread: hands over the whole list, which is empty afterwards. */
+void done_queue_free(struct done_queue *q); /* first runs the remaining callbacks */
+/* Moves the whole list to the queue and leaves it empty. Any thread may call this. */
 void done_post(struct done_queue *q, struct work_list *finished);
 void done_post_one(struct done_queue *q, struct work *w);
-void done_run(struct done_queue *q); /* loop thread: runs what is there */
+void done_run(struct done_queue *q); /* event loop: runs the queued callbacks */
 
 struct worker;
 struct worker_options {
-    const char *name; /* of the thread */
-    /* Worker's thread: does all of `list` (may be empty after it asked for more) and posts each
-     * work to the done queue. True: call again even if nothing comes. */
+    const char *name; /* the name of the thread */
+    /* Runs on the worker's thread. It processes all of `list` and posts each item to the done
+     * queue. If it returns true, it is called again even if no work arrives, so `list` may be
+     * empty. */
     bool (*batch)(void *self, struct work_list *list);
     void *self;
-    uint64_t idle_us; /* not 0: `batch` is also called when nothing has come for so long */
+    uint64_t idle_us; /* if not 0, `batch` is also called after this long without work */
 };
 int worker_start(const struct worker_options *options, struct worker **out, struct err *err);
-void worker_post(struct worker *w,
-                 struct work *work); /* loop thread; seen by the worker at worker_flush */
-void worker_flush(struct worker *w); /* loop thread, once a turn */
-/* Lets it finish what is queued, and waits for that; false: it takes longer. worker_stop is still
- * to be called. */
+/* Queues an item, which the worker sees at the next worker_flush. Event loop only. */
+void worker_post(struct worker *w, struct work *work);
+void worker_flush(struct worker *w); /* event loop, once in each iteration */
+/* Tells the worker to finish its queue and end, and waits for that. Returns false on timeout.
+ * The caller must still call worker_stop. */
 bool worker_finish(struct worker *w, uint64_t timeout_us);
-void worker_stop(struct worker *w); /* flushes, lets it finish what is queued, joins, frees */
+/* Flushes the posted items, lets the worker finish its queue, joins the thread, and frees the
+ * worker. */
+void worker_stop(struct worker *w);
 
 #endif
