@@ -58,9 +58,9 @@ bool client_id_valid(const void *id, size_t len)
 static const char *session_flaw(const struct command *c)
 {
     if (c->client.len > 0 && !client_id_valid(c->client.data, c->client.len))
-        return "client id not 1 to 64 printable characters";
+        return "client id is not 1 to 64 printable characters";
     if ((c->client.len > 0) != (c->seq > 0))
-        return "client and sequence number go together";
+        return "client id without a sequence number, or the reverse";
     return NULL;
 }
 
@@ -87,7 +87,7 @@ static const char *write_flaw(const struct command *c)
     case CONDITION_VERSION: return c->expected > 0 ? NULL : "expected version is 0";
     case CONDITION_ABSENT:
         if (c->op != COMMAND_PUT)
-            return "only a put can ask for absence";
+            return "only a put can require that the key is absent";
         return c->expected == 0 ? NULL : "expected version without a condition";
     }
     return "unknown condition";
@@ -114,16 +114,16 @@ static const char *batch_flaw(const struct command *c)
     for (uint32_t i = 0; i < c->write_count; i++) {
         before = w;
         if (!read_write(&r, &w))
-            return "batch cut short";
+            return "batch is truncated";
         if (w.op != COMMAND_PUT && w.op != COMMAND_DELETE)
             return "unknown operation in a batch";
         const char *flaw = pair_flaw(w.op, w.key, w.value);
         if (flaw)
             return flaw;
         if (i > 0 && slice_compare(before.key, w.key) >= 0)
-            return "keys of a batch not in ascending order";
+            return "keys of a batch are not in ascending order";
     }
-    return r.left > 0 ? "bytes behind the writes of a batch" : session_flaw(c);
+    return r.left > 0 ? "extra bytes after the writes of a batch" : session_flaw(c);
 }
 
 static const char *command_flaw(const struct command *c)
@@ -137,7 +137,7 @@ static const char *command_flaw(const struct command *c)
             return "number of sessions to expire out of range";
         for (uint32_t i = 0; i < c->expire_count; i++)
             if (!client_id_valid(c->expire[i].data, c->expire[i].len))
-                return "client id not 1 to 64 printable characters";
+                return "client id is not 1 to 64 printable characters";
         return NULL;
     }
     return "unknown operation";
@@ -351,12 +351,12 @@ int command_decode(struct slice in, struct command *c, struct err *err)
     else
         decode_write(&r, c);
     if (r.failed)
-        return err_set(err, ERR_CORRUPT, "command: cut short at %zu bytes", in.len);
+        return err_set(err, ERR_CORRUPT, "command: truncated at %zu bytes", in.len);
     const char *flaw = command_flaw(c);
     if (flaw)
         return err_set(err, ERR_CORRUPT, "command: %s", flaw);
     if (r.left > 0)
-        return err_set(err, ERR_CORRUPT, "command: %zu bytes behind the end", r.left);
+        return err_set(err, ERR_CORRUPT, "command: %zu extra bytes after the end", r.left);
     return 0;
 }
 

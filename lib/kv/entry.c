@@ -17,7 +17,7 @@
 enum { ENTRY_HEAD_BYTES = 8 + 8 + 1 + 4 + 4 };
 
 _Static_assert(RAFT_NORMAL == 0 && RAFT_NOOP == 1 && RAFT_CONFIGURATION == 2,
-               "kinds are on disk and on the wire");
+               "the values of entry kinds are stored and sent, and must not change");
 
 struct entry *entry_alloc(enum raft_entry_kind kind, size_t size)
 {
@@ -106,7 +106,8 @@ struct entry *entry_restore(enum raft_entry_kind kind, raft_index index, raft_te
     }
     uint32_t found = crc_of_place(crc32c(0, data, size), kind, index, term, (uint32_t)size);
     if (found != crc) {
-        err_set(err, ERR_CORRUPT, "entry %" PRIu64 ": checksum %08" PRIx32 ", stored is %08" PRIx32,
+        err_set(err, ERR_CORRUPT,
+                "entry %" PRIu64 ": checksum mismatch: computed %08" PRIx32 ", stored %08" PRIx32,
                 index, found, crc);
         return NULL;
     }
@@ -172,7 +173,8 @@ int entries_decode(struct slice in, raft_index first, struct entry ***entries, s
 {
     size_t want = entries_count(in);
     if (want == 0 && in.len > 0)
-        return err_set(err, ERR_CORRUPT, "run of entries from %" PRIu64 ": cut short", first);
+        return err_set(err, ERR_CORRUPT, "encoded entries from index %" PRIu64 " are truncated",
+                       first);
     struct entry **found = want > 0 ? mem_calloc(want, sizeof(*found)) : NULL;
     size_t done = 0;
     int code = 0;
@@ -188,8 +190,8 @@ int entries_decode(struct slice in, raft_index first, struct entry ***entries, s
         ASSERT(!r.failed); /* counted above */
         if (index != first + done || term < term_before) {
             code = err_set(err, ERR_CORRUPT,
-                           "entry (%" PRIu64 ",%" PRIu64 ") where index %" PRIu64
-                           " and a term from %" PRIu64 " on belongs",
+                           "entry has index %" PRIu64 " and term %" PRIu64
+                           "; expected index %" PRIu64 " and a term of at least %" PRIu64,
                            index, term, first + done, term_before);
             goto out;
         }

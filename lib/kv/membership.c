@@ -23,7 +23,7 @@ enum {
 
 _Static_assert(RAFT_MEMBERS_MAX <= UINT8_MAX && LIMIT_NAME_BYTES <= UINT8_MAX &&
                    LIMIT_URL_BYTES <= UINT8_MAX && FLAGS_ALL <= UINT8_MAX,
-               "each is one byte");
+               "counts, lengths and flags each fit into one byte");
 _Static_assert((int)MEMBERSHIP_BYTES_MAX <= (int)LIMIT_ENTRY_BYTES,
                "a membership fits into an entry");
 
@@ -65,7 +65,7 @@ static const char *membership_flaw(const struct membership *m)
         const struct raft_member *member = &c->members[i];
         const struct member_address *a = &m->addresses[i];
         if (member->id <= before || a->id != member->id)
-            return "ids are not ascending";
+            return "member ids are not in ascending order";
         if ((member->flags & ~(uint32_t)FLAGS_ALL) != 0)
             return "unknown flags";
         if ((member->flags & RAFT_VOTER_OLD) != 0 && !c->joint)
@@ -144,9 +144,9 @@ int membership_decode(struct slice in, raft_index index, struct membership *m, s
         fits = copy_text(a->name, sizeof(a->name), reader_bytes(&r, name_len)) &&
                copy_text(a->url, sizeof(a->url), reader_bytes(&r, url_len));
     }
-    const char *flaw = r.failed     ? "cut short"
+    const char *flaw = r.failed     ? "truncated"
                        : !fits      ? "count or length out of range"
-                       : r.left > 0 ? "bytes behind the end"
+                       : r.left > 0 ? "extra bytes after the end"
                                     : membership_flaw(m);
     if (flaw)
         return err_set(err, ERR_CORRUPT, "membership of entry %" PRIu64 ": %s", index, flaw);

@@ -385,7 +385,7 @@ static int apply_configuration(struct state *s, const struct entry *e, struct er
     if (code != 0)
         return code;
     if (m.configuration.count == 0)
-        return err_set(err, ERR_CORRUPT, "a membership without members");
+        return err_set(err, ERR_CORRUPT, "the membership has no members");
     shared_membership_unref(s->membership);
     s->membership = shared_membership_new(&m);
     return 0;
@@ -395,13 +395,14 @@ static int apply_entry(struct state *s, struct entry *e, struct apply_result *re
                        struct err *err)
 {
     if (!entry_intact(e))
-        return err_set(err, ERR_CORRUPT, "checksum differs");
+        return err_set(err, ERR_CORRUPT, "checksum mismatch");
     switch (e->kind) {
     case RAFT_NORMAL: return apply_command(s, e, result, err);
     case RAFT_CONFIGURATION: return apply_configuration(s, e, err);
-    case RAFT_NOOP: return e->size == 0 ? 0 : err_set(err, ERR_CORRUPT, "a no-op with a payload");
+    case RAFT_NOOP:
+        return e->size == 0 ? 0 : err_set(err, ERR_CORRUPT, "a no-op entry has a payload");
     }
-    return err_set(err, ERR_CORRUPT, "unknown kind %d", (int)e->kind);
+    return err_set(err, ERR_CORRUPT, "unknown entry kind %d", (int)e->kind);
 }
 
 int state_apply(struct state *s, struct entry *e, struct apply_result *result, struct err *err)

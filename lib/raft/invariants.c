@@ -17,7 +17,7 @@
 static const char *check_runs(const struct raft_terms *t)
 {
     for (uint32_t i = 1; i < t->run_count; i++) {
-        REQUIRE(t->runs[i].first > t->runs[i - 1].first, "runs in order");
+        REQUIRE(t->runs[i].first > t->runs[i - 1].first, "runs of terms are in order");
         REQUIRE(t->runs[i].term > t->runs[i - 1].term, "terms in the log do not go down");
     }
     return NULL;
@@ -31,10 +31,13 @@ static const char *check_log(const struct raft *r)
     REQUIRE(t->snapshot_index <= r->durable, "snapshot index <= durable index");
     REQUIRE(r->durable <= t->last, "durable index <= last index");
     REQUIRE((t->run_count > 0) == (t->last > t->snapshot_index), "runs cover the log");
-    REQUIRE(t->run_count == 0 || t->runs[0].first == t->snapshot_index + 1, "first run's start");
-    REQUIRE(t->run_count == 0 || t->runs[t->run_count - 1].first <= t->last, "last run's start");
+    REQUIRE(t->run_count == 0 || t->runs[0].first == t->snapshot_index + 1,
+            "the first run starts right after the snapshot");
+    REQUIRE(t->run_count == 0 || t->runs[t->run_count - 1].first <= t->last,
+            "the last run starts within the log");
     REQUIRE(raft_terms_last(t) <= r->term, "terms in the log <= current term");
-    REQUIRE(t->run_count == 0 || t->runs[0].term >= t->snapshot_term, "log follows the snapshot");
+    REQUIRE(t->run_count == 0 || t->runs[0].term >= t->snapshot_term,
+            "terms in the log >= snapshot term");
     return NULL;
 }
 
@@ -44,7 +47,7 @@ static const char *check_each_configuration(const struct raft_configurations *al
     for (uint32_t i = 0; i < all->count; i++) {
         const struct raft_configuration *c = &all->items[i];
         REQUIRE(c->count == 0 || raft_configuration_valid(c), "configurations are valid");
-        REQUIRE(i == 0 || c->index > all->items[i - 1].index, "configurations in order");
+        REQUIRE(i == 0 || c->index > all->items[i - 1].index, "configurations are in order");
     }
     return NULL;
 }
@@ -55,29 +58,30 @@ static const char *check_configurations(const struct raft *r)
 {
     const struct raft_configurations *all = &r->configurations;
     REQUIRE(all->items[0].index <= r->commit || all->count > 1,
-            "a configuration that may be rolled back has another behind it");
+            "a configuration that may be rolled back has a predecessor");
     REQUIRE(raft_latest(r)->index <= r->terms.last, "configurations are in the log");
     REQUIRE(all->count <= 2 || all->items[1].index > r->terms.snapshot_index,
-            "one configuration at or before the snapshot");
+            "at most one configuration is at or before the snapshot");
     return NULL;
 }
 
 static const char *check_persist(const struct raft *r)
 {
     REQUIRE(r->persist_done <= r->persist_issued, "writes done <= writes issued");
-    REQUIRE(r->hard_persist <= r->persist_issued, "term's write is issued");
+    REQUIRE(r->hard_persist <= r->persist_issued, "the write of the hard state has been issued");
     for (uint32_t i = 0; i < r->write_count; i++) {
         const struct raft_write *w = &r->writes[i];
         REQUIRE(w->persist > r->persist_done && w->persist <= r->persist_issued,
-                "writes under way");
-        REQUIRE(i == 0 || w->persist > r->writes[i - 1].persist, "writes in order");
-        REQUIRE(w->last <= r->terms.last, "writes are of the log");
+                "writes in flight are issued and not yet durable");
+        REQUIRE(i == 0 || w->persist > r->writes[i - 1].persist, "writes in flight are in order");
+        REQUIRE(w->last <= r->terms.last, "writes in flight lie within the log");
     }
     raft_index end = r->write_count > 0 ? r->writes[r->write_count - 1].last : r->durable;
     REQUIRE(end == r->terms.last || r->durable == r->terms.last,
-            "what is not durable is being written");
+            "entries that are not durable are being written");
     for (uint32_t i = 0; i < r->deferred_count; i++)
-        REQUIRE(r->deferred[i].match <= r->terms.last, "replies promise what the log has");
+        REQUIRE(r->deferred[i].match <= r->terms.last,
+                "deferred replies acknowledge only entries in the log");
     return NULL;
 }
 
@@ -88,10 +92,10 @@ static const char *check_reads(const struct raft *r)
         remote += r->reads[i].from != 0;
         if (i > 0 && r->reads[i].round != 0)
             REQUIRE(r->reads[i].round >= r->reads[i - 1].round && r->reads[i - 1].round != 0,
-                    "reads in order of their rounds");
+                    "reads are in order of their rounds");
         if (r->state == RAFT_LEADER)
             REQUIRE(r->reads[i].round <= r->round && r->reads[i].index <= r->commit,
-                    "reads belong to a round sent");
+                    "reads belong to a round that was sent");
     }
     REQUIRE(remote == r->read_remote_count, "followers' reads are counted");
     REQUIRE(r->state == RAFT_LEADER || remote == 0, "only a leader has followers' reads");
@@ -105,18 +109,19 @@ static const char *check_follower(const struct raft *r, uint32_t position)
     const struct raft_configuration *c = raft_latest(r);
     if (position < c->count)
         REQUIRE(f->id == c->members[position].id && f->leaving_index == 0,
-                "followers lie beside members");
+                "followers are in the same order as the members");
     else
         REQUIRE(f->leaving_index != 0 && !raft_configuration_find(c, f->id),
-                "the other followers are leaving");
+                "followers that are not members are being removed");
     if (raft_id_is_self(r, f->id))
         return NULL;
     REQUIRE(f->match <= r->terms.last, "match index <= last index");
     REQUIRE(f->next > f->match, "next index > match index");
     REQUIRE(f->next <= r->terms.last + 1, "next index <= last index + 1");
     REQUIRE(f->inflight_count <= r->options.inflight_max, "appends in flight are bounded");
-    REQUIRE(f->state == RAFT_PIPELINE || f->inflight_count == 0, "only a pipeline is in flight");
-    REQUIRE(f->state == RAFT_PROBE || !f->paused, "only a probe is paused");
+    REQUIRE(f->state == RAFT_PIPELINE || f->inflight_count == 0,
+            "appends are counted as in flight only in the pipeline state");
+    REQUIRE(f->state == RAFT_PROBE || !f->paused, "replication is paused only in the probe state");
     REQUIRE(f->round <= r->round, "rounds confirmed <= rounds sent");
     raft_index before = f->match;
     for (uint32_t i = 0; i < f->inflight_count; i++) {
@@ -180,12 +185,12 @@ static bool majorities_answer(const struct raft *r)
 
 static const char *check_leader(const struct raft *r)
 {
-    REQUIRE(r->leader == r->options.id, "a leader follows itself");
+    REQUIRE(r->leader == r->options.id, "a leader records itself as the leader");
     REQUIRE(r->vote == r->options.id, "a leader voted for itself");
     REQUIRE(r->noop > 0 && r->noop <= r->terms.last, "a leader has its no-op");
     REQUIRE(raft_terms_last(&r->terms) == r->term, "a leader's log ends in its term");
     REQUIRE(r->follower_count >= raft_latest(r)->count, "a leader knows all members");
-    REQUIRE(r->deferred_count == 0, "a leader promises nothing");
+    REQUIRE(r->deferred_count == 0, "a leader has no deferred replies");
     REQUIRE(r->hard_persist <= r->persist_done, "a leader's term and vote are durable");
     for (uint32_t i = 0; i < r->follower_count; i++) {
         const char *broken = check_follower(r, i);
@@ -194,10 +199,11 @@ static const char *check_leader(const struct raft *r)
     }
     /* No match index exceeds the last index, so a fully committed log needs no count. */
     REQUIRE(r->commit == r->terms.last || !is_commit_behind(r),
-            "commit index is advanced where it can be");
+            "the commit index is advanced as far as possible");
     REQUIRE(!raft_leader_ready(r) || !raft_latest(r)->joint || raft_latest(r)->index > r->commit,
-            "a committed joint configuration is left");
-    REQUIRE(r->handover_due_us == 0 || r->stalled || r->diverged, "a sound leader goes on leading");
+            "a committed joint configuration is followed by C_new");
+    REQUIRE(r->handover_due_us == 0 || r->stalled || r->diverged,
+            "only a stalled or diverged leader is due to step down");
     REQUIRE(r->transfer_to == 0 || raft_configuration_is_voter(raft_latest(r), r->transfer_to),
             "leadership goes to a voter");
     return NULL;
@@ -208,16 +214,19 @@ static const char *check_state(const struct raft *r)
     if (r->state == RAFT_LEADER)
         return check_leader(r);
     REQUIRE(r->follower_count == 0 && r->noop == 0 && r->round == 0 && r->handover_due_us == 0,
-            "only a leader leads");
-    REQUIRE(r->leader != r->options.id, "a follower follows somebody else");
+            "only a leader has leader state");
+    REQUIRE(r->leader != r->options.id, "a follower does not record itself as the leader");
     REQUIRE(r->state == RAFT_FOLLOWER || r->leader == 0, "a candidate has no leader");
     REQUIRE(r->state != RAFT_CANDIDATE || r->vote == r->options.id, "a candidate votes for itself");
-    REQUIRE(r->state != RAFT_CANDIDATE || r->term_leader == 0, "no candidacy beside a leader");
-    REQUIRE(r->state == RAFT_FOLLOWER || raft_election_eligible(r), "candidates may campaign");
+    REQUIRE(r->state != RAFT_CANDIDATE || r->term_leader == 0,
+            "there is no candidate in a term whose leader is known");
+    REQUIRE(r->state == RAFT_FOLLOWER || raft_election_eligible(r),
+            "a candidate is eligible to campaign");
     REQUIRE(!r->waits_for_vote || r->state == RAFT_CANDIDATE, "only a candidate awaits its vote");
-    REQUIRE(r->leader == 0 || r->leader == r->term_leader, "the leader is the term's");
+    REQUIRE(r->leader == 0 || r->leader == r->term_leader,
+            "the known leader is the leader of the current term");
     REQUIRE(r->verified >= r->commit && r->verified <= r->terms.last,
-            "verified between commit index and last index");
+            "commit index <= verified index <= last index");
     return NULL;
 }
 
@@ -237,7 +246,7 @@ const char *raft_invariant(const struct raft *r)
     broken = broken ? broken : check_each_configuration(&r->configurations);
     broken = broken ? broken : check_relations(r);
     REQUIRE(broken || r->state != RAFT_LEADER || majorities_answer(r),
-            "majorities of both configurations answer for reads");
+            "majorities of both configurations confirm reads");
     return broken;
 }
 
@@ -315,15 +324,15 @@ static raft_index match_of(const struct raft *r, raft_id id, uint32_t likely)
 static const char *check_same_term(const struct raft *before, const struct raft *after,
                                    bool same_log)
 {
-    REQUIRE(before->vote == 0 || before->vote == after->vote, "one vote a term");
+    REQUIRE(before->vote == 0 || before->vote == after->vote, "at most one vote per term");
     REQUIRE(before->term_leader == 0 || before->term_leader == after->term_leader,
-            "one leader a term");
+            "at most one leader per term");
     REQUIRE(before->state != RAFT_LEADER || after->state == RAFT_LEADER ||
                 after->state == RAFT_FOLLOWER,
             "a leader campaigns only in another term");
     REQUIRE(before->verified <= after->verified || before->state == RAFT_LEADER ||
                 after->terms.snapshot_index > before->terms.snapshot_index,
-            "verified does not go back within the term");
+            "the verified index does not go back within the term");
     if (before->state != RAFT_LEADER || after->state != RAFT_LEADER)
         return NULL;
     REQUIRE(before->terms.last <= after->terms.last &&
@@ -359,7 +368,7 @@ void raft_remember(struct raft *past, const struct raft *r)
 
 static const char *check_step(const struct raft *before, const struct raft *after, bool same_log)
 {
-    REQUIRE(before->options.id == after->options.id, "the same node");
+    REQUIRE(before->options.id == after->options.id, "the node's id does not change");
     REQUIRE(before->now_us <= after->now_us, "time does not go back");
     REQUIRE(before->term <= after->term, "the term does not go back");
     REQUIRE(before->commit <= after->commit, "the commit index does not go back");

@@ -152,17 +152,18 @@ static int check_address(const struct replica *replica, const struct member_addr
         const struct member_address *other = &replica->membership.addresses[i];
         if (other->id == a->id) {
             if (strcmp(other->name, a->name) != 0 || strcmp(other->url, a->url) != 0) {
-                return err_set(err, ERR_BAD_REQUEST, "this member is %s at %s already", other->name,
+                return err_set(err, ERR_BAD_REQUEST,
+                               "this node is already a member, named %s, at %s", other->name,
                                other->url);
             }
             *there = true;
         } else if (other->id != replaced && strcmp(other->name, a->name) == 0) {
             return err_set(err, ERR_BAD_REQUEST,
-                           "the name %s is taken by another member; a node that lost its data "
-                           "comes back with member replace",
+                           "the name %s is taken by another member; if this node lost its data, "
+                           "use member replace instead",
                            a->name);
         } else if (other->id != replaced && strcmp(other->url, a->url) == 0) {
-            return err_set(err, ERR_BAD_REQUEST, "%s is the address of member %s", a->url,
+            return err_set(err, ERR_BAD_REQUEST, "%s is already the address of member %s", a->url,
                            other->name);
         }
     }
@@ -176,9 +177,9 @@ int replica_change(struct replica *replica, const struct raft_change *change,
     bool there;
     int code;
     if (raft_state(replica->raft) != RAFT_LEADER)
-        return err_set(err, ERR_NO_LEADER, "this node does not lead");
+        return err_set(err, ERR_NO_LEADER, "this node is not the leader");
     if (replica->shutting_down)
-        return err_set(err, ERR_SHUTTING_DOWN, "this node shuts down");
+        return err_set(err, ERR_SHUTTING_DOWN, "this node is shutting down");
     if (address && change->kind != RAFT_MOVE) {
         code = check_address(replica, address, change->kind == RAFT_REPLACE ? change->id : 0,
                              &there, err);
@@ -194,17 +195,18 @@ int replica_change(struct replica *replica, const struct raft_change *change,
     case 0: return 0;
     case ERR_CONFLICT:
         return err_set(err, code,
-                       "a membership change runs, or this one was made for another "
-                       "configuration; try again when it is done");
+                       "another membership change is in progress, or this one does not fit the "
+                       "current configuration; check the members and try again");
     case ERR_NOT_FOUND: return err_set(err, code, "no such member");
     case ERR_AGAIN:
         return err_set(err, ERR_NO_LEADER,
-                       "the leader is not ready yet: its first entry is not committed");
+                       "the leader cannot change the members yet: its first entry is not "
+                       "committed, or it is transferring leadership; try again");
     case ERR_BAD_REQUEST:
     case ERR_OVERLOADED: /* the configuration is full */
         return err_set(err, ERR_BAD_REQUEST,
-                       "this change is not possible: the last voter stays, and a "
-                       "cluster has at most %d members",
+                       "this change is not possible: a cluster must keep at least one voter, and "
+                       "can have at most %d members",
                        RAFT_MEMBERS_MAX);
     default: return err_set(err, code, "the change was refused: %s", err_name(code));
     }
@@ -217,9 +219,12 @@ int replica_transfer(struct replica *replica, raft_id to, uint64_t now_us, struc
     switch (code) {
     case 0: return 0;
     case ERR_NOT_FOUND:
-        return err_set(err, code, "no such voter, or no other voter to hand leadership to");
+        return err_set(err, code,
+                       "leadership cannot be transferred: there is no such member, or no other "
+                       "voter responds");
     case ERR_AGAIN:
-    case ERR_CONFLICT: return err_set(err, ERR_CONFLICT, "a transfer or a change runs already");
+    case ERR_CONFLICT:
+        return err_set(err, ERR_CONFLICT, "a leadership transfer is already in progress");
     default: return err_set(err, code, "leadership cannot be transferred: %s", err_name(code));
     }
 }

@@ -50,7 +50,8 @@ static int unfit(const struct replica *replica, const struct replica_request *r,
         return ERR_REMOVED;
     }
     if (replica->diverged && !r->diverged_too) {
-        *why = "this node's state differs from that of a majority; ask another";
+        *why = "this node's state differs from that of a majority, so it serves no reads; use "
+               "another node";
         return ERR_NO_LEADER;
     }
     return 0;
@@ -147,7 +148,8 @@ void replica_read_fail(struct replica *replica, struct replica_request *r, int c
     if (r->mode == REPLICA_STALE && r->max_stale_us > 0 && r->term == 0 &&
         (code == ERR_NO_LEADER || code == ERR_TIMEOUT)) {
         code = ERR_TOO_STALE;
-        why = "this node cannot say that it is as fresh as asked for";
+        why = "this node cannot confirm that its data is within the staleness bound; use another "
+              "node or a larger bound";
     }
     replica_answer_error(replica, r, code, OUTCOME_NONE, why);
 }
@@ -158,7 +160,7 @@ void replica_reads_fail(struct replica *replica, struct replica_list *reads, int
     const char *why = "no leader is known";
     switch (code) {
     case ERR_OVERLOADED: why = "too many reads are pending"; break;
-    case ERR_SHUTTING_DOWN: why = "this node shuts down"; break;
+    case ERR_SHUTTING_DOWN: why = "this node is shutting down"; break;
     default: code = ERR_NO_LEADER;
     }
     while ((r = TAILQ_FIRST(reads)) != NULL) {

@@ -447,8 +447,8 @@ static int start_core(struct replica *replica, const struct replica_start *s, st
     int code = raft_init(replica->raft, &replica->options.raft, &start);
     if (code != 0) {
         err_set(err, code,
-                "what is on disk is not a state that this node can start from (term %llu, "
-                "log to %llu, applied %llu)",
+                "cannot start: the Raft state on disk is inconsistent (term %llu, last log index "
+                "%llu, applied index %llu)",
                 (unsigned long long)s->hard.term, (unsigned long long)s->last_index,
                 (unsigned long long)s->applied);
     }

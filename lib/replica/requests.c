@@ -171,9 +171,11 @@ void replica_requests_expire(struct replica *replica, uint64_t now_us)
         replica->stats.timeouts++;
         if (r->write) {
             replica_answer_error(replica, r, ERR_TIMEOUT, OUTCOME_UNKNOWN,
-                                 "not committed in time; whether it will be is unknown");
+                                 "the write timed out; it may still take effect");
         } else {
-            replica_read_fail(replica, r, ERR_TIMEOUT, "not readable in time");
+            replica_read_fail(
+                replica, r, ERR_TIMEOUT,
+                "the read timed out before this node could confirm that it is up to date");
         }
     }
 }
@@ -192,11 +194,13 @@ void replica_requests_free(struct replica *replica)
     }
     while ((r = RB_MIN(replica_index_tree, &replica->writes)) != NULL) {
         RB_REMOVE(replica_index_tree, &replica->writes, r);
-        replica_answer_error(replica, r, ERR_SHUTTING_DOWN, OUTCOME_UNKNOWN,
-                             "this node stopped before the write was settled");
+        replica_answer_error(
+            replica, r, ERR_SHUTTING_DOWN, OUTCOME_UNKNOWN,
+            "this node stopped before the write's outcome was known; it may still take effect");
     }
     while ((r = RB_MIN(replica_index_tree, &replica->reads)) != NULL) {
         RB_REMOVE(replica_index_tree, &replica->reads, r);
-        replica_answer_error(replica, r, ERR_SHUTTING_DOWN, OUTCOME_NONE, "this node shuts down");
+        replica_answer_error(replica, r, ERR_SHUTTING_DOWN, OUTCOME_NONE,
+                             "this node is shutting down");
     }
 }

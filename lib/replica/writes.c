@@ -51,7 +51,7 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes, bo
     if (raft_removed(replica->raft))
         return refuse(replica, a, ERR_REMOVED, "this node was removed from the cluster");
     if (replica->shutting_down)
-        return refuse(replica, a, ERR_SHUTTING_DOWN, "this node shuts down");
+        return refuse(replica, a, ERR_SHUTTING_DOWN, "this node is shutting down");
     if (raft_state(replica->raft) != RAFT_LEADER) {
         *leader = raft_leader(replica->raft);
         if (*leader == 0)
@@ -61,21 +61,22 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes, bo
         return REPLICA_FORWARD;
     }
     if (raft_handing_over(replica->raft))
-        return refuse(replica, a, ERR_NO_LEADER, "leadership is being handed over");
+        return refuse(replica, a, ERR_NO_LEADER, "leadership is being transferred");
     uint64_t backlog = replica_backlog(replica);
     if (!replica_has_space(replica, backlog + bytes, deletes))
         return refuse(replica, a, ERR_DISK_FULL, "the leader's disk is nearly full");
     if (!replica_others_have_space(replica, deletes))
         return refuse(replica, a, ERR_DISK_FULL, "the disks of too many members are nearly full");
     if (replica->stalled)
-        return refuse(replica, a, ERR_NO_LEADER, "the leader's disk does not answer");
+        return refuse(replica, a, ERR_NO_LEADER, "the leader's disk is not responding");
     if (replica->pending_writes >= replica->options.pending_writes_max ||
         replica->pending_bytes + bytes > replica->options.pending_bytes_max)
         return refuse(replica, a, ERR_OVERLOADED, "too many writes are pending");
     /* Admit only writes that fit into the write buffer. Otherwise applying would pause, and
      * reads would have to wait for a flush. */
     if (replica->overlay_bytes + replica->pending_footprint > replica->options.overlay_bytes_max)
-        return refuse(replica, a, ERR_OVERLOADED, "the disk does not keep up with the writes");
+        return refuse(replica, a, ERR_OVERLOADED,
+                      "the write buffer is full: the disk cannot keep up with the writes");
     if (backlog + replica->pending_bytes + bytes > replica->options.pending_bytes_max ||
         backlog + replica->pending_footprint + replica->overlay_bytes >
             replica->options.overlay_bytes_max) {
@@ -128,9 +129,9 @@ void replica_writes_refuse(struct replica *replica, struct replica_list *batch, 
     struct replica_request *r;
     const char *why = "this node is no longer the leader";
     switch (code) {
-    case ERR_OVERLOADED: why = "too many entries wait to be committed"; break;
-    case ERR_SHUTTING_DOWN: why = "this node shuts down"; break;
-    case ERR_AGAIN: why = "leadership is being handed over"; /* fall through */
+    case ERR_OVERLOADED: why = "too many entries are waiting to be committed"; break;
+    case ERR_SHUTTING_DOWN: why = "this node is shutting down"; break;
+    case ERR_AGAIN: why = "leadership is being transferred"; /* fall through */
     default: code = ERR_NO_LEADER;
     }
     while ((r = TAILQ_FIRST(batch)) != NULL) {
@@ -283,8 +284,9 @@ void replica_resolve(struct replica *replica, const struct replica_applied_entry
             replica_give_back(replica, r, &a);
         } else {
             MARK(REPLACED);
-            replica_answer_error(replica, r, ERR_NO_LEADER, OUTCOME_NOT_APPLIED,
-                                 "leadership was lost and another entry was committed instead");
+            replica_answer_error(
+                replica, r, ERR_NO_LEADER, OUTCOME_NOT_APPLIED,
+                "this node lost leadership, and another entry was committed in place of the write");
         }
     }
     /* The few entries that the leader created itself were never counted, so stop at zero. */
@@ -303,7 +305,8 @@ void replica_writes_superseded(struct replica *replica, raft_index up_to)
         RB_REMOVE(replica_index_tree, &replica->writes, r);
         MARK(SUPERSEDED);
         replica_answer_error(replica, r, ERR_TIMEOUT, OUTCOME_UNKNOWN,
-                             "leadership was lost, and a snapshot hides what became of the write");
+                             "this node lost leadership and then installed a snapshot, so it "
+                             "cannot tell whether the write took effect");
     }
 }
 

@@ -119,7 +119,9 @@ static void make_space(struct disk *d)
 static bool wait_for_space(struct disk *d, bool *full)
 {
     if (!*full) {
-        log_error("disk full", "what=\"raft.db cannot grow; the batch is tried again\"");
+        log_error(
+            "disk full",
+            "what=\"raft.db cannot grow; the write is tried again until there is disk space\"");
         set_full(d, *full = true);
     }
     if (atomic_load(&d->stopping))

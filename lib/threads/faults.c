@@ -145,7 +145,9 @@ int faults_add(struct faults *f, struct api_fault *fault, struct err *err)
     int code = 0;
     pthread_mutex_lock(&f->mutex);
     if (f->count == FAULTS_MAX) {
-        code = err_set(err, ERR_OVERLOADED, "there are %d faults already", FAULTS_MAX);
+        code = err_set(err, ERR_OVERLOADED,
+                       "%d faults are already active, which is the limit; remove one first",
+                       FAULTS_MAX);
     } else {
         fault->id = ++f->last_id;
         f->list[f->count++] = (struct active){.fault = *fault};

@@ -275,7 +275,8 @@ void machine_stop(struct machine *m)
             kv_writer_give_up(m->writer);
         if (late || m->leaves)
             log_warn("last flush not whole",
-                     "what=\"time is over: kv.db may lack the last writes; the log replays them\"");
+                     "what=\"the time limit was reached, so kv.db may lack the latest writes; the "
+                     "next start replays them from the Raft log\"");
     }
     worker_stop(m->flusher);
     done_run(m->options.done);

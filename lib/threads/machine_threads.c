@@ -44,7 +44,8 @@ static int with_space(struct machine *m, int (*act)(struct machine *, struct err
     int code;
     while ((code = act(m, &err)) == ERR_DISK_FULL && !ends(m)) {
         if (!full)
-            log_error("disk full", "what=\"%s; it is tried again\"", err.text);
+            log_error("disk full",
+                      "what=\"%s; the write is tried again until there is disk space\"", err.text);
         full = true;
         nanosleep(&pause, NULL);
     }
@@ -259,10 +260,13 @@ static void run_last(struct machine *m)
      * start would be slower than after a kill. */
     if (t && (limits.frozen > 1 || takes_many_pages(m, t)))
         log_warn("last flush left out",
-                 "what=\"kv.db lacks the last writes; the log replays them\"");
+                 "what=\"the flush would take too long, so kv.db lacks the latest writes; the next "
+                 "start replays them from the Raft log\"");
     else if (t && (kv_writer_checkpoint(m->writer, &m->checkpointed, &err) != 0 ||
                    kv_writer_flush(m->writer, t, &m->digest, &m->keys, &err) != 0))
-        log_warn("last flush failed", "what=\"%s; the log replays it\"", err.text);
+        log_warn("last flush failed",
+                 "what=\"%s; the next start replays the unflushed writes from the Raft log\"",
+                 err.text);
     kv_writer_settle(m->writer);
 }
 

@@ -41,7 +41,7 @@ int done_queue_new(struct loop *l, struct done_queue **out, struct err *err)
     q->wake = loop_wake_new(l, done_woken, q);
     if (!q->wake) {
         mem_free(q);
-        return err_set(err, ERR_INTERNAL, "no wake-up for the loop could be made");
+        return err_set(err, ERR_INTERNAL, "cannot create a wake-up handle for the event loop");
     }
     *out = q;
     return 0;

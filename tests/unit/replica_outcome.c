@@ -76,7 +76,7 @@ static void leadership_is_handed_over(void)
 
     rig_elect(r, 1);
     CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, NULL), 0);
-    refused_now(r, 1, false, ERR_NO_LEADER, "handed over");
+    refused_now(r, 1, false, ERR_NO_LEADER, "being transferred");
     rig_run(r, RIG_ELECTION);
     CHECK_EQ(rig_leader(r), 2);
     rig_free(r);
@@ -133,7 +133,7 @@ static void disk_is_stalled(void)
     q = rig_put(r, 1, "k", "v");
     rig_run(r, RIG_ELECTION + 2);
     CHECK(replica_stalled(rig_replica(r, 1)));
-    refused_now(r, 1, false, ERR_NO_LEADER, "does not answer");
+    refused_now(r, 1, false, ERR_NO_LEADER, "not responding");
     r->nodes[1].hold.disk = false;
     rig_settle(r);
     check_applied(q, 3);
@@ -181,7 +181,7 @@ static void overlay_is_full(void)
 
     rig_elect(r, 1);
     replica_overlay(rig_replica(r, 1), rig_options().overlay_bytes_max + 1, r->now_us);
-    refused_now(r, 1, false, ERR_OVERLOADED, "does not keep up");
+    refused_now(r, 1, false, ERR_OVERLOADED, "cannot keep up");
     replica_overlay(rig_replica(r, 1), rig_options().overlay_bytes_max, r->now_us);
     rig_put_now(r, 1, "k", "v");
     rig_free(r);
@@ -274,7 +274,7 @@ static void shutting_down(void)
     rig_elect(r, 1);
     for (raft_id id = 1; id <= 2; id++) { /* the leader, and who would forward */
         replica_shutdown(rig_replica(r, id));
-        refused_now(r, id, false, ERR_SHUTTING_DOWN, "shuts down");
+        refused_now(r, id, false, ERR_SHUTTING_DOWN, "shutting down");
     }
     rig_free(r);
 }
@@ -306,7 +306,7 @@ static void handed_over_before_the_turn(void)
     q = rig_put(r, 1, "k", "v");
     CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, NULL), 0);
     rig_turn(r, 1);
-    check_refused(q, ERR_NO_LEADER, "handed over");
+    check_refused(q, ERR_NO_LEADER, "being transferred");
     rig_free(r);
 }
 
@@ -323,7 +323,7 @@ static void too_many_uncommitted(void)
         q[i] = rig_put(r, 1, "k", "v");
         rig_turn(r, 1);
     }
-    check_refused(q[2], ERR_OVERLOADED, "wait to be committed");
+    check_refused(q[2], ERR_OVERLOADED, "waiting to be committed");
     CHECK_EQ(q[0]->answers + q[1]->answers, 0);
     rig_free(r);
 }
@@ -572,7 +572,7 @@ static void node_stops(void)
     read[3] = rig_get(r, 1, "k", REPLICA_READ_LEASE);
     rig_stop(r, 1);
     check_unknown(proposed, ERR_SHUTTING_DOWN);
-    check_refused(batched, ERR_SHUTTING_DOWN, "shuts down");
+    check_refused(batched, ERR_SHUTTING_DOWN, "shutting down");
     for (int i = 0; i < 4; i++) {
         CHECK_EQ(read[i]->answers, 1);
         CHECK_EQ(read[i]->answer.code, ERR_SHUTTING_DOWN);
