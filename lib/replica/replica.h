@@ -126,10 +126,8 @@ struct snapshot_cut {
 
 struct replica_io {
     void *self;
-    void (*persist)(
-        void *self,
-        /* Performs a disk write, and frees `w` with mem_free. Completed by replica_persisted. */
-        struct replica_write *w);
+    /* Performs a disk write, and frees `w` with mem_free. Completed by replica_persisted. */
+    void (*persist)(void *self, struct replica_write *w);
     /* Applies entries in order. The receiver gets one reference to each entry, but only borrows
      * the array. Completed by replica_applied. */
     void (*apply)(void *self, struct entry **entries, size_t count);
