@@ -1,5 +1,5 @@
 /*
- * Entries: reference counts, checksums, and the run of bytes in which an append carries them.
+ * Log entries: reference counting, checksums, and the encoding in which an append carries them.
  *
  *     run = { index u64, term u64, kind u8, crc u32, size u32, data }…      little endian
  */
@@ -17,7 +17,7 @@
 enum { ENTRY_HEAD_BYTES = 8 + 8 + 1 + 4 + 4 };
 
 _Static_assert(RAFT_NORMAL == 0 && RAFT_NOOP == 1 && RAFT_CONFIGURATION == 2,
-               "kinds are on disk and on the wire");
+               "the values of entry kinds are stored and sent, and must not change");
 
 struct entry *entry_alloc(enum raft_entry_kind kind, size_t size)
 {
@@ -48,8 +48,8 @@ void entry_seal(struct entry *e)
     e->crc = crc32c(0, e->data, e->size);
 }
 
-/* Payload first: what was sealed at the proposal goes on in the entry's CRC, and is never computed
- * anew. */
+/* The payload comes first in the CRC, so that the value computed at the proposal is extended
+ * with the index and term, and never has to be recomputed. */
 static uint32_t crc_of_place(uint32_t payload, enum raft_entry_kind kind, raft_index index,
                              raft_term term, uint32_t size)
 {
@@ -106,7 +106,8 @@ struct entry *entry_restore(enum raft_entry_kind kind, raft_index index, raft_te
     }
     uint32_t found = crc_of_place(crc32c(0, data, size), kind, index, term, (uint32_t)size);
     if (found != crc) {
-        err_set(err, ERR_CORRUPT, "entry %" PRIu64 ": checksum %08" PRIx32 ", stored is %08" PRIx32,
+        err_set(err, ERR_CORRUPT,
+                "entry %" PRIu64 ": checksum mismatch: computed %08" PRIx32 ", stored %08" PRIx32,
                 index, found, crc);
         return NULL;
     }
@@ -150,7 +151,7 @@ int entries_encode(struct buf *out, struct entry *const *entries, size_t count)
     return 0;
 }
 
-/* How many entries the run has, by its heads alone; 0 also for a run that is cut. */
+/* Counts the encoded entries by their headers alone. Returns 0 if the input is truncated. */
 static size_t entries_count(struct slice in)
 {
     size_t count = 0;
@@ -172,7 +173,8 @@ int entries_decode(struct slice in, raft_index first, struct entry ***entries, s
 {
     size_t want = entries_count(in);
     if (want == 0 && in.len > 0)
-        return err_set(err, ERR_CORRUPT, "run of entries from %" PRIu64 ": cut short", first);
+        return err_set(err, ERR_CORRUPT, "encoded entries from index %" PRIu64 " are truncated",
+                       first);
     struct entry **found = want > 0 ? mem_calloc(want, sizeof(*found)) : NULL;
     size_t done = 0;
     int code = 0;
@@ -188,8 +190,8 @@ int entries_decode(struct slice in, raft_index first, struct entry ***entries, s
         ASSERT(!r.failed); /* counted above */
         if (index != first + done || term < term_before) {
             code = err_set(err, ERR_CORRUPT,
-                           "entry (%" PRIu64 ",%" PRIu64 ") where index %" PRIu64
-                           " and a term from %" PRIu64 " on belongs",
+                           "entry has index %" PRIu64 " and term %" PRIu64
+                           "; expected index %" PRIu64 " and a term of at least %" PRIu64,
                            index, term, first + done, term_before);
             goto out;
         }

@@ -1,4 +1,4 @@
-/* Client sessions: look-up, judgement of sequence numbers, eviction and expiry. */
+/* Client sessions: lookup, checking of sequence numbers, eviction and expiry. */
 #include <bsd/sys/endian.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,7 +11,8 @@
 
 enum { SESSIONS_EXPECTED = 256 };
 
-_Static_assert(offsetof(struct live_session, link) == 0, "a link is its session");
+_Static_assert(offsetof(struct live_session, link) == 0,
+               "the link is the first field of a session");
 
 void sessions_init(struct session_table *t, size_t max, uint64_t ttl_ms)
 {
@@ -43,7 +44,7 @@ void sessions_release(struct session_table *t)
     t->count = 0;
 }
 
-/* Gone ones too. */
+/* Also finds sessions that are marked as gone. */
 static struct live_session *find_any(const struct session_table *t, struct slice client,
                                      uint64_t hash)
 {
@@ -92,7 +93,7 @@ static void remove_session(struct session_table *t, struct memtable *m, struct l
     note(m, live);
 }
 
-/* A session that is not there yet, or only as gone; the last of `used`. */
+/* Adds a session that does not exist or is marked as gone, at the end of `used`. */
 static struct live_session *add_session(struct session_table *t, const char *client)
 {
     struct slice id = slice_str(client);
@@ -156,13 +157,13 @@ struct digest session_digest(const struct session *s)
     const uint64_t numbers[] = {
         s->seq,     s->fingerprint, (uint64_t)s->status, s->existed, s->version, s->timestamp_ms,
         s->used_ms, s->used_index,  client.hi,           client.lo,  batch.hi,   batch.lo};
-    _Static_assert(sizeof(all) == sizeof(numbers), "all are in it");
+    _Static_assert(sizeof(all) == sizeof(numbers), "the buffer holds all fields");
     for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
         le64enc(all + 8 * i, numbers[i]);
     return digest_bytes(all, sizeof(all), 2);
 }
 
-/* Those used since the last time are the last ones of the list. */
+/* The sessions used since the last update are at the end of the list, so only they are visited. */
 static void digest_update(struct session_table *t)
 {
     struct live_session *live = TAILQ_LAST(&t->used, session_list);

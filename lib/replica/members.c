@@ -1,6 +1,4 @@
-/*
- * Who the members are and where they live; changes of members and of leadership.
- */
+/* The members and their addresses, membership changes, and leadership transfers. */
 #include <string.h>
 
 #include "lib/base/check.h"
@@ -8,9 +6,10 @@
 
 /* ---- addresses ---- */
 
-/* The core knows who is a member, and the replica keeps with each configuration of the core the
- * addresses that its entry has: a member may have moved in between, and the log may be cut, and so
- * a membership written down, at each of them. */
+/* The core knows only the ids of members. For each of its configurations, the replica keeps the
+ * addresses from that configuration's entry. One set of addresses would not do: a member may
+ * move between two configurations, and compaction may have to record the membership as of any of
+ * them. */
 static struct membership *known_at(struct replica *replica, raft_index index)
 {
     for (uint32_t i = 0; i < replica->known_count; i++)
@@ -25,7 +24,8 @@ static bool core_has(const struct replica *replica, raft_index index)
     return at && at->index == index;
 }
 
-/* That of an entry which is gone, or of a configuration that the core has dropped. */
+/* Returns a slot for the membership at `index`. It reuses the slot of a truncated entry, or of a
+ * configuration that the core has dropped, if there is one. */
 static struct membership *place_for(struct replica *replica, raft_index index)
 {
     struct membership *m = known_at(replica, index);
@@ -51,7 +51,8 @@ void replica_members_only(struct replica *replica, const struct membership *m)
     replica->known_count = 1;
 }
 
-/* As in the configuration before it, but for the one who comes or has moved. */
+/* Records the membership of a configuration that the core has created. Its addresses are those
+ * of the previous configuration, except for the member that is added or has moved. */
 static void know_made(struct replica *replica, const struct raft_configuration *made)
 {
     const struct raft_configuration *before = raft_configuration_at(replica->raft, made->index - 1);
@@ -86,7 +87,7 @@ void replica_members_written(struct replica *replica, const struct raft_update *
             know_made(replica, u->made[i].configuration);
 }
 
-/* Whoever has gone is still known by name for some time. */
+/* A removed member is still found for as long as an older configuration is remembered. */
 const struct member_address *replica_address(const struct replica *replica, raft_id id)
 {
     const struct member_address *a = membership_by_id(&replica->membership, id);
@@ -121,7 +122,8 @@ bool replica_single_voter(const struct replica *replica)
     return voters == 1 && raft_configuration_is_voter(latest, raft_self(replica->raft));
 }
 
-/* A vote in any configuration, committed or not, is only given to who was a member before. */
+/* A voter in any configuration, committed or not, is not left out, because only an existing
+ * member can be made a voter. */
 bool replica_left_out(const struct replica *replica)
 {
     raft_id self = raft_self(replica->raft);
@@ -150,17 +152,18 @@ static int check_address(const struct replica *replica, const struct member_addr
         const struct member_address *other = &replica->membership.addresses[i];
         if (other->id == a->id) {
             if (strcmp(other->name, a->name) != 0 || strcmp(other->url, a->url) != 0) {
-                return err_set(err, ERR_BAD_REQUEST, "this member is %s at %s already", other->name,
+                return err_set(err, ERR_BAD_REQUEST,
+                               "this node is already a member, named %s, at %s", other->name,
                                other->url);
             }
             *there = true;
         } else if (other->id != replaced && strcmp(other->name, a->name) == 0) {
             return err_set(err, ERR_BAD_REQUEST,
-                           "the name %s is taken by another member; a node that lost its data "
-                           "comes back with member replace",
+                           "the name %s is taken by another member; if this node lost its data, "
+                           "use member replace instead",
                            a->name);
         } else if (other->id != replaced && strcmp(other->url, a->url) == 0) {
-            return err_set(err, ERR_BAD_REQUEST, "%s is the address of member %s", a->url,
+            return err_set(err, ERR_BAD_REQUEST, "%s is already the address of member %s", a->url,
                            other->name);
         }
     }
@@ -174,16 +177,16 @@ int replica_change(struct replica *replica, const struct raft_change *change,
     bool there;
     int code;
     if (raft_state(replica->raft) != RAFT_LEADER)
-        return err_set(err, ERR_NO_LEADER, "this node does not lead");
+        return err_set(err, ERR_NO_LEADER, "this node is not the leader");
     if (replica->shutting_down)
-        return err_set(err, ERR_SHUTTING_DOWN, "this node shuts down");
+        return err_set(err, ERR_SHUTTING_DOWN, "this node is shutting down");
     if (address && change->kind != RAFT_MOVE) {
         code = check_address(replica, address, change->kind == RAFT_REPLACE ? change->id : 0,
                              &there, err);
         if (code != 0)
             return code;
         if (there && change->kind == RAFT_ADD_LEARNER)
-            return 0; /* the same member again: the same answer */
+            return 0; /* adding the same member again is idempotent */
     }
     replica->newcomer = address;
     code = replica_step(replica, &event, NULL, 0);
@@ -192,17 +195,18 @@ int replica_change(struct replica *replica, const struct raft_change *change,
     case 0: return 0;
     case ERR_CONFLICT:
         return err_set(err, code,
-                       "a membership change runs, or this one was made for another "
-                       "configuration; try again when it is done");
+                       "another membership change is in progress, or this one does not fit the "
+                       "current configuration; check the members and try again");
     case ERR_NOT_FOUND: return err_set(err, code, "no such member");
     case ERR_AGAIN:
         return err_set(err, ERR_NO_LEADER,
-                       "the leader is not ready yet: its first entry is not committed");
+                       "the leader cannot change the members yet: its first entry is not "
+                       "committed, or it is transferring leadership; try again");
     case ERR_BAD_REQUEST:
-    case ERR_OVERLOADED: /* there is no place for another member */
+    case ERR_OVERLOADED: /* the configuration is full */
         return err_set(err, ERR_BAD_REQUEST,
-                       "this change is not possible: the last voter stays, and a "
-                       "cluster has at most %d members",
+                       "this change is not possible: a cluster must keep at least one voter, and "
+                       "can have at most %d members",
                        RAFT_MEMBERS_MAX);
     default: return err_set(err, code, "the change was refused: %s", err_name(code));
     }
@@ -215,9 +219,12 @@ int replica_transfer(struct replica *replica, raft_id to, uint64_t now_us, struc
     switch (code) {
     case 0: return 0;
     case ERR_NOT_FOUND:
-        return err_set(err, code, "no such voter, or no other voter to hand leadership to");
+        return err_set(err, code,
+                       "leadership cannot be transferred: there is no such member, or no other "
+                       "voter responds");
     case ERR_AGAIN:
-    case ERR_CONFLICT: return err_set(err, ERR_CONFLICT, "a transfer or a change runs already");
+    case ERR_CONFLICT:
+        return err_set(err, ERR_CONFLICT, "a leadership transfer is already in progress");
     default: return err_set(err, code, "leadership cannot be transferred: %s", err_name(code));
     }
 }
