@@ -1,4 +1,4 @@
-/* Reading and proving a backup; see backup.h. */
+/* Reading and verifying a backup; see backup.h. */
 #include "lib/store/backup.h"
 
 #include <errno.h>
@@ -26,8 +26,9 @@ static int header_read(const char *path, struct backup_header *out, struct err *
     return code ? code : backup_header_read(path, page, len, out, err);
 }
 
-/* A file in WAL mode belongs to a node that runs or was killed, and may lack its newest rows. A copy
- * made by SQLite inherits the mode, but has those rows, unless it has a WAL of its own by now. */
+/* A file in WAL mode belongs to a running or killed node, and may lack its newest rows. A copy
+ * made by SQLite inherits the mode but has those rows, so it is accepted unless it has acquired
+ * a WAL of its own. */
 static int refuse_wal(const char *path, const struct backup_header *header, struct err *err)
 {
     char wal[PATH_MAX + sizeof("-wal")];
@@ -95,7 +96,7 @@ static int head_read(sqlite3 *db, struct kv_head *head, struct err *err)
     return code;
 }
 
-/* This also covers pages that SQLite has no use for. */
+/* Checks every page's checksum, including those of free pages, which SQLite never reads. */
 static int pages_prove(sqlite3 *db, const char *path, struct err *err)
 {
     uint64_t wrong = 0;
@@ -131,9 +132,10 @@ int backup_prove(const char *path, struct backup_facts *out, struct err *err)
     return look(path, true, out, err);
 }
 
-/* ---- where none may stand ---- */
+/* ---- names that a backup must not have ---- */
 
-/* ERR_USAGE if it is there. A path that leads nowhere is named by whoever opens it. */
+/* Returns ERR_USAGE if the file named by the first `len` bytes of `path`, followed by `end`,
+ * exists. An invalid path is not reported here, but by the code that opens it. */
 static int refuse_beside(const char *path, size_t len, const char *end, const char *why,
                          struct err *err)
 {
@@ -148,7 +150,8 @@ static int refuse_beside(const char *path, size_t len, const char *end, const ch
     return err_errno(err, ERR_IO, errno, "%s: cannot stat", other);
 }
 
-/* Contents do not tell: the state of a stopped node is a backup, too. */
+/* The decision is made by name, because the state file of a stopped node is itself a valid
+ * backup. */
 int backup_refuse_name(const char *path, struct err *err)
 {
     const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;

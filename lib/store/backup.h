@@ -1,6 +1,9 @@
 /*
- * A backup: the state as of one index in one file, a kv.N.db without a WAL (kv_store.h), under
- * whatever name. sqlite3 reads it; what writes to it breaks the checksums of its pages.
+ * Reading, verifying and serving backups.
+ *
+ * A backup is a single file that holds the replicated state as of one log index. It has the
+ * format of a state file (kv.N.db, see kv_store.h) without a WAL, and may have any name. The
+ * sqlite3 shell can read it, but a program that writes to it invalidates its page checksums.
  */
 #ifndef RAFTKV_STORE_BACKUP_H
 #define RAFTKV_STORE_BACKUP_H
@@ -12,7 +15,7 @@
 #include "lib/base/hash.h"
 #include "lib/store/kv_store.h"
 
-/* What it says of itself. */
+/* The metadata of a backup, as recorded in the file. */
 struct backup_facts {
     uint64_t bytes;
     struct digest cluster_id;
@@ -21,48 +24,57 @@ struct backup_facts {
     struct membership membership;
     struct digest digest; /* of all rows */
     uint64_t keys;
-    /* SQLite has copied it (.backup, VACUUM INTO), which does not keep the checksums of pages valid.
-     * It is verified by its structure, digest and CRCs, as a node verifies such a file. */
+    /* True if the file is a copy made by SQLite (.backup, VACUUM INTO). Such a copy has invalid
+     * page checksums, so it is verified by its structure, digest and CRCs, as a node would
+     * verify it. */
     bool sqlite_copy;
 };
 
-/* Of the file, only what is needed for that is looked at. ERR_NOT_FOUND, ERR_IO, ERR_CORRUPT. */
+/* Reads the metadata of a backup without verifying the rest of the file. Errors: ERR_NOT_FOUND,
+ * ERR_IO, ERR_CORRUPT. */
 int backup_read(const char *path, struct backup_facts *out, struct err *err);
-/* Reads all of it: each byte counts. ERR_CORRUPT says what is wrong. Nothing is written, nor made
- * beside it. */
+/* Reads and verifies every byte of a backup. On ERR_CORRUPT the message describes the damage.
+ * This neither writes to the file nor creates files beside it. */
 int backup_prove(const char *path, struct backup_facts *out, struct err *err);
 
 /* Whether the backup has to be unpacked before it can be read: `path` is "-" for standard input, a
  * pipe, or a compressed file. Nothing is consumed from a pipe. */
 bool backup_is_stream(const char *path);
-/* The path, or "standard input"; for messages. */
+/* Returns the name to use in messages: the path, or "standard input". */
 const char *backup_input_name(const char *path);
-/* backup_prove for such a path. It is unpacked into the existing directory `scratch`, which the
- * caller erases. ERR_USAGE: it is in a form that is not read; the message says how to unpack it.
- * ERR_DISK_FULL: it does not fit. */
+/* Like backup_prove, for a path for which backup_is_stream is true. The backup is unpacked into
+ * the existing directory `scratch`, which the caller deletes afterwards. Returns ERR_USAGE for
+ * an unsupported format, with a message that says how to unpack it, and ERR_DISK_FULL if the
+ * unpacked backup does not fit. */
 int backup_prove_stream(const char *path, const char *scratch, struct backup_facts *out,
                         struct err *err);
 
-/* ERR_USAGE: a backup of that name would replace a node's file, or be taken for one. */
+/* Returns ERR_USAGE if a backup at this path would replace a file of a node, or be mistaken for
+ * one. */
 int backup_refuse_name(const char *path, struct err *err);
 
 /*
- * The state of a node as a backup, without a copy. A checkpoint moves all into the file, and a read
- * transaction keeps later ones from touching it: until the source is closed, flushes stay in the WAL.
- * Opened on the writer's thread, then used by one thread at a time.
+ * A backup source serves a running node's state file as a backup, without copying it. Opening
+ * the source checkpoints the whole WAL into the file and starts a read transaction. That
+ * transaction keeps later checkpoints from changing the file, so flushes stay in the WAL until
+ * the source is closed.
+ *
+ * A source is opened on the writer's thread. After that, one thread at a time may use it.
  */
 struct backup_source;
-/* ERR_AGAIN: an older reader is in the way. Else the errors of kv_writer_checkpoint. */
+/* Returns ERR_AGAIN if an older read transaction blocks the checkpoint. Other errors are those
+ * of kv_writer_checkpoint. */
 int backup_source_open(struct data_dir *dir, uint64_t generation, struct kv_writer *w,
                        struct backup_source **out, raft_index *index, struct err *err);
 uint64_t backup_source_bytes(const struct backup_source *s);
-/* Within its bytes. Damage is passed on, for backup_prove to find. */
+/* Reads a range, which must lie within backup_source_bytes. Checksums are not checked here: the
+ * receiver detects corruption with backup_prove. */
 int backup_source_read(struct backup_source *s, uint64_t offset, uint8_t *out, size_t len,
                        struct err *err);
-/* Reads all of it, to describe it as a snapshot. `cancelled` set by another thread: ERR_AGAIN.
- * ERR_CORRUPT names a page whose checksum is wrong. */
+/* Reads the whole source and fills in `info`, so that it can be sent as a snapshot. Returns
+ * ERR_AGAIN if another thread sets `cancelled`, and ERR_CORRUPT if a page has a wrong checksum. */
 int snapshot_describe(struct backup_source *s, const volatile bool *cancelled,
                       struct snapshot_info *info, struct err *err);
-void backup_source_close(struct backup_source *s); /* NULL is fine */
+void backup_source_close(struct backup_source *s); /* accepts NULL */
 
 #endif

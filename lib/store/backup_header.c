@@ -1,8 +1,9 @@
 /*
- * The first page of a backup: how long the file is, and whether SQLite has copied it.
+ * Parses the first page of a backup, which gives the file's length and shows whether the file is
+ * a copy made by SQLite.
  *
- * A copy made by SQLite (.backup, VACUUM INTO) has a new header, so the checksum of its first page
- * is wrong. Such a copy must be accepted, but a backup with a damaged first page must not.
+ * A copy made by SQLite (.backup, VACUUM INTO) has a new header, so the checksum of its first
+ * page is wrong. Such a copy must be accepted, but a backup with a damaged first page must not.
  * The fields are described in https://www.sqlite.org/fileformat2.html#the_database_header
  */
 #include <inttypes.h>
@@ -18,7 +19,7 @@ enum {
     AT_SCHEMA_COOKIE = 40,
     AT_VALID_FOR = 92,
     AT_CELLS_START = 105, /* two bytes: where the schema's rows begin, after the unused space */
-    HEADERS_BYTES = 114,  /* of the file and of the page, and the pointers to those three rows */
+    HEADERS_BYTES = 114,  /* file header, page header and pointers to the three schema rows */
     WRITE_VERSION_WAL = 2,
 };
 

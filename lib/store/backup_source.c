@@ -1,4 +1,7 @@
-/* The file of a state that serves, held still; see backup.h. */
+/*
+ * Serves a running node's state file as a backup, while a read transaction keeps the file
+ * unchanged; see backup.h.
+ */
 #include <inttypes.h>
 #include <string.h>
 
@@ -49,7 +52,7 @@ int backup_source_read(struct backup_source *s, uint64_t offset, uint8_t *out, s
     if (code || offset >= PAGE_BYTES)
         return code;
     code = page_sum_read_raw(s->db, 0, first, sizeof(first), err);
-    if (code == 0 && page_sum_is_right(first, 1)) { /* else it must stay wrong */
+    if (code == 0 && page_sum_is_right(first, 1)) { /* a bad checksum must stay bad */
         kv_page_without_wal(first);
         memcpy(out, first + offset, len < PAGE_BYTES - offset ? len : PAGE_BYTES - offset);
     }

@@ -23,15 +23,15 @@
 enum {
     BLOCK_BYTES = 64 * PAGE_BYTES,
     MAGIC_BYTES = 6,
-    WRITER_WAIT_MS = 2000, /* for a process to open a named pipe for writing */
+    WRITER_WAIT_MS = 2000, /* how long to wait for a writer to open a named pipe */
 };
 
 struct backup_stream {
     const char *name; /* for messages */
     bool named_pipe;
-    gzFile in; /* zlib passes on unchanged what is not gzipped */
+    gzFile in; /* zlib passes data through unchanged if it is not gzipped */
     struct backup_header header;
-    size_t len; /* of the bytes in `block` */
+    size_t len; /* number of bytes in `block` */
     uint8_t block[BLOCK_BYTES];
 };
 
@@ -40,7 +40,7 @@ struct backup_stream {
 static const struct compression {
     const char *magic, *name, *command;
 } compressions[] = {
-    {"\x1f\x8b", "gzip", "gzip -dc"}, /* named only if a second layer is inside the first */
+    {"\x1f\x8b", "gzip", "gzip -dc"}, /* reported only for a file that was gzipped twice */
     {"\x28\xb5\x2f\xfd", "zstd", "zstd -dc"},
     {"\xfd\x37\x7a\x58\x5a", "xz", "xz -dc"},
     {"BZh", "bzip2", "bzip2 -dc"},

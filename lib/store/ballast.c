@@ -1,7 +1,8 @@
 /*
- * A file that only takes room, for a full disk: a start may have to let its databases grow by what
- * their WALs have, and who is to lead must write a term first. Where raft.db is a link, its disk
- * has one too.
+ * The ballast file reserves disk space that can be released when the disk is full. That space
+ * may be needed at startup, when the databases grow by the contents of their WALs, and in an
+ * election, because a node must write a new term before it can lead. If raft.db is a symbolic
+ * link, its disk gets a second ballast file.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -13,7 +14,8 @@
 
 static const char name[] = BALLAST_NAME;
 
-/* mem_free; NULL: raft.db is no link. */
+/* Returns the path of the second ballast file (free it with mem_free), or NULL if raft.db is not
+ * a link. */
 static char *beside_log(const struct data_dir *d)
 {
     struct stat st;

@@ -1,4 +1,4 @@
-/* The data directory: its lock, and what is done to names in it. */
+/* The data directory: its lock, free space, operations on names, and I/O on plain files. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -23,7 +23,7 @@
 #include "lib/store/store_internal.h"
 #include "lib/store/write_pace.h"
 
-/* A quota that is used up is a full disk. */
+/* An exhausted quota is treated as a full disk. */
 static int code_of(int errnum)
 {
     return errnum == ENOSPC || errnum == EDQUOT ? ERR_DISK_FULL : ERR_IO;
@@ -48,8 +48,8 @@ static int parent_sync(const char *path, struct err *err)
     return code;
 }
 
-/* Who made a directory for his group, and for nobody else, wants it to read what comes later too.
- * Some file systems have no modes: then there is nothing to be done. */
+/* If the directory is readable by its group and closed to others, its owner evidently wants the
+ * group to read new files too. Failure is ignored, because some file systems have no modes. */
 void data_dir_share_new(const struct data_dir *d, int fd)
 {
     enum { GROUP_READS = 0050, OTHERS = 0007 };
@@ -126,7 +126,8 @@ void data_dir_close(struct data_dir *d)
 {
     if (!d)
         return;
-    /* The lock goes with its descriptor; the file stays, since removing it would race. */
+    /* Closing the descriptor releases the lock. The file stays, because removing it would race
+     * with another process that is locking it. */
     if (d->lock_fd >= 0)
         close(d->lock_fd);
     if (d->fd >= 0)
@@ -145,14 +146,15 @@ void data_dir_log_deletions(struct data_dir *d)
     d->logs_deletions = true;
 }
 
-/* What a quota leaves to `id`: statvfs knows only those of whole directories. */
+/* Returns the bytes left in the quota of user or group `id`. statvfs reflects only directory
+ * quotas. */
 static uint64_t quota_left(int fd, int type, unsigned id)
 {
     enum { BLOCK_BYTES = 1024 };
     struct dqblk q;
     if (syscall(SYS_quotactl_fd, fd, QCMD((unsigned)Q_GETQUOTA, type), id, &q) != 0 ||
         q.dqb_bhardlimit == 0)
-        return UINT64_MAX; /* there is none */
+        return UINT64_MAX; /* no quota */
     uint64_t limit = q.dqb_bhardlimit * BLOCK_BYTES;
     return limit > q.dqb_curspace ? limit - q.dqb_curspace : 0;
 }
@@ -164,13 +166,15 @@ static uint64_t quotas_left(int fd)
     return user < group ? user : group;
 }
 
-/* A filter of system calls may kill who asks, so a child goes first. It names no file, and so waits for no disk. */
+/* A seccomp filter may kill a process that queries quotas, so a child process tries the call
+ * first. The child passes an invalid descriptor, and therefore never waits for a disk. */
 static bool survives_asking(void)
 {
     int status = -1;
     if (prctl(PR_GET_SECCOMP) == 0)
         return true;
-    signal(SIGCHLD, SIG_DFL); /* inherited as ignored, it would hide how the child ends */
+    /* If SIGCHLD was inherited as ignored, the child's exit status would be lost. */
+    signal(SIGCHLD, SIG_DFL);
     pid_t child = fork();
     if (child == 0) {
         prctl(PR_SET_DUMPABLE, 0UL);
@@ -188,7 +192,7 @@ void data_dir_ask_quota(struct data_dir *d)
         d->quota_call = survives_asking() ? QUOTA_SAFE : QUOTA_DEADLY;
     if (d->quota_call == QUOTA_DEADLY)
         return;
-    /* To close any other kind of descriptor takes SQLite's locks away. */
+    /* Use O_PATH, because closing any other kind of descriptor would release SQLite's locks. */
     int log_fd = openat(d->fd, "raft.db", O_PATH | O_CLOEXEC);
     atomic_store(&d->quota_left, quotas_left(d->fd));
     if (log_fd >= 0) {
@@ -347,7 +351,8 @@ uint64_t data_dir_file_bytes(const struct data_dir *d, const char *name)
     return fstatat(d->fd, name, &st, 0) == 0 ? (uint64_t)st.st_size : 0;
 }
 
-/* "kv.7.db-wal" -> 7, "-wal". What is no name of ours may be a user's copy, and is left alone. */
+/* Parses "kv.7.db-wal" into 7 and "-wal". Names that a node would not use are rejected, because
+ * they may be a user's copies, which must be left alone. */
 bool kv_file_parse(const char *name, uint64_t *generation, const char **suffix)
 {
     static const char *const suffixes[] = {"", "-wal", "-shm", "-journal"};

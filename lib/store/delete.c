@@ -1,9 +1,9 @@
 /*
- * Deleting, for files that may have gigabytes.
+ * Deletes files that may be gigabytes in size.
  *
- * The file system frees all blocks of a file in one go, a quarter of a second for each gigabyte,
- * and a sync of raft.db waits until that is over. So a large file is cut from its end in steps
- * first.
+ * The file system frees all blocks of a file at once, which takes a quarter of a second per
+ * gigabyte, and a sync of raft.db has to wait for that. A large file is therefore truncated in
+ * steps before it is unlinked.
  */
 #include <fcntl.h>
 #include <string.h>
@@ -16,7 +16,7 @@
 
 enum { SMALL_BYTES = 32 << 20, STEP_BYTES = 4 << 20 };
 
-/* As long as the step before it took: others need the disk too. */
+/* Pauses for as long as the last step took, to leave the disk to other users. */
 static void rest(uint64_t since_us)
 {
     uint64_t us = clock_now_us() - since_us;
@@ -40,7 +40,7 @@ int store_empty(struct plain_file *f, const volatile bool *cancelled, struct err
     return code;
 }
 
-/* One that has another name elsewhere is somebody's copy, and stays whole under that. */
+/* A file with another hard link is a user's copy, so it must not be truncated. */
 static bool is_ours_alone(const struct data_dir *dir, const char *name)
 {
     struct stat st;
@@ -48,7 +48,7 @@ static bool is_ours_alone(const struct data_dir *dir, const char *name)
            st.st_nlink == 1;
 }
 
-/* What is half cut must not stand there under a name that means something. */
+/* A large file is renamed first, so that a partly truncated file never has a meaningful name. */
 int store_delete(struct data_dir *dir, const char *name, const volatile bool *cancelled,
                  struct err *err)
 {

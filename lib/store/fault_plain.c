@@ -1,4 +1,7 @@
-/* Files outside of SQLite, and directories: the same rules, and what is needed to undo. */
+/*
+ * Applies the fault rules to directories and to files accessed without SQLite. In test builds it
+ * also records how to undo each change.
+ */
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>

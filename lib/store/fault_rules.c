@@ -1,4 +1,4 @@
-/* What the fault VFS is told to do, and who waits for it. */
+/* The rules of the fault VFS, and the delays and stalls that they cause. */
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -9,17 +9,17 @@
 #include "lib/store/fault_internal.h"
 #include "lib/store/store_internal.h"
 
-enum { LOOK_MS = 2 }; /* a memory wants to look so often while a call waits */
+enum { LOOK_MS = 2 }; /* how often a waiting call reloads the rules in test builds */
 
 static struct {
     pthread_mutex_t mutex;
     pthread_cond_t changed;
     struct fault_rule list[FAULT_RULES_MAX];
     size_t count;
-    atomic_bool some; /* there are rules: looked at without the mutex */
-    uint64_t number;  /* goes up with every change */
+    atomic_bool some; /* whether any rules exist; read without the mutex */
+    uint64_t number;  /* incremented with every change */
     uint64_t calls[FAULT_OPERATIONS];
-    const struct fault_memory *const memory; /* NULL: not a build for tests */
+    const struct fault_memory *const memory; /* NULL except in test builds */
 } rules = {
     .mutex = PTHREAD_MUTEX_INITIALIZER,
     .changed = PTHREAD_COND_INITIALIZER,
@@ -125,7 +125,7 @@ bool fault_rules_full(void)
 static struct timespec now(void)
 {
     struct timespec t;
-    clock_gettime(CLOCK_REALTIME, &t); /* what a condition variable waits by */
+    clock_gettime(CLOCK_REALTIME, &t); /* the clock that condition variables use */
     return t;
 }
 
@@ -145,7 +145,7 @@ static bool earlier(struct timespec a, struct timespec b)
     return a.tv_sec < b.tv_sec || (a.tv_sec == b.tv_sec && a.tv_nsec < b.tv_nsec);
 }
 
-/* Until the rules change, or `until` (NULL: for ever) is there. */
+/* Waits until the rules change or the time `until` is reached. NULL means no time limit. */
 static void wait_for_change(const struct timespec *until)
 {
     uint64_t number = rules.number;
@@ -210,7 +210,8 @@ static void delay(const char *name, enum fault_operation operation)
     }
 }
 
-/* With the mutex held, which a wait gives up. */
+/* Returns the errno for this call, or 0. The caller holds the mutex, which is released while
+ * waiting. */
 static int decide(const char *name, enum fault_operation operation)
 {
     const struct fault_rule *hit;

@@ -1,7 +1,9 @@
 /*
- * The fault VFS: SQLite's files, each call of which asks the rules first (fault_rules.c).
+ * The fault VFS for SQLite's files. Each call consults the rules (fault_rules.c) before it is
+ * forwarded.
  *
- * It is two VFS, over `unix` (the default) and over `unix-excl`.
+ * Two VFSes are registered: one over `unix`, which becomes the default, and one over
+ * `unix-excl`.
  */
 #include "lib/store/fault_vfs.h"
 
@@ -41,8 +43,8 @@ const char *store_vfs_shared(void)
 
 struct fault_file {
     struct wrapped_file file;
-    char *path;     /* NULL: a temporary file without a name */
-    bool syncs_dir; /* SQLite's VFS syncs the directory with its first sync, and with no other */
+    char *path;     /* NULL for an unnamed temporary file */
+    bool syncs_dir; /* SQLite's VFS also syncs the directory, at the file's first sync only */
 };
 
 static struct fault_file *of(sqlite3_file *file)
@@ -50,8 +52,8 @@ static struct fault_file *of(sqlite3_file *file)
     return (struct fault_file *)(void *)file;
 }
 
-/* The file's own answer to an errno; SQLITE_OK for 0. Temporary files without a name do as they
- * like. */
+/* Applies the rules, and returns SQLITE_OK, SQLITE_FULL or `on_error`. Unnamed temporary files
+ * are exempt from the rules. */
 static int begin(const struct fault_file *f, enum fault_operation operation, int on_error)
 {
     int errnum = f->path ? fault_rules_begin(f->path, operation) : 0;
@@ -130,7 +132,7 @@ static int file_sync(sqlite3_file *file, int flags)
     struct fault_file *f = of(file);
     const struct fault_memory *memory = fault_memory();
     int code = begin(f, FAULT_SYNC, SQLITE_IOERR_FSYNC);
-    if (code == SQLITE_OK && !memory) /* else what is durable is what the memory takes for it */
+    if (code == SQLITE_OK && !memory) /* test builds only simulate durability */
         code = f->file.real->pMethods->xSync(f->file.real, flags);
     if (code == SQLITE_OK && memory && f->path) {
         memory->synced(f->path);

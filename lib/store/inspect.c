@@ -1,4 +1,4 @@
-/* Copying a data directory aside, and telling what is found in it. */
+/* Copies a data directory for inspection, and reports findings about it. */
 #include "lib/store/inspect.h"
 
 #include <errno.h>
@@ -18,7 +18,7 @@
 
 enum { COPY_SPARE_BYTES = 16 << 20 };
 
-/* ---- what belongs to a node ---- */
+/* ---- the files of a node ---- */
 
 raft_index inspect_snapshot_index(const char *name)
 {
@@ -34,7 +34,7 @@ raft_index inspect_snapshot_index(const char *name)
     return errno == 0 && strcmp(end, ".db") == 0 ? v : 0;
 }
 
-/* Not -shm: that is an index of the WAL in memory, and made anew. */
+/* The -shm file is excluded, because it is only an index of the WAL, which SQLite rebuilds. */
 static bool is_ours(const char *name)
 {
     static const char *const logs[] = {"raft.db", "raft.db-wal", "raft.db-journal"};
@@ -56,7 +56,7 @@ static bool is_database(const char *name)
            (kv_file_parse(name, &generation, &suffix) && *suffix == '\0');
 }
 
-/* ---- the directory as it stands: opened for reading, nothing made in it ---- */
+/* ---- the original directory, which is only read ---- */
 
 static int source_open(const char *path, struct data_dir *d, struct err *err)
 {
@@ -78,7 +78,7 @@ static void source_close(struct data_dir *d)
     mem_free(d->path);
 }
 
-/* Whoever runs a node here has made the lock file and has it. */
+/* Takes a shared lock. A running node has created the lock file and holds it exclusively. */
 static int source_lock(struct data_dir *d, struct err *err)
 {
     d->lock_fd = openat(d->fd, "lock", O_RDONLY | O_CLOEXEC | O_NONBLOCK);
@@ -140,7 +140,7 @@ static int count_bytes(void *argument, const char *name)
     return 0;
 }
 
-/* The WAL of a database that is a link stands where that leads to. */
+/* If a database is a symbolic link, its WAL is beside the link's target. */
 static int copy_linked_wal(struct copying *c, const char *name)
 {
     struct stat st;
@@ -158,7 +158,8 @@ static int copy_linked_wal(struct copying *c, const char *name)
     snprintf(copy, sizeof(copy), "%s-wal", name);
     if (code == 0)
         code = file_stat(c->from->fd, wal, 0, &st, c->err);
-    if (code == 0 && S_ISREG(st.st_mode)) /* also an empty one, which differs from none */
+    /* An empty WAL is copied too, because it means something different from a missing one. */
+    if (code == 0 && S_ISREG(st.st_mode))
         code = plain_open(&in, c->from, wal, false, c->err);
     if (in.fd >= 0)
         code = plain_copy(&in, c->to, copy, c->err);
@@ -222,7 +223,8 @@ int data_dir_copy(const char *from, const char *to, struct data_dir **copy, stru
     int code = source_open(from, &source, err);
     if (code == 0)
         code = source_lock(&source, err);
-    /* Made here, since data_dir_open would sync it, and a copy need not last. */
+    /* Create the directory here, because data_dir_open would sync it, and the copy need not be
+     * durable. */
     if (code == 0 && mkdir(to, 0700) != 0 && errno != EEXIST)
         code = err_errno(err, ERR_IO, errno, "%s: cannot create", to);
     if (code == 0)
@@ -233,7 +235,7 @@ int data_dir_copy(const char *from, const char *to, struct data_dir **copy, stru
         code = space_check(&c, err);
     if (code == 0)
         code = data_dir_each(&source, copy_file, &c, err);
-    /* Without a lock file nobody was kept out. */
+    /* Without a lock file, nothing prevented a node from starting during the copy. */
     if (code == 0 && source.lock_fd < 0 && faccessat(source.fd, "lock", F_OK, 0) == 0)
         code = err_set(err, ERR_LOCKED, "%s: a node was started while it was copied", from);
     source_close(&source);
@@ -302,7 +304,7 @@ void inspect_tell(const struct inspection *in, enum finding kind, const char *fi
     in->sink.tell(in->sink.self, kind, line.text);
 }
 
-/* Texts begin with the path of the copy's file. */
+/* The message usually begins with a path in the copy, which the user does not know. */
 void inspect_tell_err(const struct inspection *in, enum finding kind, const struct err *err)
 {
     const char *copy = data_dir_path(in->copy), *rest = strstr(err->text, copy);
@@ -332,7 +334,7 @@ bool inspect_pages(const struct inspection *in, sqlite3 *db)
     int code = sq_prepare(db, sql, &st, &err);
     while (code == 0 && (code = sq_row(st, &err)) == 0) {
         const char *line = (const char *)sqlite3_column_text(st, 0);
-        /* Several in one text, after "*** in database main ***". */
+        /* One row may hold several lines, after the heading "*** in database main ***". */
         while (line && *line) {
             int len = (int)strcspn(line, "\n");
             if (strncmp(line, "***", 3) != 0 && strncmp(line, "ok", (size_t)len) != 0 &&

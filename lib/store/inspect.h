@@ -1,11 +1,11 @@
 /*
- * Looking at the files of a data directory that nobody uses: all that is wrong is told, not only
- * what is met first, and nothing is mended.
+ * Offline inspection of a data directory that no node is using. An inspection reports every
+ * problem that it finds instead of stopping at the first, and it repairs nothing.
  *
- * Opening a database takes its WAL in, so the files are copied aside first, and only the copy is
- * opened. The directory itself is neither written to nor created in; its lock is held while it is
- * copied (shared: two may look at a time, a node may not start), which a node's start is refused
- * for, and so is a copy of a directory that a node uses.
+ * Opening a database merges its WAL into it, so the files are copied first and only the copy is
+ * opened. Nothing is written or created in the original directory. A shared lock on the
+ * directory is held during the copy: several inspections may run at once, but a node cannot
+ * start meanwhile, and the directory of a running node cannot be copied.
  */
 #ifndef RAFTKV_STORE_INSPECT_H
 #define RAFTKV_STORE_INSPECT_H
@@ -21,45 +21,48 @@
 #include "lib/store/log_store.h"
 
 enum finding {
-    FINDING_FACT,  /* what there is */
-    FINDING_NOTE,  /* unusual, and as it may be: the torn end of a WAL, what a crash left behind */
-    FINDING_WRONG, /* must never be */
-    FINDING_UNKNOWN, /* something could not be looked at */
+    FINDING_FACT,    /* neutral information */
+    FINDING_NOTE,    /* unusual but legal, such as a torn WAL tail or files left by a crash */
+    FINDING_WRONG,   /* corruption, or a violated invariant */
+    FINDING_UNKNOWN, /* something could not be checked */
     FINDING_LOSS,    /* acknowledged writes are or may be missing: a clause for the result line */
 };
 
-/* Where findings go, a line without newline each, with the file first. */
+/* Receives findings. Each is one line without a newline, and begins with the file concerned. */
 struct finding_sink {
     void (*tell)(void *self, enum finding kind, const char *text);
     void *self;
 };
 
-/* A copy of a directory, and how its files are called in findings. */
+/* The copy of a directory that is being inspected, and the name to use for it in findings. */
 struct inspection {
     struct data_dir *copy;
     const char *shown; /* the path of the original, as the user named it; borrowed */
     struct finding_sink sink;
 };
 
-/* 0 if there is a raft.db or a kv.<generation>.db; ERR_NOT_FOUND names what is missing, ERR_IO what
- * cannot be read. */
+/* Returns 0 if the directory contains a raft.db or a kv.<generation>.db, ERR_NOT_FOUND if it
+ * does not exist or contains neither, and ERR_IO if it cannot be read. */
 int data_dir_recognise(const char *path, struct err *err);
 /*
- * Copies raft.db, kv.<generation>.db, with their -wal and -journal, and snapshot files, finished or
- * not, into the new directory `to`, and opens that (data_dir_close, then data_dir_erase).
- * ERR_LOCKED names the process that uses it, ERR_DISK_FULL how much room is wanted and there;
- * ERR_NOT_FOUND, ERR_IO. After an error `to` may be there and is to be erased.
+ * Copies raft.db and the state files, with their -wal and -journal files, and the finished
+ * snapshot files into the new directory `to`, and opens that directory. The caller releases it
+ * with data_dir_close and then data_dir_erase. After an error, `to` may exist and must be erased
+ * too.
+ *
+ * Errors: ERR_LOCKED (the message names the process that uses `from`), ERR_DISK_FULL (it gives
+ * the space needed and available), ERR_NOT_FOUND, ERR_IO.
  */
 int data_dir_copy(const char *from, const char *to, struct data_dir **copy, struct err *err);
-/* Copies a file of the state, or a snapshot, with its -wal if there is one, as that of
- * `generation`. ERR_NOT_FOUND, ERR_IO, ERR_DISK_FULL. */
+/* Copies a state file or a snapshot, with its -wal file if it has one, into `to` as
+ * kv.<generation>.db. Errors: ERR_NOT_FOUND, ERR_IO, ERR_DISK_FULL. */
 int state_file_copy(const char *from, struct data_dir *to, uint64_t generation, struct err *err);
-/* Deletes a directory and the files in it; missing is fine. */
+/* Deletes a directory and the files in it. A missing directory is not an error. */
 int data_dir_erase(const char *path, struct err *err);
 
 /* ---- raft.db ---- */
 
-/* The rows of meta that are whole. */
+/* Flags for the rows of table meta that could be read and are intact. */
 enum log_fact {
     LOG_HAS_MEMBER_ID = 1 << 0,
     LOG_HAS_NAME = 1 << 1,
@@ -72,27 +75,27 @@ enum log_fact {
 };
 
 struct log_facts {
-    unsigned has; /* of enum log_fact; 0 if raft.db could not be opened */
+    unsigned has; /* mask of enum log_fact; 0 if raft.db could not be opened */
     raft_id member_id;
     char name[LIMIT_NAME_BYTES + 1];
-    struct digest cluster_id; /* zero: none yet */
+    struct digest cluster_id; /* zero if the node is not in a cluster yet */
     struct raft_hard_state hard;
-    raft_index base; /* the log begins after it */
+    raft_index base; /* the log begins after this index */
     raft_term base_term;
     struct membership base_membership;
     uint64_t kv_generation;
-    raft_index last; /* of the entries without a gap after base */
-    uint64_t rows;   /* in the table, those that are not needed any more too */
-    bool whole;      /* every row could be read, in its place and with the right CRC */
-    bool lacks_wal;  /* raft.db was last used with a WAL, and none is there: its end may be gone */
-    bool empty_wal;  /* its WAL has no header, and may stand in for one that was not copied */
+    raft_index last; /* the last entry that follows `base` without a gap */
+    uint64_t rows;   /* rows of table log, including compacted ones that await deletion */
+    bool whole;      /* every row is readable, in sequence, and has a correct CRC */
+    /* raft.db is in WAL mode but has no WAL, so its newest entries may be missing */
+    bool lacks_wal;
+    bool empty_wal; /* the WAL has no header, so it may have replaced one that was not copied */
 };
 
-/*
- * Looks through WAL, pages, format, rows of meta, and the log: CRCs, gaps, terms against each other
- * and the hard state, payloads that decode, the memberships. `entry` (may be NULL) is called for
- * each good entry after base in order, borrowed.
- */
+/* Checks raft.db: its WAL, pages, format and meta rows, and the log. The log is checked for
+ * wrong CRCs, gaps, terms that contradict each other or the hard state, and payloads or
+ * memberships that do not decode. If `entry` is not NULL, it is called in order for each intact
+ * entry after the base; the entry is borrowed. */
 void log_inspect(const struct inspection *in, void (*entry)(void *self, const struct entry *e),
                  void *self, struct log_facts *out);
 
@@ -108,46 +111,47 @@ enum kv_fact {
 };
 
 struct kv_facts {
-    unsigned has; /* of enum kv_fact; 0 if the file could not be opened */
+    unsigned has; /* mask of enum kv_fact; 0 if the file could not be opened */
     raft_index applied;
     raft_term applied_term;
     uint64_t cluster_time_ms;
     struct membership membership;
     struct digest cluster_id;
-    struct digest digest; /* as stored */
-    uint64_t keys;        /* as stored */
+    struct digest digest; /* as stored in table meta */
+    uint64_t keys;        /* as stored in table meta */
     uint64_t rows, sessions;
     bool whole; /* every row could be read */
 };
 
-/* Who is shown what there is, borrowed: rows in the order of keys, then sessions in no order. */
+/* Callbacks that receive the contents of a state file: first the rows in key order, then the
+ * sessions in no particular order. Their arguments are borrowed. */
 struct kv_eyes {
     void (*row)(void *self, const struct row *row);
     void (*session)(void *self, const struct session *session);
     void *self;
 };
 
-/*
- * Looks through pages, format, rows of meta, rows and sessions: keys in order and within limits,
- * versions and times that can be, CRCs of sessions, the digest of the rows against the stored one.
- */
+/* Checks a state file: its pages, format, meta rows, rows and sessions. Keys must be in order
+ * and within the limits, versions and times must be possible, sessions must have correct CRCs,
+ * and the digest of the rows must equal the stored digest. */
 void kv_inspect(const struct inspection *in, const char *name, const struct kv_eyes *eyes,
                 struct kv_facts *out);
 
-/* Which files of the state are there. Calls `visit` with each name, in no order: generation and
- * suffix ("", "-wal", …) of one of the state, or 0 and the name of a snapshot file. */
+/* Calls `visit` for each state file (including its -wal and other companions) and each snapshot
+ * file, in no particular order. `generation` is that of the state file, or 0 for a snapshot. */
 int inspect_files(const struct inspection *in,
                   void (*visit)(void *self, const char *name, uint64_t generation), void *self,
                   struct err *err);
-/* "snapshot.<index>.db" -> index; 0: something else. */
+/* Returns the index in a name of the form "snapshot.<index>.db", or 0 for any other name. */
 raft_index inspect_snapshot_index(const char *name);
 
-/* A key as text: quoted if it is printable ASCII, else x'…' in hexadecimal; cut when it is long. */
+/* Formats a key for a message: in quotes if it is printable ASCII, otherwise in hexadecimal as
+ * x'…'. A long key is truncated. */
 void inspect_show_key(struct slice key, struct buf *out);
-/* A finding about the directory; the text begins with its path as shown. */
+/* Reports a finding about `file`, prefixed with the file's path in the original directory. */
 void inspect_tell(const struct inspection *in, enum finding kind, const char *file, const char *fmt,
                   ...) __attribute__((format(printf, 4, 5)));
-/* The same of an error, whose text may name the copy. */
+/* Reports an error as a finding, replacing the path of the copy with that of the original. */
 void inspect_tell_err(const struct inspection *in, enum finding kind, const struct err *err);
 
 #endif

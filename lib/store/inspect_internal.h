@@ -1,4 +1,4 @@
-/* What the inspections of raft.db and of the state's files have in common. */
+/* Helpers shared by the inspection of raft.db and the inspection of state files. */
 #ifndef RAFTKV_STORE_INSPECT_INTERNAL_H
 #define RAFTKV_STORE_INSPECT_INTERNAL_H
 
@@ -6,14 +6,15 @@
 #include "lib/store/sqlite_util.h"
 #include "lib/store/store_internal.h"
 
-enum { INSPECT_FINDINGS_MAX = 20 }; /* of one kind in one file; then "and so on" */
+enum { INSPECT_FINDINGS_MAX = 20 }; /* per kind and file; further ones are not listed */
 
-/* Every line of PRAGMA integrity_check is a finding. False: the file cannot be read on. */
+/* Reports each line of PRAGMA integrity_check as a finding. Returns false if the check could not
+ * be completed. */
 bool inspect_pages(const struct inspection *in, sqlite3 *db);
-/* Rows of meta that are not in the list. */
+/* Reports the rows of table meta whose names are not in the NULL-terminated list. */
 void inspect_meta_names(const struct inspection *in, sqlite3 *db, const char *file,
                         const char *const *names);
-/* ERR_CORRUPT is wrong, everything else unknown. */
+/* Reports ERR_CORRUPT as FINDING_WRONG, and any other error as FINDING_UNKNOWN. */
 void inspect_tell_failure(const struct inspection *in, const struct err *err);
 
 #endif

@@ -1,4 +1,4 @@
-/* Looking through a file of the state: kv.<generation>.db, or a snapshot that was finished. */
+/* Inspects a state file (kv.<generation>.db) or a finished snapshot. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -33,7 +33,8 @@ static void wrong_page(void *self, uint64_t number)
         inspect_tell(l->in, FINDING_WRONG, l->file, "and further pages");
 }
 
-/* Where a checksum is wrong there is no use in what the page says. */
+/* SQLite's integrity check runs only if all checksums are right, because the contents of a
+ * damaged page are meaningless. */
 static void pages_look(struct look *l)
 {
     struct err err = {0};
@@ -47,7 +48,7 @@ static void pages_look(struct look *l)
         inspect_pages(l->in, l->db);
 }
 
-/* Of a page that was told of already there is no more to say. */
+/* Reports a read error, unless it is a wrong checksum and those were reported already. */
 static void read_failed(const struct look *l, const struct err *err)
 {
     if (l->wrong_pages == 0 || !strstr(err->text, PAGE_SUM_WRONG))
@@ -252,8 +253,8 @@ static void sessions_read(struct look *l)
 
 /* ---- the file ---- */
 
-/* Its commits are not synced one by one, so after a loss of power any frame may be bad: SQLite goes
- * back to the commit before, and the log has the rest. */
+/* Commits to a state file are not synced individually, so any frame may be bad after a power
+ * loss. That is harmless: SQLite falls back to the preceding commit, and the log has the rest. */
 static void wal_look(const struct inspection *in, const char *file)
 {
     struct wal_scan scan;
@@ -272,7 +273,8 @@ static void wal_look(const struct inspection *in, const char *file)
         inspect_tell_failure(in, &err);
 }
 
-/* What sqlite3 has written to it is no damage. What is, is told page by page, later. */
+/* Pages written by another program, such as sqlite3, are not corruption. Real corruption is
+ * ignored here, and reported page by page later. */
 static int reseal(const struct inspection *in, const char *file, struct err *err)
 {
     uint64_t generation = 0, pages;

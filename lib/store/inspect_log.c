@@ -1,4 +1,7 @@
-/* Looking through raft.db: what log_store_start refuses at the first flaw, here all of it. */
+/*
+ * Inspects raft.db. Unlike log_store_start, which stops at the first problem, this reports all
+ * of them.
+ */
 #include <inttypes.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -16,9 +19,9 @@ struct look {
     void (*entry)(void *self, const struct entry *e);
     void *self;
     sqlite3 *db;
-    raft_index expected; /* of the next row after base */
-    raft_term before;    /* of the entry before it */
-    unsigned told;       /* rows that are wrong */
+    raft_index expected; /* the index that the next row should have */
+    raft_term before;    /* the term of the previous entry */
+    unsigned told;       /* number of bad rows so far */
 };
 
 /* ---- rows of meta ---- */
@@ -112,7 +115,7 @@ static void meta_read(struct look *l)
     inspect_meta_names(l->in, l->db, FILE_NAME, meta_names);
 }
 
-/* What the rows say of each other. */
+/* Checks that the meta rows are consistent with each other. */
 static void meta_judge(const struct look *l)
 {
     const struct log_facts *f = l->facts;
@@ -166,7 +169,7 @@ static int payload_check(const struct entry *e, struct err *err)
     return err_set(err, ERR_CORRUPT, "unknown kind");
 }
 
-/* Places and terms of the rows that are needed. False: not the next entry. */
+/* Checks the index and term of an entry after the base. Returns false if a gap precedes it. */
 static bool place_check(struct look *l, const struct entry *e)
 {
     const struct log_facts *f = l->facts;
@@ -204,7 +207,7 @@ static void row_look(struct look *l, sqlite3_stmt *st, bool *gap)
         *gap = *gap || index > l->facts->base;
         return;
     }
-    /* What is not needed any more may have gaps, and terms that were never committed. */
+    /* Compacted rows are exempt: they may have gaps, and entries that were never committed. */
     if (index > l->facts->base) {
         *gap = !place_check(l, e) || *gap;
         if (!*gap)
@@ -256,10 +259,10 @@ static void wal_look(const struct inspection *in)
                      scan.committed);
 }
 
-/* A node that stops cleanly takes raft.db out of WAL mode; one that is killed leaves the WAL. So a
- * file in WAL mode without a WAL was copied without it, or sqlite3 has merged it since. A WAL
- * without a header proves nothing: a node that is killed between its start and its first write
- * leaves one, and so does sqlite3 when it reads a copy that has none. */
+/* A node that stops cleanly takes raft.db out of WAL mode, and a node that is killed leaves its
+ * WAL. So if a file in WAL mode has no WAL, it was copied without the WAL, or sqlite3 has since
+ * merged it. A WAL without a header is ambiguous: a node that is killed between startup and its
+ * first write leaves one, but so does sqlite3 when it reads a copy that has none. */
 static int wal_presence(struct data_dir *dir, struct log_facts *facts, struct err *err)
 {
     enum {
@@ -284,7 +287,7 @@ static int wal_presence(struct data_dir *dir, struct log_facts *facts, struct er
     return code;
 }
 
-/* False: it cannot be looked at; told. */
+/* Returns false, after reporting the reason, if the file cannot be inspected. */
 static bool file_open(const struct inspection *in, sqlite3 **db, struct log_facts *facts)
 {
     bool empty = false;

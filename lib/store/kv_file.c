@@ -1,4 +1,4 @@
-/* The files of the state: which are there, what is in their table meta, the digest of a row. */
+/* State files: their format, creation and deletion, table meta, sessions, and the row digest. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -13,10 +13,10 @@
 #include "lib/store/kv_file_internal.h"
 #include "lib/store/snapshot_internal.h"
 
-/* `value` last, so that reading a row without it does not go through its overflow pages. */
+/* `value` is the last column, so that reading the others does not touch its overflow pages. */
 const struct sq_format kv_format = {
     .application_id = 0x524b564b, /* "RKVK" */
-    .version = 2,                 /* 1 had no checksums in its pages */
+    .version = 2,                 /* version 1 had no page checksums */
     .schema =
         "CREATE TABLE kv(key BLOB PRIMARY KEY NOT NULL, version INTEGER NOT NULL, "
         "timestamp INTEGER NOT NULL, value BLOB NOT NULL) WITHOUT ROWID;\n" SQ_META_SCHEMA ";\n"
@@ -35,7 +35,8 @@ static void put64(uint8_t *out, uint64_t v)
 
 struct digest kv_row_digest(const struct row *row)
 {
-    /* Key and value apart, so that no byte can move from the one to the other unseen. */
+    /* Key and value are hashed separately, so that moving a byte between them changes the
+     * digest. */
     struct digest key = digest_bytes(row->key.data, row->key.len, 0);
     struct digest value = digest_bytes(row->value.data, row->value.len, 1);
     uint8_t all[48];
@@ -48,7 +49,7 @@ struct digest kv_row_digest(const struct row *row)
     return digest_bytes(all, sizeof(all), 2);
 }
 
-/* Without the zeros at its end, so that it takes no room but after a batch that deleted. */
+/* Trailing zeros are dropped, so the column is empty except after a batch that deleted keys. */
 struct slice kv_session_batch(const struct session *s)
 {
     size_t len = sizeof(s->batch_existed);
@@ -179,7 +180,7 @@ int kv_head_read(struct sq_meta *meta, struct kv_head *out, struct err *err)
 struct cleaning {
     struct data_dir *dir;
     uint64_t generation;
-    bool exists; /* the file of `generation` */
+    bool exists; /* whether the file of `generation` exists */
     const volatile bool *cancelled;
     struct err *err;
 };
@@ -205,7 +206,7 @@ static int delete_other(void *argument, const char *name)
         other = generation != p->generation || !p->exists;
     else
         other = kv_file_is_left_over(name);
-    /* A directory is none of ours, whatever its name is. */
+    /* A node never creates a subdirectory, so one is left alone whatever its name. */
     if (!other || (fstatat(p->dir->fd, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISDIR(st.st_mode)))
         return 0;
     uint64_t bytes = data_dir_file_bytes(p->dir, name);
@@ -245,7 +246,7 @@ static int fill_new(sqlite3 *db, struct err *err)
     return code;
 }
 
-/* Under another name first: a file of the right name is always a whole one. */
+/* The file is built under a temporary name, so a file with the final name is always complete. */
 static int create(struct data_dir *dir, const char *name, struct err *err)
 {
     char *path = data_dir_join(dir, "kv.new");
@@ -286,7 +287,7 @@ int kv_store_clean(struct data_dir *dir, uint64_t generation, const volatile boo
 int kv_store_delete(struct data_dir *dir, uint64_t generation, const volatile bool *cancelled,
                     struct err *err)
 {
-    char name[KV_NAME_BYTES]; /* nobody has opened it: there is nothing beside it */
+    char name[KV_NAME_BYTES]; /* The file was never opened, so it has no -wal or -shm file. */
     kv_file_name(generation, name);
     return store_delete(dir, name, cancelled, err);
 }
@@ -302,7 +303,7 @@ int kv_store_ready(struct data_dir *dir, uint64_t generation, bool may_create, s
     if (!may_create)
         return err_set(err, ERR_CORRUPT, "%s/%s: the file of the state is missing", dir->path,
                        name);
-    /* A WAL without its file would be taken for that of the new one. */
+    /* A leftover WAL must be deleted first, or SQLite would apply it to the new file. */
     code = kv_store_clean(dir, generation, NULL, err);
     if (code == 0)
         code = create(dir, name, err);

@@ -1,12 +1,14 @@
-/* Whether a file of the state is whole: what a received snapshot, a backup, and pages that another
- * program has written have to pass. */
+/*
+ * Verifies that a state file is intact. Received snapshots, backups, and files that another
+ * program has written to must pass these checks.
+ */
 #include <string.h>
 
 #include "lib/base/mem.h"
 #include "lib/store/kv_file_internal.h"
 #include "lib/store/kv_walk.h"
 
-/* In order, or they would not be found by their keys. */
+/* The order is checked because a lookup would not find a key that is out of order. */
 int kv_rows_verify(sqlite3 *db, const struct kv_head *head, struct err *err)
 {
     const char *path = sqlite3_db_filename(db, "main");

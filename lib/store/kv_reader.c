@@ -1,11 +1,11 @@
 /*
- * The rows underneath the state machine: a read-only connection with one read transaction that is
- * kept from statement to statement.
+ * The state machine's reader of the state file: a read-only connection that keeps one read
+ * transaction open across statements.
  *
- * A transaction holds a position in the WAL, and the WAL can begin anew only when no reader has
- * one. So it is given up and begun anew at the first read after a flush or a complete checkpoint,
- * which the writer counts in the data directory's kv_epoch; and kv_reader_refresh gives it up for a
- * state machine that does not read.
+ * A read transaction pins a position in the WAL, and the WAL can restart only when no reader
+ * holds one. The transaction is therefore renewed at the first read after a flush or a complete
+ * checkpoint, which the writer signals by incrementing the data directory's kv_epoch.
+ * kv_reader_refresh ends the transaction for a state machine that is not reading.
  */
 #include <string.h>
 
@@ -15,32 +15,34 @@
 
 enum { FORWARD, REVERSE, REVERSE_FROM_END, DIRECTIONS };
 
-/* Longer values have pages of their own, which take longer to read than it takes to ask. */
+/* Values longer than this many bytes have overflow pages. Asking whether the write buffer
+ * supersedes such a value is cheaper than reading them. */
 #define LONG_VALUE "1000"
 
 struct kv_reader {
     struct data_dir *dir;
     sqlite3 *db;
     sqlite3_stmt *begin, *commit;
-    sqlite3_stmt *get[2]; /* without, with value */
+    sqlite3_stmt *get[2]; /* indexed by with_value */
     sqlite3_stmt *seek[DIRECTIONS][2];
-    sqlite3_stmt *open; /* the get or seek whose row was given out last; NULL: none */
-    bool cursor;        /* … is a seek with rows to come */
+    sqlite3_stmt *open; /* the get or seek that returned the last row, or NULL */
+    bool cursor;        /* `open` is a seek that may have more rows */
     bool with_value;
     bool in_transaction;
-    uint64_t epoch; /* when it began */
+    uint64_t epoch; /* kv_epoch when the transaction began */
     struct hiding {
-        state_has_newer *has; /* NULL: nothing is hidden */
+        state_has_newer *has; /* NULL if no values are to be skipped */
         const void *argument;
-    } hiding, hiding_next; /* of the last seek; of the one to come */
+    } hiding, hiding_next; /* for the current seek and for the next one */
 };
 
-/* superseded(key, version), for SQL. */
+/* The SQL function superseded(key, version): whether the write buffer has a newer row or a
+ * delete. */
 static void superseded(sqlite3_context *context, int count, sqlite3_value **values)
 {
     const struct kv_reader *r = sqlite3_user_data(context);
     (void)count;
-    const void *key = sqlite3_value_blob(values[0]); /* first, as SQLite wants it */
+    const void *key = sqlite3_value_blob(values[0]); /* must precede sqlite3_value_bytes */
     size_t len = (size_t)sqlite3_value_bytes(values[0]);
     uint64_t version = (uint64_t)sqlite3_value_int64(values[1]);
     sqlite3_result_int(context, r->hiding.has &&
@@ -106,7 +108,7 @@ int kv_reader_open(struct data_dir *dir, uint64_t generation, struct kv_reader *
     return 0;
 }
 
-/* The row that was given out is not valid any more. */
+/* Invalidates the row that was returned last. */
 static void close_row(struct kv_reader *r)
 {
     if (r->open)
@@ -137,12 +139,12 @@ void kv_reader_refresh(struct kv_reader *r)
     if (r->in_transaction && !sqlite3_get_autocommit(r->db)) {
         sqlite3_step(r->commit);
         sqlite3_reset(r->commit);
-        sq_rollback(r->db); /* if that failed */
+        sq_rollback(r->db); /* in case the commit failed */
     }
     r->in_transaction = false;
 }
 
-/* Before a new read: the transaction of the current epoch. */
+/* Before a read, ensures that a transaction of the current epoch is open. */
 static int renew(struct kv_reader *r, struct err *err)
 {
     close_row(r);
@@ -163,7 +165,7 @@ static int step(struct kv_reader *r, sqlite3_stmt *st, struct row *row, struct e
         r->open = NULL;
         r->cursor = false;
         if (code != ERR_NOT_FOUND)
-            kv_reader_refresh(r); /* after an error, begin anew */
+            kv_reader_refresh(r); /* the next read starts a new transaction */
         return code;
     }
     r->open = st;
@@ -199,7 +201,7 @@ static int reader_seek(void *self, struct slice from, bool reverse, bool with_va
     int direction = !reverse ? FORWARD : from.len ? REVERSE : REVERSE_FROM_END;
     sqlite3_stmt *st = r->seek[direction][with_value];
     if (direction != REVERSE_FROM_END) {
-        /* Copied: the cursor outlives this call. */
+        /* SQLite must copy the key, because the cursor outlives this call. */
         code = sqlite3_bind_blob64(st, 1, from.len ? (const void *)from.data : "", from.len,
                                    SQLITE_TRANSIENT);
         ASSERT(code == SQLITE_OK);
@@ -214,7 +216,7 @@ static int reader_next(void *self, struct row *row, struct err *err)
 {
     struct kv_reader *r = self;
     if (!r->cursor)
-        return ERR_NOT_FOUND; /* at the end, or no seek before */
+        return ERR_NOT_FOUND; /* at the end, or there was no seek */
     return step(r, r->open, row, err);
 }
 

@@ -1,18 +1,19 @@
 /*
- * Pages of kv.<generation>.db that another program has written, and which lack our checksum.
+ * Restores the checksums of pages in kv.<generation>.db that another program has written.
  *
- * A start does not read the whole file, so first there are three signs, in what it reads anyway:
+ * A node does not read the whole file at startup. It checks all pages only if it sees one of
+ * three signs, in data that it reads anyway:
  *
- * - The file says that it has a WAL, and there is none. A node that is killed leaves one, and one
- *   that is stopped a file that says no such thing: so somebody else took the WAL in, or away. Then
- *   old and new pages may stand side by side, each with its checksum: all of it is proved.
- * - Page 1 has a wrong checksum, and no WAL has a new one. All who write without a WAL, or copy
- *   with SQLite's own means, change page 1.
- * - The WAL is empty, and the table meta, which every commit changes, is damaged: somebody took the
- *   WAL in, and he or a later reader left an empty one.
+ * - The file is in WAL mode but has no WAL. A killed node leaves its WAL, and a stopped node
+ *   leaves WAL mode, so another program has merged or removed the WAL. Old and new pages may
+ *   then be mixed, each with a valid checksum, so the whole file is verified.
+ * - Page 1 has a wrong checksum, and there is no WAL that could hold a newer version. Every
+ *   program that writes without a WAL, or copies the file through SQLite, changes page 1.
+ * - The WAL is empty, and table meta, which every commit changes, has a wrong checksum. Another
+ *   program has merged the WAL, and it or a later reader has left an empty one.
  *
- * Page 1 loses its checksum first and gets it last, so that a start after a crash in between finds
- * a sign again.
+ * The repair invalidates the checksum of page 1 first and restores it last, so that the next
+ * startup sees a sign again if the process crashes in between.
  */
 #include <fcntl.h>
 #include <inttypes.h>
@@ -33,12 +34,12 @@ enum {
 
 struct reseal {
     struct plain_file file;
-    bool has_space; /* for checksums, in each page */
+    bool has_space; /* pages have reserved space for a checksum */
     bool lacks_wal;
-    uint64_t wrong, first_wrong; /* pages; the first's number */
+    uint64_t wrong, first_wrong; /* number of bad pages, and the page number of the first */
 };
 
-/* -1: there is none. */
+/* Sets `*bytes` to the size of the file `path` + `suffix`, or to -1 if it does not exist. */
 static int bytes_beside(const char *path, const char *suffix, int64_t *bytes, struct err *err)
 {
     struct stat st;
@@ -51,7 +52,8 @@ static int bytes_beside(const char *path, const char *suffix, int64_t *bytes, st
     return code;
 }
 
-/* What a crash has left half done without a WAL: any access takes it back. */
+/* Rolls back a transaction that a crash interrupted outside WAL mode. Any query makes SQLite do
+ * that. */
 static int roll_back(const char *path, struct err *err)
 {
     sqlite3 *db = NULL;
@@ -63,7 +65,7 @@ static int roll_back(const char *path, struct err *err)
     if (code == 0)
         code = sq_integer(db, "SELECT count(*) FROM sqlite_schema", &objects, err);
     sq_close(db);
-    return code == ERR_CORRUPT ? 0 : code; /* that is to be looked at here */
+    return code == ERR_CORRUPT ? 0 : code; /* the caller examines corruption */
 }
 
 static int look_at_meta(const char *path, bool *damaged, struct err *err)
@@ -147,7 +149,7 @@ static int unseal_first(struct reseal *r, struct err *err)
     return code ? code : plain_sync(&r->file, err);
 }
 
-/* Everything that a checksum of pages would vouch for. */
+/* Verifies the contents without relying on page checksums. */
 static int prove(const char *path, struct err *err)
 {
     sqlite3 *db = NULL;
@@ -187,7 +189,7 @@ int kv_store_reseal(struct data_dir *dir, uint64_t generation, uint64_t *pages, 
     if (code == 0)
         code = sq_format_probe(path, &kv_format, &empty, err);
     if (code || empty)
-        goto out; /* who opens it says so */
+        goto out; /* the code that opens the file reports an empty one */
     code = data_dir_check_link(dir, name, err);
     if (code == 0)
         code = roll_back(path, err);

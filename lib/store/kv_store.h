@@ -1,19 +1,25 @@
 /*
- * kv.<generation>.db: the replicated state as of one log index, in SQLite (WAL,
- * synchronous=NORMAL).
+ * The state file, kv.<generation>.db: the replicated state as of one log index, stored in SQLite
+ * (WAL mode, synchronous=NORMAL). Installing a snapshot starts a new generation, and raft.db
+ * records which generation is current.
  *
  *   kv(key BLOB PRIMARY KEY, version, timestamp, value BLOB) WITHOUT ROWID
  *   sessions(client TEXT PRIMARY KEY, seq, fingerprint, status, existed, batch_existed, version,
  *            timestamp, used_ms, used_index, crc) WITHOUT ROWID
  *   meta(name TEXT PRIMARY KEY, value, crc) WITHOUT ROWID: cluster_id, applied_index, applied_term,
- *            membership, membership_index, cluster_time_ms, digest, keys; and where the cluster began
- *            with a restored state, restored_after, restored_begins
+ *            membership, membership_index, cluster_time_ms, digest, keys; and, in a cluster that
+ *            began with a restored state, restored_after and restored_begins
  *
- * The format is the database's user_version, the kind of file its application_id.
- * Rows, sessions, applied index and digest of a flush change in one transaction. After a crash the
- * file is behind, never torn, and the log replays the rest. Only the writer writes, and only the
- * writer checkpoints (the WAL-reset bug of SQLite 3.7.0 to 3.51.2 needs two connections that do);
- * readers are read-only.
+ * The database's user_version is the format version, and its application_id identifies the kind
+ * of file.
+ *
+ * A flush changes rows, sessions, applied index and digest in one transaction. After a crash the
+ * file may therefore be out of date but is always consistent, and the missing entries are
+ * replayed from the log.
+ *
+ * Only the writer's connection writes or checkpoints, and readers are read-only. This avoids the
+ * WAL-reset bug of SQLite 3.7.0 to 3.51.2, which requires two connections that write or
+ * checkpoint.
  */
 #ifndef RAFTKV_STORE_KV_STORE_H
 #define RAFTKV_STORE_KV_STORE_H
@@ -28,56 +34,67 @@
 #include "lib/kv/state.h"
 #include "lib/store/log_store.h"
 
-/* A cluster that began with the state of another one lacks what that had written after `after`; its
- * own log goes on at `begins`. Zero: it began with nothing. */
+/* The origin of a restored cluster. It has the former cluster's writes up to index `after`, and
+ * its own log continues at index `begins`. Both are zero in a cluster that began empty. */
 struct kv_restored {
     raft_index after, begins;
 };
 
-/* Of one row; the digest of a state is the sum (digest_add) of those of its rows. */
+/* Returns the digest of one row. The digest of a state is the sum (digest_add) over its rows. */
 struct digest kv_row_digest(const struct row *row);
 
-/* Creates the file of `generation` if it does not exist and `may_create`; ERR_CORRUPT if it must
- * exist and does not. Directory synced. */
+/* Ensures that the state file of `generation` exists. A missing file is created, and the
+ * directory synced, if `may_create` is set; otherwise the result is ERR_CORRUPT. */
 int kv_store_ready(struct data_dir *dir, uint64_t generation, bool may_create, struct err *err);
-/* Deletes every other generation with its -wal and -shm, and all snapshot files, finished or not;
- * nothing of them is open. The file of `generation` may be, and is not touched. Takes long where
- * there are gigabytes; `cancelled` (may be NULL) set: ERR_AGAIN. */
+/* Deletes all other generations with their -wal and -shm files, and all snapshot files, finished
+ * or not. None of them may be open. The file of `generation` may be open, and is not touched.
+ * Deleting gigabytes takes a long time, so this returns ERR_AGAIN once `cancelled` (may be NULL)
+ * is set. */
 int kv_store_clean(struct data_dir *dir, uint64_t generation, const volatile bool *cancelled,
                    struct err *err);
-/* kv_store_ready and kv_store_clean; nothing is deleted if the file must exist and does not. */
+/* Calls kv_store_ready, then kv_store_clean. Nothing is deleted if a required file is missing. */
 int kv_store_prepare(struct data_dir *dir, uint64_t generation, bool may_create, struct err *err);
-/* One that was received and is not to be in force. */
+/* Deletes a state file that was received as a snapshot but will not be installed. */
 int kv_store_delete(struct data_dir *dir, uint64_t generation, const volatile bool *cancelled,
                     struct err *err);
 
 /*
- * Before the file is opened. Another program that writes to it, as sqlite3 does when it looks into
- * what a killed node has left and takes the WAL in, knows nothing of our checksums. Where that may
- * have happened all pages are looked at; if some are wrong, but the whole agrees with its digest,
- * they get them again: `*pages` so many. ERR_CORRUPT: it does not; nothing is changed.
+ * Repairs page checksums after another program has written to the state file. Call it before
+ * opening the file.
+ *
+ * Other programs do not maintain our checksums. For example, the sqlite3 shell checkpoints the
+ * WAL when it opens the file of a killed node. If there are signs of such a write, every page is
+ * checked. If some checksums are wrong but the contents match the stored digest, the checksums
+ * are rewritten and `*pages` is set to their number. If the contents do not match, the result is
+ * ERR_CORRUPT and nothing is changed.
  */
 int kv_store_reseal(struct data_dir *dir, uint64_t generation, uint64_t *pages, struct err *err);
 
 /* ---- the writer: the flusher thread ---- */
 
 struct kv_writer;
-/* Opened before any reader or snapshot_take, closed after them. Recovers the WAL, checks format
- * and cluster id (NULL or zero: not known). A file that knows none takes it, if there is room:
- * raft.db is the first to have it, and a loss of power in the moments after may take it from the
- * file. */
+/*
+ * Opens the writer, recovers the WAL, and checks the format and the cluster id (NULL or zero if
+ * it is not known). The writer must be opened before any reader or snapshot_take, and closed
+ * after them.
+ *
+ * If the file has no cluster id yet, the given one is stored, disk space permitting. This is
+ * needed because raft.db gets the id first, and a power loss soon afterwards can leave the state
+ * file without it.
+ */
 int kv_writer_open(struct data_dir *dir, uint64_t generation, const struct digest *cluster_id,
                    struct kv_writer **out, struct err *err);
-/* Moves the WAL into the file, which others can read then without harm; not after
- * kv_writer_give_up. */
+/* Checkpoints the WAL and closes the file, which other programs can then read without modifying
+ * it. The checkpoint is skipped after kv_writer_give_up. */
 void kv_writer_close(struct kv_writer *w);
-/* The first half of kv_writer_close, all of it that may take long. */
+/* Performs the part of kv_writer_close that may take long, which is the checkpoint. */
 void kv_writer_settle(struct kv_writer *w);
-/* Any thread, while the writer is open: what it is at ends soon, without having changed anything,
- * and so does all that is still asked of it. ERR_AGAIN. For a process that ends: the log has it. */
+/* Aborts the writer's current operation, and makes all later ones fail. They return ERR_AGAIN
+ * and change nothing. This is meant for shutdown, and loses no data because the log has every
+ * entry. Any thread may call it while the writer is open. */
 void kv_writer_give_up(struct kv_writer *w);
 
-/* What the file says; sessions (array, mem_free) go to the caller. */
+/* The metadata and sessions in the file. The caller frees `sessions` with mem_free. */
 struct kv_image {
     struct state_image image; /* image.sessions points to `sessions` */
     struct session *sessions;
@@ -86,38 +103,45 @@ struct kv_image {
     struct kv_restored restored;
 };
 int kv_writer_image(struct kv_writer *w, struct kv_image *out, struct err *err);
-/* ERR_CORRUPT if the file knows another cluster already. */
+/* Stores the cluster id. Returns ERR_CORRUPT if the file already has a different one. */
 int kv_writer_set_cluster(struct kv_writer *w, struct digest cluster_id, struct err *err);
 
-/*
- * Any thread. A calm writer works in small pieces with rests between them, for the sake of those
- * who need the same core and disk; otherwise, and at first, it hurries.
- */
+/* Turns throttling on or off. A throttled (calm) writer works in small steps with pauses between
+ * them, to leave the CPU core and the disk to other threads. Throttling is off at first. Any
+ * thread may call this. */
 void kv_writer_calm(struct kv_writer *w, bool calm);
 /*
- * Writes a frozen memtable in key order in one transaction. One that fails changes nothing that
- * anybody saw: the transaction is rolled back (or found to be gone, sqlite3_get_autocommit). Behind
- * ERR_DISK_FULL the caller tries the whole memtable again. ERR_IO and ERR_CORRUPT are final, as for
- * raft.db: the writer refuses everything then, and the next start writes again what the WAL has.
- * `digest` and `keys` are those after it.
+ * Writes a frozen memtable in key order, in one transaction, and sets `digest` and `keys` to
+ * their new values. A failed flush has no visible effect: the transaction is rolled back, unless
+ * SQLite has done that already (sqlite3_get_autocommit).
+ *
+ * After ERR_DISK_FULL the caller retries the whole memtable. ERR_IO and ERR_CORRUPT are fatal,
+ * as for raft.db: the writer refuses all further work, and the next startup rewrites the
+ * contents of the WAL.
  */
 int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest *digest,
                     uint64_t *keys, struct err *err);
-/* Moves frames into the file. `*checkpointed` = the applied index that is now in the file itself
- * and synced, if every frame was moved (nLog == nCkpt); unchanged otherwise. The log may be cut up
- * to it. Errors as above: nothing counts as moved until all is written and synced. A reader that
- * has not been refreshed since the flush is in its way, and so is a snapshot being taken, until its
- * copy is made. */
+/*
+ * Copies WAL frames into the database file. If all frames were copied (nLog == nCkpt),
+ * `*checkpointed` is set to the applied index that is now durable in the file itself, and the
+ * log may be compacted up to that index. Otherwise it is left unchanged.
+ *
+ * Two things can prevent a complete checkpoint: a reader that has not been refreshed since the
+ * flush, and a snapshot that is being copied. Errors are those of kv_writer_flush. No frame
+ * counts as copied until all are written and synced.
+ */
 int kv_writer_checkpoint(struct kv_writer *w, raft_index *checkpointed, struct err *err);
-/* Any thread. Usually the file of the WAL keeps its size from flush to flush; where room is scarce
- * it is given back before each flush and each checkpoint that finds all of it moved. */
+/* Tells the writer whether disk space is scarce. Normally the WAL file keeps its size between
+ * flushes. While space is scarce, a fully checkpointed WAL is truncated before each flush and
+ * each checkpoint. Any thread may call this. */
 void kv_writer_scarce(struct kv_writer *w, bool scarce);
-/* These may be called by any thread. The WAL's bytes: what is not in the file yet. */
+/* Sizes, which any thread may read. kv_writer_wal_bytes counts the frames that have not been
+ * checkpointed. */
 uint64_t kv_writer_file_bytes(const struct kv_writer *w);
 uint64_t kv_writer_wal_bytes(const struct kv_writer *w);
-uint64_t kv_writer_free_bytes(const struct kv_writer *w); /* free pages of the file */
-uint64_t kv_writer_wal_space(const struct kv_writer *w);  /* what the file of the WAL has taken */
-uint64_t kv_writer_owed_bytes(const struct kv_writer *w); /* the next checkpoint adds to the file */
+uint64_t kv_writer_free_bytes(const struct kv_writer *w); /* in free pages of the file */
+uint64_t kv_writer_wal_space(const struct kv_writer *w);  /* size of the WAL file */
+uint64_t kv_writer_owed_bytes(const struct kv_writer *w); /* growth at the next checkpoint */
 
 /* ---- a reader: the state machine thread ---- */
 
@@ -125,18 +149,18 @@ struct kv_reader;
 int kv_reader_open(struct data_dir *dir, uint64_t generation, struct kv_reader **out,
                    struct err *err);
 void kv_reader_close(struct kv_reader *r);
-/* Its view of the rows underneath. A seek or a get ends the cursor of an earlier seek. One read
- * transaction is kept between reads; it is renewed by itself at the first read after a flush or a
- * checkpoint. */
+/* Fills in the interface through which the state machine reads the file's rows. A seek or a get
+ * closes the cursor of an earlier seek. The reader keeps one read transaction open between
+ * reads, and renews it at the first read after a flush or a checkpoint. */
 void kv_reader_base(struct kv_reader *r, struct state_base *base);
-/* Gives the transaction up until the next read. To be called after each flush, before the
- * checkpoint after it: else, while nothing is read, that one cannot move all frames. */
+/* Ends the read transaction until the next read. Call this after each flush and before the
+ * following checkpoint. Otherwise an idle reader would keep that checkpoint from completing. */
 void kv_reader_refresh(struct kv_reader *r);
 
-/* ---- snapshots: a helper's work, on connections and files of its own ---- */
+/* ---- snapshots: run on a helper thread, with their own connections and files ---- */
 
 struct snapshot_info {
-    raft_index index; /* as read inside the copy */
+    raft_index index; /* as read from the copy */
     raft_term term;
     struct membership membership;
     struct digest cluster_id;
@@ -145,47 +169,61 @@ struct snapshot_info {
     uint32_t crc; /* CRC32C of the file */
 };
 
-/* By which another thread ends what is done to a snapshot. */
+/* Lets another thread cancel work on a snapshot. */
 struct snapshot_cancel {
-    bool set; /* what others take as `cancelled` */
+    bool set; /* the flag to pass to functions that take `cancelled` */
     pthread_mutex_t mutex;
-    struct sqlite3 *db; /* being verified */
+    struct sqlite3 *db; /* the database being verified, if any */
 };
 void snapshot_cancel_init(struct snapshot_cancel *c);
 void snapshot_cancel_release(struct snapshot_cancel *c);
-/* Any thread. To be repeated until the work has ended: SQLite forgets it between two statements. */
+/* Any thread may call this. Repeat the call until the work has ended, because SQLite ignores an
+ * interrupt that arrives between two statements. */
 void snapshot_cancel(struct snapshot_cancel *c);
 
-/* Copies kv.<generation>.db inside one read transaction into snapshot.<index>.db (by way of a
- * temporary name), syncs and closes it. `cancelled` may be set by another thread (an atomic store):
- * ERR_AGAIN. What there was is deleted then, unless `hurried` is set, too: the next start does
- * that. One at a time. */
+/*
+ * Copies kv.<generation>.db, within one read transaction, to a temporary file, then syncs it and
+ * renames it to snapshot.<index>.db. Only one snapshot may be taken at a time.
+ *
+ * Returns ERR_AGAIN if another thread sets `cancelled` (with an atomic store). The partial copy
+ * is then deleted, unless `hurried` is also set, which leaves that to the next startup.
+ */
 int snapshot_take(struct data_dir *dir, uint64_t generation, const volatile bool *cancelled,
                   const volatile bool *hurried, struct snapshot_info *info, struct err *err);
-/* What it comes to, about: much that is free in the file is left out. */
+/* Estimates the size of a snapshot. Free pages are omitted if they are a large part of the file. */
 uint64_t snapshot_bytes(uint64_t file_bytes, uint64_t free_bytes);
-/* Reads one of ours, for sending. `len` in: room, out: bytes read (0 at the end). ERR_NOT_FOUND. */
+/* Reads part of a local snapshot for sending. `*len` is the buffer size on entry and the number
+ * of bytes read on return (0 at the end). Returns ERR_NOT_FOUND if there is no such snapshot. */
 int snapshot_read(struct data_dir *dir, raft_index index, uint64_t offset, uint8_t *out,
                   size_t *len, struct err *err);
 void snapshot_delete(struct data_dir *dir, raft_index index, const volatile bool *cancelled);
 
-/* Receiving one: chunks in order into incoming.<index>.<term>.<bytes>.<crc>.db; resumable at
- * snapshot_receive_offset as long as the same (index, term, bytes, crc) is sent and no
- * kv_store_clean came in between. What came of any other one is deleted, unless `hurried` is set:
- * the next start does that. One at a time. */
+/*
+ * A receiver writes the chunks of a snapshot, in order, to
+ * incoming.<index>.<term>.<bytes>.<crc>.db. A transfer can resume at snapshot_receive_offset if
+ * index, term, size and CRC are unchanged and kv_store_clean has not run since. Opening a
+ * receiver deletes partial files of other snapshots, unless `hurried` is set, which leaves that
+ * to the next startup. Only one receiver may be open at a time.
+ */
 struct snapshot_receiver;
 int snapshot_receive_open(struct data_dir *dir, const struct snapshot_info *expected,
                           const volatile bool *hurried, struct snapshot_receiver **out,
                           struct err *err);
 uint64_t snapshot_receive_offset(const struct snapshot_receiver *r);
-/* ERR_BAD_REQUEST: not at our offset, or over the announced end. */
+/* Returns ERR_BAD_REQUEST if the chunk is not at the current offset or exceeds the announced
+ * size. */
 int snapshot_receive_chunk(struct snapshot_receiver *r, uint64_t offset, const uint8_t *data,
                            size_t len, struct err *err);
-/* All bytes there (else ERR_BAD_REQUEST): verifies CRC, format, integrity, cluster id
- * (ERR_WRONG_CLUSTER), digest and number of the rows, index, term and (if it was announced)
- * membership inside; syncs; renames to kv.<generation>.db and syncs the directory. Not yet in
- * force: that is log_store_install. ERR_CORRUPT: what came is thrown away, the offset is 0 again.
- * ERR_AGAIN: cancelled (`cancel` may be NULL). */
+/*
+ * Verifies the received file, syncs it, renames it to kv.<generation>.db and syncs the
+ * directory. The file becomes the current state only with log_store_install.
+ *
+ * The checks cover the CRC, format, integrity, cluster id, digest and number of the rows, index,
+ * term, and the membership if one was announced.
+ *
+ * Errors: ERR_BAD_REQUEST if bytes are missing; ERR_WRONG_CLUSTER or ERR_CORRUPT, which discard
+ * the data and reset the offset to 0; ERR_AGAIN if cancelled through `cancel` (may be NULL).
+ */
 int snapshot_receive_finish(struct snapshot_receiver *r, uint64_t generation,
                             struct snapshot_cancel *cancel, struct snapshot_info *info,
                             struct err *err);

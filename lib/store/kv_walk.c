@@ -8,10 +8,10 @@
 
 enum {
     USABLE = PAGE_BYTES - PAGE_SUM_BYTES,
-    LOCAL_MAX = (USABLE - 12) * 64 / 255 - 23, /* bytes of a record in its cell */
+    LOCAL_MAX = (USABLE - 12) * 64 / 255 - 23, /* record bytes stored in the cell */
     LOCAL_MIN = (USABLE - 12) * 32 / 255 - 23,
-    LINK = 4,      /* bytes of a page's number */
-    BLOCK_MIN = 4, /* bytes of a free block; fewer are fragments */
+    LINK = 4,      /* size of a page number */
+    BLOCK_MIN = 4, /* minimum size of a free block; smaller gaps are fragments */
     INNER = 2,
     LEAF = 10,
     AT_RESERVED = 20,
@@ -20,23 +20,23 @@ enum {
     AT_VACUUM_STEPS = 64,
     LOCK_PAGE = 0x40000000 / PAGE_BYTES + 1,
     DEPTH_MAX = 20,
-    AHEAD = 32, /* pages read at once, where they follow each other */
+    AHEAD = 32, /* pages to read ahead during sequential access */
     RECORD_MAX = 32 << 20,
 };
 
 struct walker {
     struct kv_walk *file;
     bool wrong;
-    uint8_t *used; /* a bit a page */
+    uint8_t *used; /* one bit per page */
     uint32_t used_count;
-    bool has_rows;       /* this tree is table kv */
-    unsigned leaf_depth; /* 0: not known yet */
+    bool has_rows;       /* the current tree is table kv */
+    unsigned leaf_depth; /* 0 until the first leaf is seen */
     struct buf record, last_key;
-    uint32_t first, count; /* of the pages in … */
+    uint32_t first, count; /* the pages held in `window` */
     uint8_t window[AHEAD][PAGE_BYTES];
 };
 
-/* false: now or earlier, something did not hold. */
+/* Records a failed condition. Returns false if this or any earlier condition has failed. */
 static bool need(struct walker *w, bool holds)
 {
     w->wrong |= !holds;
@@ -62,7 +62,7 @@ static uint64_t take_number(struct walker *w, struct slice *from, uint64_t len)
     return number;
 }
 
-/* Those of lengths and types have four bytes at most. */
+/* Reads a varint of at most four bytes, which is enough for every length and type in our files. */
 static uint64_t take_varint(struct walker *w, struct slice *from)
 {
     uint64_t number = 0, byte = 0x80;
@@ -88,7 +88,7 @@ static uint64_t take_integer(struct walker *w, struct slice *types, struct slice
     if (type == 8 || type == 9)
         return type - 8;
     uint8_t len = type < sizeof(lengths) ? lengths[type] : 0;
-    need(w, len > 0 && from->len > 0 && from->data[0] < 0x80); /* none of ours is negative */
+    need(w, len > 0 && from->len > 0 && from->data[0] < 0x80); /* we store no negative integers */
     return take_number(w, from, len);
 }
 
@@ -121,7 +121,8 @@ static bool use(struct walker *w, uint64_t page)
     return true;
 }
 
-/* Good until the next one is asked for; empty if something is wrong. */
+/* Marks a page as used and returns its bytes, which are valid until the next call. The slice is
+ * empty after a failure. */
 static struct slice use_and_read(struct walker *w, uint64_t page)
 {
     if (use(w, page) && (page < w->first || page - w->first >= w->count)) {
@@ -158,7 +159,8 @@ static struct slice take_record(struct walker *w, struct slice *cell)
     return slice_of(w->record.data, w->record.len);
 }
 
-/* What of a page is for cells: SQLite writes by what the page says of it. */
+/* Tracks the use of each byte of a page. This must agree with the page's own record of its free
+ * space, because SQLite relies on that record when it writes. */
 struct space {
     const uint8_t *page;
     uint64_t left; /* bytes that nothing has claimed */
@@ -192,7 +194,7 @@ static void claim_free_blocks(struct walker *w, struct space *s, uint64_t at)
     }
 }
 
-/* In a table without rowids inner pages have rows, too. */
+/* In a WITHOUT ROWID table, interior pages hold rows too. */
 static void walk_tree(struct walker *w, uint64_t number, unsigned depth)
 {
     uint8_t page[USABLE];
@@ -235,7 +237,7 @@ static void need_number(struct walker *w, struct slice page, size_t at, size_t l
     need(w, take_number(w, &page, len) == number);
 }
 
-/* The layout that is assumed here, and the free pages. */
+/* Checks that the header describes the layout assumed here, and walks the freelist. */
 static void walk_header(struct walker *w)
 {
     struct slice page = use_and_read(w, 1);

@@ -1,8 +1,11 @@
 /*
- * The trees of a file of the state, read once and without SQLite, which needs three passes for the same
- * (https://www.sqlite.org/fileformat2.html, 1.5 to 2.1). Checksums say that each page is one that SQLite
- * wrote; this says that they belong together: each page, and each byte of it, has one use, leaves are
- * equally deep, keys are in order. No I/O of its own; any bytes may come.
+ * Verifies the B-trees of a state file in one pass, without SQLite, which needs three passes for
+ * the same checks. The file format is described in https://www.sqlite.org/fileformat2.html,
+ * sections 1.5 to 2.1.
+ *
+ * Page checksums show that SQLite wrote each page. This walk shows that the pages belong
+ * together: every page, and every byte in it, has exactly one use, all leaves have the same
+ * depth, and keys are in order. The walk does no I/O of its own, and is safe on arbitrary input.
  */
 #ifndef RAFTKV_STORE_KV_WALK_H
 #define RAFTKV_STORE_KV_WALK_H
@@ -16,15 +19,16 @@
 enum { KV_WALK_TREES = 3 };
 
 struct kv_walk {
-    bool (*read)(void *self, uint64_t offset, void *out, size_t len); /* whole pages of the file */
+    /* Reads whole pages of the file. */
+    bool (*read)(void *self, uint64_t offset, void *out, size_t len);
     void *self;
     uint32_t pages;
-    uint32_t roots[KV_WALK_TREES]; /* that of table kv first */
-    struct digest digest;          /* results: of the rows of kv */
+    uint32_t roots[KV_WALK_TREES]; /* root pages; that of table kv comes first */
+    struct digest digest;          /* results: the digest and number of the rows of table kv */
     uint64_t keys;
 };
 
-/* false: something is wrong, or unusual; SQLite can say which. */
+/* Returns false if the file is damaged or merely unusual. SQLite's checks can tell which. */
 bool kv_walk(struct kv_walk *file);
 
 #endif

@@ -1,8 +1,10 @@
 /*
- * The one connection that writes kv.db: whole memtables, each in one transaction, and checkpoints.
+ * The only connection that writes to kv.db. It flushes whole memtables, each in one transaction,
+ * and runs checkpoints.
  *
- * With the rows goes a hash of the set of all rows, kept by taking out the old row and putting in
- * the new one: equal at equal applied index on every member, whatever order the rows came in.
+ * The writer also maintains the digest of all rows, by subtracting the digest of each old row
+ * and adding that of the new one. The result does not depend on the order of the writes, so it
+ * is the same on every member at the same applied index.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -17,9 +19,9 @@
 #include "lib/store/write_pace.h"
 
 enum {
-    PACE_ROWS = 128,      /* written between two rests, well under a millisecond of work */
-    PACE_RESTS = 2,       /* a rest is so often as long as the work before it */
-    PACE_SLICE_US = 1000, /* and after each slice that went to the disk */
+    PACE_ROWS = 128,      /* rows between two pauses; well under a millisecond of work */
+    PACE_RESTS = 2,       /* a pause lasts this many times as long as the work before it */
+    PACE_SLICE_US = 1000, /* the pause after each slice that is written to disk */
     WAL_KEPT_BYTES = 64 << 20,
     WAL_STEP_BYTES = 8 << 20,
 };
@@ -30,17 +32,17 @@ struct kv_writer {
     sqlite3 *db;
     struct sq_meta meta;
     sqlite3_stmt *put, *delete, *session_put, *session_delete;
-    bool replaced;       /* by the last put or delete: there was a row, … */
-    struct digest old;   /* … with this digest */
-    struct kv_head head; /* as committed */
-    uint64_t rested_ns;  /* since then a flush has worked */
-    int wal_frames;      /* after the last commit, not in the file yet or not known to be */
-    uint64_t wal_needed; /* bytes, by the last commit */
-    bool failed;         /* an error but for a full disk: no more writes, no more syncs */
-    /* Any thread may read these, and set the last. */
+    bool replaced;       /* the last put or delete found an existing row */
+    struct digest old;   /* the digest of that row */
+    struct kv_head head; /* table meta, as last committed */
+    uint64_t rested_ns;  /* when the flush last resumed work */
+    int wal_frames;      /* frames after the last commit that are not known to be checkpointed */
+    uint64_t wal_needed; /* size of the WAL's pages at the last commit */
+    bool failed;         /* after any error but a full disk, nothing is written or synced */
+    /* Any thread may read the sizes and set the flags. */
     atomic_uint_fast64_t file_bytes, wal_bytes, free_bytes, wal_space, owed_bytes;
     atomic_bool calm, scarce, given_up;
-    bool settled; /* nothing is in the WAL */
+    bool settled; /* the WAL is empty */
 };
 
 static int count_frames(void *argument, sqlite3 *db, const char *name, int frames)
@@ -53,8 +55,9 @@ static int count_frames(void *argument, sqlite3 *db, const char *name, int frame
     return SQLITE_OK;
 }
 
-/* A function for SQL, always true. With it the statement that changes a row also tells what it was:
- * to ask first would search the tree once more. */
+/* An SQL function that records the digest of the old row, and always returns true. It lets the
+ * statement that changes a row also report the previous contents; a separate SELECT would search
+ * the tree a second time. */
 static void note_old(sqlite3_context *call, int count, sqlite3_value **columns)
 {
     struct kv_writer *w = sqlite3_user_data(call);
@@ -63,7 +66,7 @@ static void note_old(sqlite3_context *call, int count, sqlite3_value **columns)
                             .timestamp_ms = (uint64_t)sqlite3_value_int64(columns[2]),
                             .value = sq_value_bytes(columns[3])};
     (void)count;
-    ASSERT(!w->replaced); /* no other row is looked at */
+    ASSERT(!w->replaced); /* a statement visits at most one row */
     w->replaced = true;
     w->old = kv_row_digest(&row);
     sqlite3_result_int(call, 1);
@@ -134,7 +137,8 @@ static void show(struct kv_writer *w)
     atomic_store(&w->wal_bytes, frames ? WAL_HEADER + frames * (FRAME_HEADER + PAGE_BYTES) : 0);
 }
 
-/* A start needs no room for it. */
+/* Checkpoints the WAL at startup. A checkpoint that lacks disk space is postponed, so that the
+ * node can start on a full disk. */
 static int take_wal_in(struct kv_writer *w, struct err *err)
 {
     int kept = data_dir_keep_wal(w->dir, w->name, err);
@@ -143,7 +147,7 @@ static int take_wal_in(struct kv_writer *w, struct err *err)
     int code = sq_take_wal_in(w->db, err);
     if (code != ERR_DISK_FULL)
         return code;
-    w->wal_frames = 1; /* some, for the next checkpoint */
+    w->wal_frames = 1; /* nonzero, since frames remain for the next checkpoint */
     return kept;
 }
 
@@ -168,7 +172,7 @@ static int writer_open(struct kv_writer *w, const struct digest *cluster_id, str
         code = cluster_check(w, cluster_id, err);
     if (code == 0)
         code = take_wal_in(w, err);
-    /* Last, so that a file that is refused stays as it was. */
+    /* This comes last, so that a rejected file is left unchanged. */
     if (code == 0)
         code = sq_use_wal(w->db, err);
     if (code == 0)
@@ -193,7 +197,7 @@ int kv_writer_open(struct data_dir *dir, uint64_t generation, const struct diges
     sqlite3_wal_hook(w->db, count_frames, w);
     if (cluster_id && !digest_equal(*cluster_id, (struct digest){0}))
         code = kv_writer_set_cluster(w, *cluster_id, &why);
-    if (code && code != ERR_DISK_FULL) { /* without room it can be read, and be told later */
+    if (code && code != ERR_DISK_FULL) { /* on a full disk the id can be stored later */
         if (err)
             *err = why;
         kv_writer_close(w);
@@ -204,7 +208,7 @@ int kv_writer_open(struct data_dir *dir, uint64_t generation, const struct diges
     return 0;
 }
 
-/* Nothing is lost: the next start takes in what is left of the WAL. */
+/* No data is lost, because the next startup checkpoints the rest of the WAL. */
 static void closing_failed(struct kv_writer *w, const struct err *err)
 {
     w->failed = true;
@@ -225,7 +229,7 @@ void kv_writer_settle(struct kv_writer *w)
 void kv_writer_give_up(struct kv_writer *w)
 {
     atomic_store(&w->given_up, true);
-    sqlite3_interrupt(w->db); /* also a checkpoint */
+    sqlite3_interrupt(w->db); /* also interrupts a checkpoint */
 }
 
 void kv_writer_close(struct kv_writer *w)
@@ -280,8 +284,9 @@ uint64_t kv_writer_wal_bytes(const struct kv_writer *w)
     return atomic_load(&w->wal_bytes);
 }
 
-/* Behind an error nobody knows what is on the disk: the kernel tells it once, and then takes pages
- * for written that are not. The next start writes all that the WAL has anew. */
+/* After an I/O error the contents of the disk are unknown: the kernel reports the error once,
+ * and then treats the unwritten pages as written. The writer therefore stops, and the next
+ * startup rewrites everything in the WAL. */
 static int failed(struct kv_writer *w, int code, struct err *err)
 {
     if (code == ERR_DISK_FULL)
@@ -303,7 +308,7 @@ static int usable(const struct kv_writer *w, struct err *err)
     return 0;
 }
 
-/* ---- what the file says ---- */
+/* ---- metadata ---- */
 
 int kv_writer_image(struct kv_writer *w, struct kv_image *out, struct err *err)
 {
@@ -332,7 +337,7 @@ static int finish(struct kv_writer *w, int code, struct err *err)
     if (code == 0)
         code = sq_exec(w->db, "COMMIT", err);
     if (code) {
-        /* The error may have ended the transaction already, or not. */
+        /* SQLite may or may not have ended the transaction already. */
         sq_rollback(w->db);
         return failed(w, code, err);
     }
@@ -431,7 +436,8 @@ static int head_flush(struct kv_writer *w, const struct kv_head *head, struct er
     return code;
 }
 
-/* A core that is busy for as long as a flush takes is one that clients wait for. */
+/* Pauses if the writer is throttled. A flush that kept a core busy throughout would delay
+ * clients. */
 static void rest(void *writer)
 {
     struct kv_writer *w = writer;
@@ -452,7 +458,8 @@ static int rows_flush(struct kv_writer *w, struct kv_head *head, const struct me
     uint32_t count = memtable_row_count(m);
     int code = 0;
     for (uint32_t i = 0; code == 0 && i < count; i++) {
-        /* In order of keys they lie all over memory: the next ones come while this is written. */
+        /* In key order the rows are scattered in memory, so prefetch the next ones while this
+         * one is written. */
         if (i + 2 < count) {
             const struct row *next = changes[i + 1].row;
             __builtin_prefetch(changes[i + 2].row);
@@ -471,8 +478,9 @@ static int rows_flush(struct kv_writer *w, struct kv_head *head, const struct me
     return code;
 }
 
-/* It may be large: of a flush that found no room, too. Whoever reads it now is in the way, and the
- * next time will do. */
+/* Truncates a fully checkpointed WAL if disk space is scarce. The WAL may be large, especially
+ * after a flush that ran out of space. If a reader prevents the truncation, the next call tries
+ * again. */
 static void give_wal(struct kv_writer *w)
 {
     int frames, moved;
@@ -481,8 +489,9 @@ static void give_wal(struct kv_writer *w)
         show(w);
 }
 
-/* While a copy of the state is made the WAL may grow to gigabytes. Cutting holds up the syncs of
- * raft.db, so each flush cuts off a step, and none what the next one is likely to take again. */
+/* The WAL may grow to gigabytes while a snapshot or backup is read. Truncating it delays the
+ * syncs of raft.db, so each flush shrinks it by only one step, and keeps the space that the next
+ * flush is likely to need. */
 static int begin_flush(struct kv_writer *w, struct err *err)
 {
     char sql[80];
@@ -518,7 +527,7 @@ int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest
     if (code == 0)
         code = head_flush(w, head, err);
     code = finish(w, code, err);
-    if (code && atomic_load(&w->given_up)) /* of which SQLite makes an error */
+    if (code && atomic_load(&w->given_up)) /* SQLite reports the interrupt as an error */
         code = usable(w, err);
     write_pace_end();
     if (code == 0) {
@@ -527,7 +536,7 @@ int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest
         *digest = head->digest;
         *keys = head->keys;
     }
-    show(w); /* one that found no room has left a large WAL */
+    show(w); /* also after a failure, since a full disk leaves a large WAL */
     mem_free(head);
     return code;
 }
@@ -546,8 +555,9 @@ int kv_writer_checkpoint(struct kv_writer *w, raft_index *checkpointed, struct e
         return atomic_load(&w->given_up) ? usable(w, err) : failed(w, code, err);
     if (frames == moved) {
         *checkpointed = w->head.applied;
-        w->wal_frames = 0; /* the next flush begins the WAL anew, unless a reader is in the way */
-        /* A reader that begins its transaction now needs no WAL and is not in the way of that. */
+        w->wal_frames = 0; /* the next flush restarts the WAL, unless a reader prevents it */
+        /* Make the reader renew its transaction. A transaction that begins now does not use the
+         * WAL, and so does not prevent the restart. */
         atomic_fetch_add(&w->dir->kv_epoch, 1);
     }
     show(w);

@@ -1,13 +1,15 @@
 /*
- * Gives the room of raft.db's free pages back to the file system, without moving a page: their
- * blocks are taken out of the file, which then has holes. It works for every file that is there.
+ * Returns the free pages of raft.db to the file system by punching holes in the file. No page is
+ * moved, so this works on any existing file.
  *
- * Free pages hang on a chain of trunk pages that each name about a thousand leaves; SQLite adds and
- * takes at the beginning of the chain, and never reads a leaf before it is written anew. So what
- * stands at the end stays there, and `given` says how many pages from the end on have no blocks any
- * more. The first of the chain keep theirs: they are what the next writes take.
+ * SQLite's freelist is a chain of trunk pages, each of which lists about a thousand leaf pages.
+ * SQLite adds and removes pages at the head of the chain, and never reads a free leaf before
+ * rewriting it. The tail of the chain is therefore stable, and `given` counts the pages at the
+ * tail that have been punched. The pages at the head keep their blocks, because the next writes
+ * will reuse them.
  *
- * What is read here is the file without its WAL, so a complete checkpoint goes first.
+ * The freelist is read from the database file without its WAL, so a complete checkpoint must
+ * come first.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -21,13 +23,16 @@
 #include "lib/store/log_store_internal.h"
 
 enum {
-    SPACE_KEPT = 8192,  /* pages, 32 MiB: taken again and again by a log that is cut as it grows */
-    SPACE_WORTH = 2048, /* pages that are worth a slice */
-    /* Writes wait meanwhile. One hole takes microseconds, or on a busy disk tens of milliseconds. */
+    SPACE_KEPT = 8192,  /* free pages (32 MiB) left for reuse as the log grows and is compacted */
+    SPACE_WORTH = 2048, /* the minimum number of pages that is worth a slice */
+    /* The time limit of a slice, during which writes wait. One hole takes microseconds, or tens
+     * of milliseconds on a busy disk. */
     SPACE_SLICE_US = 10000,
-    SPACE_AGAIN_US = 1000000, /* after a failure: a hole can need a block for an extent */
+    /* The delay before a retry. Failure can be temporary, because a hole may need a new block
+     * for the file's extents. */
+    SPACE_AGAIN_US = 1000000,
     TRUNK_LEAVES = LOG_PAGE_BYTES / 4 - 2,
-    AT_FIRST_TRUNK = 32, /* in the header of the file, with the number of free pages after it */
+    AT_FIRST_TRUNK = 32, /* offset in the file header; the number of free pages follows */
 };
 
 static uint32_t get_be32(const uint8_t *p)
@@ -48,7 +53,7 @@ void log_space_poll(struct log_store *s)
         return;
     r->free = (uint32_t)sq_column_u64(s->free_pages, 0);
     sqlite3_reset(s->free_pages);
-    /* Some that had no blocks were taken. */
+    /* SQLite may have reused pages that were already punched. */
     r->given = r->given < r->free ? r->given : r->free;
     r->top = r->top < r->free ? r->top : r->free;
     r->resume = r->resume < r->free ? r->resume : r->free;
@@ -63,8 +68,8 @@ bool log_store_has_space(const struct log_store *s)
            (r->failed_us == 0 || clock_now_us() > r->failed_us + SPACE_AGAIN_US);
 }
 
-/* The leaves of one trunk from `leaf` on, neighbours together: one hole, and more while there is
- * time. */
+/* Punches the leaves of one trunk, starting at `r->leaf`, with one hole for each run of adjacent
+ * pages. It makes one hole, and more while time remains. */
 static bool punch(struct log_space *r, uint32_t *pages, uint32_t count, uint64_t until_us)
 {
     qsort(pages, count, sizeof(pages[0]), compare_pages);
@@ -82,13 +87,14 @@ static bool punch(struct log_space *r, uint32_t *pages, uint32_t count, uint64_t
     return true;
 }
 
-/* From the end of what the last slice did, or from the first pages that are not kept, towards the
- * end of the chain. `left`: pages from a trunk on. */
+/* Punches one slice, moving towards the tail of the chain. It resumes where the last slice
+ * ended, or else starts after the pages that are kept. `left` is the number of pages from the
+ * current trunk to the tail. */
 static bool give(struct log_space *r)
 {
     uint8_t page[LOG_PAGE_BYTES];
     uint32_t leaves[TRUNK_LEAVES];
-    errno = EBADMSG; /* unless a call has another */
+    errno = EBADMSG; /* reported unless a failing call sets errno */
     if (pread(r->fd, page, sizeof(page), 0) != sizeof(page))
         return false;
     uint32_t trunk = get_be32(page + AT_FIRST_TRUNK), left = get_be32(page + AT_FIRST_TRUNK + 4);
@@ -103,10 +109,10 @@ static bool give(struct log_space *r)
             return false;
         uint32_t count = get_be32(page + 4);
         if (count > TRUNK_LEAVES || count >= left)
-            return false; /* the next start says what is wrong */
+            return false; /* corruption, which the next startup reports */
         if (left <= r->resume) {
             if (r->resume == r->top)
-                r->top = left; /* the beginning of a trunk */
+                r->top = left; /* align the start of the pass with a trunk */
             for (uint32_t i = 0; i < count; i++)
                 leaves[i] = get_be32(page + 8 + (size_t)4 * i);
             r->resume = left;
@@ -135,7 +141,8 @@ int log_store_give_space(struct log_store *s, struct err *err)
     int code = s->wal_frames ? log_store_checkpoint(s, &done, err) : 0;
     if (code || !done)
         return code;
-    /* Closed after SQLite's: closing one drops the locks of all. */
+    /* This descriptor stays open until SQLite has closed its own, because closing any descriptor
+     * releases all of the process's POSIX locks on the file. */
     if (r->fd < 0)
         r->fd = open(sqlite3_db_filename(s->db, "main"), O_RDWR | O_CLOEXEC);
     bool given = r->fd >= 0 && give(r);

@@ -1,4 +1,7 @@
-/* raft.db at work: group commit, cutting, reading, the commit point of an installed snapshot. */
+/*
+ * Normal operation of raft.db: group commit, compaction, reads, and the commit point of a
+ * snapshot installation.
+ */
 #include "lib/store/log_store.h"
 
 #include <inttypes.h>
@@ -101,15 +104,15 @@ void log_store_stats(struct log_store *s, struct log_store_stats *out)
 
 /* ---- transactions ---- */
 
-/* What a transaction changes in memory too, once it is committed. */
+/* The in-memory state that a transaction changes. It is copied to the store after the commit. */
 struct change {
     struct raft_hard_state hard;
     raft_index base, last, garbage;
     uint64_t kv_generation;
 };
 
-/* ERR_DISK_FULL is for later, everything else is the end: whether a failed commit is on the disk
- * only a restart can tell. */
+/* ERR_DISK_FULL may be retried. Any other error is fatal, because only a restart can tell
+ * whether a failed commit reached the disk. */
 static int failed(struct log_store *s, int code)
 {
     sq_rollback(s->db);
@@ -121,11 +124,16 @@ static int failed(struct log_store *s, int code)
     return code == ERR_CORRUPT ? code : ERR_IO;
 }
 
-/* Frames of a commit that did not fit stand in the WAL without a commit frame. The next commit
- * would be written over their beginning, and if that is torn by a power loss, their end looks like
- * frames after a synced commit. So the WAL begins anew first, with other salts. It does after a
- * checkpoint that moved something, and keeps its room; one that has nothing to move leaves the
- * salts as they are, unless it truncates. */
+/*
+ * Restarts the WAL with new salts after a commit ran out of space.
+ *
+ * Such a commit leaves frames in the WAL without a commit frame. The next commit would overwrite
+ * only the first of them. If a power loss tore that write, the remaining frames would look like
+ * frames after a synced commit, and wal_scan would report corruption.
+ *
+ * A checkpoint that copies frames makes the WAL restart while keeping its disk space. If there
+ * are no frames to copy, only a TRUNCATE checkpoint changes the salts.
+ */
 static int clean_up(struct log_store *s, struct err *err)
 {
     int frames, moved;
@@ -170,12 +178,12 @@ static int end(struct log_store *s, const struct change *c, int code, struct err
     return 0;
 }
 
-/* Deleting a large value reads all of it, so a slice is bounded by bytes too. Where rows are small
- * in the mean, that is not worth looking at each. */
+/* Lowers `*until` so that a slice holds about `bytes_max` bytes, because deleting a large value
+ * reads all of it. Individual sizes are not examined if the average row is small enough. */
 static int slice_end(struct log_store *s, raft_index first, uint64_t bytes_max, raft_index *until,
                      struct err *err)
 {
-    enum { UNEVEN = 4 }; /* a slice may have so much more than the mean */
+    enum { UNEVEN = 4 }; /* safety factor for rows that are larger than the average */
     uint32_t pages = s->space.pages > s->space.free ? s->space.pages - s->space.free : 0;
     uint64_t bytes = 0, used = (uint64_t)pages * LOG_PAGE_BYTES;
     raft_index last = *until;
@@ -194,7 +202,8 @@ static int slice_end(struct log_store *s, raft_index first, uint64_t bytes_max, 
     return code == ERR_NOT_FOUND ? 0 : code;
 }
 
-/* Deletes about `rows` rows that are not needed any more; of large ones enough to keep ahead of the bytes `written`. */
+/* Deletes about `rows` compacted rows. If they are large it deletes fewer, but enough to outpace
+ * the `written` bytes of this transaction. */
 static int slice_delete(struct log_store *s, struct change *c, uint64_t rows, uint64_t written,
                         struct err *err)
 {
@@ -202,10 +211,10 @@ static int slice_delete(struct log_store *s, struct change *c, uint64_t rows, ui
         return 0;
     int code = sq_row(s->first, err);
     if (code)
-        return code == ERR_NOT_FOUND ? ERR_INTERNAL : code; /* an aggregate always gives a row */
+        return code == ERR_NOT_FOUND ? ERR_INTERNAL : code; /* an aggregate always has a row */
     raft_index first = sq_column_u64(s->first, 0);
     sqlite3_reset(s->first);
-    if (first == 0 || first > c->garbage) { /* they were gone already */
+    if (first == 0 || first > c->garbage) { /* the rows are already deleted */
         c->garbage = 0;
         return 0;
     }
@@ -255,7 +264,9 @@ static int hard_state_store(struct log_store *s, const struct change *c, struct 
     return code;
 }
 
-/* How many rows a write deletes. There is no upper bound: a disk that is never idle deletes only so, and has to keep up, also where large entries follow small ones. */
+/* Returns how many compacted rows a write should delete. There is no upper limit, because a disk
+ * that is never idle deletes rows only in this way and must keep up, even when large entries
+ * follow small ones. */
 static uint64_t rows_beside(uint64_t entries, uint64_t bytes)
 {
     enum { SMALL_ROW_BYTES = 256 };
@@ -270,8 +281,8 @@ static bool keeps_hard_state(const struct change *c, const struct log_write *w)
            a->lost_term == b->lost_term && a->lost_index == b->lost_index;
 }
 
-/* SQLite neither writes nor syncs a row that is set to what it holds, so the term is changed and
- * changed back. */
+/* Forces a real write and sync. SQLite skips both for a row that is set to its current value, so
+ * the term is changed and changed back. */
 static int touch_disk(struct log_store *s, struct err *err)
 {
     int code = sq_meta_set_u64(&s->meta, "term", s->hard.term + 1, err);
@@ -289,10 +300,10 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
         if (w->hard_state && keeps_hard_state(&c, w)) {
             code = touch_disk(s, err);
         } else if (w->hard_state) {
-            /* A term has one vote (§3.4). */
+            /* A member votes at most once per term (§3.4). */
             ASSERT(w->hard.term > c.hard.term ||
                    (w->hard.term == c.hard.term && (!c.hard.vote || w->hard.vote == c.hard.vote)));
-            ASSERT(w->hard.removed >= c.hard.removed); /* nobody is removed at an earlier index */
+            ASSERT(w->hard.removed >= c.hard.removed); /* the removal index never decreases */
             c.hard = w->hard;
         }
         if (code == 0 && w->truncate_from) {
@@ -317,7 +328,7 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
     return end(s, &c, code, err);
 }
 
-/* ---- cutting the log ---- */
+/* ---- compaction ---- */
 
 int log_store_set_base(struct log_store *s, raft_index index, raft_term term,
                        const struct membership *membership, struct err *err)
@@ -370,7 +381,7 @@ int log_store_compact_slice(struct log_store *s, struct err *err)
     return end(s, &c, code, err);
 }
 
-/* The term of an entry in the log, 0 if it is not there. */
+/* Finds the term of the entry at `index`, or 0 if the log does not have that entry. */
 static int term_find(struct log_store *s, raft_index index, raft_term *term, struct err *err)
 {
     *term = 0;
@@ -401,8 +412,8 @@ int log_store_install(struct log_store *s, uint64_t kv_generation, raft_index in
         code = log_store_set_base(s, index, term, membership, err);
     if (code == 0)
         code = sq_meta_set_u64(&s->meta, "kv_generation", kv_generation, err);
-    /* No log begins behind its node's term. The core's own word on that comes with a later
-     * write. */
+    /* The term of the log's base must not exceed the node's current term. The core stores the
+     * new term only in a later write, so it is raised here. */
     if (c.hard.term < term) {
         c.hard.term = term;
         c.hard.vote = 0;
@@ -410,7 +421,8 @@ int log_store_install(struct log_store *s, uint64_t kv_generation, raft_index in
     if (code == 0)
         code = hard_state_store(s, &c, err);
     if (code == 0 && !keep) {
-        /* What stands after `index` here must never be taken for a continuation of it (§5.3). */
+        /* The entries after `index` belong to a different history, and must never be taken for a
+         * continuation of the snapshot (§5.3). */
         sq_bind_u64(s->truncate, 1, index + 1);
         code = sq_done(s->truncate, err);
     }
@@ -539,7 +551,7 @@ int log_store_checkpoint(struct log_store *s, bool *done, struct err *err)
         return failed(s, code);
     *done = frames == moved;
     if (*done)
-        s->wal_frames = 0; /* the next commit begins the WAL anew */
+        s->wal_frames = 0; /* the next commit restarts the WAL */
     log_store_show(s);
     return 0;
 }

@@ -1,23 +1,28 @@
 /*
- * raft.db: the Raft log, the hard state and this member's identity, in SQLite.
+ * The log store, raft.db: the Raft log, the hard state and this member's identity, stored in
+ * SQLite.
  *
- * Its room has all that is on the disk (kv_store.h: the state), and alone knows SQLite. When
- * something is written, and by which thread, is lib/threads'.
+ * lib/store contains everything that is kept on disk (see kv_store.h for the state), and is the
+ * only layer that uses SQLite. lib/threads decides when, and on which thread, data is written.
  *
- * One connection (WAL, synchronous=FULL, locking_mode=EXCLUSIVE), which only one thread uses: the
- * disk thread. Every write is one transaction with one fsync, however many Raft writes it holds
- * (group commit). An error in writing is final: the caller aborts, re-reads everything at its next
- * start and never tries an fsync again (all further writes are refused, and closing does not sync);
- * the one exception is a full disk (ERR_DISK_FULL), where nothing was written and the same batch
- * may be tried again.
+ * There is one connection (WAL mode, synchronous=FULL, locking_mode=EXCLUSIVE), used only by the
+ * disk thread. Each write is one transaction with one fsync, however many Raft writes it
+ * contains (group commit).
+ *
+ * A write error is fatal. The store refuses further writes and does not sync on close, so a
+ * failed fsync is never retried; the caller aborts, and rereads everything at the next startup.
+ * The only exception is ERR_DISK_FULL, after which nothing has been written and the same batch
+ * may be retried.
  *
  *   log(idx INTEGER PRIMARY KEY, term, kind, crc, data BLOB)
  *   meta(name TEXT PRIMARY KEY, value, crc) WITHOUT ROWID, with the rows
  *       member_id, name, cluster_id, term, vote, removed, kv_generation,
  *       snapshot_index, snapshot_term, snapshot_membership, snapshot_membership_index,
- *       lost_term, lost_index (these two only once something was owed)
+ *       owes_term, owes_index
  *
- * The format is the database's user_version, the kind of file its application_id.
+ * The last two rows hold lost_term and lost_index of the hard state. They exist only if the
+ * member has ever lost entries that it had acknowledged. The database's user_version is the
+ * format version, and its application_id identifies the kind of file.
  */
 #ifndef RAFTKV_STORE_LOG_STORE_H
 #define RAFTKV_STORE_LOG_STORE_H
@@ -35,26 +40,28 @@
 /* ---- the data directory ---- */
 
 struct data_dir;
-/* Creates the directory if need be (0700) and takes its lock file (flock; ERR_LOCKED names the
- * directory and the pid that has it). ERR_IO names what could not be done, and ERR_CORRUPT a
- * user's file that has the name of the lock or of another auxiliary file. */
+/* Creates the directory (mode 0700) if necessary, and locks its lock file with flock. Errors:
+ * ERR_LOCKED, which names the process that holds the lock; ERR_CORRUPT if a user's file has the
+ * name of the lock or of another auxiliary file; ERR_IO. */
 int data_dir_open(const char *path, struct data_dir **out, struct err *err);
 void data_dir_close(struct data_dir *d);
 const char *data_dir_path(const struct data_dir *d);
 /* From now on, kv_store_clean logs each file that it deletes. */
 void data_dir_log_deletions(struct data_dir *d);
-/* What statvfs says, or less: what the quota left when it was last asked. */
+/* Returns the free space according to statvfs, or what remained of the quota at the last
+ * data_dir_ask_quota if that is less. */
 int data_dir_free_bytes(const struct data_dir *d, uint64_t *bytes, struct err *err);
-/* Waits while the file system is frozen, for a backup say: not for a thread that others wait
- * for. */
+/* Refreshes the remaining quota. This blocks while the file system is frozen, for example during
+ * a backup, so do not call it on a thread that others wait for. */
 void data_dir_ask_quota(struct data_dir *d);
-/* Where raft.db is, which may be a link to another disk. */
+/* Returns the free space on the file system of raft.db, which may be a link to another disk. */
 uint64_t data_dir_log_free_bytes(const struct data_dir *d);
-uint64_t data_dir_disk_bytes(const struct data_dir *d); /* all of the file system */
+uint64_t data_dir_disk_bytes(const struct data_dir *d); /* size of the file system */
 
-/* A file that takes `bytes` and nothing else: ERR_DISK_FULL, also where only a quota has no room
- * for it; ERR_IO, this file system can make none. Given up, true if there was one, where a few
- * bytes must have room. */
+/* The ballast file only reserves disk space. data_dir_ballast_make allocates `bytes` for it, and
+ * returns ERR_DISK_FULL if the disk or the quota lacks the space, or ERR_IO if the file system
+ * cannot allocate such a file. data_dir_ballast_drop deletes it when a small write must succeed
+ * on a full disk, and returns whether it existed. */
 int data_dir_ballast_make(struct data_dir *d, uint64_t bytes);
 bool data_dir_ballast_drop(struct data_dir *d);
 
@@ -62,87 +69,102 @@ bool data_dir_ballast_drop(struct data_dir *d);
 
 struct log_store;
 
-/* The name in a directory that was restored: its first start has the right one (restore.h). */
+/* The placeholder node name in a restored directory. The first startup replaces it (restore.h). */
 #define LOG_STORE_UNNAMED "-"
 
-/* What a start finds. */
+/* What log_store_open found in the file. */
 struct log_store_state {
-    raft_id member_id;          /* random, made with the file */
-    bool created;               /* the file is new: nobody ever heard of this member id */
+    raft_id member_id;          /* random, chosen when the file is created */
+    bool created;               /* the file is new, so no other node knows this member id */
     bool unnamed;               /* see LOG_STORE_UNNAMED */
-    unsigned wal_bits_restored; /* of the last commit, turned back (wal_scan.h) */
+    unsigned wal_bits_restored; /* flipped bits repaired in the last commit (wal_scan.h) */
     bool has_cluster;
     struct digest cluster_id;
     struct raft_hard_state hard;
-    raft_index snapshot_index; /* the log begins after it */
+    raft_index snapshot_index; /* the log begins after this index */
     raft_term snapshot_term;
     struct membership snapshot_membership; /* at snapshot_index; empty when that is 0 */
     raft_index last_index;
     uint64_t kv_generation;
-    /* of the log's entries; owned by the store until log_store_forget_start */
+    /* The remaining fields describe the log's entries. The store owns the arrays, and frees them
+     * in log_store_forget_start. */
     const struct raft_run *runs;
     uint32_t run_count;
-    const struct entry_mark *marks; /* in the log, the last one at its end */
+    const struct entry_mark *marks; /* cumulative sizes; the last mark is at the end of the log */
     uint32_t mark_count;
     const struct membership *memberships; /* of the configuration entries in the log, in order */
     uint32_t membership_count;
 };
 
 /*
- * Opens or creates raft.db. Looks through its WAL first (a bad frame followed by a commit frame
- * with a further frame of the current salts after it is damage; a bad frame in the last
- * transaction is a torn tail, but for one rotten bit, which is put right), checkpoints with
- * TRUNCATE, then reads and verifies every row: CRC, gaps, terms. Damage, a foreign application id
- * or a newer format is ERR_CORRUPT, names file and row, and deletes nothing. `name` is stored at
- * creation and must agree later (ERR_CORRUPT names both); NULL: whatever it is, of a store that
- * must be there.
+ * Opens or creates raft.db. An existing file is checked first: its WAL is scanned for corruption
+ * (see wal_scan.h) and checkpointed with TRUNCATE, and then every row is read and checked for a
+ * wrong CRC, a gap or an impossible term. A torn last transaction is discarded, and a single
+ * flipped bit in it is repaired.
+ *
+ * Corruption, a foreign application id or a newer format gives ERR_CORRUPT, with the file and
+ * row in the message, and nothing is deleted.
+ *
+ * `name` is the node's name. It is stored when the file is created, and a different name later
+ * gives ERR_CORRUPT. If `name` is NULL, any name is accepted and the file must exist.
  */
 int log_store_open(struct data_dir *dir, const char *name, struct log_store **out,
                    struct log_store_state *state, struct err *err);
-void log_store_forget_start(struct log_store *s); /* frees what `state` borrowed */
-/* Moves the WAL into the file, deletes it, and closes. */
+void log_store_forget_start(struct log_store *s); /* frees the arrays that `state` points to */
+/* Checkpoints and deletes the WAL, and closes the store. */
 int log_store_close(struct log_store *s, struct err *err);
 
-/* One write of the core: hard state, truncation, entries (each indexed after the one before). */
+/* One write requested by the Raft core: hard state, a truncation, and consecutive entries. */
 struct log_write {
-    bool hard_state; /* if it is unchanged, the disk is written and synced all the same */
+    bool hard_state; /* forces a write and a sync even if `hard` is unchanged */
     struct raft_hard_state hard;
-    raft_index truncate_from; /* 0: none */
+    raft_index truncate_from; /* first index to delete; 0 for no truncation */
     struct entry *const *entries;
     size_t entry_count;
-    /* Set with the first write of a member's life in a cluster; all zero otherwise. */
+    /* Set only in the first write that a member makes in a cluster, and zero otherwise. */
     bool set_cluster;
     struct digest cluster_id;
 };
 
-/* All writes in order in one transaction with one fsync. Also deletes a slice of what
- * log_store_compact asked for, so that cutting the log costs a little in every batch. 0,
- * ERR_DISK_FULL (nothing happened), ERR_IO or ERR_CORRUPT (final); those below that write alike. */
+/*
+ * Performs the writes in order, in one transaction with one fsync. The transaction also deletes
+ * a slice of the rows that log_store_compact made obsolete, which spreads the cost of compaction
+ * over many batches.
+ *
+ * Returns 0, ERR_DISK_FULL (nothing was written), or ERR_IO or ERR_CORRUPT (both fatal). The
+ * same holds for the other functions below that write.
+ */
 int log_store_write(struct log_store *s, const struct log_write *writes, size_t count,
                     struct err *err);
 
-/* Writes wait for a slice, and each of its pages may have to come from a busy disk. */
+/* The size of a compaction slice. It is small because writes wait for the slice, and each of its
+ * pages may have to be read from a busy disk. */
 enum { LOG_SLICE_BYTES = 256 << 10 };
 
-/* The log up to `index` is no longer needed: the new base (durable at once, with the membership at
- * `index`); the rows go in slices. Reading below the base is ERR_NOT_FOUND from now on. */
+/* Compacts the log up to `index`. The new base and the membership at `index` are durable on
+ * return, and reading a compacted entry gives ERR_NOT_FOUND from then on. The rows are deleted
+ * later, in slices. */
 int log_store_compact(struct log_store *s, raft_index index, raft_term term,
                       const struct membership *membership, struct err *err);
-bool log_store_compacting(const struct log_store *s); /* rows are left to delete */
+bool log_store_compacting(const struct log_store *s); /* whether rows remain to be deleted */
 int log_store_compact_slice(struct log_store *s,
-                            struct err *err); /* when there is nothing else to write */
+                            /* Deletes one slice of rows. Called when there is nothing else to
+                             * write. */
+                            struct err *err);
 
-/* Free pages of the file have more room than its next writes need; a slice of it is given back to
- * the file system, when there is nothing else to do. */
+/* log_store_has_space says whether the file has more free pages than upcoming writes need. If
+ * so, log_store_give_space returns a slice of them to the file system; it is called when the
+ * disk thread is idle. */
 bool log_store_has_space(const struct log_store *s);
 int log_store_give_space(struct log_store *s, struct err *err);
 
-/* Entries first … last: one, and more as long as the bounds allow. Bytes are of payload. */
+/* A request for the entries `first` to `last`. The first entry is always read, and further ones
+ * as far as the limits allow. Byte counts refer to payloads. */
 struct log_read {
     raft_index first, last;
     uint64_t bytes_max;
-    uint64_t until_us;  /* then it ends early (0: never), … */
-    uint64_t bytes_min; /* … but not before it has so much */
+    uint64_t until_us;  /* deadline after which the read ends early; 0 for none */
+    uint64_t bytes_min; /* the deadline applies only once this many bytes are read */
 };
 
 static inline struct log_read log_range(raft_index first, raft_index last, uint64_t bytes_max)
@@ -150,37 +172,39 @@ static inline struct log_read log_range(raft_index first, raft_index last, uint6
     return (struct log_read){.first = first, .last = last, .bytes_max = bytes_max};
 }
 
-/* An array (mem_free) of references, CRC verified. ERR_NOT_FOUND when `first` is compacted,
- * ERR_AGAIN when it is not written yet, ERR_CORRUPT names the row. */
+/* Reads entries and verifies their CRCs. The caller owns a reference to each entry, and frees
+ * the array with mem_free. Returns ERR_NOT_FOUND if `first` is compacted, ERR_AGAIN if it is not
+ * written yet, and ERR_CORRUPT if a row is damaged. */
 int log_store_read(struct log_store *s, struct log_read read, struct entry ***entries,
                    size_t *count, struct err *err);
 
-/* The one commit point of installing a snapshot: kv generation, snapshot index, term and
- * membership; the log behind it is kept if its entry at `index` has `term`, dropped otherwise. */
+/* The commit point of a snapshot installation. One transaction stores the state file's
+ * generation and the snapshot's index, term and membership. The entries after `index` are kept
+ * if the entry at `index` has `term`, and are deleted otherwise. */
 int log_store_install(struct log_store *s, uint64_t kv_generation, raft_index index, raft_term term,
                       const struct membership *membership, bool *kept_tail, struct err *err);
 
-/* The other one: in a store that has nothing yet, a member of a cluster that begins with the state of
- * that file. */
+/* The commit point of a restore. Turns an empty store into that of a member of a new cluster,
+ * whose initial state is the state file of `kv_generation`. */
 int log_store_found(struct log_store *s, struct digest cluster_id, uint64_t kv_generation,
                     raft_index index, raft_term term, const struct membership *membership,
                     struct err *err);
-/* Ends that the store is unnamed; `membership` is that at its beginning. */
+/* Gives a restored store its node name. `membership` replaces the membership at the log's base. */
 int log_store_name(struct log_store *s, const char *name, const struct membership *membership,
                    struct err *err);
 
-/* Moves WAL frames into the file; when wal_pages is over a thousand, between two writes. `*done`:
- * all frames are there, and the next write begins the WAL anew. ERR_DISK_FULL may be tried again.
- */
+/* Copies WAL frames into the database file. Call it between two writes once wal_pages exceeds a
+ * thousand. `*done` is set if all frames were copied, in which case the next write restarts the
+ * WAL from its beginning. ERR_DISK_FULL may be retried. */
 int log_store_checkpoint(struct log_store *s, bool *done, struct err *err);
 
 struct log_store_stats {
-    uint64_t file_bytes, wal_bytes; /* as of the last checkpoint; without holes */
-    uint64_t free_bytes;            /* of the file, that cannot be given back here */
-    uint64_t wal_pages;             /* not in the file yet */
+    uint64_t file_bytes, wal_bytes; /* as of the last checkpoint, excluding holes */
+    uint64_t free_bytes;            /* free pages that cannot be returned to the file system */
+    uint64_t wal_pages;             /* not checkpointed yet */
     raft_index first, last;
 };
-/* Any thread; never waits. */
+/* Any thread may call this. It never blocks. */
 void log_store_stats(struct log_store *s, struct log_store_stats *out);
 struct data_dir *log_store_dir(const struct log_store *s);
 

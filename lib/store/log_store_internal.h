@@ -1,4 +1,7 @@
-/* Shared by log_store.c (at work) and log_store_start.c (what a start does). */
+/*
+ * The state of the log store, shared by log_store.c (normal operation), log_store_start.c
+ * (startup) and log_space.c (returning free space).
+ */
 #ifndef RAFTKV_STORE_LOG_STORE_INTERNAL_H
 #define RAFTKV_STORE_LOG_STORE_INTERNAL_H
 
@@ -13,12 +16,14 @@ enum { LOG_PAGE_BYTES = 4096 };
 extern const struct sq_format log_format;
 
 struct log_space {
-    int fd;               /* our own, -1: none yet */
-    uint64_t failed_us;   /* when a slice failed: this file system may make no holes; 0: none */
-    uint32_t pages;       /* of the file, as of the last checkpoint */
-    uint32_t free, given; /* pages: see log_space.c */
-    uint32_t top, resume; /* of the pass that is being made */
-    uint32_t leaf;        /* so many of the trunk at `resume` are done */
+    int fd;               /* a descriptor separate from SQLite's; -1 until opened */
+    uint64_t failed_us;   /* when punching holes last failed, perhaps for lack of support; or 0 */
+    uint32_t pages;       /* file size, as of the last checkpoint */
+    uint32_t free, given; /* free pages, and how many of them are holes (log_space.c) */
+    /* Where the current pass began and where it continues, in pages from the end of the
+     * freelist. */
+    uint32_t top, resume;
+    uint32_t leaf; /* leaves already punched in the trunk at `resume` */
 };
 
 struct log_store {
@@ -26,29 +31,30 @@ struct log_store {
     sqlite3 *db;
     struct sq_meta meta;
     sqlite3_stmt *begin, *commit;
-    sqlite3_stmt *insert;   /* a row of the log */
-    sqlite3_stmt *truncate; /* from idx on */
-    sqlite3_stmt *cut;      /* up to idx */
-    sqlite3_stmt *first;    /* smallest idx */
+    sqlite3_stmt *insert;   /* inserts a row of the log */
+    sqlite3_stmt *truncate; /* deletes the rows from an index on */
+    sqlite3_stmt *cut;      /* deletes the rows up to an index */
+    sqlite3_stmt *first;    /* selects the smallest index */
     sqlite3_stmt *term_at;
     sqlite3_stmt *range;
     sqlite3_stmt *free_pages;
-    sqlite3_stmt *sizes; /* of rows */
+    sqlite3_stmt *sizes; /* selects the payload sizes of a range */
 
     struct raft_hard_state hard;
     raft_index base, last; /* the log is base+1 … last */
     uint64_t kv_generation;
-    /* Rows up to here are not needed any more and go in slices; 0: none are left. */
+    /* Rows up to this index are compacted and await deletion. 0 if there are none. */
     raft_index garbage;
 
-    bool failed;    /* an error in writing: no more writes, no more syncs */
-    bool unclean;   /* frames must leave the WAL before the next write: of a failed commit, or of a
-                       start that had no room */
-    int wal_frames; /* after the last commit */
+    bool failed; /* a write has failed, so nothing more is written or synced */
+    /* The WAL must be checkpointed before the next write, because a commit or the checkpoint at
+     * startup failed for lack of space. */
+    bool unclean;
+    int wal_frames; /* frames in the WAL after the last commit */
 
     struct log_space space;
 
-    /* What log_store_open gave out. */
+    /* The arrays that log_store_open lent to its caller. */
     struct raft_run *runs;
     struct membership *memberships;
     struct entry_mark *marks;
@@ -57,15 +63,17 @@ struct log_store {
     atomic_uint_fast64_t file_bytes, free_bytes, wal_bytes, wal_pages, shown_first, shown_last;
 };
 
-/* wal_scan of raft.db-wal, which SQLite has not open; the rotten bits that it tells are turned. */
+/* Runs wal_scan on raft.db-wal, which SQLite must not have open, and repairs the flipped bits
+ * that the scan identifies. */
 int log_wal_restore(struct data_dir *dir, struct wal_scan *scan, unsigned *restored,
                     struct err *err);
-/* Everything but what the log_store_state points to. */
+/* Does the work of log_store_open: opens and verifies the file, and fills in `state`. The arrays
+ * that `state` points to remain the store's. */
 int log_store_start(struct log_store *s, const char *name, struct log_store_state *state,
                     struct err *err);
-void log_store_show(struct log_store *s); /* refreshes the figures */
+void log_store_show(struct log_store *s); /* refreshes the statistics */
 
-void log_space_poll(struct log_store *s); /* how many pages are free; after a transaction */
+void log_space_poll(struct log_store *s); /* recounts free pages after a transaction */
 void log_space_close(struct log_store *s);
 
 int log_store_set_base(struct log_store *s, raft_index index, raft_term term,

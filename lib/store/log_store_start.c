@@ -1,12 +1,12 @@
 /*
- * What a start does with raft.db: makes it, or makes sure that it is whole.
+ * Startup of the log store: creates raft.db, or verifies the existing file.
  *
- *   no file      -> refuse if databases of the state are there; create
- *   a file       -> identity -> look through the WAL -> open -> checkpoint(TRUNCATE) -> structure
- *                -> meta rows -> every row of the log
+ *   no file      -> refuse if state files exist; otherwise create it
+ *   a file       -> check its identity -> scan the WAL -> open -> checkpoint(TRUNCATE)
+ *                -> check its structure -> meta rows -> every row of the log
  *
- * Nothing is deleted, and nothing mended but a bit of the WAL's last commit that its seal gives
- * away: what is wrong is named.
+ * Nothing is deleted. The only repair is that of a flipped bit in the WAL's last commit, which
+ * the commit's seal identifies. Any other problem is reported as an error.
  */
 #include <inttypes.h>
 #include <limits.h>
@@ -48,9 +48,10 @@ static int refuse_left_over(void *argument, const char *name)
     return ERR_CORRUPT;
 }
 
-/* An empty raft.db beside a state is a lost one: this member voted and acknowledged, and must not
- * begin again as if it had not. A start also deletes snapshots, and one that was here before raft.db
- * is not this node's: it may be a user's backup. */
+/* If a state file exists but raft.db is empty, the log has been lost. This member may have voted
+ * and acknowledged entries, so it must not start again as if it had not. Snapshot files are
+ * refused too: startup would delete them, and one that predates raft.db is not this node's and
+ * may be a user's backup. */
 static int refuse_orphans(struct log_store *s, struct err *err)
 {
     char name[NAME_MAX + 1];
@@ -65,7 +66,8 @@ static int refuse_orphans(struct log_store *s, struct err *err)
     return code;
 }
 
-/* Its first page is synced before a WAL is made, so a WAL without it has lost its database. */
+/* The first page of raft.db is synced before a WAL is created, so a WAL without it means that
+ * the database was lost. */
 static int refuse_missing(struct log_store *s, struct err *err)
 {
     struct stat st = {0};
@@ -138,7 +140,8 @@ int log_wal_restore(struct data_dir *dir, struct wal_scan *scan, unsigned *resto
     *restored = 0;
     if (code)
         return code;
-    /* One in the last commit, and one in a torn write after it: each makes a commit good. */
+    /* There may be two bits to repair: one in the last commit, and one in a torn write after it.
+     * Each repair makes one commit valid. */
     while ((code = wal_scan(wal, LOG_PAGE_BYTES, scan, err)) == 0 && scan->rotten_bit) {
         code = turn_bit(dir, wal, scan->rotten_bit, err);
         if (code)
@@ -158,8 +161,8 @@ static int configure(struct log_store *s, struct err *err)
     snprintf(sql, sizeof(sql), "PRAGMA cache_size=-%d", LIMIT_LOG_CACHE_KIB);
     if (code == 0)
         code = sq_exec(s->db, sql, err);
-    /* No spill: a transaction's frames are written by its commit and synced right after, which is
-     * what wal_scan relies on. */
+    /* With cache spill off, a transaction's frames are written only at its commit, and synced
+     * immediately. wal_scan relies on that. */
     if (code == 0)
         code = sq_exec(s->db,
                        "PRAGMA synchronous=FULL; PRAGMA cache_spill=OFF; PRAGMA temp_store=MEMORY; "
@@ -201,7 +204,8 @@ static int prepare_statements(struct log_store *s, struct err *err)
     return code;
 }
 
-/* A start needs no room for it. */
+/* Checkpoints the WAL at startup. A checkpoint that lacks disk space is postponed, so that the
+ * node can start on a full disk. */
 static int take_wal_in(struct log_store *s, struct err *err)
 {
     int kept = data_dir_keep_wal(s->dir, "raft.db", err);
@@ -233,7 +237,7 @@ static int open_database(struct log_store *s, const char *name, struct log_store
         code = plain_create(s->dir, "raft.db", err);
     if (code == 0)
         code = sq_open(path, SQ_CREATE | SQ_SEALS, &s->db, err);
-    /* Before the first access: then the index of the WAL is in our memory, not in a file. */
+    /* Setting this before the first access keeps the WAL index in memory instead of a -shm file. */
     if (code == 0)
         code = sq_exec(s->db, "PRAGMA locking_mode=EXCLUSIVE", err);
     if (code == 0)
@@ -241,11 +245,11 @@ static int open_database(struct log_store *s, const char *name, struct log_store
     if (code == 0 && empty && !name)
         code = err_set(err, ERR_CORRUPT, "%s: an empty database", path);
     if (code == 0 && empty)
-        code = refuse_orphans(s, err); /* made, but never filled */
+        code = refuse_orphans(s, err); /* the file was created but never filled */
     if (code == 0)
         code = configure(s, err);
     if (code == 0 && empty)
-        code = sq_use_wal(s->db, err); /* else the first commit leaves a journal */
+        code = sq_use_wal(s->db, err); /* otherwise the first commit leaves a journal */
     if (code == 0 && empty)
         code = create(s, name, err);
     if (code == 0)
@@ -261,7 +265,7 @@ static int open_database(struct log_store *s, const char *name, struct log_store
     return code;
 }
 
-/* ---- reading what is there ---- */
+/* ---- reading and verifying the contents ---- */
 
 static int meta_read(struct log_store *s, const char *name, struct log_store_state *state,
                      struct err *err)
@@ -310,13 +314,14 @@ static void run_add(struct log_store *s, struct log_store_state *state, raft_ind
     uint32_t n = state->run_count;
     if (n && s->runs[n - 1].term == term)
         return;
-    if ((n & (n - 1)) == 0) /* 0, 1, 2, 4, …: full */
+    if ((n & (n - 1)) == 0) /* the array is full when n is 0 or a power of two */
         s->runs = mem_realloc(s->runs, sizeof(s->runs[0]) * (n ? n * 2 : 1));
     s->runs[n] = (struct raft_run){.first = index, .term = term};
     state->run_count++;
 }
 
-/* The last one moves on with the log until it is far enough from the one before. */
+/* The last mark advances with the log until it is LIMIT_LOG_MARK_BYTES past the previous mark.
+ * Then a new mark is added. */
 static void mark_add(struct log_store *s, struct log_store_state *state, const struct entry *e)
 {
     uint32_t n = state->mark_count;
@@ -390,7 +395,7 @@ static int garbage_look(struct log_store *s, struct err *err)
     int64_t garbage = 0;
     char sql[96];
     snprintf(sql, sizeof(sql), "SELECT max(idx) FROM log WHERE idx<=%" PRIu64, s->base);
-    int code = sq_integer(s->db, sql, &garbage, err); /* NULL, so 0, if there is none */
+    int code = sq_integer(s->db, sql, &garbage, err); /* NULL, read as 0, if there is no such row */
     s->garbage = (raft_index)garbage;
     return code;
 }
@@ -414,6 +419,6 @@ int log_store_start(struct log_store *s, const char *name, struct log_store_stat
     state->memberships = s->memberships;
     state->marks = s->marks;
     code = garbage_look(s, err);
-    /* Last, so that a start that is refused leaves the file as it was. */
+    /* This comes last, so that a failed startup leaves the file's journal mode unchanged. */
     return code ? code : sq_use_wal(s->db, err);
 }

@@ -1,4 +1,4 @@
-/* The VFS that seals and verifies pages. */
+/* The VFS that writes and verifies page checksums. */
 #include "lib/store/page_sum.h"
 
 #include <string.h>
@@ -12,7 +12,7 @@ enum {
     SUMMED_BYTES = PAGE_BYTES - PAGE_SUM_BYTES,
     HEADER_BYTES = 100,
     AT_RESERVED = 20,
-    /* SQLITE_IOCAP_SUBPAGE_READ of SQLite 3.48: it may read parts of pages. */
+    /* SQLITE_IOCAP_SUBPAGE_READ of SQLite 3.48, which allows SQLite to read partial pages. */
     PARTS_READ = 0x8000,
     TRUNCATE_STEP_BYTES = 32 << 20,
     SCAN_BYTES = 64 * PAGE_BYTES,
@@ -70,8 +70,9 @@ static int read_page(sqlite3_file *file, uint8_t *out, sqlite3_int64 offset)
     return SQLITE_IOERR_DATA;
 }
 
-/* SQLite reads parts of two kinds: of the header, which it reads as a page before anything in it
- * counts, and, from 3.45 on, of pages with large values, which it reads no other way. */
+/* SQLite makes two kinds of partial read. It reads the file header, which needs no check because
+ * SQLite rereads it as part of page 1 before relying on it. From version 3.45 it also reads
+ * parts of overflow pages, which it reads in no other way, so their whole page is verified here. */
 static int sum_read(sqlite3_file *file, void *out, int len, sqlite3_int64 offset)
 {
     uint8_t page[PAGE_BYTES];
@@ -92,12 +93,13 @@ static int sum_write(sqlite3_file *file, const void *data, int len, sqlite3_int6
     if (!is_page(len, offset))
         return real(file)->pMethods->xWrite(real(file), data, len, offset);
     memcpy(page, data, SUMMED_BYTES);
-    ASSERT(offset > 0 || page[AT_RESERVED] == PAGE_SUM_BYTES); /* else content would be lost */
+    /* The page must have reserved space, or the checksum would overwrite data. */
+    ASSERT(offset > 0 || page[AT_RESERVED] == PAGE_SUM_BYTES);
     page_sum_set(page, number_at(offset));
     return real(file)->pMethods->xWrite(real(file), page, len, offset);
 }
 
-/* As delete.c does, and for the same reason: syncs of raft.db come in between. */
+/* Truncates in steps, as delete.c does, so that syncs of raft.db can run in between. */
 static int sum_truncate(sqlite3_file *file, sqlite3_int64 bytes)
 {
     sqlite3_int64 size = 0;
@@ -157,9 +159,9 @@ const char *page_sum_vfs(bool shared)
     return names[shared ? SHARED : ALONE];
 }
 
-/* ---- looking at all of them ---- */
+/* ---- checking all pages ---- */
 
-/* The block read at `at`, of which the file may have less. */
+/* Checks the block that was read at offset `at`. The file, of size `bytes`, may end within it. */
 static void look_at_block(const uint8_t *block, sqlite3_int64 at, sqlite3_int64 bytes,
                           void (*wrong)(void *self, uint64_t number), void *self)
 {

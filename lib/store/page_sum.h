@@ -1,12 +1,15 @@
 /*
- * A checksum in each page of a file of the state: its last eight bytes, which SQLite leaves alone
- * (https://www.sqlite.org/fileformat2.html#database_header, "reserved space"). It goes over the
- * page's number and its other bytes, so that a page in another's place is wrong too.
+ * Page checksums for state files. The last eight bytes of each page hold a checksum; SQLite
+ * leaves them alone as "reserved space"
+ * (https://www.sqlite.org/fileformat2.html#database_header). The checksum covers the page number
+ * as well as the contents, so a page at the wrong position is detected too.
  *
- * A VFS puts it there with each page that is written to the file, and looks at it with each that is
- * read. Of the WAL SQLite has its own; a page gets ours when a checkpoint takes it over. A page
- * with a wrong one is never given out: the read fails with SQLITE_IOERR_DATA, which sq_fail turns
- * into ERR_CORRUPT and the page's number. Thread-safe.
+ * A VFS sets the checksum whenever a page is written to the database file, and verifies it
+ * whenever one is read. WAL frames have SQLite's own checksums, and get ours when they are
+ * checkpointed. A page with a wrong checksum is never returned: the read fails with
+ * SQLITE_IOERR_DATA, which sq_fail turns into ERR_CORRUPT with the page number.
+ *
+ * All functions are thread-safe.
  */
 #ifndef RAFTKV_STORE_PAGE_SUM_H
 #define RAFTKV_STORE_PAGE_SUM_H
@@ -20,28 +23,29 @@
 
 enum { PAGE_BYTES = 4096, PAGE_SUM_BYTES = 8 };
 
-#define PAGE_SUM_WRONG "wrong checksum" /* in the text of the error */
+#define PAGE_SUM_WRONG "wrong checksum" /* appears in the error message */
 
 /* The page that holds SQLite's locks, in a file that is large enough. It has no checksum. */
 enum { PAGE_NEVER_WRITTEN = 0x40000000 / PAGE_BYTES + 1 };
 
-/* Pages count from 1. */
+/* Page numbers start at 1. */
 void page_sum_set(uint8_t page[PAGE_BYTES], uint64_t number);
 bool page_sum_is_right(const uint8_t page[PAGE_BYTES], uint64_t number);
 
-/* Registers the two VFS, over the default one and over `shared`; once, when those are there. */
+/* Registers two VFSes, one over the default VFS and one over `shared`. Call it once, after those
+ * are registered. */
 void page_sum_register(const char *shared);
 const char *page_sum_vfs(bool shared);
 
-/* Looks at every page in the file itself (not in its WAL) of a connection with one of those VFS.
- * ERR_IO: it could not be read. */
+/* Calls `wrong` for each page of the database file that has a wrong checksum; the WAL is not
+ * checked. `db` must use one of the two VFSes. Returns ERR_IO if the file cannot be read. */
 int page_sum_scan(sqlite3 *db, void (*wrong)(void *self, uint64_t number), void *self,
                   struct err *err);
-/* The same, but it stops at the first wrong page. `*number` is 0 if there is none. */
+/* Like page_sum_scan, but stops at the first bad page. `*number` is 0 if there is none. */
 int page_sum_first_wrong(sqlite3 *db, uint64_t *number, struct err *err);
 
-/* Bytes of that file as they are. Another descriptor would take SQLite's locks along when it is
- * closed. Past the end there are zeros. */
+/* Reads bytes of the database file without verifying them; bytes past the end read as zeros. It
+ * uses SQLite's descriptor, because closing a second one would release SQLite's POSIX locks. */
 int page_sum_read_raw(sqlite3 *db, uint64_t offset, void *out, size_t len, struct err *err);
 
 /* The page for which this thread last got SQLITE_IOERR_DATA. */

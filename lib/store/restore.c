@@ -20,27 +20,27 @@
 #include "lib/store/log_store_internal.h"
 #include "lib/store/snapshot_internal.h"
 
-enum { GENERATION = 2 }; /* raft.db is made with 1, of which there is no file */
+enum { GENERATION = 2 }; /* raft.db is created with generation 1, which gets no file */
 
-#define INDEX_MAX     (1ULL << 53) /* for clients whose numbers are floating */
+#define INDEX_MAX     (1ULL << 53) /* the limit for clients that use floating-point numbers */
 #define RESTORED_NODE "a restored node"
 
 /* ---- the file ---- */
 
 struct proved {
     const char *path;
-    struct backup_stream *stream; /* NULL: the file is verified in place, and then copied */
+    struct backup_stream *stream; /* NULL if the file is verified in place and then copied */
     struct stat before;
     struct backup_facts facts;
 };
 
-/* Of a stream, only the first page can be verified before it is unpacked. */
+/* Verifies a file. For a stream, only the first page can be verified before it is unpacked. */
 static int prove(struct proved *file, struct err *err)
 {
     if (backup_is_stream(file->path))
         return backup_stream_open(file->path, &file->stream, err);
     if (stat(file->path, &file->before) != 0)
-        file->before = (struct stat){0}; /* the proof says why */
+        file->before = (struct stat){0}; /* backup_prove reports the error */
     return backup_prove(file->path, &file->facts, err);
 }
 
@@ -52,7 +52,7 @@ static int file_open(const char *path, struct plain_file *f, struct err *err)
     return err_errno(err, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, errno, "%s: cannot open", path);
 }
 
-/* The next backup may take its name, or be copied over it, between the proof and our copy. */
+/* A newer backup may replace or overwrite the file between its verification and our copy. */
 static int refuse_changed(const char *file, const struct stat *proved, struct err *err)
 {
     struct stat now;
@@ -65,8 +65,8 @@ static int refuse_changed(const char *file, const struct stat *proved, struct er
 
 /* ---- the directory ---- */
 
-/* Whose data raft.db has: "" if nobody's, since a restore ended before its time. What is only read stays
- * as it is, the WAL too. */
+/* Reads the name of the node that owns raft.db. The name is "" if the file is empty or belongs
+ * to an unfinished restore. Neither the database nor its WAL is modified. */
 static int owner_read(const char *dir, char name[LIMIT_NAME_BYTES + 1], bool *unfinished,
                       struct err *err)
 {
@@ -78,14 +78,14 @@ static int owner_read(const char *dir, char name[LIMIT_NAME_BYTES + 1], bool *un
     size_t space = strlen(dir) + sizeof("/raft.db");
     char *path = mem_alloc(space);
     snprintf(path, space, "%s/raft.db", dir);
-    /* SQLite would delete the WAL of an empty file. */
+    /* Probe the file first, because SQLite would delete the WAL of an empty file. */
     int code = access(path, F_OK) == 0 || errno != ENOENT
                    ? sq_format_probe(path, &log_format, &empty, err)
                    : 0;
     if (code == 0 && !empty)
         code = sq_open(path, SQ_WRITE, &db, err);
     if (code == 0 && !empty)
-        code = sq_exec(db, "PRAGMA locking_mode=EXCLUSIVE", err); /* no file -shm is made */
+        code = sq_exec(db, "PRAGMA locking_mode=EXCLUSIVE", err); /* avoids a -shm file */
     if (code == 0 && !empty)
         code = sq_format_check(db, &log_format, &empty, err);
     if (code == 0 && !empty)
@@ -115,7 +115,8 @@ static int has_data(const char *dir, const char *whose, struct err *err)
                    dir, whose);
 }
 
-/* What a node creates before it notices that the restore is unfinished: a state without rows. */
+/* Recognizes the empty state file that a node creates before it notices that the restore is
+ * unfinished. */
 static bool is_blank_state(const char *path, const struct stat *st)
 {
     enum { BLANK_BYTES = 4 * PAGE_BYTES };
@@ -123,8 +124,8 @@ static bool is_blank_state(const char *path, const struct stat *st)
     return st->st_size == BLANK_BYTES && backup_read(path, &facts, NULL) == ERR_CORRUPT;
 }
 
-/* Whether a restore, or the node after it, would delete or overwrite this entry of the directory.
- * The files that an unfinished restore has left are its own to replace. */
+/* Whether the restore, or later the node, would delete or overwrite this file. Files left by an
+ * unfinished restore do not count, because they may be replaced. */
 static bool is_in_the_way(const char *dir, const char *name, bool unfinished)
 {
     char path[PATH_MAX + NAME_MAX + 1];
@@ -147,7 +148,8 @@ static int refuse_files(const char *path, bool unfinished, struct err *err)
     const struct dirent *entry;
     DIR *dir = opendir(path);
     if (!dir)
-        return errno == ENOENT || errno == ENOTDIR /* data_dir_open makes it, or says why not */
+        /* data_dir_open creates it or reports the error */
+        return errno == ENOENT || errno == ENOTDIR
                    ? 0
                    : err_errno(err, ERR_IO, errno, "%s: cannot list", path);
     do {
@@ -223,7 +225,8 @@ static int membership_store(struct sq_meta *meta, const struct membership *m, st
     return code;
 }
 
-/* Sessions end: their numbers and answers are those of writes that may be lost. */
+/* Gives the state file its new identity. Sessions are deleted, because their sequence numbers
+ * and saved responses belong to a history in which writes may have been lost. */
 static int identity_store(sqlite3 *db, struct sq_meta *meta, const struct restored *r,
                           raft_term term, const struct membership *m, struct err *err)
 {
@@ -241,7 +244,7 @@ static int identity_store(sqlite3 *db, struct sq_meta *meta, const struct restor
     return code ? code : membership_store(meta, m, err);
 }
 
-/* `r` NULL: only the membership. */
+/* Updates the state file's identity. If `r` is NULL, only the membership is updated. */
 static int kv_change(struct data_dir *dir, uint64_t generation, const struct restored *r,
                      raft_term term, const struct membership *m, struct err *err)
 {
@@ -267,7 +270,7 @@ static int kv_change(struct data_dir *dir, uint64_t generation, const struct res
     return code;
 }
 
-/* Deletes what an earlier try has left, and puts the verified state in its place. */
+/* Deletes the files of an earlier attempt, and puts the verified state in their place. */
 static int kv_fetch(struct proved *file, struct data_dir *dir, struct err *err)
 {
     char name[KV_NAME_BYTES];
@@ -286,8 +289,8 @@ static int kv_fetch(struct proved *file, struct data_dir *dir, struct err *err)
     return code;
 }
 
-/* A copy made by SQLite leaves WAL mode. Its first page keeps a wrong checksum, which is the sign
- * that kv_store_reseal acts on. */
+/* Takes a copy made by SQLite out of WAL mode. The checksum of its first page is deliberately
+ * left wrong, because that makes kv_store_reseal repair the file. */
 static int leave_wal_mode(struct plain_file *f, struct err *err)
 {
     uint8_t first[PAGE_BYTES] = {0};
@@ -316,7 +319,7 @@ static int kv_secure(const struct proved *file, struct data_dir *dir, struct err
     return code;
 }
 
-/* ---- all of it ---- */
+/* ---- the whole restore ---- */
 
 static raft_index begin_at(raft_index after)
 {
@@ -374,7 +377,7 @@ int restore_state(const char *file, const char *dir, struct restored *out, struc
     if (code == 0)
         code = data_dir_open(dir, &d, err);
     if (code == 0)
-        code = restore_refuse_data(dir, err); /* now nobody else is at it */
+        code = restore_refuse_data(dir, err); /* again, now that the directory is locked */
     if (code == 0)
         code = log_store_open(d, LOG_STORE_UNNAMED, &log, &state, err);
     if (code == 0 && state.has_cluster)

@@ -1,18 +1,19 @@
 /*
- * The data directory of the single first member of a new cluster, made from a state that was kept: a
- * backup, or what a member of a lost cluster has left.
+ * Restoring: creates the data directory of the first and only member of a new cluster. The state
+ * comes from a backup, or from the directory of a member of a lost cluster. The steps are:
  *
- *     an empty directory -> raft.db without a name -> kv.2.db: a copy with another identity
- *         -> one transaction of raft.db, which names that file: from here on it is a member
- *         -> its first start, which knows name and address
+ * 1. Create raft.db, with a placeholder for the node name.
+ * 2. Copy the state to kv.2.db, and give the copy a new cluster id and membership.
+ * 3. Commit one transaction of raft.db that names that file. This is the commit point.
+ * 4. At the node's first startup, record its name and address.
  *
- * Before that transaction there is no member, and the restore may be repeated; a node does not start
- * there. Nobody but the caller knows the directory; one thread.
+ * Until step 3 the directory belongs to no member: a node refuses to start there, and the
+ * restore may be repeated. The caller must be the directory's only user, on one thread.
  *
- * The new log begins at an index that no other cluster has reached. Its number is that of the
- * microseconds since 1970, and RESTORE_STEP more than the state's at least, where the clock is wrong:
- * so indexes go on growing through any number of restores, also of the same backup, as long as a
- * cluster does no million writes a second.
+ * The new log begins at an index that no other cluster has reached: the number of microseconds
+ * since 1970, but at least RESTORE_STEP above the state's index in case the clock is wrong.
+ * Indexes therefore keep growing across any number of restores, even of the same backup,
+ * provided that a cluster makes fewer than a million writes per second.
  */
 #ifndef RAFTKV_STORE_RESTORE_H
 #define RAFTKV_STORE_RESTORE_H
@@ -27,32 +28,36 @@
 
 struct restored {
     struct digest from_cluster, cluster_id;
-    raft_index after;  /* the state is that at this index of the former cluster … */
-    raft_index begins; /* … and at this one of the new cluster */
+    raft_index after;  /* the state's index in the former cluster */
+    raft_index begins; /* the state's index in the new cluster */
     uint64_t keys;
     uint64_t generation; /* of its kv.N.db */
 };
 
 /*
- * Proves `file`, a state in one file, and makes `dir` (which may exist and be empty) from it. A stream
- * (backup_is_stream) is unpacked into `dir` and verified there, so a damaged one leaves an unfinished
- * restore. ERR_USAGE: `dir` has data already, and stays as it is; or the file is in a form that is not
- * read. ERR_CORRUPT names what is wrong with the file.
- * ERR_NOT_FOUND, ERR_LOCKED, ERR_DISK_FULL, ERR_IO: nothing was restored; it may be tried again.
+ * Verifies `file`, which holds a state without a WAL, and restores it into `dir`, which may be
+ * missing or empty. A stream (backup_is_stream) is unpacked into `dir` and verified there, so a
+ * damaged stream leaves an unfinished restore.
+ *
+ * Returns ERR_USAGE if `dir` already holds data, which is left unchanged, or if the file has an
+ * unsupported format, and ERR_CORRUPT if the file is damaged. After ERR_NOT_FOUND, ERR_LOCKED,
+ * ERR_DISK_FULL or ERR_IO nothing was restored, and the call may be repeated.
  */
 int restore_state(const char *file, const char *dir, struct restored *out, struct err *err);
 
-/* ERR_USAGE names whose data `dir` has, or a file in it that a restore or the node would delete.
- * restore_state checks this itself; a caller with much to do beforehand can ask early. */
+/* Returns ERR_USAGE if `dir` holds a node's data, or a file that the restore or the node would
+ * delete. restore_state makes this check itself, but a caller with lengthy preparations can make
+ * it early. */
 int restore_refuse_data(const char *dir, struct err *err);
 
-/* The first start of such a directory calls this before it changes anything. ERR_CORRUPT: the restore
- * was not finished. ERR_USAGE names a file that the restore has not made and the node would delete. */
+/* Called at the first startup of a restored directory, before anything is changed. Returns
+ * ERR_CORRUPT if the restore was not finished, and ERR_USAGE if the node would delete a file
+ * that the restore did not create. */
 int restore_check_start(const struct data_dir *dir, const struct log_store_state *state,
                         struct err *err);
 
-/* After that check, the member's name and address go into both files, and into
- * `state`. Nothing else has kv.<generation>.db open. */
+/* Called after that check. Records the member's name and address in both databases and in
+ * `state`. The state file must not be open elsewhere. */
 int restore_settle(struct log_store *log, struct log_store_state *state, const char *name,
                    const char *url, struct err *err);
 

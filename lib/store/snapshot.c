@@ -1,11 +1,12 @@
 /*
  * Taking a snapshot, and reading it for sending.
  *
- * The copy is made page by page inside one read transaction, so it is the state at one index; what
- * index that is, is read from the copy. Meanwhile flushes go on, but the WAL cannot begin anew.
+ * The state file is copied page by page within one read transaction, so the copy is the state at
+ * a single index. That index is then read from the copy. Flushes continue meanwhile, but the WAL
+ * cannot restart.
  *
- * A file of which much is free is copied row by row instead: that takes longer, and a receiver
- * whose disk is nearly full has room for the rows only.
+ * A file with many free pages is copied row by row instead. That takes longer, but a receiver
+ * whose disk is nearly full may have space only for the rows.
  */
 #include <fcntl.h>
 #include <inttypes.h>
@@ -21,8 +22,9 @@
 
 enum {
     PAGES_A_STEP = WRITE_BACK_BYTES / PAGE_BYTES,
-    STEPS_OF_SQLITE = 100, /* between two looks at what is written: some rows, which may be large */
-    FREE_SHARE = 4,        /* of a file, from which on its free pages are left out */
+    /* SQLite instructions between progress checks; a few rows, which may be large */
+    STEPS_OF_SQLITE = 100,
+    FREE_SHARE = 4, /* free pages are omitted if they exceed 1/FREE_SHARE of the file */
     BYTES_AT_ONCE = 1 << 18,
 };
 
@@ -43,11 +45,12 @@ int kv_file_view(struct data_dir *dir, uint64_t generation, sqlite3 **db, struct
     if (code == 0)
         code = sq_exec(*db, "BEGIN", err);
     if (code == 0)
-        code = kv_file_check(*db, err); /* its first read begins the transaction's view */
+        code = kv_file_check(*db, err); /* this first read fixes the transaction's view */
     return code;
 }
 
-/* No journal and no sync: the file counts only once it is whole, and is synced then. */
+/* The copy needs no journal file and no syncs, because it is used only once it is complete, and
+ * is synced then. */
 static int copy_open(const char *path, sqlite3 **db, struct err *err)
 {
     int code = sq_open(path, SQ_CREATE | SQ_SUMS, db, err);
@@ -71,8 +74,8 @@ static int copy_pages(sqlite3 *from, struct plain_file *file, sqlite3 *to,
     while (code == SQLITE_OK && !stopped) {
         code = sqlite3_backup_step(backup, PAGES_A_STEP);
         stopped = snapshot_is_set(cancelled);
-        /* Some milliseconds of writing at a time: one sync of the whole copy would hold up the
-         * syncs of raft.db for as long as it takes. */
+        /* Write back a few milliseconds' worth at a time. A single sync of the whole copy would
+         * block the syncs of raft.db until it finished. */
         plain_write_back(file);
     }
     int finished = sqlite3_backup_finish(backup);
@@ -100,7 +103,7 @@ static int rows_go_on(void *argument)
     return snapshot_is_set(c->cancelled);
 }
 
-/* Inside a transaction of its own, as VACUUM demands. */
+/* VACUUM cannot run inside a transaction, so the caller's is ended and VACUUM uses its own. */
 static int copy_rows(sqlite3 *from, struct plain_file *file, const char *path,
                      const volatile bool *cancelled, struct err *err)
 {
@@ -143,9 +146,9 @@ static int copy_state(sqlite3 *from, struct plain_file *file, const char *path,
     return code;
 }
 
-/* Bytes 18 and 19 of the copy say, as those of the original do, that it has a WAL
- * (https://www.sqlite.org/fileformat2.html#file_format_version_numbers). It has none, and gets one
- * when it is opened as kv.<generation>.db. */
+/* Like the original, the copy says in bytes 18 and 19 that it is in WAL mode
+ * (https://www.sqlite.org/fileformat2.html#file_format_version_numbers). It has no WAL, however,
+ * and gets one only when it is opened as kv.<generation>.db. */
 void kv_page_without_wal(uint8_t first[PAGE_BYTES])
 {
     enum { AT_WRITING = 18, ROLLBACK_JOURNAL = 1 };
@@ -269,7 +272,8 @@ int snapshot_read(struct data_dir *dir, raft_index index, uint64_t offset, uint8
     int code = plain_open(&f, dir, name, false, err);
     if (code == 0)
         code = plain_read(&f, offset, out, len, err);
-    /* What was sent would push the state out of the kernel's cache, and be freed all at once. */
+    /* Drop the sent pages from the kernel's cache. Otherwise they would evict the state file's
+     * pages, and later be freed all at once. */
     if (code == 0)
         posix_fadvise(f.fd, (off_t)offset, (off_t)*len, POSIX_FADV_DONTNEED);
     plain_close(&f);

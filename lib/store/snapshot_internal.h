@@ -1,13 +1,14 @@
-/* Shared by snapshot.c (taking, sending) and snapshot_receive.c. */
+/* Declarations shared by snapshot.c (taking and sending), snapshot_receive.c and delete.c. */
 #ifndef RAFTKV_STORE_SNAPSHOT_INTERNAL_H
 #define RAFTKV_STORE_SNAPSHOT_INTERNAL_H
 
 #include "lib/store/store_internal.h"
 
-/* A copy that is being made, or anything that is being deleted. */
+/* The name of a snapshot while it is being copied, and of a large file while it is being
+ * deleted. */
 #define SNAPSHOT_TEMPORARY "snapshot.tmp"
 
-/* What another thread may set, by an atomic store; NULL: never. */
+/* Reads a flag that another thread may set with an atomic store. NULL counts as not set. */
 static inline bool snapshot_is_set(const volatile bool *flag)
 {
     return flag && __atomic_load_n(flag, __ATOMIC_RELAXED);
@@ -15,15 +16,16 @@ static inline bool snapshot_is_set(const volatile bool *flag)
 
 int snapshot_cancelled(struct err *err); /* sets and returns ERR_AGAIN */
 
-/* Reads the whole file. `cancelled` (may be NULL) set: ERR_AGAIN. */
+/* Computes the size and CRC of a file. Returns ERR_AGAIN if `cancelled` (may be NULL) is set. */
 int snapshot_checksum(struct plain_file *f, const volatile bool *cancelled, uint64_t *bytes,
                       uint32_t *crc, struct err *err);
 
-/* delete.c: a missing file is fine. `cancelled` set: ERR_AGAIN, and a large one is left, or some of
- * it under the temporary name, until the next kv_store_clean. */
+/* Deletes a file, in steps if it is large (delete.c). A missing file is not an error. If
+ * `cancelled` is set, this returns ERR_AGAIN and leaves a large file, or its remainder under
+ * SNAPSHOT_TEMPORARY, for the next kv_store_clean. */
 int store_delete(struct data_dir *dir, const char *name, const volatile bool *cancelled,
                  struct err *err);
-/* The same for what is in a file that stays. */
+/* Truncates an open file to zero bytes, in the same steps. */
 int store_empty(struct plain_file *f, const volatile bool *cancelled, struct err *err);
 
 #endif

@@ -1,4 +1,7 @@
-/* Receiving a snapshot: chunks into a file, and all that is verified before it may be installed. */
+/*
+ * Receiving a snapshot: writes its chunks to a file, and verifies that file before it may be
+ * installed.
+ */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -18,7 +21,7 @@ struct snapshot_receiver {
     const volatile bool *hurried;
     struct plain_file file;
     uint64_t offset;
-    uint64_t written_back; /* up to here */
+    uint64_t written_back; /* the offset up to which data has been written back */
     bool finished;
 };
 
@@ -44,7 +47,7 @@ int snapshot_receive_open(struct data_dir *dir, const struct snapshot_info *expe
     r->hurried = hurried;
     r->expected = *expected;
     r->file.fd = -1;
-    /* What it is stands in its name, so that only the same one is resumed. */
+    /* The name identifies the snapshot, so that only a transfer of the same one is resumed. */
     snprintf(r->name, sizeof(r->name),
              "incoming.%" PRIu64 ".%" PRIu64 ".%" PRIu64 ".%08" PRIx32 ".db", expected->index,
              expected->term, expected->bytes, expected->crc);
@@ -117,7 +120,8 @@ void snapshot_cancel(struct snapshot_cancel *c)
     pthread_mutex_unlock(&c->mutex);
 }
 
-/* A look at all pages is one step of SQLite's: it ends by an interrupt only. */
+/* Registers the connection for snapshot_cancel. An integrity check is a single SQLite step, so
+ * only an interrupt can end it early. */
 static void can_be_cancelled(struct snapshot_cancel *c, sqlite3 *db)
 {
     if (!c)
@@ -197,13 +201,14 @@ static int verify(struct snapshot_receiver *r, struct snapshot_cancel *cancel, s
         code = bad(r, err, "wrong CRC");
     if (code == 0)
         code = verify_database(r, cancel, head, err);
-    /* What SQLite or the look at the rows says then means nothing. */
+    /* After a cancellation, the error is a result of the interrupt and says nothing about the
+     * file. */
     if (code && snapshot_is_set(cancelled))
         code = err_set(err, ERR_AGAIN, "%s: verifying it was cancelled", r->name);
     return code;
 }
 
-/* ---- into its place ---- */
+/* ---- renaming into place ---- */
 
 static int put_in_place(struct snapshot_receiver *r, uint64_t generation, struct err *err)
 {
@@ -238,7 +243,7 @@ int snapshot_receive_finish(struct snapshot_receiver *r, uint64_t generation,
     if (code == 0)
         code = put_in_place(r, generation, err);
     if (code == ERR_CORRUPT || code == ERR_WRONG_CLUSTER || r->file.lost) {
-        /* Resuming it would only give the same again. */
+        /* Discard the data, because resuming the transfer would fail in the same way. */
         if (store_empty(&r->file, cancel ? &cancel->set : NULL, NULL) == 0)
             r->offset = r->written_back = 0;
     }

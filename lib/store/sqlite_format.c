@@ -1,4 +1,7 @@
-/* What makes a database file ours: application id, format, schema, and meta rows with a CRC. */
+/*
+ * Identifies our database files by application id, format version and schema, and reads and
+ * writes the CRC-protected rows of table meta.
+ */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -40,8 +43,8 @@ static int identity_check(const char *path, const struct sq_format *format, uint
     return 0;
 }
 
-/* A crash in the very first transaction leaves a torn page, and a journal by which SQLite takes it
- * back. */
+/* A crash in the very first transaction leaves a torn page, and a journal with which SQLite
+ * rolls it back. */
 static bool journal_exists(const char *path)
 {
     char *journal = mem_alloc(strlen(path) + sizeof("-journal"));
@@ -54,7 +57,8 @@ static bool journal_exists(const char *path)
 
 int sq_format_probe(const char *path, const struct sq_format *format, bool *empty, struct err *err)
 {
-    /* Opened and closed before SQLite opens it: closing later would drop SQLite's POSIX locks. */
+    /* This must run before SQLite opens the file, because closing our descriptor afterwards
+     * would release SQLite's POSIX locks. */
     enum { HEADER = 100, AT_WRITING = 18, AT_VERSION = 60, AT_APPLICATION = 68 };
     uint8_t header[HEADER];
     *empty = false;
@@ -75,19 +79,19 @@ int sq_format_probe(const char *path, const struct sq_format *format, bool *empt
         return 0;
     if (n < HEADER || memcmp(header, "SQLite format 3", 16) != 0)
         return journal_exists(path) ? 0 : err_set(err, ERR_CORRUPT, "%s: not a database", path);
-    /* Else SQLite opens it, but for reading only. */
+    /* With invalid version bytes, SQLite might still open the file, but read-only. */
     if (header[AT_WRITING] != header[AT_WRITING + 1] || header[AT_WRITING] < 1 ||
         header[AT_WRITING] > 2)
         return err_set(err, ERR_CORRUPT, "%s: its header is damaged", path);
     uint32_t application_id = get_be32(header + AT_APPLICATION);
     uint32_t version = get_be32(header + AT_VERSION);
-    /* Both 0: made, but not yet filled, or filled in the WAL only. */
+    /* Both are 0 if the file has no contents yet, or has them only in its WAL. */
     if (application_id == 0 && version == 0)
         return 0;
     return identity_check(path, format, application_id, version, err);
 }
 
-/* The schema as text, in order of name: any difference in it is damage. */
+/* Compares the text of the schema, ordered by name. Any difference counts as corruption. */
 static int schema_check(sqlite3 *db, const struct sq_format *format, struct err *err)
 {
     const char *path = sqlite3_db_filename(db, "main");
@@ -96,7 +100,7 @@ static int schema_check(sqlite3 *db, const struct sq_format *format, struct err 
                        "SELECT group_concat(sql || char(59, 10), '') FROM "
                        "(SELECT sql FROM sqlite_schema ORDER BY name)",
                        schema, sizeof(schema), err);
-    if (code == ERR_IO) /* SQLITE_ERROR for a schema that it cannot parse */
+    if (code == ERR_IO) /* SQLite returns SQLITE_ERROR for a schema that it cannot parse */
         return err_set(err, ERR_CORRUPT, "%s: unreadable schema: %s", path, sqlite3_errmsg(db));
     if (code)
         return code;
@@ -147,7 +151,7 @@ int sq_meta_open(struct sq_meta *m, sqlite3 *db, struct err *err)
 {
     *m = (struct sq_meta){.db = db};
     int code = sq_prepare(db, "SELECT value, crc FROM meta WHERE name=?1", &m->get, err);
-    /* Not for read-only connections, where it would fail when it runs. */
+    /* A read-only connection can prepare this statement, but must not run it. */
     if (code == 0)
         code = sq_prepare(db,
                           "INSERT INTO meta(name, value, crc) VALUES(?1, ?2, ?3) ON CONFLICT(name) "
@@ -163,7 +167,7 @@ void sq_meta_close(struct sq_meta *m)
     *m = (struct sq_meta){0};
 }
 
-/* Over name and value, the type included. */
+/* The CRC covers the name, the type and the value. */
 static uint32_t meta_crc(const char *name, char type, struct slice value)
 {
     uint32_t crc = crc32c(0, name, strlen(name) + 1);
@@ -185,7 +189,7 @@ static int meta_damaged(struct sq_meta *m, const char *name, const char *how, st
                    sqlite3_db_filename(m->db, "main"), name, how);
 }
 
-/* Leaves the statement on the row. */
+/* Finds and verifies a row. On success the statement is left positioned on it. */
 static int meta_find(struct sq_meta *m, const char *name, int type, struct err *err)
 {
     sqlite3_reset(m->get);

@@ -16,10 +16,9 @@
 
 static void start_once(void)
 {
-    /* No accounting: it is one mutex around every allocation of every thread. */
+    /* Turn memory statistics off, because they take a global mutex for every allocation. */
     int code = sqlite3_config(SQLITE_CONFIG_MEMSTATUS, 0);
-    ASSERT(code == SQLITE_OK ||
-           code == SQLITE_MISUSE); /* MISUSE: somebody initialised it before us */
+    ASSERT(code == SQLITE_OK || code == SQLITE_MISUSE); /* MISUSE: SQLite was already initialized */
     write_pace_install();
     if (fault_vfs_on())
         ASSERT(fault_vfs_register(NULL) == 0);
@@ -91,7 +90,8 @@ static const char *vfs_of(int flags)
     return flags & SQ_SHARED ? store_vfs_shared() : NULL;
 }
 
-/* Room for the checksums, in a file that is empty yet: later it says itself what it has. */
+/* Reserves space for the checksum in each page. This affects only an empty file, since an
+ * existing file records its reserved space in its header. */
 static void reserve(sqlite3 *db)
 {
     int bytes = PAGE_SUM_BYTES;
@@ -115,7 +115,7 @@ int sq_open(const char *path, int flags, sqlite3 **db, struct err *err)
     mem_free(name);
     if (code == 0 && (flags & SQ_SUMS) && (flags & SQLITE_OPEN_READWRITE))
         reserve(*db);
-    /* SQLite is content with reading a file that may not be written. */
+    /* SQLite silently opens a write-protected file read-only. */
     if (code == 0 && !(flags & SQLITE_OPEN_READONLY) && sqlite3_db_readonly(*db, "main")) {
         code = err_set(err, ERR_IO, "%s: cannot be written", path);
         sq_close(*db);
@@ -155,7 +155,7 @@ int sq_open_unsummed(const char *path, sqlite3 **db, struct err *err)
 void sq_close(sqlite3 *db)
 {
     int code = sqlite3_close(db);
-    ASSERT(code != SQLITE_BUSY); /* a statement was forgotten */
+    ASSERT(code != SQLITE_BUSY); /* a statement was not finalized */
 }
 
 int sq_exec(sqlite3 *db, const char *sql, struct err *err)
@@ -188,7 +188,8 @@ int sq_done(sqlite3_stmt *st, struct err *err)
     return code;
 }
 
-/* To its end, after the first row: what a PRAGMA changes is committed there, and may fail. */
+/* Steps once more after the first row. A PRAGMA commits its change only then, and the commit may
+ * fail. */
 static int finish(sqlite3_stmt *st, struct err *err)
 {
     int code = sqlite3_step(st);
@@ -241,11 +242,12 @@ void sq_rollback(sqlite3 *db)
 
 int sq_checkpoint(sqlite3 *db, int mode, int *frames, int *moved, struct err *err)
 {
-    ASSERT(sqlite3_get_autocommit(db)); /* inside a transaction it would fail */
+    ASSERT(sqlite3_get_autocommit(db)); /* a checkpoint would fail inside a transaction */
     *frames = *moved = -1;
     int code = sqlite3_wal_checkpoint_v2(db, "main", mode, frames, moved);
-    /* Somebody is in the way: not an error, less is moved. Of nothing, if another connection is at
-     * it: then it says neither number. */
+    /* A blocked passive checkpoint is not an error; it only copies fewer frames. If another
+     * connection is checkpointing, SQLite sets neither count, so make the counts show an
+     * incomplete checkpoint. */
     if (code == SQLITE_BUSY && mode == SQLITE_CHECKPOINT_PASSIVE) {
         code = SQLITE_OK;
         if (*frames < 0)
@@ -265,7 +267,7 @@ int sq_take_wal_in(sqlite3 *db, struct err *err)
         return code;
     code = sqlite3_file_control(db, "main", SQLITE_FCNTL_JOURNAL_POINTER, &wal);
     ASSERT(code == SQLITE_OK && wal);
-    if (!wal->pMethods) /* there is none */
+    if (!wal->pMethods) /* there is no WAL */
         return 0;
     code = wal->pMethods->xSync(wal, SQLITE_SYNC_NORMAL);
     return code == SQLITE_OK ? 0
@@ -274,10 +276,12 @@ int sq_take_wal_in(sqlite3 *db, struct err *err)
 }
 
 /*
- * To get a WAL or to lose it changes a few bytes of page 1 and nothing else. With the journal in
- * memory that needs no room, so a node starts on a full disk. Nor is another needed: the bytes lie
- * in one sector, and the page's checksum, if there is one and a loss of power keeps it from the
- * disk, is put right by the next start (kv_reseal.c).
+ * Changes the journal mode. Entering or leaving WAL mode changes only a few bytes of page 1.
+ * With the rollback journal in memory this needs no disk space, so a node can start on a full
+ * disk.
+ *
+ * A journal on disk is unnecessary because those bytes lie in one sector. If a power loss leaves
+ * the page with a stale checksum, the next startup repairs it (kv_reseal.c).
  */
 static int mode_set(sqlite3 *db, const char *sql, const char *wanted, struct err *err)
 {
@@ -296,7 +300,8 @@ int sq_use_wal(sqlite3 *db, struct err *err)
     int code = sq_text(db, "PRAGMA journal_mode", mode, sizeof(mode), err);
     if (code == 0)
         code = sq_integer(db, "PRAGMA page_count", &pages, err);
-    if (code == 0 && pages > 0 && strcmp(mode, "wal") != 0) /* else page 1 is yet to be made */
+    /* A database without pages is created directly in WAL mode. */
+    if (code == 0 && pages > 0 && strcmp(mode, "wal") != 0)
         code = mode_set(db, "PRAGMA journal_mode=MEMORY", "memory", err);
     return code ? code : mode_set(db, "PRAGMA journal_mode=WAL", "wal", err);
 }
@@ -304,7 +309,7 @@ int sq_use_wal(sqlite3 *db, struct err *err)
 int sq_drop_wal(sqlite3 *db, struct err *err)
 {
     int frames, moved;
-    /* Emptied first: where its name is a link, only that is deleted. */
+    /* Empty the WAL first: if its name is a symbolic link, SQLite deletes only the link. */
     int code = sq_checkpoint(db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, err);
     return code ? code : mode_set(db, "PRAGMA journal_mode=MEMORY", "memory", err);
 }
@@ -317,7 +322,7 @@ void sq_bind_u64(sqlite3_stmt *st, int column, uint64_t v)
 
 void sq_bind_bytes(sqlite3_stmt *st, int column, struct slice bytes)
 {
-    /* A null pointer would be NULL instead of an empty blob. */
+    /* A null pointer would bind SQL NULL instead of an empty blob. */
     int code = sqlite3_bind_blob64(st, column, bytes.len ? (const void *)bytes.data : "", bytes.len,
                                    SQLITE_STATIC);
     ASSERT(code == SQLITE_OK);

@@ -1,4 +1,4 @@
-/* The memory of the test VFS: how to go back to what was synced. */
+/* The undo log of the test VFS, which reverts files to their last synced contents. */
 #include "lib/store/test_undo_internal.h"
 
 #ifdef RAFTKV_TEST_VFS
@@ -20,10 +20,10 @@ enum { SECTOR = 512 };
 struct change {
     struct change *older;
     bool truncates;
-    bool lost;       /* it will never be written … */
-    bool size_stays; /* … though a later sync has made the file's size durable */
+    bool lost;       /* a sync failed, so this change never reaches the disk */
+    bool size_stays; /* a later sync has nevertheless made the file size durable */
     uint64_t old_size;
-    uint64_t offset; /* truncates: the new size */
+    uint64_t offset; /* for a truncation, the new size */
     size_t len;
     uint8_t *old, *new;
 };
@@ -40,7 +40,7 @@ struct name_change {
     struct name_change *older;
     enum name_change_kind kind;
     char *path, *to;
-    char *aside; /* where the file that lost its name is; NULL: none */
+    char *aside; /* the temporary name of a deleted or replaced file, or NULL */
 };
 
 static struct tracked *files;
@@ -95,7 +95,8 @@ void test_undo_truncate(const char *path, uint64_t old_size, uint64_t size, cons
     f->newest = c;
 }
 
-/* The disk has `c`: going back after an older change that was lost must not take it away. */
+/* `c` is now durable. Copy its bytes into the undo data of older lost changes that overlap it,
+ * so that undoing those does not erase it. */
 static void settle(const struct change *c)
 {
     for (struct change *lost = c->older; lost; lost = lost->older) {
@@ -123,7 +124,7 @@ void test_undo_not_written(const char *path)
         c->lost = !c->truncates;
 }
 
-/* From the oldest on. */
+/* Settles the changes from the oldest to the newest. */
 static void settle_all(const struct change *c)
 {
     if (!c)
@@ -197,7 +198,7 @@ static struct name_change *name_change(enum name_change_kind kind, const char *p
     return n;
 }
 
-/* Takes the file's name away for good, or until the directory goes back. */
+/* Moves the file to a hidden name. A directory sync deletes it, and a power loss brings it back. */
 static int put_aside(const char *path, char **aside)
 {
     static unsigned number;
@@ -215,7 +216,7 @@ static int put_aside(const char *path, char **aside)
     return 0;
 }
 
-/* What is not synced of it stays with the file. */
+/* Makes the unsynced changes of a file follow it to its new name. */
 static void goes_by(const char *path, const char *now)
 {
     for (struct tracked *f = files; f; f = f->next)
@@ -300,7 +301,7 @@ static void put(int fd, const uint8_t *data, size_t len, uint64_t offset)
     }
 }
 
-/* What is in the file yet of where it stood. */
+/* Restores the old bytes of a change, as far as they lie within the file's current size. */
 static void put_inside(int fd, const struct change *c)
 {
     struct stat st;
@@ -310,7 +311,7 @@ static void put_inside(int fd, const struct change *c)
         put(fd, c->old, c->len < size - c->offset ? c->len : (size_t)(size - c->offset), c->offset);
 }
 
-/* Oldest first, each sector kept with probability 1/2. */
+/* Reapplies the changes from the oldest on, keeping each sector with probability 1/2. */
 static void keep_some(int fd, const struct change *c, struct prng *prng)
 {
     if (!c)
@@ -350,7 +351,7 @@ static void file_back(const struct tracked *f, struct prng *prng)
         }
         if (prng)
             keep_some(fd, f->newest, prng);
-        /* The kernel has it; a test does not need it on the disk. */
+        /* No sync is needed, because tests read the file through the kernel's cache. */
         close(fd);
     }
 }
@@ -366,7 +367,8 @@ void test_undo_power_loss(uint64_t seed)
     while (names) {
         struct name_change *n = names;
         names = n->older;
-        /* A later change may have been made by SQLite in between: what is gone stays gone. */
+        /* Errors are ignored, because SQLite may have deleted the file since. It then stays
+         * deleted. */
         if (n->kind == NAME_CREATED)
             unlink(n->path);
         else if (n->kind == NAME_RENAMED)

@@ -1,5 +1,7 @@
-/* Builds for tests: rules as text, and processes that end. What is needed to undo is in
- * test_undo.c; all of it happens under the mutex of the rules. */
+/*
+ * For test builds: parses rules in text form, and simulates crashes. The undo log is in
+ * test_undo.c. Everything here runs under the mutex of the rules.
+ */
 #include "lib/store/test_vfs.h"
 
 #ifdef RAFTKV_TEST_VFS
@@ -35,7 +37,7 @@ static const char *const action_names[] = {
 
 static struct {
     bool dead, begun;
-    const char *control; /* program: where the rules are; NULL in unit tests */
+    const char *control; /* path of the rules file; NULL in unit tests */
     struct stat control_seen;
 } vfs;
 
@@ -50,7 +52,7 @@ static int word_parse(const char *word, const char *const *names, size_t count)
     return -1;
 }
 
-/* "NAME=N" */
+/* Parses a word of the form "NAME=N". */
 static bool number_after(const char *word, const char *name, uint64_t *value)
 {
     size_t len = strlen(name);
@@ -104,7 +106,8 @@ static int rules_set(const char *text, struct err *err)
     return code ? code : fault_rules_replace(0, rules, count, err);
 }
 
-/* From the first call on: plain files may be written before there is a database. */
+/* Reloads the rules file if it has changed. The variable is read at the first I/O call, because
+ * plain files may be written before any database is opened. */
 static void control_poll(void)
 {
     struct stat st = {0};
@@ -130,7 +133,7 @@ static void control_poll(void)
         check_failed(err.text, vfs.control, 0);
 }
 
-/* ---- ends ---- */
+/* ---- crashes ---- */
 
 static int end_process(const struct fault_rule *rule)
 {

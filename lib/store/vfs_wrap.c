@@ -1,4 +1,4 @@
-/* Files and VFS that hand on every call. */
+/* File and VFS methods that forward every call. */
 #include "lib/store/vfs_wrap.h"
 
 static sqlite3_file *real(sqlite3_file *file)
@@ -102,8 +102,8 @@ bool vfs_wrap(sqlite3_vfs *vfs, const char *name, const char *over, size_t file_
     sqlite3_vfs *under = sqlite3_vfs_find(over);
     if (!under)
         return false;
-    /* Of the system's methods none looks at which VFS it is called with, nor is any but these two
-     * replaced by a wrapper underneath. */
+    /* The other methods can be copied: the system's implementations ignore their VFS argument,
+     * and an underlying wrapper replaces only xOpen and xDelete. */
     *vfs = *under;
     vfs->pNext = NULL;
     vfs->zName = name;

@@ -1,6 +1,6 @@
 /*
- * A VFS of ours around another one: files whose every call goes on to the real file, for a wrapper
- * to replace those that it is about.
+ * Support for wrapping an SQLite VFS. By default every call is forwarded to the underlying file,
+ * and a wrapper overrides only the methods that it needs.
  */
 #ifndef RAFTKV_STORE_VFS_WRAP_H
 #define RAFTKV_STORE_VFS_WRAP_H
@@ -9,19 +9,19 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-/* What a wrapper's own file begins with. */
+/* The first field of a wrapper's own file structure. */
 struct wrapped_file {
     sqlite3_file base;
-    sqlite3_file *real; /* after the wrapper's file, in the same memory */
+    sqlite3_file *real; /* follows the wrapper's structure in the same allocation */
 };
 
-/* Every method hands on. Version 2: shared memory, but no memory map of the file (xFetch), which no
- * method would see. */
+/* Methods that forward every call. They are of version 2, which has shared memory but no
+ * memory-mapped I/O (xFetch), because mapped reads would bypass the wrapper. */
 extern const sqlite3_io_methods wrapped_methods;
 
-/* A wrapper named `name` over the VFS named `over`, whose files have `file_bytes` before the real
- * one; not registered yet, xOpen to be set. False: there is no such VFS. `vfs->pAppData` is the
- * real one. */
+/* Initializes `vfs` as a wrapper named `name` around the VFS named `over`, and stores that VFS
+ * in `vfs->pAppData`. `file_bytes` is the size of the wrapper's file structure. The caller sets
+ * xOpen and registers the wrapper. Returns false if `over` does not exist. */
 bool vfs_wrap(sqlite3_vfs *vfs, const char *name, const char *over, size_t file_bytes);
 
 #endif

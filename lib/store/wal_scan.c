@@ -1,4 +1,4 @@
-/* Is what is wrong with a WAL file a torn tail, a rotten bit, or damage? */
+/* Classifies a bad frame in a WAL file as a torn tail, a single flipped bit, or corruption. */
 #include "lib/store/wal_scan.h"
 
 #include <errno.h>
@@ -18,13 +18,15 @@ enum {
     FRAMES_AT_ONCE = 64
 };
 
-/* File header: magic, version, page size, checkpoint number, salts, checksums of the first 24. */
+/* The file header: magic, version, page size, checkpoint number, salts, and checksums of the
+ * first 24 bytes. */
 enum { AT_MAGIC = 0, AT_VERSION = 4, AT_PAGE_BYTES = 8, AT_SALTS = 16, AT_SUM = 24 };
-/* Frame header: page, size of the database after a commit (else 0), salts, checksums of the first
- * 8 bytes and the page, going on from the frame before. */
+/* A frame header: page number, database size after a commit (0 in other frames), salts, and
+ * checksums. The checksums cover the first 8 bytes and the page, and continue from those of the
+ * previous frame. */
 enum { FRAME_AT_PAGE = 0, FRAME_AT_COMMIT = 4, FRAME_AT_SALTS = 8, FRAME_AT_SUM = 16 };
 
-static const uint32_t MAGIC = 0x377f0682; /* the lowest bit set: checksums of big-endian words */
+static const uint32_t MAGIC = 0x377f0682; /* with the lowest bit set, words are big-endian */
 static const uint32_t VERSION = 3007000;
 
 static uint32_t be32(const uint8_t *p)
@@ -45,7 +47,7 @@ struct scan {
     uint8_t salts[8];
     uint32_t sum[2];
     uint8_t *frame;
-    size_t read; /* of the frame; less than all of it at the file's end only */
+    size_t read; /* bytes read of the frame; short only at the end of the file */
 };
 
 static void sum_add(struct scan *s, const uint8_t *p, size_t len)
@@ -64,7 +66,7 @@ static bool sum_is(const struct scan *s, const uint8_t *stored)
     return s->sum[0] == be32(stored) && s->sum[1] == be32(stored + 4);
 }
 
-/* Whole frames only: a part of one at the end is torn by itself. */
+/* Reads the next frame. Returns false for a partial frame at the end, which is necessarily torn. */
 static bool frame_next(struct scan *s)
 {
     s->read = fread(s->frame, 1, s->frame_bytes, s->f);
@@ -76,7 +78,7 @@ static bool frame_of_generation(const struct scan *s)
     return memcmp(s->frame + FRAME_AT_SALTS, s->salts, sizeof(s->salts)) == 0;
 }
 
-/* Whether the frame's checksums go on from `before`; `s->sum` is changed. */
+/* Whether the frame's checksums continue correctly from `before`. This changes `s->sum`. */
 static bool sum_goes_on(struct scan *s, const uint32_t before[2])
 {
     memcpy(s->sum, before, sizeof(s->sum));
@@ -90,17 +92,17 @@ static bool frame_good(struct scan *s, const uint32_t before[2])
     return frame_of_generation(s) && be32(s->frame + FRAME_AT_PAGE) != 0 && sum_goes_on(s, before);
 }
 
-/* ---- a bit that rotted ---- */
+/* ---- finding a flipped bit ---- */
 
-/* Looks for the bit of a frame that, turned, makes it good, and the one that is wanted. */
+/* A search for the one bit whose flipping makes a frame valid and satisfies `wanted`. */
 struct turning {
-    uint32_t before[2]; /* the checksums after the frame before */
+    uint32_t before[2]; /* the checksums after the previous frame */
     bool (*wanted)(const struct scan *s, const void *argument);
     const void *argument;
-    size_t bit; /* found */
+    size_t bit; /* the result */
 };
 
-/* The frame stays as it is, unless that is it. */
+/* Tries flipping one bit. The flip is kept only if it is the solution. */
 static bool turn(struct scan *s, struct turning *t, size_t bit)
 {
     uint8_t mask = (uint8_t)(1U << (bit % 8));
@@ -112,7 +114,8 @@ static bool turn(struct scan *s, struct turning *t, size_t bit)
     return false;
 }
 
-/* One of a word that stands in the checksums `times` over, and changes them by `missing`. */
+/* Tries the bits of the word at `at`. The word enters the two checksums with the factors
+ * `times`, and a candidate bit must change them by `missing`. */
 static bool turn_in_word(struct scan *s, struct turning *t, size_t at, const uint32_t times[2],
                          const uint32_t missing[2])
 {
@@ -127,7 +130,8 @@ static bool turn_in_word(struct scan *s, struct turning *t, size_t at, const uin
     return false;
 }
 
-/* For the high bits of words there are several that make the frame good. */
+/* Searches the whole frame. For the high bits of words, several different flips make the
+ * checksums right, and `wanted` chooses among them. */
 static bool turn_one(struct scan *s, struct turning *t)
 {
     for (size_t bit = (size_t)FRAME_AT_SALTS * 8; bit < (size_t)FRAME_HEADER_BYTES * 8; bit++)
@@ -137,8 +141,8 @@ static bool turn_one(struct scan *s, struct turning *t)
         return false;
     const uint32_t missing[2] = {be32(s->frame + FRAME_AT_SUM) - s->sum[0],
                                  be32(s->frame + FRAME_AT_SUM + 4) - s->sum[1]};
-    /* From the last word back they are Fibonacci's numbers: each word is added to one checksum, and
-     * this one to the other. */
+    /* From the last word backwards, the factors are Fibonacci numbers, because each word is
+     * added to one checksum and that checksum to the other. */
     uint32_t times[2] = {0, 1};
     for (size_t at = s->frame_bytes; at > 0;) {
         at = at == FRAME_HEADER_BYTES ? FRAME_AT_SALTS - 4 : at - 4;
@@ -151,11 +155,11 @@ static bool turn_one(struct scan *s, struct turning *t)
     return false;
 }
 
-/* What a frame must hash to, for the seal after its commit to be right. */
+/* The hash that a frame must have for the seal after its commit to be correct. */
 struct sealed {
     uint64_t offset;
-    uint64_t as_last;  /* if it ends the commit */
-    uint64_t as_other; /* if not */
+    uint64_t as_last;  /* if it is the commit's last frame */
+    uint64_t as_other; /* otherwise */
 };
 
 static bool is_sealed(const struct scan *s, const void *argument)
@@ -170,7 +174,7 @@ static bool bytes_at(const struct scan *s, uint64_t offset, uint8_t *out, size_t
     return pread(fileno(s->f), out, len, (off_t)offset) == (ssize_t)len;
 }
 
-/* 0 at the file's end, which is as wrong as any other. */
+/* Reads a seal. Past the end of the file it returns 0, which fails to match like any wrong seal. */
 static uint64_t seal_at(const struct scan *s, uint64_t offset)
 {
     uint8_t bytes[8] = {0};
@@ -181,7 +185,7 @@ static uint64_t seal_at(const struct scan *s, uint64_t offset)
     return seal;
 }
 
-/* The frame `bad` belongs to the commit that begins with the frame `first`. */
+/* Computes the expected hash of frame `bad`, in the commit that begins with frame `first`. */
 static struct sealed sealed_find(const struct scan *s, uint64_t first, uint64_t bad)
 {
     uint8_t *frame = mem_alloc(s->frame_bytes);
@@ -204,11 +208,11 @@ static struct sealed sealed_find(const struct scan *s, uint64_t first, uint64_t 
     return w;
 }
 
-/* The first bad frame has just been read. If its commit is as it was sealed but for one bit, that
- * is turned here, and told. */
+/* Called when the first bad frame has just been read. If its commit differs from the seal in one
+ * bit, this corrects the bit in memory and reports it in `out`. */
 static bool rot_undo(struct scan *s, const uint32_t before[2], struct wal_scan *out)
 {
-    if (out->rotten_bit) /* one at a time */
+    if (out->rotten_bit) /* a scan reports only one bit */
         return false;
     struct sealed sealed = sealed_find(s, out->committed, out->frames);
     struct turning t = {.before = {before[0], before[1]}, .wanted = is_sealed, .argument = &sealed};
@@ -218,9 +222,9 @@ static bool rot_undo(struct scan *s, const uint32_t before[2], struct wal_scan *
     return true;
 }
 
-/* ---- damage, or a torn tail ---- */
+/* ---- corruption, or a torn tail ---- */
 
-/* Disks write sectors whole: a frame's header that lies in one sector is what was written, even if
+/* Disks write whole sectors, so a frame header that lies within one sector is reliable even if
  * the frame is torn. */
 static bool header_whole(uint64_t frame, size_t frame_bytes)
 {
@@ -234,38 +238,40 @@ static bool is_commit(const struct scan *s, const void *argument)
     return be32(s->frame + FRAME_AT_COMMIT) != 0;
 }
 
-/* Whether the frame was a good commit frame before one bit of it rotted. */
+/* Whether the frame is a valid commit frame except for one flipped bit. */
 static bool was_commit(struct scan *s, const uint32_t before[2])
 {
     struct turning t = {.before = {before[0], before[1]}, .wanted = is_commit};
     if (!turn_one(s, &t))
         return false;
-    s->frame[t.bit / 8] ^= (uint8_t)(1U << (t.bit % 8)); /* back */
+    s->frame[t.bit / 8] ^= (uint8_t)(1U << (t.bit % 8)); /* undo the flip */
     return true;
 }
 
 /*
- * The first frame that is not good has just been read, number `frame` from 0, and `sum` are the
- * checksums after the one before it. Whether a synced commit stands after it, or in it: a commit
- * frame of this generation with a further frame of this generation after, be it only the beginning
- * of one.
+ * Called when the first bad frame has just been read. `frame` is its number, counted from 0, and
+ * `sum` holds the checksums after the previous frame. Returns whether that frame or a later one
+ * ends a synced commit. That is the case if a commit frame of this generation is followed by
+ * another frame of this generation, even a partial one.
  *
- * A frame is believed to be a commit frame if its header lies in one sector, or if its checksums
- * are right: else it may be old in one part and new in the other.
+ * A frame is trusted to be a commit frame only if its header lies within one sector or its
+ * checksums are right. Otherwise its header may be partly old and partly new.
  */
 static bool commit_synced_behind(struct scan *s, uint64_t frame, const uint32_t sum[2])
 {
-    bool commit = was_commit(s, sum); /* there was one */
-    bool salts_only = false;          /* the last frame would be one, had it our salts */
+    bool commit = was_commit(s, sum); /* a commit frame has been seen */
+    /* the previous frame is a commit frame except for its salts */
+    bool salts_only = false;
     uint32_t before[2] = {sum[0], sum[1]}, computed[2];
     sum_goes_on(s, sum);
     memcpy(computed, s->sum, sizeof(computed));
     for (uint64_t first = frame;; frame++) {
         bool ours = frame_of_generation(s);
-        /* Rotten salts: its own checksums still go on in the next frame. */
+        /* If only a frame's salts are corrupt, the next frame still continues its checksums. */
         if (frame > first && ours && (commit || (salts_only && sum_goes_on(s, before))))
             return true;
-        /* Rotten checksums of the first: the second goes on from what they should be. */
+        /* If the first frame's stored checksums are corrupt, the second frame continues from the
+         * computed ones. */
         bool believed = be32(s->frame + FRAME_AT_COMMIT) &&
                         (header_whole(frame, s->frame_bytes) || frame_good(s, before) ||
                          (frame == first + 1 && frame_good(s, computed)));
@@ -279,8 +285,8 @@ static bool commit_synced_behind(struct scan *s, uint64_t frame, const uint32_t 
     return commit && s->read >= FRAME_AT_SUM && frame_of_generation(s);
 }
 
-/* The header is synced before the first frame is written, so a bad one with frames after it is
- * damage; without, it was about to be written. */
+/* The header is synced before the first frame is written. A bad header followed by frames is
+ * therefore corruption, whereas one without frames is an interrupted write. */
 static int header_check(struct scan *s, const uint8_t *header, uint32_t page_bytes, bool *usable,
                         struct err *err)
 {
@@ -320,7 +326,7 @@ int wal_scan(const char *path, uint32_t page_bytes, struct wal_scan *out, struct
     uint8_t header[HEADER_BYTES];
     bool usable;
     if (fread(header, sizeof(header), 1, s.f) != 1)
-        goto out; /* empty, or not even a header */
+        goto out; /* the file is empty, or shorter than a header */
     code = header_check(&s, header, page_bytes, &usable, err);
     if (code || !usable)
         goto out;

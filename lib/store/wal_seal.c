@@ -1,6 +1,7 @@
 /*
- * The VFS that seals commits, and writes each with one call: SQLite makes two for a frame, so a
- * dozen for a batch of small entries, and the sync waits behind them.
+ * The VFS that seals commits. It also combines the writes of a commit into one system call.
+ * SQLite makes two calls per frame, or a dozen for a batch of small entries, and the sync has to
+ * wait for them all.
  */
 #include "lib/store/wal_seal.h"
 
@@ -14,15 +15,15 @@
 #include "lib/store/log_store_internal.h"
 #include "lib/store/vfs_wrap.h"
 
-enum { PENDING_BYTES_MAX = 64 << 10 }; /* unixWrite of SQLite takes less than 128 KiB */
+enum { PENDING_BYTES_MAX = 64 << 10 }; /* SQLite's unixWrite accepts less than 128 KiB */
 
 struct sealed_file {
     struct wrapped_file file;
-    uint64_t hashes;          /* of what the commit has written so far */
-    sqlite3_int64 end;        /* of what was written last; -1: that failed */
-    bool ends;                /* it was the header of a commit's last frame */
-    struct buf pending;       /* frames that the file does not have yet … */
-    sqlite3_int64 pending_at; /* … and their place */
+    uint64_t hashes;          /* sum of the hashes of the commit's writes so far */
+    sqlite3_int64 end;        /* end offset of the last write; -1 if it failed */
+    bool ends;                /* the last write was the header of a commit frame */
+    struct buf pending;       /* buffered frames, not written to the file yet */
+    sqlite3_int64 pending_at; /* their file offset */
 };
 
 uint64_t wal_frame_hash(const uint8_t *frame, size_t frame_bytes, uint64_t offset)
@@ -55,7 +56,7 @@ static int write_pending(struct sealed_file *f)
     return code;
 }
 
-/* There is room: seal_write sees to it. */
+/* seal_write has ensured that the buffer has space. */
 static void put_pending(struct sealed_file *f, const void *data, size_t len)
 {
     int code = buf_append(&f->pending, data, len);
@@ -71,7 +72,7 @@ static void put_seal(struct sealed_file *f)
     put_pending(f, seal, sizeof(seal));
 }
 
-/* SQLite writes a frame's header, then its page, frame after frame. */
+/* SQLite writes the frames in order, each as its header followed by its page. */
 static int seal_write(sqlite3_file *file, const void *data, int len, sqlite3_int64 offset)
 {
     struct sealed_file *f = of(file);
@@ -80,7 +81,7 @@ static int seal_write(sqlite3_file *file, const void *data, int len, sqlite3_int
         code = write_pending(f);
     if (code != SQLITE_OK)
         return code;
-    /* The WAL begins anew, or a commit that failed is written over. */
+    /* Start a new sum if the WAL restarts or a failed commit is being overwritten. */
     if (offset == WAL_HEADER_BYTES || offset != f->end)
         f->hashes = 0;
     f->hashes += hash64(data, (size_t)len, (uint64_t)offset);
@@ -96,7 +97,7 @@ static int seal_write(sqlite3_file *file, const void *data, int len, sqlite3_int
     return write_pending(f);
 }
 
-/* Whoever looks at the file finds all of it. */
+/* This and the following methods write the buffer first, so that they see the complete file. */
 
 static int seal_read(sqlite3_file *file, void *out, int len, sqlite3_int64 offset)
 {
@@ -125,7 +126,7 @@ static int seal_close(sqlite3_file *file)
     return written != SQLITE_OK ? written : code;
 }
 
-/* journal_size_limit cuts right after the last frame. */
+/* journal_size_limit truncates the file right after the last frame, which would remove the seal. */
 static int seal_truncate(sqlite3_file *file, sqlite3_int64 bytes)
 {
     struct sealed_file *f = of(file);

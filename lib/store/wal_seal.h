@@ -1,19 +1,22 @@
 /*
- * A seal after each commit in raft.db's WAL, by which a rotten bit of the last one is told from a
- * write that a crash has torn, and put right (wal_scan.h).
+ * A seal is an extra checksum written after each commit in the WAL of raft.db. It distinguishes
+ * a flipped bit in the last commit from a write torn by a crash, and identifies the bit so that
+ * it can be repaired (wal_scan.h).
  *
- * SQLite's own checksums cannot do that: for a high bit of a word they fit several places. The seal
- * is the sum modulo 2^64 of the XXH3 of everything that the commit wrote, each piece with its place
- * as the seed, so that the hash of one frame follows from those of the others.
+ * SQLite's own checksums cannot identify the bit, because flipping a high bit has the same
+ * effect in several words. The seal is the sum, modulo 2^64, of the XXH3 hashes of everything
+ * that the commit wrote, with each piece's file offset as the seed. The correct hash of one
+ * frame can thus be computed from the seal and the other frames.
  *
  *     … the commit's frames | 0 (8 bytes) | seal (8 bytes) | older frames, or the end of the file
  *
- * A VFS writes it with the commit's last page, so one sync makes both durable. It stands where the
- * next commit begins, and reads as the head of a frame of page 0, which SQLite takes for the end.
+ * A VFS writes the seal together with the commit's last page, so one sync makes both durable. It
+ * lies where the next commit will begin, and looks like the header of a frame for page 0, which
+ * SQLite treats as the end of the WAL.
  *
- * There the next commit will have its salts, and no sector ends between these eight bytes. So of
- * the two one is always there: either the seal, or the proof that a later commit was begun, and
- * this one synced before.
+ * The next commit overwrites the seal with its salts, and these eight bytes never span a sector
+ * boundary. The position therefore always holds either the seal or the salts, and the salts
+ * prove that this commit was synced before the next one began.
  */
 #ifndef RAFTKV_STORE_WAL_SEAL_H
 #define RAFTKV_STORE_WAL_SEAL_H
@@ -22,12 +25,14 @@
 #include <stdint.h>
 
 enum { WAL_HEADER_BYTES = 32, WAL_FRAME_HEADER_BYTES = 24 };
-enum { WAL_SEAL_AT = 8, WAL_SEAL_BYTES = 16 }; /* from the end of the commit's last frame */
+/* offset and total size, counted from the end of the commit's last frame */
+enum { WAL_SEAL_AT = 8, WAL_SEAL_BYTES = 16 };
 
-/* A frame's part in the seal: its header and its page, as they are written. */
+/* Returns a frame's contribution to the seal: the hashes of its header and of its page. */
 uint64_t wal_frame_hash(const uint8_t *frame, size_t frame_bytes, uint64_t offset);
 
-/* Registers the VFS, over the default one; once, when that is there. For pages of 4096 bytes. */
+/* Registers the VFS over the default one. Call it once, after that one is registered. It
+ * supports only pages of 4096 bytes. */
 void wal_seal_register(void);
 const char *wal_seal_vfs(void);
 

@@ -15,14 +15,14 @@ typedef ssize_t (*pwrite_call)(int fd, const void *data, size_t len, off_t offse
 
 static pwrite_call real_pwrite;
 
-/* What was written to one file and not waited for. */
+/* The range that this thread has written to one file since its last write-back. */
 static _Thread_local struct {
     bool on;
     int fd;
     uint64_t pause_us;
     size_t pages;
     off_t first, end;
-    off_t last_page; /* where the last write ended */
+    off_t last_page; /* the kernel page in which the last write ended */
 } pace;
 
 int write_back(int fd, off_t first, off_t bytes)
@@ -32,7 +32,8 @@ int write_back(int fd, off_t first, off_t bytes)
                                        SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE |
                                            SYNC_FILE_RANGE_WAIT_AFTER) != 0)
         errnum = errno;
-    /* Not for this kernel or file: then the sync at the end writes all, and has the errors. */
+    /* If the kernel or the file does not support this call, the final sync writes everything and
+     * reports any error. */
     return errnum == ENOSYS || errnum == EINVAL || errnum == ESPIPE ? 0 : errnum;
 }
 
@@ -47,9 +48,10 @@ static int slice_out(void)
     return errnum;
 }
 
-/* What goes out is pages, however little of them was written. When a transaction has changed a page
- * that had left SQLite's cache, its commit writes the header of each later frame of the WAL again:
- * 24 bytes in each of thousands of pages (walRewriteChecksums). */
+/* Counts kernel pages rather than bytes, because a page is written back whole however little of
+ * it has changed. This matters when a transaction changes a page that has left SQLite's cache:
+ * the commit then rewrites the header of every later WAL frame, which is 24 bytes in each of
+ * thousands of pages (walRewriteChecksums). */
 static void count_pages(off_t offset, off_t end)
 {
     off_t first = offset / KERNEL_PAGE_BYTES, last = (end - 1) / KERNEL_PAGE_BYTES;
@@ -61,14 +63,14 @@ static void count_pages(off_t offset, off_t end)
 static ssize_t paced_pwrite(int fd, const void *data, size_t len, off_t offset)
 {
     ssize_t n = real_pwrite(fd, data, len, offset);
-    /* SQLite knows a full disk by ENOSPC alone, and a user's quota is one too. */
+    /* SQLite recognizes a full disk only by ENOSPC, so report an exhausted quota as that too. */
     if (n < 0 && errno == EDQUOT)
         errno = ENOSPC;
     if (!pace.on || n <= 0)
         return n;
     off_t end = offset + (off_t)n;
     if (pace.pages > 0 && pace.fd != fd)
-        pace.pages = 0; /* the little that is left of another file waits for its sync */
+        pace.pages = 0; /* the small remainder of the previous file is left to its sync */
     if (pace.pages == 0) {
         pace.fd = fd;
         pace.first = offset;
@@ -79,8 +81,8 @@ static ssize_t paced_pwrite(int fd, const void *data, size_t len, off_t offset)
     if (end > pace.end)
         pace.end = end;
     count_pages(offset, end);
-    /* As if this write had failed. Never as ENOSPC: then it would be tried again, but pages that
-     * found no room after a write that succeeded are lost. */
+    /* Report a failed write-back as a failure of this write. Never use ENOSPC, which would be
+     * retried: pages that failed to reach the disk after a successful write are lost. */
     if (pace.pages >= SLICE_PAGES && slice_out() != 0) {
         errno = EIO;
         return -1;
@@ -94,7 +96,7 @@ void write_pace_install(void)
     if (!unix_vfs || unix_vfs->iVersion < 3 || !unix_vfs->xGetSystemCall ||
         !unix_vfs->xSetSystemCall)
         return;
-    /* off_t has 64 bits here, so the two are one function. */
+    /* off_t has 64 bits here, so both names refer to the same function. */
     static const char *const names[] = {"pwrite64", "pwrite"};
     _Static_assert(sizeof(off_t) == 8, "pwrite is pwrite64");
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {

@@ -1,4 +1,4 @@
-/* Which index, and the pieces of the copy; see backup.h. */
+/* Chooses the index of a backup, and downloads and verifies it; see backup.h. */
 #include "lib/verify/backup.h"
 
 #include <inttypes.h>
@@ -11,10 +11,11 @@
 #include "lib/verify/backup_internal.h"
 
 enum {
-    CHOOSE_US = 60000000,   /* for an index at which all tell their digests */
-    PATIENCE_US = 45000000, /* with the only member that could send the copy … */
-    TURN_US = 10000000,     /* … and where another one could */
-    TRIES = 5,              /* copies of one member that were gone before they had come */
+    CHOOSE_US = 60000000,   /* time limit for finding an index with enough digests */
+    PATIENCE_US = 45000000, /* how long to wait for the last member that could send the backup */
+    TURN_US = 10000000,     /* how long to wait if another member could send it */
+    /* attempts with one member whose copy is released before it is fetched */
+    TRIES = 5,
 };
 
 struct fetch {
@@ -25,11 +26,11 @@ struct fetch {
     struct replica *source;
     uint64_t patience_us, moved_us;
     uint64_t index, bytes;
-    uint64_t asked; /* a copy at this index; 0: none */
-    char state[16]; /* of the copy, as its member says */
+    uint64_t asked; /* the index of the copy that was requested; 0 if none */
+    char state[16]; /* the status of that copy, as its member reports it */
     struct digest agreed;
     size_t same;
-    uint64_t acknowledged; /* with `alone`: the index that a leader has confirmed; 0: none has */
+    uint64_t acknowledged; /* with `alone`, the index that a leader has confirmed; 0 if none */
 };
 
 static void progress(const struct fetch *f, const char *what, uint64_t done, uint64_t bytes)
@@ -43,7 +44,8 @@ static bool stopped(const struct fetch *f)
     return f->options->stop && f->options->stop(f->options->self);
 }
 
-/* What members have applied may be less than what was acknowledged; what a read sees is not. */
+/* Finds the lowest acceptable index with a linearizable read. The members' applied indexes may
+ * lag behind acknowledged writes, but the index of such a read does not. */
 static int ask_acknowledged(struct fetch *f, struct err *err)
 {
     const struct client_scan any = {.limit = 1, .keys_only = true};
@@ -56,7 +58,7 @@ static int ask_acknowledged(struct fetch *f, struct err *err)
     return 0;
 }
 
-/* A backup that does without a majority neither waits long for that answer nor depends on it. */
+/* Like ask_acknowledged, for --without-majority: the timeout is short, and failure is ignored. */
 static void try_acknowledged(struct fetch *f)
 {
     const struct client_scan any = {.limit = 1, .keys_only = true};
@@ -80,7 +82,8 @@ static int state_member(void *fetch, const char *name, const char *text, struct 
     return 0;
 }
 
-/* Else its member keeps it for a while, and makes no other. Whether it hears that does not matter. */
+/* Releases the copy. Otherwise its member would hold it for a while, and refuse to make another.
+ * A lost request does no harm. */
 static void give_back(struct fetch *f)
 {
     char target[64];
@@ -91,7 +94,7 @@ static void give_back(struct fetch *f)
     f->asked = 0;
 }
 
-/* The first time it makes the copy begin. */
+/* Asks the source for the status of its copy at `index`. The first request starts the copy. */
 static int ask_copy(void *fetch, uint64_t index, struct err *err)
 {
     struct fetch *f = fetch;
@@ -115,7 +118,8 @@ static int ask_copy(void *fetch, uint64_t index, struct err *err)
     return json_flat_object(slice_of(reply->body.data, reply->body.len), state_member, f, err);
 }
 
-/* The digest of most must be a majority's. */
+/* Whether a majority of the voters has the most common digest. With `alone`, the source's own
+ * digest is enough. */
 static bool is_agreed(void *fetch)
 {
     struct fetch *f = fetch;
@@ -158,7 +162,7 @@ static int choose_index(struct fetch *f, struct err *err)
     return take_agreement(f, err);
 }
 
-/* Whether what failed may go better in a moment. */
+/* Whether to retry: the error is transient, and time remains. */
 static bool goes_on(const struct fetch *f, int code)
 {
     bool passes = code == ERR_UNREACHABLE || code == ERR_TIMEOUT || code == ERR_OVERLOADED ||
@@ -207,7 +211,7 @@ static int fetch_copy(struct fetch *f, struct err *err)
     return code;
 }
 
-/* Opened again, and compared. */
+/* Reopens and verifies the file, and compares it with the expected cluster, index and digest. */
 static int prove(struct fetch *f, struct backup_facts *facts, struct err *err)
 {
     char ours[HEX128_BYTES], theirs[HEX128_BYTES];
@@ -215,7 +219,7 @@ static int prove(struct fetch *f, struct backup_facts *facts, struct err *err)
     int code = backup_file_sync(&f->file, err);
     if (code == 0)
         code = backup_prove(f->file.path, facts, err);
-    if (code == 0 && facts->sqlite_copy) /* a member sends valid checksums */
+    if (code == 0 && facts->sqlite_copy) /* a member always sends valid checksums */
         code = err_set(err, ERR_CORRUPT, "its first page is damaged");
     if (code == ERR_CORRUPT)
         err_prefix(err, "what %s (%s) sent", f->source->node.name, f->source->url);
@@ -233,7 +237,7 @@ static int prove(struct fetch *f, struct backup_facts *facts, struct err *err)
     return 0;
 }
 
-/* ---- the whole ---- */
+/* ---- the whole backup ---- */
 
 static int try_source(struct fetch *f, struct backup_facts *facts, struct err *err)
 {
@@ -246,7 +250,8 @@ static int try_source(struct fetch *f, struct backup_facts *facts, struct err *e
     return code ? code : prove(f, facts, err);
 }
 
-/* Its member has given the state up, or was past it. */
+/* These errors mean that the member has released the copy or had passed its index, so another
+ * attempt may succeed. */
 static bool is_worth_another(int code)
 {
     return code == ERR_NOT_FOUND || code == ERR_CONFLICT;
@@ -257,8 +262,9 @@ static bool has_state(const struct replica *x)
     return x->node.applied > 0;
 }
 
-/* A member that still waits for its first snapshot has nothing to send, and its failure would hide
- * why the others could not. Otherwise the order stays that of the endpoints. */
+/* Moves members without a state to the end, and otherwise keeps the order of the endpoints. A
+ * member that still waits for its first snapshot has nothing to send, and its error would hide
+ * why the others failed. */
 static void put_stateless_last(struct replicas *r)
 {
     for (size_t i = 1; i < r->count; i++) {
@@ -270,7 +276,7 @@ static void put_stateless_last(struct replicas *r)
     }
 }
 
-/* Whether no member after this one could send a backup, as far as they have said. */
+/* Whether no later member in the list has reported a state that it could send. */
 static bool is_last_source(const struct replicas *r, size_t at)
 {
     while (++at < r->count)
@@ -295,7 +301,7 @@ static int fetch_from(struct fetch *f, size_t at, struct backup_facts *facts, st
     }
 }
 
-/* What is wrong with our own disk no other member can help. */
+/* Whether the error concerns the local file, in which case trying another member is pointless. */
 static bool is_ours(const struct fetch *f, const struct err *err)
 {
     return strncmp(err->text, f->file.path, strlen(f->file.path)) == 0;

@@ -114,7 +114,7 @@ static char *concatenate(const char *first, const char *second)
     return both;
 }
 
-/* An error in the path itself is the user's to correct. */
+/* A mistake in the path itself is reported as a usage error. */
 static int fail_path(const char *path, const char *what, struct err *err)
 {
     bool mistyped = errno == ENOENT || errno == ENOTDIR || errno == ELOOP || errno == ENAMETOOLONG;
@@ -173,8 +173,8 @@ bool backup_names_descriptor(const char *path)
     return found;
 }
 
-/* A rename would replace a symbolic link, so the backup goes where the links lead, even if no file
- * is there yet. No name on the way may be that of a node's file. */
+/* A rename would replace a symbolic link, so the backup goes to the link's final target, even if
+ * that does not exist yet. No name along the chain may be that of a node's file. */
 static int follow_links(struct backup_file *f, struct err *err)
 {
     for (unsigned links = 0; links <= LINKS_MAX; links++) {
@@ -280,7 +280,8 @@ static int end_writer(struct backup_file *f, struct err *err)
     return errno == 0 ? 0 : fail(f, "write", err);
 }
 
-/* Better now than after hours that there is no room; some file systems cannot tell. */
+/* Disk space is reserved first, so that a full disk is noticed now and not after hours. Some
+ * file systems do not support that. */
 int backup_file_begin(struct backup_file *f, uint64_t bytes, struct err *err)
 {
     int code = end_writer(f, err);
@@ -310,7 +311,8 @@ int backup_file_sync(struct backup_file *f, struct err *err)
 
 /* ---- delivering ---- */
 
-/* Only an equal backup may be replaced; another cluster's can have the same second and index. */
+/* Only an equivalent backup may be replaced. A backup of another cluster can have the same time
+ * and index, and thus the same name. */
 static bool is_taken(const char *path, const struct backup_facts *ours)
 {
     struct backup_facts theirs;

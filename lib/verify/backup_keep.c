@@ -1,4 +1,4 @@
-/* A directory of backups, of which the newest are kept; see backup.h. */
+/* Retention: keeps the newest backups in a directory, and deletes the others; see backup.h. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -14,9 +14,9 @@
 #include "lib/base/opt.h"
 #include "lib/verify/backup.h"
 
-#define DATE "raftkv-########T######Z-" /* '#': a digit */
+#define DATE "raftkv-########T######Z-" /* '#' stands for a digit */
 
-/* In the order of dates the names are in that of the alphabet. */
+/* Alphabetical order of these names is chronological order. */
 void backup_name(uint64_t wall_ms, raft_index index, char out[BACKUP_NAME_BYTES])
 {
     time_t seconds = (time_t)(wall_ms / 1000);
@@ -26,7 +26,7 @@ void backup_name(uint64_t wall_ms, raft_index index, char out[BACKUP_NAME_BYTES]
     snprintf(out + len, BACKUP_NAME_BYTES - len, "%" PRIu64 ".db", index);
 }
 
-/* false: not all of it is such a name. */
+/* Extracts the index from a backup's name. Returns false unless the whole name has that form. */
 static bool name_index(const char *name, raft_index *index)
 {
     char digits[24];
@@ -46,7 +46,7 @@ struct kept {
     raft_index index;
 };
 
-/* A wall clock may go back, the log does not. */
+/* Backups are ordered by index, because the wall clock can go backwards and the log cannot. */
 static int newest_first(const void *x, const void *y)
 {
     const struct kept *a = x, *b = y;
@@ -69,7 +69,8 @@ static int list(const char *directory, struct kept **out, size_t *count, struct 
         struct stat st;
         if (strlen(entry->d_name) >= sizeof(k.name) || !name_index(entry->d_name, &k.index))
             continue;
-        /* A link is the user's, and to count it could cause the deletion of its target. */
+        /* Skip symbolic links. They are the user's, and counting one could cause the deletion of
+         * its target. */
         if (fstatat(dirfd(d), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISLNK(st.st_mode))
             continue;
         memcpy(k.name, entry->d_name, strlen(entry->d_name) + 1);
@@ -89,7 +90,9 @@ int backup_keep(const struct backup_options *options, const struct backup_result
     const char *directory = options->path;
     struct kept *all;
     size_t count;
-    uint64_t whole = 0; /* newer ones: the one that was made need not be the newest */
+    /* Counts the intact backups so far, from the newest on. The one just made need not be the
+     * newest. */
+    uint64_t whole = 0;
     int code = list(directory, &all, &count, err);
     for (size_t i = 0; i < count && code == 0; i++) {
         struct backup_facts facts;

@@ -1,10 +1,10 @@
 /*
- * Who the members of the cluster are, and the route to each of them.
+ * Finds the members of the cluster, and a route to each of them.
  *
- * A member is asked at one of the user's endpoints, at its own URL, or through another member that
- * relays the requests (/members/{id}/…). The last is for clients that reach the cluster through a
- * tunnel or a load balancer only. Whatever the route, an answer counts only if it comes from the
- * member that was meant (replicas_ask.c).
+ * A member is contacted at one of the user's endpoints, at its own URL, or through another
+ * member that relays the requests (/members/{id}/…). Relaying serves clients that can reach the
+ * cluster only through a tunnel or a load balancer. On any route, a response counts only if it
+ * comes from the intended member (replicas_ask.c).
  */
 #include <string.h>
 
@@ -12,7 +12,8 @@
 #include "lib/base/mem.h"
 #include "lib/verify/backup_internal.h"
 
-/* From outside the cluster's network, packets to a member's own URL may be dropped silently. */
+/* A short timeout, because packets from outside the cluster's network to a member's own URL may
+ * be dropped silently. */
 enum { IMPATIENT_MS = 1500 };
 
 /* ---- the cluster ---- */
@@ -50,7 +51,8 @@ bool backup_members_votes(const struct backup_members *m, const struct replica *
     return votes(member_of(&m->status, x->node.id));
 }
 
-/* Behind a load balancer, the next request may reach a node that has a cluster. */
+/* Retries if a node without a cluster answers, because behind a load balancer the next request
+ * may reach a member. */
 static int status_of_member(struct client *client, enum client_wanted wanted,
                             struct client_reply *reply, struct api_status *status, struct err *err)
 {
@@ -81,8 +83,8 @@ static int ask_status(struct backup_members *m, enum client_wanted wanted, struc
     return code;
 }
 
-/* The first endpoint that has a cluster says which one is meant, and the others are compared with it
- * later. A leader, if there is one, says who the members are by now. */
+/* The first endpoint that is in a cluster determines which cluster is meant, and the others are
+ * compared with it later. The current members are taken from the leader, if there is one. */
 static int ask_cluster(struct backup_members *m, struct err *err)
 {
     struct err why;
@@ -120,7 +122,7 @@ static struct replica *replica_by_id(struct replicas *r, raft_id id)
     return NULL;
 }
 
-/* The user has named this endpoint before, so it was tried already. */
+/* Whether this endpoint repeats an earlier one that the user named, and so was already tried. */
 static bool is_repeated(const struct backup_members *m, size_t endpoint)
 {
     const struct client *client = m->replicas.client;
@@ -168,7 +170,7 @@ static bool through(struct backup_members *m, const struct api_member *member, s
     return replicas_ask(&m->replicas, out, 0) == 0;
 }
 
-/* The members that answer directly are tried as relays, until one has that route. */
+/* Tries the directly reachable members as relays, until one of them supports relaying. */
 static bool by_relay(struct backup_members *m, const struct api_member *member, struct replica *out)
 {
     const struct replicas *r = &m->replicas;
@@ -183,7 +185,8 @@ static bool by_relay(struct backup_members *m, const struct api_member *member, 
     return false;
 }
 
-/* Another node has answered at this member's endpoint, which must be a load balancer. */
+/* Looks for a new route after another node has answered at this member's endpoint, which must
+ * therefore be a load balancer. */
 static void detour(struct replicas *r, const struct replica *misdirected)
 {
     struct backup_members *m = r->router;
@@ -197,9 +200,10 @@ static void detour(struct replicas *r, const struct replica *misdirected)
     }
 }
 
-/* ---- finding them ---- */
+/* ---- finding the members ---- */
 
-/* Which of two clusters has the data that the user wants cannot be known here. */
+/* Endpoints of different clusters are an error, because only the user knows which cluster is
+ * meant. */
 static int find_at_endpoints(struct backup_members *m, struct err *err)
 {
     struct replicas *r = &m->replicas;
@@ -263,7 +267,7 @@ int backup_members_find(struct backup_members *m, struct err *err)
         find_others(m, by_relay);
         const struct err why = r->why;
         if (!are_enough(m))
-            find_others(m, at_own_url); /* they may only be slow */
+            find_others(m, at_own_url); /* retry with the full timeout; they may be slow */
         r->why = why;
         r->detour = detour;
         r->router = m;

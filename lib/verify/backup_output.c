@@ -1,5 +1,7 @@
-/* A backup that goes to standard output or to a pipe. It is copied there only after it was verified
- * in a temporary file, so a reader never gets a byte of a bad one. */
+/*
+ * Writes a backup to standard output or a pipe. The backup is first verified in a temporary
+ * file, so the reader never receives any part of a bad one.
+ */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -14,7 +16,7 @@
 
 enum {
     BLOCK_BYTES = 256 << 10,
-    READER_WAIT_US = 2000000, /* for a process to open a named pipe for reading */
+    READER_WAIT_US = 2000000, /* how long to wait for a reader to open a named pipe */
 };
 
 /* A file that is given by its own name is replaced, even if standard output is redirected to it. */

@@ -1,6 +1,6 @@
 /*
- * One data directory by itself. Pages, CRCs and formats are lib/store's to look at; here it is what
- * log and state say of each other.
+ * Checks a single data directory. lib/store checks pages, CRCs and formats, and this file checks
+ * that the log and the states are consistent with each other.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,7 +15,7 @@
 #include "lib/verify/scratch_internal.h"
 
 enum {
-    LINES_GAP_MAX = 1 << 20, /* entries missing in a row that are kept a place for */
+    LINES_GAP_MAX = 1 << 20, /* the longest gap in the log after which entries are still recorded */
     ROWS_TOLD_MAX = 20,
 };
 
@@ -53,7 +53,7 @@ uint64_t data_client_name(struct slice client)
     return hash64(client.data, client.len, 1);
 }
 
-/* What `row` would be in the table, in 64 bits of its digest. */
+/* Returns 64 bits of the row's digest, and never 0. */
 static uint64_t row_hash(const struct row *row)
 {
     uint64_t hash = kv_row_digest(row).lo;
@@ -82,7 +82,7 @@ static void name_note(struct data_directory *d, struct data_line *line, uint64_t
     line->name_count++;
 }
 
-/* What the entry changes, if it is applied and its condition holds. */
+/* Records the keys and sessions that the entry changes if it is applied and its condition holds. */
 static void names_note(struct data_directory *d, struct data_line *line, const struct command *c)
 {
     struct command_write w;
@@ -96,7 +96,7 @@ static void names_note(struct data_directory *d, struct data_line *line, const s
         name_note(d, line, data_client_name(c->expire[i]));
 }
 
-/* What the entry puts. */
+/* Records the rows that the entry puts, and the names that it may change. */
 static void rows_note(struct data_directory *d, struct data_line *line, const struct entry *e)
 {
     struct command c;
@@ -165,7 +165,7 @@ static void entry_seen(void *self, const struct entry *e)
     }
 }
 
-/* The configuration at an index: the last one up to it. NULL: none is known. */
+/* Returns the configuration in effect at `index`, or NULL if none is known. */
 static const struct data_membership *membership_at(const struct data_directory *d, raft_index index)
 {
     const struct data_membership *found = NULL;
@@ -251,7 +251,7 @@ static void cluster_judge(const struct data_directory *d, const struct data_stat
     if (!(d->log.has & LOG_HAS_CLUSTER) || !(s->facts.has & KV_HAS_CLUSTER) ||
         digest_equal(d->log.cluster_id, s->facts.cluster_id))
         return;
-    /* Raft's file is the first to know. */
+    /* raft.db gets the cluster id first, so an empty state may lack it. */
     if (digest_equal(s->facts.cluster_id, none) && s->facts.applied == 0)
         return;
     inspect_tell(&d->in, FINDING_WRONG, s->file, "the state of cluster %s, raft.db says %s",
@@ -331,7 +331,8 @@ struct files_look {
     bool found;
 };
 
-/* The state in force is looked at first; other generations are what a crash left. */
+/* Looks for the current state file, which is inspected before the snapshots. Files of other
+ * generations were left by a crash. */
 static void file_seen(void *self, const char *name, uint64_t generation)
 {
     struct files_look *l = self;
@@ -410,7 +411,7 @@ static void facts_tell(const struct data_directory *d)
 static void copy_look(struct data_directory *d)
 {
     log_inspect(&d->in, entry_seen, d, &d->log);
-    /* The configuration that the log begins with comes before those in it. */
+    /* The configuration at the log's base precedes those in its entries. */
     if ((d->log.has & LOG_HAS_BASE) && d->log.base > 0) {
         if (d->membership_count == 0)
             d->latest = d->log.base_membership;

@@ -1,28 +1,31 @@
-/* What is kept of a directory while others are looked at: data.c fills it, data_pairs.c
- * compares. */
+/*
+ * The summary of a data directory that stays in memory while other directories are inspected.
+ * data.c builds it, and data_pairs.c compares summaries. Keys, clients and contents are
+ * represented by 64-bit hashes, and a "name" is the hash of a key or a client id.
+ */
 #ifndef RAFTKV_VERIFY_DATA_INTERNAL_H
 #define RAFTKV_VERIFY_DATA_INTERNAL_H
 
 #include "lib/verify/verify.h"
 
-/* An entry of the log. */
+/* The summary of a log entry. */
 struct data_line {
-    raft_term term;     /* 0: the entry is missing or damaged */
+    raft_term term;     /* 0 if the entry is missing or damaged */
     uint64_t hash;      /* of kind and payload */
-    size_t rows_at;     /* of the rows that it puts, in data_directory.rows … */
-    uint32_t row_count; /* … 0: no put */
+    size_t rows_at;     /* where the rows that it puts begin in data_directory.rows */
+    uint32_t row_count; /* 0 if it puts none */
     uint32_t name_count;
-    size_t names_at; /* of all that it may change, in data_directory.names */
+    size_t names_at; /* where the names that it may change begin in data_directory.names */
 };
 
-/* A row or a session of a state, in hashes; 0 is none. */
+/* The summary of a row or session in a state. */
 struct data_item {
-    uint64_t name;    /* of the key, or the client */
-    uint64_t content; /* of all of it */
-    raft_index index; /* of the entry that wrote it last */
+    uint64_t name;    /* hash of the key or client id */
+    uint64_t content; /* hash of the whole row or session */
+    raft_index index; /* the entry that last wrote it */
 };
 
-struct data_items { /* in the order of names, once the state was looked at */
+struct data_items { /* sorted by name once the state has been read */
     struct data_item *list;
     size_t count, space;
 };
@@ -31,7 +34,7 @@ struct data_items { /* in the order of names, once the state was looked at */
 struct data_membership {
     raft_index index;
     struct digest value;
-    bool has_self; /* this member is in it */
+    bool has_self; /* the configuration includes this member */
 };
 
 /* The state at an index: kv.<generation>.db, or a snapshot file. */
@@ -50,51 +53,52 @@ struct data_directory {
     size_t line_count, line_space;
     uint64_t *rows; /* hashes of the rows that entries put */
     size_t row_count, row_space;
-    uint64_t *names; /* data_key_name and data_client_name of what entries may change */
+    uint64_t *names; /* data_key_name or data_client_name of everything that entries may change */
     size_t name_count, name_space;
     struct data_membership *memberships;
     size_t membership_count, membership_space;
-    struct membership latest;  /* of them, committed or not */
-    uint64_t written_ms;       /* wall clock of the leader that took the last write in the log */
-    struct data_state *states; /* states[0] is the state in force, if has_state */
+    struct membership latest;  /* the newest membership, committed or not */
+    uint64_t written_ms;       /* the latest leader's wall-clock time of any write in the log */
+    struct data_state *states; /* states[0] is the current state file, if has_state */
     size_t state_count;
     bool has_state;
-    bool unread; /* no copy could be made, as when its node runs */
+    bool unread; /* the directory could not be copied, for example because its node is running */
 };
 
-/* Looks through a copy of the directory. */
+/* Inspects a copy of the directory, reports findings, and fills in `d`. */
 void data_directory_look(struct data_directory *d, const char *path, const char *scratch,
                          const struct finding_sink *sink);
 void data_directory_release(struct data_directory *d);
 bool data_clusters_differ(const struct data_directory *a, const struct data_directory *b);
-/* NULL: not in the log, or damaged. */
+/* Returns NULL if the entry is not in the log, or is damaged. */
 const struct data_line *data_line_at(const struct data_directory *d, raft_index index);
-/* The term at an index: of an entry, or of the log's beginning. 0: not known. */
+/* Returns the term of the entry or log base at `index`, or 0 if it is unknown. */
 raft_term data_term_at(const struct data_directory *d, raft_index index);
-/* What is known to be committed: what it has applied. */
+/* Returns the directory's applied index, up to which entries are known to be committed. */
 raft_index data_applied(const struct data_directory *d);
 
 uint64_t data_key_name(struct slice key);
 uint64_t data_client_name(struct slice client);
 
-/* data_states.c: each state of the one with each of the other, or, if they are the same directory,
- * with those after it. Whether there was something to compare. */
+/* Compares each state of `a` with each state of `b` (data_states.c). If both are the same
+ * directory, each pair is compared once. Returns whether any pair could be compared. */
 bool data_states_compare(const struct data_directory *a, const struct data_directory *b,
                          const struct finding_sink *sink);
 void data_tell(const struct finding_sink *sink, enum finding kind, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* data_loss.c: notes the signs that `d` lacks entries that its member had acknowledged. */
+/* Reports signs that `d` lacks entries that its member had acknowledged (data_loss.c). */
 void data_note_loss(const struct data_directory *d);
-/* Tells the acknowledged entries that a directory records as lost and that none of them has, and
- * returns whether there are any. */
+/* Reports acknowledged entries that a directory records as lost and that no directory has.
+ * Returns whether there are any. */
 bool data_tell_owed(const struct data_directory *all, size_t count,
                     const struct finding_sink *sink);
 
-/* All directories with each other. */
+/* Compares every directory with every other. */
 void data_compare(const struct data_directory *all, size_t count, const char *scratch,
                   const struct finding_sink *sink);
-/* data_replay.c: each state in force is what the log makes of the nearest earlier one. */
+/* Checks that replaying the log from the nearest earlier state reproduces each directory's
+ * current state (data_replay.c). */
 void data_replay(const struct data_directory *all, size_t count, const char *scratch,
                  const struct finding_sink *sink);
 

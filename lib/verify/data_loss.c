@@ -3,7 +3,7 @@
 
 #include "lib/verify/data_internal.h"
 
-/* As an election compares logs (§3.6.1). */
+/* Whether the log ends before the given entry, compared as in an election (§3.6.1). */
 static bool ends_before(const struct data_directory *d, raft_term term, raft_index index)
 {
     raft_term last_term = data_term_at(d, d->log.last);

@@ -1,4 +1,4 @@
-/* Directories of one cluster with each other. */
+/* Compares the data directories of one cluster with each other. */
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -29,12 +29,12 @@ static raft_index log_end(const struct data_directory *d)
 
 struct pair {
     const struct data_directory *a, *b;
-    raft_index from, to; /* what both logs could have */
-    raft_index agreed;   /* highest index with an entry of the same term in both; 0: none */
-    raft_index applied;  /* by both */
+    raft_index from, to; /* the range of indexes that both logs cover */
+    raft_index agreed;   /* highest index at which both have the same term; 0 if none */
+    raft_index applied;  /* highest index that both have applied */
 };
 
-/* Why the entries at an index should be the same. */
+/* Reports that the entries at an index differ, with the reason why they should be equal. */
 static void tell_difference(const struct pair *p, raft_index at, const struct finding_sink *sink)
 {
     const struct data_line *x = data_line_at(p->a, at), *y = data_line_at(p->b, at);
@@ -69,7 +69,7 @@ static bool same_entry(const struct pair *p, raft_index at)
 static void pair_find(struct pair *p)
 {
     const struct log_facts *a = &p->a->log, *b = &p->b->log;
-    p->from = a->base > b->base ? a->base : b->base; /* of that one the term is known */
+    p->from = a->base > b->base ? a->base : b->base; /* the term of a base is known */
     p->to = log_end(p->a) < log_end(p->b) ? log_end(p->a) : log_end(p->b);
     raft_index x = data_applied(p->a), y = data_applied(p->b);
     p->applied = x < y ? x : y;
@@ -135,7 +135,7 @@ void data_compare(const struct data_directory *all, size_t count, const char *sc
 {
     for (size_t i = 0; i < count; i++) {
         const struct data_directory *d = &all[i];
-        data_states_compare(d, d, sink); /* also in one directory */
+        data_states_compare(d, d, sink); /* the states within one directory */
         for (size_t j = i + 1; j < count; j++)
             pair_compare(d, &all[j], sink);
     }

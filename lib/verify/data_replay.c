@@ -1,7 +1,8 @@
 /*
- * What the entries between two states change, no comparison can judge: a condition may have failed,
- * a write may be a retry. So each state is built again from the nearest earlier one, and the earliest
- * from nothing, by any log that has the entries.
+ * Checks each state by replaying the log. Comparing two states cannot check the keys that the
+ * entries between them touch, because a condition may have failed or a write may have been a
+ * retry. Each state is therefore rebuilt from the nearest earlier one, and the earliest from an
+ * empty state, using any log that has the entries.
  */
 #include "lib/base/mem.h"
 #include "lib/verify/data_internal.h"
@@ -10,7 +11,7 @@
 
 struct step {
     const struct data_directory *all, *end;
-    const struct data_directory *from, *to; /* `from` NULL: nothing */
+    const struct data_directory *from, *to; /* `from` is NULL for the empty state */
     const struct finding_sink *sink;
 };
 
@@ -20,7 +21,8 @@ static bool is_usable(const struct step *s, const struct data_directory *d)
            !data_clusters_differ(d, s->to);
 }
 
-/* false: one before it stands at the same index, and it was compared with that. */
+/* Sets `s->from` to the nearest earlier state. Returns false if no replay is needed, because a
+ * preceding directory has a state at the same index, with which this one was compared. */
 static bool find_earlier(struct step *s)
 {
     for (const struct data_directory *d = s->all; d < s->end; d++) {
@@ -47,7 +49,8 @@ static bool has_entries(const struct step *s, const struct data_directory *d)
            data_term_at(d, to->applied) == to->applied_term;
 }
 
-/* NULL: none has them. Its own saves a copy. */
+/* Returns a directory whose log has the entries, or NULL. The state's own directory is
+ * preferred, because that saves a copy. */
 static const struct data_directory *find_log(const struct step *s)
 {
     if (has_entries(s, s->to))

@@ -1,6 +1,7 @@
 /*
- * States with each other. At one index they are equal. At two, what no entry between them changes is
- * in both, and the same: so a write that was lost, or came back, shows wherever the members stopped.
+ * Compares states with each other. Two states at the same index must be equal. At different
+ * indexes, they must agree on every row and session that no entry between them changes. A write
+ * that was lost or has reappeared is thus detected at whichever indexes the members stopped.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -13,16 +14,18 @@
 enum { ITEMS_TOLD_MAX = 10 };
 
 struct state_pair {
-    const struct data_directory *a, *b; /* `s` is of `a`, `t` of `b`; `s` is not the later one */
+    /* `s` belongs to `a` and `t` to `b`; `s` is not after `t` */
+    const struct data_directory *a, *b;
     const struct data_state *s, *t;
     const struct finding_sink *sink;
-    uint64_t *changed; /* names of what the entries between them may change, in order */
+    uint64_t *changed; /* sorted names of everything that the entries between them may change */
     size_t changed_count;
 };
 
-/* ---- what is between them ---- */
+/* ---- the entries between the two states ---- */
 
-/* The log that has all entries between the two, as they were applied; NULL: neither. */
+/* Returns the directory whose log has all the applied entries between the two states, or NULL if
+ * neither has. */
 static const struct data_directory *log_between(const struct state_pair *p)
 {
     const struct data_directory *const logs[] = {p->b, p->a};
@@ -63,7 +66,7 @@ static bool is_changed(const struct state_pair *p, uint64_t name)
 
 /* ---- rows and sessions ---- */
 
-/* `x` and `y` are of one name; NULL: it is not there. */
+/* Reports a differing item. `x` and `y` have the same name, and either is NULL if it is missing. */
 static void item_tell(const struct state_pair *p, const char *table, const struct data_item *x,
                       const struct data_item *y)
 {
@@ -101,7 +104,8 @@ static void items_compare(const struct state_pair *p, const char *table, const s
                   p->a->in.shown, p->s->file, p->b->in.shown, p->t->file, table, differing);
 }
 
-/* Those pushed out by new ones stand in no entry. */
+/* Whether no session can have been evicted between the states. Evictions are not recorded in any
+ * entry, so sessions cannot be compared otherwise. */
 static bool sessions_stay(const struct state_pair *p)
 {
     return p->s->facts.sessions + p->t->facts.applied - p->s->facts.applied <=

@@ -15,7 +15,7 @@ struct recovery {
     const struct finding_sink *sink;
     struct data_directory *all;
     size_t count;
-    unsigned flaws; /* told of the directories */
+    unsigned flaws; /* findings that are FINDING_WRONG or FINDING_UNKNOWN */
 };
 
 static void count_flaws(void *self, enum finding kind, const char *text)
@@ -38,7 +38,7 @@ static void tell(const struct recovery *r, enum finding kind, const char *fmt, .
     r->sink->tell(r->sink->self, kind, line.text);
 }
 
-/* ---- the newest ---- */
+/* ---- the newest directory ---- */
 
 static raft_term last_term(const struct data_directory *d)
 {
@@ -91,7 +91,8 @@ static bool any_unread(const struct recovery *r)
     return false;
 }
 
-/* A directory that was not read may be the newest: to leave it out would lose writes. */
+/* Says what the user must do before the newest directory can be determined. An unread directory
+ * must not be omitted, because it may be the newest and writes would be lost. */
 static const char *remedy(const struct recovery *r)
 {
     if (any_unread(r))
@@ -105,13 +106,14 @@ static const char *remedy(const struct recovery *r)
 
 /* ---- what may be lost ---- */
 
-/* The voters of the configuration, or of its outgoing one. */
+/* Counts of the voters in a configuration, or in the old half of a joint one. */
 struct voters {
     uint32_t all, missing;
 };
 
-/* A member counts once, however many copies of its directory are given. A directory without its
- * WAL does not show what the member had acknowledged, so the member counts only by `even_partly`. */
+/* Whether the member's directory was given; several copies count once. A directory without its
+ * WAL does not show what the member had acknowledged, so the member then counts only if
+ * `even_partly` is set. */
 static bool is_here(const struct recovery *r, raft_id id, bool even_partly)
 {
     bool found = false;
@@ -119,7 +121,7 @@ static bool is_here(const struct recovery *r, raft_id id, bool even_partly)
         if (r->all[i].log.member_id != id)
             continue;
         if (r->all[i].log.lacks_wal && !even_partly)
-            return false; /* a complete copy beside it may be an older one */
+            return false; /* another, complete copy may be older */
         found = true;
     }
     return found;
@@ -149,7 +151,8 @@ static bool majority_is_here(struct voters v)
     return v.all - v.missing > v.all / 2;
 }
 
-/* A member that starts without its WAL would vote as if it had never acknowledged those entries. */
+/* A member that starts without its WAL would vote as if it had never acknowledged the entries in
+ * it, so a restart is not recommended then. */
 static bool can_restart(const struct recovery *r, struct voters v)
 {
     for (size_t i = 0; i < r->count; i++)
@@ -186,7 +189,8 @@ static void tell_loss(const struct recovery *r, const struct data_directory *new
     struct voters v = count_voters(r, m, RAFT_VOTER);
     struct buf names;
     struct voters old = m->configuration.joint ? count_voters(r, m, RAFT_VOTER_OLD) : v;
-    /* Either side of a change may have gone on alone: the old one without it, the new one after it. */
+    /* During a membership change, either set of voters may have continued alone: the old one if
+     * the change was discarded, or the new one after it was completed. */
     if (majority_is_missing(old) || majority_is_here(v))
         v = old;
     bool lost = majority_is_missing(v);
@@ -245,7 +249,7 @@ static void tell_uncommitted(const struct recovery *r, const struct data_directo
 
 /* ---- the new cluster ---- */
 
-/* All of the log goes into the file of the state, which is an ordinary database then. */
+/* Applies the whole log to the state file, and closes that so that it has no WAL. */
 static int apply_log(struct data_dir *copy, uint64_t *generation, struct err *err)
 {
     struct log_store_state start;
@@ -312,7 +316,7 @@ static void found(const struct recovery *r, const struct data_directory *newest,
     }
 }
 
-/* ---- all of it ---- */
+/* ---- the whole recovery ---- */
 
 int verify_recover(const char *const *paths, size_t count, const char *to, const char *scratch,
                    const struct finding_sink *sink, struct err *err)

@@ -1,9 +1,11 @@
 /*
- * A cluster whose majority is lost for good: which of the directories that are left is the newest, what
- * may be lost, and a new cluster from it.
+ * Recovery of a cluster that has permanently lost its majority. This finds the newest of the
+ * remaining data directories, reports which writes may be lost, and can create a new cluster
+ * from that directory.
  *
- * The newest is the one that would win an election (§3.6.1): by the term of the last entry, then by its
- * index. What a majority had acknowledged is in there, unless that majority is among the missing.
+ * The newest directory is the one that would win an election (§3.6.1): logs are compared by the
+ * term of their last entry, then by its index. It has every write that a majority acknowledged,
+ * unless that whole majority is among the missing members.
  */
 #ifndef RAFTKV_VERIFY_RECOVER_H
 #define RAFTKV_VERIFY_RECOVER_H
@@ -11,11 +13,13 @@
 #include "lib/verify/verify.h"
 
 /*
- * Looks through the directories as verify_data does, and tells what was found. With `to`, which has no
- * data yet, that becomes the data directory of the first member of a new cluster (lib/store/restore.h),
- * with all entries of the newest log applied; not if anything is wrong or could not be looked at.
+ * Inspects the directories as verify_data does, and reports the findings. If `to` is given, it
+ * must hold no data, and becomes the data directory of the first member of a new cluster
+ * (lib/store/restore.h), with all entries of the newest log applied. Nothing is written if any
+ * check failed or could not be made.
  *
- * ERR_NOT_FOUND, ERR_USAGE: a path is no data directory, or `to` has data; nothing was looked at.
+ * Returns ERR_NOT_FOUND if a path is not a data directory, and ERR_USAGE if `to` holds data. In
+ * both cases nothing was inspected.
  */
 int verify_recover(const char *const *paths, size_t count, const char *to, const char *scratch,
                    const struct finding_sink *sink, struct err *err);

@@ -1,9 +1,10 @@
 /*
- * The state once more, from what it began with and the log, by the code that made it: the entries
- * of raft.db through state_apply, the memtables through kv_writer_flush, into a file of its own.
+ * Rebuilds a state from an earlier state and the log, with the code that a node uses. The
+ * entries of raft.db pass through state_apply, and the memtables through kv_writer_flush, into a
+ * separate file.
  *
- * kv.<generation>.db stands at the applied index of its last flush; entries after that are in
- * nobody's file yet, and perhaps not committed.
+ * The replay ends at the applied index of kv.<generation>.db, which is that of its last flush.
+ * Later entries are only in the log, and may be uncommitted.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -21,7 +22,7 @@ struct replay {
     struct data_dir *scratch; /* where the state is built */
     struct log_store *log;
     struct log_store_state start;
-    char file[64]; /* of the state in force */
+    char file[64]; /* the name of the state file that is checked */
     struct replay_side found, built;
 };
 
@@ -56,11 +57,11 @@ void replay_side_close(struct replay_side *s)
     *s = (struct replay_side){0};
 }
 
-/* ---- where to begin ---- */
+/* ---- the starting state ---- */
 
 struct choice {
     raft_index base, applied;
-    raft_index index; /* of the oldest snapshot that is good for it; 0: none */
+    raft_index index; /* of the oldest suitable snapshot; 0 if none */
 };
 
 static void choose(void *self, const char *name, uint64_t generation)
@@ -71,7 +72,7 @@ static void choose(void *self, const char *name, uint64_t generation)
         c->index = index;
 }
 
-/* In the place of all other states in `to`. */
+/* Copies a state file into `to`, and deletes all other states there. */
 static int take_state(const char *path, struct data_dir *to, uint64_t generation, struct err *err)
 {
     uint64_t resealed;
@@ -103,7 +104,7 @@ static int begin_with_snapshot(struct replay *p, struct err *err)
     return code;
 }
 
-/* What `--from` or a snapshot says must be a state that the log goes on from. */
+/* Checks that the starting state, from --from or a snapshot, is one that the log continues. */
 static int begin_check(struct replay *p, struct err *err)
 {
     raft_index at = p->built.image.image.applied, to = p->found.image.image.applied;
@@ -228,7 +229,7 @@ static int rebuild(struct replay *p, struct err *err)
     return replay_side_advance(&p->built, p->log, to, err);
 }
 
-/* ---- the whole ---- */
+/* ---- the whole replay ---- */
 
 static void tell_extent(const struct replay *p, raft_index from)
 {
@@ -257,7 +258,7 @@ static int open_found(struct replay *p, struct err *err)
         code = kv_store_clean(p->in.copy, ++generation, NULL, err);
         code = code ? code : take_state(path, p->in.copy, generation, err);
         mem_free(path);
-    } else { /* as a start does, should sqlite3 have looked */
+    } else { /* as at startup, in case sqlite3 has opened the file */
         code = kv_store_reseal(p->in.copy, generation, &resealed, err);
     }
     return code ? code
@@ -293,7 +294,7 @@ static void release(struct replay *p)
     data_dir_close(p->scratch);
 }
 
-/* What went wrong on the way: a flaw of the files, or something that could not be done. */
+/* Reports an error as FINDING_WRONG if the files are at fault, and otherwise as FINDING_UNKNOWN. */
 static void tell_failure(const struct replay *p, const struct err *err)
 {
     enum finding kind = err->code == ERR_CORRUPT || err->code == ERR_WRONG_CLUSTER

@@ -1,4 +1,4 @@
-/* Two files of the state at the same index: rows, sessions, and what stands in meta. */
+/* Compares the rows, sessions and meta rows of two state files at the same index. */
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* Which nodes these are, and their digests at one index. The rows are in replicas_rows.c. */
+/* Identifies the nodes, and compares their digests at one index. replicas_rows.c compares rows. */
 #include "lib/verify/replicas.h"
 
 #include <inttypes.h>
@@ -13,10 +13,10 @@
 enum {
     CALL_MS_MAX = 5000,
     PAUSE_MS = 20,
-    LEAD_FIRST = 16,    /* entries that the index is chosen ahead, once it has to be … */
-    LEAD_MAX = 1 << 20, /* … doubled each time that a node was past it */
-    REACH_US = 2000000, /* no longer is waited for nodes to come to it … */
-    SPARE_US = 300000,  /* … and for those that need not tell */
+    LEAD_FIRST = 16,    /* how many entries ahead the index is chosen after the first miss */
+    LEAD_MAX = 1 << 20, /* the limit for that lead, which doubles whenever a node is past it */
+    REACH_US = 2000000, /* how long to wait for any node to reach the index */
+    SPARE_US = 300000,  /* how long to wait for digests that are not essential */
 };
 
 /* ---- asking ---- */
@@ -43,7 +43,7 @@ void replicas_pause(void)
     nanosleep(&pause, NULL);
 }
 
-/* ---- who they are ---- */
+/* ---- identifying the nodes ---- */
 
 static int identify(struct replicas *r, struct replica *x)
 {
@@ -59,7 +59,7 @@ static int identify(struct replicas *r, struct replica *x)
     return code;
 }
 
-/* False: told. */
+/* Returns false, after reporting it, if a node could not be identified in time. */
 static bool identify_all(struct replicas *r)
 {
     for (size_t i = 0; i < r->count; i++) {
@@ -74,7 +74,9 @@ static bool identify_all(struct replicas *r)
     return true;
 }
 
-/* Copies of a restored directory get their names only at their first start. False: reported. */
+/* Detects nodes that run on copies of one restored directory. They have the same id but
+ * different names, since a name is assigned at the first startup. Returns false after reporting
+ * such a pair. */
 static bool no_clones(const struct replicas *r)
 {
     char id[HEX64_BYTES];
@@ -117,7 +119,7 @@ static bool one_cluster(const struct replicas *r)
     return true;
 }
 
-/* Members that nobody asked to be looked at. */
+/* Reports the members that are not among the endpoints. */
 static void tell_others(const struct replicas *r)
 {
     const struct api_status *s = &r->all[0].status;
@@ -136,12 +138,13 @@ static void tell_others(const struct replicas *r)
 enum round {
     ROUND_DONE,
     ROUND_PASSED,  /* a node was past the index */
-    ROUND_TOO_FAR, /* nothing more is written, or slowly */
+    ROUND_TOO_FAR, /* no node reaches the index, because there are few writes or none */
     ROUND_FAILED,  /* a node does not answer */
-    ROUND_ENDED,   /* there is no use in another one */
+    ROUND_ENDED,   /* another round would be pointless */
 };
 
-/* false: it has not answered, and is needed. */
+/* Asks a node for its digest. Returns false if the node did not answer and its answer is
+ * required. */
 static bool ask_or_spare(struct replicas *r, struct replica *x, uint64_t digest_at)
 {
     if (x->silent || replicas_ask(r, x, digest_at) == 0)
@@ -162,7 +165,8 @@ static bool highest_applied(struct replicas *r, uint64_t *index)
     return true;
 }
 
-/* Then it was not chosen too far ahead: who lacks it is behind. */
+/* If any node has reached the index, it was not chosen too far ahead, and the others are
+ * lagging. */
 static bool is_reached(const struct replicas *r, uint64_t index)
 {
     for (size_t i = 0; i < r->count; i++)
@@ -171,7 +175,7 @@ static bool is_reached(const struct replicas *r, uint64_t index)
     return false;
 }
 
-/* Asks those that have not told yet. */
+/* Asks the nodes that have not reported their digest yet. */
 static enum round ask_digests(struct replicas *r, uint64_t index, uint64_t since_us, bool first)
 {
     uint64_t waited_us = clock_now_us() - since_us;
@@ -193,8 +197,9 @@ static enum round ask_digests(struct replicas *r, uint64_t index, uint64_t since
             x->has_digest = true;
             continue;
         }
-        round = ROUND_FAILED; /* not all, so far */
-        /* Its flushes will say whether it heard in time: one at a later index is no quicker. */
+        round = ROUND_FAILED; /* at least one digest is still missing */
+        /* Only the first round judges by the applied index. After that, the node's flushes show
+         * whether it got the request in time, and choosing a later index would be no faster. */
         if (x->node.digest_index > index || (first && x->node.applied > index))
             return ROUND_PASSED;
         if (x->node.applied < index && waited_us > REACH_US && !is_reached(r, index))
@@ -206,7 +211,7 @@ static enum round ask_digests(struct replicas *r, uint64_t index, uint64_t since
     return round;
 }
 
-/* Asked again and again, or it would not be kept. */
+/* Calls `chosen` in every round, because a member releases a backup copy that is not polled. */
 static enum round tell_chosen(struct replicas *r, uint64_t index, enum round round)
 {
     int code = r->chosen && round != ROUND_PASSED ? r->chosen(r->self, index, &r->why) : 0;
@@ -221,7 +226,8 @@ static enum round digests_at(struct replicas *r, uint64_t index)
     uint64_t since_us = clock_now_us();
     for (size_t i = 0; i < r->count; i++)
         r->all[i].has_digest = false;
-    /* To ask for a digest costs every member a flush: not while it would be in vain. */
+    /* A digest request costs every member a flush, so after a refusal, ask `chosen` first
+     * whether the attempt can succeed. */
     enum round round = r->refused ? tell_chosen(r, index, ROUND_FAILED) : ROUND_FAILED;
     if (round == ROUND_FAILED)
         round = tell_chosen(r, index, ask_digests(r, index, since_us, true));
@@ -295,7 +301,7 @@ static void digest_tell(const struct replicas *r, const struct replica *x, const
                       hex128(y->sessions, b));
 }
 
-/* ---- the whole ---- */
+/* ---- the whole comparison ---- */
 
 static void compare(struct replicas *r)
 {

@@ -1,18 +1,19 @@
 /*
- * Nodes that run: do they have the same state? Asked over HTTP, while they serve.
+ * Checks over HTTP that running nodes have the same state, while they go on serving.
  *
- * The digest first. Nodes are at different indexes at any moment, so an index a little ahead of all
- * of them is chosen, each is asked for the digest of its state there (GET /node?digest_at=N), and
- * asked again until it has applied so far; who was past it already makes another index necessary.
+ * Digests are compared first. Nodes are at different indexes at any moment, so an index slightly
+ * ahead of all of them is chosen. Each node is polled for the digest of its state at that index
+ * (GET /node?digest_at=N) until it has applied that far. If a node has already passed the index,
+ * another one is chosen.
  *
- * A digest is kept along with what is written, so it says that the same was applied, not that the
- * rows are still what was written. Where digests differ, or when asked to, the rows are read, in
- * the order of keys, from each two nodes side by side. A row bears the index that wrote it, so two
- * answers can be compared though they are of different indexes: one of version v that a node has at
- * index a is in every state from v to a. What that leaves open is asked for again, at a later index
- * (min_index).
+ * A digest is updated as rows are written. Equal digests thus show that the same writes were
+ * applied, but not that the stored rows are still intact. If digests differ, or on request, the
+ * rows of two nodes are compared in key order. Each row carries the index that wrote it, so
+ * responses at different indexes can be compared: a row of version v that a node has at index a
+ * is in every state from v to a. If that does not decide a key, it is read again at a later
+ * index (min_index).
  *
- * One thread; nothing is written.
+ * The check runs on one thread and writes nothing.
  */
 #ifndef RAFTKV_VERIFY_REPLICAS_H
 #define RAFTKV_VERIFY_REPLICAS_H
@@ -24,23 +25,23 @@
 #include "lib/base/hash.h"
 #include "lib/store/inspect.h"
 
-/* The state of most of them. */
+/* The digest that most nodes have, and the index at which it was taken. */
 struct replicas_agreement {
-    uint64_t index; /* 0: they could not be compared */
+    uint64_t index; /* 0 if the nodes could not be compared */
     struct digest digest;
 };
 
 struct replicas_options {
     const char *endpoints;                /* URL,URL,… */
-    uint32_t timeout_ms;                  /* for all of it; > 0 */
-    bool rows;                            /* compare the rows though the digests are equal */
-    struct replicas_agreement *agreement; /* filled in; NULL: not wanted */
-    bool (*stop)(void *argument);         /* as in lib/client/client.h; or NULL */
+    uint32_t timeout_ms;                  /* for the whole check; must be positive */
+    bool rows;                            /* compare the rows even if the digests are equal */
+    struct replicas_agreement *agreement; /* receives the result; may be NULL */
+    bool (*stop)(void *argument);         /* as in lib/client/client.h; may be NULL */
     void *argument;
 };
 
-/* What is found goes to the sink. ERR_USAGE: the endpoints are none, fewer than two, or two of one
- * node. */
+/* Sends its findings to the sink. Returns ERR_USAGE if the endpoints are invalid, if there are
+ * fewer than two, or if two lead to the same node. */
 int verify_replicas(const struct replicas_options *options, const struct finding_sink *sink,
                     struct err *err);
 

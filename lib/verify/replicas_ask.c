@@ -1,9 +1,9 @@
 /*
  * Requests to one particular node.
  *
- * An endpoint may be a load balancer, which sends each request to any node. So the node that answers
- * first is the one that the endpoint stands for, and an answer from another node is no answer.
- * Otherwise one member could be counted twice.
+ * An endpoint may be a load balancer, which sends each request to any node. The endpoint
+ * therefore stands for the node that answers there first, and responses from other nodes are
+ * discarded. Otherwise one member could be counted twice.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -11,7 +11,8 @@
 
 #include "lib/verify/replicas_internal.h"
 
-/* A balancer that chooses at random among three nodes misses one this often once in 400,000 times. */
+/* A balancer that chooses randomly among three nodes misses a given node in all of these tries
+ * with a probability of 1 in 400,000. */
 enum { TRIES = 32 };
 
 static struct slice body_of(const struct replicas *r)
@@ -41,7 +42,7 @@ static int send_once(struct replicas *r, const struct replica *to, enum replicas
     return code;
 }
 
-/* The node that was to relay the request runs a release without that route. */
+/* Whether the relaying node runs a release that lacks the relay route. */
 static bool cannot_relay(const struct replicas *r)
 {
     static const char no_route[] = "nothing at /members/";
@@ -56,14 +57,14 @@ static bool is_from_another(const struct replicas *r, const struct replica *to)
            strcmp(r->reply.node, to->sender) != 0;
 }
 
-/* A balancer has chosen a node that is down. */
+/* Whether a load balancer has chosen a node that is down. */
 static bool is_gateway_error(const struct replicas *r)
 {
     return !r->reply.node[0] && (r->reply.status == 502 || r->reply.status == 503);
 }
 
-/* A balancer may have a node in its pool that waits to be added. If every try ends there, its answer
- * stands. */
+/* Whether a standby has answered. A balancer's pool may include a node that waits to be added.
+ * If every try reaches that node, its response is used. */
 static bool is_from_standby(const struct replicas *r)
 {
     return r->wants_members && r->reply.node[0] && !r->reply.cluster[0];
@@ -112,7 +113,8 @@ int replicas_get(struct replicas *r, const struct replica *from, const char *tar
     return err_set(err, said.code ? said.code : ERR_UNREACHABLE, "%s: %s", from->url, said.message);
 }
 
-/* Names can be used again, in another cluster or by a member's replacement, but ids cannot. */
+/* The node is checked by id, because a name can be reused in another cluster or by a member's
+ * replacement. */
 int replicas_ask(struct replicas *r, struct replica *x, uint64_t digest_at)
 {
     char target[64] = "/node", id[HEX64_BYTES];

@@ -1,5 +1,8 @@
-/* Asking one node (replicas_ask.c), all for their digests (replicas.c), reading rows of two (replicas_rows.c), what two rows
- * say of each other (replicas_judge.c). */
+/*
+ * Internals of the comparison of running nodes: requests to one node (replicas_ask.c),
+ * collecting all digests (replicas.c), reading the rows of two nodes (replicas_rows.c), and
+ * comparing two versions of a row (replicas_judge.c).
+ */
 #ifndef RAFTKV_VERIFY_REPLICAS_INTERNAL_H
 #define RAFTKV_VERIFY_REPLICAS_INTERNAL_H
 
@@ -10,17 +13,17 @@
 struct replica {
     size_t endpoint;
     const char *url;
-    bool relayed;  /* whichever node answers there is asked to pass requests on to this one */
-    bool detoured; /* no other route is looked for */
-    struct api_node node;              /* as it said last; once the id is set, it never changes */
-    char sender[LIMIT_NAME_BYTES + 1]; /* RaftKV-Node of its answers; "": not known yet */
+    bool relayed;                      /* the node at the endpoint relays requests to this node */
+    bool detoured;                     /* do not look for another route */
+    struct api_node node;              /* its last response; once set, the id never changes */
+    char sender[LIMIT_NAME_BYTES + 1]; /* its RaftKV-Node header; "" until known */
     struct api_status status;
-    bool known;           /* node and status were asked for */
-    struct digest digest; /* at the index that all were asked for, as the next ones */
-    bool has_sessions;    /* false: a node of an earlier release */
+    bool known;           /* `node` and `status` have been fetched */
+    struct digest digest; /* at the chosen index, as is `sessions` */
+    bool has_sessions;    /* false for a node of an earlier release */
     struct digest sessions;
     bool has_digest;
-    bool silent; /* it did not answer, and others were enough: not asked any more */
+    bool silent; /* it did not answer and is not essential, so it is no longer asked */
 };
 
 struct replicas {
@@ -31,19 +34,22 @@ struct replicas {
     struct replica *all;
     size_t count;
     struct client_reply reply;
-    struct err why; /* of the last that could not be done */
-    uint64_t least; /* no lower index is chosen */
-    /* Whether the digests that were told will do. NULL: all are needed, and none falls silent. */
+    struct err why; /* the most recent error */
+    uint64_t least; /* the lowest index that may be chosen */
+    /* Returns whether the digests received so far are sufficient. If this is NULL, all digests
+     * are required, and no node is marked as silent. */
     bool (*suffice)(void *self);
-    /* May be NULL. Told each index that is tried, as soon as all are asked for theirs there.
-     * ERR_CONFLICT: it is past already; another error, which is `why`, ends the search. */
+    /* If not NULL, this is called for each candidate index once the nodes have been asked for
+     * their digests at it. It returns ERR_CONFLICT if the index has already been passed. Any
+     * other error is stored in `why` and ends the search. */
     int (*chosen)(void *self, uint64_t index, struct err *err);
     void *self;
-    /* May be NULL. Another node has answered in place of `x`, which may get a new route. */
+    /* If not NULL, this is called when another node has answered in place of `x`. It may give
+     * `x` a new route. */
     void (*detour)(struct replicas *r, const struct replica *x);
     void *router;       /* for `detour` */
-    bool wants_members; /* a request that a node without a cluster answers is sent again */
-    bool refused;       /* `chosen` ended the last search: in the next it is told first */
+    bool wants_members; /* retry a request that was answered by a node without a cluster */
+    bool refused;       /* `chosen` ended the last search, so the next search calls it first */
 };
 
 void replicas_tell(const struct replicas *r, enum finding kind, const char *fmt, ...)
@@ -51,29 +57,34 @@ void replicas_tell(const struct replicas *r, enum finding kind, const char *fmt,
 bool replicas_time_left(const struct replicas *r);
 void replicas_pause(void);
 enum replicas_request { REPLICAS_GET, REPLICAS_GET_BYTES, REPLICAS_DELETE };
-/* One request to one node; the answer is in r->reply. ERR_UNREACHABLE also if only other nodes
- * answer. ERR_NOT_FOUND also if it is to be relayed by a node that cannot do that. */
+/* Sends one request to one node, and leaves the response in r->reply. Returns ERR_UNREACHABLE
+ * also if only other nodes answer, and ERR_NOT_FOUND also if the relaying node does not support
+ * relaying. */
 int replicas_send(struct replicas *r, const struct replica *to, enum replicas_request request,
                   const char *target, struct err *err);
-/* One GET of one node; a reply of another status than 200 is an error with the node's words. */
+/* Sends a GET to one node. A status other than 200 is returned as an error with the node's
+ * message. */
 int replicas_get(struct replicas *r, const struct replica *from, const char *target,
                  struct err *err);
 
-/* Sets x->node; digest_at 0: of the last flush. Else `why`. */
+/* Fetches /node into x->node, with the digest at `digest_at`, or that of the last flush if this
+ * is 0. An error is stored in `why`. */
 int replicas_ask(struct replicas *r, struct replica *x, uint64_t digest_at);
-/* The index at which they have told their digests; 0: `why`. */
+/* Collects the nodes' digests at a common index, and returns that index. On failure it returns 0
+ * and sets `why`. */
 uint64_t replicas_digests(struct replicas *r);
-/* One of those with the digest that most have; how many these are. */
+/* Returns a node that has the most common digest, and sets `*count` to the number of such nodes. */
 const struct replica *replicas_agree(const struct replicas *r, size_t *count);
 
-/* Reads all rows of both side by side. Tells what differs, and returns how many keys that are, up
- * to the number after which it ends; < 0: what could not be read was told. */
+/* Compares all rows of two nodes, and reports the differences. Returns the number of differing
+ * keys, up to the limit at which it stops. If rows could not be read, it reports that and
+ * returns a negative code. */
 int replicas_rows(struct replicas *r, const struct replica *a, const struct replica *b);
 
 /* ---- two views of one key ---- */
 
 struct replica_view {
-    uint64_t index; /* the state it was read from */
+    uint64_t index; /* the index of the state that was read */
     bool there;
     uint64_t version, timestamp_ms;
     struct slice value;
@@ -82,7 +93,7 @@ struct replica_view {
 enum replica_verdict {
     REPLICAS_SAME,
     REPLICAS_DIFFER,
-    REPLICAS_ASK_A, /* once more, at `min_index` or later */
+    REPLICAS_ASK_A, /* read that side again, at `min_index` or later */
     REPLICAS_ASK_B,
 };
 

@@ -1,29 +1,30 @@
 /*
- * What two nodes' answers for one key say of each other, each read from the state at an index of
- * its own.
+ * Decides whether two nodes disagree about a key, when their responses may come from different
+ * indexes.
  *
- * The state at an index is the same everywhere, and a row of version v that stands in the state at
- * index a stands in every state from v to a. So a row that one has is right for the other as of any
- * index in between, and only there a difference is one.
+ * The state at a given index is the same on every node, and a row of version v in the state at
+ * index a is in every state from v to a. The other node must therefore have that row if its own
+ * index lies in this range. Outside the range a difference proves nothing, and one node must be
+ * asked again.
  */
 #include "lib/verify/replicas_internal.h"
 
-/* `x` has the row, `y` has none. */
+/* Judges the case that `x` has the row and `y` does not. */
 static enum replica_verdict one_has(const struct replica_view *x, const struct replica_view *y,
                                     enum replica_verdict ask_x, enum replica_verdict ask_y,
                                     uint64_t *min_index)
 {
-    if (x->version > y->index) { /* not written yet, over there */
+    if (x->version > y->index) { /* `y` has not applied the write yet */
         *min_index = x->version;
         return ask_y;
     }
     if (x->index >= y->index)
         return REPLICAS_DIFFER;
-    *min_index = y->index; /* deleted meanwhile? */
+    *min_index = y->index; /* the key may have been deleted since */
     return ask_x;
 }
 
-/* `newer` has the later version. */
+/* Judges the case that both have the row, and `newer` has the higher version. */
 static enum replica_verdict newer_has(const struct replica_view *newer,
                                       const struct replica_view *older, enum replica_verdict ask,
                                       uint64_t *min_index)
@@ -40,7 +41,7 @@ enum replica_verdict replicas_judge(const struct replica_view *a, const struct r
     *min_index = 0;
     if (!a->there && !b->there)
         return REPLICAS_SAME;
-    /* Of the future of its own state, a row is not what an index wrote. */
+    /* A row whose version is higher than the index of its own state is always wrong. */
     if ((a->there && a->version > a->index) || (b->there && b->version > b->index))
         return REPLICAS_DIFFER;
     if (!b->there)

@@ -1,13 +1,14 @@
 /*
- * The rows of two nodes side by side, in the order of keys.
+ * Compares the rows of two nodes in key order.
  *
- * Nodes add up the digests of a range for who asks (GET /kv?digest), so a range that is the same is
- * never sent. Where the sums differ, half as many keys are asked for from the same place on, until
- * they are few enough to be read; where they are equal, the range after is twice as long. So the
- * first that differ are found by halving, and none in front of them is read.
+ * A node can return the digest of a range of keys (GET /kv?digest), so equal ranges are never
+ * transferred. If the digests differ, the range is halved, from the same starting key, until it
+ * is small enough to read. If they are equal, the next range is twice as long. This binary
+ * search finds the first differing keys without reading the rows before them.
  *
- * Equal digests are of equal rows, whatever index each node was at: a row holds the index that
- * wrote it. Different ones may be of different moments, which the rows tell (replicas_judge.c).
+ * Equal digests imply equal rows, whichever index each node was at, because a row includes the
+ * index that wrote it. Different digests may result merely from different indexes, which the
+ * rows themselves reveal (replicas_judge.c).
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -19,21 +20,21 @@
 #include "lib/verify/replicas_internal.h"
 
 enum {
-    READ_ROWS = 64, /* so few are read instead of added up */
-    TOLD_MAX = 10,  /* differing keys, then it ends */
-    ASKED_MAX = 6,  /* times for one key; then it is written faster than we ask */
+    READ_ROWS = 64, /* a range of at most this many rows is read directly */
+    TOLD_MAX = 10,  /* the comparison stops after this many differing keys */
+    ASKED_MAX = 6,  /* rereads of one key, after which it counts as changing too fast */
     TARGET_BYTES = 1 << 16,
-    REFUSED_US = 3000000, /* a node that does not read out is asked so long */
+    REFUSED_US = 3000000, /* how long to retry a node that refuses to be read */
 };
 
 struct walk {
     struct replicas *r;
     const struct replica *a, *b;
-    char *behind;  /* cursor: where both go on; NULL: at the first key */
-    uint64_t size; /* keys that are added up next */
+    char *behind;  /* the cursor at which both nodes continue; NULL at the first key */
+    uint64_t size; /* number of keys in the next range */
     bool done;
     uint64_t keys;
-    uint64_t moving; /* keys that changed whenever they were looked at */
+    uint64_t moving; /* keys that had changed at every read */
     int differing;
 };
 
@@ -54,7 +55,7 @@ static void target_begin(struct buf *out, uint64_t limit, uint64_t min_index)
                limit, min_index) == 0);
 }
 
-/* The reply to `target`, which is released. */
+/* Sends a GET for `target` with retries, and releases `target`. */
 static int ask(struct replicas *r, const struct replica *node, struct buf *target,
                struct slice *body)
 {
@@ -76,7 +77,7 @@ static void target_go_on(const struct walk *w, struct buf *target)
         ASSERT(buf_printf(target, "&cursor=%s", w->behind) == 0);
 }
 
-/* What the next `w->size` keys add up to. */
+/* Reads the digest of the next `w->size` keys. */
 static int read_sum(struct walk *w, const struct replica *node, uint64_t min_index,
                     struct api_page_sum *sum)
 {
@@ -112,7 +113,7 @@ static int read_rows(struct walk *w, const struct replica *node, uint64_t min_in
     return read_page(w, node, &target, page);
 }
 
-/* One key: of those that begin with it, it is the first. */
+/* Reads one key by a prefix scan, in which that key comes first if it exists. */
 static int read_key(struct walk *w, const struct replica *node, struct slice key,
                     uint64_t min_index, struct api_page *page)
 {
@@ -170,7 +171,7 @@ static void differs(struct walk *w, struct slice key, const struct replica_view 
     buf_release(&text);
 }
 
-/* Asks one of them again until both views say something of each other. */
+/* Rereads the key from one node or the other until the two responses are comparable. */
 static int key_compare(struct walk *w, struct slice key, struct replica_view a,
                        struct replica_view b)
 {
@@ -199,7 +200,8 @@ static int key_compare(struct walk *w, struct slice key, struct replica_view a,
 
 /* ---- ranges ---- */
 
-/* Both go on after the last key of a page; NULL: nothing is left. */
+/* Takes over the cursor `*next`, at which both nodes continue. A NULL cursor ends the
+ * comparison. */
 static void go_on(struct walk *w, char **next)
 {
     mem_free(w->behind);
@@ -219,7 +221,8 @@ static int sums_compare(struct walk *w)
         w->size = w->size * 2 < LIMIT_PAGE_ITEMS ? w->size * 2 : LIMIT_PAGE_ITEMS;
         go_on(w, a.next ? &a.next : &b.next);
     } else if (code == 0) {
-        /* Of what there was, not of what was asked for: long values make a page short. */
+        /* Halve the number of keys returned, not the number requested, because long values
+         * shorten a page. */
         w->size = (a.keys > b.keys ? a.keys : b.keys) / 2;
     }
     api_page_sum_release(&a);
@@ -227,7 +230,8 @@ static int sums_compare(struct walk *w)
     return code;
 }
 
-/* The last key that a page says something of; false: up to the last there can be. */
+/* Finds the last key that a page covers. Returns false if the page extends to the end of the key
+ * space. */
 static bool page_end(const struct api_page *p, struct slice *end)
 {
     if (!p->next || p->count == 0)
@@ -236,7 +240,7 @@ static bool page_end(const struct api_page *p, struct slice *end)
     return true;
 }
 
-/* The page that ends first; NULL: both have all that is left. */
+/* Returns the page that ends first, or NULL if both extend to the end of the key space. */
 static struct api_page *first_to_end(struct api_page *a, struct api_page *b)
 {
     struct slice end_a, end_b;
@@ -246,7 +250,7 @@ static struct api_page *first_to_end(struct api_page *a, struct api_page *b)
     return a_ends ? a : b_ends ? b : NULL;
 }
 
-/* The row at `i`, if both pages say something of its key. */
+/* Returns the row at `i` if both pages cover its key, and NULL otherwise. */
 static const struct api_item *item_at(const struct api_page *p, size_t i,
                                       const struct api_page *ends)
 {

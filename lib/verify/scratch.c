@@ -1,4 +1,4 @@
-/* The directories that are made below a scratch directory. */
+/* The subdirectories of a scratch directory. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,10 +1,11 @@
 /*
- * Data directories of nodes that do not run: is everything in them as it must be, does the state
- * follow from the log, do several of them fit together?
+ * Checks the data directories of stopped nodes: that each is intact, that its state follows from
+ * its log, and that several directories are consistent with each other.
  *
- * What is found goes to a sink, line by line; a function here fails only when it could not begin. A
- * directory is copied below `scratch`, an existing directory of the caller's, and only the copy is
- * opened (lib/store/inspect.h); one at a time, and deleted before the next one. One thread.
+ * Findings go to a sink, line by line, and a function returns an error only if it could not
+ * start. Each directory is copied into `scratch`, an existing directory supplied by the caller,
+ * and only the copy is opened (lib/store/inspect.h). Each copy is deleted before the next is
+ * made. The checks run on one thread.
  */
 #ifndef RAFTKV_VERIFY_VERIFY_H
 #define RAFTKV_VERIFY_VERIFY_H
@@ -17,30 +18,37 @@
 enum { VERIFY_DIRECTORIES_MAX = 64 };
 
 /*
- * Each directory by itself: raft.db, the file of the state, snapshot files, and what they say of
- * each other (applied index and term against the log, memberships, every row against the entry that
- * wrote it, if the log still has that). Then all of them: one cluster, logs that match (§3.5),
- * equal entries up to what two have applied (§3.6.3), equal states: at different applied indexes, but
- * for what the entries between may have changed, and that is replayed.
+ * First checks each directory alone: raft.db, the state file, the snapshot files, and their
+ * consistency with each other. That covers the applied index and term, the memberships, and
+ * every row whose entry is still in the log.
  *
- * ERR_NOT_FOUND: a path is no data directory; nothing was looked at.
+ * Then checks the directories against each other: they belong to one cluster, their logs match
+ * (§3.5), their entries are equal as far as both have applied them (§3.6.3), and their states
+ * are equal. States at different applied indexes are compared except for what the entries
+ * between them may have changed, and that part is checked by replay.
+ *
+ * Returns ERR_NOT_FOUND, without checking anything, if a path is not a data directory.
  */
 int verify_data(const char *const *paths, size_t count, const char *scratch,
                 const struct finding_sink *sink, struct err *err);
 
 /*
- * Builds the state anew, by lib/kv's state machine and lib/store's writer, and compares it with
- * kv.<generation>.db: rows, sessions, cluster time, membership, applied term, number of keys,
- * digest. It begins with nothing, if the log has entry 1; else with the oldest snapshot file of the
- * directory that the log goes on from; or with `from` (NULL: none), a snapshot or a file of the
- * state of this cluster. Without any of these nothing can be said: FINDING_UNKNOWN.
+ * Rebuilds the state with lib/kv's state machine and lib/store's writer, and compares it with
+ * kv.<generation>.db: rows, sessions, cluster time, membership, applied term, key count and
+ * digest.
  *
- * ERR_NOT_FOUND: the path, or `from`, is not what it should be; nothing was looked at.
+ * The replay starts from `from`, a snapshot or state file of this cluster, if that is not NULL.
+ * Otherwise it starts from an empty state if the log has entry 1, or else from the directory's
+ * oldest snapshot that the log continues. If there is no starting point, the result is a
+ * FINDING_UNKNOWN.
+ *
+ * Returns ERR_NOT_FOUND, without checking anything, if `path` is not a data directory or `from`
+ * does not exist.
  */
 int verify_replay(const char *path, const char *from, const char *scratch,
                   const struct finding_sink *sink, struct err *err);
 
-/* Deletes a scratch directory with what an interrupted function left in it. */
+/* Deletes a scratch directory, including anything that an interrupted check left in it. */
 int verify_scratch_erase(const char *scratch, struct err *err);
 
 #endif

@@ -18,17 +18,18 @@ struct piece {
 
 struct write_behind {
     struct worker *worker;
-    struct piece pieces[PIECES]; /* taken in turn */
+    struct piece pieces[PIECES]; /* a ring of buffers */
     unsigned next;
-    sem_t unused; /* counts pieces */
+    sem_t unused; /* counts the free pieces */
     atomic_int errnum;
     int fd;
-    uint64_t written; /* the worker's */
+    uint64_t written; /* used only by the worker */
 };
 
 /* ---- the worker's thread ---- */
 
-/* This part is on its way while the next one comes. Who waits is told an error instead of the sync. */
+/* Starts the write-back of this part, and waits for that of the previous one. The kernel reports
+ * a write error to this wait instead of the later sync, so it must be returned here. */
 static int write_out(int fd, uint64_t part)
 {
     off_t at = (off_t)(part * WRITE_BACK_BYTES);
@@ -69,7 +70,7 @@ static bool write_pieces(void *self, struct work_list *list)
     return false;
 }
 
-/* ---- the owner's ---- */
+/* ---- the caller's thread ---- */
 
 int write_behind_start(int fd, struct write_behind **out, struct err *err)
 {
@@ -89,7 +90,7 @@ int write_behind_start(int fd, struct write_behind **out, struct err *err)
 
 int write_behind_add(struct write_behind *w, struct buf *bytes)
 {
-    while (sem_wait(&w->unused) != 0) /* a signal */
+    while (sem_wait(&w->unused) != 0) /* interrupted by a signal */
         continue;
     struct piece *p = &w->pieces[w->next++ % PIECES];
     struct buf spent = p->bytes;

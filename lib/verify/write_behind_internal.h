@@ -1,9 +1,9 @@
 /*
- * A large file, written from its beginning on by a thread of its own, so that the next pieces can be
- * fetched meanwhile. They go to the disk as they come: one sync of the whole would hold up those of a
- * node on the same disk.
+ * Writes a large file sequentially on a background thread, so that the caller can fetch the next
+ * pieces meanwhile. Data is written back to disk as it arrives, because one sync of the whole
+ * file would delay the syncs of a node on the same disk.
  *
- * Errors are values of errno. After the first one nothing more is written.
+ * Write errors are returned as errno values. Nothing more is written after the first error.
  */
 #ifndef RAFTKV_VERIFY_WRITE_BEHIND_INTERNAL_H
 #define RAFTKV_VERIFY_WRITE_BEHIND_INTERNAL_H
@@ -13,9 +13,10 @@
 
 struct write_behind;
 int write_behind_start(int fd, struct write_behind **out, struct err *err);
-/* Takes the bytes, and leaves an empty buffer for them. The error is that of an earlier piece. */
+/* Takes over the bytes, and leaves an empty buffer in their place. An error refers to an earlier
+ * piece. */
 int write_behind_add(struct write_behind *w, struct buf *bytes);
-/* Waits until all is written, not synced, and frees it. NULL is fine. */
+/* Waits until everything is written, though not synced, and frees the writer. Accepts NULL. */
 int write_behind_end(struct write_behind *w);
 
 #endif
