@@ -37,8 +37,8 @@ static int refuse_wal(const char *path, const struct backup_header *header, stru
     if (!header->wal_mode || (header->sqlite_copy && (stat(wal, &st) != 0 || st.st_size == 0)))
         return 0;
     return err_set(err, ERR_CORRUPT,
-                   "%s: not a backup, but a database with a WAL; raftkv-check recover reads "
-                   "whole data directories",
+                   "%s: not a backup, but a database with a WAL; to recover from a node's data "
+                   "directory, use raftkv-check recover",
                    path);
 }
 
@@ -52,10 +52,10 @@ static int file_open(const char *path, struct backup_facts *out, sqlite3 **db, s
         return err_errno(err, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, errno, "%s: cannot open",
                          path);
     if (!S_ISREG(st.st_mode))
-        return err_set(err, ERR_CORRUPT, "%s: not a file", path);
+        return err_set(err, ERR_CORRUPT, "%s: not a regular file", path);
     int code = sq_format_probe(path, &kv_format, &empty, err);
     if (code == 0 && empty)
-        code = err_set(err, ERR_CORRUPT, "%s: an empty file", path);
+        code = err_set(err, ERR_CORRUPT, "%s: the file is empty", path);
     if (code == 0)
         code = header_read(path, &header, err);
     if (code == 0)
@@ -65,8 +65,8 @@ static int file_open(const char *path, struct backup_facts *out, sqlite3 **db, s
     out->bytes = (uint64_t)st.st_size;
     out->sqlite_copy = header.sqlite_copy;
     if (out->bytes != header.bytes)
-        return err_set(err, ERR_CORRUPT, "%s: %" PRIu64 " bytes, expected %" PRIu64, path,
-                       out->bytes, header.bytes);
+        return err_set(err, ERR_CORRUPT, "%s: the file has %" PRIu64 " bytes, expected %" PRIu64,
+                       path, out->bytes, header.bytes);
     return header.sqlite_copy ? sq_open_unsummed(path, db, err) : sq_open_immutable(path, db, err);
 }
 
@@ -74,7 +74,8 @@ static int facts_take(const char *path, const struct kv_head *head, struct backu
                       struct err *err)
 {
     if (head->applied == 0 || digest_equal(head->cluster_id, (struct digest){0}))
-        return err_set(err, ERR_CORRUPT, "%s: the state of no cluster", path);
+        return err_set(err, ERR_CORRUPT,
+                       "%s: not a usable backup: it has no cluster id or no applied entries", path);
     out->cluster_id = head->cluster_id;
     out->index = head->applied;
     out->term = head->applied_term;
@@ -157,8 +158,10 @@ int backup_refuse_name(const char *path, struct err *err)
     const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
     int code = 0;
     if (data_dir_name_is_reserved(name))
-        code =
-            refuse_beside(path, (size_t)(name - path), "raft.db", "belongs to a node's data", err);
+        code = refuse_beside(path, (size_t)(name - path), "raft.db",
+                             "a node uses this name in its data directory", err);
     return code ? code
-                : refuse_beside(path, strlen(path), "-wal", "a database's WAL is beside it", err);
+                : refuse_beside(path, strlen(path), "-wal",
+                                "a -wal file exists for this name, so it belongs to a database",
+                                err);
 }

@@ -82,7 +82,7 @@ int backup_header_read(const char *name, const uint8_t page[PAGE_BYTES], size_t 
     if (len < sizeof(magic) || memcmp(page, magic, sizeof(magic)) != 0)
         return err_set(err, ERR_CORRUPT, "%s: not a database", name);
     if (len < PAGE_BYTES)
-        return err_set(err, ERR_CORRUPT, "%s: it ends within its first page", name);
+        return err_set(err, ERR_CORRUPT, "%s: the file is truncated within its first page", name);
     *out = (struct backup_header){.bytes = (uint64_t)field(page, AT_PAGE_COUNT) * PAGE_BYTES,
                                   .wal_mode = page[AT_WRITE_VERSION] == WRITE_VERSION_WAL,
                                   .sqlite_copy = !page_sum_is_right(page, 1)};

@@ -24,8 +24,8 @@ int backup_page_damaged(const char *name, uint64_t number, struct err *err);
 struct backup_stream;
 /* Opens a path for which backup_is_stream is true, and checks its first page. Writes nothing. */
 int backup_stream_open(const char *path, struct backup_stream **out, struct err *err);
-/* Writes the rest of the stream to the new file `name` in `dir`, and verifies that file. The file is
- * not synced; after an error it is deleted. */
+/* Writes the rest of the stream to the new file `name` in `dir`, and verifies that file. The file
+ * is not synced; after an error it is deleted. */
 int backup_stream_unpack(struct backup_stream *s, struct data_dir *dir, const char *name,
                          struct backup_facts *out, struct err *err);
 void backup_stream_close(struct backup_stream *s); /* accepts NULL */

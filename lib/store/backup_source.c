@@ -25,7 +25,7 @@ int backup_source_open(struct data_dir *dir, uint64_t generation, struct kv_writ
     *index = 0;
     int code = kv_writer_checkpoint(w, index, err);
     if (code == 0 && *index == 0)
-        code = err_set(err, ERR_AGAIN, "a reader keeps the last flush out of the file");
+        code = err_set(err, ERR_AGAIN, "a reader is blocking the checkpoint of the last flush");
     if (code == 0)
         code = kv_file_view(dir, generation, &db, err);
     if (code == 0)

@@ -211,7 +211,7 @@ int data_dir_free_bytes(const struct data_dir *d, uint64_t *bytes, struct err *e
 {
     struct statvfs v;
     if (fstatvfs(d->fd, &v) != 0)
-        return err_errno(err, ERR_IO, errno, "%s: statvfs", d->path);
+        return err_errno(err, ERR_IO, errno, "%s: cannot get the free disk space", d->path);
     *bytes = fault_rules_full() ? 0 : free_under(&v, atomic_load(&d->quota_left));
     return 0;
 }
@@ -270,11 +270,10 @@ int data_dir_check_link(const struct data_dir *d, const char *name, struct err *
         code = file_stat(d->fd, wal, 0, &there, err);
     if (code == 0 && here.st_size > 0 &&
         (there.st_ino != here.st_ino || there.st_dev != here.st_dev))
-        code =
-            err_set(err, ERR_CORRUPT,
-                    "%s/%s is a link, but its WAL was left behind, and has what was written last: "
-                    "move %s/%s to %s",
-                    d->path, name, d->path, beside, wal);
+        code = err_set(err, ERR_CORRUPT,
+                       "%s/%s is a symbolic link, but its WAL, which has the newest writes, was "
+                       "left behind: move %s/%s to %s",
+                       d->path, name, d->path, beside, wal);
     mem_free(wal);
     return code;
 }

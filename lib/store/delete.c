@@ -32,7 +32,7 @@ int store_empty(struct plain_file *f, const volatile bool *cancelled, struct err
     while (code == 0 && bytes > 0) {
         uint64_t begin_us = clock_now_us();
         if (snapshot_is_set(cancelled))
-            return err_set(err, ERR_AGAIN, "%s: deleting it was cancelled", f->path);
+            return err_set(err, ERR_AGAIN, "%s: deletion was cancelled", f->path);
         bytes = bytes > STEP_BYTES ? bytes - STEP_BYTES : 0;
         code = plain_truncate(f, bytes, err);
         rest(begin_us);

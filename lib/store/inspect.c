@@ -91,9 +91,10 @@ static int source_lock(struct data_dir *d, struct err *err)
     char pid[32] = "";
     ssize_t n = pread(d->lock_fd, pid, sizeof(pid) - 1, 0);
     pid[n > 0 ? strspn(pid, "0123456789") : 0] = '\0';
-    return err_set(err, ERR_LOCKED,
-                   "%s: process %s is using this data directory; stop it, or look at a copy",
-                   d->path, *pid ? pid : "(unknown)");
+    return err_set(
+        err, ERR_LOCKED,
+        "%s: process %s is using this data directory; stop it, or check a copy of the directory",
+        d->path, *pid ? pid : "(unknown)");
 }
 
 static int stop_at_database(void *argument, const char *name)
@@ -209,10 +210,10 @@ static int space_check(const struct copying *c, struct err *err)
     uint64_t there = 0;
     int code = data_dir_free_bytes(c->to, &there, err);
     if (code == 0 && there < c->bytes + COPY_SPARE_BYTES)
-        code =
-            err_set(err, ERR_DISK_FULL,
-                    "%s: no room for a copy of %s: it takes %" PRIu64 " bytes, there are %" PRIu64,
-                    c->to->path, c->from->path, c->bytes + COPY_SPARE_BYTES, there);
+        code = err_set(err, ERR_DISK_FULL,
+                       "%s: not enough disk space for a copy of %s: %" PRIu64
+                       " bytes are needed, %" PRIu64 " are free",
+                       c->to->path, c->from->path, c->bytes + COPY_SPARE_BYTES, there);
     return code;
 }
 
@@ -237,7 +238,10 @@ int data_dir_copy(const char *from, const char *to, struct data_dir **copy, stru
         code = data_dir_each(&source, copy_file, &c, err);
     /* Without a lock file, nothing prevented a node from starting during the copy. */
     if (code == 0 && source.lock_fd < 0 && faccessat(source.fd, "lock", F_OK, 0) == 0)
-        code = err_set(err, ERR_LOCKED, "%s: a node was started while it was copied", from);
+        code = err_set(
+            err, ERR_LOCKED,
+            "%s: a node was started while the directory was being copied; stop it and try again",
+            from);
     source_close(&source);
     if (code) {
         data_dir_close(c.to);
@@ -362,7 +366,8 @@ void inspect_meta_names(const struct inspection *in, sqlite3 *db, const char *fi
             known++;
         if (!*known)
             inspect_tell(in, FINDING_WRONG, file,
-                         "row '%.64s' of table meta is none of this format", name ? name : "");
+                         "row '%.64s' of table meta is not part of this file format",
+                         name ? name : "");
     }
     sqlite3_finalize(st);
     if (code != ERR_NOT_FOUND)

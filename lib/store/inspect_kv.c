@@ -30,7 +30,7 @@ static void wrong_page(void *self, uint64_t number)
         inspect_tell(l->in, FINDING_WRONG, l->file, "page %" PRIu64 " is damaged: " PAGE_SUM_WRONG,
                      number);
     else if (l->wrong_pages == INSPECT_FINDINGS_MAX + 1)
-        inspect_tell(l->in, FINDING_WRONG, l->file, "and further pages");
+        inspect_tell(l->in, FINDING_WRONG, l->file, "more pages are damaged, but are not listed");
 }
 
 /* SQLite's integrity check runs only if all checksums are right, because the contents of a
@@ -120,12 +120,14 @@ static void meta_judge(const struct look *l)
     const struct kv_facts *f = l->facts;
     if ((f->has & KV_HAS_APPLIED) && (f->applied == 0) != (f->applied_term == 0))
         inspect_tell(l->in, FINDING_WRONG, l->file,
-                     "meta: applied up to %" PRIu64 ", of term %" PRIu64, f->applied,
-                     f->applied_term);
+                     "table meta: the applied index is %" PRIu64 " and its term is %" PRIu64
+                     ", but either both or neither must be 0",
+                     f->applied, f->applied_term);
     if ((f->has & KV_HAS_APPLIED) && (f->has & KV_HAS_MEMBERSHIP) &&
         f->membership.configuration.index > f->applied)
         inspect_tell(l->in, FINDING_WRONG, l->file,
-                     "meta: the membership of entry %" PRIu64 ", applied up to %" PRIu64,
+                     "table meta: the membership comes from entry %" PRIu64
+                     ", which is after the applied index, %" PRIu64,
                      f->membership.configuration.index, f->applied);
 }
 
@@ -136,7 +138,8 @@ static void wrong_row(struct look *l, struct slice key, const char *what)
     struct buf shown;
     if (l->told++ >= INSPECT_FINDINGS_MAX) {
         if (l->told == INSPECT_FINDINGS_MAX + 1)
-            inspect_tell(l->in, FINDING_WRONG, l->file, "table kv: and further rows");
+            inspect_tell(l->in, FINDING_WRONG, l->file,
+                         "table kv: more rows are wrong, but are not listed");
         return;
     }
     buf_init(&shown, SHOWN_KEY_BYTES);
@@ -153,15 +156,16 @@ static void row_check(struct look *l, sqlite3_stmt *st, const struct row *row,
     struct err why;
     if (sqlite3_column_type(st, 0) != SQLITE_BLOB || sqlite3_column_type(st, 1) != SQLITE_INTEGER ||
         sqlite3_column_type(st, 2) != SQLITE_INTEGER || sqlite3_column_type(st, 3) != SQLITE_BLOB)
-        wrong_row(l, row->key, "a value of another type");
+        wrong_row(l, row->key, "a column has the wrong type");
     if (row->key.len < 1 || row->key.len > LIMIT_KEY_BYTES ||
         row->value.len > LIMIT_VALUE_BYTES_CEILING)
-        wrong_row(l, row->key, "key or value of a length that cannot be");
+        wrong_row(l, row->key, "the length of the key or value is out of range");
     if (f->rows > 0 && slice_compare(slice_of(before->data, before->len), row->key) >= 0)
-        wrong_row(l, row->key, "not in the order of keys");
+        wrong_row(l, row->key, "the key is out of order");
     if (row->version == 0 || ((f->has & KV_HAS_APPLIED) && row->version > f->applied)) {
-        err_set(&why, ERR_CORRUPT, "version %" PRIu64 ", applied up to %" PRIu64, row->version,
-                f->applied);
+        err_set(&why, ERR_CORRUPT,
+                "version %" PRIu64 " is not between 1 and the applied index, %" PRIu64,
+                row->version, f->applied);
         wrong_row(l, row->key, why.text);
     }
 }
@@ -172,12 +176,13 @@ static void digest_check(const struct look *l, struct digest rows)
     char found[HEX128_BYTES], stored[HEX128_BYTES];
     if ((f->has & KV_HAS_KEYS) && f->keys != f->rows)
         inspect_tell(l->in, FINDING_WRONG, l->file,
-                     "table kv has %" PRIu64 " rows, row 'keys' of table meta says %" PRIu64,
+                     "table kv has %" PRIu64 " rows, but row 'keys' of table meta says %" PRIu64,
                      f->rows, f->keys);
     if ((f->has & KV_HAS_DIGEST) && !digest_equal(f->digest, rows))
-        inspect_tell(l->in, FINDING_WRONG, l->file,
-                     "the digest of the rows of table kv is %s, row 'digest' of table meta says %s",
-                     hex128(rows, found), hex128(f->digest, stored));
+        inspect_tell(
+            l->in, FINDING_WRONG, l->file,
+            "the digest of the rows of table kv is %s, but row 'digest' of table meta says %s",
+            hex128(rows, found), hex128(f->digest, stored));
 }
 
 static void rows_read(struct look *l)
@@ -223,8 +228,9 @@ static void session_check(struct look *l, const struct session *s)
         ((f->has & KV_HAS_APPLIED) && s->used_index > f->applied) ||
         ((f->has & KV_HAS_TIME) && s->used_ms > f->cluster_time_ms))
         inspect_tell(l->in, FINDING_WRONG, l->file,
-                     "table sessions, client '%s': sequence %" PRIu64 ", status %d, used by entry "
-                     "%" PRIu64 " at %" PRIu64 " ms, applied up to %" PRIu64 " at %" PRIu64 " ms",
+                     "table sessions, client '%s': invalid session (sequence %" PRIu64
+                     ", status %d, last used by entry %" PRIu64 " at %" PRIu64
+                     " ms) in a state applied up to %" PRIu64 " at %" PRIu64 " ms",
                      s->client, s->seq, (int)s->status, s->used_index, s->used_ms, f->applied,
                      f->cluster_time_ms);
 }
@@ -265,10 +271,11 @@ static void wal_look(const struct inspection *in, const char *file)
     int code = wal_scan(wal, PAGE_BYTES, &scan, &err);
     mem_free(wal);
     if (code == ERR_CORRUPT || (code == 0 && (scan.torn || scan.frames > scan.committed)))
-        inspect_tell(in, FINDING_NOTE, name,
-                     "only the first %" PRIu64 " frames are good, up to a commit: what was behind "
-                     "is to be taken from the log",
-                     scan.committed);
+        inspect_tell(
+            in, FINDING_NOTE, name,
+            "only the first %" PRIu64
+            " frames are valid and committed; the node replays the later changes from the log",
+            scan.committed);
     else if (code)
         inspect_tell_failure(in, &err);
 }
@@ -284,9 +291,8 @@ static int reseal(const struct inspection *in, const char *file, struct err *err
     int code = kv_store_reseal(in->copy, generation, &pages, err);
     if (pages > 0)
         inspect_tell(in, FINDING_NOTE, file,
-                     "%" PRIu64
-                     " pages were written by another program; all is whole, and the next "
-                     "start gives them their checksums again",
+                     "%" PRIu64 " pages were written by another program; the data is intact, and "
+                     "the node repairs their checksums at its next start",
                      pages);
     return code == ERR_CORRUPT ? 0 : code;
 }

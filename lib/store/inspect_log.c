@@ -66,7 +66,8 @@ static void meta_name(struct look *l, struct sq_meta *meta)
         memcpy(l->facts->name, bytes.data, bytes.len);
         l->facts->has |= LOG_HAS_NAME;
     } else {
-        inspect_tell(l->in, FINDING_WRONG, FILE_NAME, "row 'name' of table meta is not a name");
+        inspect_tell(l->in, FINDING_WRONG, FILE_NAME,
+                     "row 'name' of table meta is not a valid node name");
     }
 }
 
@@ -121,26 +122,28 @@ static void meta_judge(const struct look *l)
     const struct log_facts *f = l->facts;
     const struct inspection *in = l->in;
     if ((f->has & LOG_HAS_MEMBER_ID) && f->member_id == 0)
-        inspect_tell(in, FINDING_WRONG, FILE_NAME, "meta: the member id is 0");
+        inspect_tell(in, FINDING_WRONG, FILE_NAME, "table meta: the member id is 0");
     if ((f->has & LOG_HAS_GENERATION) && f->kv_generation == 0)
-        inspect_tell(in, FINDING_WRONG, FILE_NAME, "meta: the generation of the state is 0");
+        inspect_tell(in, FINDING_WRONG, FILE_NAME,
+                     "table meta: the generation of the state file is 0");
     if ((f->has & LOG_HAS_TERM) && (f->has & LOG_HAS_VOTE) && f->hard.term == 0 &&
         f->hard.vote != 0)
-        inspect_tell(in, FINDING_WRONG, FILE_NAME, "meta: a vote, for %016" PRIx64 ", in term 0",
-                     f->hard.vote);
+        inspect_tell(in, FINDING_WRONG, FILE_NAME,
+                     "table meta: a vote for %016" PRIx64 " is recorded in term 0", f->hard.vote);
     if (!(f->has & LOG_HAS_BASE))
         return;
     const struct raft_configuration *c = &f->base_membership.configuration;
     if ((f->base == 0) != (f->base_term == 0) || (f->base == 0) != (c->count == 0) ||
         c->index > f->base)
-        inspect_tell(in, FINDING_WRONG, FILE_NAME,
-                     "meta: the log begins behind %" PRIu64 " of term %" PRIu64
-                     ", with the %" PRIu32 " members of entry %" PRIu64,
-                     f->base, f->base_term, c->count, c->index);
+        inspect_tell(
+            in, FINDING_WRONG, FILE_NAME,
+            "table meta: the start of the log is inconsistent: it begins after entry %" PRIu64
+            " of term %" PRIu64 ", with %" PRIu32 " members from entry %" PRIu64,
+            f->base, f->base_term, c->count, c->index);
     if ((f->has & LOG_HAS_TERM) && f->base_term > f->hard.term)
         inspect_tell(in, FINDING_WRONG, FILE_NAME,
-                     "meta: the log begins behind an entry of term %" PRIu64
-                     ", the current term is %" PRIu64,
+                     "table meta: the log begins after an entry of term %" PRIu64
+                     ", but the current term is only %" PRIu64,
                      f->base_term, f->hard.term);
 }
 
@@ -153,7 +156,8 @@ static void wrong_row(struct look *l, raft_index index, const char *what)
         inspect_tell(l->in, FINDING_WRONG, FILE_NAME, "table log, row %" PRIu64 ": %s", index,
                      what);
     else if (l->told == INSPECT_FINDINGS_MAX + 1)
-        inspect_tell(l->in, FINDING_WRONG, FILE_NAME, "table log: and further rows");
+        inspect_tell(l->in, FINDING_WRONG, FILE_NAME,
+                     "table log: more rows are wrong, but are not listed");
 }
 
 static int payload_check(const struct entry *e, struct err *err)
@@ -164,9 +168,9 @@ static int payload_check(const struct entry *e, struct err *err)
     switch (e->kind) {
     case RAFT_NORMAL: return command_decode(data, &c, err);
     case RAFT_CONFIGURATION: return membership_decode(data, e->index, &m, err);
-    case RAFT_NOOP: return e->size ? err_set(err, ERR_CORRUPT, "a no-op with a payload") : 0;
+    case RAFT_NOOP: return e->size ? err_set(err, ERR_CORRUPT, "a no-op entry has a payload") : 0;
     }
-    return err_set(err, ERR_CORRUPT, "unknown kind");
+    return err_set(err, ERR_CORRUPT, "unknown kind of entry");
 }
 
 /* Checks the index and term of an entry after the base. Returns false if a gap precedes it. */
@@ -175,11 +179,13 @@ static bool place_check(struct look *l, const struct entry *e)
     const struct log_facts *f = l->facts;
     struct err why;
     if (e->index > l->expected) {
-        err_set(&why, ERR_CORRUPT, "missing, the next one is %" PRIu64, e->index);
+        err_set(&why, ERR_CORRUPT, "missing; the next row is %" PRIu64, e->index);
         wrong_row(l, l->expected, why.text);
     }
     if (e->term < l->before || ((f->has & LOG_HAS_TERM) && e->term > f->hard.term)) {
-        err_set(&why, ERR_CORRUPT, "term %" PRIu64 " behind term %" PRIu64 ", in term %" PRIu64,
+        err_set(&why, ERR_CORRUPT,
+                "term %" PRIu64 " is not between that of the previous entry, %" PRIu64
+                ", and the current term, %" PRIu64,
                 e->term, l->before, f->hard.term);
         wrong_row(l, e->index, why.text);
     }
@@ -249,14 +255,15 @@ static void wal_look(const struct inspection *in)
     int code = log_wal_restore(in->copy, &scan, &restored, &err);
     if (restored)
         inspect_tell(in, FINDING_NOTE, FILE_NAME "-wal",
-                     "a bit of the last commit has turned: the next start turns it back");
+                     "a bit in the last commit has flipped; the node repairs it at its next start");
     if (code)
         inspect_tell_failure(in, &err);
     else if (scan.torn || scan.frames > scan.committed)
-        inspect_tell(in, FINDING_NOTE, FILE_NAME "-wal",
-                     "behind %" PRIu64 " good frames stands the torn end of a write that nobody "
-                     "was told of",
-                     scan.committed);
+        inspect_tell(
+            in, FINDING_NOTE, FILE_NAME "-wal",
+            "%" PRIu64
+            " valid frames are followed by an incomplete write, which was never acknowledged",
+            scan.committed);
 }
 
 /* A node that stops cleanly takes raft.db out of WAL mode, and a node that is killed leaves its
@@ -308,7 +315,7 @@ static bool file_open(const struct inspection *in, sqlite3 **db, struct log_fact
     if (code == 0)
         code = sq_format_check(*db, &log_format, &empty, &err);
     if (code == 0 && empty)
-        code = err_set(&err, ERR_CORRUPT, "%s: an empty database", path);
+        code = err_set(&err, ERR_CORRUPT, "%s: the database is empty", path);
     mem_free(path);
     if (code)
         inspect_tell_failure(in, &err);

@@ -79,11 +79,12 @@ int kv_session_read(sqlite3_stmt *st, struct session *s, struct err *err)
     const char *path = sqlite3_db_filename(sqlite3_db_handle(st), "main");
     struct slice client = sq_column_bytes(st, 0);
     if (client.len < 1 || client.len > COMMAND_CLIENT_BYTES)
-        return err_set(err, ERR_CORRUPT, "%s: a session with a name of %zu bytes", path,
-                       client.len);
+        return err_set(err, ERR_CORRUPT, "%s: a session is damaged: its client id has %zu bytes",
+                       path, client.len);
     struct slice batch = sq_column_bytes(st, 5);
     if (batch.len > sizeof(s->batch_existed))
-        return err_set(err, ERR_CORRUPT, "%s: a session whose batch had more than %d writes", path,
+        return err_set(err, ERR_CORRUPT,
+                       "%s: a session is damaged: it records a batch of more than %d writes", path,
                        LIMIT_BATCH_WRITES);
     *s = (struct session){
         .seq = sq_column_u64(st, 1),
@@ -142,7 +143,8 @@ int kv_file_check(sqlite3 *db, struct err *err)
     bool empty;
     int code = sq_format_check(db, &kv_format, &empty, err);
     if (code == 0 && empty)
-        code = err_set(err, ERR_CORRUPT, "%s: an empty database", sqlite3_db_filename(db, "main"));
+        code =
+            err_set(err, ERR_CORRUPT, "%s: the database is empty", sqlite3_db_filename(db, "main"));
     return code;
 }
 
@@ -301,8 +303,7 @@ int kv_store_ready(struct data_dir *dir, uint64_t generation, bool may_create, s
     if (code != 0 || found)
         return code;
     if (!may_create)
-        return err_set(err, ERR_CORRUPT, "%s/%s: the file of the state is missing", dir->path,
-                       name);
+        return err_set(err, ERR_CORRUPT, "%s/%s: the state file is missing", dir->path, name);
     /* A leftover WAL must be deleted first, or SQLite would apply it to the new file. */
     code = kv_store_clean(dir, generation, NULL, err);
     if (code == 0)

@@ -38,7 +38,8 @@ int kv_rows_verify(sqlite3 *db, const struct kv_head *head, struct err *err)
     if (!ordered)
         return err_set(err, ERR_CORRUPT, "%s: its keys are not in order", path);
     if (keys != head->keys || !digest_equal(digest, head->digest))
-        return err_set(err, ERR_CORRUPT, "%s: its rows do not agree with its digest", path);
+        return err_set(err, ERR_CORRUPT, "%s: its rows do not match its stored digest or key count",
+                       path);
     return 0;
 }
 

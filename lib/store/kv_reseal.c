@@ -166,13 +166,13 @@ static int not_whole(const struct reseal *r, const struct err *why, struct err *
 {
     if (r->wrong == 0)
         return err_set(err, ERR_CORRUPT,
-                       "%s: its file -wal is missing, and without it this one is not whole (%s). "
-                       "Put both back as they were, or replace this member",
+                       "%s: its -wal file is missing, and the database is inconsistent without it "
+                       "(%s). Put both files back as they were, or replace this member",
                        r->file.path, why->text);
     return err_set(err, ERR_CORRUPT,
-                   "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG ". Another program has "
-                   "written to this file, or the disk has lost something (%s). Put back a copy of "
-                   "the whole data directory, or replace this member",
+                   "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG
+                   ". Another program has written to this file, or the disk has corrupted it (%s). "
+                   "Put back a copy of the whole data directory, or replace this member",
                    r->file.path, r->first_wrong, why->text);
 }
 
@@ -204,7 +204,7 @@ int kv_store_reseal(struct data_dir *dir, uint64_t generation, uint64_t *pages, 
     if (r.has_space)
         code = prove(path, &why);
     else
-        code = err_set(&why, ERR_CORRUPT, "its pages have no room for checksums");
+        code = err_set(&why, ERR_CORRUPT, "its pages have no space reserved for checksums");
     if (code) {
         code = code == ERR_CORRUPT ? not_whole(&r, &why, err) : err_set(err, code, "%s", why.text);
         goto out;

@@ -113,7 +113,7 @@ static int cluster_check(struct kv_writer *w, const struct digest *cluster_id, s
         digest_equal(w->head.cluster_id, *cluster_id))
         return 0;
     char ours[HEX128_BYTES], theirs[HEX128_BYTES];
-    return err_set(err, ERR_CORRUPT, "%s: the state of cluster %s, expected %s",
+    return err_set(err, ERR_CORRUPT, "%s: the file belongs to cluster %s, expected %s",
                    sqlite3_db_filename(w->db, "main"), hex128(w->head.cluster_id, theirs),
                    hex128(*cluster_id, ours));
 }
@@ -295,13 +295,16 @@ static int failed(struct kv_writer *w, int code, struct err *err)
     if (code != ERR_IO || !err)
         return code;
     struct err why = *err;
-    return err_set(err, code, "%s; the next start brings it up to date from the log", why.text);
+    return err_set(err, code,
+                   "%s; at its next start the node brings the file up to date from the log",
+                   why.text);
 }
 
 static int usable(const struct kv_writer *w, struct err *err)
 {
     if (atomic_load(&w->given_up))
-        return err_set(err, ERR_AGAIN, "%s: given up", w->name);
+        return err_set(err, ERR_AGAIN, "%s: writing was cancelled because the node is stopping",
+                       w->name);
     if (w->failed)
         return err_set(err, ERR_IO, "%s: an earlier write failed",
                        sqlite3_db_filename(w->db, "main"));

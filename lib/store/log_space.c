@@ -147,7 +147,9 @@ int log_store_give_space(struct log_store *s, struct err *err)
         r->fd = open(sqlite3_db_filename(s->db, "main"), O_RDWR | O_CLOEXEC);
     bool given = r->fd >= 0 && give(r);
     if (!given && r->failed_us == 0)
-        log_warn("no holes", "file=raft.db what=\"room is not given back, only used again: %s\"",
+        log_warn("no holes",
+                 "file=raft.db what=\"free pages cannot be returned to the file system, but will "
+                 "be reused: %s\"",
                  strerror(errno));
     r->failed_us = given ? 0 : clock_now_us();
     log_space_poll(s);

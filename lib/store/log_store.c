@@ -141,7 +141,7 @@ static int clean_up(struct log_store *s, struct err *err)
     if (code == 0 && frames == 0)
         code = sq_checkpoint(s->db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, err);
     if (code == 0 && moved != frames)
-        code = err_set(err, ERR_IO, "%s: a checkpoint moved %d of %d frames",
+        code = err_set(err, ERR_IO, "%s: a checkpoint copied only %d of %d frames",
                        sqlite3_db_filename(s->db, "main"), moved, frames);
     if (code == 0)
         s->unclean = false;
@@ -493,7 +493,7 @@ int log_store_read(struct log_store *s, struct log_read read, struct entry ***en
     raft_index first = read.first, last = read.last;
     if (first <= s->base)
         return err_set(err, ERR_NOT_FOUND,
-                       "entry %" PRIu64 " is compacted, the log begins at %" PRIu64, first,
+                       "entry %" PRIu64 " is compacted; the log begins at %" PRIu64, first,
                        s->base + 1);
     if (first > s->last || last < first)
         return err_set(err, ERR_AGAIN, "entry %" PRIu64 " is not written yet", first);

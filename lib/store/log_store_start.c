@@ -57,7 +57,7 @@ static int refuse_orphans(struct log_store *s, struct err *err)
     char name[NAME_MAX + 1];
     int code = data_dir_each(s->dir, refuse_state_file, name, err);
     if (code == ERR_CORRUPT)
-        return err_set(err, code, "%s: raft.db is missing or empty, but %s is there", s->dir->path,
+        return err_set(err, code, "%s: raft.db is missing or empty, but %s exists", s->dir->path,
                        name);
     if (code == 0)
         code = data_dir_each(s->dir, refuse_left_over, name, err);
@@ -77,8 +77,8 @@ static int refuse_missing(struct log_store *s, struct err *err)
         code = file_stat(s->dir->fd, wal, 0, &st, err);
     mem_free(wal);
     if (st.st_size > 0)
-        return err_set(err, ERR_CORRUPT,
-                       "%s: raft.db is missing or empty, but raft.db-wal is there", s->dir->path);
+        return err_set(err, ERR_CORRUPT, "%s: raft.db is missing or empty, but raft.db-wal exists",
+                       s->dir->path);
     return code ? code : refuse_orphans(s, err);
 }
 
@@ -243,7 +243,7 @@ static int open_database(struct log_store *s, const char *name, struct log_store
     if (code == 0)
         code = sq_format_check(s->db, &log_format, &empty, err);
     if (code == 0 && empty && !name)
-        code = err_set(err, ERR_CORRUPT, "%s: an empty database", path);
+        code = err_set(err, ERR_CORRUPT, "%s: the database is empty", path);
     if (code == 0 && empty)
         code = refuse_orphans(s, err); /* the file was created but never filled */
     if (code == 0)

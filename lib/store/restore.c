@@ -60,7 +60,7 @@ static int refuse_changed(const char *file, const struct stat *proved, struct er
         now.st_mtim.tv_sec == proved->st_mtim.tv_sec &&
         now.st_mtim.tv_nsec == proved->st_mtim.tv_nsec)
         return 0;
-    return err_set(err, ERR_IO, "%s: it has changed while it was read", file);
+    return err_set(err, ERR_IO, "%s: the file changed while it was being read; try again", file);
 }
 
 /* ---- the directory ---- */
@@ -110,9 +110,8 @@ static int owner_read(const char *dir, char name[LIMIT_NAME_BYTES + 1], bool *un
 static int has_data(const char *dir, const char *whose, struct err *err)
 {
     return err_set(err, ERR_USAGE,
-                   "%s: there is the data of %s already: a restore needs an empty "
-                   "directory",
-                   dir, whose);
+                   "%s: already holds the data of %s; a restore needs an empty directory", dir,
+                   whose);
 }
 
 /* Recognizes the empty state file that a node creates before it notices that the restore is
@@ -186,7 +185,8 @@ int restore_refuse_data(const char *dir, struct err *err)
     return name[0] ? has_data(dir, whose, err) : refuse_files(dir, unfinished, err);
 }
 
-/* A restore begins by deleting the copy that an unfinished one has left, so it cannot read from it. */
+/* A restore first deletes the copy that an unfinished restore has left, so that copy cannot be its
+ * input. */
 static int refuse_own_copy(const char *file, const char *dir, struct err *err)
 {
     char name[KV_NAME_BYTES], copy[PATH_MAX + KV_NAME_BYTES];
@@ -337,8 +337,10 @@ static int plan(const struct proved *file, struct restored *out, struct err *err
                              .keys = file->facts.keys,
                              .generation = GENERATION};
     if (out->begins >= INDEX_MAX)
-        return err_set(err, ERR_TOO_LARGE, "%s: its indexes are at their end",
-                       backup_input_name(file->path));
+        return err_set(
+            err, ERR_TOO_LARGE,
+            "%s: its log index is too high to be restored: the new index would reach 2^53",
+            backup_input_name(file->path));
     return 0;
 }
 
@@ -394,11 +396,10 @@ int restore_check_start(const struct data_dir *dir, const struct log_store_state
                         struct err *err)
 {
     if (!state->has_cluster)
-        return err_set(
-            err, ERR_CORRUPT,
-            "%s: a restore into this directory was not finished: repeat it, or begin with "
-            "an empty directory",
-            data_dir_path(dir));
+        return err_set(err, ERR_CORRUPT,
+                       "%s: a restore into this directory was not finished; repeat the restore, or "
+                       "start with an empty directory",
+                       data_dir_path(dir));
     return refuse_files(data_dir_path(dir), true, err);
 }
 

@@ -81,11 +81,12 @@ int snapshot_receive_chunk(struct snapshot_receiver *r, uint64_t offset, const u
 {
     if (offset != r->offset)
         return err_set(err, ERR_BAD_REQUEST,
-                       "snapshot %" PRIu64 ": a chunk at %" PRIu64 ", expected at %" PRIu64,
+                       "snapshot %" PRIu64 ": received a chunk at offset %" PRIu64
+                       ", expected offset %" PRIu64,
                        r->expected.index, offset, r->offset);
     if (len > r->expected.bytes - offset)
         return err_set(err, ERR_BAD_REQUEST,
-                       "snapshot %" PRIu64 ": more than the announced %" PRIu64 " bytes",
+                       "snapshot %" PRIu64 ": received more than the announced %" PRIu64 " bytes",
                        r->expected.index, r->expected.bytes);
     int code = plain_write(&r->file, offset, data, len, err);
     if (code)
@@ -158,15 +159,16 @@ static int verify_head(struct snapshot_receiver *r, const struct kv_head *head, 
     struct digest none = {0};
     if (!digest_equal(head->cluster_id, e->cluster_id)) {
         char theirs[HEX128_BYTES], ours[HEX128_BYTES];
-        return err_set(err, ERR_WRONG_CLUSTER, "%s: received snapshot: of cluster %s, expected %s",
-                       r->file.path, hex128(head->cluster_id, theirs), hex128(e->cluster_id, ours));
+        return err_set(err, ERR_WRONG_CLUSTER,
+                       "%s: received snapshot: it belongs to cluster %s, expected %s", r->file.path,
+                       hex128(head->cluster_id, theirs), hex128(e->cluster_id, ours));
     }
     if (head->applied != e->index || head->applied_term != e->term)
-        return bad(r, err, "another index or term inside than announced");
+        return bad(r, err, "its index or term differs from the announced one");
     if (e->membership.configuration.count && !same_membership(&head->membership, &e->membership))
-        return bad(r, err, "another membership inside than announced");
+        return bad(r, err, "its membership differs from the announced one");
     if (!digest_equal(e->state_digest, none) && !digest_equal(head->digest, e->state_digest))
-        return bad(r, err, "another digest inside than announced");
+        return bad(r, err, "its digest differs from the announced one");
     return 0;
 }
 
@@ -177,7 +179,7 @@ static int verify_database(struct snapshot_receiver *r, struct snapshot_cancel *
     bool empty = false;
     int code = sq_format_probe(r->file.path, &kv_format, &empty, err);
     if (code == 0 && empty)
-        code = bad(r, err, "empty");
+        code = bad(r, err, "the file is empty");
     if (code == 0)
         code = sq_open_immutable(r->file.path, &db, err);
     can_be_cancelled(cancel, db);
@@ -204,7 +206,7 @@ static int verify(struct snapshot_receiver *r, struct snapshot_cancel *cancel, s
     /* After a cancellation, the error is a result of the interrupt and says nothing about the
      * file. */
     if (code && snapshot_is_set(cancelled))
-        code = err_set(err, ERR_AGAIN, "%s: verifying it was cancelled", r->name);
+        code = err_set(err, ERR_AGAIN, "%s: verification was cancelled", r->name);
     return code;
 }
 
@@ -236,7 +238,8 @@ int snapshot_receive_finish(struct snapshot_receiver *r, uint64_t generation,
     ASSERT(!r->finished);
     if (r->offset != r->expected.bytes)
         return err_set(err, ERR_BAD_REQUEST,
-                       "snapshot %" PRIu64 ": %" PRIu64 " of %" PRIu64 " bytes have come",
+                       "snapshot %" PRIu64 ": only %" PRIu64 " of %" PRIu64
+                       " bytes have been received",
                        r->expected.index, r->offset, r->expected.bytes);
     struct kv_head *head = mem_zalloc(sizeof(*head));
     int code = verify(r, cancel, head, err);

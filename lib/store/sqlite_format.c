@@ -30,15 +30,16 @@ static int identity_check(const char *path, const struct sq_format *format, uint
                        path, application_id, format->application_id);
     if (version > format->version)
         return err_set(err, ERR_CORRUPT,
-                       "%s: its format %" PRIu32 " is newer than this program's %" PRIu32, path,
-                       version, format->version);
+                       "%s: its format %" PRIu32 " is newer than this program's format %" PRIu32
+                       "; use a newer release",
+                       path, version, format->version);
     if (version < 1)
-        return err_set(err, ERR_CORRUPT, "%s: its format is %" PRIu32 ", which never was", path,
+        return err_set(err, ERR_CORRUPT, "%s: its format %" PRIu32 " is not a valid version", path,
                        version);
     if (version < format->version)
         return err_set(err, ERR_CORRUPT,
-                       "%s: its format %" PRIu32 " is older than this program's %" PRIu32
-                       ", which no longer reads it",
+                       "%s: its format %" PRIu32 " is older than this program's format %" PRIu32
+                       ", and is no longer supported",
                        path, version, format->version);
     return 0;
 }
@@ -105,7 +106,7 @@ static int schema_check(sqlite3 *db, const struct sq_format *format, struct err 
     if (code)
         return code;
     if (strcmp(schema, format->schema) != 0)
-        return err_set(err, ERR_CORRUPT, "%s: its tables are not those of format %" PRIu32, path,
+        return err_set(err, ERR_CORRUPT, "%s: its schema does not match format %" PRIu32, path,
                        format->version);
     return 0;
 }

@@ -208,7 +208,7 @@ int sq_integer(sqlite3 *db, const char *sql, int64_t *out, struct err *err)
         *out = sqlite3_column_int64(st, 0);
         code = finish(st, err);
     } else if (code == ERR_NOT_FOUND) {
-        err_set(err, code, "%s: no row", sql);
+        err_set(err, code, "%s: the query returned no row", sql);
     }
     sqlite3_finalize(st);
     return code;
@@ -226,7 +226,7 @@ int sq_text(sqlite3 *db, const char *sql, char *out, size_t out_bytes, struct er
         snprintf(out, out_bytes, "%s", text ? text : "");
         code = finish(st, err);
     } else if (code == ERR_NOT_FOUND) {
-        err_set(err, code, "%s: no row", sql);
+        err_set(err, code, "%s: the query returned no row", sql);
     }
     sqlite3_finalize(st);
     return code;
@@ -288,7 +288,7 @@ static int mode_set(sqlite3 *db, const char *sql, const char *wanted, struct err
     char mode[16];
     int code = sq_text(db, sql, mode, sizeof(mode), err);
     if (code == 0 && strcmp(mode, wanted) != 0)
-        code = err_set(err, ERR_IO, "%s: cannot change the use of its WAL",
+        code = err_set(err, ERR_IO, "%s: cannot change its journal mode",
                        sqlite3_db_filename(db, "main"));
     return code;
 }

@@ -296,8 +296,8 @@ static int header_check(struct scan *s, const uint8_t *header, uint32_t page_byt
     if ((be32(header + AT_MAGIC) & ~1U) == MAGIC && sum_is(s, header + AT_SUM)) {
         if (be32(header + AT_VERSION) != VERSION || be32(header + AT_PAGE_BYTES) != page_bytes)
             return err_set(err, ERR_CORRUPT,
-                           "%s: a WAL of version %" PRIu32 " with pages of %" PRIu32
-                           " bytes, expected version %" PRIu32 " and %" PRIu32,
+                           "%s: the WAL has version %" PRIu32 " and pages of %" PRIu32
+                           " bytes, expected version %" PRIu32 " and %" PRIu32 " bytes",
                            s->path, be32(header + AT_VERSION), be32(header + AT_PAGE_BYTES),
                            VERSION, page_bytes);
         memcpy(s->salts, header + AT_SALTS, sizeof(s->salts));
@@ -335,11 +335,10 @@ int wal_scan(const char *path, uint32_t page_bytes, struct wal_scan *out, struct
         if (!frame_good(&s, before) && !rot_undo(&s, before, out)) {
             out->torn = frame_of_generation(&s);
             if (commit_synced_behind(&s, out->frames, before))
-                code =
-                    err_set(err, ERR_CORRUPT,
-                            "%s: frame %" PRIu64 " is damaged, and committed ones stand behind it: "
-                            "acknowledged log entries are lost",
-                            path, out->frames + 1);
+                code = err_set(err, ERR_CORRUPT,
+                               "%s: frame %" PRIu64 " is damaged, and committed frames follow it: "
+                               "acknowledged log entries are lost",
+                               path, out->frames + 1);
             break;
         }
         out->frames++;

@@ -52,8 +52,8 @@ static int ask_acknowledged(struct fetch *f, struct err *err)
     struct replicas *r = &f->members.replicas;
     int code = client_scan(r->client, &any, &r->reply, NULL, err);
     if (code)
-        return err_prefix(
-            err, "no majority says what was acknowledged (--without-majority does without)");
+        return err_prefix(err, "no majority confirms which writes were acknowledged (use "
+                               "--without-majority to back up anyway)");
     r->least = r->reply.index;
     return 0;
 }
@@ -100,7 +100,8 @@ static int ask_copy(void *fetch, uint64_t index, struct err *err)
     struct fetch *f = fetch;
     if (index == 0)
         return err_set(err, ERR_NO_LEADER,
-                       "%s (%s) has applied nothing yet; raftkv-check recover reads its log",
+                       "%s (%s) has applied nothing yet; to recover the data in its log, use "
+                       "raftkv-check recover",
                        f->source->node.name, f->source->url);
     if (f->asked != index)
         give_back(f);
@@ -109,7 +110,8 @@ static int ask_copy(void *fetch, uint64_t index, struct err *err)
     snprintf(target, sizeof(target), "/backup?index=%" PRIu64, index);
     int code = replicas_get(&f->members.replicas, f->source, target, err);
     if (code == ERR_NOT_FOUND)
-        return err_set(err, ERR_NO_LEADER, "%s (%s) makes no backups: its release is an older one",
+        return err_set(err, ERR_NO_LEADER,
+                       "%s (%s) runs an earlier release, which cannot make backups",
                        f->source->node.name, f->source->url);
     if (code)
         return code;
@@ -145,7 +147,7 @@ static int take_agreement(struct fetch *f, struct err *err)
                            r->all[i].node.name, r->all[i].url);
     return err_set(err, ERR_CORRUPT,
                    "no majority agrees on the state at index %" PRIu64
-                   ": raftkv-check replicas shows how members differ",
+                   "; run raftkv-check replicas to see how the members differ",
                    f->index);
 }
 
@@ -177,7 +179,8 @@ static int await_copy(struct fetch *f, struct err *err)
     while ((code = ask_copy(f, f->index, err)) == 0 ? strcmp(f->state, "ready") != 0
                                                     : goes_on(f, code)) {
         if (code == 0 && clock_now_us() > f->moved_us + f->patience_us)
-            return err_set(err, ERR_TIMEOUT, "%s (%s) does not come to index %" PRIu64,
+            return err_set(err, ERR_TIMEOUT,
+                           "%s (%s) did not have a backup at index %" PRIu64 " ready in time",
                            f->source->node.name, f->source->url, f->index);
         replicas_pause();
     }
@@ -194,8 +197,9 @@ static int fetch_piece(struct fetch *f, struct err *err)
     if (code)
         return code;
     if (reply->body.len == 0 || reply->body.len > f->bytes - f->file.written)
-        return err_set(err, ERR_CORRUPT, "%s: a piece of %zu bytes", f->source->url,
-                       reply->body.len);
+        return err_set(err, ERR_CORRUPT,
+                       "%s: sent a piece of the backup with an invalid size, %zu bytes",
+                       f->source->url, reply->body.len);
     f->moved_us = clock_now_us();
     return backup_file_write(&f->file, &reply->body, err);
 }
@@ -215,23 +219,25 @@ static int fetch_copy(struct fetch *f, struct err *err)
 static int prove(struct fetch *f, struct backup_facts *facts, struct err *err)
 {
     char ours[HEX128_BYTES], theirs[HEX128_BYTES];
-    progress(f, "proving", f->bytes, f->bytes);
+    progress(f, "verifying", f->bytes, f->bytes);
     int code = backup_file_sync(&f->file, err);
     if (code == 0)
         code = backup_prove(f->file.path, facts, err);
     if (code == 0 && facts->sqlite_copy) /* a member always sends valid checksums */
         code = err_set(err, ERR_CORRUPT, "its first page is damaged");
     if (code == ERR_CORRUPT)
-        err_prefix(err, "what %s (%s) sent", f->source->node.name, f->source->url);
+        err_prefix(err, "the backup sent by %s (%s) is invalid", f->source->node.name,
+                   f->source->url);
     if (code)
         return code;
     if (!digest_equal(facts->cluster_id, f->members.status.cluster) || facts->index != f->index)
-        return err_set(err, ERR_CORRUPT, "%s sent the state of cluster %s at index %" PRIu64,
+        return err_set(err, ERR_CORRUPT,
+                       "%s sent the wrong backup: it is of cluster %s at index %" PRIu64,
                        f->source->url, hex128(facts->cluster_id, theirs), facts->index);
     if (!digest_equal(facts->digest, f->agreed))
         return err_set(err, ERR_CORRUPT,
                        "the state of %s (%s) at index %" PRIu64
-                       " is not that of the majority: digest %s, expected %s",
+                       " differs from that of the majority: digest %s, expected %s",
                        f->source->node.name, f->source->url, f->index,
                        hex128(facts->digest, theirs), hex128(f->agreed, ours));
     return 0;

@@ -148,7 +148,7 @@ static bool is_descriptor(const char *link)
            st.st_dev == proc.st_dev;
 }
 
-/* Replaces *path by the target of that link. Returns false, with errno set, if it cannot be read. */
+/* Replaces *path by the link's target. Returns false, with errno set, if it cannot be read. */
 static bool follow_link(char **path)
 {
     char target[PATH_MAX], *link = *path, *slash = strrchr(link, '/');
@@ -186,7 +186,8 @@ static int follow_links(struct backup_file *f, struct err *err)
                            "standard output instead",
                            f->options->path);
         if (!follow_link(&f->final))
-            return errno == EINVAL || errno == ENOENT ? 0 : fail_path(f->final, "look at it", err);
+            return errno == EINVAL || errno == ENOENT ? 0
+                                                      : fail_path(f->final, "access the path", err);
     }
     return err_errno(err, ERR_USAGE, ELOOP, "%s", f->options->path);
 }
@@ -212,11 +213,13 @@ static int open_for_file(struct backup_file *f, const char *path, struct err *er
     struct stat st;
     bool exists = stat(path, &st) == 0;
     if (!exists && errno != ENOENT) /* also a link that the kernel refuses to follow */
-        return fail_path(path, "look at it", err);
+        return fail_path(path, "access the path", err);
     if (exists && !S_ISREG(st.st_mode))
-        return err_set(err, ERR_USAGE, "%s: %s", path,
-                       S_ISDIR(st.st_mode) ? "a directory; --keep N makes names in it"
-                                           : "not a file");
+        return err_set(
+            err, ERR_USAGE, "%s: %s", path,
+            S_ISDIR(st.st_mode)
+                ? "is a directory; give a file name, or use --keep N to keep dated backups in it"
+                : "not a regular file");
     f->final = mem_strdup(path);
     int code = follow_links(f, err);
     if (code)
@@ -236,7 +239,7 @@ static int open_for_directory(struct backup_file *f, const char *path, struct er
     if (!f->made_directory && errno != EEXIST)
         return fail_path(path, "create the directory", err);
     if (stat(path, &st) != 0)
-        return fail_path(path, "look at it", err);
+        return fail_path(path, "access the path", err);
     if (!S_ISDIR(st.st_mode))
         return err_set(err, ERR_USAGE, "%s: not a directory", path);
     int code = f->made_directory ? sync_directory_of(path, err) : 0;
@@ -289,10 +292,10 @@ int backup_file_begin(struct backup_file *f, uint64_t bytes, struct err *err)
         return code;
     f->written = 0;
     if (ftruncate(f->fd, 0) != 0)
-        return fail(f, "empty", err);
+        return fail(f, "truncate", err);
     if (fallocate(f->fd, FALLOC_FL_KEEP_SIZE, 0, (off_t)bytes) != 0 &&
         (errno == ENOSPC || errno == EDQUOT))
-        return fail(f, "get room", err);
+        return fail(f, "reserve disk space", err);
     return write_behind_start(f->fd, &f->writer, err);
 }
 

@@ -106,7 +106,7 @@ int backup_keep(const struct backup_options *options, const struct backup_result
         if (strcmp(path, made->path) == 0) {
             whole++;
         } else if (!readable || (ours && whole < keep && backup_prove(path, &facts, &line) != 0)) {
-            err_prefix(&line, "not counted, and left there");
+            err_prefix(&line, "this backup failed its check, so it is neither counted nor deleted");
             options->note(options->self, &line);
         } else if (ours && whole < keep) {
             whole++;

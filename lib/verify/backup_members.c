@@ -278,8 +278,8 @@ int backup_members_find(struct backup_members *m, struct err *err)
         return err_set(err, ERR_UNREACHABLE, "%s", r->why.text);
     size_t found = voters_found(m);
     return err_set(err, ERR_NO_LEADER,
-                   "%zu of %zu voting members answer%s, so none can say whether a backup is right: "
-                   "%s; --without-majority does without",
+                   "%zu of %zu voting members answer%s, so no majority can confirm a backup: %s; "
+                   "use --without-majority to back up anyway",
                    found, m->voters, found == 1 ? "s" : "", r->why.text);
 }
 

@@ -183,21 +183,23 @@ static void log_judge(const struct data_directory *d)
     bool has_cluster = !digest_equal(f->cluster_id, none);
     char found[HEX128_BYTES], stored[HEX128_BYTES];
     if ((f->has & LOG_HAS_CLUSTER) && !has_cluster && (f->base > 0 || d->line_count > 0))
-        inspect_tell(in, FINDING_WRONG, "raft.db", "there is a log, and meta names no cluster");
+        inspect_tell(in, FINDING_WRONG, "raft.db",
+                     "the log is not empty, but table meta has no cluster id");
     if (d->membership_count > 0 && d->memberships[0].index == 1 && has_cluster &&
         !digest_equal(d->memberships[0].value, f->cluster_id))
         inspect_tell(in, FINDING_WRONG, "raft.db",
-                     "the membership of entry 1 makes cluster %s, meta says %s",
+                     "the membership in entry 1 gives cluster id %s, but table meta says %s",
                      hex128(d->memberships[0].value, found), hex128(f->cluster_id, stored));
     const struct data_membership *m = membership_at(d, f->hard.removed);
     if ((f->has & LOG_HAS_REMOVED) && f->hard.removed > 0 && m && m->index == f->hard.removed &&
         m->has_self)
         inspect_tell(in, FINDING_WRONG, "raft.db",
-                     "meta says that this member is removed by entry %" PRIu64
-                     ", whose membership has it",
+                     "table meta says that entry %" PRIu64
+                     " removed this member, but that entry still lists it",
                      f->hard.removed);
     if (d->line_count > 0 && data_line_at(d, 1) && d->membership_count == 0)
-        inspect_tell(in, FINDING_WRONG, "raft.db", "the log begins without a membership");
+        inspect_tell(in, FINDING_WRONG, "raft.db",
+                     "the log begins at entry 1, but has no membership entry");
 }
 
 /* ---- the state ---- */
@@ -238,9 +240,9 @@ static void row_seen(void *self, const struct row *row)
     buf_init(&key, 512);
     inspect_show_key(row->key, &key);
     inspect_tell(&l->d->in, FINDING_WRONG, l->file,
-                 "table kv, key %s: entry %" PRIu64 ", which is its version, %s",
+                 "table kv, key %s: its version is %" PRIu64 ", but that log entry %s",
                  (const char *)key.data, row->version,
-                 line->row_count > 0 ? "puts another key, value or timestamp" : "puts nothing");
+                 line->row_count > 0 ? "puts a different key, value or timestamp" : "puts nothing");
     buf_release(&key);
 }
 
@@ -254,7 +256,8 @@ static void cluster_judge(const struct data_directory *d, const struct data_stat
     /* raft.db gets the cluster id first, so an empty state may lack it. */
     if (digest_equal(s->facts.cluster_id, none) && s->facts.applied == 0)
         return;
-    inspect_tell(&d->in, FINDING_WRONG, s->file, "the state of cluster %s, raft.db says %s",
+    inspect_tell(&d->in, FINDING_WRONG, s->file,
+                 "the file belongs to cluster %s, but raft.db to cluster %s",
                  hex128(s->facts.cluster_id, theirs), hex128(d->log.cluster_id, ours));
 }
 
@@ -266,12 +269,14 @@ static void membership_judge(const struct data_directory *d, const struct data_s
     raft_index index = s->facts.membership.configuration.index;
     if (index != m->index)
         inspect_tell(&d->in, FINDING_WRONG, s->file,
-                     "meta: the membership of entry %" PRIu64 ", in the log that of entry %" PRIu64
-                     " is the one at %" PRIu64,
+                     "table meta has the membership of entry %" PRIu64
+                     ", but by the log that of entry %" PRIu64 " is in effect at index %" PRIu64,
                      index, m->index, s->facts.applied);
     else if (!digest_equal(membership_cluster_id(&s->facts.membership), m->value))
         inspect_tell(&d->in, FINDING_WRONG, s->file,
-                     "meta: another membership than that of entry %" PRIu64 " in the log", index);
+                     "the membership in table meta differs from that of entry %" PRIu64
+                     " in the log",
+                     index);
 }
 
 static void state_judge(const struct data_directory *d, const struct data_state *s, bool in_force)
@@ -283,18 +288,18 @@ static void state_judge(const struct data_directory *d, const struct data_state 
         return;
     if (f->applied > log->last && f->applied > log->base && log->whole)
         inspect_tell(&d->in, FINDING_WRONG, s->file,
-                     "applied up to %" PRIu64 ", the log in raft.db ends at %" PRIu64, f->applied,
-                     log->last);
+                     "applied up to %" PRIu64 ", but the log in raft.db ends at %" PRIu64,
+                     f->applied, log->last);
     if (f->applied < log->base && in_force)
         inspect_tell(&d->in, FINDING_WRONG, s->file,
-                     "applied up to %" PRIu64 ", the log in raft.db begins behind %" PRIu64
-                     ": what is between them is lost",
+                     "applied up to %" PRIu64 ", but the log in raft.db begins after %" PRIu64
+                     ": the entries between them are lost",
                      f->applied, log->base);
     raft_term term = data_term_at(d, f->applied);
     if (term && f->applied_term != term)
         inspect_tell(&d->in, FINDING_WRONG, s->file,
                      "applied up to entry %" PRIu64 " of term %" PRIu64
-                     ", in raft.db it is of %" PRIu64,
+                     ", but in raft.db that entry has term %" PRIu64,
                      f->applied, f->applied_term, term);
     if (f->applied >= log->base)
         membership_judge(d, s);
@@ -339,8 +344,10 @@ static void file_seen(void *self, const char *name, uint64_t generation)
     if (strcmp(name, l->in_force) == 0)
         l->found = true;
     else if (generation > 0 && generation != l->d->log.kv_generation)
-        inspect_tell(&l->d->in, FINDING_NOTE, name,
-                     "not the state in force, which is %s: the next start deletes it", l->in_force);
+        inspect_tell(
+            &l->d->in, FINDING_NOTE, name,
+            "not the current state file, which is %s; the node deletes it at its next start",
+            l->in_force);
 }
 
 static void snapshot_seen(void *self, const char *name, uint64_t generation)
@@ -349,13 +356,16 @@ static void snapshot_seen(void *self, const char *name, uint64_t generation)
     if (generation > 0)
         return;
     if (d->state_count == DATA_STATES_MAX) {
-        inspect_tell(&d->in, FINDING_UNKNOWN, name, "too many snapshots to look at this one");
+        inspect_tell(&d->in, FINDING_UNKNOWN, name,
+                     "not checked, because there are too many snapshots");
         return;
     }
     state_look(d, name, false);
     const struct kv_facts *f = &d->states[d->state_count - 1].facts;
     if ((f->has & KV_HAS_APPLIED) && f->applied != inspect_snapshot_index(name))
-        inspect_tell(&d->in, FINDING_WRONG, name, "the state at %" PRIu64, f->applied);
+        inspect_tell(&d->in, FINDING_WRONG, name,
+                     "holds the state at index %" PRIu64 ", which does not match its name",
+                     f->applied);
 }
 
 static void states_look(struct data_directory *d)
@@ -363,8 +373,9 @@ static void states_look(struct data_directory *d)
     struct files_look l = {.d = d};
     struct err err = {0};
     if (!(d->log.has & LOG_HAS_GENERATION)) {
-        inspect_tell(&d->in, FINDING_UNKNOWN, "raft.db",
-                     "it does not say which file of the state is in force");
+        inspect_tell(
+            &d->in, FINDING_UNKNOWN, "raft.db",
+            "the state is not checked, because the name of the current state file cannot be read");
         return;
     }
     snprintf(l.in_force, sizeof(l.in_force), "kv.%" PRIu64 ".db", d->log.kv_generation);
@@ -374,10 +385,11 @@ static void states_look(struct data_directory *d)
         state_look(d, l.in_force, true);
     else if (d->log.base > 0)
         inspect_tell(&d->in, FINDING_WRONG, l.in_force,
-                     "missing, and the log begins behind %" PRIu64, d->log.base);
+                     "missing, and cannot be rebuilt because the log begins after entry %" PRIu64,
+                     d->log.base);
     else
         inspect_tell(&d->in, FINDING_NOTE, l.in_force,
-                     "missing: the next start makes it from the log");
+                     "missing; the node rebuilds it from the log at its next start");
     d->has_state = l.found;
     if (inspect_files(&d->in, snapshot_seen, d, &err) != 0)
         inspect_tell_err(&d->in, FINDING_UNKNOWN, &err);
@@ -399,7 +411,8 @@ static void facts_tell(const struct data_directory *d)
         const struct kv_facts *k = &d->states[i].facts;
         if (k->has && !k->whole)
             inspect_tell(&d->in, FINDING_FACT, d->states[i].file,
-                         "applied up to %" PRIu64 ", not all of it can be read", k->applied);
+                         "applied up to %" PRIu64 ", but parts of the file cannot be read",
+                         k->applied);
         else if (k->has)
             inspect_tell(&d->in, FINDING_FACT, d->states[i].file,
                          "applied up to %" PRIu64 ", %" PRIu64 " keys, %" PRIu64
@@ -477,7 +490,8 @@ int verify_data(const char *const *paths, size_t count, const char *scratch,
                 const struct finding_sink *sink, struct err *err)
 {
     if (count > VERIFY_DIRECTORIES_MAX)
-        return err_set(err, ERR_USAGE, "more than %d directories", VERIFY_DIRECTORIES_MAX);
+        return err_set(err, ERR_USAGE, "cannot check more than %d directories",
+                       VERIFY_DIRECTORIES_MAX);
     for (size_t i = 0; i < count; i++) {
         int code = data_dir_recognise(paths[i], err);
         if (code == ERR_NOT_FOUND)

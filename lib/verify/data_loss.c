@@ -27,8 +27,8 @@ void data_note_loss(const struct data_directory *d)
                      f->last);
     if (f->hard.lost_index > 0 && ends_before(d, f->hard.lost_term, f->hard.lost_index))
         inspect_tell(&d->in, FINDING_NOTE, "raft.db",
-                     "an older copy of its directory: %s had acknowledged entries up to %" PRIu64
-                     ", and this log ends at %" PRIu64,
+                     "this directory was rolled back to an older copy: %s had acknowledged entries "
+                     "up to %" PRIu64 ", but this log ends at %" PRIu64,
                      f->name, f->hard.lost_index, f->last);
 }
 

@@ -41,18 +41,20 @@ static void tell_difference(const struct pair *p, raft_index at, const struct fi
     if (x && y && x->term == y->term)
         data_tell(sink, FINDING_WRONG,
                   "%s/raft.db and %s/raft.db: table log, row %" PRIu64
-                  ": two entries of the same term, %" PRIu64 ", with different contents",
+                  ": the entries have the same term, %" PRIu64 ", but different contents",
                   p->a->in.shown, p->b->in.shown, at, x->term);
     else if (at <= p->agreed)
         data_tell(sink, FINDING_WRONG,
-                  "%s/raft.db and %s/raft.db: table log, row %" PRIu64 ": of term %" PRIu64
-                  " and of term %" PRIu64 ", though row %" PRIu64 " is of the same term in both",
+                  "%s/raft.db and %s/raft.db: table log, row %" PRIu64
+                  ": the entries have terms %" PRIu64 " and %" PRIu64 ", although row %" PRIu64
+                  " has the same term in both logs",
                   p->a->in.shown, p->b->in.shown, at, data_term_at(p->a, at),
                   data_term_at(p->b, at), p->agreed);
     else
         data_tell(sink, FINDING_WRONG,
-                  "%s/raft.db and %s/raft.db: table log, row %" PRIu64 ": of term %" PRIu64
-                  " and of term %" PRIu64 ", and both have applied up to %" PRIu64,
+                  "%s/raft.db and %s/raft.db: table log, row %" PRIu64
+                  ": the entries have terms %" PRIu64 " and %" PRIu64
+                  ", although both nodes have applied up to %" PRIu64,
                   p->a->in.shown, p->b->in.shown, at, data_term_at(p->a, at),
                   data_term_at(p->b, at), p->applied);
 }
@@ -94,7 +96,7 @@ static void logs_compare(const struct data_directory *a, const struct data_direc
         }
     if (p.to < p.from)
         data_tell(sink, FINDING_NOTE,
-                  "%s and %s: no entry is in both logs, so they are not compared", a->in.shown,
+                  "%s and %s: the logs do not overlap, so they are not compared", a->in.shown,
                   b->in.shown);
 }
 
@@ -112,22 +114,22 @@ static void pair_compare(const struct data_directory *a, const struct data_direc
     if (!has_cluster(a) || !has_cluster(b))
         return;
     if (data_clusters_differ(a, b)) {
-        data_tell(sink, FINDING_WRONG, "%s and %s: of two clusters, %s and %s", a->in.shown,
-                  b->in.shown, hex128(a->log.cluster_id, x), hex128(b->log.cluster_id, y));
+        data_tell(sink, FINDING_WRONG, "%s and %s belong to different clusters, %s and %s",
+                  a->in.shown, b->in.shown, hex128(a->log.cluster_id, x),
+                  hex128(b->log.cluster_id, y));
         return;
     }
     if ((a->log.has & b->log.has & LOG_HAS_MEMBER_ID) && a->log.member_id == b->log.member_id)
         data_tell(sink, FINDING_NOTE,
-                  "%s and %s: the same member, %016" PRIx64 "; never start both", a->in.shown,
-                  b->in.shown, a->log.member_id);
+                  "%s and %s belong to the same member, %016" PRIx64 "; never start both",
+                  a->in.shown, b->in.shown, a->log.member_id);
     if (a->log.has & b->log.has & LOG_HAS_BASE)
         logs_compare(a, b, sink);
     if (!data_states_compare(a, b, sink))
-        data_tell(
-            sink, FINDING_NOTE,
-            "%s and %s: their states stand at different entries, and no log has those between "
-            "them, so they are not compared",
-            a->in.shown, b->in.shown);
+        data_tell(sink, FINDING_NOTE,
+                  "%s and %s: the states are not compared, because they are at different indexes "
+                  "and neither log has the entries between them",
+                  a->in.shown, b->in.shown);
 }
 
 void data_compare(const struct data_directory *all, size_t count, const char *scratch,

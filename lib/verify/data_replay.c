@@ -75,13 +75,14 @@ static void tell(void *step, enum finding kind, const char *text)
 {
     const struct step *s = step;
     if (kind == FINDING_WRONG && s->from)
-        data_tell(s->sink, kind, "%s; unless %s is wrong, whose state the replay began with", text,
-                  s->from->in.shown);
+        data_tell(s->sink, kind,
+                  "%s; the replay began with the state of %s, which may be the wrong one instead",
+                  text, s->from->in.shown);
     else if (kind == FINDING_WRONG)
         s->sink->tell(s->sink->self, kind, text);
     else if (kind == FINDING_UNKNOWN)
-        data_tell(s->sink, FINDING_NOTE, "%s: its state is not replayed: %s", s->to->in.shown,
-                  text);
+        data_tell(s->sink, FINDING_NOTE, "%s: its state could not be checked by replay: %s",
+                  s->to->in.shown, text);
 }
 
 static void replay(struct step *s, const struct data_directory *log, const char *scratch)

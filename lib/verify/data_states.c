@@ -72,12 +72,12 @@ static void item_tell(const struct state_pair *p, const char *table, const struc
 {
     char mine[32] = "is missing", theirs[32] = "is missing";
     if (x)
-        snprintf(mine, sizeof(mine), "is of entry %" PRIu64, x->index);
+        snprintf(mine, sizeof(mine), "is from entry %" PRIu64, x->index);
     if (y)
-        snprintf(theirs, sizeof(theirs), "is of entry %" PRIu64, y->index);
+        snprintf(theirs, sizeof(theirs), "is from entry %" PRIu64, y->index);
     data_tell(p->sink, FINDING_WRONG,
-              "%s/%s and %s/%s: table %s: a row %s in the first, at %" PRIu64
-              ", and %s in the second, at %" PRIu64 "; no entry between changes it",
+              "%s/%s and %s/%s: table %s: a row %s in the first (at index %" PRIu64
+              ") and %s in the second (at index %" PRIu64 "), but no entry between them changes it",
               p->a->in.shown, p->s->file, p->b->in.shown, p->t->file, table, mine,
               p->s->facts.applied, theirs, p->t->facts.applied);
 }
@@ -100,8 +100,9 @@ static void items_compare(const struct state_pair *p, const char *table, const s
             item_tell(p, table, x, y);
     }
     if (differing > ITEMS_TOLD_MAX)
-        data_tell(p->sink, FINDING_WRONG, "%s/%s and %s/%s: table %s: %" PRIu64 " such rows in all",
-                  p->a->in.shown, p->s->file, p->b->in.shown, p->t->file, table, differing);
+        data_tell(p->sink, FINDING_WRONG,
+                  "%s/%s and %s/%s: table %s: %" PRIu64 " rows differ in total", p->a->in.shown,
+                  p->s->file, p->b->in.shown, p->t->file, table, differing);
 }
 
 /* Whether no session can have been evicted between the states. Evictions are not recorded in any
@@ -135,7 +136,8 @@ static bool at_one_index(const struct state_pair *p)
         return false;
     if (!digest_equal(s->digest, t->digest))
         data_tell(p->sink, FINDING_WRONG,
-                  "%s/%s and %s/%s: both applied up to %" PRIu64 ", with digests %s and %s",
+                  "%s/%s and %s/%s: both have applied up to %" PRIu64
+                  ", but their digests differ: %s and %s",
                   p->a->in.shown, p->s->file, p->b->in.shown, p->t->file, s->applied,
                   hex128(s->digest, x), hex128(t->digest, y));
     if (s->whole && t->whole)

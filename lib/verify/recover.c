@@ -79,7 +79,7 @@ static void tell_newest(const struct recovery *r, const struct data_directory *n
     time_t seconds = (time_t)(newest->written_ms / 1000);
     struct tm utc;
     if (seconds > 0 && gmtime_r(&seconds, &utc))
-        strftime(time, sizeof(time), "; its last write is of %Y-%m-%d %H:%M:%S UTC", &utc);
+        strftime(time, sizeof(time), "; its last write was at %Y-%m-%d %H:%M:%S UTC", &utc);
     tell(r, FINDING_FACT, "the newest is %s%s", newest->in.shown, time);
 }
 
@@ -96,12 +96,14 @@ static bool any_unread(const struct recovery *r)
 static const char *remedy(const struct recovery *r)
 {
     if (any_unread(r))
-        return "every directory can be read: see above";
+        return "a directory could not be read (see above). If its node is running, stop the node, "
+               "then run this again";
     for (size_t i = 0; i < r->count; i++)
         for (size_t k = 0; k < i; k++)
             if (data_clusters_differ(&r->all[i], &r->all[k]))
-                return "all directories are of one cluster";
-    return "nothing is wrong: leave out what is damaged";
+                return "the directories belong to different clusters. Run this again with those of "
+                       "one cluster only";
+    return "there are problems (see above). Run this again without the damaged directories";
 }
 
 /* ---- what may be lost ---- */
@@ -166,7 +168,7 @@ static void list_missing(const struct recovery *r, const struct membership *m, s
     for (uint32_t i = 0; i < m->configuration.count; i++)
         if (!is_here(r, m->addresses[i].id, false))
             (void)buf_printf(out, "%s%s%s", out->len ? ", " : "", m->addresses[i].name,
-                             is_here(r, m->addresses[i].id, true) ? " (its raft.db-wal)" : "");
+                             is_here(r, m->addresses[i].id, true) ? " (only its raft.db-wal)" : "");
 }
 
 /* Whether a majority of the voters would be missing if the empty WALs were not the nodes' own. */
@@ -198,18 +200,18 @@ static void tell_loss(const struct recovery *r, const struct data_directory *new
                               (m->configuration.joint && rests_on_empty_wal(r, m, RAFT_VOTER_OLD)));
     buf_init(&names, ERR_TEXT_BYTES);
     list_missing(r, m, &names);
-    const char *missing = names.len ? (const char *)names.data : "nobody";
+    const char *missing = names.len ? (const char *)names.data : "none";
     bool owed = data_tell_owed(r->all, r->count, r->sink);
     if (lost && v.all == 1)
         tell(r, FINDING_FACT,
-             "missing: %s, the only voter. What it acknowledged after entry %" PRIu64
-             " is lost; whether there was anything, nobody can tell without it",
+             "missing: %s, the only voter. Any writes that it acknowledged after entry %" PRIu64
+             " are lost; only its data directory can show whether there were any",
              missing, newest->log.last);
     else if (lost)
         tell(r, FINDING_FACT,
              "missing: %s, a majority of the %" PRIu32
-             " voters. What they acknowledged after entry "
-             "%" PRIu64 " is lost; whether there was anything, nobody can tell without them",
+             " voters. Any writes that they acknowledged after entry %" PRIu64
+             " are lost; only their data directories can show whether there were any",
              missing, v.all, newest->log.last);
     else if (owed || doubtful)
         tell(r, FINDING_FACT, "missing: %s", missing);
@@ -241,9 +243,8 @@ static void tell_uncommitted(const struct recovery *r, const struct data_directo
             committed = data_applied(&r->all[i]);
     if (newest->log.last > committed)
         tell(r, FINDING_NOTE,
-             "what stands after entry %" PRIu64
-             " is in the log only: a new cluster has it, also where "
-             "the client was never answered",
+             "the entries after %" PRIu64 " are only in the log; a new cluster will apply them, "
+             "including writes whose clients never got a response",
              committed);
 }
 
@@ -302,9 +303,9 @@ static void found(const struct recovery *r, const struct data_directory *newest,
     struct err err = {0};
     char id[HEX128_BYTES];
     if (r->flaws > 0) {
-        tell(r, FINDING_UNKNOWN, "%s is not written: see above", to);
+        tell(r, FINDING_UNKNOWN, "%s was not created because of the problems above", to);
     } else if (copy_and_found(newest->in.shown, to, scratch, &restored, &err) != 0) {
-        tell(r, FINDING_UNKNOWN, "%s is not written: %s", to, err.text);
+        tell(r, FINDING_UNKNOWN, "%s was not created: %s", to, err.text);
     } else {
         tell(r, FINDING_FACT,
              "%s: the first member of cluster %s, with %" PRIu64 " keys; its log begins at index "
@@ -312,7 +313,8 @@ static void found(const struct recovery *r, const struct data_directory *newest,
              to, hex128(restored.cluster_id, id), restored.keys, restored.begins);
         tell(r, FINDING_FACT, "start it: raftkv-node --data-dir %s --node-id NAME …", to);
         tell(r, FINDING_FACT,
-             "give it no --cluster; the other members start with new data directories and --join");
+             "do not give it --cluster; start the other members with empty data directories and "
+             "--join");
     }
 }
 
@@ -342,7 +344,7 @@ int verify_recover(const char *const *paths, size_t count, const char *to, const
             tell_loss(&r, newest);
             tell_uncommitted(&r, newest);
         } else {
-            tell(&r, FINDING_FACT, "which is the newest is said once %s", remedy(&r));
+            tell(&r, FINDING_FACT, "cannot tell which directory is the newest: %s", remedy(&r));
         }
         if (to)
             found(&r, newest, to, scratch);

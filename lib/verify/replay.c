@@ -92,9 +92,9 @@ static int begin_with_snapshot(struct replay *p, struct err *err)
         return code;
     if (!c.index)
         return err_set(err, ERR_AGAIN,
-                       "%s: the log begins behind entry %" PRIu64
-                       ", and of the state there or later there is none but %s itself: nothing to "
-                       "begin with (see --from)",
+                       "%s: cannot replay: the log begins after entry %" PRIu64
+                       ", and the only usable state at or after that entry is %s itself; name a "
+                       "starting state with --from",
                        p->in.shown, p->start.snapshot_index, p->file);
     char name[64];
     snprintf(name, sizeof(name), "snapshot.%" PRIu64 ".db", c.index);
@@ -110,19 +110,20 @@ static int begin_check(struct replay *p, struct err *err)
     raft_index at = p->built.image.image.applied, to = p->found.image.image.applied;
     if (at < p->start.snapshot_index)
         return err_set(err, ERR_AGAIN,
-                       "%s: the state to begin with is that at %" PRIu64
-                       ", the log begins behind %" PRIu64,
+                       "%s: the starting state is too old: it is at index %" PRIu64
+                       ", but the log begins after %" PRIu64,
                        p->in.shown, at, p->start.snapshot_index);
     if (at > to)
         return err_set(err, ERR_AGAIN,
-                       "%s: the state to begin with is that at %" PRIu64 ", %s is that at %" PRIu64,
+                       "%s: the starting state is too new: it is at index %" PRIu64
+                       ", but %s is at index %" PRIu64,
                        p->in.shown, at, p->file, to);
     const struct state_image *image = &p->built.image.image;
     for (size_t i = 0; i < image->session_count; i++)
         if (image->sessions[i].used_index > at)
             return err_set(err, ERR_CORRUPT,
-                           "%s: the state to begin with is that at %" PRIu64
-                           ", and has a session of entry %" PRIu64,
+                           "%s: the starting state is at index %" PRIu64
+                           ", but has a session from the later entry %" PRIu64,
                            p->in.shown, at, image->sessions[i].used_index);
     return 0;
 }
@@ -172,8 +173,8 @@ static int apply(struct advance *a, struct entry *e, struct err *err)
     raft_term before = state_applied_term(a->state);
     int code = e->term >= before ? state_apply(a->state, e, &result, err)
                                  : err_set(err, ERR_CORRUPT,
-                                           "entry %" PRIu64 " is of term %" PRIu64
-                                           ", the state before it of term %" PRIu64
+                                           "entry %" PRIu64 " has term %" PRIu64
+                                           ", but the state before it has term %" PRIu64
                                            ": they do not belong together",
                                            e->index, e->term, before);
     if (code) {
@@ -224,7 +225,7 @@ static int rebuild(struct replay *p, struct err *err)
     raft_index to = p->found.image.image.applied;
     if (to > p->start.last_index)
         return err_set(err, ERR_CORRUPT,
-                       "%s/%s: applied up to %" PRIu64 ", the log in raft.db ends at %" PRIu64,
+                       "%s/%s: applied up to %" PRIu64 ", but the log in raft.db ends at %" PRIu64,
                        data_dir_path(p->in.copy), p->file, to, p->start.last_index);
     return replay_side_advance(&p->built, p->log, to, err);
 }
@@ -234,15 +235,15 @@ static int rebuild(struct replay *p, struct err *err)
 static void tell_extent(const struct replay *p, raft_index from)
 {
     raft_index to = p->found.image.image.applied;
-    const char *began = from == 0 ? "nothing" : "the snapshot at it";
+    const char *began = from == 0 ? "an empty state" : "a snapshot";
     inspect_tell(&p->in, FINDING_FACT, p->file,
-                 "built anew from entry %" PRIu64 " on, beginning with %s, to %" PRIu64 "; %" PRIu64
-                 " keys, %zu sessions",
+                 "rebuilt from entry %" PRIu64 ", starting with %s, up to entry %" PRIu64
+                 "; %" PRIu64 " keys, %zu sessions",
                  from + 1, began, to, p->built.image.keys, p->built.image.image.session_count);
     if (p->start.last_index > to)
         inspect_tell(&p->in, FINDING_NOTE, p->file,
-                     "it stands at entry %" PRIu64 "; those up to %" PRIu64
-                     " are in the log only, and perhaps not committed",
+                     "applied up to %" PRIu64 "; the later entries up to %" PRIu64
+                     " are only in the log, and may be uncommitted",
                      to, p->start.last_index);
 }
 

@@ -41,15 +41,17 @@ static void row_differs(struct comparison *c, struct slice key, const char *fmt,
 static void row_compare(struct comparison *c, const struct row *found, const struct row *built)
 {
     if (found->version != built->version)
-        row_differs(c, found->key, "version %" PRIu64 ", the log makes it %" PRIu64, found->version,
-                    built->version);
+        row_differs(c, found->key,
+                    "the version is %" PRIu64 ", but replaying the log gives %" PRIu64,
+                    found->version, built->version);
     else if (slice_compare(found->value, built->value) != 0)
         row_differs(c, found->key,
-                    "another value, of %zu bytes, than the one of %zu bytes that entry %" PRIu64
+                    "the value (%zu bytes) differs from the value (%zu bytes) that entry %" PRIu64
                     " put",
                     found->value.len, built->value.len, built->version);
     else if (found->timestamp_ms != built->timestamp_ms)
-        row_differs(c, found->key, "timestamp %" PRIu64 ", the log makes it %" PRIu64,
+        row_differs(c, found->key,
+                    "the timestamp is %" PRIu64 ", but replaying the log gives %" PRIu64,
                     found->timestamp_ms, built->timestamp_ms);
 }
 
@@ -84,10 +86,11 @@ static int rows_compare(struct comparison *c, const struct replay_side *found,
     while (code == 0 && (x.there || y.there)) {
         int order = !x.there ? 1 : !y.there ? -1 : slice_compare(x.row.key, y.row.key);
         if (order < 0)
-            row_differs(c, x.row.key, "version %" PRIu64 ", by the log there is no such key",
+            row_differs(c, x.row.key,
+                        "exists with version %" PRIu64 ", but replaying the log gives no such key",
                         x.row.version);
         else if (order > 0)
-            row_differs(c, y.row.key, "missing, entry %" PRIu64 " puts it", y.row.version);
+            row_differs(c, y.row.key, "missing, although entry %" PRIu64 " puts it", y.row.version);
         else
             row_compare(c, &x.row, &y.row);
         if (order <= 0)
@@ -96,7 +99,7 @@ static int rows_compare(struct comparison *c, const struct replay_side *found,
             code = walk_next(&y, err);
     }
     if (c->differing > TOLD_MAX)
-        inspect_tell(c->in, FINDING_WRONG, c->file, "table kv: %" PRIu64 " rows differ in all",
+        inspect_tell(c->in, FINDING_WRONG, c->file, "table kv: %" PRIu64 " rows differ in total",
                      c->differing);
     return code;
 }
@@ -140,11 +143,13 @@ static void sessions_compare(const struct comparison *c, struct kv_image *found,
                     : y == ys ? -1
                               : by_client(&found->sessions[x], &built->sessions[y]);
         if (order < 0)
-            session_differs(c, &found->sessions[x], "by the log there is none", &told);
+            session_differs(c, &found->sessions[x], "replaying the log gives no such session",
+                            &told);
         else if (order > 0)
             session_differs(c, &built->sessions[y], "missing", &told);
         else if (!session_same(&found->sessions[x], &built->sessions[y]))
-            session_differs(c, &found->sessions[x], "not what the log makes it", &told);
+            session_differs(c, &found->sessions[x], "differs from the result of replaying the log",
+                            &told);
         x += order <= 0;
         y += order >= 0;
     }
@@ -157,8 +162,8 @@ static void number_compare(const struct comparison *c, const char *name, uint64_
 {
     if (found != built)
         inspect_tell(c->in, FINDING_WRONG, c->file,
-                     "row '%s' of table meta is %" PRIu64 ", the log makes it %" PRIu64, name,
-                     found, built);
+                     "row '%s' of table meta is %" PRIu64 ", but replaying the log gives %" PRIu64,
+                     name, found, built);
 }
 
 static void meta_compare(const struct comparison *c, const struct kv_image *found,
@@ -174,10 +179,10 @@ static void meta_compare(const struct comparison *c, const struct kv_image *foun
     number_compare(c, "keys", found->keys, built->keys);
     if (!digest_equal(membership_cluster_id(&x->membership), membership_cluster_id(&y->membership)))
         inspect_tell(c->in, FINDING_WRONG, c->file,
-                     "row 'membership' of table meta is not what the log makes it");
+                     "row 'membership' of table meta differs from the result of replaying the log");
     if (!digest_equal(found->digest, built->digest))
         inspect_tell(c->in, FINDING_WRONG, c->file,
-                     "row 'digest' of table meta is %s, the log makes it %s",
+                     "row 'digest' of table meta is %s, but replaying the log gives %s",
                      hex128(found->digest, a), hex128(built->digest, b));
 }
 

@@ -54,7 +54,7 @@ static int identify(struct replicas *r, struct replica *x)
         code =
             api_status_decode(slice_of(r->reply.body.data, r->reply.body.len), &x->status, &r->why);
     if (code == 0 && !x->status.has_cluster)
-        code = err_set(&r->why, ERR_NO_LEADER, "%s: it is in no cluster yet", x->url);
+        code = err_set(&r->why, ERR_NO_LEADER, "%s: this node is not in a cluster yet", x->url);
     x->known = code == 0;
     return code;
 }
@@ -86,8 +86,8 @@ static bool no_clones(const struct replicas *r)
             if (a->node.id != b->node.id || strcmp(a->node.name, b->node.name) == 0)
                 continue;
             replicas_tell(r, FINDING_WRONG,
-                          "%s, %s, and %s, %s, have the same member id, %s: they run on copies of "
-                          "one data directory, and each may take writes of its own",
+                          "%s (%s) and %s (%s) have the same member id, %s: they run on copies of "
+                          "one data directory, and each may accept writes of its own",
                           a->url, a->node.name, b->url, b->node.name, hex64(a->node.id, id));
             return false;
         }
@@ -100,7 +100,7 @@ static int all_different(const struct replicas *r, struct err *err)
     for (size_t i = 0; i < r->count; i++)
         for (size_t j = i + 1; j < r->count; j++)
             if (r->all[i].node.id == r->all[j].node.id)
-                return err_set(err, ERR_USAGE, "%s and %s are one node, %s", r->all[i].url,
+                return err_set(err, ERR_USAGE, "%s and %s are the same node, %s", r->all[i].url,
                                r->all[j].url, r->all[i].node.name);
     return 0;
 }
@@ -112,8 +112,8 @@ static bool one_cluster(const struct replicas *r)
         const struct replica *a = &r->all[0], *b = &r->all[i];
         if (digest_equal(a->status.cluster, b->status.cluster))
             continue;
-        replicas_tell(r, FINDING_WRONG, "%s and %s: of two clusters, %s and %s", a->url, b->url,
-                      hex128(a->status.cluster, x), hex128(b->status.cluster, y));
+        replicas_tell(r, FINDING_WRONG, "%s and %s belong to different clusters, %s and %s", a->url,
+                      b->url, hex128(a->status.cluster, x), hex128(b->status.cluster, y));
         return false;
     }
     return true;
@@ -128,7 +128,8 @@ static void tell_others(const struct replicas *r)
         for (size_t j = 0; j < r->count; j++)
             asked = asked || r->all[j].node.id == s->members[i].id;
         if (!asked)
-            replicas_tell(r, FINDING_NOTE, "%s, member %s, is none of the endpoints: not looked at",
+            replicas_tell(r, FINDING_NOTE,
+                          "%s (member %s) is not among the endpoints, so it was not checked",
                           s->members[i].url, s->members[i].name);
     }
 }
@@ -205,8 +206,9 @@ static enum round ask_digests(struct replicas *r, uint64_t index, uint64_t since
         if (x->node.applied < index && waited_us > REACH_US && !is_reached(r, index))
             return ROUND_TOO_FAR;
         err_set(&r->why, ERR_TIMEOUT,
-                "%s: no digest of the state at %" PRIu64 " came; applied up to %" PRIu64, x->url,
-                index, x->node.applied);
+                "%s: no digest for index %" PRIu64
+                " arrived in time; the node has applied up to %" PRIu64,
+                x->url, index, x->node.applied);
     }
     return round;
 }
@@ -290,15 +292,17 @@ static void digest_tell(const struct replicas *r, const struct replica *x, const
         replicas_tell(r, FINDING_FACT, "%s, %s: digest at %" PRIu64 " is %s", x->url, x->node.name,
                       index, hex128(x->digest, a));
     else
-        replicas_tell(
-            r, FINDING_WRONG, "%s, %s: digest at %" PRIu64 " is %s, that of %s, %s, is %s", x->url,
-            x->node.name, index, hex128(x->digest, a), y->url, y->node.name, hex128(y->digest, b));
-    if (!same_sessions(x, y))
         replicas_tell(r, FINDING_WRONG,
-                      "%s, %s: digest of the sessions at %" PRIu64 " is %s, that of %s, %s, is %s: "
-                      "a client's retry may be done again on one of them",
-                      x->url, x->node.name, index, hex128(x->sessions, a), y->url, y->node.name,
-                      hex128(y->sessions, b));
+                      "%s, %s: digest at %" PRIu64 " is %s, but that of %s (%s) is %s", x->url,
+                      x->node.name, index, hex128(x->digest, a), y->url, y->node.name,
+                      hex128(y->digest, b));
+    if (!same_sessions(x, y))
+        replicas_tell(
+            r, FINDING_WRONG,
+            "%s, %s: digest of the sessions at %" PRIu64
+            " is %s, but that of %s (%s) is %s: one of them may apply a retried write twice",
+            x->url, x->node.name, index, hex128(x->sessions, a), y->url, y->node.name,
+            hex128(y->sessions, b));
 }
 
 /* ---- the whole comparison ---- */
@@ -324,8 +328,8 @@ static void compare(struct replicas *r)
             continue;
         if (replicas_rows(r, agreed, x) == 0 && !same)
             replicas_tell(r, FINDING_NOTE,
-                          "%s, %s: its rows are those of %s, %s: what differs is the digest it "
-                          "keeps (see raftkv-check data)",
+                          "%s, %s: its rows equal those of %s (%s), so only its stored digest "
+                          "differs (see raftkv-check data)",
                           x->url, x->node.name, agreed->url, agreed->node.name);
     }
 }
@@ -353,7 +357,8 @@ int verify_replicas(const struct replicas_options *options, const struct finding
         r.all[i].url = client_endpoint(r.client, i);
     }
     if (r.count < 2)
-        code = err_set(err, ERR_USAGE, "one endpoint, %s: there is nothing to compare it with",
+        code = err_set(err, ERR_USAGE,
+                       "only one endpoint was given, %s; name at least two nodes to compare",
                        r.all[0].url);
     if (code == 0 && identify_all(&r) && no_clones(&r)) {
         code = all_different(&r, err);

@@ -109,7 +109,8 @@ int replicas_get(struct replicas *r, const struct replica *from, const char *tar
     if (code || r->reply.status == 200)
         return code;
     if (api_error_decode(body_of(r), &said, NULL) != 0)
-        return err_set(err, ERR_UNREACHABLE, "%s: status %d", from->url, r->reply.status);
+        return err_set(err, ERR_UNREACHABLE, "%s: unexpected HTTP status %d", from->url,
+                       r->reply.status);
     return err_set(err, said.code ? said.code : ERR_UNREACHABLE, "%s: %s", from->url, said.message);
 }
 

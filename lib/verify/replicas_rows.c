@@ -145,10 +145,10 @@ static struct replica_view view_of(const struct api_page *page, const struct api
 static void describe(const struct replica_view *v, const struct replica *x, struct buf *out)
 {
     if (v->there)
-        (void)buf_printf(out, "%s has version %" PRIu64 " of %zu bytes at %" PRIu64, x->node.name,
-                         v->version, v->value.len, v->index);
+        (void)buf_printf(out, "%s has version %" PRIu64 " (%zu bytes) at index %" PRIu64,
+                         x->node.name, v->version, v->value.len, v->index);
     else
-        (void)buf_printf(out, "%s has none at %" PRIu64, x->node.name, v->index);
+        (void)buf_printf(out, "%s does not have it at index %" PRIu64, x->node.name, v->index);
 }
 
 static void differs(struct walk *w, struct slice key, const struct replica_view *a,
@@ -165,8 +165,9 @@ static void differs(struct walk *w, struct slice key, const struct replica_view 
     (void)buf_append_str(&text, ", ");
     describe(b, w->b, &text);
     if (a->there && b->there && a->version == b->version)
-        (void)buf_append_str(&text, slice_compare(a->value, b->value) != 0 ? ": other values"
-                                                                           : ": other timestamps");
+        (void)buf_append_str(&text, slice_compare(a->value, b->value) != 0
+                                        ? ": the values differ"
+                                        : ": the timestamps differ");
     replicas_tell(w->r, FINDING_WRONG, "%s", (const char *)text.data);
     buf_release(&text);
 }
@@ -306,7 +307,7 @@ int replicas_rows(struct replicas *r, const struct replica *a, const struct repl
         code = w.size > READ_ROWS ? sums_compare(&w) : rows_compare(&w);
         if (code == 0 && !w.done && !replicas_time_left(r)) {
             replicas_tell(r, FINDING_UNKNOWN,
-                          "the time is over with %" PRIu64 " keys of %s and %s compared", w.keys,
+                          "timed out after comparing %" PRIu64 " keys of %s and %s", w.keys,
                           a->node.name, b->node.name);
             code = ERR_TIMEOUT;
         }
@@ -315,8 +316,8 @@ int replicas_rows(struct replicas *r, const struct replica *a, const struct repl
     if (code == 0)
         replicas_tell(r, FINDING_FACT,
                       "%s and %s: %" PRIu64 " keys compared, %d differ%s, %" PRIu64
-                      " changed each time",
+                      " changed too often to be compared",
                       a->node.name, b->node.name, w.keys, w.differing,
-                      w.differing == TOLD_MAX ? " and others may" : "", w.moving);
+                      w.differing == TOLD_MAX ? " (the comparison stopped there)" : "", w.moving);
     return code ? code : w.differing;
 }

@@ -187,10 +187,10 @@ static void test_rows(void)
         {"UPDATE meta SET (value, crc)=(SELECT value, crc FROM meta WHERE name='vote') "
          "WHERE name='kv_generation'",
          "row 'kv_generation' of table meta is damaged"},
-        {"DROP TABLE log", "tables are not those of format 1"},
-        {"ALTER TABLE log ADD COLUMN more", "tables are not those of format 1"},
-        {"PRAGMA user_version=2", "format 2 is newer than this program's 1"},
-        {"PRAGMA user_version=0", "format is 0"},
+        {"DROP TABLE log", "schema does not match format 1"},
+        {"ALTER TABLE log ADD COLUMN more", "schema does not match format 1"},
+        {"PRAGMA user_version=2", "format 2 is newer than this program's format 1"},
+        {"PRAGMA user_version=0", "format 0 is not a valid version"},
         {"PRAGMA application_id=1234", "database of another program"},
     };
     const char *whole = store_fresh_path("whole"), *path = store_fresh_path("row");
@@ -297,18 +297,18 @@ static void test_lost(void)
     store_remove_dir(path);
     store_write_file(path, "kv.3.db", "x", 1);
     is_i64(judge(path, 0, &err), -1, "a state without raft.db");
-    has_str(err.text, "kv.3.db is there", "is named");
+    has_str(err.text, "kv.3.db exists", "is named");
     is_u64(store_count_files(path, "raft.db"), 0, "and none is made beside it");
     store_remove_dir(path);
     store_write_file(path, "raft.db-wal", "x", 1);
     is_i64(judge(path, 0, &err), -1, "a WAL without raft.db");
-    has_str(err.text, "raft.db-wal is there", "is named");
+    has_str(err.text, "raft.db-wal exists", "is named");
     store_remove_dir(path);
     store_write_file(path, "raft.db", "", 0);
     change(path, "raft.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(x); DROP TABLE t");
     store_write_file(path, "kv.3.db", "x", 1);
     is_i64(judge(path, 0, &err), -1, "a state beside a raft.db with nothing in it");
-    has_str(err.text, "kv.3.db is there", "is named");
+    has_str(err.text, "kv.3.db exists", "is named");
 }
 
 /* Each part of a session. */
@@ -398,7 +398,7 @@ static void test_foreign(void)
     is_i64(kv_writer_open(dir, 2, NULL, &w, &err), ERR_CORRUPT, "a missing kv.db");
     verify_sql(path, "kv.1.db", "CREATE TABLE t(x); DROP TABLE t");
     is_i64(kv_writer_open(dir, 1, NULL, &w, &err), ERR_CORRUPT, "a kv.db with nothing in it");
-    has_str(err.text, "kv.1.db: an empty database", "is told to be one");
+    has_str(err.text, "kv.1.db: the database is empty", "is told to be one");
     must(kv_store_prepare(dir, 5, true, &err) == 0);
     verify_sql(path, "kv.5.db", "PRAGMA user_version=3");
     is_i64(kv_writer_open(dir, 5, NULL, &w, &err), ERR_CORRUPT, "a newer kv.db");

@@ -407,19 +407,19 @@ static void test_refused(void)
     refused(dir, &info, bytes, ERR_CORRUPT, "", "cut short, CRC and length right");
     info = s.info;
     info.cluster_id.lo++;
-    refused(dir, &info, bytes, ERR_WRONG_CLUSTER, "of cluster", "a foreign cluster");
+    refused(dir, &info, bytes, ERR_WRONG_CLUSTER, "belongs to cluster", "a foreign cluster");
     info = s.info;
     info.index++;
-    refused(dir, &info, bytes, ERR_CORRUPT, "another index or term", "another index");
+    refused(dir, &info, bytes, ERR_CORRUPT, "index or term differs", "another index");
     info = s.info;
     info.term++;
-    refused(dir, &info, bytes, ERR_CORRUPT, "another index or term", "another term");
+    refused(dir, &info, bytes, ERR_CORRUPT, "index or term differs", "another term");
     info = s.info;
     info.membership = make_membership(5, 77);
-    refused(dir, &info, bytes, ERR_CORRUPT, "another membership", "another membership");
+    refused(dir, &info, bytes, ERR_CORRUPT, "membership differs", "another membership");
     info = s.info;
     info.state_digest.lo++;
-    refused(dir, &info, bytes, ERR_CORRUPT, "another digest", "another digest");
+    refused(dir, &info, bytes, ERR_CORRUPT, "digest differs", "another digest");
     bytes[63]++; /* user_version */
     info = s.info;
     info.crc = crc32c(0, bytes, info.bytes);
@@ -457,11 +457,11 @@ static void test_inside(void)
          "sessions)",
          "session of client"},
         {"a row", "UPDATE kv SET version=version+1 WHERE key=(SELECT max(key) FROM kv)",
-         "do not agree with its digest"},
+         "do not match its stored digest"},
         {"a row less", "DELETE FROM kv WHERE key=(SELECT max(key) FROM kv)",
-         "do not agree with its digest"},
+         "do not match its stored digest"},
         {"meta", "UPDATE meta SET value=value+1 WHERE name='keys'", "row 'keys' of table meta"},
-        {"a table", "CREATE TABLE more(x)", "its tables are not those"},
+        {"a table", "CREATE TABLE more(x)", "its schema does not match"},
         {"free pages that are not", NULL, "reelist"},
     };
     struct sender s = {0};

@@ -202,8 +202,8 @@ static void test_format_before(void)
     must(sq_exec(db, "PRAGMA user_version=1", &err) == 0);
     sq_close(db);
     is_i64(kv_writer_open(dir, 1, NULL, &w, &err), ERR_CORRUPT, "a file of format 1 is refused");
-    ok(strstr(err.text, "kv.1.db: its format 1 is older than this program's 2"), "by name (%s)",
-       err.text);
+    ok(strstr(err.text, "kv.1.db: its format 1 is older than this program's format 2"),
+       "by name (%s)", err.text);
     data_dir_close(dir);
 }
 

@@ -90,19 +90,19 @@ static void test_lost_on_one(void)
         raft_index applied; /* by the other */
     } cases[] = {
         {"DELETE FROM kv WHERE version=(SELECT min(version) FROM kv)",
-         "is missing in the second, at 180", 170},
+         "is missing in the second (at index 180)", 170},
         {"UPDATE kv SET version=3 WHERE version=(SELECT min(version) FROM kv WHERE version>3)",
-         "is of entry 3 in the second, at 180", 170},
+         "is from entry 3 in the second (at index 180)", 170},
         {"INSERT INTO kv VALUES(x'616761696e', 3, 3, x'00')", "table kv: a row is missing in the",
          170},
         {"DELETE FROM kv WHERE version=(SELECT min(version) FROM kv)",
-         "is missing in the first, at 180", 190},
+         "is missing in the first (at index 180)", 190},
         {"DELETE FROM sessions WHERE used_index=(SELECT min(used_index) FROM sessions)",
-         "table sessions: a row is of entry", 170},
+         "table sessions: a row is from entry", 170},
         {"DELETE FROM sessions WHERE used_index=(SELECT min(used_index) FROM sessions)",
-         "table sessions: a row is missing in the first, at 180", 190},
+         "table sessions: a row is missing in the first (at index 180)", 190},
         {"DELETE FROM sessions WHERE used_index=(SELECT min(used_index) FROM sessions)",
-         "table sessions: a row is of entry", 180},
+         "table sessions: a row is from entry", 180},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct dir_plan other = plain;
@@ -133,9 +133,9 @@ static void test_sql(void)
         const char *file, *sql, *text;
     } cases[] = {
         {"raft.db", "DELETE FROM log WHERE idx=130",
-         "raft.db: table log, row 130: missing, the next one is 131"},
+         "raft.db: table log, row 130: missing; the next row is 131"},
         {"raft.db", "DELETE FROM log WHERE idx BETWEEN 101 AND 110",
-         "row 101: missing, the next one is 111"},
+         "row 101: missing; the next row is 111"},
         {"raft.db", "UPDATE log SET data=x'00' WHERE idx=140", "table log, row 140: entry 140"},
         {"raft.db", "UPDATE log SET term=term+1 WHERE idx=141", "table log, row 141: entry 141"},
         {"raft.db", "UPDATE log SET kind=9 WHERE idx=142", "kind 9"},
@@ -151,24 +151,26 @@ static void test_sql(void)
         {"raft.db", "UPDATE meta SET value=x'00' WHERE name='snapshot_membership'",
          "row 'snapshot_membership' of"},
         {"raft.db", "DELETE FROM meta WHERE name='kv_generation'", "row 'kv_generation' of"},
-        {"raft.db", "INSERT INTO meta VALUES('more', 1, 1)", "row 'more' of table meta is none"},
+        {"raft.db", "INSERT INTO meta VALUES('more', 1, 1)",
+         "row 'more' of table meta is not part"},
         {"raft.db", "PRAGMA user_version=2", "format 2 is newer"},
         {"raft.db", "PRAGMA application_id=7", "a database of another program"},
-        {"raft.db", "DROP TABLE log", "its tables are not those of format"},
+        {"raft.db", "DROP TABLE log", "its schema does not match format"},
         {"kv.1.db", "UPDATE kv SET value=x'00' WHERE version=(SELECT max(version) FROM kv)",
          "kv.1.db: the digest of the rows of table kv is"},
         {"kv.1.db", "UPDATE kv SET value=x'00' WHERE version=(SELECT max(version) FROM kv)",
-         ", which is its version, puts another key, value or timestamp"},
+         ", but that log entry puts a different key, value or timestamp"},
         {"kv.1.db", "UPDATE kv SET timestamp=5 WHERE version=(SELECT min(version) FROM kv)",
          "the digest of the rows of table kv is"},
         {"kv.1.db", "UPDATE kv SET version=181 WHERE version=(SELECT max(version) FROM kv)",
-         "version 181, applied up to 180"},
+         "version 181 is not between 1 and the applied index, 180"},
         {"kv.1.db", "UPDATE kv SET version=0 WHERE version=(SELECT max(version) FROM kv)",
-         "version 0, applied up to 180"},
+         "version 0 is not between 1 and the applied index, 180"},
         {"kv.1.db", "DELETE FROM kv WHERE version=(SELECT max(version) FROM kv)", "row 'keys' of"},
-        {"kv.1.db", "INSERT INTO kv VALUES('text', 3, 3, x'00')", "a value of another type"},
-        {"kv.1.db", "INSERT INTO kv VALUES(x'', 3, 3, x'00')", "of a length that cannot be"},
-        {"kv.1.db", "INSERT INTO kv VALUES(zeroblob(5000), 3, 3, x'00')", "of a length that"},
+        {"kv.1.db", "INSERT INTO kv VALUES('text', 3, 3, x'00')", "a column has the wrong type"},
+        {"kv.1.db", "INSERT INTO kv VALUES(x'', 3, 3, x'00')", "key or value is out of range"},
+        {"kv.1.db", "INSERT INTO kv VALUES(zeroblob(5000), 3, 3, x'00')",
+         "key or value is out of range"},
         {"kv.1.db", "UPDATE sessions SET seq=seq+1 WHERE client=(SELECT min(client) FROM sessions)",
          "the session of client 'client"},
         {"kv.1.db", "UPDATE meta SET value=9 WHERE name='applied_index'", "row 'applied_index' of"},
@@ -178,8 +180,9 @@ static void test_sql(void)
         {"kv.1.db", "DELETE FROM meta WHERE name='keys'", "row 'keys' of table meta is missing"},
         {"kv.1.db", "DELETE FROM meta WHERE name='cluster_id'", "row 'cluster_id' of table meta"},
         {"kv.1.db", "DELETE FROM meta WHERE name='membership'", "row 'membership' of table meta"},
-        {"kv.1.db", "INSERT INTO meta VALUES('more', 1, 1)", "row 'more' of table meta is none"},
-        {"kv.1.db", "CREATE TABLE more(x)", "its tables are not those of format"},
+        {"kv.1.db", "INSERT INTO meta VALUES('more', 1, 1)",
+         "row 'more' of table meta is not part"},
+        {"kv.1.db", "CREATE TABLE more(x)", "its schema does not match format"},
         {"snapshot.150.db", "UPDATE kv SET value=x'77' WHERE version=(SELECT max(version) FROM kv)",
          "snapshot.150.db: the digest of the rows"},
         {"snapshot.150.db", "DELETE FROM meta WHERE name='keys'", "snapshot.150.db: row 'keys'"},
@@ -212,26 +215,30 @@ static void test_stats(void)
         const char *text;
     } cases[] = {
         {"raft.db", "member_id", 0, "the member id is 0"},
-        {"raft.db", "kv_generation", 0, "the generation of the state is 0"},
-        {"raft.db", "kv_generation", 2, "kv.2.db: missing, and the log begins behind 100"},
+        {"raft.db", "kv_generation", 0, "the generation of the state file is 0"},
+        {"raft.db", "kv_generation", 2,
+         "kv.2.db: missing, and cannot be rebuilt because the log begins after entry 100"},
         {"raft.db", "term", 0, "in term 0"},
-        {"raft.db", "term", 4, "in term 4"}, /* entries have higher ones */
-        {"raft.db", "term", 1, "the current term is 1"},
+        {"raft.db", "term", 4, "the current term, 4"}, /* entries have higher ones */
+        {"raft.db", "term", 1, "the current term is only 1"},
         {"raft.db", "snapshot_index", 99, "table log, row 100: missing"},
-        {"raft.db", "snapshot_index", 0, "the log begins behind 0 of term"},
-        {"raft.db", "snapshot_index", 185, "the log in raft.db begins behind 185"},
-        {"raft.db", "snapshot_term", 0, "the log begins behind 100 of term 0"},
-        {"raft.db", "snapshot_term", 5, "behind term 5"},
-        {"raft.db", "snapshot_membership_index", 101, "members of entry 101"},
+        {"raft.db", "snapshot_index", 0, "it begins after entry 0 of term"},
+        {"raft.db", "snapshot_index", 185, "the log in raft.db begins after 185"},
+        {"raft.db", "snapshot_term", 0, "it begins after entry 100 of term 0"},
+        {"raft.db", "snapshot_term", 5, "that of the previous entry, 5"},
+        {"raft.db", "snapshot_membership_index", 101, "members from entry 101"},
         {"kv.1.db", "applied_index", 201, "the log in raft.db ends at 200"},
-        {"kv.1.db", "applied_index", 90, "what is between them is lost"},
-        {"kv.1.db", "applied_index", 0, "applied up to 0, of term"},
-        {"kv.1.db", "applied_term", 2, "applied up to entry 180 of term 2, in raft.db it is of 5"},
+        {"kv.1.db", "applied_index", 90, "the entries between them are lost"},
+        {"kv.1.db", "applied_index", 0, "the applied index is 0 and its term is"},
+        {"kv.1.db", "applied_term", 2,
+         "applied up to entry 180 of term 2, but in raft.db that entry has term 5"},
         {"kv.1.db", "cluster_time_ms", 5, "table sessions, client 'client"},
-        {"kv.1.db", "membership_index", 2, "meta: the membership of entry 2, in the log that of"},
-        {"kv.1.db", "membership_index", 190, "the membership of entry 190, applied up to 180"},
+        {"kv.1.db", "membership_index", 2,
+         "meta has the membership of entry 2, but by the log that of"},
+        {"kv.1.db", "membership_index", 190,
+         "comes from entry 190, which is after the applied index, 180"},
         {"kv.1.db", "keys", 3, "row 'keys' of table meta says 3"},
-        {"snapshot.150.db", "applied_index", 151, "snapshot.150.db: the state at 151"},
+        {"snapshot.150.db", "applied_index", 151, "snapshot.150.db: holds the state at index 151"},
         {"snapshot.150.db", "applied_term", 1,
          "snapshot.150.db: applied up to entry 150 of term 1"},
     };
@@ -250,18 +257,19 @@ static void test_stats(void)
                 "another digest");
     path = damaged_copy();
     verify_set_digest(path, "kv.1.db", "cluster_id", odd);
-    wrong_after(path, "kv.1.db: the state of cluster 00000000000000010000000000000002",
+    wrong_after(path, "kv.1.db: the file belongs to cluster 00000000000000010000000000000002",
                 "another cluster");
     path = damaged_copy();
     verify_set_digest(path, "raft.db", "cluster_id", none);
-    wrong_after(path, "there is a log, and meta names no cluster", "no cluster");
+    wrong_after(path, "the log is not empty, but table meta has no cluster id", "no cluster");
     path = verify_make_dir("cluster", &plain);
     verify_set_digest(path, "raft.db", "cluster_id", odd);
-    wrong_after(path, "the membership of entry 1 makes cluster", "not the cluster of entry 1");
+    wrong_after(path, "the membership in entry 1 gives cluster id", "not the cluster of entry 1");
     struct membership m = make_membership(2, 9);
     path = damaged_copy();
     verify_set_membership(path, "kv.1.db", "membership", &m);
-    wrong_after(path, "another membership than that of entry", "another membership");
+    wrong_after(path, "the membership in table meta differs from that of entry",
+                "another membership");
 }
 
 /* Entries that are whole, and cannot be. */
@@ -276,17 +284,21 @@ static void test_entries(void)
     path = damaged_copy();
     verify_set_entry(path, e);
     entry_unref(e);
-    wrong_after(path, "row 150: term 2 behind term 4", "a term that goes back");
+    wrong_after(path, "row 150: term 2 is not between that of the previous entry, 4",
+                "a term that goes back");
     e = make_noop(200, 50);
     path = damaged_copy();
     verify_set_entry(path, e);
     entry_unref(e);
-    wrong_after(path, "row 200: term 50 behind term 5, in term 7", "a term that has not begun");
+    wrong_after(
+        path,
+        "row 200: term 50 is not between that of the previous entry, 5, and the current term, 7",
+        "a term that has not begun");
     e = make_noop(1, 1);
     path = verify_make_dir("headless", &(struct dir_plan){.seed = SEED, .last = 2});
     verify_set_entry(path, e);
     entry_unref(e);
-    wrong_after(path, "the log begins without a membership", "no membership");
+    wrong_after(path, "but has no membership entry", "no membership");
     /* A put that another entry stands in the place of. */
     e = make_noop(179, 5);
     struct command c = make_put("fresh", "value");
@@ -295,7 +307,7 @@ static void test_entries(void)
     verify_set_entry(path, put);
     entry_unref(put);
     verify_sql(path, "kv.1.db", "DELETE FROM kv; INSERT INTO kv VALUES(x'41', 2, 5, x'42')");
-    wrong_after(path, "key 'A': entry 2, which is its version, puts nothing",
+    wrong_after(path, "key 'A': its version is 2, but that log entry puts nothing",
                 "a row whose entry puts nothing");
     entry_unref(e);
 }
@@ -319,7 +331,8 @@ static void test_removed(void)
     verify_set_entry(path, e);
     entry_unref(e);
     verify_set_u64(path, "raft.db", "removed", 4);
-    wrong_after(path, "removed by entry 4, whose membership has it", "removed, and there");
+    wrong_after(path, "entry 4 removed this member, but that entry still lists it",
+                "removed, and there");
 }
 
 /* ---- files ---- */
@@ -352,14 +365,14 @@ static void test_files(void)
     store_write_file(path, "kv.2.db", "left over", 9);
     find_data_of(path, &f);
     found_sound(&f, "a file of another generation");
-    has_str(found_text(&f), "kv.2.db: not the state in force", "is told of");
+    has_str(found_text(&f), "kv.2.db: not the current state file", "is told of");
     found_release(&f);
     path = verify_make_dir("young", &(struct dir_plan){.seed = SEED, .last = 5});
     snprintf(name, sizeof(name), "%s/kv.1.db", path);
     must(unlink(name) == 0);
     find_data_of(path, &f);
     found_sound(&f, "no state, and a log from 1 on");
-    has_str(found_text(&f), "missing: the next start makes it from the log", "is told of");
+    has_str(found_text(&f), "missing; the node rebuilds it from the log", "is told of");
     found_release(&f);
 }
 
@@ -381,7 +394,7 @@ static void test_wal(void)
     store_flip_bit(path, "raft.db-wal", (bytes - 1000) * 8);
     find_data_of(path, &f);
     is_u64(f.wrong + f.unknown, 0, "nor is a rotten bit in its last commit");
-    has_str(found_text(&f), "the next start turns it back", "but it is told of");
+    has_str(found_text(&f), "the node repairs it at its next start", "but it is told of");
     found_release(&f);
     path = damaged_copy();
     store_flip_bit(path, "kv.1.db-wal", (32 + 4120 + 1000) * 8);
@@ -409,16 +422,18 @@ static void test_pairs(void)
     struct dir_plan other = plain;
     other.other = 150;
     other.applied = 120;
-    pair_wrong(&plain, &other, "table log, row 150: two entries of the same term, 4",
+    pair_wrong(&plain, &other, "table log, row 150: the entries have the same term, 4",
                "logs that do not match");
     other.later = 1; /* from 150 on, until the terms are the same again */
     other.applied = 160;
-    pair_wrong(&plain, &other, "row 150: of term 4 and of term 5, and both have applied up to 160",
-               "applied entries that differ");
+    pair_wrong(
+        &plain, &other,
+        "row 150: the entries have terms 4 and 5, although both nodes have applied up to 160",
+        "applied entries that differ");
     other = cut;
     other.other = 100;
     other.later = 1;
-    pair_wrong(&plain, &other, "row 100: of term 3 and of term 4", "where a log begins");
+    pair_wrong(&plain, &other, "row 100: the entries have terms 3 and 4", "where a log begins");
 
     /* A row that one applied otherwise: its digest is that of its rows. */
     struct found f;
@@ -429,7 +444,7 @@ static void test_pairs(void)
     found_release(&f);
     verify_set_digest(paths[1], "kv.1.db", "digest", (struct digest){.hi = 4});
     find_data(paths, 2, &f);
-    found_wrong(&f, "both applied up to 180, with digests", "digests that differ");
+    found_wrong(&f, "both have applied up to 180, but their digests differ", "digests that differ");
     found_release(&f);
 
     /* Another cluster. */
@@ -442,7 +457,7 @@ static void test_pairs(void)
     verify_set_digest(far, "kv.1.db", "cluster_id", membership_cluster_id(&m));
     paths[1] = far;
     find_data(paths, 2, &f);
-    found_wrong(&f, "of two clusters, ", "two clusters");
+    found_wrong(&f, "belong to different clusters, ", "two clusters");
     found_release(&f);
 
     const char *twice[] = {paths[0], paths[0]};
@@ -458,7 +473,8 @@ static void test_snapshot_beside(void)
     struct dir_plan at = {.seed = SEED, .last = 180, .applied = 180, .snapshot = 180};
     const char *path = verify_make_dir("beside", &at);
     verify_set_digest(path, "snapshot.180.db", "digest", (struct digest){.hi = 4});
-    wrong_after(path, "both applied up to 180, with digests", "a snapshot of the same index");
+    wrong_after(path, "both have applied up to 180, but their digests differ",
+                "a snapshot of the same index");
 }
 
 /* ---- what cannot be looked at ---- */
@@ -544,7 +560,7 @@ static void test_disk(void)
     const char *path = damaged_copy();
     must(test_vfs_rules("raft.db write full", NULL) == 0);
     find_data_of(path, &f);
-    found_unknown(&f, "no room for a copy", "no room");
+    found_unknown(&f, "not enough disk space for a copy", "no room");
     found_release(&f);
     must(test_vfs_rules("kv write error after=1", NULL) == 0);
     find_data_of(path, &f);

@@ -55,8 +55,9 @@ static void test_newest(void)
     found_fact(&f, "nothing that was acknowledged is lost", "a majority is there");
     found_release(&f);
     find_recover(paths, 1, NULL, &f);
-    found_fact(&f, "a majority of the 3 voters. What they acknowledged after entry 90 is lost",
-               "one of three");
+    found_fact(
+        &f, "a majority of the 3 voters. Any writes that they acknowledged after entry 90 are lost",
+        "one of three");
     found_release(&f);
     char *after = verify_picture(paths[0]);
     is_str(after, before, "no file, name or time has changed");
@@ -101,7 +102,8 @@ static void test_damaged(void)
     verify_sql(paths[1], "raft.db", "UPDATE log SET data=x'00' WHERE idx=88");
     find_recover(paths, 2, to, &f);
     found_wrong(&f, "row 88", "a damaged log");
-    ok(strstr(found_text(&f), "is not written: see above") && access(to, F_OK) != 0,
+    ok(strstr(found_text(&f), "was not created because of the problems above") &&
+           access(to, F_OK) != 0,
        "nothing is written");
     found_release(&f);
     find_recover(paths, 1, to, &f);
@@ -126,7 +128,7 @@ static void test_amid_a_change(uint8_t third)
     verify_set_u64(path, "raft.db", "term", 100);
     entry_unref(e);
     find_recover(&path, 1, NULL, &f);
-    found_fact(&f, "after entry 90 is lost", "one side of a change may have gone on alone");
+    found_fact(&f, "after entry 90 are lost", "one side of a change may have gone on alone");
     found_release(&f);
 }
 
@@ -166,7 +168,7 @@ static void test_without_wal(void)
     snprintf(wal, sizeof(wal), "%s/raft.db-wal", paths[0]);
     unlink(wal);
     find_recover(paths, 2, NULL, &f);
-    found_fact(&f, "(its raft.db-wal)", "that member does not count");
+    found_fact(&f, "(only its raft.db-wal)", "that member does not count");
     has_str(found_text(&f), "loss: acknowledged writes may be missing", "the result says so");
     found_release(&f);
     find_recover(paths, 3, NULL, &f);

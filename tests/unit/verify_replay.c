@@ -29,26 +29,26 @@ static void test_whole(void)
         struct dir_plan plan;
     } cases[] = {
         {"from the first entry on",
-         "built anew from entry 1 on, beginning with nothing, to 180",
+         "rebuilt from entry 1, starting with an empty state, up to entry 180",
          {.seed = SEED, .last = 200, .applied = 180}},
         {"of a node that was killed",
-         "those up to 200 are in the log only",
+         "entries up to 200 are only in the log",
          {.seed = SEED, .last = 200, .applied = 180, .killed = true}},
         {"with a snapshot that is not needed",
-         "built anew from entry 1 on",
+         "rebuilt from entry 1,",
          {.seed = SEED, .last = 200, .applied = 180, .snapshot = 150}},
         {"from a snapshot on",
-         "built anew from entry 151 on, beginning with the snapshot at it, to 180",
+         "rebuilt from entry 151, starting with a snapshot, up to entry 180",
          {.seed = SEED, .last = 200, .applied = 180, .compacted = 100, .snapshot = 150}},
         {"from a snapshot on, killed",
-         "built anew from entry 101 on",
+         "rebuilt from entry 101,",
          {.seed = SEED,
           .last = 200,
           .applied = 180,
           .compacted = 100,
           .snapshot = 100,
           .killed = true}},
-        {"nothing applied", "built anew from entry 1 on", {.seed = SEED, .last = 10}},
+        {"nothing applied", "rebuilt from entry 1,", {.seed = SEED, .last = 10}},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct found f;
@@ -92,7 +92,7 @@ static void test_from(void)
     nothing.snapshot = 0;
     const char *path = verify_make_dir("nothing", &nothing);
     find_replay(path, NULL, &f);
-    found_unknown(&f, "the log begins behind entry 100, and of the state there or later",
+    found_unknown(&f, "the log begins after entry 100, and the only usable state at or after",
                   "nothing to begin with");
     found_release(&f);
 
@@ -100,20 +100,20 @@ static void test_from(void)
     snprintf(file, sizeof(file), "%s/kv.1.db", verify_make_dir("early", &early));
     find_replay(path, file, &f);
     found_sound(&f, "from an earlier kv.1.db");
-    has_str(found_text(&f), "built anew from entry 131 on", "what was done is told");
+    has_str(found_text(&f), "rebuilt from entry 131,", "what was done is told");
     found_release(&f);
 
     early.applied = early.last = 99;
     snprintf(file, sizeof(file), "%s/kv.1.db", verify_make_dir("early", &early));
     find_replay(path, file, &f);
-    found_unknown(&f, "the state to begin with is that at 99, the log begins behind 100",
+    found_unknown(&f, "too old: it is at index 99, but the log begins after 100",
                   "from too early a state");
     found_release(&f);
 
     early.applied = early.last = 181;
     snprintf(file, sizeof(file), "%s/kv.1.db", verify_make_dir("late", &early));
     find_replay(path, file, &f);
-    found_unknown(&f, "the state to begin with is that at 181, kv.1.db is that at 180",
+    found_unknown(&f, "too new: it is at index 181, but kv.1.db is at index 180",
                   "from too late a state");
     found_release(&f);
 
@@ -133,7 +133,7 @@ static void test_from(void)
     other.other = 3; /* another past */
     snprintf(file, sizeof(file), "%s/kv.1.db", verify_make_dir("other", &other));
     find_replay(path, file, &f);
-    found_wrong(&f, "by the log there is no such key", "from the state of another past");
+    found_wrong(&f, "replaying the log gives no such key", "from the state of another past");
     found_release(&f);
 }
 
@@ -145,16 +145,17 @@ static void test_differences(void)
         {"UPDATE kv SET value=x'00' WHERE key=(SELECT min(key) FROM kv)",
          "kv.1.db: table kv, key x'6b657900"},
         {"UPDATE kv SET value=x'00' WHERE key=(SELECT min(key) FROM kv)",
-         "another value, of 1 bytes, than the one of"},
+         "the value (1 bytes) differs from the value ("},
         {"UPDATE kv SET version=4 WHERE key=(SELECT max(key) FROM kv)",
-         "version 4, the log makes it"},
+         "the version is 4, but replaying the log gives"},
         {"UPDATE kv SET timestamp=4 WHERE key=(SELECT max(key) FROM kv)",
-         "timestamp 4, the log makes it 17000000"},
-        {"DELETE FROM kv WHERE key=(SELECT max(key) FROM kv)", "missing, entry "},
-        {"DELETE FROM kv", "rows differ in all"},
+         "the timestamp is 4, but replaying the log gives 17000000"},
+        {"DELETE FROM kv WHERE key=(SELECT max(key) FROM kv)", "missing, although entry "},
+        {"DELETE FROM kv", "rows differ in total"},
         {"INSERT INTO kv VALUES(x'41', 7, 7, x'42')",
-         "table kv, key 'A': version 7, by the log there is no such key"},
-        {"INSERT INTO kv VALUES(x'ffff', 7, 7, x'42')", "key x'ffff': version 7, by the log"},
+         "table kv, key 'A': exists with version 7, but replaying the log gives no such key"},
+        {"INSERT INTO kv VALUES(x'ffff', 7, 7, x'42')",
+         "key x'ffff': exists with version 7, but replaying the log"},
         {"DELETE FROM sessions WHERE client=(SELECT min(client) FROM sessions)",
          "table sessions, client 'client"},
         {"UPDATE sessions SET seq=seq+1", "wrong CRC"},
@@ -177,12 +178,13 @@ static void test_stats(void)
         uint64_t value;
         const char *text;
     } cases[] = {
-        {"kv.1.db", "applied_term", 2, "row 'applied_term' of table meta is 2, the log makes it 5"},
+        {"kv.1.db", "applied_term", 2,
+         "row 'applied_term' of table meta is 2, but replaying the log gives 5"},
         {"kv.1.db", "cluster_time_ms", 9, "row 'cluster_time_ms' of table meta is 9"},
         {"kv.1.db", "membership_index", 2, "row 'membership_index' of table meta is 2"},
         {"kv.1.db", "keys", 2, "row 'keys' of table meta is 2"},
         {"kv.1.db", "applied_index", 170, "table kv, key "}, /* later rows are there */
-        {"kv.1.db", "applied_index", 201, "applied up to 201, the log in raft.db ends at 200"},
+        {"kv.1.db", "applied_index", 201, "applied up to 201, but the log in raft.db ends at 200"},
         {"raft.db", "kv_generation", 2, "kv.2.db: missing or empty"},
         {"raft.db", "term", 2, "has term 3, expected 2 to 2"},
     };
@@ -199,18 +201,20 @@ static void test_stats(void)
     const char *path = damaged_copy();
     verify_set_membership(path, "kv.1.db", "membership", &m);
     find_replay(path, NULL, &f);
-    found_wrong(&f, "row 'membership' of table meta is not what the log makes it", "membership");
+    found_wrong(&f, "row 'membership' of table meta differs from the result of replaying the log",
+                "membership");
     found_release(&f);
     path = damaged_copy();
     verify_set_digest(path, "kv.1.db", "digest", (struct digest){.lo = 1});
     find_replay(path, NULL, &f);
-    found_wrong(&f, "row 'digest' of table meta is 00000000000000000000000000000001, the log makes",
+    found_wrong(&f, "row 'digest' of table meta is 00000000000000000000000000000001, but replaying",
                 "digest");
     found_release(&f);
     path = damaged_copy();
     verify_set_digest(path, "kv.1.db", "cluster_id", (struct digest){.lo = 1});
     find_replay(path, NULL, &f);
-    found_wrong(&f, "the state of cluster 00000000000000000000000000000001", "another cluster");
+    found_wrong(&f, "the file belongs to cluster 00000000000000000000000000000001",
+                "another cluster");
     found_release(&f);
 }
 
@@ -229,7 +233,7 @@ static void test_sessions(void)
              from);
     verify_sql(path, "kv.1.db", sql);
     find_replay(path, NULL, &f);
-    found_wrong(&f, "not what the log makes it", "a session of another past");
+    found_wrong(&f, "differs from the result of replaying the log", "a session of another past");
     found_release(&f);
 }
 
@@ -256,7 +260,7 @@ static void test_log(void)
     verify_set_entry(path, e);
     entry_unref(e);
     find_replay(path, NULL, &f);
-    found_wrong(&f, "key 'fresh': missing, entry 77 puts it", "another entry");
+    found_wrong(&f, "key 'fresh': missing, although entry 77 puts it", "another entry");
     found_release(&f);
     path = damaged_copy();
     store_cut_file(path, "raft.db", 0);
@@ -282,7 +286,7 @@ static void test_refused(void)
 #ifdef RAFTKV_TEST_VFS
     must(test_vfs_rules("raft.db write full", NULL) == 0);
     find_replay(path, NULL, &f);
-    found_unknown(&f, "no room for a copy", "no room");
+    found_unknown(&f, "not enough disk space for a copy", "no room");
     found_release(&f);
     must(test_vfs_rules("kv.1.db write error after=1", NULL) == 0);
     find_replay(path, NULL, &f);

@@ -215,14 +215,14 @@ static void test_who(void)
     two_nodes(NODE("0000000000000001", "n1"), STATUS(CLUSTER), NODE("0000000000000001", "n1"),
               STATUS(CLUSTER), LONG_MS, &h, &err, &code);
     is_i64(code, ERR_USAGE, "one node twice");
-    has_str(err.text, "are one node, n1", "is named");
+    has_str(err.text, "are the same node, n1", "is named");
     buf_release(&h.text);
     two_nodes(NODE("0000000000000001", "n1"), STATUS(CLUSTER), NODE("0000000000000002", "n2"),
               STATUS("\"00000000000000000000000000000078\""), LONG_MS, &h, &err, &code);
     is_i64(code, 0, "nodes of two clusters");
     is_u64(h.wrong, 1, "are wrong");
     has_str((const char *)h.text.data,
-            "of two clusters, 00000000000000000000000000000077 and "
+            "belong to different clusters, 00000000000000000000000000000077 and "
             "00000000000000000000000000000078",
             "and told to be");
     buf_release(&h.text);
