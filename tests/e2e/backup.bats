@@ -203,7 +203,7 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
     three_pieces
     run -0 python3 -c 'import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) != 0)' \
         "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup b.db </dev/null
-    assert_output --regexp $'fetching: 0 of 3 MiB.*proving: 3 of 3 MiB\r\e\\[Kb.db: 23 keys'
+    assert_output --regexp $'fetching: 0 of 3 MiB.*verifying: 3 of 3 MiB\r\e\\[Kb.db: 23 keys'
     run -0 --separate-stderr ctl backup b.db
     assert_equal "$stderr" ''
 }
@@ -284,7 +284,7 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
     restart_node node1
     wait_ready
     run -0 ctl backup b.db
-    assert_output --regexp 'what node1 .* sent: .*rows do not agree with its digest.*from node2'
+    assert_output --regexp 'sent by node1 .* is invalid: .*rows do not match its stored digest.*from node2'
     ctl put k again # now its digest differs, too
     run -0 ctl backup b.db
     assert_output --partial 'from node2, the same on 2 of 3'
@@ -299,7 +299,7 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
     between 'replace:("value".")[0-9a-f]{8}:\g<1>01234567' node1
     ctl backup b.db
     run backup_from "$via" none.db
-    assert_output --partial 'is not that of the majority'
+    assert_output --partial 'differs from that of the majority'
     assert_failure 70
     assert_equal "$(ls)" b.db
 }
@@ -311,7 +311,7 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
     NODE_PROGRAM=$old/raftkv-node start_cluster 3
     put_many node1 k 1 20
     run -4 ctl backup b.db
-    assert_output --partial 'its release is an older one'
+    assert_output --partial 'runs an earlier release, which cannot make backups'
     stop_node node3
     sed -zi "1s|.*|$RAFTKV_BIN/raftkv-node|" "$(node_dir node3)/command"
     restart_node node3
@@ -379,7 +379,7 @@ CASES
         [ "$i" -ne 3 ] || printf x | dd of="${made[2]}" bs=1 seek=5000 conv=notrunc status=none
         made+=("$(ctl -o json backup --keep 2 . 2>../said | jq -r .file)")
     done
-    grep -F "not counted, and left there: ${made[2]}" ../said
+    grep -F "neither counted nor deleted: ${made[2]}" ../said
     assert_equal "$(ls ./*)" "$(printf '%s\n' ./notes.db "$foreign" "${made[@]:1}" | sort)"
     # The clock was wrong once: the one that was just made stays all the same.
     mv "${made[3]}" "${made[3]/raftkv-2/raftkv-3}"
@@ -477,7 +477,8 @@ CASES
     mv next.db b.db
     kill -CONT "$(awk 'NR == 1 { print $1 }' ../calls)"
     wait "$restore" || status=$?
-    assert_equal "$status $(<../said)" '70 raftkv-node: restore: b.db: it has changed while it was read'
+    assert_equal "$status $(<../said)" \
+        '70 raftkv-node: restore: b.db: the file changed while it was being read; try again'
 }
 
 @test "restore: a directory that is refused keeps its WAL, also beside an empty raft.db" {
@@ -498,12 +499,12 @@ CASES
     start_node other
     wait_ready
     run ! check recover "$(data_dir_of other)"
-    assert_output --partial 'once every directory can be read'
+    assert_output --partial 'is the newest: a directory could not be read'
     run ! check recover "$(data_dir_of node1)" "$(data_dir_of other)"
-    assert_output --partial 'once every directory can be read'
+    assert_output --partial 'is the newest: a directory could not be read'
     stop_node other
     run ! check recover "$(data_dir_of node1)" "$(data_dir_of other)"
-    assert_output --partial 'once all directories are of one cluster'
+    assert_output --partial 'is the newest: the directories belong to different clusters'
 }
 
 @test "check run: backups are taken under faults, and restore to what was committed" {
@@ -546,7 +547,8 @@ killed_at_every_step() { # LEAST JUDGE COMMAND…
 
 # There is a whole member, or none, and then the command makes one.
 member_or_none() {
-    "${command[@]}" >../said 2>&1 || grep -q 'data of a restored node already' ../said || fail_with "$(<../said)"
+    "${command[@]}" >../said 2>&1 || grep -q 'already holds the data of a restored node' ../said ||
+        fail_with "$(<../said)"
     check data new >../said || fail_with "$(<../said)"
     assert_equal "$(rows new/kv.2.db)" "$wanted"
     rm -r new

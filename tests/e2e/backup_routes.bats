@@ -78,7 +78,7 @@ balancer() { start_proxy balancer.py "$1" "$(port_of node1)" "$(port_of node2)" 
     restart_node node1
     wait_ready
     run -0 backup_from "$via" b.db
-    assert_output --regexp 'what node1 .* sent: .*from node[23]'
+    assert_output --regexp 'sent by node1 .* is invalid: .*from node[23]'
     assert_equal "$(rows b.db)" "$(rows direct.db)"
 }
 

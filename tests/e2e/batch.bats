@@ -281,6 +281,7 @@ dur='dur=[0-9]+\.[0-9]{3}'
     "$RAFTKV_TEST_TOOLS/kv-sql" "$dir/kv.1.db" "UPDATE kv SET value=x'31' WHERE key=x'6c6f6f6b65642d62'" # looked-b
     run "$RAFTKV_BIN/raftkv-check" data "$dir"
     assert_failure 9
-    assert_output --regexp "key 'looked-b': entry [0-9]+, which is its version, puts another key, value or timestamp"
+    assert_output --regexp \
+        "key 'looked-b': its version is [0-9]+, but that log entry puts a different key, value or timestamp"
     refute_output --partial looked-a
 }

@@ -82,7 +82,7 @@ one_stopped() {
     for dir in $(data_dirs); do
         run check replay "$dir"
         assert_success
-        assert_line --regexp "^$dir/kv\.1\.db: built anew from entry 1 on"
+        assert_line --regexp "^$dir/kv\.1\.db: rebuilt from entry 1,"
     done
     for dir in $(data_dirs); do
         picture "$dir"
@@ -112,7 +112,7 @@ one_stopped() {
     # Of what came before the log there is nothing but the state itself.
     run check replay "$(data_dir_of "$lag")"
     assert_failure 10
-    assert_line --partial 'nothing to begin with (see --from)'
+    assert_line --partial 'name a starting state with --from'
     nothing_left
 }
 
@@ -129,14 +129,15 @@ one_stopped() {
     kill_all
     ahead=$(data_dir_of "$ahead") behind=$(data_dir_of "$behind")
     run -0 check data "$behind" "$ahead"
-    refute_output --partial 'not replayed'
+    refute_output --partial 'could not be checked by replay'
     "$RAFTKV_TEST_TOOLS/kv-sql" "$ahead/kv.1.db" "DELETE FROM kv WHERE key = CAST('lost' AS BLOB); DELETE FROM sessions"
     run -9 check data "$behind" "$ahead"
     for table in "kv, key 'lost'" sessions; do
-        assert_line --regexp "^WRONG: $ahead/kv\.1\.db: table $table.*missing.*unless $behind is wrong"
+        assert_line --regexp \
+            "^WRONG: $ahead/kv\.1\.db: table $table.*missing.*the state of $behind, which may be the wrong one"
     done
     run -9 check recover "$behind" "$ahead"
-    assert_output --partial "unless $behind is wrong"
+    assert_output --partial "the state of $behind, which may be the wrong one"
     nothing_left
 }
 
@@ -171,7 +172,7 @@ one_stopped() {
     [ "$(sqlite3 "$dir/kv.1.db" 'SELECT count(*) FROM kv')" -eq 40 ]
     for command in data replay recover; do
         run -0 check "$command" "$dir"
-        refute_output --partial 'not replayed'
+        refute_output --partial 'could not be checked by replay'
     done
 }
 
@@ -191,7 +192,7 @@ one_stopped() {
     stop_node node1
     run check replay --from "$BATS_TEST_TMPDIR/kv.1.db" "$dir"
     assert_success
-    assert_line --regexp 'built anew from entry 15[0-9] on, beginning with the snapshot at it'
+    assert_line --regexp 'rebuilt from entry 15[0-9], starting with a snapshot'
     run check replay --from "$BATS_TEST_TMPDIR/none.db" "$dir"
     assert_failure 2
     assert_output --partial 'none.db: there is no such file'
@@ -204,13 +205,13 @@ one_stopped() {
     "$RAFTKV_TEST_TOOLS/kv-sql" "$dir/kv.1.db" "UPDATE kv SET value=x'58' WHERE key=x'6b303030303233'" # k000023
     run check data "$dir"
     assert_failure 9
-    assert_line --regexp "^WRONG: $dir/kv\.1\.db: table kv, key 'k000023': entry [0-9]+, which is its version, puts another key, value or timestamp$"
-    assert_line --regexp "^WRONG: $dir/kv\.1\.db: the digest of the rows of table kv is [0-9a-f]{32}, row 'digest' of table meta says [0-9a-f]{32}$"
+    assert_line --regexp "^WRONG: $dir/kv\.1\.db: table kv, key 'k000023': its version is [0-9]+, but that log entry puts a different key, value or timestamp$"
+    assert_line --regexp "^WRONG: $dir/kv\.1\.db: the digest of the rows of table kv is [0-9a-f]{32}, but row 'digest' of table meta says [0-9a-f]{32}$"
     run check replay "$dir"
     assert_failure 9
-    assert_line --regexp "^WRONG: $dir/kv\.1\.db: table kv, key 'k000023': another value, of 1 bytes, than the one of 8 bytes that entry [0-9]+ put$"
-    for what in "DELETE FROM kv WHERE key=x'6b303030303233'|key 'k000023': missing, entry" \
-        "INSERT INTO kv VALUES(x'6e6577', 3, 3, x'31')|key 'new': version 3, by the log there is no such key"; do
+    assert_line --regexp "^WRONG: $dir/kv\.1\.db: table kv, key 'k000023': the value \(1 bytes\) differs from the value \(8 bytes\) that entry [0-9]+ put$"
+    for what in "DELETE FROM kv WHERE key=x'6b303030303233'|key 'k000023': missing, although entry" \
+        "INSERT INTO kv VALUES(x'6e6577', 3, 3, x'31')|key 'new': exists with version 3, but replaying the log gives no such key"; do
         "$RAFTKV_TEST_TOOLS/kv-sql" "$dir/kv.1.db" "${what%%|*}"
         run check replay "$dir"
         assert_failure 9
@@ -227,7 +228,7 @@ one_stopped() {
     run check data "$dir"
     assert_failure 9
     assert_line --regexp "^WRONG: $dir/raft\.db: table log, row 20: entry 20: checksum"
-    assert_line "WRONG: $dir/raft.db: table log, row 30: missing, the next one is 31"
+    assert_line "WRONG: $dir/raft.db: table log, row 30: missing; the next row is 31"
     run check replay "$dir"
     assert_failure 9
     run check data "$BATS_TEST_TMPDIR/other" "$BATS_TEST_TMPDIR/other"
@@ -244,7 +245,7 @@ one_stopped() {
     for command in data replay; do
         run check $command "$dir"
         assert_failure 10
-        assert_line "unknown: $dir: process $pid is using this data directory; stop it, or look at a copy"
+        assert_line "unknown: $dir: process $pid is using this data directory; stop it, or check a copy of the directory"
     done
     put node1 a 1
     nothing_left
@@ -303,7 +304,7 @@ one_stopped() {
     for command in data replay; do
         run "$RAFTKV_TEST_BIN/raftkv-check" "$command" "$dir"
         assert_failure 10
-        assert_output --partial "no room for a copy of $dir: it takes "
+        assert_output --partial "not enough disk space for a copy of $dir: "
     done
     nothing_left
 }

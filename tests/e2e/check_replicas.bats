@@ -87,7 +87,7 @@ hex() {
     assert_success
     run replicas --rows
     assert_failure 9
-    assert_line --regexp "^WRONG: key 'k001100': node[1-3] has version [0-9]+ of [0-9]+ bytes at [0-9]+, node[1-3] has version [0-9]+ of [0-9]+ bytes at [0-9]+: other values$"
+    assert_line --regexp "^WRONG: key 'k001100': node[1-3] has version [0-9]+ \([0-9]+ bytes\) at index [0-9]+, node[1-3] has version [0-9]+ \([0-9]+ bytes\) at index [0-9]+: the values differ$"
     assert_output --partial "$name has version"
     refute_output --partial "k000007"
     altered "$name" "DELETE FROM kv WHERE key IN (x'$(hex k000007)', x'$(hex k000012)')"
@@ -95,7 +95,7 @@ hex() {
     assert_failure 9
     assert_output --partial "key 'k000007': "
     assert_output --partial "key 'k000012': "
-    assert_output --partial "$name has none at"
+    assert_output --partial "$name does not have it at index"
 }
 
 # One atomic write for each thousand.
@@ -132,7 +132,7 @@ scans_of() { # NODE: those that it was asked for
     assert_failure 9
     # Of it and one node, or two, if the others are compared with it.
     assert_equal "$(grep -o "^WRONG: key '[^']*'" <<<"$output" | sort -u)" "WRONG: key 'k021234'"
-    assert_line --regexp ": 30000 keys compared, 1 differ, 0 changed each time$"
+    assert_line --regexp ": 30000 keys compared, 1 differ, 0 changed too often to be compared$"
     [ $(($(scans_of "$name") - before)) -lt 40 ]
 }
 
@@ -150,7 +150,7 @@ scans_of() { # NODE: those that it was asked for
     altered "$name" "UPDATE kv SET value=x'58' WHERE key=x'$(hex "${long}290")'"
     run replicas --rows
     assert_failure 9
-    assert_line --regexp ": 200 keys compared, 1 differ, 0 changed each time$"
+    assert_line --regexp ": 200 keys compared, 1 differ, 0 changed too often to be compared$"
 }
 
 @test "replicas: digests that differ are told, and the keys, of two nodes that nobody fences" {
@@ -165,7 +165,7 @@ scans_of() { # NODE: those that it was asked for
     put "$(leader)" k000020 new # what it takes out of its digest now is another row than was put in
     run replicas
     assert_failure 9
-    assert_line --regexp "^WRONG: http://[^ ]+, node2: digest at [0-9]+ is [0-9a-f]{32}, that of http://[^ ]+, node1, is [0-9a-f]{32}$"
+    assert_line --regexp "^WRONG: http://[^ ]+, node2: digest at [0-9]+ is [0-9a-f]{32}, but that of http://[^ ]+ \(node1\) is [0-9a-f]{32}$"
     assert_output --partial "key 'k000030': "
     refute_output --partial "key 'k000020': "
     # And offline.
@@ -212,7 +212,7 @@ scans_of() { # NODE: those that it was asked for
     put "$(leader)" k000005 new
     run replicas
     assert_failure 9
-    assert_output --partial 'what differs is the digest it keeps'
+    assert_output --partial 'only its stored digest differs'
 }
 
 @test "replicas: a node that is dead, stopped, or not asked for" {
@@ -222,7 +222,7 @@ scans_of() { # NODE: those that it was asked for
     dead=$(followers | tail -n 1)
     run check replicas --endpoints "$(url_of node1),$(url_of node2)"
     assert_success
-    assert_line "note: $(url_of node3), member node3, is none of the endpoints: not looked at"
+    assert_line "note: $(url_of node3) (member node3) is not among the endpoints, so it was not checked"
     pause_node "$dead"
     run replicas --timeout 2s
     resume_node "$dead"
@@ -256,8 +256,8 @@ scans_of() { # NODE: those that it was asked for
 |--endpoints URL,URL,… is missing
 --endpoints ftp://a,http://b:1|ftp://a
 --endpoints http://a:1,,http://b:1|empty endpoint
---endpoints $(url_of node1)|nothing to compare it with
---endpoints $(url_of node1),http://localhost:$(port_of node1)|are one node, node1
+--endpoints $(url_of node1)|name at least two nodes to compare
+--endpoints $(url_of node1),http://localhost:$(port_of node1)|are the same node, node1
 --timeout 0|timeout
 --timeout 5|timeout
 --frob|--frob
@@ -265,5 +265,5 @@ x|too many arguments
 END
     RAFTKV_ENDPOINTS=$(url_of node1),$(url_of node1) run check replicas
     assert_failure 2
-    assert_output --partial 'are one node'
+    assert_output --partial 'are the same node'
 }

@@ -174,7 +174,7 @@ END
     wait_ready node1 node2
     run check run --endpoints "$(endpoints)" --time 2s --seed 3 --report report
     assert_failure 9
-    assert_line --regexp '^result +VIOLATED: the replicas differ: .* of two clusters'
+    assert_line --regexp '^result +VIOLATED: the replicas differ: .* belong to different clusters'
     run ! grep -q 'history --html' report/report.html
     run check history report/history.jsonl
     assert_success

@@ -130,7 +130,7 @@ look() { # a SELECT that goes through all, on each database
     assert_failure 70
     run tail -n 1 "$(log_of node1)"
     assert_output --partial "$dir/kv.1.db: page 1 is damaged"
-    assert_output --partial 'its rows do not agree with its digest'
+    assert_output --partial 'its rows do not match its stored digest'
     assert_output --partial 'replace this member'
 }
 
@@ -168,7 +168,7 @@ refuses_to_start() { # TEXT
     assert_output --regexp 'log from 1 to 5[0-9]'
     cp "$disk/raft.db-wal" "$BATS_TEST_TMPDIR/whole"
     perl -e 'open my $f, "+<", shift or die; seek $f, 4500, 0; print $f "\xff\x00\xff"' "$disk/raft.db-wal"
-    refuses_to_start 'committed ones stand behind it'
+    refuses_to_start 'committed frames follow it'
     cp "$BATS_TEST_TMPDIR/whole" "$disk/raft.db-wal"
     restart_node node1
     wait_ready

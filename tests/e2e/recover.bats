@@ -46,7 +46,7 @@ check() { run "$RAFTKV_BIN/raftkv-check" "$@"; }
         assert_regex "${lines[-1]}" '^result: (acknowledged writes may be missing|something is wrong)'
     done
     check recover brought
-    assert_output --partial 'missing: node1 (its raft.db-wal), the only voter.'
+    assert_output --partial 'missing: node1 (only its raft.db-wal), the only voter.'
     : >brought/raft.db-wal # as sqlite3 -readonly leaves it
     check recover brought
     assert_line --partial 'note: brought/raft.db-wal: empty'

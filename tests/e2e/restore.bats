@@ -137,6 +137,6 @@ write_in_session() { # NODE SEQ
     before=$(cat "$(data_dir_of node1)"/* | sha256sum)
     restore --data-dir "$(data_dir_of node1)" "$backup"
     assert_failure 2
-    assert_output --partial "there is the data of node 'node1' already"
+    assert_output --partial "already holds the data of node 'node1'"
     [ "$(cat "$(data_dir_of node1)"/* | sha256sum)" = "$before" ]
 }

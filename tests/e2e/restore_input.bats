@@ -53,7 +53,7 @@ sys.stdout.buffer.write(page)' "$@"
 @test "restore: an unfinished one is repeated, but not at the cost of a user's file" {
     with_backup
     run -70 restore new - < <(head -c 9000 b.db)
-    assert_output --partial 'standard input: 9000 bytes, expected'
+    assert_output --partial 'standard input: the file has 9000 bytes, expected'
     cp b.db new/snapshot.5.db
     run -2 restore new b.db
     mv new/snapshot.5.db new/kv.1.db
@@ -139,7 +139,7 @@ CASES
     done
     sqlite3 vacuumed.db "UPDATE kv SET value = x'58'" '.backup changed.db'
     run -9 check backup changed.db
-    assert_output --partial 'rows do not agree with its digest'
+    assert_output --partial 'rows do not match its stored digest'
     run -70 restore new changed.db
 }
 

@@ -157,7 +157,7 @@ paste_manual() { # ENTRY N WORD=TEXT…
     run paste_manual 'no leader' 1 DIR="$(data_dir_of "$left")"
     assert_success
     assert_output --partial "the newest is $(data_dir_of "$left")"
-    assert_output --partial 'a majority of the 3 voters. What they acknowledged after entry'
+    assert_output --partial 'a majority of the 3 voters. Any writes that they acknowledged after entry'
     prepare_node again
     paste_manual 'no leader' 2 DIR="$(data_dir_of "$left")" NEWDIR="$(data_dir_of again)" NEW=again URL="$(url_of again)"
     wait_ready again
