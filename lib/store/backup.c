@@ -1,4 +1,4 @@
-/* Reading and proving a backup; see backup.h. */
+/* Reading and verifying a backup; see backup.h. */
 #include "lib/store/backup.h"
 
 #include <errno.h>
@@ -26,8 +26,9 @@ static int header_read(const char *path, struct backup_header *out, struct err *
     return code ? code : backup_header_read(path, page, len, out, err);
 }
 
-/* A file in WAL mode belongs to a node that runs or was killed, and may lack its newest rows. A copy
- * made by SQLite inherits the mode, but has those rows, unless it has a WAL of its own by now. */
+/* A file in WAL mode belongs to a running or killed node, and may lack its newest rows. A copy
+ * made by SQLite inherits the mode but has those rows, so it is accepted unless it has acquired
+ * a WAL of its own. */
 static int refuse_wal(const char *path, const struct backup_header *header, struct err *err)
 {
     char wal[PATH_MAX + sizeof("-wal")];
@@ -36,8 +37,8 @@ static int refuse_wal(const char *path, const struct backup_header *header, stru
     if (!header->wal_mode || (header->sqlite_copy && (stat(wal, &st) != 0 || st.st_size == 0)))
         return 0;
     return err_set(err, ERR_CORRUPT,
-                   "%s: not a backup, but a database with a WAL; raftkv-check recover reads "
-                   "whole data directories",
+                   "%s: not a backup, but a database with a WAL; to recover from a node's data "
+                   "directory, use raftkv-check recover",
                    path);
 }
 
@@ -51,10 +52,10 @@ static int file_open(const char *path, struct backup_facts *out, sqlite3 **db, s
         return err_errno(err, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, errno, "%s: cannot open",
                          path);
     if (!S_ISREG(st.st_mode))
-        return err_set(err, ERR_CORRUPT, "%s: not a file", path);
+        return err_set(err, ERR_CORRUPT, "%s: not a regular file", path);
     int code = sq_format_probe(path, &kv_format, &empty, err);
     if (code == 0 && empty)
-        code = err_set(err, ERR_CORRUPT, "%s: an empty file", path);
+        code = err_set(err, ERR_CORRUPT, "%s: the file is empty", path);
     if (code == 0)
         code = header_read(path, &header, err);
     if (code == 0)
@@ -64,8 +65,8 @@ static int file_open(const char *path, struct backup_facts *out, sqlite3 **db, s
     out->bytes = (uint64_t)st.st_size;
     out->sqlite_copy = header.sqlite_copy;
     if (out->bytes != header.bytes)
-        return err_set(err, ERR_CORRUPT, "%s: %" PRIu64 " bytes, expected %" PRIu64, path,
-                       out->bytes, header.bytes);
+        return err_set(err, ERR_CORRUPT, "%s: the file has %" PRIu64 " bytes, expected %" PRIu64,
+                       path, out->bytes, header.bytes);
     return header.sqlite_copy ? sq_open_unsummed(path, db, err) : sq_open_immutable(path, db, err);
 }
 
@@ -73,7 +74,8 @@ static int facts_take(const char *path, const struct kv_head *head, struct backu
                       struct err *err)
 {
     if (head->applied == 0 || digest_equal(head->cluster_id, (struct digest){0}))
-        return err_set(err, ERR_CORRUPT, "%s: the state of no cluster", path);
+        return err_set(err, ERR_CORRUPT,
+                       "%s: not a usable backup: it has no cluster id or no applied entries", path);
     out->cluster_id = head->cluster_id;
     out->index = head->applied;
     out->term = head->applied_term;
@@ -95,7 +97,7 @@ static int head_read(sqlite3 *db, struct kv_head *head, struct err *err)
     return code;
 }
 
-/* This also covers pages that SQLite has no use for. */
+/* Checks every page's checksum, including those of free pages, which SQLite never reads. */
 static int pages_prove(sqlite3 *db, const char *path, struct err *err)
 {
     uint64_t wrong = 0;
@@ -131,9 +133,10 @@ int backup_prove(const char *path, struct backup_facts *out, struct err *err)
     return look(path, true, out, err);
 }
 
-/* ---- where none may stand ---- */
+/* ---- names that a backup must not have ---- */
 
-/* ERR_USAGE if it is there. A path that leads nowhere is named by whoever opens it. */
+/* Returns ERR_USAGE if the file named by the first `len` bytes of `path`, followed by `end`,
+ * exists. An invalid path is not reported here, but by the code that opens it. */
 static int refuse_beside(const char *path, size_t len, const char *end, const char *why,
                          struct err *err)
 {
@@ -148,14 +151,17 @@ static int refuse_beside(const char *path, size_t len, const char *end, const ch
     return err_errno(err, ERR_IO, errno, "%s: cannot stat", other);
 }
 
-/* Contents do not tell: the state of a stopped node is a backup, too. */
+/* The decision is made by name, because the state file of a stopped node is itself a valid
+ * backup. */
 int backup_refuse_name(const char *path, struct err *err)
 {
     const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
     int code = 0;
     if (data_dir_name_is_reserved(name))
-        code =
-            refuse_beside(path, (size_t)(name - path), "raft.db", "belongs to a node's data", err);
+        code = refuse_beside(path, (size_t)(name - path), "raft.db",
+                             "a node uses this name in its data directory", err);
     return code ? code
-                : refuse_beside(path, strlen(path), "-wal", "a database's WAL is beside it", err);
+                : refuse_beside(path, strlen(path), "-wal",
+                                "a -wal file exists for this name, so it belongs to a database",
+                                err);
 }

@@ -1,8 +1,9 @@
 /*
- * The first page of a backup: how long the file is, and whether SQLite has copied it.
+ * Parses the first page of a backup, which gives the file's length and shows whether the file is
+ * a copy made by SQLite.
  *
- * A copy made by SQLite (.backup, VACUUM INTO) has a new header, so the checksum of its first page
- * is wrong. Such a copy must be accepted, but a backup with a damaged first page must not.
+ * A copy made by SQLite (.backup, VACUUM INTO) has a new header, so the checksum of its first
+ * page is wrong. Such a copy must be accepted, but a backup with a damaged first page must not.
  * The fields are described in https://www.sqlite.org/fileformat2.html#the_database_header
  */
 #include <inttypes.h>
@@ -18,7 +19,7 @@ enum {
     AT_SCHEMA_COOKIE = 40,
     AT_VALID_FOR = 92,
     AT_CELLS_START = 105, /* two bytes: where the schema's rows begin, after the unused space */
-    HEADERS_BYTES = 114,  /* of the file and of the page, and the pointers to those three rows */
+    HEADERS_BYTES = 114,  /* file header, page header and pointers to the three schema rows */
     WRITE_VERSION_WAL = 2,
 };
 
@@ -81,7 +82,7 @@ int backup_header_read(const char *name, const uint8_t page[PAGE_BYTES], size_t 
     if (len < sizeof(magic) || memcmp(page, magic, sizeof(magic)) != 0)
         return err_set(err, ERR_CORRUPT, "%s: not a database", name);
     if (len < PAGE_BYTES)
-        return err_set(err, ERR_CORRUPT, "%s: it ends within its first page", name);
+        return err_set(err, ERR_CORRUPT, "%s: the file is truncated within its first page", name);
     *out = (struct backup_header){.bytes = (uint64_t)field(page, AT_PAGE_COUNT) * PAGE_BYTES,
                                   .wal_mode = page[AT_WRITE_VERSION] == WRITE_VERSION_WAL,
                                   .sqlite_copy = !page_sum_is_right(page, 1)};

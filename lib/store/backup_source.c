@@ -1,4 +1,7 @@
-/* The file of a state that serves, held still; see backup.h. */
+/*
+ * Serves a running node's state file as a backup, while a read transaction keeps the file
+ * unchanged; see backup.h.
+ */
 #include <inttypes.h>
 #include <string.h>
 
@@ -22,7 +25,7 @@ int backup_source_open(struct data_dir *dir, uint64_t generation, struct kv_writ
     *index = 0;
     int code = kv_writer_checkpoint(w, index, err);
     if (code == 0 && *index == 0)
-        code = err_set(err, ERR_AGAIN, "a reader keeps the last flush out of the file");
+        code = err_set(err, ERR_AGAIN, "a reader is blocking the checkpoint of the last flush");
     if (code == 0)
         code = kv_file_view(dir, generation, &db, err);
     if (code == 0)
@@ -49,7 +52,7 @@ int backup_source_read(struct backup_source *s, uint64_t offset, uint8_t *out, s
     if (code || offset >= PAGE_BYTES)
         return code;
     code = page_sum_read_raw(s->db, 0, first, sizeof(first), err);
-    if (code == 0 && page_sum_is_right(first, 1)) { /* else it must stay wrong */
+    if (code == 0 && page_sum_is_right(first, 1)) { /* a bad checksum must stay bad */
         kv_page_without_wal(first);
         memcpy(out, first + offset, len < PAGE_BYTES - offset ? len : PAGE_BYTES - offset);
     }

@@ -114,7 +114,7 @@ static char *concatenate(const char *first, const char *second)
     return both;
 }
 
-/* An error in the path itself is the user's to correct. */
+/* A mistake in the path itself is reported as a usage error. */
 static int fail_path(const char *path, const char *what, struct err *err)
 {
     bool mistyped = errno == ENOENT || errno == ENOTDIR || errno == ELOOP || errno == ENAMETOOLONG;
@@ -148,7 +148,7 @@ static bool is_descriptor(const char *link)
            st.st_dev == proc.st_dev;
 }
 
-/* Replaces *path by the target of that link. Returns false, with errno set, if it cannot be read. */
+/* Replaces *path by the link's target. Returns false, with errno set, if it cannot be read. */
 static bool follow_link(char **path)
 {
     char target[PATH_MAX], *link = *path, *slash = strrchr(link, '/');
@@ -173,8 +173,8 @@ bool backup_names_descriptor(const char *path)
     return found;
 }
 
-/* A rename would replace a symbolic link, so the backup goes where the links lead, even if no file
- * is there yet. No name on the way may be that of a node's file. */
+/* A rename would replace a symbolic link, so the backup goes to the link's final target, even if
+ * that does not exist yet. No name along the chain may be that of a node's file. */
 static int follow_links(struct backup_file *f, struct err *err)
 {
     for (unsigned links = 0; links <= LINKS_MAX; links++) {
@@ -186,7 +186,8 @@ static int follow_links(struct backup_file *f, struct err *err)
                            "standard output instead",
                            f->options->path);
         if (!follow_link(&f->final))
-            return errno == EINVAL || errno == ENOENT ? 0 : fail_path(f->final, "look at it", err);
+            return errno == EINVAL || errno == ENOENT ? 0
+                                                      : fail_path(f->final, "access the path", err);
     }
     return err_errno(err, ERR_USAGE, ELOOP, "%s", f->options->path);
 }
@@ -212,11 +213,13 @@ static int open_for_file(struct backup_file *f, const char *path, struct err *er
     struct stat st;
     bool exists = stat(path, &st) == 0;
     if (!exists && errno != ENOENT) /* also a link that the kernel refuses to follow */
-        return fail_path(path, "look at it", err);
+        return fail_path(path, "access the path", err);
     if (exists && !S_ISREG(st.st_mode))
-        return err_set(err, ERR_USAGE, "%s: %s", path,
-                       S_ISDIR(st.st_mode) ? "a directory; --keep N makes names in it"
-                                           : "not a file");
+        return err_set(
+            err, ERR_USAGE, "%s: %s", path,
+            S_ISDIR(st.st_mode)
+                ? "is a directory; give a file name, or use --keep N to keep dated backups in it"
+                : "not a regular file");
     f->final = mem_strdup(path);
     int code = follow_links(f, err);
     if (code)
@@ -236,7 +239,7 @@ static int open_for_directory(struct backup_file *f, const char *path, struct er
     if (!f->made_directory && errno != EEXIST)
         return fail_path(path, "create the directory", err);
     if (stat(path, &st) != 0)
-        return fail_path(path, "look at it", err);
+        return fail_path(path, "access the path", err);
     if (!S_ISDIR(st.st_mode))
         return err_set(err, ERR_USAGE, "%s: not a directory", path);
     int code = f->made_directory ? sync_directory_of(path, err) : 0;
@@ -280,7 +283,8 @@ static int end_writer(struct backup_file *f, struct err *err)
     return errno == 0 ? 0 : fail(f, "write", err);
 }
 
-/* Better now than after hours that there is no room; some file systems cannot tell. */
+/* Disk space is reserved first, so that a full disk is noticed now and not after hours. Some
+ * file systems do not support that. */
 int backup_file_begin(struct backup_file *f, uint64_t bytes, struct err *err)
 {
     int code = end_writer(f, err);
@@ -288,10 +292,10 @@ int backup_file_begin(struct backup_file *f, uint64_t bytes, struct err *err)
         return code;
     f->written = 0;
     if (ftruncate(f->fd, 0) != 0)
-        return fail(f, "empty", err);
+        return fail(f, "truncate", err);
     if (fallocate(f->fd, FALLOC_FL_KEEP_SIZE, 0, (off_t)bytes) != 0 &&
         (errno == ENOSPC || errno == EDQUOT))
-        return fail(f, "get room", err);
+        return fail(f, "reserve disk space", err);
     return write_behind_start(f->fd, &f->writer, err);
 }
 
@@ -310,7 +314,8 @@ int backup_file_sync(struct backup_file *f, struct err *err)
 
 /* ---- delivering ---- */
 
-/* Only an equal backup may be replaced; another cluster's can have the same second and index. */
+/* Only an equivalent backup may be replaced. A backup of another cluster can have the same time
+ * and index, and thus the same name. */
 static bool is_taken(const char *path, const struct backup_facts *ours)
 {
     struct backup_facts theirs;

@@ -1,6 +1,7 @@
 /*
- * States with each other. At one index they are equal. At two, what no entry between them changes is
- * in both, and the same: so a write that was lost, or came back, shows wherever the members stopped.
+ * Compares states with each other. Two states at the same index must be equal. At different
+ * indexes, they must agree on every row and session that no entry between them changes. A write
+ * that was lost or has reappeared is thus detected at whichever indexes the members stopped.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -13,16 +14,18 @@
 enum { ITEMS_TOLD_MAX = 10 };
 
 struct state_pair {
-    const struct data_directory *a, *b; /* `s` is of `a`, `t` of `b`; `s` is not the later one */
+    /* `s` belongs to `a` and `t` to `b`; `s` is not after `t` */
+    const struct data_directory *a, *b;
     const struct data_state *s, *t;
     const struct finding_sink *sink;
-    uint64_t *changed; /* names of what the entries between them may change, in order */
+    uint64_t *changed; /* sorted names of everything that the entries between them may change */
     size_t changed_count;
 };
 
-/* ---- what is between them ---- */
+/* ---- the entries between the two states ---- */
 
-/* The log that has all entries between the two, as they were applied; NULL: neither. */
+/* Returns the directory whose log has all the applied entries between the two states, or NULL if
+ * neither has. */
 static const struct data_directory *log_between(const struct state_pair *p)
 {
     const struct data_directory *const logs[] = {p->b, p->a};
@@ -63,18 +66,18 @@ static bool is_changed(const struct state_pair *p, uint64_t name)
 
 /* ---- rows and sessions ---- */
 
-/* `x` and `y` are of one name; NULL: it is not there. */
+/* Reports a differing item. `x` and `y` have the same name, and either is NULL if it is missing. */
 static void item_tell(const struct state_pair *p, const char *table, const struct data_item *x,
                       const struct data_item *y)
 {
     char mine[32] = "is missing", theirs[32] = "is missing";
     if (x)
-        snprintf(mine, sizeof(mine), "is of entry %" PRIu64, x->index);
+        snprintf(mine, sizeof(mine), "is from entry %" PRIu64, x->index);
     if (y)
-        snprintf(theirs, sizeof(theirs), "is of entry %" PRIu64, y->index);
+        snprintf(theirs, sizeof(theirs), "is from entry %" PRIu64, y->index);
     data_tell(p->sink, FINDING_WRONG,
-              "%s/%s and %s/%s: table %s: a row %s in the first, at %" PRIu64
-              ", and %s in the second, at %" PRIu64 "; no entry between changes it",
+              "%s/%s and %s/%s: table %s: a row %s in the first (at index %" PRIu64
+              ") and %s in the second (at index %" PRIu64 "), but no entry between them changes it",
               p->a->in.shown, p->s->file, p->b->in.shown, p->t->file, table, mine,
               p->s->facts.applied, theirs, p->t->facts.applied);
 }
@@ -97,11 +100,13 @@ static void items_compare(const struct state_pair *p, const char *table, const s
             item_tell(p, table, x, y);
     }
     if (differing > ITEMS_TOLD_MAX)
-        data_tell(p->sink, FINDING_WRONG, "%s/%s and %s/%s: table %s: %" PRIu64 " such rows in all",
-                  p->a->in.shown, p->s->file, p->b->in.shown, p->t->file, table, differing);
+        data_tell(p->sink, FINDING_WRONG,
+                  "%s/%s and %s/%s: table %s: %" PRIu64 " rows differ in total", p->a->in.shown,
+                  p->s->file, p->b->in.shown, p->t->file, table, differing);
 }
 
-/* Those pushed out by new ones stand in no entry. */
+/* Whether no session can have been evicted between the states. Evictions are not recorded in any
+ * entry, so sessions cannot be compared otherwise. */
 static bool sessions_stay(const struct state_pair *p)
 {
     return p->s->facts.sessions + p->t->facts.applied - p->s->facts.applied <=
@@ -131,7 +136,8 @@ static bool at_one_index(const struct state_pair *p)
         return false;
     if (!digest_equal(s->digest, t->digest))
         data_tell(p->sink, FINDING_WRONG,
-                  "%s/%s and %s/%s: both applied up to %" PRIu64 ", with digests %s and %s",
+                  "%s/%s and %s/%s: both have applied up to %" PRIu64
+                  ", but their digests differ: %s and %s",
                   p->a->in.shown, p->s->file, p->b->in.shown, p->t->file, s->applied,
                   hex128(s->digest, x), hex128(t->digest, y));
     if (s->whole && t->whole)

@@ -1,9 +1,10 @@
 /*
- * The state once more, from what it began with and the log, by the code that made it: the entries
- * of raft.db through state_apply, the memtables through kv_writer_flush, into a file of its own.
+ * Rebuilds a state from an earlier state and the log, with the code that a node uses. The
+ * entries of raft.db pass through state_apply, and the memtables through kv_writer_flush, into a
+ * separate file.
  *
- * kv.<generation>.db stands at the applied index of its last flush; entries after that are in
- * nobody's file yet, and perhaps not committed.
+ * The replay ends at the applied index of kv.<generation>.db, which is that of its last flush.
+ * Later entries are only in the log, and may be uncommitted.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -21,7 +22,7 @@ struct replay {
     struct data_dir *scratch; /* where the state is built */
     struct log_store *log;
     struct log_store_state start;
-    char file[64]; /* of the state in force */
+    char file[64]; /* the name of the state file that is checked */
     struct replay_side found, built;
 };
 
@@ -56,11 +57,11 @@ void replay_side_close(struct replay_side *s)
     *s = (struct replay_side){0};
 }
 
-/* ---- where to begin ---- */
+/* ---- the starting state ---- */
 
 struct choice {
     raft_index base, applied;
-    raft_index index; /* of the oldest snapshot that is good for it; 0: none */
+    raft_index index; /* of the oldest suitable snapshot; 0 if none */
 };
 
 static void choose(void *self, const char *name, uint64_t generation)
@@ -71,7 +72,7 @@ static void choose(void *self, const char *name, uint64_t generation)
         c->index = index;
 }
 
-/* In the place of all other states in `to`. */
+/* Copies a state file into `to`, and deletes all other states there. */
 static int take_state(const char *path, struct data_dir *to, uint64_t generation, struct err *err)
 {
     uint64_t resealed;
@@ -91,9 +92,9 @@ static int begin_with_snapshot(struct replay *p, struct err *err)
         return code;
     if (!c.index)
         return err_set(err, ERR_AGAIN,
-                       "%s: the log begins behind entry %" PRIu64
-                       ", and of the state there or later there is none but %s itself: nothing to "
-                       "begin with (see --from)",
+                       "%s: cannot replay: the log begins after entry %" PRIu64
+                       ", and the only usable state at or after that entry is %s itself; name a "
+                       "starting state with --from",
                        p->in.shown, p->start.snapshot_index, p->file);
     char name[64];
     snprintf(name, sizeof(name), "snapshot.%" PRIu64 ".db", c.index);
@@ -103,25 +104,26 @@ static int begin_with_snapshot(struct replay *p, struct err *err)
     return code;
 }
 
-/* What `--from` or a snapshot says must be a state that the log goes on from. */
+/* Checks that the starting state, from --from or a snapshot, is one that the log continues. */
 static int begin_check(struct replay *p, struct err *err)
 {
     raft_index at = p->built.image.image.applied, to = p->found.image.image.applied;
     if (at < p->start.snapshot_index)
         return err_set(err, ERR_AGAIN,
-                       "%s: the state to begin with is that at %" PRIu64
-                       ", the log begins behind %" PRIu64,
+                       "%s: the starting state is too old: it is at index %" PRIu64
+                       ", but the log begins after %" PRIu64,
                        p->in.shown, at, p->start.snapshot_index);
     if (at > to)
         return err_set(err, ERR_AGAIN,
-                       "%s: the state to begin with is that at %" PRIu64 ", %s is that at %" PRIu64,
+                       "%s: the starting state is too new: it is at index %" PRIu64
+                       ", but %s is at index %" PRIu64,
                        p->in.shown, at, p->file, to);
     const struct state_image *image = &p->built.image.image;
     for (size_t i = 0; i < image->session_count; i++)
         if (image->sessions[i].used_index > at)
             return err_set(err, ERR_CORRUPT,
-                           "%s: the state to begin with is that at %" PRIu64
-                           ", and has a session of entry %" PRIu64,
+                           "%s: the starting state is at index %" PRIu64
+                           ", but has a session from the later entry %" PRIu64,
                            p->in.shown, at, image->sessions[i].used_index);
     return 0;
 }
@@ -171,8 +173,8 @@ static int apply(struct advance *a, struct entry *e, struct err *err)
     raft_term before = state_applied_term(a->state);
     int code = e->term >= before ? state_apply(a->state, e, &result, err)
                                  : err_set(err, ERR_CORRUPT,
-                                           "entry %" PRIu64 " is of term %" PRIu64
-                                           ", the state before it of term %" PRIu64
+                                           "entry %" PRIu64 " has term %" PRIu64
+                                           ", but the state before it has term %" PRIu64
                                            ": they do not belong together",
                                            e->index, e->term, before);
     if (code) {
@@ -223,25 +225,25 @@ static int rebuild(struct replay *p, struct err *err)
     raft_index to = p->found.image.image.applied;
     if (to > p->start.last_index)
         return err_set(err, ERR_CORRUPT,
-                       "%s/%s: applied up to %" PRIu64 ", the log in raft.db ends at %" PRIu64,
+                       "%s/%s: applied up to %" PRIu64 ", but the log in raft.db ends at %" PRIu64,
                        data_dir_path(p->in.copy), p->file, to, p->start.last_index);
     return replay_side_advance(&p->built, p->log, to, err);
 }
 
-/* ---- the whole ---- */
+/* ---- the whole replay ---- */
 
 static void tell_extent(const struct replay *p, raft_index from)
 {
     raft_index to = p->found.image.image.applied;
-    const char *began = from == 0 ? "nothing" : "the snapshot at it";
+    const char *began = from == 0 ? "an empty state" : "a snapshot";
     inspect_tell(&p->in, FINDING_FACT, p->file,
-                 "built anew from entry %" PRIu64 " on, beginning with %s, to %" PRIu64 "; %" PRIu64
-                 " keys, %zu sessions",
+                 "rebuilt from entry %" PRIu64 ", starting with %s, up to entry %" PRIu64
+                 "; %" PRIu64 " keys, %zu sessions",
                  from + 1, began, to, p->built.image.keys, p->built.image.image.session_count);
     if (p->start.last_index > to)
         inspect_tell(&p->in, FINDING_NOTE, p->file,
-                     "it stands at entry %" PRIu64 "; those up to %" PRIu64
-                     " are in the log only, and perhaps not committed",
+                     "applied up to %" PRIu64 "; the later entries up to %" PRIu64
+                     " are only in the log, and may be uncommitted",
                      to, p->start.last_index);
 }
 
@@ -257,7 +259,7 @@ static int open_found(struct replay *p, struct err *err)
         code = kv_store_clean(p->in.copy, ++generation, NULL, err);
         code = code ? code : take_state(path, p->in.copy, generation, err);
         mem_free(path);
-    } else { /* as a start does, should sqlite3 have looked */
+    } else { /* as at startup, in case sqlite3 has opened the file */
         code = kv_store_reseal(p->in.copy, generation, &resealed, err);
     }
     return code ? code
@@ -293,7 +295,7 @@ static void release(struct replay *p)
     data_dir_close(p->scratch);
 }
 
-/* What went wrong on the way: a flaw of the files, or something that could not be done. */
+/* Reports an error as FINDING_WRONG if the files are at fault, and otherwise as FINDING_UNKNOWN. */
 static void tell_failure(const struct replay *p, const struct err *err)
 {
     enum finding kind = err->code == ERR_CORRUPT || err->code == ERR_WRONG_CLUSTER

@@ -1,4 +1,4 @@
-/* Which nodes these are, and their digests at one index. The rows are in replicas_rows.c. */
+/* Identifies the nodes, and compares their digests at one index. replicas_rows.c compares rows. */
 #include "lib/verify/replicas.h"
 
 #include <inttypes.h>
@@ -13,10 +13,10 @@
 enum {
     CALL_MS_MAX = 5000,
     PAUSE_MS = 20,
-    LEAD_FIRST = 16,    /* entries that the index is chosen ahead, once it has to be … */
-    LEAD_MAX = 1 << 20, /* … doubled each time that a node was past it */
-    REACH_US = 2000000, /* no longer is waited for nodes to come to it … */
-    SPARE_US = 300000,  /* … and for those that need not tell */
+    LEAD_FIRST = 16,    /* how many entries ahead the index is chosen after the first miss */
+    LEAD_MAX = 1 << 20, /* the limit for that lead, which doubles whenever a node is past it */
+    REACH_US = 2000000, /* how long to wait for any node to reach the index */
+    SPARE_US = 300000,  /* how long to wait for digests that are not essential */
 };
 
 /* ---- asking ---- */
@@ -43,7 +43,7 @@ void replicas_pause(void)
     nanosleep(&pause, NULL);
 }
 
-/* ---- who they are ---- */
+/* ---- identifying the nodes ---- */
 
 static int identify(struct replicas *r, struct replica *x)
 {
@@ -54,12 +54,12 @@ static int identify(struct replicas *r, struct replica *x)
         code =
             api_status_decode(slice_of(r->reply.body.data, r->reply.body.len), &x->status, &r->why);
     if (code == 0 && !x->status.has_cluster)
-        code = err_set(&r->why, ERR_NO_LEADER, "%s: it is in no cluster yet", x->url);
+        code = err_set(&r->why, ERR_NO_LEADER, "%s: this node is not in a cluster yet", x->url);
     x->known = code == 0;
     return code;
 }
 
-/* False: told. */
+/* Returns false, after reporting it, if a node could not be identified in time. */
 static bool identify_all(struct replicas *r)
 {
     for (size_t i = 0; i < r->count; i++) {
@@ -74,7 +74,9 @@ static bool identify_all(struct replicas *r)
     return true;
 }
 
-/* Copies of a restored directory get their names only at their first start. False: reported. */
+/* Detects nodes that run on copies of one restored directory. They have the same id but
+ * different names, since a name is assigned at the first startup. Returns false after reporting
+ * such a pair. */
 static bool no_clones(const struct replicas *r)
 {
     char id[HEX64_BYTES];
@@ -84,8 +86,8 @@ static bool no_clones(const struct replicas *r)
             if (a->node.id != b->node.id || strcmp(a->node.name, b->node.name) == 0)
                 continue;
             replicas_tell(r, FINDING_WRONG,
-                          "%s, %s, and %s, %s, have the same member id, %s: they run on copies of "
-                          "one data directory, and each may take writes of its own",
+                          "%s (%s) and %s (%s) have the same member id, %s: they run on copies of "
+                          "one data directory, and each may accept writes of its own",
                           a->url, a->node.name, b->url, b->node.name, hex64(a->node.id, id));
             return false;
         }
@@ -98,7 +100,7 @@ static int all_different(const struct replicas *r, struct err *err)
     for (size_t i = 0; i < r->count; i++)
         for (size_t j = i + 1; j < r->count; j++)
             if (r->all[i].node.id == r->all[j].node.id)
-                return err_set(err, ERR_USAGE, "%s and %s are one node, %s", r->all[i].url,
+                return err_set(err, ERR_USAGE, "%s and %s are the same node, %s", r->all[i].url,
                                r->all[j].url, r->all[i].node.name);
     return 0;
 }
@@ -110,14 +112,14 @@ static bool one_cluster(const struct replicas *r)
         const struct replica *a = &r->all[0], *b = &r->all[i];
         if (digest_equal(a->status.cluster, b->status.cluster))
             continue;
-        replicas_tell(r, FINDING_WRONG, "%s and %s: of two clusters, %s and %s", a->url, b->url,
-                      hex128(a->status.cluster, x), hex128(b->status.cluster, y));
+        replicas_tell(r, FINDING_WRONG, "%s and %s belong to different clusters, %s and %s", a->url,
+                      b->url, hex128(a->status.cluster, x), hex128(b->status.cluster, y));
         return false;
     }
     return true;
 }
 
-/* Members that nobody asked to be looked at. */
+/* Reports the members that are not among the endpoints. */
 static void tell_others(const struct replicas *r)
 {
     const struct api_status *s = &r->all[0].status;
@@ -126,7 +128,8 @@ static void tell_others(const struct replicas *r)
         for (size_t j = 0; j < r->count; j++)
             asked = asked || r->all[j].node.id == s->members[i].id;
         if (!asked)
-            replicas_tell(r, FINDING_NOTE, "%s, member %s, is none of the endpoints: not looked at",
+            replicas_tell(r, FINDING_NOTE,
+                          "%s (member %s) is not among the endpoints, so it was not checked",
                           s->members[i].url, s->members[i].name);
     }
 }
@@ -136,12 +139,13 @@ static void tell_others(const struct replicas *r)
 enum round {
     ROUND_DONE,
     ROUND_PASSED,  /* a node was past the index */
-    ROUND_TOO_FAR, /* nothing more is written, or slowly */
+    ROUND_TOO_FAR, /* no node reaches the index, because there are few writes or none */
     ROUND_FAILED,  /* a node does not answer */
-    ROUND_ENDED,   /* there is no use in another one */
+    ROUND_ENDED,   /* another round would be pointless */
 };
 
-/* false: it has not answered, and is needed. */
+/* Asks a node for its digest. Returns false if the node did not answer and its answer is
+ * required. */
 static bool ask_or_spare(struct replicas *r, struct replica *x, uint64_t digest_at)
 {
     if (x->silent || replicas_ask(r, x, digest_at) == 0)
@@ -162,7 +166,8 @@ static bool highest_applied(struct replicas *r, uint64_t *index)
     return true;
 }
 
-/* Then it was not chosen too far ahead: who lacks it is behind. */
+/* If any node has reached the index, it was not chosen too far ahead, and the others are
+ * lagging. */
 static bool is_reached(const struct replicas *r, uint64_t index)
 {
     for (size_t i = 0; i < r->count; i++)
@@ -171,7 +176,7 @@ static bool is_reached(const struct replicas *r, uint64_t index)
     return false;
 }
 
-/* Asks those that have not told yet. */
+/* Asks the nodes that have not reported their digest yet. */
 static enum round ask_digests(struct replicas *r, uint64_t index, uint64_t since_us, bool first)
 {
     uint64_t waited_us = clock_now_us() - since_us;
@@ -193,20 +198,22 @@ static enum round ask_digests(struct replicas *r, uint64_t index, uint64_t since
             x->has_digest = true;
             continue;
         }
-        round = ROUND_FAILED; /* not all, so far */
-        /* Its flushes will say whether it heard in time: one at a later index is no quicker. */
+        round = ROUND_FAILED; /* at least one digest is still missing */
+        /* Only the first round judges by the applied index. After that, the node's flushes show
+         * whether it got the request in time, and choosing a later index would be no faster. */
         if (x->node.digest_index > index || (first && x->node.applied > index))
             return ROUND_PASSED;
         if (x->node.applied < index && waited_us > REACH_US && !is_reached(r, index))
             return ROUND_TOO_FAR;
         err_set(&r->why, ERR_TIMEOUT,
-                "%s: no digest of the state at %" PRIu64 " came; applied up to %" PRIu64, x->url,
-                index, x->node.applied);
+                "%s: no digest for index %" PRIu64
+                " arrived in time; the node has applied up to %" PRIu64,
+                x->url, index, x->node.applied);
     }
     return round;
 }
 
-/* Asked again and again, or it would not be kept. */
+/* Calls `chosen` in every round, because a member releases a backup copy that is not polled. */
 static enum round tell_chosen(struct replicas *r, uint64_t index, enum round round)
 {
     int code = r->chosen && round != ROUND_PASSED ? r->chosen(r->self, index, &r->why) : 0;
@@ -221,7 +228,8 @@ static enum round digests_at(struct replicas *r, uint64_t index)
     uint64_t since_us = clock_now_us();
     for (size_t i = 0; i < r->count; i++)
         r->all[i].has_digest = false;
-    /* To ask for a digest costs every member a flush: not while it would be in vain. */
+    /* A digest request costs every member a flush, so after a refusal, ask `chosen` first
+     * whether the attempt can succeed. */
     enum round round = r->refused ? tell_chosen(r, index, ROUND_FAILED) : ROUND_FAILED;
     if (round == ROUND_FAILED)
         round = tell_chosen(r, index, ask_digests(r, index, since_us, true));
@@ -284,18 +292,20 @@ static void digest_tell(const struct replicas *r, const struct replica *x, const
         replicas_tell(r, FINDING_FACT, "%s, %s: digest at %" PRIu64 " is %s", x->url, x->node.name,
                       index, hex128(x->digest, a));
     else
-        replicas_tell(
-            r, FINDING_WRONG, "%s, %s: digest at %" PRIu64 " is %s, that of %s, %s, is %s", x->url,
-            x->node.name, index, hex128(x->digest, a), y->url, y->node.name, hex128(y->digest, b));
-    if (!same_sessions(x, y))
         replicas_tell(r, FINDING_WRONG,
-                      "%s, %s: digest of the sessions at %" PRIu64 " is %s, that of %s, %s, is %s: "
-                      "a client's retry may be done again on one of them",
-                      x->url, x->node.name, index, hex128(x->sessions, a), y->url, y->node.name,
-                      hex128(y->sessions, b));
+                      "%s, %s: digest at %" PRIu64 " is %s, but that of %s (%s) is %s", x->url,
+                      x->node.name, index, hex128(x->digest, a), y->url, y->node.name,
+                      hex128(y->digest, b));
+    if (!same_sessions(x, y))
+        replicas_tell(
+            r, FINDING_WRONG,
+            "%s, %s: digest of the sessions at %" PRIu64
+            " is %s, but that of %s (%s) is %s: one of them may apply a retried write twice",
+            x->url, x->node.name, index, hex128(x->sessions, a), y->url, y->node.name,
+            hex128(y->sessions, b));
 }
 
-/* ---- the whole ---- */
+/* ---- the whole comparison ---- */
 
 static void compare(struct replicas *r)
 {
@@ -318,8 +328,8 @@ static void compare(struct replicas *r)
             continue;
         if (replicas_rows(r, agreed, x) == 0 && !same)
             replicas_tell(r, FINDING_NOTE,
-                          "%s, %s: its rows are those of %s, %s: what differs is the digest it "
-                          "keeps (see raftkv-check data)",
+                          "%s, %s: its rows equal those of %s (%s), so only its stored digest "
+                          "differs (see raftkv-check data)",
                           x->url, x->node.name, agreed->url, agreed->node.name);
     }
 }
@@ -347,7 +357,8 @@ int verify_replicas(const struct replicas_options *options, const struct finding
         r.all[i].url = client_endpoint(r.client, i);
     }
     if (r.count < 2)
-        code = err_set(err, ERR_USAGE, "one endpoint, %s: there is nothing to compare it with",
+        code = err_set(err, ERR_USAGE,
+                       "only one endpoint was given, %s; name at least two nodes to compare",
                        r.all[0].url);
     if (code == 0 && identify_all(&r) && no_clones(&r)) {
         code = all_different(&r, err);
