@@ -1,6 +1,6 @@
 /*
- * Members come and go, leadership moves: what an operator would ask of whoever leads, again and
- * again until it is taken.
+ * The simulated operator. It asks the current leader for membership changes and leadership
+ * transfers, and repeats a change until a leader accepts it.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -34,13 +34,14 @@ static bool is_done(struct sim *s, const struct sim_job *job)
            !raft_configuration_find(raft_configuration_committed(r), job->change.id);
 }
 
-/* Its entries may be gone from all logs by now, so those who commit a configuration are asked. */
+/* The node's entries may have been compacted out of every log, so membership is recorded when a
+ * configuration commits. */
 static bool was_member(const struct sim *s, raft_id id)
 {
     return s->nodes[id].was_member;
 }
 
-/* What was taken stands in the log of who took it; index 0: it is so already. */
+/* Records where the leader appended an accepted change. Index 0 means that no change was needed. */
 static void note_taken(struct sim *s, struct sim_job *job, const struct raft *r, raft_index before)
 {
     raft_index index = raft_configuration_latest(r)->index;
@@ -54,7 +55,8 @@ static void note_taken(struct sim *s, struct sim_job *job, const struct raft *r,
         (struct sim_accepted){.index = index, .term = job->taken_in, .change = job->change};
 }
 
-/* Who has met the cluster comes back only if its addition came to nothing (member/changes.c). */
+/* A node that has already contacted the cluster may be added again only if its first addition
+ * never took effect (member/changes.c). */
 static bool is_welcome(const struct sim_node *newcomer, const struct membership *m)
 {
     return !newcomer->replica || newcomer->disk.hard.term == 0 ||
@@ -62,8 +64,9 @@ static bool is_welcome(const struct sim_node *newcomer, const struct membership 
            raft_configuration_find(&m->configuration, newcomer->id);
 }
 
-/* An operator's mistake: the name or the address of a member, which only its replacement may have.
- * It is made for a configuration that does not exist, so nothing comes of it in either case. */
+/* Simulates an operator's mistake: reusing the name or address of a member, which only that
+ * member's replacement may do. The request names a configuration that does not exist, so it
+ * never takes effect. */
 static void ask_as_another(struct sim_node *n, struct raft_change change,
                            struct member_address address)
 {
@@ -80,10 +83,10 @@ static void ask_as_another(struct sim_node *n, struct raft_change change,
     change.configuration_index = UINT64_MAX;
     int code = replica_change(n->replica, &change, &address, sim_clock(n), NULL);
     SIM_MUST(n, (code == ERR_BAD_REQUEST) == taken,
-             "is wrong about whether a name or address is taken");
+             "misjudges whether a member's name or address is already in use");
 }
 
-/* Whether it needs no further try. */
+/* Submits the job's change. Returns true if no further attempt is needed. */
 static bool ask(struct sim *s, struct sim_job *job)
 {
     raft_id leader = sim_leader(s);
@@ -96,15 +99,15 @@ static bool ask(struct sim *s, struct sim_job *job)
     const struct raft *r = replica_raft(n->replica);
     if (adds && !is_welcome(&s->nodes[added], replica_membership(n->replica))) {
         if (!was_member(s, added))
-            sim_violated(s,
-                         "n%" PRIu64 " was never a member, and is refused as one that was removed",
+            sim_violated(s, "n%" PRIu64 " was never a member, but is refused as a removed member",
                          added);
         return true;
     }
     if (adds)
         ask_as_another(n, job->change, sim_address(added, s->nodes[added].port));
     raft_index before = raft_configuration_latest(r)->index;
-    bool moves = job->change.kind == RAFT_MOVE; /* to the port with the number of its entry */
+    /* the new port is the index of the change's entry */
+    bool moves = job->change.kind == RAFT_MOVE;
     struct member_address address =
         sim_address(added, moves ? (uint32_t)raft_last_index(r) + 1 : s->nodes[added].port);
     int code = replica_change(n->replica, &job->change, adds || moves ? &address : NULL,
@@ -114,14 +117,15 @@ static bool ask(struct sim *s, struct sim_job *job)
     sim_node_after(n);
     sim_note(s, leader, "is asked to %s n%" PRIu64 ": %s", verbs[job->change.kind], job->change.id,
              code ? err.text : "taken");
-    SIM_MUST(n, code != 0 || !n->ledger.stopping, "changes the members while it stops");
-    if (code == ERR_CONFLICT) /* made for another configuration, perhaps */
+    SIM_MUST(n, code != 0 || !n->ledger.stopping,
+             "accepts a membership change while it is shutting down");
+    if (code == ERR_CONFLICT) /* it may have named an outdated configuration */
         job->change.configuration_index = 0;
     return code != ERR_SHUTTING_DOWN && code != ERR_NO_LEADER && code != ERR_CONFLICT &&
            job->taken == 0;
 }
 
-/* An operator waits until the change is committed, and asks again when it was rolled back. */
+/* The operator waits until the change commits, and submits it again if it was rolled back. */
 static bool follow_up(struct sim *s, struct sim_job *job)
 {
     raft_id leader = sim_leader(s);
@@ -130,7 +134,7 @@ static bool follow_up(struct sim *s, struct sim_job *job)
         return true;
     if (!r || !raft_leader_ready(r) || raft_term_current(r) == job->taken_in)
         return false;
-    job->taken = 0; /* a later leader has committed its first entry, and this one is not there */
+    job->taken = 0; /* a later leader has committed its no-op without this entry */
     return ask(s, job);
 }
 
@@ -150,7 +154,7 @@ void sim_admin_event(struct sim *s)
         sim_push(s, sim_draw(&s->admin, s->now_us, SIM_ADMIN_US), SIM_ADMIN, 0, 0);
 }
 
-/* ---- what became of it ---- */
+/* ---- checking the outcome ---- */
 
 void sim_admin_committed(struct sim *s, const struct membership *m)
 {
@@ -164,13 +168,13 @@ void sim_admin_committed(struct sim *s, const struct membership *m)
     }
     for (raft_id id = 1; id <= s->node_count; id++) {
         const struct member_address *has = membership_by_id(m, id);
-        if (has && sim_has(s, SIM_WITH_MOVES)) /* any port that it has had */
+        if (has && sim_has(s, SIM_WITH_MOVES)) /* any port that the node has had is valid */
             ports[id] = (uint32_t)sim_min(sim_port_of(has->url), s->nodes[id].port);
         const struct member_address want = sim_address(id, ports[id]);
         ports[id] = has ? ports[id] : 0;
         SIM_MUST(&s->nodes[id],
                  !has || (strcmp(has->name, want.name) == 0 && strcmp(has->url, want.url) == 0),
-                 "stands in the log with another address than it was given");
+                 "is listed in the log with an address that it was not given");
     }
 }
 
@@ -179,8 +183,9 @@ static bool names(const struct raft_change *change, raft_id id)
     return change->id == id || (change->kind == RAFT_REPLACE && change->new_id == id);
 }
 
-/* A later change of one of those whom this one names says what is to be now. That somebody is to
- * replace another one besides says nothing of this. */
+/* Whether a later committed change concerns a node that this change names, and so determines its
+ * final status. A later change that only makes such a node replace another member does not
+ * count. */
 static bool is_superseded(const struct sim *s, const struct sim_accepted *a)
 {
     for (size_t i = 0; i < s->accepted_count; i++) {
@@ -207,8 +212,8 @@ void sim_admin_end(struct sim *s)
             continue;
         if (leaves == (raft_configuration_find(c, a->change.id) != NULL))
             sim_violated(s,
-                         "n%" PRIu64 " is %s member, and the change at %" PRIu64
-                         " that was to %s it was taken",
+                         "n%" PRIu64 " is %s member, although the change at index %" PRIu64
+                         " to %s it was committed",
                          a->change.id, leaves ? "still a" : "no", a->index, verbs[a->change.kind]);
     }
 }

@@ -13,11 +13,11 @@
 #include <unistd.h>
 
 enum {
-    RUN_LIMIT_S = 120, /* of processor time: a run takes well under a second */
-    EXIT_NOT_RUN = 75, /* of a process that could not do what it is for */
+    RUN_LIMIT_S = 120, /* CPU time; a normal run takes well under a second */
+    EXIT_NOT_RUN = 75, /* exit status of a child that could not do its job */
 };
 
-/* A run that dies leaves its last decision behind. */
+/* Flushes each line, so that the trace of a run that crashes is complete. */
 void sim_trace_to_file(void *file, const char *line)
 {
     fprintf(file, "%s\n", line);
@@ -29,7 +29,7 @@ pid_t sim_fork(void)
     const struct rlimit none = {0, 0};
     pid_t parent = getpid();
     fflush(stdout);
-    signal(SIGCHLD, SIG_DFL); /* inherited as ignored, it would hide how the child ends */
+    signal(SIGCHLD, SIG_DFL); /* an inherited SIG_IGN would hide the child's exit status */
     pid_t pid = fork();
     if (pid != 0)
         return pid;
@@ -43,7 +43,7 @@ pid_t sim_fork(void)
 
 int sim_await(pid_t pid)
 {
-    int status = W_EXITCODE(0, SIGKILL); /* if nothing is learnt, it is no success */
+    int status = W_EXITCODE(0, SIGKILL); /* counts as a failure if waitpid fails */
     while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
     }
     return status;
@@ -71,9 +71,9 @@ static void died(struct sim_result *r, int status)
 {
     r->violated = true;
     if (WIFSIGNALED(status) && WTERMSIG(status) == SIGPROF)
-        snprintf(r->what, sizeof(r->what), "the run does not end");
+        snprintf(r->what, sizeof(r->what), "the run did not finish within its CPU time limit");
     else
-        snprintf(r->what, sizeof(r->what), "the run's process died of signal %d",
+        snprintf(r->what, sizeof(r->what), "the run's process crashed with signal %d",
                  WIFSIGNALED(status) ? WTERMSIG(status) : 0);
 }
 
@@ -87,7 +87,7 @@ static int run_into(const struct sim_setup *setup, struct sim_result *shared, st
         _exit(setup->trace && ferror(setup->trace_argument) ? EXIT_NOT_RUN : 0);
     }
     if (pid < 0)
-        return err_errno(err, ERR_IO, errno, "a process");
+        return err_errno(err, ERR_IO, errno, "cannot start a process for the run");
     int status = sim_await(pid);
     if (sim_check_not_killed(status, setup->seed, err) != 0)
         return ERR_IO;
@@ -103,7 +103,7 @@ int sim_run_apart(const struct sim_setup *setup, struct sim_result *result, stru
     struct sim_result *shared =
         mmap(NULL, sizeof(*shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (shared == MAP_FAILED)
-        return err_errno(err, ERR_IO, errno, "memory to share");
+        return err_errno(err, ERR_IO, errno, "cannot allocate shared memory for the run's result");
     int code = run_into(setup, shared, err);
     if (code == 0)
         *result = *shared;

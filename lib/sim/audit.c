@@ -1,4 +1,4 @@
-/* The audit of a replica: clients' requests, the cluster's time, the state machine, stalls, the disk. */
+/* Audit of a replica: client requests, cluster time, the state machine, stalls and the disk. */
 #include <string.h>
 
 #include "lib/base/check.h"
@@ -20,7 +20,7 @@ void audit_start(struct sim_node *n)
 void audit_route(struct sim_node *n, size_t bytes, bool deletes, bool forwarded,
                  enum replica_route route, const struct replica_answer *a)
 {
-    enum { COPIES = 3 }; /* of an entry on the disk */
+    enum { COPIES = 3 }; /* copies of an entry on disk: log, WAL and kv.db */
     const struct ledger *l = &n->ledger;
     const struct raft *r = replica_raft(n->replica);
     bool leads = raft_state(r) == RAFT_LEADER;
@@ -46,17 +46,17 @@ void audit_route(struct sim_node *n, size_t bytes, bool deletes, bool forwarded,
     bool founded = route == (leads ? REPLICA_HERE : REPLICA_FORWARD);
     for (size_t i = 0; i < sizeof(reasons) / sizeof(reasons[0]); i++) {
         SIM_MUST(n, route == REPLICA_REFUSE || !reasons[i].holds,
-                 "takes a write that it has to refuse");
+                 "accepts a write that it must refuse");
         founded |= reasons[i].holds && reasons[i].code == a->code;
     }
-    SIM_MUST(n, founded, "refuses a write for a reason that does not hold");
+    SIM_MUST(n, founded, "refuses a write for a reason that does not apply");
     SIM_MUST(n,
              route != REPLICA_REFUSE ||
                  (a->outcome == OUTCOME_NOT_APPLIED && a->retryable == !raft_removed(r)),
-             "refuses a write, and is wrong about whether it may be tried again");
+             "refuses a write with the wrong outcome or retryable flag");
 }
 
-/* The cluster's time goes on from the log's, by the clock of whoever leads. */
+/* Cluster time must continue from the value in the log, at the rate of the leader's clock. */
 void audit_command(struct sim_node *n, struct sim_op *op, const struct command *c)
 {
     struct ledger *l = &n->ledger;
@@ -66,10 +66,11 @@ void audit_command(struct sim_node *n, struct sim_op *op, const struct command *
     l->writes++;
     l->write_bytes += op->bytes;
     l->write_footprint += entry_footprint(op->weight);
-    SIM_MUST(n, c->wall_ms == l->wall_ms, "stamps a write with another time than its clock shows");
+    SIM_MUST(n, c->wall_ms == l->wall_ms,
+             "stamps a write with a time that differs from its wall clock");
     SIM_MUST(n, c->cluster_time_ms >= sim_max(l->time_ms, l->led_ms + led_for_ms),
-             "lets the cluster's time stand still or go back");
-    SIM_MUST(n, c->cluster_time_ms <= l->led_max_ms + led_for_ms, "lets the cluster's time leap");
+             "lets cluster time stand still or go backwards");
+    SIM_MUST(n, c->cluster_time_ms <= l->led_max_ms + led_for_ms, "lets cluster time jump ahead");
     n->sim->time_max_ms = sim_max(n->sim->time_max_ms, c->cluster_time_ms);
 }
 
@@ -96,19 +97,20 @@ static void check_write_answer(const struct sim_node *n, const struct sim_op *op
     bool hopeless = r->index == 0 || (r->index <= n->sim->check.commit && !committed);
     if (a->code == 0) {
         SIM_MUST(n, committed && a->result.index == r->index,
-                 "tells of a write that is not committed");
+                 "acknowledges a write that is not committed");
         sim_model_answered(n, op, &a->result);
     } else if (a->outcome == OUTCOME_NOT_APPLIED) {
-        SIM_MUST(n, hopeless, "says that a write is not applied which is, or still may be");
+        SIM_MUST(n, hopeless,
+                 "reports not_applied for a write that is committed or may still commit");
     } else {
         SIM_MUST(
             n,
             a->outcome == OUTCOME_UNKNOWN && r->index > 0 &&
                 (n->dying || sim_clock(n) >= r->deadline_us || r->index <= n->install_cut.index),
-            "gives a write up as unknown without a reason");
+            "reports an unknown outcome for a write without a reason");
     }
     SIM_MUST(n, a->code == 0 || a->retryable == (a->outcome == OUTCOME_NOT_APPLIED),
-             "is wrong about whether a write may be tried again");
+             "sets the wrong retryable flag on a failed write");
 }
 
 /* ---- reads ---- */
@@ -141,39 +143,40 @@ void audit_answer(struct sim_node *n, const struct sim_op *op, const struct repl
         SIM_MUST(n,
                  may_refuse_read(n, &op->replica, a->code) &&
                      a->retryable == (a->code != ERR_REMOVED),
-                 "refuses a read for a reason that does not hold");
+                 "refuses a read for a reason that does not apply");
         n->ledger.reads--;
     }
 }
 
-/* Judged by what was committed, whether or not a client knew of it. */
+/* Checks the read against everything committed before it arrived, whether or not a client knew
+ * of it. */
 void audit_read(struct sim_node *n, const struct sim_op *op)
 {
     const struct sim *s = n->sim;
     const struct replica_request *r = &op->replica;
     SIM_MUST(n, !n->witness.diverged && !raft_removed(replica_raft(n->replica)),
-             "reads its state, though it is diverged or removed");
+             "reads its state although it has diverged or was removed");
     SIM_MUST(n, r->mode == REPLICA_READ_LEASE || r->read_lease_until_us == 0,
-             "serves a read by lease that did not ask for that");
+             "uses its read lease for a read that did not allow it");
     if (n->handed >= op->commit || (r->mode == REPLICA_STALE && r->max_stale_us == 0))
         return;
     SIM_MUST(n, r->mode == REPLICA_STALE,
-             "serves a read without what was committed before it came");
+             "serves a read that misses entries committed before the read arrived");
     uint64_t age_us = s->now_us - s->check.committed[n->handed + 1].at_us;
     SIM_MUST(n, age_us <= r->max_stale_us + sim_drift_us(s, age_us) + 1,
-             "serves a read that is staler than it may be");
+             "serves a read that is staler than the client allowed");
 }
 
 void audit_read_served(struct sim_node *n, const struct sim_op *op)
 {
     const struct raft *r = replica_raft(n->replica);
     uint64_t read_lease_us = op->replica.read_lease_until_us;
-    SIM_MUST(n, !n->witness.diverged, "gives out what it has read, though it has diverged");
+    SIM_MUST(n, !n->witness.diverged, "returns the result of a read although it has diverged");
     SIM_MUST(n,
              read_lease_us == 0 ||
                  (sim_clock(n) < read_lease_us && raft_read_lease_until_us(r) != 0 &&
                   op->replica.term == raft_term_current(r)),
-             "gives out what it has read by a lease that has ended");
+             "returns the result of a lease read after its read lease has ended");
     n->ledger.reads--;
 }
 
@@ -182,15 +185,16 @@ void audit_read_served(struct sim_node *n, const struct sim_op *op)
 void audit_handed(struct sim_node *n, struct entry **entries, size_t count)
 {
     struct ledger *l = &n->ledger;
-    bool from_disk = n->due == SIM_DUE_LOG_READ; /* they were asked for when there was room */
-    SIM_MUST(n, !replica_installing(n->replica), "applies while a snapshot waits to be installed");
+    bool from_disk = n->due == SIM_DUE_LOG_READ; /* they were requested while there was capacity */
+    SIM_MUST(n, !replica_installing(n->replica),
+             "applies entries while a snapshot waits to be installed");
     if (l->applied == n->handed)
         l->apply_us = sim_clock(n);
     for (size_t i = 0; i < count; i++) {
         SIM_MUST(n,
                  from_disk || (l->handed_bytes < n->options.apply_ahead_bytes &&
                                l->overlay_bytes <= n->options.overlay_bytes_max),
-                 "hands the state machine more than it has room for");
+                 "gives the state machine more entries than its limits allow");
         l->handed_bytes += command_weight(entries[i]);
     }
 }
@@ -212,7 +216,8 @@ static bool disk_can_stall(const struct sim_node *n, bool leads)
     return !leads || (n->ledger.delete_space > 0 && n->witness.issued != n->witness.probe);
 }
 
-/* When the disk or the state machine will have taken too long; UINT64_MAX: nothing is waited for. */
+/* When the disk or the state machine will count as stalled; UINT64_MAX if neither has pending
+ * work. */
 static uint64_t stall_us(const struct sim_node *n, bool disk_counts)
 {
     const struct witness *w = &n->witness;
@@ -228,7 +233,7 @@ static void check_abstention(struct sim_node *n, uint64_t now_us)
     SIM_MUST(n,
              raft_state(n->before) == RAFT_LEADER && !raft_leader_ready(n->before) &&
                  n->ledger.lack_heard,
-             "abstains, and no lack of space keeps it from committing its no-op");
+             "gives up leadership although its no-op is not blocked by a lack of disk space");
     n->ledger.abstains_until_us = now_us + 5 * n->election_us;
 }
 
@@ -236,7 +241,7 @@ void audit_step(struct sim_node *n, const struct raft_event *event, const struct
 {
     struct ledger *l = &n->ledger;
     bool led = raft_state(n->before) == RAFT_LEADER;
-    SIM_MUST(n, !n->installing, "steps its core while a snapshot is installed");
+    SIM_MUST(n, !n->installing, "steps its core during a snapshot installation");
     l->at_once = false;
     if (event->type == RAFT_MESSAGE)
         audit_message(n, event->message);
@@ -246,7 +251,7 @@ void audit_step(struct sim_node *n, const struct raft_event *event, const struct
         check_abstention(n, event->now_us);
     else if (event->type == RAFT_STALL && event->ok)
         SIM_MUST(n, event->now_us >= stall_us(n, disk_can_stall(n, led)),
-                 "takes itself for stalled, and nothing hangs");
+                 "reports a stall although no write or apply is overdue");
     else if (event->type == RAFT_DIVERGED && event->ok)
         MARK(DIVERGED);
     else if (event->type == RAFT_DIVERGED)
@@ -268,7 +273,7 @@ void audit_step(struct sim_node *n, const struct raft_event *event, const struct
     l->members_changed |= u->configuration_changed;
 }
 
-/* ---- at rest ---- */
+/* ---- between calls into the replica ---- */
 
 static void check_requests(const struct sim_node *n, uint64_t wake_us)
 {
@@ -278,15 +283,15 @@ static void check_requests(const struct sim_node *n, uint64_t wake_us)
         const struct replica_request *r = &op->replica;
         if (!op->held || op->at != n->id || r->state == REPLICA_READING)
             continue;
-        SIM_MUST(n, wake_us <= r->deadline_us, "will sleep beyond the deadline of a request");
+        SIM_MUST(n, wake_us <= r->deadline_us, "plans to sleep past the deadline of a request");
         SIM_MUST(n,
                  r->state != REPLICA_APPLYING ||
                      r->index > (r->write ? n->ledger.applied : n->handed),
-                 "leaves a request waiting for an entry that is applied");
+                 "leaves a request waiting for an entry that is already applied");
         SIM_MUST(n, r->state != REPLICA_INDEXING || n->witness.reads > 0,
-                 "leaves a read waiting for an index that is not asked for");
+                 "leaves a read waiting for a read index that it has not requested");
         SIM_MUST(n, r->state != REPLICA_BATCHED || wake_us <= sim_clock(n) + s->plan.heartbeat_us,
-                 "leaves a request lying");
+                 "leaves a batched request waiting for longer than a heartbeat interval");
     }
 }
 
@@ -301,9 +306,9 @@ static void check_memory(const struct sim_node *n, const struct raft *r)
     SIM_MUST(n,
              f.pending_writes == l->writes && f.pending_bytes == l->write_bytes &&
                  f.pending_reads == l->reads && l->reads <= n->options.pending_reads_max,
-             "miscounts the requests that it holds");
+             "miscounts its pending requests");
     SIM_MUST(n, f.cache_entries >= raft_last_index(r) - durable,
-             "drops entries from memory that are not on its disk");
+             "evicts entries from memory before they are on its disk");
     SIM_MUST(n,
              (f.cache_entries > 0 || f.cache_bytes == 0) &&
                  (f.cache_bytes <= n->options.cache_bytes_max ||
@@ -313,13 +318,13 @@ static void check_memory(const struct sim_node *n, const struct raft *r)
              f.cache_bytes <=
                      n->options.cache_bytes_max + n->options.pending_bytes_max + l->largest_bytes ||
                  f.cache_entries == raft_last_index(r) - durable,
-             "keeps entries in memory beyond its bound that are on its disk");
+             "exceeds its memory bound with entries that are already on its disk");
     SIM_MUST(n,
              n->handed >= sim_min(raft_commit_index(r), durable) || full ||
                  l->handed_bytes >= n->options.apply_ahead_bytes ||
                  n->handed - l->applied == REPLICA_AHEAD_ENTRIES || n->disk.read_count > 0 ||
                  replica_installing(n->replica),
-             "does not apply what is committed and on its disk");
+             "does not apply entries that are committed and on its disk");
 }
 
 static void check_members(struct sim_node *n, const struct raft *r)
@@ -338,38 +343,39 @@ static void check_members(struct sim_node *n, const struct raft *r)
     m.configuration = *raft_configuration_latest(r);
     SIM_MUST(n,
              sum == sim_members_sum(&m) && sum == sim_members_sum(replica_membership(n->replica)),
-             "goes by other members than the last ones on its disk");
+             "uses a membership that differs from the latest one on its disk");
     uint32_t voters = n->witness.sets.voters | n->witness.sets.old;
     bool known = raft_removed(r) || voters & witness_bit(n->id) ||
                  raft_configuration_find(raft_configuration_committed(r), n->id);
     SIM_MUST(n,
              replica_left_out(n->replica) != known &&
                  replica_single_voter(n->replica) == (voters == witness_bit(n->id)),
-             "is wrong about its place among the members");
+             "misjudges whether it is a member, or the only voter");
     for (uint32_t k = 0; k < m.configuration.count; k++)
         SIM_MUST(
             n, strcmp(replica_address(n->replica, m.addresses[k].id)->url, m.addresses[k].url) == 0,
-            "goes by a former address of a member");
+            "uses an outdated address for a member");
     n->ledger.members_changed = false;
 }
 
-/* Nothing is being written. */
+/* With no write pending, the core's state must equal the disk's. */
 static void check_disk(struct sim_node *n, const struct raft *r)
 {
     const struct sim_disk *d = &n->disk;
-    SIM_MUST(n,
-             d->hard.term == raft_term_current(r) && d->hard.vote == raft_vote(r) &&
-                 d->hard.removed == raft_removed_index(r) &&
-                 d->hard.lost_index == n->witness.lost_up_to.index &&
-                 d->hard.lost_term == n->witness.lost_up_to.term,
-             "has another term, vote, removal or debt than its disk");
+    SIM_MUST(
+        n,
+        d->hard.term == raft_term_current(r) && d->hard.vote == raft_vote(r) &&
+            d->hard.removed == raft_removed_index(r) &&
+            d->hard.lost_index == n->witness.lost_up_to.index &&
+            d->hard.lost_term == n->witness.lost_up_to.term,
+        "has a term, vote, removal index or record of lost entries that differs from its disk");
     SIM_MUST(n,
              sim_disk_last(n) == raft_last_index(r) && sim_disk_last(n) == raft_durable_index(r) &&
                  d->base.index == raft_snapshot_index(r) &&
                  d->base.term == raft_term_at(r, d->base.index),
-             "has another log than its disk");
+             "has a log that differs from the one on its disk");
     SIM_MUST(n, !replica_installing(n->replica) || n->ledger.applied < n->handed,
-             "leaves a snapshot waiting for nothing");
+             "delays a snapshot installation although nothing blocks it");
     if (n->ledger.members_changed)
         check_members(n, r);
 }
@@ -386,15 +392,18 @@ void audit_rest(struct sim_node *n)
     SIM_MUST(n, n->ledger.held == 0 || wake_us <= now_us + n->sim->plan.heartbeat_us,
              "holds appends back for longer than a heartbeat");
     if (w->stalled && !replica_stalled(n->replica))
-        SIM_MUST(n, wake_us <= n->ledger.abstains_until_us, "abstains for too long");
+        SIM_MUST(n, wake_us <= n->ledger.abstains_until_us,
+                 "stays out of elections for too long after giving up leadership");
     else if (w->stalled)
-        SIM_MUST(n, now_us >= stall_us(n, true), "stays stalled, and nothing hangs");
+        SIM_MUST(n, now_us >= stall_us(n, true),
+                 "stays stalled although no write or apply is overdue");
     else
-        SIM_MUST(n, wake_us <= stall_us(n, disk_can_stall(n, leads)), "will not notice a stall");
+        SIM_MUST(n, wake_us <= stall_us(n, disk_can_stall(n, leads)),
+                 "will not wake in time to notice a stall");
     SIM_MUST(n,
              replica_diverged(n->replica) == w->diverged &&
                  (!w->diverged || n->ledger.wrong_since > 0),
-             "has diverged without a reason, or its core does not know");
+             "is quarantined without having diverged, or disagrees with its core about it");
     check_requests(n, wake_us);
     check_memory(n, r);
     if (leads)

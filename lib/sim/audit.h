@@ -1,12 +1,13 @@
 /*
- * The audit of a replica. The simulator is everything around it, so it knows what the replica was
- * given and has not given back. That is the ledger; what the replica does is held against it.
+ * The audit checks the behaviour of a replica. The simulator supplies all of a replica's inputs
+ * and receives all of its outputs, so it can keep an independent record of the work that is
+ * outstanding. That record is the ledger, and each action of the replica is checked against it.
  *
- * - audit.c: clients' requests, the cluster's time, the state machine, stalls, the disk
- * - audit_peers.c: appends on the wire, refusals, room
- * - audit_log.c: where the log is cut, which snapshots are taken in
- * - audit_health.c: memory while nothing commits, disks that hang
- * - audit_digests.c: who is diverged
+ * - audit.c: client requests, cluster time, the state machine, stalls and the disk
+ * - audit_peers.c: appends in flight, refusals of peers' requests, and disk space
+ * - audit_log.c: log compaction, and which snapshots are accepted
+ * - audit_health.c: memory use while nothing commits, and hung disks
+ * - audit_digests.c: detection of diverged members
  */
 #ifndef RAFTKV_SIM_AUDIT_H
 #define RAFTKV_SIM_AUDIT_H
@@ -19,65 +20,74 @@ struct sim_op;
 struct sim_exchange;
 
 struct ledger_peer {
-    uint32_t wire, in_stream; /* appends to it without an answer; those of the newest stream */
+    /* unanswered appends to this peer: all, and those of the newest stream */
+    uint32_t wire, in_stream;
     uint64_t stream, seq;
-    uint64_t burst_bytes;        /* sent since the last tick … */
-    bool burst_was_full;         /* … which ended a full burst */
-    raft_index sent, decided;    /* where the last append ends, on the wire and of the core */
-    uint64_t quiet_us, question; /* since when none is answered; the empty one that asks for them */
-    bool flows;                  /* nothing of that stream has failed */
+    uint64_t burst_bytes; /* bytes sent since the last tick */
+    bool burst_was_full;  /* the burst limit had been reached at that tick */
+    /* last index of the last append: as sent, and as the core requested */
+    raft_index sent, decided;
+    /* Since when no append has been answered, and the sequence number of the empty append that
+     * was sent to ask why. */
+    uint64_t quiet_us, question;
+    bool flows; /* no append of the newest stream has failed */
     enum peer_space space;
     enum peer_condition condition;
-    bool log_hung;       /* before its last reply */
-    uint64_t starves_us; /* since when it answers, has no room and takes nothing */
+    bool log_hung;       /* its condition before its last reply was PEER_LOG_HANGS */
+    uint64_t starves_us; /* since when it has replied, but lacked disk space and accepted nothing */
 
     struct peer_digest digest;
 };
 
-/* Of one life of a node; times are those of its clock. */
+/* The record of one replica, from its start to its end. Times are by the node's clock. */
 struct ledger {
-    uint32_t writes, reads; /* of clients */
+    uint32_t writes, reads; /* pending client requests */
     uint64_t write_bytes, write_footprint;
     bool stopping;
     uint64_t wall_ms;
-    uint64_t time_ms;                    /* of the cluster: it knows of so much */
-    uint64_t led_us, led_ms, led_max_ms; /* when it began to lead; that time then, and any node's */
-    raft_index command;                  /* the last entry with a command that it wrote */
+    uint64_t time_ms; /* the highest cluster time that the replica has seen */
+    /* When it became leader, its cluster time then, and the highest cluster time of any node
+     * then. */
+    uint64_t led_us, led_ms, led_max_ms;
+    raft_index command; /* the last command entry that it wrote */
 
     raft_index applied, checkpointed;
     uint64_t handed_bytes, apply_us, overlay_bytes, written_bytes;
-    uint64_t overlay_us;               /* when it last shrank, or was below its last quarter */
-    uint64_t own_bytes, own_footprint; /* of the commands of its term that are not applied */
-    uint64_t largest_bytes;            /* of any entry that it wrote */
+    uint64_t overlay_us;               /* when the write buffer last shrank or was under 75% full */
+    uint64_t own_bytes, own_footprint; /* size of the unapplied commands of its term as leader */
+    uint64_t largest_bytes;            /* size of the largest entry that it wrote as leader */
     bool truncated, members_changed;
 
     uint64_t space, delete_space, handed_over_us;
-    raft_term tail_term; /* in which it was last offered an inherited tail while short of space */
-    uint64_t abstains_until_us; /* after it gave up an inherited tail */
-    bool lack_heard;            /* a peer had no room */
-    uint64_t arrives;           /* context of the request that it is being given */
-    bool at_once;               /* … and the core's step is of that */
-    bool beyond;                /* the last heartbeat spoke of more than its log has */
-    uint32_t held;              /* appends that it took, and the core has not seen */
-    uint32_t left;              /* bits by id: were members, and then not */
+    /* the last term in which it was offered an inherited tail while short of space */
+    raft_term tail_term;
+    /* end of its abstention from elections after it gave up an inherited tail */
+    uint64_t abstains_until_us;
+    bool lack_heard;  /* some peer has reported a lack of disk space */
+    uint64_t arrives; /* context of the request that is being delivered to it */
+    bool at_once;     /* the core's current step handles that request */
+    bool beyond;      /* the last heartbeat's commit index was beyond its log */
+    uint32_t held;    /* appends that it accepted and has not passed to the core */
+    uint32_t left;    /* set of nodes that have dropped out of its configuration */
     struct ledger_peer peers[SIM_NODES_MAX + 1];
 
-    bool diverged;          /* its digests are wrong … */
-    raft_index wrong_since; /* … from here on; 0: it has made none yet */
+    bool diverged;          /* it produces wrong digests */
+    raft_index wrong_since; /* index of its first wrong digest; 0: none yet */
     struct peer_digest digest;
-    raft_index untold;  /* the last digest that was kept from it */
-    raft_index verdict; /* the newest index of which it knows what a majority has */
+    raft_index untold;  /* index of the last digest that the simulator withheld from it */
+    raft_index verdict; /* the highest index at which it knows the majority's digest */
 };
 
 /* audit.c */
 void audit_start(struct sim_node *n);
 void audit_step(struct sim_node *n, const struct raft_event *event, const struct raft_update *u);
-void audit_rest(struct sim_node *n); /* between two calls of the replica */
+void audit_rest(struct sim_node *n); /* called between two calls into the replica */
 void audit_route(struct sim_node *n, size_t bytes, bool deletes, bool forwarded,
                  enum replica_route route, const struct replica_answer *a);
 void audit_command(struct sim_node *n, struct sim_op *op, const struct command *c);
 void audit_answer(struct sim_node *n, const struct sim_op *op, const struct replica_answer *a);
-void audit_read(struct sim_node *n, const struct sim_op *op); /* goes to the state machine */
+/* the read goes to the state machine */
+void audit_read(struct sim_node *n, const struct sim_op *op);
 void audit_read_served(struct sim_node *n, const struct sim_op *op);
 void audit_handed(struct sim_node *n, struct entry **entries, size_t count);
 void audit_applied(struct sim_node *n, const struct replica_applied_entry *results, size_t count);
@@ -85,37 +95,47 @@ void audit_applied(struct sim_node *n, const struct replica_applied_entry *resul
 /* audit_peers.c */
 void audit_sent(struct sim_node *n, const struct peer_message *m);
 void audit_settled(struct sim_node *n, const struct sim_exchange *x, bool replied);
-void audit_failed(struct sim_node *n, const struct peer_asked *asked); /* replica_peer_failed */
+/* Calls replica_peer_failed and checks the result. */
+void audit_failed(struct sim_node *n, const struct peer_asked *asked);
 int audit_request(struct sim_node *n, struct peer_message *m, uint64_t context,
-                  raft_index *stranger);                              /* replica_peer_request */
-void audit_message(struct sim_node *n, const struct raft_message *m); /* the core has seen it */
+                  /* Calls replica_peer_request and checks the result. */
+                  raft_index *stranger);
+void audit_message(struct sim_node *n, const struct raft_message *m); /* the core has handled it */
 void audit_ticked(struct sim_node *n);
 void audit_wire(const struct sim_node *n);
 void audit_write(struct sim_node *n, const struct replica_write *w);
-void audit_space(struct sim_node *n, uint64_t space, uint64_t deletes); /* replica_disk_space */
-/* Whether too many members lack room: for certain, or as far as the leader can tell. */
+/* Calls replica_disk_space and checks the result. */
+void audit_space(struct sim_node *n, uint64_t space, uint64_t deletes);
+/* Whether too many members lack disk space to form a majority. With `for_certain`, members whose
+ * status is doubtful are assumed to have space; otherwise silent members are assumed to lack it. */
 bool audit_others_lack_space(const struct sim_node *n, bool deletes, bool for_certain);
 
 /* audit_log.c */
 void audit_cut(const struct sim_node *n, raft_index index);
-void audit_checkpointed(struct sim_node *n, raft_index index); /* replica_checkpointed */
+/* Calls replica_checkpointed and checks the result. */
+void audit_checkpointed(struct sim_node *n, raft_index index);
 void audit_offer(const struct sim_node *n, raft_term term, raft_index index, int code);
 void audit_install(struct sim_node *n, raft_index index);
 
 /* audit_health.c */
 void audit_overlay(struct sim_node *n, uint64_t bytes);
-uint64_t audit_write_due_us(const struct sim_node *n); /* the oldest write hangs after that */
+/* When the oldest pending write will count as hung. */
+uint64_t audit_write_due_us(const struct sim_node *n);
 bool audit_log_hangs(const struct sim_node *n);
 bool audit_disk_unfit(const struct sim_node *n);
 bool audit_flush_hangs(const struct sim_node *n);
-void audit_condition(const struct sim_node *n, enum peer_condition told); /* in a reply */
+/* Checks the condition that the node reports in a reply. */
+void audit_condition(const struct sim_node *n, enum peer_condition told);
 void audit_own_written(struct sim_node *n, const struct entry *e);
 void audit_own_applied(struct sim_node *n, const struct replica_applied_entry *e);
-uint64_t audit_backlog(const struct sim_node *n); /* what a leader may count as that, at most */
+/* An upper bound on the backlog of unapplied writes that a leader may count against its limits. */
+uint64_t audit_backlog(const struct sim_node *n);
 
 /* audit_digests.c */
-void audit_flushed(struct sim_node *n, raft_index index);                 /* replica_flushed */
-void audit_digest_told(struct sim_node *n, const struct sim_exchange *x); /* replica_digest_heard */
+/* Calls replica_flushed and checks the result. */
+void audit_flushed(struct sim_node *n, raft_index index);
+/* Calls replica_digest_heard and checks the result. */
+void audit_digest_told(struct sim_node *n, const struct sim_exchange *x);
 void audit_verdict_sent(const struct sim_node *n, const struct peer_digest *d);
 void audit_verdict_heard(struct sim_node *n, raft_index index);
 

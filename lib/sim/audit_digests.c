@@ -1,7 +1,9 @@
 /*
- * The audit of a replica: who is diverged. A node that has diverged makes digests that nobody else
- * has; its rows stay right, so that all else can be judged as ever. Those of the others stand for
- * the state at their index, which model_state.c has compared with the log.
+ * Audit of a replica: detection of diverged members.
+ *
+ * Digests are synthetic here. A diverged node produces digests that no other node has, but its
+ * rows stay correct, so that all other checks still apply. A healthy node's digest is just the
+ * index; model_state.c has already compared the state at that index with the log.
  */
 #include "lib/sim/sim_internal.h"
 
@@ -18,11 +20,13 @@ void audit_verdict_heard(struct sim_node *n, raft_index index)
         l->verdict > l->digest.index)
         return;
     bool remembered = l->digest.index - l->verdict <= 4 * (uint64_t)n->sim->plan.index_stride;
-    SIM_MUST(n, !remembered || n->witness.diverged || replica_installing(n->replica),
-             "knows that a majority has another state, and has not marked itself as diverged");
+    SIM_MUST(
+        n, !remembered || n->witness.diverged || replica_installing(n->replica),
+        "knows that the majority has a different state, but has not marked itself as diverged");
 }
 
-/* A leader has learnt of this digest. true: all voters have told theirs, and no majority agrees. */
+/* Counts a digest that a leader has learned. Returns true if all voters have reported a digest
+ * at this index and no majority agrees. */
 static bool count(struct sim_node *n, const struct peer_digest *d)
 {
     const struct ledger *l = &n->ledger;
@@ -50,7 +54,7 @@ void audit_flushed(struct sim_node *n, raft_index index)
     if (l->diverged && l->wrong_since == 0)
         l->wrong_since = index;
     if (l->diverged && witness_majority(&n->witness.sets, witness_bit(n->id))) {
-        l->digest.index = 0; /* alone it would be right */
+        l->digest.index = 0; /* as the only voter, it would be its own majority */
         l->untold = index;
         return;
     }
@@ -66,7 +70,7 @@ void audit_digest_told(struct sim_node *n, const struct sim_exchange *x)
     bool counts =
         m.message.term == raft_term_current(n->before) && raft_state(n->before) == RAFT_LEADER;
     if (!is_right(&m.digest) && witness_majority(&n->witness.sets, witness_bit(x->to)))
-        return; /* alone it would be right */
+        return; /* as the only voter, that peer would be its own majority */
     if (counts && m.digest.index == n->ledger.peers[x->to].digest.index &&
         m.digest.index <= n->ledger.verdict && !n->sim->diverged)
         return; /* nothing new */
@@ -77,9 +81,9 @@ void audit_digest_told(struct sim_node *n, const struct sim_exchange *x)
     if (counts)
         audit_verdict_heard(n, 0);
     SIM_MUST(n, !disputed || replica_digest_disputed(n->replica) >= m.digest.index,
-             "does not say that the members disagree");
+             "does not report that the members' digests disagree");
     SIM_MUST(n, n->sim->diverged || replica_digest_disputed(n->replica) == 0,
-             "says that the members disagree, and all have the same state");
+             "reports that the members' digests disagree, but all have the same state");
 }
 
 void audit_verdict_sent(const struct sim_node *n, const struct peer_digest *d)

@@ -1,6 +1,4 @@
-/*
- * The audit of a replica: its memory while nothing commits, and disks that hang.
- */
+/* Audit of a replica: memory use while nothing commits, and hung disks. */
 #include "lib/sim/sim_internal.h"
 
 /* ---- disks ---- */
@@ -45,15 +43,16 @@ bool audit_disk_unfit(const struct sim_node *n)
 void audit_condition(const struct sim_node *n, enum peer_condition told)
 {
     SIM_MUST(n, (told == PEER_LOG_HANGS) == audit_log_hangs(n),
-             "is wrong in a reply about whether its log hangs");
+             "misreports in a reply whether its log writes hang");
     SIM_MUST(n, told != PEER_SOUND || !(n->witness.diverged || audit_flush_hangs(n)),
-             "hides in a reply that it has diverged, or that its flush hangs");
+             "reports itself healthy in a reply although it has diverged or its flush hangs");
 }
 
 /* ---- memory ---- */
 
-/* The bound holds whether or not clients still wait. A write is admitted by the size of its key and
- * value, so the last one may reach beyond it, and so may an entry that expires sessions. */
+/* The memory bound applies whether or not clients are still waiting. It allows for two extra
+ * entries: admission counts only a write's key and value, so the last write may exceed the
+ * limit, and so may an entry that expires sessions. */
 void audit_own_written(struct sim_node *n, const struct entry *e)
 {
     struct ledger *l = &n->ledger;
@@ -65,7 +64,7 @@ void audit_own_written(struct sim_node *n, const struct entry *e)
     SIM_MUST(n,
              l->own_bytes <=
                  n->options.pending_bytes_max + n->options.cache_bytes_max + 2 * l->largest_bytes,
-             "lets its log grow beyond the bound on memory while it cannot apply it");
+             "lets its unapplied log grow beyond the memory bound");
 }
 
 void audit_own_applied(struct sim_node *n, const struct replica_applied_entry *applied)

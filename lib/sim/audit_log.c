@@ -1,10 +1,12 @@
-/* The audit of a replica: where the log is cut, which snapshots are taken in. */
+/* Audit of a replica: log compaction, and which snapshots are accepted. */
 #include "lib/sim/sim_internal.h"
 
 enum {
-    AUDIT_CUT_ENTRIES = 64,      /* a log is cut when that gains so many */
-    AUDIT_STARVED_TIMEOUTS = 12, /* by then a leader knows that a member takes nothing */
-    AUDIT_CUT_SHARE = 16,        /* bytes are counted to this part of the limit */
+    AUDIT_CUT_ENTRIES = 64, /* a log is compacted once this many entries can be dropped */
+    /* election timeouts by which a leader knows that a member is stuck */
+    AUDIT_STARVED_TIMEOUTS = 12,
+    /* byte limits are checked with a tolerance of one part in this many */
+    AUDIT_CUT_SHARE = 16,
 };
 
 static uint64_t bytes_of(const struct sim_node *n, raft_index first, raft_index last)
@@ -15,7 +17,8 @@ static uint64_t bytes_of(const struct sim_node *n, raft_index first, raft_index 
     return bytes;
 }
 
-/* From where on the receivers of its snapshots need the log, unless they take too long. */
+/* The index from which the receivers of this node's snapshots need the log. Transfers that have
+ * taken too long do not count. */
 static raft_index needed_from(const struct sim_node *n)
 {
     raft_index index = UINT64_MAX;
@@ -28,7 +31,8 @@ static raft_index needed_from(const struct sim_node *n)
     return index;
 }
 
-/* A member that has no room is sent a snapshot, if no other one that answers needs the log. */
+/* The log may be compacted early if a member lacks disk space and no other responsive member
+ * needs the entries. That member will be sent a snapshot. */
 static bool is_for_want_of_space(const struct sim_node *n, raft_index index)
 {
     bool lack = false;
@@ -48,16 +52,17 @@ void audit_cut(const struct sim_node *n, raft_index index)
     const struct ledger *l = &n->ledger;
     raft_index end = sim_min(l->checkpointed, l->applied);
     uint64_t bytes = n->options.trailing_bytes;
-    SIM_MUST(n, index <= end, "cuts its log beyond what it knows to be applied and synced");
-    SIM_MUST(n, index <= needed_from(n), "cuts off what the receiver of its snapshot will need");
+    SIM_MUST(n, index <= end, "compacts its log beyond what it knows to be applied and synced");
+    SIM_MUST(n, index <= needed_from(n),
+             "compacts entries that the receiver of its snapshot will need");
     SIM_MUST(n,
              end - index >= n->options.trailing_entries || is_for_want_of_space(n, index) ||
                  (bytes < UINT64_MAX &&
                   (l->truncated || bytes_of(n, index, end) > bytes - bytes / AUDIT_CUT_SHARE)),
-             "cuts off what it is to keep for slow followers");
+             "compacts trailing entries that it must keep for slow followers");
 }
 
-/* Whether the log up to `end` is of use only to a member that has no room for it. */
+/* Whether the log up to `end` is needed only by a member that has no disk space for it. */
 static bool is_kept_in_vain(const struct sim_node *n, raft_index end)
 {
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
@@ -88,12 +93,12 @@ void audit_checkpointed(struct sim_node *n, raft_index index)
     SIM_MUST(n,
              !n->ledger.lack_heard || bytes < UINT64_MAX || !raft_configuration_at(r, base) ||
                  !is_kept_in_vain(n, sim_min(end, needed_from(n))),
-             "keeps its log for a member that has no room for it");
+             "keeps its log for a member that has no disk space for it");
     if (replica_installing(n->replica) || n->ledger.lack_heard || needed_from(n) < end ||
         !raft_configuration_at(r, base))
         return;
     SIM_MUST(n, end < base + n->options.trailing_entries + AUDIT_CUT_ENTRIES,
-             "keeps more entries than it may");
+             "keeps more log entries than it may");
     SIM_MUST(n,
              bytes == UINT64_MAX || n->options.trailing_entries < end - base ||
                  n->ledger.truncated ||
@@ -107,7 +112,7 @@ void audit_offer(const struct sim_node *n, raft_term term, raft_index index, int
     bool wanted = term >= raft_term_current(r) && !replica_installing(n->replica) &&
                   index > raft_commit_index(r);
     SIM_MUST(n, wanted == (code == 0) && (code != ERR_NOT_FOUND || index <= raft_commit_index(r)),
-             "is wrong about whether it wants a snapshot");
+             "misjudges whether it needs an offered snapshot");
 }
 
 void audit_install(struct sim_node *n, raft_index index)
@@ -117,7 +122,7 @@ void audit_install(struct sim_node *n, raft_index index)
     SIM_MUST(n, index > raft_commit_index(r) && raft_state(r) != RAFT_LEADER,
              "installs a snapshot that it does not need");
     SIM_MUST(n, l->applied == n->handed && l->held == 0,
-             "installs a snapshot while entries are on their way");
+             "installs a snapshot while entries are still being appended or applied");
     l->applied = l->checkpointed = index;
     l->members_changed = l->truncated = true;
     l->diverged = false;

@@ -1,18 +1,18 @@
-/* The audit of a replica: appends on the wire, refusals, room. */
+/* Audit of a replica: appends in flight, refusals of peers' requests, and disk space. */
 #include "lib/sim/sim_internal.h"
 
 enum {
-    AUDIT_LOW_TIMEOUTS = 20, /* between two hand-overs for want of room */
+    AUDIT_LOW_TIMEOUTS = 20, /* election timeouts between two transfers for lack of disk space */
 };
 
-/* ---- out ---- */
+/* ---- outgoing messages ---- */
 
 static bool is_counted(const struct sim_node *n, raft_id peer)
 {
     return n->witness.sets.members & ~n->ledger.left & witness_bit(peer);
 }
 
-/* Returns their bytes. */
+/* Checks an append's entries against the log, and returns their total size. */
 static uint64_t check_entries(const struct sim_node *n, const struct peer_message *m)
 {
     const struct raft *r = replica_raft(n->replica);
@@ -26,9 +26,9 @@ static uint64_t check_entries(const struct sim_node *n, const struct peer_messag
         bytes += e->size;
     }
     SIM_MUST(n, raft_state(r) == RAFT_LEADER && m->message.term == raft_term_current(r),
-             "sends entries for a term that it does not lead");
+             "sends entries in a term in which it is not the leader");
     SIM_MUST(n, true_ && m->message.commit <= raft_commit_index(r),
-             "sends what its log does not say");
+             "sends an append that does not match its log or commit index");
     SIM_MUST(n, m->message.entry_count <= 1 || bytes <= n->options.append_bytes_max,
              "sends an append that is too large");
     return bytes;
@@ -41,11 +41,11 @@ void audit_sent(struct sim_node *n, const struct peer_message *m)
         audit_verdict_sent(n, &m->digest);
     if (m->message.type == RAFT_TIMEOUT_NOW)
         SIM_MUST(n, replica_transfer_told(n->replica),
-                 "forgets that it has told a member to stand");
+                 "forgets that it has told a member to campaign");
     if (m->message.type != RAFT_APPEND)
         return;
     uint64_t bytes = check_entries(n, m);
-    /* It may have left before this node's start. */
+    /* The receiver may have left the cluster before this node started. */
     n->ledger.left |= witness_bit(m->message.to) & ~n->witness.sets.members;
     if (m->stream > p->stream) {
         p->stream = m->stream;
@@ -56,13 +56,13 @@ void audit_sent(struct sim_node *n, const struct peer_message *m)
     SIM_MUST(n, m->stream == p->stream && m->seq == p->seq + 1 && m->message.prev_index == p->sent,
              "sends a stream of appends with a gap or a step back");
     SIM_MUST(n, p->wire < n->options.wire_inflight_max || !is_counted(n, m->message.to),
-             "has too many appends on the wire");
+             "has too many appends in flight");
     SIM_MUST(n,
              bytes == 0 || p->burst_bytes <= n->options.burst_bytes_max ||
                  !is_counted(n, m->message.to),
-             "sends too much between two ticks");
+             "sends too many bytes between two ticks");
     SIM_MUST(n, bytes == 0 || p->condition != PEER_LOG_HANGS || !is_counted(n, m->message.to),
-             "sends entries to a member whose log hangs");
+             "sends entries to a member whose log writes hang");
     p->burst_bytes += bytes;
     p->seq++;
     p->sent += m->message.entry_count;
@@ -98,7 +98,7 @@ void audit_settled(struct sim_node *n, const struct sim_exchange *x, bool replie
     }
 }
 
-/* What fails of a stream that has ended is no news to the core. */
+/* A failure must be reported to the core, unless it belongs to a stream that has already ended. */
 void audit_failed(struct sim_node *n, const struct peer_asked *asked)
 {
     struct ledger_peer *p = &n->ledger.peers[asked->to];
@@ -109,7 +109,7 @@ void audit_failed(struct sim_node *n, const struct peer_asked *asked)
     uint64_t steps = n->sim->result->steps;
     replica_peer_failed(n->replica, asked, sim_clock(n));
     SIM_MUST(n, n->sim->result->steps > steps ? !old : !news,
-             "is wrong about whether a request that failed is news");
+             "reports an obsolete failure to its core, or withholds a current one");
 }
 
 void audit_ticked(struct sim_node *n)
@@ -121,7 +121,8 @@ void audit_ticked(struct sim_node *n)
     }
 }
 
-/* What entries may wait for that are not sent: the wire, a disk, or a tick that is due. */
+/* Unsent entries may wait for a free in-flight slot, for a disk, or for a tick that is already
+ * due. */
 static bool may_wait(const struct sim_node *n, const struct ledger_peer *p)
 {
     return p->wire == n->options.wire_inflight_max || n->disk.read_count > 0 ||
@@ -130,7 +131,7 @@ static bool may_wait(const struct sim_node *n, const struct ledger_peer *p)
             replica_wake_us(n->replica) == 0);
 }
 
-/* All that may be sent is. */
+/* Checks that the leader has sent everything that it is allowed to send. */
 void audit_wire(const struct sim_node *n)
 {
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
@@ -141,15 +142,15 @@ void audit_wire(const struct sim_node *n)
         if (v->state != RAFT_PIPELINE || !p->flows || !is_counted(n, v->id))
             continue;
         SIM_MUST(n, p->sent == p->decided || may_wait(n, p),
-                 "holds entries back for which there is room on the wire");
+                 "holds entries back although the transport has capacity for them");
         SIM_MUST(n,
                  v->next > raft_last_index(r) || v->inflight == n->options.raft.inflight_max ||
                      n->witness.wake_us <= sim_clock(n) + 1,
-                 "holds entries back for which there is room in its window");
+                 "holds entries back although the core's window has capacity for them");
     }
 }
 
-/* ---- in ---- */
+/* ---- incoming messages ---- */
 
 void audit_message(struct sim_node *n, const struct raft_message *m)
 {
@@ -163,7 +164,7 @@ void audit_message(struct sim_node *n, const struct raft_message *m)
         return;
     SIM_MUST(
         n, m->asked_term == asked->term && m->sent_us == asked->sent_us && m->round == asked->round,
-        "takes a reply for that to another request");
+        "matches a reply with the wrong request");
     if (m->type != RAFT_HEARTBEAT_REPLY || !is_counted(n, m->from))
         return;
     SIM_MUST(n,
@@ -171,12 +172,13 @@ void audit_message(struct sim_node *n, const struct raft_message *m)
                  p->wire == n->options.wire_inflight_max ||
                  p->sent < raft_snapshot_index(n->before) ||
                  sim_clock(n) < p->quiet_us + n->election_us,
-             "does not ask for appends that go unanswered");
+             "does not probe a member that leaves appends unanswered");
     if (m->on_way)
         SIM_MUST(n, p->in_stream > 0 || may_wait(n, p) || p->log_hung,
-                 "waits for an append that is not on its way");
+                 "waits for an append that is not in flight");
     else
-        SIM_MUST(n, !p->flows || p->in_stream == 0, "takes an append for lost that is on its way");
+        SIM_MUST(n, !p->flows || p->in_stream == 0,
+                 "treats an append as lost while it is still in flight");
 }
 
 static bool is_stranger(const struct sim_node *n, const struct raft_message *m)
@@ -189,7 +191,7 @@ static bool is_stranger(const struct sim_node *n, const struct raft_message *m)
 
 static bool only_deletes(const struct entry *e)
 {
-    struct command c; /* model.c has a second opinion */
+    struct command c; /* model.c checks command_only_deletes independently */
     return command_decode(slice_of(e->data, e->size), &c, NULL) == 0 && command_only_deletes(&c);
 }
 
@@ -200,7 +202,8 @@ static void check_refusal(const struct sim_node *n, const struct peer_message *m
     bool no_space = e && e->kind == RAFT_NORMAL && raft_term_at(r, e->index) != e->term &&
                     n->ledger.delete_space < UINT64_MAX;
     if (no_space &&
-        n->options.trailing_bytes == UINT64_MAX) /* what it has not applied is not counted */
+        /* the ledger does not count unapplied entries against the space */
+        n->options.trailing_bytes == UINT64_MAX)
         no_space = (only_deletes(e) ? n->ledger.delete_space : n->ledger.space) == 0;
     SIM_MUST(n,
              n->installing || no_space || (e && audit_log_hangs(n)) ||
@@ -208,7 +211,8 @@ static void check_refusal(const struct sim_node *n, const struct peer_message *m
              "refuses a peer's request without a reason");
 }
 
-/* Refused once, such a heartbeat makes an idle leader look where the log ends. */
+/* Whether a heartbeat reveals a rolled-back disk. The replica must refuse the first such
+ * heartbeat, which makes even an idle leader probe for the end of its log. */
 static bool shows_older_disk(struct sim_node *n, const struct raft_message *m)
 {
     bool before = n->ledger.beyond;
@@ -239,8 +243,7 @@ int audit_request(struct sim_node *n, struct peer_message *m, uint64_t context,
     int code = replica_peer_request(n->replica, m, context, sim_clock(n), stranger);
     l->arrives = 0;
     l->held -= append && code != 0;
-    SIM_MUST(n, !older || code == ERR_AGAIN,
-             "hides from its leader that its disk is an older copy");
+    SIM_MUST(n, !older || code == ERR_AGAIN, "hides from its leader that its disk was rolled back");
     if (code == ERR_AGAIN) {
         if (!older)
             check_refusal(n, m);
@@ -250,15 +253,15 @@ int audit_request(struct sim_node *n, struct peer_message *m, uint64_t context,
              turned_away
                  ? code == ERR_FORBIDDEN && *stranger == raft_configuration_committed(r)->index
                  : code == 0,
-             "is wrong about whether a peer is no member, or since when");
-    SIM_MUST(n, !piles_up, "takes entries into memory while its log hangs");
-    SIM_MUST(n, !append || !drains, "takes an append while a snapshot waits to be installed");
+             "misjudges whether a peer is a non-member, or since which configuration");
+    SIM_MUST(n, !piles_up, "accepts entries into memory while its log writes hang");
+    SIM_MUST(n, !append || !drains, "accepts an append while a snapshot waits to be installed");
     if (type == RAFT_HEARTBEAT && m->message.term == raft_term_current(r))
         audit_verdict_heard(n, m->digest.index);
     return code;
 }
 
-/* ---- room ---- */
+/* ---- disk space ---- */
 
 void audit_write(struct sim_node *n, const struct replica_write *w)
 {
@@ -276,7 +279,7 @@ void audit_write(struct sim_node *n, const struct replica_write *w)
         SIM_MUST(n,
                  !l->at_once || l->space > 0 || l->delete_space == UINT64_MAX || l->truncated ||
                      (l->delete_space > 0 && only_deletes(e)),
-                 "takes an entry for which its disk has no room");
+                 "accepts an entry for which it has no disk space");
     }
 }
 
@@ -306,8 +309,8 @@ bool audit_others_lack_space(const struct sim_node *n, bool deletes, bool for_ce
     return !witness_majority(&n->witness.sets, able);
 }
 
-/* A leader without room, or whose flush hangs, hands over to a sound voter that has room, but not
- * again and again. */
+/* A leader that lacks disk space, or whose flush hangs, must transfer leadership to a healthy
+ * voter that has space, but at most once in AUDIT_LOW_TIMEOUTS election timeouts. */
 void audit_space(struct sim_node *n, uint64_t space, uint64_t deletes)
 {
     struct ledger *l = &n->ledger;
@@ -328,6 +331,6 @@ void audit_space(struct sim_node *n, uint64_t space, uint64_t deletes)
                (l->handed_over_us == 0 ||
                 now_us >= l->handed_over_us + AUDIT_LOW_TIMEOUTS * n->election_us);
     SIM_MUST(n, to == 0 ? !due || fit == 0 : due && fit & witness_bit(to),
-             "is wrong about whether, or to whom, to hand over for want of room or of a flush");
+             "misjudges whether, or to which member, to transfer leadership because of its disk");
     l->handed_over_us = to != 0 ? now_us : l->handed_over_us;
 }

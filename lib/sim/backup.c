@@ -1,9 +1,11 @@
 /*
- * Backups, while faults go on. An index is named, and every node that runs is asked to end a
- * memtable there, as for the digests that prove a backup; the first file that is at that index is
- * copied. Later the copy is restored, and must be what the committed log comes to at that index.
+ * Backups during the fault phase. The simulator picks an index and asks every running node to
+ * end a memtable there, as a real backup does to obtain digests for verification. The first
+ * kv.db that reaches this index is copied. Later the copy is restored, and must equal the result
+ * of applying the committed log up to that index.
  *
- * The copy is nobody's, so it can also be asked what no careful client asks of a cluster.
+ * The copy belongs to no node, so it is also used to test requests that a correct client never
+ * sends.
  */
 
 #include "lib/base/check.h"
@@ -26,7 +28,7 @@ static struct entry *entry_for(const struct state *state, const struct command *
     return e;
 }
 
-/* First with one bit flipped, which must change nothing. */
+/* Applies the record's command. A first attempt with one bit flipped must be rejected. */
 static struct apply_result apply(struct sim_node *n, struct state *state,
                                  const struct sim_record *r, uint64_t record)
 {
@@ -36,15 +38,16 @@ static struct apply_result apply(struct sim_node *n, struct state *state,
     struct entry *e = entry_for(state, &made.command);
     uint64_t at = prng_below(&n->sim->backups, e->size);
     e->data[at] ^= 1;
-    SIM_MUST(n, state_apply(state, e, &result, NULL) == ERR_CORRUPT, "applies a damaged entry");
+    SIM_MUST(n, state_apply(state, e, &result, NULL) == ERR_CORRUPT, "applies a corrupt entry");
     e->data[at] ^= 1;
-    SIM_MUST(n, state_apply(state, e, &result, NULL) == 0, "has made a backup that takes no write");
+    SIM_MUST(n, state_apply(state, e, &result, NULL) == 0,
+             "has made a backup that rejects writes after a restore");
     entry_unref(e);
     buf_release(&made.writes);
     return result;
 }
 
-/* Another write, by one thing. */
+/* Changes one property of the write. */
 static void alter(struct prng *g, struct sim_record *r, uint64_t *record)
 {
     uint64_t how = prng_below(g, 3);
@@ -72,22 +75,22 @@ static void ask_again(struct sim_node *n, struct state *state, const struct sess
     struct digest before = sessions_now(state);
     alter(&s->backups, &altered, &other);
     SIM_MUST(n, apply(n, state, &altered, other).status == ERR_SEQ_REUSED,
-             "takes another write under the same number for the first one");
+             "treats a different write with the same sequence number as a retry");
     older.seq--;
     SIM_MUST(n, older.seq == 0 || apply(n, state, &older, record).status == ERR_SEQ_OLD,
-             "takes a write with an older number than its session has seen");
+             "accepts a write with a lower sequence number than its session has seen");
     SIM_MUST(n, digest_equal(before, sessions_now(state)),
-             "changes a session by a write that it refuses");
+             "changes a session through a write that it refuses");
     struct apply_result again = apply(n, state, &same, record);
     SIM_MUST(n,
              again.replayed && again.status == session->status &&
                  again.version == session->version && again.existed == session->existed &&
                  again.timestamp_ms == session->timestamp_ms &&
                  sim_batch_bits(again.batch_existed) == sim_batch_bits(session->batch_existed),
-             "does not give a repeated write its first answer");
+             "does not answer a retried write with the original response");
 }
 
-/* Keys beside those of the clients; returns how many of them a delete has found. */
+/* Writes a batch of keys that clients do not use. Returns how many keys its deletes found. */
 static uint32_t write_many(struct state *state, enum command_op op, uint32_t count)
 {
     struct apply_result result;
@@ -111,7 +114,7 @@ static uint32_t write_many(struct state *state, enum command_op op, uint32_t cou
     return found;
 }
 
-/* So many keys that tables grow, and a memtable is dropped in several steps. */
+/* Writes enough keys that tables must grow and a memtable is freed in several steps. */
 static void crowd(struct sim_node *n, struct state *state, struct base_map *map)
 {
     struct prng *g = &n->sim->backups;
@@ -126,7 +129,7 @@ static void crowd(struct sim_node *n, struct state *state, struct base_map *map)
                  {COMMAND_DELETE, count, 0}};
     for (size_t i = 0; i < sizeof(steps) / sizeof(steps[0]); i++) {
         SIM_MUST(n, write_many(state, steps[i].op, steps[i].count) == steps[i].found,
-                 "loses keys, or finds deleted ones, where there are many");
+                 "loses keys, or finds deleted ones, in a large batch");
         const struct memtable *m = state_freeze(state);
         for (m = prng_chance(g, 1, 2) ? m : NULL; m; m = state_oldest_frozen(state)) {
             base_map_flush(map, m);
@@ -135,7 +138,7 @@ static void crowd(struct sim_node *n, struct state *state, struct base_map *map)
     }
 }
 
-/* As lib/store/restore.c has it: indexes jump ahead, and sessions end. */
+/* Restores as lib/store/restore.c does: the index jumps ahead, and all sessions end. */
 static void restore(struct sim *s)
 {
     struct sim_backup *b = &s->backup;
@@ -153,7 +156,7 @@ static void restore(struct sim *s)
     SIM_MUST(n,
              sim_model_scan(s, state, b->index, &sim_scan_all) == 0 &&
                  state_session_count(state) == 0,
-             "has made a backup that is not restored");
+             "has made a backup that does not restore correctly");
     if (prng_chance(&s->backups, 1, 16)) {
         base_map_image(b->copy, &image);
         state_reset(state, &image);
@@ -169,7 +172,7 @@ void sim_backup_flushed(struct sim_node *n, const struct memtable *m)
     if (n->backup_at == 0 || memtable_last_index(m) < n->backup_at)
         return;
     SIM_MUST(n, memtable_last_index(m) == n->backup_at,
-             "makes a backup of another index than it names");
+             "makes a backup at a different index than the one requested");
     if (!b->copy && n->backup_at == b->index) {
         b->copy = base_map_clone(n->map);
         b->node = n->id;

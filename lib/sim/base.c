@@ -1,4 +1,7 @@
-/* kv.db as the state machine reads it: a read may fail, and a value that is hidden is left empty. */
+/*
+ * kv.db as the state machine reads it. Reads may fail, and values that the state machine asks to
+ * hide are returned empty.
+ */
 #include "lib/sim/sim_internal.h"
 
 static bool fails(struct sim_base *b, struct err *err)
@@ -6,7 +9,7 @@ static bool fails(struct sim_base *b, struct err *err)
     if (b->fails_in == 0 || --b->fails_in > 0)
         return false;
     b->failed = true;
-    err_set(err, ERR_IO, "a read fails");
+    err_set(err, ERR_IO, "simulated read error");
     return true;
 }
 
@@ -58,6 +61,6 @@ bool sim_base_failed(struct sim_node *n, int code)
     bool failed = n->base.failed;
     n->base.fails_in = 0;
     n->base.failed = false;
-    SIM_MUST(n, !failed || code == ERR_IO, "goes on as if a read of its state had not failed");
+    SIM_MUST(n, !failed || code == ERR_IO, "ignores a failed read of kv.db");
     return failed;
 }

@@ -1,17 +1,20 @@
 /*
- * The last phase: links and disks take microseconds, and nothing is lost. Timers mend much that is
- * wrong, and then it is only slow; here nothing may wait for one. Every request is served at its
- * first try within SIM_PROMPT_US, and so are a transfer and a removal; nobody stands, no append is
- * refused or sent twice, no snapshot is sent, and sessions end when their time is over.
+ * The calm phase, which ends a run: links and disks take microseconds, and nothing is lost.
+ *
+ * Timeouts and retries mask many bugs by turning them into mere slowness, so in this phase
+ * nothing may wait for a timer. Every request must be served at its first attempt within
+ * SIM_PROMPT_US, and so must a leadership transfer and a removal. No node may campaign, no
+ * append may be refused or sent twice, no snapshot may be sent, and sessions must expire on
+ * time.
  */
 #include "lib/sim/sim_internal.h"
 
 enum {
-    SIM_QUICK_US = 10, /* of a message, a write, an apply */
+    SIM_QUICK_US = 10, /* duration of a message, a disk write or an apply */
     SIM_PROMPT_US = 3000,
     SIM_CALM_REQUESTS = 60,
     SIM_SETTLE_US = 120000000,
-    SIM_LOOK_US = 1000000, /* for sessions whose time is over */
+    SIM_LOOK_US = 1000000, /* interval between a leader's checks for expired sessions */
 };
 
 static struct sim_node *leader_of(struct sim *s)
@@ -19,9 +22,10 @@ static struct sim_node *leader_of(struct sim *s)
     return &s->nodes[sim_leader(s)];
 }
 
-/* ---- what is judged meanwhile ---- */
+/* ---- checks during the phase ---- */
 
-/* A follower that gets an entry after the news that it is committed hears that again by heartbeat. */
+/* A read on a follower may wait for a heartbeat: if an entry arrives after the news that it is
+ * committed, the follower learns the commit index again only from the next heartbeat. */
 void sim_calm_answered(struct sim *s, const struct sim_op *op)
 {
     const struct sim_node *n = &s->nodes[op->at];
@@ -30,27 +34,27 @@ void sim_calm_answered(struct sim *s, const struct sim_op *op)
         return;
     bool may_wait = !r->write && n != leader_of(s) && (r->min_index > 0 || r->index > op->last);
     SIM_MUST(n, op->answer.code == 0 || op->answer.code == ERR_OVERLOADED,
-             "refuses a request while all is calm");
+             "refuses a request in the calm phase");
     SIM_MUST(n, s->now_us - op->called_us <= SIM_PROMPT_US + may_wait * 2 * s->plan.heartbeat_us,
-             "lets a request wait for a timer while all is calm");
+             "lets a request wait for a timer in the calm phase");
 }
 
 void sim_calm_stepped(const struct sim_node *n, const struct raft_event *event,
                       const struct raft_update *u)
 {
     const struct raft_message *m = event->message;
-    SIM_MUST(n, !u->state_changed, "loses its leader, or the lead, while all is calm");
+    SIM_MUST(n, !u->state_changed, "loses its leader or its leadership in the calm phase");
     if (event->type == RAFT_MESSAGE && m->type == RAFT_APPEND && m->entry_count > 0)
         SIM_MUST(n, u->write_first == m->prev_index + 1,
-                 "gets entries twice or out of order while all is calm");
+                 "receives entries twice or out of order in the calm phase");
     if (event->type == RAFT_READ && event->read.read_lease && raft_leader(n->before) == n->id &&
         n->asked_in != u->hard.term)
-        SIM_MUST(n, u->read_count > 0, "has no lease while all is calm");
+        SIM_MUST(n, u->read_count > 0, "has no read lease in the calm phase");
 }
 
 /* ---- the phase ---- */
 
-/* Nothing is on its way that began at the former speeds. */
+/* Whether every exchange and transfer that began at the earlier, slower speeds has ended. */
 static bool is_settled(const struct sim *s, uint64_t generation)
 {
     for (uint32_t i = 0; i < s->exchange_count; i++)
@@ -75,10 +79,11 @@ static void settle(struct sim *s)
         sim_node_after(&s->nodes[id]);
     }
     for (uint32_t i = 0; i < s->exchange_count; i++)
-        s->exchanges[i].give_up_us = 0; /* what is large is given no more time than the rest */
+        s->exchanges[i].give_up_us = 0; /* large requests get no extra time */
     while (!is_settled(s, generation)) {
         if (s->now_us > until_us)
-            sim_violated(s, "Liveness: all is calm, and a request or snapshot does not end");
+            sim_violated(
+                s, "Liveness: a request or snapshot transfer never finishes in the calm phase");
         sim_run_until(s, s->now_us + p->election_us, NULL);
     }
     sim_run_until(s, s->now_us + 2 * p->election_us, NULL);
@@ -96,7 +101,7 @@ static void serve(struct sim *s, uint32_t members)
     s->prompt = members;
     s->enough_records = s->model.record_count + SIM_CALM_REQUESTS;
     s->quiet = s->only_writes = false;
-    s->cuts_wait = true; /* else one that is a microsecond behind may need a snapshot */
+    s->cuts_wait = true; /* otherwise a follower that is a microsecond behind may need a snapshot */
     sim_clients_go_on(s);
     sim_run_until(s, s->now_us + s->plan.election_us, has_asked_enough);
     s->quiet = true;
@@ -113,7 +118,7 @@ static void sessions_end(struct sim *s)
     uint64_t looks = 2 + s->model.now.sessions / COMMAND_EXPIRE_MAX;
     sim_run_until(s, s->now_us + 1000 * s->plan.session_ttl_ms + looks * SIM_LOOK_US,
                   has_no_sessions);
-    SIM_MUST(leader_of(s), has_no_sessions(s), "does not end sessions whose time is over");
+    SIM_MUST(leader_of(s), has_no_sessions(s), "does not expire sessions on time");
     sim_everybody_agrees(s);
 }
 
@@ -134,7 +139,7 @@ static void hand_over(struct sim *s)
     sim_node_after(n);
     sim_run_until(s, s->now_us + SIM_PROMPT_US, NULL);
     SIM_MUST(to, raft_leader_ready(replica_raft(to->replica)),
-             "does not take over at once while all is calm");
+             "does not take over leadership promptly in the calm phase");
 }
 
 static void remove_one(struct sim *s)
@@ -146,7 +151,7 @@ static void remove_one(struct sim *s)
     sim_node_after(n);
     sim_run_until(s, s->now_us + SIM_PROMPT_US, NULL);
     SIM_MUST(gone, replica_removed(gone->replica) && sim_leader(s) != 0,
-             "does not leave at once while all is calm");
+             "does not leave the cluster promptly in the calm phase");
 }
 
 void sim_calm(struct sim *s)

@@ -1,19 +1,21 @@
 /*
- * What must hold of cores and logs, looked at after every step of a core, every write and every
+ * Invariants of cores and logs, checked after every step of a core, every disk write and every
  * reply:
  *
- * - the core's own invariants, of its state and of the step from the one before (lib/raft)
- * - Election Safety: one leader a term
- * - Log Matching: what has an index and a term in common is the same entry
- * - Leader Completeness: a leader has what leaders of earlier terms committed
- * - State Machine Safety: what is committed at an index is the same everywhere, and for ever
- * - what a leader commits is on the disks of a majority, of each configuration in force
- * - no leader commits while another believes in its lease
- * - a vote or an entry that is promised is on the promising node's disk; what a leader takes for
- *   replicated is on the follower's
- * - a round of reads is confirmed only by answers to what was sent in its own term
- * - a candidate gives up only when so many have refused it their vote that it cannot win
- * - entries go to the state machine in order, once, committed, and on the node's own disk
+ * - The core's own invariants hold, both for its state and for the step that led to it
+ *   (lib/raft).
+ * - Election Safety: a term has at most one leader.
+ * - Log Matching: entries with the same index and term are identical.
+ * - Leader Completeness: a leader has every entry that leaders of earlier terms committed.
+ * - State Machine Safety: the entry committed at an index is the same on all nodes, forever.
+ * - An entry that a leader commits is on the disks of a majority of each active configuration.
+ * - No leader commits while another node believes that it holds a read lease.
+ * - A granted vote or acknowledged entry is on the replying node's disk, and every entry that a
+ *   leader counts as replicated is on the follower's disk.
+ * - A round of reads is confirmed only by replies to requests of the same term.
+ * - A candidate gives up only when so many voters have refused that it cannot win.
+ * - Entries reach the state machine in order, once, and only when they are committed and on the
+ *   node's own disk.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -59,7 +61,8 @@ void sim_check_written(struct sim_node *n, const struct entry *e)
         c->known_count++;
     } else if (k->crc != e->crc) {
         sim_violated(n->sim,
-                     "Log Matching: n%" PRIu64 " has another entry %" PRIu64 " of term %" PRIu64,
+                     "Log Matching: n%" PRIu64 " writes a different entry at index %" PRIu64
+                     " with the same term %" PRIu64,
                      n->id, e->index, e->term);
     }
 }
@@ -146,20 +149,21 @@ bool sim_check_is_held_without(const struct sim *s, const struct raft *leader,
            holds_without(s, leader, n, commit, s->check.committed[commit].term);
 }
 
-/* The first time that the entry is committed. */
+/* Called when the entry at `index` is committed for the first time on any node. */
 static void check_commit(struct sim_node *n, const struct raft *r, raft_index index)
 {
     struct sim *s = n->sim;
     raft_term term = raft_term_at(r, index);
     if (!is_held(s, r, raft_configuration_latest(n->before), index, term) &&
         !is_held(s, r, raft_configuration_latest(r), index, term))
-        sim_violated(s, "n%" PRIu64 " commits %" PRIu64 ", which a majority does not have on disk",
-                     n->id, index);
+        sim_violated(
+            s, "n%" PRIu64 " commits entry %" PRIu64 ", which a majority does not have on disk",
+            n->id, index);
     for (uint32_t i = 1; i <= s->node_count; i++) {
         const struct sim_node *other = &s->nodes[i];
         const struct raft *o = other->replica && other != n ? replica_raft(other->replica) : NULL;
         if (o && raft_state(o) == RAFT_LEADER && raft_read_lease_until_us(o) > sim_clock(other))
-            sim_violated(s, "n%" PRIu64 " commits while n%u has a lease", n->id, i);
+            sim_violated(s, "n%" PRIu64 " commits while n%u holds a read lease", n->id, i);
     }
 }
 
@@ -194,7 +198,9 @@ static void check_committed(struct sim_node *n, const struct raft *r, bool leads
             continue;
         if (c->committed[i].term == 0) {
             if (!leads)
-                sim_violated(s, "n%" PRIu64 " takes %" PRIu64 " for committed, and no leader did",
+                sim_violated(s,
+                             "n%" PRIu64 " considers entry %" PRIu64
+                             " committed, but no leader has committed it",
                              n->id, i);
             c->committed[i].term = term;
             c->committed[i].at_us = s->now_us;
@@ -202,7 +208,8 @@ static void check_committed(struct sim_node *n, const struct raft *r, bool leads
         } else if (c->committed[i].term != term) {
             sim_violated(s,
                          "State Machine Safety: n%" PRIu64 " commits an entry of term %" PRIu64
-                         " at %" PRIu64 ", where one of term %" PRIu64 " is",
+                         " at index %" PRIu64 ", where an entry of term %" PRIu64
+                         " is already committed",
                          n->id, term, i, c->committed[i].term);
         }
     }
@@ -213,18 +220,20 @@ static void check_match(struct sim_node *n, const struct raft *r, raft_id peer)
 {
     const struct sim_node *p = &n->sim->nodes[peer];
     raft_index match = raft_match_index(r, peer);
-    /* A later leader may have replaced it. */
+    /* A later leader may have overwritten the entry. */
     if (match <= raft_snapshot_index(r) || p->disk.hard.term > raft_term_current(r))
         return;
     if (!on_disk(p, match, raft_term_at(r, match)) && !sim_older_excuses(n->sim, r, peer, match))
-        sim_violated(n->sim, "n%" PRIu64 " takes %" PRIu64 " for on the disk of n%" PRIu64, n->id,
-                     match, peer);
+        sim_violated(n->sim,
+                     "n%" PRIu64 " counts entry %" PRIu64 " as replicated to n%" PRIu64
+                     ", whose disk lacks it",
+                     n->id, match, peer);
 }
 
 /* ---- candidates ---- */
 
-/* Counted here once more, by what each reply answers: a refusal of an earlier term says nothing of
- * this one. */
+/* Counts refused votes independently of the core. Each reply is matched with its request,
+ * because a refusal in an earlier term says nothing about this term. */
 void sim_check_vote(struct sim_node *n, const struct raft_message *request,
                     const struct raft_message *m)
 {
@@ -249,7 +258,7 @@ static bool may_win(const struct raft_configuration *c, uint32_t flag, uint32_t 
     return voters == 0 || voters - refused > voters / 2;
 }
 
-/* By a reply it became a follower in the term in which it stood, and of nobody. */
+/* Checks a candidate that a vote reply has turned into a follower within the same term. */
 static void check_lost(const struct sim_node *n, const struct raft *r)
 {
     const struct raft_configuration *c = raft_configuration_latest(r);
@@ -261,7 +270,7 @@ static void check_lost(const struct sim_node *n, const struct raft *r)
     if (may_win(c, RAFT_VOTER, refused) && may_win(c, RAFT_VOTER_OLD, refused))
         sim_violated(n->sim,
                      "n%" PRIu64 " gives up its candidacy in term %" PRIu64
-                     ", in which %d voters have refused it",
+                     ", although only %d voters have refused",
                      n->id, term, __builtin_popcount(refused));
 }
 
@@ -293,7 +302,7 @@ void sim_check_started(struct sim_node *n)
     const struct raft *r = replica_raft(n->replica);
     const char *broken = raft_invariant(r);
     if (broken)
-        sim_violated(n->sim, "n%" PRIu64 " starts: %s", n->id, broken);
+        sim_violated(n->sim, "n%" PRIu64 " violates an invariant at startup: %s", n->id, broken);
     raft_remember(n->before, r);
 }
 
@@ -311,19 +320,22 @@ void sim_check_stepped(void *self, const struct raft_event *event, const struct 
         trace(n, r);
     broken = raft_invariant_next(n->before, r);
     if (broken)
-        sim_violated(s, "n%" PRIu64 ": %s", n->id, broken);
+        sim_violated(s, "n%" PRIu64 " violates an invariant: %s", n->id, broken);
     if (leads && !led)
         check_leader(n, r);
     if (leads && n->asked_in == raft_term_current(r) && raft_read_lease_until_us(r) != 0)
         sim_violated(s,
-                     "n%" PRIu64 " has a lease in a term in which it has asked for an election, "
-                     "which waits for no promise",
+                     "n%" PRIu64 " holds a read lease after sending TIMEOUT_NOW in this term, "
+                     "although that election ignores leases",
                      n->id);
     if (raft_commit_index(r) >
-        raft_commit_index(n->before)) /* one that commits its own removal leads no more */
+        /* a leader that commits its own removal has already stepped down */
+        raft_commit_index(n->before))
         check_committed(n, r, led || leads);
     if (durable > raft_snapshot_index(r) && !on_disk(n, durable, raft_term_at(r, durable)))
-        sim_violated(s, "n%" PRIu64 " takes %" PRIu64 " for durable", n->id, durable);
+        sim_violated(s,
+                     "n%" PRIu64 " considers entry %" PRIu64 " durable, but it is not on its disk",
+                     n->id, durable);
     if (event->type == RAFT_MESSAGE && event->message->type == RAFT_APPEND_REPLY) {
         sim_older_heard(s, r, event->message->from);
         check_match(n, r, event->message->from);
@@ -342,7 +354,7 @@ void sim_check_stepped(void *self, const struct raft_event *event, const struct 
         raft_remember_numbers(n->before, r);
 }
 
-/* ---- promises ---- */
+/* ---- replies and applied entries ---- */
 
 void sim_check_reply(struct sim_node *n, const struct raft_message *request,
                      const struct raft_message *m)
@@ -352,30 +364,31 @@ void sim_check_reply(struct sim_node *n, const struct raft_message *request,
     if (m->type == RAFT_VOTE_REPLY && m->granted &&
         (d->hard.term < m->term || (d->hard.term == m->term && d->hard.vote != m->to)))
         sim_violated(n->sim,
-                     "n%" PRIu64 " gives n%" PRIu64 " its vote in term %" PRIu64
-                     ", which is not on its disk",
+                     "n%" PRIu64 " grants n%" PRIu64 " its vote in term %" PRIu64
+                     " before the vote is on its disk",
                      n->id, m->to, m->term);
     if (m->type == RAFT_APPEND_REPLY && m->accepted && m->match_index > raft_snapshot_index(r) &&
         m->term == raft_term_current(r) &&
         !on_disk(n, m->match_index, raft_term_at(r, m->match_index)))
-        sim_violated(n->sim, "n%" PRIu64 " acknowledges %" PRIu64 ", which is not on its disk",
-                     n->id, m->match_index);
+        sim_violated(n->sim,
+                     "n%" PRIu64 " acknowledges entry %" PRIu64 ", which is not on its disk", n->id,
+                     m->match_index);
     if (m->type == RAFT_APPEND_REPLY && m->accepted) {
         SIM_MUST(n,
                  m->term == request->term && m->term == raft_term_current(r) &&
                      m->match_index <= request->prev_index + request->entry_count,
-                 "acknowledges more than it was sent, or in another term");
+                 "acknowledges more entries than it was sent, or in a different term");
         SIM_MUST(n, d->hard.term >= m->term || m->match_index == 0,
                  "acknowledges entries in a term that is not on its disk");
     }
     SIM_MUST(n, m->promise_us <= n->election_us,
-             "promises its vote for longer than it will keep it");
-    /* Rounds begin anew with each term: what the asking leader had begun says nothing of another
-     * leader's, though it be the same node. */
+             "promises to withhold its vote for longer than its election timeout");
+    /* Round numbers restart in each term, so a round that was begun in one term proves nothing
+     * in another, even if the same node leads both. */
     if (m->round > 0 && m->term != request->term)
         sim_violated(n->sim,
-                     "n%" PRIu64 " confirms round %" PRIu64 " of term %" PRIu64 " to n%" PRIu64
-                     " as one of term %" PRIu64,
+                     "n%" PRIu64 " answers read round %" PRIu64 " of term %" PRIu64
+                     " from n%" PRIu64 " as a round of term %" PRIu64,
                      n->id, m->round, request->term, m->to, m->term);
 }
 
@@ -384,20 +397,21 @@ void sim_check_apply(struct sim_node *n, const struct entry *e)
     struct sim *s = n->sim;
     struct sim_check *c = &s->check;
     if (n->installing)
-        sim_violated(s, "n%" PRIu64 " applies while a snapshot is installed", n->id);
+        sim_violated(s, "n%" PRIu64 " applies entries during a snapshot installation", n->id);
     if (e->index != n->handed + 1)
-        sim_violated(s, "n%" PRIu64 " applies %" PRIu64 " behind %" PRIu64, n->id, e->index,
-                     n->handed);
+        sim_violated(s, "n%" PRIu64 " applies entry %" PRIu64 " directly after entry %" PRIu64,
+                     n->id, e->index, n->handed);
     if (e->index > raft_commit_index(replica_raft(n->replica)))
-        sim_violated(s, "n%" PRIu64 " applies %" PRIu64 ", which is not committed", n->id,
+        sim_violated(s, "n%" PRIu64 " applies entry %" PRIu64 ", which is not committed", n->id,
                      e->index);
     if (!sim_disk_entry(n, e->index) || !on_disk(n, e->index, e->term))
-        sim_violated(s, "n%" PRIu64 " applies %" PRIu64 ", which is not on its disk", n->id,
+        sim_violated(s, "n%" PRIu64 " applies entry %" PRIu64 ", which is not on its disk", n->id,
                      e->index);
     struct sim_known *known = &c->committed[e->index];
     if (known->term != 0 && (known->term != e->term || (known->crc != 0 && known->crc != e->crc)))
-        sim_violated(s, "State Machine Safety: n%" PRIu64 " applies another entry %" PRIu64, n->id,
-                     e->index);
+        sim_violated(
+            s, "State Machine Safety: n%" PRIu64 " applies a different entry at index %" PRIu64,
+            n->id, e->index);
     known->crc = e->crc;
     if (e->index == s->model.applied + 1)
         sim_model_apply(s, e);
@@ -413,8 +427,8 @@ static const struct entry *committed_entry(const struct sim *s, raft_index index
     return NULL;
 }
 
-/* A client may hear of a write before any node has applied it: so the model goes on with what is
- * committed up to there, as a disk has it. */
+/* A client may learn of a write before any node has applied it. The model therefore catches up
+ * to that index by reading the committed entries from any disk that has them. */
 void sim_check_told(struct sim *s, raft_index index)
 {
     raft_index next = s->model.applied + 1;
@@ -424,7 +438,7 @@ void sim_check_told(struct sim *s, raft_index index)
             s->check.committed[next].crc = e->crc;
             sim_model_apply(s, e);
         } else {
-            sim_violated(s, "%" PRIu64 " is committed, and on no disk", next);
+            sim_violated(s, "entry %" PRIu64 " is committed, but is on no disk", next);
         }
     }
 }

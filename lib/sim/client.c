@@ -1,11 +1,11 @@
 /*
- * Clients: each asks one thing at a time of some node, waits, and tries again under the same
- * number where that is safe. A try goes to a node, which may forward it (forward.c), and back; the
- * request or its answer may be lost.
+ * Simulated clients. Each sends one request at a time to some node and waits for the answer.
+ * Where that is safe, it retries with the same sequence number. The node may forward an attempt
+ * to the leader (forward.c), and both the request and its answer may be lost.
  *
- *   idle --begins--> waiting --answer: settled, or tries are used up--> idle
+ *     idle --begins--> waiting --final answer, or no attempts left--> idle
  *                       |  ^
- *                       '--'  not settled, or no answer in time: another try
+ *                       '--'  failure or timeout: another attempt
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -21,11 +21,12 @@ enum {
     SIM_BACK_OFF_US = 60000,
     SIM_REST_US = 2000000,
     SIM_MARGIN_US = 300000,
-    SIM_AWAY_US = 5000000,  /* longer than its session lives: a leader looks every second */
-    SIM_LATE_US = 15000000, /* a request may lie in a stopped node's socket; sessions live longer */
+    /* time beyond the session TTL; a leader checks for expiry every second */
+    SIM_AWAY_US = 5000000,
+    SIM_LATE_US = 15000000, /* longest wait in a paused node's socket; sessions live longer */
 };
 
-/* ---- tries ---- */
+/* ---- ops ---- */
 
 struct sim_op *sim_op_new(struct sim *s)
 {
@@ -35,7 +36,7 @@ struct sim_op *sim_op_new(struct sim *s)
     if (s->op_free > 0) {
         op = &s->ops[s->op_free - 1];
         s->op_free = op->next_free;
-    } else { /* one that nobody has had yet */
+    } else { /* a slot that has never been used */
         op = &s->ops[s->op_made++];
     }
     s->op_free_count--;
@@ -76,7 +77,7 @@ static void unknown(struct sim_op *op, const struct sim_record *r)
 static void answer_client(struct sim *s, struct sim_op *op)
 {
     if (sim_chance(&s->client, SIM_CALL_LOST) && !s->calm)
-        sim_op_free(s, op); /* the client waits in vain */
+        sim_op_free(s, op); /* the answer is lost, and the client times out */
     else
         sim_op_later(s, op, SIM_ANSWER, s->now_us + call_us(s));
 }
@@ -130,7 +131,7 @@ void sim_client_read_done(struct sim_node *n, struct sim_op *op)
 void sim_client_lost(struct sim_node *n, struct sim_op *op)
 {
     if (op->generation == 0 || !op->held || op->at != n->id)
-        sim_violated(n->sim, "n%" PRIu64 " has a read that was answered", n->id);
+        sim_violated(n->sim, "n%" PRIu64 " still holds a read that was already answered", n->id);
     n->ledger.reads--;
     unknown(op, &n->sim->model.records[op->record]);
     respond(n->sim, op, true);
@@ -186,7 +187,7 @@ static void call_read(struct sim_node *n, struct sim_op *op)
     replica_read_request(n->replica, &op->replica, sim_clock(n));
 }
 
-/* It arrives: from the client, or from who forwarded it. */
+/* An op arrives at its node, from the client or from a forwarding node. */
 static void call(struct sim *s, struct sim_op *op, bool forwarded)
 {
     const struct sim_record *r = &s->model.records[op->record];
@@ -197,7 +198,7 @@ static void call(struct sim *s, struct sim_op *op, bool forwarded)
         respond(s, op, true);
         return;
     }
-    if (n->paused_until_us > op->made_us + SIM_LATE_US) { /* the client has hung up long before */
+    if (n->paused_until_us > op->made_us + SIM_LATE_US) { /* the client has long since hung up */
         sim_op_free(s, op);
         return;
     }
@@ -215,7 +216,7 @@ static void call(struct sim *s, struct sim_op *op, bool forwarded)
     sim_node_after(n);
 }
 
-/* ---- a client's mind ---- */
+/* ---- client behaviour ---- */
 
 static struct sim_client *client_of(struct sim *s, const struct sim_record *r)
 {
@@ -227,9 +228,9 @@ static void wake(struct sim *s, struct sim_client *c, uint64_t at_us)
     sim_push(s, at_us, SIM_CLIENT, c->number, ++c->turn);
 }
 
-/* While faults strike, clients go on at once, whatever there is on its way already. Progress is
- * promised to those who ask less when they are not answered: else a cluster that is slow by its
- * plan does nothing but what nobody waits for any more. */
+/* During the fault phase, clients continue at once, however much is already in flight. While
+ * progress is checked, they back off when they get no answer. Otherwise a cluster that is slow
+ * by its plan would spend all its time on requests that have already timed out. */
 static uint64_t rest_us(const struct sim *s, const struct sim_client *c)
 {
     if (c->unanswered == 0 || !s->only_writes)
@@ -257,7 +258,7 @@ static void try(struct sim *s, struct sim_client *c)
     }
     c->tries++;
     raft_id other = 1 + prng_below(&s->client, s->node_count);
-    if (s->only_writes) /* progress is promised to who asks one after the other */
+    if (s->only_writes) /* progress is guaranteed only to a client that tries the nodes in turn */
         other = 1 + c->asked % s->node_count;
     if (c->only != 0)
         c->node = c->only;
@@ -275,8 +276,8 @@ static void try(struct sim *s, struct sim_client *c)
         sim_op_later(s, op, SIM_CALL, s->now_us + call_us(s));
 }
 
-/* What was asked under the session may still be applied, or was: nobody may know. Its number is not
- * used again, as a careful client would do. */
+/* Abandons the request. If its outcome is unknown, it may have been applied or may still be, so
+ * the client abandons the session too, as a correct client would. */
 static void give_up(struct sim *s, struct sim_client *c, bool failed)
 {
     struct sim_record *r = &s->model.records[c->record];
@@ -292,16 +293,17 @@ static void give_up(struct sim *s, struct sim_client *c, bool failed)
     idle(s, c);
 }
 
-/* It hears nothing, goes away, and asks again when its session has ended. Not with its first write:
- * with that it would be a new client, and be served. Somebody stays, and wants to be served. */
+/* Whether a client that got no answer goes away and retries after its session has expired. It
+ * never does so with a session's first write, which would simply start a new session and be
+ * applied. Client 1 always stays, so that some client keeps sending requests. */
 static bool goes_away(struct sim *s, const struct sim_client *c, const struct sim_record *r)
 {
     return c->doubt && c->number > 1 && r->session > 0 && r->seq > 1 && !s->calm &&
            sim_has(s, SIM_WITH_RETURNS) && prng_chance(&s->returns, 1, 8);
 }
 
-/* As long as its session lives, and long enough that a leader has ended it; or until about when one
- * does. */
+/* How long a client stays away: either until its session has certainly expired, or until about
+ * the moment when it does. */
 static uint64_t away_us(struct sim *s)
 {
     uint64_t life_us = 1000 * s->plan.session_ttl_ms;
@@ -311,7 +313,8 @@ static uint64_t away_us(struct sim *s)
 }
 
 /* The tests of the simulator's own reports need runs that fail. In builds for tests, this variable
- * makes clients repeat a write of unknown outcome even without a session, so it is applied twice. */
+ * makes clients repeat a write of unknown outcome even without a session, so that
+ * it is applied twice. */
 static bool retries_carelessly(void)
 {
 #ifdef RAFTKV_TEST_VFS
@@ -327,7 +330,7 @@ static void again(struct sim *s, struct sim_client *c, bool may_be_applied)
     bool writes = sim_kind_writes(r->kind);
     c->doubt |= may_be_applied && writes;
     c->op_generation = 0;
-    c->node = 0; /* another one, perhaps */
+    c->node = 0; /* the next attempt may go to another node */
     if (c->tries >= s->plan.tries || (c->doubt && r->session == 0 && !retries_carelessly())) {
         give_up(s, c, writes && !c->doubt);
         return;
@@ -348,14 +351,15 @@ static void draw_condition(struct sim *s, struct sim_record *r)
     bool right = prng_chance(&s->client, 2, 3);
     if (!sim_has(s, SIM_WITH_CONDITIONS) || !sim_chance(&s->client, s->plan.condition_share))
         return;
-    uint64_t last = v->count > 0 ? v->items[v->count - 1].index : 1; /* of a delete, perhaps */
+    /* may be the index of a delete */
+    uint64_t last = v->count > 0 ? v->items[v->count - 1].index : 1;
     const uint64_t near[] = {0, last - 1, last, last + 1, last + (UINT64_C(1) << 32)};
     r->expected = right ? version : near[prng_below(&s->client, 5)];
     r->expected += r->expected == 0 && r->kind == SIM_DELETE;
     r->condition = r->expected == 0 ? CONDITION_ABSENT : CONDITION_VERSION;
 }
 
-/* From a generator of its own, and without conditions, which batches have not. */
+/* May turn a put into a batch. It uses a separate generator. Batches cannot have conditions. */
 static void draw_batch(struct sim *s, struct sim_record *r)
 {
     uint32_t space = s->plan.keys - r->key < SIM_SPAN_MAX ? s->plan.keys - r->key : SIM_SPAN_MAX;
@@ -373,10 +377,12 @@ static void draw_batch(struct sim *s, struct sim_record *r)
 static void draw_write(struct sim *s, struct sim_client *c, struct sim_record *r)
 {
     bool session = sim_chance(&s->client, s->plan.session_share);
-    /* One that bears neither a value nor a session could not be told from another. */
+    /* A delete needs a session: with neither a value nor a session, the model could not identify
+     * it. */
     bool deletes = prng_chance(&s->client, 1, 6) && session && sim_has(s, SIM_WITH_SESSIONS);
     uint32_t more = (uint32_t)prng_below(&s->client, s->plan.value_bytes + 1);
-    if (s->only_writes && s->succeeded == 0) /* progress is promised for what every member takes */
+    /* progress is guaranteed only for values that every member accepts */
+    if (s->only_writes && s->succeeded == 0)
         more %= (uint32_t)(LIMIT_VALUE_BYTES_DEFAULT / s->plan.value_scale - sizeof(uint64_t));
     r->kind = deletes ? SIM_DELETE : SIM_PUT;
     r->value_bytes = deletes ? 0 : (uint32_t)sizeof(uint64_t) + more;
@@ -392,7 +398,7 @@ static void draw_write(struct sim *s, struct sim_client *c, struct sim_record *r
     r->session = c->session;
     c->seq += c->known && sim_chance(&s->client, 10) ? UINT64_C(1) << 32 : 1;
     r->seq = c->seq;
-    /* It is known by its number, and needs no value to begin with. */
+    /* The sequence number identifies this write, so it need not begin with a value. */
     r->deletes |= r->kind == SIM_BATCH && prng_chance(&s->batches, 1, 3);
     r->value_bytes = sim_chance(&s->client, 50) ? 0 : r->value_bytes;
 }
@@ -460,17 +466,17 @@ static void begin(struct sim *s, struct sim_client *c)
     try(s, c);
 }
 
-/* ---- what a client is told ---- */
+/* ---- answers to clients ---- */
 
 static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
 {
     int status = op->answer.result.status;
-    if (status != 0 && status != ERR_PRECONDITION_FAILED) { /* of its session */
+    if (status != 0 && status != ERR_PRECONDITION_FAILED) { /* a session error */
         if (status != ERR_SESSION_UNKNOWN || s->model.records[op->record].seq == 1)
-            sim_violated(s, "client c%u is told %s for its number %" PRIu64, c->session,
-                         err_name(status), s->model.records[op->record].seq);
+            sim_violated(s, "client c%u receives the error %s for sequence number %" PRIu64,
+                         c->session, err_name(status), s->model.records[op->record].seq);
         bool failed = replica_refusal_outcome(status) == OUTCOME_NOT_APPLIED;
-        give_up(s, c, failed); /* it believes what it is told */
+        give_up(s, c, failed); /* the client trusts the reported outcome */
         c->session = 0;
         return;
     }
@@ -500,7 +506,7 @@ static void answered(struct sim *s, struct sim_op *op)
 {
     const struct sim_record *r = &s->model.records[op->record];
     struct sim_client *c = client_of(s, r);
-    if (c->op_generation != op->generation) /* it does not wait for this any more */
+    if (c->op_generation != op->generation) /* the client has stopped waiting for this op */
         return;
     if (s->setup.trace)
         note_answer(s, op, r);
@@ -555,7 +561,7 @@ void sim_client_event(struct sim *s, const struct sim_event *e)
 
 void sim_clients_make(struct sim *s)
 {
-    s->ops = mem_alloc(SIM_OPS * sizeof(*s->ops)); /* few of them are used */
+    s->ops = mem_alloc(SIM_OPS * sizeof(*s->ops)); /* not zeroed, because few slots are used */
     s->op_free_count = SIM_OPS;
     for (uint32_t i = 1; i <= s->plan.clients; i++) {
         s->clients[i].number = i;

@@ -1,6 +1,7 @@
 /*
- * raft.db: writes are taken together and done after a while, all or none; then the replica hears of them.
- * A crash loses what waits, and of the transaction under way nobody can say.
+ * The simulated raft.db. Queued writes are grouped into an atomic transaction that completes
+ * after a delay; only then is the replica notified. A crash loses the queued writes, and may or
+ * may not lose the transaction in progress.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -44,8 +45,8 @@ void sim_disk_put(struct sim_node *n, struct entry *e)
 {
     struct sim_disk *d = &n->disk;
     if (e->index != sim_disk_last(n) + 1)
-        sim_violated(n->sim, "n%" PRIu64 " writes entry %" PRIu64 " behind %" PRIu64, n->id,
-                     e->index, sim_disk_last(n));
+        sim_violated(n->sim, "n%" PRIu64 " writes entry %" PRIu64 " directly after entry %" PRIu64,
+                     n->id, e->index, sim_disk_last(n));
     d->log = sim_space(d->log, &d->space, d->count + 1, sizeof(d->log[0]));
     d->log[d->count++] = entry_ref(e);
     sim_check_written(n, e);
@@ -108,7 +109,8 @@ static void do_write(struct sim_node *n, const struct replica_write *w)
     struct sim_disk *d = &n->disk;
     if (w->hard_state) {
         if (w->hard.term < d->hard.term)
-            sim_violated(n->sim, "n%" PRIu64 ": the term goes back from %" PRIu64 " to %" PRIu64,
+            sim_violated(n->sim,
+                         "n%" PRIu64 " lowers the term on its disk from %" PRIu64 " to %" PRIu64,
                          n->id, d->hard.term, w->hard.term);
         if (w->hard.term == d->hard.term && d->hard.vote != 0 && d->hard.vote != w->hard.vote)
             sim_violated(n->sim, "n%" PRIu64 " votes twice in term %" PRIu64, n->id, w->hard.term);
@@ -116,8 +118,10 @@ static void do_write(struct sim_node *n, const struct replica_write *w)
     }
     if (w->truncate_from > 0) {
         if (w->truncate_from <= d->base.index)
-            sim_violated(n->sim, "n%" PRIu64 " truncates from %" PRIu64 ", in its snapshot", n->id,
-                         w->truncate_from);
+            sim_violated(n->sim,
+                         "n%" PRIu64 " truncates its log from entry %" PRIu64
+                         ", which its snapshot covers",
+                         n->id, w->truncate_from);
         truncate(d, w->truncate_from);
     }
     for (size_t i = 0; i < w->entry_count; i++)
@@ -157,13 +161,14 @@ void sim_disk_done(struct sim_node *n)
     struct sim_disk *d = &n->disk;
     uint64_t persists[SIM_BATCH_MAX];
     size_t count = 0;
-    if (n->disk_stalled_until_us > s->now_us || n->delete_space == 0) { /* full: tried again */
+    /* a stalled or full disk retries */
+    if (n->disk_stalled_until_us > s->now_us || n->delete_space == 0) {
         uint64_t again_us = s->now_us + 50000;
         sim_node_due(n, SIM_DUE_DISK,
                      again_us > n->disk_stalled_until_us ? again_us : n->disk_stalled_until_us);
         return;
     }
-    if (n->disk_breaks) { /* what was written of it nobody knows */
+    if (n->disk_breaks) { /* the transaction may or may not be on disk */
         n->disk_breaks = false;
         sim_note(s, n->id, "a write of raft.db fails");
         sim_node_kill(n, false);
@@ -180,7 +185,7 @@ void sim_disk_done(struct sim_node *n)
         replica_persisted(n->replica, persists[i], sim_clock(n));
 }
 
-/* What waits is lost; of what was being written nobody can say. */
+/* Queued writes are lost. The transaction in progress survives half of the time. */
 void sim_disk_crash(struct sim_node *n)
 {
     struct sim_disk *d = &n->disk;
@@ -198,13 +203,13 @@ void sim_disk_free(struct sim_node *n)
     mem_free(n->disk.reads);
 }
 
-/* ---- the replica's wishes ---- */
+/* ---- callbacks of struct replica_io ---- */
 
 void sim_disk_persist(void *self, struct replica_write *w)
 {
     struct sim_node *n = self;
     if (n->installing)
-        sim_violated(n->sim, "n%" PRIu64 " writes while a snapshot is installed", n->id);
+        sim_violated(n->sim, "n%" PRIu64 " writes its log during a snapshot installation", n->id);
     audit_write(n, w);
     struct sim_write *q = add(n);
     q->kind = SIM_WRITE;
@@ -217,17 +222,21 @@ void sim_disk_compact(void *self, raft_index index, raft_term term, const struct
     struct sim_node *n = self;
     const struct entry *e = sim_disk_entry(n, index);
     if (n->installing || !e || e->term != term)
-        sim_violated(n->sim, "n%" PRIu64 " cuts its log at %" PRIu64 ", which it does not have",
-                     n->id, index);
+        sim_violated(
+            n->sim, "n%" PRIu64 " compacts its log up to entry %" PRIu64 ", which it does not have",
+            n->id, index);
     if (index > n->synced_index)
         sim_violated(n->sim,
-                     "n%" PRIu64 " cuts its log at %" PRIu64 ", which only the log has for certain",
+                     "n%" PRIu64 " compacts its log up to entry %" PRIu64
+                     ", which is not yet durable in kv.db",
                      n->id, index);
     if (m->configuration.index > index)
-        sim_violated(n->sim, "n%" PRIu64 " cuts its log at %" PRIu64 " with a later membership",
+        sim_violated(n->sim,
+                     "n%" PRIu64 " compacts its log up to entry %" PRIu64
+                     " and records a later membership",
                      n->id, index);
     SIM_MUST(n, sim_members_sum(m) == n->sim->model.after[index].members_sum,
-             "cuts its log with other members than were in force there");
+             "compacts its log and records a membership that was not in effect at that index");
     audit_cut(n, index);
     struct sim_write *q = add(n);
     q->kind = SIM_COMPACT;
@@ -251,7 +260,7 @@ void sim_disk_log_read(void *self, uint64_t id, raft_index first, raft_index las
     struct sim_node *n = self;
     struct sim_disk *d = &n->disk;
     if (n->installing)
-        sim_violated(n->sim, "n%" PRIu64 " reads its log while a snapshot is installed", n->id);
+        sim_violated(n->sim, "n%" PRIu64 " reads its log during a snapshot installation", n->id);
     d->reads = sim_space(d->reads, &d->read_space, d->read_count + 1, sizeof(d->reads[0]));
     d->reads[d->read_count++] = (struct sim_log_read){id, first, last, bytes_max};
     if (d->read_count == 1)
@@ -294,7 +303,7 @@ void sim_disk_read_done(struct sim_node *n)
     replica_log_read(n->replica, read.id, code, entries, count, sim_clock(n));
 }
 
-/* The commit point of a snapshot. */
+/* The commit point of a snapshot installation. */
 void sim_disk_install(struct sim_node *n, const struct snapshot_cut *at, bool *kept_tail)
 {
     struct sim_disk *d = &n->disk;
@@ -303,7 +312,7 @@ void sim_disk_install(struct sim_node *n, const struct snapshot_cut *at, bool *k
     *kept_tail = ours && ours->term == at->term;
     cut(d, *kept_tail ? at->index : sim_disk_last(n));
     d->base = *at;
-    if (d->hard.term < at->term) { /* as log_store_install has it */
+    if (d->hard.term < at->term) { /* as log_store_install does */
         d->hard.term = at->term;
         d->hard.vote = 0;
     }

@@ -1,7 +1,8 @@
 /*
- * The end of a run. Safety alone is cheap: a cluster that does nothing is safe. So the faults end,
- * as many nodes as can be spared are frozen, and each of the other members must serve a read and a
- * write within a bound. Then all are healed, and must agree.
+ * The liveness checks at the end of a run. Safety checks alone are not enough, because a cluster
+ * that does nothing is safe. So the faults end, as many nodes as a majority can spare are
+ * frozen, and each other member must serve a read and a write within a time bound. Then all
+ * nodes are healed and must converge.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -10,7 +11,7 @@
 #include "lib/base/check.h"
 #include "lib/sim/sim_internal.h"
 
-/* ---- who can be spared ---- */
+/* ---- which nodes can be spared ---- */
 
 static bool has_majority(const struct sim *s, const struct raft_configuration *c, uint32_t flag,
                          uint32_t frozen)
@@ -26,7 +27,7 @@ static bool has_majority(const struct sim *s, const struct raft_configuration *c
     return voters == 0 || left > voters / 2;
 }
 
-/* A learner that is to become a voter may do so at any moment. */
+/* A learner that awaits promotion may become a voter at any moment, so it must not be frozen. */
 static bool has_its_learners(const struct raft_configuration *c, uint32_t frozen)
 {
     for (uint32_t i = 0; i < c->count; i++)
@@ -35,7 +36,8 @@ static bool has_its_learners(const struct raft_configuration *c, uint32_t frozen
     return true;
 }
 
-/* Of every configuration that may be in force: that is, of all in any log. */
+/* A majority must remain in every configuration that may be in effect, which means all in any
+ * log. */
 static bool can_spare(struct sim *s, uint32_t frozen)
 {
     for (uint32_t i = 1; i <= s->node_count; i++) {
@@ -76,8 +78,8 @@ void sim_freeze(struct sim *s, uint32_t nodes)
 
 /* ---- bounds ---- */
 
-/* Elections may be split, replies of peers and snapshots that were lost are waited for, and a
- * client may ask the wrong ones first. */
+/* The time bound for progress. It allows for split elections, for timeouts of lost replies and
+ * snapshots, and for a client that asks the wrong nodes first. */
 static uint64_t bound_us(const struct sim *s)
 {
     uint64_t append_bytes = SIM_VALUE_BYTES * s->plan.value_scale / 3 * 4;
@@ -93,22 +95,24 @@ static bool has_succeeded(struct sim *s)
 
 void sim_write_succeeds(struct sim *s, const char *when)
 {
-    s->frozen_us = s->now_us; /* an answer that was on its way already is no progress */
+    s->frozen_us = s->now_us; /* an answer that was already in flight is not progress */
     s->succeeded = 0;
     s->quiet = false;
     s->only_writes = true;
     sim_clients_go_on(s);
     sim_run_until(s, s->now_us + bound_us(s), has_succeeded);
     if (!has_succeeded(s) && s->setup.until_us == 0)
-        sim_violated(s, "Liveness: a majority is sound, and serves no write for %" PRIu64 " ms%s",
+        sim_violated(s,
+                     "Liveness: a majority is healthy, but no write succeeds for %" PRIu64 " ms%s",
                      bound_us(s) / 1000, when);
 }
 
-/* A node that a configuration names, and that still exists, has all that its leader has, and no
- * change of members is under way. */
+/* Whether the cluster has converged: every member that still exists has applied the leader's
+ * whole log, and no membership change is in progress. */
 static bool agree(struct sim *s)
 {
-    if (s->op_free_count < SIM_OPS || !sim_clients_idle(s)) /* asked after every event */
+    /* cheap test first: this runs after every event */
+    if (s->op_free_count < SIM_OPS || !sim_clients_idle(s))
         return false;
     raft_id leader = sim_leader(s);
     const struct raft *r = leader ? replica_raft(s->nodes[leader].replica) : NULL;
@@ -128,30 +132,31 @@ static bool agree(struct sim *s)
     return sim_addresses_logged(s, replica_membership(s->nodes[leader].replica));
 }
 
-/* Why they do not agree. */
+/* Explains why the cluster has not converged. */
 static void describe_missing(struct sim *s, char *out, size_t bytes)
 {
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
     raft_id leader = sim_leader(s);
     const struct raft *r = leader ? replica_raft(s->nodes[leader].replica) : NULL;
     snprintf(out, bytes, "%s",
-             !r                           ? "nobody leads"
-             : !raft_leader_ready(r)      ? "the leader's first entry is not committed"
+             !r                           ? "there is no leader"
+             : !raft_leader_ready(r)      ? "the leader's no-op is not committed"
              : !sim_clients_idle(s)       ? "a client was never answered"
-             : s->op_free_count < SIM_OPS ? "a request lies somewhere"
+             : s->op_free_count < SIM_OPS ? "a request is still in flight"
              : raft_commit_index(r) < raft_last_index(r)
                  ? "the leader does not commit its last entry"
              : !sim_addresses_logged(s, replica_membership(s->nodes[leader].replica))
                  ? "the log lacks the address of a member"
-                 : "a change of members does not end");
+                 : "a membership change does not finish");
     uint32_t count = r ? raft_progress(r, views) : 0;
     for (uint32_t i = 0; i < count; i++) {
         static const char *const states[] = {"probe", "pipeline", "snapshot"};
         const struct sim_node *n = &s->nodes[views[i].id];
         if (!n->wiped && n->replica && replica_applied_index(n->replica) < raft_last_index(r))
             snprintf(out, bytes,
-                     "n%" PRIu64 " has applied %" PRIu64 " of %" PRIu64 "; n%" PRIu64
-                     " has it at %" PRIu64 ", next %" PRIu64 ", %u on their way, %s",
+                     "n%" PRIu64 " has applied %" PRIu64 " of %" PRIu64
+                     " entries; its leader n%" PRIu64 " has match index %" PRIu64
+                     ", next index %" PRIu64 ", %u appends in flight, state %s",
                      n->id, replica_applied_index(n->replica), raft_last_index(r), leader,
                      views[i].match, views[i].next, views[i].inflight, states[views[i].state]);
     }
@@ -164,12 +169,13 @@ void sim_everybody_agrees(struct sim *s)
         return;
     char missing[SIM_TEXT_BYTES / 2];
     describe_missing(s, missing, sizeof(missing));
-    sim_violated(s, "Liveness: all are sound, and do not agree after %" PRIu64 " ms: %s",
+    sim_violated(s,
+                 "Liveness: all nodes are healthy, but have not converged after %" PRIu64 " ms: %s",
                  2 * bound_us(s) / 1000, missing);
 }
 
-/* By the committed log, since nobody may lead just now. A change that was under way when the faults
- * ended may still remove it. */
+/* Uses the committed log, because there may be no leader at the moment. A change that was in
+ * progress when the faults ended may still remove the node. */
 static bool is_member(const struct sim *s, raft_id id)
 {
     return s->model.members & witness_bit(id);
@@ -180,7 +186,7 @@ static bool has_served_or_left(struct sim *s)
     return sim_probe_served(s) || !is_member(s, s->clients[SIM_PROBE].only);
 }
 
-/* Every member that is not frozen, asked alone, serves reads and writes. */
+/* Every member that is not frozen must serve a read and a write that are sent only to it. */
 static void everybody_serves(struct sim *s, uint32_t frozen)
 {
     for (uint32_t i = 0; i < 2 * s->node_count; i++) {
@@ -192,7 +198,7 @@ static void everybody_serves(struct sim *s, uint32_t frozen)
         sim_run_until(s, s->now_us + bound_us(s), has_served_or_left);
         if (!has_served_or_left(s) && s->setup.until_us == 0)
             sim_violated(s,
-                         "Liveness: n%" PRIu64 " is sound, and serves no %s for %" PRIu64 " ms%s",
+                         "Liveness: n%" PRIu64 " is healthy, but serves no %s for %" PRIu64 " ms%s",
                          id, reads ? "read" : "write", bound_us(s) / 1000,
                          frozen ? ", while a minority is frozen" : "");
         sim_probe_end(s);
@@ -224,7 +230,7 @@ bool sim_join(struct sim *s)
     return joiner_votes(s);
 }
 
-/* Who was added becomes a voter, though another one that was added before does not answer. */
+/* A new member must become a voter even though another one, added before it, does not answer. */
 static void newcomers(struct sim *s)
 {
     raft_id silent = sim_new_member(s);
@@ -238,17 +244,17 @@ static void newcomers(struct sim *s)
     sim_run_until(s, s->now_us + 2 * bound_us(s), joiner_votes);
     if (!joiner_votes(s) && s->setup.until_us == 0)
         sim_violated(s,
-                     "Liveness: n%" PRIu64 " was added, and has no vote after %" PRIu64
+                     "Liveness: n%" PRIu64 " was added, but is not a voter after %" PRIu64
                      " ms, while n%" PRIu64 " does not answer",
                      s->joiner, 2 * bound_us(s) / 1000, silent);
     sim_heal_node(&s->nodes[silent]);
     sim_everybody_agrees(s);
 }
 
-/* ---- what it costs ---- */
+/* ---- network traffic ---- */
 
-/* Nothing is lost, nobody stops: so what is written crosses each line about once, however slow the
- * line is. What a new leader probes with is the rest. */
+/* With no losses or failures, each entry should cross each link about once, however slow the
+ * link is. The margin allows for the probes of a new leader. */
 static void check_lines(struct sim *s, raft_id leader)
 {
     enum { BYTES_FREE = 4 << 20 };
@@ -263,8 +269,7 @@ static void check_lines(struct sim *s, raft_id leader)
         if (sent > written + written / 2 + BYTES_FREE)
             sim_violated(s,
                          "n%" PRIu64 " has sent n%" PRIu64 " %" PRIu64
-                         " kB of entries over a sound "
-                         "line, and written %" PRIu64 " kB",
+                         " kB of entries over a healthy link, but has written only %" PRIu64 " kB",
                          leader, to, sent / 1000, written / 1000);
     }
 }

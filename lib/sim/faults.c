@@ -1,7 +1,7 @@
 /*
- * Faults begin, and end by themselves after their time. Whom they meet is decided by the fault's
- * own number and by how things are, often the leader or who was met last, and
- * now and then several nodes at once.
+ * Fault injection. Each fault begins at its scheduled time and ends by itself. Its target
+ * depends on the fault's random number `pick` and on the current state of the cluster. The
+ * target is often the leader or the previous target, and sometimes several nodes at once.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -10,7 +10,7 @@
 #include "lib/base/check.h"
 #include "lib/sim/sim_internal.h"
 
-/* ---- whom ---- */
+/* ---- choosing the target ---- */
 
 static struct sim_node *target(struct sim *s, uint64_t pick)
 {
@@ -135,7 +135,7 @@ static void hold_back(struct sim *s, struct sim_node *n, uint64_t for_us)
             n->clog_until_us[to] = s->now_us + for_us;
 }
 
-/* Many short terms leave logs that differ in many ways. */
+/* Schedules a partition of a new leader. Many short terms leave logs that differ in many ways. */
 void sim_fault_leads(struct sim_node *n)
 {
     struct sim *s = n->sim;
@@ -169,7 +169,7 @@ raft_id sim_new_member(struct sim *s)
     return n->id;
 }
 
-/* One of the voters, or of the learners, of the configuration that the leader has. */
+/* Picks a voter, or a learner, from the leader's latest configuration. */
 static raft_id member(struct sim *s, uint64_t pick, bool voter)
 {
     const struct raft *r = leading(s);
@@ -184,7 +184,7 @@ static raft_id member(struct sim *s, uint64_t pick, bool voter)
     return count > 0 ? found[pick % count] : 0;
 }
 
-/* One that runs and is no member: it was removed, or its addition was lost. */
+/* Picks a running node that is not a member: it was removed, or its addition was lost. */
 static raft_id former_member(struct sim *s, uint64_t pick)
 {
     const struct raft *r = leading(s);
@@ -208,7 +208,8 @@ static void change_members(struct sim *s, const struct sim_fault *f)
 {
     struct raft_change change = {.auto_promote = f->pick % 4 != 0};
     const struct raft *r = leading(s);
-    /* Who has lost a member for good mends that first: else it may end without a majority. */
+    /* A wiped member is replaced before any other change; otherwise the cluster could lose its
+     * majority. */
     if (!r || somebody_is_wiped(s))
         return;
     if ((f->pick >> 28 & 3) == 0)
@@ -217,7 +218,8 @@ static void change_members(struct sim *s, const struct sim_fault *f)
     case SIM_ADD:
         change.kind = RAFT_ADD_LEARNER;
         change.id = f->pick >> 20 & 1 ? 0 : former_member(s, f->pick);
-        if (change.id == 0 && (f->pick >> 22 & 3) == 0) /* it may follow one with a higher id */
+        /* skip an id, so that members do not always join in id order */
+        if (change.id == 0 && (f->pick >> 22 & 3) == 0)
             sim_new_member(s);
         if (change.id == 0)
             change.id = sim_new_member(s);
@@ -246,13 +248,15 @@ static void change_members(struct sim *s, const struct sim_fault *f)
     }
     if (change.id != 0)
         sim_admin_job(s, &change, false);
-    if (change.kind == RAFT_REPLACE && (f->pick >> 20 & 3) == 0) { /* two by one: a mistake */
+    /* a mistake: one node replaces two */
+    if (change.kind == RAFT_REPLACE && (f->pick >> 20 & 3) == 0) {
         change.id = member(s, f->pick / 7, true);
         sim_admin_job(s, &change, false);
     }
 }
 
-/* The member really moves. In runs without discovery only its address in the log changes. */
+/* Restarts the member at a new address. In runs without discovery, SIM_MOVE changes only the
+ * address in the log. */
 static bool move_member(struct sim *s, const struct sim_fault *f)
 {
     struct sim_node *n = target(s, f->pick);
@@ -263,7 +267,7 @@ static bool move_member(struct sim *s, const struct sim_fault *f)
     return true;
 }
 
-/* Only where the others are a majority, whatever configuration comes out of what is on its way. */
+/* Wipes a member only if the others form a majority and no membership change is pending. */
 static void wipe(struct sim *s, const struct sim_fault *f)
 {
     const struct raft *r = leading(s);
@@ -283,7 +287,7 @@ static void wipe(struct sim *s, const struct sim_fault *f)
     sim_admin_job(s, &change, true);
 }
 
-/* ---- one ---- */
+/* ---- injecting one fault ---- */
 
 static void set_clock_rate(struct sim *s, struct sim_node *n, uint64_t pick)
 {
@@ -295,7 +299,7 @@ static void set_clock_rate(struct sim *s, struct sim_node *n, uint64_t pick)
     sim_node_after(n);
 }
 
-/* To the last byte, or so that deletes or a few small writes still fit. */
+/* Fills the disk completely, or so that deletes or a few small writes still fit. */
 static void fill_disk(struct sim_node *n, uint64_t pick)
 {
     static const uint64_t rooms[][2] = {
@@ -303,13 +307,13 @@ static void fill_disk(struct sim_node *n, uint64_t pick)
     const uint64_t *left = rooms[pick % (sizeof(rooms) / sizeof(rooms[0]))];
     n->space = left[0];
     n->delete_space = left[1];
-    if (pick >> 8 & 1 && sim_runs(n)) { /* else it notices within a second */
+    if (pick >> 8 & 1 && sim_runs(n)) { /* otherwise it notices within a second */
         sim_node_space(n);
         sim_node_after(n);
     }
 }
 
-/* As a node does on SIGTERM. */
+/* Does what a real node does on SIGTERM. */
 static void stop(struct sim_node *n)
 {
     n->ledger.stopping = true;
@@ -338,7 +342,8 @@ static bool is_of_nobody(enum sim_fault_kind kind)
     }
 }
 
-/* false: there is nobody to do it to, or to ask for it. */
+/* Injects a fault that has no single target. Returns false if there is no suitable node or
+ * leader. */
 static bool of_nobody(struct sim *s, const struct sim_fault *f)
 {
     uint32_t jobs = s->job_count;
@@ -407,8 +412,9 @@ static void of_one(struct sim *s, const struct sim_fault *f, struct sim_node *n)
     }
 }
 
-/* Some states matter only if something more happens while they last: who owes entries is to meet an
- * election, who is diverged is to fall so far behind that it gets a snapshot. */
+/* Some states expose bugs only if something else happens while they last. A member with a
+ * rolled-back disk should meet an election, and a diverged member should fall far enough behind
+ * to need a snapshot. */
 static void follow_up(struct sim_node *n, const struct raft_event *event,
                       const struct raft_update *u)
 {
@@ -424,7 +430,7 @@ static void follow_up(struct sim_node *n, const struct raft_event *event,
         sim_isolate(s, id, sim_draw(&s->rivals, n->election_us, 4 * n->election_us));
 }
 
-/* A fault that is due soon strikes now, if this is the kind of moment that it has picked. */
+/* Starts a fault early if it is due soon and this step is the kind of moment that it has picked. */
 void sim_fault_ambush(struct sim_node *n, const struct raft_event *event,
                       const struct raft_update *u)
 {
@@ -495,7 +501,7 @@ void sim_fault_begin(struct sim *s, uint32_t fault, raft_id victim)
             strike(s, fault, &s->nodes[id]);
 }
 
-/* Of those that do not end by a time of their own; `generation` of the event is the node. */
+/* Ends a fault that has no expiry time of its own. The event's `generation` holds the node id. */
 void sim_fault_end(struct sim *s, uint32_t fault, raft_id id)
 {
     const struct sim_fault *f = &s->plan.faults[fault];
@@ -517,7 +523,7 @@ void sim_faults_make(struct sim *s)
         }
 }
 
-/* ---- no more of them ---- */
+/* ---- healing ---- */
 
 void sim_heal_node(struct sim_node *n)
 {

@@ -1,10 +1,10 @@
 /*
  * The simulated transport of the real forwarder (lib/policy/forwarder.h).
  *
- * A client's write stays at the forwarding node. Each attempt to reach the leader is an op of its
- * own, because it can outlive the write: the leader may still apply an attempt that the forwarder
- * has given up. This file decides only what the network does, and compares the forwarder's answer
- * with what really became of the attempts.
+ * A client's write stays at the forwarding node. Each attempt to reach the leader is a separate
+ * op, because it can outlive the write: the leader may still apply an attempt that the forwarder
+ * has abandoned. This file decides only what the network does, and compares the forwarder's
+ * answer with the real outcome of the attempts.
  */
 #include <stddef.h>
 
@@ -185,9 +185,9 @@ static void answer(struct sim_node *n, struct sim_op *write, const struct replic
     const struct sim_forwarding *f = &write->forwarding;
     bool not_applied = a->code != 0 && a->outcome == OUTCOME_NOT_APPLIED;
     SIM_MUST(n, !not_applied || f->unrefused == 0,
-             "says that a forwarded write is not applied, though an attempt may be");
+             "says that a forwarded write is not applied, although one of its attempts may be");
     SIM_MUST(n, not_applied || f->ever_sent,
-             "does not say that a write is not applied which it never sent");
+             "does not report not_applied for a write that it never forwarded");
     n->forwarding--;
     write->answer = *a;
     sim_client_forwarded(n, write);
@@ -206,11 +206,11 @@ static void fail(void *self, struct forward_item *item, const struct replica_ans
     struct sim_node *n = self;
     (void)timed_out;
     SIM_MUST(n, a->code != 0 && a->retryable == (a->outcome == OUTCOME_NOT_APPLIED),
-             "is wrong about whether a forwarded write may be tried again");
+             "sets the wrong retryable flag on a failed forwarded write");
     answer(n, write_of(item), a);
 }
 
-/* ---- the node's calls ---- */
+/* ---- calls from the node ---- */
 
 void sim_forward_submit(struct sim_node *n, struct sim_op *write, size_t bytes)
 {
@@ -226,7 +226,7 @@ void sim_forward_submit(struct sim_node *n, struct sim_op *write, size_t bytes)
     if (code != 0) {
         struct replica_answer a = {.code = code, .outcome = OUTCOME_NOT_APPLIED, .retryable = true};
         SIM_MUST(n, n->forwarding > 1 || bytes > n->sim->plan.pending_bytes,
-                 "refuses to forward a write, though it holds no other");
+                 "refuses to forward a write although no other write is pending");
         answer(n, write, &a);
     }
 }
@@ -299,5 +299,5 @@ void sim_forward_stop(struct sim_node *n)
     end_attempts(n, UINT64_MAX);
     forwarder_free(n->forwarder, sim_clock(n));
     n->forwarder = NULL;
-    SIM_MUST(n, n->forwarding == 0, "ends, and leaves a forwarded write without an answer");
+    SIM_MUST(n, n->forwarding == 0, "exits without answering a forwarded write");
 }

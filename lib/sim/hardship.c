@@ -1,16 +1,18 @@
 /*
- * Hardships: lasting states in which a connected majority with working disks must still commit.
- * Random faults end before such a state has done its harm, and frozen nodes do not disturb the
- * others as a member does that answers but cannot write. So each hardship begins when all members
- * agree, is built up step by step with drawn details, and lasts until a write has succeeded.
+ * Hardships: lasting failures during which a connected majority with working disks must still
+ * commit.
  *
- * The opposite state may follow: a majority cannot write, and the nodes have to admit that.
+ * Random faults end before such a state can do its harm, and a frozen node disturbs the others
+ * less than a member that answers but cannot write. So each hardship starts from a converged
+ * cluster, is built step by step with random details, and lasts until a write has succeeded.
+ *
+ * The opposite state may follow: no majority can write, and the nodes must report that.
  */
 #include "lib/sim/sim_internal.h"
 
 enum {
-    HARDSHIP_BUILD_US = 8000000, /* at most, for a state to come about */
-    HARDSHIP_SPACE_BYTES = 6000, /* enough for three copies of a usual write */
+    HARDSHIP_BUILD_US = 8000000, /* maximum time to build up a state */
+    HARDSHIP_SPACE_BYTES = 6000, /* enough for three copies of a typical write */
 };
 
 static struct sim_node *leader_of(struct sim *s)
@@ -18,7 +20,7 @@ static struct sim_node *leader_of(struct sim *s)
     return &s->nodes[sim_leader(s)];
 }
 
-/* Clients write until `enough` holds, or for so long. */
+/* Lets clients write until `enough` holds, or for `for_us` at most. */
 static void write_until(struct sim *s, uint64_t for_us, bool (*enough)(struct sim *))
 {
     s->quiet = false;
@@ -28,7 +30,7 @@ static void write_until(struct sim *s, uint64_t for_us, bool (*enough)(struct si
 
 /* ---- a minority with dead or full disks ---- */
 
-/* The node that clients were writing to has no space left for their writes, or leads no more. */
+/* Whether the original leader's write buffer has filled up, or it has lost its leadership. */
 static bool victim_is_through(struct sim *s)
 {
     const struct sim_node *n = &s->nodes[s->victim];
@@ -70,9 +72,9 @@ static uint64_t tail_bytes(const struct sim_node *n)
     return bytes;
 }
 
-/* The followers answer but store nothing, so clients time out and the leader's log grows: the audit
- * watches memory meanwhile. Then the leader starts again, and the followers that are left have
- * space for its tail in their logs, but not for applying all of it at once. */
+/* The followers answer but store nothing, so clients time out and the leader's log grows, while
+ * the audit checks its memory use. Then the leader restarts. The remaining followers have disk
+ * space to store its uncommitted tail in their logs, but not to apply all of it at once. */
 static void long_tail(struct sim *s)
 {
     struct sim_node *leader = leader_of(s);
@@ -131,7 +133,7 @@ static void diverged_ahead(struct sim *s)
     while (s->nodes[s->victim].wiped);
     sim_note(s, s->victim, "diverges");
     s->nodes[s->victim].ledger.diverged = true;
-    s->cuts_wait = true; /* a member that needed a snapshot could get none from a diverged one */
+    s->cuts_wait = true; /* no compaction: a diverged member cannot send snapshots */
     write_until(s, HARDSHIP_BUILD_US, victim_has_diverged);
     for (raft_id id = 1; id <= s->node_count; id++)
         if (id != s->victim)
@@ -144,8 +146,8 @@ static void diverged_ahead(struct sim *s)
 
 /* ---- no majority ---- */
 
-/* So many voters are frozen, or have dead or full disks, that nothing can commit. Clients go on
- * writing for longer than a node may call itself writable then; health.c watches. */
+/* Freezes voters, or gives them dead or full disks, until nothing can commit. Clients then write
+ * for longer than a node may report itself writable; health.c checks the reports. */
 static void no_majority(struct sim *s)
 {
     const struct sim_node *leader = leader_of(s);
@@ -166,7 +168,7 @@ static void no_majority(struct sim *s)
     write_until(s, 2 * sim_health_bound_us(s), NULL);
 }
 
-/* ---- one of them ---- */
+/* ---- choosing a hardship ---- */
 
 static void recover(struct sim *s)
 {

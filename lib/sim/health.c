@@ -1,7 +1,9 @@
 /*
- * The health judgement (lib/policy/health.h) of each node, compared with what its clients experience.
- * No rule of that judgement is repeated here: a node that calls itself writable must get writes
- * committed, and when all is calm its verdict must match the state of the simulated cluster.
+ * Compares each node's health verdict (lib/policy/health.h) with what its clients experience.
+ *
+ * This file repeats none of the verdict's rules. It requires only that writes commit while a
+ * node reports itself writable, and that in the calm phase the verdict matches the real state of
+ * the cluster.
  */
 #include <inttypes.h>
 
@@ -9,12 +11,12 @@
 #include "lib/sim/sim_internal.h"
 
 enum {
-    SIM_LOOK_US = 1000000, /* between two looks of a leader at its members */
+    SIM_LOOK_US = 1000000, /* interval between a leader's checks of its members */
     SIM_UNSERVED_WRITES = 4,
-    SIM_CALM_HEALTH_US = 10000000, /* for a leader to learn again that it is reached */
+    SIM_CALM_HEALTH_US = 10000000, /* time for a leader to learn that it is reachable again */
 };
 
-/* ---- what the node does ---- */
+/* ---- what the real node does ---- */
 
 void sim_health_start(struct sim_node *n)
 {
@@ -34,8 +36,8 @@ void sim_health_send(const struct sim_node *n, struct peer_troubles *out)
     }
 }
 
-/* What GET /health would answer now. It looks at a copy, so that asking tells the followers nothing
- * that they would not learn anyway. */
+/* What GET /health would answer now. It works on a copy, so that asking does not change what the
+ * followers learn. */
 static struct health_verdict verdict_of(const struct sim_node *n)
 {
     struct health_view view = n->health;
@@ -46,19 +48,20 @@ static struct health_verdict verdict_of(const struct sim_node *n)
     return health_judge(&view, &facts, sim_clock(n));
 }
 
-/* ---- a node that calls itself writable ---- */
+/* ---- a node that reports itself writable ---- */
 
-/* A leader notices within two election timeouts that nothing commits, or at its next look that a
- * member is in trouble. A follower hears of it, or gives its leader up within two more. */
+/* A leader notices within two election timeouts that nothing commits, or at its next check that
+ * a member is in trouble. A follower hears of that, or abandons its leader within two more
+ * election timeouts. */
 uint64_t sim_health_bound_us(const struct sim *s)
 {
     const uint64_t longest_election_us = s->plan.election_us * 3 / 2;
     return 2 * (uint64_t)SIM_LOOK_US + 4 * longest_election_us;
 }
 
-/* The count of unserved writes begins again when anything is committed, when the node admits that
- * nothing can be, and when it was stopped and so said nothing. Most writes are committed within a
- * heartbeat interval, and the node is not asked before that. */
+/* Resets the count of unserved writes when anything commits, when the node reports that it is
+ * not writable, or when it was paused and so reported nothing. Most writes commit within a
+ * heartbeat interval, so the verdict is not computed before then. */
 static void watch(struct sim_node *n)
 {
     const struct sim *s = n->sim;
@@ -85,9 +88,9 @@ void sim_health_poll(struct sim_node *n)
     watch(n);
 }
 
-/* Whether a write may fail for a reason that does not contradict the verdict: it may be too large
- * for the leader's limit or for the rest of its disk space, or the link to the leader is cut, which
- * only address discovery notices, and later. */
+/* Whether a write may fail without contradicting the verdict. It may exceed the leader's size
+ * limit or remaining disk space. Or the link to the leader may be cut, which only address
+ * discovery notices, and only later. */
 static bool is_excused(const struct sim_node *n)
 {
     raft_id id = raft_leader(replica_raft(n->replica));
@@ -97,7 +100,8 @@ static bool is_excused(const struct sim_node *n)
             leader->value_bytes_max < n->value_bytes_max || n->cut_until_us[id] > n->sim->now_us);
 }
 
-/* Writes count only at intervals, since all that come at one moment may share one misfortune. */
+/* Counts writes only at intervals, because simultaneous writes may all fail for one transient
+ * reason. */
 void sim_health_asked(struct sim_node *n)
 {
     struct sim *s = n->sim;
@@ -112,14 +116,14 @@ void sim_health_asked(struct sim_node *n)
     if (u->writes++ == SIM_UNSERVED_WRITES)
         sim_violated(s,
                      "n%" PRIu64 " has called itself writable for %" PRIu64
-                     " ms, and no write was committed",
+                     " ms, but no write was committed",
                      n->id, (s->now_us - u->since_us) / 1000);
 }
 
-/* ---- when all is calm ---- */
+/* ---- the calm phase ---- */
 
-/* The only lasting trouble is a member that has lost its directory and was not replaced. Returns what
- * the node is wrong about, or NULL. */
+/* In this phase the only possible trouble is a wiped member that was not replaced. Returns a
+ * description of the node's mistake, or NULL. */
 static const char *misjudgement(const struct sim_node *n, struct witness_sets sets, uint32_t wiped)
 {
     struct health_verdict v = verdict_of(n);
@@ -128,12 +132,13 @@ static const char *misjudgement(const struct sim_node *n, struct witness_sets se
     bool has_reason =
         sets.members & wiped || (tolerance == 0 && __builtin_popcount(sets.members) > 1);
     if (!v.ready || !v.writable)
-        return "calls itself not ready or not writable while all is calm";
+        return "reports itself not ready or not writable in the calm phase";
     if (v.fault_tolerance != tolerance)
-        return "is wrong about the fault tolerance while all is calm";
+        return "reports the wrong fault tolerance in the calm phase";
     if (v.status != (has_reason ? HEALTH_DEGRADED : HEALTH_OK))
-        return has_reason ? "calls a cluster ok that lacks a member or cannot lose one"
-                          : "calls the cluster degraded without a reason";
+        return has_reason
+                   ? "reports ok for a cluster that lacks a member or cannot afford to lose one"
+                   : "reports the cluster as degraded without a reason";
     return NULL;
 }
 

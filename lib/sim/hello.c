@@ -1,9 +1,9 @@
 /*
- * Address discovery (lib/policy/discovery.h) on the simulated network. It runs only in runs with the
- * trait "moves"; in the others every message finds its receiver.
+ * Address discovery (lib/policy/discovery.h) on the simulated network. It is active only in runs
+ * with the trait "moves"; in other runs every message finds its receiver.
  *
- * Node N listens at http://nN:PORT, and its port grows with each move. A node sends to the port that
- * its discovery has last given it, and nothing answers at an earlier one.
+ * Node N listens at http://nN:PORT, and its port number grows with each move. A node sends to
+ * the port that its discovery last gave it. Nothing answers on a former port.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -23,8 +23,8 @@ struct sim_hello {
     raft_id from, to;
     uint32_t port;
     uint64_t from_life, to_life;
-    bool settled; /* the sender has its answer or failure */
-    bool waiting; /* the receiver verifies the claim */
+    bool settled; /* the sender has received the answer or a failure */
+    bool waiting; /* the receiver is verifying the sender's claimed address */
 
     /* the answer */
     char url[LIMIT_URL_BYTES + 1];
@@ -58,7 +58,7 @@ bool sim_finds(const struct sim *s, raft_id from, raft_id to)
     return !sim_has(s, SIM_WITH_MOVES) || s->nodes[from].routes[to] == s->nodes[to].port;
 }
 
-/* As in the node, discovery rests while the node stops. */
+/* As in the real node, discovery is suspended during shutdown. */
 static bool is_active(const struct sim_node *n)
 {
     return n->discovery && !n->ledger.stopping;
@@ -66,7 +66,8 @@ static bool is_active(const struct sim_node *n)
 
 /* ---- hellos ---- */
 
-/* A hello keeps its place in memory, because discovery holds a pointer to it during a claim. */
+/* A hello never moves in memory, because discovery holds a pointer to it while it verifies a
+ * claim. */
 static struct sim_hello *hello_new(struct sim *s)
 {
     for (size_t i = 0; i < s->hello_count; i++) {
@@ -119,7 +120,7 @@ static void reply(void *self, void *request, enum discovery_reach reach)
 {
     struct sim_node *n = self;
     struct sim_hello *h = request;
-    SIM_MUST(n, h->waiting && h->to == n->id, "answers a hello that does not wait for it");
+    SIM_MUST(n, h->waiting && h->to == n->id, "answers a hello that is not pending");
     memcpy(h->url, n->advertised.url, sizeof(h->url));
     h->member_count = discovery_list(n->discovery, h->members);
     h->reach = reach;
@@ -161,7 +162,7 @@ static void settle(struct sim *s, struct sim_hello *h, enum sim_event_kind kind)
     if (lives && is_active(n))
         discovery_answered(n->discovery, &h->question, kind == SIM_HELLO_ANSWER ? &answer : NULL,
                            sim_clock(n));
-    h->settled = true; /* only now, because a new hello would take its place */
+    h->settled = true; /* set last, because a new hello could otherwise reuse the slot */
 }
 
 void sim_hello_event(struct sim *s, const struct sim_event *e)
@@ -182,12 +183,12 @@ void sim_hellos_free(struct sim *s)
     mem_free(s->hellos);
 }
 
-/* ---- the discovery of a node ---- */
+/* ---- callbacks of a node's discovery ---- */
 
 static void route(void *self, raft_id id, const char *url)
 {
     struct sim_node *n = self;
-    SIM_MUST(n, host_of(url) == id, "takes the address of one member for that of another");
+    SIM_MUST(n, host_of(url) == id, "confuses the address of one member with that of another");
     n->routes[id] = sim_port_of(url);
 }
 

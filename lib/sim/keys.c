@@ -1,10 +1,11 @@
-/* What clients write: keys, values, and the command of a record. */
+/* The keys and values that clients write, and the command for a record. */
 #include <string.h>
 
 #include "lib/base/check.h"
 #include "lib/sim/sim_internal.h"
 
-/* Ascending. Some begin with others, differ only far behind, or have the lowest and highest byte. */
+/* The keys, in ascending order. Some are prefixes of others, some share long prefixes, and some
+ * contain the bytes 0x00 and 0xff. */
 #define KEY(text)                                                                                  \
     {                                                                                              \
         (const uint8_t *)(text), sizeof(text) - 1                                                  \
@@ -47,7 +48,7 @@ bool sim_key_is(struct slice text, uint32_t key)
     return text.len == keys[key].len && memcmp(text.data, keys[key].data, text.len) == 0;
 }
 
-/* A value is the number of its record, again and again. */
+/* A value consists of its record's number, repeated. */
 static struct slice value_make(uint64_t record, uint32_t bytes, uint8_t out[SIM_VALUE_BYTES])
 {
     ASSERT(bytes <= SIM_VALUE_BYTES);
@@ -70,7 +71,7 @@ bool sim_only_deletes(const struct sim_record *r)
     return r->kind == SIM_DELETE || (r->kind == SIM_BATCH && r->deletes + 1 == 1u << r->span);
 }
 
-/* "c17": written from the end on. */
+/* Formats a client id such as "c17", writing backwards from the end of `out`. */
 static struct slice session_text(uint32_t session, char out[COMMAND_CLIENT_BYTES])
 {
     size_t at = COMMAND_CLIENT_BYTES;

@@ -1,10 +1,10 @@
 /*
- * Lines between nodes that carry so many bytes a second. What is on its way in one direction shares
- * the line: each append has a connection of its own and gets the same part as the others, so a
- * small one overtakes large ones. Nothing but appends with entries is so large that it counts.
+ * Links with limited bandwidth, called lines. Everything in flight in one direction shares the
+ * line equally, because each append has its own connection. A small append can therefore
+ * overtake a large one. Only appends with entries are large enough to count.
  *
- * Values of the simulator are small. Where sizes matter, each byte of a value stands for many, so
- * that limits and speeds are those of real nodes.
+ * Simulated values are small. In runs that model sizes, each byte of a value represents many
+ * bytes, so that limits and speeds can be those of real nodes.
  */
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
@@ -14,7 +14,7 @@ enum { SIM_LINES = (SIM_NODES_MAX + 1) * (SIM_NODES_MAX + 1), SIM_COMMAND_BYTES 
 
 /* ---- sizes ---- */
 
-/* In the JSON of a message: in base64. Members, keys and names are what they are. */
+/* An entry's size in a JSON message, where it is in base64. Only values are scaled up. */
 uint64_t sim_entry_bytes(const struct sim *s, const struct entry *e)
 {
     uint64_t bytes = e->size;
@@ -45,7 +45,7 @@ struct sim_line *sim_line(struct sim *s, raft_id from, raft_id to)
     return &s->lines[line_index(from, to)];
 }
 
-/* Bytes a millisecond are thousandths of a byte a microsecond. */
+/* Updates `served`. Bytes per millisecond equal thousandths of a byte per microsecond. */
 static void advance(const struct sim *s, struct sim_line *l)
 {
     if (l->count > 0)
@@ -55,16 +55,16 @@ static void advance(const struct sim *s, struct sim_line *l)
 
 static void next(struct sim *s, struct sim_line *l)
 {
-    l->generation = ++s->generation; /* what was to be next is not, perhaps */
+    l->generation = ++s->generation; /* cancels the event that was scheduled before */
     if (l->count == 0)
         return;
     uint64_t served_at = s->exchanges[l->first - 1].served_at;
-    uint64_t left = served_at - sim_min(served_at, l->served); /* it may be through just now */
+    uint64_t left = served_at - sim_min(served_at, l->served); /* may be 0 */
     uint64_t takes_us = (left * l->count + s->plan.line_bytes_ms - 1) / s->plan.line_bytes_ms;
     sim_push(s, s->now_us + takes_us, SIM_LINE, (uint32_t)(l - s->lines), l->generation);
 }
 
-/* The event that the exchange would have had at once comes when its last byte is through. */
+/* Starts transmitting a request. Its SIM_REQUEST event is scheduled once the last byte is sent. */
 void sim_line_enter(struct sim *s, struct sim_exchange *x, uint64_t latency_us)
 {
     struct sim_line *l = sim_line(s, x->from, x->to);
@@ -82,7 +82,7 @@ void sim_line_enter(struct sim *s, struct sim_exchange *x, uint64_t latency_us)
     next(s, l);
 }
 
-/* Its connection is closed. */
+/* Stops transmitting a request, because its connection has closed. */
 void sim_line_leave(struct sim *s, struct sim_exchange *x)
 {
     struct sim_line *l = sim_line(s, x->from, x->to);
@@ -115,8 +115,8 @@ void sim_line_event(struct sim *s, const struct sim_event *e)
     next(s, l);
 }
 
-/* Of the replica: is an append on its way to this node, a part of it here already? A sound
- * link delivers without a pause up to the last byte; a faulty one may fall silent before it. */
+/* Tells the replica whether an append to this node has partly arrived. A healthy link delivers
+ * without a pause up to the last byte, but a faulty one may fall silent earlier. */
 bool sim_line_arriving(void *self)
 {
     const struct sim_node *n = self;

@@ -1,7 +1,7 @@
 /*
- * A smaller run that still fails: delta debugging (Zeller and Hildebrandt, 2002) over the faults,
- * then nodes, clients, requests and traits. Each part of the simulator draws from a generator of its own,
- * so most of a run stays as it was when something is left out.
+ * Shrinks a failing run. It applies delta debugging (Zeller and Hildebrandt, 2002) to the
+ * faults, and also reduces nodes, clients, requests and traits. Each part of the simulator has
+ * its own random number generator, so most of a run stays the same when something is left out.
  */
 #include <string.h>
 
@@ -17,7 +17,7 @@ struct search {
     bool over;
 };
 
-/* But for times, nodes and indexes. */
+/* Whether two violation messages are equal apart from their numbers (times, nodes and indexes). */
 static bool says_the_same(const char *a, const char *b)
 {
     static const char numbers[] = " 0123456789";
@@ -30,7 +30,7 @@ static bool says_the_same(const char *a, const char *b)
     return true;
 }
 
-/* Whether this smaller run fails too; then it is the best. */
+/* Tries a smaller run. If it fails in the same way, it becomes the best one so far. */
 static bool try(struct search *f, const struct sim_setup *smaller)
 {
     static struct sim_result result;
@@ -48,7 +48,8 @@ static bool try(struct search *f, const struct sim_setup *smaller)
     return true;
 }
 
-/* What comes after the failure has no part in it; but a lack of progress shows only at the end. */
+/* Ends the run shortly after the violation, since later events are irrelevant. This does not
+ * work for liveness violations, which need the final phases. */
 static bool cut_time(struct search *f, uint64_t spare_ms)
 {
     struct sim_setup s = *f->best;
@@ -68,7 +69,7 @@ static uint32_t kept(uint64_t faults, uint32_t *list)
     return count;
 }
 
-/* Without `chunk` of them from the one at `from` on. */
+/* Tries the run without `chunk` of the remaining faults, starting at position `from`. */
 static bool without_faults(struct search *f, uint32_t from, uint32_t chunk)
 {
     uint32_t list[SIM_FAULTS_MAX], count = kept(f->best->faults_kept, list);
@@ -123,7 +124,7 @@ static void fewer_nodes(struct search *f)
         s.voters++;
 }
 
-/* Clients begin shortly before the failure, and end as soon as they can. */
+/* Starts the clients as late as possible, and then limits their number of requests. */
 static void fewer_requests(struct search *f)
 {
     struct sim_setup s = *f->best;
@@ -149,7 +150,7 @@ uint32_t sim_minimise(struct sim_setup *setup, struct sim_result *result,
         setup->faults_kept = count == SIM_FAULTS_MAX ? UINT64_MAX : ((uint64_t)1 << count) - 1;
     }
     ASSERT(result->violated);
-    cut_time(&f, 2000); /* in a smaller run it may come a little later */
+    cut_time(&f, 2000); /* a smaller run may fail a little later */
     fewer_nodes(&f);
     fewer_clients(&f);
     fewer_faults(&f);

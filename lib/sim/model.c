@@ -1,12 +1,13 @@
 /*
- * What the state machine must say, and what clients may be told. The committed log is applied here
- * once more, by the simplest means and none of lib/kv's: every node must come to the same results,
- * rows and sessions, and every client must be told them.
+ * The reference model. It applies the committed log a second time, in the simplest possible way
+ * and without lib/kv's state machine. Every node must reach the same results, rows and sessions
+ * as the model, and every client must receive those results.
  *
- * Linearizability comes with it. The log is the order: a write stands at its index, a read at the
- * index that its node had applied. What is left to check is that values are those of the order, and
- * that the order respects time: what was asked after something was told stands after it. So there
- * is one number to keep, the highest index that anybody was told something of.
+ * This also checks linearizability. The log defines the order: a write takes effect at its
+ * index, and a read at the index that its node had applied. It remains to check that values
+ * match this order, and that the order respects real time: a request that begins after a
+ * response must come after it. One number suffices for that, the floor: the highest index that
+ * any response has revealed.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -43,11 +44,11 @@ uint32_t sim_model_session_of(struct sim *s, struct slice client)
     memcpy(text, client.data, client.len);
     unsigned long number = text[0] == 'c' ? strtoul(text + 1, NULL, 10) : 0;
     if (number == 0 || number > s->model.session_count)
-        sim_violated(s, "an entry bears a client that does not exist: %s", text);
+        sim_violated(s, "an entry names a client that does not exist: %s", text);
     return (uint32_t)number;
 }
 
-/* The record that a command comes from. */
+/* Finds the record from which a command was made. */
 static uint64_t record_of(struct sim *s, const struct command *c, uint32_t session)
 {
     const struct sim_model *m = &s->model;
@@ -65,18 +66,18 @@ static uint64_t record_of(struct sim *s, const struct command *c, uint32_t sessi
             record--;
     }
     if (record == 0 || record > m->record_count)
-        sim_violated(s, "an entry bears a value that nobody wrote");
+        sim_violated(s, "an entry contains a value that no client wrote");
     const struct sim_record *r = &m->records[record];
     if (session != r->session || command_only_deletes(c) != sim_only_deletes(r) ||
         c->seq != r->seq || c->condition != r->condition || c->expected != r->expected ||
         (c->op != COMMAND_BATCH && !sim_key_is(c->key, r->key)))
-        sim_violated(s, "an entry bears another write than its client asked for");
+        sim_violated(s, "an entry contains a different write than its client sent");
     return record;
 }
 
 /* ---- versions of keys ---- */
 
-/* What is in force at `index`; index 0: nothing was there. */
+/* The version of the key at `index`. A result with index 0 means that the key was never written. */
 struct sim_version sim_model_version(const struct sim *s, uint32_t key, raft_index index)
 {
     const struct sim_versions *v = &s->model.keys[key];
@@ -105,7 +106,7 @@ static bool holds(const struct command *c, uint64_t version)
            (c->condition == CONDITION_ABSENT ? version == 0 : version == c->expected);
 }
 
-/* Each write of a batch is the one that its record says; all bear the same index. */
+/* Checks each write of a batch against the record, and applies them all at the same index. */
 static void apply_batch(struct sim *s, const struct command *c, raft_index index, uint64_t record,
                         struct sim_expected *out)
 {
@@ -116,7 +117,8 @@ static void apply_batch(struct sim *s, const struct command *c, raft_index index
     for (; command_write_next(&rest, &w); i++) {
         bool deletes = r->deletes >> i & 1;
         if (i >= r->span || !sim_key_is(w.key, r->key + i) || (w.op == COMMAND_DELETE) != deletes)
-            sim_violated(s, "entry %" PRIu64 " bears another batch than its client wrote", index);
+            sim_violated(s, "entry %" PRIu64 " contains a different batch than its client sent",
+                         index);
         struct sim_versions *v = &s->model.keys[r->key + i];
         bool there = current_version(v) > 0;
         if (deletes && there)
@@ -125,7 +127,7 @@ static void apply_batch(struct sim *s, const struct command *c, raft_index index
             version_add(v, index, deletes ? 0 : record);
     }
     if (i != r->span)
-        sim_violated(s, "entry %" PRIu64 " bears a part of a batch", index);
+        sim_violated(s, "entry %" PRIu64 " contains only part of a batch", index);
     out->version = index;
     out->timestamp_ms = c->wall_ms;
 }
@@ -164,8 +166,8 @@ static void session_ends(struct sim_model *m, struct sim_session *one, bool earl
     one->pushed_out = early;
 }
 
-/* For one more session: the one that was not used for the longest time goes. Its client's first
- * write, should it come again, is that of a new client. */
+/* Makes space for a new session by evicting the least recently used one. If the evicted client's
+ * first write arrives again, it counts as the write of a new client. */
 static void make_space(struct sim *s)
 {
     struct sim_model *m = &s->model;
@@ -206,9 +208,10 @@ static void apply_in_session(struct sim *s, const struct command *c, raft_index 
         struct sim_record *r = &s->model.records[record];
         r->forgotten |= known->pushed_out;
         if (r->applied > 0 && !r->forgotten)
-            sim_violated(
-                s, "number %" PRIu64 " of client c%u is applied twice, at %" PRIu64 " and %" PRIu64,
-                c->seq, number, r->applied, index);
+            sim_violated(s,
+                         "sequence number %" PRIu64 " of client c%u is applied twice, at %" PRIu64
+                         " and %" PRIu64,
+                         c->seq, number, r->applied, index);
         apply_write(s, c, index, record, out);
         if (!known->lives)
             make_space(s);
@@ -238,12 +241,12 @@ static void apply_command(struct sim *s, const struct entry *e, struct sim_expec
     struct command c;
     struct err err = {0};
     if (command_decode(slice_of(e->data, e->size), &c, &err) != 0)
-        sim_violated(s, "entry %" PRIu64 " cannot be read: %s", e->index, err.text);
+        sim_violated(s, "entry %" PRIu64 " cannot be decoded: %s", e->index, err.text);
     uint64_t now_ms = sim_max(c.cluster_time_ms, m->now.time_ms);
     uint64_t passed_ms = (s->now_us - SIM_START_US) / 1000;
     if (c.cluster_time_ms > passed_ms + sim_drift_us(s, passed_ms))
         sim_violated(s,
-                     "the cluster's time is %" PRIu64 " ms at %" PRIu64 ", and %" PRIu64
+                     "cluster time is %" PRIu64 " ms at entry %" PRIu64 ", but only %" PRIu64
                      " ms have passed",
                      c.cluster_time_ms, e->index, passed_ms);
     if (c.op == COMMAND_EXPIRE_SESSIONS)
@@ -295,20 +298,21 @@ void sim_model_result(struct sim_node *n, const struct entry *e, const struct ap
     const struct sim_expected *want = &s->model.results[e->index];
     if (r->index != e->index || r->replayed != want->replayed || !result_is(r, want))
         sim_violated(s,
-                     "n%" PRIu64 " comes to another result at %" PRIu64 ": %s version %" PRIu64
-                     "%s, not %s version %" PRIu64 "%s",
-                     n->id, e->index, err_name(r->status), r->version, r->replayed ? " again" : "",
-                     err_name(want->status), want->version, want->replayed ? " again" : "");
+                     "n%" PRIu64 " computes the wrong result for entry %" PRIu64
+                     ": %s version %" PRIu64 "%s, expected %s version %" PRIu64 "%s",
+                     n->id, e->index, err_name(r->status), r->version,
+                     r->replayed ? " (replayed)" : "", err_name(want->status), want->version,
+                     want->replayed ? " (replayed)" : "");
     const struct sim_after *after = &s->model.after[e->index];
     SIM_MUST(n,
              state_session_count(n->state) == after->sessions &&
                  state_cluster_time_ms(n->state) == after->time_ms,
-             "has other sessions or another time than the log comes to");
+             "has a session count or cluster time that does not follow from the log");
 }
 
-/* ---- what clients are told ---- */
+/* ---- responses to clients ---- */
 
-/* Whether or not the client still listens. */
+/* Checks a node's answer to a write, whether or not the client is still waiting. */
 void sim_model_answered(const struct sim_node *n, const struct sim_op *op,
                         const struct apply_result *r)
 {
@@ -316,11 +320,11 @@ void sim_model_answered(const struct sim_node *n, const struct sim_op *op,
     sim_check_told(s, r->index);
     const struct sim_expected *want = &s->model.results[r->index];
     SIM_MUST(n, result_is(r, want) && r->replayed == want->replayed,
-             "answers a write with another result than its entry has");
+             "answers a write with a result that differs from its entry's");
     if (r->status != 0 && r->status != ERR_PRECONDITION_FAILED &&
         s->model.records[op->record].applied > 0)
         SIM_MUST(n, replica_refusal_outcome(r->status) == OUTCOME_UNKNOWN,
-                 "says that a write is not applied whose first try was");
+                 "reports not_applied for a write whose first attempt was applied");
 }
 
 static void note_floor(struct sim *s, raft_index index)
@@ -333,19 +337,20 @@ static void told_write(struct sim *s, const struct sim_op *op, bool replayed)
     const struct sim_record *r = &s->model.records[op->record];
     const struct apply_result *a = &op->answer.result;
     if (r->applied == 0)
-        sim_violated(s, "client %u is told of a write that is not committed", r->client);
+        sim_violated(s, "client %u receives an acknowledgement of a write that is not committed",
+                     r->client);
     raft_index at = r->forgotten && a->index > r->applied ? a->index : r->applied;
     const struct sim_expected *want = &s->model.results[at];
     if (!result_is(a, want) || (!replayed && a->index != at))
         sim_violated(s,
-                     "client %u is told %s version %" PRIu64 " of entry %" PRIu64
-                     ", which says %s version %" PRIu64,
+                     "client %u receives %s version %" PRIu64 " for entry %" PRIu64
+                     ", expected %s version %" PRIu64,
                      r->client, err_name(a->status), a->version, at, err_name(want->status),
                      want->version);
     if (r->applied <= r->floor)
         sim_violated(s,
-                     "a write stands at %" PRIu64 ", though %" PRIu64
-                     " was known before it was asked for",
+                     "a write takes effect at index %" PRIu64
+                     ", although a client had seen index %" PRIu64 " before the write began",
                      r->applied, r->floor);
     note_floor(s, r->applied);
 }
@@ -359,8 +364,8 @@ static void told_read(struct sim *s, const struct sim_op *op)
         least = r->floor;
     if (op->evaluated_at < least)
         sim_violated(s,
-                     "a %s read is served by n%" PRIu64 " at %" PRIu64 ", and %" PRIu64
-                     " was known before",
+                     "a %s read is served by n%" PRIu64 " at index %" PRIu64
+                     ", but must reflect at least index %" PRIu64,
                      modes[r->mode], op->at, op->evaluated_at, least);
     if (r->mode != REPLICA_STALE)
         note_floor(s, op->evaluated_at);
@@ -383,7 +388,8 @@ void sim_model_end(struct sim *s)
         const struct sim_record *r = &m->records[i];
         if (r->told_failed && r->applied > 0 && (r->kind != SIM_DELETE || r->session > 0))
             sim_violated(s,
-                         "client %u was told that its write is not applied, and it is, at %" PRIu64,
+                         "client %u was told that its write is not applied, but it was applied at "
+                         "index %" PRIu64,
                          r->client, r->applied);
     }
 }

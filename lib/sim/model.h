@@ -1,4 +1,4 @@
-/* What clients ask for, and what the committed log comes to. */
+/* The clients' requests, and the reference model of the state that the committed log produces. */
 #ifndef RAFTKV_SIM_MODEL_H
 #define RAFTKV_SIM_MODEL_H
 
@@ -12,7 +12,7 @@ struct sim_op;
 enum {
     SIM_KEYS_MAX = 24,
     SIM_NO_KEY = SIM_KEYS_MAX,
-    SIM_VALUE_BYTES = 1024, /* at most */
+    SIM_VALUE_BYTES = 1024, /* maximum size of a value */
 };
 
 enum sim_op_kind { SIM_PUT, SIM_DELETE, SIM_BATCH, SIM_GET, SIM_SCAN };
@@ -22,7 +22,7 @@ static inline bool sim_kind_writes(enum sim_op_kind kind)
     return kind == SIM_PUT || kind == SIM_DELETE || kind == SIM_BATCH;
 }
 
-enum { SIM_SPAN_MAX = 12 }; /* keys of a batch: their bits take more than a byte */
+enum { SIM_SPAN_MAX = 12 }; /* maximum keys in a batch; their flags need more than one byte */
 
 static inline uint32_t sim_batch_bits(const uint8_t existed[BATCH_EXISTED_BYTES])
 {
@@ -30,24 +30,24 @@ static inline uint32_t sim_batch_bits(const uint8_t existed[BATCH_EXISTED_BYTES]
 }
 
 struct sim_scan {
-    uint8_t prefix, start, end, after; /* keys, or SIM_NO_KEY */
+    uint8_t prefix, start, end, after; /* key numbers, or SIM_NO_KEY */
     bool reverse, keys_only;
     uint32_t limit, bytes_max;
 };
 
-struct sim_command { /* and what it points to; `writes` is to be released */
+struct sim_command { /* a command with the memory that it points to; release `writes` after use */
     struct command command;
     char client[COMMAND_CLIENT_BYTES];
     uint8_t value[SIM_VALUE_BYTES];
     struct buf writes;
 };
 
-/* What a client wants; it may take several tries. By number, from 1. */
+/* A client's logical request, which may take several attempts. Records are numbered from 1. */
 struct sim_record {
     enum sim_op_kind kind;
     uint32_t client, key;
-    uint32_t span;    /* SIM_BATCH: it writes so many keys, from `key` on; … */
-    uint32_t deletes; /* … bit i: deletes key + i */
+    uint32_t span;    /* SIM_BATCH: the number of consecutive keys, starting at `key` */
+    uint32_t deletes; /* SIM_BATCH: bit i means that key + i is deleted */
     uint32_t session; /* 0: none */
     uint64_t seq;
     enum command_condition condition;
@@ -57,28 +57,28 @@ struct sim_record {
     raft_index min_index;
     struct sim_scan scan;
     uint32_t value_bytes;
-    raft_index floor; /* what was known to somebody when it was asked */
+    raft_index floor; /* the model's floor when the request began */
     uint64_t asked_us;
-    raft_index applied; /* the first entry that bears it; 0: none yet */
-    bool forgotten;     /* its session was, in between: it is applied once more */
-    bool told_failed;   /* not applied, the client was told */
+    raft_index applied; /* the first entry that contains it; 0: none yet */
+    bool forgotten;     /* its session was evicted between attempts, so it may be applied again */
+    bool told_failed;   /* the client was told that it was not applied */
 };
 
-/* ---- the model: what must be ---- */
+/* ---- the reference model ---- */
 
-struct sim_expected { /* result of an entry */
+struct sim_expected { /* the expected result of an entry */
     uint64_t timestamp_ms;
     raft_term term;
     uint32_t crc;
     int32_t status;
     bool replayed, existed;
-    uint32_t batch_existed; /* bit i: its write i is a delete, and the key was there */
+    uint32_t batch_existed; /* bit i: write i is a delete, and the key existed */
     uint64_t version;
 };
 
-struct sim_version { /* of a key, from `index` on */
+struct sim_version { /* a key's version, from `index` on */
     raft_index index;
-    uint64_t record; /* its value's; 0: deleted */
+    uint64_t record; /* the record that wrote the value; 0: deleted */
 };
 
 struct sim_versions {
@@ -88,16 +88,17 @@ struct sim_versions {
 
 struct sim_session {
     bool lives;
-    bool pushed_out; /* by others, or by a short time: a request of it may still lie about */
+    /* it was evicted or had a short TTL, so one of its requests may still be in flight */
+    bool pushed_out;
     uint64_t seq, record;
     uint64_t used_ms;
-    raft_index used;            /* the last entry that was a use of it */
-    struct sim_expected result; /* of seq */
+    raft_index used;            /* the last entry that used it */
+    struct sim_expected result; /* the result for sequence number `seq` */
 };
 
-struct sim_after { /* an entry: the state but for its rows */
+struct sim_after { /* the state after an entry, except for the rows */
     uint64_t time_ms, sessions_sum, members_sum;
-    uint64_t record; /* of the last write with a session */
+    uint64_t record; /* the last write that had a session */
     uint32_t sessions;
 };
 
@@ -105,8 +106,8 @@ struct sim_model {
     raft_index applied;
     struct sim_after now, *after; /* by index */
     size_t after_space;
-    uint32_t members;                  /* bits by id */
-    uint32_t ports[SIM_NODES_MAX + 1]; /* of the members' addresses */
+    uint32_t members;                  /* set of members */
+    uint32_t ports[SIM_NODES_MAX + 1]; /* the port in each member's address */
     struct sim_expected *results;      /* by index */
     size_t results_space;
     struct sim_versions keys[SIM_KEYS_MAX];
@@ -114,11 +115,11 @@ struct sim_model {
     uint32_t session_count, sessions_space;
     struct sim_record *records; /* by number */
     uint64_t record_count, records_space;
-    raft_index floor; /* highest index that a client was told something of */
+    raft_index floor; /* the highest index that any response has revealed to a client */
 };
 
 /* keys.c */
-struct slice sim_key(uint32_t key); /* SIM_NO_KEY: empty */
+struct slice sim_key(uint32_t key); /* empty for SIM_NO_KEY */
 bool sim_key_is(struct slice text, uint32_t key);
 bool sim_value_is(const struct sim *s, struct slice value, uint64_t record);
 bool sim_only_deletes(const struct sim_record *r);
@@ -127,7 +128,8 @@ void sim_command_make(struct sim_command *out, const struct sim_record *r, uint6
 /* model.c */
 void sim_model_apply(struct sim *s, const struct entry *e);
 void sim_model_result(struct sim_node *n, const struct entry *e, const struct apply_result *r);
-uint64_t sim_model_record(struct sim *s, const struct sim_record *r); /* its number */
+/* returns the record's number */
+uint64_t sim_model_record(struct sim *s, const struct sim_record *r);
 uint32_t sim_model_session(struct sim *s);
 void sim_model_told(struct sim *s, const struct sim_op *op, bool replayed);
 void sim_model_answered(const struct sim_node *n, const struct sim_op *op,
@@ -141,10 +143,10 @@ void sim_model_free(struct sim *s);
 extern const struct sim_scan sim_scan_all;
 uint64_t sim_members_sum(const struct membership *m);
 uint64_t sim_session_sum(uint32_t number, const struct sim_session *one);
-/* These read, judge what they find, and return the state machine's code. */
+/* These read from the state machine, check the result, and return the state machine's code. */
 int sim_model_get(struct sim_node *n, uint32_t key);
 int sim_model_scan(struct sim *s, struct state *state, raft_index index, const struct sim_scan *q);
-void sim_model_state(struct sim_node *n); /* all rows are what they must be */
+void sim_model_state(struct sim_node *n); /* checks all rows against the model */
 void sim_model_image(const struct sim_node *n, const struct state_image *image,
                      struct digest sessions);
 void sim_model_expired(const struct sim_node *n, uint64_t time_ms, size_t count);

@@ -1,11 +1,11 @@
-/* A state machine, and what it has flushed, against the model at the same index. */
+/* Compares a state machine, and what it has flushed, with the model at the same index. */
 #include <inttypes.h>
 #include <string.h>
 
 #include "lib/base/check.h"
 #include "lib/sim/sim_internal.h"
 
-/* ---- sums ---- */
+/* ---- checksums ---- */
 
 uint64_t sim_members_sum(const struct membership *m)
 {
@@ -47,19 +47,20 @@ int sim_model_get(struct sim_node *n, uint32_t key)
     int code = state_get(n->state, sim_key(key), &row, NULL);
     if (code == 0 ? !row_is(n->sim, &row, key, index, false) : code != ERR_IO && want.record > 0)
         sim_violated(n->sim,
-                     "a read of k%02u at %" PRIu64 " does not find what %" PRIu64 " has left", key,
-                     index, want.index);
+                     "a read of k%02u at index %" PRIu64 " does not return what entry %" PRIu64
+                     " left there",
+                     key, index, want.index);
     return code;
 }
 
-struct page { /* as it must be */
+struct page { /* the expected result of a scan */
     struct sim *sim;
     raft_index index;
     bool keys_only, more;
     uint32_t keys[SIM_KEYS_MAX], count, seen;
 };
 
-/* The numbers of keys are in their order. */
+/* Key numbers have the same order as the keys, so bounds are compared by number. */
 static bool is_asked_for(const struct sim_scan *q, uint32_t key)
 {
     struct slice text = sim_key(key);
@@ -87,15 +88,15 @@ static void page_fill(struct page *p, const struct sim_scan *q)
 
 static _Noreturn void lacks(const struct page *p)
 {
-    sim_violated(p->sim, "a scan at %" PRIu64 " lacks k%02u as the log has it", p->index,
-                 p->keys[p->seen]);
+    sim_violated(p->sim, "a scan at index %" PRIu64 " omits k%02u or returns it incorrectly",
+                 p->index, p->keys[p->seen]);
 }
 
 static int page_row(void *argument, const struct row *row)
 {
     struct page *p = argument;
     if (p->seen == p->count)
-        sim_violated(p->sim, "a scan at %" PRIu64 " has a row too many", p->index);
+        sim_violated(p->sim, "a scan at index %" PRIu64 " returns an extra row", p->index);
     if (!row_is(p->sim, row, p->keys[p->seen], p->index, p->keys_only))
         lacks(p);
     p->seen++;
@@ -126,12 +127,12 @@ int sim_model_scan(struct sim *s, struct state *state, raft_index index, const s
     if (code == 0 && page.seen < page.count)
         lacks(&page);
     if (code == 0 && more != page.more)
-        sim_violated(s, "a scan at %" PRIu64 " says that there is %s", index,
+        sim_violated(s, "a scan at index %" PRIu64 " wrongly reports that there is %s", index,
                      more ? "more" : "no more");
     return code;
 }
 
-/* ---- all of it ---- */
+/* ---- the whole state ---- */
 
 void sim_model_image(const struct sim_node *n, const struct state_image *image,
                      struct digest sessions)
@@ -157,22 +158,24 @@ void sim_model_image(const struct sim_node *n, const struct state_image *image,
         sum += sim_session_sum(sim_model_session_of(s, slice_str(x->client)), &one);
         digest = digest_add(digest, session_digest(x));
     }
-    SIM_MUST(n, sum == want->sessions_sum, "has saved other sessions than the log comes to");
-    SIM_MUST(n, digest_equal(digest, sessions), "has another digest than that of its sessions");
+    SIM_MUST(n, sum == want->sessions_sum, "has stored sessions that do not follow from the log");
+    SIM_MUST(n, digest_equal(digest, sessions),
+             "has a session digest that does not match its sessions");
     SIM_MUST(n,
              image->applied_term == s->model.results[image->applied].term &&
                  image->cluster_time_ms == want->time_ms &&
                  sim_members_sum(&image->membership) == want->members_sum,
-             "has saved another term, time or membership than the log comes to");
+             "has stored a term, cluster time or membership that does not follow from the log");
 }
 
 void sim_model_state(struct sim_node *n)
 {
     SIM_MUST(n, sim_model_scan(n->sim, n->state, state_applied(n->state), &sim_scan_all) == 0,
-             "cannot be scanned");
+             "fails to scan its state");
 }
 
-/* The model knows its sessions one by one only as they are now. */
+/* The model keeps individual sessions only for its latest index, so nodes that lag are not
+ * checked. */
 void sim_model_expired(const struct sim_node *n, uint64_t time_ms, size_t count)
 {
     const struct sim_model *m = &n->sim->model;
@@ -182,6 +185,5 @@ void sim_model_expired(const struct sim_node *n, uint64_t time_ms, size_t count)
     for (uint32_t i = 1; i <= m->session_count; i++)
         over +=
             m->sessions[i].lives && m->sessions[i].used_ms + n->sim->plan.session_ttl_ms <= time_ms;
-    SIM_MUST(n, count == sim_min(over, COMMAND_EXPIRE_MAX),
-             "is wrong about whose sessions are over");
+    SIM_MUST(n, count == sim_min(over, COMMAND_EXPIRE_MAX), "miscounts its expired sessions");
 }

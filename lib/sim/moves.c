@@ -1,9 +1,11 @@
 /*
- * Members come back at other addresses, in runs with the trait "moves". The usual demands on progress
- * apply, and members agree only when the log has the address of each.
+ * Members that restart at new addresses, in runs with the trait "moves". The usual liveness
+ * checks apply, and the cluster counts as converged only when the log has each member's current
+ * address.
  *
- * Members that have moved find each other through one that has not. Where the faults have left no
- * such member, the operator does what raftkv-node(1) says, and restarts all with the new URLs.
+ * Members that have moved find each other through a member that has not. If the faults leave no
+ * such member, the simulated operator follows raftkv-node(1) and restarts all nodes with the new
+ * URLs.
  */
 #include <inttypes.h>
 
@@ -11,7 +13,8 @@
 
 /* ---- moving ---- */
 
-/* A node that does not know yet that it is a member tells nobody where it is: it joins again. */
+/* Only a node that knows that it is a member may move. Any other node would not announce its
+ * address, but would join again. */
 bool sim_may_move(const struct sim_node *n)
 {
     const struct raft *r = n->discovery ? replica_raft(n->replica) : NULL;
@@ -37,7 +40,8 @@ bool sim_addresses_logged(const struct sim *s, const struct membership *m)
 
 /* ---- when the faults are over ---- */
 
-/* Bits by id: the nodes that all, and those that any, of the configurations of a node name. */
+/* Intersects `all`, and unites `any`, with the member set of each configuration that the node
+ * has. */
 static void listed_by(const struct sim_node *n, uint32_t *all, uint32_t *any)
 {
     const struct raft *r = replica_raft(n->replica);
@@ -49,7 +53,7 @@ static void listed_by(const struct sim_node *n, uint32_t *all, uint32_t *any)
     }
 }
 
-/* A member that has never moved, that all nodes know, and that knows all that have moved. */
+/* Finds a member that has never moved, that all nodes know, and that knows every moved member. */
 static raft_id meeting_point(const struct sim *s, uint32_t moved)
 {
     uint32_t known_to_all = UINT32_MAX, known = 0;
@@ -92,7 +96,7 @@ uint32_t sim_moves_end(struct sim *s)
     return 0;
 }
 
-/* ---- moves that random faults seldom bring about ---- */
+/* ---- moves that random faults seldom produce ---- */
 
 static void kill_all_of(struct sim *s, uint32_t nodes)
 {
@@ -114,8 +118,8 @@ static bool joiner_leads(struct sim *s)
     return sim_leader(s) == s->joiner;
 }
 
-/* While a minority is down, a new member joins and takes the lead. The minority comes back at other
- * addresses, and does not know its leader. */
+/* While a minority is down, a new member joins and becomes leader. The minority then restarts at
+ * new addresses, and does not know its leader. */
 static void unknown_leader(struct sim *s, uint32_t movers)
 {
     kill_all_of(s, movers);
@@ -133,8 +137,9 @@ static bool leader_is_ahead(struct sim *s)
     return sim_disk_last(&s->nodes[s->victim]) > s->check.commit;
 }
 
-/* A minority moves at once while another one is frozen, so each of the remaining voters is needed.
- * The former leader may have the longest log: then it has to find the others that have moved. */
+/* One minority moves all at once while another is frozen, so every remaining voter is needed.
+ * The former leader may have the longest log, and must then find the other members that have
+ * moved. */
 static void without_spares(struct sim *s, uint32_t movers)
 {
     s->victim = sim_leader(s);

@@ -1,6 +1,6 @@
 /*
- * Messages between nodes: each request has one reply or one failure, as the transport promises. On
- * the way it may be slow, lost, doubled or overtaken.
+ * Messages between nodes. As with the real transport, each request ends in exactly one reply or
+ * one failure. In flight, a message may be delayed, lost, duplicated or reordered.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -33,7 +33,7 @@ bool sim_net_link(struct sim *s, raft_id from, raft_id to, uint64_t *at_us)
     if (a->slow_until_us > s->now_us || b->slow_until_us > s->now_us)
         takes_us = takes_us * 10 + 20000;
     *at_us = s->now_us + takes_us;
-    if (a->clog_until_us[to] > *at_us) /* all at once, in any order */
+    if (a->clog_until_us[to] > *at_us) /* held messages arrive together, in random order */
         *at_us = a->clog_until_us[to] + takes_us % 1000;
     if (is_cut(s, from, to))
         return false;
@@ -47,7 +47,7 @@ bool sim_net_latency(struct sim *s, raft_id from, raft_id to, uint64_t *at_us)
     return sim_net_link(s, from, to, at_us) && sim_finds(s, from, to);
 }
 
-/* So that campaigns overlap, and answers arrive in the next one. */
+/* Delays votes, so that campaigns overlap and replies arrive during the next campaign. */
 static uint64_t vote_delay_us(struct sim *s, enum raft_message_type type)
 {
     if (type > RAFT_VOTE || !sim_has(s, SIM_WITH_RIVALS) || s->calm)
@@ -86,7 +86,8 @@ static uint32_t index_of(const struct sim *s, const struct sim_exchange *x)
     return (uint32_t)(x - s->exchanges);
 }
 
-/* Freed when nobody will name it any more: no event, no reply that is owed, no time-out. */
+/* Frees the exchange once nothing refers to it: no event, no pending reply and no waiting
+ * sender. */
 static void exchange_let_go(struct sim *s, struct sim_exchange *x)
 {
     if (x->events > 0 || x->waiting || (!x->settled && !x->double_))
@@ -97,7 +98,7 @@ static void exchange_let_go(struct sim *s, struct sim_exchange *x)
     s->exchange_free = index_of(s, x) + 1;
 }
 
-/* The sender waits no longer for a reply or failure. */
+/* The sender stops waiting for a reply or failure. */
 static void over(struct sim *s, struct sim_exchange *x)
 {
     if (x->bytes > 0 && !x->settled && !x->double_)
@@ -126,7 +127,7 @@ static void entries_copy(struct peer_message *m)
         entry_ref(m->entries[i]);
 }
 
-/* What the wire does not carry does not arrive. */
+/* Encodes and decodes the message, so that fields that the wire format lacks do not arrive. */
 static void through_codec(struct sim *s, const struct peer_message *in, struct peer_message *out)
 {
     struct buf text;
@@ -134,8 +135,8 @@ static void through_codec(struct sim *s, const struct peer_message *in, struct p
     buf_init(&text, LIMIT_PEER_MESSAGE_BYTES);
     ASSERT(peer_message_encode(in, &text) == 0);
     if (peer_message_decode(slice_of(text.data, text.len), out, &err) != 0)
-        sim_violated(s, "a message is not read back: %s", err.text);
-    out->message.lost_up_to = in->message.lost_up_to; /* in a header */
+        sim_violated(s, "an encoded message cannot be decoded: %s", err.text);
+    out->message.lost_up_to = in->message.lost_up_to; /* travels in an HTTP header */
     buf_release(&text);
 }
 
@@ -166,7 +167,7 @@ static void send_double(struct sim *s, const struct sim_exchange *first, uint64_
     struct peer_message copy = first->request;
     struct peer_troubles troubles = first->troubles;
     raft_id from = first->from, to = first->to;
-    struct sim_exchange *x = exchange_new(s); /* `first` may have moved */
+    struct sim_exchange *x = exchange_new(s); /* this may reallocate, which invalidates `first` */
     x->request = copy;
     x->troubles = troubles;
     entries_copy(&x->request);
@@ -177,7 +178,7 @@ static void send_double(struct sim *s, const struct sim_exchange *first, uint64_
     later(s, x, SIM_REQUEST, at_us);
 }
 
-/* So often that the tables are full in which requests wait. */
+/* Duplicates a request often enough to fill the receiver's tables of pending requests. */
 static void echo(struct sim *s, uint32_t exchange, uint64_t at_us)
 {
     s->nodes[s->exchanges[exchange].to].echo = 0;
@@ -186,8 +187,8 @@ static void echo(struct sim *s, uint32_t exchange, uint64_t at_us)
         send_double(s, &s->exchanges[exchange], at_us);
 }
 
-/* On a slow line what is large takes its time, and the sender gives it that, as the transport does
- * (lib/net/peer_transport.c). */
+/* Large requests take longer on a slow link, so the timeout grows with the size, as in the real
+ * transport (lib/net/peer_transport.c). */
 uint64_t sim_net_patience_us(uint64_t bytes)
 {
     return SIM_PEER_TIMEOUT_US + 1000 * (bytes / LIMIT_PEER_BYTES_A_MS);
@@ -208,7 +209,7 @@ void sim_net_send(void *self, const struct peer_message *m)
     struct sim *s = n->sim;
     uint64_t at_us;
     if (n->installing)
-        sim_violated(s, "n%" PRIu64 " speaks while a snapshot is installed", n->id);
+        sim_violated(s, "n%" PRIu64 " sends a message during a snapshot installation", n->id);
     audit_sent(n, m);
     struct sim_exchange *x = exchange_new(s);
     take(s, m, &x->request);
@@ -249,7 +250,7 @@ static struct sim_exchange *awaited(struct sim_node *n, uint64_t context)
     bool known = context > 0 && context <= s->exchange_count;
     struct sim_exchange *x = &s->exchanges[known ? context - 1 : 0];
     if (!known || !x->waiting || x->to != n->id || x->to_life != n->life)
-        sim_violated(s, "n%" PRIu64 " answers a request that does not wait for it", n->id);
+        sim_violated(s, "n%" PRIu64 " replies to a request that is not pending", n->id);
     return x;
 }
 
@@ -275,7 +276,7 @@ void sim_net_reply(void *self, uint64_t context, const struct raft_message *m)
     SIM_MUST(n,
              (x->space == PEER_SPACE) == (n->ledger.space > 0 && !refuses_tail) &&
                  (x->space == PEER_SPACE_NONE) == (n->ledger.delete_space == 0),
-             "tells of other room than its disk has");
+             "misreports its disk space in a reply");
     if (!x->double_ && sim_net_link(s, x->to, x->from, &at_us)) {
         if (sim_has(s, SIM_WITH_CODEC)) {
             struct peer_message in = {.cluster = s->cluster_id, .message = *m}, out = {0};
@@ -308,7 +309,7 @@ static void request(struct sim *s, struct sim_exchange *x)
     if (is_cut(s, x->from, x->to))
         return;
     if (!n->replica || !sim_finds(s, x->from, x->to) ||
-        x->bytes > LIMIT_PEER_MESSAGE_BYTES) { /* as router.c has it */
+        x->bytes > LIMIT_PEER_MESSAGE_BYTES) { /* the size limit of api_http/router.c */
         refused(s, x, 0);
         return;
     }
@@ -316,15 +317,15 @@ static void request(struct sim *s, struct sim_exchange *x)
         later(s, x, SIM_REQUEST, sim_resumes_us(n));
         return;
     }
-    x->request.entries = NULL; /* they are the replica's now */
+    x->request.entries = NULL; /* the replica now owns the entries */
     x->waiting = true;
     x->to_life = n->life;
     x->arrived_us = sim_clock(n);
     int code = audit_request(n, &m, index + 1, &stranger);
-    x = &s->exchanges[index]; /* it may have sent something */
+    x = &s->exchanges[index]; /* sending may have reallocated the array */
     if (code != 0) {
         if (!x->waiting)
-            sim_violated(s, "n%" PRIu64 " answers a message and refuses it", n->id);
+            sim_violated(s, "n%" PRIu64 " both replies to a message and refuses it", n->id);
         x->waiting = false;
         peer_message_release(&m);
         refused(s, x, code == ERR_FORBIDDEN ? stranger : 0);
@@ -356,7 +357,7 @@ static void settle(struct sim *s, struct sim_exchange *x, enum sim_event_kind ki
         replica_peer_space(n->replica, asked.to, x->space);
         replica_peer_condition(n->replica, asked.to, x->condition);
         replica_peer_reply(n->replica, &asked, &x->reply, sim_clock(n));
-        x = &s->exchanges[index]; /* it may have sent something */
+        x = &s->exchanges[index]; /* sending may have reallocated the array */
         if (asked.type == RAFT_HEARTBEAT && x->digest.index > 0)
             audit_digest_told(n, x);
     } else {
@@ -406,9 +407,9 @@ void sim_net_timeout(struct sim *s)
     exchange_let_go(s, &s->exchanges[t.exchange]);
 }
 
-/* ---- ends ---- */
+/* ---- crashes and cleanup ---- */
 
-/* Those who wait for it are told by the broken connection. */
+/* Peers that wait for the crashed node see their connections break. */
 void sim_net_crash(struct sim_node *n)
 {
     struct sim *s = n->sim;

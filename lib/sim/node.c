@@ -1,6 +1,4 @@
-/*
- * The life of a node, its clock, and what it has to do next.
- */
+/* A simulated node: its life cycle, its clock, and the scheduling of its jobs. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -12,16 +10,16 @@
 enum {
     SIM_SECOND_US = 1000000,
     SIM_MILLION = 1000000,
-    SIM_AUDIT_CALLS = 13,       /* of a replica between two looks at all that it holds */
-    SIM_FLUSH_TIMEOUTS = 6,     /* election timeouts after which a flush hangs */
-    SIM_APPEND_BYTES = 1 << 20, /* of one append of real nodes */
+    SIM_AUDIT_CALLS = 13,       /* calls into a replica between two full audits */
+    SIM_FLUSH_TIMEOUTS = 6,     /* election timeouts after which a flush counts as hung */
+    SIM_APPEND_BYTES = 1 << 20, /* maximum size of an append on real nodes */
 };
 
 #define SIM_WALL_MS (UINT64_C(1) << 40)
 
-/* ---- its clock ---- */
+/* ---- the node's clock ---- */
 
-/* Ticks of a microsecond in a second. */
+/* Microseconds that the node's clock advances in one second of global time. */
 static uint64_t clock_rate(const struct sim_node *n)
 {
     int64_t rate = SIM_MILLION + (int64_t)n->clock_ppm;
@@ -43,7 +41,7 @@ uint64_t sim_wall_ms(const struct sim_node *n)
     return (uint64_t)((int64_t)(SIM_WALL_MS + n->sim->now_us / 1000) + n->wall_offset_ms);
 }
 
-/* The first global time at which its clock shows at least so much. */
+/* The earliest global time at which the node's clock shows at least `local_us`. */
 static uint64_t global_time(const struct sim_node *n, uint64_t local_us)
 {
     uint64_t rate = clock_rate(n);
@@ -54,7 +52,7 @@ static uint64_t global_time(const struct sim_node *n, uint64_t local_us)
     return n->clock_since_us + ((local_us - n->clock_base_us) * SIM_MILLION + rate - 1) / rate;
 }
 
-/* ---- what is due ---- */
+/* ---- scheduling ---- */
 
 bool sim_runs(const struct sim_node *n)
 {
@@ -66,13 +64,15 @@ uint64_t sim_resumes_us(const struct sim_node *n)
     return sim_min(n->paused_until_us, n->sim->now_us + SIM_SECOND_US);
 }
 
-/* Times of a node change several times in an event: what is first is looked for once, after it. */
+/* A node's due times change several times during an event, so the earliest is recomputed only
+ * once, afterwards. */
 static void unsettle(struct sim_node *n)
 {
     n->sim->unsettled |= UINT32_C(1) << n->id;
 }
 
-_Static_assert((int)SIM_DUES <= (int)SIM_LEAVES, "what is due fits below a time, as an id does");
+_Static_assert((int)SIM_DUES <= (int)SIM_LEAVES,
+               "a job's kind must fit in the low bits of a time, like a node id");
 
 static void settle(struct sim_node *n)
 {
@@ -93,7 +93,7 @@ static void settle(struct sim_node *n)
         turns[i / 2] = turn = sim_min(turn, turns[i ^ 1]);
 }
 
-/* Of those with the same time the lowest. */
+/* Ties go to the node with the lowest id. */
 struct sim_node *sim_node_soonest(struct sim *s, uint64_t *at_us)
 {
     for (; s->unsettled != 0; s->unsettled &= s->unsettled - 1)
@@ -117,7 +117,7 @@ void sim_node_after(struct sim_node *n)
     if (wake_us != n->wake_us)
         n->due_us[SIM_DUE_WAKE] = wake_us == UINT64_MAX ? UINT64_MAX : global_time(n, wake_us);
     n->wake_us = wake_us;
-    if (wake_us == 0 && n->due_us[SIM_DUE_TURN] == UINT64_MAX) /* what waits for a turn */
+    if (wake_us == 0 && n->due_us[SIM_DUE_TURN] == UINT64_MAX) /* work waits for a loop iteration */
         n->due_us[SIM_DUE_TURN] = s->now_us + sim_draw(&s->state, 0, s->plan.turn_range_us);
     if (wake_us == 0)
         n->due_us[SIM_DUE_WAKE] = n->due_us[SIM_DUE_TURN];
@@ -163,7 +163,7 @@ void sim_node_next(struct sim_node *n)
     if (due != SIM_DUE_WAKE && due != SIM_DUE_TURN)
         n->due_us[due] = UINT64_MAX;
     switch (due) {
-    case SIM_DUE_WAKE: /* the loop turns whenever it woke up */
+    case SIM_DUE_WAKE: /* every wakeup is followed by a loop iteration */
         replica_tick(n->replica, sim_clock(n), sim_wall_ms(n));
         audit_ticked(n);
         turn(n);
@@ -184,7 +184,7 @@ void sim_node_next(struct sim_node *n)
     sim_node_after(n);
 }
 
-/* ---- its replica ---- */
+/* ---- the node's replica ---- */
 
 static void note_membership(void *self, const struct membership *latest)
 {
@@ -239,7 +239,7 @@ static struct replica_options replica_limits(const struct sim_node *n)
     };
 }
 
-/* The runs of terms and the memberships of what is on disk. */
+/* Collects the runs of equal terms, the entry sizes and the memberships of the log on disk. */
 static void read_log(const struct sim_node *n, struct raft_run *runs, struct entry_mark *marks,
                      struct membership *memberships, struct replica_start *start)
 {
@@ -315,14 +315,15 @@ void sim_node_start(struct sim_node *n)
     };
     read_log(n, runs, marks, memberships, &start);
     if (start.applied < start.snapshot.index)
-        sim_violated(
-            s, "n%" PRIu64 " starts with a log from %" PRIu64 ", and a state at %" PRIu64 " only",
-            n->id, start.snapshot.index, start.applied);
+        sim_violated(s,
+                     "n%" PRIu64 " starts with its log compacted up to entry %" PRIu64
+                     ", but its state only at entry %" PRIu64,
+                     n->id, start.snapshot.index, start.applied);
     n->started = true;
     n->paused_until_us = 0;
     n->trace_read = 0;
     if (new_replica(n, &start, &err) != 0)
-        sim_violated(s, "n%" PRIu64 " does not start: %s", n->id, err.text);
+        sim_violated(s, "n%" PRIu64 " fails to start: %s", n->id, err.text);
     mem_free(runs);
     mem_free(memberships);
     mem_free(marks);
@@ -337,7 +338,7 @@ void sim_node_start(struct sim_node *n)
     sim_node_after(n);
 }
 
-/* Without power, what was not synced is gone, and the clock begins again. */
+/* With `power`, the machine loses power: unsynced data is lost, and the clock starts again. */
 void sim_node_kill(struct sim_node *n, bool power)
 {
     struct sim *s = n->sim;
@@ -354,8 +355,7 @@ void sim_node_kill(struct sim_node *n, bool power)
     sim_disk_crash(n);
     sim_state_crash(n, power);
     sim_net_crash(n);
-    SIM_MUST(n, n->ledger.writes == 0 && n->ledger.reads == 0,
-             "ends, and leaves a request without an answer");
+    SIM_MUST(n, n->ledger.writes == 0 && n->ledger.reads == 0, "exits without answering a request");
     n->dying = false;
     for (int i = 0; i < SIM_DUES; i++)
         n->due_us[i] = UINT64_MAX;
@@ -367,9 +367,9 @@ void sim_node_kill(struct sim_node *n, bool power)
     }
 }
 
-/* ---- all of them ---- */
+/* ---- all nodes ---- */
 
-/* They are the node's for its life. */
+/* A node keeps these options across restarts. */
 static void draw_options(struct sim_node *n)
 {
     static const uint64_t limits[] = {LIMIT_VALUE_BYTES_DEFAULT, 8 << 20,
@@ -391,7 +391,7 @@ struct sim_node *sim_node_new(struct sim *s)
     n->id = s->node_count;
     n->sim = s;
     n->space = n->delete_space = UINT64_MAX;
-    n->before = mem_alloc(raft_size()); /* written at each start */
+    n->before = mem_alloc(raft_size()); /* initialized at each start */
     n->map = base_map_new();
     if (s->plan.loses_unsynced)
         base_map_mark(n->map);
@@ -409,7 +409,7 @@ struct sim_node *sim_node_new(struct sim *s)
     return n;
 }
 
-/* Entry 1 of everybody's log: the first membership. */
+/* Makes entry 1 of every voter's log: the initial membership. */
 static struct entry *first_entry(struct sim *s)
 {
     struct membership *m = &s->first;
@@ -469,7 +469,7 @@ raft_id sim_leader(const struct sim *s)
     return leader;
 }
 
-/* One that is gone may have come to any term by itself. */
+/* At the end, wiped members are ignored: such a member may have reached any term on its own. */
 bool sim_is_deposed(const struct sim *s, const struct raft *leader)
 {
     for (uint32_t i = 1; i <= s->node_count; i++)

@@ -1,17 +1,24 @@
 /*
- * A member is set back to an older copy of its directory: raft.db and kv.db as they were together,
- * while it ran, as a snapshot of its machine would have them.
+ * Rolled-back disks. A member's data directory is replaced with an older copy, in which raft.db
+ * and kv.db were captured together while it ran, as by a snapshot of its virtual machine.
  *
- * What it has forgotten may be what the cluster stands on, and nobody can tell before a leader has
- * spoken to it. So one is set back only while there is one leader, nobody else stands, the members
- * are those of the copy (among earlier ones it may have been a majority alone), and the others hold
- * all that it had without it; and no other one before it has that again. What must hold
- * then, holds of everybody, it included; but its leader may take for there what was, until it hears
- * otherwise.
+ * The cluster's safety may depend on what the member forgets, and no node can detect the loss
+ * before a leader contacts that member. A disk is therefore rolled back only when this cannot do
+ * harm:
  *
- * The rarest vote that such a member is asked for comes from a longer log of an earlier term. Some
- * runs are steered there: the leader is cut off when the copy is taken, the member is set back under
- * the next leader, and when it has learnt what it lost, it hears only the former leader.
+ * - There is one leader, and no other node campaigns.
+ * - The configuration is the same as in the copy. In an earlier one, the member might have been
+ *   a majority by itself.
+ * - A majority without this member holds all its entries.
+ * - Any member that was rolled back earlier has caught up again.
+ *
+ * All invariants then apply to all nodes, including this one. The only exception is that its
+ * leader may count the lost entries as replicated until it learns otherwise.
+ *
+ * The rarest vote request that such a member can receive comes from a longer log with an earlier
+ * term. Some runs are steered towards it: the leader is cut off when the copy is taken, the
+ * member is rolled back under the next leader, and once the member has learned what it lost, it
+ * can reach only the former leader.
  */
 #include <inttypes.h>
 
@@ -19,10 +26,10 @@
 #include "lib/sim/sim_internal.h"
 
 enum {
-    SIM_OLDER_LOOK_US = 3000,    /* between looks for a good moment, … */
-    SIM_OLDER_LOOKS = 300,       /* … so often; then a new copy is made */
-    SIM_OLDER_CUT_TIMEOUTS = 10, /* for which a leader is cut off */
-    SIM_OLDER_AGE_US = 3000000,  /* of a copy, at most, when the first look is taken */
+    SIM_OLDER_LOOK_US = 3000,    /* interval between polls for a safe moment */
+    SIM_OLDER_LOOKS = 300,       /* polls before the copy is discarded and a new one is made */
+    SIM_OLDER_CUT_TIMEOUTS = 10, /* election timeouts for which a leader is cut off */
+    SIM_OLDER_AGE_US = 3000000,  /* maximum age of a copy at the first poll */
 };
 
 /* ---- copies ---- */
@@ -76,7 +83,7 @@ static void copy_restore(struct sim *s, struct sim_node *n)
     o->is_back = true;
 }
 
-/* ---- when ---- */
+/* ---- when to roll back ---- */
 
 static bool nobody_else_stands(const struct sim *s, raft_id leader)
 {
@@ -110,7 +117,7 @@ static bool may_be_set_back(struct sim *s, const struct sim_node *n)
            sim_check_is_held_without(s, r, n);
 }
 
-/* Or it was wiped since, and is replaced. */
+/* Whether the member has caught up again, or has since been wiped and replaced. */
 static bool has_it_again(const struct sim *s)
 {
     const struct sim_older *o = &s->older;
@@ -134,7 +141,8 @@ static void set_back(struct sim *s, struct sim_node *n)
              n->life);
 }
 
-/* Without the member and the former leader, only five voters or more still have a majority. */
+/* Steers the run as the file header describes. This needs at least five voters, so that a
+ * majority remains without the member and the former leader. */
 static bool steer(struct sim *s)
 {
     const struct sim_node *leader = &s->nodes[sim_leader(s)];
@@ -192,7 +200,7 @@ void sim_older_free(struct sim *s)
     copy_drop(&s->older);
 }
 
-/* ---- what its leader may believe ---- */
+/* ---- what the member's leader may believe ---- */
 
 void sim_older_heard(struct sim *s, const struct raft *leader, raft_id peer)
 {

@@ -1,7 +1,8 @@
 /*
- * What a seed draws: sizes, speeds, chances, and the faults with their times. Swarm testing (Groce
- * and others, 2012): each run leaves out some kinds of faults and some of what goes on all the
- * time, since much of what is wrong shows only where something else is absent.
+ * Derives the plan of a run from its seed: sizes, speeds, probabilities and the fault schedule.
+ *
+ * This is swarm testing (Groce et al., 2012): each run omits some kinds of faults and some
+ * traits, because many bugs appear only when something else is absent.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -46,7 +47,7 @@ const char *sim_trait_word(enum sim_trait trait)
     return trait_words[trait];
 }
 
-/* One of several, each as likely. */
+/* Picks one of the arguments, each with the same probability. */
 #define ONE_OF(p, ...)                                                                             \
     one_of(p, (const uint64_t[]){__VA_ARGS__},                                                     \
            sizeof((const uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t))
@@ -87,8 +88,8 @@ static void draw_speeds(struct sim_plan *p, struct prng *g)
     p->disk_slow_us = ONE_OF(g, 50000, 500000);
     p->state_range_us = ONE_OF(g, 20, 500, 20000);
     p->turn_range_us = ONE_OF(g, 0, 100, 2000);
-    /* Logs are cut every 10 to 100 entries or so in many runs: most of what goes wrong with
-     * snapshots needs many of them. */
+    /* In many runs the log is compacted every 10 to 100 entries or so, because most snapshot
+     * bugs need many snapshots to appear. */
     p->flush_us = ONE_OF(g, 30000, 200000, 1000000);
     p->memtable_rows = (uint32_t)ONE_OF(g, 1, 8, 1000);
     p->index_stride = (uint32_t)ONE_OF(g, 8, 32, 256);
@@ -111,7 +112,7 @@ static void draw_clients(struct sim_plan *p, struct prng *g)
     p->session_ttl_ms = ONE_OF(g, SIM_SESSION_MS, 3600000);
 }
 
-/* Kinds that are drawn at all in this run: many or few, and at least one. */
+/* Picks the kinds of faults for this run (many or few, but at least one), then schedules them. */
 static void draw_faults(struct sim_plan *p, struct prng *g)
 {
     uint32_t kinds[2 * SIM_FAULT_KINDS], kind_count = 0;
@@ -136,7 +137,7 @@ static void draw_faults(struct sim_plan *p, struct prng *g)
         f->for_us = 1000 + prng_below(g, prng_chance(g, 1, 4) ? 20000 : long_us);
         f->kind = (enum sim_fault_kind)kinds[prng_below(g, kind_count)];
         f->pick = prng_next(g);
-        if (f->kind == SIM_DIVERGE || f->kind == SIM_DISK_FULL) /* these take long to tell */
+        if (f->kind == SIM_DIVERGE || f->kind == SIM_DISK_FULL) /* these take long to show */
             f->for_us *= ONE_OF(g, 1, 8);
         p->loses_unsynced |=
             f->kind == SIM_POWER || f->kind == SIM_POWER_ALL || sim_fault_breaks_state(f);
@@ -161,7 +162,7 @@ static void draw_trait(struct sim_plan *p, struct prng *g, const struct sim_setu
         p->traits |= 1u << trait;
 }
 
-/* As small as they never are in production. */
+/* Picks limits that are far smaller than in production. */
 static void draw_limits(struct sim_plan *p, struct prng *g, const struct sim_setup *setup)
 {
     uint32_t sessions = (uint32_t)ONE_OF(g, 1, 3, 6, SIM_SESSIONS);
@@ -180,7 +181,8 @@ static void draw_limits(struct sim_plan *p, struct prng *g, const struct sim_set
     p->session_ttl_ms = small ? session_ttl_ms : p->session_ttl_ms;
 }
 
-/* Much goes wrong only where one thing happens right behind another. */
+/* Moves every second fault close to the one before it, because many bugs need two events in
+ * quick succession. */
 static void draw_pairs(struct sim_plan *p, struct prng *g, const struct sim_setup *setup)
 {
     uint64_t apart_us = ONE_OF(g, 2000, 20000, 200000);
@@ -194,26 +196,27 @@ static void draw_pairs(struct sim_plan *p, struct prng *g, const struct sim_setu
     }
 }
 
-/* Sizes matter in few runs. There values are as large as they may be, so that lines are full, and
- * some members' limits are exceeded. */
+/* Only a few runs model sizes. Their values are as large as possible, so that links saturate and
+ * the limits of some members are exceeded. */
 static void draw_sizes(struct sim_plan *p, struct prng *g, const struct sim_setup *setup)
 {
     uint64_t line_bytes_ms = ONE_OF(g, 4000, 12500); /* 32 and 100 Mbit/s */
-    uint64_t value_scale = ONE_OF(g, 64, 512);       /* values to 64 and 512 KiB */
+    uint64_t value_scale = ONE_OF(g, 64, 512);       /* values of up to 64 and 512 KiB */
     draw_trait(p, g, setup, SIM_WITH_LINES);
     draw_trait(p, g, setup, SIM_WITH_OPTIONS);
     bool lines = p->traits >> SIM_WITH_LINES & 1, options = p->traits >> SIM_WITH_OPTIONS & 1;
     p->line_bytes_ms = lines ? line_bytes_ms : 0;
-    p->value_scale = lines ? value_scale : options ? 4096 : 1; /* to 4 MiB */
+    p->value_scale = lines ? value_scale : options ? 4096 : 1; /* 4096: up to 4 MiB */
     if (lines || options) {
         p->value_bytes = SIM_VALUE_BYTES - sizeof(uint64_t);
         p->wire_inflight = (uint32_t)sim_min(p->wire_inflight, 8);
     }
-    if (lines) /* one value of each client takes a second */
+    if (lines) /* one value from each client takes a second to transmit */
         p->timeout_us = 3000000;
 }
 
-/* From a tenth of an election timeout, which only delays a node, to more than one, which stalls it. */
+/* The slow disk's delay ranges from a tenth of an election timeout, which only slows the node,
+ * to two election timeouts, which stalls it. */
 static void draw_laggard(struct sim_plan *p, struct prng *g, const struct sim_setup *setup)
 {
     draw_trait(p, g, setup, SIM_WITH_LAGGARD);
@@ -223,7 +226,7 @@ static void draw_laggard(struct sim_plan *p, struct prng *g, const struct sim_se
     p->lag_us = p->election_us * ONE_OF(g, 1, 3, 9, 20) / 10;
 }
 
-/* These runs also have tables so small that they fill up. */
+/* Runs with both hardships and small limits also get tables that are small enough to fill up. */
 static void draw_hardships(struct sim_plan *p, struct prng *g, const struct sim_setup *setup)
 {
     draw_trait(p, g, setup, SIM_WITH_HARDSHIPS);
@@ -233,7 +236,8 @@ static void draw_hardships(struct sim_plan *p, struct prng *g, const struct sim_
     p->append_runs_max = (uint32_t)ONE_OF(g, 1, 2, 0);
 }
 
-/* The smallest cache has four sets, and the fewest connections allow one forwarded write at a time. */
+/* The smallest cache has four sets. The lowest connection limit allows one forwarded write at a
+ * time. */
 static void draw_serving(struct sim_plan *p, struct prng *g)
 {
     p->read_cache_bytes = ONE_OF(g, 0, 2048, 4096, 16384, 16384);
@@ -255,7 +259,8 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
     for (uint32_t i = 0; i < SIM_WITH_BATCHES; i++)
         draw_trait(p, &g, setup, i);
     draw_faults(p, &g);
-    draw_trait(p, &g, setup, SIM_WITH_BATCHES); /* last: seeds keep the faults that they had */
+    /* after the faults, so that old seeds keep their schedules */
+    draw_trait(p, &g, setup, SIM_WITH_BATCHES);
     draw_sizes(p, &g, setup);
     draw_trait(p, &g, setup, SIM_WITH_RETURNS);
     if (p->traits >> SIM_WITH_RETURNS & 1)
@@ -275,7 +280,7 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
         p->clients = (uint32_t)setup->clients;
 }
 
-/* ---- for people ---- */
+/* ---- descriptions ---- */
 
 uint32_t sim_fault_count(const struct sim_setup *setup)
 {
@@ -307,24 +312,24 @@ size_t sim_describe(const struct sim_setup *setup, char *out, size_t bytes)
 #define LINE(...)                                                                                  \
     len += (size_t)snprintf(len < bytes ? out + len : NULL, len < bytes ? bytes - len : 0,         \
                             __VA_ARGS__)
-    LINE("%u voters, %u clients on %u keys, %" PRIu64 " s of faults, %u of them\n", p.voters,
-         p.clients, p.keys, p.chaos_us / 1000000, faults);
-    LINE("election time-out %" PRIu64 " ms, heartbeat %" PRIu64 " ms; links %" PRIu64 " to %" PRIu64
-         " us; disks %" PRIu64 " to %" PRIu64 " us\n",
+    LINE("%u voters, %u clients on %u keys, a fault phase of %" PRIu64 " s with %u faults\n",
+         p.voters, p.clients, p.keys, p.chaos_us / 1000000, faults);
+    LINE("election timeout %" PRIu64 " ms, heartbeat %" PRIu64 " ms; link latency %" PRIu64
+         " to %" PRIu64 " us; disk latency %" PRIu64 " to %" PRIu64 " us\n",
          p.election_us / 1000, p.heartbeat_us / 1000, p.link_min_us,
          p.link_min_us + p.link_range_us, p.disk_min_us, p.disk_min_us + p.disk_range_us);
-    LINE("appends of %u entries or %" PRIu64
-         " bytes, %u on the wire, %u in the core; flushed every "
-         "%" PRIu64 " ms or %u rows, %" PRIu64 " entries kept\n",
+    LINE("appends of up to %u entries or %" PRIu64
+         " bytes; in flight at most %u in the transport and %u in the core; a flush every %" PRIu64
+         " ms or %u rows; %" PRIu64 " trailing entries kept\n",
          p.append_entries, p.append_bytes, p.wire_inflight, p.inflight, p.flush_us / 1000,
          p.memtable_rows, p.trailing);
     if (p.laggard > 0)
         LINE("the disk with the %s of n%u takes %" PRIu64 " ms longer\n",
              p.lagging == SIM_LOG_FILE ? "log" : "state", p.laggard, p.lag_us / 1000);
     if (p.line_bytes_ms > 0)
-        LINE("links carry %" PRIu64 " bytes a ms; ", p.line_bytes_ms);
+        LINE("links carry %" PRIu64 " bytes per ms; ", p.line_bytes_ms);
     if (p.value_scale > 1)
-        LINE("each byte of a value stands for %" PRIu64 "\n", p.value_scale);
+        LINE("each byte of a value represents %" PRIu64 " bytes\n", p.value_scale);
     for (uint32_t i = 0; i < SIM_TRAITS; i++)
         if (p.traits >> i & 1)
             LINE("%s%s", trait_sentences[i], p.traits >> i >> 1 ? ", " : "\n");

@@ -1,4 +1,4 @@
-/* What a seed draws. */
+/* The plan of a run: the parameters and the fault schedule that its seed selects. */
 #ifndef RAFTKV_SIM_PLAN_H
 #define RAFTKV_SIM_PLAN_H
 
@@ -7,10 +7,10 @@
 struct sim_fault {
     uint64_t at_us, for_us;
     enum sim_fault_kind kind;
-    uint64_t pick; /* decides whom it meets */
+    uint64_t pick; /* random bits that choose the target and other details */
 };
 
-/* An error of kv.db, not of raft.db. */
+/* Whether the fault is a disk error of kv.db rather than of raft.db. */
 static inline bool sim_fault_breaks_state(const struct sim_fault *f)
 {
     return f->kind == SIM_DISK_ERROR && f->pick >> 16 & 1;
@@ -18,24 +18,24 @@ static inline bool sim_fault_breaks_state(const struct sim_fault *f)
 
 enum sim_file { SIM_LOG_FILE, SIM_STATE_FILE };
 
-/* Chances are in parts of 1000. */
+/* Probabilities are in thousandths. */
 struct sim_plan {
     uint32_t voters, clients, keys;
-    uint32_t traits; /* bits of enum sim_trait */
+    uint32_t traits; /* bit mask of enum sim_trait */
     uint64_t election_us, heartbeat_us;
     uint64_t link_min_us, link_range_us, link_slow_us;
     uint32_t link_slow, loss, duplicate;
     uint64_t disk_min_us, disk_range_us, disk_slow_us;
     uint32_t disk_slow;
     uint32_t laggard;      /* the node that has a slow disk; 0: none */
-    enum sim_file lagging; /* what lies on that disk */
-    uint64_t lag_us;       /* what each use of it takes more */
+    enum sim_file lagging; /* the file that is on that disk */
+    uint64_t lag_us;       /* the extra delay of each access to it */
     uint64_t state_range_us, turn_range_us;
     uint64_t flush_us;
     uint32_t memtable_rows, index_stride;
     uint64_t trailing, cache_bytes, apply_ahead_bytes, append_bytes, sending_bytes;
     uint32_t wire_inflight, inflight, append_entries, uncommitted, pending_writes, pending_reads;
-    uint32_t drift_ppm; /* of each clock, at most */
+    uint32_t drift_ppm; /* maximum drift of each clock */
     uint64_t session_ttl_ms;
     uint32_t sessions_max, writes_max, configurations_max, append_runs_max;
     uint64_t trailing_bytes, pending_bytes, overlay_bytes;
@@ -43,10 +43,10 @@ struct sim_plan {
     uint32_t tries, value_bytes;
     uint64_t read_cache_bytes, connections;
     uint32_t read_share, scan_share, condition_share, session_share;
-    uint64_t chaos_us;      /* clients and faults go on for so long */
-    bool loses_unsynced;    /* some fault takes kv.db back to its last sync */
-    uint64_t value_scale;   /* a byte of a value stands for so many … */
-    uint64_t line_bytes_ms; /* … on links that carry so many bytes a millisecond; 0: at once */
+    uint64_t chaos_us;      /* duration of the fault phase */
+    bool loses_unsynced;    /* some fault reverts kv.db to its last sync */
+    uint64_t value_scale;   /* the number of bytes that each byte of a value represents */
+    uint64_t line_bytes_ms; /* link bandwidth in bytes per millisecond; 0: unlimited */
     uint32_t fault_count;
     struct sim_fault faults[SIM_FAULTS_MAX];
 };

@@ -1,4 +1,4 @@
-/* Which run, as the options of `raftkv-check sim`: read, and written. */
+/* Parses and prints the options of `raftkv-check sim` that select a run. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -8,7 +8,7 @@
 
 enum { WORD_BYTES = 32 };
 
-/* The next word of a list; false at its end. */
+/* Takes the next word of a comma-separated list. Returns false at its end. */
 static bool next_word(const char **list, char word[WORD_BYTES])
 {
     size_t len = strcspn(*list, ",");
@@ -29,7 +29,7 @@ static int read_faults(struct sim_setup *s, const char *list, struct err *err)
         return 0;
     while (next_word(&list, word)) {
         if (opt_parse_uint(word, &number) != 0 || number >= SIM_FAULTS_MAX)
-            return err_set(err, ERR_USAGE, "--faults: '%s' is not a number of a fault", word);
+            return err_set(err, ERR_USAGE, "--faults: '%s' is not a valid fault number", word);
         s->faults_kept |= (uint64_t)1 << number;
     }
     return 0;
@@ -42,7 +42,7 @@ static int no_such_trait(const char *word, struct err *err)
     for (int i = 0; i < SIM_TRAITS && len < sizeof(all); i++)
         len += (size_t)snprintf(all + len, sizeof(all) - len, "%s%s", i ? ", " : "",
                                 sim_trait_word((enum sim_trait)i));
-    return err_set(err, ERR_USAGE, "--without: '%s' is none of %s", word, all);
+    return err_set(err, ERR_USAGE, "--without: '%s' is unknown; choose from %s", word, all);
 }
 
 static int read_without(struct sim_setup *s, const char *list, struct err *err)
@@ -60,12 +60,12 @@ static int read_without(struct sim_setup *s, const char *list, struct err *err)
     return 0;
 }
 
-/* The options that are numbers, in the order in which they are written; 0: not given. */
+/* The numeric options, in the order in which they are printed. A value of 0 means "not given". */
 static const struct number {
     const char *option;
     size_t offset;
     uint64_t max;
-    bool is_time; /* written in ms, kept in µs */
+    bool is_time; /* printed in ms, stored in µs */
 } numbers[] = {
     {"--seed", offsetof(struct sim_setup, seed), UINT64_MAX, false},
     {"--nodes", offsetof(struct sim_setup, voters), SIM_VOTERS_MAX, false},
@@ -99,7 +99,7 @@ int sim_setup_read(struct sim_setup *s, const char *option, const char *text, st
     for (const struct number *n = numbers; n < numbers + NUMBERS; n++)
         if (strcmp(option, n->option) == 0)
             return read_number(s, n, text, err);
-    return err_set(err, ERR_USAGE, "'%.32s' is no option of a simulated run", option);
+    return err_set(err, ERR_USAGE, "'%.32s' is not an option of a simulated run", option);
 }
 
 void sim_setup_write(const struct sim_setup *s, struct buf *out)

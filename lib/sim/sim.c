@@ -1,4 +1,4 @@
-/* The run: time, what is next, the phases. */
+/* The main loop of a run: virtual time, the event queue and the phases. */
 #include "lib/sim/sim.h"
 
 #include <inttypes.h>
@@ -10,7 +10,7 @@
 #include "lib/base/mem.h"
 #include "lib/sim/sim_internal.h"
 
-/* ---- small things ---- */
+/* ---- growing arrays ---- */
 
 void *sim_space(void *items, size_t *space, size_t wanted, size_t item_bytes)
 {
@@ -33,7 +33,7 @@ void *sim_ring_grow(void *items, size_t *space, size_t first, size_t item_bytes)
     return grown;
 }
 
-/* ---- what is said ---- */
+/* ---- traces and violations ---- */
 
 static size_t stamp(const struct sim *s, raft_id id, char *out, size_t bytes)
 {
@@ -65,7 +65,7 @@ static const char *node_name(void *names, raft_id id)
     return *name;
 }
 
-/* The decisions that led here, of each node the newest. */
+/* Records each node's last decisions in the result. */
 static void last_decisions(struct sim *s)
 {
     enum { LAST = 6 };
@@ -110,9 +110,9 @@ static void assertion_failed(void *argument, const char *text)
     sim_violated(argument, "%.*s", (int)strcspn(text, "\n"), text);
 }
 
-/* ---- events: in the order of time, then of being made ---- */
+/* ---- the event queue, ordered by time and then by creation ---- */
 
-/* Leaves room on both sides. */
+/* Moves the events to the middle of the array, which leaves free slots at both ends. */
 static void centre(struct sim_queue *q)
 {
     size_t count = q->end - q->first;
@@ -123,8 +123,9 @@ static void centre(struct sim_queue *q)
     q->end = first + count;
 }
 
-/* Nearly every event is a message that arrives soon or a time-out behind most others: so few have
- * to make way for it, towards the nearer end. */
+/* Opens a gap for a new event by shifting others towards the nearer end. Few have to move,
+ * because nearly every event is either a message that arrives soon or a timeout later than most
+ * others. */
 static struct sim_event *make_way(struct sim_queue *q, uint64_t order)
 {
     struct sim_event *gap;
@@ -144,7 +145,7 @@ static struct sim_event *make_way(struct sim_queue *q, uint64_t order)
 void sim_push(struct sim *s, uint64_t at_us, enum sim_event_kind kind, uint32_t index,
               uint64_t generation)
 {
-    const uint64_t last_us = UINT64_MAX >> SIM_NUMBER_BITS; /* no run comes so far */
+    const uint64_t last_us = UINT64_MAX >> SIM_NUMBER_BITS; /* no run lasts this long */
     at_us = at_us < s->now_us ? s->now_us : at_us;
     at_us = at_us < last_us ? at_us : last_us;
     s->last_number++;
@@ -186,7 +187,8 @@ static void do_event(struct sim *s, const struct sim_event *e)
     }
 }
 
-/* Advances time to what is next and does it; false: nothing is, up to then. */
+/* Advances time to the next event and executes it. Returns false if there is none up to
+ * `until_us`. */
 static bool step(struct sim *s, uint64_t until_us)
 {
     uint64_t turn_us;
@@ -210,7 +212,8 @@ static bool step(struct sim *s, uint64_t until_us)
     s->now_us = at_us > s->now_us ? at_us : s->now_us;
     s->result->events++;
     if (s->still > SIM_STANDSTILL)
-        sim_violated(s, "time stands still: something wants to be woken without end");
+        sim_violated(
+            s, "virtual time does not advance: some component keeps asking to be woken at once");
     if (first)
         sim_node_next(first);
     else if (timeout_us == at_us)
@@ -240,7 +243,7 @@ static struct sim *make(const struct sim_setup *setup, struct sim_result *result
     s->result = result;
     sim_plan_make(&s->plan, setup);
     s->now_us = SIM_START_US;
-    memset(s->turns, 0xff, sizeof(s->turns)); /* nobody's, ever */
+    memset(s->turns, 0xff, sizeof(s->turns)); /* no node has a job yet */
     prng_seed(&g, setup->seed ^ 0x5eed);
     struct prng *const streams[] = {&s->net,      &s->disk,   &s->state,   &s->client,  &s->fault,
                                     &s->admin,    &s->clock,  &s->batches, &s->options, &s->returns,
@@ -290,11 +293,11 @@ void sim_run(const struct sim_setup *setup, struct sim_result *result)
         whole_run(s);
         result->virtual_us = s->now_us - SIM_START_US;
         sim_note(s, 0, "the run is over, and its nodes are ended");
-        sim_nodes_free(s); /* what they say as they end is judged too */
+        sim_nodes_free(s); /* their answers during shutdown are checked too */
         check_set_hook(NULL, NULL);
         dispose(s);
     } else {
-        /* What it was in the midst of may be in any state: it is left as it is. */
+        /* The violation interrupted the run at an arbitrary point, so its memory is not freed. */
         result->virtual_us = s->now_us - SIM_START_US;
         check_set_hook(NULL, NULL);
     }

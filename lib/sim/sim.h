@@ -1,18 +1,25 @@
 /*
- * The simulator: a whole cluster in one thread and in virtual time. Around the replicas, cores and
- * state machines that run in production stand a virtual network, virtual disks, clocks that differ,
- * clients, and faults of all kinds; everything that happens is drawn from one number, the seed, so
- * a run can be repeated byte for byte on any machine.
+ * The deterministic simulator: a whole cluster in one thread and in virtual time. It runs the
+ * production replicas, Raft cores and state machines against a virtual network, virtual disks,
+ * skewed clocks, simulated clients and injected faults. Every random choice derives from one
+ * number, the seed, so a run can be repeated byte for byte on any machine.
  *
- * A run has four phases: faults and clients; then a majority is healed and the rest frozen, and
- * each sound member must serve in time; then everybody is healed, must agree, and every promise made
- * to a client is looked at once more; some runs then meet a hardship (hardship.c); last, all is quick and nothing may wait for a timer. What is
- * checked is listed in check.c, witness.h, audit.h, model.c and calm.c.
+ * A run has these phases:
  *
- * What it leaves out: threads, sockets, files, HTTP and its routes; a snapshot is sent as a whole.
+ * 1. Clients send requests while faults are injected.
+ * 2. A majority is healed and the other nodes are frozen. Each healthy member must serve requests
+ *    within a time bound.
+ * 3. All nodes are healed and must converge. Every response that a client received is checked
+ *    once more.
+ * 4. Some runs then build a hardship, a lasting failure that must not stop progress (hardship.c).
+ * 5. In the calm phase, links and disks are fast, and no operation may wait for a timer.
  *
- * Threads: a run uses no global state but the hook of failed assertions (lib/base/check.h), so one
- * process runs one at a time.
+ * The checks are listed in check.c, witness.h, audit.h, model.c and calm.c.
+ *
+ * Threads, sockets, files and HTTP are not simulated, and a snapshot is sent in one piece.
+ *
+ * A process can execute only one run at a time, because a run sets the global hook for failed
+ * assertions (lib/base/check.h) and resets the global coverage counters (lib/base/mark.h).
  */
 #ifndef RAFTKV_SIM_SIM_H
 #define RAFTKV_SIM_SIM_H
@@ -26,49 +33,50 @@
 #include "lib/base/mark.h"
 
 enum {
-    SIM_NODES_MAX = 12, /* members and those that may become some, in the life of a cluster */
+    SIM_NODES_MAX = 12, /* members and candidates for membership over the whole run */
     SIM_VOTERS_MAX = 7,
     SIM_CLIENTS_MAX = 16,
-    SIM_FAULTS_MAX = 64, /* of one run: they are bits of a mask */
+    SIM_FAULTS_MAX = 64, /* per run; a set of faults is a 64-bit mask */
     SIM_TEXT_BYTES = 512,
     SIM_DESCRIPTION_BYTES = 2048,
     SIM_LAST_BYTES = 16384,
 };
 
-/* Faults that happen at a time of their own, and last. The word names it in options and figures. */
+/* Faults: each begins at a scheduled time and lasts for a while. The second column is the
+ * fault's name in traces and statistics, and the third is its description. */
 #define SIM_FAULT_TABLE(X)                                                                         \
     X(KILL, "kill", "the process of a node is killed")                                             \
     X(KILL_ALL, "kill-all", "all processes are killed")                                            \
-    X(POWER, "power", "a node loses its power, and what was not synced")                           \
-    X(POWER_ALL, "power-all", "all lose their power, and what was not synced")                     \
-    X(PAUSE, "pause", "a node is stopped, and goes on later")                                      \
-    X(HALVES, "halves", "the network falls into two parts")                                        \
+    X(POWER, "power", "a node loses power, and with it all unsynced writes")                       \
+    X(POWER_ALL, "power-all", "all nodes lose power, and with it all unsynced writes")             \
+    X(PAUSE, "pause", "a node is paused and resumes later")                                        \
+    X(HALVES, "halves", "the network is partitioned into two parts")                               \
     X(ISOLATE, "isolate", "a node is cut off")                                                     \
-    X(ONE_WAY, "one-way", "a node hears the others, and they do not hear it")                      \
+    X(ONE_WAY, "one-way", "a node can receive messages but cannot send any")                       \
     X(RING, "ring", "each node reaches only its neighbours")                                       \
     X(CUT, "cut", "one link to a node is cut")                                                     \
-    X(CLOG, "clog", "messages from a node lie about, and arrive together")                         \
-    X(FLAP, "flap", "the links of a node come and go")                                             \
+    X(CLOG, "clog", "messages from a node are held back and then arrive together")                 \
+    X(FLAP, "flap", "the links of a node go up and down repeatedly")                               \
     X(SLOW, "slow", "the links of a node are slow")                                                \
-    X(LOSSY, "lossy", "many messages are lost, and many doubled")                                  \
-    X(DISK_STALL, "disk-stall", "the disk of a node does not answer")                              \
+    X(LOSSY, "lossy", "many messages are lost and many are duplicated")                            \
+    X(DISK_STALL, "disk-stall", "the disk of a node stops responding")                             \
     X(DISK_SLOW, "disk-slow", "the disk of a node is slow")                                        \
-    X(DISK_ERROR, "disk-error", "a sync of raft.db or kv.db fails; the node ends")                 \
+    X(DISK_ERROR, "disk-error", "a sync of raft.db or kv.db fails and the node exits")             \
     X(DISK_FULL, "disk-full", "the disk of a node is full")                                        \
-    X(FLUSH_ERROR, "flush-error", "the state of a node cannot be written")                         \
-    X(STATE_STALL, "state-stall", "the state machine of a node stands still")                      \
-    X(WIPE, "wipe", "a node loses its directory for ever, and is replaced")                        \
+    X(FLUSH_ERROR, "flush-error", "a node cannot flush to kv.db")                                  \
+    X(STATE_STALL, "state-stall", "the state machine of a node stalls")                            \
+    X(WIPE, "wipe", "a node loses its data directory permanently and is replaced")                 \
     X(ADD, "add", "a new member is added")                                                         \
     X(PROMOTE, "promote", "a learner is promoted")                                                 \
     X(REMOVE, "remove", "a member is removed")                                                     \
     X(REPLACE, "replace", "a member is replaced by a new one")                                     \
-    X(TRANSFER, "transfer", "leadership is handed over")                                           \
+    X(TRANSFER, "transfer", "leadership is transferred")                                           \
     X(CLOCK_RATE, "clock-rate", "the clock of a node runs faster or slower")                       \
     X(WALL_JUMP, "wall-jump", "the wall clock of a node jumps")                                    \
-    X(STOP, "stop", "a node is told to stop, and hands over first")                                \
-    X(MOVE, "move", "a member gets another address")                                               \
-    X(DIVERGE, "diverge", "the digests of a node differ, until it is started again")               \
-    X(DEAF, "deaf", "a node is heard, and hears nobody")                                           \
+    X(STOP, "stop", "a node shuts down gracefully, transferring leadership first")                 \
+    X(MOVE, "move", "a member moves to a new address")                                             \
+    X(DIVERGE, "diverge", "the state digests of a node diverge until it restarts")                 \
+    X(DEAF, "deaf", "a node can send messages but cannot receive any")                             \
     X(ECHO, "echo", "a request arrives hundreds of times")
 
 enum sim_fault_kind {
@@ -78,37 +86,38 @@ enum sim_fault_kind {
         SIM_FAULT_KINDS
 };
 
-/* What goes on all the time in a run, or does not. */
+/* Traits: background conditions, each of which is either on or off for a whole run. The second
+ * column is the trait's name for --without, and the third is its description. */
 #define SIM_TRAIT_TABLE(X)                                                                         \
     X(LOSS, "loss", "messages are lost")                                                           \
     X(DUPLICATION, "duplication", "messages arrive twice")                                         \
-    X(SLOW_LINKS, "slow-links", "some messages take long")                                         \
-    X(SLOW_DISKS, "slow-disks", "some writes take long")                                           \
-    X(DRIFT, "drift", "clocks run differently")                                                    \
+    X(SLOW_LINKS, "slow-links", "some messages are delayed")                                       \
+    X(SLOW_DISKS, "slow-disks", "some disk writes are slow")                                       \
+    X(DRIFT, "drift", "clocks drift")                                                              \
     X(READS, "reads", "clients read")                                                              \
     X(SCANS, "scans", "clients scan")                                                              \
     X(CONDITIONS, "conditions", "clients write conditionally")                                     \
-    X(SESSIONS, "sessions", "clients have sessions, and try again")                                \
-    X(CODEC, "codec", "messages go through their JSON")                                            \
+    X(SESSIONS, "sessions", "clients use sessions and retry")                                      \
+    X(CODEC, "codec", "messages pass through the JSON codec")                                      \
     X(BATCHES, "batches", "clients write several keys at once")                                    \
-    X(LINES, "lines", "links carry so much a second, and no more")                                 \
+    X(LINES, "lines", "links have limited bandwidth")                                              \
     X(OPTIONS, "options", "members have different options")                                        \
-    X(RETURNS, "returns", "clients come back when their sessions have ended")                      \
-    X(RESTARTS, "restarts", "nodes are started again while a snapshot arrives")                    \
-    X(COPIES, "copies", "members are set back to older copies of their directories")               \
+    X(RETURNS, "returns", "clients retry after their sessions have expired")                       \
+    X(RESTARTS, "restarts", "nodes restart while they receive a snapshot")                         \
+    X(COPIES, "copies", "disks are rolled back to older copies")                                   \
     X(LIMITS, "limits", "limits are small")                                                        \
-    X(PAIRS, "pairs", "faults come in twos")                                                       \
-    X(NEWCOMERS, "newcomers", "at the end two members are added, and one does not answer")         \
-    X(AMBUSHES, "ambushes", "faults strike early when something changes")                          \
+    X(PAIRS, "pairs", "faults come in pairs")                                                      \
+    X(NEWCOMERS, "newcomers", "one of two members added at the end does not answer")               \
+    X(AMBUSHES, "ambushes", "faults strike early at state changes")                                \
     X(BACKUPS, "backups", "backups are made and restored")                                         \
-    X(READ_ERRORS, "read-errors", "reads of the state fail")                                       \
-    X(RIVALS, "rivals", "votes take long, and new leaders are soon cut off")                       \
-    X(STRAYS, "strays", "snapshots arrive that nobody waits for")                                  \
-    X(LAGGARD, "laggard", "one disk is slow for as long as there are faults")                      \
-    X(BURSTS, "bursts", "leaders pause between bursts of appends, and of proposals")               \
+    X(READ_ERRORS, "read-errors", "reads of kv.db fail")                                           \
+    X(RIVALS, "rivals", "votes are delayed and new leaders are soon cut off")                      \
+    X(STRAYS, "strays", "unsolicited snapshots arrive")                                            \
+    X(LAGGARD, "laggard", "one disk is slow throughout the fault phase")                           \
+    X(BURSTS, "bursts", "leaders pause between bursts of appends and proposals")                   \
     X(HARDSHIPS, "hardships",                                                                      \
-      "a majority must commit beside full or dead disks and diverged states")                      \
-    X(MOVES, "moves", "members come back at other addresses")
+      "a majority must commit despite full or dead disks and diverged members")                    \
+    X(MOVES, "moves", "members restart at new addresses")
 
 enum sim_trait {
 #define SIM_TRAIT_ENUM_(id, word, sentence) SIM_WITH_##id,
@@ -117,55 +126,61 @@ enum sim_trait {
         SIM_TRAITS
 };
 
-/* Which run. What is zero is drawn from the seed. */
+/* Selects a run. A field that is zero leaves the choice to the seed. */
 struct sim_setup {
     uint64_t seed;
-    uint64_t voters;      /* 1 … SIM_VOTERS_MAX; 0: drawn */
-    uint64_t clients;     /* at most; 0: drawn */
-    uint64_t requests;    /* of all clients while there are faults, at most; 0: any number */
-    uint64_t from_us;     /* clients begin then */
-    uint64_t until_us;    /* the run ends then, without its last phases; 0: whole */
-    uint64_t without;     /* bits of enum sim_trait: not this run */
-    uint64_t faults_kept; /* bits by number of the fault: only these happen */
-    bool fewer_faults;    /* faults_kept counts; else all happen */
-    void (*trace)(void *argument, const char *line); /* every decision; NULL: none */
+    uint64_t voters;   /* 1 to SIM_VOTERS_MAX; 0: chosen by the seed */
+    uint64_t clients;  /* upper bound; 0: chosen by the seed */
+    uint64_t requests; /* limit on all requests during the fault phase; 0: no limit */
+    uint64_t from_us;  /* virtual time at which clients start */
+    /* virtual time at which to end, skipping later phases; 0: run to the end */
+    uint64_t until_us;
+    uint64_t without;     /* traits to disable, a bit mask of enum sim_trait */
+    uint64_t faults_kept; /* faults to inject, a bit mask by fault number */
+    bool fewer_faults;    /* true: inject only faults_kept; false: inject all */
+    void (*trace)(void *argument, const char *line); /* receives each trace line; may be NULL */
     void *trace_argument;
 };
 
-/* One option of `raftkv-check sim` that says which run, such as "--until" and "2s". 0 or ERR_USAGE. */
+/* Parses one option of `raftkv-check sim` that selects a run, such as "--until" with "2s".
+ * Returns 0 or ERR_USAGE. */
 int sim_setup_read(struct sim_setup *setup, const char *option, const char *text, struct err *err);
-void sim_setup_write(const struct sim_setup *setup, struct buf *out); /* all, each after a blank */
+/* Appends the setup as command-line options, each preceded by a space. */
+void sim_setup_write(const struct sim_setup *setup, struct buf *out);
 
 struct sim_result {
     bool violated;
-    char what[SIM_TEXT_BYTES]; /* the promise that was broken */
-    char last[SIM_LAST_BYTES]; /* … and the last decisions of each node */
-    uint64_t steps;            /* of cores */
-    uint64_t events;           /* of the simulation */
+    char what[SIM_TEXT_BYTES]; /* description of the violation */
+    char last[SIM_LAST_BYTES]; /* each node's last decisions before the violation */
+    uint64_t steps;            /* calls of raft_step */
+    uint64_t events;           /* simulation events */
     uint64_t virtual_us;
-    uint64_t requests; /* that clients began */
+    uint64_t requests; /* requests that clients started */
     uint64_t elections, installs, changes, transfers;
-    uint64_t writes, reads, scans, unknown, refused; /* as clients were told */
-    uint64_t faults[SIM_FAULT_KINDS];                /* that happened */
-    uint64_t replayed;                               /* retries that were given the first answer */
-    uint64_t marks[MARKS];                           /* how often each came about */
+    uint64_t writes, reads, scans, unknown, refused; /* outcomes as clients saw them */
+    uint64_t faults[SIM_FAULT_KINDS];                /* faults that took effect, by kind */
+    uint64_t replayed;                               /* retries answered with the stored response */
+    uint64_t marks[MARKS];                           /* how often each coverage mark was reached */
 };
 
 void sim_run(const struct sim_setup *setup, struct sim_result *result);
 
-/* What the seed drew, a line each; returns the length, which may exceed `bytes`. */
+/* Describes the parameters that the seed selects, in several lines. Returns the full length of
+ * the text, which may exceed `bytes`. */
 size_t sim_describe(const struct sim_setup *setup, char *out, size_t bytes);
-/* Number of faults that the seed drew, and one of them as a line without its end. */
+/* The number of faults that the seed schedules, and one of them as a line without a newline. */
 uint32_t sim_fault_count(const struct sim_setup *setup);
 void sim_fault_text(const struct sim_setup *setup, uint32_t fault, char *out, size_t bytes);
 const char *sim_fault_word(enum sim_fault_kind kind);
 const char *sim_trait_word(enum sim_trait trait);
 
 /*
- * Looks for a smaller run that fails alike: fewer nodes, faults, clients, requests and traits.
- * `run` runs one (in a process of its own, say) and fills the result; it returns false to give up.
- * `setup` must fail; it ends as the smallest that does, with its result. Returns the number of
- * runs.
+ * Searches for a smaller run that fails with the same violation: one with fewer nodes, faults,
+ * clients, requests and traits.
+ *
+ * `run` executes one run (for example in a separate process) and fills in the result; it returns
+ * false to abandon the search. On entry, `setup` and `result` must describe a failing run. On
+ * return they describe the smallest failing run found. Returns the number of runs tried.
  */
 uint32_t sim_minimise(struct sim_setup *setup, struct sim_result *result,
                       bool (*run)(void *argument, const struct sim_setup *, struct sim_result *),

@@ -1,5 +1,6 @@
 /*
- * Snapshots: copied after a flush, sent as a whole, installed with one commit point.
+ * Simulated snapshots. A snapshot is copied after a flush, sent in one piece, and installed
+ * atomically.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -72,7 +73,7 @@ void sim_snapshot_send(void *self, raft_id peer, raft_index index)
     struct sim_node *n = self;
     struct sim *s = n->sim;
     struct sim_transfer *t = under_way(s, n, peer);
-    if (t) { /* its end is told */
+    if (t) { /* the replica will be told when that transfer ends */
         t->kept = index;
         return;
     }
@@ -107,14 +108,14 @@ static void copied(struct sim *s, struct sim_transfer *t)
         return;
     }
     t->copy = copy_take(n);
-    if (t->copy->cut.index < t->wanted) { /* not applied yet: it is asked for again */
+    if (t->copy->cut.index < t->wanted) { /* not applied yet; the replica will ask again */
         later(s, t, SIM_SENT, 1000);
         return;
     }
     t->kept = t->copy->cut.index;
     replica_snapshot_sending(n->replica, t->to, t->copy->cut.index);
     sim_note(s, n->id, "sends n%" PRIu64 " a snapshot at %" PRIu64, t->to, t->copy->cut.index);
-    later(s, t, SIM_SENT, SIM_SNAPSHOT_TIMEOUT_US); /* at the latest; what comes after is ignored */
+    later(s, t, SIM_SENT, SIM_SNAPSHOT_TIMEOUT_US); /* a timeout; later events are ignored */
     if (sim_net_latency(s, t->from, t->to, &at_us) && at_us - s->now_us < SIM_SNAPSHOT_TIMEOUT_US)
         later(s, t, SIM_ARRIVED,
               2 * (at_us - s->now_us) + sim_draw(&s->net, 0,
@@ -123,7 +124,7 @@ static void copied(struct sim *s, struct sim_transfer *t)
                                                      : 50000));
 }
 
-/* One that its sender has given up and gone on with entries: it races with them. */
+/* Sends a snapshot that its sender has abandoned in favour of entries, so that the two race. */
 void sim_snapshot_stray(struct sim *s)
 {
     if (s->calm || !sim_has(s, SIM_WITH_STRAYS))
@@ -145,7 +146,7 @@ void sim_snapshot_stray(struct sim *s)
     later(s, t, SIM_SENT, SIM_STRAY_US);
 }
 
-/* The receiver's answer goes back; a lost one is missed when time is over. */
+/* Sends the receiver's answer back. If it is lost, the sender times out. */
 static void answer(struct sim *s, struct sim_transfer *t, bool ok)
 {
     uint64_t at_us;
@@ -166,15 +167,16 @@ static void arrived(struct sim *s, struct sim_transfer *t)
         later(s, t, SIM_ARRIVED, sim_resumes_us(to) - s->now_us);
         return;
     }
-    /* It comes in pieces, the last of them to a process that may have forgotten what was not on its
-     * disk: its term, say. */
+    /* A real snapshot arrives in pieces, so the last piece may reach a restarted process that
+     * has forgotten whatever was not on its disk, such as its term. */
     if (sim_has(s, SIM_WITH_RESTARTS) && !s->calm && prng_chance(&s->restarts, 1, 8)) {
         sim_node_kill(to, false);
         sim_node_start(to);
     }
     int code = replica_snapshot_wanted(to->replica, t->from, t->term, t->copy->cut.index);
     audit_offer(to, t->term, t->copy->cut.index, code);
-    /* It may have been wanted when its first piece came, and it may come once more. */
+    /* The snapshot may have been wanted when its first piece arrived, and it may be delivered
+     * twice. */
     bool again = sim_has(s, SIM_WITH_DUPLICATION) && !s->calm && prng_chance(&s->restarts, 1, 3);
     if (again)
         later(s, t, SIM_ARRIVED, sim_draw(&s->restarts, 0, s->plan.disk_range_us));
@@ -182,7 +184,7 @@ static void arrived(struct sim *s, struct sim_transfer *t)
         SIM_MUST(to,
                  replica_snapshot_received(to->replica, to->generation + 1, &t->copy->cut,
                                            sim_clock(to)) == ERR_AGAIN,
-                 "takes a second snapshot while it installs one");
+                 "accepts a second snapshot while it installs one");
     if (code == 0 || (again && !replica_installing(to->replica))) {
         sim_copy_release(to->received);
         to->received = t->copy;
@@ -190,7 +192,8 @@ static void arrived(struct sim *s, struct sim_transfer *t)
         code = replica_snapshot_received(to->replica, to->generation + 1, &t->copy->cut,
                                          sim_clock(to));
         if (code == ERR_CORRUPT)
-            sim_violated(s, "n%" PRIu64 " refuses a snapshot of n%" PRIu64, t->to, t->from);
+            sim_violated(s, "n%" PRIu64 " rejects a valid snapshot from n%" PRIu64 " as corrupt",
+                         t->to, t->from);
     }
     if (code == 0) {
         to->incoming = (uint32_t)(t - s->transfers) + 1;
@@ -201,7 +204,7 @@ static void arrived(struct sim *s, struct sim_transfer *t)
     sim_node_after(to);
 }
 
-/* Whether somebody waits for an installation that is over. */
+/* Answers the sender of a snapshot once its installation has ended. */
 void sim_snapshot_poll(struct sim_node *n)
 {
     struct sim *s = n->sim;
@@ -265,15 +268,15 @@ void sim_snapshot_install(void *self, uint64_t generation, const struct snapshot
                      sim_draw(&s->disk, s->plan.disk_min_us, 4 * s->plan.disk_range_us));
 }
 
-/* The commit point: from here on it is the new state, whatever happens. */
+/* The commit point: from here on, the new state survives any crash. */
 static bool commit(struct sim_node *n)
 {
     bool kept_tail;
     sim_disk_install(n, &n->install_cut, &kept_tail);
     if (n->disk.hard.term < n->install_cut.term)
         sim_violated(n->sim,
-                     "n%" PRIu64 " could not start again: its snapshot is of term %" PRIu64
-                     ", and its own term %" PRIu64,
+                     "n%" PRIu64 " would be unable to restart: its snapshot has term %" PRIu64
+                     ", but its own term is %" PRIu64,
                      n->id, n->install_cut.term, n->disk.hard.term);
     n->generation++;
     base_map_free(n->map);
@@ -290,7 +293,7 @@ void sim_snapshot_installed(struct sim_node *n)
 {
     struct sim *s = n->sim;
     if (n->disk.queue_count > 0 ||
-        n->works.count > 0) { /* the log is cut still, reads are served */
+        n->works.count > 0) { /* a compaction or reads are still pending */
         sim_node_due(n, SIM_DUE_INSTALL, s->now_us + 1000);
         return;
     }

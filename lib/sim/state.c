@@ -1,6 +1,6 @@
 /*
- * The state machine's thread and the flusher's: applies and reads in one queue, results in another,
- * memtables into kv.db.
+ * The simulated state machine thread and flusher. Applies and reads wait in one queue, and their
+ * results in another. The flusher writes memtables to kv.db.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -53,9 +53,9 @@ static void results_soon(struct sim_node *n)
         sim_node_due(n, SIM_DUE_RESULTS, s->now_us + sim_draw(&s->state, 0, 50));
 }
 
-/* ---- the replica's wishes ---- */
+/* ---- callbacks of struct replica_io ---- */
 
-/* The bound of every node, the leader included: min(commit, durable). */
+/* Every node, including the leader, may apply only up to min(commit index, durable index). */
 void sim_state_apply(void *self, struct entry **entries, size_t count)
 {
     struct sim_node *n = self;
@@ -76,9 +76,11 @@ void sim_state_read(void *self, struct replica_request *r)
     struct sim *s = n->sim;
     struct sim_op *op = (struct sim_op *)r;
     if (n->installing)
-        sim_violated(s, "n%" PRIu64 " reads its state while a snapshot is installed", n->id);
+        sim_violated(s, "n%" PRIu64 " reads its state during a snapshot installation", n->id);
     if (r->write || !op->held || r->index > n->handed)
-        sim_violated(s, "n%" PRIu64 " reads before what was asked for is handed out", n->id);
+        sim_violated(
+            s, "n%" PRIu64 " starts a read before the state machine has the entries that it needs",
+            n->id);
     audit_read(n, op);
     struct sim_work work = {.op = (uint32_t)(op - s->ops) + 1, .cached = sim_cache_find(n, op)};
     if (work.cached) {
@@ -110,7 +112,7 @@ static void apply(struct sim_node *n, struct sim_work *w)
             code = state_apply(n->state, e, &w->results[i].result, &err);
         while (sim_base_failed(n, code));
         if (code != 0)
-            sim_violated(n->sim, "n%" PRIu64 ": %s", n->id, err.text);
+            sim_violated(n->sim, "n%" PRIu64 " fails to apply an entry: %s", n->id, err.text);
         sim_model_result(n, e, &w->results[i].result);
         w->results[i].term = e->term;
         w->results[i].bytes = command_weight(e);
@@ -143,12 +145,12 @@ static void tell_overlay(struct sim_node *n)
              limits.applied == state_applied(n->state) &&
                  limits.overlay_bytes >= limits.overlay_rows &&
                  (limits.flushed < limits.applied || limits.overlay_bytes == 0),
-             "miscounts what its memtables hold");
+             "miscounts the contents of its write buffer");
     SIM_MUST(n,
              limits.memtable_rows < n->sim->plan.memtable_rows + SIM_SPAN_MAX &&
                  (limits.frozen > 0 ||
                   limits.overlay_bytes < sim_state_options(n->sim).memtable_bytes_max),
-             "does not end a memtable that is full");
+             "does not freeze a memtable that is full");
     audit_overlay(n, limits.overlay_bytes);
     replica_overlay(n->replica, limits.overlay_bytes, sim_clock(n));
 }
@@ -237,7 +239,7 @@ struct state_options sim_state_options(const struct sim *s)
     };
 }
 
-/* At a start, and when a snapshot was installed. */
+/* Called at a start, and after a snapshot is installed. */
 void sim_state_open(struct sim_node *n)
 {
     const struct state_options options = sim_state_options(n->sim);
@@ -275,7 +277,7 @@ static void flush_ends(struct sim_node *n)
         audit_flushed(n, last);
 }
 
-/* One memtable. For a while its rows are both there and in the file. */
+/* Flushes one memtable. Until flush_ends, its rows are both in memory and in the file. */
 static bool flush_one(struct sim_node *n)
 {
     uint32_t stride = n->sim->plan.index_stride;
@@ -285,7 +287,7 @@ static bool flush_one(struct sim_node *n)
     if (!m)
         return false;
     SIM_MUST(n, (memtable_first_index(m) - 1) / stride == (memtable_last_index(m) - 1) / stride,
-             "does not end a memtable where all nodes do");
+             "does not end a memtable at the index where all nodes must");
     struct memtable_change *changes =
         memtable_last_index(m) % stride == 0 ? memtable_changes(m, NULL, NULL) : NULL;
     for (uint32_t i = 1; changes && i < memtable_row_count(m); i++)
@@ -304,7 +306,7 @@ void sim_state_flush_all(struct sim_node *n)
     sim_node_after(n);
 }
 
-/* true: kv.db does not answer, and what is due is put off. */
+/* If kv.db is stalled, postpones the job and returns true. */
 static bool flush_hangs(struct sim_node *n, enum sim_due due)
 {
     if (n->flush_stalled_until_us <= n->sim->now_us)
@@ -338,8 +340,8 @@ void sim_state_synced(struct sim_node *n)
         base_map_mark(n->map);
 }
 
-/* The next sync would say that all is well, so the process ends. What the file was given since the
- * last good sync may be gone. */
+/* A second sync would wrongly report success, so the process exits. Everything written to the
+ * file since the last successful sync may be lost. */
 static void sync_failed(struct sim_node *n)
 {
     struct sim *s = n->sim;
@@ -375,7 +377,7 @@ void sim_state_checkpoint(struct sim_node *n)
                  s->now_us + (state_oldest_frozen(n->state) ? 1 : s->plan.flush_us));
 }
 
-/* ---- its end ---- */
+/* ---- crashes and cleanup ---- */
 
 static void works_drop(struct sim_node *n, struct sim_works *works)
 {

@@ -1,4 +1,4 @@
-/* The witness of a core: terms, what is saved, and the follower's side of replication. */
+/* Witness of a core: terms, persistence, and the follower's side of replication. */
 #include <string.h>
 
 #include "lib/sim/sim_internal.h"
@@ -51,12 +51,14 @@ uint32_t witness_receivers(const struct witness_step *x, enum raft_message_type 
 
 /* ---- terms (§3.3) ---- */
 
-/* Whether the message counts. Votes are judged in witness_votes.c. */
+/* Checks the handling of the message's term, and returns whether the message is valid in the
+ * current term. Votes are checked in witness_votes.c. */
 static bool check_term(const struct witness_step *x)
 {
     const struct raft_message *m = x->m;
     raft_term term = raft_term_current(x->before);
-    SIM_MUST(x->n, x->status == 0 && !x->u->contradicted, "takes a peer's message for nonsense");
+    SIM_MUST(x->n, x->status == 0 && !x->u->contradicted,
+             "rejects a valid message from a peer as invalid");
     if (m->type == RAFT_PRE_VOTE)
         return true;
     if (m->type == RAFT_PRE_VOTE_REPLY && m->granted)
@@ -66,11 +68,11 @@ static bool check_term(const struct witness_step *x)
         SIM_MUST(x->n,
                  is_reply(m->type) || (reply && reply->term == term && !reply->granted &&
                                        !reply->accepted && reply->promise_us == 0),
-                 "does not refuse a request of an earlier term with its own");
+                 "does not refuse a request from an earlier term with its current term");
         return false;
     }
     SIM_MUST(x->n, m->type == RAFT_VOTE || raft_term_current(x->after) >= m->term,
-             "hears of a later term, and stays in its own");
+             "sees a later term, but stays in its own");
     return !is_reply(m->type) ||
            (m->term == term && m->asked_term == term + (m->type == RAFT_PRE_VOTE_REPLY));
 }
@@ -93,10 +95,10 @@ static void check_hint(const struct witness_step *x, const struct raft_message *
     SIM_MUST(x->n,
              reply->reject_index == x->m->prev_index && reply->hint_index == hint &&
                  reply->hint_term == raft_term_at(x->after, hint),
-             "refuses an append, and does not say where the logs may meet");
+             "refuses an append with a wrong hint about where the logs may match");
 }
 
-/* Whether it fits. */
+/* Checks the handling of an append, and returns whether it matches the log. */
 static bool check_append(const struct witness_step *x)
 {
     const struct raft_message *m = x->m, *reply = witness_reply(x);
@@ -107,15 +109,15 @@ static bool check_append(const struct witness_step *x)
     if (m->commit > had)
         x->w->told_commit = sim_max(x->w->told_commit, m->commit);
     if (reply && !reply->accepted) {
-        SIM_MUST(x->n, !fits, "refuses an append that fits its log");
+        SIM_MUST(x->n, !fits, "refuses an append that matches its log");
         check_hint(x, reply);
         return false;
     }
-    SIM_MUST(x->n, fits, "accepts an append that does not fit its log");
+    SIM_MUST(x->n, fits, "accepts an append that does not match its log");
     SIM_MUST(x->n, last < base || raft_term_at(x->after, last) == term_sent(m, last),
-             "accepts an append, and does not have its entries");
+             "accepts an append, but does not store its entries");
     SIM_MUST(x->n, cut == 0 || (cut <= last && raft_term_at(x->before, cut) != term_sent(m, cut)),
-             "drops entries that conflict with nothing");
+             "truncates entries that conflict with nothing");
     x->w->verified = sim_max(x->w->verified, last);
     return true;
 }
@@ -137,8 +139,10 @@ static void check_follower(const struct witness_step *x)
         return;
     }
     commit = sim_max(commit, sim_min(told, w->verified));
-    SIM_MUST(x->n, x->u->commit <= commit, "commits more than its leader has verified and told");
-    SIM_MUST(x->n, x->u->commit == commit, "does not commit what its leader has verified and told");
+    SIM_MUST(x->n, x->u->commit <= commit,
+             "commits beyond what its leader has verified and announced");
+    SIM_MUST(x->n, x->u->commit == commit,
+             "does not commit what its leader has verified and announced");
 }
 
 /* ---- the disk (§3.8) ---- */
@@ -161,17 +165,18 @@ static void check_debt(const struct witness_step *x)
     SIM_MUST(x->n,
              x->u->hard.lost_index == w->lost_up_to.index &&
                  x->u->hard.lost_term == w->lost_up_to.term,
-             "is wrong about what its older disk owes");
+             "keeps a wrong record of the acknowledged entries that its rolled-back disk lost");
 }
 
 static void check_saved(const struct witness_step *x)
 {
     struct witness *w = x->w;
-    SIM_MUST(x->n,
-             x->u->hard_state || (x->same_term && raft_vote(x->before) == raft_vote(x->after) &&
-                                  raft_removed_index(x->before) == raft_removed_index(x->after) &&
-                                  raft_lost_index(x->before) == raft_lost_index(x->after)),
-             "changes its term, vote, removal or debt, and does not save it");
+    SIM_MUST(
+        x->n,
+        x->u->hard_state || (x->same_term && raft_vote(x->before) == raft_vote(x->after) &&
+                             raft_removed_index(x->before) == raft_removed_index(x->after) &&
+                             raft_lost_index(x->before) == raft_lost_index(x->after)),
+        "changes its term, vote, removal index or record of lost entries without persisting it");
     if (x->event->type == RAFT_PERSISTED) {
         uint64_t took_us = x->now_us - w->write_us, timeout_us = x->n->election_us;
         w->slow_us = took_us > timeout_us ? x->now_us : w->slow_us;
@@ -188,7 +193,7 @@ static void check_saved(const struct witness_step *x)
         w->probe = x->u->persist;
     w->issued = sim_max(w->issued, x->u->persist);
     SIM_MUST(x->n, w->unanswered == 0 || x->leads || w->durable < w->issued,
-             "owes a reply, and waits for nothing");
+             "delays a reply although no disk write is pending");
 }
 
 /* ---- a step ---- */
@@ -205,10 +210,12 @@ void witness_start(struct sim_node *n, bool fresh)
     w->verified = last && last->term == n->disk.hard.term ? last->index : n->handed;
     w->wake_us = UINT64_MAX;
     w->not_after_us = now_us + 2 * n->election_us;
-    SIM_MUST(n, raft_commit_index(r) == n->handed, "starts with another commit index than it knew");
+    SIM_MUST(n, raft_commit_index(r) == n->handed,
+             "starts with a commit index that differs from its applied index");
     if (fresh)
         return;
-    w->promised_us = now_us + n->election_us; /* to whom, it has forgotten */
+    /* after a restart, it no longer knows which leader it promised */
+    w->promised_us = now_us + n->election_us;
     if ((w->sets.voters | w->sets.old) != witness_bit(n->id) ||
         raft_configuration_latest(r)->index > n->handed)
         w->not_before_us = w->promised_us;
@@ -251,7 +258,7 @@ void witness_step(struct sim_node *n, const struct raft_event *event, const stru
     SIM_MUST(n,
              u->state_changed || (x.same_term && raft_state(n->before) == raft_state(r) &&
                                   raft_leader(n->before) == raft_leader(r)),
-             "does not say that its state, term or leader has changed");
+             "does not report that its state, term or leader has changed");
     check_follower(&x);
     check_debt(&x);
     check_saved(&x);

@@ -1,4 +1,7 @@
-/* The witness of a core: what a leader sends and commits, when it hands over or steps down. */
+/*
+ * Witness of a core: what a leader sends and commits, and when it transfers leadership or steps
+ * down.
+ */
 #include "lib/sim/sim_internal.h"
 
 static uint32_t others(const struct witness_step *x)
@@ -6,7 +9,7 @@ static uint32_t others(const struct witness_step *x)
     return x->w->sets.members & ~witness_bit(x->n->id);
 }
 
-/* Learners whose addition may still be rolled back: nobody speaks to them. */
+/* Learners whose addition may still be rolled back. The leader must not contact them. */
 static uint32_t entering(const struct witness_step *x)
 {
     const struct witness_sets *sets = &x->w->sets;
@@ -39,7 +42,7 @@ static void meets(const struct witness_step *x, uint32_t nodes)
     }
 }
 
-/* ---- what it hears ---- */
+/* ---- what the leader receives ---- */
 
 static void hears_of_append(const struct witness_step *x, struct witness_peer *p)
 {
@@ -54,7 +57,7 @@ static void hears_of_append(const struct witness_step *x, struct witness_peer *p
     } else if (!m->accepted && m->reject_index > p->acknowledged) {
         p->may_repeat |= m->sent_us >= p->anew_us;
     } else if (!m->accepted && m->reject_index > 0 && m->sent_us > p->acknowledged_us) {
-        p->lost_up_to = sim_max(p->lost_up_to, p->acknowledged); /* its disk is an older copy */
+        p->lost_up_to = sim_max(p->lost_up_to, p->acknowledged); /* its disk was rolled back */
         p->acknowledged = 0;
         p->lost_us = x->now_us;
         p->may_repeat = true;
@@ -72,7 +75,7 @@ static void hears(const struct witness_step *x)
                 p->acknowledged >= raft_snapshot_index(x->after) && x->leads &&
                 others(x) & witness_bit(m->from);
     SIM_MUST(x->n, !lost || x->sent & witness_bit(RAFT_APPEND),
-             "does not send again what was lost");
+             "does not resend entries that were lost");
     p->answered = true;
     p->silent = false;
     p->heard_us = x->now_us;
@@ -97,9 +100,9 @@ static void hears_of_transport(const struct witness_step *x)
     }
 }
 
-/* ---- what it sends (§3.5, §5, §10.2.1) ---- */
+/* ---- what the leader sends (§3.5, §5, §10.2.1) ---- */
 
-/* Right behind a refusal or a snapshot it knows where to go on. */
+/* Directly after a refusal or a snapshot, the index at which the leader must continue is known. */
 static void check_new_start(const struct witness_step *x, const struct raft_message *m)
 {
     const struct raft_event *e = x->event;
@@ -109,24 +112,25 @@ static void check_new_start(const struct witness_step *x, const struct raft_mess
         while (raft_term_at(x->after, meet) > x->m->hint_term)
             meet--;
         SIM_MUST(x->n, m->prev_index == sim_max(meet, acknowledged),
-                 "is refused, and does not go back to where the logs may meet");
+                 "does not go back to where the logs may match after a refused append");
     }
     if (e->type == RAFT_SNAPSHOT_SENT && e->peer == m->to)
-        SIM_MUST(x->n, m->prev_index >= e->snapshot->index, "sends what its snapshot has brought");
+        SIM_MUST(x->n, m->prev_index >= e->snapshot->index,
+                 "sends entries that its snapshot has already delivered");
 }
 
 static void check_append(const struct witness_step *x, const struct raft_message *m)
 {
     struct witness_peer *p = &x->w->peers[m->to];
     raft_index left = raft_last_index(x->after) - m->prev_index;
-    SIM_MUST(x->n, m->commit == x->u->commit, "sends an append with another commit index");
+    SIM_MUST(x->n, m->commit == x->u->commit, "sends an append with the wrong commit index");
     SIM_MUST(x->n, m->entry_count == sim_min(left, x->n->options.raft.append_entries_max),
-             "puts more or fewer entries into an append than it may");
+             "puts the wrong number of entries into an append");
     SIM_MUST(x->n, !p->silent && !p->snapshot,
-             "sends entries to a member that is not reached, or is sent a snapshot");
+             "sends entries to a member that is unreachable or is receiving a snapshot");
     SIM_MUST(x->n, p->may_repeat || !p->probed, "does not wait for the answer to its probe");
     SIM_MUST(x->n, p->may_repeat || m->prev_index >= p->sent,
-             "sends entries again that were neither refused nor lost");
+             "resends entries that were neither refused nor lost");
     if (m->prev_index < p->sent && x->heard == RAFT_APPEND_REPLY && !x->m->accepted &&
         x->m->from == m->to) {
         p->anew_us = x->now_us;
@@ -164,7 +168,7 @@ static void check_sent(const struct witness_step *x)
         if (!(others(x) & witness_bit(m->to)))
             continue;
         SIM_MUST(x->n, !(strangers & witness_bit(m->to)) || m->context != 0,
-                 "speaks to a newcomer whose addition is not committed");
+                 "contacts a new member whose addition is not committed");
         if (m->type == RAFT_APPEND) {
             check_append(x, m);
         } else if (m->type == RAFT_SEND_SNAPSHOT) {
@@ -173,7 +177,7 @@ static void check_sent(const struct witness_step *x)
             SIM_MUST(x->n,
                      m->commit == sim_min(x->u->commit, p->acknowledged) &&
                          m->lost_up_to == p->lost_up_to,
-                     "tells a member by heartbeat another commit index or debt than is its");
+                     "sends a heartbeat with the wrong commit index or lost index for that member");
         }
     }
 }
@@ -194,20 +198,20 @@ static void check_tick(const struct witness_step *x)
 {
     uint32_t strangers = entering(x);
     SIM_MUST(x->n, has_quorum(x, x->u->wake_us - 1),
-             "goes on leading when no majority has answered for an election timeout");
+             "remains leader although no majority has answered for an election timeout");
     for (uint32_t left = others(x); left != 0;) {
         raft_id id = witness_take(&left);
         struct witness_peer *p = &x->w->peers[id];
         if (strangers & witness_bit(id))
             p->heartbeat_us = x->now_us;
         SIM_MUST(x->n, x->u->wake_us <= p->heartbeat_us + x->n->sim->plan.heartbeat_us,
-                 "leaves a member without its heartbeat");
+                 "does not send a member its heartbeat in time");
     }
 }
 
-/* ---- handing over (§3.10) ---- */
+/* ---- leadership transfer (§3.10) ---- */
 
-/* The voters that answer and, of those, have most of the log. */
+/* The responsive voters that have acknowledged the most entries. */
 static uint32_t successors(const struct witness_step *x)
 {
     uint32_t best = 0;
@@ -227,11 +231,11 @@ static void check_transfer_begins(const struct witness_step *x)
     raft_id wish = x->event->peer;
     uint32_t fit = wish ? witness_bit(wish) & x->w->sets.voters & others(x) : successors(x);
     SIM_MUST(x->n, (x->status == 0) == (fit != 0 && !raft_handing_over(x->before)),
-             "is wrong about whether it can hand over");
+             "misjudges whether it can transfer leadership");
     if (x->status != 0)
         return;
     SIM_MUST(x->n, fit & witness_bit(raft_transfer_target(x->after)),
-             "hands over to the wrong one");
+             "transfers leadership to the wrong member");
     x->w->transfer_us = x->now_us;
     x->w->told_us = 0;
 }
@@ -245,21 +249,23 @@ static void check_transfer(const struct witness_step *x)
     bool declined = x->m && x->heard == RAFT_TIMEOUT_NOW_REPLY && x->m->from == was &&
                     !x->m->granted && x->m->sent_us >= w->transfer_us && w->told_us > 0;
     if (to == 0) {
-        SIM_MUST(x->n, told == 0, "tells a member to stand, and does not hand over");
+        SIM_MUST(x->n, told == 0,
+                 "tells a member to campaign although no leadership transfer is in progress");
         SIM_MUST(x->n, declined || x->now_us >= end_us || !(w->sets.voters & witness_bit(was)),
-                 "gives a transfer up without a reason");
+                 "abandons a leadership transfer without a reason");
         return;
     }
     SIM_MUST(x->n,
              !declined && x->u->wake_us <= sim_max(end_us, x->now_us + 1) &&
                  w->sets.voters & witness_bit(to),
-             "holds on to a transfer that has failed");
+             "continues a leadership transfer that has failed");
     bool has_all = w->peers[to].acknowledged == raft_last_index(x->after);
-    SIM_MUST(x->n, w->told_us > 0 || told == (has_all ? witness_bit(to) : 0),
-             "does not tell its successor to stand just when that has the whole log");
+    SIM_MUST(
+        x->n, w->told_us > 0 || told == (has_all ? witness_bit(to) : 0),
+        "does not tell its successor to campaign exactly when the successor has the whole log");
     w->told_us = told != 0 ? x->now_us : w->told_us;
     SIM_MUST(x->n, w->told_us == 0 || x->u->wake_us <= w->told_us + x->n->sim->plan.heartbeat_us,
-             "does not tell its successor again");
+             "does not repeat its request that the successor campaign");
 }
 
 static void check_steps_down(const struct witness_step *x)
@@ -275,11 +281,11 @@ static void check_steps_down(const struct witness_step *x)
     if (best == 0)
         return;
     SIM_MUST(x->n, witness_receivers(x, RAFT_TIMEOUT_NOW) & best,
-             "steps down, and does not tell the best voter to stand");
+             "steps down without telling the most up-to-date voter to campaign");
     SIM_MUST(x->n,
              retires || x->now_us >= w->withheld_us ||
                  w->peers[witness_take(&best)].acknowledged == raft_last_index(x->after),
-             "steps down, and has not waited for its successor's log");
+             "steps down without waiting for its successor to catch up");
 }
 
 static void note_withheld(const struct witness_step *x)
@@ -291,7 +297,7 @@ static void note_withheld(const struct witness_step *x)
         w->withheld_us = x->now_us + x->n->sim->plan.heartbeat_us;
 }
 
-/* ---- its log ---- */
+/* ---- the leader's log ---- */
 
 static void check_proposal(const struct witness_step *x)
 {
@@ -300,11 +306,13 @@ static void check_proposal(const struct witness_step *x)
     bool may = raft_transfer_target(x->before) == 0 && w->withheld_us == 0 &&
                raft_configuration_is_voter(raft_configuration_latest(x->before), x->n->id) &&
                waiting + x->event->propose.count <= x->n->options.raft.uncommitted_max;
-    SIM_MUST(x->n, may || x->status != 0, "takes entries while it hands over, leaves or is full");
-    SIM_MUST(x->n, !may || x->status == 0, "refuses entries without a reason");
+    SIM_MUST(x->n, may || x->status != 0,
+             "accepts proposals while it is giving up leadership, leaving, or at its limit");
+    SIM_MUST(x->n, !may || x->status == 0, "refuses proposals without a reason");
 }
 
-/* That the disks of a majority happen to have an entry is no reason: the leader must have been told. */
+/* It is not enough that a majority happens to have the entry on disk: the leader must have
+ * received their acknowledgements. */
 static void check_commit(const struct witness_step *x)
 {
     uint32_t nodes = raft_durable_index(x->after) >= x->u->commit ? witness_bit(x->n->id) : 0;
@@ -314,7 +322,8 @@ static void check_commit(const struct witness_step *x)
     if (witness_majority(&x->w->sets, nodes))
         return;
     struct witness_sets before = witness_sets_of(raft_configuration_latest(x->before));
-    SIM_MUST(x->n, witness_majority(&before, nodes), "commits what no majority has acknowledged");
+    SIM_MUST(x->n, witness_majority(&before, nodes),
+             "commits an entry that no majority has acknowledged");
 }
 
 static void check_leads(const struct witness_step *x)
@@ -324,12 +333,12 @@ static void check_leads(const struct witness_step *x)
     SIM_MUST(x->n,
              !(others(x) & witness_bit(peer)) ||
                  raft_match_index(x->after, peer) == w->peers[peer].acknowledged,
-             "counts for a member other entries than that has acknowledged in this term");
+             "has a match index that differs from what the member has acknowledged in this term");
     SIM_MUST(x->n, raft_leader_ready(x->after) == (x->u->commit >= w->first),
-             "is wrong about whether an entry of its term is committed");
+             "misjudges whether an entry of its term is committed");
     SIM_MUST(x->n,
              w->withheld_us == 0 || (x->now_us < w->withheld_us && x->u->wake_us <= w->withheld_us),
-             "goes on leading, though it is stalled or diverged");
+             "remains leader although it is stalled or has diverged");
     if (x->event->type == RAFT_TICK)
         check_tick(x);
     if (x->event->type == RAFT_TRANSFER)
@@ -344,7 +353,7 @@ void witness_leader(const struct witness_step *x)
     struct witness *w = x->w;
     enum raft_event_type type = x->event->type;
     SIM_MUST(x->n, x->u->transfer_status != 1 || (!x->leads && x->m),
-             "says that another has taken over, and none has");
+             "reports a successful leadership transfer although no member has taken over");
     if (!x->leads && !(x->led && x->same_term))
         return;
     if (!x->led) {
@@ -352,7 +361,8 @@ void witness_leader(const struct witness_step *x)
         w->first = raft_last_index(x->before) + 1;
         bool is_alone = (w->sets.voters | w->sets.old) == witness_bit(x->n->id);
         w->withheld_us = w->diverged && !is_alone ? x->now_us + 4 * x->n->election_us : 0;
-        SIM_MUST(x->n, raft_transfer_target(x->after) == 0, "begins its term with a transfer");
+        SIM_MUST(x->n, raft_transfer_target(x->after) == 0,
+                 "begins its term with a leadership transfer in progress");
     } else if (type == RAFT_CHANGE) {
         meets(x, w->sets.members & ~witness_sets_of(raft_configuration_latest(x->before)).members);
     } else if (x->heard == RAFT_APPEND_REPLY || x->heard == RAFT_HEARTBEAT_REPLY) {
@@ -365,7 +375,7 @@ void witness_leader(const struct witness_step *x)
         check_proposal(x);
     }
     SIM_MUST(x->n, x->u->commit == raft_commit_index(x->before) || x->u->commit >= w->first,
-             "commits an entry of an earlier term by counting");
+             "commits an entry of an earlier term by counting replicas");
     if (x->sent != 0)
         check_sent(x);
     if (x->u->commit > raft_commit_index(x->before))

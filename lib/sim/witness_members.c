@@ -1,7 +1,8 @@
-/* The witness of a core: from one configuration to the next (§4). */
+/* Witness of a core: configuration changes (§4). */
 #include "lib/sim/sim_internal.h"
 
-/* It answers, and lacks nothing that is older than two rounds of catching up (§4.2.1). */
+/* A learner has caught up if it answers, and lacks no entry that is older than two rounds of
+ * catching up, each of one election timeout (§4.2.1). */
 static bool has_caught_up(const struct witness_step *x, raft_id id)
 {
     const struct sim *s = x->n->sim;
@@ -24,15 +25,15 @@ static void check_voters(const struct witness_step *x, const struct raft_configu
         SIM_MUST(x->n,
                  m && (m->flags & RAFT_AUTO_PROMOTE ||
                        (wish && wish->kind == RAFT_PROMOTE && wish->id == m->id)),
-                 "gives a vote to a member that was not to have one");
+                 "makes a member a voter although its promotion was not requested");
         SIM_MUST(x->n, has_caught_up(x, m->id), "promotes a learner that has not caught up");
         go |= witness_bit(m->replaces);
     }
     SIM_MUST(x->n, (was.voters & ~is->voters) == (was.voters & go),
-             "takes the vote from others than were to lose it");
+             "removes different voters than were requested");
 }
 
-/* Learners of whom nobody spoke stay what they are, or become voters. */
+/* Learners that the change does not name must stay as they are, or become voters. */
 static void check_learners(const struct witness_step *x, const struct raft_configuration *from,
                            const struct raft_configuration *to, const struct raft_change *wish)
 {
@@ -46,7 +47,7 @@ static void check_learners(const struct witness_step *x, const struct raft_confi
                  is && is->flags == was->flags &&
                      is->replaces ==
                          (raft_configuration_find(to, was->replaces) ? was->replaces : 0),
-                 "changes a learner of which nobody spoke");
+                 "changes a learner that the request did not name");
     }
 }
 
@@ -78,26 +79,28 @@ static void check_made(const struct witness_step *x, const struct raft_configura
     struct witness_sets was = witness_sets_of(from), is = witness_sets_of(to);
     uint32_t replaced = 0;
     SIM_MUST(x->n, from->index <= x->u->commit && x->w->first <= x->u->commit,
-             "changes the members before the last change and an entry of its term are committed");
+             "changes the membership before the previous change and its own no-op are committed");
     if (from->joint) {
         SIM_MUST(x->n,
                  !wish && is.old == 0 && is.voters == was.voters &&
                      is.members == (was.members & ~(was.old & ~was.voters)),
-                 "leaves a joint configuration for another than its new half");
+                 "follows a joint configuration with something other than its new half");
     } else {
-        SIM_MUST(x->n, !raft_handing_over(x->after), "changes the members while it hands over");
+        SIM_MUST(x->n, !raft_handing_over(x->after),
+                 "changes the membership during a leadership transfer");
         check_voters(x, from, &is, wish);
     }
     check_learners(x, from, to, wish);
     for (uint32_t i = 0; i < to->count; i++) {
         raft_id id = to->members[i].replaces;
-        SIM_MUST(x->n, id == 0 || !(replaced & witness_bit(id)), "has one member replaced by two");
+        SIM_MUST(x->n, id == 0 || !(replaced & witness_bit(id)),
+                 "lets two members replace the same member");
         replaced |= witness_bit(id);
     }
     SIM_MUST(x->n,
              !wish || (is_fulfilled(wish, from, to) && (wish->configuration_index == 0 ||
                                                         wish->configuration_index == from->index)),
-             "makes another change than was asked for");
+             "makes a different membership change than was requested");
 }
 
 static void check_removal(const struct witness_step *x)
@@ -111,15 +114,15 @@ static void check_removal(const struct witness_step *x)
         SIM_MUST(n,
                  removed <= n->sim->check.commit && n->was_member &&
                      (!is_in || raft_configuration_latest(x->after)->index < removed),
-                 "takes itself for removed, and is not");
+                 "considers itself removed although it is not");
     if (was_in && !is_in && !raft_configuration_find(committed, n->id))
-        SIM_MUST(n, raft_removed(x->after) && !x->leads, "does not notice that it is removed");
+        SIM_MUST(n, raft_removed(x->after) && !x->leads, "does not notice that it was removed");
     if (was_in && x->event->type == RAFT_REMOVED &&
         x->event->index >= raft_configuration_latest(x->after)->index + is_in)
-        SIM_MUST(n, raft_removed(x->after), "is told that it is removed, and goes on");
+        SIM_MUST(n, raft_removed(x->after), "ignores the news that it was removed");
 }
 
-/* ---- who leaves is told so, but not for ever ---- */
+/* ---- a removed member is notified, but only for a limited time ---- */
 
 static void note_dropped(const struct witness_step *x, const struct raft_configuration *by)
 {
@@ -152,10 +155,10 @@ static void check_leaving(const struct witness_step *x)
     if (x->event->type == RAFT_TICK)
         SIM_MUST(x->n,
                  !(witness_receivers(x, RAFT_HEARTBEAT) & ~(x->w->sets.members | x->w->leaving)),
-                 "goes on speaking to a member that has left");
+                 "keeps sending heartbeats to a member that has left");
 }
 
-/* ---- what is due ---- */
+/* ---- changes that the leader must make ---- */
 
 static bool may_change(const struct raft *r)
 {
@@ -183,7 +186,7 @@ static void check_refusal(const struct witness_step *x)
     SIM_MUST(x->n,
              !may_change(x->before) || !possible[wish->kind] ||
                  (wish->configuration_index != 0 && wish->configuration_index != c->index),
-             "refuses a change of members without a reason");
+             "refuses a membership change without a reason");
 }
 
 static void check_promotion(const struct witness_step *x)
@@ -219,7 +222,8 @@ void witness_members(const struct witness_step *x)
         check_promotion(x);
     if (wish && x->u->made_count == 0) {
         const struct raft_configuration *latest = raft_configuration_latest(x->after);
-        SIM_MUST(x->n, is_fulfilled(wish, latest, latest), "takes a change, and does nothing");
+        SIM_MUST(x->n, is_fulfilled(wish, latest, latest),
+                 "accepts a membership change, but does not make it");
     }
     if (x->u->configuration_changed || x->u->hard_state || x->event->type == RAFT_REMOVED)
         check_removal(x);

@@ -1,7 +1,7 @@
-/* The witness of a core: read indexes (§6.4) and leases (§6.4.1). */
+/* Witness of a core: read indexes (§6.4) and read leases (§6.4.1). */
 #include "lib/sim/sim_internal.h"
 
-/* Itself, and those that have answered something that was sent then or later. */
+/* The node itself, and the members that have answered a request sent at or after `since_us`. */
 static uint32_t confirming(const struct witness_step *x, uint64_t since_us)
 {
     uint32_t nodes = witness_bit(x->n->id);
@@ -21,9 +21,9 @@ static void check_read_lease(const struct witness_step *x, uint64_t until_us)
         nodes |= w->peers[id].promised_us >= until_us ? witness_bit(id) : 0;
     }
     SIM_MUST(x->n, x->leads && x->now_us < until_us && witness_majority(&w->sets, nodes),
-             "has a lease for longer than a majority has promised");
+             "holds a read lease for longer than a majority has promised");
     SIM_MUST(x->n, x->u->commit >= w->first && raft_transfer_target(x->after) == 0,
-             "has a lease before an entry of its term is committed, or while it hands over");
+             "holds a read lease before its no-op is committed, or during a leadership transfer");
     w->read_lease_us = until_us == UINT64_MAX ? 0 : until_us;
 }
 
@@ -31,9 +31,9 @@ static void check_confirmed(const struct witness_step *x, const struct witness_r
                             uint32_t asker)
 {
     SIM_MUST(x->n, x->led && x->u->commit >= x->w->first,
-             "gives a read index before an entry of its term as leader is committed");
+             "issues a read index before its no-op is committed");
     SIM_MUST(x->n, witness_majority(&x->w->sets, confirming(x, read->asked_us) | asker),
-             "gives a read index that no majority has confirmed since it was asked for");
+             "issues a read index that no majority has confirmed since the request");
 }
 
 static void check_result(const struct witness_step *x, const struct raft_read_result *result)
@@ -46,7 +46,7 @@ static void check_result(const struct witness_step *x, const struct raft_read_re
     if (result->status != 0 || read->id != result->id)
         return;
     SIM_MUST(x->n, result->index >= read->commit,
-             "gives a read index behind what was committed when it was asked for");
+             "issues a read index below the commit index at the time of the request");
     if (result->read_lease_until_us > 0)
         check_read_lease(x, result->read_lease_until_us);
     else if (x->led)
@@ -55,7 +55,7 @@ static void check_result(const struct witness_step *x, const struct raft_read_re
         SIM_MUST(x->n,
                  x->heard == RAFT_READ_INDEX_REPLY && x->m->granted &&
                      x->m->sent_us >= read->asked_us,
-                 "serves a read by the answer to an earlier question");
+                 "serves a read with the reply to an earlier read index request");
 }
 
 static void check_replies(const struct witness_step *x)
@@ -91,7 +91,7 @@ void witness_reads(const struct witness_step *x)
         check_read_lease(x, raft_read_lease_until_us(x->after));
     if (w->reads == 0)
         return;
-    SIM_MUST(x->n, !x->u->state_changed, "keeps reads beyond the leader that they were asked of");
+    SIM_MUST(x->n, !x->u->state_changed, "keeps reads pending across a change of leader");
     SIM_MUST(x->n, x->leads || x->u->wake_us <= x->now_us + x->n->sim->plan.heartbeat_us,
-             "has reads waiting, and will not ask for them again");
+             "has pending reads, but will not repeat its read index request in time");
 }

@@ -1,4 +1,4 @@
-/* The witness of a core: who stands, who votes, who wins. */
+/* Witness of a core: campaigns, votes and election results. */
 #include "lib/sim/sim_internal.h"
 
 static struct witness_place end_of(const struct raft *r)
@@ -11,7 +11,7 @@ static bool has_vote(const struct witness_sets *sets, raft_id id)
     return (sets->voters | sets->old) & witness_bit(id);
 }
 
-/* Its election timeout begins anew. */
+/* Restarts the node's election timeout. */
 static void rests(const struct witness_step *x)
 {
     x->w->not_before_us = x->now_us + x->n->election_us;
@@ -40,18 +40,21 @@ static void check_voter(const struct witness_step *x)
     bool may_be_bound = bound || (!wished && x->now_us < w->may_refuse_us);
     bool owed = witness_is_behind(theirs, w->lost_up_to) || m->last_index < w->told_commit;
     bool behind = witness_is_behind(theirs, end_of(x->before));
-    SIM_MUST(x->n, (real && !bound) || (!x->u->state_changed && !x->u->hard_state),
-             "is moved by a pre-vote, or by a vote that it has promised not to give");
+    SIM_MUST(
+        x->n, (real && !bound) || (!x->u->state_changed && !x->u->hard_state),
+        "changes its state for a pre-vote, or for a vote request that it has promised to refuse");
     SIM_MUST(x->n, !real || may_be_bound || raft_term_current(x->after) == m->term,
-             "does not enter the term of a candidate");
+             "does not adopt the term of a candidate");
     if (reply && !reply->granted) {
         SIM_MUST(x->n,
                  may_be_bound || !is_free(x) || owed || behind || w->unanswered >= RAFT_REPLIES_MAX,
                  "refuses its vote without a reason");
         SIM_MUST(x->n, reply->term == raft_term_current(x->after),
-                 "refuses its vote in another term than its own");
+                 "refuses its vote with a term that is not its own");
         if (real && raft_vote(x->after) ==
-                        m->from) /* given, perhaps, with no place for the reply to wait in */
+                        /* The vote may have been recorded although the table of pending replies
+                         * was full. */
+                        m->from)
             w->not_after_us = x->now_us + 2 * x->n->election_us;
         if (witness_is_behind(theirs, w->lost_up_to) && theirs.index >= w->lost_up_to.index &&
             !may_be_bound)
@@ -64,11 +67,15 @@ static void check_voter(const struct witness_step *x)
         return;
     }
     SIM_MUST(x->n, !bound, "grants a vote that it has promised a leader not to give");
-    SIM_MUST(x->n, is_free(x), "grants a vote in a term in which it has voted, or knows a leader");
-    SIM_MUST(x->n, !owed, "grants its vote to a log that lacks what is owed or committed");
-    SIM_MUST(x->n, !behind, "grants its vote to a log that is behind its own");
+    SIM_MUST(x->n, is_free(x),
+             "grants a vote in a term in which it has already voted or knows a leader");
+    SIM_MUST(
+        x->n, !owed,
+        "votes for a candidate that lacks entries known to be committed, or lost in a rollback");
+    SIM_MUST(x->n, !behind, "votes for a candidate whose log is behind its own");
     if (real) {
-        SIM_MUST(x->n, raft_state(x->after) == RAFT_FOLLOWER, "votes for another, and stands");
+        SIM_MUST(x->n, raft_state(x->after) == RAFT_FOLLOWER,
+                 "votes for another node, but continues its own campaign");
         rests(x);
     }
 }
@@ -85,7 +92,8 @@ static void hears_leader(const struct witness_step *x)
     rests(x);
 }
 
-/* Its own vote was a part of its lease (§6.4.1), unless it gave that up. */
+/* A former leader's own vote was part of its read lease (§6.4.1), so it must withhold that vote
+ * until the lease ends, unless it gave the lease up. */
 static void led_until_now(const struct witness_step *x)
 {
     struct witness *w = x->w;
@@ -103,7 +111,8 @@ static void led_until_now(const struct witness_step *x)
 
 /* ---- a candidate ---- */
 
-/* `counted_on`: a candidate has asked for its vote that lacks some of its entries. */
+/* Whether the node may campaign. `counted_on` means that a candidate that lacks some of the
+ * node's entries has asked for its vote. */
 static bool is_fit(const struct witness_step *x, bool counted_on)
 {
     const struct witness *w = x->w;
@@ -111,7 +120,8 @@ static bool is_fit(const struct witness_step *x, bool counted_on)
            w->told_commit == 0 && !witness_is_behind(end_of(x->after), w->lost_up_to);
 }
 
-/* By the latest configuration, or by the one before while that may come back (§4.2.2). */
+/* Whether the node's vote is needed in the latest configuration, or in the previous one while
+ * the latest may still be rolled back (§4.2.2). */
 static bool is_needed(const struct witness_step *x)
 {
     raft_index latest = raft_configuration_latest(x->after)->index;
@@ -132,9 +142,9 @@ static void check_requests(const struct witness_step *x, enum raft_message_type 
     raft_term term = raft_term_current(x->after);
     SIM_MUST(n,
              witness_receivers(x, type) == ((w->sets.voters | w->sets.old) & ~witness_bit(n->id)),
-             "asks others for their votes than the voters");
+             "does not request votes from exactly the other voters");
     SIM_MUST(n, type == RAFT_PRE_VOTE || (n->disk.hard.term == term && n->disk.hard.vote == n->id),
-             "asks for votes before its own is on its disk");
+             "requests votes before its own vote is on its disk");
     for (uint32_t i = 0; i < x->u->message_count; i++) {
         const struct raft_message *m = &x->u->messages[i];
         if (m->type != type)
@@ -142,9 +152,9 @@ static void check_requests(const struct witness_step *x, enum raft_message_type 
         SIM_MUST(n,
                  m->term == term + (type == RAFT_PRE_VOTE) && m->last_index == end.index &&
                      m->last_term == end.term,
-                 "asks for votes with another term or log than it has");
+                 "requests votes with a term or log position that is not its own");
         SIM_MUST(n, type == RAFT_PRE_VOTE || m->transfer == w->told_to_stand,
-                 "is wrong about whether its leader has asked for this election");
+                 "misreports whether its leader requested this election");
     }
 }
 
@@ -152,9 +162,9 @@ static void stands(const struct witness_step *x)
 {
     struct witness *w = x->w;
     SIM_MUST(x->n, is_fit(x, w->may_count),
-             "stands, though it is stalled, diverged, removed or lacks entries");
+             "campaigns although it is stalled, diverged, removed or missing entries");
     SIM_MUST(x->n, is_needed(x) || (w->may_count && w->sets.members & witness_bit(x->n->id)),
-             "stands, and nobody needs its vote");
+             "campaigns although its vote is not needed");
     w->votes = witness_bit(x->n->id);
     w->stood_us = x->now_us;
     w->told_to_stand = x->heard == RAFT_TIMEOUT_NOW;
@@ -166,9 +176,10 @@ static void check_timeout(const struct witness_step *x)
     struct witness *w = x->w;
     uint64_t timeout_us = x->u->wake_us - x->now_us;
     if (x->sent & witness_bit(RAFT_PRE_VOTE) || !x->same_term) {
-        SIM_MUST(x->n, x->now_us >= w->not_before_us, "stands before its election timeout is over");
+        SIM_MUST(x->n, x->now_us >= w->not_before_us,
+                 "campaigns before its election timeout has expired");
         SIM_MUST(x->n, timeout_us != w->timeouts_us[0] || timeout_us != w->timeouts_us[1],
-                 "does not draw its election timeout anew");
+                 "does not randomize its election timeout again");
         w->timeouts_us[1] = w->timeouts_us[0];
         w->timeouts_us[0] = timeout_us;
         stands(x);
@@ -189,7 +200,7 @@ static void check_candidate(const struct witness_step *x)
         x->m->granted && x->m->sent_us >= w->stood_us) {
         w->votes |= witness_bit(x->m->from);
         SIM_MUST(x->n, is > was || !witness_majority(&w->sets, w->votes),
-                 "has the votes of a majority, and does not go on");
+                 "has the votes of a majority, but does not proceed");
     }
     if (campaigns) {
         SIM_MUST(x->n, x->heard == RAFT_TIMEOUT_NOW || witness_majority(&w->sets, w->votes),
@@ -197,9 +208,9 @@ static void check_candidate(const struct witness_step *x)
         stands(x);
     }
     SIM_MUST(x->n, !x->leads || witness_majority(&w->sets, w->votes),
-             "leads without the votes of a majority");
+             "becomes leader without the votes of a majority");
     SIM_MUST(x->n, !w->stalled && (!w->diverged || may_stand),
-             "goes on standing, though it is stalled or diverged");
+             "keeps campaigning although it is stalled or has diverged");
     if (x->sent & witness_bit(RAFT_PRE_VOTE))
         check_requests(x, RAFT_PRE_VOTE);
     if (x->sent & witness_bit(RAFT_VOTE)) {
@@ -214,7 +225,7 @@ static void check_told_to_stand(const struct witness_step *x)
     const struct raft_message *reply = witness_reply(x);
     bool does = raft_state(x->after) == RAFT_CANDIDATE;
     SIM_MUST(x->n, reply && reply->granted == does && (does || !is_fit(x, false) || !is_needed(x)),
-             "is asked by its leader to stand, and does not, or says otherwise");
+             "does not campaign when its leader tells it to, or misreports whether it does");
 }
 
 void witness_votes(const struct witness_step *x)
@@ -240,5 +251,5 @@ void witness_votes(const struct witness_step *x)
              ((type == RAFT_STALL || type == RAFT_DIVERGED) && !x->event->ok))
         rests(x);
     SIM_MUST(x->n, x->leads || x->u->wake_us <= w->not_after_us,
-             "puts its candidacy off without a reason");
+             "postpones its campaign without a reason");
 }
