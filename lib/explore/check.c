@@ -1,7 +1,7 @@
 /*
- * What must hold between the nodes of a state (Ongaro, figure 3.2), beside what each core's own
- * invariants say. What was ever committed is part of the state, so a crash that forgets a commit
- * index forgets no promise.
+ * Invariants that involve several nodes (Figure 3.2 of the dissertation). They complement each
+ * core's own invariants. Everything ever committed is part of the state, so these checks still
+ * apply after a crash has reset a commit index.
  */
 #include "lib/explore/explore_internal.h"
 
@@ -15,7 +15,7 @@ static unsigned term_of(uint64_t terms, uint32_t index)
     return (unsigned)(terms >> (4 * (index - 1))) & 15;
 }
 
-/* All bits of entries 1 … last. */
+/* A mask for the terms of entries 1 to `last`. */
 static uint64_t up_to(uint32_t last)
 {
     return (UINT64_C(1) << (4 * last)) - 1;
@@ -58,7 +58,7 @@ const char *check_commit(const struct expansion *x, const struct state *s, struc
     if (after->commit <= known)
         return NULL;
     if (before->state != RAFT_LEADER && after->state != RAFT_LEADER)
-        return "only a leader commits what nobody has committed";
+        return "only a leader commits an entry for the first time";
     unsigned term = term_of(after->log, after->commit);
     if (!is_held(x, s, c, before->members, after->commit, term) &&
         !is_held(x, s, c, after->members, after->commit, term))
@@ -66,7 +66,7 @@ const char *check_commit(const struct expansion *x, const struct state *s, struc
     if (after->joint_index > known && after->joint_index <= after->commit &&
         !is_held(x, s, c, after->joint_members, after->joint_index,
                  term_of(after->log, after->joint_index)))
-        return "a joint configuration is on the disks of both majorities";
+        return "a committed joint configuration is on the disks of both majorities";
     c->committed = after->log & up_to(after->commit);
     for (uint32_t i = known + 1; i <= after->commit; i++)
         c->committed_in |= (uint64_t)after->term << (4 * (i - 1));
@@ -76,7 +76,7 @@ const char *check_commit(const struct expansion *x, const struct state *s, struc
 
 /* ---- a state ---- */
 
-/* Entries with index and term in common have all before them in common (§3.5). */
+/* If two logs have an entry with the same index and term, all earlier entries must match (§3.5). */
 static bool logs_match(const struct view *a, const struct view *b)
 {
     static const uint64_t lowest = UINT64_C(0x1111111111111111);
@@ -100,8 +100,8 @@ static bool is_complete(const struct state *s, const struct view *leader)
     return true;
 }
 
-/* What the leader takes for replicated is on the follower's disk, unless a later leader's write has
- * come meanwhile. */
+/* Every entry that the leader counts as replicated must be on the follower's disk, unless the
+ * follower has since stored a later term. */
 static bool is_matched(const struct expansion *x, const struct state *s, const struct view *leader)
 {
     for (uint32_t i = 0; i < x->node_count; i++) {
@@ -114,7 +114,7 @@ static bool is_matched(const struct expansion *x, const struct state *s, const s
     return true;
 }
 
-/* As long as nobody comes or goes, what is committed stays on a majority's disks. */
+/* Without membership changes, a committed entry must stay on the disks of a majority. */
 static bool is_durable(const struct expansion *x, const struct state *s)
 {
     uint32_t last = s->committed_count, durable = 0;
@@ -133,13 +133,13 @@ const char *check_state(const struct expansion *x, const struct state *s, uint32
         if (i != changed && (v->led & own->led))
             return "Election Safety: a term has one leader";
         if (i != changed && !logs_match(v, own))
-            return "Log Matching: logs with an entry in common are equal up to it";
+            return "Log Matching: logs that share an entry are equal up to that entry";
         if (v->state != RAFT_LEADER)
             continue;
         if (!is_complete(s, v))
-            return "Leader Completeness: a leader has what earlier leaders committed";
+            return "Leader Completeness: a leader has every entry that earlier leaders committed";
         if (!is_matched(x, s, v))
-            return "what a leader takes for replicated is on the follower's disk";
+            return "an entry that a leader counts as replicated is on the follower's disk";
     }
     return is_durable(x, s) ? NULL : "a committed entry stays on a majority's disks";
 }

@@ -1,6 +1,4 @@
-/*
- * Logs and disks of explored nodes, and how a node starts from its disk.
- */
+/* The logs and disks of explored nodes, and how a node starts from its disk. */
 #include <string.h>
 
 #include "lib/base/check.h"
@@ -33,7 +31,7 @@ void entries_add(struct entries *e, const struct entries *from, raft_index first
             entries_add_configuration(e, from->configurations[i]);
 }
 
-/* The one in force at `index`. */
+/* The configuration in effect at `index`. */
 struct configuration entries_configuration(const struct entries *e, raft_index index)
 {
     struct configuration c = {0};
@@ -79,8 +77,8 @@ void disk_write(struct disk *d, const struct write *w)
         entries_add(&d->log, &w->entries, w->entries.first, w->entries.last);
 }
 
-/* From its disk. The state machine has applied what its snapshot covers, or the first entry, by
- * which the cluster was formed. */
+/* Starts the core from the node's disk. The state machine has applied what the snapshot covers,
+ * or otherwise only the first entry, which bootstrapped the cluster. */
 int node_start(struct node *n, const struct raft_options *options, struct raft *core, bool fresh)
 {
     struct disk *d = &n->disk;
@@ -111,6 +109,6 @@ int node_start(struct node *n, const struct raft_options *options, struct raft *
                              d->log.configurations[i]);
     struct raft_options own = *options;
     own.id = n->id;
-    own.seed = n->life; /* so that its questions about reads have other numbers in each life */
+    own.seed = n->life; /* so that read index requests get different ids after each restart */
     return raft_init(core, &own, &start);
 }

@@ -1,10 +1,10 @@
 /*
- * The successors of a state: every action that its budgets allow, with every choice of messages
- * that get lost.
+ * The successors of a state: every action that its budgets allow, combined with every choice of
+ * lost messages.
  *
- * A fingerprint is the sum of the hashes of nodes and messages, so their order does not matter, for
- * each permutation of the nodes' names; the least of these sums stands for all. What a step changes
- * is added and subtracted.
+ * A fingerprint is the sum of the hashes of all nodes and messages, so their order does not
+ * matter. The sum is computed for each permutation of the nodes' names, and the smallest one
+ * represents the state. A step updates the sums incrementally.
  */
 #include <string.h>
 
@@ -51,7 +51,7 @@ void expand_root(const struct expansion *x, struct state *root)
     memset(root, 0, state_bytes(o));
     for (uint32_t b = 0; b < EXPLORE_BUDGETS; b++)
         root->budgets |= o->budgets[b] << (4 * b);
-    root->committed = 1; /* the entry by which the cluster was formed, of term 1 */
+    root->committed = 1; /* the bootstrap entry, of term 1 */
     root->committed_count = 1;
     for (uint32_t i = 0; i < x->node_count; i++)
         root->items[i] = step_start(x->scratch, i + 1, i < o->nodes, (uint32_t)o->nodes);
@@ -128,7 +128,7 @@ static uint64_t spend(uint64_t budgets, enum explore_budget b, uint32_t amount)
     return budgets - ((uint64_t)amount << (4 * b));
 }
 
-/* The next number with as many bits set, by R. W. Gosper. */
+/* The next larger number with the same number of bits set (Gosper's method). */
 static uint32_t next_choice(uint32_t bits)
 {
     uint32_t lowest = bits & -bits, carried = bits + lowest;
@@ -151,7 +151,8 @@ static void push_choice(struct context *at, const struct child *c, const struct 
     own->fingerprint = finish(x, &sums, own->budgets, c->committed, c->committed_in);
 }
 
-/* What finds no room in flight is lost for nothing, but somebody has to lose it. */
+/* Adds a child for each choice of lost messages. Messages beyond the in-flight limit must be
+ * lost, and do not use up the budget of losses. */
 static void choose_lost(struct context *at, const struct child *c, const struct sums *after)
 {
     uint32_t sent = c->outcome->count;

@@ -1,15 +1,17 @@
 /*
- * Bounded exhaustive search: every state that a cluster of real cores (lib/raft) can reach within
- * given bounds, breadth first, so that the first violation found is one with the fewest steps.
+ * A bounded model checker. It visits every state that a cluster of real cores (lib/raft) can
+ * reach within the given bounds. The search is breadth first, so the first violation found has
+ * the fewest steps.
  *
- * A state is all nodes (core, disk, writes on their way), the messages in flight, what was ever
- * committed, and what is left of the bounds. Time is no part of it: a timeout is a choice that may
- * be taken at any moment, promises not to vote have always ended, so every election that some
- * timing allows is explored; what only a clock keeps from happening (leases) is not. Messages are
- * delivered in any order. States that differ only by the names of nodes count as one.
+ * A state consists of all nodes (core, disk and pending writes), the messages in flight,
+ * everything ever committed, and the remaining budgets. Time is not part of a state: a timeout
+ * may happen at any moment, and promises not to vote have always expired. The search therefore
+ * covers every election that some timing allows, but not the mechanisms that depend on clocks,
+ * such as read leases. Messages are delivered in any order. States that differ only in the names
+ * of nodes count as one.
  *
- * Each core's step from one state by one event is computed once and remembered (step.c);
- * a search is mostly looking up.
+ * The step of a core for a given state and event is computed once and cached (step.c), so most
+ * of the search consists of lookups.
  */
 #ifndef RAFTKV_EXPLORE_EXPLORE_H
 #define RAFTKV_EXPLORE_EXPLORE_H
@@ -21,34 +23,34 @@
 #include "lib/base/err.h"
 
 enum {
-    EXPLORE_NODES_MAX = 6,      /* voters at the beginning and spares together */
-    EXPLORE_BUDGET_MAX = 15,    /* of any one bound */
-    EXPLORE_IN_FLIGHT_MAX = 16, /* options.messages */
-    EXPLORE_LOG_MAX = 15,       /* entries, and terms */
+    EXPLORE_NODES_MAX = 6,      /* initial voters and spares together */
+    EXPLORE_BUDGET_MAX = 15,    /* maximum of each budget */
+    EXPLORE_IN_FLIGHT_MAX = 16, /* maximum of options.messages */
+    EXPLORE_LOG_MAX = 15,       /* maximum index, and maximum term */
     EXPLORE_JOBS_MAX = 64,
-    EXPLORE_DEPTHS = 512, /* depths that are counted singly */
+    EXPLORE_DEPTHS = 512, /* depths that have their own counter in the report */
 };
 
-/* What may happen so often on the way to a state. */
+/* A budget limits how often a kind of event may happen on the path to a state. */
 enum explore_budget {
     EXPLORE_TIMEOUTS,    /* election timeouts, and leaders that lose their quorum */
-    EXPLORE_HEARTBEATS,  /* of a leader, to all; a follower that asks again for its reads */
-    EXPLORE_CRASHES,     /* of a node, which starts again at once */
-    EXPLORE_LOSSES,      /* messages lost, beside those that find no room in flight */
-    EXPLORE_DUPLICATES,  /* messages delivered once more */
-    EXPLORE_PROPOSALS,   /* entries */
-    EXPLORE_CHANGES,     /* of membership */
-    EXPLORE_TRANSFERS,   /* of leadership */
-    EXPLORE_COMPACTIONS, /* of one node's log */
+    EXPLORE_HEARTBEATS,  /* a leader's heartbeats, or a follower's repeated read index request */
+    EXPLORE_CRASHES,     /* a node crashes and restarts at once */
+    EXPLORE_LOSSES,      /* lost messages, not counting those beyond the in-flight limit */
+    EXPLORE_DUPLICATES,  /* messages delivered twice */
+    EXPLORE_PROPOSALS,   /* proposed entries */
+    EXPLORE_CHANGES,     /* membership changes */
+    EXPLORE_TRANSFERS,   /* leadership transfers */
+    EXPLORE_COMPACTIONS, /* compactions of one node's log */
     EXPLORE_READS,
     EXPLORE_BUDGETS
 };
 
-/* What happens between one state and the next. */
+/* The kinds of transition from one state to the next. */
 enum explore_kind {
     EXPLORE_TIMEOUT,
     EXPLORE_HEARTBEAT,
-    EXPLORE_LATE, /* a transfer takes too long, or a member that leaves */
+    EXPLORE_LATE, /* a leader stops waiting for a transfer or for a leaving member */
     EXPLORE_PERSISTED,
     EXPLORE_CRASH,
     EXPLORE_PROPOSE,
@@ -58,70 +60,74 @@ enum explore_kind {
     EXPLORE_READ,
     EXPLORE_SNAPSHOT_FAILS,
     EXPLORE_DELIVER,
-    EXPLORE_DUPLICATE, /* delivered, and delivered again later */
+    EXPLORE_DUPLICATE, /* a message is delivered and stays in flight */
     EXPLORE_KINDS
 };
 
-const char *explore_budget_name(enum explore_budget budget); /* "timeouts" */
-const char *explore_kind_name(enum explore_kind kind);       /* "timeout" */
+const char *explore_budget_name(enum explore_budget budget); /* for example "timeouts" */
+const char *explore_kind_name(enum explore_kind kind);       /* for example "timeout" */
 
 struct explore_progress {
     uint64_t states, transitions;
-    uint64_t queued; /* of this depth, not looked at yet */
+    uint64_t queued; /* states of this depth that are not yet expanded */
     uint32_t depth;
     uint64_t memory_bytes;
     uint64_t elapsed_ms;
 };
 
 struct explore_options {
-    uint64_t nodes;  /* voters at the beginning */
-    uint64_t spares; /* nodes outside, with empty disks */
+    uint64_t nodes;  /* initial voters */
+    uint64_t spares; /* non-members with empty disks */
     uint64_t budgets[EXPLORE_BUDGETS];
-    uint64_t messages; /* in flight; what a step sends beyond is lost, whichever it be */
-    uint64_t batch;    /* entries of one append at most */
-    bool slow_disk; /* a write takes its time, and a crash may lose it; else it is durable at once
-                     */
-    bool symmetry;  /* states that differ by the names of voters count as one */
-    uint64_t depth, states, memory_bytes, time_ms; /* limits; 0: none, but for memory_bytes */
-    uint64_t jobs;                                 /* threads */
-    void (*progress)(void *, const struct explore_progress *); /* now and then; may be NULL */
+    uint64_t messages; /* maximum in flight; any choice of a step's excess messages is lost */
+    uint64_t batch;    /* maximum entries in one append */
+    /* true: writes complete later, and a crash may lose them; false: they are durable at once */
+    bool slow_disk;
+    bool symmetry; /* states that differ only in the names of voters count as one */
+    /* limits; 0 means none, except for memory_bytes */
+    uint64_t depth, states, memory_bytes, time_ms;
+    uint64_t jobs; /* threads */
+    /* called periodically; may be NULL */
+    void (*progress)(void *, const struct explore_progress *);
     void *progress_argument;
 };
 
 enum explore_end {
-    EXPLORE_WHOLE,    /* everything within the bounds was seen */
-    EXPLORE_VIOLATED, /* `violation`, `steps` */
-    EXPLORE_DEPTH,    /* a limit ended it */
+    EXPLORE_WHOLE,    /* every state within the bounds was visited */
+    EXPLORE_VIOLATED, /* see `violation` and `steps` in the report */
+    EXPLORE_DEPTH,    /* this and the next three: a limit ended the search */
     EXPLORE_STATES,
     EXPLORE_MEMORY,
     EXPLORE_TIME,
-    EXPLORE_CUT, /* all was seen but what `cut` steps lead to */
+    EXPLORE_CUT, /* complete, except for the steps counted in `cut` */
 };
 
-/* One of the steps of a counterexample. */
+/* One step of a counterexample. */
 struct explore_step {
-    char *text;  /* "node 2 times out" */
-    char *trace; /* the core's decisions, a line each; may be empty */
+    char *text;  /* for example "node 2 compacts its log" */
+    char *trace; /* the core's decisions, one per line; may be empty */
 };
 
 struct explore_report {
     enum explore_end end;
     uint64_t states, transitions;
-    uint64_t cut;   /* steps not taken: more writes or entries than this search can hold */
-    uint32_t depth; /* of the deepest state found */
+    uint64_t cut;   /* steps skipped because they need more writes or entries than a state holds */
+    uint32_t depth; /* depth of the deepest state found */
     uint64_t per_depth[EXPLORE_DEPTHS];
-    uint64_t per_kind[EXPLORE_KINDS];                /* transitions */
-    uint64_t node_states, message_kinds, core_steps; /* distinct; core_steps: by the real core */
-    uint32_t permutations;                           /* of names that count as one */
-    uint64_t memory_bytes;                           /* most that was held at a time */
+    uint64_t per_kind[EXPLORE_KINDS]; /* transitions */
+    /* distinct node states, distinct messages, and steps computed by the real core */
+    uint64_t node_states, message_kinds, core_steps;
+    /* renamings of nodes that count as one state */
+    uint32_t permutations;
+    uint64_t memory_bytes; /* peak memory use */
     double seconds;
-    double collision_odds; /* that two states were taken for one, at most */
-    const char *violation; /* its name; static */
+    double collision_odds; /* upper bound on the probability that two states shared a fingerprint */
+    const char *violation; /* the violated invariant, as a static string */
     struct explore_step *steps;
     size_t step_count;
 };
 
-/* Returns 0 when the search ran, however it ended, or ERR_USAGE: bounds beyond what it can hold. */
+/* Returns 0 if the search ran, whatever its result, or ERR_USAGE if the bounds are too large. */
 int explore_run(const struct explore_options *options, struct explore_report *report,
                 struct err *err);
 void explore_report_release(struct explore_report *report);

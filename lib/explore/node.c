@@ -1,6 +1,7 @@
 /*
- * A node and a message as bytes, under other names if need be. Equal bytes are equal values, and
- * the bytes under a permutation of names are those of the renamed value.
+ * Encodes nodes and messages as bytes, optionally with renamed nodes. The encoding is canonical:
+ * equal bytes mean equal values, and encoding under a permutation of names gives the bytes of
+ * the renamed value.
  */
 #include <string.h>
 

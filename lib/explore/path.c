@@ -1,7 +1,7 @@
 /*
- * The way to a violation. Kept is only from which state each was first reached, as fingerprints; so
- * it is walked once more from the beginning, and each step is the one whose successor has the next
- * fingerprint.
+ * Reconstructs the path to a violation. The search keeps only each state's fingerprint and the
+ * state from which it was first reached. So the path is replayed from the initial state,
+ * choosing at each step the successor that has the next fingerprint.
  */
 #include <string.h>
 
@@ -12,43 +12,49 @@
 
 enum { TEXT_BYTES_MAX = 1 << 16 };
 
-/* ---- telling a step ---- */
+/* ---- describing a step ---- */
 
 static void tell_change(struct buf *b, const struct action *a)
 {
     int id = a->b & 15, new = a->b >> 4;
     switch (a->a) {
     case CHANGE_ADD: (void)buf_printf(b, "adds node %d as a learner", id); break;
-    case CHANGE_ADD_VOTER: (void)buf_printf(b, "adds node %d, to vote once caught up", id); break;
-    case CHANGE_PROMOTE: (void)buf_printf(b, "lets node %d vote", id); break;
+    case CHANGE_ADD_VOTER:
+        (void)buf_printf(b, "adds node %d, to be promoted once it has caught up", id);
+        break;
+    case CHANGE_PROMOTE: (void)buf_printf(b, "promotes node %d", id); break;
     case CHANGE_REMOVE: (void)buf_printf(b, "removes node %d", id); break;
-    default: (void)buf_printf(b, "replaces node %d by node %d", id, new); break;
+    default: (void)buf_printf(b, "replaces node %d with node %d", id, new); break;
     }
 }
 
 static void tell_action(struct buf *b, const struct action *a, const char *message)
 {
     switch (a->kind) {
-    case EXPLORE_TIMEOUT: (void)buf_printf(b, "waits an election timeout"); break;
-    case EXPLORE_HEARTBEAT: (void)buf_printf(b, "waits a heartbeat interval"); break;
-    case EXPLORE_LATE: (void)buf_printf(b, "waits for others in vain"); break;
-    case EXPLORE_PERSISTED: (void)buf_printf(b, "has its first write on disk"); break;
-    case EXPLORE_CRASH:
-        (void)buf_printf(b, "crashes and starts");
-        if (a->a > 0)
-            (void)buf_printf(b, ", %d writes having reached the disk", a->a);
+    case EXPLORE_TIMEOUT: (void)buf_printf(b, "reaches its election timeout"); break;
+    case EXPLORE_HEARTBEAT: (void)buf_printf(b, "reaches its heartbeat interval"); break;
+    case EXPLORE_LATE:
+        (void)buf_printf(b, "times out waiting for a transfer or a leaving member");
         break;
-    case EXPLORE_PROPOSE: (void)buf_printf(b, "is given an entry"); break;
+    case EXPLORE_PERSISTED: (void)buf_printf(b, "completes its oldest disk write"); break;
+    case EXPLORE_CRASH:
+        (void)buf_printf(b, "crashes and restarts");
+        if (a->a > 0)
+            (void)buf_printf(b, ", after %d pending writes have reached the disk", a->a);
+        break;
+    case EXPLORE_PROPOSE: (void)buf_printf(b, "receives a proposal"); break;
     case EXPLORE_CHANGE: tell_change(b, a); break;
-    case EXPLORE_TRANSFER: (void)buf_printf(b, "is to hand over to node %d", a->a); break;
+    case EXPLORE_TRANSFER:
+        (void)buf_printf(b, "is asked to transfer leadership to node %d", a->a);
+        break;
     case EXPLORE_COMPACT: (void)buf_printf(b, "compacts its log"); break;
-    case EXPLORE_READ: (void)buf_printf(b, "is asked to read"); break;
+    case EXPLORE_READ: (void)buf_printf(b, "receives a read"); break;
     case EXPLORE_SNAPSHOT_FAILS:
-        (void)buf_printf(b, "cannot send the snapshot to node %d", a->a);
+        (void)buf_printf(b, "fails to send its snapshot to node %d", a->a);
         break;
     case EXPLORE_DELIVER: (void)buf_printf(b, "receives %s", message); break;
     case EXPLORE_DUPLICATE:
-        (void)buf_printf(b, "receives %s, which comes again later", message);
+        (void)buf_printf(b, "receives %s, and a duplicate stays in flight", message);
         break;
     case EXPLORE_KINDS: break;
     }
@@ -77,7 +83,7 @@ static struct explore_step tell_step(const struct expansion *x, const struct sta
     (void)buf_printf(&b, "node %d ", c->action.node + 1);
     tell_action(&b, &c->action, message ? message : "");
     if (c->action.event >> EVENT_HEIR_SHIFT & 7)
-        (void)buf_printf(&b, ", handing over to node %d",
+        (void)buf_printf(&b, ", choosing node %d as its successor",
                          (int)(c->action.event >> EVENT_HEIR_SHIFT & 7));
     tell_lost(&b, x, c);
     mem_free(message);
@@ -88,7 +94,7 @@ static struct explore_step tell_step(const struct expansion *x, const struct sta
     return step;
 }
 
-/* ---- walking ---- */
+/* ---- replaying the path ---- */
 
 static void add_step(struct explore_report *report, const struct expansion *x,
                      const struct state *s, const struct child *c)

@@ -1,7 +1,7 @@
 /*
- * Breadth first: all states of one depth are looked at, by several threads, before any of the next,
- * so the first violation found has the fewest steps, and the number of states of a depth does not
- * depend on who found them first.
+ * The breadth-first search. Several threads expand all states of one depth before any state of
+ * the next. The first violation found therefore has the fewest steps, and the number of states
+ * at each depth does not depend on thread timing.
  */
 #include <math.h>
 #include <string.h>
@@ -14,10 +14,10 @@
 enum { BLOCK_STATES = 128, SLOTS_MIN = 1 << 20, SLOT_BYTES = 16, MOVED_BYTES = 4 };
 #define SLOTS_MAX (UINT64_C(1) << 31)
 
-/* States of one depth. */
+/* A block of states that have the same depth. */
 struct block {
     struct block *next;
-    uint32_t first, count; /* those before `first` were looked at */
+    uint32_t first, count; /* states before `first` have been expanded */
     uint64_t data[];
 };
 
@@ -29,12 +29,12 @@ struct search {
     size_t state_bytes;
     uint64_t started_ns;
     uint32_t depth;
-    uint64_t crowded; /* states in `seen` at which it grows */
+    uint64_t crowded; /* `seen` grows when it holds more states than this */
     atomic_uint_fast64_t memory, memory_most;
     atomic_uint_fast64_t queued, transitions;
     pthread_mutex_t lock;
-    struct block *blocks;   /* to be looked at */
-    atomic_int end;         /* enum explore_end, but EXPLORE_WHOLE: goes on */
+    struct block *blocks;   /* states that wait to be expanded */
+    atomic_int end;         /* an enum explore_end; EXPLORE_WHOLE while the search continues */
     uint32_t violated_from; /* slot of the state before the violation */
     uint64_t jobs;
     struct worker *workers;
@@ -109,7 +109,7 @@ static void free_block(struct search *s, struct block *b)
     mem_free(b);
 }
 
-/* ---- looking ---- */
+/* ---- expanding states ---- */
 
 static void add_child(struct worker *w, const struct state *from, const struct child *c)
 {
@@ -194,7 +194,7 @@ static void put_block(struct search *s, struct block *b)
     pthread_mutex_unlock(&s->lock);
 }
 
-/* Whether the table of those seen should grow before anything is added. */
+/* Whether the table of visited states must grow before more are added. */
 static bool is_crowded(const struct search *s)
 {
     return atomic_load_explicit(&s->seen.used, memory_order_relaxed) > s->crowded;
@@ -224,7 +224,7 @@ static void *work(void *argument)
     return NULL;
 }
 
-/* Of one depth, by all threads; this one is the first of them. */
+/* Expands states of the current depth on all threads. The calling thread is the first worker. */
 static void look_at_some(struct search *s)
 {
     uint64_t threads = s->jobs;
@@ -244,7 +244,8 @@ static void move_slots(struct search *s, struct block *blocks, const uint32_t *m
             state_at(s, b, i)->slot = moved[state_at(s, b, i)->slot];
 }
 
-/* Never past what it may hold: then it fills up, and that ends the search. */
+/* Sets the threshold for growing. If the memory limit forbids growth, the table fills up, which
+ * ends the search. */
 static void set_crowded(struct search *s)
 {
     const struct explore_options *o = s->options;
@@ -259,7 +260,7 @@ static void set_crowded(struct search *s)
 static void grow(struct search *s)
 {
     uint64_t slots = s->seen.count;
-    set_crowded(s); /* other memory has been used meanwhile */
+    set_crowded(s); /* other memory use may have grown since the last call */
     if (s->crowded == UINT64_MAX)
         return;
     count_memory(s, (int64_t)(slots * (2 * SLOT_BYTES + MOVED_BYTES)));
@@ -336,9 +337,10 @@ static void run(struct search *s, struct explore_report *report)
     }
 }
 
-/* ---- beginning and end ---- */
+/* ---- setup and results ---- */
 
-/* Room for the states asked for, in at most half the memory; if none are, it grows. */
+/* The initial table size: enough for the requested number of states, within half of the memory
+ * limit. Without such a request, the table starts small and grows. */
 static uint64_t slots_for(const struct explore_options *o)
 {
     uint64_t slots = SLOTS_MIN;
@@ -401,7 +403,7 @@ static void report_on(struct search *s, struct explore_report *report)
     report->seconds = (double)(clock_now_ns() - s->started_ns) / 1e9;
     note_memory(s);
     report->memory_bytes = atomic_load(&s->memory_most);
-    /* Pairs of states, of 2^96 fingerprints. */
+    /* The birthday bound for 96-bit fingerprints. */
     double n = (double)report->states;
     report->collision_odds = n * n / 2 / pow(2, 96);
     store_counts(s->store, report);
@@ -412,24 +414,27 @@ static int check_options(const struct explore_options *o, struct err *err)
     const uint64_t *b = o->budgets;
     for (uint32_t i = 0; i < EXPLORE_BUDGETS; i++)
         if (b[i] > EXPLORE_BUDGET_MAX)
-            return err_set(err, ERR_USAGE, "%s: at most %d", explore_budget_name(i),
+            return err_set(err, ERR_USAGE, "%s: at most %d are supported", explore_budget_name(i),
                            EXPLORE_BUDGET_MAX);
     if (o->nodes < 1 || o->nodes + o->spares > EXPLORE_NODES_MAX)
-        return err_set(err, ERR_USAGE, "nodes and spares: 1 to %d together", EXPLORE_NODES_MAX);
+        return err_set(err, ERR_USAGE, "nodes and spares: their sum must be from 1 to %d",
+                       EXPLORE_NODES_MAX);
     if (o->messages < 1 || o->messages > EXPLORE_IN_FLIGHT_MAX)
-        return err_set(err, ERR_USAGE, "messages: 1 to %d", EXPLORE_IN_FLIGHT_MAX);
+        return err_set(err, ERR_USAGE, "messages: must be from 1 to %d", EXPLORE_IN_FLIGHT_MAX);
     if (o->batch < 1 || o->batch > EXPLORE_LOG_MAX)
-        return err_set(err, ERR_USAGE, "batch: 1 to %d", EXPLORE_LOG_MAX);
+        return err_set(err, ERR_USAGE, "batch: must be from 1 to %d", EXPLORE_LOG_MAX);
     if (o->jobs < 1 || o->jobs > EXPLORE_JOBS_MAX)
-        return err_set(err, ERR_USAGE, "jobs: 1 to %d", EXPLORE_JOBS_MAX);
-    /* Each election has a term and a no-op; a change has three configurations at most. */
+        return err_set(err, ERR_USAGE, "jobs: must be from 1 to %d", EXPLORE_JOBS_MAX);
+    /* Each election needs a term and a no-op, and each change at most three configurations. */
     uint64_t terms = 1 + b[EXPLORE_TIMEOUTS] + b[EXPLORE_TRANSFERS] + b[EXPLORE_CHANGES];
     if (terms + b[EXPLORE_PROPOSALS] + 3 * b[EXPLORE_CHANGES] > EXPLORE_LOG_MAX)
         return err_set(err, ERR_USAGE,
-                       "timeouts, transfers, proposals and 4 for each change: %d together at most",
+                       "the log would grow too long: timeouts + transfers + proposals + 4 * "
+                       "changes must be at most %d",
                        EXPLORE_LOG_MAX - 1);
     if (1 + 3 * b[EXPLORE_CHANGES] > CONFIGURATIONS_MAX)
-        return err_set(err, ERR_USAGE, "changes: at most %d", (CONFIGURATIONS_MAX - 1) / 3);
+        return err_set(err, ERR_USAGE, "changes: at most %d are supported",
+                       (CONFIGURATIONS_MAX - 1) / 3);
     return 0;
 }
 

@@ -1,8 +1,10 @@
 /*
- * Fingerprints of the states seen: 16 bytes a slot: 96 bits of fingerprint and the slot of the
- * state it was first reached from. Threads add at the same time: who puts the first half into a
- * free slot owns it, others wait for its second half. It grows while nobody adds; slots have other
- * numbers then.
+ * The set of visited states, as a lock-free hash table. Each slot has 16 bytes: 96 bits of
+ * fingerprint, and the slot of the state from which this one was first reached.
+ *
+ * Threads may add concurrently. The thread that writes the first half of a free slot owns it,
+ * and other threads wait for its second half. The table grows only while no thread is adding,
+ * and growing renumbers the slots.
  */
 #include <string.h>
 #include <sys/mman.h>
@@ -13,7 +15,7 @@
 
 struct seen_slot {
     atomic_uint_fast64_t hi; /* 0: free */
-    /* 32 bits of the fingerprint, then the parent's slot + 1; 0: not yet */
+    /* 32 more bits of the fingerprint, then the parent's slot + 1; 0: not yet written */
     atomic_uint_fast64_t rest;
 };
 
@@ -57,7 +59,8 @@ static uint64_t wait_rest(const struct seen_slot *slot)
     return rest;
 }
 
-/* Of those that come when it is full, one more goes in by each thread, and counts as not added. */
+/* When the table reaches its limit, each thread may still fill one more slot, which counts as
+ * not added. */
 static enum seen_result own_slot(struct seen *s, struct seen_slot *slot, uint64_t rest)
 {
     atomic_store_explicit(&slot->rest, rest, memory_order_release);
@@ -103,7 +106,7 @@ bool seen_is(const struct seen *s, uint32_t slot, struct fingerprint f)
 
 /* ---- growing ---- */
 
-/* Takes over `from`, whose slots have other numbers here. */
+/* Copies all slots of `from` into `s`. Returns a map from old to new slot numbers. */
 static uint32_t *move(struct seen *s, const struct seen *from)
 {
     uint32_t *moved = mem_calloc(from->count, sizeof(*moved));

@@ -1,6 +1,7 @@
 /*
- * What one event does to one node: unpacks it, has the real core step, carries the update out, and
- * checks what can be checked of one node. The result depends on nothing else, so it is kept.
+ * The effect of one event on one node. This file decodes the node, steps the real core, carries
+ * out the update, and checks the invariants of a single node. The result depends only on the
+ * node and the event, so it is cached.
  */
 #include <setjmp.h>
 #include <string.h>
@@ -22,11 +23,11 @@ struct scratch {
     uint32_t sent_count;
     bool nothing, cut;
     const char *violation;
-    raft_id heir; /* whom a leader that retires shall hand over to; 0: as it chooses */
+    raft_id heir; /* overrides a retiring leader's choice of successor; 0: no override */
     raft_id heir_chosen;
     struct result *outcome;
-    struct buf *trace; /* not NULL: decisions are told … */
-    uint64_t told;     /* … those after this one */
+    struct buf *trace; /* if not NULL, decisions are written here */
+    uint64_t told;     /* number of the last decision before this step */
 };
 
 static void fail(struct scratch *s, const char *name)
@@ -63,9 +64,9 @@ void scratch_free(struct scratch *s)
     mem_free(s);
 }
 
-/* ---- messages out ---- */
+/* ---- outgoing messages ---- */
 
-/* What a reply or a candidate promises is on disk before it is sent (§3.8). */
+/* A vote or an acknowledgement must be on disk before it is sent (§3.8). */
 static void check_promise(struct scratch *s, const struct raft_message *m)
 {
     const struct disk *d = &s->node.disk;
@@ -73,9 +74,10 @@ static void check_promise(struct scratch *s, const struct raft_message *m)
     if (m->type == RAFT_VOTE_REPLY && m->granted)
         EXPECT(s, in_term && d->vote == m->to, "a vote is durable before it is given");
     if (m->type == RAFT_VOTE)
-        EXPECT(s, in_term && d->vote == m->from, "a candidate's own vote is durable");
+        EXPECT(s, in_term && d->vote == m->from,
+               "a candidate's own vote is durable before it requests votes");
     if (m->type == RAFT_APPEND_REPLY && m->accepted) {
-        EXPECT(s, in_term, "a term is durable before its leader is followed");
+        EXPECT(s, in_term, "a term is durable before entries of its leader are acknowledged");
         EXPECT(s, disk_has(d, m->match_index, s->node.log.terms[m->match_index]),
                "entries are durable before they are acknowledged");
     }
@@ -86,7 +88,7 @@ static void attach_entries(struct scratch *s, struct message *to, const struct r
     const struct entries *log = &s->node.log;
     raft_index last = m->prev_index + m->entry_count;
     if (last > log->last || m->prev_term != log->terms[m->prev_index]) {
-        fail(s, "a leader sends what it has");
+        fail(s, "a leader sends only entries that it has");
         return;
     }
     to->entries.first = (uint8_t)(m->prev_index + 1);
@@ -115,14 +117,14 @@ static void send(struct scratch *s, const struct raft_message *m)
     }
 }
 
-/* ---- carrying an update out ---- */
+/* ---- carrying out an update ---- */
 
 static void write_entries(struct scratch *s, const struct raft_update *u,
                           const struct message *received)
 {
     struct entries *log = &s->node.log;
     if (u->write_first != log->last + 1u) {
-        fail(s, "writes leave no gap");
+        fail(s, "writes leave no gap in the log");
         return;
     }
     if (u->write_last > EXPLORE_LOG_MAX) {
@@ -177,7 +179,7 @@ static void end_reads(struct scratch *s, const struct raft_update *u)
         while (k < n->read_count && n->reads[k].id != u->reads[i].id)
             k++;
         if (k == n->read_count) {
-            fail(s, "a read ends once");
+            fail(s, "a read completes only once");
             return;
         }
         EXPECT(s, u->reads[i].status != 0 || u->reads[i].index >= n->reads[k].floor,
@@ -188,7 +190,7 @@ static void end_reads(struct scratch *s, const struct raft_update *u)
     }
 }
 
-/* Messages leave while the write is on its way. */
+/* Messages are sent without waiting for the update's disk write. */
 static void replica_out(struct scratch *s, const struct raft_update *u,
                         const struct message *received)
 {
@@ -214,13 +216,13 @@ static void check_log(struct scratch *s)
     bool same = raft_last_index(r) == log->last;
     for (raft_index i = raft_snapshot_index(r); same && i <= log->last; i++)
         same = i == 0 || raft_term_at(r, i) == log->terms[i];
-    EXPECT(s, same, "core and log agree");
+    EXPECT(s, same, "the core agrees with the stored log");
     EXPECT(s, disk_has(&s->node.disk, raft_durable_index(r), log->terms[raft_durable_index(r)]),
            "the durable index is on disk");
 }
 
-/* A term has one leader, once: after a crash it cannot go on in the same term, its entries may be
- * lost. */
+/* A node may lead a term only once. It cannot resume after a crash, because it may have lost
+ * entries of that term. */
 static void note_leader(struct scratch *s)
 {
     const struct raft *r = s->core;
@@ -228,7 +230,7 @@ static void note_leader(struct scratch *s)
                                          raft_term_current(s->before) == raft_term_current(r)))
         return;
     unsigned bit = 1u << raft_term_current(r);
-    EXPECT(s, !(s->node.led & bit), "Election Safety: a term is led once");
+    EXPECT(s, !(s->node.led & bit), "Election Safety: a node becomes leader only once in a term");
     s->node.led |= (uint16_t)bit;
 }
 
@@ -241,8 +243,9 @@ static const char *name_of(void *argument, raft_id id)
     return id <= EXPLORE_NODES_MAX ? names[id] : NULL;
 }
 
-/* A leader that retires hands over to the best of those left, and of equals to the first by name.
- * So that names do not matter, the search tries the others too. */
+/* A retiring leader picks the most up-to-date remaining voter as its successor, and breaks ties
+ * by name. Symmetry requires that names do not matter, so the search also tries the other
+ * members. */
 static void note_heir(struct scratch *s, uint32_t sent_before)
 {
     if (raft_state(s->before) != RAFT_LEADER || raft_state(s->core) == RAFT_LEADER)
@@ -270,7 +273,7 @@ static void tell(struct scratch *s)
     }
 }
 
-/* One step of the core, and what its update asks for. */
+/* Steps the core once, and carries out its update. */
 static int step(struct scratch *s, const struct raft_event *event, const struct message *received)
 {
     struct raft_trace newest = {0};
@@ -309,7 +312,8 @@ static void persist_first(struct scratch *s)
     memmove(&n->writes[0], &n->writes[1], n->write_count * sizeof(n->writes[0]));
     disk_write(&n->disk, &w);
     struct raft_event event = {.type = RAFT_PERSISTED, .now_us = NOW_US, .persist = w.persist};
-    EXPECT(s, step(s, &event, NULL) == 0, "a write that was asked for ends");
+    EXPECT(s, step(s, &event, NULL) == 0,
+           "the core accepts the completion of a write that it requested");
 }
 
 static void settle(struct scratch *s)
@@ -318,7 +322,8 @@ static void settle(struct scratch *s)
         persist_first(s);
 }
 
-/* The first `done` writes had reached the disk, and nobody was told. */
+/* Crashes and restarts the node. The first `done` pending writes have reached the disk, but the
+ * core was not told. */
 static void crash(struct scratch *s, uint32_t done)
 {
     struct node *n = &s->node;
@@ -328,7 +333,7 @@ static void crash(struct scratch *s, uint32_t done)
     int status = node_start(n, &s->options, s->core, false);
     s->told = 0;
     tell(s);
-    EXPECT(s, status == 0, "a node starts from its disk");
+    EXPECT(s, status == 0, "a node can restart from its disk");
     if (!s->violation)
         check_log(s);
 }
@@ -376,7 +381,7 @@ static int ask(struct scratch *s, uint32_t floor)
         return 0;
     }
     uint8_t id = 1;
-    for (uint32_t i = 0; i < n->read_count; i++) /* one that is not in progress */
+    for (uint32_t i = 0; i < n->read_count; i++) /* find an id that is not in use */
         if (n->reads[i].id >= id)
             id = (uint8_t)(n->reads[i].id + 1);
     n->reads[n->read_count].id = id;
@@ -398,11 +403,11 @@ static int compact(struct scratch *s)
     n->disk.snapshot = (uint8_t)index;
     struct raft_snapshot snapshot = snapshot_of(&n->log, index);
     struct raft_event event = {.type = RAFT_COMPACTED, .now_us = NOW_US, .snapshot = &snapshot};
-    EXPECT(s, step(s, &event, NULL) == 0, "what is applied can be compacted");
+    EXPECT(s, step(s, &event, NULL) == 0, "applied entries can be compacted");
     return 0;
 }
 
-/* ---- messages in ---- */
+/* ---- incoming messages ---- */
 
 static int deliver(struct scratch *s, struct message *m)
 {
@@ -418,7 +423,7 @@ static int deliver(struct scratch *s, struct message *m)
     raft->configurations = configurations;
     raft->configuration_count = m->entries.configuration_count;
     struct raft_event event = {.type = RAFT_MESSAGE, .now_us = NOW_US, .message = raft};
-    EXPECT(s, step(s, &event, m) == 0, "a message that was sent makes sense");
+    EXPECT(s, step(s, &event, m) == 0, "the core accepts every message that another core has sent");
     return 0;
 }
 
@@ -435,7 +440,7 @@ static void send_result(struct scratch *s, const struct message *m)
     to->entries.first = 1;
 }
 
-/* One transaction replaces state and log, once nothing else is on its way to the disk (§5.3). */
+/* One transaction replaces the state and the log, once no other write is pending (§5.3). */
 static int install(struct scratch *s, const struct message *m)
 {
     struct node *n = &s->node;
@@ -467,7 +472,8 @@ static int sent(struct scratch *s, raft_id peer, bool success, raft_index index)
                                .peer = peer,
                                .ok = success,
                                .snapshot = &snapshot};
-    EXPECT(s, step(s, &event, NULL) == 0, "a snapshot that was sent was asked for");
+    EXPECT(s, step(s, &event, NULL) == 0,
+           "the core accepts the result of a snapshot that it requested");
     return 0;
 }
 
@@ -518,7 +524,8 @@ static void load(struct scratch *s, uint32_t node)
     s->violation = NULL;
 }
 
-/* An assertion that fails in the core is a violation like another: back to where the step began. */
+/* A failed assertion in the core counts as a violation. The hook jumps back to the start of the
+ * step. */
 static _Thread_local jmp_buf *landing;
 
 void step_assertion_failed(void *argument, const char *text)
@@ -544,7 +551,7 @@ static void run(struct scratch *s, uint32_t node, uint32_t event)
             s->nothing = true;
         settle(s);
     } else {
-        fail(s, "the core's assertions hold (stderr says which does not)");
+        fail(s, "the core's assertions hold (standard error shows which one failed)");
         tell(s);
         memset(s->core, 0, raft_size());
     }
@@ -559,7 +566,7 @@ const struct result *step_node(struct scratch *s, uint32_t node, uint32_t event)
         return known;
     run(s, node, event);
     struct result *o = s->outcome;
-    o->nothing = s->nothing && !s->violation; /* a refusal may do harm too */
+    o->nothing = s->nothing && !s->violation; /* even a refused event may cause a violation */
     o->cut = s->cut;
     o->violation = s->cut ? NULL : s->violation;
     o->node = node;
@@ -575,8 +582,7 @@ const struct result *step_node(struct scratch *s, uint32_t node, uint32_t event)
     return store_add_step(s->store, key, o);
 }
 
-/* A node as it is at the beginning: a voter has the first entry, by which the cluster was
- * formed. */
+/* Creates a node in its initial state. A voter has the bootstrap entry. */
 uint32_t step_start(struct scratch *s, raft_id id, bool is_voter, uint32_t voters)
 {
     struct node *n = &s->node;
@@ -596,7 +602,7 @@ uint32_t step_start(struct scratch *s, raft_id id, bool is_voter, uint32_t voter
     return store_add_node(s->store, n, s->core);
 }
 
-/* ---- telling ---- */
+/* ---- descriptions ---- */
 
 static char *text_of(struct buf *b)
 {
@@ -626,7 +632,7 @@ char *step_message_text(struct scratch *s, uint32_t message)
         (void)buf_printf(&b, "snapshot up to %d from node %d", (int)r->snapshot_index,
                          (int)r->from);
     else if (m.kind == MESSAGE_SNAPSHOT_RESULT)
-        (void)buf_printf(&b, "word that the snapshot is installed from node %d", (int)r->from);
+        (void)buf_printf(&b, "confirmation of the snapshot from node %d", (int)r->from);
     else
         (void)buf_printf(&b, "%s of term %d from node %d", raft_message_name(r->type), (int)r->term,
                          (int)r->from);

@@ -1,7 +1,9 @@
 /*
- * Nodes, messages and steps, each kept once, so that a state is a few numbers and a step of a core
- * is computed once. Reading takes no lock: a number is handed out only when what it names is
- * there. Adding takes one, and is rare: there are far fewer nodes than states.
+ * Interns nodes, messages and steps. Each is stored once, so a state is just a few ids, and each
+ * step of a core is computed only once.
+ *
+ * Reads take no lock, because an id is published only after its item is complete. Additions take
+ * a lock, but are rare: there are far fewer distinct nodes than states.
  */
 #include <string.h>
 
@@ -21,7 +23,7 @@ enum {
 struct items {
     void **blocks[BLOCKS_MAX];
     uint32_t count;
-    uint32_t *index; /* numbers by the hash of what they name; 0: free, so they begin at 1 */
+    uint32_t *index; /* hash table of item ids; 0 marks a free slot, so ids start at 1 */
     uint32_t index_size;
 };
 
@@ -35,7 +37,8 @@ struct step_slot {
     const struct result *outcome;
 };
 
-/* A full table gets a larger one beside it; nothing moves, so readers need not wait. */
+/* When a table fills up, a larger one is added beside it. Nothing moves, so readers need no
+ * lock. */
 struct step_table {
     struct step_slot *slots;
     uint64_t size, used;
@@ -75,8 +78,9 @@ static bool next_permutation(raft_id *of, uint32_t count)
     return true;
 }
 
-/* Of the voters' names; of the first four of them, as more would cost more than they save. Stepping
- * must not depend on names: for the one place where it does see note_heir in step.c. */
+/* Lists the permutations of the voters' names. Only the first four voters are permuted, because
+ * more would cost more time than they save. A step must not depend on names; note_heir in step.c
+ * handles the only exception. */
 void symmetry_init(struct symmetry *s, const struct explore_options *options)
 {
     raft_id names[EXPLORE_NODES_MAX + 1];
@@ -190,7 +194,8 @@ static void grow_index(struct store *s, struct items *items, uint64_t (*hash)(co
     items->index_size = size;
 }
 
-/* Where `id` is to be entered, in a table that has room. */
+/* Returns the index slot that holds the item with digest `d`, or the free slot for it. The table
+ * must not be full. */
 static uint32_t *find_index(struct items *items, struct digest d,
                             bool (*is)(const void *, struct digest))
 {
@@ -266,7 +271,8 @@ static void look(struct view *v, const struct node *n, const struct raft *r)
     v->write_count = n->write_count;
     v->read_count = n->read_count;
     v->has_leader = raft_leader(r) != 0;
-    /* (A member that leaves is in no view; a leader with a change after it may have one.) */
+    /* raft_progress does not list leaving members, so assume that any leader with a membership
+     * change in its log may have one. */
     v->is_late = raft_state(r) == RAFT_LEADER &&
                  (raft_transfer_target(r) != 0 || n->log.configuration_count > 1);
     v->asks = raft_state(r) == RAFT_FOLLOWER && n->read_count > 0;
@@ -356,7 +362,7 @@ static struct step_slot *find_slot(const struct step_table *t, uint64_t key, boo
     }
 }
 
-/* Node numbers begin at 1, so no key is 0. */
+/* Node ids start at 1, so no key is 0. */
 const struct result *store_find_step(const struct store *s, uint64_t key)
 {
     uint32_t count = atomic_load_explicit(&s->table_count, memory_order_acquire);
