@@ -1,6 +1,7 @@
 /*
- * Virtual cluster of cores: nodes, disks and the checks after every step; see cluster.h. The
- * network is in cluster_net.c, time and events in cluster_verbs.c.
+ * The virtual cluster of cores (cluster.h): nodes, updates, and the checks after every step. The
+ * network is in cluster_net.c, disks are in cluster_disk.c, and time and events are in
+ * cluster_verbs.c.
  */
 #include "lib/scenario/cluster.h"
 
@@ -17,7 +18,7 @@ struct cluster_chunk {
     struct cluster_chunk *next;
 };
 
-/* ---- what does not hold ---- */
+/* ---- violations ---- */
 
 static void tell(const struct cluster *c, bool fatal, const char *fmt, va_list ap)
     __attribute__((format(printf, 3, 0)));
@@ -48,7 +49,7 @@ void cluster_end(struct cluster *c, const char *fmt, ...)
 
 void *cluster_keep(struct cluster *c, const void *data, size_t size)
 {
-    /* The header keeps its alignment with any type: two pointers' worth. */
+    /* A header of 16 bytes keeps the data aligned for any type. */
     struct cluster_chunk *chunk = mem_alloc(16 + size);
     chunk->next = c->chunks;
     c->chunks = chunk;
@@ -121,7 +122,7 @@ static void node_start(struct cluster *c, struct cluster_node *n)
     int status = raft_init(n->raft, &n->options, &start);
     if (status != 0) {
         node_stop(n);
-        cluster_end(c, "node %s does not start: %s", c->names[n->id], err_name(status));
+        cluster_end(c, "node %s fails to start: %s", c->names[n->id], err_name(status));
     } else if (c->observer.stepped) {
         c->observer.stepped(c->observer.argument, c, n->id, NULL, 0);
     }
@@ -261,7 +262,7 @@ void cluster_disk_write(struct cluster *c, raft_id id, raft_term term, raft_id v
         c->applied[i] = n->disk->log[i];
 }
 
-/* ---- what must hold after a step ---- */
+/* ---- checks after a step ---- */
 
 static void check_leader(struct cluster *c, const struct cluster_node *n)
 {
@@ -269,7 +270,7 @@ static void check_leader(struct cluster *c, const struct cluster_node *n)
         return;
     raft_term term = raft_term_current(n->raft);
     if (term >= CLUSTER_TERMS)
-        cluster_end(c, "term %" PRIu64 " is more than there is room for", term);
+        cluster_end(c, "term %" PRIu64 " exceeds the highest term that a scenario supports", term);
     else if (c->leaders[term] == 0)
         c->leaders[term] = n->id;
     else if (c->leaders[term] != n->id)
@@ -283,16 +284,19 @@ static void check_log(const struct cluster *c, const struct cluster_node *n)
     raft_index last = raft_last_index(r), durable = raft_durable_index(r);
     raft_index floor = raft_snapshot_index(r);
     if (last != n->last)
-        cluster_breach(c, "node %s: the core's last index is %" PRIu64 ", written were %" PRIu64,
-                       c->names[n->id], last, n->last);
-    else if (last > floor && raft_term_at(r, last) != n->log[last].term)
         cluster_breach(
-            c, "node %s: the core takes the term at %" PRIu64 " for %" PRIu64 ", it is %" PRIu64,
-            c->names[n->id], last, raft_term_at(r, last), n->log[last].term);
+            c, "node %s: the core's last index is %" PRIu64 ", but its log ends at %" PRIu64,
+            c->names[n->id], last, n->last);
+    else if (last > floor && raft_term_at(r, last) != n->log[last].term)
+        cluster_breach(c,
+                       "node %s: the core says that entry %" PRIu64 " has term %" PRIu64
+                       ", but the log has term %" PRIu64,
+                       c->names[n->id], last, raft_term_at(r, last), n->log[last].term);
     if (durable > floor &&
         (durable > n->disk->last || n->disk->log[durable].term != raft_term_at(r, durable)))
-        cluster_breach(c, "node %s: the core takes %" PRIu64 " for durable, it is not",
-                       c->names[n->id], durable);
+        cluster_breach(
+            c, "node %s: the core considers entry %" PRIu64 " durable, but it is not on the disk",
+            c->names[n->id], durable);
 }
 
 static void apply(struct cluster *c, struct cluster_node *n)
@@ -306,8 +310,9 @@ static void apply(struct cluster *c, struct cluster_node *n)
         if (c->applied[i].term == 0)
             c->applied[i] = *mine;
         else if (c->applied[i].term != mine->term || c->applied[i].payload != mine->payload)
-            cluster_breach(c, "State Machine Safety: node %s applies another entry at %" PRIu64,
-                           c->names[n->id], i);
+            cluster_breach(
+                c, "State Machine Safety: node %s applies a different entry at index %" PRIu64,
+                c->names[n->id], i);
     }
 }
 
@@ -332,7 +337,7 @@ static void write_entries(struct cluster *c, struct cluster_node *n, const struc
         return;
     }
     if (u->write_first != n->last + 1)
-        cluster_breach(c, "node %s: writes from %" PRIu64 ", the log ends at %" PRIu64,
+        cluster_breach(c, "node %s: writes from entry %" PRIu64 ", but its log ends at %" PRIu64,
                        c->names[n->id], u->write_first, n->last);
     for (raft_index i = u->write_first; i <= u->write_last; i++) {
         const struct raft_made_entry *made = find_made(u, i);
@@ -348,8 +353,9 @@ static void write_entries(struct cluster *c, struct cluster_node *n, const struc
             ASSERT(i >= first && i - first < event->message->entry_count);
             e = entries[i - first];
             if (e.term != raft_term_at(n->raft, i))
-                cluster_breach(c, "node %s: takes the term of entry %" PRIu64 " for another",
-                               c->names[n->id], i);
+                cluster_breach(
+                    c, "node %s: the core has the wrong term for entry %" PRIu64 " of an append",
+                    c->names[n->id], i);
         } else {
             ASSERT(event->type == RAFT_PROPOSE);
             e.payload = ++c->last_payload;
@@ -390,7 +396,8 @@ static void replica_out(struct cluster *c, struct cluster_node *n, const struct 
         cluster_write_add(c, n, write);
     } else {
         if (u->hard_state || u->truncate_from || u->write_first)
-            cluster_breach(c, "node %s: a write without a number", c->names[n->id]);
+            cluster_breach(c, "node %s: requests a disk write without a write number",
+                           c->names[n->id]);
     }
     for (uint32_t i = 0; i < u->message_count; i++)
         cluster_send(c, n, &u->messages[i]);
@@ -399,7 +406,8 @@ static void replica_out(struct cluster *c, struct cluster_node *n, const struct 
     if (u->transfer_status != 0)
         n->transfer_status = u->transfer_status;
     if (u->commit != raft_commit_index(n->raft))
-        cluster_breach(c, "node %s: the update's commit index is another", c->names[n->id]);
+        cluster_breach(c, "node %s: the update's commit index differs from the core's",
+                       c->names[n->id]);
 }
 
 int cluster_step_with(struct cluster *c, raft_id id, struct raft_event event,
@@ -419,7 +427,7 @@ int cluster_step_with(struct cluster *c, raft_id id, struct raft_event event,
     if (!broken)
         broken = raft_invariant_step(n->before, n->raft);
     if (broken)
-        cluster_breach(c, "node %s: invariant: %s", c->names[id], broken);
+        cluster_breach(c, "node %s violates an invariant: %s", c->names[id], broken);
     struct raft_update update = n->update;
     replica_out(c, n, &event, entries);
     if (c->ended)
@@ -430,7 +438,8 @@ int cluster_step_with(struct cluster *c, raft_id id, struct raft_event event,
     if (!n->disk_held && !n->draining)
         while (cluster_disk_step(c, id))
             ;
-    n->update = update; /* its arrays may be gone, its numbers stay */
+    /* later steps may have invalidated its arrays, but its numbers stay valid */
+    n->update = update;
     return status;
 }
 

@@ -1,13 +1,20 @@
 /*
- * A cluster of bare Raft cores in one process, for scenarios and for the conformance tests: virtual
- * clock, network and disks, with verbs that read like the protocol. Nothing happens by itself:
- * messages wait in a queue until a verb delivers them, disks answer at once unless they are held,
- * time passes only in cluster_run() and cluster_sleep().
+ * A cluster of bare Raft cores in one process, with a virtual clock, network and disks. Scenario
+ * files and the conformance tests use it.
  *
- * After every step of a core it checks the core's own invariants, and those that only the replica
- * can see: one leader a term, the same entry applied at an index by everybody, nothing applied that
- * is not durable, every request answered once, the core's idea of the log equal to what was
- * written. What does not hold is told to `breached` of the plan.
+ * Nothing happens by itself. Messages wait in a queue until the caller delivers them, disk
+ * writes complete at once unless the disk is held, and time passes only in cluster_run(),
+ * cluster_sleep() and their variants.
+ *
+ * After every step of a core, the cluster checks the core's own invariants and those that are
+ * visible only from outside it:
+ *
+ * - A term has at most one leader.
+ * - All nodes apply the same entry at each index, and only once it is durable.
+ * - Every request is answered exactly once.
+ * - The core's view of its log equals what was written.
+ *
+ * Violations are reported to the `breached` callback of the plan's observer.
  */
 #ifndef RAFTKV_SCENARIO_CLUSTER_H
 #define RAFTKV_SCENARIO_CLUSTER_H
@@ -15,16 +22,16 @@
 #include "lib/raft/raft.h"
 
 enum {
-    CLUSTER_NODES = 20, /* ids 1 … 19 */
+    CLUSTER_NODES = 20, /* ids are 1 to 19 */
     CLUSTER_WRITES = RAFT_WRITES_MAX + 8,
-    CLUSTER_WAITING = 1024, /* requests that one node has not answered */
+    CLUSTER_WAITING = 1024, /* maximum unanswered requests of one node */
     CLUSTER_TERMS = 10000,
     CLUSTER_READS = 2 * RAFT_READS_MAX,
     CLUSTER_NAME_BYTES = 16,
     CLUSTER_BREACH_BYTES = 256,
     CLUSTER_ELECTION_TIMEOUT_US = 1000000,
     CLUSTER_HEARTBEAT_US = 100000,
-    CLUSTER_START_US = 10000000, /* the clock at the beginning */
+    CLUSTER_START_US = 10000000, /* the initial clock value */
 };
 
 #define CLUSTER_ANY RAFT_MESSAGE_TYPES /* any type of message */
@@ -38,11 +45,11 @@ struct cluster_entry {
 
 struct cluster_packet {
     struct raft_message m;
-    uint64_t due_us;                     /* not delivered by settling before */
-    const struct cluster_entry *entries; /* m.entry_count of an append */
+    uint64_t due_us;                     /* cluster_settle does not deliver it before this time */
+    const struct cluster_entry *entries; /* an append's m.entry_count entries */
 };
 
-/* One write on its way to the disk, or the installing of a snapshot. */
+/* A pending disk write, or a pending snapshot installation. */
 struct cluster_write {
     uint64_t persist;
     bool hard_state;
@@ -68,7 +75,7 @@ struct cluster_waiting {
 
 struct cluster_node {
     raft_id id;
-    struct raft *raft; /* NULL: crashed, or played by the caller */
+    struct raft *raft; /* NULL if the node has crashed or is played by the caller */
     struct raft *before;
     bool played;
     bool paused;
@@ -77,10 +84,10 @@ struct cluster_node {
     bool fresh;
     struct raft_options options;
 
-    raft_index last; /* log in memory */
+    raft_index last; /* last index of the log in memory */
     struct cluster_entry *log;
     struct cluster_disk *disk;
-    struct cluster_disk *copy; /* NULL: none was made */
+    struct cluster_disk *copy; /* made by cluster_disk_copy; NULL: none */
     raft_index copy_applied;
     struct cluster_write *writes; /* up to CLUSTER_WRITES */
     uint32_t write_count;
@@ -89,85 +96,87 @@ struct cluster_node {
     struct cluster_waiting *waiting; /* up to CLUSTER_WAITING */
     uint32_t waiting_count;
 
-    /* Of the last update, and gathered over all of them. */
+    /* The last update, and values accumulated over all updates. */
     struct raft_update update;
     uint64_t wake_us;
     struct raft_read_result *reads; /* all results so far */
     uint32_t read_count;
-    int transfer_status; /* the last that was not 0 */
+    int transfer_status; /* the last nonzero status */
 };
 
 struct cluster;
 
-/* Who watches. Each may be NULL. */
+/* Callbacks that observe the cluster. Each may be NULL. */
 struct cluster_observer {
-    /* Something does not hold. `fatal`: nothing that comes after makes sense; verbs do nothing
-     * from then on. */
+    /* Reports a violation. If `fatal`, the cluster cannot continue, and later steps do nothing. */
     void (*breached)(void *argument, const char *text, bool fatal);
-    /* A core has just decided, and its update is not carried out yet; `event` is NULL after a
-     * start. `status` is what raft_step said of the event. */
+    /* Called after a core's step, before its update is carried out. `event` is NULL after a
+     * start. `status` is the result of raft_step. */
     void (*stepped)(void *argument, struct cluster *c, raft_id id, const struct raft_event *event,
                     int status);
-    /* A message is about to be given to its receiver, or the network has lost it. */
+    /* Called when a message is about to be delivered, or has been lost. */
     void (*carried)(void *argument, const struct raft_message *m, bool lost);
     void *argument;
 };
 
 struct cluster {
     struct cluster_observer observer;
-    bool ended;                                    /* by a fatal breach */
-    char names[CLUSTER_NODES][CLUSTER_NAME_BYTES]; /* in what is told; their numbers by default */
+    bool ended;                                    /* a fatal violation has occurred */
+    char names[CLUSTER_NODES][CLUSTER_NAME_BYTES]; /* names for messages; by default the ids */
     uint64_t now_us;
     struct cluster_node nodes[CLUSTER_NODES]; /* by id */
-    uint32_t node_count;                      /* ids 1 … node_count */
+    uint32_t node_count;                      /* ids are 1 to node_count */
     struct cluster_packet *packets;           /* in order of sending */
     uint32_t packet_count, packet_space;
-    bool cut[CLUSTER_NODES][CLUSTER_NODES];  /* from, to: dropped */
-    bool held[CLUSTER_NODES][CLUSTER_NODES]; /* from, to: not delivered by settling */
-    bool dropped[RAFT_MESSAGE_TYPES];        /* types that get lost */
-    uint64_t delay_us;                       /* of every message from now on */
-    uint32_t loss_percent;                   /* at random, of those sent from now on */
+    bool cut[CLUSTER_NODES][CLUSTER_NODES];  /* [from][to]: messages are lost */
+    bool held[CLUSTER_NODES][CLUSTER_NODES]; /* [from][to]: cluster_settle leaves messages queued */
+    bool dropped[RAFT_MESSAGE_TYPES];        /* message types that are lost */
+    uint64_t delay_us;                       /* latency of messages sent from now on */
+    uint32_t loss_percent;                   /* random loss of messages sent from now on */
     struct prng prng;
     uint64_t last_context, last_payload;
-    uint64_t awaited_context; /* of a request that was fed by hand: its reply stays here */
+    /* a request that the caller injected; its reply is stored in `reply` */
+    uint64_t awaited_context;
     struct raft_message reply;
     bool replied;
-    raft_id favoured; /* only its pre-votes get through; see cluster_run_until_leads */
+    raft_id favoured; /* only its pre-votes are delivered; see cluster_run_until_leads */
     raft_id leaders[CLUSTER_TERMS]; /* by term */
     raft_index log_max;
-    struct cluster_entry *applied; /* by index: what the first to apply it has applied */
+    struct cluster_entry *applied; /* by index: the first entry that any node applied there */
     struct cluster_chunk *chunks;
     uint64_t steps;
 };
 
-/* How it begins. Everybody's log starts with the configuration as entry 1 of term 1, known to be
- * committed. */
+/* The initial state of a cluster. Every member's log begins with the configuration as entry 1 of
+ * term 1, which is known to be committed. */
 struct cluster_plan {
-    uint32_t voters;      /* ids 1 … voters; default 3 */
-    uint32_t learners;    /* the ids after them */
-    uint32_t spares;      /* … and after those: empty disks, in no configuration */
+    uint32_t voters;      /* ids 1 to voters; default 3 */
+    uint32_t learners;    /* their ids follow those of the voters */
+    uint32_t spares;      /* non-members with empty disks; their ids come last */
     bool alone;           /* only node 1 is a core; the caller plays the others */
-    bool restarted;       /* not fresh: no vote and no candidacy for an election timeout */
-    const raft_term *log; /* terms of everybody's entries from 1 on, ended by 0; default {1} */
-    raft_term term;       /* current term; default that of the last entry */
+    bool restarted;       /* as after a restart: no votes or campaigns for an election timeout */
+    const raft_term *log; /* terms of each member's entries, terminated by 0; default {1} */
+    raft_term term;       /* current term; by default that of the last entry */
     raft_id vote;
     raft_index commit;                              /* default 1 */
-    const struct raft_configuration *configuration; /* instead of the one above, at index 1 */
+    const struct raft_configuration *configuration; /* overrides the configuration at index 1 */
     uint32_t inflight_max, append_entries_max, uncommitted_max, clock_drift_ppm;
-    raft_index log_max; /* highest index that the fixture has room for; default 500 */
+    raft_index log_max; /* capacity of each log; default 500 */
     uint64_t seed;
     struct cluster_observer observer;
 };
 
 struct cluster *cluster_start(const struct cluster_plan *plan);
-void cluster_stop(struct cluster *c); /* frees it */
+void cluster_stop(struct cluster *c); /* also frees it */
 
-/* ---- looking ---- */
+/* ---- inspection ---- */
 struct raft *cluster_core(struct cluster *c, raft_id id);
 raft_id cluster_leader(
-    const struct cluster *c); /* of the highest term, among those that run; 0: none */
+    /* The leader with the highest term among the nodes that are up; 0 if there is none. */
+    const struct cluster *c);
 bool cluster_equal_logs(
-    const struct cluster *c); /* of all that run: the same last index and entries */
+    /* Whether all nodes that are up have the same last index and entries. */
+    const struct cluster *c);
 const struct raft_read_result *cluster_read_result(const struct cluster *c, raft_id id,
                                                    uint64_t read);
 struct raft_progress_view cluster_progress(const struct cluster *c, raft_id leader, raft_id peer);
@@ -176,13 +185,14 @@ struct raft_configuration cluster_configuration(raft_index index, uint32_t voter
                                                 uint32_t learners);
 
 /* ---- time ---- */
-void cluster_sleep(struct cluster *c, uint64_t us); /* the clock goes on, nobody is woken */
+void cluster_sleep(struct cluster *c, uint64_t us); /* advances the clock without waking any node */
 void cluster_tick(struct cluster *c, raft_id id);
-void cluster_run(struct cluster *c, uint64_t us); /* messages delivered, timers obeyed */
+void cluster_run(struct cluster *c, uint64_t us); /* delivers messages and fires timers */
 bool cluster_run_until(struct cluster *c, uint64_t us, bool (*reached)(struct cluster *));
 
 /* ---- events ---- */
-int cluster_step(struct cluster *c, raft_id id, struct raft_event event); /* now_us is filled in */
+/* Steps a core. The event's now_us is filled in. */
+int cluster_step(struct cluster *c, raft_id id, struct raft_event event);
 int cluster_propose(struct cluster *c, raft_id id, uint32_t count);
 int cluster_read(struct cluster *c, raft_id id, uint64_t read);
 int cluster_read_by_read_lease(struct cluster *c, raft_id id, uint64_t read);
@@ -193,64 +203,72 @@ void cluster_stall(struct cluster *c, raft_id id, bool begins);
 void cluster_diverge(struct cluster *c, raft_id id, bool diverged);
 
 /* ---- elections ---- */
-/* Time passes until `id` leads, nobody else getting a pre-vote, and its no-op is committed; false
- * if it never does. */
+/* Runs until `id` is leader and its no-op is committed, dropping the pre-votes of all other
+ * nodes. Returns false if that does not happen within 20 election timeouts. */
 bool cluster_run_until_leads(struct cluster *c, raft_id id);
 
-/* ---- network; links are one way ---- */
+/* ---- the network; each link has one direction ---- */
 void cluster_cut(struct cluster *c, raft_id from, raft_id to);
 void cluster_cut_both(struct cluster *c, raft_id a, raft_id b);
 void cluster_isolate(struct cluster *c, raft_id id);
 void cluster_hold(struct cluster *c, raft_id from, raft_id to);
-void cluster_heal(struct cluster *c);   /* no link cut or held, no type dropped */
-void cluster_settle(struct cluster *c); /* delivers until nothing moves */
+void cluster_heal(struct cluster *c);   /* ends all cuts, holds, losses and delays */
+void cluster_settle(struct cluster *c); /* delivers until no deliverable message is left */
 uint32_t cluster_count(const struct cluster *c, enum raft_message_type type, raft_id from,
-                       raft_id to); /* 0: any */
+                       /* Counts matching queued messages. Here and below, a `from` or `to` of 0
+                        * matches any node. */
+                       raft_id to);
 const struct raft_message *cluster_sent(const struct cluster *c, enum raft_message_type type,
-                                        raft_id from, raft_id to); /* the oldest such; NULL: none */
+                                        /* The oldest matching message, or NULL. */
+                                        raft_id from, raft_id to);
 bool cluster_take(struct cluster *c, enum raft_message_type type, raft_id from, raft_id to,
-                  struct cluster_packet *out); /* the oldest, out of the queue */
+                  /* Removes the oldest matching message from the queue. Returns false if there
+                   * is none. */
+                  struct cluster_packet *out);
 void cluster_deliver(struct cluster *c, struct cluster_packet packet);
-/* Takes and delivers the oldest such; false: there is none. */
+/* Removes and delivers the oldest matching message. Returns false if there is none. */
 bool cluster_pass(struct cluster *c, enum raft_message_type type, raft_id from, raft_id to);
-void cluster_forget(struct cluster *c); /* everything on its way is lost */
+void cluster_forget(struct cluster *c); /* drops all messages in flight */
 
-/* ---- disk ---- */
+/* ---- disks ---- */
 void cluster_disk_hold(struct cluster *c, raft_id id);
 void cluster_disk_release(struct cluster *c,
-                          raft_id id); /* all writes complete, and later ones at once */
+                          /* Completes all pending writes. Later writes complete at once. */
+                          raft_id id);
 bool cluster_disk_step(struct cluster *c,
-                       raft_id id); /* the oldest write completes; false: there was none */
-void cluster_disk_copy(struct cluster *c, raft_id id);    /* as it is now; the node may run */
-void cluster_disk_restore(struct cluster *c, raft_id id); /* of a crashed node: the last copy */
-/* What a crashed node will find. */
+                       /* Completes the oldest pending write. Returns false if there is none. */
+                       raft_id id);
+/* copies the disk; the node may be running */
+void cluster_disk_copy(struct cluster *c, raft_id id);
+void cluster_disk_restore(struct cluster *c, raft_id id); /* gives a crashed node its last copy */
+/* Sets the disk contents that a crashed node will find when it restarts. */
 void cluster_disk_write(struct cluster *c, raft_id id, raft_term term, raft_id vote,
                         const raft_term *log, raft_index applied);
 
-/* ---- life ---- */
-void cluster_crash(struct cluster *c, raft_id id); /* writes under way are lost */
+/* ---- crashes and restarts ---- */
+void cluster_crash(struct cluster *c, raft_id id); /* pending writes are lost */
 void cluster_restart(struct cluster *c, raft_id id);
 void cluster_pause(struct cluster *c, raft_id id,
-                   bool paused); /* a stopped process: no ticks, messages wait */
+                   bool paused); /* A paused node gets no ticks, and its messages stay queued. */
 /* The node takes a snapshot at `index` (<= applied) and drops the log up to there. */
 void cluster_compact(struct cluster *c, raft_id id, raft_index index);
 /* Installs a snapshot that no node of the cluster has sent. */
 void cluster_install(struct cluster *c, raft_id id, const struct raft_snapshot *snapshot);
 void cluster_snapshot_sent(struct cluster *c, raft_id id, raft_id peer, bool ok, raft_index index);
 
-/* ---- for those who build further verbs ---- */
+/* ---- building blocks for further operations ---- */
 void cluster_breach(const struct cluster *c, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
-/* … after which nothing makes sense. */
+/* Reports a fatal violation, which ends the cluster. */
 void cluster_end(struct cluster *c, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 void *cluster_keep(struct cluster *c, const void *data,
-                   size_t size); /* a copy that lives as long as the cluster */
+                   size_t size); /* Returns a copy of `data` that lives as long as the cluster. */
 int cluster_step_with(struct cluster *c, raft_id id, struct raft_event event,
                       const struct cluster_entry *entries);
 void cluster_send(struct cluster *c, struct cluster_node *n, const struct raft_message *m);
 struct cluster_entry cluster_made_up(raft_index index, raft_term term);
 void cluster_write_add(struct cluster *c, struct cluster_node *n, struct cluster_write write);
-/* Notes that a request waits for its reply, and gives it its context. */
+/* Records that a request awaits its reply, and assigns its context. */
 void cluster_note_waiting(struct cluster *c, struct cluster_node *n, struct raft_message *m);
 int cluster_step_packet(struct cluster *c, raft_id to, const struct cluster_packet *packet);
 

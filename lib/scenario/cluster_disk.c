@@ -1,4 +1,4 @@
-/* Virtual cluster of cores: disks and snapshots; see cluster.h. */
+/* The virtual cluster of cores (cluster.h): disks and snapshots. */
 #include <string.h>
 
 #include "lib/base/check.h"
@@ -18,8 +18,8 @@ static bool log_has(const struct cluster_entry *log, raft_index last, const stru
     return last >= s->index && log[s->index].term == s->term;
 }
 
-/* State and log are replaced; what follows the snapshot in the log stays if the log contains its
- * last entry (§5.3). */
+/* Replaces the state and the log. Entries after the snapshot are kept if the log contains the
+ * snapshot's last entry (§5.3). */
 static void disk_install(struct cluster *c, struct cluster_node *n, const struct cluster_write *w)
 {
     const struct raft_snapshot *s = w->snapshot;

@@ -1,4 +1,4 @@
-/* Virtual cluster of cores: the network; see cluster.h. */
+/* The virtual cluster of cores (cluster.h): the network. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -10,7 +10,7 @@ enum { SETTLE_MAX = 400000 };
 
 /* ---- sending ---- */
 
-/* A reply ends the waiting of the request with its context. */
+/* Matches a reply with the pending request that has the same context. */
 static void check_reply(const struct cluster *c, struct cluster_node *n,
                         const struct raft_message *m)
 {
@@ -19,12 +19,12 @@ static void check_reply(const struct cluster *c, struct cluster_node *n,
         if (w->context != m->context)
             continue;
         if (w->from != m->to || w->type + (RAFT_PRE_VOTE_REPLY - RAFT_PRE_VOTE) != m->type)
-            cluster_breach(c, "node %s: %s answers a %s", c->names[n->id],
+            cluster_breach(c, "node %s: sends a %s in reply to a %s", c->names[n->id],
                            raft_message_name(m->type), raft_message_name(w->type));
         n->waiting[i] = n->waiting[--n->waiting_count];
         return;
     }
-    cluster_breach(c, "node %s: a second %s, or one that nobody asked for", c->names[n->id],
+    cluster_breach(c, "node %s: sends a duplicate or unrequested %s", c->names[n->id],
                    raft_message_name(m->type));
 }
 
@@ -53,19 +53,23 @@ void cluster_send(struct cluster *c, struct cluster_node *n, const struct raft_m
 {
     struct cluster_packet packet = {.m = *m, .due_us = c->now_us + c->delay_us};
     if (m->from != n->id || m->to == n->id || m->to == 0 || m->to > c->node_count) {
-        cluster_breach(c, "node %s: sends a %s from %" PRIu64 " to %" PRIu64, c->names[n->id],
-                       raft_message_name(m->type), m->from, m->to);
+        cluster_breach(c,
+                       "node %s: sends a %s with an invalid address, from %" PRIu64 " to %" PRIu64,
+                       c->names[n->id], raft_message_name(m->type), m->from, m->to);
         return;
     }
     if (m->type == RAFT_APPEND) {
         raft_index first = m->prev_index + 1;
         if (m->prev_index + m->entry_count > n->last || first <= n->disk->snapshot.index) {
-            cluster_breach(c, "node %s: appends %" PRIu64 "+%u, which it has not", c->names[n->id],
-                           first, m->entry_count);
+            cluster_breach(c,
+                           "node %s: sends entries that it does not have (first index %" PRIu64
+                           ", count %u)",
+                           c->names[n->id], first, m->entry_count);
             return;
         }
         if (m->prev_index > n->disk->snapshot.index && m->prev_term != n->log[m->prev_index].term)
-            cluster_breach(c, "node %s: append with a wrong previous term", c->names[n->id]);
+            cluster_breach(c, "node %s: sends an append with the wrong previous term",
+                           c->names[n->id]);
         packet.entries = cluster_keep(c, &n->log[first], m->entry_count * sizeof(n->log[0]));
     }
     if (!raft_message_is_request(m->type) && m->type != RAFT_SEND_SNAPSHOT) {
@@ -123,7 +127,8 @@ void cluster_note_waiting(struct cluster *c, struct cluster_node *n, struct raft
         (struct cluster_waiting){.context = m->context, .from = m->from, .type = m->type};
 }
 
-/* The replica's part: the sender's snapshot, or one taken now, goes over and is installed. */
+/* Does the replica's job: transfers the sender's snapshot, taking a new one if necessary, and
+ * installs it. */
 static void deliver_snapshot(struct cluster *c, const struct raft_message *m)
 {
     struct cluster_node *sender = &c->nodes[m->from], *n = &c->nodes[m->to];
@@ -254,8 +259,8 @@ void cluster_heal(struct cluster *c)
     c->delay_us = 0;
 }
 
-/* Every request delivered has its reply by now, but for those that may wait: for a disk, or for a
- * read's confirmation. */
+/* Every delivered request must have its reply by now, unless it waits for a disk or for the
+ * confirmation of a read. */
 static void check_answered(const struct cluster *c, const struct cluster_node *n)
 {
     if (!n->raft || n->disk_held || n->paused)
@@ -286,7 +291,7 @@ void cluster_settle(struct cluster *c)
         }
         cluster_deliver(c, packet);
         if (++delivered > SETTLE_MAX) {
-            cluster_end(c, "the messages never come to an end: %s",
+            cluster_end(c, "the nodes never stop sending messages; the last was a %s",
                         raft_message_name(packet.m.type));
             return;
         }

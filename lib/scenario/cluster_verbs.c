@@ -1,10 +1,10 @@
-/* Virtual cluster of cores: time, events and elections; see cluster.h. */
+/* The virtual cluster of cores (cluster.h): inspection, time, events and elections. */
 #include <inttypes.h>
 
 #include "lib/base/check.h"
 #include "lib/scenario/cluster.h"
 
-/* ---- looking ---- */
+/* ---- inspection ---- */
 
 struct raft *cluster_core(struct cluster *c, raft_id id)
 {
@@ -95,7 +95,7 @@ void cluster_tick(struct cluster *c, raft_id id)
     cluster_step(c, id, (struct raft_event){.type = RAFT_TICK});
 }
 
-/* The next moment at which somebody wants to be woken, or a message arrives. */
+/* The next time at which a node's timer fires or a message arrives. */
 static uint64_t next_wake(const struct cluster *c)
 {
     uint64_t next = UINT64_MAX;
@@ -122,7 +122,8 @@ static void wake_due(struct cluster *c)
         if (n->wake_us > c->now_us)
             continue;
         if (!c->ended)
-            cluster_end(c, "node %s: wants to be woken again at once", c->names[id]);
+            cluster_end(c, "node %s: asks to be woken again immediately after a tick",
+                        c->names[id]);
         return;
     }
 }

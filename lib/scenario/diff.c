@@ -1,12 +1,10 @@
-/*
- * Scenario files: what was expected against what was decided, line by line.
- */
+/* Scenario files: a line-by-line diff of the expected and the actual output. */
 #include <string.h>
 
 #include "lib/base/mem.h"
 #include "lib/scenario/scenario_internal.h"
 
-enum { COMPARED_MAX = 2000 }; /* lines of a block; longer ones are shown as they are */
+enum { COMPARED_MAX = 2000 }; /* longer blocks are shown in full, without comparison */
 
 struct lines {
     struct slice *items;
@@ -31,7 +29,7 @@ static struct lines split(struct slice text)
 
 static void put(struct buf *out, char mark, struct slice line)
 {
-    /* A buffer that is full says so at its end. */
+    /* Errors are ignored: output that does not fit is left out. */
     (void)buf_printf(out, "%c   %.*s\n", mark, (int)line.len, (const char *)line.data);
 }
 
@@ -40,7 +38,8 @@ static bool equal(struct slice a, struct slice b)
     return slice_compare(a, b) == 0;
 }
 
-/* longest[i * (b + 1) + k]: of the common lines of a from i on and b from k on. */
+/* Returns a table in which element i * (b->count + 1) + k is the length of the longest common
+ * subsequence of `a` from line i on and `b` from line k on. */
 static uint16_t *common(const struct lines *a, const struct lines *b)
 {
     size_t width = b->count + 1u;

@@ -1,6 +1,4 @@
-/*
- * Scenario files: the commands of the network.
- */
+/* Scenario files: the network commands. */
 #include <string.h>
 
 #include "lib/scenario/scenario_internal.h"
@@ -11,7 +9,7 @@ void scenario_deliver_all(struct scenario *s, const struct scenario_command *c)
     cluster_settle(s->cluster);
 }
 
-/* A snapshot that does not arrive is noticed by its sender. */
+/* Loses a message. If it is a snapshot, its sender notices the failure. */
 static void lose(struct scenario *s, const struct cluster_packet *packet)
 {
     const struct raft_message *m = &packet->m;
@@ -21,12 +19,13 @@ static void lose(struct scenario *s, const struct cluster_packet *packet)
         cluster_snapshot_sent(s->cluster, m->from, m->to, false, 0);
 }
 
-/* Of the messages chosen those that are on their way now, not what they bring about. */
+/* A selection of messages. It covers only those in flight now, not those that delivering them
+ * produces. */
 struct choice {
     enum raft_message_type type;
-    raft_id from, to; /* 0: anybody */
+    raft_id from, to; /* 0: any node */
     uint32_t count;
-    bool last; /* the newest of them, not the oldest */
+    bool last; /* take the newest instead of the oldest */
 };
 
 static bool is_chosen(const struct choice *choice, const struct raft_message *m)
@@ -121,7 +120,7 @@ void scenario_drop_all(struct scenario *s, const struct scenario_command *c)
     drop(s, choose(s, c, 0, 0));
 }
 
-/* The network delivers it once more: now. */
+/* Delivers the oldest matching message, and leaves it in flight as a duplicate. */
 void scenario_repeat(struct scenario *s, const struct scenario_command *c)
 {
     struct choice choice = choose(s, c, c->nodes[0], c->nodes[1]);

@@ -1,4 +1,4 @@
-/* A script as a page; see page.h. */
+/* Renders a script as an HTML page; see page.h. */
 #include "lib/scenario/page.h"
 
 #include <inttypes.h>
@@ -19,7 +19,7 @@ struct scenario_page {
     FILE *out;
     const char *file;
     bool begun, in_cluster;
-    struct buf cards[CLUSTER_NODES]; /* as they were drawn last */
+    struct buf cards[CLUSTER_NODES]; /* each node's card as it was last drawn */
 };
 
 static bool begins_with(struct slice text, const char *word)
@@ -27,7 +27,7 @@ static bool begins_with(struct slice text, const char *word)
     return text.len >= strlen(word) && memcmp(text.data, word, strlen(word)) == 0;
 }
 
-/* Takes the first line off `rest`, and returns it without the blanks around it. */
+/* Removes the first line from `rest`, and returns it without surrounding whitespace. */
 static struct slice take_line(struct slice *rest)
 {
     struct slice line = scenario_first_line(*rest);
@@ -50,7 +50,7 @@ static void begin(struct scenario_page *p, const char *title)
     p->begun = true;
 }
 
-/* A first line that stands alone is the title. */
+/* A first line that is a paragraph of its own is the title. */
 static struct slice take_title(struct scenario_page *p, struct slice lines)
 {
     char title[SCENARIO_LINE_BYTES];
@@ -61,7 +61,7 @@ static struct slice take_title(struct scenario_page *p, struct slice lines)
     return is_title ? rest : lines;
 }
 
-/* Lines that are indented keep their form. */
+/* Indented comment lines are rendered as preformatted text. */
 void scenario_page_prose(struct scenario_page *p, struct slice lines)
 {
     enum { NONE, FLOWING, FORMED } open = NONE, kind;
@@ -102,7 +102,7 @@ static void put_names(struct scenario_page *p, const struct cluster *c)
     fputs("</div></div>\n", p->out);
 }
 
-/* Of a node that is down, what its disk has. */
+/* Prints a node's card: its role, term and log. For a node that is down, it shows the disk. */
 static void print_card(FILE *out, const struct cluster_node *n)
 {
     const struct raft *r = n->raft;
@@ -125,7 +125,8 @@ static void print_card(FILE *out, const struct cluster_node *n)
     fputs("</div></div>", out);
 }
 
-/* Those that have changed, or all beside the table of `state`. */
+/* Draws the cards that have changed. For the command `state`, it draws all of them beside the
+ * table. */
 static void put_cards(struct scenario_page *p, const struct scenario_step *step)
 {
     fputs("<div class=\"row\"><div>", p->out);
@@ -160,7 +161,7 @@ static void put_said(FILE *out, const struct scenario_step *step, size_t from, s
     for (struct slice rest = slice_of(step->said.data + from, to - from); rest.len > 0;) {
         struct slice line = take_line(&rest);
         if (begins_with(line, "lost: ") && memchr(line.data, '>', line.len))
-            continue; /* it has an arrow */
+            continue; /* already drawn as an arrow */
         fprintf(out, "%s<p%s>", before, begins_with(line, "BREACH: ") ? " class=\"bad\"" : "");
         html_put_slice(out, line);
         fprintf(out, "</p>%s", after);
@@ -233,7 +234,7 @@ void scenario_page_step(struct scenario_page *p, const struct scenario_step *ste
         put_cards(p, step);
 }
 
-/* ---- life ---- */
+/* ---- creating and finishing a page ---- */
 
 struct scenario_page *scenario_page_new(const char *file)
 {

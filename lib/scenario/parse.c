@@ -1,6 +1,6 @@
 /*
- * Scenario files: one line as a command, by the rows of verbs.c. Names of nodes are those
- * of the last `cluster` above.
+ * Scenario files: parses one line as a command, using the table in verbs.c. Node names are those
+ * of the most recent `cluster` command.
  */
 #include <stdarg.h>
 #include <stdio.h>
@@ -40,10 +40,10 @@ static int split(struct slice text, struct scenario_command *c)
     return 0;
 }
 
-static const char name_rest[] = "letters and digits, up to 15";
-_Static_assert(CLUSTER_NAME_BYTES == 16, "name_rest tells it");
+static const char name_rest[] = "lower-case letters and digits, 15 characters at most";
+_Static_assert(CLUSTER_NAME_BYTES == 16, "name_rest states this limit");
 
-/* A node or a value. */
+/* Whether the word is a valid name for a node or a value. */
 static bool is_name(const char *word)
 {
     size_t length = strspn(word, "abcdefghijklmnopqrstuvwxyz0123456789");
@@ -62,7 +62,7 @@ static int read_node(struct scenario_parser *p, struct scenario_command *c, uint
 {
     raft_id id = find_node(p, c->words[at]);
     if (id == 0)
-        return scenario_unfit(p, at, "no node is called '%.32s'", c->words[at]);
+        return scenario_unfit(p, at, "unknown node '%.32s'", c->words[at]);
     c->nodes[c->node_count++] = id;
     return 0;
 }
@@ -72,7 +72,7 @@ static int read_number(struct scenario_parser *p, const char *word, uint32_t at,
 {
     bool is_number = word[0] >= '0' && word[0] <= '9';
     if (!is_number && p->why[0] != '\0' && p->why_at == at)
-        return ERR_BAD_REQUEST; /* what another row says of the word is nearer to it */
+        return ERR_BAD_REQUEST; /* the error from another form of the command is more helpful */
     if (opt_parse_uint(word, value) != 0 || *value == 0 || *value > max)
         return scenario_unfit(p, at, "'%.32s' is not a number from 1 to %llu", word,
                               (unsigned long long)max);
@@ -83,7 +83,7 @@ static int read_duration(struct scenario_parser *p, struct scenario_command *c, 
 {
     uint64_t ms;
     if (opt_parse_duration(c->words[at], &ms) != 0 || ms == 0 || ms > SCENARIO_RUN_MS_MAX)
-        return scenario_unfit(p, at, "'%.32s' is not a duration up to 60s, like 300ms or 2s",
+        return scenario_unfit(p, at, "'%.32s' is not a duration up to 60s, such as 300ms or 2s",
                               c->words[at]);
     c->us = ms * 1000;
     return 0;
@@ -97,21 +97,22 @@ static int read_message(struct scenario_parser *p, struct scenario_command *c, u
         c->type = (enum raft_message_type)type;
         return 0;
     }
-    return scenario_unfit(p, at, "no message is called '%.32s'", c->words[at]);
+    return scenario_unfit(p, at, "unknown message type '%.32s'", c->words[at]);
 }
 
-/* ---- commands whose rest is their own ---- */
+/* ---- commands with their own parsers ---- */
 
 static int add_member(struct scenario_parser *p, const struct scenario_command *c, uint32_t at)
 {
     const char *word = c->words[at];
     if (!is_name(word))
-        return scenario_unfit(p, at, "'%.32s' is not a name of a node: want a letter, then %s",
-                              word, name_rest);
+        return scenario_unfit(p, at,
+                              "'%.32s' is not a valid node name: use a letter followed by %s", word,
+                              name_rest);
     if (find_node(p, word) != 0)
-        return scenario_unfit(p, at, "'%s' is there already", word);
+        return scenario_unfit(p, at, "node '%s' is listed twice", word);
     if (p->node_count + 1 == RAFT_MEMBERS_MAX)
-        return scenario_unfit(p, at, "too many nodes");
+        return scenario_unfit(p, at, "too many nodes: a cluster has at most 15");
     snprintf(p->names[++p->node_count], CLUSTER_NAME_BYTES, "%s", word);
     return 0;
 }
@@ -134,11 +135,11 @@ int scenario_parse_cluster(struct scenario_parser *p, struct scenario_command *c
         }
     }
     p->spares = c->spares;
-    return c->voters > 0 ? 0 : scenario_unfit(p, first, "a cluster has voters");
+    return c->voters > 0 ? 0 : scenario_unfit(p, first, "a cluster needs at least one voter");
 }
 
-/* Log Matching (section 3.5): what two logs have at an index with the same term, and all before it,
- * is the same in both. A script that begins with something else is about no Raft. */
+/* Enforces Log Matching (§3.5): if two logs have the same term at an index, they must be equal
+ * up to that index. Raft cannot produce any other initial state. */
 static int check_logs(struct scenario_parser *p, const struct scenario_command *c, uint32_t first)
 {
     raft_id self = c->nodes[0];
@@ -151,8 +152,9 @@ static int check_logs(struct scenario_parser *p, const struct scenario_command *
                 differs = i + 1;
             else if (a[i] == b[i] && differs != 0)
                 return scenario_unfit(p, first + i,
-                                      "entry %u is that of %s, so entry %u must be, too", i + 1,
-                                      p->names[id], differs);
+                                      "entry %u has the same term as in the log of %s, so entry %u "
+                                      "must too (Log Matching)",
+                                      i + 1, p->names[id], differs);
         }
     }
     return 0;
@@ -164,16 +166,16 @@ int scenario_parse_log(struct scenario_parser *p, struct scenario_command *c, ui
     uint32_t at = first, count = 0;
     uint64_t number = 0;
     if (c->nodes[0] > p->node_count - p->spares)
-        return scenario_unfit(p, 1, "a spare has no log");
+        return scenario_unfit(p, 1, "a spare cannot be given a log");
     for (; at < c->word_count && c->words[at][0] >= '0' && c->words[at][0] <= '9'; at++) {
         if (read_number(p, c->words[at], at, SCENARIO_TERM_MAX, &number) != 0)
             return ERR_BAD_REQUEST;
         if (count == 0 ? number != 1 : number < c->terms[count - 1])
-            return scenario_unfit(p, at, "terms begin with 1 and never go down");
+            return scenario_unfit(p, at, "terms must begin with 1 and never decrease");
         c->terms[count++] = number;
     }
     if (count == 0)
-        return scenario_unfit(p, at, "a log has entries");
+        return scenario_unfit(p, at, "a log needs at least one entry");
     c->commit = 1;
     c->term = c->terms[count - 1];
     for (; at + 1 < c->word_count; at += 2) {
@@ -185,23 +187,24 @@ int scenario_parse_log(struct scenario_parser *p, struct scenario_command *c, ui
             if (read_number(p, value, at + 1, SCENARIO_TERM_MAX, &number) != 0)
                 return ERR_BAD_REQUEST;
             if (number < c->term)
-                return scenario_unfit(p, at + 1, "the log has entries of term %llu",
-                                      (unsigned long long)c->term);
+                return scenario_unfit(
+                    p, at + 1, "the current term must be at least %llu, the term of the last entry",
+                    (unsigned long long)c->term);
             c->term = number;
         } else if (strcmp(word, "vote") == 0) {
             c->vote = find_node(p, value);
             if (c->vote == 0)
-                return scenario_unfit(p, at + 1, "no node is called '%.32s'", value);
+                return scenario_unfit(p, at + 1, "unknown node '%.32s'", value);
         } else {
             break;
         }
     }
     if (at < c->word_count)
-        return scenario_unfit(p, at, "'%.32s' is too much", c->words[at]);
+        return scenario_unfit(p, at, "unexpected word '%.32s'", c->words[at]);
     return check_logs(p, c, first);
 }
 
-/* cut NODE… | NODE… [| NODE…]: who stands between the same bars can talk. */
+/* cut NODE… | NODE… [| NODE…]: nodes in the same group can still reach each other. */
 int scenario_parse_cut(struct scenario_parser *p, struct scenario_command *c, uint32_t first)
 {
     uint8_t group = 0;
@@ -209,7 +212,7 @@ int scenario_parse_cut(struct scenario_parser *p, struct scenario_command *c, ui
     for (uint32_t i = first; i < c->word_count; i++) {
         if (strcmp(c->words[i], "|") == 0) {
             if (alone == 0)
-                return scenario_unfit(p, i, "nobody stands in front of the bar");
+                return scenario_unfit(p, i, "a node must come before '|'");
             group++;
             alone = 0;
             continue;
@@ -219,10 +222,13 @@ int scenario_parse_cut(struct scenario_parser *p, struct scenario_command *c, ui
             return ERR_BAD_REQUEST;
         alone++;
     }
-    return group > 0 && alone > 0 ? 0 : scenario_unfit(p, c->word_count, "nothing is cut off");
+    return group > 0 && alone > 0
+               ? 0
+               : scenario_unfit(p, c->word_count,
+                                "at least two groups of nodes are needed, separated by '|'");
 }
 
-/* ---- rows ---- */
+/* ---- matching a row of the table ---- */
 
 static int read_token(struct scenario_parser *p, struct scenario_command *c, const char *token,
                       uint32_t at)
@@ -239,13 +245,13 @@ static int read_token(struct scenario_parser *p, struct scenario_command *c, con
     if (strcmp(token, "MESSAGE") == 0)
         return read_message(p, c, at);
     if (strcmp(token, c->words[at]) != 0)
-        return scenario_unfit(p, at, "'%.32s' is not understood", c->words[at]);
+        return scenario_unfit(p, at, "unexpected word '%.32s'", c->words[at]);
     c->first = c->first || strcmp(token, "first") == 0;
     c->last = c->last || strcmp(token, "last") == 0;
     return 0;
 }
 
-/* VALUE… and NODE… take all words that are left. */
+/* VALUE… and NODE… take all remaining words. */
 static int read_rest(struct scenario_parser *p, struct scenario_command *c, bool are_nodes,
                      uint32_t at)
 {
@@ -255,13 +261,14 @@ static int read_rest(struct scenario_parser *p, struct scenario_command *c, bool
         if (are_nodes && read_node(p, c, at) != 0)
             return ERR_BAD_REQUEST;
         if (!are_nodes && !is_name(c->words[at]))
-            return scenario_unfit(p, at, "'%.32s' is not a value: want a letter, then %s",
+            return scenario_unfit(p, at,
+                                  "'%.32s' is not a valid value: use a letter followed by %s",
                                   c->words[at], name_rest);
     }
     return 0;
 }
 
-/* The next token of a row, without its brackets; false: there is none. */
+/* Takes the next token of a usage string, without its brackets. Returns false at the end. */
 static bool next_token(const char **usage, char *token, bool *optional)
 {
     *usage += strspn(*usage, " ");
@@ -293,7 +300,7 @@ static int fit(struct scenario_parser *p, struct scenario_command *c,
         bool are_nodes = strcmp(token, "NODE…") == 0;
         if (at == c->word_count) {
             if (!optional)
-                return scenario_unfit(p, at, "something is missing");
+                return scenario_unfit(p, at, "an argument is missing");
             continue;
         }
         if (are_nodes || strcmp(token, "VALUE…") == 0)
@@ -307,9 +314,9 @@ static int fit(struct scenario_parser *p, struct scenario_command *c,
         return row->parse(p, c, at);
     if (at == c->word_count)
         return 0;
-    if (p->why[0] != '\0' && p->why_at == at) /* why it is none of what may stand there */
+    if (p->why[0] != '\0' && p->why_at == at) /* keep the more specific error about this word */
         return ERR_BAD_REQUEST;
-    return scenario_unfit(p, at, "'%.32s' is too much", c->words[at]);
+    return scenario_unfit(p, at, "unexpected word '%.32s'", c->words[at]);
 }
 
 static bool same_verb(const struct scenario_verb *row, const char *word)
@@ -318,7 +325,7 @@ static bool same_verb(const struct scenario_verb *row, const char *word)
     return strlen(word) == length && memcmp(row->usage, word, length) == 0;
 }
 
-/* "file:line: why: want A, or B" */
+/* Builds the error "file:line: reason; usage: A or B". */
 static int complain(const struct scenario_parser *p, uint32_t line, const char *verb,
                     struct err *err)
 {
@@ -327,7 +334,7 @@ static int complain(const struct scenario_parser *p, uint32_t line, const char *
     for (const struct scenario_verb *row = scenario_verbs; row->usage; row++)
         if (same_verb(row, verb) && length < sizeof(want))
             length += (size_t)snprintf(want + length, sizeof(want) - length, "%s\"%s%s%s\"",
-                                       length > 0 ? " or " : ": want ", row->usage,
+                                       length > 0 ? " or " : "; usage: ", row->usage,
                                        row->rest ? " " : "", row->rest ? row->rest : "");
     return err_set(err, ERR_BAD_REQUEST, "%s:%u: %s%s", p->file, line, p->why, want);
 }
@@ -339,7 +346,8 @@ int scenario_parse(struct scenario_parser *p, uint32_t line, struct slice text,
     c->line = line;
     p->why[0] = '\0';
     if (split(text, c) != 0 || memchr(text.data, '\0', text.len))
-        return err_set(err, ERR_BAD_REQUEST, "%s:%u: no line of a script: too long, or with a NUL",
+        return err_set(err, ERR_BAD_REQUEST,
+                       "%s:%u: the line is too long, has too many words, or contains a NUL byte",
                        p->file, line);
     c->quietly = strcmp(c->words[0], "quietly") == 0;
     const char *verb = c->quietly && c->word_count > 1 ? c->words[1] : c->words[0];
@@ -347,19 +355,21 @@ int scenario_parse(struct scenario_parser *p, uint32_t line, struct slice text,
         if (!same_verb(row, verb))
             continue;
         if (row->parse != scenario_parse_cluster && !row->apart && p->node_count == 0)
-            return err_set(err, ERR_BAD_REQUEST, "%s:%u: there is no cluster yet", p->file, line);
+            return err_set(err, ERR_BAD_REQUEST,
+                           "%s:%u: there is no cluster yet; begin with a \"cluster\" command",
+                           p->file, line);
         if (fit(p, c, row) != 0)
             continue;
         if (p->begun && row->prepares)
             return err_set(err, ERR_BAD_REQUEST,
-                           "%s:%u: \"%s\" stands before anything happens in the cluster", p->file,
-                           line, verb);
+                           "%s:%u: \"%s\" must come before anything happens in the cluster",
+                           p->file, line, verb);
         c->verb = row;
         if (!row->apart)
             p->begun = !row->prepares && row->parse != scenario_parse_cluster;
         return 0;
     }
     if (p->why[0] == '\0')
-        scenario_unfit(p, 0, "no command is called '%.32s'", verb);
+        scenario_unfit(p, 0, "unknown command '%.32s'", verb);
     return complain(p, line, verb, err);
 }

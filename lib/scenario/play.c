@@ -1,6 +1,6 @@
 /*
- * Scenario files with an audience: the messages of each command, and commands that are typed in
- * between; see struct scenario_viewer.
+ * Scenario files with a viewer (struct scenario_viewer): records the messages of each command,
+ * and runs commands that the viewer types in between.
  */
 #include <stdio.h>
 #include <string.h>
@@ -8,9 +8,9 @@
 #include "lib/base/mem.h"
 #include "lib/scenario/scenario_internal.h"
 
-enum { IDLE_SHOWN = 16 }; /* after so many messages, heartbeats that change nothing are counted */
+enum { IDLE_SHOWN = 16 }; /* after this many messages, idle heartbeats are only counted */
 
-/* From one call to the next, what is said goes to `aside`. */
+/* Swaps the output buffer with `aside`. Output between two calls goes to `aside`. */
 static void swap_out(struct scenario *s, struct buf *aside)
 {
     struct buf out = s->out;
@@ -91,7 +91,7 @@ void scenario_play_command(struct scenario *s, const struct scenario_command *co
     s->carried = NULL;
 }
 
-/* It is read by a parser of its own, so that the script reads on as it would have. */
+/* Runs a typed command. It gets its own parser, so that the script's parser state is unaffected. */
 static int run_typed(struct scenario *s, struct slice text, struct err *err)
 {
     struct scenario_parser parser = {
@@ -102,7 +102,8 @@ static int run_typed(struct scenario *s, struct slice text, struct err *err)
     if (code != 0)
         return code;
     if (command.verb->parse == scenario_parse_cluster)
-        return err_set(err, ERR_BAD_REQUEST, "only the script can begin another cluster");
+        return err_set(err, ERR_BAD_REQUEST,
+                       "a new cluster can be started only by the script, not by a typed command");
     command.line = s->line;
     scenario_play_command(s, &command, text);
     return 0;

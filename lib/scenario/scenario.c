@@ -1,6 +1,6 @@
 /*
- * Scenario files: the file line by line, each command run as it comes, and what it brings about in
- * the place of what was expected; see scenario.h.
+ * Scenario files (scenario.h): reads the file line by line, runs each command, and compares its
+ * output with the expected lines.
  */
 #include "lib/scenario/scenario.h"
 
@@ -15,7 +15,7 @@
 
 struct reader {
     struct slice rest;
-    uint32_t line; /* number of the last one taken */
+    uint32_t line; /* number of the last line taken */
 };
 
 struct slice scenario_first_line(struct slice text)
@@ -49,7 +49,7 @@ static bool is_indented(struct slice line)
 
 /* ---- one command ---- */
 
-/* The indented lines that follow: as they stand, and without indentation. */
+/* Takes the indented lines that follow: verbatim into `raw`, and trimmed into `expected`. */
 static int take_expected(struct reader *r, struct buf *raw, struct buf *expected)
 {
     struct slice line;
@@ -95,7 +95,7 @@ static void note_difference(struct scenario *s, struct slice command, const stru
                   slice_of(s->out.data, s->out.len));
 }
 
-/* After the end of a cluster nothing is run until the next one begins. */
+/* After a fatal violation, commands are skipped until the next `cluster`. */
 void scenario_run_command(struct scenario *s, const struct scenario_command *command)
 {
     buf_clear(&s->out);
@@ -115,8 +115,8 @@ static int finish_command(struct scenario *s, const struct scenario_command *com
 {
     if (command->quietly && expected->len > 0)
         return err_set(err, ERR_BAD_REQUEST,
-                       "%s:%" PRIu32 ": nothing is expected of what is done quietly", s->file,
-                       command->line + 1);
+                       "%s:%" PRIu32 ": a command that is run quietly cannot have expected lines",
+                       s->file, command->line + 1);
     if (!command->verb->prepares)
         scenario_pause(s, scenario_trim(line));
     if (s->quit)
@@ -168,7 +168,8 @@ static int run_lines(struct scenario *s, struct slice text, struct err *err)
         struct slice line = scenario_first_line(r.rest);
         take(&r, line);
         if (is_indented(line))
-            return err_set(err, ERR_BAD_REQUEST, "%s:%" PRIu32 ": no command stands above this",
+            return err_set(err, ERR_BAD_REQUEST,
+                           "%s:%" PRIu32 ": an indented line must directly follow a command",
                            s->file, r.line);
         int code = buf_append(&s->result->text, line.data, line.len);
         if (code == 0 && scenario_trim(line).len > 0 && line.data[0] != '#') {
@@ -177,7 +178,8 @@ static int run_lines(struct scenario *s, struct slice text, struct err *err)
             prose = r.rest.data;
         }
         if (code == ERR_TOO_LARGE)
-            return err_set(err, ERR_BAD_REQUEST, "%s:%" PRIu32 ": the file becomes too large",
+            return err_set(err, ERR_BAD_REQUEST,
+                           "%s:%" PRIu32 ": the script with its output exceeds the size limit",
                            s->file, r.line);
         if (code != 0)
             return code;
@@ -211,7 +213,8 @@ int scenario_play(const char *file, struct slice text, const struct scenario_vie
 {
     struct scenario s = {.file = file, .result = result, .viewer = viewer};
     if (text.len > SCENARIO_FILE_BYTES)
-        return err_set(err, ERR_BAD_REQUEST, "%s: a script has %d bytes at most", file,
+        return err_set(err, ERR_BAD_REQUEST,
+                       "%s: the file is too large: a script has at most %d bytes", file,
                        SCENARIO_FILE_BYTES);
     s.names = mem_zalloc(sizeof(*s.names));
     s.names->file = file;
@@ -220,7 +223,7 @@ int scenario_play(const char *file, struct slice text, const struct scenario_vie
     if (code == 0 && s.failure.code != 0)
         code = err_set(err, s.failure.code, "%s:%" PRIu32 ": %s", file, s.line, s.failure.text);
     if (code == 0 && result->commands == 0)
-        code = err_set(err, ERR_BAD_REQUEST, "%s: no commands", file);
+        code = err_set(err, ERR_BAD_REQUEST, "%s: the file contains no commands", file);
     if (s.cluster)
         cluster_stop(s.cluster);
     buf_release(&s.out);

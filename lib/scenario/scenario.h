@@ -1,7 +1,7 @@
 /*
- * Scenario files: a well-known situation as a script that reads like prose, and what the cores
- * decide in it, as sentences. The script is run against the real core (a cluster of them, see
- * cluster.h) and what is decided is compared with what stands in the file.
+ * Scenario files. A scenario file is a readable script of a well-known Raft situation, together
+ * with the decisions that the cores are expected to make. The script runs against a cluster of
+ * real cores (cluster.h), and their decisions are compared with the expected ones.
  *
  *     # A comment is prose.
  *     cluster a b c
@@ -9,12 +9,13 @@
  *     propose a x
  *         a: proposes x as entry 3 of term 2
  *
- * A line that begins with # is a comment, an indented one is expected of the command above it, any
- * other is a command; what is not indented stands as the author wrote it. The commands are the rows
- * of verbs.c and stand with their meaning in raftkv-scenario(7).
+ * A line that begins with # is a comment. An indented line is expected output of the command
+ * above it. Any other line is a command. Rewriting a file changes only its indented lines. The
+ * commands are defined in verbs.c and documented in raftkv-scenario(7).
  *
- * The same script gives the same decisions always: seeds are fixed, time is virtual. Nothing here
- * prints; a script costs what it simulates (its `run` commands are bounded).
+ * A script always produces the same decisions, because seeds are fixed and time is virtual. This
+ * layer never prints. A script's running time depends on how much it simulates, and each `run`
+ * command is bounded.
  */
 #ifndef RAFTKV_SCENARIO_SCENARIO_H
 #define RAFTKV_SCENARIO_SCENARIO_H
@@ -29,68 +30,73 @@
 
 enum {
     SCENARIO_FILE_BYTES = 1 << 20,
-    SCENARIO_OUTPUT_BYTES = 8 << 20, /* of a file as it would be rewritten, and of a difference */
+    SCENARIO_OUTPUT_BYTES = 8 << 20, /* maximum size of a rewritten file, and of a diff */
     SCENARIO_BREACH_BYTES = 1024,
-    SCENARIO_MESSAGES_MAX = 400, /* of a step */
+    SCENARIO_MESSAGES_MAX = 400, /* messages recorded for one step */
     SCENARIO_FIELDS_BYTES = 128,
 };
 
 struct scenario_result {
-    struct buf text; /* the file with what was decided in the place of what was expected */
-    struct buf diff; /* empty: as expected */
+    struct buf text; /* the file with the actual output in place of the expected output */
+    struct buf diff; /* empty if everything was as expected */
     uint32_t commands, differences;
-    char breach[SCENARIO_BREACH_BYTES]; /* the first invariant that did not hold, with file and
-                                           line; empty: all held */
+    /* The first violation, with its file and line; empty if there was none. */
+    char breach[SCENARIO_BREACH_BYTES];
 };
 
 void scenario_result_init(struct scenario_result *result);
 void scenario_result_release(struct scenario_result *result);
-/* Runs the script in `text`; `file` names it in what is told. Returns 0, also when it went
- * otherwise than expected; ERR_BAD_REQUEST: not a script, `err` says "file:line: why";
- * ERR_TOO_LARGE; ERR_IO: `simulate` got no process or file. */
+/* Runs the script in `text`; `file` is its name for messages. Returns 0 even if the output
+ * differs from the expected output. Otherwise returns ERR_BAD_REQUEST for an invalid script,
+ * with "file:line: reason" in `err`; ERR_TOO_LARGE; or ERR_IO if `simulate` could not create its
+ * process or temporary file. */
 int scenario_run(const char *file, struct slice text, struct scenario_result *result,
                  struct err *err);
 
-/* Runs a script that simulates this run: `result->text` is its story, as a scenario file. */
+/* Runs the simulator with `setup`. `result->text` receives the run's story: a scenario file that
+ * describes the run and repeats it. */
 int scenario_story(const struct sim_setup *setup, struct scenario_result *result, struct err *err);
 
-/* ---- with an audience ---- */
+/* ---- showing a script to a viewer ---- */
 
-/* A message that arrived, or was lost. */
+/* A message that was delivered or lost. */
 struct scenario_message {
-    uint32_t from, to; /* ids */
+    uint32_t from, to; /* node ids */
     const char *type;
-    char fields[SCENARIO_FIELDS_BYTES]; /* "term 2, granted" */
+    char fields[SCENARIO_FIELDS_BYTES]; /* for example "term 2, granted" */
     bool reply, heartbeat, lost;
-    size_t said_from, said_to; /* the part of `said` that its receiver decided */
+    size_t said_from, said_to; /* the range of `said` that holds the receiver's decisions */
 };
 
 /* A command that has run. */
 struct scenario_step {
     struct slice command;
     bool quietly;
-    bool begins;                   /* a cluster */
-    bool prepares;                 /* nothing has happened in it yet */
-    bool tabulates;                /* it is `state` */
-    struct slice said;             /* what it brought about, a line each */
-    struct slice state;            /* the table of `state` after it */
-    const struct cluster *cluster; /* NULL: it is `simulate`, and has only `said` */
+    bool begins;                   /* it starts a new cluster */
+    bool prepares;                 /* it sets up the cluster before anything happens */
+    bool tabulates;                /* it is the command `state` */
+    struct slice said;             /* its output, one event per line */
+    struct slice state;            /* the table of `state` after the command */
+    const struct cluster *cluster; /* NULL for `simulate`, which has only `said` */
     struct scenario_message messages[SCENARIO_MESSAGES_MAX];
     uint32_t message_count;
-    uint64_t left_out; /* idle heartbeats of a long step, and messages that found no room */
+    /* messages not recorded: idle heartbeats of a long step, and those that did not fit */
+    uint64_t left_out;
 };
 
 struct scenario_viewer {
-    void (*prose)(void *argument, struct slice lines); /* comments and empty lines, as they stand */
+    void (*prose)(void *argument, struct slice lines); /* comments and empty lines, verbatim */
     void (*step)(void *argument, const struct scenario_step *step);
-    /* May be NULL. Called before the command `next`, and at the end with an empty one. Returns a
-     * command to run first, "" to go on, or NULL to stop. `complaint` says why the last answer was
-     * refused, or is NULL. */
+    /* Optional. Called before the command `next`, and at the end with an empty `next`. Returns a
+     * command to run first, "" to continue, or NULL to stop. `complaint` says why the previous
+     * answer was rejected, or is NULL. */
     const char *(*ask)(void *argument, struct slice next, const char *complaint);
     void *argument;
 };
 
-/* As scenario_run, and tells the viewer. */
+/* Runs the script and reports each step to the viewer, with decisions worded as plain sentences
+ * (sentences.h). The output is therefore not compared with the file's expected lines. Returns
+ * the same codes as scenario_run. */
 int scenario_play(const char *file, struct slice text, const struct scenario_viewer *viewer,
                   struct scenario_result *result, struct err *err);
 

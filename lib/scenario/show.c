@@ -1,13 +1,11 @@
-/*
- * Scenario files: the commands that show something.
- */
+/* Scenario files: the commands that display state. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "lib/scenario/scenario_internal.h"
 
-enum { RUN_SHOWN = 8 }; /* more entries of the same term are told by their number */
+enum { RUN_SHOWN = 8 }; /* longer runs of one term are abbreviated as TERM*COUNT */
 
 static struct raft *core(struct scenario *s, raft_id id)
 {
@@ -67,8 +65,8 @@ static void show_running(struct scenario *s, const struct cluster_node *n, int w
     put_terms(s, n->log, snapshot + 1, n->last, raft_durable_index(r));
 }
 
-/* node, state, term, vote, leader, commit index, terms of the log: [i,t] for what a snapshot has
- * taken the place of, in parentheses what is not on the disk yet. */
+/* Shows each node's state, term, vote, leader, commit index and log terms. In the log, [i,t] is
+ * a snapshot up to index i of term t, and entries in parentheses are not yet on disk. */
 void scenario_show_state(struct scenario *s, const struct scenario_command *c)
 {
     int width = (int)strlen("leader");

@@ -1,5 +1,6 @@
 /*
- * Scenario files: `simulate`, which tells a run of the simulator, and the file that has just that.
+ * Scenario files: the command `simulate`, which describes a run of the simulator, and stories,
+ * which are files that consist of that one command.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -12,7 +13,7 @@
 #include "lib/sim/apart.h"
 
 enum {
-    FIRST_LINES = 1500, /* with the last steps they fit a file, however long they are */
+    FIRST_LINES = 1500, /* so many lines and the last steps fit in a file, even at full length */
     LAST_STEPS = 25,
     TRACE_BYTES = 256 << 20,
     COMMENT_COLUMNS = 96,
@@ -26,12 +27,12 @@ int scenario_parse_simulate(struct scenario_parser *p, struct scenario_command *
         if (sim_setup_read(&c->setup, c->words[at], has_value ? c->words[at + 1] : "", &err) != 0)
             return scenario_unfit(p, at, "%s", err.text);
         if (!has_value)
-            return scenario_unfit(p, at, "something is missing");
+            return scenario_unfit(p, at, "an argument is missing");
     }
-    return c->setup.seed > 0 ? 0 : scenario_unfit(p, first, "the seed is missing");
+    return c->setup.seed > 0 ? 0 : scenario_unfit(p, first, "the option --seed is required");
 }
 
-/* Of a run that never ends, the beginning is given up. */
+/* If the trace grows too large, as in a run that never ends, its beginning is discarded. */
 static void trace_line(void *file, const char *line)
 {
     if (ftell(file) > TRACE_BYTES && ftruncate(fileno(file), 0) == 0) {
@@ -48,7 +49,8 @@ static void tell_line(struct scenario *s, const char *line)
         scenario_say(s, "%.*s", (int)text.len, (const char *)text.data);
 }
 
-/* What was done to the cluster and who led it; of decisions and answers only the last ones. */
+/* Reports all faults and leader changes, but only the last of the decisions and client
+ * responses. */
 static void tell(struct scenario *s, FILE *trace)
 {
     char line[SIM_TEXT_BYTES + 1];
@@ -85,7 +87,7 @@ void scenario_simulate(struct scenario *s, const struct scenario_command *c)
     struct sim_setup setup = c->setup;
     FILE *trace = tmpfile();
     if (!trace) {
-        err_errno(&s->failure, ERR_IO, errno, "a temporary file for the trace");
+        err_errno(&s->failure, ERR_IO, errno, "cannot create a temporary file for the trace");
         return;
     }
     struct sim_result *result = mem_alloc(sizeof(*result));
@@ -119,8 +121,8 @@ int scenario_story(const struct sim_setup *setup, struct scenario_result *result
     buf_append_str(&script, "# A run of the simulator\n#\n");
     put_comment(&script, description);
     buf_append_str(&script,
-                   "#\n# `raftkv-check scenario FILE` runs it again. For every decision, give "
-                   "the options below to\n# `raftkv-check sim --trace -`.\n\nsimulate");
+                   "#\n# `raftkv-check scenario FILE` repeats this run. To see every decision, "
+                   "pass the options below\n# to `raftkv-check sim --trace -`.\n\nsimulate");
     sim_setup_write(setup, &script);
     buf_append_byte(&script, '\n');
     int code = scenario_run("story", slice_of(script.data, script.len), result, err);

@@ -1,6 +1,6 @@
 /*
- * Scenario files: the commands. The table at the end is the language; what each means stands in
- * raftkv-scenario(7).
+ * Scenario files: the commands. The table at the end defines the language, and
+ * raftkv-scenario(7) documents it.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -9,7 +9,7 @@
 
 #define ELECTION_TIMEOUT CLUSTER_ELECTION_TIMEOUT_US
 
-enum { LOG_SPACE = 100 }; /* left for what the cores append themselves */
+enum { LOG_SPACE = 100 }; /* log slots reserved for the cores' own entries */
 
 static const char *name(const struct scenario *s, raft_id id)
 {
@@ -22,7 +22,7 @@ static struct cluster_node *node(const struct scenario *s, const struct scenario
     return &s->cluster->nodes[c->nodes[i]];
 }
 
-/* Whether the first node named runs; says so if not. */
+/* Whether the command's first node is up. If not, this reports that it is down. */
 static bool runs(struct scenario *s, const struct scenario_command *c)
 {
     const struct cluster_node *n = node(s, c, 0);
@@ -45,7 +45,7 @@ static void run_cluster(struct scenario *s, const struct scenario_command *c)
         .spares = c->spares,
         .observer = scenario_observer(s),
     };
-    s->muted = true; /* that everybody starts goes without saying */
+    s->muted = true; /* the initial starts are not worth reporting */
     s->cluster = cluster_start(&plan);
     for (raft_id id = 1; id <= s->cluster->node_count; id++)
         memcpy(s->cluster->names[id], s->names->names[id], CLUSTER_NAME_BYTES);
@@ -58,7 +58,7 @@ static void run_log(struct scenario *s, const struct scenario_command *c)
     s->muted = true;
     cluster_crash(s->cluster, n->id);
     cluster_disk_write(s->cluster, n->id, c->term, c->vote, c->terms, c->commit);
-    n->fresh = true; /* nobody was promised anything */
+    n->fresh = true; /* it has promised no leader to withhold its vote */
     cluster_restart(s->cluster, n->id);
     s->muted = false;
 }
@@ -95,7 +95,7 @@ static void wake(struct scenario *s, struct cluster_node *n)
     cluster_tick(s->cluster, n->id);
 }
 
-/* Only this one notices that time has gone on. */
+/* Advances the clock to the node's election timeout. No other node is woken. */
 static void run_timeout(struct scenario *s, const struct scenario_command *c)
 {
     struct cluster_node *n = node(s, c, 0);
@@ -370,7 +370,7 @@ const struct scenario_verb scenario_verbs[] = {
     {.usage = "change NODE remove OTHER", .run = run_remove},
     {.usage = "change NODE replace OTHER by OTHER", .run = run_replace},
     {.usage = "tell NODE removed at INDEX", .run = run_tell},
-    /* looking */
+    /* inspection */
     {.usage = "state [NODE…]", .run = scenario_show_state},
     {.usage = "entries NODE", .run = scenario_show_entries},
     {.usage = "applied NODE", .run = scenario_show_applied},

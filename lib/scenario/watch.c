@@ -1,7 +1,10 @@
 /*
- * Scenario files: what happens while a command runs, as sentences. Most are the cores' own
- * (lib/raft/trace_table.h), with the node's name in front; the rest says what the outside sees:
- * where the commit index has come to, what became of proposals and reads, what was refused.
+ * Scenario files: turns what happens during a command into lines of output.
+ *
+ * Most lines are decisions of the cores (lib/raft/trace_table.h), prefixed with the node's name.
+ * The others report what is visible from outside: the commit index, the results of proposals and
+ * reads, and refused requests. A viewer gets all of them as plain sentences instead
+ * (sentences.h).
  */
 #include <inttypes.h>
 #include <stdarg.h>
@@ -49,7 +52,7 @@ static const char *name_in_trace(void *argument, raft_id id)
     return scenario_name(argument, id);
 }
 
-/* ---- what became of proposals and reads ---- */
+/* ---- results of proposals and reads ---- */
 
 static void note_value(struct scenario *s, uint64_t payload, const char *name)
 {
@@ -59,7 +62,7 @@ static void note_value(struct scenario *s, uint64_t payload, const char *name)
     snprintf(value->name, sizeof(value->name), "%s", name);
 }
 
-/* The entries get the payloads that come next, in order (cluster.c). */
+/* The proposed entries will receive the next payload numbers, in order (cluster.c). */
 static void tell_proposal(struct scenario *s, const struct cluster_node *n)
 {
     const struct scenario_command *c = s->proposal;
@@ -107,7 +110,7 @@ static void tell_refusal(struct scenario *s, raft_id id, enum raft_event_type ty
 
 /* ---- decisions ---- */
 
-/* Whether one of them stated the commit index. */
+/* Reports the core's new decisions. Returns true if one of them implies the commit index. */
 static bool tell_decisions(struct scenario *s, const struct cluster_node *n)
 {
     struct raft_trace traces[RAFT_TRACE_MAX];
@@ -129,7 +132,7 @@ static void stepped(void *argument, struct cluster *c, raft_id id, const struct 
 {
     struct scenario *s = argument;
     const struct cluster_node *n = &c->nodes[id];
-    s->cluster = c; /* the first steps come before cluster_start has returned it */
+    s->cluster = c; /* the first steps happen before cluster_start returns */
     if (!event) {
         s->traced[id] = 0;
         s->commit[id] = raft_commit_index(n->raft);
