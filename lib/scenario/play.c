@@ -33,7 +33,7 @@ void scenario_carried(void *argument, const struct raft_message *m, bool lost)
 {
     struct scenario *s = argument;
     struct scenario_step *step = s->step;
-    struct buf text;
+    struct buf text, *said = s->said;
     if (!step || s->muted)
         return;
     forget_idle(step);
@@ -50,13 +50,15 @@ void scenario_carried(void *argument, const struct raft_message *m, bool lost)
         .reply = !raft_message_is_request(m->type) && m->type != RAFT_SEND_SNAPSHOT,
         .heartbeat = m->type == RAFT_HEARTBEAT || m->type == RAFT_HEARTBEAT_REPLY,
         .lost = lost,
-        .said_from = s->out.len,
-        .said_to = s->out.len,
+        .said_from = said->len,
+        .said_to = said->len,
     };
     buf_init(&text, SCENARIO_LINE_BYTES);
+    s->said = NULL;
     swap_out(s, &text);
     scenario_put_fields(s, m);
     swap_out(s, &text);
+    s->said = said;
     if (text.len > 0)
         snprintf(s->carried->fields, sizeof(s->carried->fields), "%s", (const char *)text.data);
     buf_release(&text);
@@ -67,8 +69,11 @@ void scenario_play_command(struct scenario *s, const struct scenario_command *co
 {
     static const struct scenario_command everybody;
     struct scenario_step *step = s->step = mem_zalloc(sizeof(*step));
-    struct buf state;
+    struct buf said, state;
+    buf_init(&said, SCENARIO_OUTPUT_BYTES);
+    s->said = &said;
     scenario_run_command(s, command);
+    s->said = NULL;
     forget_idle(step);
     buf_init(&state, SCENARIO_FILE_BYTES);
     if (!command->verb->apart) {
@@ -82,9 +87,10 @@ void scenario_play_command(struct scenario *s, const struct scenario_command *co
     step->begins = command->verb->parse == scenario_parse_cluster;
     step->prepares = step->begins || command->verb->prepares;
     step->tabulates = command->verb->run == scenario_show_state;
-    step->said = slice_of(s->out.data, s->out.len);
+    step->said = slice_of(said.data, said.len);
     step->state = slice_of(state.data, state.len);
     s->viewer->step(s->viewer->argument, step);
+    buf_release(&said);
     buf_release(&state);
     mem_free(step);
     s->step = NULL;

@@ -94,9 +94,8 @@ struct scenario_viewer {
     void *argument;
 };
 
-/* Runs the script and reports each step to the viewer, with decisions worded as plain sentences
- * (sentences.h). The output is therefore not compared with the file's expected lines. Returns
- * the same codes as scenario_run. */
+/* Like scenario_run, and also reports each step to the viewer. The viewer gets the decisions as
+ * plain sentences (sentences.h), while `result` has the same terse lines as without a viewer. */
 int scenario_play(const char *file, struct slice text, const struct scenario_viewer *viewer,
                   struct scenario_result *result, struct err *err);
 

@@ -118,8 +118,9 @@ struct scenario {
     struct cluster *cluster; /* NULL before the first `cluster` */
     uint32_t line;           /* line of the current command */
     bool muted;
-    struct buf out; /* output of the current command, one event per line */
-    bool full;      /* `out` has reached its limit */
+    struct buf out;   /* output of the current command, one event per line */
+    struct buf *said; /* the same output, worded for the viewer; NULL: not wanted */
+    bool full;        /* `out` has reached its limit */
     struct scenario_result *result;
     struct err failure; /* set if a command could not be run, which ends the script */
 
@@ -143,6 +144,8 @@ struct scenario {
 void scenario_say(struct scenario *s, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 /* Appends text to the output without ending the line. */
 void scenario_put(struct scenario *s, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* Like scenario_put, with one wording for the file and another for the viewer. */
+void scenario_put_both(struct scenario *s, const char *terse, const char *plain);
 void scenario_breach(struct scenario *s, const char *text);      /* reports a violation */
 const char *scenario_name(const struct scenario *s, raft_id id); /* "nobody" for 0 */
 struct cluster_observer scenario_observer(struct scenario *s);

@@ -10,6 +10,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/scenario/scenario_internal.h"
+#include "lib/scenario/sentences.h"
 #include "lib/sim/apart.h"
 
 enum {
@@ -42,11 +43,22 @@ static void trace_line(void *file, const char *line)
     sim_trace_to_file(file, line);
 }
 
+/* A tab separates a decision's line from its plain sentence, which the viewer gets instead. */
 static void tell_line(struct scenario *s, const char *line)
 {
+    char terse[SIM_TEXT_BYTES + 1], plain[SIM_TEXT_BYTES + 1];
     struct slice text = scenario_trim(slice_str(line));
-    if (text.len > 0)
-        scenario_say(s, "%.*s", (int)text.len, (const char *)text.data);
+    if (text.len == 0)
+        return;
+    snprintf(terse, sizeof(terse), "%.*s", (int)text.len, (const char *)text.data);
+    char *tab = s->said ? strchr(terse, '\t') : NULL;
+    if (tab) {
+        *tab = '\0';
+        int time_len = (int)strcspn(terse, " ");
+        snprintf(plain, sizeof(plain), "%.*s %s", time_len, terse, tab + 1);
+    }
+    scenario_put_both(s, terse, tab ? plain : terse);
+    scenario_put(s, "\n");
 }
 
 /* Reports all faults and leader changes, but only the last of the decisions and client
@@ -93,6 +105,7 @@ void scenario_simulate(struct scenario *s, const struct scenario_command *c)
     struct sim_result *result = mem_alloc(sizeof(*result));
     setup.trace = trace_line;
     setup.trace_argument = trace;
+    setup.explain = s->said ? scenario_sentence : NULL;
     if (sim_run_apart(&setup, result, &s->failure) == 0) {
         tell(s, trace);
         tell_verdict(s, result);

@@ -14,6 +14,21 @@
 #include "lib/base/mem.h"
 #include "lib/raft/trace_table.h"
 #include "lib/scenario/scenario_internal.h"
+#include "lib/scenario/sentences.h"
+
+void scenario_put_both(struct scenario *s, const char *terse, const char *plain)
+{
+    if (s->muted || s->full)
+        return;
+    s->full =
+        buf_append_str(&s->out, terse) != 0 || (s->said && buf_append_str(s->said, plain) != 0);
+}
+
+static void say_both(struct scenario *s, const char *terse, const char *plain)
+{
+    scenario_put_both(s, terse, plain);
+    scenario_put_both(s, "\n", "\n");
+}
 
 static void put(struct scenario *s, const char *fmt, va_list ap)
     __attribute__((format(printf, 2, 0)));
@@ -21,8 +36,7 @@ static void put(struct scenario *s, const char *fmt, va_list ap)
 {
     char text[SCENARIO_LINE_BYTES];
     vsnprintf(text, sizeof(text), fmt, ap);
-    if (!s->muted && !s->full && buf_append_str(&s->out, text) != 0)
-        s->full = true;
+    scenario_put_both(s, text, text);
 }
 
 void scenario_put(struct scenario *s, const char *fmt, ...)
@@ -68,7 +82,8 @@ static void tell_proposal(struct scenario *s, const struct cluster_node *n)
     const struct scenario_command *c = s->proposal;
     const struct raft_update *u = &n->update;
     uint64_t count = c->count > 0 ? c->count : c->number;
-    scenario_put(s, "%s: proposes", scenario_name(s, n->id));
+    scenario_put(s, "%s", scenario_name(s, n->id));
+    scenario_put_both(s, ": proposes", " proposes");
     for (uint32_t i = 0; i < c->count; i++) {
         scenario_put(s, " %s", c->words[c->values + i]);
         note_value(s, s->cluster->last_payload + 1 + i, c->words[c->values + i]);
@@ -80,20 +95,26 @@ static void tell_proposal(struct scenario *s, const struct cluster_node *n)
     else
         scenario_put(s, " as entries %" PRIu64 " to %" PRIu64, u->proposed_first,
                      u->proposed_first + count - 1);
-    scenario_say(s, " of term %" PRIu64, u->proposed_term);
+    scenario_put(s, " of term %" PRIu64, u->proposed_term);
+    say_both(s, "", ".");
 }
 
 static void tell_reads(struct scenario *s, const struct cluster_node *n)
 {
     for (uint32_t i = 0; i < n->update.read_count; i++) {
         const struct raft_read_result *read = &n->update.reads[i];
-        if (read->status != 0)
-            scenario_say(s, "%s: read %" PRIu64 " is dropped: nothing was served",
-                         scenario_name(s, n->id), read->id);
-        else
-            scenario_say(s, "%s: read %" PRIu64 " is served from index %" PRIu64 "%s",
-                         scenario_name(s, n->id), read->id, read->index,
-                         read->read_lease_until_us ? ", by lease" : "");
+        scenario_put(s, "%s", scenario_name(s, n->id));
+        scenario_put_both(s, ": ", "'s ");
+        if (read->status != 0) {
+            scenario_put(s, "read %" PRIu64 " is dropped", read->id);
+            say_both(s, ": nothing was served", " without being served.");
+        } else {
+            scenario_put(s, "read %" PRIu64 " is served from index %" PRIu64, read->id,
+                         read->index);
+            if (read->read_lease_until_us)
+                scenario_put_both(s, ", by lease", ", using its read lease");
+            say_both(s, "", ".");
+        }
     }
 }
 
@@ -104,8 +125,14 @@ static void tell_refusal(struct scenario *s, raft_id id, enum raft_event_type ty
                        : type == RAFT_CHANGE   ? "the change"
                        : type == RAFT_TRANSFER ? "the transfer"
                                                : NULL;
-    if (what)
-        scenario_say(s, "%s: refuses %s: %s", scenario_name(s, id), what, err_name(status));
+    if (!what)
+        return;
+    scenario_put(s, "%s", scenario_name(s, id));
+    scenario_put_both(s, ":", "");
+    scenario_put(s, " refuses %s", what);
+    scenario_put_both(s, ": ", " with the error \"");
+    scenario_put(s, "%s", err_name(status));
+    say_both(s, "", "\".");
 }
 
 /* ---- decisions ---- */
@@ -117,14 +144,26 @@ static bool tell_decisions(struct scenario *s, const struct cluster_node *n)
     uint32_t count = raft_trace_read(n->raft, s->traced[n->id], traces, RAFT_TRACE_MAX);
     bool stated = false;
     for (uint32_t i = 0; i < count; i++) {
-        char text[SCENARIO_LINE_BYTES / 2];
-        raft_trace_format(&traces[i], text, sizeof(text), name_in_trace, s);
-        scenario_say(s, "%s: %s", scenario_name(s, n->id), text);
+        char terse[SCENARIO_LINE_BYTES / 2], plain[SCENARIO_LINE_BYTES / 2] = "";
+        raft_trace_format(&traces[i], terse, sizeof(terse), name_in_trace, s);
+        if (s->said)
+            scenario_sentence(&traces[i], n->id, plain, sizeof(plain), name_in_trace, s);
+        scenario_put_both(s, scenario_name(s, n->id), "");
+        scenario_put_both(s, ": ", "");
+        say_both(s, terse, plain);
         s->traced[n->id] = traces[i].number;
         stated = stated || traces[i].decision == TRACE_APPEND_TAKEN ||
                  traces[i].decision == TRACE_READY || traces[i].decision == TRACE_INSTALLED;
     }
     return stated;
+}
+
+static void tell_commit(struct scenario *s, raft_id id, raft_index commit)
+{
+    scenario_put(s, "%s", scenario_name(s, id));
+    scenario_put_both(s, ": commit index is ", "'s commit index advances to ");
+    scenario_put(s, "%" PRIu64, commit);
+    say_both(s, "", ".");
 }
 
 static void stepped(void *argument, struct cluster *c, raft_id id, const struct raft_event *event,
@@ -146,11 +185,11 @@ static void stepped(void *argument, struct cluster *c, raft_id id, const struct 
     bool stated = tell_decisions(s, n);
     raft_index commit = raft_commit_index(n->raft);
     if (commit > s->commit[id] && !stated)
-        scenario_say(s, "%s: commit index is %" PRIu64, scenario_name(s, id), commit);
+        tell_commit(s, id, commit);
     s->commit[id] = commit;
     tell_reads(s, n);
     if (event->type == RAFT_MESSAGE && s->carried)
-        s->carried->said_to = s->out.len;
+        s->carried->said_to = s->said->len;
     for (uint32_t i = 0; i < n->update.message_count; i++)
         s->heartbeats += n->update.messages[i].type == RAFT_HEARTBEAT;
 }

@@ -290,9 +290,12 @@ static void trace(struct sim_node *n, const struct raft *r)
     struct raft_trace t[TRACES];
     uint32_t count = raft_trace_read(r, n->trace_read, t, TRACES);
     for (uint32_t i = 0; i < count; i++) {
-        char sentence[SIM_TEXT_BYTES];
+        char sentence[SIM_TEXT_BYTES], plain[SIM_TEXT_BYTES] = "";
         raft_trace_format(&t[i], sentence, sizeof(sentence), name, NULL);
-        sim_note(n->sim, n->id, "term %" PRIu64 ": %s", t[i].term, sentence);
+        if (n->sim->setup.explain)
+            n->sim->setup.explain(&t[i], n->id, plain, sizeof(plain), name, NULL);
+        sim_note(n->sim, n->id, "term %" PRIu64 ": %s%s%s", t[i].term, sentence,
+                 plain[0] != '\0' ? "\t" : "", plain);
         n->trace_read = t[i].number;
     }
 }

@@ -31,6 +31,7 @@
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 #include "lib/base/mark.h"
+#include "lib/raft/raft.h"
 
 enum {
     SIM_NODES_MAX = 12, /* members and candidates for membership over the whole run */
@@ -140,6 +141,10 @@ struct sim_setup {
     bool fewer_faults;    /* true: inject only faults_kept; false: inject all */
     void (*trace)(void *argument, const char *line); /* receives each trace line; may be NULL */
     void *trace_argument;
+    /* Optional. Writes a second wording of a decision of node `self`, which follows a tab in that
+     * decision's trace line. */
+    void (*explain)(const struct raft_trace *t, raft_id self, char *out, size_t out_bytes,
+                    const char *(*name)(void *, raft_id), void *name_argument);
 };
 
 /* Parses one option of `raftkv-check sim` that selects a run, such as "--until" with "2s".

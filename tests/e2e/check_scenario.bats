@@ -1,5 +1,5 @@
-# raftkv-check scenario: the scripts of tests/scenarios, and what happens when one goes otherwise than it
-# says, is no script, or cannot be read or rewritten.
+# raftkv-check scenario: runs the scripts of tests/scenarios, and checks what happens when a script's output differs
+# from its expected lines, when it is invalid, and when it cannot be read or rewritten.
 # shellcheck disable=SC2030,SC2031,SC2154
 load helper
 
@@ -129,7 +129,7 @@ END
     run --separate-stderr scenario --rewrite false.txt
     assert_equal "$status" 9
     [ -z "$stderr" ]
-    assert_line 'false.txt:7: BREACH: State Machine Safety: node b applies another entry at 2'
+    assert_line 'false.txt:7: BREACH: State Machine Safety: node b applies a different entry at index 2'
     cmp false.txt before.txt
     # As it is when all the rest is as expected.
     scenario -v false.txt | sed '/^--- /,$d' >expected.txt || true
@@ -151,19 +151,19 @@ END
 @test "a script that is none: exit status 2, and file and line are named" {
     printf 'cluster a b c\n\nfrobnicate a\n' >bad.txt
     run --separate-stderr scenario bad.txt
-    assert_usage "bad.txt:3: no command is called 'frobnicate'"
+    assert_usage "bad.txt:3: unknown command 'frobnicate'"
     printf 'cluster a b c\ndeliver a d\n' >bad.txt
     run --separate-stderr scenario --rewrite bad.txt
-    assert_usage "bad.txt:2: no node is called 'd': want"
+    assert_usage "bad.txt:2: unknown node 'd'; usage: "
     printf '    a: leads\n' >bad.txt
     run --separate-stderr scenario bad.txt
-    assert_usage 'bad.txt:1: no command stands above this'
+    assert_usage 'bad.txt:1: an indented line must directly follow a command'
     : >bad.txt
     run --separate-stderr scenario bad.txt
-    assert_usage 'bad.txt: no commands'
+    assert_usage 'bad.txt: the file contains no commands'
     printf 'cluster a\0b\n' >bad.txt
     run --separate-stderr scenario bad.txt
-    assert_usage 'bad.txt:1: no line of a script'
+    assert_usage 'bad.txt:1: the line is too long'
     head -c 2000000 /dev/zero | tr '\0' '#' >bad.txt
     run --separate-stderr scenario bad.txt
     assert_usage 'bad.txt: a script has 1048576 bytes at most'
@@ -231,7 +231,7 @@ own_script() {
     own_script
     run scenario --play own.txt <<<$'\n\nq'
     assert_success
-    assert_line '    a: asks who would vote for us in term 2, log to (1,1)'
+    assert_line --regexp '^    a asks who would vote for it in term 2\. This pre-vote changes no term'
     assert_line --regexp '^    \| a +pre_candidate +1 '
     refute_line 'deliver a b'
     run scenario --play own.txt <<<$'c\nq'
@@ -249,10 +249,10 @@ own_script() {
     run --separate-stderr scenario --play own.txt <<<$'crash z\ncluster x\nlog a terms 1 2\nquietly'
     assert_success
     assert_output "$(scenario --play own.txt </dev/null)"
-    [[ $stderr == *"no node is called 'z'"*'only the script'*'before anything happens'* ]]
+    [[ $stderr == *"unknown node 'z'"*'only by the script'*'before anything happens'* ]]
     echo 'cluster a b c' >bare.txt
     run scenario --play bare.txt <<<$'elect b\npropose b x'
-    assert_line '    b: proposes x as entry 3 of term 2'
+    assert_line '    b proposes x as entry 3 of term 2.'
 }
 
 @test "--html: arrows from sender to receiver, with what was decided; comments stay text" {
@@ -263,8 +263,8 @@ own_script() {
     assert_line 'title: <b>Mine</b>'
     assert_line "command: raftkv-check scenario --html 'it'\\''s.html' own.txt"
     assert_line 'a -x c pre_vote | lost: term 2, log to (1,1)'
-    assert_line "a -> b pre_vote | term 2, log to (1,1) | b: a's log (1,1) would do in term 2: pre-vote granted"
-    assert_line --partial 'b -> a pre_vote_reply | term 2, granted | a: as pre_candidate: b grants'
+    assert_line --partial 'a -> b pre_vote | term 2, log to (1,1) | b would vote for a. It has not heard from'
+    assert_line --partial 'b -> a pre_vote_reply | term 2, granted | a counts a yes from b in its pre-vote.'
     assert_line 'a -x b vote | lost: term 2, log to (1,1)'
     assert_line 'roles: follower follower follower pre-candidate candidate'
     assert_line 'prose: <script>x</script> & ü The end.'
@@ -277,7 +277,9 @@ own_script() {
     for file in "$REPO"/tests/scenarios/*.txt long.txt; do
         "$RAFTKV_TEST_BIN/raftkv-check" scenario --play --html page.html "$file" </dev/null >played
         grep -q 'class="arrow' page.html
-        run ! grep -vxFf played "$file"
+        # Every line is shown, except that those about one node are reworded.
+        run ! grep -vxFf played <(grep -vE '^    [a-z0-9]+: ' "$file")
+        run ! grep -E '^    [a-z0-9]+: (asks who|as [a-z_]+:|leads|follows|append from|commit index)' played
     done
     grep -qE 'Not drawn: 2[0-9]{3} more heartbeats' page.html
 }
@@ -296,7 +298,7 @@ own_script() {
 --html ./changed.txt changed.txt|would overwrite the script
 --html wrong.txt changed.txt|would overwrite wrong.txt, which is not a page
 --play --html no/page.html changed.txt|cannot write no/page.html
---play --html page.html wrong.txt|wrong.txt:3: no command is called 'fly'
+--play --html page.html wrong.txt|wrong.txt:3: unknown command 'fly'
 END
     [ "$(cat page.html)" = '<p>kept' ]
     run scenario --html /dev/full changed.txt

@@ -1,5 +1,5 @@
-"""Looks at a page of `raftkv-check scenario --html` in Debian's chromium, and says between whose
-lines each arrow is drawn, and what stands beside it."""
+"""Opens a page of `raftkv-check scenario --html` in Debian's Chromium. For each arrow, it prints the
+nodes whose lines the arrow connects, and the text beside it."""
 
 import sys
 

@@ -6,7 +6,9 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/raft/trace_table.h"
 #include "lib/scenario/scenario_internal.h"
+#include "lib/scenario/sentences.h"
 #include "tests/support/cases.h"
 
 static struct scenario_result result;
@@ -184,8 +186,8 @@ static void tells_what_does_not_hold(void)
     struct err err;
     CHECK_EQ(run(CONTRADICTION, &err), 0);
     CHECK_EQ(result.differences, 0);
-    if (strcmp(result.breach, "x.txt:7: BREACH: State Machine Safety: node b applies another "
-                              "entry at 2") != 0)
+    if (strcmp(result.breach, "x.txt:7: BREACH: State Machine Safety: node b applies a "
+                              "different entry at index 2") != 0)
         case_fail("says: %s", result.breach);
     scenario_result_release(&result);
 }
@@ -224,61 +226,66 @@ static void names_line_and_reason(void)
     static const struct {
         const char *text, *why;
     } rows[] = {
-        {"", "x.txt: no commands"},
-        {"# prose\n\n", "x.txt: no commands"},
+        {"", "x.txt: the file contains no commands"},
+        {"# prose\n\n", "x.txt: the file contains no commands"},
         {"state\n", "x.txt:1: there is no cluster yet"},
-        {"cluster\n", "x.txt:1: a cluster has voters"},
-        {"cluster learners a\n", "x.txt:1: a cluster has voters"},
-        {"cluster a b a\n", "x.txt:1: 'a' is there already"},
-        {"cluster a B\n", "x.txt:1: 'B' is not a name of a node"},
-        {"cluster a sixteenlettersxx\n", "is not a name of a node"},
+        {"cluster\n", "x.txt:1: a cluster needs at least one voter"},
+        {"cluster learners a\n", "x.txt:1: a cluster needs at least one voter"},
+        {"cluster a b a\n", "x.txt:1: node 'a' is listed twice"},
+        {"cluster a B\n", "x.txt:1: 'B' is not a valid node name"},
+        {"cluster a sixteenlettersxx\n", "is not a valid node name"},
         {"cluster a b c d e f g h i j k l m n o p\n", "x.txt:1: too many nodes"},
-        {"cluster a\n\n# prose\nfrobnicate a\n", "x.txt:4: no command is called 'frobnicate'"},
-        {"cluster a\nquietly frobnicate a\n", "x.txt:2: no command is called 'frobnicate'"},
-        {"cluster a\nquietly\n", "x.txt:2: no command is called 'quietly'"},
-        {"cluster a\ntimeout\n", "x.txt:2: something is missing: want \"timeout NODE\""},
-        {"cluster a\ntimeout x\n", "x.txt:2: no node is called 'x': want \"timeout NODE\""},
-        {"cluster a\ntimeout a a\n", "x.txt:2: 'a' is too much: want \"timeout NODE\""},
-        {"cluster a b\ndeliver a b frob\n", "x.txt:2: no message is called 'frob': want \"deliver"},
-        {"cluster a b\nhold disk of x\n", "x.txt:2: no node is called 'x': want \"hold disk of"},
+        {"cluster a\n\n# prose\nfrobnicate a\n", "x.txt:4: unknown command 'frobnicate'"},
+        {"cluster a\nquietly frobnicate a\n", "x.txt:2: unknown command 'frobnicate'"},
+        {"cluster a\nquietly\n", "x.txt:2: unknown command 'quietly'"},
+        {"cluster a\ntimeout\n", "x.txt:2: an argument is missing; usage: \"timeout NODE\""},
+        {"cluster a\ntimeout x\n", "x.txt:2: unknown node 'x'; usage: \"timeout NODE\""},
+        {"cluster a\ntimeout a a\n", "x.txt:2: unexpected word 'a'; usage: \"timeout NODE\""},
+        {"cluster a b\ndeliver a b frob\n",
+         "x.txt:2: unknown message type 'frob'; usage: \"deliver"},
+        {"cluster a b\nhold disk of x\n", "x.txt:2: unknown node 'x'; usage: \"hold disk of"},
         {"cluster a\nrun 300\n", "x.txt:2: '300' is not a duration"},
         {"cluster a\nrun 61s\n", "x.txt:2: '61s' is not a duration up to 60s"},
         {"cluster a\nrun 0ms\n", "x.txt:2: '0ms' is not a duration"},
         {"cluster a\ncompact a 0\n", "x.txt:2: '0' is not a number"},
         {"cluster a\ncompact a x\n", "x.txt:2: 'x' is not a number"},
-        {"cluster a\npropose a\n", "x.txt:2: something is missing"},
-        {"cluster a\npropose a sixteenlettersxx\n", "is not a value: want a letter, then letters"},
+        {"cluster a\npropose a\n", "x.txt:2: an argument is missing"},
+        {"cluster a\npropose a sixteenlettersxx\n",
+         "is not a valid value: use a letter followed by lower-case"},
         {"cluster a\npropose a 201 entries\n", "x.txt:2: '201' is not a number from 1 to 200"},
-        {"cluster a b\ncut a b\n", "x.txt:2: nothing is cut off: want \"cut"},
-        {"cluster a b\ncut | a b\n", "x.txt:2: nobody stands in front of the bar"},
-        {"cluster a b\ncut a |\n", "x.txt:2: nothing is cut off"},
-        {"cluster a\nlog a terms\n", "x.txt:2: a log has entries"},
-        {"cluster a\nlog a terms 2\n", "x.txt:2: terms begin with 1 and never go down"},
-        {"cluster a\nlog a terms 1 3 2\n", "x.txt:2: terms begin with 1 and never go down"},
+        {"cluster a b\ncut a b\n",
+         "x.txt:2: at least two groups of nodes are needed, separated by '|'; usage: \"cut"},
+        {"cluster a b\ncut | a b\n", "x.txt:2: a node must come before '|'"},
+        {"cluster a b\ncut a |\n", "x.txt:2: at least two groups of nodes are needed"},
+        {"cluster a\nlog a terms\n", "x.txt:2: a log needs at least one entry"},
+        {"cluster a\nlog a terms 2\n", "x.txt:2: terms must begin with 1 and never decrease"},
+        {"cluster a\nlog a terms 1 3 2\n", "x.txt:2: terms must begin with 1 and never decrease"},
         {"cluster a\nlog a terms 1 1001\n", "x.txt:2: '1001' is not a number from 1 to 1000"},
-        {"cluster a\nlog a terms 1 2 term 1\n", "x.txt:2: the log has entries of term 2"},
+        {"cluster a\nlog a terms 1 2 term 1\n", "x.txt:2: the current term must be at least 2"},
         {"cluster a\nlog a terms 1 2 commit 3\n", "x.txt:2: '3' is not a number from 1 to 2"},
-        {"cluster a\nlog a terms 1 vote x\n", "x.txt:2: no node is called 'x'"},
-        {"cluster a\nlog a terms 1 frob 2\n", "x.txt:2: 'frob' is too much"},
+        {"cluster a\nlog a terms 1 vote x\n", "x.txt:2: unknown node 'x'"},
+        {"cluster a\nlog a terms 1 frob 2\n", "x.txt:2: unexpected word 'frob'"},
         {"cluster a b\nlog a terms 1 1 2\nlog b terms 1 2 2\n",
-         "x.txt:3: entry 3 is that of a, so entry 2 must be, too"},
-        {"cluster a spares b\nlog b terms 1\n", "x.txt:2: a spare has no log"},
+         "x.txt:3: entry 3 has the same term as in the log of a, so entry 2 must too"},
+        {"cluster a spares b\nlog b terms 1\n", "x.txt:2: a spare cannot be given a log"},
         {"cluster a\nstate\nlog a terms 1\n",
-         "x.txt:3: \"log\" stands before anything happens in the cluster"},
-        {"simulate\n", "x.txt:1: the seed is missing: want \"simulate --seed N"},
-        {"simulate 7\n", "x.txt:1: '7' is no option of a simulated run"},
+         "x.txt:3: \"log\" must come before anything happens in the cluster"},
+        {"simulate\n", "x.txt:1: the option --seed is required; usage: \"simulate --seed N"},
+        {"simulate 7\n", "x.txt:1: '7' is not an option of a simulated run"},
         {"simulate --seed 0\n", "x.txt:1: --seed: '0' is not a number from 1"},
         {"simulate --seed 7 --nodes 8\n", "--nodes: '8' is not a number from 1 to 7"},
         {"simulate --seed 7 --until 5\n", "--until: '5' is not a duration"},
-        {"simulate --seed 7 --faults\n", "x.txt:1: something is missing"},
-        {"simulate --seed 7 --faults 1,64\n", "--faults: '64' is not a number of a fault"},
-        {"simulate --seed 7 --without frob\n", "--without: 'frob' is none of loss, "},
+        {"simulate --seed 7 --faults\n", "x.txt:1: an argument is missing"},
+        {"simulate --seed 7 --faults 1,64\n", "--faults: '64' is not a valid fault number"},
+        {"simulate --seed 7 --without frob\n", "--without: 'frob' is unknown; choose from loss, "},
         {"simulate --seed 7 --until 1ms\nstate\n", "x.txt:2: there is no cluster yet"},
-        {"    a: leads\ncluster a\n", "x.txt:1: no command stands above this"},
-        {"cluster a\n# prose\n    a: leads\n", "x.txt:3: no command stands above this"},
-        {"cluster a\nstate\n\n    a: leads\n", "x.txt:4: no command stands above this"},
+        {"    a: leads\ncluster a\n", "x.txt:1: an indented line must directly follow a command"},
+        {"cluster a\n# prose\n    a: leads\n",
+         "x.txt:3: an indented line must directly follow a command"},
+        {"cluster a\nstate\n\n    a: leads\n",
+         "x.txt:4: an indented line must directly follow a command"},
         {"cluster a\nquietly state\n    a\n",
-         "x.txt:3: nothing is expected of what is done quietly"},
+         "x.txt:3: a command that is run quietly cannot have expected lines"},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct err err = {0};
@@ -298,24 +305,108 @@ static void has_bounds(void)
     memset(line, 'a', sizeof(line) - 1);
     line[sizeof(line) - 1] = '\0';
     CHECK(run(line, &err) == ERR_BAD_REQUEST);
-    CHECK(strstr(err.text, "x.txt:1: no line of a script"));
+    CHECK(strstr(err.text, "x.txt:1: the line is too long"));
     scenario_result_release(&result);
     for (size_t i = 1; i < sizeof(line) - 1; i += 2)
         line[i] = ' ';
     CHECK(run(line, &err) == ERR_BAD_REQUEST);
-    CHECK(strstr(err.text, "x.txt:1: no line of a script"));
+    CHECK(strstr(err.text, "x.txt:1: the line is too long"));
     scenario_result_release(&result);
     char *large = mem_alloc(SCENARIO_FILE_BYTES + 2);
     memset(large, '#', SCENARIO_FILE_BYTES + 1);
     large[SCENARIO_FILE_BYTES + 1] = '\0';
     CHECK(run(large, &err) == ERR_BAD_REQUEST);
-    CHECK(strstr(err.text, "x.txt: a script has 1048576 bytes at most"));
+    CHECK(strstr(err.text, "x.txt: the file is too large: a script has at most 1048576 bytes"));
     scenario_result_release(&result);
     mem_free(large);
     scenario_result_init(&result);
     CHECK(scenario_run("x.txt", slice_of("cluster a\0b\n", 12), &result, &err) == ERR_BAD_REQUEST);
-    CHECK(strstr(err.text, "with a NUL"));
+    CHECK(strstr(err.text, "contains a NUL"));
     scenario_result_release(&result);
+}
+
+/* ---- plain sentences ---- */
+
+static const char *longest_name(void *argument, raft_id id)
+{
+    (void)argument;
+    return id == 1 ? "selfselfselfsel" : "peerpeerpeerpee";
+}
+
+/* Arguments from 0 to 2 in every combination reach both texts of every choice. */
+static void every_decision_has_a_sentence(void)
+{
+    for (unsigned kind = TRACE_NONE + 1; kind < TRACE_DECISIONS; kind++) {
+        for (unsigned i = 0; i < 81; i++) {
+            struct raft_trace t = {.decision = (uint16_t)kind,
+                                   .term = 2,
+                                   .peer = 2,
+                                   .a = i % 3,
+                                   .b = i / 3 % 3,
+                                   .c = i / 9 % 3,
+                                   .d = i / 27};
+            char text[SCENARIO_LINE_BYTES / 2];
+            scenario_sentence(&t, 1, text, sizeof(text), longest_name, NULL);
+            if (strncmp(text, "self", 4) != 0 || text[strlen(text) - 1] != '.' ||
+                strpbrk(text, "{|}") || strstr(text, "  ") || strstr(text, ".."))
+                case_fail("%s: \"%s\"", raft_trace_kind(&t), text);
+        }
+    }
+}
+
+static void sentences_are_truncated(void)
+{
+    struct raft_trace t = {.decision = TRACE_FOLLOWS};
+    char text[6];
+    scenario_sentence(&t, 1, text, sizeof(text), longest_name, NULL);
+    CHECK(strcmp(text, "selfs") == 0);
+}
+
+static void ignore_prose(void *said, struct slice lines)
+{
+    (void)said;
+    (void)lines;
+}
+
+static void collect_step(void *said, const struct scenario_step *step)
+{
+    CHECK_EQ(buf_append(said, step->said.data, step->said.len), 0);
+}
+
+static void viewer_gets_sentences(void)
+{
+    static const char text[] = "cluster a b c\nelect a\npropose a x\ndeliver all\nread a by lease\n"
+                               "propose b y\nchange a remove c\nsimulate --seed 7 --nodes 3 "
+                               "--from 1s --until 900ms --without backups\n";
+    static const char *const lines[] = {
+        "\nb learns of term 2 from a. It leaves term 1: a later term always overrules an earlier "
+        "one.\n",
+        "\na counts a yes from b in its pre-vote. That makes a majority.\n",
+        "\na proposes x as entry 3 of term 2.\n",
+        "\nb accepts 1 entry from a. Its log matches a's up to entry 3, and its commit index is "
+        "2.\n",
+        "\na's commit index advances to 3.\n",
+        "\na's read 1 is served from index 3, using its read lease.\n",
+        "\nb refuses the proposal with the error \"no_leader\".\n",
+        " also need a majority of the 3 old voters.\n",
+    };
+    struct buf said;
+    struct scenario_viewer viewer = {ignore_prose, collect_step, NULL, &said};
+    struct scenario_result played;
+    struct err err;
+    buf_init(&said, SCENARIO_OUTPUT_BYTES);
+    scenario_result_init(&played);
+    CHECK_EQ(run(text, &err), 0);
+    CHECK_EQ(scenario_play("x.txt", slice_str(text), &viewer, &played, &err), 0);
+    for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]); i++)
+        if (!strstr(text_of(&said), lines[i]))
+            case_fail("missing: %s", lines[i]);
+    /* The simulator's decisions are terse in the file, and only there. */
+    CHECK(strstr(text_of(&result.text), ": term ") && !strstr(text_of(&said), ": term "));
+    check_text(&played.text, text_of(&result.text));
+    scenario_result_release(&played);
+    scenario_result_release(&result);
+    buf_release(&said);
 }
 
 /* ---- the language ---- */
@@ -351,6 +442,9 @@ static const struct test_case cases[] = {
     {"a simulated run leaves the cluster as it is", simulates_beside_a_cluster},
     {"what is no script: line and reason", names_line_and_reason},
     {"lines, words and files have bounds", has_bounds},
+    {"every kind of decision has a plain sentence", every_decision_has_a_sentence},
+    {"a sentence is truncated to its buffer", sentences_are_truncated},
+    {"a viewer gets plain sentences, and the file keeps its terse lines", viewer_gets_sentences},
     {"the man page has every command", stands_in_the_man_page},
 };
 

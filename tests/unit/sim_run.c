@@ -141,7 +141,7 @@ static struct sim_setup planted_setup(void)
     char text[2000];
     for (;; setup.seed++) {
         sim_describe(&setup, text, sizeof(text));
-        if (sim_fault_count(&setup) > 20 && strstr(text, "clocks run differently"))
+        if (sim_fault_count(&setup) > 20 && strstr(text, "clocks drift"))
             return setup;
     }
 }
