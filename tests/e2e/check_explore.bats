@@ -51,7 +51,7 @@ check() {
 --nodes 0|nodes
 --nodes 9|nodes
 --timeouts x|timeouts
---timeouts 1 --proposals 15|14 together at most
+--timeouts 1 --proposals 15|must be at most 14
 --disk fast|disk
 --memory 1|memory
 --frob|--frob
