@@ -1,6 +1,6 @@
 /*
- * Scenario files with an audience: the messages of each command, and commands that are typed in
- * between; see struct scenario_viewer.
+ * Scenario files with a viewer (struct scenario_viewer): records the messages of each command,
+ * and runs commands that the viewer types in between.
  */
 #include <stdio.h>
 #include <string.h>
@@ -8,9 +8,9 @@
 #include "lib/base/mem.h"
 #include "lib/scenario/scenario_internal.h"
 
-enum { IDLE_SHOWN = 16 }; /* after so many messages, heartbeats that change nothing are counted */
+enum { IDLE_SHOWN = 16 }; /* after this many messages, idle heartbeats are only counted */
 
-/* From one call to the next, what is said goes to `aside`. */
+/* Swaps the output buffer with `aside`. Output between two calls goes to `aside`. */
 static void swap_out(struct scenario *s, struct buf *aside)
 {
     struct buf out = s->out;
@@ -33,7 +33,7 @@ void scenario_carried(void *argument, const struct raft_message *m, bool lost)
 {
     struct scenario *s = argument;
     struct scenario_step *step = s->step;
-    struct buf text;
+    struct buf text, *said = s->said;
     if (!step || s->muted)
         return;
     forget_idle(step);
@@ -50,13 +50,15 @@ void scenario_carried(void *argument, const struct raft_message *m, bool lost)
         .reply = !raft_message_is_request(m->type) && m->type != RAFT_SEND_SNAPSHOT,
         .heartbeat = m->type == RAFT_HEARTBEAT || m->type == RAFT_HEARTBEAT_REPLY,
         .lost = lost,
-        .said_from = s->out.len,
-        .said_to = s->out.len,
+        .said_from = said->len,
+        .said_to = said->len,
     };
     buf_init(&text, SCENARIO_LINE_BYTES);
+    s->said = NULL;
     swap_out(s, &text);
     scenario_put_fields(s, m);
     swap_out(s, &text);
+    s->said = said;
     if (text.len > 0)
         snprintf(s->carried->fields, sizeof(s->carried->fields), "%s", (const char *)text.data);
     buf_release(&text);
@@ -67,8 +69,11 @@ void scenario_play_command(struct scenario *s, const struct scenario_command *co
 {
     static const struct scenario_command everybody;
     struct scenario_step *step = s->step = mem_zalloc(sizeof(*step));
-    struct buf state;
+    struct buf said, state;
+    buf_init(&said, SCENARIO_OUTPUT_BYTES);
+    s->said = &said;
     scenario_run_command(s, command);
+    s->said = NULL;
     forget_idle(step);
     buf_init(&state, SCENARIO_FILE_BYTES);
     if (!command->verb->apart) {
@@ -82,16 +87,17 @@ void scenario_play_command(struct scenario *s, const struct scenario_command *co
     step->begins = command->verb->parse == scenario_parse_cluster;
     step->prepares = step->begins || command->verb->prepares;
     step->tabulates = command->verb->run == scenario_show_state;
-    step->said = slice_of(s->out.data, s->out.len);
+    step->said = slice_of(said.data, said.len);
     step->state = slice_of(state.data, state.len);
     s->viewer->step(s->viewer->argument, step);
+    buf_release(&said);
     buf_release(&state);
     mem_free(step);
     s->step = NULL;
     s->carried = NULL;
 }
 
-/* It is read by a parser of its own, so that the script reads on as it would have. */
+/* Runs a typed command. It gets its own parser, so that the script's parser state is unaffected. */
 static int run_typed(struct scenario *s, struct slice text, struct err *err)
 {
     struct scenario_parser parser = {
@@ -102,7 +108,8 @@ static int run_typed(struct scenario *s, struct slice text, struct err *err)
     if (code != 0)
         return code;
     if (command.verb->parse == scenario_parse_cluster)
-        return err_set(err, ERR_BAD_REQUEST, "only the script can begin another cluster");
+        return err_set(err, ERR_BAD_REQUEST,
+                       "a new cluster can be started only by the script, not by a typed command");
     command.line = s->line;
     scenario_play_command(s, &command, text);
     return 0;
