@@ -11,7 +11,7 @@
 #include "lib/api/types.h"
 #include "lib/kv/state.h"
 
-/* Each has a row in lib/server/operations.c. */
+/* Each operation has a row in lib/server/operations.c. */
 enum api_op {
     API_GET,
     API_PUT,
@@ -89,15 +89,16 @@ struct api_change_request {
 
 struct api_fault;
 
-/* What a write refers to must stay valid until it is answered, because it may be forwarded. What any
- * other request refers to must stay valid until it is answered or server_submit() returns. */
+/* The memory that a write points to must stay valid until the write is answered, because it may
+ * be forwarded. For any other request, it must stay valid until the request is answered or
+ * server_submit() returns. */
 struct api_request {
     enum api_op op;
     uint64_t received_us;
     uint64_t timeout_ms; /* 0: API_TIMEOUT_DEFAULT_MS */
     struct api_caller caller;
     bool redirect; /* name the leader instead of forwarding the request to it */
-    bool timings;  /* report where the time went */
+    bool timings;  /* report the duration of each stage */
     struct api_session session;
     struct api_read_options read;
     struct slice key, value;
@@ -112,14 +113,14 @@ struct api_request {
         } batch;
         struct api_scan scan;
         struct api_change_request change; /* membership changes, leadership transfer */
-        raft_index digest_at;             /* node; 0: the last flush */
+        raft_index digest_at;             /* for API_NODE; 0: the last flush */
         struct {
             raft_index index;
             bool piece;
             uint64_t offset;
         } backup;
-        const struct api_fault *fault; /* add */
-        uint64_t fault_id;             /* remove */
+        const struct api_fault *fault; /* for API_FAULT_ADD */
+        uint64_t fault_id;             /* for API_FAULT_REMOVE */
     };
 };
 
@@ -128,7 +129,8 @@ bool api_client_valid(struct slice client);
 
 /* ---- responses ---- */
 
-/* Everything in it is borrowed for the duration of the callback, which may take a `struct buf`. */
+/* All pointers are borrowed for the duration of the callback. The callback may take over the
+ * memory of a `struct buf`. */
 struct api_response {
     const struct api_error *error;     /* NULL: success or a redirect */
     const char *redirect;              /* the leader's URL, or NULL */
@@ -138,9 +140,9 @@ struct api_response {
     union {
         struct {
             uint64_t version, timestamp_ms;
-            struct buf *encoded;            /* by the responder's row encoder */
+            struct buf *encoded;            /* encoded by the call's row encoder */
         } item;                             /* get */
-        struct buf *page;                   /* scan; encoded by the responder's row encoder */
+        struct buf *page;                   /* scan; encoded by the call's row encoder */
         const struct apply_result *written; /* put, delete, batch */
         const struct api_status *status;    /* status, members, changes, leadership transfer */
         const struct api_node *node;
@@ -184,8 +186,9 @@ struct api_row_encoder {
 struct api_call;
 
 struct api_responder {
-    /* Ends the call, exactly once, possibly within server_submit(). Returns false if the client was
-     * refused instead, because it does not read its replies. */
+    /* Ends the call. It is called exactly once, possibly from within server_submit(). Returns
+     * false if the client got a refusal instead, because too many replies are waiting to be
+     * read. */
     bool (*done)(struct api_call *call, const struct api_response *response);
     /* Delivers one event of a stream. Returns false if the client is too slow to take it now. */
     bool (*event)(struct api_call *call, const struct api_response *event);
@@ -200,7 +203,7 @@ struct api_call {
     const struct api_row_encoder *rows; /* for get and scan */
 
     /* Set by the server, which sees each response before the responder does. */
-    enum outcome refused_outcome; /* of a request that was refused before it had any effect */
+    enum outcome refused_outcome; /* the outcome to report if the call is refused without effect */
     void (*finish)(void *server, struct api_call *call, struct api_response *response);
     void *server;
 };

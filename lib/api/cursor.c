@@ -1,12 +1,16 @@
 /*
- * The cursor of a scan: base64url (RFC 4648, section 5) without padding, of
+ * The cursor of a scan is the unpadded base64url (RFC 4648, section 5) of these little-endian
+ * fields, shown with their sizes in bytes:
  *
  *   version 1 | flags 1 | length of prefix, start, end, after 2 each | start | end | after | crc 4
  *
- * little endian. The prefix is the beginning of `after`, which every key of the scan shares. The
- * CRC32C covers all before it: it catches what was mangled on the way. It is no seal, and none is
- * needed: a cursor says nothing that the other parameters could not. Where a cluster was restored, it
- * begins with the index at which that began: pages of the state before and after it are no scan.
+ * The prefix is not stored separately, because `after`, like every key of the scan, begins with
+ * it.
+ *
+ * The CRC32C covers all preceding bytes and detects accidental corruption. It does not prevent
+ * forgery, which is harmless: a cursor can express nothing that the other parameters cannot. In
+ * a restored cluster, the CRC also covers the index at which the restored log begins. That
+ * invalidates older cursors, because pages from before and after a restore do not form one scan.
  */
 #include "lib/api/cursor.h"
 
@@ -82,7 +86,7 @@ int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct 
         return code;
     char *text = (char *)out->data + out->len;
     base64_encode(text, raw, len);
-    size_t text_len = (len * 8 + 5) / 6; /* the padding goes */
+    size_t text_len = (len * 8 + 5) / 6; /* the length without padding */
     for (size_t i = 0; i < text_len; i++)
         text[i] = (char)(text[i] == '+' ? '-' : text[i] == '/' ? '_' : text[i]);
     text[text_len] = '\0';
@@ -90,7 +94,7 @@ int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct 
     return 0;
 }
 
-/* base64url without padding, strictly. 0 or ERR_BAD_REQUEST. */
+/* Strictly decodes unpadded base64url. Returns 0 or ERR_BAD_REQUEST. */
 static int decode_text(struct slice text, uint8_t *raw, size_t *len)
 {
     char padded[LIMIT_CURSOR_BYTES + 4];

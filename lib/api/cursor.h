@@ -6,8 +6,10 @@
 #include "lib/base/err.h"
 #include "lib/kv/state.h"
 
-/* Cursor of a scan: opaque text (base64url) that holds bounds, direction, keys_only and the last
- * key. `restored`: where the log of a restored cluster begins, else 0; others' are refused. */
+/* A cursor is opaque text (base64url) that holds the scan's bounds, its direction, keys_only and
+ * the last key returned. `restored` is the index at which the log of a restored cluster begins,
+ * or 0 if the cluster was never restored. A cursor that was made with a different value is
+ * rejected. */
 struct scan_cursor {
     struct buf prefix, start, end, after;
     bool reverse, keys_only;

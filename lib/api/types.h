@@ -27,9 +27,9 @@ struct api_error {
     char message[ERR_TEXT_BYTES];
     enum outcome outcome;
     bool retryable;
-    bool has_version; /* precondition_failed */
+    bool has_version; /* set for precondition_failed */
     uint64_t version;
-    bool has_limit; /* too_large */
+    bool has_limit; /* set for too_large */
     uint64_t limit, actual;
     uint64_t retry_after_ms;      /* 0: absent */
     bool has_configuration_index; /* only between members */
@@ -50,10 +50,10 @@ struct api_member {
     const char *role;  /* "voter", "learner", "incoming", "outgoing" */
     const char *state; /* "leader", "follower", …; "unknown" */
     uint64_t match;
-    int64_t last_contact_ms; /* -1: null */
+    int64_t last_contact_ms; /* -1: unknown, which is null in JSON */
     bool reachable;
 };
-struct api_change {    /* kind NULL: none */
+struct api_change {    /* the membership change in progress; `kind` is NULL if there is none */
     const char *kind;  /* "add", "promote", "remove", "replace" */
     const char *phase; /* "catching_up", "joint", "final" */
     raft_id id;
@@ -61,9 +61,9 @@ struct api_change {    /* kind NULL: none */
 struct api_status {
     bool has_cluster;
     struct digest cluster;
-    char leader[LIMIT_NAME_BYTES + 1]; /* "": null */
+    char leader[LIMIT_NAME_BYTES + 1]; /* "": no leader is known */
     uint64_t term, commit, applied;
-    int fault_tolerance; /* voters that may be lost now */
+    int fault_tolerance; /* how many more voters can fail without losing the majority */
     uint32_t member_count;
     struct api_member members[RAFT_MEMBERS_MAX];
     struct api_change change;
@@ -106,7 +106,7 @@ struct api_leader_request {
 
 struct api_readiness {
     bool ready;
-    int code; /* if the node is not ready, the error that stands for that */
+    int code; /* the error code to report if the node is not ready */
     /* One line for each check: "[+]NAME ok" or "[-]NAME REASON". Lines that begin with "[!]" describe
      * other members, and do not affect `ready`. */
     const char *checks;
@@ -132,7 +132,7 @@ struct api_sample {
     const struct hist *histogram; /* in place of `value` if the kind is "histogram" */
 };
 
-/* ---- where the time of a request went ---- */
+/* ---- the durations of a request's stages ---- */
 
 enum api_timing {
     API_TIMING_QUEUE,
@@ -160,8 +160,8 @@ static inline void api_timing_set(struct api_timings *t, enum api_timing which, 
 
 /* ---- the node that answers ---- */
 
-/* What all replies of a node have in common. The member keeps it current, and the code that
- * receives and sends bodies adds to the counters. Only the loop's thread uses it. */
+/* The information that every reply of a node includes. The member keeps it current, and the code
+ * that receives and sends bodies updates the byte counters. Only the loop's thread uses it. */
 struct api_site {
     const char *name;
     char leader[LIMIT_NAME_BYTES + 1]; /* "" if none is known */

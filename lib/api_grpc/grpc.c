@@ -6,10 +6,10 @@
 #include "lib/base/mem.h"
 
 enum {
-    GRPC_PREFIX_BYTES = 16 << 10, /* of a request's message, beside the value */
+    GRPC_PREFIX_BYTES = 16 << 10, /* allowed in a request message in addition to the value */
     GRPC_ANSWER_BYTES = 160 << 20,
     GRPC_ANSWER_US =
-        100000, /* at most this much of a deadline is reserved for the answer's way back */
+        100000, /* the most of a deadline that is reserved for delivering the response */
 };
 
 /* ---- errors ---- */
@@ -86,7 +86,7 @@ static bool done(struct api_call *call, const struct api_response *response)
     if (response->error && (x->rejected || response->error->code != x->method->answered_error)) {
         e = *response->error;
         if (call->refused_outcome != OUTCOME_NONE && e.outcome == OUTCOME_NONE)
-            e.outcome = OUTCOME_UNKNOWN; /* nothing says that the write was not applied */
+            e.outcome = OUTCOME_UNKNOWN; /* there is no evidence that the write was not applied */
         answer_error(x->grpc, &e);
     } else if (encode(x, response, &out) == 0) {
         grpc_reply(x->grpc, &(struct grpc_answer){.status = GRPC_OK, .body = &out});
@@ -103,7 +103,7 @@ static bool event(struct api_call *call, const struct api_response *response)
 {
     struct grpc_exchange *x = (struct grpc_exchange *)call;
     struct buf out;
-    if (x->unknown_service && x->event_sent) /* its status never changes */
+    if (x->unknown_service && x->event_sent) /* an unknown service's status never changes */
         return true;
     x->event_sent = encode(x, response, &out) == 0 && grpc_send(x->grpc, &out);
     return x->event_sent;

@@ -1,12 +1,13 @@
 /*
- * The inside of the gRPC front end.
+ * The private declarations of the gRPC front end.
  *
  *   grpc.c      the path of a call, and errors
  *   messages.c  the table of methods, and the messages of raftkv.proto
  *   health.c    the messages of grpc.health.v1
  *
- * UNAVAILABLE means that nothing was done, because clients retry such calls by themselves. A write
- * that may have been applied ends with UNKNOWN or DEADLINE_EXCEEDED, and the trailer raftkv-outcome.
+ * UNAVAILABLE is used only for calls that had no effect, because client libraries retry such
+ * calls automatically. A write that may have been applied ends with UNKNOWN or
+ * DEADLINE_EXCEEDED, and has the trailer raftkv-outcome.
  */
 #ifndef RAFTKV_API_GRPC_GRPC_INTERNAL_H
 #define RAFTKV_API_GRPC_GRPC_INTERNAL_H
@@ -16,7 +17,7 @@
 
 /* One gRPC call and the typed call that it was decoded into. */
 struct grpc_exchange {
-    struct api_call call; /* first */
+    struct api_call call; /* must be the first field */
     struct server *server;
     struct grpc_call *grpc;
     const struct grpc_method *method;

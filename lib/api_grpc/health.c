@@ -1,4 +1,7 @@
-/* The messages of grpc.health.v1, which reports what /readyz does, for balancers and orchestrators. */
+/*
+ * The messages of grpc.health.v1, which gives load balancers and orchestrators the result of
+ * /readyz.
+ */
 #include "lib/api_grpc/grpc_internal.h"
 
 enum { HEALTH_SERVING = 1, HEALTH_NOT_SERVING = 2, HEALTH_SERVICE_UNKNOWN = 3 };

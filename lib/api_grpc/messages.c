@@ -5,7 +5,7 @@
 #include "lib/api_grpc/grpc_internal.h"
 #include "lib/net/raftkv_proto.h"
 
-enum { GET_OVERHEAD_BYTES = 64 }; /* of a GetResponse, beside the value */
+enum { GET_OVERHEAD_BYTES = 64 }; /* the size of a GetResponse without its value */
 
 static int nest(uint32_t number, const struct protobuf_message *m, const void *in, struct buf *out)
 {
@@ -26,7 +26,7 @@ static int page_row(struct buf *out, const struct row *row, bool keys_only, bool
                                     .value = row->value,
                                     .version = row->version,
                                     .timestamp = row->timestamp_ms};
-    (void)keys_only; /* such a row has no value */
+    (void)keys_only; /* with keys_only, the row's value is already empty */
     (void)first;
     return nest(PROTO_PAGE_ITEMS, &proto_item, &item, out);
 }
@@ -73,7 +73,7 @@ static int take_session(struct api_session *session, struct slice client, uint64
     return 0;
 }
 
-/* Version 0 stands for an absent key. */
+/* A version of 0 means that the key must not exist. */
 static int take_condition(struct api_request *q, const struct protobuf_optional *version,
                           bool absent, struct err *err)
 {

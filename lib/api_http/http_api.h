@@ -14,7 +14,7 @@ struct http_api_options {
     const char *host;
     uint16_t port;
     unsigned connections_max;
-    const char *advertise;            /* URL */
+    const char *advertise;            /* this node's advertised URL */
     const char *const *allowed_hosts; /* other names that a Host header may have; borrowed */
     uint32_t allowed_host_count;
 };

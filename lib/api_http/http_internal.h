@@ -20,12 +20,12 @@
 
 /* One HTTP request and the call that it was decoded into. */
 struct http_exchange {
-    struct api_call call; /* first */
+    struct api_call call; /* must be the first field */
     struct http_api *api;
     struct http_request *http;
     const struct operation_route *route;
 
-    /* What the request refers to. It is freed with the exchange. */
+    /* Memory that the request points to. It is freed with the exchange. */
     struct buf bytes; /* a decoded key, or the writes of a batch */
     struct query_parameter *parameters;
     size_t parameter_count;
@@ -34,7 +34,7 @@ struct http_exchange {
     uint64_t limit, actual; /* set by a decoder that fails with ERR_TOO_LARGE */
     bool by_accept;         /* get: the Accept header has selected the form of the value */
     bool if_changed;        /* get: the request has If-None-Match */
-    bool verbose;           /* readiness */
+    bool verbose;           /* readiness: the request has ?verbose */
 };
 
 /* Fills x->call. `argument` is as in struct http_route. */
@@ -72,11 +72,12 @@ struct http_api {
     size_t entry_count, mount_count;
     struct http_client *link_client;
     struct http_client *relay_client; /* NULL until it is first used */
-    unsigned relays;                  /* in flight */
+    unsigned relays;                  /* the number of relayed requests in flight */
 };
 
 /* ---- origin.c ---- */
-/* Call this before a reply reveals anything. ERR_FORBIDDEN if a foreign web page may be the sender. */
+/* Returns ERR_FORBIDDEN if the sender may be a foreign web page. Call this before a reply
+ * reveals anything. */
 int origin_check(const struct http_api *api, const struct http_request *r, struct err *err);
 
 /* ---- routes.c ---- */

@@ -9,7 +9,8 @@
 
 /* ---- headers ---- */
 
-/* Exactly "N" with the quotes; anything else is refused, never ignored. */
+/* Parses one version in double quotes. Anything else is rejected, so that a condition is never
+ * ignored. */
 static int parse_etag(const char *header, const char *text, uint64_t *version, struct err *err)
 {
     char digits[24];
@@ -27,8 +28,9 @@ static int parse_etag(const char *header, const char *text, uint64_t *version, s
     return 0;
 }
 
-/* Behind one tag of a list; NULL: it is none. *has: it is that of `version`, be it said to be weak
- * or not: who compresses a reply says so. */
+/* Parses one entity tag of a list, and returns the position after it, or NULL if it is
+ * malformed. Sets *has if the tag is that of `version`. Weak tags match too, because a proxy
+ * that compresses a reply marks its tag as weak. */
 static const char *take_tag(const char *at, uint64_t version, bool *has)
 {
     char own[24];
@@ -46,7 +48,8 @@ static const char *take_tag(const char *at, uint64_t version, bool *has)
     return end;
 }
 
-/* RFC 9110 §13.1.2: * or a list. false: neither. */
+/* Parses "*" or a list of entity tags (RFC 9110 §13.1.2), and sets *has if it matches `version`.
+ * Returns false if the text is malformed. */
 static bool tags_have(const char *list, uint64_t version, bool *has)
 {
     const char *at = list + strspn(list, " \t,"), *first = at;
@@ -56,7 +59,7 @@ static bool tags_have(const char *list, uint64_t version, bool *has)
     while (at && *at) {
         at = take_tag(at, version, has);
         if (at && *at && strcspn(at, ",") != strspn(at, " \t"))
-            return false; /* something stands between it and the comma */
+            return false; /* there is other text between the tag and the comma */
         at = at ? at + strspn(at, " \t,") : NULL;
     }
     return at && at > first;
@@ -115,7 +118,8 @@ static int decode_conditions(struct http_exchange *x, struct err *err)
     return 0;
 }
 
-/* RFC 9110 §14.5. The first part may be all there is. */
+/* Rejects a partial PUT (RFC 9110 §14.5). A Content-Range that covers the whole value is
+ * accepted. */
 static int check_whole(const struct http_request *r, struct err *err)
 {
     const char *range = http_request_header(r, "Content-Range", NULL);
@@ -153,7 +157,8 @@ static int decode_session(const struct http_request *r, struct api_session *sess
 
 /* ---- parameters ---- */
 
-/* Those of writes come first, then those of all reads, then that of a get. */
+/* The parameters of writes come first, then those of all reads, and then the one that only a get
+ * has. */
 enum {
     P_TIMEOUT,
     P_REDIRECT,

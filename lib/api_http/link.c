@@ -11,14 +11,14 @@
 #include "lib/net/http_client.h"
 
 enum {
-    LINK_BYTES_MAX = 64 << 20, /* of a request's or a reply's body */
+    LINK_BYTES_MAX = 64 << 20, /* for the body of a request or a reply */
     LINK_URL_BYTES = LIMIT_URL_BYTES + 3 * LIMIT_KEY_BYTES + LIMIT_QUERY_BYTES + 64,
     LINK_HEADERS = 6,
 };
 
 /* ---- the reply ---- */
 
-/* What a decoded response refers to. */
+/* A decoded response, with the storage that it points to. */
 struct decoded {
     struct api_response response;
     struct api_timings timings;
@@ -86,7 +86,8 @@ static int decode_response(const struct api_request *q, const struct http_result
     return api_status_decode(result->body, &d->status, &err);
 }
 
-/* A garbled reply to a write leaves its outcome unknown. One to a read is as good as none. */
+/* If the reply cannot be decoded, the outcome of a write is unknown, and a read is treated as
+ * unanswered. */
 static const struct api_response *response_of(const struct server_attempt *attempt,
                                               const struct http_result *result, struct decoded *d)
 {
@@ -101,9 +102,10 @@ static const struct api_response *response_of(const struct server_attempt *attem
     return &d->response;
 }
 
-/* A node without free connections refuses a request before reading it. A proxy may know less, so
- * this is believed only of a node's own error, or of the bare refusal that only a node sends without
- * a Date header. */
+/* Returns whether the leader refused the request without reading it, as a node without free
+ * connections does. A proxy's 503 or 429 gives no such guarantee. The reply must therefore be a
+ * node's own error, or an empty refusal without Date and Server headers, which only a node
+ * sends. */
 static bool refused_unread(const struct http_result *result)
 {
     struct api_error e;
@@ -142,7 +144,7 @@ static void put_target(const struct server_attempt *attempt, const struct operat
     buf_append(url, route->path, fixed);
     if (route->path[fixed] == '*') {
         target_encode(q->key, false, url);
-    } else if (route->path[fixed] == '{') { /* a longer text names no member either */
+    } else if (route->path[fixed] == '{') { /* truncating is safe: no member has such a long name */
         size_t len =
             q->change.member.len < LIMIT_KEY_BYTES ? q->change.member.len : LIMIT_KEY_BYTES;
         target_encode(slice_of(q->change.member.data, len), false, url);

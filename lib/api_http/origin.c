@@ -12,7 +12,8 @@
 
 #include "lib/api_http/http_internal.h"
 
-/* "192.0.2.1" or "[2001:db8::1]"; "4.cc" is a name. */
+/* Returns whether the host is an IP address, such as "192.0.2.1" or "[2001:db8::1]". "4.cc" is
+ * not. */
 static bool host_numeric(const char *host, size_t len)
 {
     char text[INET6_ADDRSTRLEN];
@@ -37,15 +38,17 @@ static bool host_of_url(const char *host, size_t len, const char *url)
     return behind && same_host(host, len, behind + 3, strcspn(behind + 3, ":/"));
 }
 
-/* What it was added as: it may advertise something else since. */
+/* Compares with this member's URL in the log, which may differ from the one that it now
+ * advertises. */
 static bool host_of_member(const struct http_api *api, const char *host, size_t len)
 {
     const char *url = server_logged_url(api->server);
     return url && host_of_url(host, len, url);
 }
 
-/* An IP address, localhost, the advertised host, that by which the members know this node, or an
- * allowed one: else a page that resolves its own name to us could speak to us. */
+/* Accepts an IP address, localhost, the advertised host, the host in this member's logged URL,
+ * and the names of --allowed-hosts. Any other name could belong to a web page that has made it
+ * resolve to this node. */
 static bool host_allowed(const struct http_api *api, const char *host)
 {
     size_t len = strlen(host);
@@ -88,7 +91,7 @@ int origin_check(const struct http_api *api, const struct http_request *r, struc
     unsigned origins;
     const char *host = http_request_header(r, "Host", NULL);
     const char *origin = http_request_header(r, "Origin", &origins);
-    if (host && !host_allowed(api, host)) { /* without one it is HTTP/1.0, and so no browser */
+    if (host && !host_allowed(api, host)) { /* only HTTP/1.0 may omit Host; browsers never do */
         return err_set(err, ERR_FORBIDDEN,
                        "Host %.100s is not this node; --allowed-hosts names others", host);
     }

@@ -5,7 +5,7 @@
 
 #include "lib/api_http/http_internal.h"
 
-/* Edges of the cumulative buckets, µs. */
+/* The upper bounds of the cumulative buckets, in µs. */
 static const uint64_t edges_us[] = {100,   250,   500,    1000,   2500,    5000,   10000,
                                     25000, 50000, 100000, 250000, 1000000, 5000000};
 
@@ -13,7 +13,7 @@ void prometheus_histogram(struct buf *out, const char *name, const char *labels,
                           const struct hist *h)
 {
     const char *comma = *labels ? "," : "";
-    char sum[32]; /* of years, and exact: rates are made of small differences */
+    char sum[32]; /* printed exactly even after years, because rates come from small differences */
     for (size_t i = 0; i < sizeof(edges_us) / sizeof(edges_us[0]); i++) {
         buf_printf(out, "%s_bucket{%s%sle=\"%g\"} %llu\n", name, labels, comma,
                    (double)edges_us[i] / 1e6, (unsigned long long)hist_count_below(h, edges_us[i]));

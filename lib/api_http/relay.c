@@ -15,7 +15,7 @@
 
 enum {
     RELAY_REQUESTS = 16,          /* in flight at a time */
-    RELAY_REPLY_BYTES = 1 << 20,  /* a piece of a backup */
+    RELAY_REPLY_BYTES = 1 << 20,  /* fits one piece of a backup */
     RELAY_NODE_TIMEOUT_MS = 2000, /* /node is answered from memory */
     RELAY_BACKUP_TIMEOUT_MS = 30000,
 };
@@ -23,7 +23,7 @@ enum {
 struct relayed {
     struct http_api *api;
     struct http_request *request;
-    char name[LIMIT_NAME_BYTES + 1]; /* of the member that is asked */
+    char name[LIMIT_NAME_BYTES + 1]; /* the member that is asked */
 };
 
 static void pass_back(const struct relayed *p, const struct http_result *result)

@@ -81,8 +81,8 @@ static bool is_probe(void *api, const struct http_request *head)
     return e && (e->route.access & API_BEFORE_CLUSTER) && !http_request_writes(head);
 }
 
-/* --max-value-size applies to what clients send. An entry that a leader has accepted under its own
- * option is taken by every member. */
+/* Returns the route's limit on the body. --max-value-size applies only to what clients send:
+ * every member accepts an entry that the leader has accepted, whatever its own setting. */
 static size_t body_max(void *self, const struct http_request *head, struct http_reply *refuse)
 {
     const struct http_api *api = self;
@@ -183,7 +183,7 @@ static struct api_error listener_error(const struct http_request *r, int status,
     return e;
 }
 
-/* Words a refusal of the listener like every other error. */
+/* Sends a refusal of the listener in the same format as every other error. */
 static void listener_refuses(void *self, struct http_request *r, int status, const char *why,
                              uint64_t limit, uint64_t actual)
 {
@@ -252,7 +252,7 @@ static bool admit_encoding(struct http_api *api, struct http_request *r,
 static int check_headers(struct http_api *api, const struct http_request *r,
                          const struct http_route *route, struct api_caller *caller, struct err *err)
 {
-    bool for_keys = strncmp(route->path, "/kv", 3) == 0; /* their decoders judge conditions */
+    bool for_keys = strncmp(route->path, "/kv", 3) == 0; /* their decoders check conditions */
     unsigned count = 0;
     *caller = (struct api_caller){.member = from_peer(api, r) || forwarded(r)};
     if (route->body != BODY_PEER &&

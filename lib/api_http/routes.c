@@ -83,7 +83,7 @@ static bool send_response(const struct http_exchange *x, const struct api_respon
         reply_header(&reply, "Server-Timing", server_timing(response->timings, &header));
     }
     if (!response->redirect && !response->error) {
-        buf_init(&body, 8 * (size_t)API_REPORT_BYTES); /* also every key of a batch, escaped */
+        buf_init(&body, 8 * (size_t)API_REPORT_BYTES); /* also fits all keys of a batch, escaped */
         reply.status = 200;
         reply.body = &body;
         x->route->encode(x, response, &reply);

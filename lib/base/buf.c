@@ -11,7 +11,8 @@
 
 enum { SMALLEST_CAP = 64 };
 
-/* What an empty buffer points at, so that its NUL is there too. Never written: cap is 0 then. */
+/* An empty buffer points here, so that it is NUL-terminated too. This is never written, because
+ * cap is 0. */
 static uint8_t nothing[1];
 
 void buf_init(struct buf *b, size_t max)
@@ -82,7 +83,7 @@ int buf_printf(struct buf *b, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    /* One byte after cap is the NUL's, so a text of exactly cap - len fits. */
+    /* The NUL has its own byte after cap, so a text of exactly cap - len bytes fits. */
     size_t space = b->cap - b->len;
     int n = vsnprintf(b->cap ? (char *)b->data + b->len : NULL, b->cap ? space + 1 : 0, fmt, ap);
     va_end(ap);

@@ -1,6 +1,7 @@
 /*
- * A growable byte buffer that is given its maximum when it is made: going over it is ERR_TOO_LARGE,
- * never an unbounded allocation. The bytes are always followed by a NUL that `len` does not count.
+ * A growable byte buffer with a maximum size that is set at initialisation. An operation that
+ * would exceed the maximum returns ERR_TOO_LARGE, so no input can cause an unbounded allocation.
+ * The contents are always followed by a NUL, which `len` does not count.
  */
 #ifndef RAFTKV_BASE_BUF_H
 #define RAFTKV_BASE_BUF_H
@@ -11,29 +12,29 @@
 struct buf {
     uint8_t *data;
     size_t len;
-    size_t cap; /* allocated, without the NUL */
+    size_t cap; /* allocated bytes, not counting the NUL */
     size_t max;
 };
 
-/* A borrowed run of bytes: the way keys, values and bodies travel as arguments. */
+/* A borrowed range of bytes. Keys, values and bodies are passed as slices. */
 struct slice {
     const uint8_t *data;
     size_t len;
 };
 
 void buf_init(struct buf *b, size_t max);
-void buf_clear(struct buf *b);   /* len = 0, memory kept */
-void buf_release(struct buf *b); /* memory freed, usable again with the same max */
+void buf_clear(struct buf *b);   /* empties the buffer and keeps its memory */
+void buf_release(struct buf *b); /* frees the memory; the buffer stays usable, with the same max */
 int buf_append(struct buf *b, const void *data, size_t len);
 int buf_append_byte(struct buf *b, uint8_t byte);
 int buf_append_str(struct buf *b, const char *s);
 int buf_printf(struct buf *b, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-int buf_reserve(struct buf *b, size_t more);   /* room for `more` bytes after len */
+int buf_reserve(struct buf *b, size_t more);   /* makes space for `more` bytes after len */
 void buf_consume(struct buf *b, size_t n);     /* drops the first n bytes */
-uint8_t *buf_take(struct buf *b, size_t *len); /* the memory goes to the caller (mem_free) */
+uint8_t *buf_take(struct buf *b, size_t *len); /* the caller gets the memory, for mem_free */
 
 struct slice slice_of(const void *data, size_t len);
 struct slice slice_str(const char *s);
-int slice_compare(struct slice a, struct slice b); /* memcmp order, shorter first */
+int slice_compare(struct slice a, struct slice b); /* memcmp order; a prefix sorts first */
 
 #endif

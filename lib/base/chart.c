@@ -1,4 +1,4 @@
-/* Charts; see chart.h. Places are per cent of the plot, so that it fits every screen. */
+/* Charts; see chart.h. Positions are percentages of the plot, so that it fits every screen. */
 #include "lib/base/chart.h"
 
 #include <inttypes.h>
@@ -16,7 +16,7 @@ enum { X_STEPS = 10, Y_STEPS = 5, COLUMNS = 500 };
 struct plot {
     FILE *out;
     const struct chart *chart;
-    double low, step; /* of the y axis, as `scaled` counts */
+    double low, step; /* the y axis, in the units that scaled() returns */
     int steps;
 };
 
@@ -27,14 +27,14 @@ const char *chart_style(void)
 
 /* ---- axes ---- */
 
-/* The first of 1, 2, 5, 10, 20, … that is no less; or of 0.1, 0.2, … */
+/* Returns the smallest value in the series …, 0.1, 0.2, 0.5, 1, 2, 5, 10, … that is >= `least`. */
 static double round_step(double least)
 {
     double power = pow(10, floor(log10(least))), times = least / power;
     return power * (times <= 1 ? 1 : times <= 2 ? 2 : times <= 5 ? 5 : 10);
 }
 
-/* The same for seconds, as they are round on a clock. */
+/* Like round_step for a number of seconds, but with steps such as 15 s, 1 min and 1 h. */
 static double clock_step(double least)
 {
     static const double steps[] = {10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600};
@@ -88,7 +88,7 @@ static void put_y_axis(const struct plot *p)
     }
 }
 
-/* A narrow screen leaves out the minor ticks. */
+/* On a narrow screen, the style sheet hides the minor ticks. */
 static void put_x_axis(FILE *out, const struct chart *c)
 {
     double step = c->x == CHART_NINES ? 1 : clock_step((c->x_to - c->x_from) / X_STEPS);
@@ -117,8 +117,9 @@ static void put_point(const struct plot *p, struct chart_point point)
             100 - 100 * (scaled(p->chart, point.y) - p->low) / (p->step * p->steps));
 }
 
-/* Of the points that share a column, the lowest and the highest: the page of a long run stays small
- * and loses no peak. Returns the first point that is not of this column. */
+/* Draws only the lowest and the highest of the points that fall into one column, which keeps the
+ * page of a long run small without losing a peak. Returns the index of the first point after the
+ * column. */
 static size_t put_column(const struct plot *p, const struct chart_line *line, size_t i)
 {
     const struct chart *c = p->chart;
@@ -129,7 +130,7 @@ static size_t put_column(const struct plot *p, const struct chart_line *line, si
         low = points[i].y < points[low].y ? i : low;
         high = points[i].y > points[high].y ? i : high;
     }
-    /* Even if both are the same: so a point that stands alone is drawn. */
+    /* Write two points even if they are the same, so that an isolated point is visible. */
     put_point(p, points[low < high ? low : high]);
     put_point(p, points[low < high ? high : low]);
     return i;
@@ -185,7 +186,7 @@ static void put_bar(FILE *out, const struct chart *c, const struct chart_span *s
     fputs("</span>\n", out);
 }
 
-/* In the order of their first spans. */
+/* Lanes appear in the order of their first spans. */
 static void put_lanes(FILE *out, const struct chart *c)
 {
     bool *waits = mem_calloc(c->span_count + 1, sizeof(*waits));

@@ -1,6 +1,7 @@
 /*
- * Charts for the pages of html.h: curves, and below them lanes with bars along the same axis. Axes
- * fit the points and have round ticks. Curves differ in their dashes as well as in their colours.
+ * Charts for the pages of html.h. A chart has curves and, below them, lanes of bars on the same
+ * x axis. The axes are scaled to fit the points and have ticks at round numbers. Curves differ
+ * in their dash patterns as well as in their colours.
  */
 #ifndef RAFTKV_BASE_CHART_H
 #define RAFTKV_BASE_CHART_H
@@ -11,31 +12,31 @@
 
 enum { CHART_LINES = HTML_COLOURS };
 
-enum chart_x { CHART_SECONDS, CHART_NINES /* 1 is 90 %, 2 is 99 %, … */ };
+enum chart_x { CHART_SECONDS, CHART_NINES /* percentiles: 1 is 90 %, 2 is 99 %, … */ };
 enum chart_y { CHART_RATE, CHART_MICROSECONDS /* logarithmic */ };
 
 struct chart_point {
-    double x, y; /* y NAN: not known, the curve has a gap */
+    double x, y; /* a y of NAN means unknown, and leaves a gap in the curve */
 };
 
 struct chart_line {
     const char *name;
-    const struct chart_point *points; /* in the order of x */
+    const struct chart_point *points; /* sorted by x */
     size_t count;
 };
 
 struct chart_span {
     double from, to;
-    const char *lane;   /* spans with the same name share a lane; NULL: in none */
-    const char *detail; /* under the mouse; may be NULL */
-    uint64_t number;    /* on the bar; 0: none */
+    const char *lane;   /* spans with the same name share a lane; NULL: no bar is drawn */
+    const char *detail; /* the tooltip; may be NULL */
+    uint64_t number;    /* printed on the bar; 0: none */
     unsigned colour;
-    bool shades; /* the curves' background */
+    bool shades; /* the span also shades the background of the curves */
 };
 
-/* All is borrowed. What lies outside of x_from … x_to is left out. */
+/* All pointers are borrowed. Anything outside the range from x_from to x_to is omitted. */
 struct chart {
-    const char *title; /* for those who cannot see it */
+    const char *title; /* the description for screen readers */
     enum chart_x x;
     enum chart_y y;
     double x_from, x_to; /* x_from < x_to */
@@ -43,10 +44,10 @@ struct chart {
     unsigned line_count;
     const struct chart_span *spans;
     size_t span_count;
-    const char *shade; /* what it means; NULL: there is none */
+    const char *shade; /* the legend's text for shaded spans; NULL: none */
 };
 
-const char *chart_style(void); /* for struct html_page */
+const char *chart_style(void); /* returns the CSS for html_page.style */
 void chart_put(FILE *out, const struct chart *c);
 
 #endif

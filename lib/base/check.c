@@ -1,4 +1,4 @@
-/* The end of a process whose own code is wrong. */
+/* Handles a failed assertion; see check.h. */
 #include "lib/base/check.h"
 
 #include <stdatomic.h>
@@ -20,7 +20,7 @@ void check_set_hook(void (*hook)(void *argument, const char *text), void *argume
 
 void check_failed(const char *expression, const char *file, int line)
 {
-    /* Not through the log: its queue may be what is broken, and its thread may never run again. */
+    /* Bypass the log, because its queue may be corrupt and its thread may never run again. */
     char text[512];
     int len =
         snprintf(text, sizeof(text), "assertion failed: %s (%s:%d)\n", expression, file, line);

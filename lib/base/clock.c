@@ -1,4 +1,4 @@
-/* Clocks of the system, and what a node makes of them to be tested. */
+/* The system's clocks, and their skewing for fault injection; see clock.h. */
 #include "lib/base/clock.h"
 
 #include <pthread.h>
@@ -10,8 +10,9 @@
 
 enum { MILLION = 1000000, BILLION = 1000000000 };
 
-/* own time = own_ns + (real time - real_ns) * (1 + rate). A thread that has read the one and then
- * another rate could see time go back, so both are read under the mutex. */
+/* Skewed time = own_ns + (real time - real_ns) * (1 + rate). The real time and the rate are both
+ * read under the mutex. Otherwise a thread could combine a time with a rate that was set later,
+ * and see time go backwards. */
 static struct {
     atomic_bool on;
     pthread_mutex_t mutex;
@@ -38,7 +39,8 @@ static bool skewed(void)
     return atomic_load_explicit(&skew.on, memory_order_relaxed);
 }
 
-/* With the mutex held. Whole millionths first: a product of both would overflow after hours. */
+/* The caller holds the mutex. The elapsed time is divided before it is multiplied, because the
+ * plain product would overflow after a few hours. */
 static uint64_t own_now_ns(uint64_t real_ns)
 {
     uint64_t passed = real_ns - skew.real_ns;

@@ -1,10 +1,10 @@
 /*
- * Clocks. CLOCK_BOOTTIME for everything that decides (it goes on while the machine sleeps, see
- * leases); the wall clock for display only.
+ * Clocks. All decisions use CLOCK_BOOTTIME, because it keeps running while the machine is
+ * suspended, which read leases depend on. The wall clock is only for display.
  *
- * A node with --enable-faults can be made to have worse ones: its wall clock jumps, the other goes
- * faster or slower. Then clock_now_us and clock_now_ns tell its own time, which never goes
- * backwards. Thread-safe.
+ * On a node with --enable-faults, injected faults can shift the wall clock and make the
+ * monotonic clock run faster or slower. clock_now_us and clock_now_ns then return the skewed
+ * time, which never goes backwards. All functions are thread-safe.
  */
 #ifndef RAFTKV_BASE_CLOCK_H
 #define RAFTKV_BASE_CLOCK_H
@@ -17,13 +17,14 @@ uint64_t clock_wall_ms(void); /* CLOCK_REALTIME, milliseconds since 1970 */
 
 enum { CLOCK_RATE_PPM_MAX = 500000 };
 
-/* Once, before there are other threads that read clocks: without it nothing is ever skewed, and
- * reading costs a look at one flag more. */
+/* Allows the clocks to be skewed. Call it once, before other threads read a clock. Without this
+ * call, the feature costs only the test of one flag in each clock reading. */
 void clock_skew_enable(void);
-/* The wall clock is `wall_ms` off (not before 1970); from now on a second of clock_now_us takes
- * 1 / (1 + rate_ppm / 1,000,000) seconds. At most CLOCK_RATE_PPM_MAX either way. */
+/* Shifts the wall clock by `wall_ms`, but not to before 1970, and changes the rate of the
+ * monotonic clock: from now on, one second of clock_now_us takes 1 / (1 + rate_ppm / 1,000,000)
+ * real seconds. `rate_ppm` must be within plus or minus CLOCK_RATE_PPM_MAX. */
 void clock_skew_set(int64_t wall_ms, int64_t rate_ppm);
-/* How long it really takes until clock_now_us has moved on by so much. */
+/* Returns the real time that it takes clock_now_us to advance by `own_us`. */
 uint64_t clock_real_us(uint64_t own_us);
 
 #endif

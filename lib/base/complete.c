@@ -12,8 +12,8 @@ enum { OFFERS_BYTES = 4 << 20 };
 struct line {
     const struct program *program;
     struct completion c;
-    bool ended;                               /* by -- */
-    const struct opt *given[OPT_OPTIONS_MAX]; /* the options whose values were taken */
+    bool ended;                               /* "--" has ended the options */
+    const struct opt *given[OPT_OPTIONS_MAX]; /* the options that have been given a value */
     size_t given_count;
 };
 
@@ -46,7 +46,7 @@ void complete_behind(struct completion *c, const char *separators)
         c->part = at + 1;
 }
 
-/* `what` is as --help has it: "FILE", "KEY", "transfer". */
+/* Adds the candidates for a word of a usage line, such as "FILE", "KEY" or "transfer". */
 static void offer_for(struct line *l, const char *what)
 {
     if (islower((unsigned char)what[0]))
@@ -61,7 +61,7 @@ static void offer_for(struct line *l, const char *what)
 
 /* ---- options ---- */
 
-/* Those of the command, then the global ones; NULL behind the last. */
+/* Returns option i, counting the command's options first and then the global ones, or NULL. */
 static const struct opt *option_at(const struct line *l, size_t i)
 {
     const struct program_command *command = l->c.command ? l->c.command : l->program->otherwise;
@@ -71,7 +71,8 @@ static const struct opt *option_at(const struct line *l, size_t i)
     return i - own < l->program->option_count ? &l->program->options[i - own] : NULL;
 }
 
-/* The option that takes a value in "--name", "--name=value", "-o" or "-vovalue", and that value. */
+/* Finds the option that takes a value in a word such as "--name", "--name=value", "-o" or
+ * "-vovalue". Sets `value` if the word includes one. */
 static const struct opt *option_in(const struct line *l, const char *word, const char **value)
 {
     bool by_name = word[1] == '-';
@@ -119,7 +120,8 @@ static void offer_options(struct line *l)
 
 /* ---- operands ---- */
 
-/* What follows the operands so far in one form of a usage, "add KIND [NAME=VALUE…]"; or NULL. */
+/* Returns the word that follows the operands typed so far in one form of a usage line, such as
+ * "add KIND [NAME=VALUE…]", or NULL if there is none. */
 static const char *next_in_form(const struct completion *c, char *form)
 {
     int at = 0;
@@ -167,7 +169,7 @@ static void take_value(struct line *l, const struct opt *o, const char *value)
     opt_give(o, value, repeated, "", NULL);
 }
 
-/* A word before the one that is typed; false: nothing can follow. */
+/* Processes a word that precedes the one being typed. Returns false if nothing can follow it. */
 static bool take_word(struct line *l, const char *word)
 {
     struct completion *c = &l->c;

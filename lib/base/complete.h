@@ -1,11 +1,11 @@
 /*
- * What may come next on a command line, from the tables of options and the usage of commands.
- * Shells ask with `PROGRAM __complete WORD…` (cmd/completion/): the words behind the program's
- * name without their quotes, the last being the one that is typed.
+ * Shell completion, derived from the option tables and the usage lines of commands. The scripts
+ * in cmd/completion/ run `PROGRAM __complete WORD…`, passing the unquoted words that follow the
+ * program's name. The last word is the one being typed.
  *
- * The answer's first line is "words", "files" or "directories". After "words", each line is a whole
- * word, perhaps with a tab and its meaning. Words with control characters are left out: they would
- * speak to the terminal.
+ * The first line of the output is "words", "files" or "directories". After "words", each line
+ * holds one complete candidate, optionally followed by a tab and a description. Candidates that
+ * contain control characters are omitted, because the terminal would interpret them.
  */
 #ifndef RAFTKV_BASE_COMPLETE_H
 #define RAFTKV_BASE_COMPLETE_H
@@ -16,25 +16,26 @@
 #define COMPLETE_COMMAND "__complete"
 
 struct completion {
-    const struct program_command *command; /* NULL: none yet */
-    const char **operands;                 /* of the command, so far */
+    const struct program_command *command; /* NULL: no command has been typed yet */
+    const char **operands;                 /* the command's operands so far */
     int operand_count;
-    const struct opt *option; /* whose value is typed; NULL: none */
+    const struct opt *option; /* the option whose value is being typed; NULL: none */
     const char *word;
-    const char *part; /* the end of `word` that offers must begin with: behind "--output=" */
-    bool dashes;      /* an offer may begin with one, and is not taken for an option */
+    const char *part; /* the suffix of `word` that candidates must match, e.g. after "--output=" */
+    bool dashes;      /* a candidate may begin with a dash here without being taken for an option */
     const char *kind;
     struct buf offers;
 };
 
-/* Offers `text` if it fits what was typed; `meaning` may be NULL. */
+/* Adds `text` as a candidate if it begins with what was typed. `meaning` may be NULL. */
 void complete_offer(struct completion *c, struct slice text, const char *meaning);
-/* From now on, offers are for what stands behind the last of these characters. */
+/* Makes later candidates complete only the text after the last of these separators. */
 void complete_behind(struct completion *c, const char *separators);
 
-/* The answer, for mem_free. Options among the words, and the environment, set their variables. */
+/* Returns the completion output, which the caller frees with mem_free. As a side effect, options
+ * among the words and in the environment set their variables. */
 char *complete_answer(const struct program *program, int count, char **words);
-/* Prints the answer if the command line is such a question. */
+/* If the command line is a completion request, prints the output and returns true. */
 bool complete_main(const struct program *program, int argc, char **argv);
 
 #endif

@@ -26,7 +26,8 @@ static const struct row *row_of(int code)
     return &rows[at >= 0 && at < ROW_COUNT ? at : ERR_INTERNAL - (ERR_FIRST_ + 1)];
 }
 
-/* One line whatever came in: detail often quotes what a stranger sent. */
+/* Replaces control characters, because a message often quotes untrusted input and must stay one
+ * line. */
 static void one_line(char *text)
 {
     for (; *text; text++)
@@ -37,7 +38,7 @@ static void one_line(char *text)
 int err_vset(struct err *e, int code, const char *fmt, va_list ap)
 {
     if (e) {
-        /* The arguments may point into e->text: format aside. */
+        /* Format into a separate buffer, because the arguments may point into e->text. */
         char text[ERR_TEXT_BYTES];
         vsnprintf(text, sizeof(text), fmt, ap);
         one_line(text);
@@ -47,7 +48,7 @@ int err_vset(struct err *e, int code, const char *fmt, va_list ap)
     return code;
 }
 
-/* The parentheses keep the macros for the analyzer away. */
+/* The parentheses prevent the expansion of the macros that err.h defines for the analyzer. */
 int(err_set)(struct err *e, int code, const char *fmt, ...)
 {
     va_list ap;

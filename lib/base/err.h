@@ -1,9 +1,10 @@
 /*
- * Errors: one table of codes with their name on the wire, HTTP status and exit status.
+ * Errors: one table gives each code its name in the API, its HTTP status and its exit status.
  *
- * Every fallible function returns 0 or one of these (negative) codes and writes the detail for
- * people into the `struct err` that the caller passes last; it may be NULL and is left alone on
- * success. The library never prints and never exits.
+ * Every function that can fail returns 0 or one of these codes, which are negative. It writes a
+ * human-readable message into the `struct err` that the caller passes as the last argument. That
+ * pointer may be NULL, and the struct is unchanged on success. The library never prints and
+ * never exits.
  */
 #ifndef RAFTKV_BASE_ERR_H
 #define RAFTKV_BASE_ERR_H
@@ -14,42 +15,42 @@
 #define ERR_TABLE(X)                                                                               \
     X(BAD_REQUEST, "bad_request", 400, 2)                 /* malformed, or out of range */         \
     X(UNAUTHENTICATED, "unauthenticated", 401, 6)         /* no credentials */                     \
-    X(FORBIDDEN, "forbidden", 403, 6)                     /* Host, Origin, stranger */             \
+    X(FORBIDDEN, "forbidden", 403, 6)                     /* bad Host, Origin or sender */         \
     X(NOT_FOUND, "not_found", 404, 1)                     /* no such key, route or member */       \
-    X(METHOD_NOT_ALLOWED, "method_not_allowed", 405, 2)   /* known path, other method */           \
-    X(CONFLICT, "conflict", 409, 4)                       /* a membership change runs */           \
-    X(SEQ_OLD, "seq_old", 409, 4)                         /* sequence below the session's last */  \
-    X(SEQ_REUSED, "seq_reused", 409, 4)                   /* same sequence, other request */       \
-    X(SESSION_UNKNOWN, "session_unknown", 409, 4)         /* unknown client, sequence over 1 */    \
+    X(METHOD_NOT_ALLOWED, "method_not_allowed", 405, 2)   /* the path has other methods */         \
+    X(CONFLICT, "conflict", 409, 4)                       /* another change in progress */         \
+    X(SEQ_OLD, "seq_old", 409, 4)                         /* below the session's last seq */       \
+    X(SEQ_REUSED, "seq_reused", 409, 4)                   /* same seq, different request */        \
+    X(SESSION_UNKNOWN, "session_unknown", 409, 4)         /* unknown client, seq above 1 */        \
     X(PRECONDITION_FAILED, "precondition_failed", 412, 3) /* a condition did not hold */           \
-    X(WRONG_CLUSTER, "wrong_cluster", 412, 4)             /* the request names another cluster */  \
+    X(WRONG_CLUSTER, "wrong_cluster", 412, 4)             /* meant for another cluster */          \
     X(TOO_LARGE, "too_large", 413, 7)                     /* over a limit */                       \
     X(OVERLOADED, "overloaded", 429, 4)                   /* a queue is full, try again later */   \
-    X(INTERNAL, "internal", 500, 70)                      /* our fault */                          \
-    X(NO_LEADER, "no_leader", 503, 4)                     /* nobody to serve it now */             \
-    X(TOO_STALE, "too_stale", 503, 8)                     /* bound on staleness not met */         \
-    X(SHUTTING_DOWN, "shutting_down", 503, 4)             /* this node stops */                    \
-    X(REMOVED, "removed", 503, 4)                         /* this node is no member any more */    \
-    X(TIMEOUT, "timeout", 504, 5)                         /* a write: outcome unknown */           \
-    X(DISK_FULL, "disk_full", 507, 7)                     /* below the reserve */                  \
-    /* never on the wire */                                                                        \
-    X(USAGE, "usage", 400, 2)             /* command line */                                       \
+    X(INTERNAL, "internal", 500, 70)                      /* a failure inside the node */          \
+    X(NO_LEADER, "no_leader", 503, 4)                     /* no node can serve it now */           \
+    X(TOO_STALE, "too_stale", 503, 8)                     /* staleness bound exceeded */           \
+    X(SHUTTING_DOWN, "shutting_down", 503, 4)             /* this node is shutting down */         \
+    X(REMOVED, "removed", 503, 4)                         /* this node has been removed */         \
+    X(TIMEOUT, "timeout", 504, 5)                         /* a write may still be applied */       \
+    X(DISK_FULL, "disk_full", 507, 7)                     /* free space below the reserve */       \
+    /* The remaining codes are internal, and never appear in the API. */                           \
+    X(USAGE, "usage", 400, 2)             /* invalid command line */                               \
     X(IO, "io", 500, 70)                  /* a system call failed */                               \
-    X(CORRUPT, "corrupt", 500, 70)        /* checksum, gap, foreign file */                        \
-    X(LOCKED, "locked", 503, 4)           /* another process has the directory */                  \
+    X(CORRUPT, "corrupt", 500, 70)        /* bad checksum, gap in the log, or foreign file */      \
+    X(LOCKED, "locked", 503, 4)           /* another process has locked the directory */           \
     X(UNREACHABLE, "unreachable", 503, 4) /* connection could not be made */                       \
-    X(UNKNOWN, "unknown", 504, 5)         /* outcome of a write unknown */                         \
-    X(AGAIN, "again", 503, 4)             /* nothing to do now, ask later */
+    X(UNKNOWN, "unknown", 504, 5)         /* the outcome of a write is unknown */                  \
+    X(AGAIN, "again", 503, 4)             /* not possible now; try again later */
 
 enum err_code {
     ERR_OK = 0,
-    ERR_FIRST_ = -100, /* codes run from -99 upwards and never meet errno or library codes */
+    ERR_FIRST_ = -100, /* codes start at -99, to differ from errno values and libraries' codes */
 #define ERR_ENUM_(id, name, http, exit) ERR_##id,
     ERR_TABLE(ERR_ENUM_)
 #undef ERR_ENUM_
 };
 
-/* What is known of a write that was not answered as done; NONE: it was none. */
+/* What is known about the effect of a write that failed. OUTCOME_NONE is for other requests. */
 enum outcome { OUTCOME_NONE, OUTCOME_NOT_APPLIED, OUTCOME_UNKNOWN };
 
 enum { ERR_TEXT_BYTES = 512 };
@@ -63,13 +64,13 @@ struct err {
 int err_set(struct err *e, int code, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
 int err_vset(struct err *e, int code, const char *fmt, va_list ap)
     __attribute__((format(printf, 3, 0)));
-/* As err_set, with ": " and strerror(errnum) after the text. */
+/* Like err_set, but appends ": " and strerror(errnum) to the text. */
 int err_errno(struct err *e, int code, int errnum, const char *fmt, ...)
     __attribute__((format(printf, 4, 5)));
-/* Puts a prefix and ": " before the text that is there; returns e->code. */
+/* Inserts a prefix and ": " before the existing text, and returns e->code. */
 int err_prefix(struct err *e, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
-#ifdef __clang_analyzer__ /* which sees one file at a time: these return `code` */
+#ifdef __clang_analyzer__ /* the analyzer sees one file only, so show it that these return `code` */
 #define err_set(e, code, ...) ((void)err_set((e), (code), __VA_ARGS__), (code))
 #define err_errno(e, code, errnum, ...)                                                            \
     ((void)err_errno((e), (code), (errnum), __VA_ARGS__), (code))
@@ -78,6 +79,6 @@ int err_prefix(struct err *e, const char *fmt, ...) __attribute__((format(printf
 const char *err_name(int code);    /* "no_leader"; "ok" for 0; "internal" for an unknown code */
 int err_http_status(int code);     /* 200 for 0 */
 int err_exit_status(int code);     /* 0 for 0 */
-int err_by_name(const char *name); /* code of a wire name, or 0 */
+int err_by_name(const char *name); /* the code with this name, or 0 */
 
 #endif

@@ -1,4 +1,4 @@
-/* Checksums and encodings, by libraries where there are any. */
+/* Checksums and encodings; see hash.h. */
 #include "lib/base/hash.h"
 
 #include <endian.h>
@@ -14,7 +14,7 @@
 uint32_t crc32c(uint32_t crc, const void *data, size_t len)
 {
     enum { PIECE = 1 << 30 }; /* ISA-L takes an int */
-    /* ISA-L neither inverts at the start nor at the end, and takes its input without const. */
+    /* ISA-L does not invert the CRC at the start or the end, and its input pointer is not const. */
     union {
         const void *in;
         unsigned char *out;
@@ -82,7 +82,7 @@ char *hex128(struct digest d, char out[HEX128_BYTES])
     return out;
 }
 
-/* One more than the digit's value; 0: none. */
+/* The value of each hexadecimal digit plus one; 0 for other characters. */
 static const uint8_t hex_digits[256] = {
     ['0'] = 1,  ['1'] = 2,  ['2'] = 3,  ['3'] = 4,  ['4'] = 5,  ['5'] = 6,  ['6'] = 7,  ['7'] = 8,
     ['8'] = 9,  ['9'] = 10, ['a'] = 11, ['b'] = 12, ['c'] = 13, ['d'] = 14, ['e'] = 15, ['f'] = 16,
@@ -125,8 +125,9 @@ void base64_encode(char *out, const void *data, size_t len)
         base64_encode_raw(out, len, data);
 }
 
-/* What each character stands for, at the four places of a group: one look-up and one OR a
- * character. NO marks what is none of base64's in a bit that no group uses. */
+/* The value of each character at each of the four positions in a group, so that decoding takes
+ * one lookup and one OR per character. NO marks invalid characters with a bit that no group
+ * uses. */
 #define NO UINT32_C(0x80000000)
 /* clang-format off */
 #define SEXTETS(X) \
@@ -171,8 +172,8 @@ static const uint32_t places[4][256] = {
 };
 /* clang-format on */
 
-/* Ours and not Nettle's, which takes a call and a branch a character: 5 µs instead of 52 for the
- * entries of an append. */
+/* Nettle's decoder is not used, because it makes a call and a branch for each character. This
+ * one decodes the entries of an append in 5 µs instead of 52 µs. */
 int base64_decode(uint8_t *out, size_t *out_len, const char *text, size_t len)
 {
     if (len % 4)
@@ -189,7 +190,7 @@ int base64_decode(uint8_t *out, size_t *out_len, const char *text, size_t len)
     for (; in < last; in += 4, to += 3) {
         uint32_t group = places[0][in[0]] | places[1][in[1]] | places[2][in[2]] | places[3][in[3]];
         bad |= group;
-        /* One byte more than the group has: it belongs to the next one. */
+        /* This writes one extra byte, which the next group overwrites. */
         group = htobe32(group << 8);
         memcpy(to, &group, sizeof(group));
     }
@@ -199,7 +200,7 @@ int base64_decode(uint8_t *out, size_t *out_len, const char *text, size_t len)
     if (padding < 1)
         group |= places[3][last[3]];
     bad |= group;
-    if (bad & NO || group & ((UINT32_C(1) << 8 * padding) - 1)) /* the latter: stray bits */
+    if (bad & NO || group & ((UINT32_C(1) << 8 * padding) - 1)) /* or unused bits are set */
         return ERR_BAD_REQUEST;
     for (size_t i = 0; i < 3 - padding; i++)
         *to++ = (uint8_t)(group >> (16 - 8 * i));
@@ -207,10 +208,10 @@ int base64_decode(uint8_t *out, size_t *out_len, const char *text, size_t len)
     return 0;
 }
 
-/* The length of the well-formed character at s, 0 if there is none (RFC 3629, section 4). */
+/* Returns the length of the character at `s`, or 0 if it is malformed (RFC 3629, section 4). */
 static size_t utf8_character(const uint8_t *s, size_t len)
 {
-    uint8_t low = 0x80, high = 0xbf; /* of the second byte */
+    uint8_t low = 0x80, high = 0xbf; /* the valid range of the second byte */
     size_t size;
     if (s[0] < 0x80)
         return 1;

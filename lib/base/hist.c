@@ -1,6 +1,6 @@
 /*
- * Log-linear buckets: values below 2^7 have one each; above, each power of two has 2^7 of equal
- * width, so that a bucket is at most 1/128 as wide as its values are large.
+ * Log-linear buckets. Each value below 2^7 has its own bucket. Above that, each power of two is
+ * divided into 2^7 buckets of equal width, so a bucket's width is at most 1/128 of its values.
  */
 #include "lib/base/hist.h"
 

@@ -1,6 +1,7 @@
 /*
- * Latency histogram: log-linear buckets (128 a power of two, 1 µs to over an hour, relative
- * error under 0.8 %), fixed size, no allocation. One writer; readers copy.
+ * A latency histogram of fixed size, which allocates nothing. It has 128 buckets for each power
+ * of two and covers 1 µs to over an hour, with a relative error below 0.8 %. Only one thread may
+ * write to it; readers work on a copy.
  */
 #ifndef RAFTKV_BASE_HIST_H
 #define RAFTKV_BASE_HIST_H
@@ -19,10 +20,11 @@ struct hist {
 void hist_init(struct hist *h);
 void hist_record(struct hist *h, uint64_t us);
 void hist_merge(struct hist *into, const struct hist *from);
-/* q from 0 to 1; in µs. */
-uint64_t hist_quantile(const struct hist *h, double q); /* upper edge of the bucket, at most max */
-uint64_t hist_count_below(const struct hist *h, uint64_t us); /* values of at most `us` */
-/* The largest value that falls into the bucket; the last one takes all above. */
+/* Returns quantile `q` (0 to 1) in µs: the upper edge of its bucket, but no more than max_us. */
+uint64_t hist_quantile(const struct hist *h, double q);
+uint64_t hist_count_below(const struct hist *h, uint64_t us); /* counts values up to `us` */
+/* Returns the largest value that falls into the bucket. The last bucket also counts all larger
+ * values. */
 uint64_t hist_upper_edge(unsigned bucket);
 
 #endif

@@ -1,4 +1,4 @@
-/* The frame of reports; see html.h. */
+/* The common layout of HTML reports; see html.h. */
 #include "lib/base/html.h"
 
 #include <ctype.h>
@@ -19,7 +19,7 @@ EMBED(html_report_css, "lib/base/html.css");
 
 /* ---- text ---- */
 
-/* The length of the character at the beginning; 0: it cannot be shown. */
+/* Returns the length of the first character, or 0 if it cannot be displayed. */
 static size_t character_bytes(const uint8_t *text, size_t left)
 {
     if (text[0] < 0x80)
@@ -66,7 +66,7 @@ void html_tile(FILE *out, const char *name, const char *fmt, ...)
     html_between(out, "<dd>", figure, "</dd></div>\n");
 }
 
-/* ---- drafts: they fail only for want of memory ---- */
+/* ---- drafts, which fail only when memory runs out ---- */
 
 FILE *html_draft_open(struct html_draft *d)
 {
@@ -90,9 +90,9 @@ int html_draft_append(struct html_draft *d, struct buf *out)
     return code;
 }
 
-/* ---- the frame ---- */
+/* ---- page layout ---- */
 
-/* So that a shell reads it as this one word. */
+/* Prints the word, quoted if necessary so that a shell reads it as one word. */
 static void print_word(FILE *out, const char *word)
 {
     bool plain = word[0] != '\0';

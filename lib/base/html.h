@@ -1,6 +1,7 @@
 /*
- * Reports as HTML pages: the frame that they share, and text that stays text. A report is one file
- * without scripts; its policy forbids it to load anything. The caller looks at ferror.
+ * HTML reports: the page layout that they share, and the escaping of text. A report is a single
+ * file without scripts, and its Content-Security-Policy forbids loading other resources. These
+ * functions do not report write errors, so the caller must check ferror.
  */
 #ifndef RAFTKV_BASE_HTML_H
 #define RAFTKV_BASE_HTML_H
@@ -9,32 +10,33 @@
 
 #include "lib/base/buf.h"
 
-enum { HTML_COLOURS = 6 }; /* the classes c0, c1, … */
+enum { HTML_COLOURS = 6 }; /* the CSS classes c0, c1, … */
 
 enum html_tone { HTML_GOOD, HTML_UNSURE, HTML_BAD };
 
 struct html_page {
     const char *title;
     const char *verdict; /* a word or two beside the title; NULL: none */
-    enum html_tone tone; /* of the verdict */
-    const char *style;   /* CSS of this kind of page; NULL: none */
+    enum html_tone tone; /* selects the verdict's colour */
+    const char *style;   /* additional CSS for this kind of page; NULL: none */
 };
 
-/* All up to the content: title, verdict, the date, and the command that runs. */
+/* Writes everything that precedes the content: title, verdict, date and the running command. */
 void html_begin(FILE *out, const struct html_page *page);
 void html_end(FILE *out);
 
-/* The text as it is to be read, in attributes too. Bytes that are no UTF-8, and control characters
- * but for newline and tab, become question marks. */
+/* Writes text, escaped for use in element content or in attributes. Invalid UTF-8, and control
+ * characters other than newline and tab, are replaced by question marks. */
 void html_put(FILE *out, const char *text);
 void html_put_slice(FILE *out, struct slice text);
-/* The same between two pieces of markup. */
+/* Writes escaped text between two pieces of markup. */
 void html_between(FILE *out, const char *open, const char *text, const char *close);
-/* A figure in large type, inside of <dl class="tiles">. */
+/* Writes a labelled number in large type. Use it inside <dl class="tiles">. */
 void html_tile(FILE *out, const char *name, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* Collects what is printed to `file`, in memory. It must not be moved while it is open. */
+/* A draft collects in memory what is printed to `file`. The struct must not move while it is
+ * open. */
 struct html_draft {
     FILE *file;
     char *text;
@@ -42,8 +44,8 @@ struct html_draft {
 };
 
 FILE *html_draft_open(struct html_draft *d);
-/* Each closes it. The first puts it into a page as text; the second appends it as it is, or returns
- * ERR_TOO_LARGE. */
+/* Both functions close the draft. html_draft_put writes it to a page as escaped text.
+ * html_draft_append appends it to `out` unchanged, or returns ERR_TOO_LARGE. */
 void html_draft_put(struct html_draft *d, FILE *out);
 int html_draft_append(struct html_draft *d, struct buf *out);
 

@@ -1,4 +1,4 @@
-/* JSON read from the front. */
+/* The streaming JSON reader; see json_text.h. */
 #include "lib/base/json_text.h"
 
 #include <inttypes.h>
@@ -99,7 +99,7 @@ static void put_utf8(struct buf *out, uint32_t c)
         b[n++] = (uint8_t)(0x80 | (c >> 6 & 0x3f));
         b[n++] = (uint8_t)(0x80 | (c & 0x3f));
     }
-    ASSERT(buf_append(out, b, n) == 0); /* shorter than its escape */
+    ASSERT(buf_append(out, b, n) == 0); /* the character is shorter than its escape */
 }
 
 static bool unicode_escape(struct json_text *t)
@@ -138,7 +138,8 @@ static bool escape(struct json_text *t)
     return true;
 }
 
-/* Whether these eight bytes are ASCII that stands for itself. Any other sets a high bit here. */
+/* Returns whether all eight bytes are ASCII characters that need no escape. Any other byte sets
+ * a high bit in one of the terms. */
 static bool are_plain(const uint8_t *at)
 {
     const uint64_t each = UINT64_MAX / 0xff;
@@ -149,7 +150,7 @@ static bool are_plain(const uint8_t *at)
     return ((word | controls | quotes | escapes) & each * 0x80) == 0;
 }
 
-/* The run up to a quote, an escape, or what may not stand in a string. */
+/* Consumes and returns the bytes up to the next quote, backslash or control character. */
 static struct slice run(struct json_text *t, uint8_t *bits)
 {
     const uint8_t *from = t->at, *at = from;
@@ -193,7 +194,8 @@ bool json_text_string(struct json_text *t, struct slice *out)
 
 /* ---- the other values ---- */
 
-/* The ".0" of 1.0, which is how programs write 1 that know no whole numbers. */
+/* Consumes the ".0" of a number such as 1.0, which languages without an integer type write for
+ * 1. */
 static bool take_zeros(struct json_text *t)
 {
     const uint8_t *at = t->at + 1;
@@ -275,7 +277,7 @@ bool json_text_array(struct json_text *t, bool (*element)(void *argument, struct
     return want(t, ']', "behind the elements");
 }
 
-/* ---- values that nobody asked for ---- */
+/* ---- skipping values ---- */
 
 static bool digits(struct json_text *t)
 {

@@ -1,7 +1,8 @@
 /*
- * JSON (RFC 8259) read from the front, one token after the other, without a tree and without
- * allocation but for strings with escapes: a history has millions of small lines, a batch a
- * thousand small objects. Strict: what is not JSON is refused with what was wanted.
+ * A streaming JSON (RFC 8259) reader. It builds no tree and allocates memory only for strings
+ * that contain escapes, which matters because a history has millions of small lines and a batch
+ * has up to a thousand small objects. Invalid JSON is rejected with a message that says what was
+ * expected.
  */
 #ifndef RAFTKV_BASE_JSON_TEXT_H
 #define RAFTKV_BASE_JSON_TEXT_H
@@ -15,22 +16,23 @@ enum { JSON_TEXT_WHY_BYTES = 160, JSON_TEXT_DEPTH_MAX = 16 };
 
 struct json_text {
     const uint8_t *start, *at, *end;
-    struct buf *scratch;           /* of strings with escapes; borrowed */
-    char why[JSON_TEXT_WHY_BYTES]; /* set when a function has returned false */
+    struct buf *scratch;           /* holds the decoded form of a string with escapes; borrowed */
+    char why[JSON_TEXT_WHY_BYTES]; /* the error message, after a function has returned false */
 };
 
 void json_text_init(struct json_text *t, struct slice text, struct buf *scratch);
-/* All of these return false and say why when it is not what they want. */
+/* Sets `why`, with the current column, and returns false. The functions below fail in this way
+ * when the input is not what they expect. */
 bool json_text_fail(struct json_text *t, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
-/* Valid until the next string with escapes is read. */
+/* The result is valid until the next string with escapes is read. */
 bool json_text_string(struct json_text *t, struct slice *out);
-bool json_text_u64(struct json_text *t, uint64_t max, uint64_t *out); /* 1.0 is 1 */
+bool json_text_u64(struct json_text *t, uint64_t max, uint64_t *out); /* accepts 1.0 as 1 */
 bool json_text_bool(struct json_text *t, bool *out);
-bool json_text_null(struct json_text *t); /* true and taken if null comes next; never fails */
-bool json_text_skip(struct json_text *t); /* any value */
-bool json_text_end(struct json_text *t);  /* nothing but blanks is left */
-/* `member` is called for each, standing before its value, which it must take. */
+bool json_text_null(struct json_text *t); /* consumes a null if one comes next; never sets `why` */
+bool json_text_skip(struct json_text *t); /* skips one value of any type */
+bool json_text_end(struct json_text *t);  /* checks that only white space is left */
+/* Calls `member` for each field, positioned before the field's value, which it must consume. */
 bool json_text_object(struct json_text *t,
                       bool (*member)(void *argument, struct json_text *t, struct slice name),
                       void *argument);

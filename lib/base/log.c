@@ -1,8 +1,9 @@
 /*
- * The log: formatting on the caller's thread, writing on the log's own.
+ * The log. Lines are formatted on the caller's thread and written on the logging thread.
  *
- * Two buffers of fixed size: callers append to one under the mutex, the writer takes it whole and
- * writes it while the other fills. Nothing is written without poll() saying that it will not block.
+ * There are two buffers of fixed size. Callers append to one of them under the mutex. The
+ * logging thread swaps the buffers, and writes the full one while the other fills. It writes
+ * only after poll() has reported that the write will not block.
  */
 #include "lib/base/log.h"
 
@@ -25,11 +26,11 @@
 
 enum {
     POLL_MS = 50,
-    DIRECT_MS = 100, /* how long a line may wait that has no thread to wait for it */
+    DIRECT_MS = 100, /* how long a caller waits for stderr while there is no logging thread */
     NODE_BYTES = 80,
 };
 
-/* poll() promises room for PIPE_BUF bytes of a pipe, no more. */
+/* poll() guarantees space for only PIPE_BUF bytes in a pipe. */
 _Static_assert(LIMIT_LOG_LINE_BYTES <= PIPE_BUF, "a line goes out in one write");
 
 struct lines {
@@ -42,14 +43,14 @@ static struct {
     pthread_mutex_t mutex;
     pthread_cond_t some;
     pthread_t thread;
-    bool running; /* the thread takes lines */
+    bool running; /* the logging thread accepts lines */
     bool stopping;
-    bool stuck; /* a thread did not come back: no further one is started */
+    bool stuck; /* a logging thread failed to end, so no other is started */
     uint64_t stop_at_us;
     int fd;
     char node[NODE_BYTES];
     struct lines buffers[2];
-    struct lines *filling; /* the other is the thread's while it runs */
+    struct lines *filling; /* the other buffer belongs to the logging thread */
     uint64_t unreported;   /* lines dropped since the last log_dropped line */
 } queue = {
     .mutex = PTHREAD_MUTEX_INITIALIZER,
@@ -66,11 +67,11 @@ static const char *const level_names[] = {"debug", "info", "warn", "error"};
 
 /* ---- formatting ---- */
 
-/* A line under construction; what does not fit is cut, and `cut` remembers it. */
+/* A line under construction. Text that does not fit is dropped, and `cut` is set. */
 struct line {
     char text[LIMIT_LOG_LINE_BYTES];
     size_t len;
-    size_t max; /* room that the end of the line needs is taken off */
+    size_t max; /* excludes the space that the line's ending needs */
     bool cut;
 };
 
@@ -89,8 +90,8 @@ static void put_str(struct line *line, const char *s)
     put(line, s, strlen(s));
 }
 
-/* One character (or byte) of `s` as it stands inside double quotes, in text and JSON alike; returns
- * how many bytes of `s` it took. A byte that is no UTF-8 shows as \\xNN. */
+/* Writes the first character of `s` as it appears inside double quotes, in both text and JSON.
+ * Returns the number of bytes consumed. A byte that is not valid UTF-8 is written as \\xNN. */
 static size_t quoted_character(const char *s, char out[8])
 {
     unsigned char c = (unsigned char)*s;
@@ -127,7 +128,7 @@ const char *log_quote(const char *text, char *out, uint32_t out_bytes)
         char piece[8];
         size_t taken = quoted_character(text, piece);
         size_t len = strlen(piece);
-        /* Behind the piece there must be room for the end, cut or not. */
+        /* Always leave space for the ellipsis and the closing quote. */
         if (at + len + sizeof(end) > out_bytes) {
             memcpy(out + at, end, sizeof(end));
             return out;
@@ -149,7 +150,8 @@ static void put_quoted(struct line *line, const char *s, size_t len)
     }
 }
 
-/* A number that JSON readers take exactly, or true or false: the rest are strings. */
+/* Returns whether the value needs no quotes in JSON: true, false, or an integer that JSON
+ * readers represent exactly. All other values become strings. */
 static bool plain_in_json(const char *s, size_t len)
 {
     if ((len == 4 && memcmp(s, "true", 4) == 0) || (len == 5 && memcmp(s, "false", 5) == 0))
@@ -164,7 +166,7 @@ static bool plain_in_json(const char *s, size_t len)
     return true;
 }
 
-/* The end of a value that begins at s: the closing quote, or a blank, or the end. */
+/* Returns the length of the value at `s`, which ends at its closing quote, a space or the NUL. */
 static size_t value_length(const char *s)
 {
     if (*s != '"')
@@ -175,8 +177,8 @@ static size_t value_length(const char *s)
     return s[len] ? len + 1 : len;
 }
 
-/* Whether what stands between the quotes is a JSON string as it is: log_quote makes such, but a
- * caller may have put the quotes there itself. */
+/* Returns whether the quoted value is already a valid JSON string. The output of log_quote
+ * always is, but a caller may have added the quotes itself. */
 static bool quoted_in_json(const char *s, size_t len)
 {
     if (len < 2 || s[0] != '"' || s[len - 1] != '"' || !utf8_valid(s, len))
@@ -197,7 +199,7 @@ static bool quoted_in_json(const char *s, size_t len)
     return true;
 }
 
-/* `key=value key2="a b"` as JSON members; a member goes in whole or not at all. */
+/* Converts `key=value key2="a b"` to JSON fields. A field that does not fit is omitted entirely. */
 static void put_members(struct line *line, const char *fields)
 {
     while (*(fields += strspn(fields, " "))) {
@@ -235,7 +237,7 @@ static void put_time(struct line *line)
     put_str(line, text);
 }
 
-/* A line is a line, and text in it is text, whatever a field held. */
+/* Replaces control characters and invalid UTF-8, so that no field can break the line. */
 static void put_printable(struct line *line, const char *s)
 {
     for (size_t size; *s; s += size) {
@@ -292,7 +294,7 @@ static void make_line(struct line *line, enum log_level level, const char *event
 
 /* ---- writing ---- */
 
-/* Whole lines from the front that go out in one write. */
+/* Returns the length of the leading complete lines that fit into one write. */
 static size_t piece_length(const char *bytes, size_t len)
 {
     if (len <= PIPE_BUF)
@@ -313,14 +315,15 @@ static uint64_t count_lines(const char *bytes, size_t len)
     return lines;
 }
 
-/* Waits until the descriptor takes a line; false when `timeout_ms` has passed. */
+/* Waits until the descriptor is writable. Returns false after `timeout_ms`. */
 static bool writable(int fd, int timeout_ms)
 {
     struct pollfd p = {.fd = fd, .events = POLLOUT};
     return poll(&p, 1, timeout_ms) == 1;
 }
 
-/* One write; what is left of a line then goes out with further ones, or is given up. */
+/* Writes the bytes, continuing after a partial write. Returns false if the rest had to be
+ * dropped. */
 static bool write_piece(int fd, const char *bytes, size_t len)
 {
     while (len > 0) {
@@ -373,7 +376,8 @@ static bool enqueue_locked(const struct line *line)
     return true;
 }
 
-/* The gap is logged where it is: before the first line that fits again. */
+/* Logs the number of dropped lines at the place of the gap, before the first line that fits
+ * again. */
 static void report_dropped_locked(void)
 {
     if (queue.unreported == 0)
@@ -418,7 +422,8 @@ void log_start(const struct log_options *options)
     if (queue.stuck)
         return;
     queue.stopping = false;
-    /* Signals are for the program's own threads; a broken pipe is an error of write() here. */
+    /* Block all signals in the logging thread. Other threads handle them, and a broken pipe then
+     * shows as an error from write(). */
     sigset_t all, old;
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &old);
@@ -446,8 +451,8 @@ void log_stop_within(unsigned ms)
     pthread_mutex_unlock(&queue.mutex);
     if (!running)
         return;
-    /* poll() may have promised too much, as a terminal does: then the thread is left where it is.
-     * It touches static memory only. */
+    /* A write can block although poll() reported space, as happens with terminals. The thread is
+     * then abandoned, which is safe because it uses only static memory. */
     struct timespec limit;
     clock_gettime(CLOCK_REALTIME, &limit);
     int64_t ns = limit.tv_nsec + 2 * (int64_t)ms * 1000000;

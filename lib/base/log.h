@@ -1,11 +1,12 @@
 /*
- * Structured log on standard error: one line an event, text (`time level event key=value …`) or
- * JSON.
+ * Structured logging to standard error. Each event is one line, in text (`time level event
+ * key=value …`) or JSON.
  *
- * A line is formatted by the calling thread and handed to a bounded queue; a thread of the log's
- * own writes it, so that a stopped pipe behind stderr never stops consensus (etcd #22214). Lines
- * that do not fit are dropped and counted, and the count is logged when there is room again. Before
- * log_start and after log_stop lines are written directly. Thread-safe.
+ * The calling thread formats a line and adds it to a bounded queue, and a logging thread writes
+ * it. A blocked pipe on stderr therefore never blocks consensus (etcd #22214). Lines that do not
+ * fit into the queue are dropped and counted, and the count is logged when there is space again.
+ * Before log_start and after log_stop, lines are written directly. All functions are
+ * thread-safe.
  */
 #ifndef RAFTKV_BASE_LOG_H
 #define RAFTKV_BASE_LOG_H
@@ -20,24 +21,24 @@ enum log_format { LOG_TEXT, LOG_JSON };
 struct log_options {
     enum log_level level;
     enum log_format format;
-    int fd;           /* 2 */
+    int fd;           /* normally STDERR_FILENO */
     const char *node; /* added to every line as node=…; copied */
 };
 
 enum { LOG_STOP_MS = 1000 };
 
 void log_start(const struct log_options *options);
-void log_stop(void); /* writes what is queued (LOG_STOP_MS at most) and ends the thread */
-void log_stop_within(unsigned ms); /* the same; it returns after twice that at the latest */
+void log_stop(void); /* writes the queued lines, for up to LOG_STOP_MS, and ends the thread */
+void log_stop_within(unsigned ms); /* the same for `ms`; returns within twice that time */
 bool log_enabled(enum log_level level);
 uint64_t log_dropped(void);
 
-/* `fields` is a printf format that yields `key=value key2=value2 …`, or "" for none; values with
- * blanks or quotes stand in double quotes there (%s of log_quote). */
+/* `fields` is a printf format that yields `key=value key2=value2 …`, or "" for no fields. A
+ * value that contains spaces or quotes must be in double quotes; use log_quote for it. */
 void log_write(enum log_level level, const char *event, const char *fields, ...)
     __attribute__((format(printf, 3, 4)));
-/* Quotes and escapes into `out` (always NUL-terminated, cut with … when it does not fit); returns
- * out. */
+/* Writes `text` into `out`, quoted and escaped, and returns `out`. The result is always
+ * NUL-terminated, and is truncated with an ellipsis if it does not fit. */
 const char *log_quote(const char *text, char *out, uint32_t out_bytes);
 
 #define log_debug(...) (log_enabled(LOG_DEBUG) ? log_write(LOG_DEBUG, __VA_ARGS__) : (void)0)

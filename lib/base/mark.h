@@ -1,9 +1,10 @@
 /*
- * Marks of rare situations: a counter for each, which nobody reads but the simulator. It tells by
- * them which were never reached, so that no check passes for want of anything to look at
- * (raftkv-check sim --coverage).
+ * Coverage marks: one counter for each rare situation. Only the simulator reads them. It reports
+ * the situations that were never reached (raftkv-check sim --coverage), because a check that
+ * never meets its situation passes without testing anything.
  *
- * MARK(id) stands where the situation comes about, in one thread's code each.
+ * Put MARK(id) where the situation occurs. The counters are not atomic, so only one thread may
+ * use each mark.
  */
 #ifndef RAFTKV_BASE_MARK_H
 #define RAFTKV_BASE_MARK_H

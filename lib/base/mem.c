@@ -1,4 +1,4 @@
-/* Memory that is there or the process is not. */
+/* Allocation that aborts on failure; see mem.h. */
 #include "lib/base/mem.h"
 
 #include <stdlib.h>
@@ -21,7 +21,7 @@ void *mem_zalloc(size_t size)
 
 void *mem_calloc(size_t n, size_t size)
 {
-    /* glibc's calloc refuses a product that overflows, which is then out of memory as well. */
+    /* glibc's calloc fails if the product overflows, which is also reported as out of memory. */
     void *p = n && size ? calloc(n, size) : calloc(1, 1);
     if (!p)
         check_failed("out of memory", __FILE__, __LINE__);
@@ -55,8 +55,9 @@ void mem_free(void *p)
         free(p);
 }
 
-/* By jemalloc(3): four size classes to a power of two, and a page more for what is large. Computed,
- * not asked for, so that all builds count alike. The few bytes that tiny ones waste are left out. */
+/* This follows jemalloc(3): four size classes for each power of two, and one extra page for
+ * large blocks. The size is computed instead of asked of the allocator, so that all builds count
+ * alike. The few bytes that tiny blocks waste are ignored. */
 size_t mem_footprint(size_t size)
 {
     enum { TINY = 256, LARGE = 16 << 10, PAGE = 4 << 10 };

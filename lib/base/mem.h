@@ -1,13 +1,14 @@
 /*
- * Memory: these never return NULL. A node that cannot allocate a few kilobytes within its own
- * bounds cannot keep a promise either: it aborts, and the log on disk is what counts.
+ * Memory allocation. These functions abort the process instead of returning NULL: a node that
+ * cannot allocate memory within its own limits cannot keep its guarantees either, and it
+ * recovers from the log on disk.
  */
 #ifndef RAFTKV_BASE_MEM_H
 #define RAFTKV_BASE_MEM_H
 
 #include <stddef.h>
 
-enum { CACHE_LINE_BYTES = 64 }; /* of the processor, for who fetches ahead */
+enum { CACHE_LINE_BYTES = 64 }; /* the processor's cache line, for prefetching */
 
 void *mem_alloc(size_t size) __attribute__((malloc, alloc_size(1), returns_nonnull));
 void *mem_zalloc(size_t size) __attribute__((malloc, alloc_size(1), returns_nonnull));
@@ -15,8 +16,9 @@ void *mem_calloc(size_t n, size_t size) __attribute__((malloc, alloc_size(1, 2),
 void *mem_realloc(void *old, size_t size) __attribute__((alloc_size(2), returns_nonnull));
 char *mem_strdup(const char *s) __attribute__((returns_nonnull));
 void *mem_dup(const void *data, size_t size) __attribute__((returns_nonnull));
-void mem_free(void *p); /* NULL is fine */
-/* What an allocation takes of the machine, which may be half as much again: limits count this. */
+void mem_free(void *p); /* accepts NULL */
+/* Returns the memory that an allocation of `size` really occupies, which can be half as much
+ * again. Memory limits count this amount. */
 size_t mem_footprint(size_t size);
 
 #endif

@@ -33,7 +33,7 @@ enum {
 
 /* ---- numbers ---- */
 
-/* Decimal digits from the front; *end points after them. */
+/* Parses leading decimal digits, and sets *end to the first character after them. */
 static int parse_digits(const char *text, uint64_t *value, const char **end)
 {
     if (!isdigit((unsigned char)*text))
@@ -92,8 +92,8 @@ int opt_parse_bytes(const char *text, uint64_t *value)
 
 /* ---- values ---- */
 
-/* Strings that came from a place that does not last. They live as long as the process, like argv;
- * the same text is kept once, so that reading a file again does not add to them. */
+/* Copies of strings whose source is temporary. Like argv, they live as long as the process. Each
+ * text is stored only once, so reading a file again does not use more memory. */
 static struct kept {
     struct kept *next;
     char *text;
@@ -115,7 +115,7 @@ static bool is_list(const struct opt *o)
     return o->type == OPT_STRING && o->argument && strchr(o->argument, ',');
 }
 
-/* "a, b " as "a,b". */
+/* Keeps a list without the white space around its items: "a, b " becomes "a,b". */
 static const char *keep_list(const char *text)
 {
     char *list = mem_strdup(text), *to = list;
@@ -170,7 +170,7 @@ static int extend_list(const struct opt *o, const char *text, struct err *err)
     return code;
 }
 
-/* A stranger's text in a message: one line is ensured by err_set, this one bounds it. */
+/* Truncates user input for a message. err_set then removes any control characters. */
 static const char *shown(const char *text, char out[SHOWN_BYTES + 8])
 {
     size_t len = strnlen(text, SHOWN_BYTES + 1);
@@ -183,7 +183,7 @@ static const char *shown(const char *text, char out[SHOWN_BYTES + 8])
     return out;
 }
 
-/* A number in the largest unit that divides it. */
+/* Appends a number in the largest unit that divides it. */
 static void put_number(struct buf *b, uint64_t value, const struct unit *units, size_t count)
 {
     size_t best = 0;
@@ -209,7 +209,7 @@ static void put_range(struct buf *b, const struct opt *o)
     }
 }
 
-/* What may stand there, for messages. */
+/* Reports an invalid value, and says which values are allowed. */
 static int bad_value(const struct opt *o, const char *where, const char *text, struct err *err)
 {
     struct buf allowed;
@@ -279,7 +279,7 @@ static int parse_word(const struct opt *o, const char *text, int *value)
     return ERR_BAD_REQUEST;
 }
 
-/* Sets the variable after the option. `lasts`: the text lives as long as the process. */
+/* Sets the option's variable. `lasts` says that `text` lives as long as the process. */
 static int assign(const struct opt *o, const char *text, bool lasts, const char *where,
                   struct err *err)
 {
@@ -345,8 +345,8 @@ static void environment_name(const struct opt_set *set, const struct opt *o,
     out[at] = '\0';
 }
 
-/* Kubernetes and Docker tell each container where services are: of one that is called raftkv,
- * RAFTKV_PORT=tcp://10.0.0.7:5001. */
+/* Kubernetes and Docker set variables that give the addresses of services. A service named
+ * raftkv produces RAFTKV_PORT=tcp://10.0.0.7:5001, which is not meant as our option. */
 static bool is_somebody_elses(const struct opt *o, const char *text)
 {
     return o->type == OPT_UINT &&
@@ -360,11 +360,12 @@ int opt_environment(const struct opt_set *set, bool *seen, struct err *err)
     for (size_t i = 0; i < set->option_count; i++) {
         char name[LIMIT_OPT_NAME_BYTES * 2];
         if (set->options[i].type == OPT_ASK)
-            continue; /* RAFTKV_VERSION is often somebody else's */
+            continue; /* other tools often set RAFTKV_VERSION */
         environment_name(set, &set->options[i], name);
         const char *text = seen[i] ? NULL : getenv(name);
-        /* A file of variables that Windows saved leaves a CR after each. Empty ones come from
-         * templates: VARIABLE=${SETTING:-}. */
+        /* An environment file saved on Windows leaves a CR after each value, which is removed.
+         * Empty values are ignored, because templates such as VARIABLE=${SETTING:-} produce
+         * them. */
         size_t len = text ? strcspn(text, "\r") : 0;
         if (len == 0 || is_somebody_elses(&set->options[i], text))
             continue;
@@ -387,12 +388,13 @@ struct parser {
     const struct opt_set *set;
     int argc;
     char **argv;
-    int next; /* the argument after the one being looked at */
+    int next; /* the index of the argument after the current one */
     bool *seen;
     struct err *err;
 };
 
-/* `value` is what stood after '=' (or after the letter), or NULL; `as` is the option as typed. */
+/* `value` is the text after '=' or after the letter, or NULL. `as` is the option as it was
+ * typed. */
 static int take_option(struct parser *p, const struct opt *o, const char *value, const char *as)
 {
     bool *seen = &p->seen[o - p->set->options], repeated = *seen;
@@ -442,7 +444,7 @@ const struct opt *opt_find_letter(const struct opt_set *set, char letter)
     return NULL;
 }
 
-/* -a, -ab (two flags), -o value, -ovalue */
+/* Handles short options: -a, -ab (two flags), -o value, and -ovalue. */
 static int take_letters(struct parser *p, const char *arg, bool *help)
 {
     for (const char *at = arg + 1; *at; at++) {

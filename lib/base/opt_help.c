@@ -13,7 +13,7 @@ static void put_option(struct buf *b, char letter, const char *name, const char 
         buf_printf(b, "      --%s", name);
     if (argument)
         buf_printf(b, " %s", argument);
-    size_t width = 0; /* in characters: "URL,…" */
+    size_t width = 0; /* in characters, not bytes, because of texts such as "URL,…" */
     for (size_t i = start; i < b->len; i++)
         width += (b->data[i] & 0xc0) != 0x80;
     if (width + 2 > HELP_COLUMN) {

@@ -44,8 +44,9 @@ uint64_t prng_below(struct prng *p, uint64_t bound)
 {
     ASSERT(bound > 0);
     uint64_t r = prng_next(p);
-    /* The first 2^64 mod bound numbers are drawn again, so that what is left divides evenly. They
-     * are below bound, so a division is rarely spent on them. */
+    /* To avoid bias, draw again for the lowest (2^64 mod bound) values, so that the remaining
+     * range is a multiple of bound. Those values are below bound, so the first test usually
+     * saves the division. */
     while (r < bound && r < (UINT64_MAX - bound + 1) % bound)
         r = prng_next(p);
     return r % bound;
@@ -71,7 +72,8 @@ uint64_t random_id(void)
     uint64_t id = 0;
     while (id == 0) {
         ssize_t n = getrandom(&id, sizeof(id), 0);
-        /* Up to 256 bytes come whole once the pool is ready; before that a signal may interrupt. */
+        /* A request of up to 256 bytes is never partial. Until the entropy pool is ready, a
+         * signal can interrupt it. */
         ASSERT(n == (ssize_t)sizeof(id) || (n < 0 && errno == EINTR));
         if (n < 0)
             id = 0;

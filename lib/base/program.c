@@ -53,7 +53,7 @@ bool operand_is_literal(const char *operand)
     return false;
 }
 
-/* "PROGRAM: COMMAND", or the program alone if its command has no name of its own. */
+/* Prints "PROGRAM: COMMAND: ", or only "PROGRAM: " for the default command. */
 static void print_who(const struct program_command *command)
 {
     fprintf(stderr, "%s: ", running->name);
@@ -89,7 +89,7 @@ static int complain(const struct err *err)
     return err_exit_status(err->code);
 }
 
-/* What could not be written was not done. */
+/* Flushes stdout. A command whose output could not be written has failed. */
 static int finish(int status)
 {
     errno = 0;
@@ -146,7 +146,7 @@ static int run(const struct program_command *command, int argc, const char *cons
     return finish(running->run ? running->run(command, argc, argv) : command->run(argc, argv));
 }
 
-/* The first options and then the second, in `all`. */
+/* Concatenates two option tables into `all`, and returns the total count. */
 static size_t join_options(struct opt all[OPT_OPTIONS_MAX], const struct opt *first,
                            size_t first_count, const struct opt *second, size_t second_count)
 {
@@ -158,7 +158,7 @@ static size_t join_options(struct opt all[OPT_OPTIONS_MAX], const struct opt *fi
     return first_count + second_count;
 }
 
-/* argv[0] is the command; global options may stand after it as well. */
+/* argv[0] is the command's name. Global options may follow it too. */
 static int parse_and_run(const struct program_command *command, int argc, char **argv)
 {
     struct opt options[OPT_OPTIONS_MAX];
@@ -200,7 +200,7 @@ static int unknown_command(const char *name)
     return EXIT_USAGE;
 }
 
-/* The options before the command; where it stands is argc less `rest`. */
+/* Parses the options before the command, whose index in argv is then argc - *rest. */
 static int parse_globals(const struct opt_set *set, int argc, char **argv, int *rest, bool *help,
                          struct err *err)
 {

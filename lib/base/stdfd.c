@@ -1,4 +1,4 @@
-/* Standard descriptors that are never a file of ours; see stdfd.h. */
+/* Keeps the standard descriptors from being reused for other files; see stdfd.h. */
 #include "lib/base/stdfd.h"
 
 #include <errno.h>
@@ -10,7 +10,8 @@ int stdfd_open(struct err *err)
     for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
         if (fcntl(fd, F_GETFD) >= 0 || errno != EBADF)
             continue;
-        /* The lowest free number is this one. Open for the other direction: who uses it is told. */
+        /* open() returns the lowest free number, which is `fd`. Open it in the wrong direction,
+         * so that using it still fails. */
         int got = open("/dev/null", fd == STDIN_FILENO ? O_WRONLY : O_RDONLY);
         if (got < 0)
             return err_errno(err, ERR_IO, errno, "cannot open /dev/null");

@@ -1,4 +1,4 @@
-/* Text files in the encodings and with the line ends that people save them with. */
+/* Converts the encodings and line ends of text files; see text_file.h. */
 #include "lib/base/text_file.h"
 
 #include <errno.h>
@@ -15,9 +15,9 @@ static const struct {
     uint8_t bytes[TEXT_HELD_BYTES];
     size_t len;
     enum text_encoding encoding;
-    const char *refused; /* as iconv calls it */
+    const char *refused; /* iconv's name for an unsupported encoding, or NULL */
 } marks[] = {
-    {{0xff, 0xfe, 0, 0}, 4, TEXT_NOT_KNOWN_YET, "UTF-32"}, /* begins as that of UTF-16 */
+    {{0xff, 0xfe, 0, 0}, 4, TEXT_NOT_KNOWN_YET, "UTF-32"}, /* must precede UTF-16LE, its prefix */
     {{0, 0, 0xfe, 0xff}, 4, TEXT_NOT_KNOWN_YET, "UTF-32"},
     {{0xef, 0xbb, 0xbf}, 3, TEXT_UTF8, NULL},
     {{0xff, 0xfe}, 2, TEXT_UTF16_LE, NULL},
@@ -31,7 +31,8 @@ static int refuse(const struct text_file *f, const char *encoding, struct err *e
                    encoding, encoding);
 }
 
-/* By the first bytes; `mark` says how many of them are none of the text. */
+/* Detects the encoding from the first bytes, and sets `mark` to the length of the byte-order
+ * mark. */
 static int detect(struct text_file *f, const uint8_t *at, size_t len, size_t *mark, struct err *err)
 {
     *mark = 0;
@@ -45,7 +46,7 @@ static int detect(struct text_file *f, const uint8_t *at, size_t len, size_t *ma
         f->encoding = marks[i].encoding;
         return 0;
     }
-    /* Two characters of ASCII, each beside a NUL. */
+    /* Two ASCII characters, each next to a NUL, indicate UTF-16 without a byte-order mark. */
     if (len >= 4 && at[0] && !at[1] && at[2] && !at[3])
         return refuse(f, "UTF-16LE", err);
     if (len >= 4 && !at[0] && at[1] && !at[2] && at[3])
@@ -69,7 +70,8 @@ static bool is_low(uint32_t unit)
     return (unit & 0xfc00) == 0xdc00;
 }
 
-/* How many bytes of the end mean nothing yet: a CR, the first half of a character. */
+/* Returns the number of trailing bytes that cannot be interpreted yet: a CR, or part of a
+ * character. */
 static size_t unfinished(const struct text_file *f, const uint8_t *at, size_t len)
 {
     if (f->encoding == TEXT_UTF8)
@@ -114,7 +116,7 @@ static int convert(const struct text_file *f, const uint8_t *at, size_t len, str
 
 /* ---- line ends ---- */
 
-/* Takes the CR out of each CR LF; returns what is left. */
+/* Replaces each CR LF with LF, and returns the new length. */
 static size_t join_line_ends(struct text_file *f, uint8_t *text, size_t len)
 {
     uint8_t *from = len > 0 ? memchr(text, '\r', len) : NULL, *end = text + len;
@@ -151,7 +153,8 @@ int text_file_check_line_ends(const char *name, struct slice text, struct err *e
 
 /* ---- pieces ---- */
 
-/* What was held and then read stands after the end of `out`; the text of it is to be there. */
+/* Converts the `len` raw bytes that follow the contents of `out`, and appends the result in
+ * their place. They consist of the bytes held back from the last read and those just read. */
 static int understand(struct text_file *f, size_t len, struct buf *out, struct err *err)
 {
     uint8_t *at = out->data + out->len;

@@ -1,9 +1,10 @@
 /*
- * Text files as people save them, read in pieces: what comes out has lines that end with a newline,
- * in UTF-8. A byte-order mark is left out, UTF-16 that has one is converted, and of CR LF the CR is
- * left out. All other bytes stay as they are, also those that are no UTF-8.
+ * Reads text files as editors on various systems save them, and converts them to UTF-8 with LF
+ * line ends. A byte-order mark is removed, UTF-16 with a byte-order mark is converted, and CR LF
+ * becomes LF. All other bytes are unchanged, including invalid UTF-8.
  *
- * UTF-32, and UTF-16 without a mark, are refused with the command that converts them.
+ * UTF-32, and UTF-16 without a byte-order mark, are rejected with a message that gives the
+ * command for converting them.
  */
 #ifndef RAFTKV_BASE_TEXT_FILE_H
 #define RAFTKV_BASE_TEXT_FILE_H
@@ -22,39 +23,43 @@ enum { TEXT_HELD_BYTES = 4, TEXT_PIECE_BYTES = 1 << 16 };
 struct text_file {
     const char *name; /* the path, or "standard input"; borrowed */
     int fd;
-    bool ended; /* nothing comes any more */
+    bool ended; /* the end of the file was reached */
     enum text_encoding encoding;
-    uint64_t cr_lf; /* line ends that had a CR */
+    uint64_t cr_lf; /* the number of CR LF line ends */
     uint8_t held[TEXT_HELD_BYTES];
-    size_t held_len; /* read, and not understood without what follows */
+    size_t held_len; /* bytes that were read, but cannot be interpreted without the next ones */
 };
 
-/* "-" is standard input. ERR_USAGE: it cannot be opened. Nothing to close then. */
+/* "-" means standard input. Returns ERR_USAGE if the file cannot be opened; do not close it
+ * then. */
 int text_file_open(struct text_file *f, const char *path, struct err *err);
 void text_file_close(struct text_file *f);
 
-/* Reads once, at most `bytes` (more than TEXT_HELD_BYTES), and appends what they are. ERR_USAGE: it
- * cannot be read, or is no text that is taken here; ERR_TOO_LARGE: there is no room in `out`. */
+/* Reads once, at most `bytes` (which must exceed TEXT_HELD_BYTES), and appends the converted
+ * text to `out`. Returns ERR_USAGE if the file cannot be read or its encoding is not supported,
+ * and ERR_TOO_LARGE if `out` is full. */
 int text_file_read(struct text_file *f, size_t bytes, struct buf *out, struct err *err);
 
-/* All that is left into `out`, which is initialised here in any case: to be released. ERR_USAGE as
- * above, ERR_TOO_LARGE if that is more than `max` bytes. */
+/* Reads the rest of the file into `out`. This function initialises `out`, and the caller must
+ * release it even after an error. Returns ERR_USAGE as above, or ERR_TOO_LARGE if the text
+ * exceeds `max` bytes. */
 int text_file_rest(struct text_file *f, size_t max, struct buf *out, struct err *err);
 
-/* Opens, reads and closes a file as a whole. */
+/* Opens a file, reads all of it as text_file_rest does, and closes it. */
 int text_file_whole(const char *path, size_t max, struct buf *out, struct err *err);
 
-/* For formats that are read line by line: ERR_USAGE if a CR stands inside a line of `text`. Such a
- * file would be read as fewer lines than its author sees. */
+/* For line-based formats: returns ERR_USAGE if `text` has a CR inside a line. Such a file would
+ * be read as fewer lines than its author sees. */
 int text_file_check_line_ends(const char *name, struct slice text, struct err *err);
 
-/* Whether it is a regular file, and not empty. "-" is none. */
+/* Returns whether the path is a regular file that is not empty. Returns false for "-". */
 bool text_file_filled(const char *path);
 
-/* Whether it is a pipe, whose opening may wait for the other end. */
+/* Returns whether the path is a named pipe, whose opening may block until the other end is
+ * opened. */
 bool text_file_is_pipe(const char *path);
 
-/* Whether both paths lead to one regular file that exists. */
+/* Returns whether both paths refer to the same existing regular file. */
 bool text_file_same(const char *one, const char *other);
 
 #endif

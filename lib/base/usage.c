@@ -14,7 +14,7 @@ enum { STAT_NAME = 2, STAT_THREADS = 20, STAT_STARTED = 22, STAT_VIRTUAL = 23, S
 
 static double stat_field(const char *line, int number)
 {
-    const char *at = strrchr(line, ')'); /* the name may have blanks */
+    const char *at = strrchr(line, ')'); /* the process name may contain spaces */
     for (int i = STAT_NAME; at && i < number; i++)
         at = strchr(at + 1, ' ');
     return at ? strtod(at, NULL) : NAN;
@@ -32,7 +32,7 @@ static double descriptors(void)
     if (stat("/proc/self/fd", &s) == 0 && s.st_size > 0) /* from Linux 6.2 on */
         return (double)s.st_size;
     DIR *dir = opendir("/proc/self/fd");
-    int count = -3; /* ".", ".." and its own */
+    int count = -3; /* do not count ".", ".." and the descriptor of `dir` */
     if (!dir)
         return NAN;
     while (readdir(dir))

@@ -1,12 +1,12 @@
-/* What this process takes of the machine, as Linux tells it. */
+/* The resource usage of this process, as Linux reports it. */
 #ifndef RAFTKV_BASE_USAGE_H
 #define RAFTKV_BASE_USAGE_H
 
-struct usage { /* NAN: not known, as without /proc or without a free descriptor */
+struct usage { /* a field is NAN if it is unknown, e.g. without /proc or a free descriptor */
     double cpu_seconds, resident_bytes, virtual_bytes, threads, descriptors, descriptors_max;
-    double started_seconds; /* since 1970; the same at each call, also if the clock is set */
+    double started_seconds; /* since 1970; constant, even if the clock is set later */
 };
 
-struct usage usage_now(void); /* from one thread */
+struct usage usage_now(void); /* not thread-safe */
 
 #endif

@@ -1,13 +1,15 @@
 /*
- * The client API's JSON, both directions: written by the node, read by raftkv-ctl, raftkv-bench and
- * raftkv-check.
+ * The JSON of the client API, in both directions. The node writes responses, and raftkv-ctl,
+ * raftkv-bench and raftkv-check read them.
  *
- * Bytes that are UTF-8 stand as strings, others as NAME_base64. All integers stay below 2^53.
- * Parsing is strict (no duplicate members, no unknown ones in requests, depth at most
- * LIMIT_JSON_DEPTH); replies may carry members that a reader does not know.
+ * A key or value that is valid UTF-8 is written as a string. Any other is written in base64, in
+ * a field named NAME_base64. All integers are below 2^53. Parsing is strict: duplicate fields,
+ * unknown fields in requests, and nesting deeper than LIMIT_JSON_DEPTH are errors. Responses may
+ * have fields that the reader does not know.
  *
- * This module converts values to text and back, also between members (peer.h), and does no I/O. The
- * values are defined in lib/api, and lib/server decides what a request means.
+ * This layer converts values to text and back, including the messages between members (peer.h),
+ * and does no I/O. The values are defined in lib/api, and lib/server decides what a request
+ * means.
  */
 #ifndef RAFTKV_JSON_API_H
 #define RAFTKV_JSON_API_H
@@ -30,14 +32,15 @@ int api_error_decode(struct slice body, struct api_error *e, struct err *err);
 
 /* ---- items ---- */
 
-/* GET: key, value, version, timestamp. `with_value` false: PUT's answer. */
+/* Encodes key, value, version and timestamp, as for a GET. The response to a PUT omits the
+ * value. */
 int api_item_encode(const struct row *row, bool with_value, struct buf *out);
 int api_deleted_encode(struct slice key, bool deleted, uint64_t version, struct buf *out);
 
-/* A scan page, row by row: begin, rows, end. */
+/* To encode a scan page, call api_page_begin, api_page_row for each row, and api_page_end. */
 int api_page_begin(struct buf *out);
 int api_page_row(struct buf *out, const struct row *row, bool keys_only, bool first);
-int api_page_end(struct buf *out, const char *next, uint64_t index); /* next NULL: null */
+int api_page_end(struct buf *out, const char *next, uint64_t index); /* `next` may be NULL */
 
 /* Decoded items own their bytes. */
 struct api_item {
@@ -52,17 +55,17 @@ int api_item_decode(struct slice body, struct api_item *i, struct err *err);
 struct api_page {
     struct api_item *items;
     size_t count;
-    char *next; /* NULL: the range is done */
+    char *next; /* the cursor; NULL at the end of the range */
     uint64_t index;
 };
 void api_page_release(struct api_page *p);
 int api_page_decode(struct slice body, struct api_page *p, struct err *err);
 
-/* A page of which no rows were wanted, but what they add up to. */
+/* The response to a scan with ?digest, which has the sum of the rows instead of the rows. */
 struct api_page_sum {
-    struct digest digest; /* of all its rows, as that of a state is */
+    struct digest digest; /* the sum of the rows' digests, computed as for the whole state */
     uint64_t keys;
-    char *next; /* as above */
+    char *next; /* the cursor; NULL at the end of the range */
     uint64_t index;
 };
 int api_page_sum_encode(const struct api_page_sum *p, struct buf *out);
@@ -73,11 +76,11 @@ int api_page_sum_decode(struct slice body, struct api_page_sum *p, struct err *e
 
 int api_status_encode(const struct api_status *s, struct buf *out); /* GET /status */
 int api_members_encode(const struct api_status *s,
-                       struct buf *out); /* GET /members, and the answer to changes */
-int api_status_decode(struct slice body, struct api_status *s, struct err *err); /* both */
+                       struct buf *out); /* GET /members, and membership changes */
+int api_status_decode(struct slice body, struct api_status *s, struct err *err); /* reads both */
 
 int api_node_encode(const struct api_node *n, struct buf *out);
-/* All but `version`, which is NULL. */
+/* Decodes all fields except `version`, which is set to NULL. */
 int api_node_decode(struct slice body, struct api_node *n, struct err *err);
 
 /* ---- requests with a body ---- */
@@ -87,42 +90,43 @@ int api_member_request_encode(const struct api_member_request *r, bool with_auto
 int api_member_request_decode(struct slice body, bool with_auto_promote,
                               struct api_member_request *r, struct err *err);
 int api_leader_request_decode(struct slice body, struct api_leader_request *r, struct err *err);
-/* POST /batch: {"ops":[{"op":"put","key":…,"value":…},{"op":"delete","key":…}]}. `writes` gets them
- * as a command bears them (kv/command.h); it is initialised here, and the caller's to release on
- * success. Over a limit `e` has limit and actual too. Returns 0 or e->code. */
+/* Decodes the body of POST /batch:
+ * {"ops":[{"op":"put","key":…,"value":…},{"op":"delete","key":…}]}. On success, `writes` is
+ * initialised with the operations in the encoding of kv/command.h, and the caller must release
+ * it. If a limit is exceeded, `e` includes `limit` and `actual`. Returns 0 or e->code. */
 int api_batch_decode(struct slice body, size_t value_bytes_max, struct buf *writes, uint32_t *count,
                      struct api_error *e);
 /* The inverse of api_batch_decode. The text is at most twice as long as the keys and values, plus
  * API_BATCH_OP_BYTES for each operation. */
 enum { API_BATCH_OP_BYTES = 128 };
 int api_batch_encode(struct slice writes, struct buf *out);
-/* One of its operations alone, for who puts a batch together from lines of text: ERR_BAD_REQUEST
- * unless it is one. */
+/* Checks that `text` is one valid operation, for programs that assemble a batch from lines of
+ * text. Returns ERR_BAD_REQUEST if it is malformed, or ERR_TOO_LARGE. */
 int api_batch_op_check(struct slice text, struct err *err);
-/* {"version":N,"timestamp":T,"puts":2,"deletes":[{"key":"a","deleted":true}]}: deletes in the order
- * of their keys. `existed` as in apply_result. */
+/* Encodes {"version":N,"timestamp":T,"puts":2,"deletes":[{"key":"a","deleted":true}]}. The
+ * deletes are sorted by key, and `deleted` comes from result->batch_existed. */
 int api_batch_reply_encode(struct slice writes, const struct apply_result *result, struct buf *out);
 struct api_batch_reply {
     uint64_t version, timestamp_ms, puts;
-    uint64_t deletes, deleted; /* how many there were; … of keys that were there */
+    uint64_t deletes, deleted; /* the number of deletes, and of those whose key existed */
 };
 int api_batch_reply_decode(struct slice body, struct api_batch_reply *reply, struct err *err);
 /* The inverse of api_batch_reply_encode: sets version, timestamp_ms and batch_existed. */
 int api_batch_result_decode(struct slice body, struct slice writes, struct apply_result *result,
                             struct err *err);
-/* Of a call that says all in its path: nothing, or {}. */
+/* Checks the body of a request whose arguments are all in its path. It must be empty or {}. */
 int api_empty_request_decode(struct slice body, struct err *err);
 
 /* ---- generic, for text output of the tools and configuration files ---- */
 
-/* Calls `each` for every member of a flat object of scalars (text of strings, numbers, true/false).
- * Nested values are ERR_BAD_REQUEST. */
+/* Calls `each` for every field of a flat object, with the value (a string, a number, true or
+ * false) as text. Returns ERR_BAD_REQUEST for any other value. */
 int json_flat_object(struct slice body,
                      int (*each)(void *, const char *name, const char *text, struct err *err),
                      void *argument, struct err *err);
 /* Appends `text` quoted and escaped; it must be UTF-8. */
 int json_quote(struct slice text, struct buf *out);
-/* "name":"text" or "name_base64":"…". */
+/* Appends "name":"text" if the bytes are UTF-8, and "name_base64":"…" otherwise. */
 int json_bytes_member(const char *name, struct slice bytes, struct buf *out);
 
 #endif

@@ -1,6 +1,6 @@
 /*
- * POST /batch. A batch has up to a thousand small objects, so they are read from the front, without
- * a tree (base/json_text.h): in jansson's each costs a hash table.
+ * Decodes the body of POST /batch. A batch has up to a thousand small objects, and jansson would
+ * allocate a hash table for each, so the streaming reader of base/json_text.h is used instead.
  */
 #include <inttypes.h>
 #include <stdarg.h>
@@ -18,7 +18,7 @@ struct batch {
     struct slice body;
     size_t value_bytes_max;
     struct api_error *error;
-    struct buf bytes; /* of strings with escapes, and what stood in base64 */
+    struct buf bytes; /* the decoded form of base64 and of strings with escapes */
     bool has_ops;
     uint32_t count;
     size_t total; /* bytes of keys and values */
@@ -37,7 +37,7 @@ enum member {
 static const char *const member_names[MEMBERS] = {"op", "key", "value", "key_base64",
                                                   "value_base64"};
 
-/* An operation in the course of being read. */
+/* An operation that is being parsed. */
 struct op {
     struct batch *batch;
     bool seen[MEMBERS];
@@ -70,20 +70,22 @@ static bool op_fail(struct op *op, int code, const char *what)
     return fail(op->batch, code, "ops[%u]: %s", op->batch->count, what);
 }
 
-/* ---- one operation */
+/* ---- one operation ---- */
 
-/* What stands in the body stays there; what had to be decoded is kept. */
+/* Returns a slice that stays valid. Text inside the body is used in place, and decoded text is
+ * copied. */
 static struct slice keep(struct batch *b, struct slice text)
 {
     const uint8_t *end = b->body.data + b->body.len;
     if (text.data >= b->body.data && text.data < end)
         return text;
     size_t at = b->bytes.len;
-    ASSERT(buf_append(&b->bytes, text.data, text.len) == 0); /* reserved: no longer than the body */
+    /* space for the whole body is reserved */
+    ASSERT(buf_append(&b->bytes, text.data, text.len) == 0);
     return slice_of(b->bytes.data + at, text.len);
 }
 
-/* A string, or the member that should be one is named. */
+/* Reads a string. An error names the field. */
 static bool take_string(struct op *op, struct json_text *t, int member, struct slice *out)
 {
     if (json_text_string(t, out))
@@ -186,7 +188,7 @@ static bool read_op(struct batch *b, struct json_text *t, struct command_write *
     return true;
 }
 
-/* ---- all of them */
+/* ---- the whole batch ---- */
 
 static bool element(void *argument, struct json_text *t)
 {
@@ -250,7 +252,7 @@ static bool doubled_key(struct batch *b, struct slice key)
     return false;
 }
 
-/* In order of keys, which finds the doubled ones. */
+/* Encodes the operations sorted by key, and rejects a key that occurs twice. */
 static bool encode(struct batch *b, struct buf *writes)
 {
     bool ascending = true;
@@ -270,13 +272,14 @@ static bool encode(struct batch *b, struct buf *writes)
     return true;
 }
 
-/* `take` reads what the text is. */
+/* Parses the whole body with `take`, and checks that nothing follows. */
 static bool read_text(struct batch *b, bool (*take)(struct batch *, struct json_text *))
 {
     struct json_text t;
     struct buf scratch;
     buf_init(&scratch, b->body.len + 8);
-    /* Places in it are kept: it must not move. Decoding base64 may need two bytes more. */
+    /* Slices point into b->bytes, so it must never be reallocated. Decoding base64 may need two
+     * extra bytes. */
     buf_init(&b->bytes, b->body.len + 8);
     ASSERT(buf_reserve(&b->bytes, b->body.len + 8) == 0);
     json_text_init(&t, b->body, &scratch);
@@ -300,7 +303,7 @@ static bool take_one(struct batch *b, struct json_text *t)
 int api_batch_decode(struct slice body, size_t value_bytes_max, struct buf *writes, uint32_t *count,
                      struct api_error *e)
 {
-    struct batch *b = mem_alloc(sizeof(*b)); /* its array is filled as far as it is used */
+    struct batch *b = mem_alloc(sizeof(*b)); /* not zeroed, because the array is large */
     *e = (struct api_error){.outcome = OUTCOME_NOT_APPLIED};
     b->body = body;
     b->value_bytes_max = value_bytes_max;
@@ -320,12 +323,12 @@ int api_batch_op_check(struct slice text, struct err *err)
     struct api_error e = {0};
     struct batch *b = mem_zalloc(sizeof(*b));
     b->body = text;
-    b->value_bytes_max = LIMIT_VALUE_BYTES_CEILING; /* the node has the last word */
+    b->value_bytes_max = LIMIT_VALUE_BYTES_CEILING; /* the node checks its own limit later */
     b->error = &e;
     read_text(b, take_one);
     buf_release(&b->bytes);
     mem_free(b);
-    /* There is one only, whose place in the list its line number says. */
+    /* Remove the operation's index, because the caller identifies it by its line number. */
     const char *what = strncmp(e.message, "ops[0]: ", 8) == 0 ? e.message + 8 : e.message;
     return e.code ? err_set(err, e.code, "%s", what) : 0;
 }

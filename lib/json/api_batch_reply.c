@@ -1,4 +1,4 @@
-/* The answer to POST /batch. */
+/* The response to POST /batch. */
 #include "lib/json/api.h"
 #include "lib/json/json_internal.h"
 

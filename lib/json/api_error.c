@@ -1,4 +1,7 @@
-/* {"error":{"code":…,"message":…,"outcome":…,"retryable":…}}, and what some codes add to it. */
+/*
+ * The JSON of an error: {"error":{"code":…,"message":…,"outcome":…,"retryable":…}}. Some codes
+ * have additional fields.
+ */
 #include <string.h>
 
 #include "lib/json/api.h"
@@ -9,8 +12,8 @@ static const char *const outcomes[] = {
     [OUTCOME_UNKNOWN] = "unknown",
 };
 
-/* Codes below the line in the table of lib/base/err.h are ours alone; whoever let one through to a
- * client meant the public code of the same HTTP status. */
+/* Maps the internal codes of lib/base/err.h, which clients must not see, to public codes with
+ * the same HTTP status. */
 static int public_code(int code)
 {
     switch (code) {
@@ -52,18 +55,19 @@ static void read_error(struct json_reader *r, struct api_error *e)
 {
     struct slice text;
     if (json_read_string(r, "code", true, &text)) {
-        /* A string of jansson's is followed by a NUL. A newer node may know more codes. */
+        /* jansson's strings are NUL-terminated. A code that only a newer node knows becomes
+         * ERR_INTERNAL. */
         int code = err_by_name((const char *)text.data);
         e->code = code ? public_code(code) : ERR_INTERNAL;
     }
-    /* A longer message is cut: it is for people. */
+    /* A long message can safely be truncated, because only people read it. */
     if (json_read_string(r, "message", true, &text)) {
         size_t len = text.len < sizeof(e->message) ? text.len : sizeof(e->message) - 1;
         memcpy(e->message, text.data, len);
         e->message[len] = '\0';
     }
     if (json_read_string(r, "outcome", false, &text)) {
-        /* A word that is not known promises nothing. */
+        /* An outcome that is not recognised guarantees nothing, so it counts as unknown. */
         bool not_applied = json_text_is(text, outcomes[OUTCOME_NOT_APPLIED]);
         e->outcome = not_applied ? OUTCOME_NOT_APPLIED : OUTCOME_UNKNOWN;
     }

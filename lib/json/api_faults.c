@@ -1,4 +1,4 @@
-/* /faults, both directions, by two tables. */
+/* Encodes and decodes faults, driven by two tables; see api_faults.h. */
 #include "lib/json/api_faults.h"
 
 #include <inttypes.h>
@@ -18,7 +18,7 @@ static const int64_t DECADE_MS = INT64_C(315576000000);
 
 static const struct {
     const char *name;
-    unsigned needs, may; /* fields */
+    unsigned needs, may; /* bit sets of the required and the optional fields */
 } kinds[API_FAULT_KINDS] = {
     [API_FAULT_DROP] = {"drop", BIT(PEER), BIT(PER_MILLE)},
     [API_FAULT_DELAY] = {"delay", BIT(PEER) | BIT(DELAY_MS), 0},
@@ -42,7 +42,7 @@ static const char *const points[] = {"before-persist",    "after-persist",    "b
 
 static const struct {
     const char *name;
-    const char *const *words; /* NULL: a number, or the peer */
+    const char *const *words; /* the allowed values; NULL for a number or the peer */
     int64_t min, max, fallback;
 } fields[API_FAULT_FIELDS] = {
     [API_FAULT_PEER] = {"peer", NULL, 0, 0, 0},
@@ -72,7 +72,7 @@ bool api_fault_has(const struct api_fault *f, enum api_fault_field field)
     return f->given & 1U << field;
 }
 
-/* ---- what is allowed, for people ---- */
+/* ---- error messages ---- */
 
 static void list_word(char out[TEXT_BYTES], const char *word)
 {
@@ -121,7 +121,7 @@ static int bad_value(enum api_fault_field field, const char *text, struct err *e
                    fields[field].words ? "one of: " : "", want);
 }
 
-/* ---- one by one ---- */
+/* ---- building a fault field by field ---- */
 
 int api_fault_begin(struct api_fault *f, const char *kind, struct err *err)
 {
@@ -137,7 +137,7 @@ int api_fault_begin(struct api_fault *f, const char *kind, struct err *err)
     return unknown_kind(kind, err);
 }
 
-/* -1: this kind has no such field. */
+/* Returns the field with this name, or -1 if this kind of fault has none. */
 static int find_field(const struct api_fault *f, const char *name)
 {
     for (int i = 0; i < API_FAULT_FIELDS; i++) {
@@ -174,7 +174,7 @@ static bool set_number(struct api_fault *f, enum api_fault_field field, int64_t 
     return value >= fields[field].min && value <= fields[field].max;
 }
 
-/* "-12", "+12", "12" */
+/* Accepts an optional sign: "-12", "+12" or "12". */
 static bool parse_number(const char *text, int64_t *out)
 {
     bool minus = *text == '-';
@@ -244,7 +244,7 @@ static int read_value(struct api_fault *f, const char *name, const json_t *value
     return api_fault_set(f, name, json_string_value(value), err);
 }
 
-/* `with_id`: a reply. */
+/* `with_id` is set for a response, which includes the fault's id. */
 static int read_fault(json_t *object, bool with_id, struct api_fault *f, struct err *err)
 {
     const json_t *kind = json_object_get(object, "kind");
@@ -315,7 +315,7 @@ static int put_i64(struct buf *out, int64_t v)
     return buf_printf(out, "%" PRId64, v);
 }
 
-/* `lead` before each name, `between` after it. */
+/* Appends one field, as ,"name":value in JSON or as " name=value" in text. */
 static int put_field(struct buf *out, const struct api_fault *f, int field, bool json)
 {
     const char *const *words = fields[field].words;

@@ -1,7 +1,7 @@
 /*
- * /faults: what can be asked of a node that runs with --enable-faults. Two tables say what there
- * is: the kinds with their fields, and the fields with what they may be. The node reads requests by
- * them, raftkv-ctl its arguments.
+ * The JSON of /faults, which injects faults into a node that runs with --enable-faults. Two
+ * tables define the faults: one lists the fields of each kind, and the other the allowed values
+ * of each field. The node uses them to parse requests, and raftkv-ctl to parse its arguments.
  */
 #ifndef RAFTKV_JSON_API_FAULTS_H
 #define RAFTKV_JSON_API_FAULTS_H
@@ -60,35 +60,39 @@ enum api_fault_point {
 struct api_fault {
     uint64_t id; /* 0 in a request */
     enum api_fault_kind kind;
-    unsigned given;                  /* fields that are there: 1 << enum api_fault_field */
-    char peer[LIMIT_NAME_BYTES + 1]; /* API_FAULT_PEER; "*": all */
-    /* The other fields. Those that are not given have their default: every message, the first
-     * time. */
+    unsigned given;                  /* the fields that were given: 1 << enum api_fault_field */
+    char peer[LIMIT_NAME_BYTES + 1]; /* API_FAULT_PEER; "*": all peers */
+    /* The other fields. Those that were not given have their defaults: 1000 for per_mille, 1 for
+     * after. */
     int64_t value[API_FAULT_FIELDS];
 };
 
 const char *api_fault_kind_name(enum api_fault_kind kind);
-/* NULL: that kind has no such field. `words`: its values, NULL-terminated, or NULL. */
+/* Returns the field's name, or NULL if this kind has no such field. Sets `words` to the
+ * NULL-terminated list of the field's values, or to NULL if they are not enumerated. */
 const char *api_fault_field_name(enum api_fault_kind kind, enum api_fault_field field,
                                  const char *const **words);
 bool api_fault_has(const struct api_fault *f, enum api_fault_field field);
 
-/* By hand: a kind, then its fields as text, then whether all that it needs is there.
- * ERR_BAD_REQUEST names what is wrong and what is allowed. */
+/* To build a fault from text, call api_fault_begin with its kind, api_fault_set for each field,
+ * and api_fault_check to verify that no required field is missing. On ERR_BAD_REQUEST, the
+ * message says what is wrong and what is allowed. */
 int api_fault_begin(struct api_fault *f, const char *kind, struct err *err);
 int api_fault_set(struct api_fault *f, const char *name, const char *text, struct err *err);
 int api_fault_check(const struct api_fault *f, struct err *err);
 
-/* POST: {"kind":…}. Its reply has an id besides. */
+/* Decodes the body of POST /faults: {"kind":…}. The response has the same form, with an id
+ * added. */
 int api_fault_decode(struct slice body, struct api_fault *f, struct err *err);
 int api_fault_reply_decode(struct slice body, struct api_fault *f, struct err *err);
 int api_fault_encode(const struct api_fault *f, struct buf *out);
 /* {"faults":[…]} */
 int api_faults_encode(const struct api_fault *faults, size_t count, struct buf *out);
-/* *count in: room. Kinds and fields of a newer node are an error. */
+/* On entry, *count is the capacity of `faults`. A kind or field that only a newer release knows
+ * is an error. */
 int api_faults_decode(struct slice body, struct api_fault *faults, size_t *count, struct err *err);
 
-/* "1  delay  peer=node2 delay_ms=100" without the id: "delay peer=node2 …". */
+/* Appends the fault as text, without its id: "delay peer=node2 delay_ms=100". */
 int api_fault_text(const struct api_fault *f, struct buf *out);
 
 #endif

@@ -1,9 +1,9 @@
-/* Items and scan pages: the answers to reads and writes of keys. */
+/* Items and scan pages: the responses to reads and writes of keys. */
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
 #include "lib/json/json_internal.h"
 
-/* ---- writing: hot, so by hand ---- */
+/* ---- writing, without jansson because this is a hot path ---- */
 
 static int put_item(struct buf *out, const struct row *row, bool with_value)
 {
@@ -76,7 +76,7 @@ int api_page_sum_encode(const struct api_page_sum *p, struct buf *out)
     return code < 0 ? code : page_tail(p->next, p->index, out);
 }
 
-/* ---- reading: the tools do it ---- */
+/* ---- reading ---- */
 
 static void item_init(struct api_item *i)
 {

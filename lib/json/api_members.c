@@ -1,11 +1,11 @@
-/* GET /status, /members and /node: what the cluster and a node say of themselves. */
+/* The responses to GET /status, /members and /node, which describe the cluster and a node. */
 #include <string.h>
 
 #include "lib/json/api.h"
 #include "lib/json/json_internal.h"
 #include "lib/raft/raft.h"
 
-/* Words that a reader knows; it says "unknown" for those of a newer node. */
+/* The values that the decoder knows. It reports any other, from a newer node, as "unknown". */
 static const char *const roles[] = {"voter", "learner", "incoming", "outgoing", NULL};
 static const char *const states[] = {"leader",  "follower", "candidate", "pre_candidate",
                                      "learner", "removed",  "forming",   NULL};

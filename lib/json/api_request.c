@@ -1,4 +1,4 @@
-/* Requests with a body: strict, since a member that is misspelt must not be ignored. */
+/* The bodies of requests. Unknown fields are rejected, so that a misspelt one is not ignored. */
 #include "lib/json/api.h"
 #include "lib/json/json_internal.h"
 
@@ -54,7 +54,7 @@ int api_leader_request_decode(struct slice body, struct api_leader_request *requ
 {
     struct api_leader_request found = {0};
     json_t *root = NULL;
-    if (body.len == 0) { /* nothing said: the best follower */
+    if (body.len == 0) { /* no target is given, so the leader chooses the best follower */
         *request = found;
         return 0;
     }

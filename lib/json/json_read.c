@@ -1,4 +1,7 @@
-/* Reading JSON strictly: depth first, then jansson, then members one by one, by name and type. */
+/*
+ * Strict reading of JSON. The nesting depth is checked first, then jansson parses the text, and
+ * then the decoder reads each field by name and type.
+ */
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -11,8 +14,8 @@
 
 /* ---- parsing ---- */
 
-/* Deepest nesting of brackets outside strings; ends early above `enough`. Broken text gives some
- * number: the parser refuses it afterwards. */
+/* Returns the deepest nesting of brackets outside strings, stopping once it exceeds `enough`.
+ * The result for malformed text does not matter, because the parser then rejects it. */
 static unsigned nesting(struct slice text, unsigned enough)
 {
     unsigned depth = 0, deepest = 0;
@@ -39,7 +42,8 @@ static bool is_blank(uint8_t c)
     return c == ' ' || c == '\t' || c == '\n' || c == '\r';
 }
 
-/* The parser says only where a number ends that it cannot hold; the member is named before it. */
+/* Returns the name of the field whose value ends at `end`. For a number that overflows, jansson
+ * reports only that position. */
 static struct slice member_before(struct slice text, size_t end)
 {
     size_t i = end < text.len ? end : text.len;
@@ -79,7 +83,8 @@ static int parse_failed(struct slice text, const json_error_t *why, bool by_line
     return err_set(err, ERR_BAD_REQUEST, "bad JSON at byte %d: %s", why->position, why->text);
 }
 
-/* `by_line`: a syntax error is placed by line and column, as suits a file that a person edits. */
+/* With `by_line`, a syntax error is located by line and column, which suits a file that is
+ * edited by hand. */
 static int parse_object(struct slice text, unsigned depth_max, bool by_line, json_t **root,
                         struct err *err)
 {
@@ -105,7 +110,7 @@ int json_parse_object(struct slice text, unsigned depth_max, json_t **root, stru
     return parse_object(text, depth_max, false, root, err);
 }
 
-/* ---- members ---- */
+/* ---- fields ---- */
 
 void json_reader_init(struct json_reader *r, const json_t *object, struct err *err)
 {
@@ -135,7 +140,7 @@ int json_reader_end(struct json_reader *r, enum json_rule rule)
         return r->code;
     const char *name;
     json_t *value;
-    /* jansson's iterators take no const, and change nothing. */
+    /* jansson's iterators take a non-const pointer, although they change nothing. */
     union {
         const json_t *in;
         json_t *out;
@@ -270,8 +275,8 @@ bool json_read_name(struct json_reader *r, const char *name, bool required,
     return true;
 }
 
-/* Whether it is an address that can be called is judged where it is called; here only that it can
- * be stored, shown and sent in a header without harm. */
+/* Checks only that the URL can be stored, displayed and sent in a header safely. The code that
+ * connects to it checks its form. */
 bool json_read_url(struct json_reader *r, const char *name, bool required,
                    char out[LIMIT_URL_BYTES + 1])
 {
@@ -305,7 +310,7 @@ bool json_read_bytes(struct json_reader *r, const char *name, const char *name_b
             json_reader_fail(r, name, "is missing");
         return false;
     }
-    /* Decoding may need room for two bytes more than it gives. */
+    /* Decoding may need space for two bytes more than its result. */
     const char *which = plain ? name : name_base64;
     size_t len = plain ? text.len : encoded.len / 4 * 3;
     buf_init(out, bytes_max + 2);
@@ -315,7 +320,7 @@ bool json_read_bytes(struct json_reader *r, const char *name, const char *name_b
     else if (code == 0 && len > 0)
         code = base64_decode(out->data, &out->len, (const char *)encoded.data, encoded.len);
     else if (code == 0 && encoded.len > 0)
-        code = ERR_BAD_REQUEST; /* less than four characters */
+        code = ERR_BAD_REQUEST; /* fewer than four characters */
     if (code == ERR_BAD_REQUEST) {
         json_reader_fail(r, which, "must be base64, padded");
     } else if (code < 0 || out->len > bytes_max) {

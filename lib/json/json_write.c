@@ -1,12 +1,12 @@
-/* Writing JSON by hand: what is hot goes straight into the buffer, with no tree in between. */
+/* Writes JSON directly into a buffer. No tree is built, because this is a hot path. */
 #include <string.h>
 
 #include "lib/base/check.h"
 #include "lib/json/api.h"
 #include "lib/json/json_internal.h"
 
-/* How a byte stands in a string (RFC 8259, section 7): 0 as it is, 'u' as \u00XX, else after a
- * backslash. */
+/* How each byte is written in a string (RFC 8259, section 7): 0 means unchanged, 'u' means
+ * \u00XX, and any other character is written after a backslash. */
 static const char escapes[256] = {
     ['"'] = '"',  ['\\'] = '\\', [0] = 'u',  [1] = 'u',    [2] = 'u',    [3] = 'u',    [4] = 'u',
     [5] = 'u',    [6] = 'u',     [7] = 'u',  ['\b'] = 'b', ['\t'] = 't', ['\n'] = 'n', [11] = 'u',
@@ -15,7 +15,7 @@ static const char escapes[256] = {
     [26] = 'u',   [27] = 'u',    [28] = 'u', [29] = 'u',   [30] = 'u',   [31] = 'u',
 };
 
-/* Escapes what is known to be UTF-8, without the quotes. */
+/* Appends valid UTF-8 with escapes, but without the enclosing quotes. */
 static int put_escaped(struct buf *out, const uint8_t *at, size_t len)
 {
     static const char digits[] = "0123456789abcdef";
@@ -57,7 +57,7 @@ int json_put_text(struct buf *out, const char *text)
     size_t len = strlen(text);
     if (utf8_valid(text, len))
         return put_string(out, slice_of(text, len));
-    /* Detail of an error may quote a stranger's bytes, or be cut inside a character. */
+    /* An error message may quote arbitrary input, or be truncated inside a character. */
     const uint8_t *at = (const uint8_t *)text, *end = at + len;
     int code = buf_append_byte(out, '"');
     while (code == 0 && at < end) {

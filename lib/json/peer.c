@@ -1,10 +1,11 @@
 /*
- * Messages between members.
+ * The JSON of Raft messages; see peer.h.
  *
- * The scalars of a message are a table, so that writer and readers cannot differ. There are two
- * readers: one that takes only what our own writer writes, byte for byte, and the parser for all
- * else. The entries of an append are the bulk of all traffic: they stand last, and neither pushes
- * megabytes through the parser (56 µs for 64 small entries, against 5).
+ * One table lists the scalar fields, so that the writer and the readers cannot disagree. There
+ * are two readers: a fast one that accepts only the exact output of our own writer, and a
+ * general one that uses jansson. The entries of appends are most of the traffic. They come last,
+ * and both readers keep them away from jansson, which would take 56 µs instead of 5 µs for 64
+ * small entries.
  */
 #include "lib/json/peer.h"
 
@@ -17,7 +18,7 @@
 #include "lib/json/api.h"
 #include "lib/json/json_internal.h"
 
-/* ---- the members of each type ---- */
+/* ---- the fields of each type ---- */
 
 struct field {
     const char *name;
@@ -25,7 +26,7 @@ struct field {
     size_t lead_len;
     size_t offset;
     bool is_bool;
-    uint32_t types; /* bits 1 << enum raft_message_type */
+    uint32_t types; /* the types that have the field: 1 << enum raft_message_type */
 };
 
 #define BIT(type)   (UINT32_C(1) << RAFT_##type)
@@ -75,7 +76,7 @@ static const char *const type_names[RAFT_MESSAGE_TYPES] = {
     [RAFT_HEARTBEAT_REPLY] = "heartbeat_reply",
     [RAFT_READ_INDEX_REPLY] = "read_index_reply",
     [RAFT_TIMEOUT_NOW_REPLY] = "timeout_now_reply",
-    /* RAFT_SEND_SNAPSHOT is no message on the wire */
+    /* RAFT_SEND_SNAPSHOT is never sent as a message. */
 };
 
 static const char *const space_names[] = {
@@ -224,7 +225,7 @@ static int put_entries(struct buf *out, const struct peer_message *m)
 
 int peer_message_encode(const struct peer_message *m, struct buf *out)
 {
-    enum { USUAL = 511 }; /* all but appends with entries */
+    enum { USUAL = 511 }; /* enough for any message without entries */
     ASSERT(m->message.type < RAFT_MESSAGE_TYPES && type_names[m->message.type]);
     if (out->max - out->len > USUAL)
         buf_reserve(out, USUAL);
@@ -238,11 +239,12 @@ int peer_message_encode(const struct peer_message *m, struct buf *out)
     return code < 0 ? code : buf_append_byte(out, '}');
 }
 
-/* ---- reading what our own writer wrote ---- */
+/* ---- the fast reader ---- */
 
-/* Members in the writer's order and without blanks, as nodes send them: no tree is made, which is
- * most of what a small message costs. All of these return false for anything else, be it right or
- * wrong: then the parser reads the text from the beginning, and says what is wrong with it. */
+/* These functions expect the fields in the writer's order and without white space, as nodes send
+ * them. They build no tree, which would be most of the cost of a small message. For any other
+ * text, valid or not, they return false. The general reader then starts again from the
+ * beginning, and reports any error. */
 static bool skip_bytes(struct slice *rest, const char *text, size_t len)
 {
     if (rest->len < len || memcmp(rest->data, text, len) != 0)
@@ -258,7 +260,7 @@ static inline bool skip(struct slice *rest, const char *text)
 
 static bool take_u64(struct slice *rest, uint64_t *out)
 {
-    enum { DIGITS_MAX = 16 }; /* of JSON_INTEGER_MAX */
+    enum { DIGITS_MAX = 16 }; /* the digits of JSON_INTEGER_MAX */
     uint64_t v = 0;
     size_t n = 0;
     for (; n < rest->len && n < DIGITS_MAX && rest->data[n] >= '0' && rest->data[n] <= '9'; n++)
@@ -329,7 +331,7 @@ static bool take_fields(struct slice *rest, struct raft_message *message)
     return true;
 }
 
-/* The last member: base64, which holds neither quote nor backslash. */
+/* Reads the last field, which is base64 and so contains no quote or backslash. */
 static bool take_entries(struct slice *rest, struct slice *entries)
 {
     if (!skip(rest, ",\"entries\":\""))
@@ -365,20 +367,18 @@ static bool take_message(struct slice rest, struct peer_message *m, struct slice
     return skip(&rest, "}") && rest.len == 0;
 }
 
-/* ---- reading anything ---- */
+/* ---- the general reader ---- */
 
-/* What is left for the parser, and what was taken out. */
+/* A message, split into the part for jansson and the entries. */
 struct split {
     char head[LIMIT_PEER_HEAD_BYTES + 16];
     size_t head_len;
-    struct slice entries; /* base64; data NULL: there is no such member at the end */
+    struct slice entries; /* base64; data is NULL if the last field is not `entries` */
 };
 
-/*
- * Splits `H"entries":"B"}` into H"entries":""} and B. B holds neither quote nor backslash, so the
- * short text is JSON if and only if the long one is, with the same meaning but for that one string;
- * and since one brace closes it, the member is the root's.
- */
+/* Splits `H"entries":"B"}` into H"entries":""} and B. B contains no quote or backslash, so the
+ * short text is valid JSON if and only if the long one is, and they differ only in that string.
+ * The field belongs to the root object, because a single brace follows it. */
 static int split_entries(struct slice body, struct split *s, struct err *err)
 {
     static const char opening[] = "\"entries\":\"";
@@ -445,7 +445,7 @@ static void read_id(struct json_reader *r, const char *name, raft_id *id)
 static void read_scalars(struct json_reader *r, struct peer_message *m)
 {
     struct raft_message *message = &m->message;
-    if (!read_version(r)) /* of another version nothing else is judged */
+    if (!read_version(r)) /* the other fields may differ in another version */
         return;
     json_read_hex128(r, "cluster", true, &m->cluster);
     read_id(r, "from", &message->from);
@@ -481,7 +481,8 @@ static void read_scalars(struct json_reader *r, struct peer_message *m)
     }
 }
 
-/* What Raft says of the terms in an append (§3.5), so that nobody after has to doubt it. */
+/* Checks that the entries' terms lie between prev_term and the message's term (§3.5), so that
+ * later code can rely on it. */
 static int check_terms(const struct peer_message *m, struct err *err)
 {
     const struct raft_message *message = &m->message;

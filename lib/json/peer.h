@@ -1,13 +1,16 @@
 /*
- * Raft messages between members, as JSON.
+ * The JSON form of the Raft messages between members:
  *
- * {"v":1,"cluster":"…32 hex…","from":"…16 hex…","to":"…","type":"append","term":3, …the type's own
- * members…, "stream":N,"seq":N,"entries":"base64 of entries_encode"}
+ *   {"v":1,"cluster":"…32 hex…","from":"…16 hex…","to":"…","type":"append","term":3,
+ *    …the fields of that type…, "stream":N,"seq":N,"entries":"base64 of entries_encode"}
  *
- * `entries` stands last, whatever order the others have: it is taken out before the parse. A reply
- * is the same without stream and entries. `context` is the receiver's own and not sent, `owes` is
- * in a header. Integers are below 2^53; ids are hex strings. Decoding is strict: an unknown type, a
- * missing or surplus member, a number out of range, another version are ERR_BAD_REQUEST and named.
+ * The fields may have any order, but `entries` must be last, because it is cut out before
+ * parsing. Only appends have `stream`, `seq` and `entries`. The `context` of a message is local
+ * to its receiver and is not sent, and `lost_up_to` is sent in a header. Integers are below
+ * 2^53, and ids are hexadecimal strings.
+ *
+ * Decoding is strict. An unknown type, a missing or unknown field, a number out of range and a
+ * different protocol version are all ERR_BAD_REQUEST, with a message that names the field.
  */
 #ifndef RAFTKV_JSON_PEER_H
 #define RAFTKV_JSON_PEER_H
@@ -23,12 +26,13 @@
 
 enum { PEER_PROTOCOL_VERSION = 1 };
 
-/* Header of a reply, and the word in it; NULL for PEER_SPACE, which needs none. */
+/* The reply header that reports a shortage of disk space. PEER_SPACE (no shortage) is not sent,
+ * and its name is NULL. */
 #define PEER_SPACE_HEADER "RaftKV-Room"
 const char *peer_space_name(enum peer_space space);
-enum peer_space peer_space_of(const char *name); /* NULL, or a word that is not known: PEER_SPACE */
+enum peer_space peer_space_of(const char *name); /* PEER_SPACE for NULL or an unknown name */
 
-/* The same for the condition of the member that replies; PEER_SOUND has no word. */
+/* The reply header that reports the member's condition. PEER_SOUND is not sent, and has no name. */
 #define PEER_CONDITION_HEADER "RaftKV-Condition"
 const char *peer_condition_name(enum peer_condition condition);
 enum peer_condition peer_condition_of(const char *name);
@@ -37,17 +41,19 @@ enum peer_condition peer_condition_of(const char *name);
 #define PEER_TROUBLES_HEADER "RaftKV-Troubles"
 enum { PEER_TROUBLES_BYTES = RAFT_MEMBERS_MAX * (HEX64_BYTES + sizeof("=stalled")) };
 void peer_troubles_write(const struct peer_troubles *t, char out[PEER_TROUBLES_BYTES]);
-/* What is not known, of a later release, is passed over. */
+/* Skips items that it does not understand, which may come from a later release. */
 void peer_troubles_read(const char *text, struct peer_troubles *out);
 
-/* Of a request that has message.owes: members of other releases would refuse it in the JSON. */
+/* The request headers for message.lost_up_to and `kept`. They are not JSON fields, because
+ * members of other releases reject unknown fields. */
 #define PEER_LOST_HEADER "RaftKV-Owes"
-#define PEER_KEPT_HEADER "RaftKV-Kept" /* … and one that has `kept` */
+#define PEER_KEPT_HEADER "RaftKV-Kept"
 
 int peer_message_encode(const struct peer_message *m, struct buf *out);
 int peer_message_decode(struct slice body, struct peer_message *m, struct err *err);
 
-/* What a node says of itself at /raft/hello, to those who form a cluster with it or add it. */
+/* How a node describes itself at /raft/hello to nodes that bootstrap a cluster with it or add
+ * it. */
 enum { HELLO_MEMBERS_MAX = RAFT_MEMBERS_MAX };
 struct hello {
     char name[LIMIT_NAME_BYTES + 1];
@@ -55,22 +61,24 @@ struct hello {
     raft_id id;
     bool has_cluster;
     struct digest cluster;
-    bool empty; /* nothing in its log, no term: may form or be added */
-    bool waits; /* to be added: started with --join or --standby, or an addition came to nothing */
-    /* of `list`, sorted by name: forming: that of --cluster, ids 0; else the members */
+    bool empty; /* it has no log entries and no term, so it can bootstrap or be added */
+    /* it waits to be added: it has --join or --standby, or an earlier addition failed */
+    bool waits;
+    /* The length of `list`, which is sorted by name. During bootstrap it lists the nodes of
+     * --cluster, with id 0; afterwards it lists the members. */
     uint32_t count;
     struct member_address list[HELLO_MEMBERS_MAX];
-    /* hash of the first membership as it would form it; zero while somebody is missing */
+    /* The hash of the initial membership that this node would bootstrap; zero while a node is
+     * missing. */
     struct digest view;
 };
 int hello_encode(const struct hello *h, struct buf *out);
 int hello_decode(struct slice body, struct hello *h, struct err *err);
 
-/* A refusal between peers: an error of the API with, for a stranger, what it was measured
- * against. */
+/* A peer's refusal of a message. It is encoded like an error of the client API. */
 struct peer_refusal {
     int code; /* ERR_FORBIDDEN (not a member), ERR_WRONG_CLUSTER, ERR_BAD_REQUEST, … */
-    /* not a member: of the committed configuration of the refusing node */
+    /* If the sender is not a member: the index of the committed configuration that excludes it. */
     raft_index configuration_index;
     char message[256];
 };

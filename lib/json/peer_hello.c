@@ -1,5 +1,4 @@
-/* What a node says of itself to those who form a cluster with it or add it; and refusals between
- * peers. */
+/* The JSON of /raft/hello and of refusals between peers; see peer.h. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -69,7 +68,8 @@ static void read_list(struct json_reader *r, struct hello *h)
         json_read_url(&inner, "url", true, h->list[i].url);
         json_read_hex64(&inner, "id", false, &h->list[i].id);
         json_read_close(r, &inner, MEMBERS_EXACT);
-        /* While a member is replaced, its name is there twice; in a list of --cluster never. */
+        /* A name occurs twice while a member is being replaced, but never in a list from
+         * --cluster. */
         int order = i > 0 ? strcmp(h->list[i - 1].name, h->list[i].name) : -1;
         if (order > 0 || (order == 0 && !h->has_cluster))
             json_reader_fail(r, "members", "must be sorted by name, no name twice");

@@ -1,10 +1,10 @@
 /*
- * Calls that are not with libcurl yet: the address of a name is being looked up, or the line is
- * bad. And the end of a call's time, wherever it is.
+ * Calls that have not been given to libcurl yet, because their host name is being resolved or an
+ * injected fault holds them back. This file also enforces the deadlines of all calls.
  *
- * The time of a call is ours to end. libcurl (7.88) forgets a time-out that is due less than a
- * millisecond after another event of the same transfer, such as the end of the time to connect:
- * the call would never end.
+ * Deadlines are not left to libcurl, because version 7.88 forgets a timeout that is due less
+ * than a millisecond after another event of the same transfer, such as the connect timeout. The
+ * call would then never end.
  */
 #include "lib/net/client_internal.h"
 #include "lib/net/net_internal.h"
@@ -17,7 +17,7 @@ static struct name *name_of(const struct http_pending *call)
     return node ? names_find(call->client->names, node) : NULL;
 }
 
-/* false: there is no address yet. */
+/* Gives the handle the host's current addresses. Returns false if none is known yet. */
 static bool tell_addresses(struct http_pending *call)
 {
     struct name *name = name_of(call);
@@ -43,7 +43,7 @@ void http_client_look_up(struct http_client *c, const char *url)
 static void look_up_ended(void *client)
 {
     struct http_client *c = client;
-    c->handing = true; /* in the first stage of this turn */
+    c->handing = true; /* handled in the first stage of this iteration */
 }
 
 static void start(struct http_pending *call)
@@ -58,7 +58,7 @@ static void start(struct http_pending *call)
     loop_again(c->loop);
 }
 
-/* ---- the end of its time ---- */
+/* ---- deadlines ---- */
 
 static void watch_end(struct http_client *c, uint64_t until_us)
 {
@@ -71,7 +71,7 @@ static void watch_end(struct http_client *c, uint64_t until_us)
 static void end_due(void *client)
 {
     struct http_client *c = client;
-    c->handing = true; /* in the first stage of this turn */
+    c->handing = true; /* handled in the first stage of this iteration */
 }
 
 static void start_nameless(struct http_client *c)
@@ -116,12 +116,12 @@ void waiting_overdue(struct http_client *c)
             watch_end(c, call->until_us);
             continue;
         }
-        call->sendings += call->held; /* for all that its sender can know */
+        call->sendings += call->held; /* the caller must assume that a held call was sent */
         call_finish(call, CURLE_OPERATION_TIMEDOUT);
     }
 }
 
-/* ---- calls on a bad line ---- */
+/* ---- injected delays and losses ---- */
 
 static void watch_held(struct http_client *c)
 {
@@ -135,10 +135,10 @@ static void watch_held(struct http_client *c)
 static void held_due(void *client)
 {
     struct http_client *c = client;
-    c->handing = true; /* in the first stage of this turn */
+    c->handing = true; /* handled in the first stage of this iteration */
 }
 
-/* false: it goes out at once. */
+/* Holds the call back if a fault applies to it. Returns false if it can be sent at once. */
 static bool hold(struct http_pending *call, const char *url)
 {
     struct http_client *c = call->client;
@@ -170,7 +170,7 @@ static void release_held(struct http_client *c)
         call->held = false;
         c->held--;
         if (call->lost || call->until_us <= now_us) {
-            call->sendings = 1; /* for all that its sender can know */
+            call->sendings = 1; /* the caller must assume that it was sent */
             call_finish(call, CURLE_OPERATION_TIMEDOUT);
         } else {
             start(call);
@@ -185,7 +185,7 @@ void http_client_fates(struct http_client *c, http_fate_of *fate_of, void *argum
     c->fate_argument = argument;
 }
 
-/* ---- all of them ---- */
+/* ---- interface to http_client.c ---- */
 
 void waiting_begin(struct http_pending *call, const char *url)
 {

@@ -1,4 +1,4 @@
-/* What libcurl is told of each request. */
+/* Configures a libcurl handle for each request; see curl_request.h. */
 #include "lib/net/curl_request.h"
 
 #include <string.h>
@@ -23,7 +23,7 @@ void curl_request_release(struct curl_request *r)
     mem_free(r->node_text);
 }
 
-/* ---- where to ---- */
+/* ---- the URL ---- */
 
 bool curl_request_is_to(const struct curl_request *r, const char *url)
 {
@@ -46,7 +46,7 @@ static void set_node(struct curl_request *r, const char *url)
         return;
     r->node_len = len;
     curl_easy_setopt(r->easy, CURLOPT_CURLU, r->node);
-    /* Where libcurl goes when it sends a request again. */
+    /* libcurl uses this URL when it resends a request. */
     curl_easy_setopt(r->easy, CURLOPT_URL, r->node_text);
 }
 
@@ -58,7 +58,7 @@ void curl_request_addresses(struct curl_request *r, const char *line)
     curl_slist_free_all(old);
 }
 
-/* A path with nothing in it that libcurl would refuse, encode or leave out. */
+/* Returns whether the path has nothing that libcurl would reject, encode or remove. */
 static bool is_plain(const char *path)
 {
     const char *at = path;
@@ -93,7 +93,7 @@ static void add_header(struct curl_request *r, const char *name, const char *val
     char small[256];
     size_t bytes = strlen(name) + strlen(value) + 3;
     char *line = bytes <= sizeof(small) ? small : mem_alloc(bytes);
-    /* "Name;" is libcurl's way to write a header without a value. */
+    /* "Name;" is libcurl's notation for a header without a value. */
     stpcpy(stpcpy(stpcpy(line, name), *value ? ": " : ";"), value);
     add_line(r, line);
     if (line != small)
@@ -115,7 +115,7 @@ static void set_headers(struct curl_request *r, const struct http_call *wanted,
         type = type || strcasecmp(h->name, "Content-Type") == 0;
         accept = accept || strcasecmp(h->name, "Accept") == 0;
     }
-    /* "Name:" leaves out what libcurl would add. */
+    /* "Name:" suppresses a header that libcurl would add. */
     if (!accept)
         add_line(r, "Accept:");
     if (r->sends_body)
@@ -136,7 +136,8 @@ static bool is_header(const struct curl_slist *line, const char *name, const cha
                   : strcmp(behind, ";") == 0;
 }
 
-/* The list begins as set_headers would make it; what follows depends on that and on the method. */
+/* Returns whether the header list already begins as set_headers would build it. The rest of the
+ * list depends only on these headers and the method. */
 static bool has_headers(const struct curl_request *r, const struct http_call *wanted,
                         const char *user_agent)
 {
@@ -166,7 +167,8 @@ static void set_method(struct curl_request *r, enum http_method method, bool sen
     curl_easy_setopt(r->easy, CURLOPT_HTTPGET, 1L);
     if (method == HTTP_HEAD)
         curl_easy_setopt(r->easy, CURLOPT_NOBODY, 1L);
-    /* A POST under another name: its body is memory, not something to be read from. */
+    /* Any request with a body is set up as a POST and then renamed, so that libcurl takes the
+     * body from memory instead of a read callback. */
     if (sends_body)
         curl_easy_setopt(r->easy, CURLOPT_POST, 1L);
     curl_easy_setopt(r->easy, CURLOPT_CUSTOMREQUEST, names[method]);

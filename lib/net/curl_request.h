@@ -1,9 +1,9 @@
 /*
- * A handle of libcurl, and the request that it is set to.
+ * A libcurl handle, together with the request for which it is configured.
  *
- * Most of what a small request costs is libcurl's taking apart and writing of text. So what is as
- * it was in the handle's last request is not set again: the node, the method, the headers. The path
- * goes out as it stands.
+ * Most of the cost of a small request is libcurl's parsing and formatting of text. The node, the
+ * method and the headers are therefore set only if they differ from the handle's previous
+ * request. The path is sent verbatim.
  */
 #ifndef RAFTKV_NET_CURL_REQUEST_H
 #define RAFTKV_NET_CURL_REQUEST_H
@@ -17,25 +17,26 @@
 
 struct curl_request {
     CURL *easy;
-    CURLU *node;     /* what the URL says before its path … */
-    char *node_text; /* … and as text; NULL: no known scheme */
-    size_t node_len; /* 0: none, libcurl takes the whole URL apart */
+    CURLU *node;     /* the URL up to its path, parsed */
+    char *node_text; /* the same as text; NULL: the scheme is unknown */
+    size_t node_len; /* the length of node_text; 0: libcurl parses the whole URL */
     struct curl_slist *headers;
-    struct curl_slist *addresses; /* of a name */
-    size_t header_count;          /* of the caller among them */
+    struct curl_slist *addresses; /* the resolved addresses of the host name */
+    size_t header_count;          /* how many of `headers` the caller supplied */
     enum http_method method;
     bool sends_body;
 };
 
 void curl_request_init(struct curl_request *r, const struct curl_usual_receiver *receiver);
 void curl_request_release(struct curl_request *r);
-/* The last one went to the node of this URL. */
+/* Returns whether the previous request went to the same node as this URL. */
 bool curl_request_is_to(const struct curl_request *r, const char *url);
-/* Takes URL, method, headers and body_len from `wanted`. `body` is borrowed until the request is
- * over. `user_agent` NULL: none. */
+/* Sets the URL, method, headers and body length from `wanted`. `body` is borrowed until the
+ * request ends. If `user_agent` is NULL, no User-Agent header is sent. */
 void curl_request_set(struct curl_request *r, const struct http_call *wanted, const void *body,
                       const char *user_agent);
-/* As CURLOPT_RESOLVE wants them. All handles of a client use them from the next request on. */
+/* Sets the addresses of a host name, in the format of CURLOPT_RESOLVE. All handles of the client
+ * use them from the next request on. */
 void curl_request_addresses(struct curl_request *r, const char *line);
 
 #endif

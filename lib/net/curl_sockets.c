@@ -1,9 +1,11 @@
 /*
- * libcurl asks for its sockets to be watched and forgotten anew with every request. A descriptor
- * keeps its watch from socket() to close() instead, once it is connected: forgetting costs nothing
- * until something really arrives on a connection that nobody uses. Before, it is forgotten at once:
- * a connection that is given up while it is being made libcurl closes without telling of it
- * (7.88), and the loop must watch no descriptor that is not open, or somebody else's by now.
+ * libcurl asks to start and stop watching its socket for every request. To save that work, a
+ * connected socket keeps its watch until it is closed. The watch is disabled only if something
+ * arrives while the connection is unused.
+ *
+ * A socket that is not yet connected loses its watch as soon as libcurl asks. libcurl 7.88
+ * closes an abandoned connection attempt without calling the close callback, and the loop must
+ * not watch a descriptor that is closed or has been reused.
  */
 #include "lib/net/curl_sockets.h"
 
@@ -18,16 +20,16 @@ struct socket_watch {
     struct loop_poll *poll;
     struct curl_sockets *all;
     int fd;
-    bool ours;      /* opened for a connection … */
-    bool connected; /* … which was made, so its closing will be told */
-    bool wanted;    /* libcurl waits for something on it */
+    bool ours;      /* on_open created the socket */
+    bool connected; /* it has connected, so libcurl will report its closing */
+    bool wanted;    /* libcurl is waiting for an event on it */
 };
 
 struct curl_sockets {
     struct loop *loop;
     CURLM *multi;
     struct curl_sockets_events events;
-    struct socket_watch **watches; /* by descriptor */
+    struct socket_watch **watches; /* indexed by descriptor */
     size_t watch_count;
 };
 
@@ -36,12 +38,14 @@ static void on_socket_event(void *argument, int events)
     struct socket_watch *w = argument;
     struct curl_sockets *s = w->all;
     if (!w->wanted) {
-        /* A connection that nobody uses was closed, or worse: libcurl looks before it uses it. */
+        /* An unused connection was closed or received stray data. libcurl checks a connection
+         * before reusing it, so just stop watching. */
         loop_poll_set(w->poll, 0);
         return;
     }
-    /* A reply may lie before the error, as of a server that refused the request unread. libcurl
-     * would not look; reading tells it of both, in as many steps as it takes. */
+    /* A reply may precede the error, for example if the server refused the request without
+     * reading it. libcurl would not read after an error event, so report the socket as readable
+     * until it has seen both the reply and the error. */
     if (events & POLL_ERROR)
         loop_poll_set(w->poll, POLL_READ);
     int bits = (events & (POLL_READ | POLL_ERROR) ? CURL_CSELECT_IN : 0) |
@@ -88,7 +92,7 @@ static curl_socket_t on_open(void *all, curlsocktype purpose, struct curl_sockad
         return CURL_SOCKET_BAD;
     struct socket_watch *w = watch_of(all, fd);
     w->ours = true;
-    if (w->poll) { /* of the one before, which was closed a moment ago: libcurl may not ask anew */
+    if (w->poll) { /* left from a just closed socket with this number; libcurl may not ask again */
         int events = loop_poll_events(w->poll);
         loop_poll_free(w->poll);
         w->poll = NULL;
@@ -126,7 +130,7 @@ static int on_want(CURL *easy, curl_socket_t fd, int what, void *all, void *igno
     struct socket_watch *w = watch_of(s, fd);
     w->wanted = what != CURL_POLL_REMOVE;
     if (!w->wanted) {
-        if (!w->ours || !is_connected(w)) /* closed without a word; so does the resolver */
+        if (!w->ours || !is_connected(w)) /* libcurl and its resolver close these silently */
             unwatch(s, fd);
         return 0;
     }
@@ -134,12 +138,12 @@ static int on_want(CURL *easy, curl_socket_t fd, int what, void *all, void *igno
         s->events.unwatched(s->events.self, easy);
         return 0;
     }
-    /* Reading stays watched throughout. */
+    /* Always watch for reading, so that the watch rarely changes. */
     loop_poll_set(w->poll, POLL_READ | (what & CURL_POLL_OUT ? POLL_WRITE : 0));
     return 0;
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 struct curl_sockets *curl_sockets_new(struct loop *l, CURLM *multi,
                                       const struct curl_sockets_events *events)

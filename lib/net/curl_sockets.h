@@ -1,9 +1,9 @@
 /*
- * The sockets of a multi handle of libcurl, watched by the loop.
+ * Lets the event loop watch the sockets of a libcurl multi handle.
  *
- * A socket that the system does not give, or does not let us watch, costs the call that needs it,
- * and no other: libcurl must never hear that its wish was refused, its handle would be useless for
- * good.
+ * If a socket cannot be created or watched, only the call that needs it fails. A failure to
+ * watch a socket is never reported to libcurl, because that would make the multi handle
+ * permanently unusable.
  */
 #ifndef RAFTKV_NET_CURL_SOCKETS_H
 #define RAFTKV_NET_CURL_SOCKETS_H
@@ -14,14 +14,15 @@
 
 struct curl_sockets_events {
     void *self;
-    void (*moved)(void *self);                 /* something happened: transfers may have ended */
-    void (*unwatched)(void *self, CURL *easy); /* nothing will ever happen for this one */
+    /* a socket had activity, so transfers may have ended */
+    void (*moved)(void *self);
+    void (*unwatched)(void *self, CURL *easy); /* this transfer's socket cannot be watched */
 };
 
 struct curl_sockets;
 struct curl_sockets *curl_sockets_new(struct loop *l, CURLM *multi,
                                       const struct curl_sockets_events *events);
-void curl_sockets_free(struct curl_sockets *s);            /* after curl_multi_cleanup */
-void curl_sockets_use(struct curl_sockets *s, CURL *easy); /* once for each handle */
+void curl_sockets_free(struct curl_sockets *s);            /* call after curl_multi_cleanup */
+void curl_sockets_use(struct curl_sockets *s, CURL *easy); /* call once for each handle */
 
 #endif

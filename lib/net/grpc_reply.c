@@ -1,6 +1,7 @@
 /*
- * Answers. The status travels in trailers after the last message; of a call that has none, in the
- * only headers (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md).
+ * Sends responses. The status is sent in trailers after the last message. If a call has no
+ * message, the status is sent in its only HEADERS frame
+ * (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md).
  */
 #include <arpa/inet.h>
 #include <stdio.h>
@@ -20,7 +21,7 @@ static void count_space(struct grpc_stream *s, size_t bytes)
     s->out_counted = bytes;
 }
 
-/* Its room is given back when all of it was taken. */
+/* A response counts against the memory limit until all of it has been sent. */
 static void count_out(struct grpc_stream *s)
 {
     count_space(s, s->out_at < s->out.len ? s->out.len : 0);
@@ -65,7 +66,7 @@ static nghttp2_nv header(const char *name, const char *value)
                         .flags = NGHTTP2_NV_FLAG_NONE};
 }
 
-/* Of literals in lower case, which nghttp2 need not copy. */
+/* For lower-case string literals, which nghttp2 need not copy. */
 static nghttp2_nv fixed_header(const char *name, const char *value)
 {
     nghttp2_nv h = header(name, value);
@@ -117,7 +118,7 @@ static ssize_t on_out(nghttp2_session *session, int32_t id, uint8_t *to, size_t 
     return (ssize_t)len;
 }
 
-/* Headers, then what is in `out`, as far as the client takes it. */
+/* Submits the headers, followed by the contents of `out` as flow control allows. */
 static void begin(struct grpc_stream *s)
 {
     nghttp2_nv headers[3 + 2 + TRAILERS_MAX] = {fixed_header(":status", s->foreign ? "415" : "200"),
@@ -158,7 +159,7 @@ static void put_message(struct grpc_stream *s, const struct buf *body)
     count_out(s);
 }
 
-/* As the protocol wants it: what is not printable, and %, as %XX. */
+/* Percent-encodes '%' and unprintable bytes, as the protocol requires for a status message. */
 static void shown(const char *text, char out[3 * MESSAGE_SHOWN + 1])
 {
     size_t at = 0;
@@ -196,8 +197,10 @@ static struct grpc_end *end_of(const struct grpc_answer *answer)
     return end;
 }
 
-/* Those of writes always have room: only reads have others, and may be repeated. Large ones leave
- * some to small ones, and a connection that has some no less than that to others. */
+/* Returns whether a response of this size may be buffered. Responses to writes are small and
+ * always fit, so only reads, which can be repeated, are affected. Large responses leave memory
+ * for smaller ones. A connection that already has responses buffered must leave at least as much
+ * memory free as it uses. */
 static bool has_space_for(const struct grpc_connection *c, size_t bytes)
 {
     uint64_t all = c->server->answer_bytes, own = c->answer_bytes;
@@ -214,7 +217,7 @@ static const struct grpc_answer no_space = {
     .trailers = &overloaded,
     .trailer_count = 1};
 
-/* The call goes back to the server, which keeps its request but not its answer. */
+/* Takes the call back from the handler. Its request is kept and its response is discarded. */
 static void defer(struct grpc_stream *s, size_t answer_bytes)
 {
     s->handed = s->answered = false;
@@ -222,7 +225,7 @@ static void defer(struct grpc_stream *s, size_t answer_bytes)
     TAILQ_INSERT_TAIL(&s->connection->deferred, s, deferred_link);
 }
 
-/* The handler sees a new call, with the time that is left of the client's deadline. */
+/* The handler sees a new call, whose timeout is what remains of the client's deadline. */
 static void hand_over_again(struct grpc_stream *s)
 {
     struct grpc_call *call = &s->call;
@@ -258,7 +261,7 @@ void grpc_reply(struct grpc_call *call, const struct grpc_answer *answer)
     struct grpc_stream *s = (struct grpc_stream *)call;
     ASSERT(s->handed && !s->answered);
     s->answered = true;
-    if (!s->connection) { /* its client has gone */
+    if (!s->connection) { /* the client has disconnected or cancelled the call */
         if (answer->body)
             buf_release(answer->body);
         stream_free(s);

@@ -1,4 +1,4 @@
-/* Frames that come: a call is handed over once its request is whole. */
+/* Handles incoming frames, and passes a call to the handler when its request is complete. */
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
@@ -23,9 +23,9 @@ static int on_begin(nghttp2_session *session, const nghttp2_frame *frame, void *
     struct grpc_connection *c = user;
     if (frame->hd.type != NGHTTP2_HEADERS || frame->headers.cat != NGHTTP2_HCAT_REQUEST)
         return 0;
-    if (c->leaving) /* nghttp2 says so to its client when GOAWAY goes out */
+    if (c->leaving) /* the GOAWAY frame tells the client that this call was not executed */
         return 0;
-    if (c->server->pending >= CALLS_MAX) { /* its client may repeat it */
+    if (c->server->pending >= CALLS_MAX) { /* REFUSED_STREAM lets the client repeat the call */
         nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, frame->hd.stream_id,
                                   NGHTTP2_REFUSED_STREAM);
         return 0;
@@ -46,7 +46,8 @@ static int on_begin(nghttp2_session *session, const nghttp2_frame *frame, void *
     return 0;
 }
 
-/* "100m": at most eight digits and a unit. 0: it is none. */
+/* Parses a grpc-timeout such as "100m": at most eight digits and a unit. Returns 0 if it is
+ * invalid. */
 static uint64_t timeout_of(const char *text, size_t len)
 {
     static const struct {
@@ -86,8 +87,8 @@ static bool is_protobuf(const char *content_type)
     return false;
 }
 
-/* A session is named by fields of the message here. If these headers of the HTTP API were ignored, a
- * client that relies on them would have a repeated write applied twice. */
+/* In gRPC, a session is given in fields of the message. If these headers of the HTTP API were
+ * ignored, a client that relies on them would have a repeated write applied twice. */
 static bool names_session(const uint8_t *name, size_t len)
 {
     return is_name(name, len, "raftkv-client") || is_name(name, len, "raftkv-seq");
@@ -151,7 +152,8 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
     return 0;
 }
 
-/* A client that streams, as for reflection, does not end its request before it hears something. */
+/* Unsupported calls are refused as soon as their headers arrive, because a streaming client,
+ * such as one for reflection, does not end its request until it gets a response. */
 static void headers_ended(struct grpc_stream *s)
 {
     s->foreign = !s->post || !s->grpc;
@@ -162,7 +164,7 @@ static void headers_ended(struct grpc_stream *s)
         grpc_refuse(s, GRPC_UNIMPLEMENTED, "there is no such method");
 }
 
-/* One message, as all calls of this server take. */
+/* Every method of this server takes exactly one request message. */
 static void request_ended(struct grpc_stream *s)
 {
     uint32_t len;
@@ -218,7 +220,7 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
     return 0;
 }
 
-/* Answered before the request was whole: the rest of it is not wanted. */
+/* If a call was answered before its request was complete, resets the stream to stop the rest. */
 static int on_sent(nghttp2_session *session, const nghttp2_frame *frame, void *user)
 {
     (void)user;
@@ -240,8 +242,9 @@ static int on_close(nghttp2_session *session, int32_t id, uint32_t code, void *u
     if (!s)
         return 0;
     nghttp2_session_set_stream_user_data(session, id, NULL);
-    /* Not the frames count: some clients reset every call after its end, and a client's error makes
-     * nghttp2 reset one by itself. */
+    /* Count streams that end abnormally instead of RST_STREAM frames. Some clients reset every
+     * call after it has ended, and nghttp2 itself resets a stream after a client's protocol
+     * error. */
     if (code != NGHTTP2_NO_ERROR || !s->told)
         count_reset(c);
     grpc_used(c);

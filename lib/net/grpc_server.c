@@ -1,5 +1,7 @@
-/* Connections. What a turn of the loop has caused goes to their sockets at its end, all frames of one
- * in one piece. */
+/*
+ * The connections of the gRPC server. Output is written at the end of each loop iteration, with
+ * all frames for one connection in one write.
+ */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/in.h>
@@ -51,7 +53,7 @@ static void connection_free(struct grpc_connection *c)
     close(c->fd);
     mem_free(c);
     if (s->quiet)
-        loop_again(s->loop); /* who waits for the end looks again */
+        loop_again(s->loop); /* let a pending shutdown check again whether it can finish */
 }
 
 static void count_sent(struct grpc_connection *c, size_t bytes)
@@ -72,7 +74,7 @@ static void count_sent(struct grpc_connection *c, size_t bytes)
 
 static void flush(struct grpc_connection *c)
 {
-    if (c->out.len == 0) /* what waits now has its time from now on */
+    if (c->out.len == 0) /* the timeout for new output starts now */
         count_sent(c, 0);
     for (;;) {
         const uint8_t *frames;
@@ -98,12 +100,13 @@ static void flush(struct grpc_connection *c)
     }
     if (c->out.len == 0 && c->out.cap > KEPT_BYTES)
         buf_release(&c->out);
-    /* Who takes nothing, and goes on asking, is not read: frames without data would pile up. */
+    /* Stop reading from a client that keeps sending but does not read, or frames would pile up. */
     bool full = c->out.len > 0 && nghttp2_session_get_outbound_queue_size(c->session) > FRAMES_MAX;
     loop_poll_set(c->poll, (full ? 0 : POLL_READ) | (c->out.len > 0 ? POLL_WRITE : 0));
 }
 
-/* Closed at once, with something unread, the kernel would take back what it has not sent yet. */
+/* Shuts down only our side. Closing a socket with unread input would make the kernel discard the
+ * output that it has not sent yet. */
 static void tell_end(struct grpc_connection *c)
 {
     c->told_us = loop_now_us(c->server->loop);
@@ -111,7 +114,7 @@ static void tell_end(struct grpc_connection *c)
     loop_poll_set(c->poll, POLL_READ);
 }
 
-/* Once a turn, after everything that was answered in it. */
+/* Runs once in each loop iteration, after all replies of that iteration. */
 static void flush_all(void *server)
 {
     struct grpc_server *s = server;
@@ -131,21 +134,22 @@ static void flush_all(void *server)
 
 static void on_ready(void *connection, int events)
 {
-    static uint8_t bytes[IN_BYTES]; /* of the one loop thread */
+    static uint8_t bytes[IN_BYTES]; /* shared, because there is only one loop thread */
     struct grpc_connection *c = connection;
-    grpc_resume(c); /* before new calls take the room */
+    grpc_resume(c); /* before new calls take the memory */
     if (events & (POLL_READ | POLL_ERROR)) {
         ssize_t len = recv(c->fd, bytes, sizeof(bytes), MSG_DONTWAIT);
         c->broken |= len == 0 || (len < 0 && errno != EAGAIN && errno != EINTR);
         if (len > 0 && c->told_us == 0 &&
             nghttp2_session_mem_recv(c->session, bytes, (size_t)len) != len)
-            c->broken = true; /* no HTTP/2, or out of hand: GOAWAY says so if it can */
+            c->broken = true; /* not HTTP/2, or a flood; a GOAWAY is sent if possible */
     }
     grpc_mark(c);
 }
 
-/* It does not read this answer, or none at all. On a slow line many answers share what the client
- * reads, and none of them may move for long. */
+/* Returns whether the client is not reading this response, or is not reading at all. Slow
+ * progress of a single response is not enough, because on a slow link many responses share the
+ * bandwidth. */
 static bool client_waits(struct grpc_connection *c, const struct grpc_stream *s, uint64_t now_us)
 {
     return nghttp2_session_get_stream_remote_window_size(c->session, s->id) <= 0 ||
@@ -153,7 +157,7 @@ static bool client_waits(struct grpc_connection *c, const struct grpc_stream *s,
             now_us > c->took_us + QUIET_US);
 }
 
-/* Requests that do not get whole, answers that are not taken. */
+/* Ends the calls whose request has stopped arriving, or whose response is not being read. */
 static void end_late(struct grpc_connection *c, uint64_t now_us)
 {
     struct grpc_stream *s;
@@ -171,7 +175,7 @@ static void end_late(struct grpc_connection *c, uint64_t now_us)
     }
 }
 
-/* Who takes nothing, or says nothing. */
+/* The periodic check, which ends stalled calls and closes stalled, silent or idle connections. */
 static void look(void *server)
 {
     struct grpc_server *s = server;
@@ -214,7 +218,7 @@ static bool open_session(struct grpc_connection *c)
 
 static void take_connection(struct grpc_server *s, int fd)
 {
-    int on = 1, idle_s = 60, pause_s = 10, tries = 3; /* who is gone without a word */
+    int on = 1, idle_s = 60, pause_s = 10, tries = 3; /* TCP keepalive, to detect dead clients */
     struct grpc_connection *c = mem_zalloc(sizeof(*c));
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
     setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on));
@@ -226,7 +230,7 @@ static void take_connection(struct grpc_server *s, int fd)
     c->moved_us = c->took_us = c->used_us = loop_now_us(s->loop);
     TAILQ_INIT(&c->streams);
     TAILQ_INIT(&c->deferred);
-    buf_init(&c->out, OUT_BYTES + (64 << 10)); /* a frame more */
+    buf_init(&c->out, OUT_BYTES + (64 << 10)); /* with space for one more frame */
     if (loop_poll_new(s->loop, fd, on_ready, c, &c->poll, NULL) != 0) {
         close(fd);
         mem_free(c);
@@ -242,7 +246,8 @@ static void take_connection(struct grpc_server *s, int fd)
     grpc_mark(c);
 }
 
-/* Who waits for an answer for long is looked at again last. */
+/* Returns the connection that has been idle longest, or NULL. Connections with calls in progress
+ * are moved to the end of the list, so that the next search does not examine them first. */
 static struct grpc_connection *longest_idle(struct grpc_server *s)
 {
     struct grpc_connection *c = TAILQ_FIRST(&s->connections);
@@ -254,8 +259,9 @@ static struct grpc_connection *longest_idle(struct grpc_server *s)
     return c && TAILQ_EMPTY(&c->streams) ? c : NULL;
 }
 
-/* The longest idle one goes for a newcomer. A call that it begins at this moment is told to have been
- * refused. */
+/* Returns whether a new connection can be admitted. At the limit, the connection that has been
+ * idle longest is closed for it. GOAWAY tells that client that any call which it has just begun
+ * was not executed. */
 static bool make_place(struct grpc_server *s)
 {
     if (s->connection_count < s->options.connections_max)
@@ -277,10 +283,11 @@ static void on_listen(void *server, int events)
         int fd = accept4(s->listen_fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd < 0) {
             if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM)
-                loop_poll_set(s->poll, 0); /* until the next look: it would be told again at once */
+                loop_poll_set(s->poll, 0); /* until the next periodic check, to avoid a busy loop */
             return;
         }
-        /* A client that is closed at once asks elsewhere: of it nothing was done. */
+        /* A rejected connection is closed before any call is executed, so its client can try
+         * another node. */
         if (make_place(s))
             take_connection(s, fd);
         else
@@ -288,7 +295,7 @@ static void on_listen(void *server, int events)
     }
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 static int listen_at(struct grpc_server *s, struct err *err)
 {
@@ -322,9 +329,11 @@ static bool set_up(struct grpc_server *s)
     if (nghttp2_session_callbacks_new(&s->callbacks) != 0 || nghttp2_option_new(&s->option) != 0)
         return false;
     grpc_frames(s->callbacks);
-    /* Its own GOAWAY would let a call be done that it then tells to have been refused. */
+    /* Disable nghttp2's limit on resets in favour of count_reset. Its GOAWAY could report a call
+     * as refused although the call is executed. */
     nghttp2_option_set_stream_reset_rate_limit(s->option, UINT64_MAX, UINT64_MAX);
-    /* Else each connection keeps its last STREAMS_MAX streams, for priorities that gRPC has not. */
+    /* Otherwise each connection keeps its last STREAMS_MAX closed streams for HTTP/2 priorities,
+     * which gRPC does not use. */
     nghttp2_option_set_no_closed_streams(s->option, 1);
     return true;
 }
@@ -391,7 +400,7 @@ void grpc_server_stop(struct grpc_server *s)
     if (!s)
         return;
     listen_no_more(s);
-    flush_all(s); /* what was answered last */
+    flush_all(s); /* send the last replies */
     while (!TAILQ_EMPTY(&s->connections))
         connection_free(TAILQ_FIRST(&s->connections));
     loop_hook_remove(s->loop, LOOP_LAST, flush_all, s);

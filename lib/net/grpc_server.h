@@ -1,17 +1,20 @@
 /*
- * gRPC over HTTP/2 without TLS, on a port of its own and a loop that is given to it. nghttp2 reads
- * and writes the frames; what stands in a message is its user's business.
+ * A gRPC server: HTTP/2 without TLS, on its own port and on the caller's event loop. nghttp2
+ * reads and writes the frames. The handler decodes and encodes the messages.
  *
- * Loop thread only. A call is handed over once its request is whole, and ends with grpc_reply; one
- * that streams is kept by grpc_keep and sent messages with grpc_send before that. A client that goes
- * or cancels is seen by grpc_gone: replies to it go nowhere.
+ * Use it only on the loop's thread. A call is passed to the handler when its request is
+ * complete, and ends with grpc_reply. For a streaming call, the handler first calls grpc_keep
+ * and then sends messages with grpc_send. grpc_gone reports that the client has disconnected or
+ * cancelled the call; replies to such a call are discarded.
  *
- * Only reads may have large answers. If there is no room for one while the client is still taking
- * earlier answers, it is discarded, and the call is handed over again when there is room.
+ * Only reads may have large responses. If there is no memory for one while the client is still
+ * reading earlier responses, the response is discarded, and the call is passed to the handler
+ * again when memory is available.
  *
- * Bounded: connections, calls of each, headers, messages, bytes that are on their way both ways,
- * resets and settings in a row, connections that do nothing or take nothing. Over a limit a call
- * ends with RESOURCE_EXHAUSTED or UNAVAILABLE, never with a word that leaves open what was done.
+ * The server limits connections, calls per connection, headers, message size, buffered bytes in
+ * both directions, bursts of resets and settings, and the time for which a connection may be
+ * idle or not read. A call that exceeds a limit ends with RESOURCE_EXHAUSTED or UNAVAILABLE,
+ * never with a status that leaves its outcome unknown.
  */
 #ifndef RAFTKV_NET_GRPC_SERVER_H
 #define RAFTKV_NET_GRPC_SERVER_H
@@ -42,30 +45,33 @@ enum grpc_status {
 
 struct grpc_call {
     const char *method;   /* "/package.Service/Method" */
-    struct slice message; /* the request's; valid until the reply, or grpc_keep */
+    struct slice message; /* the request; valid until grpc_reply or grpc_keep */
     uint64_t received_us; /* CLOCK_BOOTTIME */
-    uint64_t timeout_us;  /* as the client says it; 0: it does not */
-    const char *cluster;  /* the metadata raftkv-cluster, cut if it is long; NULL: none */
-    void *user;           /* the handler's own */
+    uint64_t timeout_us;  /* the client's grpc-timeout; 0: none */
+    const char *cluster;  /* the metadata raftkv-cluster, possibly truncated; NULL: none */
+    void *user;           /* for the handler's use */
 };
 
-/* Beside the status. Values are cut to printable ASCII. */
+/* A trailer that accompanies the status. Characters other than printable ASCII become '?'. */
 struct grpc_trailer {
     const char *name, *value;
 };
 
 struct grpc_answer {
     enum grpc_status status;
-    const char *message; /* for people; NULL: none */
-    struct buf *body;    /* the message, if the status is GRPC_OK; taken; NULL: none */
+    const char *message; /* human-readable; NULL: none */
+    /* the response if the status is GRPC_OK; released by grpc_reply; may be NULL */
+    struct buf *body;
     const struct grpc_trailer *trailers;
     size_t trailer_count;
 };
 
 void grpc_reply(struct grpc_call *call, const struct grpc_answer *answer);
-/* For a call that lasts as long as its client likes. false: there are too many, and it is answered. */
+/* Keeps a streaming call open for as long as its client wants. If too many are open, refuses the
+ * call and returns false. */
 bool grpc_keep(struct grpc_call *call);
-/* One more message of a stream; `body` is taken. false: its client takes them too slowly. */
+/* Sends one message of a stream, and releases `body`. Returns false, without sending, if the
+ * previous message is still waiting for the client. */
 bool grpc_send(struct grpc_call *call, struct buf *body);
 bool grpc_gone(const struct grpc_call *call);
 
@@ -73,8 +79,8 @@ struct grpc_server_options {
     const char *host; /* numeric address */
     uint16_t port;    /* 0: any free one */
     unsigned connections_max;
-    size_t message_max;              /* bytes of a request's message */
-    bool (*has)(const char *method); /* calls of others are not handed over */
+    size_t message_max;              /* the largest request message, in bytes */
+    bool (*has)(const char *method); /* calls to other methods are refused */
     void (*handle)(void *self, struct grpc_call *call);
     void *self;
 };
@@ -83,12 +89,15 @@ struct grpc_server;
 int grpc_server_start(struct loop *l, const struct grpc_server_options *options,
                       struct grpc_server **out, struct err *err);
 uint16_t grpc_server_port(const struct grpc_server *s);
-/* Takes no more connections, and says GOAWAY to those there are: what they have asked is answered. */
+/* Stops accepting connections, and sends GOAWAY on the open ones. Calls that have begun are
+ * still answered. */
 void grpc_server_quiesce(struct grpc_server *s);
-/* Calls that are not answered, or whose answers are not sent; once it is quiet, connections too. */
+/* Returns the number of calls whose responses have not been sent completely. After
+ * grpc_server_quiesce, open connections are counted too. */
 unsigned grpc_server_pending(const struct grpc_server *s);
 unsigned grpc_server_connections(const struct grpc_server *s);
-/* Closes and frees; calls that the handler still has are answered by it later, to nobody. */
+/* Closes all connections and frees the server. The handler must still reply to the calls that it
+ * holds, and those replies are discarded. */
 void grpc_server_stop(struct grpc_server *s);
 
 #endif

@@ -1,9 +1,10 @@
 /*
- * The gRPC server's parts. A call is a stream of HTTP/2, a connection an nghttp2 session.
+ * The private state of the gRPC server. A call is an HTTP/2 stream, and a connection is an
+ * nghttp2 session.
  *
- *   grpc_server.c   connections: their sockets, their ends, life of the server
- *   grpc_request.c  frames that come, until a call is handed over
- *   grpc_reply.c    answers, until their client has them
+ *   grpc_server.c   the server's life cycle, and the sockets and timeouts of connections
+ *   grpc_request.c  incoming frames, until a call is passed to the handler
+ *   grpc_reply.c    responses, until the client has received them
  */
 #ifndef RAFTKV_NET_GRPC_SERVER_INTERNAL_H
 #define RAFTKV_NET_GRPC_SERVER_INTERNAL_H
@@ -15,35 +16,38 @@
 #include "lib/net/net_internal.h"
 
 enum {
-    STREAMS_MAX = 1000,       /* calls of a connection at once */
-    HEADERS_BYTES = 16 << 10, /* of a call */
-    PREFIX_BYTES = 5,         /* before each message: compressed?, its length */
-    STREAM_WINDOW = 1 << 20,  /* before a client has to wait for us */
+    STREAMS_MAX = 1000,       /* concurrent calls on one connection */
+    HEADERS_BYTES = 16 << 10, /* the headers of one call */
+    PREFIX_BYTES = 5,         /* before each message: a compression flag and the length */
+    STREAM_WINDOW = 1 << 20,  /* HTTP/2 flow control: what a client may send without waiting */
     CONNECTION_WINDOW = 16 << 20,
-    BODIES_BYTES = 256 << 20,  /* of requests that are not whole, all together … */
-    ANSWERS_BYTES = 256 << 20, /* … and of answers that are not taken */
-    SMALL_BYTES = 1024,        /* less always has room: a health check, a write's answer */
-    OUT_BYTES = 256 << 10,     /* handed to a socket at a time … */
-    KEPT_BYTES = 16 << 10,     /* … and the room that is kept for the next time */
-    FRAMES_MAX = 2000,         /* without data, that wait for a full socket */
+    BODIES_BYTES = 256 << 20,  /* all buffered requests together */
+    ANSWERS_BYTES = 256 << 20, /* all responses that clients have not read yet */
+    /* smaller messages, such as health checks and responses to writes, are exempt from those two
+     * limits */
+    SMALL_BYTES = 1024,
+    OUT_BYTES = 256 << 10, /* written to a socket at a time */
+    KEPT_BYTES = 16 << 10, /* the largest output buffer that is kept for reuse */
+    FRAMES_MAX = 2000,     /* frames other than DATA that may be queued for a full socket */
     IN_BYTES = 64 << 10,
-    CALLS_MAX = 100000,              /* at once, of all connections */
-    LASTING_MAX = CALLS_MAX / 2,     /* of them, by grpc_keep … */
-    LASTING_SHARED = CALLS_MAX / 10, /* … and beyond so many, one for each connection */
-    /* Calls that a connection may cancel at once, and then a second. */
+    CALLS_MAX = 100000,          /* concurrent calls on all connections */
+    LASTING_MAX = CALLS_MAX / 2, /* streaming calls (grpc_keep) among those */
+    /* above this number of streaming calls, each connection gets only one */
+    LASTING_SHARED = CALLS_MAX / 10,
+    /* The number of calls that a connection may cancel in a burst, and then per second. */
     RESETS_BURST = 1000,
     RESETS_RATE = 200,
     LOOK_US = 1000000,
-    SPARE_US = 1000000,  /* idle for so long, it may have to make room for another */
-    QUIET_US = 30000000, /* without a byte taken, or before the first frame */
-    /* Looks without progress after which deferred calls are refused. They are counted instead of
-     * the time, so that a pause of the node is not blamed on the client. */
+    SPARE_US = 1000000,  /* a connection that is idle this long may be closed to admit a new one */
+    QUIET_US = 30000000, /* the timeout for progress of a transfer, and for the first frame */
+    /* Deferred calls are refused after this many periodic checks without progress. Checks are
+     * counted instead of time, so that a pause of the node is not blamed on the client. */
     STALLED_LOOKS = 3,
-    IDLE_US = 300000000, /* without a call */
-    LOOKS_MAX = 100,     /* for an idle one */
-    CLOSE_US = 2000000,  /* until a client that was told all closes */
+    IDLE_US = 300000000, /* a connection without calls is closed after this time */
+    LOOKS_MAX = 100,     /* connections examined in the search for an idle one */
+    CLOSE_US = 2000000,  /* how long a client has to close a finished connection */
     TRAILERS_MAX = 8,
-    MESSAGE_SHOWN = 1024, /* of a status message */
+    MESSAGE_SHOWN = 1024, /* the longest status message, in bytes */
 };
 
 TAILQ_HEAD(grpc_connections, grpc_connection);
@@ -58,12 +62,12 @@ struct grpc_server {
     struct loop_timer *look;
     nghttp2_session_callbacks *callbacks;
     nghttp2_option *option;
-    struct grpc_connections connections; /* the longest idle first … */
-    struct grpc_connections dirty;       /* … and those with something for their sockets */
+    struct grpc_connections connections; /* least recently used first */
+    struct grpc_connections dirty;       /* connections that have output to send */
     unsigned connection_count, pending, lasting;
     uint64_t body_bytes, answer_bytes;
-    bool quiet;   /* GOAWAY was said */
-    bool stopped; /* freed with the last call that the handler has */
+    bool quiet;   /* GOAWAY has been sent */
+    bool stopped; /* the server is freed when the handler ends its last call */
 };
 
 struct grpc_stream;
@@ -74,46 +78,48 @@ struct grpc_connection {
     int fd;
     struct loop_poll *poll;
     nghttp2_session *session;
-    struct buf out; /* framed, and not taken by the socket yet */
+    struct buf out; /* frames that the socket has not accepted yet */
     struct grpc_streams streams;
-    struct grpc_streams deferred; /* of them, reads whose answers had no room */
-    uint64_t moved_us;            /* enough went out, or nothing waited */
-    size_t moved;                 /* bytes since then */
-    uint64_t took_us;             /* enough went out, whatever waited */
-    size_t took;                  /* bytes since then */
-    uint64_t answer_bytes;        /* not taken yet */
-    uint64_t told_us;             /* nothing is left to say: its client closes it, or we do */
-    uint64_t used_us;             /* a call began or ended */
-    uint64_t resets_us;           /* when all of them are forgotten */
-    unsigned stalled_looks;       /* with deferred calls, since enough went out */
-    unsigned lasting;             /* of its calls */
-    bool leaving;                 /* GOAWAY was said: what begins now is not done */
-    bool spoken;                  /* a frame came */
-    bool dirty;                   /* has something for its socket */
+    struct grpc_streams deferred; /* reads among `streams` that wait for memory for a response */
+    /* when output last progressed by LIMIT_HTTP_PACE_BYTES, or none was waiting */
+    uint64_t moved_us;
+    size_t moved;           /* bytes sent since moved_us */
+    uint64_t took_us;       /* when output last progressed by LIMIT_HTTP_PACE_BYTES */
+    size_t took;            /* bytes sent since took_us */
+    uint64_t answer_bytes;  /* responses that the client has not read yet */
+    uint64_t told_us;       /* when our side was shut down; 0: it is still open */
+    uint64_t used_us;       /* when a call last began or ended */
+    uint64_t resets_us;     /* for the rate limit: when all resets will have expired */
+    unsigned stalled_looks; /* periodic checks with deferred calls since took_us */
+    unsigned lasting;       /* the number of streaming calls */
+    bool leaving;           /* GOAWAY has been sent, so new calls are not executed */
+    bool spoken;            /* a frame has arrived */
+    bool dirty;             /* has output to send */
     bool broken;
 };
 
 struct grpc_stream {
-    struct grpc_call call; /* first */
+    struct grpc_call call; /* must be the first field */
     struct grpc_server *server;
-    struct grpc_connection *connection; /* NULL: it is gone */
-    TAILQ_ENTRY(grpc_stream) link;      /* of the connection's */
+    struct grpc_connection *connection; /* NULL: the stream has been closed */
+    TAILQ_ENTRY(grpc_stream) link;      /* in the connection's list of streams */
     TAILQ_ENTRY(grpc_stream) deferred_link;
-    size_t deferred_bytes; /* of the answer that had no room; 0: the call is not deferred */
+    /* the size of the response that did not fit; 0: the call is not deferred */
+    size_t deferred_bytes;
     int32_t id;
     char method[128];
-    char cluster[48]; /* longer than any id, so that a value which was cut equals none */
-    size_t headers;   /* bytes of them */
-    uint64_t due_us;  /* of the next part of the request, then of the answer being taken */
+    char cluster[48]; /* longer than any id, so that a truncated value matches none */
+    size_t headers;   /* the size of the headers, in bytes */
+    uint64_t due_us;  /* the deadline for progress of the request, and later of the response */
     size_t due_at;
     bool post, grpc, handed, lasting, answered, refused, begun, ended;
-    bool foreign;       /* it is no gRPC */
-    bool encoded;       /* its client compresses, and is told that we do not */
-    bool told;          /* its status has gone out */
-    struct buf in, out; /* the request as it comes; messages that are to be sent … */
-    size_t out_at;      /* … from here on */
+    bool foreign;       /* the request is not gRPC */
+    bool encoded;       /* the client compresses, and is told that this is not supported */
+    bool told;          /* the status has been sent */
+    struct buf in, out; /* the request so far, and the messages to send */
+    size_t out_at;      /* the offset of the first unsent byte in `out` */
     size_t out_counted, in_counted;
-    struct grpc_end *end; /* once it is answered; NULL: status 0, and nothing more */
+    struct grpc_end *end; /* set by the reply; NULL: status 0 without other trailers */
 };
 
 struct grpc_end {
@@ -124,24 +130,28 @@ struct grpc_end {
     size_t trailer_count;
 };
 
-void grpc_mark(struct grpc_connection *c);    /* it has something to send, at the end of the turn */
-void grpc_used(struct grpc_connection *c);    /* a call begins or ends */
-void grpc_server_free(struct grpc_server *s); /* once nobody has a call of it */
+/* Schedules the connection's output for the end of the loop iteration. */
+void grpc_mark(struct grpc_connection *c);
+void grpc_used(struct grpc_connection *c);    /* records that a call began or ended */
+void grpc_server_free(struct grpc_server *s); /* frees a stopped server if it has no calls left */
 
 /* ---- grpc_request.c ---- */
 void grpc_frames(nghttp2_session_callbacks *callbacks);
-/* What was taken is answered; whatever comes later was not done, and its client may repeat it. */
+/* Sends GOAWAY. Calls that have begun are answered. Later calls are not executed, so the client
+ * may repeat them. */
 void grpc_leave(struct grpc_connection *c, uint32_t why);
 
 /* ---- grpc_reply.c ---- */
-/* By the server itself: nothing was done. */
+/* Ends a call with an error of the server's own, which says that the call had no effect. */
 void grpc_refuse(struct grpc_stream *s, enum grpc_status status, const char *why);
-/* Of what goes one way, and does not stand still. */
+/* Extends the stream's deadline if its request or response, now at offset `at`, has made enough
+ * progress. */
 void grpc_pace(struct grpc_stream *s, size_t at);
-/* Hands deferred calls over again as far as there is room now, and refuses them if the client has
- * stopped reading. */
+/* Passes deferred calls to the handler again as far as memory allows, and refuses them if the
+ * client has stopped reading. */
 void grpc_resume(struct grpc_connection *c);
-/* Its stream has ended. Who still has the call answers it to nobody. */
+/* Detaches a closed stream from its connection. If the handler still holds the call, its reply
+ * will be discarded. */
 void grpc_stream_leave(struct grpc_stream *s);
 
 #endif

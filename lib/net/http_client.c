@@ -1,10 +1,11 @@
 /*
- * Asynchronous HTTP client: libcurl's multi socket interface on the loop.
+ * The asynchronous HTTP client; see http_client.h.
  *
- * Results are handed out once a turn, in its first stage; what was called during the turn is
- * started in its last.
+ * Results are delivered in the first stage of each loop iteration. Calls that were made during
+ * an iteration are started in its last stage.
  *
- * Names are looked up by names.c: libcurl holds a call up for that, with a thread for each.
+ * Host names are resolved by names.c, because libcurl would delay each call for a lookup, and
+ * start a thread for each.
  */
 #include "lib/net/http_client.h"
 
@@ -29,7 +30,7 @@ static int on_timeout_wanted(CURLM *multi, long timeout_ms, void *client)
     if (timeout_ms > 0)
         when_us = loop_now_us(c->loop) + (uint64_t)timeout_ms * 1000;
     else if (timeout_ms == 0)
-        c->kick = true; /* in the last stage of this turn; must not be done in here */
+        c->kick = true; /* deferred to the last stage, because libcurl is not reentrant */
     if (c->kick)
         loop_last(c->loop);
     loop_timer_at(c->timer, when_us);
@@ -62,8 +63,9 @@ static size_t on_reply_head(char *line, size_t size, size_t count, void *argumen
     return size * count;
 }
 
-/* Before each sending. libcurl sends again by itself when a kept connection dies before the first
- * byte of the reply, and cannot know whether the first one had its effect. */
+/* libcurl calls this before each transmission. It resends a request by itself when a reused
+ * connection dies before the first byte of the reply, although the first transmission may have
+ * taken effect. Only idempotent calls are allowed to be resent. */
 static int on_sending(void *argument, char *peer, char *local, int peer_port, int local_port)
 {
     struct http_pending *call = argument;
@@ -76,7 +78,7 @@ static int on_sending(void *argument, char *peer, char *local, int peer_port, in
     return CURL_PREREQFUNC_OK;
 }
 
-/* What is equal for all calls, and stays when the handle is used again. */
+/* Sets the options that are the same for all calls, and that persist when the handle is reused. */
 static void set_constants(struct http_pending *call)
 {
     CURL *e = call->request.easy;
@@ -86,14 +88,14 @@ static void set_constants(struct http_pending *call)
     curl_sockets_use(c->sockets, e);
 }
 
-/* One whose handle asked the same node before, if there is any. */
+/* Returns an unused call whose handle was last used for the same node, if there is one. */
 static struct http_pending *take_unused(struct http_client *c, const char *url)
 {
     struct http_pending **at = &c->unused;
     while (*at && !curl_request_is_to(&(*at)->request, url))
         at = &(*at)->next;
     if (!*at && c->unused_count >= LIMIT_HTTP_CLIENT_UNUSED)
-        at = &c->unused; /* there are enough handles: any */
+        at = &c->unused; /* the pool is full, so reuse any handle */
     struct http_pending *call = *at;
     if (!call)
         return NULL;
@@ -136,7 +138,7 @@ static void call_destroy(struct http_pending *call)
     mem_free(call);
 }
 
-/* Out of the list of running ones, without what belonged to this call alone. */
+/* Removes a call from the running list, frees its buffers, and keeps its handle for reuse. */
 static void call_recycle(struct http_pending *call)
 {
     struct http_client *c = call->client;
@@ -165,7 +167,7 @@ void call_send(struct http_pending *call)
     loop_last(c->loop);
 }
 
-/* ---- a call ---- */
+/* ---- starting a call ---- */
 
 struct http_pending *http_client_call(struct http_client *c, const struct http_call *wanted,
                                       http_done *done, void *argument)
@@ -194,7 +196,7 @@ struct http_pending *http_client_call(struct http_client *c, const struct http_c
 
 static int result_code(const struct http_pending *call, CURLcode code)
 {
-    if (code == CURLE_OK && call->has_head) /* libcurl takes one that broke off for whole */
+    if (code == CURLE_OK && call->has_head) /* libcurl reports truncated headers as success */
         return 0;
     if (call->sendings == 0)
         return ERR_UNREACHABLE;
@@ -247,10 +249,10 @@ void call_finish(struct http_pending *call, CURLcode code)
     }
     call->failed = result.code != 0;
     if (call->held)
-        c->held--; /* http_client_free */
+        c->held--; /* happens only in http_client_free */
     if (call->nameless)
         c->nameless--;
-    call->done(call->argument, &result); /* may still ask which connection it was */
+    call->done(call->argument, &result); /* the handle is still attached to its connection */
     if (call->failed && !c->finishing)
         waiting_look_up(call);
     curl_multi_remove_handle(c->multi, call->request.easy);
@@ -271,7 +273,8 @@ void http_result_misdirected(const struct http_result *r)
     char *call;
     if (r->code != 0)
         return;
-    /* libcurl looks whether a connection lives before it uses it again. */
+    /* libcurl checks that a connection is alive before reusing it, so shutting it down is
+     * enough. */
     if (curl_easy_getinfo(r->opaque, CURLINFO_ACTIVESOCKET, &fd) == CURLE_OK &&
         fd != CURL_SOCKET_BAD)
         shutdown(fd, SHUT_RDWR);
@@ -279,7 +282,7 @@ void http_result_misdirected(const struct http_result *r)
     ((struct http_pending *)(void *)call)->failed = true;
 }
 
-/* First stage of a turn. */
+/* Delivers results, in the first stage of a loop iteration. */
 static void hand_out(void *client)
 {
     struct http_client *c = client;
@@ -299,7 +302,7 @@ static void hand_out(void *client)
     waiting_overdue(c);
 }
 
-/* Last stage of a turn. */
+/* Starts the new calls, in the last stage of a loop iteration. */
 static void start_added(void *client)
 {
     struct http_client *c = client;
@@ -309,11 +312,11 @@ static void start_added(void *client)
     c->kick = false;
     curl_multi_socket_action(c->multi, CURL_SOCKET_TIMEOUT, 0, &running);
     c->handing = true;
-    if ((unsigned)running + c->held + c->nameless < c->pending) /* some ended at once */
+    if ((unsigned)running + c->held + c->nameless < c->pending) /* some calls ended at once */
         loop_again(c->loop);
 }
 
-/* ---- told by the sockets ---- */
+/* ---- callbacks from curl_sockets.c ---- */
 
 static void moved(void *client)
 {
@@ -324,12 +327,12 @@ static void moved(void *client)
 static void unwatched(void *client, CURL *easy)
 {
     struct http_client *c = client;
-    char *call = NULL; /* a handle of libcurl's own has none */
+    char *call = NULL; /* libcurl's internal handles have no call */
     if (curl_easy_getinfo(easy, CURLINFO_PRIVATE, &call) == CURLE_OK && call)
         http_client_until((struct http_pending *)(void *)call, loop_now_us(c->loop));
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 int http_client_new(struct loop *l, const struct http_client_options *options,
                     struct http_client **out, struct err *err)

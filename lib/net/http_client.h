@@ -1,14 +1,15 @@
 /*
- * Asynchronous HTTP/1.1 client on a loop: libcurl's multi socket interface.
+ * An asynchronous HTTP/1.1 client that runs libcurl's multi socket interface on the event loop.
  *
- * Loop thread only. Every call ends in exactly one callback (also when cancelled by
- * http_client_free). Never follows redirects, uses no proxy, sends no Expect, does not normalise
- * paths, raises no signals.
+ * Use it only on the loop's thread. Every call ends with exactly one callback, even if
+ * http_client_free cancels it. The client follows no redirects, uses no proxy, sends no Expect
+ * header, does not normalise paths and raises no signals.
  *
- * What a failed call says of its request decides what may be told to a client: `sent` is false only
- * if certainly no byte of the request left for the peer (no connection was made, or it was aborted
- * before). libcurl would send a write again when a kept-alive connection dies before the reply:
- * CURLOPT_PREREQFUNCTION forbids a second sending unless `idempotent`.
+ * The outcome of a forwarded write depends on whether a failed call was sent. `sent` is false
+ * only if it is certain that no byte of the request left this process, because no connection was
+ * made or the call was aborted first. libcurl resends a request by itself when a reused
+ * connection dies before the reply. CURLOPT_PREREQFUNCTION prevents that unless the call is
+ * `idempotent`.
  */
 #ifndef RAFTKV_NET_HTTP_CLIENT_H
 #define RAFTKV_NET_HTTP_CLIENT_H
@@ -25,10 +26,10 @@
 #include "lib/net/url.h"
 
 struct http_client;
-struct http_pending; /* a call that is not over */
+struct http_pending; /* a call in flight */
 
 struct http_client_options {
-    unsigned connections_per_host; /* kept and opened at most */
+    unsigned connections_per_host; /* the most that are open or kept for reuse */
     unsigned connect_timeout_ms;
 };
 
@@ -37,66 +38,70 @@ struct http_call {
     const char *url;                   /* complete, encoded; copied */
     const struct http_header *headers; /* copied */
     size_t header_count;
-    const void *body; /* copied, unless body_take (mem_free) */
+    const void *body; /* copied; with body_take, the client frees it with mem_free instead */
     size_t body_len;
     bool body_take;
-    uint32_t timeout_ms; /* in all */
-    size_t reply_max;    /* bytes of body; over it the call fails */
+    uint32_t timeout_ms; /* for the whole call */
+    size_t reply_max;    /* the call fails if the reply's body is larger */
     bool idempotent;     /* may be sent twice */
 };
 
-/* Why there is no reply, as far as people can do something about it. */
+/* Why there is no reply, in categories that suggest different remedies to an operator. */
 enum http_trouble {
     HTTP_NO_TROUBLE,
     HTTP_SILENT, /* no answer in time, or the connection broke */
-    HTTP_CLOSED, /* nobody listens there */
+    HTTP_CLOSED, /* the connection was refused */
     HTTP_NO_NAME,
     HTTP_NO_ROUTE,
     HTTP_TROUBLES
 };
 
 struct http_result {
-    int code; /* 0: there is a reply (whatever its status); ERR_UNREACHABLE, ERR_TIMEOUT,
-                 ERR_TOO_LARGE, ERR_UNKNOWN */
+    /* 0 if there is a reply, whatever its status. Otherwise ERR_UNREACHABLE, ERR_TIMEOUT,
+     * ERR_TOO_LARGE or ERR_UNKNOWN. */
+    int code;
     bool sent;
     int status;
     struct slice body;  /* borrowed */
-    const char *detail; /* of an error, for people */
+    const char *detail; /* a human-readable description of the error */
     enum http_trouble trouble;
     void *opaque; /* for http_result_header */
 };
 
 typedef void http_done(void *argument, const struct http_result *result);
 
-/* What becomes of a call on a bad line. */
+/* The injected network fault that applies to a call. */
 struct http_fate {
-    bool lost;         /* as if it were sent and no answer came: ERR_TIMEOUT at its end */
-    uint64_t delay_ms; /* sent so much later; lost if its time is over then */
+    bool lost; /* the call is not sent, but ends with ERR_TIMEOUT as if it had been */
+    /* the call is sent this much later, or is lost if that is past its deadline */
+    uint64_t delay_ms;
 };
 typedef struct http_fate http_fate_of(void *argument, const char *url);
 
 int http_client_new(struct loop *l, const struct http_client_options *options,
                     struct http_client **out, struct err *err);
 void http_client_free(struct http_client *c);
-/* Sent as User-Agent with all calls from now on; copied. Without it there is none. */
+/* Sets the User-Agent header of all later calls; `text` is copied. By default none is sent. */
 void http_client_user_agent(struct http_client *c, const char *text);
-/* What it returns lives until the callback. */
+/* Starts a call. The returned pointer is valid until the callback. */
 struct http_pending *http_client_call(struct http_client *c, const struct http_call *call,
                                       http_done *done, void *argument);
-/* Gives the call no more time than until then. The callback does not come inside. */
+/* Moves the call's deadline forward to `until_us`, if that is earlier. Never runs the callback
+ * itself. */
 void http_client_until(struct http_pending *call, uint64_t until_us);
-bool http_client_sent(const struct http_pending *call); /* some of it may have left */
-/* So that the address is known when it is needed, and the resolver may be silent: looks the URL's
- * name up, unless an address of it is known. */
+bool http_client_sent(const struct http_pending *call); /* part of it may have been sent */
+/* Starts resolving the URL's host name unless an address is already known. A later call then
+ * does not depend on the resolver, which may be unresponsive by that time. */
 void http_client_look_up(struct http_client *c, const char *url);
-/* Asked at each call from now on; NULL: all go out at once, as at the beginning. */
+/* Sets the function that chooses the injected fault for each later call. With NULL, the default,
+ * all calls are sent at once. */
 void http_client_fates(struct http_client *c, http_fate_of *fate_of, void *argument);
 unsigned http_client_pending(const struct http_client *c);
-/* A header of the reply, NULL if absent; inside the callback only. */
+/* Returns a header of the reply, or NULL if it is absent. Use it only inside the callback. */
 const char *http_result_header(const struct http_result *r, const char *name);
 
-/* Inside the callback: it was answered by somebody else than the URL is to lead to, as when hosts
- * have exchanged their addresses. The connection is closed, and the name looked up anew. */
+/* Reports, from inside the callback, that the wrong server answered, as happens when hosts have
+ * swapped their IP addresses. The connection is closed, and the host name is resolved again. */
 void http_result_misdirected(const struct http_result *r);
 
 #endif

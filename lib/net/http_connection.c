@@ -1,14 +1,15 @@
 /*
- * The server's sockets: listening, places for connections, deadlines, lingering.
+ * The sockets of the HTTP server: listening, connection slots, deadlines and lingering.
  *
- * libmicrohttpd gets sockets that are already accepted (MHD_add_connection). Left to itself it
- * takes none at all while at its limit, so that clients hang, and it knows only an idle time, which
- * a client that sends a byte now and then never reaches.
+ * Connections are accepted here and then given to libmicrohttpd with MHD_add_connection. By
+ * itself, libmicrohttpd stops accepting at its connection limit, which leaves clients hanging.
+ * It also has only an idle timeout, which never expires for a client that sends a byte now and
+ * then.
  */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/tcp.h> /* glibc's tcp_info lacks the bytes */
+#include <linux/tcp.h> /* glibc's tcp_info lacks the byte counters */
 #include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -22,7 +23,7 @@
 
 enum {
     AHEAD_MAX = 8 * LIMIT_HTTP_AHEAD_BYTES,
-    BETWEEN_US = 1000000, /* between two requests: idle is who takes longer */
+    BETWEEN_US = 1000000, /* a connection counts as idle after this time without a request */
 };
 
 const char connections_full[] = "too many connections: try again, or another member";
@@ -40,7 +41,7 @@ static void unlink_phase(struct connection *c)
     c->phase = PHASE_BUSY;
 }
 
-/* Something more of the client is waited for. */
+/* Returns whether the server waits for input from the client in this phase. */
 static bool awaits(enum phase phase)
 {
     return phase == PHASE_IDLE || phase == PHASE_KEPT || phase == PHASE_HEAD || phase == PHASE_BODY;
@@ -62,7 +63,8 @@ void connection_phase(struct connection *c, enum phase phase)
     c->prev = l->tail;
     *(l->tail ? &l->tail->next : &l->head) = c;
     l->tail = c;
-    /* Moved only to the front: a timer that comes too early finds the next one. */
+    /* The timer is only ever moved to an earlier time. If it fires too early, it finds the next
+     * deadline. */
     if (c->deadline_us < s->timer_us) {
         s->timer_us = c->deadline_us;
         loop_timer_at(s->timer, s->timer_us);
@@ -84,7 +86,7 @@ static void connection_free(struct connection *c)
     mem_free(c);
 }
 
-/* The descriptor is libmicrohttpd's: it hears of the end and cleans up. */
+/* Shuts the socket down. libmicrohttpd owns the descriptor, and cleans up when it sees the end. */
 static void cut(struct connection *c)
 {
     unlink_phase(c);
@@ -106,7 +108,8 @@ static void linger_end(struct connection *c)
     close(fd);
 }
 
-/* Whether enough has come, or was taken by the other end, since this was last asked. */
+/* Returns whether at least LIMIT_HTTP_PACE_BYTES were received or acknowledged since the last
+ * call. */
 static bool moves_on(struct connection *c)
 {
     struct tcp_info info = {.tcpi_state = 0};
@@ -121,8 +124,9 @@ static bool moves_on(struct connection *c)
     return true;
 }
 
-/* The client's kernel takes megabytes ahead of it, and asks for more only when a good part of them
- * was read: on a slow client that looks as if nobody read. */
+/* Returns whether the client may still be reading buffered data. Its kernel buffers megabytes,
+ * and accepts more only after much of that has been read, so a slow client can look as if it had
+ * stopped. */
 static bool reads_ahead(struct connection *c)
 {
     if (c->ahead < LIMIT_HTTP_AHEAD_BYTES)
@@ -137,7 +141,7 @@ void connection_pace(struct connection *c)
     c->ahead = 0;
 }
 
-/* It has said nothing. What it says in this moment is not carried out. */
+/* Refuses a connection that has not sent a request. A request that arrives now is not executed. */
 static void show_out(struct connection *c)
 {
     c->told = true;
@@ -164,7 +168,7 @@ static void time_over(struct connection *c)
             connection_phase(c, PHASE_REPLY);
             return;
         }
-        /* What it does not read would stay with the kernel. */
+        /* Reset the connection, or the unread reply would stay in the kernel's buffers. */
         struct linger now = {.l_onoff = 1};
         setsockopt(c->fd, SOL_SOCKET, SO_LINGER, &now, sizeof(now));
         s->refused++;
@@ -179,7 +183,7 @@ void connection_deadlines(void *server)
 {
     struct http_server *s = server;
     uint64_t now_us = loop_now_us(s->loop), next_us = UINT64_MAX;
-    s->timer_us = 0; /* it is set at the end */
+    s->timer_us = 0; /* keeps connection_phase from setting the timer, which is set below */
     for (int phase = 0; phase < PHASES_TIMED; phase++)
         while (s->phases[phase].head && s->phases[phase].head->deadline_us <= now_us)
             time_over(s->phases[phase].head);
@@ -190,10 +194,11 @@ void connection_deadlines(void *server)
     loop_timer_at(s->timer, next_us);
 }
 
-/* ---- clients that go ---- */
+/* ---- clients that stop sending ---- */
 
-/* Told once of each. What libmicrohttpd has not read yet is there, and takes it no time: whoever
- * only ends its side gets its answer. */
+/* Called once for each connection whose client has shut down its sending side. Any input that
+ * libmicrohttpd has not read yet has already arrived, so a short deadline is enough, and a
+ * client that only half-closes still gets its reply. */
 static void on_ends(void *server, int events)
 {
     struct http_server *s = server;
@@ -224,7 +229,7 @@ static int watch_ends(struct http_server *s, struct err *err)
 static void on_linger(void *argument, int events)
 {
     (void)events;
-    static char waste[64 << 10]; /* never read; of the one loop thread */
+    static char waste[64 << 10]; /* never read; shared, because there is one loop thread */
     struct connection *c = argument;
     for (int i = 0; i < 16; i++) {
         ssize_t n = recv(c->fd, waste, sizeof(waste), MSG_DONTWAIT);
@@ -239,8 +244,8 @@ static void on_linger(void *argument, int events)
     }
 }
 
-/* libmicrohttpd has sent the refusal and our end of the stream, and is about to close its
- * descriptor: ours keeps the connection. */
+/* The refusal and our end of the stream have been sent, and libmicrohttpd is about to close its
+ * descriptor. A duplicate keeps the connection open. */
 static bool linger_begin(struct connection *c)
 {
     int fd = fcntl(c->fd, F_DUPFD_CLOEXEC, 0);
@@ -275,7 +280,7 @@ void connection_notify(void *server, struct MHD_Connection *mhd, void **context,
     struct connection *c = *context;
     void *request = c->request;
     *context = NULL;
-    if (request) /* of one whose head filled its pool libmicrohttpd 0.9.75 forgets to tell */
+    if (request) /* libmicrohttpd 0.9.75 does not end a request whose headers filled its pool */
         request_end(s, mhd, &request, MHD_REQUEST_TERMINATED_WITH_ERROR);
     if (c == s->accepting)
         s->accepting = NULL;
@@ -283,10 +288,10 @@ void connection_notify(void *server, struct MHD_Connection *mhd, void **context,
         connection_free(c);
 }
 
-/* ---- places ---- */
+/* ---- connection slots ---- */
 
-/* Somebody who does nothing, for longest, makes room for the next one. Who has had a reply a moment
- * ago may have sent the next request already. */
+/* Evicts the connection that has been idle longest, to free its slot. A client that had a reply
+ * very recently is spared, because it may already have sent its next request. */
 static bool push_out(struct http_server *s, enum phase idle)
 {
     struct connection *oldest = s->phases[idle].head;
@@ -296,13 +301,13 @@ static bool push_out(struct http_server *s, enum phase idle)
     if (idle == PHASE_IDLE && idle_us < BETWEEN_US)
         return false;
     take_place(oldest, PLACE_DOOR);
-    oldest->told = true; /* what it says in this moment is not carried out */
+    oldest->told = true; /* a request that arrives now is not executed */
     cut(oldest);
     return true;
 }
 
-/* Members speak at once. So when many crowd there, those who have had their answer go first, and
- * then who has been silent for longest. */
+/* Frees an overflow slot if all are taken. Connections that have already been refused go first,
+ * and then the one that has been silent longest, since a member sends its request at once. */
 static void make_space_at_door(struct http_server *s)
 {
     struct connection *silent = s->phases[PHASE_DOOR].head;
@@ -314,8 +319,8 @@ static void make_space_at_door(struct http_server *s)
         show_out(silent);
 }
 
-/* Those who were cut are there until libmicrohttpd has run: the next ones wait for that, since a
- * member may be among them. */
+/* Evicted connections keep their slots until libmicrohttpd has run. New connections wait for
+ * that instead of being refused, because one of them may be a member's. */
 static bool door_is_full(struct http_server *s)
 {
     return s->taken[PLACE_DOOR] >= LIMIT_HTTP_DOOR + LIMIT_HTTP_ACCEPTS;
@@ -334,14 +339,15 @@ bool connection_admit(struct connection *c, bool member)
     return c->place != PLACE_DOOR;
 }
 
-/* ---- taking connections ---- */
+/* ---- accepting connections ---- */
 
 static void refuse_connection(struct http_server *s, int fd)
 {
     char waste[4096];
     request_refuse_socket(s, fd, 429, connections_full);
     shutdown(fd, SHUT_WR);
-    /* A request that is there already and is not read would reset the connection. */
+    /* Discard any request that has arrived, because closing with unread input resets the
+     * connection. */
     while (recv(fd, waste, sizeof(waste), MSG_DONTWAIT) == (ssize_t)sizeof(waste))
         ;
     close(fd);
@@ -366,12 +372,13 @@ static void take_connection(struct http_server *s, int fd, const union address *
     s->taken[place]++;
     s->accepting = c;
     enum MHD_Result added = MHD_add_connection(s->daemon, fd, &address->any, address_len);
-    bool there = s->accepting != NULL; /* else it was closed again already, and is gone */
+    bool there = s->accepting != NULL; /* otherwise it has already been closed and freed */
     s->accepting = NULL;
     if (there && added == MHD_YES) {
         struct epoll_event end = {.events = EPOLLRDHUP | EPOLLET, .data.ptr = c};
         connection_phase(c, place == PLACE_DOOR ? PHASE_DOOR : PHASE_HEAD);
-        epoll_ctl(s->ends_fd, EPOLL_CTL_ADD, fd, &end); /* if it fails, there are the deadlines */
+        /* if this fails, the deadlines still apply */
+        epoll_ctl(s->ends_fd, EPOLL_CTL_ADD, fd, &end);
     } else if (there) {
         connection_free(c);
     }
@@ -394,14 +401,16 @@ static void on_listen(void *argument, int events)
             continue;
         if ((errno != EMFILE && errno != ENFILE) || s->spare_fd < 0)
             return;
-        /* No descriptor is left, and the listening socket stays readable: take it and refuse it
-         * with the spare one, or the loop would turn without rest. */
+        /* Descriptors have run out. The listening socket would stay readable and the loop would
+         * spin, so use the spare descriptor to accept the connection and refuse it. */
         close(s->spare_fd);
         fd = accept4(s->listen_fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd >= 0)
             refuse_connection(s, fd);
         s->spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
-        return; /* Linux says so also when nobody waits, who may come meanwhile and be served */
+        /* Linux reports this error even if no connection waits, so do not go on to refuse new
+         * ones */
+        return;
     }
 }
 
@@ -435,7 +444,8 @@ int connection_listen(struct http_server *s, struct err *err)
     if (code < 0)
         return code;
     s->listen_fd = socket(address.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    /* Linux takes SO_REUSEADDR as: old connections of this port are no obstacle. A listener is. */
+    /* On Linux, SO_REUSEADDR ignores old connections on the port, but still fails if it has a
+     * listener. */
     if (s->listen_fd < 0 ||
         setsockopt(s->listen_fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) < 0 ||
         bind(s->listen_fd, &address.any, len) < 0 || listen(s->listen_fd, LIMIT_HTTP_BACKLOG) < 0)

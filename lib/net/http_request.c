@@ -1,17 +1,20 @@
 /*
- * Requests, from their heads to their replies.
+ * The life of an HTTP request, from its headers to its reply.
  *
- * libmicrohttpd calls request_step at least twice for a request: after its headers, once for each
- * piece of the body, and at its end. It takes a reply in the first call, which makes it close the
- * connection, and in the last one or later, but none while a body is on its way, and one whose head
- * has no room beside the request's it drops with the connection. So what is refused before its end
- * is answered on the socket itself, and libmicrohttpd is told to close.
+ * libmicrohttpd calls request_step after the headers, once for each piece of the body, and at
+ * the end of the request. It accepts a reply in the first call, after which it closes the
+ * connection, and in the last call or later. It accepts none while a body is arriving. If the
+ * reply's headers do not fit into the connection's memory pool beside those of the request, it
+ * drops the reply and the connection. A request that is refused before its end is therefore
+ * answered directly on the socket, and libmicrohttpd is told to close the connection.
  *
- * Until there is a reply, it calls request_step again each time that it runs. To suspend the
- * connection meanwhile costs two epoll_ctl and, since it is taken for readable afterwards, a recv:
- * a fifth of what the loop does for a GET. So that comes only when the reply takes long.
+ * Until there is a reply, libmicrohttpd calls request_step again each time that it runs.
+ * Suspending the connection avoids that, but costs two epoll_ctl calls and a recv, because a
+ * resumed connection is assumed to be readable. That is a fifth of the loop's work for a GET, so
+ * a connection is suspended only when its reply takes long.
  *
- * The target is taken before libmicrohttpd decodes it, since it does so into C strings.
+ * The request target is copied before libmicrohttpd decodes it, because the result would be a C
+ * string, which cannot hold a NUL.
  */
 #include "lib/net/http_server.h"
 
@@ -24,9 +27,11 @@
 #include "lib/net/url.h"
 
 enum {
-    LOOKS_MAX = 16, /* at a request that waits for its reply, before it is suspended … */
-    LOOKS_FOR = 4,  /* … but one for so many that wait: few would keep the loop turning alone */
-    /* What libmicrohttpd's pool takes for a header, an argument of the query or a cookie. */
+    LOOKS_MAX = 16, /* polls of a waiting request before its connection is suspended, at most */
+    /* One poll is allowed for this many waiting requests. A few would otherwise keep the loop
+     * spinning only to be polled. */
+    LOOKS_FOR = 4,
+    /* The space that libmicrohttpd's pool uses for each header, query argument or cookie. */
     RECORD_BYTES = 64,
 };
 
@@ -35,7 +40,7 @@ static const char replies_full[] = "too many bytes of replies are on their way f
 
 static struct request *request_of(struct http_request *r)
 {
-    return (struct request *)r; /* its first member */
+    return (struct request *)r; /* `pub` is its first field */
 }
 
 /* ---- replies ---- */
@@ -46,8 +51,8 @@ static void body_forget(struct request *r)
     r->body_counted = 0;
 }
 
-/* Replies that clients take slowly, or not at all, stand in memory until then. To refuse a read
- * says nothing wrong; of a write it would. */
+/* Accounts for a large reply, which stays in memory until the client has read it. Over the limit
+ * only a GET is refused, because a refusal would misreport a write that has been applied. */
 static bool has_space_for(struct request *r, const struct http_reply *reply)
 {
     struct http_server *s = r->server;
@@ -108,7 +113,7 @@ bool http_reply(struct http_request *request, const struct http_reply *reply)
         return true;
     }
     if (!c) {
-        http_reply_drop(reply); /* the client has gone: nobody hears it */
+        http_reply_drop(reply); /* the client has disconnected */
         request_free(r);
         return true;
     }
@@ -120,10 +125,10 @@ bool http_reply(struct http_request *request, const struct http_reply *reply)
     struct MHD_Connection *suspended = r->suspended ? r->mhd : NULL;
     struct buf body = r->body; /* the reply may point into it */
     buf_init(&r->body, 0);
-    s->answered = true; /* nobody's descriptor tells of it */
+    s->answered = true; /* no descriptor signals this, so the daemon must be run */
     r->state = REQUEST_ANSWERED;
     connection_phase(c, PHASE_REPLY);
-    /* Outside the handler this can be the end of the request. */
+    /* Outside the handler's callback, this call can end and free the request. */
     if (!response_queue(r, reply, reply->close || r->close || s->listen_fd < 0))
         request_refuse(r, 431, "the head leaves no room for that of the reply", 0, 0);
     buf_release(&body);
@@ -132,7 +137,7 @@ bool http_reply(struct http_request *request, const struct http_reply *reply)
     return true;
 }
 
-/* From now on libmicrohttpd hears only that the connection is to be closed. */
+/* From now on the reply bypasses libmicrohttpd, which is only told to close the connection. */
 static void answer_directly(struct request *r)
 {
     r->direct = true;
@@ -172,13 +177,13 @@ void request_refuse_handed(struct http_server *s, int status, const char *why)
     }
 }
 
-/* ---- the head of a request ---- */
+/* ---- the request line and headers ---- */
 
 struct head {
     struct request *request;
     unsigned hosts, lengths, encodings;
     const char *length, *encoding;
-    size_t pool; /* what it takes of libmicrohttpd's, beside its text */
+    size_t pool; /* the space used in libmicrohttpd's pool, in addition to the text */
     bool malformed, too_many;
 };
 
@@ -190,8 +195,9 @@ static bool token(const char *name, size_t len)
     return len > 0;
 }
 
-/* libmicrohttpd 0.9.75 glues the second line of a folded header to the name of the first. Such a
- * header is refused (RFC 9112 §5.2), or a condition would be lost. */
+/* Returns whether the value directly follows its name in memory, which is not so for a folded
+ * header. libmicrohttpd 0.9.75 appends the continuation line to the header's name, so a
+ * condition could be lost. Folded headers are therefore refused (RFC 9112 §5.2). */
 static bool is_behind(const char *value, const char *name, size_t name_len)
 {
     const char *at = name + name_len + 1;
@@ -200,8 +206,9 @@ static bool is_behind(const char *value, const char *name, size_t name_len)
     return at == value;
 }
 
-/* Blanks at the end are no part of a value (RFC 9110 §5.5). It lies in the connection's pool, where
- * libmicrohttpd itself has ended it with a NUL. */
+/* Trailing white space is not part of a value (RFC 9110 §5.5). It can be removed in place,
+ * because the value is in the connection's pool, where libmicrohttpd has itself terminated it
+ * with a NUL. */
 static const char *without_blanks(const char *value, size_t len)
 {
     union {
@@ -221,7 +228,8 @@ static enum MHD_Result on_header(void *argument, enum MHD_ValueKind kind, const 
     h->pool += RECORD_BYTES;
     if (kind != MHD_HEADER_KIND)
         return MHD_YES;
-    /* "Host : x" and the like: another server may read it otherwise (RFC 9112 §5.1). */
+    /* Refuse forms such as "Host : x", which another server may interpret differently (RFC 9112
+     * §5.1). */
     if (!token(name, name_len) || (value && !is_behind(value, name, name_len)))
         h->malformed = true;
     else if (value)
@@ -240,7 +248,7 @@ static enum MHD_Result on_header(void *argument, enum MHD_ValueKind kind, const 
         h->encodings++;
         h->encoding = value;
     } else if (name_len == 6 && strcasecmp(name, "Cookie") == 0) {
-        h->pool += value_len + RECORD_BYTES; /* it is copied */
+        h->pool += value_len + RECORD_BYTES; /* libmicrohttpd copies it */
     }
     return MHD_YES;
 }
@@ -261,11 +269,11 @@ static enum http_method method_of(const char *name)
     return HTTP_OTHER;
 }
 
-/* What is wrong with the head, or NULL. */
+/* Returns what is wrong with the request line or the headers, or NULL. */
 static const char *head_fault(const struct head *h, const char *version)
 {
     const struct request *r = h->request;
-    /* The version stands one byte after the target; if not, there is a NUL inside it. */
+    /* The version must begin one byte after the target. Otherwise the target contains a NUL. */
     if ((size_t)(version - r->raw) != r->target_len + 1)
         return "NUL byte in the request line";
     if (r->pub.path.len == 0 || r->pub.path.data[0] != '/')
@@ -275,8 +283,8 @@ static const char *head_fault(const struct head *h, const char *version)
             return "control character in the request line";
     if (h->malformed)
         return "malformed header name";
-    /* Balancers that only look send HTTP/1.0 without it. Browsers, which others may lead here by a
-     * name of theirs, always send it. */
+    /* The health checks of load balancers use HTTP/1.0 without a Host header. Allowing that is
+     * safe against DNS rebinding, because browsers always send the header. */
     bool only_looks = strcmp(version, "HTTP/1.0") == 0 &&
                       (r->pub.method == HTTP_GET || r->pub.method == HTTP_HEAD);
     if (h->hosts != 1 && !(h->hosts == 0 && only_looks))
@@ -292,7 +300,8 @@ static const char *head_fault(const struct head *h, const char *version)
     return NULL;
 }
 
-/* What the request leaves of libmicrohttpd's pool for the head of its reply. */
+/* Returns the space that the request leaves in libmicrohttpd's pool for the headers of its
+ * reply. */
 static size_t space_left(const struct request *r, const struct head *h)
 {
     const union MHD_ConnectionInfo *info =
@@ -301,7 +310,8 @@ static size_t space_left(const struct request *r, const struct head *h)
     return used < LIMIT_HTTP_CONNECTION_BYTES ? LIMIT_HTTP_CONNECTION_BYTES - used : 0;
 }
 
-/* Whether a body follows that is to be read; refuses it otherwise. */
+/* Prepares to receive the body, if there is one, or refuses the request if the body is not
+ * allowed. */
 static enum MHD_Result look_at_body(struct request *r, const struct head *h)
 {
     struct connection *c = r->connection;
@@ -327,7 +337,8 @@ static enum MHD_Result look_at_body(struct request *r, const struct head *h)
         return request_refuse(r, 429, bodies_full, 0, 0);
     r->body_length = length;
     buf_init(&r->body, length > 0 ? (size_t)length : r->body_max);
-    /* Appends arrive side by side: all would outgrow their buffers in the same turn. */
+    /* Members get more memory in advance. Appends arrive in parallel, and would otherwise all
+     * outgrow their buffers in the same loop iteration. */
     size_t step =
         c->place == PLACE_MEMBER ? LIMIT_HTTP_MEMBER_STEP_BYTES : LIMIT_HTTP_BODY_STEP_BYTES;
     buf_reserve(&r->body, length < step ? (size_t)length : 0);
@@ -335,7 +346,8 @@ static enum MHD_Result look_at_body(struct request *r, const struct head *h)
     return MHD_YES;
 }
 
-/* Proxies may send "GET http://HOST/PATH" (RFC 9112 §3.2.2); Host says the same. */
+/* Returns the length of the "http://HOST" that proxies may put before the path (RFC 9112
+ * §3.2.2). It can be skipped, because the Host header has the same information. */
 static size_t authority_bytes(const char *target)
 {
     static const char scheme[] = URL_PREFIX;
@@ -356,7 +368,7 @@ static enum MHD_Result on_head(struct request *r, const char *method, const char
     if (query)
         r->pub.query = slice_of(query + 1, (size_t)(end - query) - 1);
     r->space = space_left(r, &h);
-    if (h.too_many) /* what follows may be among those that were not looked at */
+    if (h.too_many) /* the checks below could depend on headers that were not examined */
         return request_refuse(r, 431, "too many headers", 0, 0);
     const char *fault = head_fault(&h, version);
     if (fault)
@@ -367,7 +379,7 @@ static enum MHD_Result on_head(struct request *r, const char *method, const char
         return request_refuse(r, 405, "unknown method", 0, 0);
     r->member = s->options.member && s->options.member(s->options.self, &r->pub);
     if (!connection_admit(r->connection, r->member)) {
-        /* Not at the cost of members, who come through the same door. */
+        /* Probes may use only half of the overflow slots, because members need those too. */
         if (!s->options.probe || s->taken[PLACE_DOOR] > LIMIT_HTTP_DOOR / 2 ||
             !s->options.probe(s->options.self, &r->pub))
             return request_refuse(r, 429, connections_full, 0, 0);
@@ -383,10 +395,11 @@ static enum MHD_Result on_body(struct request *r, const char *data, size_t *len)
 {
     struct http_server *s = r->server;
     size_t n = *len;
-    *len = 0; /* all of it is taken */
+    *len = 0; /* all of the data is consumed */
     r->body_seen += n;
     if (r->body_too_large || buf_append(&r->body, data, n) < 0) {
-        /* A chunked one that grows over the limit: its client may not listen before its end. */
+        /* A chunked body has exceeded the limit. Discard the rest and refuse it at its end,
+         * because the client may not read a reply before then. */
         body_forget(r);
         buf_release(&r->body);
         r->body_too_large = true;
@@ -401,8 +414,9 @@ static enum MHD_Result on_body(struct request *r, const char *data, size_t *len)
     return MHD_YES;
 }
 
-/* A leader's appends arrive side by side, and may end together: to decode all in one turn would keep
- * clients waiting. Small messages pass them. */
+/* A leader's appends arrive in parallel and may complete together. Decoding all of them in one
+ * loop iteration would delay clients, so large ones wait for the next iteration. Small messages
+ * never wait. */
 static bool waits_a_turn(const struct request *r)
 {
     return r->member && r->body.len > LIMIT_HTTP_BODY_STEP_BYTES &&
@@ -416,7 +430,7 @@ static enum MHD_Result on_end(struct request *r)
     if (r->state != REQUEST_BODY)
         return MHD_NO; /* its reply could not be queued */
     if (waits_a_turn(r))
-        return MHD_YES; /* as for a reply, libmicrohttpd asks again */
+        return MHD_YES; /* libmicrohttpd calls again, as it does while a reply is pending */
     s->turn_bytes += r->member ? r->body.len : 0;
     body_forget(r);
     if (r->body_too_large) {
@@ -467,7 +481,7 @@ enum MHD_Result request_step(void *server, struct MHD_Connection *mhd, const cha
     return *len ? on_body(r, data, len) : on_end(r);
 }
 
-/* The first that is heard of a request: its line, before it is decoded in place. */
+/* The first callback for a request. It receives the target before that is decoded in place. */
 void *request_begin(void *server, const char *uri, struct MHD_Connection *mhd)
 {
     struct http_server *s = server;
@@ -491,7 +505,7 @@ void *request_begin(void *server, const char *uri, struct MHD_Connection *mhd)
     r->pub.received_us = loop_now_us(s->loop);
     c->request = r;
     r->direct = c->told;
-    /* Of a new connection it counts from the beginning. */
+    /* For a new connection, the header timeout has been running since it was accepted. */
     if (c->phase != PHASE_HEAD && c->phase != PHASE_DOOR)
         connection_phase(c, PHASE_HEAD);
     return r;
@@ -513,10 +527,10 @@ void request_end(void *server, struct MHD_Connection *mhd, void **context,
         request_free(r);
         return;
     }
-    /* A client that went while it was waited for: the handler still has the request. */
+    /* The client disconnected while it was waiting, and the handler still has the request. */
     ASSERT(!r->suspended);
     r->connection = NULL;
-    r->header_count = 0; /* libmicrohttpd kept them */
+    r->header_count = 0; /* the headers were in libmicrohttpd's memory */
 }
 
 bool http_request_handed(const struct http_request *request)
@@ -529,7 +543,8 @@ bool http_request_gone(const struct http_request *request)
     return !((const struct request *)request)->connection;
 }
 
-/* A request is asked for a dozen headers that it does not have, and the first letter tells most. */
+/* Compares the first letter first. Each request is searched for a dozen headers that it does not
+ * have, and this rejects most of them cheaply. */
 static bool same_name(const char *a, const char *b)
 {
     return (a[0] | 0x20) == (b[0] | 0x20) && strcasecmp(a, b) == 0;

@@ -1,10 +1,11 @@
 /*
- * Replies as libmicrohttpd wants them.
+ * Turns replies into libmicrohttpd's response objects.
  *
- * It copies each header of a response twice and looks through it five times: for the eight that
- * every reply bears that is a third of what a small GET costs outside the kernel. Most of them are
- * the same from one reply to the next. So responses with small bodies are kept, by the length of
- * their bodies, which libmicrohttpd fixes, and given what differs.
+ * libmicrohttpd copies each header of a response twice and scans it five times. For the eight
+ * headers that every reply has, that is a third of the cost of a small GET outside the kernel.
+ * Most headers are the same from one reply to the next, so responses with small bodies are
+ * reused, and only the headers that differ are replaced. They are grouped by body length, which
+ * libmicrohttpd fixes when a response is created.
  */
 #include <string.h>
 #include <sys/socket.h>
@@ -15,13 +16,13 @@
 #include "lib/net/server_internal.h"
 
 enum { KEPT_BODY_BYTES = 1024, KEPT_HEADERS = 12, KEPT_NAME_BYTES = 32, KEPT_VALUE_BYTES = 72 };
-enum { STATUS_LINE_BYTES = 256 }; /* with Content-Length */
+enum { STATUS_LINE_BYTES = 256 }; /* including the Content-Length header */
 _Static_assert(KEPT_HEADERS *(KEPT_NAME_BYTES + KEPT_VALUE_BYTES + 4) + STATUS_LINE_BYTES <=
                    LIMIT_HTTP_REPLY_HEAD_BYTES,
                "there is always room for the head of one that is kept");
 
 struct kept_response {
-    struct kept_response *next; /* of those that no request has */
+    struct kept_response *next; /* in the list of unused responses */
     struct MHD_Response *response;
     unsigned header_count;
     struct {
@@ -31,7 +32,7 @@ struct kept_response {
     char body[];
 };
 
-/* All headers of a reply, in a row. */
+/* Writes all headers of a reply to `out`, and returns their number. */
 static size_t headers_of(const struct http_reply *reply, bool close, struct http_header *out)
 {
     size_t count = 0;
@@ -51,7 +52,8 @@ static void add_header(struct MHD_Response *response, const struct http_header *
         log_error("reply_header", "name=%s problem=\"refused by libmicrohttpd\"", h->name);
 }
 
-/* Only read, or given away, but libmicrohttpd has no type for the former. */
+/* Casts away const. libmicrohttpd has one parameter type for bodies that it frees and bodies
+ * that it only reads. */
 static void *body_of(const void *body)
 {
     union {
@@ -67,7 +69,7 @@ void http_reply_drop(const struct http_reply *reply)
         mem_free(body_of(reply->body));
 }
 
-/* ---- those that are kept ---- */
+/* ---- reusable responses ---- */
 
 static void kept_free(struct kept_response *k)
 {
@@ -122,7 +124,8 @@ static void set_headers(struct kept_response *k, const struct http_header *heade
     k->header_count = (unsigned)count;
 }
 
-/* One of the reply's length that no request has, or a new one in the place of another. */
+/* Returns an unused response with the reply's body length and header names. If the first one in
+ * the list does not match, it is replaced by a new one. */
 static struct kept_response *kept_take(struct http_server *s, const struct http_header *headers,
                                        size_t count, const struct http_reply *reply)
 {
@@ -132,7 +135,7 @@ static struct kept_response *kept_take(struct http_server *s, const struct http_
         list->first = k->next;
         list->count--;
         for (size_t at = 0; k->next && at < sizeof(*k); at += CACHE_LINE_BYTES)
-            __builtin_prefetch((const char *)k->next + at); /* replies come in runs */
+            __builtin_prefetch((const char *)k->next + at); /* replies come in bursts */
         if (k->body_len == reply->body_len && same_names(k, headers, count))
             return k;
         kept_free(k);
@@ -166,7 +169,7 @@ void response_free_kept(struct http_server *s)
 
 /* ---- queueing ---- */
 
-/* Whether libmicrohttpd has room for them. */
+/* Returns whether the headers fit into the connection's memory pool. */
 static bool has_space(const struct request *r, const struct http_header *headers, size_t count)
 {
     size_t bytes = STATUS_LINE_BYTES;
@@ -190,7 +193,7 @@ void response_send(const struct request *r, const struct http_reply *reply)
     if (r->pub.method != HTTP_HEAD)
         buf_append(&text, reply->body, reply->body_len);
     ssize_t n = send(r->fd, text.data, text.len, MSG_DONTWAIT | MSG_NOSIGNAL);
-    (void)n; /* whoever does not get it sees the connection closed */
+    (void)n; /* if the write fails, the client sees the connection close */
     buf_release(&text);
     http_reply_drop(reply);
 }
@@ -206,7 +209,7 @@ bool response_queue(struct request *r, const struct http_reply *reply, bool clos
         if (reply->body_len)
             memcpy(k->body, reply->body, reply->body_len);
         http_reply_drop(reply);
-        r->kept = k; /* the request can end with the next line */
+        r->kept = k; /* set first, because the next call can end the request */
         MHD_queue_response(r->mhd, (unsigned)reply->status, k->response);
         return true;
     }

@@ -131,7 +131,7 @@ bool query_none(struct api_site *site, struct http_request *r)
     return false;
 }
 
-/* "" if it has no value, or one that a NUL would cut short. */
+/* Returns the parameter's value, or "" if it has none or the value contains a NUL. */
 static const char *parameter_text(const struct query_parameter *p)
 {
     bool whole = p->has_value && p->value.len > 0 && !memchr(p->value.data, 0, p->value.len);

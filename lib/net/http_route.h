@@ -32,8 +32,8 @@ struct http_routes {
     void (*too_large)(void *self, const char *why);
 };
 
-/* Returns the name or id of a member in a path. A segment that decodes to neither is returned as it
- * is, so that it matches no member and can be quoted in the error. */
+/* Returns the decoded name or id of a member in a path. A segment that decodes to neither is
+ * returned unchanged, so that it matches no member and can be quoted in the error. */
 struct slice route_member(struct slice argument, char decoded[LIMIT_NAME_BYTES + 1]);
 
 /* ---- replies ---- */
@@ -41,7 +41,7 @@ struct slice route_member(struct slice argument, char decoded[LIMIT_NAME_BYTES +
 struct reply {
     int status;
     const char *content_type; /* NULL: application/json, and a newline is added to the body */
-    struct buf *body;         /* taken; NULL: none */
+    struct buf *body;         /* reply_send takes its memory; NULL: none */
     raft_index index;         /* 0: the node's applied index */
     uint64_t etag;            /* 0: none */
     bool replayed;
@@ -56,7 +56,7 @@ static inline void reply_header(struct reply *reply, const char *name, const cha
     reply->extra[reply->extra_count++] = (struct http_header){name, value};
 }
 
-/* Returns false if the server refused the client instead, because it does not read its replies. */
+/* Returns false if a 429 was sent instead, because too many replies are waiting to be read. */
 bool reply_send(struct api_site *site, struct http_request *r, struct reply *reply);
 /* Sends `e` as the body of `reply`. If the status is 0, that of the error is used. */
 bool reply_send_error(struct api_site *site, struct http_request *r, struct reply *reply,
@@ -73,7 +73,7 @@ void reply_failure(struct api_site *site, struct http_request *r, int code, cons
 int query_flag(const struct query_parameter *p, bool *out, struct err *err);
 int query_number(const struct query_parameter *p, uint64_t max, uint64_t *out, struct err *err);
 int query_timeout(const struct query_parameter *p, uint64_t *ms, struct err *err);
-/* For a route without parameters. Returns false if it has refused the request because it has one. */
+/* For a route without parameters. If the request has one, refuses the request and returns false. */
 bool query_none(struct api_site *site, struct http_request *r);
 
 #endif

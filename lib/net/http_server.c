@@ -1,6 +1,6 @@
 /*
- * The server: libmicrohttpd in external epoll mode, run by the loop. http_request.c has the
- * requests, http_response.c the replies, http_connection.c the sockets.
+ * Runs libmicrohttpd in external epoll mode on the event loop. Requests are in http_request.c,
+ * replies in http_response.c, and sockets in http_connection.c.
  */
 #include "lib/net/http_server.h"
 
@@ -14,10 +14,10 @@
 #include "lib/net/server_internal.h"
 
 enum {
-    RUNS_MAX = 3, /* of the daemon, in one turn of the loop */
+    RUNS_MAX = 3, /* runs of the daemon in a row */
     STOP_ROUNDS = 64,
-    /* MHD_USE_NO_THREAD_SAFETY: from 0.9.77 on MHD_add_connection keeps a connection for later
-     * without it. Versions before do not know it, and do not mind. */
+    /* MHD_USE_NO_THREAD_SAFETY. Without it, MHD_add_connection defers new connections in version
+     * 0.9.77 and later. Earlier versions ignore the flag. */
     ONE_THREAD = 1 << 19,
 };
 
@@ -27,14 +27,14 @@ static void run_daemon(struct http_server *s)
 {
     MHD_UNSIGNED_LONG_LONG wait_ms;
     uint64_t handled = s->handled;
-    /* An answered connection takes three runs: send, find that all is sent, find nothing to
-     * read. */
+    /* A reply takes three runs: one sends it, one finds that all is sent, and one finds nothing
+     * to read. */
     for (int i = 0; i < RUNS_MAX && (i == 0 || s->answered || s->left); i++) {
         s->answered = false;
         MHD_run(s->daemon);
         s->left = MHD_get_timeout(s->daemon, &wait_ms) == MHD_YES && wait_ms == 0;
     }
-    /* What new requests caused in the core is handed out by the hooks of a turn. */
+    /* New requests produce work that the loop's hooks dispatch, so another iteration is needed. */
     if (s->left || s->handled != handled)
         loop_again(s->loop);
 }
@@ -45,7 +45,7 @@ static void on_daemon_ready(void *server, int events)
     run_daemon(server);
 }
 
-/* After all others of the turn, which may have answered what was suspended. */
+/* Runs after the other hooks of the iteration, which may have answered waiting requests. */
 static void on_turn_end(void *server)
 {
     struct http_server *s = server;
@@ -54,9 +54,9 @@ static void on_turn_end(void *server)
     s->turn_bytes = 0;
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
-/* Keeps what libmicrohttpd would decode in place as it is. */
+/* Prevents libmicrohttpd from decoding the target in place. */
 static size_t no_unescape(void *argument, struct MHD_Connection *mhd, char *text)
 {
     (void)argument;
@@ -105,7 +105,7 @@ static void release(struct http_server *s)
     loop_poll_free(s->daemon_poll);
     if (s->daemon)
         MHD_stop_daemon(s->daemon);
-    connection_close_lingering(s); /* begun by stopping */
+    connection_close_lingering(s); /* stopping the daemon can make more connections linger */
     response_free_kept(s);
     ASSERT(s->connections == 0);
     loop_poll_free(s->ends_poll);
@@ -190,8 +190,8 @@ void http_server_stop(struct http_server *s)
     http_server_quiesce(s);
     s->stopping = true;
     request_refuse_handed(s, 503, "the server stops");
-    /* Stopping libmicrohttpd with a suspended connection is an abort: let it see them resumed, and
-     * send what the sockets take without waiting. */
+    /* libmicrohttpd aborts if it is stopped with a suspended connection. Run it, so that it
+     * resumes them all and sends as much as the sockets accept without blocking. */
     for (int i = 0; i < STOP_ROUNDS && (i == 0 || s->left); i++)
         run_daemon(s);
     release(s);

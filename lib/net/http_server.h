@@ -1,15 +1,19 @@
 /*
- * HTTP/1.1 server on a loop: libmicrohttpd in external epoll mode, answers now or later, never
- * blocking.
+ * An HTTP/1.1 server that runs libmicrohttpd in external epoll mode on the event loop. It never
+ * blocks.
  *
- * Loop thread only. A request is handed over once, complete with its body, and is answered exactly
- * once with http_reply, inside the callback or any time later; then it is gone. If the client has
- * gone meanwhile, the reply goes nowhere, silently.
+ * Use it only on the loop's thread. Each request is passed to the handler once, with its
+ * complete body. The handler must answer it exactly once with http_reply, inside the callback or
+ * at any later time, and must not use it afterwards. If the client has disconnected in the
+ * meantime, the reply is silently discarded.
  *
- * Refused here, before anybody sees it: what the parser refuses, unknown methods, no or two Host
- * headers, Content-Length beside Transfer-Encoding, doubled headers that must be single, a body
- * over the limit that `body_max` names for it, headers that leave no room for the reply's or
- * take too long, a body that stands still, more connections or bytes of bodies than allowed.
+ * The server refuses these requests before the handler sees them:
+ * - those that the parser rejects, and those with an unknown method;
+ * - those with no Host header or several, with both Content-Length and Transfer-Encoding, or
+ *   with a repeated header that may appear only once;
+ * - those whose body exceeds the limit that `body_max` returns, or stops arriving;
+ * - those whose headers arrive too slowly, or leave no space for the headers of the reply;
+ * - those that exceed the limits on connections or on buffered bodies.
  */
 #ifndef RAFTKV_NET_HTTP_SERVER_H
 #define RAFTKV_NET_HTTP_SERVER_H
@@ -26,11 +30,11 @@ enum http_method { HTTP_GET, HTTP_HEAD, HTTP_PUT, HTTP_POST, HTTP_DELETE, HTTP_O
 
 struct http_request {
     enum http_method method;
-    struct slice path;  /* raw, as it came, not decoded: after it no '?' */
-    struct slice query; /* raw, without the '?'; data NULL when there is none */
+    struct slice path;  /* as received, not decoded; ends before any '?' */
+    struct slice query; /* not decoded, without the '?'; data is NULL if there is none */
     struct slice body;
-    uint64_t received_us; /* when its request line was there, CLOCK_BOOTTIME */
-    void *user;           /* the handler's own, until it replies */
+    uint64_t received_us; /* when the request line arrived (CLOCK_BOOTTIME) */
+    void *user;           /* for the handler's use, until it replies */
 };
 
 static inline bool http_request_writes(const struct http_request *r)
@@ -38,15 +42,15 @@ static inline bool http_request_writes(const struct http_request *r)
     return r->method != HTTP_GET && r->method != HTTP_HEAD;
 }
 
-/* First value of a header (case-insensitive), NULL if absent. `*count` (may be NULL): how often it
- * stands there. Inside the callback all are there, and valid; later there are none if the client
- * has gone. */
+/* Returns the first value of a header, or NULL if it is absent. The name is case-insensitive.
+ * `count`, which may be NULL, receives the number of occurrences. All headers are available
+ * inside the callback. After it, a request whose client has disconnected has none. */
 const char *http_request_header(const struct http_request *r, const char *name, unsigned *count);
-/* Whether its client has gone: nobody will hear the reply. */
+/* Returns whether the client has disconnected, so that a reply would be discarded. */
 bool http_request_gone(const struct http_request *r);
-/* Frees the body early, for a handler that has decoded it and may be long in replying. */
+/* Frees the body early, for a handler that has decoded it and may take long to reply. */
 void http_request_drop_body(struct http_request *r);
-/* In `refusal`: whether `handle` has had it. */
+/* For use in the `refusal` callback: returns whether the request had been passed to `handle`. */
 bool http_request_handed(const struct http_request *r);
 
 struct http_header {
@@ -56,44 +60,53 @@ struct http_header {
 struct http_reply {
     int status;
     const char *content_type;          /* NULL: application/json when there is a body */
-    const struct http_header *headers; /* further ones; copied */
+    const struct http_header *headers; /* additional headers; copied */
     size_t header_count;
-    const void *body; /* copied, unless body_take */
+    const void *body; /* copied, unless body_take is set */
     size_t body_len;
     bool body_take; /* `body` came from buf_take or mem_alloc and is freed by the server */
     bool close;     /* close the connection afterwards */
 };
 
-void http_reply_drop(const struct http_reply *reply); /* frees its body; nobody will hear it */
-/* false: clients take too slowly what they were sent; a refusal went out in its place. */
+/* frees the body of a reply that is not sent */
+void http_reply_drop(const struct http_reply *reply);
+/* Returns false if a 429 was sent instead, because too many replies are waiting to be read. */
 bool http_reply(struct http_request *r, const struct http_reply *reply);
 
 struct http_server_options {
-    const char *host;  /* numeric address */
-    uint16_t port;     /* 0: any free one */
-    size_t bodies_max; /* bytes of unfinished bodies, and as many of members'; 0: the usual */
-    unsigned connections_max; /* of clients; LIMIT_HTTP_SPARE_CONNECTIONS more may be open */
-    /* A body, of a request or a reply, has its time again while LIMIT_HTTP_PACE_BYTES move
-     * in it. */
+    const char *host; /* numeric address */
+    uint16_t port;    /* 0: any free one */
+    /* The limit on the bytes of incomplete bodies, which applies to clients and to members
+     * separately. 0 selects LIMIT_HTTP_BODIES_BYTES. */
+    size_t bodies_max;
+    unsigned connections_max; /* for clients; LIMIT_HTTP_SPARE_CONNECTIONS more may be open */
+    /* The timeout of a request's or reply's body restarts if at least LIMIT_HTTP_PACE_BYTES were
+     * transferred during it. */
     unsigned header_timeout_ms, body_timeout_ms, idle_timeout_ms;
-    /* Whether it is from a member of the cluster: such get in however many clients there are, and
-     * their connections are never closed to make room for one. NULL: there are none. */
+    /* Returns whether the request comes from a member of the cluster. Members are admitted
+     * however many clients are connected, and their connections are never closed to admit a
+     * client. NULL means that there are no members. */
     bool (*member)(void *self, const struct http_request *head);
-    /* Whether it only looks how this server is: such is answered, and its connection closed, also
-     * when clients have all places, since to refuse it would say that the server is ill. NULL: none
-     * does. */
+    /* Returns whether the request is a probe, which only asks about this server's condition. A
+     * probe is answered even when clients occupy all connection slots, because a refusal would
+     * suggest that the server is unhealthy. Its connection is then closed. NULL means that there
+     * are no probes. */
     bool (*probe)(void *self, const struct http_request *head);
-    /* Only for a request with a body, before it is read: how many bytes of it are allowed (0:
-     * none). More is 413. May refuse outright by setting *refuse (status and body, which lives
-     * until the reply is sent). Such an early refusal closes the connection once the client has
-     * stopped. */
+    /*
+     * Returns the largest body that this request may have, or 0 if it may have none. A larger
+     * body is refused with 413. It is called only for a request with a body, before the body is
+     * read. The callback can also refuse the request by setting the status and body of *refuse;
+     * that body must stay valid until the reply is sent. After such an early refusal, the
+     * connection is closed once the client has stopped sending.
+     */
     size_t (*body_max)(void *self, const struct http_request *head, struct http_reply *refuse);
-    /* A part of a body has come, and more is to come. NULL: nobody wants to know. */
+    /* Called when part of a body has arrived and more is expected. May be NULL. */
     void (*part)(void *self, const struct http_request *head);
     void (*handle)(void *self, struct http_request *r);
-    /* A refusal of the server's own (413, 405, 400 …): replies at once, with http_reply, so that
-     * all errors look alike. The request has its head, and no body; of a connection that is refused
-     * before it has sent one (429) not even that. NULL: a bare status. */
+    /* Called when the server itself refuses a request (400, 405, 413 and so on), so that all
+     * errors have the same format. It must reply at once with http_reply. The request has its
+     * headers but no body. If a connection is refused with 429 before it has sent a request,
+     * there are no headers either. If this is NULL, only the status is sent. */
     void (*refusal)(void *self, struct http_request *r, int status, const char *why, uint64_t limit,
                     uint64_t actual);
     void *self;
@@ -102,23 +115,23 @@ struct http_server_options {
 struct http_server;
 int http_server_start(struct loop *l, const struct http_server_options *options,
                       struct http_server **out,
-                      struct err *err); /* ERR_IO names address and reason (taken port) */
+                      struct err *err); /* ERR_IO names the address and the cause */
 uint16_t http_server_port(const struct http_server *s);
-/* Stops accepting. What is open goes on, with "Connection: close" in each reply. */
+/* Stops accepting connections. Open ones are still served, with "Connection: close" in each
+ * reply. */
 void http_server_quiesce(struct http_server *s);
-unsigned http_server_pending(
-    const struct http_server *s);                      /* requests handed over and not answered */
-bool http_server_sending(const struct http_server *s); /* large replies to clients */
+unsigned http_server_pending(const struct http_server *s); /* requests that await a reply */
+bool http_server_sending(const struct http_server *s);     /* large replies are being sent */
 unsigned http_server_connections(const struct http_server *s);
 uint64_t http_server_refused(const struct http_server *s);
-void http_server_stop(struct http_server *s); /* answers what is pending with 503, closes, frees */
+void http_server_stop(struct http_server *s); /* answers pending requests with 503 and frees `s` */
 
-/* ---- targets: percent-decoding with lengths ---- */
+/* ---- request targets: percent-encoding of arbitrary bytes ---- */
 
-/* Decodes %XX once; `plus_is_space` for queries. ERR_BAD_REQUEST on a broken escape, ERR_TOO_LARGE
- * over out->max. */
+/* Decodes each %XX once. Set `plus_is_space` for query strings. Returns ERR_BAD_REQUEST for a
+ * malformed escape, or ERR_TOO_LARGE if the result exceeds out->max. */
 int target_decode(struct slice raw, bool plus_is_space, struct buf *out, struct err *err);
-/* Encodes what is not unreserved (RFC 3986); `/` stays when keep_slash. */
+/* Percent-encodes all bytes except unreserved ones (RFC 3986) and, with `keep_slash`, slashes. */
 int target_encode(struct slice bytes, bool keep_slash, struct buf *out);
 
 struct query_parameter {
@@ -127,8 +140,8 @@ struct query_parameter {
     bool has_value;   /* out: "name=" or "name=x", not "name" */
     struct buf value; /* out: decoded; query_release frees it */
 };
-/* Fills the table; ERR_BAD_REQUEST names an unknown or repeated parameter or a broken escape. At
- * most LIMIT_QUERY_BYTES. */
+/* Fills in the table from a query string of at most LIMIT_QUERY_BYTES. Returns ERR_BAD_REQUEST
+ * for an unknown or repeated parameter or a malformed escape. */
 int query_parse(struct slice raw, struct query_parameter *table, size_t count, struct err *err);
 void query_release(struct query_parameter *table, size_t count);
 

@@ -1,8 +1,10 @@
 /*
- * The event loop over libuv.
+ * The event loop, on top of libuv; see loop.h.
  *
- * A turn of libuv is: timers, wait, events, check. Timers of the next turn come before its wait, so
- * what they caused must be handed out before it (prepare), or it would lie until the next event.
+ * An iteration of libuv runs timers, waits, handles events, and runs the check handles. The
+ * hooks normally run in the check phase. If a timer has fired, they also run before the wait (in
+ * the prepare phase), because the work that the timer produced would otherwise be delayed until
+ * the next event.
  */
 #include "lib/net/loop.h"
 
@@ -16,9 +18,9 @@
 #include "lib/net/net_internal.h"
 
 enum {
-    HOOKS_MAX = 8, /* of one stage */
-    /* libuv's clock stands still while the machine sleeps, CLOCK_BOOTTIME does not: no timer waits
-     * longer than this without looking at the latter. */
+    HOOKS_MAX = 8, /* for each stage */
+    /* libuv's clock stops while the machine is suspended, but CLOCK_BOOTTIME does not. A timer
+     * therefore checks CLOCK_BOOTTIME at least this often. */
     TIMER_LOOK_US = 1000000,
 };
 
@@ -40,8 +42,8 @@ struct loop {
     struct hook hooks[LOOP_STAGES][HOOKS_MAX];
     struct clock_cache *clock;
     struct loop_signal *signals;
-    bool timers_ran; /* since the hooks ran last */
-    bool last_ahead; /* whoever is called now, the last stage runs before the next wait */
+    bool timers_ran; /* a timer has fired since the hooks last ran */
+    bool last_ahead; /* LOOP_LAST will run before the next wait */
     bool stopped;
 };
 
@@ -51,7 +53,7 @@ struct loop_timer {
     void (*fn)(void *);
     void *argument;
     uint64_t when_us;
-    uint64_t armed_us; /* libuv calls then, or a little earlier; UINT64_MAX: not at all */
+    uint64_t armed_us; /* when libuv's timer fires, or slightly later; UINT64_MAX: not armed */
 };
 
 struct loop_wake {
@@ -97,7 +99,7 @@ static void run_hooks(struct loop *l)
                 h->fn(h->argument);
         }
     }
-    l->last_ahead = true; /* timers and events have their hooks after them */
+    l->last_ahead = true; /* the hooks always run after timers and events */
 }
 
 static void on_prepare(uv_prepare_t *handle)
@@ -118,7 +120,7 @@ static void on_check(uv_check_t *handle)
 
 static void on_idle(uv_idle_t *handle)
 {
-    (void)handle; /* that it is active is all: the wait does not wait */
+    (void)handle; /* an active idle handle is enough to keep the wait from blocking */
 }
 
 int loop_new(struct loop **out, struct err *err)
@@ -160,7 +162,7 @@ void loop_stop(struct loop *l)
 
 static void free_handle(uv_handle_t *handle)
 {
-    mem_free(handle); /* it is the first member of what was allocated */
+    mem_free(handle); /* the handle is the first field of the allocated struct */
 }
 
 void loop_free(struct loop *l)
@@ -174,9 +176,9 @@ void loop_free(struct loop *l)
     uv_close((uv_handle_t *)&l->prepare, NULL);
     uv_close((uv_handle_t *)&l->check, NULL);
     uv_close((uv_handle_t *)&l->idle, NULL);
-    uv_run(&l->uv, UV_RUN_NOWAIT); /* libuv frees what was closed only in a turn */
+    uv_run(&l->uv, UV_RUN_NOWAIT); /* libuv finishes closing handles only in an iteration */
     int code = uv_loop_close(&l->uv);
-    ASSERT(code == 0); /* else something made on the loop was not freed */
+    ASSERT(code == 0); /* fails if something created on the loop was not freed */
     mem_free(l->clock);
     mem_free(l);
 }
@@ -227,8 +229,8 @@ struct loop_timer *loop_timer_new(struct loop *l, void (*fn)(void *), void *argu
 void loop_timer_at(struct loop_timer *t, uint64_t when_us)
 {
     t->when_us = when_us;
-    /* Later than armed: the call that comes too early arms it again. A deadline that is moved on at
-     * every event costs nothing that way. */
+    /* If the new time is later than the armed one, on_timer fires early and arms the timer
+     * again. A deadline that is postponed at every event thus costs nothing. */
     if (when_us < t->armed_us)
         arm(t, loop_now_us(t->loop));
 }

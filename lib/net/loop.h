@@ -1,9 +1,10 @@
 /*
- * The event loop of one thread: timers, wake-ups from other threads, signals, and two hooks a turn.
- * A cover over libuv.
+ * The event loop of one thread: timers, wake-ups from other threads, signals, and hooks that run
+ * in each loop iteration. It is a wrapper around libuv.
  *
- * The room around it is HTTP over sockets: server, client, names, the way of messages to peers. What
- * stands in a request or a message is of no interest here.
+ * The rest of lib/net builds on it: the HTTP and gRPC servers, the HTTP client, name resolution
+ * and the transport of messages to peers. They carry requests and messages without acting on
+ * their contents.
  */
 #ifndef RAFTKV_NET_LOOP_H
 #define RAFTKV_NET_LOOP_H
@@ -17,31 +18,32 @@ struct loop_timer;
 struct loop_wake;
 
 int loop_new(struct loop **out, struct err *err);
-void loop_free(struct loop *l); /* everything made on it has been freed */
-void loop_run(struct loop *l);  /* until loop_stop */
+void loop_free(struct loop *l); /* everything created on the loop must have been freed */
+void loop_run(struct loop *l);  /* runs until loop_stop is called */
 void loop_stop(struct loop *l);
 
-/* Time as read at the beginning of this turn and after each wait (CLOCK_BOOTTIME, µs): cheap. Where
- * a decision needs it exact, call clock_now_us. */
+/* Returns the time (CLOCK_BOOTTIME, in µs) from a cache that is refreshed in each iteration and
+ * after each wait. This is cheap; call clock_now_us where a decision needs the exact time. */
 uint64_t loop_now_us(const struct loop *l);
 
 struct loop_timer *loop_timer_new(struct loop *l, void (*fn)(void *), void *argument);
-void loop_timer_at(struct loop_timer *t,
-                   uint64_t when_us); /* once, CLOCK_BOOTTIME; UINT64_MAX: off; replaces; 1 ms
-                                         granular, never early */
+/* Makes the timer fire once at `when_us` (CLOCK_BOOTTIME), replacing any earlier setting.
+ * UINT64_MAX turns it off. The resolution is 1 ms, and a timer never fires early. */
+void loop_timer_at(struct loop_timer *t, uint64_t when_us);
 void loop_timer_free(struct loop_timer *t);
 
-/* Any thread may send; the function runs on the loop's thread, once for any number of sends before
- * it. */
+/* Any thread may call loop_wake_send. The function then runs on the loop's thread, once for any
+ * number of earlier sends. */
 struct loop_wake *loop_wake_new(struct loop *l, void (*fn)(void *), void *argument);
 void loop_wake_send(struct loop_wake *w);
 void loop_wake_free(struct loop_wake *w);
 
-/* Runs at the end of every turn, after all events of it were handled: the place for handing out
- * what they caused. May be set up to four times. */
+/* Adds a hook that runs at the end of every iteration, after all of its events were handled.
+ * This is where the work that those events produced is dispatched. Up to eight hooks may be
+ * added. */
 void loop_every_turn(struct loop *l, void (*fn)(void *), void *argument);
 
-/* SIGTERM and SIGINT. */
+/* Calls `fn` on the loop's thread when the signal arrives. Used for SIGTERM and SIGINT. */
 int loop_on_signal(struct loop *l, int signum, void (*fn)(void *, int), void *argument,
                    struct err *err);
 

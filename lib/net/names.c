@@ -14,18 +14,18 @@
 #include "lib/net/url.h"
 
 enum {
-    NAMES_MAX = 64,         /* beyond them the one goes that was asked for longest ago */
-    AGAIN_US = 500000,      /* between two look-ups of one name */
-    ADDRESSES_BYTES = 1024, /* of one name, as text */
+    NAMES_MAX = 64,         /* beyond this, the least recently used name is evicted */
+    AGAIN_US = 500000,      /* the shortest interval between two lookups of one name */
+    ADDRESSES_BYTES = 1024, /* the addresses of one name, as text */
 };
 
-/* The loop's and the thread's. Whoever leaves it last frees it. */
+/* Shared by the loop and the lookup's thread. Whichever finishes with it last frees it. */
 struct look_up {
     pthread_mutex_t mutex;
-    struct loop_wake *wake; /* NULL: nobody waits for it any more */
+    struct loop_wake *wake; /* NULL: the loop no longer waits for the result */
     bool ended;
     char host[LIMIT_URL_BYTES + 1], port[8];
-    char line[LIMIT_URL_BYTES + 8 + ADDRESSES_BYTES]; /* "": none was found */
+    char line[LIMIT_URL_BYTES + 8 + ADDRESSES_BYTES]; /* the result; "": no address was found */
 };
 
 struct name {
@@ -51,7 +51,7 @@ struct names {
 static struct {
     pthread_mutex_t mutex;
     pthread_cond_t speaks;
-    bool enabled; /* before there is a thread */
+    bool enabled; /* set before any lookup thread exists */
     bool silent;
 } faults = {.mutex = PTHREAD_MUTEX_INITIALIZER, .speaks = PTHREAD_COND_INITIALIZER};
 
@@ -132,7 +132,7 @@ static bool run(struct look_up *l)
     sigset_t all, before;
     pthread_attr_init(&detached);
     pthread_attr_setdetachstate(&detached, PTHREAD_CREATE_DETACHED);
-    sigfillset(&all); /* signals are the loop's business */
+    sigfillset(&all); /* only the loop's thread handles signals */
     pthread_sigmask(SIG_SETMASK, &all, &before);
     int failed = pthread_create(&thread, &detached, look_up_main, l);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
@@ -161,7 +161,7 @@ void name_look_up(struct name *name)
     }
 }
 
-/* Whether it has ended; else the thread has it alone from now on. */
+/* Abandons a lookup. Returns true if it has finished; otherwise its thread will free it. */
 static bool leave(struct look_up *l)
 {
     pthread_mutex_lock(&l->mutex);
@@ -179,8 +179,8 @@ static bool has_ended(struct look_up *l)
     return ended;
 }
 
-/* Also what is equal gets a new version: it was asked for because a call failed, and so is told to
- * libcurl once more. */
+/* Collects finished lookups. Even an unchanged result gets a new version: the lookup was caused
+ * by a failed call, so libcurl should be given the addresses again. */
 static void take_ended(void *names)
 {
     struct names *n = names;
@@ -225,7 +225,8 @@ static bool is_local(const char *host)
            (len >= sizeof(local) && strcasecmp(host + len - (sizeof(local) - 1), local) == 0);
 }
 
-/* false: an address, or nothing that this file knows. */
+/* Extracts the host name and port. Returns false if the host needs no lookup, for example
+ * because it is an IP address, or if the URL has an unsupported form. */
 static bool split(const char *url, char host[LIMIT_URL_BYTES + 1], char port[8])
 {
     size_t scheme_bytes = url_scheme_bytes(url);
@@ -246,7 +247,7 @@ static bool split(const char *url, char host[LIMIT_URL_BYTES + 1], char port[8])
         snprintf(port, 8, "%.*s", (int)digits, behind + 1);
     else
         snprintf(port, 8, "%s", URL_SCHEME_PORT);
-    /* libcurl knows those of this machine by itself. */
+    /* libcurl resolves localhost by itself. */
     return inet_pton(AF_INET, host, &address) != 1 && (faults.enabled || !is_local(host));
 }
 
@@ -289,7 +290,7 @@ struct name *names_find(struct names *n, const char *url)
     return name;
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 struct names *names_new(struct loop *l, void (*ended)(void *), void *argument)
 {

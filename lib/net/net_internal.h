@@ -1,6 +1,6 @@
 /*
- * What the parts of lib/net use of the loop beyond loop.h: file descriptors, hooks in order, and a
- * turn that does not wait. libuv itself stays in loop.c.
+ * The parts of the event loop that only lib/net uses: watching file descriptors, hooks in
+ * stages, and iterations that do not block. Only loop.c includes libuv.
  */
 #ifndef RAFTKV_NET_NET_INTERNAL_H
 #define RAFTKV_NET_NET_INTERNAL_H
@@ -11,11 +11,9 @@
 
 enum { POLL_READ = 1, POLL_WRITE = 2, POLL_ERROR = 4 };
 
-/*
- * Watches a descriptor, level-triggered. To be freed before the descriptor is closed. POLL_ERROR
- * may be reported unasked; the callback then looks for itself. Setting what is already set costs
- * nothing; a change costs two epoll_ctl.
- */
+/* Watches a descriptor, level-triggered. Free the watch before closing the descriptor.
+ * POLL_ERROR may be reported without being requested, and the callback must then find the error
+ * itself. Setting the same events again costs nothing; a change costs two epoll_ctl calls. */
 struct loop_poll;
 int loop_poll_new(struct loop *l, int fd, void (*fn)(void *, int), void *argument,
                   struct loop_poll **out, struct err *err);
@@ -23,17 +21,17 @@ void loop_poll_set(struct loop_poll *p, int events); /* 0: none */
 int loop_poll_events(const struct loop_poll *p);
 void loop_poll_free(struct loop_poll *p);
 
-/*
- * A turn ends in three stages: results are brought in (FIRST), what they caused is handed out
- * (TURN: loop_every_turn), what that left behind goes to the sockets (LAST).
- */
+/* A loop iteration ends with three stages of hooks. LOOP_FIRST delivers the results of I/O,
+ * LOOP_TURN (loop_every_turn) dispatches the work that they produced, and LOOP_LAST writes the
+ * resulting output to the sockets. */
 enum loop_stage { LOOP_FIRST, LOOP_TURN, LOOP_LAST, LOOP_STAGES };
 void loop_hook_add(struct loop *l, enum loop_stage stage, void (*fn)(void *), void *argument);
 void loop_hook_remove(struct loop *l, enum loop_stage stage, void (*fn)(void *), void *argument);
 
-/* The next wait returns at once: something is left that no descriptor tells of. */
+/* Makes the next wait return at once, because there is work that no descriptor will signal. */
 void loop_again(struct loop *l);
-/* The same, unless the last stage of this turn is still to come: something is left for it. */
+/* Ensures that LOOP_LAST runs before the loop blocks. Calls loop_again if that stage is already
+ * past. */
 void loop_last(struct loop *l);
 
 #endif

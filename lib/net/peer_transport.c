@@ -1,9 +1,9 @@
 /*
- * Raft messages to peers and their replies.
+ * The transport of Raft messages; see peer_transport.h.
  *
- * Two HTTP clients: one for Raft messages, one for whatever the node sends besides (forwarded
- * requests, snapshots), so that neither takes the other's connections. Within the first, appends
- * may use LIMIT_PEER_APPENDS connections of a peer and everything else the rest.
+ * There are two HTTP clients, so that Raft messages never compete for connections with forwarded
+ * requests and snapshots. In the client for Raft messages, appends may use LIMIT_PEER_APPENDS
+ * connections to each peer, and all other messages share the rest.
  */
 #include "lib/net/peer_transport.h"
 
@@ -18,18 +18,19 @@
 #include "lib/net/net_internal.h"
 
 enum {
-    PEERS_MAX = 2 * RAFT_MEMBERS_MAX, /* members, and some that were */
-    /* Those of a turn, and those that are sent while they are told of. */
+    PEERS_MAX = 2 * RAFT_MEMBERS_MAX, /* the members, and some former members */
+    /* Enough for the appends of one loop iteration, and those sent while their failures are
+     * reported. */
     REFUSED_APPENDS = 2 * PEERS_MAX * LIMIT_PEER_APPENDS,
 };
 
 static const char message_path[] = "/raft/message";
 
 struct peer {
-    raft_id id; /* 0: forgotten, and kept only for what is on its way */
+    raft_id id; /* 0: the peer is forgotten, and is kept only for its messages in flight */
     unsigned appends, others;
-    uint64_t bytes; /* of all that is on its way */
-    uint64_t stamp; /* when its address was given last */
+    uint64_t bytes; /* the size of all messages in flight */
+    uint64_t stamp; /* orders the peers by when their address was last set */
     enum http_trouble trouble;
     char url[LIMIT_URL_BYTES + sizeof(message_path)];
 };
@@ -43,7 +44,8 @@ struct sending {
     raft_id self;
 };
 
-/* Not sent at all: told of in the next turn, never inside peer_transport_send. */
+/* A message that was not sent. It is reported in the next loop iteration, never inside
+ * peer_transport_send. */
 struct refused {
     struct peer_asked asked;
     int code;
@@ -73,7 +75,7 @@ static struct peer *find_peer(struct peer_transport *t, raft_id id)
     return NULL;
 }
 
-/* A forgotten peer goes when nothing of it is on its way any more. */
+/* Frees a forgotten peer once it has no messages in flight. */
 static void drop_peer(struct peer *p)
 {
     if (p->id == 0 && p->appends + p->others == 0)
@@ -128,7 +130,7 @@ static void on_done(void *argument, const struct http_result *result)
     --*inflight(s->peer, s->asked.type);
     s->peer->bytes -= s->bytes;
     s->peer->trouble = result->trouble;
-    bool known = s->peer->id == s->asked.to && !t->finishing; /* else nobody asks any more */
+    bool known = s->peer->id == s->asked.to && !t->finishing; /* otherwise it is not reported */
     if (known && result->code < 0)
         report(t, &s->asked, result->code, NULL);
     else if (known && result->status == 200)
@@ -147,7 +149,8 @@ static void on_done(void *argument, const struct http_result *result)
 static void report_refused(void *transport)
 {
     struct peer_transport *t = transport;
-    unsigned count = t->refused_count; /* what these cause is for the next turn */
+    /* failures added by the callbacks wait for the next iteration */
+    unsigned count = t->refused_count;
     for (unsigned i = 0; i < count; i++)
         report(t, &t->refused[i].asked, t->refused[i].code, NULL);
     t->refused_count -= count;
@@ -159,8 +162,8 @@ static void report_refused(void *transport)
 static void refuse_sending(struct peer_transport *t, const struct peer_message *m, int code)
 {
     bool is_append = m->message.type == RAFT_APPEND;
-    /* Appends are counted by who sends them, and have their own room; of the rest the core hears
-     * often enough. */
+    /* The caller counts its appends in flight, so each must be reported, and they have reserved
+     * space. Reports of other messages may be dropped, because the core gets enough of them. */
     unsigned space = LIMIT_PEER_REFUSED + (is_append ? REFUSED_APPENDS : 0);
     if (t->refused_count >= space) {
         ASSERT(!is_append);
@@ -172,9 +175,10 @@ static void refuse_sending(struct peer_transport *t, const struct peer_message *
 
 /* ---- sending ---- */
 
-/* On a slow line what is large takes its time, all that goes there together: given up and sent
- * again it would never arrive. An append waits for those before it, and those that may still come
- * after it take their part of the line. */
+/* Returns the number of bytes that a message's timeout must allow for. On a slow link, all
+ * messages to a peer share the bandwidth, and a large one that timed out and was resent would
+ * never arrive. An append waits for the earlier appends, and also competes with those that may
+ * still be sent after it. */
 static uint64_t bytes_with(const struct peer *p, enum raft_message_type type, size_t len)
 {
     if (type != RAFT_APPEND)
@@ -186,7 +190,7 @@ static uint64_t bytes_with(const struct peer *p, enum raft_message_type type, si
 void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
 {
     const struct raft_message *raft = &m->message;
-    ASSERT(raft->type <= RAFT_TIMEOUT_NOW); /* a request */
+    ASSERT(raft->type <= RAFT_TIMEOUT_NOW); /* only requests are sent, not replies */
     struct peer *p = find_peer(t, raft->to);
     if (!p) {
         refuse_sending(t, m, ERR_UNREACHABLE);
@@ -225,8 +229,8 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
         .header_count = header_count,
         .body_take = true,
         .reply_max = LIMIT_PEER_REPLY_BYTES,
-        /* The core takes these twice. An append has a number that is to arrive once, and a late
-         * TIMEOUT_NOW would begin one more election. */
+        /* The core tolerates duplicates of most messages. But an append has a sequence number
+         * that must arrive only once, and a late TIMEOUT_NOW would start another election. */
         .idempotent = raft->type != RAFT_APPEND && raft->type != RAFT_TIMEOUT_NOW,
     };
     call.body = buf_take(&body, &call.body_len);
@@ -240,7 +244,7 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
     http_client_call(t->messages, &call, on_done, s);
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 int peer_transport_new(struct loop *l, const struct peer_transport_events *events,
                        uint32_t timeout_ms, struct peer_transport **out, struct err *err)
@@ -298,8 +302,9 @@ static void forget_peer(struct peer_transport *t, int at)
     t->peers[at] = NULL;
 }
 
-/* A place for one more. Members are told anew with each configuration, so whose address was given
- * longest ago is none any more. */
+/* Returns a free index in `peers`, forgetting the least recently updated peer if necessary. That
+ * peer is no longer a member, because the addresses of all members are set with each
+ * configuration. */
 static int new_place(struct peer_transport *t)
 {
     int oldest = 0;

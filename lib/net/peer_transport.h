@@ -1,14 +1,20 @@
 /*
- * Sends Raft messages to peers and brings their replies, over the HTTP client and the peer codec.
+ * Sends Raft messages to peers and delivers their replies, using the HTTP client and
+ * json/peer.h.
  *
- * Each request message is a POST to URL/raft/message whose reply body is the reply message. Appends
- * go over a few connections and may arrive out of order (they bear stream and sequence numbers);
- * heartbeats and votes have connections of their own, so that they never wait behind an append.
- * Loop thread only. Bounded: at most LIMIT_PEER_INFLIGHT messages to one peer, LIMIT_PEER_APPENDS
- * of them appends; what is over it is reported as failed (ERR_OVERLOADED) in the next turn, every
- * append, if no more than LIMIT_PEER_APPENDS to each peer are sent without a word on them, and
- * LIMIT_PEER_REFUSED others. No event comes inside peer_transport_send, and none any more while
- * freeing.
+ * Each request is a POST to URL/raft/message, and the body of the HTTP reply is the reply
+ * message. Appends use several connections and may arrive out of order, so they carry stream and
+ * sequence numbers. Heartbeats and votes have their own connections, so that they never wait
+ * behind an append.
+ *
+ * At most LIMIT_PEER_INFLIGHT messages are in flight to one peer, of which LIMIT_PEER_APPENDS
+ * may be appends. A message over the limit is reported as failed, with ERR_OVERLOADED, in the
+ * next loop iteration. Every such append is reported, provided that the caller has at most
+ * LIMIT_PEER_APPENDS unreported appends for each peer. Of the other messages, up to
+ * LIMIT_PEER_REFUSED are reported.
+ *
+ * Use it only on the loop's thread. No callback runs inside peer_transport_send or
+ * peer_transport_free.
  */
 #ifndef RAFTKV_NET_PEER_TRANSPORT_H
 #define RAFTKV_NET_PEER_TRANSPORT_H
@@ -20,40 +26,43 @@ struct peer_transport;
 
 struct peer_transport_events {
     void *self;
-    /* A verified reply (cluster, from, to, version checked against what was sent). Entries are
-     * none. */
+    /* Delivers a reply whose cluster, sender, receiver and version match the request. It has no
+     * entries. */
     void (*reply)(void *self, const struct peer_asked *asked, const struct peer_message *reply);
-    /* No reply: `code` says why; ERR_FORBIDDEN with the refusal when the peer calls us a
-     * stranger. */
+    /* Reports that a request got no reply; `code` says why. If the peer does not regard this
+     * node as a member, `code` is ERR_FORBIDDEN and `refusal` has the details. */
     void (*failed)(void *self, const struct peer_asked *asked, int code,
                    const struct peer_refusal *refusal);
 };
 
-/* `timeout_ms`: for a reply to what is small; what is large, and what goes with it, has a
- * millisecond more for each LIMIT_PEER_BYTES_A_MS on their way. */
+/* `timeout_ms` is the timeout for a small message. Each message gets one more millisecond for
+ * every LIMIT_PEER_BYTES_A_MS bytes in flight to its peer. */
 int peer_transport_new(struct loop *l, const struct peer_transport_events *events,
                        uint32_t timeout_ms, struct peer_transport **out, struct err *err);
 void peer_transport_free(struct peer_transport *t);
 void peer_transport_identity(struct peer_transport *t, struct digest cluster, raft_id self);
-/* The name that each request bears, in its User-Agent: "raftkv-node/0.1.0 (NAME)". For those on the
- * way, as who captures or breaks the network between nodes; no node looks at it. */
+/* Sets the name in the User-Agent header of each request: "raftkv-node/0.1.0 (NAME)". Nodes
+ * ignore it. It is meant for tools that capture or disrupt the traffic between nodes. */
 void peer_transport_name(struct peer_transport *t, const char *name);
-/* Adds or updates an address; url NULL: forget the peer. Beyond twice RAFT_MEMBERS_MAX the peer
- * whose address was given longest ago is forgotten: give those of all members with each
- * configuration. What is on its way to a forgotten peer is not reported. */
+/* Adds or updates a peer's address, or forgets the peer if `url` is NULL. Beyond twice
+ * RAFT_MEMBERS_MAX peers, the one that was updated least recently is forgotten, so pass the
+ * addresses of all members after each configuration change. Messages in flight to a forgotten
+ * peer are not reported. */
 void peer_transport_address(struct peer_transport *t, raft_id peer, const char *url);
-/* Once a second: peers that are never spoken to while all is well have known addresses, too. */
+/* Resolves the host names of all peers that have no known address. Call it once a second, so
+ * that the addresses of peers which are contacted only after a failure are known in advance. */
 void peer_transport_look_up(struct peer_transport *t);
-/* A header that each heartbeat bears from now on, "" for none; copied. */
+/* Sets the value of the RaftKV-Troubles header of later heartbeats, or "" for none. It is
+ * copied. */
 void peer_transport_troubles(struct peer_transport *t, const char *text);
-/* How the last exchange with a peer ended; HTTP_NO_TROUBLE also if there was none. */
+/* Returns how the last exchange with a peer ended, or HTTP_NO_TROUBLE if there was none. */
 enum http_trouble peer_transport_trouble(struct peer_transport *t, raft_id peer);
-/* Borrowed; encoded before it returns. */
+/* Sends a request. `m` is encoded before this returns, so it is only borrowed. */
 void peer_transport_send(struct peer_transport *t, const struct peer_message *m);
 uint64_t peer_transport_bytes_sent(const struct peer_transport *t);
-/* The client under it, for forwarding and snapshots. */
+/* Returns the HTTP client for forwarded requests and snapshots. */
 struct http_client *peer_transport_client(struct peer_transport *t);
-/* Of all that goes out through either client: see http_client.h. */
+/* Injects faults into all traffic of both HTTP clients; see http_client_fates. */
 void peer_transport_fates(struct peer_transport *t, http_fate_of *fate_of, void *argument);
 
 #endif

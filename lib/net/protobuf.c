@@ -38,8 +38,8 @@ static bool take_tag(struct slice *in, uint64_t *tag)
 
 static bool skip_group(struct slice *in, uint64_t start_tag, unsigned depth);
 
-/* Of a field that nobody wants, too: its value as a number or as bytes. `depth` counts the groups
- * around the field. */
+/* Consumes the value of any field, known or not, as a number or as bytes. `depth` counts the
+ * groups that enclose the field. */
 static bool take_value(struct slice *in, uint64_t tag, unsigned depth, uint64_t *number,
                        struct slice *bytes)
 {
@@ -124,7 +124,7 @@ bool protobuf_next(struct slice *rest, uint32_t number, struct slice *message)
 
 /* ---- writing ---- */
 
-/* Returns its length. */
+/* Writes a varint, and returns its length. */
 static size_t put_varint(uint64_t v, uint8_t *bytes)
 {
     size_t len = 0;
@@ -136,7 +136,7 @@ static size_t put_varint(uint64_t v, uint8_t *bytes)
     return len;
 }
 
-/* A field's tag, and its value or length. */
+/* Appends a field's tag, followed by its value or its length. */
 static int put_tagged(uint32_t number, enum wire wire, uint64_t v, struct buf *out)
 {
     uint8_t bytes[2 * VARINT_BYTES];

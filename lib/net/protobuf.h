@@ -1,9 +1,11 @@
 /*
- * Protocol Buffers (proto3) of flat messages, by tables: a row names the number of a field, its kind
- * and where it stands in a C struct. What is not set is not written, as proto3 has it.
+ * A table-driven codec for flat Protocol Buffers (proto3) messages. Each row gives a field's
+ * number, its kind and its offset in a C struct. As proto3 specifies, fields with default values
+ * are not written.
  *
- * Reading: unknown fields are passed over, of a field that comes twice the last one counts, what is
- * cut off or malformed is ERR_BAD_REQUEST. Bytes and strings point into the message.
+ * The decoder skips unknown fields, uses the last value of a field that occurs twice, and
+ * returns ERR_BAD_REQUEST for truncated or malformed input. Decoded bytes and strings point into
+ * the input.
  */
 #ifndef RAFTKV_NET_PROTOBUF_H
 #define RAFTKV_NET_PROTOBUF_H
@@ -34,13 +36,13 @@ struct protobuf_field {
     size_t offset;
 };
 
-/* A message: `fields` in ascending order of their numbers. */
+/* Describes a message. `fields` must be sorted by field number. */
 struct protobuf_message {
     const struct protobuf_field *fields;
     size_t field_count;
 };
 
-/* Their rows: PROTOBUF_FIELD(1, BYTES, put_request, key), PROTOBUF_MESSAGE(put_request_fields). */
+/* Examples: PROTOBUF_FIELD(1, BYTES, put_request, key) and PROTOBUF_MESSAGE(put_request_fields). */
 #define PROTOBUF_FIELD(number, kind, type, member)                                                 \
     {                                                                                              \
         number, PROTOBUF_##kind, offsetof(struct type, member)                                     \
@@ -51,12 +53,12 @@ struct protobuf_message {
     }
 
 int protobuf_decode(struct slice in, const struct protobuf_message *m, void *out, struct err *err);
-/* Of a repeated field with messages in it, the next one: `rest` is at first the message that has
- * them, and then what stands behind the one that was found. False: there is none any more. */
+/* Iterates over the messages in the repeated field `number`. Initialise `rest` to the enclosing
+ * message; each call advances it past the element that it returns. Returns false at the end. */
 bool protobuf_next(struct slice *rest, uint32_t number, struct slice *message);
-/* ERR_TOO_LARGE if `out` has no room for it. */
+/* Returns ERR_TOO_LARGE if the message does not fit into `out`. */
 int protobuf_encode(const struct protobuf_message *m, const void *in, struct buf *out);
-/* Field `number` with another message in it, which was encoded by itself. */
+/* Appends an already encoded message as field `number`. */
 int protobuf_nest(uint32_t number, struct slice message, struct buf *out);
 
 #endif

@@ -1,7 +1,7 @@
 /*
- * The messages of raftkv.proto in C, with their tables for protobuf.h: the node reads what the client
- * writes, and the other way round. Nested ones (items of a page, members of a cluster) stand beside
- * those that hold them.
+ * The messages of raftkv.proto as C structs, with their tables for protobuf.h. The node and its
+ * clients use the same tables. Nested messages (the items of a page, the members of a cluster)
+ * are separate structs, and are not fields of the enclosing one.
  */
 #ifndef RAFTKV_NET_RAFTKV_PROTO_H
 #define RAFTKV_NET_RAFTKV_PROTO_H
@@ -45,7 +45,7 @@ struct proto_scan_request {
     bool reverse, keys_only;
 };
 
-enum { PROTO_PAGE_ITEMS = 1 }; /* the field of a page with its items; the others are: */
+enum { PROTO_PAGE_ITEMS = 1 }; /* the field number of a page's items; the rest follows */
 struct proto_page_end {
     struct slice next;
     uint64_t index;

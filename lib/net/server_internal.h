@@ -1,19 +1,24 @@
 /*
- * What http_server.c (the daemon), http_request.c, http_response.c and http_connection.c (sockets,
- * places and deadlines) share.
+ * The private state of the HTTP server, shared by http_server.c (the libmicrohttpd daemon),
+ * http_request.c, http_response.c and http_connection.c (sockets, connection slots and
+ * deadlines).
  *
- * A connection is always in one phase; all but BUSY have a deadline. Since every phase has one
- * constant length, its connections stand in a list in the order of their deadlines.
+ * A connection is always in one phase, and every phase except BUSY has a deadline. Each phase
+ * has a constant timeout, so appending to the phase's list keeps that list sorted by deadline.
  *
  *     accept -> HEAD or DOOR -> [BODY] -> BUSY -> REPLY -> IDLE or KEPT -> HEAD …
  *                     \----------\-> TOLD -> LINGER or LEAVING -> closed
  *
- * DOOR: all places for clients are taken, so its first head decides. KEPT: idle, of a member.
- * BUSY: the request is with the handler, whose deadline it has. ENDED, instead of HEAD, BODY, IDLE
- * and KEPT: the client will send no more than it has. TOLD: refused on the socket itself, and
- * libmicrohttpd still has it. LINGER: what comes after a refusal is read and thrown away, since
- * closing at once would reset the connection and take the refusal out of the client's hands;
- * LEAVING: the same, of one that got no place.
+ * HEAD     The request line and headers are arriving.
+ * DOOR     The same, but all client slots are taken. The connection has an overflow slot until its
+ *          first request shows whether it is a member, a probe or a client.
+ * BUSY     The handler has the request, and is responsible for its deadline.
+ * KEPT     The same as IDLE, for a member's connection.
+ * ENDED    Replaces HEAD, BODY, IDLE and KEPT once the client has shut down its sending side.
+ * TOLD     A refusal was written directly to the socket, which libmicrohttpd still owns.
+ * LINGER   Input after a refusal is read and discarded. Closing at once would reset the
+ *          connection, and the client could lose the refusal.
+ * LEAVING  The same as LINGER, for a connection that got no regular slot.
  */
 #ifndef RAFTKV_NET_SERVER_INTERNAL_H
 #define RAFTKV_NET_SERVER_INTERNAL_H
@@ -42,8 +47,9 @@ enum phase {
 };
 enum { PHASES_TIMED = PHASE_BUSY };
 
-/* Who has borne a member's request has a place that no client gets. At the door are those who have
- * none yet, or none any more. */
+/* The kind of slot that a connection occupies. A connection that has carried a member's request
+ * gets a member slot, which clients cannot take. PLACE_DOOR is the overflow slot of a connection
+ * that has no regular slot yet, or has lost it. */
 enum place { PLACE_CLIENT, PLACE_MEMBER, PLACE_DOOR, PLACES };
 
 union address {
@@ -59,48 +65,48 @@ struct connection {
     int fd;
     enum phase phase;
     enum place place;
-    bool ended;              /* the client has said that it sends no more */
-    bool told;               /* that it has no place: nothing that it sends is carried out */
-    bool linger;             /* wanted when libmicrohttpd closes it */
-    struct request *request; /* whose head or body comes, or which waits for its reply */
-    uint64_t moved;          /* bytes both ways, when that was last asked */
-    uint64_t ahead;          /* of them, what the client may not have read yet */
-    struct loop_poll *poll;  /* LINGER */
+    bool ended;              /* the client has shut down its sending side */
+    bool told;               /* it was refused or evicted, so no further request is executed */
+    bool linger;             /* enter LINGER when libmicrohttpd closes the connection */
+    struct request *request; /* the request that is arriving or awaits its reply */
+    uint64_t moved;          /* bytes transferred in both directions at the last check */
+    uint64_t ahead;          /* how many of those the client may have buffered but not read */
+    struct loop_poll *poll;  /* used while lingering */
     size_t drained;
 };
 
 enum request_state {
-    REQUEST_HEAD,   /* its line is known */
-    REQUEST_BODY,   /* its headers were looked at */
-    REQUEST_HANDED, /* it is with the handler */
+    REQUEST_HEAD,   /* the request line has arrived */
+    REQUEST_BODY,   /* the headers have been checked */
+    REQUEST_HANDED, /* the handler has the request */
     REQUEST_ANSWERED
 };
 
 struct request {
     struct http_request pub;
-    struct request *prev, *next; /* in the list of handed ones */
+    struct request *prev, *next; /* in the list of requests that the handler has */
     struct http_server *server;
-    struct connection *connection; /* NULL: it has ended while the request was with the handler */
+    struct connection *connection; /* NULL: it was closed while the handler had the request */
     struct MHD_Connection *mhd;
     enum request_state state;
-    unsigned looks; /* by libmicrohttpd, while it is with the handler */
+    unsigned looks; /* how often libmicrohttpd has polled it while the handler had it */
     bool suspended;
-    bool close;          /* the connection, after the reply */
-    bool refusing;       /* by the server itself, in whatever state */
-    bool direct;         /* answered on the socket itself, `fd` */
-    bool member;         /* by the word of the user */
-    bool body_too_large; /* said at its end */
+    bool close;          /* close the connection after the reply */
+    bool refusing;       /* the server itself is refusing it, which is allowed in any state */
+    bool direct;         /* the reply bypasses libmicrohttpd, and is written to `fd` */
+    bool member;         /* the result of the `member` callback */
+    bool body_too_large; /* reported when the body ends */
     int fd;
-    size_t space; /* for the head of the reply */
+    size_t space; /* bytes left for the headers of the reply */
     size_t body_max;
-    uint64_t body_length; /* as its head says; 0: it does not */
+    uint64_t body_length; /* from Content-Length; 0: not given */
     uint64_t body_seen;
-    size_t body_counted;  /* in the server's body_bytes */
-    size_t reply_counted; /* … and reply_bytes */
+    size_t body_counted;  /* its share of the server's body_bytes */
+    size_t reply_counted; /* its share of the server's reply_bytes */
     struct buf body;
-    struct kept_response *kept; /* its reply; NULL: none of those */
-    const char *raw;            /* where libmicrohttpd keeps the target; not to be read */
-    char *target;               /* a copy of it as it came */
+    struct kept_response *kept; /* its reply, if that is a reusable response */
+    const char *raw;            /* libmicrohttpd's copy of the target; only its address is used */
+    char *target;               /* our copy of the target, as received */
     size_t target_len;
     char target_small[160];
     unsigned header_count;
@@ -111,7 +117,7 @@ struct list {
     struct connection *head, *tail;
 };
 
-/* Replies that are used again (http_response.c), by the length of their bodies. */
+/* Reusable responses (see http_response.c) are kept in lists by the length of their bodies. */
 enum { KEPT_LISTS = 64, KEPT_IN_LIST = 64 };
 
 struct kept_list {
@@ -124,44 +130,46 @@ extern const char connections_full[];
 struct http_server {
     struct loop *loop;
     struct http_server_options options;
-    struct connection *accepting; /* while libmicrohttpd is given it */
+    struct connection *accepting; /* set during MHD_add_connection */
     struct MHD_Daemon *daemon;
     struct loop_poll *daemon_poll;
-    int listen_fd; /* -1: accepts no more */
-    int spare_fd;  /* given up to take and refuse a connection when there are no more descriptors */
+    int listen_fd; /* -1: no longer accepting */
+    int spare_fd;  /* closed to accept and refuse a connection when descriptors have run out */
     struct loop_poll *listen_poll;
     uint16_t port;
     struct loop_timer *timer;
     uint64_t timer_us; /* UINT64_MAX: off */
     struct list phases[PHASES_TIMED];
     uint64_t phase_us[PHASES_TIMED];
-    int ends_fd; /* an epoll of its own: libmicrohttpd misses an end that comes with data */
+    /* a separate epoll instance, because libmicrohttpd misses an end of stream that arrives with
+     * data */
+    int ends_fd;
     struct loop_poll *ends_poll;
     struct request *handed;
     unsigned pending, connections;
     unsigned taken[PLACES];
-    uint64_t body_bytes[2]; /* of unfinished bodies: clients', members' */
-    uint64_t reply_bytes;   /* of large replies to clients that are on their way */
-    uint64_t turn_bytes;    /* of members' bodies, handed over in this turn */
+    uint64_t body_bytes[2]; /* of incomplete bodies: [0] from clients, [1] from members */
+    uint64_t reply_bytes;   /* of large replies that are being sent to clients */
+    uint64_t turn_bytes;    /* of members' bodies handled in this loop iteration */
     uint64_t refused;
-    uint64_t handled; /* requests handed over, ever */
-    bool answered;    /* a request was, since the daemon ran last */
-    bool left;        /* the daemon has more to do at once */
+    uint64_t handled; /* the total number of requests passed to the handler */
+    bool answered;    /* a request was answered since the daemon last ran */
+    bool left;        /* the daemon has more work that is ready now */
     bool stopping;
     struct kept_list kept[KEPT_LISTS];
 };
 
 void connection_phase(struct connection *c, enum phase phase);
 int connection_listen(struct http_server *s, struct err *err);
-void connection_deadlines(void *server); /* of the timer */
+void connection_deadlines(void *server); /* the timer's callback */
 void connection_notify(void *server, struct MHD_Connection *mhd, void **context,
                        enum MHD_ConnectionNotificationCode what);
 void connection_close_lingering(struct http_server *s);
-/* A head is there: whether there is a place for its connection. */
+/* Finds a slot for a connection whose headers have arrived. Returns false if there is none. */
 bool connection_admit(struct connection *c, bool member);
-/* A large reply begins: what the client has taken before says nothing of it. */
+/* Resets the measurement of progress at the start of a large reply. */
 void connection_pace(struct connection *c);
-/* It was refused on the socket itself. */
+/* Enters PHASE_TOLD after a refusal was written directly to the socket. */
 void connection_told(struct connection *c);
 
 /* Callbacks of libmicrohttpd. */
@@ -171,17 +179,20 @@ enum MHD_Result request_step(void *server, struct MHD_Connection *mhd, const cha
                              void **context);
 void request_end(void *server, struct MHD_Connection *mhd, void **context,
                  enum MHD_RequestTerminationCode code);
-/* In whatever state it is, on the socket itself. MHD_NO, for libmicrohttpd to close. */
+/* Refuses a request in any state by writing directly to the socket. Returns MHD_NO, which makes
+ * libmicrohttpd close the connection. */
 enum MHD_Result request_refuse(struct request *r, int status, const char *why, uint64_t limit,
                                uint64_t actual);
 void request_refuse_socket(struct http_server *s, int fd, int status, const char *why);
-void request_refuse_handed(struct http_server *s, int status, const char *why); /* all of them */
+/* Refuses all requests that the handler has. */
+void request_refuse_handed(struct http_server *s, int status, const char *why);
 
-/* Past libmicrohttpd, as much as the socket takes at once; the connection is to be closed. */
+/* Writes a reply directly to the socket, as far as it fits without blocking. The connection must
+ * be closed afterwards. */
 void response_send(const struct request *r, const struct http_reply *reply);
-/* false: libmicrohttpd has no room for its head. */
+/* Returns false if libmicrohttpd has no space for the reply's headers. */
 bool response_queue(struct request *r, const struct http_reply *reply, bool close);
-void response_give_back(struct http_server *s, struct kept_response *k); /* NULL: nothing */
+void response_give_back(struct http_server *s, struct kept_response *k); /* `k` may be NULL */
 void response_free_kept(struct http_server *s);
 
 #endif

@@ -1,6 +1,6 @@
 /*
- * Percent-encoding with lengths (RFC 3986 §2.1) and query strings. Bytes are bytes here: %00 is a
- * NUL in the result, %2F a slash that separates nothing, and nothing is normalised.
+ * Percent-encoding (RFC 3986 §2.1) and query strings. Any byte can be encoded: %00 decodes to a
+ * NUL, %2F decodes to a slash that is not a separator, and nothing is normalised.
  */
 #include <string.h>
 
@@ -23,7 +23,7 @@ int target_decode(struct slice raw, bool plus_is_space, struct buf *out, struct 
     size_t before = out->len;
     int code = 0;
     for (size_t i = 0; i < raw.len;) {
-        size_t run = i; /* up to the next byte that stands for another one */
+        size_t run = i; /* the end of the bytes that need no decoding */
         while (run < raw.len && raw.data[run] != '%' && !(plus_is_space && raw.data[run] == '+'))
             run++;
         if (run > i) {
@@ -87,7 +87,7 @@ static struct slice slice_until(struct slice *rest, uint8_t separator, bool *fou
     return head;
 }
 
-/* One `name`, `name=` or `name=value`. */
+/* Parses one `name`, `name=` or `name=value`. */
 static int parse_one(struct slice pair, struct query_parameter *table, size_t count,
                      struct err *err)
 {
@@ -131,7 +131,7 @@ int query_parse(struct slice raw, struct query_parameter *table, size_t count, s
     while (more) {
         struct slice pair = slice_until(&raw, '&', &more);
         if (pair.len == 0)
-            continue; /* "a=1&&b=2", "a=1&": as every server takes it */
+            continue; /* tolerate "a=1&&b=2" and "a=1&", as other servers do */
         int code = parse_one(pair, table, count, err);
         if (code < 0) {
             query_release(table, count);

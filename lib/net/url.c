@@ -69,17 +69,17 @@ int url_complete(const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1],
     while (len > 0 && text[len - 1] == '/')
         len--;
     bool has_scheme = memmem(text, len, "://", 3);
-    const char *host_end = memrchr(text, ']', len); /* of an IPv6 address */
+    const char *host_end = memrchr(text, ']', len); /* the end of an IPv6 address */
     bool has_port = has_scheme || memchr(host_end ? host_end : text, ':',
                                          len - (size_t)(host_end ? host_end - text : 0));
     if (!has_port)
         snprintf(behind, sizeof(behind), ":%u", port);
-    bool fits = len <= LIMIT_URL_BYTES; /* else what is too long is refused as it stands */
+    bool fits = len <= LIMIT_URL_BYTES; /* otherwise url_valid rejects `text` as too long */
     if (fits)
         snprintf(whole, sizeof(whole), "%s%.*s%s", has_scheme ? "" : URL_PREFIX, (int)len, text,
                  behind);
     if (!url_valid(fits ? whole : text, err))
         return ERR_BAD_REQUEST;
-    memcpy(out, whole, strlen(whole) + 1); /* as long as a valid one may be */
+    memcpy(out, whole, strlen(whole) + 1); /* a valid URL fits */
     return 0;
 }
