@@ -129,7 +129,7 @@ void scan_cursor_release(struct scan_cursor *c)
 
 int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor *c, struct err *err)
 {
-    static const char bad[] = "parameter 'cursor' is none that a scan gave";
+    static const char bad[] = "parameter 'cursor' is not valid";
     uint8_t raw[(LIMIT_CURSOR_BYTES + 3) / 4 * 3];
     size_t len;
     if (text.len == 0 || text.len > LIMIT_CURSOR_BYTES || decode_text(text, raw, &len) < 0 ||
@@ -139,9 +139,13 @@ int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor 
     uint32_t crc;
     memcpy(&crc, raw + len, sizeof(crc));
     if (le32toh(crc) != cursor_crc(restored, raw, len))
-        return err_set(err, ERR_BAD_REQUEST, "%s: mangled, or from before a restore", bad);
+        return err_set(
+            err, ERR_BAD_REQUEST,
+            "%s: it is damaged, or is from before the cluster was restored; start the scan again",
+            bad);
     if (raw[0] != CURSOR_VERSION)
-        return err_set(err, ERR_BAD_REQUEST, "%s: version %u, not %d", bad, raw[0], CURSOR_VERSION);
+        return err_set(err, ERR_BAD_REQUEST, "%s: it has format version %u, not %d", bad, raw[0],
+                       CURSOR_VERSION);
 
     size_t prefix_len = get16(raw + 2), start_len = get16(raw + 4), end_len = get16(raw + 6),
            after_len = get16(raw + 8);

@@ -92,7 +92,7 @@ static bool done(struct api_call *call, const struct api_response *response)
         grpc_reply(x->grpc, &(struct grpc_answer){.status = GRPC_OK, .body = &out});
     } else {
         api_error_set(&e, ERR_INTERNAL, call->refused_outcome ? OUTCOME_UNKNOWN : OUTCOME_NONE,
-                      "the answer is too large to be encoded");
+                      "the response is too large to be encoded");
         answer_error(x->grpc, &e);
     }
     mem_free(x);

@@ -50,8 +50,9 @@ static int take_read_options(struct grpc_exchange *x, uint64_t consistency, uint
     if (consistency >= sizeof(modes) / sizeof(modes[0]))
         return err_set(err, ERR_BAD_REQUEST, "consistency %" PRIu64 " is not known", consistency);
     if (min_index > API_NUMBER_MAX)
-        return err_set(err, ERR_BAD_REQUEST, "min_index=%" PRIu64 ": a number up to %" PRIu64,
-                       min_index, API_NUMBER_MAX);
+        return err_set(err, ERR_BAD_REQUEST,
+                       "min_index=%" PRIu64 ": must be a number up to %" PRIu64, min_index,
+                       API_NUMBER_MAX);
     x->call.request.read =
         (struct api_read_options){.consistency = modes[consistency], .min_index = min_index};
     x->call.rows = &rows_as_protobuf;
@@ -64,10 +65,11 @@ static int take_session(struct api_session *session, struct slice client, uint64
     if (client.len == 0 && seq == 0)
         return 0;
     if (!api_client_valid(client))
-        return err_set(err, ERR_BAD_REQUEST, "client: 1 to %d printable characters",
+        return err_set(err, ERR_BAD_REQUEST, "client must be 1 to %d printable characters",
                        COMMAND_CLIENT_BYTES);
     if (seq == 0 || seq > API_NUMBER_MAX)
-        return err_set(err, ERR_BAD_REQUEST, "seq: a number from 1 to %" PRIu64, API_NUMBER_MAX);
+        return err_set(err, ERR_BAD_REQUEST, "seq must be a number from 1 to %" PRIu64,
+                       API_NUMBER_MAX);
     memcpy(session->client, client.data, client.len);
     session->seq = seq;
     return 0;
@@ -108,7 +110,9 @@ static int decode_delete(struct grpc_exchange *x, struct slice message, struct e
     q->key = m.key;
     code = code ? code : take_session(&q->session, m.client, m.seq, err);
     if (code == 0 && m.if_version.has && m.if_version.value == 0)
-        return err_set(err, ERR_BAD_REQUEST, "if_version: an absent key has nothing to delete");
+        return err_set(
+            err, ERR_BAD_REQUEST,
+            "if_version must not be 0 in a Delete, because an absent key cannot be deleted");
     return code ? code : take_condition(q, &m.if_version, false, err);
 }
 
@@ -130,7 +134,7 @@ static int decode_scan(struct grpc_exchange *x, struct slice message, struct err
 {
     struct proto_scan_request m = {.limit = 0};
     if (message.len > LIMIT_QUERY_BYTES)
-        return err_set(err, ERR_TOO_LARGE, "a Scan request has at most %d bytes",
+        return err_set(err, ERR_TOO_LARGE, "the Scan request is too large; the limit is %d bytes",
                        LIMIT_QUERY_BYTES);
     int code = protobuf_decode(message, &proto_scan_request, &m, err);
     x->call.request.scan = (struct api_scan){.prefix = if_given(m.prefix),

@@ -20,7 +20,7 @@ int decode_node(struct http_exchange *x, struct slice argument, struct err *err)
     int code = query_parse(x->http->query, p, 1, err);
     code = code ? code : query_number(&p[0], API_NUMBER_MAX, index, err);
     if (code == 0 && p[0].seen && *index == 0)
-        code = err_set(err, ERR_BAD_REQUEST, "digest_at=0: a log index from 1 on");
+        code = err_set(err, ERR_BAD_REQUEST, "digest_at=0: must be a log index of at least 1");
     query_release(p, 1);
     return code;
 }
@@ -98,9 +98,12 @@ int decode_backup(struct http_exchange *x, struct slice argument, struct err *er
     q->backup.piece = p[1].seen;
     query_release(p, 2);
     if (code == 0 && q->backup.index == 0)
-        return err_set(err, ERR_BAD_REQUEST, "index: the log index of the state, from 1 on");
+        return err_set(err, ERR_BAD_REQUEST,
+                       "parameter 'index' is required, and must be a log index of at least 1");
     if (code == 0 && q->op == API_BACKUP_END && q->backup.piece)
-        return err_set(err, ERR_BAD_REQUEST, "offset: a backup goes as a whole");
+        return err_set(
+            err, ERR_BAD_REQUEST,
+            "parameter 'offset' is not allowed with DELETE, which releases the whole backup");
     return code;
 }
 
@@ -120,7 +123,7 @@ int decode_fault_id(struct http_exchange *x, struct slice argument, struct err *
     if (argument.len < sizeof(text))
         memcpy(text, argument.data, argument.len);
     if (code == 0 && opt_parse_uint(text, &x->call.request.fault_id) != 0) {
-        return err_set(err, ERR_BAD_REQUEST, "'%.*s' is not an id of a fault",
+        return err_set(err, ERR_BAD_REQUEST, "'%.*s' is not a fault id",
                        argument.len < 100 ? (int)argument.len : 100, (const char *)argument.data);
     }
     return code;

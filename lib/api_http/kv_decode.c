@@ -16,14 +16,14 @@ static int parse_etag(const char *header, const char *text, uint64_t *version, s
     char digits[24];
     size_t len = strlen(text);
     if (len < 3 || len - 2 >= sizeof(digits) || text[0] != '"' || text[len - 1] != '"') {
-        return err_set(err, ERR_BAD_REQUEST, "%s: %.40s is not one \"VERSION\" in quotes", header,
-                       text);
+        return err_set(err, ERR_BAD_REQUEST,
+                       "%s: %.40s must be a single version in quotes, such as \"7\"", header, text);
     }
     memcpy(digits, text + 1, len - 2);
     digits[len - 2] = '\0';
     if (digits[0] == '0' || opt_parse_uint(digits, version) != 0) {
-        return err_set(err, ERR_BAD_REQUEST, "%s: %.40s is not one \"VERSION\" in quotes", header,
-                       text);
+        return err_set(err, ERR_BAD_REQUEST,
+                       "%s: %.40s must be a single version in quotes, such as \"7\"", header, text);
     }
     return 0;
 }
@@ -96,7 +96,8 @@ static int decode_conditions(struct http_exchange *x, struct err *err)
     }
     if (none_match && q->op == API_PUT) {
         if (strcmp(none_match, "*") != 0) {
-            return err_set(err, ERR_BAD_REQUEST, "If-None-Match: %.40s; a PUT knows only *",
+            return err_set(err, ERR_BAD_REQUEST,
+                           "If-None-Match: %.40s is not supported; a PUT accepts only *",
                            none_match);
         }
         q->condition.kind = CONDITION_ABSENT;
@@ -130,7 +131,8 @@ static int check_whole(const struct http_request *r, struct err *err)
     snprintf(whole, sizeof(whole), "bytes 0-%zu/%zu", len - 1, len);
     if (len > 0 && strcasecmp(range, whole) == 0)
         return 0;
-    return err_set(err, ERR_BAD_REQUEST, "Content-Range: %.60s: a value is put as a whole", range);
+    return err_set(err, ERR_BAD_REQUEST,
+                   "Content-Range: %.60s is not supported; send the whole value", range);
 }
 
 static int decode_session(const struct http_request *r, struct api_session *session,
@@ -143,9 +145,9 @@ static int decode_session(const struct http_request *r, struct api_session *sess
     if (code != 0 || (!client && !seq))
         return code;
     if (!client || !seq)
-        return err_set(err, ERR_BAD_REQUEST, "RaftKV-Client and RaftKV-Seq belong together");
+        return err_set(err, ERR_BAD_REQUEST, "RaftKV-Client and RaftKV-Seq must be sent together");
     if (!api_client_valid(slice_str(client))) {
-        return err_set(err, ERR_BAD_REQUEST, "RaftKV-Client: 1 to %d printable characters",
+        return err_set(err, ERR_BAD_REQUEST, "RaftKV-Client must be 1 to %d printable characters",
                        COMMAND_CLIENT_BYTES);
     }
     if (opt_parse_uint(seq, &session->seq) != 0 || session->seq == 0 ||
@@ -191,7 +193,7 @@ static int parse_consistency(const struct query_parameter *p, enum api_consisten
             return 0;
         }
     }
-    return err_set(err, ERR_BAD_REQUEST, "consistency=%.40s: linearizable, lease or stale",
+    return err_set(err, ERR_BAD_REQUEST, "consistency=%.40s: must be linearizable, lease or stale",
                    p->has_value && p->value.data ? (const char *)p->value.data : "");
 }
 
@@ -214,7 +216,7 @@ static int decode_read_options(struct api_request *q, const struct query_paramet
     code = code ? code : query_number(&p[P_MAX_STALE], 1ULL << 40, &q->read.max_stale_ms, err);
     if (code == 0 && p[P_MAX_STALE].seen && q->read.max_stale_ms == 0) {
         return err_set(err, ERR_BAD_REQUEST,
-                       "max_stale_ms=0 can never hold; see consistency=linearizable");
+                       "max_stale_ms=0 can never be met; use consistency=linearizable instead");
     }
     return code;
 }
@@ -356,7 +358,7 @@ static int decode_range(struct api_scan *s, const struct query_parameter *p, str
     code = code ? code : query_flag(&p[S_DIGEST], &s->digest, err);
     code = code ? code : query_flag(&p[S_DIVERGED], &s->diverged_too, err);
     if (code == 0 && ((p[S_LIMIT].seen && !s->limit) || (p[S_MAX_BYTES].seen && !s->max_bytes)))
-        return err_set(err, ERR_BAD_REQUEST, "limit and max_bytes are at least 1");
+        return err_set(err, ERR_BAD_REQUEST, "limit and max_bytes must be at least 1");
     return code;
 }
 

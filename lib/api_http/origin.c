@@ -92,8 +92,9 @@ int origin_check(const struct http_api *api, const struct http_request *r, struc
     const char *host = http_request_header(r, "Host", NULL);
     const char *origin = http_request_header(r, "Origin", &origins);
     if (host && !host_allowed(api, host)) { /* only HTTP/1.0 may omit Host; browsers never do */
-        return err_set(err, ERR_FORBIDDEN,
-                       "Host %.100s is not this node; --allowed-hosts names others", host);
+        return err_set(
+            err, ERR_FORBIDDEN,
+            "Host %.100s is not this node; to allow that name, add it to --allowed-hosts", host);
     }
     if (origins > 1 || (origin && !origin_allowed(api, r, origin, host))) {
         return err_set(err, ERR_FORBIDDEN, "Origin %.100s is not this node; %s", origin,

@@ -72,9 +72,10 @@ static int admit(struct http_api *api, struct err *err)
     const struct http_client_options options = {.connections_per_host = RELAY_REQUESTS,
                                                 .connect_timeout_ms = RELAY_NODE_TIMEOUT_MS};
     if (server_stopping(api->server))
-        return err_set(err, ERR_SHUTTING_DOWN, "this node shuts down");
+        return err_set(err, ERR_SHUTTING_DOWN, "this node is shutting down");
     if (api->relays == RELAY_REQUESTS)
-        return err_set(err, ERR_OVERLOADED, "%d requests are being relayed already",
+        return err_set(err, ERR_OVERLOADED,
+                       "this node is already relaying %d requests; try again later",
                        RELAY_REQUESTS);
     if (!api->relay_client && http_client_new(api->loop, &options, &api->relay_client, err) != 0)
         return err->code = ERR_INTERNAL;

@@ -128,6 +128,14 @@ static void refuse(struct http_api *api, struct http_request *r, const struct ro
     reply_err(api->site, r, err, refused_outcome(r));
 }
 
+static const char *method_name(enum http_method method)
+{
+    static const char *const names[] = {
+        [HTTP_GET] = "GET",   [HTTP_HEAD] = "HEAD",     [HTTP_PUT] = "PUT",
+        [HTTP_POST] = "POST", [HTTP_DELETE] = "DELETE", [HTTP_OTHER] = "this method"};
+    return names[method];
+}
+
 /* Replies with 405 if the path has routes for other methods, and with 404 otherwise. */
 static void refuse_unrouted(struct http_api *api, struct http_request *r)
 {
@@ -146,10 +154,12 @@ static void refuse_unrouted(struct http_api *api, struct http_request *r)
             buf_printf(&allow, "%s%s", allow.len > 0 ? ", " : "", names[e->route.method]);
     if (allow.len > 0) {
         api_error_set(&error, ERR_METHOD_NOT_ALLOWED, refused_outcome(r),
-                      "this method is not for %.*s", shown, (const char *)r->path.data);
+                      "%s is not allowed for %.*s; the allowed methods are %s",
+                      method_name(r->method), shown, (const char *)r->path.data,
+                      (const char *)allow.data);
         reply_header(&reply, "Allow", (const char *)allow.data);
     } else {
-        api_error_set(&error, ERR_NOT_FOUND, refused_outcome(r), "nothing at %.*s", shown,
+        api_error_set(&error, ERR_NOT_FOUND, refused_outcome(r), "no such path: %.*s", shown,
                       (const char *)r->path.data);
     }
     reply_send_error(api->site, r, &reply, &error);

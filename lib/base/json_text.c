@@ -48,8 +48,8 @@ static bool want(struct json_text *t, uint8_t c, const char *where)
     if (take(t, c))
         return true;
     if (t->at == t->end)
-        return json_text_fail(t, "the text ends where '%c' is wanted %s", c, where);
-    return json_text_fail(t, "'%c' is wanted %s", c, where);
+        return json_text_fail(t, "expected '%c' %s, but the text ends", c, where);
+    return json_text_fail(t, "expected '%c' %s", c, where);
 }
 
 static bool take_word(struct json_text *t, const char *word)
@@ -108,15 +108,15 @@ static bool unicode_escape(struct json_text *t)
     if (!hex4(t, &c))
         return false;
     if (c >= 0xdc00 && c < 0xe000)
-        return json_text_fail(t, "a low surrogate alone");
+        return json_text_fail(t, "unpaired low surrogate");
     if (c >= 0xd800 && c < 0xdc00) {
         if (t->end - t->at < 2 || t->at[0] != '\\' || t->at[1] != 'u')
-            return json_text_fail(t, "a high surrogate alone");
+            return json_text_fail(t, "unpaired high surrogate");
         t->at += 2;
         if (!hex4(t, &low))
             return false;
         if (low < 0xdc00 || low >= 0xe000)
-            return json_text_fail(t, "a high surrogate alone");
+            return json_text_fail(t, "unpaired high surrogate");
         c = 0x10000 + ((c - 0xd800) << 10) + (low - 0xdc00);
     }
     put_utf8(t->scratch, c);
@@ -127,13 +127,13 @@ static bool escape(struct json_text *t)
 {
     static const char from[] = "\"\\/bfnrt", to[] = "\"\\/\b\f\n\r\t";
     if (t->at == t->end)
-        return json_text_fail(t, "the text ends in a string");
+        return json_text_fail(t, "the text ends inside a string");
     uint8_t c = *t->at++;
     if (c == 'u')
         return unicode_escape(t);
     const char *found = c ? strchr(from, c) : NULL;
     if (!found)
-        return json_text_fail(t, "an unknown escape");
+        return json_text_fail(t, "invalid escape sequence");
     ASSERT(buf_append_byte(t->scratch, (uint8_t)to[found - from]) == 0);
     return true;
 }
@@ -165,7 +165,7 @@ static struct slice run(struct json_text *t, uint8_t *bits)
 bool json_text_string(struct json_text *t, struct slice *out)
 {
     uint8_t bits = 0;
-    if (!want(t, '"', "for a string"))
+    if (!want(t, '"', "to begin a string"))
         return false;
     struct slice plain = run(t, &bits);
     bool escaped = t->at < t->end && *t->at == '\\';
@@ -182,11 +182,11 @@ bool json_text_string(struct json_text *t, struct slice *out)
         plain = slice_of(t->scratch->data, t->scratch->len);
     }
     if (t->at == t->end)
-        return json_text_fail(t, "the text ends in a string");
+        return json_text_fail(t, "the text ends inside a string");
     if (*t->at != '"')
-        return json_text_fail(t, "a control character in a string");
+        return json_text_fail(t, "unescaped control character in a string");
     if (bits & 0x80 && !utf8_valid(plain.data, plain.len))
-        return json_text_fail(t, "a string that is not UTF-8 (bytes go into …_base64)");
+        return json_text_fail(t, "string is not UTF-8 (use a …_base64 field for binary data)");
     t->at++;
     *out = plain;
     return true;
@@ -215,14 +215,14 @@ bool json_text_u64(struct json_text *t, uint64_t max, uint64_t *out)
     while (t->at < t->end && *t->at >= '0' && *t->at <= '9') {
         uint8_t digit = (uint8_t)(*t->at - '0');
         if (n > (max - digit) / 10)
-            return json_text_fail(t, "a number above %" PRIu64, max);
+            return json_text_fail(t, "number is larger than %" PRIu64, max);
         n = n * 10 + digit;
         t->at++;
     }
     bool begins_well = t->at > from && (*from != '0' || t->at - from == 1);
     bool more = t->at < t->end && (*t->at == '.' ? !take_zeros(t) : (*t->at | 0x20) == 'e');
     if (!begins_well || more)
-        return json_text_fail(t, "a whole number from 0 to %" PRIu64 " is wanted", max);
+        return json_text_fail(t, "expected a whole number from 0 to %" PRIu64, max);
     *out = n;
     return true;
 }
@@ -232,7 +232,7 @@ bool json_text_bool(struct json_text *t, bool *out)
     *out = take_word(t, "true");
     if (*out || take_word(t, "false"))
         return true;
-    return json_text_fail(t, "true or false is wanted");
+    return json_text_fail(t, "expected true or false");
 }
 
 bool json_text_null(struct json_text *t)
@@ -243,30 +243,30 @@ bool json_text_null(struct json_text *t)
 bool json_text_end(struct json_text *t)
 {
     blanks(t);
-    return t->at == t->end || json_text_fail(t, "something stands behind the object");
+    return t->at == t->end || json_text_fail(t, "unexpected text after the object");
 }
 
 bool json_text_object(struct json_text *t,
                       bool (*member)(void *argument, struct json_text *t, struct slice name),
                       void *argument)
 {
-    if (!want(t, '{', "for an object"))
+    if (!want(t, '{', "to begin an object"))
         return false;
     if (take(t, '}'))
         return true;
     do {
         struct slice name;
-        if (!json_text_string(t, &name) || !want(t, ':', "behind a name") ||
+        if (!json_text_string(t, &name) || !want(t, ':', "after a field name") ||
             !member(argument, t, name))
             return false;
     } while (take(t, ','));
-    return want(t, '}', "behind the members");
+    return want(t, '}', "or ',' after a field");
 }
 
 bool json_text_array(struct json_text *t, bool (*element)(void *argument, struct json_text *t),
                      void *argument)
 {
-    if (!want(t, '[', "for an array"))
+    if (!want(t, '[', "to begin an array"))
         return false;
     if (take(t, ']'))
         return true;
@@ -274,7 +274,7 @@ bool json_text_array(struct json_text *t, bool (*element)(void *argument, struct
         if (!element(argument, t))
             return false;
     } while (take(t, ','));
-    return want(t, ']', "behind the elements");
+    return want(t, ']', "or ',' after an array element");
 }
 
 /* ---- skipping values ---- */
@@ -284,7 +284,7 @@ static bool digits(struct json_text *t)
     const uint8_t *from = t->at;
     while (t->at < t->end && *t->at >= '0' && *t->at <= '9')
         t->at++;
-    return t->at > from || json_text_fail(t, "a value is wanted");
+    return t->at > from || json_text_fail(t, "expected a value");
 }
 
 static bool skip_number(struct json_text *t)

@@ -232,7 +232,7 @@ static int bad_value(const struct opt *o, const char *where, const char *text, s
         put_range(&allowed, o);
         break;
     case OPT_WORD:
-        buf_append_str(&allowed, "none of ");
+        buf_append_str(&allowed, "not one of ");
         for (size_t i = 0; o->words[i]; i++)
             buf_printf(&allowed, "%s%s", i ? ", " : "", o->words[i]);
         break;
@@ -458,8 +458,7 @@ static int take_letters(struct parser *p, const char *arg, bool *help)
             char text[SHOWN_BYTES + 8];
             if (isdigit((unsigned char)arg[1]))
                 return err_set(p->err, ERR_USAGE,
-                               "unknown option '%s': a value that begins with a dash stands "
-                               "behind --",
+                               "unknown option '%s'; if this is a value, put -- before it",
                                shown(arg, text));
             return err_set(p->err, ERR_USAGE, "unknown option '%s' (see %s --help)",
                            at == arg + 1 && at[1] ? shown(arg, text) : as, p->set->program);

@@ -139,9 +139,9 @@ const struct program_command *program_find(const struct program *program, const 
 static int run(const struct program_command *command, int argc, const char *const *argv)
 {
     if (argc < command->operands_min)
-        return command_usage(command, "too few arguments: want %s", command->usage);
+        return command_usage(command, "too few arguments; expected %s", command->usage);
     if (command->operands_max >= 0 && argc > command->operands_max)
-        return command_usage(command, "too many arguments, \"%.64s\" is one: want %s",
+        return command_usage(command, "unexpected argument \"%.64s\"; expected %s",
                              argv[command->operands_max], command->usage);
     return finish(running->run ? running->run(command, argc, argv) : command->run(argc, argv));
 }
@@ -256,7 +256,7 @@ int program_main(const struct program *program, int argc, char **argv)
         return EXIT_USAGE;
     }
     if (program->otherwise && rest < argc - 1) {
-        fprintf(stderr, "%s: the options of '%.64s' stand behind it (see %s --help)\n",
+        fprintf(stderr, "%s: put the options after the command '%.64s' (see %s --help)\n",
                 program->name, argv[argc - rest], program->name);
         return EXIT_USAGE;
     }

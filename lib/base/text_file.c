@@ -98,14 +98,15 @@ static int convert(const struct text_file *f, const uint8_t *at, size_t len, str
 {
     uint8_t utf8[4];
     if (len % 2)
-        return err_set(err, ERR_USAGE, "%s is UTF-16 and ends within a character", f->name);
+        return err_set(err, ERR_USAGE, "%s is UTF-16, but ends in the middle of a character",
+                       f->name);
     for (const uint8_t *end = at + len; at < end; at += 2) {
         uint32_t c = unit_at(f, at);
         if (is_high(c) && end - at > 2 && is_low(unit_at(f, at + 2))) {
             c = 0x10000 + ((c & 0x3ff) << 10) + (unit_at(f, at + 2) & 0x3ff);
             at += 2;
         } else if (is_high(c) || is_low(c)) {
-            return err_set(err, ERR_USAGE, "%s begins as UTF-16, but has half a character",
+            return err_set(err, ERR_USAGE, "%s is not valid UTF-16: it has an unpaired surrogate",
                            f->name);
         }
         if (buf_append(out, utf8, put_utf8(c, utf8)) != 0)

@@ -88,9 +88,14 @@ static struct slice keep(struct batch *b, struct slice text)
 /* Reads a string. An error names the field. */
 static bool take_string(struct op *op, struct json_text *t, int member, struct slice *out)
 {
+    const uint8_t *from = t->at;
     if (json_text_string(t, out))
         return true;
-    return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: member '%s': %s", op->batch->count,
+    bool opened = memchr(from, '"', (size_t)(t->at - from)) != NULL;
+    if (!opened && t->at < t->end)
+        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: field '%s' must be a string",
+                    op->batch->count, member_names[member]);
+    return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: field '%s': %s", op->batch->count,
                 member_names[member], t->why);
 }
 
@@ -103,7 +108,7 @@ static bool take_base64(struct op *op, struct json_text *t, int member, struct s
         return false;
     if (text.len > 0 && (text.len < 4 || base64_decode(bytes->data + bytes->len, &len,
                                                        (const char *)text.data, text.len) != 0))
-        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: member '%s' must be base64, padded",
+        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: field '%s' must be base64 with padding",
                     op->batch->count, member_names[member]);
     *out = slice_of(bytes->data + bytes->len, len);
     bytes->len += len;
@@ -120,7 +125,7 @@ static bool take_op(struct op *op, struct json_text *t)
     else if (json_text_is(word, "delete"))
         op->write.op = COMMAND_DELETE;
     else
-        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: op '%.*s': put or delete",
+        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: op '%.*s' must be put or delete",
                     op->batch->count, word.len < 40 ? (int)word.len : 40, (const char *)word.data);
     return true;
 }
@@ -133,10 +138,10 @@ static bool op_member(void *argument, struct json_text *t, struct slice name)
     while (i < MEMBERS && !json_text_is(name, member_names[i]))
         i++;
     if (i == MEMBERS)
-        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: member '%.*s' is not known here",
+        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: field '%.*s' is unknown",
                     op->batch->count, name.len < 64 ? (int)name.len : 64, (const char *)name.data);
     if (op->seen[i])
-        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: member '%s' is given twice",
+        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: field '%s' is given twice",
                     op->batch->count, member_names[i]);
     op->seen[i] = true;
     switch ((enum member)i) {
@@ -158,24 +163,24 @@ static bool op_judge(struct op *op)
     bool value = seen[MEMBER_VALUE] || seen[MEMBER_VALUE_BASE64];
     size_t key_len = op->write.key.len, value_len = op->write.value.len;
     if (!seen[MEMBER_OP])
-        return op_fail(op, ERR_BAD_REQUEST, "member 'op' is missing");
+        return op_fail(op, ERR_BAD_REQUEST, "field 'op' is missing");
     if (seen[MEMBER_KEY] && seen[MEMBER_KEY_BASE64])
-        return op_fail(op, ERR_BAD_REQUEST, "'key' and 'key_base64': one of them only");
+        return op_fail(op, ERR_BAD_REQUEST, "'key' and 'key_base64' cannot be combined");
     if (seen[MEMBER_VALUE] && seen[MEMBER_VALUE_BASE64])
-        return op_fail(op, ERR_BAD_REQUEST, "'value' and 'value_base64': one of them only");
+        return op_fail(op, ERR_BAD_REQUEST, "'value' and 'value_base64' cannot be combined");
     if (!key)
-        return op_fail(op, ERR_BAD_REQUEST, "member 'key' is missing");
+        return op_fail(op, ERR_BAD_REQUEST, "field 'key' is missing");
     if (key_len == 0)
         return op_fail(op, ERR_BAD_REQUEST, "the key is empty");
     if (key_len > LIMIT_KEY_BYTES)
-        return too_large(op->batch, LIMIT_KEY_BYTES, key_len, "a key of a batch is too long");
+        return too_large(op->batch, LIMIT_KEY_BYTES, key_len, "a key in the batch is too long");
     if (op->write.op == COMMAND_PUT && !value)
-        return op_fail(op, ERR_BAD_REQUEST, "member 'value' is missing");
+        return op_fail(op, ERR_BAD_REQUEST, "field 'value' is missing");
     if (op->write.op == COMMAND_DELETE && value)
-        return op_fail(op, ERR_BAD_REQUEST, "a delete has no value");
+        return op_fail(op, ERR_BAD_REQUEST, "a delete must not have a value");
     if (value_len > op->batch->value_bytes_max)
         return too_large(op->batch, op->batch->value_bytes_max, value_len,
-                         "a value of a batch is too long");
+                         "a value in the batch is too long");
     return true;
 }
 
@@ -206,10 +211,10 @@ static bool root_member(void *argument, struct json_text *t, struct slice name)
 {
     struct batch *b = argument;
     if (!json_text_is(name, "ops"))
-        return fail(b, ERR_BAD_REQUEST, "member '%.*s' is not known here",
+        return fail(b, ERR_BAD_REQUEST, "field '%.*s' is unknown",
                     name.len < 64 ? (int)name.len : 64, (const char *)name.data);
     if (b->has_ops)
-        return fail(b, ERR_BAD_REQUEST, "member 'ops' is given twice");
+        return fail(b, ERR_BAD_REQUEST, "field 'ops' is given twice");
     b->has_ops = true;
     return json_text_array(t, element, b);
 }
@@ -225,14 +230,14 @@ static bool too_many(struct batch *b)
 static bool batch_judge(struct batch *b)
 {
     if (!b->has_ops)
-        return fail(b, ERR_BAD_REQUEST, "member 'ops' is missing");
+        return fail(b, ERR_BAD_REQUEST, "field 'ops' is missing");
     if (b->count == 0)
         return fail(b, ERR_BAD_REQUEST, "the list of operations, 'ops', is empty");
     if (b->count > LIMIT_BATCH_WRITES)
         return too_many(b);
     if (b->total > LIMIT_BATCH_BYTES)
         return too_large(b, LIMIT_BATCH_BYTES, b->total,
-                         "the keys and values of a batch are too long together");
+                         "the keys and values in the batch are too large in total");
     return true;
 }
 
@@ -247,7 +252,8 @@ static bool doubled_key(struct batch *b, struct slice key)
     struct buf shown;
     buf_init(&shown, 3 * LIMIT_KEY_BYTES * 2 + 64);
     json_bytes_member("key", key, &shown);
-    fail(b, ERR_BAD_REQUEST, "%.200s stands in the batch more than once", (const char *)shown.data);
+    fail(b, ERR_BAD_REQUEST, "%.200s appears in the batch more than once",
+         (const char *)shown.data);
     buf_release(&shown);
     return false;
 }

@@ -95,8 +95,8 @@ static int unknown_field(const struct api_fault *f, const char *name, struct err
         if ((kinds[f->kind].needs | kinds[f->kind].may) & 1U << i)
             list_word(all, fields[i].name);
     }
-    return err_set(err, ERR_BAD_REQUEST, "%s has no '%.64s', but: %s", kinds[f->kind].name, name,
-                   all);
+    return err_set(err, ERR_BAD_REQUEST, "%s has no field '%.64s'; its fields are: %s",
+                   kinds[f->kind].name, name, *all ? all : "(none)");
 }
 
 static void allowed(enum api_fault_field field, char out[TEXT_BYTES])
@@ -238,9 +238,9 @@ static int read_value(struct api_fault *f, const char *name, const json_t *value
         return bad_value(field, text, err);
     }
     if (number || !json_is_string(value))
-        return bad_value(field, number ? "(no number)" : "(no string)", err);
+        return bad_value(field, number ? "(not a number)" : "(not a string)", err);
     if (strlen(json_string_value(value)) != json_string_length(value))
-        return bad_value(field, "(with a NUL)", err);
+        return bad_value(field, "(contains a NUL)", err);
     return api_fault_set(f, name, json_string_value(value), err);
 }
 
@@ -252,7 +252,7 @@ static int read_fault(json_t *object, bool with_id, struct api_fault *f, struct 
     json_t *value;
     uint64_t id = 0;
     if (!json_is_string(kind) || strlen(json_string_value(kind)) != json_string_length(kind))
-        return unknown_kind(kind ? "(no word)" : "(none)", err);
+        return unknown_kind(kind ? "(not a valid string)" : "(missing)", err);
     int code = api_fault_begin(f, json_string_value(kind), err);
     json_object_foreach(object, name, value)
     {
@@ -284,7 +284,8 @@ int api_fault_decode(struct slice body, struct api_fault *f, struct err *err)
 int api_fault_reply_decode(struct slice body, struct api_fault *f, struct err *err)
 {
     int code = decode(body, true, f, err);
-    return code || f->id ? code : err_set(err, ERR_BAD_REQUEST, "a fault without an id");
+    return code || f->id ? code
+                         : err_set(err, ERR_BAD_REQUEST, "the fault in the response has no id");
 }
 
 int api_faults_decode(struct slice body, struct api_fault *faults, size_t *count, struct err *err)
@@ -297,12 +298,12 @@ int api_faults_decode(struct slice body, struct api_fault *faults, size_t *count
     size_t space = *count;
     *count = json_array_size(list);
     if (!json_is_array(list) || *count > space)
-        code = err_set(err, ERR_BAD_REQUEST, "member 'faults' is not a list, or too long");
+        code = err_set(err, ERR_BAD_REQUEST, "field 'faults' is not an array, or is too long");
     for (size_t i = 0; code == 0 && i < *count; i++) {
         json_t *element = json_array_get(list, i);
         code = json_is_object(element)
                    ? read_fault(element, true, &faults[i], err)
-                   : err_set(err, ERR_BAD_REQUEST, "member 'faults' holds what is not an object");
+                   : err_set(err, ERR_BAD_REQUEST, "field 'faults' must contain only objects");
     }
     json_decref(root);
     return code;

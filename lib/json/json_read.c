@@ -69,12 +69,12 @@ static int parse_failed(struct slice text, const json_error_t *why, bool by_line
         struct slice name = member_before(text, (size_t)why->position);
         if (name.len > 0 && name.len <= LIMIT_NAME_BYTES)
             return err_set(err, ERR_BAD_REQUEST,
-                           "member '%.*s' must be a whole number from 0 to %" PRIu64, (int)name.len,
+                           "field '%.*s' must be a whole number from 0 to %" PRIu64, (int)name.len,
                            (const char *)name.data, JSON_INTEGER_MAX);
         break;
     }
     case json_error_out_of_memory:
-        return err_set(err, ERR_INTERNAL, "out of memory in parsing JSON");
+        return err_set(err, ERR_INTERNAL, "out of memory while parsing JSON");
     default: break;
     }
     if (by_line)
@@ -130,7 +130,7 @@ int json_reader_fail(struct json_reader *r, const char *name, const char *fmt, .
     va_start(ap, fmt);
     vsnprintf(text, sizeof(text), fmt, ap);
     va_end(ap);
-    r->code = err_set(r->err, ERR_BAD_REQUEST, "member '%s%.64s' %.300s", r->where, name, text);
+    r->code = err_set(r->err, ERR_BAD_REQUEST, "field '%s%.64s' %.300s", r->where, name, text);
     return r->code;
 }
 
@@ -151,7 +151,7 @@ int json_reader_end(struct json_reader *r, enum json_rule rule)
         for (size_t i = 0; i < r->read_count && !known; i++)
             known = strcmp(r->read[i], name) == 0;
         if (!known)
-            return json_reader_fail(r, name, "is not known here");
+            return json_reader_fail(r, name, "is unknown");
     }
     return 0;
 }
@@ -228,7 +228,7 @@ bool json_read_text(struct json_reader *r, const char *name, bool required, char
         return false;
     }
     if (memchr(text.data, '\0', text.len)) {
-        json_reader_fail(r, name, "must not hold a NUL");
+        json_reader_fail(r, name, "must not contain a NUL");
         return false;
     }
     memcpy(out, text.data, text.len);
@@ -268,7 +268,8 @@ bool json_read_name(struct json_reader *r, const char *name, bool required,
     if (!json_read_text(r, name, required, out, LIMIT_NAME_BYTES + 1))
         return false;
     if (!member_name_valid(out, strlen(out))) {
-        json_reader_fail(r, name, "must be 1 to %d of A-Z a-z 0-9 . _ -", LIMIT_NAME_BYTES);
+        json_reader_fail(r, name, "must be 1 to %d characters from A-Z a-z 0-9 . _ -",
+                         LIMIT_NAME_BYTES);
         out[0] = '\0';
         return false;
     }
@@ -302,7 +303,7 @@ bool json_read_bytes(struct json_reader *r, const char *name, const char *name_b
     if (r->code)
         return false;
     if (plain && base64) {
-        json_reader_fail(r, name, "stands beside '%s': one of them only", name_base64);
+        json_reader_fail(r, name, "cannot be combined with '%s'", name_base64);
         return false;
     }
     if (!plain && !base64) {
@@ -322,7 +323,7 @@ bool json_read_bytes(struct json_reader *r, const char *name, const char *name_b
     else if (code == 0 && encoded.len > 0)
         code = ERR_BAD_REQUEST; /* fewer than four characters */
     if (code == ERR_BAD_REQUEST) {
-        json_reader_fail(r, which, "must be base64, padded");
+        json_reader_fail(r, which, "must be base64 with padding");
     } else if (code < 0 || out->len > bytes_max) {
         json_reader_fail(r, which, "is longer than %zu bytes", bytes_max);
     } else {
@@ -394,7 +395,7 @@ static int flat_member(const char *name, const json_t *value,
     switch (json_typeof(value)) {
     case JSON_STRING:
         if (memchr(json_string_value(value), '\0', json_string_length(value)))
-            return err_set(err, ERR_BAD_REQUEST, "member '%.64s' must not hold a NUL", name);
+            return err_set(err, ERR_BAD_REQUEST, "field '%.64s' must not contain a NUL", name);
         return each(argument, name, json_string_value(value), err);
     case JSON_INTEGER:
         snprintf(number, sizeof(number), "%" JSON_INTEGER_FORMAT, json_integer_value(value));
@@ -406,7 +407,7 @@ static int flat_member(const char *name, const json_t *value,
     case JSON_FALSE: return each(argument, name, "false", err);
     default:
         return err_set(err, ERR_BAD_REQUEST,
-                       "member '%.64s' must be a string, a number, true or false", name);
+                       "field '%.64s' must be a string, a number, true or false", name);
     }
 }
 

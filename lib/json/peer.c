@@ -399,7 +399,7 @@ static int split_entries(struct slice body, struct split *s, struct err *err)
     }
     if (head.len > LIMIT_PEER_HEAD_BYTES)
         return err_set(err, ERR_BAD_REQUEST,
-                       "peer message: more than %d bytes beside 'entries', which stands last",
+                       "peer message: more than %d bytes outside 'entries', which must be last",
                        LIMIT_PEER_HEAD_BYTES);
     memcpy(s->head, head.data, head.len);
     s->head_len = head.len;
@@ -421,7 +421,7 @@ static bool read_type(struct json_reader *r, enum raft_message_type *type)
             return true;
         }
     }
-    json_reader_fail(r, "type", "is none of this protocol: '%.32s'", (const char *)text.data);
+    json_reader_fail(r, "type", "is not a known message type: '%.32s'", (const char *)text.data);
     return false;
 }
 
@@ -431,7 +431,7 @@ static bool read_version(struct json_reader *r)
     if (!json_read_u64(r, "v", true, &version))
         return false;
     if (version != PEER_PROTOCOL_VERSION)
-        json_reader_fail(r, "v", "is %" PRIu64 ": this node speaks version %d", version,
+        json_reader_fail(r, "v", "is %" PRIu64 ", but this node supports only version %d", version,
                          PEER_PROTOCOL_VERSION);
     return version == PEER_PROTOCOL_VERSION;
 }
@@ -477,7 +477,7 @@ static void read_scalars(struct json_reader *r, struct peer_message *m)
         json_read_u64(r, "seq", true, &m->seq);
         json_read_string(r, "entries", true, &nothing);
         if (nothing.len > 0)
-            json_reader_fail(r, "entries", "must stand last");
+            json_reader_fail(r, "entries", "must be the last field");
     }
 }
 
@@ -491,8 +491,8 @@ static int check_terms(const struct peer_message *m, struct err *err)
     const struct entry *first = m->entries[0], *last = m->entries[message->entry_count - 1];
     if (first->term < message->prev_term || last->term > message->term)
         return err_set(err, ERR_BAD_REQUEST,
-                       "member 'entries' has terms %" PRIu64 " to %" PRIu64 " between %" PRIu64
-                       " and %" PRIu64,
+                       "field 'entries' has terms %" PRIu64 " to %" PRIu64
+                       ", which are not between %" PRIu64 " and %" PRIu64,
                        first->term, last->term, message->prev_term, message->term);
     return 0;
 }
@@ -506,12 +506,13 @@ static int read_entries(struct slice text, struct peer_message *m, struct err *e
     uint8_t *run = mem_alloc(text.len / 4 * 3 + 1);
     int code = base64_decode(run, &run_len, (const char *)text.data, text.len);
     if (code < 0) {
-        err_set(&detail, code, "must be base64, padded");
+        err_set(&detail, code, "must be base64 with padding");
     } else {
         code = entries_decode(slice_of(run, run_len), m->message.prev_index + 1, &m->entries,
                               &count, &detail);
         if (code == 0 && count > RAFT_APPEND_ENTRIES_MAX) {
-            code = err_set(&detail, ERR_BAD_REQUEST, "more than %d", RAFT_APPEND_ENTRIES_MAX);
+            code = err_set(&detail, ERR_BAD_REQUEST, "has more than %d entries",
+                           RAFT_APPEND_ENTRIES_MAX);
             for (size_t i = 0; i < count; i++)
                 entry_unref(m->entries[i]);
             mem_free(m->entries);
@@ -520,7 +521,7 @@ static int read_entries(struct slice text, struct peer_message *m, struct err *e
     }
     mem_free(run);
     if (code < 0)
-        return err_set(err, ERR_BAD_REQUEST, "member 'entries': %s", detail.text);
+        return err_set(err, ERR_BAD_REQUEST, "field 'entries': %s", detail.text);
     m->message.entry_count = (uint32_t)count;
     return check_terms(m, err);
 }

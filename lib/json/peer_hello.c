@@ -72,7 +72,7 @@ static void read_list(struct json_reader *r, struct hello *h)
          * --cluster. */
         int order = i > 0 ? strcmp(h->list[i - 1].name, h->list[i].name) : -1;
         if (order > 0 || (order == 0 && !h->has_cluster))
-            json_reader_fail(r, "members", "must be sorted by name, no name twice");
+            json_reader_fail(r, "members", "must be sorted by name, without duplicates");
     }
     h->count = (uint32_t)count;
 }
@@ -81,7 +81,7 @@ static void read_hello(struct json_reader *r, struct hello *h)
 {
     uint64_t version;
     if (json_read_u64(r, "v", true, &version) && version != PEER_PROTOCOL_VERSION)
-        json_reader_fail(r, "v", "is %" PRIu64 ": this node speaks version %d", version,
+        json_reader_fail(r, "v", "is %" PRIu64 ", but this node supports only version %d", version,
                          PEER_PROTOCOL_VERSION);
     json_read_name(r, "name", true, h->name);
     json_read_url(r, "url", true, h->url);

@@ -33,7 +33,8 @@ static int visit(struct walk *w, const json_t *value)
 
 static int too_long(struct walk *w)
 {
-    return err_set(w->err, ERR_BAD_REQUEST, "names of more than %d bytes", JSON_WALK_PATH_BYTES);
+    return err_set(w->err, ERR_BAD_REQUEST, "the path of a field is longer than %d bytes",
+                   JSON_WALK_PATH_BYTES);
 }
 
 /* The depth is bounded by json_parse_object. */

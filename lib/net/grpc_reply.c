@@ -213,7 +213,7 @@ static bool has_space_for(const struct grpc_connection *c, size_t bytes)
 static const struct grpc_trailer overloaded = {"raftkv-error", "overloaded"};
 static const struct grpc_answer no_space = {
     .status = GRPC_UNAVAILABLE,
-    .message = "too many bytes of answers are waiting for clients to read them; repeat the call",
+    .message = "too many bytes of responses are waiting for clients to read them; repeat the call",
     .trailers = &overloaded,
     .trailer_count = 1};
 

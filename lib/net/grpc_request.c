@@ -128,7 +128,7 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     } else if (is_name(name, name_len, "grpc-timeout")) {
         s->call.timeout_us = timeout_of((const char *)value, value_len);
         if (s->call.timeout_us == 0)
-            grpc_refuse(s, GRPC_INVALID_ARGUMENT, "grpc-timeout is not a time");
+            grpc_refuse(s, GRPC_INVALID_ARGUMENT, "grpc-timeout is not a valid duration");
     }
     return 0;
 }
@@ -148,7 +148,8 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
     count_in(s);
     grpc_pace(s, s->in.len);
     if (s->in.len >= SMALL_BYTES && s->server->body_bytes > BODIES_BYTES)
-        grpc_refuse(s, GRPC_UNAVAILABLE, "too many bytes of requests are on their way here");
+        grpc_refuse(s, GRPC_UNAVAILABLE,
+                    "this node is receiving too much request data; try again later");
     return 0;
 }
 
@@ -159,7 +160,7 @@ static void headers_ended(struct grpc_stream *s)
     s->foreign = !s->post || !s->grpc;
     if (s->foreign)
         grpc_refuse(s, GRPC_UNIMPLEMENTED,
-                    "this port speaks gRPC alone, with protobuf messages: POST, application/grpc");
+                    "this port accepts only gRPC with protobuf messages (POST, application/grpc)");
     else if (!s->server->options.has(s->method))
         grpc_refuse(s, GRPC_UNIMPLEMENTED, "there is no such method");
 }
@@ -180,7 +181,7 @@ static void request_ended(struct grpc_stream *s)
     if (s->in.data[0] != 0)
         grpc_refuse(s, GRPC_UNIMPLEMENTED, "compressed messages are not supported");
     else if (ntohl(len) != s->in.len - PREFIX_BYTES)
-        grpc_refuse(s, GRPC_INVALID_ARGUMENT, "the request is not one whole message");
+        grpc_refuse(s, GRPC_INVALID_ARGUMENT, "the request must have exactly one complete message");
     if (s->refused)
         return;
     s->handed = true;

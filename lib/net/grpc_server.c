@@ -166,7 +166,7 @@ static void end_late(struct grpc_connection *c, uint64_t now_us)
         if (now_us <= s->due_us)
             continue;
         if (!s->ended && !s->refused)
-            grpc_refuse(s, GRPC_DEADLINE_EXCEEDED, "the request does not come in time");
+            grpc_refuse(s, GRPC_DEADLINE_EXCEEDED, "timed out waiting for the rest of the request");
         else if (s->answered && client_waits(c, s, now_us))
             nghttp2_submit_rst_stream(c->session, NGHTTP2_FLAG_NONE, s->id, NGHTTP2_CANCEL);
         else
@@ -350,7 +350,8 @@ int grpc_server_start(struct loop *l, const struct grpc_server_options *options,
     loop_hook_add(l, LOOP_LAST, flush_all, s);
     s->look = loop_timer_new(l, look, s);
     loop_timer_at(s->look, loop_now_us(l) + LOOK_US);
-    int code = set_up(s) ? listen_at(s, err) : err_set(err, ERR_INTERNAL, "no memory for HTTP/2");
+    int code = set_up(s) ? listen_at(s, err)
+                         : err_set(err, ERR_INTERNAL, "out of memory while setting up HTTP/2");
     if (code != 0) {
         grpc_server_stop(s);
         return code;

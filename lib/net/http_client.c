@@ -230,9 +230,9 @@ void call_finish(struct http_pending *call, CURLcode code)
     else if (call->too_large)
         detail = "the reply is too large";
     else if (code == CURLE_OK)
-        detail = "the connection was closed within the reply's headers";
+        detail = "the connection was closed in the middle of the reply's headers";
     else if (c->finishing)
-        detail = "given up";
+        detail = "the request was cancelled";
     struct http_result result = {
         .code = result_code(call, code),
         .sent = call->sendings > 0,

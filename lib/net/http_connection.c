@@ -26,7 +26,7 @@ enum {
     BETWEEN_US = 1000000, /* a connection counts as idle after this time without a request */
 };
 
-const char connections_full[] = "too many connections: try again, or another member";
+const char connections_full[] = "too many connections: try again later, or use another member";
 
 /* ---- phases and deadlines ---- */
 
@@ -161,7 +161,7 @@ static void time_over(struct connection *c)
         if (moves_on(c))
             connection_phase(c, PHASE_BODY);
         else
-            request_refuse(c->request, 408, "the body does not come", 0, 0);
+            request_refuse(c->request, 408, "timed out waiting for the request body", 0, 0);
         return;
     case PHASE_REPLY: {
         if (moves_on(c) || reads_ahead(c)) {

@@ -35,8 +35,9 @@ enum {
     RECORD_BYTES = 64,
 };
 
-static const char bodies_full[] = "too many bytes of requests are on their way here";
-static const char replies_full[] = "too many bytes of replies are on their way from here";
+static const char bodies_full[] = "this node is receiving too much request data; try again later";
+static const char replies_full[] =
+    "too many bytes of responses are waiting for clients to read them; try again later";
 
 static struct request *request_of(struct http_request *r)
 {
@@ -130,7 +131,7 @@ bool http_reply(struct http_request *request, const struct http_reply *reply)
     connection_phase(c, PHASE_REPLY);
     /* Outside the handler's callback, this call can end and free the request. */
     if (!response_queue(r, reply, reply->close || r->close || s->listen_fd < 0))
-        request_refuse(r, 431, "the head leaves no room for that of the reply", 0, 0);
+        request_refuse(r, 431, "the request headers leave no space for the response headers", 0, 0);
     buf_release(&body);
     if (suspended)
         MHD_resume_connection(suspended);
@@ -277,7 +278,7 @@ static const char *head_fault(const struct head *h, const char *version)
     if ((size_t)(version - r->raw) != r->target_len + 1)
         return "NUL byte in the request line";
     if (r->pub.path.len == 0 || r->pub.path.data[0] != '/')
-        return "the target must begin with a slash";
+        return "the request path must begin with a slash";
     for (size_t i = 0; i < r->target_len; i++)
         if ((unsigned char)r->target[i] < ' ' || r->target[i] == 0x7f)
             return "control character in the request line";
@@ -292,11 +293,11 @@ static const char *head_fault(const struct head *h, const char *version)
     if (h->lengths > 1)
         return "more than one Content-Length header";
     if (h->encodings > 1 || (h->encodings && strcasecmp(h->encoding, "chunked") != 0))
-        return "the only known Transfer-Encoding is 'chunked'";
+        return "the only supported Transfer-Encoding is 'chunked'";
     if (h->encodings && h->lengths)
-        return "Content-Length beside Transfer-Encoding";
+        return "Content-Length and Transfer-Encoding cannot be combined";
     if (h->encodings && strcmp(version, "HTTP/1.0") == 0)
-        return "Transfer-Encoding in HTTP/1.0";
+        return "Transfer-Encoding is not allowed in HTTP/1.0";
     return NULL;
 }
 
@@ -374,7 +375,7 @@ static enum MHD_Result on_head(struct request *r, const char *method, const char
     if (fault)
         return request_refuse(r, 400, fault, 0, 0);
     if (r->space < LIMIT_HTTP_REPLY_HEAD_BYTES)
-        return request_refuse(r, 431, "the head is too large", 0, 0);
+        return request_refuse(r, 431, "the request line and headers are too large", 0, 0);
     if (r->pub.method == HTTP_OTHER)
         return request_refuse(r, 405, "unknown method", 0, 0);
     r->member = s->options.member && s->options.member(s->options.self, &r->pub);
@@ -438,7 +439,7 @@ static enum MHD_Result on_end(struct request *r)
         return MHD_YES;
     }
     if (s->stopping) {
-        refuse(r, 503, "the server stops", 0, 0);
+        refuse(r, 503, "the server is shutting down", 0, 0);
         return MHD_YES;
     }
     r->pub.body = slice_of(r->body.data, r->body.len);

@@ -148,7 +148,7 @@ int query_flag(const struct query_parameter *p, bool *out, struct err *err)
     else if (strcmp(v, "false") == 0 || strcmp(v, "0") == 0)
         *out = false;
     else
-        return err_set(err, ERR_BAD_REQUEST, "%s=%.40s: true or false", p->name, v);
+        return err_set(err, ERR_BAD_REQUEST, "%s=%.40s: must be true or false", p->name, v);
     return 0;
 }
 
@@ -158,7 +158,7 @@ int query_number(const struct query_parameter *p, uint64_t max, uint64_t *out, s
     if (!p->seen)
         return 0;
     if (opt_parse_uint(parameter_text(p), &value) != 0 || value > max) {
-        return err_set(err, ERR_BAD_REQUEST, "%s=%.40s: a number up to %llu", p->name,
+        return err_set(err, ERR_BAD_REQUEST, "%s=%.40s: must be a number up to %llu", p->name,
                        parameter_text(p), (unsigned long long)max);
     }
     *out = value;
@@ -170,7 +170,8 @@ int query_timeout(const struct query_parameter *p, uint64_t *ms, struct err *err
     if (!p->seen)
         return 0;
     if (opt_parse_duration(parameter_text(p), ms) != 0 || *ms == 0 || *ms > API_TIMEOUT_MAX_MS) {
-        return err_set(err, ERR_BAD_REQUEST, "timeout=%.40s: a duration up to 60s, as 500ms or 5s",
+        return err_set(err, ERR_BAD_REQUEST,
+                       "timeout=%.40s: must be a duration from 1ms to 60s, such as 500ms or 5s",
                        parameter_text(p));
     }
     return 0;

@@ -189,7 +189,7 @@ void http_server_stop(struct http_server *s)
         return;
     http_server_quiesce(s);
     s->stopping = true;
-    request_refuse_handed(s, 503, "the server stops");
+    request_refuse_handed(s, 503, "the server is shutting down");
     /* libmicrohttpd aborts if it is stopped with a suspended connection. Run it, so that it
      * resumes them all and sends as much as the sockets accept without blocking. */
     for (int i = 0; i < STOP_ROUNDS && (i == 0 || s->left); i++)

@@ -129,7 +129,7 @@ int loop_new(struct loop **out, struct err *err)
     int code = uv_loop_init(&l->uv);
     if (code < 0) {
         mem_free(l);
-        return err_set(err, ERR_IO, "cannot make an event loop: %s", uv_strerror(code));
+        return err_set(err, ERR_IO, "cannot create an event loop: %s", uv_strerror(code));
     }
     l->clock = mem_alloc(sizeof(*l->clock));
     clock_refresh(l->clock);

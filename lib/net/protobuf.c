@@ -93,17 +93,18 @@ int protobuf_decode(struct slice in, const struct protobuf_message *m, void *out
         uint64_t tag, number = 0;
         struct slice bytes = {0};
         if (!take_tag(&in, &tag))
-            return err_set(err, ERR_BAD_REQUEST, "the message is no protobuf: bad tag");
+            return err_set(err, ERR_BAD_REQUEST, "the message is not valid protobuf: bad tag");
         enum wire wire = (enum wire)(tag & 7);
         if (!take_value(&in, tag, 0, &number, &bytes))
-            return err_set(err, ERR_BAD_REQUEST, "the message is cut off or malformed, in field %u",
+            return err_set(err, ERR_BAD_REQUEST,
+                           "the message is truncated or malformed in field %u",
                            (unsigned)(tag >> 3));
         for (size_t i = 0; i < m->field_count; i++) {
             const struct protobuf_field *f = &m->fields[i];
             if (f->number != tag >> 3)
                 continue;
             if (!is_of(f->kind, wire))
-                return err_set(err, ERR_BAD_REQUEST, "field %u is of another type", f->number);
+                return err_set(err, ERR_BAD_REQUEST, "field %u has the wrong wire type", f->number);
             assign(f, out, number, bytes);
         }
     }

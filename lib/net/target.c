@@ -125,8 +125,8 @@ int query_parse(struct slice raw, struct query_parameter *table, size_t count, s
         buf_init(&table[i].value, LIMIT_QUERY_BYTES);
     }
     if (raw.len > LIMIT_QUERY_BYTES)
-        return err_set(err, ERR_BAD_REQUEST, "a query of %zu bytes, over the limit of %d", raw.len,
-                       LIMIT_QUERY_BYTES);
+        return err_set(err, ERR_BAD_REQUEST, "the query string has %zu bytes; the limit is %d",
+                       raw.len, LIMIT_QUERY_BYTES);
     bool more = raw.len > 0;
     while (more) {
         struct slice pair = slice_until(&raw, '&', &more);

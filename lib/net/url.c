@@ -28,7 +28,8 @@ bool url_valid(const char *url, struct err *err)
     const char *at = url + url_scheme_bytes(url);
     size_t len = strlen(url);
     if (len > LIMIT_URL_BYTES) {
-        err_set(err, ERR_BAD_REQUEST, "a URL has at most %d bytes", LIMIT_URL_BYTES);
+        err_set(err, ERR_BAD_REQUEST, "the URL is too long; the limit is %d bytes",
+                LIMIT_URL_BYTES);
         return false;
     }
     bool good = at > url;

@@ -219,8 +219,8 @@ static void test_refusals(void)
         "--max-size: '17MiB' is not a size (such as 64, 10KiB, 1MiB, 2GiB) from 1 to 16MiB");
     bad("--max-size 1mb",
         "--max-size: '1mb' is not a size (such as 64, 10KiB, 1MiB, 2GiB) from 1 to 16MiB");
-    bad("--read-mode fast", "--read-mode: 'fast' is none of linearizable, lease, stale");
-    bad("--read-mode Stale", "--read-mode: 'Stale' is none of linearizable, lease, stale");
+    bad("--read-mode fast", "--read-mode: 'fast' is not one of linearizable, lease, stale");
+    bad("--read-mode Stale", "--read-mode: 'Stale' is not one of linearizable, lease, stale");
 
     char line[400] = "--";
     memset(line + 2, 'x', 300);

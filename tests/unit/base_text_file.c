@@ -79,11 +79,11 @@ static void what_is_not_taken_says_how_to_convert_it(void)
         ROW("\0\0\xfe\xff\0\0\0a", "iconv -f UTF-32 -t UTF-8", 0),
         ROW("\xff\xfe"
             "a\0b",
-            "ends within a character", 0),
-        ROW("\xff\xfe\x3d\xd8", "half a character", 0),
+            "ends in the middle of a character", 0),
+        ROW("\xff\xfe\x3d\xd8", "unpaired surrogate", 0),
         ROW("\xff\xfe\0\xde"
             "a\0",
-            "half a character", 0),
+            "unpaired surrogate", 0),
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
         for (size_t piece = TEXT_HELD_BYTES + 1; piece < 12; piece++) {

@@ -241,7 +241,7 @@ static void test_item_decode(void)
         {"[]", "object"},
         {"{\"version\":1}", "'key' is missing"},
         {"{\"key\":\"a\"}", "'version' is missing"},
-        {"{\"key\":\"a\",\"key_base64\":\"YQ==\",\"version\":1}", "'key' stands beside"},
+        {"{\"key\":\"a\",\"key_base64\":\"YQ==\",\"version\":1}", "'key' cannot be combined with"},
         {"{\"key_base64\":\"YQ\",\"version\":1}", "'key_base64' must be base64"},
         {"{\"key_base64\":\"YR==\",\"version\":1}", "'key_base64' must be base64"},
         {"{\"key_base64\":\"Y Q=\",\"version\":1}", "'key_base64' must be base64"},
@@ -500,7 +500,7 @@ static void test_status(void)
         {"{\"members\":[],\"index\":{\"commit\":1}}", "'index.applied' is missing"},
         {"{\"members\":[],\"fault_tolerance\":100}", "'fault_tolerance'"},
         {"{\"members\":[],\"cluster\":\"1\"}", "'cluster' must be 32 hex"},
-        {"{\"members\":[],\"leader\":\"a\\u0000b\"}", "'leader' must not hold a NUL"},
+        {"{\"members\":[],\"leader\":\"a\\u0000b\"}", "'leader' must not contain a NUL"},
         {"{\"members\":[],\"change\":{}}", "'change.kind' is missing"},
         {"{\"members\":[1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1]}", "'members' has more than 16"},
     };
@@ -592,15 +592,16 @@ static void test_requests(void)
     static const struct {
         const char *body, *named;
     } bad[] = {
-        {"{\"name\":\"x\",\"url\":\"http://h:1\",\"auto_promote\":true}", "'auto_promote' is not"},
-        {"{\"name\":\"x\",\"url\":\"http://h:1\",\"Name\":\"y\"}", "'Name' is not known"},
+        {"{\"name\":\"x\",\"url\":\"http://h:1\",\"auto_promote\":true}",
+         "'auto_promote' is unknown"},
+        {"{\"name\":\"x\",\"url\":\"http://h:1\",\"Name\":\"y\"}", "'Name' is unknown"},
         {"{\"url\":\"http://h:1\"}", "'name' is missing"},
         {"{\"name\":\"x\"}", "'url' is missing"},
         {"{\"name\":\"\",\"url\":\"http://h:1\"}", "'name' must be"},
         {"{\"name\":\"a/b\",\"url\":\"http://h:1\"}", "'name' must be"},
         {"{\"name\":\"x\",\"url\":\"\"}", "'url' must be"},
         {"{\"name\":\"x\",\"url\":\"http://h\\n\"}", "'url' must be"},
-        {"{\"name\":\"x\",\"url\":\"http://h\\u0000\"}", "'url' must not hold a NUL"},
+        {"{\"name\":\"x\",\"url\":\"http://h\\u0000\"}", "'url' must not contain a NUL"},
         {"", "empty"},
     };
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
@@ -632,7 +633,7 @@ static void test_requests(void)
     is_i64(api_empty_request_decode(slice_str(" {} "), &err), 0, "an empty object is nothing");
     is_i64(api_empty_request_decode(slice_str("{\"to\":\"n\"}"), &err), ERR_BAD_REQUEST,
            "a member is refused");
-    has_str(err.text, "'to' is not known", "… by name");
+    has_str(err.text, "'to' is unknown", "… by name");
     is_i64(api_empty_request_decode(slice_str("{"), &err), ERR_BAD_REQUEST,
            "… and what is no JSON");
     is_i64(api_empty_request_decode(slice_str("[]"), &err), ERR_BAD_REQUEST, "… and no object");
@@ -661,7 +662,7 @@ static void test_flat(void)
     static const struct {
         const char *body, *named;
     } bad[] = {{"{\"a\":null}", "'a'"}, {"{\"a\":[]}", "'a'"},
-               {"{\"a\":{}}", "'a'"},   {"{\"a\":\"x\\u0000\"}", "'a' must not hold a NUL"},
+               {"{\"a\":{}}", "'a'"},   {"{\"a\":\"x\\u0000\"}", "'a' must not contain a NUL"},
                {"[1]", "object"},       {"{\"a\":1,\"a\":2}", "duplicate"}};
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
         is_i64(json_flat_object(slice_str(bad[i].body), collect, fresh(), &err), ERR_BAD_REQUEST,

@@ -60,31 +60,34 @@ static void test_good(void)
 static void test_bad(void)
 {
     static const char *const rows[][2] = {
-        {"", "bad JSON: column 1: the text ends where '{' is wanted"},
-        {"[]", "bad JSON: column 1: '{' is wanted"},
+        {"", "bad JSON: column 1: expected '{' to begin an object, but the text ends"},
+        {"[]", "bad JSON: column 1: expected '{'"},
         {"{}", "'ops' is missing"},
-        {"{\"ops\":{}}", "'[' is wanted"},
+        {"{\"ops\":{}}", "expected '['"},
         {"{\"ops\":[]}", "'ops', is empty"},
         {"{\"ops\":[],\"ops\":[]}", "'ops' is given twice"},
-        {"{\"ops\":[],\"opts\":[]}", "'opts' is not known"},
-        {OPS(D("a")) "x", "something stands behind"},
-        {OPS(D("a") ","), "'{' is wanted"},
-        {OPS("1"), "'{' is wanted"},
-        {OPS("{}"), "ops[0]: member 'op' is missing"},
-        {OPS(D("a") ",{\"op\":\"put\"}"), "ops[1]: member 'key' is missing"},
-        {OPS("{\"op\":\"put\",\"key\":\"a\"}"), "ops[0]: member 'value' is missing"},
-        {OPS("{\"op\":\"delete\",\"key\":\"a\",\"value\":\"\"}"), "a delete has no value"},
-        {OPS("{\"op\":\"cas\",\"key\":\"a\"}"), "op 'cas': put or delete"},
-        {OPS("{\"op\":1}"), "ops[0]: member 'op': column 15: '\"' is wanted for a string"},
-        {OPS("{\"op\":\"put\",\"key\":null}"), "member 'key': column 27"},
+        {"{\"ops\":[],\"opts\":[]}", "'opts' is unknown"},
+        {OPS(D("a")) "x", "unexpected text after"},
+        {OPS(D("a") ","), "expected '{'"},
+        {OPS("1"), "expected '{'"},
+        {OPS("{}"), "ops[0]: field 'op' is missing"},
+        {OPS(D("a") ",{\"op\":\"put\"}"), "ops[1]: field 'key' is missing"},
+        {OPS("{\"op\":\"put\",\"key\":\"a\"}"), "ops[0]: field 'value' is missing"},
+        {OPS("{\"op\":\"delete\",\"key\":\"a\",\"value\":\"\"}"), "a delete must not have a value"},
+        {OPS("{\"op\":\"cas\",\"key\":\"a\"}"), "op 'cas' must be put or delete"},
+        {OPS("{\"op\":1}"), "ops[0]: field 'op' must be a string"},
+        {OPS("{\"op\":\"put\",\"key\":null}"), "field 'key' must be a string"},
+        {OPS("{\"op\":\"put\",\"key\":\"\\x\"}"), "field 'key': column 30: invalid escape"},
+        {"{\"ops\":[{\"op\": ", "but the text ends"},
         {OPS(D("")), "the key is empty"},
         {OPS("{\"op\":\"delete\",\"key\":\"a\",\"key\":\"b\"}"), "'key' is given twice"},
-        {OPS("{\"op\":\"delete\",\"key\":\"a\",\"key_base64\":\"YQ==\"}"), "one of them only"},
+        {OPS("{\"op\":\"delete\",\"key\":\"a\",\"key_base64\":\"YQ==\"}"), "cannot be combined"},
         {OPS("{\"op\":\"delete\",\"key_base64\":\"YQ\"}"), "must be base64"},
         {OPS("{\"op\":\"delete\",\"key_base64\":\"YQ=!\"}"), "must be base64"},
-        {OPS("{\"op\":\"delete\",\"key\":\"a\",\"if\":1}"), "member 'if' is not known"},
+        {OPS("{\"op\":\"delete\",\"key\":\"a\",\"if\":1}"), "field 'if' is unknown"},
         {OPS("{\"op\":\"delete\",\"key\":\"\xff\"}"), "not UTF-8"},
-        {OPS(D("b") "," D("a") "," P("b", "")), "\"key\":\"b\" stands in the batch more than once"},
+        {OPS(D("b") "," D("a") "," P("b", "")),
+         "\"key\":\"b\" appears in the batch more than once"},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct api_error e;
@@ -149,10 +152,10 @@ static void test_line(void)
     is_i64(api_batch_op_check(slice_str(P("a", "1")), &err), 0, "a put");
     is_i64(api_batch_op_check(slice_str(D("a")), &err), 0, "a delete");
     is_i64(api_batch_op_check(slice_str(D("a") "," D("b")), &err), ERR_BAD_REQUEST, "two");
-    has_str(err.text, "something stands behind", "is told");
+    has_str(err.text, "unexpected text after", "is told");
     is_i64(api_batch_op_check(slice_str("{\"op\":\"put\",\"key\":\"a\"}"), &err), ERR_BAD_REQUEST,
            "a put of nothing");
-    is_str(err.text, "member 'value' is missing", "is told");
+    is_str(err.text, "field 'value' is missing", "is told");
 }
 
 static void test_reply(void)

@@ -282,7 +282,8 @@ static void test_version_and_type(struct prng *p)
     struct peer_message m = sample(p, RAFT_HEARTBEAT, 0);
     struct err e;
     is_i64(decode_text("{\"v\":2,\"anything\":1}", &m, &e), ERR_BAD_REQUEST, "another version");
-    has_str(e.text, "'v' is 2: this node speaks version 1", "… is named before all else");
+    has_str(e.text, "'v' is 2, but this node supports only version 1",
+            "… is named before all else");
     is_i64(
         decode_text("{\"v\":1,\"cluster\":\"0123456789abcdef0123456789abcdef\",\"from\":"
                     "\"00000000000000a1\",\"to\":\"00000000000000b2\",\"type\":\"send_snapshot\","
@@ -383,7 +384,7 @@ static void test_place_of_entries(struct prng *p)
     char other[1 << 12];
     snprintf(other, sizeof(other), "{%.*s,%.*s}", (int)(last->end - last->start),
              (char *)text.data + last->start, (int)(last->start - 2), (char *)text.data + 1);
-    ok(refused_and_named(other, "'entries' must stand last"), "entries stand last");
+    ok(refused_and_named(other, "'entries' must be the last field"), "entries stand last");
 
     snprintf(other, sizeof(other), "{ \"entries\" : \"\",\n%.*s }", (int)(last->start - 2),
              (char *)text.data + 1);

@@ -457,10 +457,10 @@ static void client_refusals(void)
           "Content-Length", "two lengths");
     asked("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n"
           "0\r\n\r\n",
-          400, "beside", "a length beside chunks");
+          400, "cannot be combined", "a length beside chunks");
     asked("PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\nContent-Length: 5\r\n\r\n"
           "0\r\n\r\n",
-          400, "beside", "chunks beside a length");
+          400, "cannot be combined", "chunks beside a length");
     asked("PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", 400,
           "chunked", "another encoding");
     asked("PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n"
@@ -680,7 +680,7 @@ static void client_slow(void)
     int fd = http_dial(f.port);
     ok(http_closed(fd), "a client that says nothing is closed");
     close(fd);
-    asked("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 9999\r\n\r\nab", 408, "does not come",
+    asked("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 9999\r\n\r\nab", 408, "timed out",
           "a body that stands still");
     fd = http_dial(f.port);
     http_say(fd, "GET / HTTP/1.1\r\nHost: a\r\n\r\n");
@@ -1045,7 +1045,7 @@ static void client_long_heads(void)
     ok(memcmp(text, "HTTP/1.1 307", 12) == 0, "has room");
     close(fd);
     snprintf(text, sizeof(text), "GET /location?%018000d HTTP/1.1\r\nHost: a\r\n\r\n", 1);
-    asked(text, 431, "no room", "one that has no room");
+    asked(text, 431, "no space", "one that has no room");
 }
 
 /* Nothing but the end of their streams tells of them: no deadline comes in time. */
@@ -1203,7 +1203,7 @@ static void test_stop(void)
     for (int i = 1; i < 3; i++) {
         struct http_heard h = http_hear(stop_fds[i], false);
         is_i64(h.status, 503, "stopping answers what is pending");
-        has_str(h.body ? h.body : "", "the server stops", "and says why");
+        has_str(h.body ? h.body : "", "the server is shutting down", "and says why");
         http_forget(&h);
         ok(http_closed(stop_fds[i]), "and closes");
     }
