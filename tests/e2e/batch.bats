@@ -60,11 +60,11 @@ rows() {
 'ops' is missing|{}
 column 1|[]
 bad JSON|{"ops":[
-'more' is not known|{"ops":[{"op":"put","key":"no","value":"1"}],"more":1}
+'more' is unknown|{"ops":[{"op":"put","key":"no","value":"1"}],"more":1}
 ops[1]: op 'cas'|{"ops":[{"op":"put","key":"no","value":"1"},{"op":"cas","key":"a"}]}
-ops[0]: member 'ttl' is not known|{"ops":[{"op":"put","key":"no","value":"1","ttl":1}]}
-member 'value': column|{"ops":[{"op":"put","key":"no","value":1}]}
-"key":"no" stands in the batch more than once|{"ops":[{"op":"put","key":"no","value":"1"},{"op":"delete","key":"no"}]}
+ops[0]: field 'ttl' is unknown|{"ops":[{"op":"put","key":"no","value":"1","ttl":1}]}
+field 'value' must be a string|{"ops":[{"op":"put","key":"no","value":1}]}
+"key":"no" appears in the batch more than once|{"ops":[{"op":"put","key":"no","value":"1"},{"op":"delete","key":"no"}]}
 the key is empty|{"ops":[{"op":"put","key":"no","value":"1"},{"op":"delete","key":""}]}
 END
     [ "$n" -eq 10 ]
@@ -140,7 +140,7 @@ END
     [[ $stderr == *'standard input, line 2: '*"'key' is missing"* ]]
     run --separate-stderr "$RAFTKV_BIN/raftkv-ctl" batch - <<<$'[{"op":"delete","key":"ctl-a"}\n{"op":"delete","key":"b"}]'
     [ "$status" -eq 2 ]
-    [[ $stderr == *"standard input, line 2: bad JSON: "*"']' is wanted behind the elements"* ]]
+    [[ $stderr == *"standard input, line 2: bad JSON: "*"expected ']' or ',' after an array element"* ]]
     run --separate-stderr "$RAFTKV_BIN/raftkv-ctl" batch - <<<''
     [ "$status" -eq 2 ]
     [[ $stderr == *'no operation in it'* ]]

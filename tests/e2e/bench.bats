@@ -292,7 +292,7 @@ connected() { # N: to n1, besides us
         [ "${#lines[@]}" -eq 1 ]
     done <<'END'
 --nonsense|--nonsense
--w x|-w: 'x' is none of put, get
+-w x|-w: 'x' is not one of put, get
 -w put --ratio get=1|--ratio is for --workload mixed, not put
 -w mixed --ratio get|'get' is not an OPERATION=PARTS
 -w mixed --ratio fly=1|'fly' is not an operation
@@ -314,7 +314,7 @@ connected() { # N: to n1, besides us
 --local 1 --node-program nonexistent|--node-program: nonexistent
 --consistency eventual|--consistency
 frob|unknown command 'frob'
--n 5 compare a b|the options of 'compare' stand behind it
+-n 5 compare a b|put the options after the command 'compare'
 compare a|too few arguments
 END
     run bench --help

@@ -55,6 +55,6 @@ check() {
 --disk fast|disk
 --memory 1|memory
 --frob|--frob
-x|too many arguments
+x|unexpected argument "x"
 END
 }

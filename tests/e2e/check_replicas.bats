@@ -261,7 +261,7 @@ scans_of() { # NODE: those that it was asked for
 --timeout 0|timeout
 --timeout 5|timeout
 --frob|--frob
-x|too many arguments
+x|unexpected argument "x"
 END
     RAFTKV_ENDPOINTS=$(url_of node1),$(url_of node1) run check replicas
     assert_failure 2

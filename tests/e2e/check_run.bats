@@ -327,7 +327,7 @@ between() {
 --protocol grpc --workload batch|it has no batches
 --protocol grpc --endpoints http://a|no --endpoints
 --protocol grpc --node-program /bin/true|/bin/true does not
-1|too many arguments
+1|unexpected argument "1"
 END
     nothing_left
 }

@@ -191,7 +191,7 @@ END
     run --separate-stderr scenario .
     assert_usage 'cannot read .: Is a directory'
     run --separate-stderr scenario
-    assert_usage 'too few arguments: want [options] FILE…'
+    assert_usage 'too few arguments; expected [options] FILE…'
     run --separate-stderr scenario --frob figure-7.txt
     assert_usage --frob
 }

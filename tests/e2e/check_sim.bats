@@ -178,7 +178,7 @@ check() {
 --seed 1 --time 1s|not with --seed
 --seed 1 --json out|not with --seed
 --frob|--frob
-1 2|too many arguments
+1 2|unexpected argument
 END
     run check sim --seed 1 --trace "$BATS_TEST_TMPDIR/no/such"
     assert_failure 70

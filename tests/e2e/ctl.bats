@@ -122,7 +122,7 @@ usage_error() { # what the line must name, arguments…
     ctl scan odd/ | sed 's|^odd/||' | cmp - "$BATS_TEST_TMPDIR/table"
     run --separate-stderr ctl put temperature -5
     assert_equal "$status" 2
-    assert_complaint 'behind --'
+    assert_complaint 'put -- before it'
 }
 
 @test "keys in messages are as people write them; what is no text is escaped" {

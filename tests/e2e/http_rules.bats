@@ -29,7 +29,7 @@ setup_file() {
 9110 12.5.5 and caches know it	GET /kv/a HTTP/1.1|Host: localhost||	200	^Vary: Accept$
 9110 13.1.1 If-Match	PUT /kv/a HTTP/1.1|Host: localhost|If-Match: "1"|Content-Length: 1||x	412	precondition_failed
 9110 13.1.2 If-None-Match, a list	GET /kv/a HTTP/1.1|Host: localhost|If-None-Match: W/"1", TAG||	304	^ETag
-9110 14.5 a part of a value is none	PUT /kv/b HTTP/1.1|Host: localhost|Content-Range: bytes 1-1/2|Content-Length: 1||x	400	as a whole
+9110 14.5 a part of a value is none	PUT /kv/b HTTP/1.1|Host: localhost|Content-Range: bytes 1-1/2|Content-Length: 1||x	400	send the whole value
 9110 14.5 … but for one that is all of it	PUT /kv/b HTTP/1.1|Host: localhost|Content-Range: bytes 0-0/1|Content-Length: 1||x	200	version
 9110 13.1.3 a date says nothing beside it	GET /kv/a HTTP/1.1|Host: localhost|If-Modified-Since: Sat, 29 Oct 2094 19:43:31 GMT||	200	"one"
 9110 14.2 a range may be passed over	GET /kv/a HTTP/1.1|Host: localhost|Range: bytes=0-1||	200	"one"

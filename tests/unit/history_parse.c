@@ -203,12 +203,12 @@ static void reads_jepsen_as_json(void)
 static void refuses(void)
 {
     static const struct row rows[] = {
-        {"{\"process\":1", "x:1: column 13: the text ends where '}' is wanted behind the members "
+        {"{\"process\":1", "x:1: column 13: expected '}' or ',' after a field, but the text ends "
                            "(the file ends in this line)"},
-        {PUT "}\n" IN "\"put\",\"key\":\"k", "x:2: column 49: the text ends in a string"},
-        {"{\"process\":1,}", "x:1: column 14: '\"' is wanted for a string"},
+        {PUT "}\n" IN "\"put\",\"key\":\"k", "x:2: column 49: the text ends inside a string"},
+        {"{\"process\":1,}", "x:1: column 14: expected '\"' to begin a string"},
         {"{\"process\":-1}", "whole number from 0 to 4294967294"},
-        {"{\"process\":99999999999}", "a number above 4294967294"},
+        {"{\"process\":99999999999}", "number is larger than 4294967294"},
         {"{\"process\":1,\"process\":1}", "'process' is given twice"},
         {"{\"type\":\"invoke\"}", "'process' is missing"},
         {"{\"process\":1}", "'type' is missing"},
@@ -219,7 +219,7 @@ static void refuses(void)
         {IN "\"put\",\"value\":\"v\"}", "this put needs 'key'"},
         {IN "\"put\",\"key\":\"k\"}", "this put needs 'value'"},
         {IN "\"put\",\"key\":\"k\",\"value\":null}", "this put needs 'value'"},
-        {IN "\"put\",\"key\":\"k\",\"value\":1}", "'\"' is wanted for a string"},
+        {IN "\"put\",\"key\":\"k\",\"value\":1}", "expected '\"' to begin a string"},
         {IN "\"put\",\"key\":\"k\",\"value_base64\":\"A\"}", "base64 with padding"},
         {IN "\"put\",\"key\":\"\xff\",\"value\":\"\"}", "not UTF-8"},
         {IN "\"put\",\"key\":\"\\ud800\",\"value\":\"\"}", "surrogate"},
@@ -235,7 +235,7 @@ static void refuses(void)
             "\"a\"}]}",
          "a batch has a key twice"},
         {PUT ",\"x\":[[[[[[[[[[[[[[[[[[1]]]]]]]]]]]]]]]]]]}", "nested deeper than 16"},
-        {PUT "} x", "something stands behind the object"},
+        {PUT "} x", "unexpected text after the object"},
         {PUT "}\n" PUT "}",
          "x:2: process 1 invokes while its operation of line 1 has not returned"},
         {OK "}", "x:1: process 1 returns from an operation that it has not invoked"},
@@ -263,7 +263,7 @@ static void refuses(void)
          ":process is not a whole number"},
         {CALL "\"read\",\"f\":\"read\"}", "'f' is given twice"},
         {CALL "\"write\",\"value\":{\"a\":1}}", ":value is neither"},
-        {CALL "\"write\",\"value\":[1,}", "a value is wanted"},
+        {CALL "\"write\",\"value\":[1,}", "expected a value"},
         {CALL "\"txn\",\"value\":[]}", ":f is none of"},
         {"[", "x:1: no whole event"},
         {"hello", "x:1: this is not a line of a Jepsen log or history.txt, nor is it JSON or EDN"},
