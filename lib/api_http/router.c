@@ -81,8 +81,8 @@ static bool is_probe(void *api, const struct http_request *head)
     return e && (e->route.access & API_BEFORE_CLUSTER) && !http_request_writes(head);
 }
 
-/* --max-value-size applies to what clients send. An entry that a leader has accepted under its own
- * option is taken by every member. */
+/* Returns the route's limit on the body. --max-value-size applies only to what clients send:
+ * every member accepts an entry that the leader has accepted, whatever its own setting. */
 static size_t body_max(void *self, const struct http_request *head, struct http_reply *refuse)
 {
     const struct http_api *api = self;
@@ -128,6 +128,14 @@ static void refuse(struct http_api *api, struct http_request *r, const struct ro
     reply_err(api->site, r, err, refused_outcome(r));
 }
 
+static const char *method_name(enum http_method method)
+{
+    static const char *const names[] = {
+        [HTTP_GET] = "GET",   [HTTP_HEAD] = "HEAD",     [HTTP_PUT] = "PUT",
+        [HTTP_POST] = "POST", [HTTP_DELETE] = "DELETE", [HTTP_OTHER] = "this method"};
+    return names[method];
+}
+
 /* Replies with 405 if the path has routes for other methods, and with 404 otherwise. */
 static void refuse_unrouted(struct http_api *api, struct http_request *r)
 {
@@ -146,10 +154,12 @@ static void refuse_unrouted(struct http_api *api, struct http_request *r)
             buf_printf(&allow, "%s%s", allow.len > 0 ? ", " : "", names[e->route.method]);
     if (allow.len > 0) {
         api_error_set(&error, ERR_METHOD_NOT_ALLOWED, refused_outcome(r),
-                      "this method is not for %.*s", shown, (const char *)r->path.data);
+                      "%s is not allowed for %.*s; the allowed methods are %s",
+                      method_name(r->method), shown, (const char *)r->path.data,
+                      (const char *)allow.data);
         reply_header(&reply, "Allow", (const char *)allow.data);
     } else {
-        api_error_set(&error, ERR_NOT_FOUND, refused_outcome(r), "nothing at %.*s", shown,
+        api_error_set(&error, ERR_NOT_FOUND, refused_outcome(r), "no such path: %.*s", shown,
                       (const char *)r->path.data);
     }
     reply_send_error(api->site, r, &reply, &error);
@@ -183,7 +193,7 @@ static struct api_error listener_error(const struct http_request *r, int status,
     return e;
 }
 
-/* Words a refusal of the listener like every other error. */
+/* Sends a refusal of the listener in the same format as every other error. */
 static void listener_refuses(void *self, struct http_request *r, int status, const char *why,
                              uint64_t limit, uint64_t actual)
 {
@@ -252,7 +262,7 @@ static bool admit_encoding(struct http_api *api, struct http_request *r,
 static int check_headers(struct http_api *api, const struct http_request *r,
                          const struct http_route *route, struct api_caller *caller, struct err *err)
 {
-    bool for_keys = strncmp(route->path, "/kv", 3) == 0; /* their decoders judge conditions */
+    bool for_keys = strncmp(route->path, "/kv", 3) == 0; /* their decoders check conditions */
     unsigned count = 0;
     *caller = (struct api_caller){.member = from_peer(api, r) || forwarded(r)};
     if (route->body != BODY_PEER &&

@@ -1,6 +1,6 @@
 /*
- * POST /batch. A batch has up to a thousand small objects, so they are read from the front, without
- * a tree (base/json_text.h): in jansson's each costs a hash table.
+ * Decodes the body of POST /batch. A batch has up to a thousand small objects, and jansson would
+ * allocate a hash table for each, so the streaming reader of base/json_text.h is used instead.
  */
 #include <inttypes.h>
 #include <stdarg.h>
@@ -18,7 +18,7 @@ struct batch {
     struct slice body;
     size_t value_bytes_max;
     struct api_error *error;
-    struct buf bytes; /* of strings with escapes, and what stood in base64 */
+    struct buf bytes; /* the decoded form of base64 and of strings with escapes */
     bool has_ops;
     uint32_t count;
     size_t total; /* bytes of keys and values */
@@ -37,7 +37,7 @@ enum member {
 static const char *const member_names[MEMBERS] = {"op", "key", "value", "key_base64",
                                                   "value_base64"};
 
-/* An operation in the course of being read. */
+/* An operation that is being parsed. */
 struct op {
     struct batch *batch;
     bool seen[MEMBERS];
@@ -70,25 +70,32 @@ static bool op_fail(struct op *op, int code, const char *what)
     return fail(op->batch, code, "ops[%u]: %s", op->batch->count, what);
 }
 
-/* ---- one operation */
+/* ---- one operation ---- */
 
-/* What stands in the body stays there; what had to be decoded is kept. */
+/* Returns a slice that stays valid. Text inside the body is used in place, and decoded text is
+ * copied. */
 static struct slice keep(struct batch *b, struct slice text)
 {
     const uint8_t *end = b->body.data + b->body.len;
     if (text.data >= b->body.data && text.data < end)
         return text;
     size_t at = b->bytes.len;
-    ASSERT(buf_append(&b->bytes, text.data, text.len) == 0); /* reserved: no longer than the body */
+    /* space for the whole body is reserved */
+    ASSERT(buf_append(&b->bytes, text.data, text.len) == 0);
     return slice_of(b->bytes.data + at, text.len);
 }
 
-/* A string, or the member that should be one is named. */
+/* Reads a string. An error names the field. */
 static bool take_string(struct op *op, struct json_text *t, int member, struct slice *out)
 {
+    const uint8_t *from = t->at;
     if (json_text_string(t, out))
         return true;
-    return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: member '%s': %s", op->batch->count,
+    bool opened = memchr(from, '"', (size_t)(t->at - from)) != NULL;
+    if (!opened && t->at < t->end)
+        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: field '%s' must be a string",
+                    op->batch->count, member_names[member]);
+    return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: field '%s': %s", op->batch->count,
                 member_names[member], t->why);
 }
 
@@ -101,7 +108,7 @@ static bool take_base64(struct op *op, struct json_text *t, int member, struct s
         return false;
     if (text.len > 0 && (text.len < 4 || base64_decode(bytes->data + bytes->len, &len,
                                                        (const char *)text.data, text.len) != 0))
-        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: member '%s' must be base64, padded",
+        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: field '%s' must be base64 with padding",
                     op->batch->count, member_names[member]);
     *out = slice_of(bytes->data + bytes->len, len);
     bytes->len += len;
@@ -118,7 +125,7 @@ static bool take_op(struct op *op, struct json_text *t)
     else if (json_text_is(word, "delete"))
         op->write.op = COMMAND_DELETE;
     else
-        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: op '%.*s': put or delete",
+        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: op '%.*s' must be put or delete",
                     op->batch->count, word.len < 40 ? (int)word.len : 40, (const char *)word.data);
     return true;
 }
@@ -131,10 +138,10 @@ static bool op_member(void *argument, struct json_text *t, struct slice name)
     while (i < MEMBERS && !json_text_is(name, member_names[i]))
         i++;
     if (i == MEMBERS)
-        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: member '%.*s' is not known here",
+        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: field '%.*s' is unknown",
                     op->batch->count, name.len < 64 ? (int)name.len : 64, (const char *)name.data);
     if (op->seen[i])
-        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: member '%s' is given twice",
+        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: field '%s' is given twice",
                     op->batch->count, member_names[i]);
     op->seen[i] = true;
     switch ((enum member)i) {
@@ -156,24 +163,24 @@ static bool op_judge(struct op *op)
     bool value = seen[MEMBER_VALUE] || seen[MEMBER_VALUE_BASE64];
     size_t key_len = op->write.key.len, value_len = op->write.value.len;
     if (!seen[MEMBER_OP])
-        return op_fail(op, ERR_BAD_REQUEST, "member 'op' is missing");
+        return op_fail(op, ERR_BAD_REQUEST, "field 'op' is missing");
     if (seen[MEMBER_KEY] && seen[MEMBER_KEY_BASE64])
-        return op_fail(op, ERR_BAD_REQUEST, "'key' and 'key_base64': one of them only");
+        return op_fail(op, ERR_BAD_REQUEST, "'key' and 'key_base64' cannot be combined");
     if (seen[MEMBER_VALUE] && seen[MEMBER_VALUE_BASE64])
-        return op_fail(op, ERR_BAD_REQUEST, "'value' and 'value_base64': one of them only");
+        return op_fail(op, ERR_BAD_REQUEST, "'value' and 'value_base64' cannot be combined");
     if (!key)
-        return op_fail(op, ERR_BAD_REQUEST, "member 'key' is missing");
+        return op_fail(op, ERR_BAD_REQUEST, "field 'key' is missing");
     if (key_len == 0)
         return op_fail(op, ERR_BAD_REQUEST, "the key is empty");
     if (key_len > LIMIT_KEY_BYTES)
-        return too_large(op->batch, LIMIT_KEY_BYTES, key_len, "a key of a batch is too long");
+        return too_large(op->batch, LIMIT_KEY_BYTES, key_len, "a key in the batch is too long");
     if (op->write.op == COMMAND_PUT && !value)
-        return op_fail(op, ERR_BAD_REQUEST, "member 'value' is missing");
+        return op_fail(op, ERR_BAD_REQUEST, "field 'value' is missing");
     if (op->write.op == COMMAND_DELETE && value)
-        return op_fail(op, ERR_BAD_REQUEST, "a delete has no value");
+        return op_fail(op, ERR_BAD_REQUEST, "a delete must not have a value");
     if (value_len > op->batch->value_bytes_max)
         return too_large(op->batch, op->batch->value_bytes_max, value_len,
-                         "a value of a batch is too long");
+                         "a value in the batch is too long");
     return true;
 }
 
@@ -186,7 +193,7 @@ static bool read_op(struct batch *b, struct json_text *t, struct command_write *
     return true;
 }
 
-/* ---- all of them */
+/* ---- the whole batch ---- */
 
 static bool element(void *argument, struct json_text *t)
 {
@@ -204,10 +211,10 @@ static bool root_member(void *argument, struct json_text *t, struct slice name)
 {
     struct batch *b = argument;
     if (!json_text_is(name, "ops"))
-        return fail(b, ERR_BAD_REQUEST, "member '%.*s' is not known here",
+        return fail(b, ERR_BAD_REQUEST, "field '%.*s' is unknown",
                     name.len < 64 ? (int)name.len : 64, (const char *)name.data);
     if (b->has_ops)
-        return fail(b, ERR_BAD_REQUEST, "member 'ops' is given twice");
+        return fail(b, ERR_BAD_REQUEST, "field 'ops' is given twice");
     b->has_ops = true;
     return json_text_array(t, element, b);
 }
@@ -223,14 +230,14 @@ static bool too_many(struct batch *b)
 static bool batch_judge(struct batch *b)
 {
     if (!b->has_ops)
-        return fail(b, ERR_BAD_REQUEST, "member 'ops' is missing");
+        return fail(b, ERR_BAD_REQUEST, "field 'ops' is missing");
     if (b->count == 0)
         return fail(b, ERR_BAD_REQUEST, "the list of operations, 'ops', is empty");
     if (b->count > LIMIT_BATCH_WRITES)
         return too_many(b);
     if (b->total > LIMIT_BATCH_BYTES)
         return too_large(b, LIMIT_BATCH_BYTES, b->total,
-                         "the keys and values of a batch are too long together");
+                         "the keys and values in the batch are too large in total");
     return true;
 }
 
@@ -245,12 +252,13 @@ static bool doubled_key(struct batch *b, struct slice key)
     struct buf shown;
     buf_init(&shown, 3 * LIMIT_KEY_BYTES * 2 + 64);
     json_bytes_member("key", key, &shown);
-    fail(b, ERR_BAD_REQUEST, "%.200s stands in the batch more than once", (const char *)shown.data);
+    fail(b, ERR_BAD_REQUEST, "%.200s appears in the batch more than once",
+         (const char *)shown.data);
     buf_release(&shown);
     return false;
 }
 
-/* In order of keys, which finds the doubled ones. */
+/* Encodes the operations sorted by key, and rejects a key that occurs twice. */
 static bool encode(struct batch *b, struct buf *writes)
 {
     bool ascending = true;
@@ -270,13 +278,14 @@ static bool encode(struct batch *b, struct buf *writes)
     return true;
 }
 
-/* `take` reads what the text is. */
+/* Parses the whole body with `take`, and checks that nothing follows. */
 static bool read_text(struct batch *b, bool (*take)(struct batch *, struct json_text *))
 {
     struct json_text t;
     struct buf scratch;
     buf_init(&scratch, b->body.len + 8);
-    /* Places in it are kept: it must not move. Decoding base64 may need two bytes more. */
+    /* Slices point into b->bytes, so it must never be reallocated. Decoding base64 may need two
+     * extra bytes. */
     buf_init(&b->bytes, b->body.len + 8);
     ASSERT(buf_reserve(&b->bytes, b->body.len + 8) == 0);
     json_text_init(&t, b->body, &scratch);
@@ -300,7 +309,7 @@ static bool take_one(struct batch *b, struct json_text *t)
 int api_batch_decode(struct slice body, size_t value_bytes_max, struct buf *writes, uint32_t *count,
                      struct api_error *e)
 {
-    struct batch *b = mem_alloc(sizeof(*b)); /* its array is filled as far as it is used */
+    struct batch *b = mem_alloc(sizeof(*b)); /* not zeroed, because the array is large */
     *e = (struct api_error){.outcome = OUTCOME_NOT_APPLIED};
     b->body = body;
     b->value_bytes_max = value_bytes_max;
@@ -320,12 +329,12 @@ int api_batch_op_check(struct slice text, struct err *err)
     struct api_error e = {0};
     struct batch *b = mem_zalloc(sizeof(*b));
     b->body = text;
-    b->value_bytes_max = LIMIT_VALUE_BYTES_CEILING; /* the node has the last word */
+    b->value_bytes_max = LIMIT_VALUE_BYTES_CEILING; /* the node checks its own limit later */
     b->error = &e;
     read_text(b, take_one);
     buf_release(&b->bytes);
     mem_free(b);
-    /* There is one only, whose place in the list its line number says. */
+    /* Remove the operation's index, because the caller identifies it by its line number. */
     const char *what = strncmp(e.message, "ops[0]: ", 8) == 0 ? e.message + 8 : e.message;
     return e.code ? err_set(err, e.code, "%s", what) : 0;
 }

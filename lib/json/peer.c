@@ -1,10 +1,11 @@
 /*
- * Messages between members.
+ * The JSON of Raft messages; see peer.h.
  *
- * The scalars of a message are a table, so that writer and readers cannot differ. There are two
- * readers: one that takes only what our own writer writes, byte for byte, and the parser for all
- * else. The entries of an append are the bulk of all traffic: they stand last, and neither pushes
- * megabytes through the parser (56 µs for 64 small entries, against 5).
+ * One table lists the scalar fields, so that the writer and the readers cannot disagree. There
+ * are two readers: a fast one that accepts only the exact output of our own writer, and a
+ * general one that uses jansson. The entries of appends are most of the traffic. They come last,
+ * and both readers keep them away from jansson, which would take 56 µs instead of 5 µs for 64
+ * small entries.
  */
 #include "lib/json/peer.h"
 
@@ -17,7 +18,7 @@
 #include "lib/json/api.h"
 #include "lib/json/json_internal.h"
 
-/* ---- the members of each type ---- */
+/* ---- the fields of each type ---- */
 
 struct field {
     const char *name;
@@ -25,7 +26,7 @@ struct field {
     size_t lead_len;
     size_t offset;
     bool is_bool;
-    uint32_t types; /* bits 1 << enum raft_message_type */
+    uint32_t types; /* the types that have the field: 1 << enum raft_message_type */
 };
 
 #define BIT(type)   (UINT32_C(1) << RAFT_##type)
@@ -75,7 +76,7 @@ static const char *const type_names[RAFT_MESSAGE_TYPES] = {
     [RAFT_HEARTBEAT_REPLY] = "heartbeat_reply",
     [RAFT_READ_INDEX_REPLY] = "read_index_reply",
     [RAFT_TIMEOUT_NOW_REPLY] = "timeout_now_reply",
-    /* RAFT_SEND_SNAPSHOT is no message on the wire */
+    /* RAFT_SEND_SNAPSHOT is never sent as a message. */
 };
 
 static const char *const space_names[] = {
@@ -225,7 +226,7 @@ static int put_entries(struct buf *out, const struct peer_message *m)
 
 int peer_message_encode(const struct peer_message *m, struct buf *out)
 {
-    enum { USUAL = 511 }; /* all but appends with entries */
+    enum { USUAL = 511 }; /* enough for any message without entries */
     ASSERT(m->message.type < RAFT_MESSAGE_TYPES && type_names[m->message.type]);
     if (out->max - out->len > USUAL)
         buf_reserve(out, USUAL);
@@ -239,11 +240,12 @@ int peer_message_encode(const struct peer_message *m, struct buf *out)
     return code < 0 ? code : buf_append_byte(out, '}');
 }
 
-/* ---- reading what our own writer wrote ---- */
+/* ---- the fast reader ---- */
 
-/* Members in the writer's order and without blanks, as nodes send them: no tree is made, which is
- * most of what a small message costs. All of these return false for anything else, be it right or
- * wrong: then the parser reads the text from the beginning, and says what is wrong with it. */
+/* These functions expect the fields in the writer's order and without white space, as nodes send
+ * them. They build no tree, which would be most of the cost of a small message. For any other
+ * text, valid or not, they return false. The general reader then starts again from the
+ * beginning, and reports any error. */
 static bool skip_bytes(struct slice *rest, const char *text, size_t len)
 {
     if (rest->len < len || memcmp(rest->data, text, len) != 0)
@@ -259,7 +261,7 @@ static inline bool skip(struct slice *rest, const char *text)
 
 static bool take_u64(struct slice *rest, uint64_t *out)
 {
-    enum { DIGITS_MAX = 16 }; /* of JSON_INTEGER_MAX */
+    enum { DIGITS_MAX = 16 }; /* the digits of JSON_INTEGER_MAX */
     uint64_t v = 0;
     size_t n = 0;
     for (; n < rest->len && n < DIGITS_MAX && rest->data[n] >= '0' && rest->data[n] <= '9'; n++)
@@ -330,7 +332,7 @@ static bool take_fields(struct slice *rest, struct raft_message *message)
     return true;
 }
 
-/* The last member: base64, which holds neither quote nor backslash. */
+/* Reads the last field, which is base64 and so contains no quote or backslash. */
 static bool take_entries(struct slice *rest, struct slice *entries)
 {
     if (!skip(rest, ",\"entries\":\""))
@@ -366,20 +368,18 @@ static bool take_message(struct slice rest, struct peer_message *m, struct slice
     return skip(&rest, "}") && rest.len == 0;
 }
 
-/* ---- reading anything ---- */
+/* ---- the general reader ---- */
 
-/* What is left for the parser, and what was taken out. */
+/* A message, split into the part for jansson and the entries. */
 struct split {
     char head[LIMIT_PEER_HEAD_BYTES + 16];
     size_t head_len;
-    struct slice entries; /* base64; data NULL: there is no such member at the end */
+    struct slice entries; /* base64; data is NULL if the last field is not `entries` */
 };
 
-/*
- * Splits `H"entries":"B"}` into H"entries":""} and B. B holds neither quote nor backslash, so the
- * short text is JSON if and only if the long one is, with the same meaning but for that one string;
- * and since one brace closes it, the member is the root's.
- */
+/* Splits `H"entries":"B"}` into H"entries":""} and B. B contains no quote or backslash, so the
+ * short text is valid JSON if and only if the long one is, and they differ only in that string.
+ * The field belongs to the root object, because a single brace follows it. */
 static int split_entries(struct slice body, struct split *s, struct err *err)
 {
     static const char opening[] = "\"entries\":\"";
@@ -400,7 +400,7 @@ static int split_entries(struct slice body, struct split *s, struct err *err)
     }
     if (head.len > LIMIT_PEER_HEAD_BYTES)
         return err_set(err, ERR_BAD_REQUEST,
-                       "peer message: more than %d bytes beside 'entries', which stands last",
+                       "peer message: more than %d bytes outside 'entries', which must be last",
                        LIMIT_PEER_HEAD_BYTES);
     memcpy(s->head, head.data, head.len);
     s->head_len = head.len;
@@ -422,7 +422,7 @@ static bool read_type(struct json_reader *r, enum raft_message_type *type)
             return true;
         }
     }
-    json_reader_fail(r, "type", "is none of this protocol: '%.32s'", (const char *)text.data);
+    json_reader_fail(r, "type", "is not a known message type: '%.32s'", (const char *)text.data);
     return false;
 }
 
@@ -432,7 +432,7 @@ static bool read_version(struct json_reader *r)
     if (!json_read_u64(r, "v", true, &version))
         return false;
     if (version != PEER_PROTOCOL_VERSION)
-        json_reader_fail(r, "v", "is %" PRIu64 ": this node speaks version %d", version,
+        json_reader_fail(r, "v", "is %" PRIu64 ", but this node supports only version %d", version,
                          PEER_PROTOCOL_VERSION);
     return version == PEER_PROTOCOL_VERSION;
 }
@@ -446,7 +446,7 @@ static void read_id(struct json_reader *r, const char *name, raft_id *id)
 static void read_scalars(struct json_reader *r, struct peer_message *m)
 {
     struct raft_message *message = &m->message;
-    if (!read_version(r)) /* of another version nothing else is judged */
+    if (!read_version(r)) /* the other fields may differ in another version */
         return;
     json_read_hex128(r, "cluster", true, &m->cluster);
     read_id(r, "from", &message->from);
@@ -478,11 +478,12 @@ static void read_scalars(struct json_reader *r, struct peer_message *m)
         json_read_u64(r, "seq", true, &m->seq);
         json_read_string(r, "entries", true, &nothing);
         if (nothing.len > 0)
-            json_reader_fail(r, "entries", "must stand last");
+            json_reader_fail(r, "entries", "must be the last field");
     }
 }
 
-/* What Raft says of the terms in an append (§3.5), so that nobody after has to doubt it. */
+/* Checks that the entries' terms lie between prev_term and the message's term (§3.5), so that
+ * later code can rely on it. */
 static int check_terms(const struct peer_message *m, struct err *err)
 {
     const struct raft_message *message = &m->message;
@@ -491,8 +492,8 @@ static int check_terms(const struct peer_message *m, struct err *err)
     const struct entry *first = m->entries[0], *last = m->entries[message->entry_count - 1];
     if (first->term < message->prev_term || last->term > message->term)
         return err_set(err, ERR_BAD_REQUEST,
-                       "member 'entries' has terms %" PRIu64 " to %" PRIu64 " between %" PRIu64
-                       " and %" PRIu64,
+                       "field 'entries' has terms %" PRIu64 " to %" PRIu64
+                       ", which are not between %" PRIu64 " and %" PRIu64,
                        first->term, last->term, message->prev_term, message->term);
     return 0;
 }
@@ -506,12 +507,13 @@ static int read_entries(struct slice text, struct peer_message *m, struct err *e
     uint8_t *run = mem_alloc(text.len / 4 * 3 + 1);
     int code = base64_decode(run, &run_len, (const char *)text.data, text.len);
     if (code < 0) {
-        err_set(&detail, code, "must be base64, padded");
+        err_set(&detail, code, "must be base64 with padding");
     } else {
         code = entries_decode(slice_of(run, run_len), m->message.prev_index + 1, &m->entries,
                               &count, &detail);
         if (code == 0 && count > RAFT_APPEND_ENTRIES_MAX) {
-            code = err_set(&detail, ERR_BAD_REQUEST, "more than %d", RAFT_APPEND_ENTRIES_MAX);
+            code = err_set(&detail, ERR_BAD_REQUEST, "has more than %d entries",
+                           RAFT_APPEND_ENTRIES_MAX);
             for (size_t i = 0; i < count; i++)
                 entry_unref(m->entries[i]);
             mem_free(m->entries);
@@ -520,7 +522,7 @@ static int read_entries(struct slice text, struct peer_message *m, struct err *e
     }
     mem_free(run);
     if (code < 0)
-        return err_set(err, ERR_BAD_REQUEST, "member 'entries': %s", detail.text);
+        return err_set(err, ERR_BAD_REQUEST, "field 'entries': %s", detail.text);
     m->message.entry_count = (uint32_t)count;
     return check_terms(m, err);
 }

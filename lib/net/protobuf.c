@@ -38,8 +38,8 @@ static bool take_tag(struct slice *in, uint64_t *tag)
 
 static bool skip_group(struct slice *in, uint64_t start_tag, unsigned depth);
 
-/* Of a field that nobody wants, too: its value as a number or as bytes. `depth` counts the groups
- * around the field. */
+/* Consumes the value of any field, known or not, as a number or as bytes. `depth` counts the
+ * groups that enclose the field. */
 static bool take_value(struct slice *in, uint64_t tag, unsigned depth, uint64_t *number,
                        struct slice *bytes)
 {
@@ -93,17 +93,18 @@ int protobuf_decode(struct slice in, const struct protobuf_message *m, void *out
         uint64_t tag, number = 0;
         struct slice bytes = {0};
         if (!take_tag(&in, &tag))
-            return err_set(err, ERR_BAD_REQUEST, "the message is no protobuf: bad tag");
+            return err_set(err, ERR_BAD_REQUEST, "the message is not valid protobuf: bad tag");
         enum wire wire = (enum wire)(tag & 7);
         if (!take_value(&in, tag, 0, &number, &bytes))
-            return err_set(err, ERR_BAD_REQUEST, "the message is cut off or malformed, in field %u",
+            return err_set(err, ERR_BAD_REQUEST,
+                           "the message is truncated or malformed in field %u",
                            (unsigned)(tag >> 3));
         for (size_t i = 0; i < m->field_count; i++) {
             const struct protobuf_field *f = &m->fields[i];
             if (f->number != tag >> 3)
                 continue;
             if (!is_of(f->kind, wire))
-                return err_set(err, ERR_BAD_REQUEST, "field %u is of another type", f->number);
+                return err_set(err, ERR_BAD_REQUEST, "field %u has the wrong wire type", f->number);
             assign(f, out, number, bytes);
         }
     }
@@ -124,7 +125,7 @@ bool protobuf_next(struct slice *rest, uint32_t number, struct slice *message)
 
 /* ---- writing ---- */
 
-/* Returns its length. */
+/* Writes a varint, and returns its length. */
 static size_t put_varint(uint64_t v, uint8_t *bytes)
 {
     size_t len = 0;
@@ -136,7 +137,7 @@ static size_t put_varint(uint64_t v, uint8_t *bytes)
     return len;
 }
 
-/* A field's tag, and its value or length. */
+/* Appends a field's tag, followed by its value or its length. */
 static int put_tagged(uint32_t number, enum wire wire, uint64_t v, struct buf *out)
 {
     uint8_t bytes[2 * VARINT_BYTES];
