@@ -1,6 +1,6 @@
 /*
- * raftkv-node: one member of a cluster. Options from the command line, the environment and a file;
- * all else is lib/node.
+ * raftkv-node runs one node of a cluster. This file reads the options from the command line, the
+ * environment and the configuration file; lib/node does the rest.
  */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -25,17 +25,22 @@
 
 enum { CONFIG_BYTES_MAX = 1 << 20 };
 
-/* jemalloc reads it at its start. What 10,000 connections took is given back when they are gone:
- * by itself it does so only while more is asked for, and an idle node asks for little. All threads
- * share one arena, since what is free in one is of no use to another: a follower that catches up
- * would hold its write buffer twice, from the network and from its log. */
+/*
+ * jemalloc reads these settings when it starts. The background thread returns freed memory, such
+ * as that of 10,000 closed connections, to the system. Without it jemalloc does so only during
+ * further allocations, and an idle node makes few. All threads share one arena, because free
+ * memory in one arena cannot be used by another: a follower that catches up would hold its write
+ * buffer twice, once filled from the network and once from its log.
+ */
 extern const char *malloc_conf;
 const char *malloc_conf = "background_thread:true,dirty_decay_ms:2000,narenas:1";
 
-/* Every option's variable, with its default. */
+/* The value of every option, initialized to its default. */
 static struct settings {
     const char *node_id, *host, *advertise, *data_dir, *cluster, *join, *config, *allowed_hosts;
-    const char *advertise_source; /* for messages: container images set the variable unnoticed */
+    /* Names the source of --advertise in messages, because a container image may set the
+     * environment variable without the user knowing. */
+    const char *advertise_source;
     uint64_t port, grpc_port, election_timeout_ms, heartbeat_interval_ms, stop_timeout_ms,
         value_bytes_max, trailing_entries, connections_max, read_cache_bytes, write_buffer_bytes;
     bool standby, enable_faults, version;
@@ -241,7 +246,7 @@ static int assign(void *argument, const char *name, const char *text, struct err
     if (!o || o->value == &set.config || o->type == OPT_ASK)
         return err_set(err, ERR_USAGE, "--config %s: unknown name %s", set.config, name);
     if (seen[o - options])
-        return 0; /* flags and environment beat the file */
+        return 0; /* the command line and the environment override the file */
     return opt_assign(&program, name, text, set.config, err);
 }
 
@@ -323,7 +328,7 @@ static int parse_cluster(struct node_options *o, struct err *err)
     return code;
 }
 
-/* Splits at commas into `out`; the strings live as long as the program. */
+/* Splits `text` at commas into `out`. The strings are never freed. */
 static int parse_list(const char *option, const char *text, const char **out, uint32_t max,
                       uint32_t *count, bool urls, struct err *err)
 {
@@ -351,7 +356,8 @@ static int parse_list(const char *option, const char *text, const char **out, ui
     return code;
 }
 
-/* A numeric address, as it may be written: "::" is also "0::0". */
+/* Parses a numeric address and tells whether it is a wildcard in any spelling, such as "::" or
+ * "0::0". */
 static bool parse_address(const char *host, bool *wildcard)
 {
     struct in_addr v4;
@@ -368,7 +374,8 @@ static bool parse_address(const char *host, bool *wildcard)
     return false;
 }
 
-/* Whether a valid URL names an address such as 0.0.0.0, which leads each caller to its own host. */
+/* Returns whether a valid URL has a wildcard address such as 0.0.0.0, which would connect each
+ * caller to its own host. */
 static bool url_of_wildcard(const char *url)
 {
     char host[INET6_ADDRSTRLEN];
@@ -383,7 +390,7 @@ static bool url_of_wildcard(const char *url)
     return parse_address(host, &wildcard) && wildcard;
 }
 
-/* A Host header is compared without its port. */
+/* A Host header is compared without its port, so each item must be a bare host name. */
 static int check_allowed_hosts(const struct node_options *o, struct err *err)
 {
     for (uint32_t i = 0; i < o->allowed_host_count; i++) {
@@ -471,8 +478,8 @@ static int make_options(struct node_options *o, struct err *err)
     return code ? code : check_allowed_hosts(o, err);
 }
 
-/* --cluster, --join and --standby are one choice: who has made it in one place has not made it in
- * those that count less. */
+/* --cluster, --join and --standby are alternatives. Once one of them is set, all three are
+ * marked as seen, so that sources of lower precedence cannot set another. */
 static void close_choice(bool seen[OPTION_COUNT])
 {
     bool made = false;
@@ -480,7 +487,8 @@ static void close_choice(bool seen[OPTION_COUNT])
         for (size_t i = 0; i < OPTION_COUNT; i++) {
             const void *to = options[i].value;
             if (to == &set.cluster || to == &set.join || to == &set.standby) {
-                made |= seen[i] && (to != &set.standby || set.standby); /* "false" is no choice */
+                /* "false" selects nothing */
+                made |= seen[i] && (to != &set.standby || set.standby);
                 seen[i] |= made;
             }
         }

@@ -1,6 +1,6 @@
 /*
- * The I/O of address discovery: hellos as GET /raft/hello, and the log. The decisions are in
- * lib/policy/discovery.h.
+ * The I/O of address discovery: this file sends and answers hellos (GET /raft/hello) and logs
+ * the events. The decisions are made in lib/policy/discovery.h.
  */
 #include <stdio.h>
 #include <string.h>
@@ -35,7 +35,7 @@ struct question {
     struct discovery_question asked;
 };
 
-/* An earlier release does not send the header. */
+/* `word` is NULL if the peer runs an earlier release, which does not send the header. */
 static enum discovery_reach reach_of(const char *word)
 {
     for (int reach = 0; word && reach < DISCOVERY_REACHES; reach++)

@@ -1,13 +1,14 @@
 /*
- * A backup: the state for somebody who is no member. Its client names an index that lies ahead, at
- * which all members are asked for their digests too, asks until the state is held there, and then
- * for one piece after the other.
+ * Serves the state to a backup client. The client chooses a future log index, at which it also
+ * asks all members for their digests. It polls until this node holds the state at that index,
+ * and then fetches the file piece by piece.
  *
- *   NONE --asked--> DUE --a flush ends at its index--> OPENING -> READY
- *     '<-- nobody asks any more, the index is past, or the WAL lacks room to grow --'
+ *   NONE --requested--> DUE --a flush ends at the index--> OPENING -> READY
+ *     '<-- the client stops asking, the index has passed, or the WAL has no space to grow --'
  *
- * The source (store/backup.h) is opened on the flusher's thread, so no flush comes between it and
- * that index. Pieces are read by the helper (snapshots.c).
+ * The source (store/backup.h) is opened on the flusher thread, so no other flush can come
+ * between the flush at that index and the opening. The helper thread (snapshots.c) reads the
+ * pieces.
  */
 #include <inttypes.h>
 #include <stddef.h>
@@ -19,9 +20,9 @@
 
 enum {
     BACKUP_PIECE = 1 << 20,
-    BACKUP_SPARE = 32 << 20,   /* bytes of room that are left to writes, the largest one too */
-    BACKUP_KEEP_US = 60000000, /* a state that nobody asks for is held for so long … */
-    BACKUP_ASK_US = 5000000,   /* … unless another one is wanted, or it is not there yet */
+    BACKUP_SPARE = 32 << 20,   /* disk space left for writes, enough for the largest one */
+    BACKUP_KEEP_US = 60000000, /* how long a state is held after the last request for it */
+    BACKUP_ASK_US = 5000000,   /* the same if it is not ready yet, or another backup is requested */
 };
 
 static struct backup *of_work(struct work *w, size_t offset)
@@ -34,7 +35,7 @@ static uint64_t bytes_of(const struct backup *b)
     return backup_source_bytes(b->held.source);
 }
 
-/* ---- the helper's thread ---- */
+/* ---- on the helper thread ---- */
 
 void backup_run_read(struct snapshots *s)
 {
@@ -49,7 +50,7 @@ void backup_run_read(struct snapshots *s)
     p->data.len = p->code == 0 ? len : 0;
 }
 
-/* ---- the state that is held ---- */
+/* ---- the held state ---- */
 
 static bool at_work(const struct backup *b)
 {
@@ -78,10 +79,10 @@ static void opened(struct work *w)
     struct backup *b = of_work(w, offsetof(struct backup, held.work));
     int code = b->held.code;
     b->stage = BACKUP_READY;
-    if (code == ERR_CORRUPT) /* our own file */
+    if (code == ERR_CORRUPT) /* this node's own kv.db is corrupt */
         member_fatal(b->snapshots->member, &b->held.err);
     if (b->discard || code == ERR_AGAIN || (code == 0 && b->held.index != b->index))
-        backup_drop(b->snapshots); /* who asks again begins anew */
+        backup_drop(b->snapshots); /* the client's next request starts over */
     else if (code)
         fail(b);
     else
@@ -113,13 +114,15 @@ static raft_index flushed(const struct member *me)
     return machine.flushed;
 }
 
-/* The replica also knows of a quota, and of a log on a disk of its own. */
+/* The replica is asked too, because it also accounts for quotas and for a log on a separate
+ * disk. */
 static bool has_space(const struct snapshots *s)
 {
     return snapshots_space(s, BACKUP_SPARE) && replica_space(s->member->replica) == PEER_SPACE;
 }
 
-/* It costs room only while something is written. */
+/* Abandons the backup if disk space is short. A held state costs space only once something has
+ * been flushed after it. */
 static void spare_space(struct snapshots *s)
 {
     struct backup *b = &s->backup;
@@ -158,7 +161,7 @@ static void report_stage(struct member *me, struct api_call *call)
                   .backup = {.index = b->index, .ready = ready, .bytes = ready ? bytes_of(b) : 0}});
 }
 
-/* false: answered. */
+/* Returns false if it has refused the call. */
 static bool may_begin(struct member *me, struct api_call *call, raft_index index)
 {
     const struct snapshots *s = me->snapshots;

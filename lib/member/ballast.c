@@ -1,6 +1,7 @@
 /*
- * When the ballast (store/ballast.c) is made and given up. That takes as long as the disk likes, so
- * it is done on a thread: one of its own, since the others may be waiting for that very room.
+ * Decides when to create and delete the ballast file (store/ballast.c), which reserves disk
+ * space for emergencies. Both operations can block on the disk, so they run on a thread. It is a
+ * dedicated thread, because the others may be waiting for the space that the deletion frees.
  */
 #include <stddef.h>
 
@@ -12,7 +13,7 @@ enum { BALLAST_MAKE, BALLAST_DROP };
 static bool run(void *member, struct work_list *list)
 {
     struct member *me = member;
-    struct work *w = STAILQ_FIRST(list); /* there is one at a time */
+    struct work *w = STAILQ_FIRST(list); /* only one item is queued at a time */
     if (w->kind == BALLAST_MAKE)
         me->ballast.code = data_dir_ballast_make(me->dir, MEMBER_BALLAST);
     else
@@ -21,7 +22,8 @@ static bool run(void *member, struct work_list *list)
     return false;
 }
 
-/* Whether a write may find room again is seen by making it: a quota has no other figure. */
+/* Creating the file also tests whether writes can find space again. Under a quota there may be
+ * no other way to tell. */
 static void done(struct work *w)
 {
     struct member *me = (struct member *)((char *)w - offsetof(struct member, ballast.work));
@@ -30,7 +32,8 @@ static void done(struct work *w)
     b->busy = false;
     if (w->kind == BALLAST_MAKE)
         me->space_gone = b->code == ERR_DISK_FULL;
-    b->held = w->kind == BALLAST_MAKE && !me->space_gone; /* or none can be made here */
+    /* Any other error means that the file cannot be created here, so it is not tried again. */
+    b->held = w->kind == BALLAST_MAKE && !me->space_gone;
     if ((me->space_gone != was_gone || (b->held && !was_held) || b->drop_waits) && me->replica)
         space_poll(me, clock_now_us());
 }
@@ -49,8 +52,8 @@ int ballast_start(struct member *me, struct err *err)
     return worker_start(&options, &me->ballast.worker, err);
 }
 
-/* It is given up for raft.db alone, which writes little unless writes are taken: a flush would need
- * more. */
+/* The file is deleted only for raft.db, which writes little while clients' writes are refused. A
+ * flush would need more space than the file frees. */
 void ballast_keep(struct member *me, uint64_t spare, bool log_full, bool full)
 {
     struct ballast *b = &me->ballast;
@@ -59,7 +62,7 @@ void ballast_keep(struct member *me, uint64_t spare, bool log_full, bool full)
     if (b->busy)
         return;
     if (log_full)
-        post(b, BALLAST_DROP); /* also one that a process before has made */
+        post(b, BALLAST_DROP); /* an earlier process may have created the file */
     else if (!full && (me->space_gone || !b->held) &&
              spare > (b->held ? 0 : (uint64_t)MEMBER_BALLAST))
         post(b, BALLAST_MAKE);

@@ -1,15 +1,15 @@
 /*
- * Heartbeats do not show that a member can take part in a change: it may have died since the last
- * one, a new leader has heard nobody yet, and a member whose disk hangs still answers them. The
- * leader therefore holds the request, appends an entry without effect (the probe), and counts only
- * the members that store it.
+ * Heartbeats do not show that a member can take part in a change: it may have died since the
+ * last one, a new leader has not heard from any member yet, and a member whose disk hangs still
+ * answers them. The leader therefore holds the request, appends an entry without effect (the
+ * probe), and counts only the members that store it.
  *
  *     submitted --> held --a majority of the old and of the new voters has the probe--> applied
- *                    '--too many voters are known to be down, or the time is over-----> refused
+ *                    '--too many voters are known to be down, or the wait times out----> refused
  *
- * The probe proves only the leader's own links, which are of no use once the leader has left. A
- * leader that is to be removed or replaced therefore hands leadership over instead of applying the
- * change, and forwards the request to its successor, which checks it again.
+ * The probe tests only the leader's own links, which are of no use once the leader has left. A
+ * leader that is to be removed or replaced therefore transfers leadership instead of applying
+ * the change, and forwards the request to its successor, which checks it again.
  */
 #include "lib/member/change_guard_internal.h"
 
@@ -21,7 +21,7 @@
 
 enum {
     GUARD_PATIENCE = 2,     /* election timeouts that a member has for storing the probe */
-    GUARD_NAMES_BYTES = 256 /* of a refusal, so that its advice is never cut off */
+    GUARD_NAMES_BYTES = 256 /* limit on the names in a refusal, so that its advice fits */
 };
 
 struct held_change {
@@ -29,7 +29,7 @@ struct held_change {
     struct change_order order;
     raft_index probe; /* the first index that was unused when the request arrived */
     uint64_t until_us;
-    raft_index last_own; /* the end of the log when the transfer of leadership began; 0: none has */
+    raft_index last_own; /* the last log index when the leadership transfer began; 0 before that */
 };
 
 /* What is known of a member, from good to bad. */
@@ -57,7 +57,7 @@ static uint32_t majority_of(const struct voter_set *set)
     return set->count / 2 + 1;
 }
 
-/* The number of voters whose standing is `worst` or better. */
+/* Returns the number of voters whose standing is `worst` or better. */
 static uint32_t count_up_to(const struct voter_set *set, enum standing worst)
 {
     uint32_t count = 0;
@@ -92,8 +92,9 @@ static bool majority_has_space(const struct member *me, const struct voter_set *
     return count >= majority_of(set);
 }
 
-/* A node that is added or replaces another gets its vote only when it has caught up, so it cannot
- * make the new voters weaker than the old ones; `after` leaves it out. */
+/* Lists the voters before and after the change. A node that is added or replaces another becomes
+ * a voter only when it has caught up, so it cannot weaken the new majority; `after` leaves it
+ * out. */
 static void survey_voters(const struct member *me, const struct held_change *h, uint64_t now_us,
                           struct voter_set *before, struct voter_set *after)
 {
@@ -108,8 +109,9 @@ static void survey_voters(const struct member *me, const struct held_change *h, 
         if (votes ? !(named && change->kind == RAFT_REMOVE) : named && change->kind == RAFT_PROMOTE)
             add_voter(after, views[i].id, standing);
     }
-    /* A nearly full disk stores the probe but no client's write. Where too many disks are full
-     * already, a change may be the remedy, so they count only against a change that causes it. */
+    /* A member with a nearly full disk stores the probe but no client's write. If too many disks
+     * are full already, the change may be the remedy. Full disks therefore count only if the
+     * change itself would leave no majority with space. */
     if (!majority_has_space(me, before))
         return;
     for (uint32_t i = 0; i < after->count; i++) {
@@ -121,8 +123,8 @@ static void survey_voters(const struct member *me, const struct held_change *h, 
 
 /* ---- deciding ---- */
 
-/* False for a change that concerns only learners, is made already, or is one that the core refuses
- * with a reason of its own. */
+/* Returns false for a change that concerns only learners, has been made already, or will be
+ * refused by the core for another reason. */
 static bool needs_check(const struct member *me, const struct raft_change *change)
 {
     const struct raft *raft = replica_raft(me->replica);
@@ -171,15 +173,16 @@ static void refuse_for(struct member *me, const struct held_change *h, const str
     refuse(h, why.text);
 }
 
-/* Expiring a session that has not expired changes nothing, and members of every release can read
- * the entry. The replica may decline for now; any later entry serves as the probe, too. */
+/* The probe is a command that expires a session. It changes nothing unless that session has
+ * expired, and members of every release can read it. The replica may decline it for now; any
+ * later entry also serves as the probe. */
 static void append_probe(struct member *me, uint64_t now_us)
 {
     char session[1][COMMAND_CLIENT_BYTES + 1] = {"raftkv-membership-probe"};
     replica_sessions_expired(me->replica, session, 1, now_us);
 }
 
-/* Returns whether the request was answered, because the transfer cannot begin. */
+/* Begins a leadership transfer. Returns true if that failed and the request has been answered. */
 static bool hand_over(struct member *me, struct held_change *h, uint64_t now_us)
 {
     struct err err;
@@ -190,8 +193,8 @@ static bool hand_over(struct member *me, struct held_change *h, uint64_t now_us)
     return true;
 }
 
-/* A successor accepts changes once it has committed an entry of its own. Returns whether the
- * request was forwarded or answered. */
+/* Forwards the request once the successor has committed an entry of its own, because it accepts
+ * no change before that. Returns whether the request was forwarded or answered. */
 static bool await_successor(struct member *me, const struct held_change *h, uint64_t now_us)
 {
     const struct raft *raft = replica_raft(me->replica);
@@ -221,7 +224,7 @@ static bool decide(struct member *me, struct held_change *h, uint64_t now_us)
         return await_successor(me, h, now_us);
     if (needs_check(me, &h->order.change)) {
         survey_voters(me, h, now_us, &sets[0], &sets[1]);
-        /* No voter would be left: the core refuses that, with or without force. */
+        /* If no voter would be left, the core refuses the change, with or without force. */
         for (size_t i = 0; i < 2 && sets[1].count > 0; i++) {
             if (count_up_to(&sets[i], STANDING_AWAITED) < majority_of(&sets[i])) {
                 refuse_for(me, h, &sets[i]);
@@ -230,7 +233,8 @@ static bool decide(struct member *me, struct held_change *h, uint64_t now_us)
             proven &= count_up_to(&sets[i], STANDING_STORED) >= majority_of(&sets[i]);
         }
     }
-    /* Only a removal or a replacement names the leader. A single voter needs no links. */
+    /* Only a removal or a replacement names the leader. If a single voter remains, there are no
+     * links between voters to test. */
     if (proven && h->order.change.id == me->id && sets[1].count > 1)
         return hand_over(me, h, now_us);
     if (proven)
@@ -240,7 +244,7 @@ static bool decide(struct member *me, struct held_change *h, uint64_t now_us)
     return proven;
 }
 
-/* ---- the orders that wait ---- */
+/* ---- waiting orders ---- */
 
 void change_guard_submit(struct member *me, const struct change_order *order)
 {

@@ -1,6 +1,4 @@
-/*
- * Changes of members and of leadership, and who waits for them.
- */
+/* Membership changes and leadership transfers, and the requests that wait for them to complete. */
 #include <stdio.h>
 #include <string.h>
 
@@ -9,7 +7,7 @@
 #include "lib/base/mem.h"
 #include "lib/member/change_guard_internal.h"
 
-/* ---- who waits ---- */
+/* ---- waiting requests ---- */
 
 enum waiter_kind { WAIT_ADDED, WAIT_VOTER, WAIT_GONE, WAIT_LEADER };
 
@@ -18,9 +16,11 @@ struct waiter {
     struct api_call *call;
     enum waiter_kind kind;
     raft_id id;
-    raft_id replaced; /* WAIT_ADDED: whose place it takes; 0: nobody's */
+    raft_id replaced; /* WAIT_ADDED: the member that it replaces, or 0 */
     uint64_t deadline_us;
-    bool told; /* WAIT_LEADER: somebody was told to campaign, and may, also after the transfer */
+    /* WAIT_LEADER: a member was told to campaign, and may do so even after the transfer has
+     * timed out. */
+    bool told;
 };
 
 static void wait_for(struct member *me, struct waiter what)
@@ -31,7 +31,8 @@ static void wait_for(struct member *me, struct waiter what)
     changes_turn(me, clock_now_us());
 }
 
-/* Of a learner that was there before, only the committed replacement says that it takes a place. */
+/* The replacement may have been a learner already, so its presence is not enough: the committed
+ * configuration must also record the replacement, or no longer contain the replaced member. */
 static bool is_added(const struct waiter *w, const struct raft_configuration *committed)
 {
     const struct raft_member *m = raft_configuration_find(committed, w->id);
@@ -55,8 +56,8 @@ static bool reached(const struct member *me, const struct waiter *w)
     return false;
 }
 
-/* The same change was asked for before, and is not done: it is waited for once more, since to
- * refuse it would say that it does not happen. */
+/* Returns true if the same change was requested earlier and is in progress. The new request then
+ * waits for it, because a refusal would wrongly say that the change does not take effect. */
 static bool under_way(const struct member *me, const struct raft_change *change)
 {
     const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
@@ -69,12 +70,13 @@ static bool under_way(const struct member *me, const struct raft_change *change)
     case RAFT_REPLACE:
         return next && (next->replaces == change->id || (leaves && (next->flags & RAFT_VOTER)));
     case RAFT_ADD_LEARNER:
-    case RAFT_MOVE: return false; /* the replica knows */
+    case RAFT_MOVE: return false; /* the replica detects these repetitions */
     }
     return false;
 }
 
-/* NULL while it may still happen. */
+/* Returns the reason why further waiting is pointless, or NULL while the request may still
+ * succeed. */
 static const char *hopeless(const struct member *me, struct waiter *w, enum outcome *outcome)
 {
     const struct raft *raft = replica_raft(me->replica);
@@ -140,7 +142,7 @@ static bool is_called(const struct member_address *a, const char *name, size_t l
     return a && (a->id == id || (strlen(a->name) == len && memcmp(a->name, name, len) == 0));
 }
 
-/* Who leaves is a member until that is committed. */
+/* A node that is being removed remains a member until its removal is committed. */
 static const struct member_address *find_leaving(const struct member *me, const char *name,
                                                  size_t len, raft_id id)
 {
@@ -160,7 +162,7 @@ int member_find(const struct member *me, struct slice name, bool leaving, raft_i
     const struct member_address *a = NULL;
     char text[LIMIT_NAME_BYTES + 1];
     raft_id number = 0;
-    if (member_name_valid((const char *)name.data, name.len)) { /* so is an id */
+    if (member_name_valid((const char *)name.data, name.len)) { /* an id is a valid name too */
         memcpy(text, name.data, name.len);
         text[name.len] = '\0';
         a = membership_by_name(m, text);
@@ -213,7 +215,7 @@ static void apply_change(struct member *me, const struct change_order *o)
     await_change(me, o);
 }
 
-/* A change that is under way cannot be refused any more. */
+/* A change that is already in progress cannot be refused, so it bypasses the guard. */
 static void submit_change(struct member *me, const struct change_order *o)
 {
     if (under_way(me, &o->change))
@@ -222,11 +224,11 @@ static void submit_change(struct member *me, const struct change_order *o)
         change_guard_submit(me, o);
 }
 
-struct asking { /* the URL of a new member is asked for its member id */
+struct asking { /* a hello in flight to a new node, to learn its member id */
     struct member *member;
     struct api_call *call;
     struct api_member_request node;
-    raft_id replaced; /* 0: add */
+    raft_id replaced; /* the member to replace, or 0 for an addition */
     uint64_t deadline_us;
     bool force;
 };
@@ -259,8 +261,9 @@ static int judge_newcomer(const struct member *me, const struct asking *a, const
                        "--standby",
                        a->node.url);
     }
-    /* What a removed member has kept is not taken back: it may have been removed for that, as one
-     * whose state had diverged. Who was never more than on its way in has nothing of the kind. */
+    /* A removed member cannot return with its old data, because that data may be the reason for
+     * the removal, as with a diverged state. A node whose addition never completed has no such
+     * data. */
     if (h->has_cluster && !h->waits && !membership_by_id(replica_membership(me->replica), h->id)) {
         return err_set(err, ERR_CONFLICT,
                        "the node at %s was a member of this cluster and was removed; it comes "
@@ -370,7 +373,7 @@ static void ask_newcomer(struct member *me, struct api_call *call, raft_id repla
 
 /* ---- operations ---- */
 
-/* Returns the member that the request concerns, or 0 if there is none and it has refused the call. */
+/* Returns the member that the request names. If there is none, refuses the call and returns 0. */
 static raft_id subject_of(const struct member *me, struct api_call *call, bool leaving)
 {
     struct err err = {0};
@@ -425,10 +428,11 @@ void member_transfer(struct member *me, struct api_call *call)
     if (call->request.change.member.len > 0 && (to = subject_of(me, call, false)) == 0)
         return;
     if (to == me->id) {
-        member_report_status(me, call); /* it leads already */
+        member_report_status(me, call); /* this node is the leader already */
         return;
     }
-    /* A repeated request waits for the running transfer: a refusal would say that it has no effect. */
+    /* A repeated request waits for the transfer in progress, because a refusal would wrongly say
+     * that the transfer does not take effect. */
     raft_id running = raft_transfer_target(replica_raft(me->replica));
     if ((running == 0 || (to != 0 && to != running)) &&
         replica_transfer(me->replica, to, clock_now_us(), &err) != 0) {

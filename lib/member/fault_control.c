@@ -15,7 +15,8 @@ static const char *match(const struct member_address *a, const char *url, const 
     return strncmp(a->url, url, len) == 0 && (url[len] == '/' || url[len] == '\0') ? a->name : NULL;
 }
 
-/* By URL, or by name: members, and before there is a cluster those it is to have. Not this node. */
+/* Returns the name of the peer with this name or, if `name` is NULL, this URL. Peers are the
+ * other members or, before the cluster exists, the other nodes of --cluster. */
 static const char *find_peer(const struct member *me, const char *url, const char *name)
 {
     const struct membership *m = me->replica ? replica_membership(me->replica) : NULL;
@@ -52,8 +53,8 @@ void member_fault_list(struct member *me, struct api_call *call)
     api_finish(call, &(struct api_response){.faults = {list, faults_list(me->faults, list)}});
 }
 
-/* A fault of a peer that nobody has would act nowhere, and the test that asked for it prove
- * nothing. */
+/* A fault for an unknown peer is refused. It would have no effect, so the test that asked for it
+ * would prove nothing. */
 static int check_peer(const struct member *me, const struct api_fault *f, struct err *err)
 {
     struct buf names;

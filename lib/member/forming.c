@@ -1,11 +1,13 @@
 /*
- * From an empty data directory to a member: a cluster of its own, a first cluster formed by
- * several, or waiting to be added to one.
+ * Turns a node with an empty data directory into a member. The node bootstraps a single-node
+ * cluster, bootstraps a cluster together with other nodes, or waits to be added to a running
+ * one.
  *
- * Forming: every node asks all others who they are. Once all have answered, are empty and have the
- * same list, each computes the same first membership; once all others say that they have computed
- * the same (`view`), it is written as entry 1, of term 1. A node that was wiped in between has
- * another member id, so another view, and nobody forms with half of them.
+ * To bootstrap together, every node sends hellos to all others. Once all have answered, are
+ * empty and have the same --cluster list, each computes the same initial membership and its
+ * digest (`view`). Once all others report the same view, the node writes the membership as entry
+ * 1 of term 1. A node that is wiped in between gets a new member id and thus another view, so no
+ * cluster is formed from a mix of old and new ids.
  */
 #include <stdio.h>
 #include <string.h>
@@ -18,7 +20,7 @@
 enum {
     FORMING_ASK_US = 100000,
     FORMING_JOIN_US = 1000000,
-    FORMING_STANDBY_US = 10000000, /* its place may be free by now */
+    FORMING_STANDBY_US = 10000000, /* a standby repeats --join, in case its name is free by now */
     FORMING_ASK_TIMEOUT_MS = 1000,
 };
 
@@ -26,10 +28,10 @@ enum forming_mode { FORMING_SOLO, FORMING_TOGETHER, FORMING_JOIN, FORMING_STANDB
 
 struct forming_peer {
     struct forming *forming;
-    struct member_address address; /* id once it has answered well */
+    struct member_address address; /* the id is set after the first acceptable answer */
     struct digest view;
     bool asked, good;
-    char why[800]; /* not good: what is missing */
+    char why[800]; /* the reason why `good` is false */
 };
 
 struct forming {
@@ -37,15 +39,17 @@ struct forming {
     enum forming_mode mode;
     struct loop_timer *timer;
     struct forming_peer peers[RAFT_MEMBERS_MAX];
-    uint32_t peer_count; /* without ourselves */
+    uint32_t peer_count; /* not counting this node */
     struct membership first;
-    struct digest view; /* zero while somebody is missing */
+    struct digest view; /* zero until all peers have answered acceptably */
     bool writing;       /* the cluster is being written to raft.db */
-    bool adopting;      /* … one that was there before */
+    bool adopting;      /* it is an existing cluster, not a new one */
     struct disk_cluster work;
     bool stopped;
-    uint32_t calls;                       /* under way */
-    char lost[4 * LIMIT_URL_BYTES + 800]; /* this node has lost its directory, and what to do */
+    uint32_t calls; /* hellos and disk writes in flight */
+    /* The message for a node whose name or address belongs to a member with another data
+     * directory. */
+    char lost[4 * LIMIT_URL_BYTES + 800];
 };
 
 static const struct digest no_view;
@@ -56,7 +60,7 @@ static void forming_free(struct forming *f)
         mem_free(f);
 }
 
-/* ---- the first membership ---- */
+/* ---- the initial membership ---- */
 
 static void first_add(struct membership *m, const struct member_address *a)
 {
@@ -88,7 +92,7 @@ static void first_make(struct forming *f)
     f->view = membership_cluster_id(&f->first);
 }
 
-/* ---- writing it ---- */
+/* ---- writing the cluster to disk ---- */
 
 static void cluster_written(struct work *w)
 {
@@ -149,9 +153,10 @@ bool forming_adopt(struct member *me, struct digest cluster_id)
     return true;
 }
 
-/* ---- forming together ---- */
+/* ---- bootstrapping with other nodes ---- */
 
-/* The lists must be equal, name by name; the first difference is told. */
+/* Returns whether the peer's --cluster list equals this node's. If not, `why` describes the
+ * first difference. */
 static bool same_list(const struct forming *f, const struct hello *h, char *why, size_t why_bytes)
 {
     const struct member_options *o = &f->member->options;
@@ -170,7 +175,8 @@ static bool same_list(const struct forming *f, const struct hello *h, char *why,
     return true;
 }
 
-/* Of the members that it lists, the one whose name or else address is ours. */
+/* Returns the member in the hello's list that has this node's name or, failing that, its
+ * address. */
 static const struct member_address *our_place(const struct member *me, const struct hello *h)
 {
     const struct member_address *place = NULL;
@@ -208,8 +214,8 @@ bool forming_stand_by(struct member *me, const char *url, const struct hello *h)
     return true;
 }
 
-/* A node of the list has a cluster already. Ours, if it knows our member id; else this data
- * directory is a stranger there. */
+/* Handles a node of the list that already belongs to a cluster. That is this node's cluster if
+ * it contains this node's member id. Otherwise this data directory is unknown there. */
 static void peer_has_cluster(struct forming *f, struct forming_peer *p, const struct hello *h)
 {
     struct member *me = f->member;
@@ -219,7 +225,7 @@ static void peer_has_cluster(struct forming *f, struct forming_peer *p, const st
         p->view = f->view;
         return;
     }
-    if (h->count == 0) { /* it does not know yet who is a member */
+    if (h->count == 0) { /* the peer does not know its cluster's members yet */
         snprintf(p->why, sizeof(p->why), "is entering a cluster");
         return;
     }
@@ -312,7 +318,7 @@ static void ask_peers(struct forming *f)
     }
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 static void forming_due(void *argument)
 {
@@ -412,5 +418,5 @@ void forming_stop(struct member *me)
     me->forming = NULL;
     loop_timer_free(f->timer);
     f->stopped = true;
-    forming_free(f); /* the last call under way frees it otherwise */
+    forming_free(f); /* if calls are in flight, the last one frees it */
 }

@@ -59,7 +59,7 @@ static void check_line(struct buf *out, const char *check, const char *failure)
     buf_printf(out, "[%c]%s %s\n", failure ? '-' : '+', check, failure ? failure : "ok");
 }
 
-/* NULL: there is a leader, and it can be asked. */
+/* Returns the text of the failed "leader" check, or NULL if a leader is known and reachable. */
 static const char *leader_missing(const struct member *me, const struct health_verdict *v,
                                   char *out, size_t bytes)
 {
@@ -83,7 +83,8 @@ static const char *leader_missing(const struct member *me, const struct health_v
     return out;
 }
 
-/* The words for the first of the failures `first` to `last` that the node has; NULL if it has none. */
+/* Returns the text of the first failure in the range `first` to `last` that the node has, or
+ * NULL. raftkv-ctl doctor matches parts of these texts. */
 static const char *first_failure(const struct health_verdict *v, int first, int last)
 {
     static const char *const words[HEALTH_FAILURES] = {
@@ -106,7 +107,7 @@ static const char *first_failure(const struct health_verdict *v, int first, int 
     return NULL;
 }
 
-/* Of others: it does not keep this node from serving. */
+/* Adds a "[!]" line, which reports a problem in the cluster and does not make this node unready. */
 static void note_line(void *out, const char *text)
 {
     buf_printf(out, "[!]%s\n", text);

@@ -1,13 +1,13 @@
 /*
- * Asking to be added to a running cluster, over the nodes of --join: until it is done, and again
- * when it came to nothing.
+ * Asks the nodes of --join, in turn, to add this node to their cluster. The request is repeated
+ * until it succeeds, and again if the addition turns out not to have been committed.
  *
- * A leader of the first release that appends an addition speaks to the new node at once, and so
- * brings it into the cluster. If it loses its quorum then, the next leader may not have that entry:
- * the new node belongs to a cluster in which nobody knows it. It is as good as new, and may be
- * added as it is. It asks for that itself if its own request to be added is not answered yet. Else
- * it may have been removed before it heard that it was a member, and only people know whether it is
- * wanted.
+ * A leader of the first release contacts a new node as soon as it has appended the addition,
+ * which makes the node enter the cluster. If that leader then loses its quorum, the next one may
+ * lack the entry, and the node belongs to a cluster in which no member knows it. Such a node can
+ * be added again with the data that it has. It asks for that itself if its own request has not
+ * succeeded yet. Otherwise it may have been removed before it learned that it was a member, and
+ * only an operator knows whether it is still wanted.
  */
 #include <stdio.h>
 #include <string.h>
@@ -25,7 +25,8 @@ static const char *asked_last(const struct member *me)
     return me->options.join[(me->joining.next - 1) % me->options.join_count];
 }
 
-/* Whoever refuses this node for good says whether that is for a member of its name or address. */
+/* Handles the hello that follows a permanent refusal. If the cluster has a member with this
+ * node's name or address, the node becomes a standby. Otherwise it exits. */
 static void judged(void *member, const struct http_result *result)
 {
     struct member *me = member;
@@ -60,7 +61,7 @@ static void answered(void *member, const struct http_result *result)
     struct api_error e = {0};
     char why[sizeof(j->why)];
     j->asked = false;
-    if (!me->replica && !forming_waits(me)) /* the leader has spoken, or this node stops */
+    if (!me->replica && !forming_waits(me)) /* the node is entering a cluster, or stopping */
         return;
     if (result->code != 0) {
         snprintf(why, sizeof(why), "no answer (%.150s)", result->detail);
@@ -107,8 +108,8 @@ void joining_ask(struct member *me)
     buf_release(&body);
 }
 
-/* Who is a member hears its leader, which then says what is committed; a start may come before an
- * election. */
+/* A real member soon hears from its leader, which tells it what is committed. The node waits
+ * before it concludes otherwise, because it may have started before an election. */
 void joining_poll(struct member *me, uint64_t now_us)
 {
     struct joining *j = &me->joining;

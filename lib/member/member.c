@@ -9,7 +9,7 @@
 
 enum { MEMBER_SECOND_US = 1000000 };
 
-/* ---- errors that end the node ---- */
+/* ---- fatal errors ---- */
 
 void member_fatal(void *member, const struct err *err)
 {
@@ -26,7 +26,7 @@ void member_give_up(struct member *me, const struct err *err)
     loop_stop(me->loop);
 }
 
-/* ---- whom it knows ---- */
+/* ---- other members ---- */
 
 const struct member_address *member_leader(const struct member *me)
 {
@@ -165,7 +165,8 @@ void member_shutdown(struct member *me)
         return;
     replica_shutdown(me->replica);
     if (raft_state(replica_raft(me->replica)) == RAFT_LEADER)
-        replica_transfer(me->replica, 0, clock_now_us(), NULL); /* fails without another voter */
+        /* fails if there is no other voter */
+        replica_transfer(me->replica, 0, clock_now_us(), NULL);
 }
 
 bool member_transferring(const struct member *me)
@@ -173,8 +174,8 @@ bool member_transferring(const struct member *me)
     return me->replica && raft_handing_over(replica_raft(me->replica));
 }
 
-/* The replica goes first. It answers the writes that it has proposed with an unknown outcome, and
- * the work that the threads still complete is discarded. */
+/* The replica is freed first. It answers the writes that it has proposed with an unknown
+ * outcome, and any work that the threads complete afterwards is discarded. */
 void member_leave(struct member *me)
 {
     if (me->faults)
@@ -218,7 +219,7 @@ void member_free(struct member *me)
     mem_free(me);
 }
 
-/* ---- its parts ---- */
+/* ---- accessors ---- */
 
 const struct err *member_failure(const struct member *me)
 {

@@ -1,10 +1,11 @@
 /*
- * One member of a cluster, with its data directory, its threads and its connections to its peers.
+ * One member of a cluster, with its data directory, its threads and its connections to its
+ * peers.
  *
- * A member starts from an empty or existing directory, finds or forms its cluster, and then runs a
- * replica. It serves the routes under /raft/ itself. Clients' reads and writes are the business of
- * lib/server, which attaches itself through `struct member_clients`. All functions are called on the
- * loop's thread.
+ * A member starts from an empty or existing directory, finds or bootstraps its cluster, and then
+ * runs a replica. It serves the routes under /raft/ itself. Clients' reads and writes are
+ * handled by lib/server, which attaches itself through `struct member_clients`. All functions
+ * are called on the event loop's thread.
  */
 #ifndef RAFTKV_MEMBER_MEMBER_H
 #define RAFTKV_MEMBER_MEMBER_H
@@ -14,7 +15,7 @@
 
 enum {
     MEMBER_JOIN_MAX = 16,
-    MEMBER_DISK_RESERVE = 64 << 20, /* bytes; see space.c */
+    MEMBER_DISK_RESERVE = 64 << 20, /* bytes that must stay free; see space.c */
     MEMBER_PENDING_BYTES = 128 << 20,
     MEMBER_PENDING_WRITES = 16384,
     MEMBER_PENDING_READS = 65536,
@@ -22,10 +23,11 @@ enum {
 
 struct member_options {
     const char *name;
-    const char *advertise; /* URL */
+    const char *advertise; /* the URL at which other nodes reach this one */
     const char *data_dir;
-    /* How the member starts if the data directory has no cluster yet: with exactly one of these
-     * three, or with none for a cluster of its own. */
+    /* How the member starts if the data directory belongs to no cluster yet. At most one of
+     * `cluster`, `join` and `standby` is set; with none, the node bootstraps a single-node
+     * cluster. */
     struct member_address cluster[RAFT_MEMBERS_MAX]; /* names and URLs, ids 0, sorted by name */
     uint32_t cluster_count;
     const char *join[MEMBER_JOIN_MAX];
@@ -34,20 +36,20 @@ struct member_options {
 
     uint64_t election_timeout_ms, heartbeat_interval_ms;
     uint64_t trailing_entries;
-    uint64_t write_buffer_bytes; /* applied, but not yet in kv.db */
+    uint64_t write_buffer_bytes; /* limit on changes that are applied but not yet in kv.db */
     bool faults;                 /* faults may be injected */
 };
 
-/* The callbacks of whoever gives clients' requests to the replica. */
+/* The callbacks of the layer that submits clients' requests to the replica. */
 struct member_clients {
     void *self;
     void (*read)(void *self, struct replica_request *r); /* as in struct replica_io */
     void (*answer)(void *self, struct replica_request *r, const struct replica_answer *a);
-    /* These entries go to the state machine next. */
+    /* Announces the entries that are about to be passed to the state machine. */
     void (*applying)(void *self, struct entry *const *entries, size_t count);
-    /* The state machine starts from the state at `index`: at startup, or from a snapshot. */
+    /* The state machine restarts from the state at `index`, at startup or after a snapshot. */
     void (*state_replaced)(void *self, raft_index index);
-    /* Takes back a call that must go to another leader. */
+    /* Takes back a call that must be forwarded to a new leader. */
     void (*forward)(void *self, struct api_call *call);
     bool (*reads_hang)(void *self); /* the state machine has stopped answering reads */
     void (*stepped)(void *self, const struct raft *raft,
@@ -69,32 +71,33 @@ struct member *member_new(struct loop *loop, const struct member_options *option
 void member_attach(struct member *me, const struct member_clients *clients);
 /* Opens the data directory and starts the threads. */
 int member_open(struct member *me, struct err *err);
-/* Starts the replica, or the search for a cluster. The node must be listening. */
+/* Starts the replica, or begins to bootstrap or join a cluster. The node must be listening. */
 int member_start(struct member *me, struct err *err);
 /* Starts the periodic work. */
 void member_run(struct member *me);
 
-/* The owner calls these at the end of each loop iteration, so that the iteration's requests share one
- * proposal, one round of reads and one hand-over to each thread. member_turn() returns false, and does
- * nothing, while there is no replica or a fault pauses it. */
+/* The owner calls these at the end of each loop iteration, so that the iteration's requests
+ * share one proposal, one round of reads and one wake-up of each thread. member_turn() returns
+ * false, and does nothing, while there is no replica or an injected fault pauses it. */
 bool member_turn(struct member *me, uint64_t now_us);
 void member_turn_end(struct member *me);
 
-/* Refuses new writes, and transfers leadership if this member has it. */
+/* Refuses new writes, and transfers leadership if this member is the leader. */
 void member_shutdown(struct member *me);
 bool member_transferring(const struct member *me);
 /* Frees the replica, which answers all pending requests, and ends all calls to peers. */
 void member_leave(struct member *me);
-/* Waits for the threads and closes the files. Reads that were still with the state machine end. */
+/* Waits for the threads and closes the files. This ends the reads that the state machine still
+ * had. */
 void member_close(struct member *me);
 void member_free(struct member *me);
 
-/* Returns the error for which the member has stopped the loop, or NULL. */
+/* Returns the error that made the member stop the event loop, or NULL. */
 const struct err *member_failure(const struct member *me);
 /* Logs the error and ends the process with its exit status. Any thread may call it. */
 void member_fatal(void *member, const struct err *err);
 
-/* ---- its parts ---- */
+/* ---- accessors ---- */
 
 const struct member_options *member_options(const struct member *me);
 raft_id member_id(const struct member *me);
@@ -102,31 +105,35 @@ struct api_site *member_site(struct member *me);
 struct replica *member_replica(const struct member *me); /* NULL while there is no cluster */
 struct machine *member_machine(const struct member *me);
 struct disk *member_disk(const struct member *me);
-struct faults *member_faults(const struct member *me);           /* NULL unless they are enabled */
+/* NULL unless faults are enabled */
+struct faults *member_faults(const struct member *me);
 struct http_client *member_http_client(const struct member *me); /* for calls to peers */
-const struct kv_restored *member_restored(const struct member *me); /* how the cluster began */
+/* the restore that created this cluster, if any */
+const struct kv_restored *member_restored(const struct member *me);
 uint64_t member_started_us(const struct member *me);
 bool member_stopping(const struct member *me);
 void member_routes(struct member *me, struct http_routes *out);
 
-/* ---- its cluster ---- */
+/* ---- the cluster ---- */
 
 const struct member_address *member_leader(const struct member *me); /* NULL if none is known */
 const char *member_name_of(const struct member *me, raft_id id);     /* "" if it is not known */
 /* Returns the current address of a member, which may be newer than the log's, or NULL. */
 const struct member_address *member_address_of(const struct member *me, raft_id id);
-/* Looks a member up by name or id; ERR_NOT_FOUND. With `leaving`, a member whose removal is not
- * committed yet is found too. */
+/* Looks a member up by name or id, and returns ERR_NOT_FOUND if there is none. With `leaving`, a
+ * member whose removal is not committed yet is found too. */
 int member_find(const struct member *me, struct slice name, bool leaving, raft_id *id,
                 struct err *err);
 const char *member_role(const struct raft_configuration *c, const struct raft_member *m);
 
 /* ---- reports ---- */
 
-/* Returns 0, or the reason why the member does not take a request with these enum api_access flags. */
+/* Returns 0, or the error with which the member refuses a request that has these enum api_access
+ * flags. */
 int member_admit(struct member *me, unsigned access, const struct api_caller *caller,
                  struct err *err);
-/* Adds to an ERR_NO_LEADER why there is no leader. Returns false if there is nothing to add. */
+/* If `e` is an ERR_NO_LEADER, copies it to `out` and appends the reason why there is no leader.
+ * Returns false if there is nothing to append. */
 bool member_explain(const struct member *me, const struct api_error *e, struct api_error *out);
 void member_status(const struct member *me, struct api_status *out);
 /* Fills all fields but `ready`. See `digest_at` in struct api_request. */
@@ -137,10 +144,10 @@ bool member_ready(struct member *me, struct buf *checks);
 void member_health(struct member *me, struct api_health *out, struct buf *problems);
 
 struct member_stats {
-    struct hist persist; /* batches of log writes */
-    struct hist apply;   /* batches in the state machine */
+    struct hist persist; /* durations of batches of log writes */
+    struct hist apply;   /* durations of batches in the state machine */
     uint64_t peer_refused;
-    /* These are current as of member_stats(). */
+    /* The following fields are updated by each call of member_stats(). */
     uint64_t peer_bytes_sent, snapshot_bytes, disk_free, faults_active;
     uint32_t voters, voters_up;
 };
@@ -148,7 +155,7 @@ const struct member_stats *member_stats(struct member *me);
 
 /* ---- operations: each ends the call, now or later ---- */
 
-/* Only on the leader. */
+/* These five are called only on the leader. */
 void member_add(struct member *me, struct api_call *call);
 void member_remove(struct member *me, struct api_call *call);
 void member_promote(struct member *me, struct api_call *call);

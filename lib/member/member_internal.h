@@ -5,11 +5,11 @@
  *   startup.c        opening the stores and starting the replica
  *   member_io.c      the replica's I/O, and the replies of peers
  *   peers.c          /raft/message and /raft/hello
- *   forming.c        bootstrapping a cluster, and standing by for one
- *   joining.c        asking to be added
+ *   forming.c        bootstrapping a cluster, and waiting as a standby
+ *   joining.c        asking to be added to a running cluster
  *   restored.c       the first start of a restored directory
  *   addresses.c      the current addresses of members
- *   presence.c       which members answer
+ *   presence.c       reporting members that are down or impaired
  *   refusals.c       rejected appends, rolled-back disks and foreign clusters
  *   status.c         the status of the cluster and of this node
  *   health.c         admission, readiness and health
@@ -17,11 +17,16 @@
  *   change_guard.c   refusing changes that would leave no majority
  *   snapshots*.c     taking, sending, receiving and installing snapshots
  *   backup.c         holding the state for a backup
- *   space.c           disk space; ballast.c keeps a reserve of it
+ *   space.c          disk space accounting
+ *   ballast.c        the ballast file, which reserves disk space for emergencies
  *   fault_control.c  injected faults
  *
- * Everything runs on the loop's thread, except for the parts of the snapshot and backup files that
- * are marked as running on the helper's thread.
+ * A "hello" is a GET /raft/hello, which a node answers with its name, member id, cluster id and
+ * list of members. Functions named *_turn are called once in each loop iteration, and those
+ * named *_poll once a second.
+ *
+ * Everything runs on the event loop's thread, except for the work on the ballast file and the
+ * parts of the snapshot and backup files that are marked as running on the helper thread.
  */
 #ifndef RAFTKV_MEMBER_MEMBER_INTERNAL_H
 #define RAFTKV_MEMBER_MEMBER_INTERNAL_H
@@ -41,37 +46,37 @@
 #include "lib/threads/work.h"
 
 enum {
-    MEMBER_BALLAST = 16 << 20,         /* the part of the disk reserve that a file occupies */
-    MEMBER_TRAILING_BYTES = 256 << 20, /* of the log, after what is checkpointed */
+    MEMBER_BALLAST = 16 << 20,         /* size of the ballast file */
+    MEMBER_TRAILING_BYTES = 256 << 20, /* limit on the log kept before the last checkpoint */
 };
 
-/* joining.c */
+/* The state of joining.c. */
 struct joining {
-    uint32_t next; /* of --join: whom to ask */
-    bool asked;    /* an answer is waited for */
-    bool added;    /* a committed configuration has this node; its leader will speak */
-    bool told;     /* the log says that an addition came to nothing */
+    uint32_t next; /* requests so far; selects the next URL of --join */
+    bool asked;    /* a request is in flight */
+    bool added;    /* the addition is committed, so the leader will contact this node */
+    bool told;     /* the "not added" warning was logged */
     uint64_t alone_us;
-    char why[256]; /* the last answer */
+    char why[256]; /* the result of the last request, as text */
 };
 
-/* refusals.c */
+/* A refused Raft message; see refusals.c. */
 struct refusal {
     raft_id by;
     bool lasts;
-    raft_index needed; /* it is over when the member has this entry */
-    uint64_t said_us;  /* in the log */
+    raft_index needed; /* the refusal ends when the member has this entry */
+    uint64_t said_us;  /* when it was last logged */
     uint64_t last_us;
     char what[400];
 };
 
-/* presence.c */
+/* The state of presence.c. */
 struct presence {
     struct health_view health;
-    struct peer_troubles said; /* in the log */
-    uint64_t alone_us;         /* since then no leader is known */
+    struct peer_troubles said; /* the members' troubles as last logged */
+    uint64_t alone_us;         /* since when no leader has been known */
     uint64_t why_us;
-    char why[512]; /* there is none, as the log says */
+    char why[512]; /* the last logged reason why there is no leader */
 };
 
 enum member_phase { MEMBER_STARTING, MEMBER_FORMING, MEMBER_SERVING, MEMBER_STOPPING };
@@ -79,20 +84,20 @@ enum member_phase { MEMBER_STARTING, MEMBER_FORMING, MEMBER_SERVING, MEMBER_STOP
 struct ballast {
     struct worker *worker;
     struct work work;
-    int code;        /* of making it */
-    bool busy;       /* the work is with the worker */
-    bool drop_waits; /* for that */
+    int code;        /* result of creating the file */
+    bool busy;       /* `work` is with the worker thread */
+    bool drop_waits; /* the file must be deleted once that work has ended */
     bool held;
 };
 
 struct member {
     struct member_options options;
-    struct faults *faults; /* NULL: not enabled */
+    struct faults *faults; /* NULL unless faults are enabled */
     struct loop *loop;
     struct member_clients clients;
     struct api_site site;
     struct peer_transport *transport;
-    struct http_client *client; /* transport's: forwarding, snapshots, hello */
+    struct http_client *client; /* owned by `transport`; for forwarding, snapshots and hellos */
     struct data_dir *dir;
     struct log_store *log_store;
     struct log_store_state stored; /* valid between member_open() and member_start() */
@@ -103,18 +108,20 @@ struct member {
     struct snapshots *snapshots;
     struct forming *forming;
     struct joining joining;
-    struct refusal refusals[RAFT_MEMBERS_MAX]; /* of this leader's appends, by members */
-    struct refusal refused_here;               /* what peers sent */
+    struct refusal refusals[RAFT_MEMBERS_MAX]; /* members' refusals of this leader's appends */
+    struct refusal refused_here;               /* the last peer message that this node refused */
     struct {
         raft_id id;
         uint64_t said_us;
-    } strangers[RAFT_MEMBERS_MAX]; /* members of other clusters, in the log */
-    uint64_t stranger_us;          /* when one was last met */
+    } strangers[RAFT_MEMBERS_MAX]; /* members of other clusters that have been logged */
+    uint64_t stranger_us;          /* when one of them was last encountered */
     struct presence presence;
-    raft_id older[RAFT_MEMBERS_MAX]; /* who has, as this leader's log says, an older copy … */
+    /* members that this leader has logged as having a rolled-back disk */
+    raft_id older[RAFT_MEMBERS_MAX];
     uint32_t older_count;
-    raft_index older_here;      /* … of its directory; this node: it had acknowledged so much */
-    struct discovery discovery; /* addresses.c */
+    /* if this node's disk was rolled back, the last index it had acknowledged */
+    raft_index older_here;
+    struct discovery discovery; /* see addresses.c */
     struct loop_timer *tick, *second;
 
     enum member_phase phase;
@@ -122,23 +129,26 @@ struct member {
     bool has_cluster;
     struct digest cluster_id;
     uint64_t kv_generation;
-    struct kv_restored restored; /* what this cluster began with */
+    struct kv_restored restored; /* the restore that created this cluster, if any */
     uint64_t started_us;
-    uint64_t part_us; /* when a part of a peer's message came last, and more was to come */
-    uint64_t disk_free, least_free; /* of the data directory; that or a linked raft.db's */
-    uint64_t space_polled;          /* replica_written at the last look at it */
-    raft_index flush_asked;         /* for the log's sake */
+    uint64_t part_us; /* when a part of a still incomplete peer message last arrived */
+    /* Free bytes for the data directory, and the lesser of that and the free bytes for raft.db,
+     * which may be a link to another disk. */
+    uint64_t disk_free, least_free;
+    uint64_t space_polled; /* replica_written() at the last space_poll() */
+    /* one past the index of the last flush that space.c requested */
+    raft_index flush_asked;
     struct ballast ballast;
     bool space_told, space_small;
-    bool space_gone; /* a write found none, and it is not certain yet that there is some again */
-    bool failed;     /* stop with fatal */
+    bool space_gone; /* a write ran out of space, and free space has not been confirmed since */
+    bool failed;     /* the node stops with the error in `fatal` */
     struct err fatal;
 
-    struct waiter *waiters;           /* changes.c */
-    struct held_change *held_changes; /* change_guard.c */
+    struct waiter *waiters;           /* see changes.c */
+    struct held_change *held_changes; /* see change_guard.c */
     bool expired_asked;
 
-    /* What the log said last. */
+    /* What has been logged already, so that it is not repeated. */
     raft_index configuration_said;
     bool searching_said, diverged_said, removed_said;
     struct machine_expired expired;
@@ -146,10 +156,10 @@ struct member {
 };
 
 /* ---- member.c ---- */
-/* Stops the loop, after which member_failure() returns the error. */
+/* Stops the event loop, after which member_failure() returns the error. */
 void member_give_up(struct member *me, const struct err *err);
 bool member_paused(const struct member *me); /* by an injected fault */
-void member_wake(struct member *me); /* something may have changed the replica's wake time */
+void member_wake(struct member *me);         /* sets the timer to the replica's next wake time */
 
 /* ---- startup.c ---- */
 /* Starts the replica of a new member. `first` is the membership that entry 1 holds, or NULL if the
@@ -162,7 +172,7 @@ struct replica_io member_io(struct member *me);
 void member_io_membership(void *member,
                           const struct membership *latest); /* replica_io.membership */
 void member_io_state_changed(void *member);                 /* replica_io.state_changed */
-/* struct peer_transport_events */
+/* The callbacks of struct peer_transport_events. */
 void member_peer_replied(void *member, const struct peer_asked *asked,
                          const struct peer_message *reply);
 void member_peer_failed(void *member, const struct peer_asked *asked, int code,
@@ -171,7 +181,7 @@ void member_peer_failed(void *member, const struct peer_asked *asked, int code,
 /* ---- changes.c ---- */
 /* Answers the changes and transfers that have completed, failed or timed out. */
 void changes_turn(struct member *me, uint64_t now_us);
-void changes_stop(struct member *me); /* answers those that still wait */
+void changes_stop(struct member *me); /* answers the requests that are still waiting */
 
 /* ---- peers.c ---- */
 void peers_reply(void *member, uint64_t context,
@@ -180,120 +190,143 @@ void member_hello(struct member *me, struct hello *h);
 void reply_hello(struct member *me, struct http_request *r, const struct http_header *extra);
 
 /* ---- refusals.c ---- */
-/* A member did not take an append or a heartbeat of ours: `code` and `refusal` as in
- * peer_transport_events. */
+/* Records that a member has not accepted an append or a heartbeat from this node. `code` and
+ * `refusal` are as in struct peer_transport_events. */
 void refusals_heard(struct member *me, raft_id by, int code, const struct peer_refusal *refusal);
 void refusals_answered(struct member *me,
-                       const struct raft_message *reply); /* the core has seen it */
+                       /* called after the core has processed the reply */
+                       const struct raft_message *reply);
 bool refusals_last(const struct member *me,
-                   raft_id by); /* this member has not all, or gets nothing */
-void refusals_own(struct member *me, const char *why); /* too large, or malformed */
-/* A member of another cluster asks here, or lives where one of ours did. */
+                   /* Returns whether the member keeps refusing appends, or has lost acknowledged
+                    * entries. */
+                   raft_id by);
+/* Records that this node has refused a peer's message as too large, malformed or foreign. */
+void refusals_own(struct member *me, const char *why);
+/* Logs that a member of another cluster has contacted this node, or has answered at the address
+ * of one of this cluster's members. */
 void refusals_stranger(struct member *me, raft_id id, const char *what);
-void refusals_turn(struct member *me); /* is our directory an older copy? */
-/* Calls `line` for each lasting refusal. Returns whether a member takes no writes or has lost some. */
+void refusals_turn(struct member *me); /* logs whether this node's disk was rolled back */
+/* Calls `line` for each persistent refusal. Returns true if a member accepts no writes or has
+ * lost acknowledged entries, or if another cluster has recently contacted this node. */
 bool refusals_describe(const struct member *me, void (*line)(void *argument, const char *text),
                        void *argument);
-void refusals_forget(struct member *me); /* this node is no longer the leader */
+void refusals_forget(struct member *me); /* called when this node is not the leader */
 
 /* ---- presence.c ---- */
-void presence_start(struct member *me);                 /* as soon as there is a replica */
-void presence_poll(struct member *me, uint64_t now_us); /* once a second, and before it is asked */
-void presence_turn(struct member *me, uint64_t now_us); /* once a turn */
-/* A heartbeat of our leader came, with this header or NULL. */
+void presence_start(struct member *me);                 /* called as soon as there is a replica */
+void presence_poll(struct member *me, uint64_t now_us); /* also called before each health report */
+void presence_turn(struct member *me, uint64_t now_us);
+/* Reports a heartbeat from the leader. `troubles` is its PEER_TROUBLES_HEADER, or NULL. */
 void presence_told(struct member *me, const char *troubles);
-/* As far as a leader knows. */
+/* Return what the leader knows of a member; see health_answers() in lib/policy/health.h. */
 bool presence_answers(const struct member *me, raft_id id);
-bool presence_takes(const struct member *me, raft_id id);  /* entries, or a snapshot */
-bool presence_counts(const struct member *me, raft_id id); /* for a write, soon */
-/* The verdict of lib/policy/health.h. `refusals`: what refusals_describe has returned; only the
- * difference between ok and degraded depends on it. */
+/* it has space for entries or a snapshot */
+bool presence_takes(const struct member *me, raft_id id);
+bool presence_counts(const struct member *me, raft_id id); /* it can confirm a write soon */
+/* Returns the verdict of lib/policy/health.h. `refusals` is the result of refusals_describe();
+ * it only affects the choice between "ok" and "degraded". */
 struct health_verdict presence_judge(const struct member *me, bool refusals);
-/* A line for each member that is in trouble. */
+/* Calls `line` with a description of each member that is down or impaired. */
 void presence_describe(const struct member *me, void (*line)(void *argument, const char *text),
                        void *argument);
-/* Why there is no leader, if too few voters answer: "1 of 3 voters answers, 2 are needed: …" */
+/* If there is no leader because too few voters answer, returns true and writes the explanation
+ * to `out`: "1 of 3 voters answers, 2 are needed: …". */
 bool presence_majority_missing(const struct member *me, char *out, size_t bytes);
 
 /* ---- forming.c ---- */
 int forming_start(struct member *me,
-                  struct err *err); /* no cluster on disk: begins to look for one */
+                  /* Begins to bootstrap or join a cluster. Called if the data directory belongs
+                   * to none. */
+                  struct err *err);
 void forming_stop(struct member *me);
-void forming_describe(struct member *me, struct buf *out); /* who is missing, for /readyz */
+/* Appends what this node is waiting for, as /readyz reports it. */
+void forming_describe(struct member *me, struct buf *out);
 void forming_hello(const struct member *me, struct hello *h);
-/* A leader addresses this node by its member id: it adopts that cluster, if it waits for one. true:
- * it will. */
+/* Called when a leader addresses this node by its member id. A node that is waiting for a
+ * cluster enters the leader's. Returns true if the node is entering a cluster. */
 bool forming_adopt(struct member *me, struct digest cluster_id);
-bool forming_waits(const struct member *me); /* belongs to no cluster, and is entering none */
-/* If the cluster of `h`, met at `url`, has a member of our name or address, this node has lost that
- * one's directory. It waits for people to say that it takes the place: whoever starts it again and
- * again with the same command shall not have to change that. */
+bool forming_waits(const struct member *me); /* the node has no cluster and is not entering one */
+/* Makes this node a standby, and returns true, if the cluster that answered with `h` at `url`
+ * already has a member with this node's name or address. That member's data directory was
+ * probably lost. The node waits for an operator to run `member replace` instead of exiting, so
+ * that a supervisor can keep starting it with the same command. */
 bool forming_stand_by(struct member *me, const char *url, const struct hello *h);
 
 /* ---- joining.c ---- */
-void joining_ask(struct member *me); /* the next node of --join; nothing if an answer is due */
-/* Once a second: who was left out asks again. */
+/* Asks the next node of --join to add this one, unless a request is in flight or has succeeded. */
+void joining_ask(struct member *me);
+/* Notices that this node's addition was never committed, logs that, and may ask again. */
 void joining_poll(struct member *me, uint64_t now_us);
 
 /* ---- addresses.c ---- */
-void addresses_start(struct member *me); /* as soon as there is a replica */
-/* The addresses that a hello lists; returns their number. */
+void addresses_start(struct member *me); /* called as soon as there is a replica */
+/* Copies the addresses that this node lists in its answer to a hello, and returns their number. */
 uint32_t addresses_list(const struct member *me, struct member_address out[RAFT_MEMBERS_MAX]);
-/* This node hears its leader, but does not reach it: what it forwards is lost. */
+/* Returns true if this node hears from its leader but cannot reach it, so forwarded requests are
+ * lost. */
 bool addresses_leader_missed(const struct member *me);
-void addresses_membership(struct member *me, const struct membership *m); /* one is in force */
-void addresses_poll(struct member *me, uint64_t now_us);                  /* once a second */
-void addresses_turn(struct member *me, uint64_t now_us);                  /* once a turn */
-void addresses_state(struct member *me); /* there may be another leader */
-/* A hello with which a member says where it lives: true if it is answered, now or later. */
+/* Called when a new membership takes effect. */
+void addresses_membership(struct member *me, const struct membership *m);
+void addresses_poll(struct member *me, uint64_t now_us);
+void addresses_turn(struct member *me, uint64_t now_us);
+void addresses_state(struct member *me); /* called when the leader may have changed */
+/* Handles a hello in which a member announces its address. Returns true if this function answers
+ * the request, now or later, and false if the caller must. */
 bool addresses_told(struct member *me, struct http_request *r);
-/* Who answered at `url` is a member that has moved there; that is noted. */
+/* Returns true, and records the address, if the node that answered with `h` at `url` is a member
+ * that advertises that URL. */
 bool addresses_moved(struct member *me, const struct hello *h, const char *url);
 
 /* ---- snapshots.c ---- */
 int snapshots_start(struct member *me, struct err *err);
-/* First nothing is begun any more and no request is held, then the helper's thread ends: its files
- * may hang. */
+/* Stopping takes two steps, because the helper thread's file I/O may hang. snapshots_leave()
+ * cancels the work and gives up all requests; snapshots_stop() then waits for the thread. */
 void snapshots_leave(struct member *me);
 void snapshots_stop(struct member *me);
-void snapshots_send(void *member, raft_id peer, raft_index index); /* replica_io */
-/* Once a second: copies that nobody needs, followers that wait for one, and a snapshot that the log
- * has overtaken. */
+void snapshots_send(void *member, raft_id peer, raft_index index); /* replica_io.snapshot_send */
+/* Deletes unused snapshot copies, serves the followers that wait for one, and drops an incoming
+ * snapshot that the log has overtaken. */
 void snapshots_poll(struct member *me, uint64_t now_us);
-/* On a leader, a line for each member that gets no snapshot for lack of disk space. `spare`: the
- * cluster commits without these members. */
+/* On a leader, calls `line` for each member that gets no snapshot for lack of disk space.
+ * `spare` is true if the cluster can commit without these members. */
 void snapshots_describe(const struct member *me, bool spare,
                         void (*line)(void *argument, const char *text), void *argument);
 
 /* ---- snapshots_source.c ---- */
-void snapshots_flushed(struct member *me); /* a flush has just ended */
+void snapshots_flushed(struct member *me); /* called after each flush */
 uint64_t snapshots_bytes(const struct member *me);
 
 /* ---- snapshots_receive.c ---- */
 void snapshots_install(void *member, uint64_t generation,
-                       const struct snapshot_cut *cut); /* replica_io */
+                       const struct snapshot_cut *cut); /* replica_io.install */
 void snapshots_receive_chunk(struct member *me, struct http_request *r);
-/* This node has refused the last snapshot that it was offered for lack of space, and needs it. */
+/* Returns true if this node refused the last snapshot for lack of disk space, and still needs
+ * it. */
 bool snapshots_space_lacking(const struct member *me);
 
 /* ---- backup.c ---- */
-void backup_flushed(struct member *me, raft_index index); /* a flush has ended there */
+void backup_flushed(struct member *me, raft_index index); /* called after a flush up to `index` */
 
 /* ---- fault_control.c ---- */
-const char *member_peer_at(void *member, const char *url); /* fault_peer_at */
+const char *member_peer_at(void *member, const char *url); /* a fault_peer_at callback */
 
 /* ---- space.c ---- */
-void space_start(struct member *me);                 /* before the stores are opened */
-void space_memtables(struct member *me);             /* before the log is replayed */
-void space_poll(struct member *me, uint64_t now_us); /* once a second … */
-void space_turn(struct member *me, uint64_t now_us); /* … while much is written … */
+void space_start(struct member *me); /* called before the stores are opened */
+/* sizes the memtables; first called before log replay */
+void space_memtables(struct member *me);
+void space_poll(struct member *me, uint64_t now_us); /* measures the free space */
+void space_turn(struct member *me, uint64_t now_us); /* polls after every few MiB of writes */
 void space_tick(struct member *me,
-                uint64_t now_us); /* … and before a full disk passes for a hung one */
+                /* Polls before a tick of the replica if raft.db is out of space, so that the
+                 * replica does not mistake a full disk for a hung one. */
+                uint64_t now_us);
 
 /* ---- ballast.c ---- */
 int ballast_start(struct member *me, struct err *err);
-/* At each look. `spare`: free beyond the reserve; `full`: a write of raft.db or kv.db finds no room. */
+/* Creates or deletes the ballast file as needed; called by space_poll(). `spare` is the free
+ * space beyond the reserve. `log_full` means that a write to raft.db is out of space, and `full`
+ * that a write to raft.db or kv.db is. */
 void ballast_keep(struct member *me, uint64_t spare, bool log_full, bool full);
-uint64_t ballast_to_come(const struct ballast *b); /* bytes that it is about to take */
+uint64_t ballast_to_come(const struct ballast *b); /* bytes that the file is about to occupy */
 
 #endif

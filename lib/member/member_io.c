@@ -1,5 +1,6 @@
 /*
- * What the replica asks of the node, and what the node tells it: the disk, the state machine, peers.
+ * Implements struct replica_io with the disk thread, the state machine thread and the peer
+ * transport, and passes their results back to the replica.
  */
 #include <stdio.h>
 
@@ -8,7 +9,7 @@
 #include "lib/base/mem.h"
 #include "lib/member/member_internal.h"
 
-/* ---- asked by the replica ---- */
+/* ---- requests from the replica ---- */
 
 static void written(struct work *w)
 {
@@ -117,7 +118,8 @@ static void io_compact(void *self, raft_index index, raft_term term, const struc
     worker_post(disk_worker(me->disk), &c->work);
 }
 
-/* Leader and members are learnt apart from each other: whoever comes second makes it a name. */
+/* The leader's id and the members' names become known independently, so this is called after a
+ * change of either. */
 static const char *note_leader(struct member *me)
 {
     snprintf(me->site.leader, sizeof(me->site.leader), "%s",
@@ -171,14 +173,15 @@ static void io_stepped(void *self, const struct raft_event *event, const struct 
     struct member *me = self;
     (void)update;
     (void)status;
-    if (!me->replica) /* not yet while it is being made */
+    if (!me->replica) /* NULL while replica_new() is running */
         return;
     me->clients.stepped(me->clients.self, replica_raft(me->replica), event->now_us);
     if (event->type == RAFT_STALL)
         say_stall(me, event->ok);
 }
 
-/* Elections that nobody wins follow each other every second: the first is said. */
+/* Failed elections repeat about once a second, so only the first state change without a leader
+ * is logged at info level. */
 static void say_state(struct member *me, const char *leader)
 {
     const struct raft *raft = replica_raft(me->replica);
@@ -216,14 +219,14 @@ void member_io_state_changed(void *self)
     say_state(me, leader);
 }
 
-/* Parts of a large append may be a while apart where several share a slow line. */
+/* Returns whether a peer's message is still arriving. The parts of a large append may be far
+ * apart if several appends share a slow link. */
 static bool io_arriving(void *self)
 {
     const struct member *me = self;
     return clock_now_us() < me->part_us + me->options.election_timeout_ms * 1000 / 2;
 }
 
-/* What the replica asks of the node. */
 struct replica_io member_io(struct member *me)
 {
     return (struct replica_io){
@@ -245,7 +248,7 @@ struct replica_io member_io(struct member *me)
     };
 }
 
-/* ---- told by peers ---- */
+/* ---- replies from peers ---- */
 
 void member_peer_replied(void *self, const struct peer_asked *asked,
                          const struct peer_message *reply)
@@ -268,7 +271,8 @@ void member_peer_failed(void *self, const struct peer_asked *asked, int code,
     if (!me->replica)
         return;
     if (code == ERR_OVERLOADED && !refusal && asked->type != RAFT_APPEND)
-        return; /* it never left, since others are on their way: nothing is known of the peer */
+        /* too many were in flight, so it was never sent; that says nothing about the peer */
+        return;
     if (code == ERR_FORBIDDEN && refusal && refusal->configuration_index > 0)
         replica_told_removed(me->replica, refusal->configuration_index, clock_now_us());
     if (code == ERR_WRONG_CLUSTER && refusal) {

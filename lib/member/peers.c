@@ -1,6 +1,6 @@
 /*
- * What peers ask: Raft messages, and who we are. Cluster, receiver and protocol version are checked
- * on every message.
+ * Serves the requests of peers: Raft messages and hellos. The cluster id, the receiver's id and
+ * the protocol version of every message are checked.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -57,7 +57,8 @@ static void refuse(struct member *me, struct http_request *r, int code,
     reply_error(&me->site, r, &e);
 }
 
-/* Old members come back where a cluster was restored: by name, as they say it in User-Agent. */
+/* Refuses a message from another cluster. This typically happens when former members return
+ * after a restore. The sender's name is taken from its User-Agent header. */
 static void refuse_stranger(struct member *me, struct http_request *r, const struct peer_message *m)
 {
     char cluster[HEX128_BYTES], id[HEX64_BYTES], what[ERR_TEXT_BYTES];
@@ -79,8 +80,8 @@ static void refuse_stranger(struct member *me, struct http_request *r, const str
            me->site.cluster, me->options.name, cluster);
 }
 
-/* Is it for us, and from our cluster? A node that waits for a cluster adopts the one that knows its
- * member id. */
+/* Returns true if the message is addressed to this node and comes from its cluster; otherwise
+ * refuses it. A node that is waiting for a cluster enters the one that knows its member id. */
 static bool verify(struct member *me, struct http_request *r, const struct peer_message *m)
 {
     char b[HEX64_BYTES], own[HEX64_BYTES];
@@ -103,7 +104,8 @@ static bool verify(struct member *me, struct http_request *r, const struct peer_
     return true;
 }
 
-/* Below 2^53, as all numbers of peers are; 0 without such a header. false: answered. */
+/* Parses a log index from a header; *out is 0 if the header is absent. Like all numbers between
+ * peers, the index must be below 2^53. Returns false if it has refused the request. */
 static bool read_index(struct member *me, struct http_request *r, const char *header,
                        raft_index *out)
 {
@@ -128,7 +130,7 @@ static void serve_message(void *member, struct http_request *r, struct slice non
     bool tells = false;
     raft_index configuration_index = 0, kept = 0;
     int code = peer_message_decode(r->body, &m, &err);
-    http_request_drop_body(r); /* the reply to an append waits for the disk */
+    http_request_drop_body(r); /* free it now, because the reply to an append waits for the disk */
     if (code != 0) {
         refusals_own(me, err.text);
         refuse(me, r, ERR_BAD_REQUEST, 0, "%s", err.text);
@@ -146,7 +148,7 @@ static void serve_message(void *member, struct http_request *r, struct slice non
     }
     code = replica_peer_request(me->replica, &m, (uint64_t)(uintptr_t)r, clock_now_us(),
                                 &configuration_index);
-    if (code == 0) { /* taken; peers_reply follows, or came: the request is gone */
+    if (code == 0) { /* accepted; peers_reply() may have run already, so `r` must not be used */
         if (leader != 0 && leader == raft_leader(replica_raft(me->replica))) {
             presence_told(me, tells ? troubles : NULL);
             replica_keep_log(me->replica, kept);

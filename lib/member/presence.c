@@ -1,9 +1,9 @@
 /*
- * Who of the members is there, in words: for the log, for /health and /readyz, and for clients that
- * find no leader.
+ * Describes the members that are down or impaired: in the log, in /health and /readyz, and in
+ * the errors of clients that find no leader. raftkv-ctl doctor matches parts of these texts.
  *
- * The judgement is in lib/policy/health.h. This file gives it the facts of the node, and puts the
- * troubles that a leader finds into its heartbeats.
+ * The verdicts come from lib/policy/health.h. This file supplies it with the node's facts, and
+ * puts the troubles that a leader finds into its heartbeats.
  */
 #include <stdio.h>
 #include <string.h>
@@ -13,7 +13,7 @@
 #include "lib/member/member_internal.h"
 
 enum {
-    PRESENCE_ALONE_TIMEOUTS = 3, /* election timeouts without a leader: more than an election */
+    PRESENCE_ALONE_TIMEOUTS = 3, /* election timeouts without a leader before that is logged */
     PRESENCE_AGAIN_US = 60000000,
     PRESENCE_TEXT_BYTES = LIMIT_NAME_BYTES + 128,
 };
@@ -34,7 +34,7 @@ static const struct raft_configuration *members(const struct member *me)
     return raft_configuration_latest(replica_raft(me->replica));
 }
 
-/* ---- the judgement ---- */
+/* ---- the verdict ---- */
 
 void presence_start(struct member *me)
 {
@@ -59,7 +59,7 @@ void presence_told(struct member *me, const char *troubles)
     struct peer_troubles told;
     if (troubles)
         peer_troubles_read(troubles, &told);
-    else /* a leader that does not tell is no reason to log that members are back */
+    else /* a heartbeat without the header must not be logged as the members' recovery */
         me->presence.said.count = 0;
     health_told(&me->presence.health, troubles ? &told : NULL);
 }
@@ -96,10 +96,11 @@ struct health_verdict presence_judge(const struct member *me, bool refusals)
     return health_judge(&me->presence.health, &facts, clock_now_us());
 }
 
-/* ---- in words ---- */
+/* ---- descriptions ---- */
 
 static const char *const obstacle_words[REPLICA_OBSTACLES] = {
-    [REPLICA_NO_OBSTACLE] = "its /health gives the reason", /* as a follower knows it */
+    /* a follower does not know the reason */
+    [REPLICA_NO_OBSTACLE] = "its /health gives the reason",
     [REPLICA_HANDS_OVER] = "it is transferring leadership",
     [REPLICA_BUFFER_FULL] = "its write buffer is full until kv.db has taken more of it",
     [REPLICA_BACKLOG] = "too many earlier writes are not applied yet",
@@ -148,7 +149,7 @@ void presence_describe(const struct member *me, void (*line)(void *argument, con
     }
 }
 
-/* "n2, n3 refuse connections; n4 does not answer" */
+/* Lists the unreachable voters, as in "n2, n3 refuse connections; n4 does not answer". */
 static void describe_missing(const struct member *me, char *out, size_t bytes)
 {
     const struct raft_configuration *c = members(me);
@@ -179,7 +180,7 @@ bool presence_majority_missing(const struct member *me, char *out, size_t bytes)
     const struct raft_member *self = raft_configuration_find(c, me->id);
     uint32_t voters = 0, up = 0, needed;
     char missing[RAFT_MEMBERS_MAX * (LIMIT_NAME_BYTES + 2)] = "";
-    /* Others ask nobody for a vote, and so do not know. */
+    /* Only a voter asks the others for votes, so only a voter learns which of them answer. */
     if (raft_leader(replica_raft(me->replica)) != 0 || !self || !(self->flags & RAFT_VOTER))
         return false;
     for (uint32_t i = 0; i < c->count; i++) {
@@ -198,7 +199,7 @@ bool presence_majority_missing(const struct member *me, char *out, size_t bytes)
     return true;
 }
 
-/* ---- the log ---- */
+/* ---- logging ---- */
 
 static void say_change(struct member *me, raft_id id, enum peer_trouble before,
                        enum peer_trouble now)
@@ -232,7 +233,7 @@ static void say_changes(struct member *me)
         raft_id id = c->members[i].id;
         enum peer_trouble before = peer_trouble_of(&me->presence.said, id);
         enum peer_trouble now = peer_trouble_of(&me->presence.health.troubles, id);
-        /* A node reports its own disk and state elsewhere. */
+        /* Problems of this node's own disk and state are logged elsewhere. */
         if (now != before &&
             (id != me->id || now == PEER_BLOCKED || (before == PEER_BLOCKED && now == PEER_WELL)))
             say_change(me, id, before, now);

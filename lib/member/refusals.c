@@ -1,9 +1,11 @@
 /*
- * What a leader sends and a member does not take, and what a member had taken and has no more: said
- * in the log of its leader and in its own, and in /health, in words.
+ * Reports members that refuse the leader's appends, members that have lost acknowledged entries
+ * because their disk was rolled back, and messages from other clusters. The reports appear in
+ * the logs of the leader and of the member, and in /health.
  *
- * Whoever does not answer, or cannot for now, is none of these: /members shows it. Who refuses
- * appends may still answer heartbeats, so that nothing else tells that no write reaches it.
+ * Members that do not answer, or refuse only temporarily, are not reported here; /members shows
+ * them. A member that refuses appends may still answer heartbeats, so nothing else would reveal
+ * that no write reaches it.
  */
 #include <stdio.h>
 #include <string.h>
@@ -13,14 +15,16 @@
 #include "lib/member/member_internal.h"
 
 enum {
-    REFUSALS_CHANGED_US = 1000000, /* between two lines of the log, if the words differ … */
-    REFUSALS_AGAIN_US = 60000000, /* … and if they are the same; /health tells as long of our own */
+    REFUSALS_CHANGED_US = 1000000, /* minimum interval between log lines with different texts */
+    /* The minimum interval between identical log lines. /health also reports a refusal by this
+     * node for this long. */
+    REFUSALS_AGAIN_US = 60000000,
 };
 
 static bool only_for_now(int code)
 {
     switch (code) {
-    case ERR_NO_LEADER: /* a snapshot is being installed, or the member enters the cluster */
+    case ERR_NO_LEADER: /* the member is installing a snapshot, or entering the cluster */
     case ERR_SHUTTING_DOWN:
     case ERR_OVERLOADED:
     case ERR_UNREACHABLE:
@@ -30,7 +34,7 @@ static bool only_for_now(int code)
     }
 }
 
-/* Whether it is time for a line; the words are kept. */
+/* Stores the text, and returns whether the rate limit allows it to be logged now. */
 static bool to_be_said(struct refusal *f, const char *what, uint64_t now_us)
 {
     uint64_t rest_us = strcmp(f->what, what) == 0 ? REFUSALS_AGAIN_US : REFUSALS_CHANGED_US;
@@ -51,7 +55,8 @@ static struct refusal *find(struct member *me, raft_id by)
     return NULL;
 }
 
-/* There is room for all members: a place is free, or of one who is none any more. */
+/* The table has a slot for every member, since a new member takes a free slot or that of a
+ * former member. */
 static struct refusal *find_or_make(struct member *me, raft_id by)
 {
     const struct raft_configuration *latest = raft_configuration_latest(replica_raft(me->replica));
@@ -93,7 +98,7 @@ void refusals_heard(struct member *me, raft_id by, int code, const struct peer_r
     }
 }
 
-/* ---- older copies of a directory ---- */
+/* ---- rolled-back disks ---- */
 
 static const char older_words[] =
     "its data directory is an older copy of itself, without entries that it had acknowledged; its "
@@ -117,7 +122,8 @@ static bool is_older(const struct member *me, raft_id member)
     return false;
 }
 
-/* A refusal is where the core finds out; an acknowledgement may be the one that ends it. */
+/* Logs the beginning and end of a member's recovery from a rolled-back disk. The core detects
+ * the rollback from a rejected append, and an accepted one may complete the recovery. */
 static void look_at_copy(struct member *me, const struct raft_message *reply)
 {
     bool was_older = is_older(me, reply->from);
@@ -138,7 +144,8 @@ static void look_at_copy(struct member *me, const struct raft_message *reply)
     }
 }
 
-/* Only who has committed other entries than ours hints behind what it was asked for. */
+/* A rejection whose hint lies after the rejected index can only come from a member that has
+ * committed other entries than this leader has. */
 static void look_for_contradiction(struct member *me, const struct raft_message *reply)
 {
     struct peer_refusal more = {.code = ERR_CORRUPT};
@@ -150,7 +157,7 @@ static void look_for_contradiction(struct member *me, const struct raft_message 
     }
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 void refusals_answered(struct member *me, const struct raft_message *reply)
 {
@@ -178,7 +185,7 @@ bool refusals_last(const struct member *me, raft_id by)
     return false;
 }
 
-/* ---- as a member ---- */
+/* ---- as a receiver ---- */
 
 void refusals_own(struct member *me, const char *why)
 {
@@ -220,7 +227,7 @@ void refusals_turn(struct member *me)
     me->older_here = lost_up_to;
 }
 
-/* ---- both ---- */
+/* ---- in either role ---- */
 
 static void describe_older(const char *name, void (*line)(void *argument, const char *text),
                            void *argument)
@@ -253,7 +260,8 @@ bool refusals_describe(const struct member *me, void (*line)(void *argument, con
         describe_older("this node", line, argument);
     if (own->last_us > 0 && clock_now_us() - own->last_us < REFUSALS_AGAIN_US) {
         line(argument, own->what);
-        /* Two clusters that claim the same node are more than a bad message. */
+        /* One bad message does not degrade the health status, but two clusters that claim the
+         * same node do. */
         any |= me->stranger_us > 0 && clock_now_us() - me->stranger_us < REFUSALS_AGAIN_US;
     }
     return any;

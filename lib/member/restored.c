@@ -1,4 +1,4 @@
-/* See restored.h. */
+/* See restored_internal.h. */
 #include "lib/member/restored_internal.h"
 
 #include <stdio.h>
@@ -8,8 +8,9 @@
 
 enum { STEP_BYTES = 2 * LIMIT_NAME_BYTES + LIMIT_URL_BYTES + 400 };
 
-/* A start that failed, on a port that is taken for example, has named the member already. Every
- * start that served has appended a leader's first entry to the log. */
+/* `unnamed` alone is not enough, because a start that failed, for example on a port in use, has
+ * already named the member. A start that served has also appended a leader's first entry to the
+ * log. */
 static bool never_served(const struct log_store_state *s, const struct kv_restored *restored)
 {
     const struct raft_configuration *c = &s->snapshot_membership.configuration;
@@ -19,7 +20,8 @@ static bool never_served(const struct log_store_state *s, const struct kv_restor
                           c->count == 1 && c->members[0].id == s->member_id);
 }
 
-/* The option that expects other members, or NULL. A --cluster always lists this node. */
+/* Returns the option that expects other members, or NULL. A --cluster list always contains this
+ * node. */
 static const char *contradicting_option(const struct member_options *o)
 {
     for (uint32_t i = 0; i < o->join_count; i++)

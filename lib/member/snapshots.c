@@ -1,6 +1,6 @@
 /*
- * Snapshots are offered to followers that are behind the log, and sent in resumable chunks.
- * snapshots_source.c provides what is sent.
+ * Offers snapshots to followers that need compacted entries, and sends them in resumable chunks.
+ * snapshots_source.c provides the file that is sent.
  */
 #include <stddef.h>
 #include <stdio.h>
@@ -15,16 +15,17 @@
 
 enum {
     SNAPSHOT_CHUNK = 1 << 20,
-    SNAPSHOT_ASK_US = 100000,  /* a receiver that verifies is asked again after */
-    SNAPSHOT_FAILED_MAX = 6,   /* the pause before the next copy is doubled so often */
-    SNAPSHOT_UNHELD_MAX = 3,   /* … or so often, after a held kv.db was given up */
-    SNAPSHOT_PIECE_MS = 10000, /* for a piece to be written; one that was lost is asked for again */
-    SNAPSHOT_LAST_MS = 60000,  /* after the last one the whole is verified */
-    SNAPSHOT_STOP_US = 50000,  /* what the helper is at is cancelled again after */
-    SNAPSHOT_AGAIN_US = 1000000, /* not again to who could not be sent one so short a time ago */
+    SNAPSHOT_ASK_US = 100000,  /* interval for polling a receiver that is verifying or busy */
+    SNAPSHOT_FAILED_MAX = 6,   /* the delay before a retry doubles at most this many times */
+    SNAPSHOT_UNHELD_MAX = 3,   /* the same limit after a held kv.db was released early */
+    SNAPSHOT_PIECE_MS = 10000, /* timeout of a chunk; a lost chunk is then sent again */
+    SNAPSHOT_LAST_MS = 60000,  /* timeout of the last chunk, which may include verification */
+    /* interval for repeating the cancellation of the helper thread's work */
+    SNAPSHOT_STOP_US = 50000,
+    SNAPSHOT_AGAIN_US = 1000000, /* minimum delay before a retry after a failure */
 };
 
-/* ---- the helper's thread ---- */
+/* ---- the helper thread ---- */
 
 static void run_deletion(struct snapshots *s, struct snapshot_deletion *d)
 {
@@ -94,7 +95,7 @@ void snapshots_delete(struct snapshots *s, enum deletion what, uint64_t number)
 {
     struct snapshot_deletion *d;
     if (!s->helper)
-        return; /* the node stops */
+        return; /* the node is stopping */
     d = mem_zalloc(sizeof(*d));
     d->what = what;
     d->number = number;
@@ -110,8 +111,9 @@ static bool leads_still(const struct snapshot_send *send)
            raft_term_current(replica_raft(replica)) == send->term;
 }
 
-/* NULL, or why there is no use in going on. A state is committed whoever leads, so one of which the
- * receiver has a part is sent to its end, unless it is known to differ from the others'. */
+/* Returns the reason for abandoning the transfer, or NULL. A snapshot contains only committed
+ * state, so it stays valid under a new leader. A deposed leader therefore finishes a transfer
+ * that has begun, unless its own state has diverged. */
 static const char *given_up(const struct snapshot_send *send)
 {
     const struct replica *replica = send->snapshots->member->replica;
@@ -134,7 +136,7 @@ static void send_end(struct snapshot_send *send, bool ok, const char *why)
     send->stage = SEND_FREE;
     send->not_before = ok ? 0 : clock_now_us() + ((uint64_t)SNAPSHOT_AGAIN_US << send->failed);
     snapshots_source_used(s);
-    if (me->replica && !leads_still(send)) /* until the next leader says otherwise */
+    if (me->replica && !leads_still(send)) /* retain the log until the next leader says otherwise */
         replica_keep_log(me->replica, replica_log_kept(me->replica));
     if (ok)
         snapshots_hold(s, peer, s->info.index);
@@ -142,7 +144,7 @@ static void send_end(struct snapshot_send *send, bool ok, const char *why)
         replica_snapshot_sent(me->replica, peer, ok, s->info.index, clock_now_us());
 }
 
-/* Nothing of the copy is worth sending any more: the next one who asks gets a new one. */
+/* Marks the copy as damaged and ends the transfer. The next transfer gets a new copy. */
 static void copy_spoilt(struct snapshot_send *send, const char *why)
 {
     send->snapshots->spoilt = true;
@@ -150,7 +152,8 @@ static void copy_spoilt(struct snapshot_send *send, const char *why)
     send_end(send, false, why);
 }
 
-/* What the state comes to may change; what the receiver has, too. */
+/* Ends a transfer that the receiver has no space for. It is retried later, because the size of
+ * the state and the receiver's free space may both change. */
 static void no_space(struct snapshot_send *send, uint64_t bytes)
 {
     send->no_space = true;
@@ -159,7 +162,7 @@ static void no_space(struct snapshot_send *send, uint64_t bytes)
     send_end(send, false, "the receiver has no room for it");
 }
 
-/* The source went away under the transfer. */
+/* Ends a transfer whose source was released before all of it had been sent. */
 static void source_lost(struct snapshot_send *send)
 {
     send->no_hold = send->snapshots->hold_given_up;
@@ -198,7 +201,7 @@ static void ask_again(struct snapshot_send *send, enum send_stage meanwhile, uin
         loop_timer_at(s->again, now_us + SNAPSHOT_ASK_US);
 }
 
-/* Whoever pauses, and is due. */
+/* Resumes the paused and deferred transfers that are due. */
 static void again_due(void *argument)
 {
     struct snapshots *s = argument;
@@ -220,8 +223,9 @@ static void again_due(void *argument)
     }
 }
 
-/* It may be starting again, or still be busy with what it got from somebody else. What it has of
- * the snapshot, and the log behind it, stay for some time. */
+/* Pauses the transfer, or ends it after SNAPSHOT_PATIENCE_US without progress. The receiver may
+ * be restarting, or busy with another sender's snapshot. Its partial snapshot, and the log after
+ * that snapshot, are kept meanwhile. */
 static void held_up(struct snapshot_send *send, const char *why)
 {
     if (given_up(send) || clock_now_us() > send->moved_us + SNAPSHOT_PATIENCE_US)
@@ -277,7 +281,7 @@ static void chunk_answered(void *argument, const struct http_result *result)
     }
 }
 
-/* An empty chunk asks where the receiver is. */
+/* Sends the current chunk. An empty chunk asks the receiver for its offset. */
 static void post(struct snapshot_send *send, const struct snapshot_info *info,
                  void (*done)(void *, const struct http_result *))
 {
@@ -303,7 +307,7 @@ static void post(struct snapshot_send *send, const struct snapshot_info *info,
         .reply_max = 64 << 10,
         .idempotent = true,
     };
-    ASSERT(to); /* it is a member */
+    ASSERT(to); /* the receiver is a member, so its address is known */
     snprintf(term, sizeof(term), "%llu", (unsigned long long)send->term);
     snprintf(url, sizeof(url),
              "%s/raft/snapshot?index=%llu&term=%llu&bytes=%llu&crc=%lu&offset=%llu", to->url,
@@ -386,14 +390,16 @@ static void needless(struct snapshot_send *send)
     replica_snapshot_needless(me->replica, send->peer, send->wanted, clock_now_us());
 }
 
-/* One that is busy with a former leader's may be so for long, and a request may fail meanwhile. */
+/* Repeats the offer later. The receiver may be busy with a former leader's snapshot for a long
+ * time, and an offer may fail meanwhile. */
 static void defer(struct snapshot_send *send, bool busy)
 {
     const struct member *me = send->snapshots->member;
     const char *why = busy ? "the receiver is busy" : "the offer failed";
     if (send->moved_us == 0)
         log_info("snapshot deferred", "to=%s what=\"%s\"", member_name_of(me, send->peer), why);
-    /* A proxy calls one busy that is not there. */
+    /* A proxy in front of a dead receiver also answers "busy" (503), so that counts only while
+     * the member answers heartbeats. */
     if (send->moved_us == 0 || (busy && presence_answers(me, send->peer)))
         send->moved_us = clock_now_us();
     if (clock_now_us() > send->moved_us + SNAPSHOT_PATIENCE_US)
@@ -416,13 +422,13 @@ static void offered(void *argument, const struct http_result *result)
         defer(send, status == err_http_status(ERR_NO_LEADER));
     } else if (state && strcmp(state, "not_needed") == 0) {
         needless(send);
-    } else { /* whatever else it says, it will say again */
+    } else { /* any other refusal will be repeated during the transfer, and is handled there */
         await_copy(send);
     }
 }
 
-/* A copy costs much: first its receiver is asked, as if there were one, whether it needs one
- * and has the room. */
+/* A copy is expensive, so the sender first announces a snapshot that does not exist yet. The
+ * answer shows whether the receiver needs one and has the space for it. */
 static void offer(struct snapshot_send *send)
 {
     const struct snapshot_info info = {
@@ -440,7 +446,7 @@ static void too_early(struct work *w)
         replica_snapshot_sent(me->replica, send->peer, false, 0, clock_now_us());
 }
 
-/* Its own, under way or from last time, or one that is free. */
+/* Returns the slot of the peer's current or last transfer, or else a free slot, or NULL. */
 static struct snapshot_send *send_of(struct snapshots *s, raft_id peer)
 {
     struct snapshot_send *found = NULL;
@@ -462,7 +468,7 @@ void snapshots_send(void *member, raft_id peer, raft_index index)
     uint64_t expected = snapshots_expected(s);
     if (!send)
         return;
-    if (send->stage != SEND_FREE) { /* from an earlier term, perhaps */
+    if (send->stage != SEND_FREE) { /* a transfer is in progress, possibly from an earlier term */
         send->term = raft_term_current(replica_raft(me->replica));
         send->wanted = index;
         return;
@@ -491,7 +497,7 @@ void snapshots_send(void *member, raft_id peer, raft_index index)
     }
     send->expected = expected;
     if (before.offset > 0 && has_copy_for(send)) {
-        send->offset = before.offset; /* an offer would make it drop the part that it has */
+        send->offset = before.offset; /* an offer would discard the partial file */
         await_copy(send);
     } else {
         offer(send);
@@ -507,14 +513,15 @@ void snapshots_poll(struct member *me, uint64_t now_us)
     backup_poll(s, now_us);
 }
 
-/* ---- in words ---- */
+/* ---- descriptions for /health ---- */
 
 static unsigned long long mib_above(uint64_t bytes)
 {
     return (bytes >> 20) + 1;
 }
 
-/* The receiver accepts a snapshot with less than is named here, but could then take no writes. */
+/* The receiver would accept the snapshot with less free space than this message asks for, but
+ * could then accept no writes. */
 static void describe_no_space(const struct snapshot_send *send, bool spare, struct buf *out)
 {
     const char *name = member_name_of(send->snapshots->member, send->peer);
@@ -525,7 +532,7 @@ static void describe_no_space(const struct snapshot_send *send, bool spare, stru
                "its own data. Free that much, or stop %s, move its data directory to a larger file "
                "system and start it there: raftkv-node --data-dir NEWDIR",
                name, mib_above(needed), name);
-    if (spare) { /* a change of members needs a majority that commits */
+    if (spare) { /* a membership change needs a majority that can commit */
         buf_printf(out,
                    ". Or start another node with --standby and run: raftkv-ctl member replace %s "
                    "NAME URL",
@@ -561,7 +568,7 @@ void snapshots_describe(const struct member *me, bool spare,
     }
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 int snapshots_start(struct member *me, struct err *err)
 {
@@ -576,7 +583,7 @@ int snapshots_start(struct member *me, struct err *err)
     snapshot_cancel_init(&s->stop);
     s->again = loop_timer_new(me->loop, again_due, s);
     me->snapshots = s;
-    snapshots_delete(s, DELETE_OTHERS, me->kv_generation); /* what the process before left */
+    snapshots_delete(s, DELETE_OTHERS, me->kv_generation); /* leftovers of an earlier process */
     return 0;
 }
 
@@ -586,7 +593,7 @@ void snapshots_leave(struct member *me)
     if (s) {
         __atomic_store_n(&s->cancelled, true, __ATOMIC_RELAXED);
         snapshot_cancel(&s->stop);
-        s->receive.request = NULL; /* the server answers it */
+        s->receive.request = NULL; /* the HTTP server answers it when it stops */
         backup_leave(s);
     }
 }
@@ -605,7 +612,8 @@ void snapshots_stop(struct member *me)
     loop_timer_free(s->again);
     s->again = NULL;
     if (s->receiver) {
-        snapshot_receive_close(s->receiver, true); /* no time to delete it */
+        /* keep the file; there is no time to delete it */
+        snapshot_receive_close(s->receiver, true);
         s->receiver = NULL;
     }
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
@@ -615,5 +623,6 @@ void snapshots_stop(struct member *me)
     backup_source_close(s->held);
     s->held = NULL;
     if (s->have)
-        snapshot_delete(me->dir, s->info.index, &s->stop.set); /* a large one is the next start's */
+        /* a large copy is left to the next start */
+        snapshot_delete(me->dir, s->info.index, &s->stop.set);
 }

@@ -1,9 +1,11 @@
 /*
- * The log after a snapshot: it stays until the receiver has caught up, or the whole was for nothing.
+ * Retains the log after a snapshot until the receiver has caught up. If those entries were
+ * compacted, the receiver would need another snapshot.
  *
- * Only a leader knows how far that is. Its heartbeats tell the others, who keep as much, so that the
- * next leader can go on. That one is not told for whom: it holds the log for all, until each has
- * shown where it is.
+ * Only the leader knows the receiver's progress. Its heartbeats carry the index from which it
+ * retains the log, and the followers retain the same entries so that the next leader can
+ * continue. That leader does not know which member needs them, so it keeps a hold for every
+ * member until each has shown its position.
  */
 #include "lib/base/clock.h"
 #include "lib/member/snapshots_internal.h"
@@ -17,8 +19,9 @@ static void keep_log(struct snapshots *s)
     replica_keep_log(s->member->replica, from);
 }
 
-/* One that is silent may be installing its snapshot. But if it is gone, leaders that take turns must
- * not hand its hold on for ever. */
+/* Creates a new leader's holds. A silent member gets one, because it may be installing its
+ * snapshot. If this node has taken over the same index before, it skips members that are silent
+ * or full, so that alternating leaders do not retain the log forever for a dead member. */
 static void take_over(struct snapshots *s, uint64_t now_us)
 {
     const struct raft *raft = replica_raft(s->member->replica);
@@ -36,7 +39,7 @@ static void take_over(struct snapshots *s, uint64_t now_us)
     s->taken_over = from;
 }
 
-/* false: it has caught up, has gone, or does not move. */
+/* Advances a hold. Returns false if the member has caught up, was removed, or makes no progress. */
 static bool follow(const struct member *me, struct snapshot_hold *h, uint64_t now_us)
 {
     const struct raft *raft = replica_raft(me->replica);
@@ -73,7 +76,7 @@ void snapshots_hold(struct snapshots *s, raft_id peer, raft_index from)
     uint32_t at = 0;
     if (!leads(s->member))
         return;
-    snapshots_hold_poll(s, now_us); /* those that are left are other members: there is a place */
+    snapshots_hold_poll(s, now_us); /* drops the holds of former members, so a slot is free */
     while (at < s->hold_count && s->holds[at].peer != peer)
         at++;
     s->hold_count += at == s->hold_count;

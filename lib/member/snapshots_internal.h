@@ -1,34 +1,35 @@
 /*
- * Snapshots on their way: taken for followers that are behind the log, sent in resumable chunks,
- * received, installed.
+ * Snapshot transfer. A leader takes a snapshot for a follower that needs entries which have been
+ * compacted, and sends it in resumable chunks. The follower verifies and installs it.
  *
- *   leader    OFFERING  does the receiver need one, and has it room for a state of that size?
- *             DEFERRING it is busy with another one: it is asked again
- *             WAITING   kv.db is copied, or held still
- *             ASKING    where do we go on?
- *             READING <-> SENDING   a chunk each time, until it is done or has failed
- *             PAUSING   the receiver verifies, or could not be reached: it is asked again
- *   follower  WRITING      a chunk, by the helper's thread
- *             VERIFYING    the whole, there too
- *             INSTALLING   the replica says when to switch
+ *   sender    OFFERING   asks whether the receiver needs a snapshot and has the space for it
+ *             DEFERRING  the receiver is busy with another snapshot; the offer will be repeated
+ *             WAITING    kv.db is being copied, or is being held (kept unchanged) for sending
+ *             ASKING     asks the receiver for the offset to continue from
+ *             READING <-> SENDING   one chunk at a time, until the transfer ends or fails
+ *             PAUSING    the receiver is verifying or unreachable; it will be asked again
+ *   receiver  WRITING    the helper thread writes a chunk
+ *             VERIFYING  the helper thread verifies the complete file
+ *             INSTALLING the replica decides when to switch to the new state
  *
- * A sender that says `Prefer: respond-async` is told "verifying" after the last chunk, and asks
- * again; any other has its last request answered when all is over. To one that knows no such word
- * the last request is given a minute.
+ * If the sender sets `Prefer: respond-async`, the receiver answers the last chunk with
+ * "verifying" and the sender polls for the result. Otherwise the receiver answers the last chunk
+ * only when it has finished. An older receiver ignores that header, so the last request has a
+ * timeout of one minute.
  *
- * A leader that is deposed sends the rest of what it has begun, and its successor is told that the
- * receiver is busy, for as long as that makes good progress.
+ * A deposed leader finishes a transfer that it has begun. As long as that transfer makes good
+ * progress, the receiver tells the new leader that it is busy.
  *
- * One helper thread does what takes long with files: copying, reading, writing, verifying,
- * deleting. At most one snapshot is received at a time. The core asks again for what failed with
- * the next heartbeat: it is told at once that this fails too until a second has passed, since
- * copies cost much.
+ * One helper thread does all slow file work: copying, reading, writing, verifying and deleting.
+ * A node receives at most one snapshot at a time. After a failure, the core asks for the
+ * snapshot again with the next heartbeat. Because copies are expensive, such requests fail
+ * immediately until at least a second has passed.
  *
- * - snapshots.c: offering, sending, the helper's thread
- * - snapshots_source.c: the copy of kv.db that is sent, or kv.db itself
- * - snapshots_receive.c: receiving, installing
- * - snapshots_hold.c: the log that a receiver goes on from
- * - backup.c: the state for somebody who is no member
+ * - snapshots.c: offering and sending, and the helper thread
+ * - snapshots_source.c: the file that is sent, which is a copy of kv.db or kv.db itself
+ * - snapshots_receive.c: receiving and installing
+ * - snapshots_hold.c: retaining the log that the receiver needs after the snapshot
+ * - backup.c: sending the state to a backup client
  */
 #ifndef RAFTKV_MEMBER_SNAPSHOTS_INTERNAL_H
 #define RAFTKV_MEMBER_SNAPSHOTS_INTERNAL_H
@@ -36,13 +37,15 @@
 #include "lib/member/member_internal.h"
 #include "lib/store/backup.h"
 
-/* Free beside a snapshot that comes in: less than clients must leave, since a member without room
- * may have no other way to get some. */
+/* The space that must stay free beside an incoming snapshot. It is less than the reserve that
+ * applies to clients' writes, because a snapshot may be a full member's only way to regain
+ * space. */
 enum { SNAPSHOT_RESERVE = MEMBER_BALLAST };
 
-enum { SNAPSHOT_SPARE_BYTES = 32 << 20 }; /* left to writes, beyond the disk reserve */
+enum { SNAPSHOT_SPARE_BYTES = 32 << 20 }; /* left for writes, beyond the disk reserve */
 
-enum { SNAPSHOT_PATIENCE_US = 30000000 }; /* with one that cannot be reached, or does not move */
+/* How long the sender waits for a receiver that is unreachable or makes no progress. */
+enum { SNAPSHOT_PATIENCE_US = 30000000 };
 
 enum send_stage {
     SEND_FREE,
@@ -57,22 +60,24 @@ enum send_stage {
 };
 
 struct snapshot_send {
-    struct work work; /* READING */
+    struct work work; /* used in SEND_READING */
     struct snapshots *snapshots;
     enum send_stage stage;
-    raft_id peer;               /* stays after the end, with the next */
-    uint64_t not_before;        /* us */
-    unsigned failed;            /* in a row: copies that it called damaged, or had no room for */
-    bool no_space;              /* … the last one */
+    raft_id peer;        /* kept after the transfer ends, as is `not_before` */
+    uint64_t not_before; /* earliest time of the next attempt, in microseconds */
+    /* consecutive failures; each doubles the delay of the next attempt */
+    unsigned failed;
+    bool no_space;              /* the last failure was the receiver's lack of space */
     bool no_hold;               /* the last transfer ended because this node lacked space */
-    uint64_t refused_bytes;     /* of a snapshot that the receiver lacks the space for; 0: none */
-    bool all_sent;              /* the receiver verifies it */
-    struct backup_source *held; /* READING: the source; NULL: the copy */
-    uint64_t expected;          /* bytes of a copy, when it was offered one */
-    uint64_t again_us;          /* DEFERRING, PAUSING */
-    uint64_t moved_us;          /* it last took something, or was at work */
-    raft_index wanted;          /* our log goes on from there */
-    raft_term term;             /* in which it was asked for */
+    uint64_t refused_bytes;     /* size of a snapshot that the receiver lacks the space for, or 0 */
+    bool all_sent;              /* all chunks were sent, and the receiver is verifying */
+    struct backup_source *held; /* what SEND_READING reads: the held kv.db, or NULL for the copy */
+    uint64_t expected;          /* estimated size of the snapshot when it was offered */
+    uint64_t again_us;          /* when to ask again, in SEND_DEFERRING and SEND_PAUSING */
+    /* when the receiver last made progress or was known to be working */
+    uint64_t moved_us;
+    raft_index wanted; /* lowest snapshot index from which this node's log can continue */
+    raft_term term;    /* the term in which the core asked for the snapshot */
     uint64_t offset;
     uint8_t *chunk;
     size_t chunk_len;
@@ -80,7 +85,8 @@ struct snapshot_send {
     struct err err;
 };
 
-/* The log is kept for a member that catches up, though nothing is sent. */
+/* Retains the log after `from` for a member that is catching up, although no snapshot is in
+ * flight. */
 struct snapshot_hold {
     raft_id peer;
     raft_index from;
@@ -97,12 +103,12 @@ enum helper_kind {
     HELPER_BACKUP_READ
 };
 
-/* Files of gigabytes that nobody needs any more. */
+/* Files that are no longer needed. They may have gigabytes, so the helper thread deletes them. */
 enum deletion {
-    DELETE_COPY,     /* ours, by its index */
-    DELETE_PART,     /* what has come of one that nobody will go on sending */
-    DELETE_RECEIVED, /* a state that did not come into force, by its generation */
-    DELETE_OTHERS,   /* all but the state of this generation */
+    DELETE_COPY,     /* this node's snapshot copy with the given index */
+    DELETE_PART,     /* a partly received snapshot that will not be continued */
+    DELETE_RECEIVED, /* a received state, of the given generation, that was not installed */
+    DELETE_OTHERS,   /* every state except that of the given generation */
 };
 
 struct snapshot_deletion {
@@ -118,21 +124,22 @@ enum receive_stage { RECEIVE_IDLE, RECEIVE_WRITING, RECEIVE_VERIFYING, RECEIVE_I
 struct snapshot_receive {
     struct work work;
     enum receive_stage stage;
-    struct http_request *request; /* NULL: its sender asks again */
-    bool patient;                 /* it will */
-    struct snapshot_info info;    /* as announced */
+    struct http_request *request; /* NULL if no request is waiting for an answer */
+    bool patient;                 /* the sender polls for the result (Prefer: respond-async) */
+    struct snapshot_info info;    /* as announced by the sender */
     raft_id from;
-    uint64_t answered_us, credit_us; /* for so long after that answer, only it is listened to */
+    /* For credit_us after answered_us, requests of other senders are refused. */
+    uint64_t answered_us, credit_us;
     uint64_t offset;
-    void *chunk; /* a copy: the request may end before the helper does */
+    void *chunk; /* a copy, because the request may end before the helper thread is done */
     size_t chunk_len;
-    bool in_part;   /* a file may have the beginning of `info` */
-    bool installed; /* `info` is what this node has installed last */
+    bool in_part;   /* a file may contain the beginning of `info` */
+    bool installed; /* `info` is the snapshot that this node installed last */
     bool no_space;  /* `info` was refused for lack of space */
-    int verdict;    /* why `info` was refused, for a sender that asks again; 0: none */
+    int verdict;    /* error with which `info` was refused, kept for a polling sender; or 0 */
     struct snapshot_info verified;
     uint64_t generation;
-    uint64_t next; /* offset to go on from */
+    uint64_t next; /* offset from which the sender must continue */
     int code;
     struct err err;
 };
@@ -142,12 +149,12 @@ enum backup_stage {
     BACKUP_DUE,
     BACKUP_OPENING,
     BACKUP_READY,
-    BACKUP_FAILED /* whoever asks for that index is told why */
+    BACKUP_FAILED /* the next request for this index receives the error */
 };
 
 struct backup_piece {
     struct work work;
-    struct api_call *call; /* NULL: none waits */
+    struct api_call *call; /* NULL if no call is waiting */
     bool reading;
     uint64_t offset;
     struct buf data;
@@ -159,8 +166,8 @@ struct backup {
     struct snapshots *snapshots;
     enum backup_stage stage;
     raft_index index;
-    uint64_t used_us; /* somebody asked for it last */
-    bool discard;     /* as soon as no other thread works with it */
+    uint64_t used_us; /* when a client last asked for the backup */
+    bool discard;     /* release the state as soon as no other thread uses it */
     struct machine_source held;
     struct backup_piece piece;
 };
@@ -168,75 +175,83 @@ struct backup {
 struct snapshots {
     struct member *member;
     struct worker *helper;
-    struct loop_timer *again; /* for those that pause */
+    struct loop_timer *again; /* wakes the transfers that are paused or deferred */
     struct work take;
     bool taking, have;
-    bool spoilt;  /* the copy is damaged: no more of it is sent */
-    bool discard; /* the copy that is being taken: what the helper deletes next has it too */
+    bool spoilt;  /* the copy is damaged, so no more of it is sent */
+    bool discard; /* the snapshot being taken is obsolete; DELETE_OTHERS removes its file */
     uint64_t take_generation;
-    bool copy_too_large;          /* the last copy ran out of space: kv.db is held next time */
-    bool hold_given_up;           /* … and was released for lack of space */
-    bool holding;                 /* the source that was asked for last is kv.db itself */
-    struct machine_source opened; /* its `source` is set until `held` has been described */
-    struct backup_source *held;   /* kv.db, if that is the source; NULL: a copy is, or nothing */
-    volatile bool cancelled;      /* taking a copy */
-    struct snapshot_cancel stop;  /* everything that takes long */
+    bool copy_too_large; /* the last copy ran out of space, so kv.db is held next time */
+    bool hold_given_up;  /* the held kv.db was released for lack of space */
+    bool holding;        /* the source that was requested last is kv.db itself */
+    /* its `source` is set until snapshot_describe() has run on `held` */
+    struct machine_source opened;
+    struct backup_source *held;  /* kv.db if that is the source, otherwise NULL */
+    volatile bool cancelled;     /* cancels the snapshot that is being taken */
+    struct snapshot_cancel stop; /* cancels all slow work when the node stops */
     struct snapshot_info info;
     struct snapshot_info taken;
-    uint64_t used_us; /* last time that somebody was sent it */
+    uint64_t used_us; /* when a transfer last used the source */
     int take_code;
     struct err take_err;
     struct snapshot_send sends[RAFT_MEMBERS_MAX];
     struct snapshot_hold holds[RAFT_MEMBERS_MAX + 1];
     uint32_t hold_count;
-    raft_term holds_term;  /* in which we led, and they were made */
-    raft_index taken_over; /* where the log was kept from when that began */
+    raft_term holds_term;  /* the term in which this node, as leader, created `holds` */
+    raft_index taken_over; /* index from which the log was retained when that term began */
     struct snapshot_receive receive;
-    struct snapshot_receiver *receiver; /* the helper's */
-    struct snapshot_info receiver_info; /* the helper's */
+    struct snapshot_receiver *receiver; /* used only by the helper thread */
+    struct snapshot_info receiver_info; /* used only by the helper thread */
     struct disk_install install;
     struct backup backup;
 };
 
-/* snapshots.c: hands a work to the helper's thread. */
+/* snapshots.c. snapshots_help() queues a work item for the helper thread. */
 void snapshots_help(struct snapshots *s, struct work *w, int kind, void (*done)(struct work *));
 void snapshots_delete(struct snapshots *s, enum deletion what, uint64_t number);
-/* Taking a source has ended, with `failure` or NULL. Without either a failure or `have`, it will be
- * tried again. */
+/* Reports that an attempt to prepare the source has ended. `failure` is its error, or NULL. If
+ * there is no error and `have` is false, the attempt will be repeated. */
 void snapshots_source_ready(struct snapshots *s, const struct err *failure);
-bool snapshots_source_awaited(const struct snapshots *s); /* by a transfer that is still of use */
+/* Returns whether a transfer that is still useful is waiting for the source. */
+bool snapshots_source_awaited(const struct snapshots *s);
 
-/* snapshots_source.c, on the helper's thread */
+/* snapshots_source.c, on the helper thread */
 void snapshots_run_take(struct snapshots *s);
 void snapshots_run_release(struct work *w);
-/* … and on the loop's. The first two call snapshots_source_ready later, never from inside. */
-void snapshots_source_take(struct snapshots *s);     /* a new one, unless the old one is in use */
-void snapshots_source_reuse(struct snapshots *s);    /* the one that there is */
-void snapshots_source_used(struct snapshots *s);     /* a transfer reads no more of it */
+/* snapshots_source.c, on the event loop. The first two call snapshots_source_ready() later,
+ * never before they return. */
+/* prepares a new source, unless the old one is in use */
+void snapshots_source_take(struct snapshots *s);
+void snapshots_source_reuse(struct snapshots *s);    /* uses the existing source again */
+void snapshots_source_used(struct snapshots *s);     /* a transfer has stopped reading the source */
 void snapshots_source_replaced(struct snapshots *s); /* another state is being installed */
 void snapshots_source_poll(struct snapshots *s, uint64_t now_us); /* once a second */
-uint64_t snapshots_expected(const struct snapshots *s);           /* bytes of a copy made now */
-/* A copy of so many bytes leaves the log its room, also while it is made. */
+/* estimated size of a copy made now */
+uint64_t snapshots_expected(const struct snapshots *s);
+/* Returns whether a copy of this size leaves enough space for the log, even while it is being
+ * made. */
 bool snapshots_space(const struct snapshots *s, uint64_t bytes);
-/* The bytes to free so that a copy can be sent instead of kv.db itself, with a margin for writes. */
+/* Returns how many bytes must be freed so that a copy can be sent instead of kv.db itself,
+ * including a margin for writes. */
 uint64_t snapshots_space_to_free(const struct snapshots *s);
 
-/* snapshots_hold.c: nothing but on a leader */
+/* snapshots_hold.c. These do nothing unless this node is the leader. */
 void snapshots_hold(struct snapshots *s, raft_id peer, raft_index from);
 void snapshots_hold_poll(struct snapshots *s, uint64_t now_us); /* once a second */
 
-/* backup.c, on the helper's thread */
+/* backup.c, on the helper thread */
 void backup_run_read(struct snapshots *s);
-/* … and on the loop's */
+/* backup.c, on the event loop */
 void backup_poll(struct snapshots *s, uint64_t now_us); /* once a second */
-void backup_drop(struct snapshots *s);                  /* the state that is held is given up */
-void backup_leave(struct snapshots *s);                 /* the node stops */
+void backup_drop(struct snapshots *s);                  /* releases the held state */
+void backup_leave(struct snapshots *s);                 /* called when the node stops */
 
-/* snapshots_receive.c, on the helper's thread */
+/* snapshots_receive.c, on the helper thread */
 void snapshots_run_receive(struct snapshots *s, struct snapshot_receive *r);
 void snapshots_run_verify(struct snapshots *s, struct snapshot_receive *r);
 void snapshots_run_abandon(struct snapshots *s);
-/* … and on the loop's: the log may have overtaken what comes in, or is to be installed. */
+/* snapshots_receive.c, on the event loop. Drops a snapshot, partly received or awaiting
+ * installation, that the log has overtaken. */
 void snapshots_receive_poll(struct snapshots *s);
 
 #endif

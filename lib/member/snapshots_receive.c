@@ -1,6 +1,4 @@
-/*
- * A snapshot comes in, and is installed.
- */
+/* Receives, verifies and installs a snapshot. */
 #include <stddef.h>
 #include <stdio.h>
 #include <string.h>
@@ -11,11 +9,12 @@
 #include "lib/base/opt.h"
 #include "lib/member/snapshots_internal.h"
 
-/* Each piece earns its sender time in which nobody else may begin another snapshot. So one that sends
- * 4 MiB a second may pause for a while; one that has a slow disk, or has ended, is not waited for. */
+/* Each chunk earns its sender a period in which no other sender may begin a snapshot. A sender
+ * that achieves 4 MiB a second can therefore pause for a while, but one that is slow or dead is
+ * soon displaced. */
 enum { CREDIT_A_PIECE_US = 250000, CREDIT_MAX_US = 5000000 };
 
-/* ---- the helper's thread ---- */
+/* ---- on the helper thread ---- */
 
 static bool same_snapshot(const struct snapshot_info *a, const struct snapshot_info *b)
 {
@@ -46,19 +45,19 @@ void snapshots_run_receive(struct snapshots *s, struct snapshot_receive *r)
         r->code = snapshot_receive_chunk(s->receiver, r->offset, r->chunk, r->chunk_len, &r->err);
     r->next = snapshot_receive_offset(s->receiver);
     if (r->code == ERR_BAD_REQUEST)
-        r->code = 0; /* not at our offset: `next` says where we are */
+        r->code = 0; /* the chunk had the wrong offset; `next` tells the sender the right one */
 }
 
 void snapshots_run_verify(struct snapshots *s, struct snapshot_receive *r)
 {
     r->code = snapshot_receive_finish(s->receiver, r->generation, &s->stop, &r->verified, &r->err);
-    snapshot_receive_close(s->receiver, r->code == ERR_AGAIN); /* no time to delete it */
+    snapshot_receive_close(s->receiver, r->code == ERR_AGAIN); /* if cancelled, keep the file */
     s->receiver = NULL;
 }
 
 /* ---- receiving ---- */
 
-/* `r` may be NULL: who sends it will ask. */
+/* `r` is NULL if no request is waiting; the sender then polls for the result. */
 static void reply_progress(struct member *me, struct http_request *r, const char *state,
                            uint64_t offset)
 {
@@ -76,7 +75,8 @@ static void reply_progress(struct member *me, struct http_request *r, const char
     reply_send(&me->site, r, &reply);
 }
 
-/* The end: who waits is told, or will be when it asks again. */
+/* Ends the transfer. The sender learns the result now if its request is waiting, and otherwise
+ * when it polls. */
 static void received(struct snapshots *s, const char *state)
 {
     struct snapshot_receive *r = &s->receive;
@@ -89,7 +89,7 @@ static void received(struct snapshots *s, const char *state)
 static void reply_refusal(struct member *me, struct http_request *request, int code,
                           const struct err *err)
 {
-    if (code == ERR_CORRUPT) { /* what came, not what is here */
+    if (code == ERR_CORRUPT) { /* the received file is corrupt, not this node's data */
         reply_failure(&me->site, request, ERR_BAD_REQUEST,
                       "the snapshot is damaged, or none of this cluster");
     } else {
@@ -140,7 +140,8 @@ static void verified(struct work *w)
     }
 }
 
-/* Looked at anew: what there was of another snapshot has just been deleted. */
+/* Measures the free space again, because the remains of another snapshot may just have been
+ * deleted. */
 static bool has_space(struct member *me, uint64_t bytes)
 {
     data_dir_free_bytes(me->dir, &me->disk_free, NULL);
@@ -176,7 +177,7 @@ static void written(struct work *w)
         if (r->chunk_len > 0 && (r->credit_us += CREDIT_A_PIECE_US) > CREDIT_MAX_US)
             r->credit_us = CREDIT_MAX_US;
         reply_progress(s->member, request, "more", r->next);
-    } else if (s->helper) { /* else the node stops, and answers it so */
+    } else if (s->helper) { /* otherwise the node is stopping, and the HTTP server answers */
         r->stage = RECEIVE_VERIFYING;
         r->in_part = false;
         if (r->patient) {
@@ -210,7 +211,8 @@ bool snapshots_space_lacking(const struct member *me)
     return r && r->no_space && r->info.index > raft_commit_index(replica_raft(me->replica));
 }
 
-/* Who sends it, to whom, in which cluster and term: as with a message. false: answered. */
+/* Checks the sender, receiver, cluster and term headers, as for a Raft message. Returns false if
+ * it has refused the request. */
 static bool verify_sender(struct member *me, struct http_request *r, raft_id *from, raft_term *term)
 {
     const char *cluster = http_request_header(r, "RaftKV-Cluster", NULL);
@@ -273,7 +275,8 @@ static int parse_announcement(const struct http_request *r, struct snapshot_info
     return code;
 }
 
-/* Of a snapshot that this node is or was busy with. false: not answered. */
+/* Answers a request about the snapshot that this node is verifying or installing, or has
+ * refused. Returns false if the request has not been answered. */
 static bool answer_known(struct member *me, struct http_request *request,
                          const struct snapshot_info *info, bool patient)
 {
@@ -374,14 +377,14 @@ static void opened(void *argument)
     }
 }
 
-/* The old state goes at once: the new one may need its room to be opened. */
+/* The old state is deleted at once, because opening the new one may need its disk space. */
 static void installed(struct work *w)
 {
     struct disk_install *i = (struct disk_install *)w;
     struct snapshots *s = i->owner;
     struct member *me = s->member;
     if (!me->machine)
-        return; /* the node stops, and the next start opens it */
+        return; /* the node is stopping; the next start opens the new state */
     me->kv_generation = i->generation;
     snapshots_source_replaced(s);
     backup_drop(s);
@@ -398,8 +401,8 @@ static void closed(void *argument)
     worker_flush(disk_worker(s->member->disk));
 }
 
-/* All connections to the old file are closed first; then the one commit point in raft.db; then the
- * new file is opened. */
+/* Installation has three steps: close all connections to the old file, commit the transaction in
+ * raft.db that names the new file, and open the new file. That transaction is the commit point. */
 void snapshots_install(void *member, uint64_t generation, const struct snapshot_cut *cut)
 {
     struct member *me = member;

@@ -1,15 +1,15 @@
 /*
- * The source of the snapshots that a node sends: the state at one index, as a file.
+ * The source of the snapshots that a node sends: a file with the state at one index.
  *
- * Where the disk has space for it, the source is a copy of kv.db. A copy can leave out free pages,
- * and lets checkpoints go on however long the transfer takes.
+ * If the disk has space for it, the source is a copy of kv.db. A copy can leave out free pages,
+ * and lets checkpoints continue however long the transfer takes.
  *
- * Otherwise kv.db itself is held still, as for a backup (store/backup.h). That takes no space by
- * itself, but everything that is flushed meanwhile stays in the WAL. So the file is released as
- * soon as its last byte is sent, or earlier if the WAL is about to take the space that clients need.
- * That can happen even while the receiver is needed for a majority, because entries that committed
- * earlier are still flushed. The transfer then begins again, and under steady writes it may not end
- * until space is freed.
+ * Otherwise kv.db itself is held, which means kept unchanged, as for a backup (store/backup.h).
+ * That takes no space by itself, but everything that is flushed meanwhile stays in the WAL. The
+ * file is therefore released as soon as its last byte is sent, or earlier if the WAL is about to
+ * take the space that clients need. That can happen even while the receiver is needed for a
+ * majority, because entries that committed earlier are still flushed. The transfer then starts
+ * over, and under steady writes it may not complete until space is freed.
  */
 #include <stddef.h>
 
@@ -19,14 +19,14 @@
 
 enum {
     SOURCE_PAGE_BYTES = 4096,
-    SOURCE_KEEP_US = 10000000,  /* an unused copy is kept so long, for the next member to ask */
-    SOURCE_WAL_BYTES = 8 << 20, /* a smaller WAL is not worth giving up a transfer */
+    SOURCE_KEEP_US = 10000000,  /* how long an unused copy is kept for the next transfer */
+    SOURCE_WAL_BYTES = 8 << 20, /* a smaller WAL does not justify abandoning a transfer */
 };
 
 /* ---- disk space ---- */
 
-/* While a copy is made the WAL of kv.db cannot begin anew: what waits to be flushed needs so much
- * more room, a page for each row at worst. */
+/* Returns how much the WAL of kv.db may grow while a copy is made, since it cannot be reset
+ * then. It must hold the whole write buffer, and at worst one more page for each row. */
 static uint64_t wal_growth(const struct machine_stats *f)
 {
     uint64_t pages = f->overlay_rows * SOURCE_PAGE_BYTES;
@@ -40,7 +40,8 @@ uint64_t snapshots_expected(const struct snapshots *s)
     return snapshot_bytes(stats.kv_bytes + stats.kv_owed_bytes, stats.kv_free_bytes);
 }
 
-/* A copy that fills the disk would take the log's room. */
+/* Returns the space that a copy must leave free, so that the log and flushes can still be
+ * written. */
 static uint64_t must_stay_free(const struct snapshots *s)
 {
     struct machine_stats stats;
@@ -67,7 +68,7 @@ static bool hold_hinders_writes(const struct snapshots *s)
                                                    replica_space(s->member->replica) != PEER_SPACE);
 }
 
-/* ---- giving it up ---- */
+/* ---- releasing the source ---- */
 
 struct release {
     struct work work;
@@ -84,7 +85,7 @@ static void released(struct work *w)
     mem_free(w);
 }
 
-/* The helper's thread closes a held file, after the reads that it was asked for. */
+/* A held file is closed on the helper thread, after the reads that are already queued there. */
 static void drop(struct snapshots *s)
 {
     if (s->held) {
@@ -98,7 +99,8 @@ static void drop(struct snapshots *s)
     s->have = false;
 }
 
-/* Whether a transfer has begun; with `reading`, one that has not sent all of it. */
+/* Returns whether a transfer has begun. With `reading`, transfers that have sent every chunk do
+ * not count. */
 static bool in_use(const struct snapshots *s, bool reading)
 {
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
@@ -118,7 +120,7 @@ void snapshots_source_used(struct snapshots *s)
         drop(s);
 }
 
-/* The caller deletes the files of the old state, a copy among them. */
+/* The caller deletes the files of the old state, including any copy. */
 void snapshots_source_replaced(struct snapshots *s)
 {
     s->have = false;
@@ -128,7 +130,7 @@ void snapshots_source_replaced(struct snapshots *s)
         drop(s);
 }
 
-/* ---- taking it ---- */
+/* ---- preparing the source ---- */
 
 void snapshots_run_take(struct snapshots *s)
 {
@@ -142,7 +144,7 @@ static void taken(struct work *w)
 {
     struct snapshots *s = (struct snapshots *)((char *)w - offsetof(struct snapshots, take));
     s->taking = false;
-    if (s->take_code == ERR_CORRUPT) /* our own file */
+    if (s->take_code == ERR_CORRUPT) /* this node's own kv.db is corrupt */
         member_fatal(s->member, &s->take_err);
     s->copy_too_large |= s->take_code == ERR_DISK_FULL && !s->opened.source;
     s->opened.source = NULL;
@@ -169,13 +171,13 @@ void snapshots_source_reuse(struct snapshots *s)
     done_post_one(s->member->done, &s->take);
 }
 
-/* ERR_AGAIN: a reader was in the way of the checkpoint. None is right after a flush, unless a backup
- * is being fetched. */
+/* ERR_AGAIN means that a reader blocked the checkpoint. The attempt is repeated right after the
+ * next flush, when no reader does so unless a backup is being fetched. */
 static void opened(struct work *w)
 {
     struct snapshots *s = (struct snapshots *)((char *)w - offsetof(struct snapshots, opened.work));
     int code = s->opened.code;
-    if (code == ERR_CORRUPT) /* our own file */
+    if (code == ERR_CORRUPT) /* this node's own kv.db is corrupt */
         member_fatal(s->member, &s->opened.err);
     if (code == 0 && s->helper && !s->discard) {
         s->held = s->opened.source;
@@ -207,7 +209,7 @@ void snapshots_source_take(struct snapshots *s)
     }
 }
 
-/* ---- time ---- */
+/* ---- periodic work ---- */
 
 static void poll_hold(struct snapshots *s)
 {

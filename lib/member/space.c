@@ -1,10 +1,10 @@
 /*
- * Room on the disk: how much may still be written, so that what was taken always finds its place
- * and the next start does too.
+ * Disk space accounting. This file computes how much may still be written, so that every
+ * accepted write can be stored and the node can always restart.
  *
- * Free must stay the reserve, and what the next flush writes: each row of the write buffer to the
- * WAL of kv.db and then to kv.db, and at worst a page of the WAL for each row. The replica counts
- * what is pending. Looked at each second, and while much is written each few MiB.
+ * Free space must cover the reserve plus the next flush, which writes each buffered row twice
+ * (to the WAL, then to kv.db) and at worst one WAL page per row. The replica accounts for
+ * pending writes. Free space is measured once a second, and after every few MiB of writes.
  */
 #include <stdio.h>
 
@@ -13,15 +13,18 @@
 #include "lib/member/member_internal.h"
 
 enum {
-    SPACE_POLL_BYTES = 4 << 20, /* written between two looks */
+    SPACE_POLL_BYTES = 4 << 20, /* bytes written between two measurements */
     SPACE_PAGE = 4096,
-    SPACE_FLUSH_ROWS = 65536,   /* of one memtable: the WAL begins anew after each … */
-    SPACE_FLUSH_SHARE = 4,      /* … and may take a quarter of what is free: on a … */
-    SPACE_FLUSH_ROWS_MIN = 512, /* … small disk they have fewer rows */
-    SPACE_DELETES = MEMBER_DISK_RESERVE / 2, /* of the reserve: for what makes room */
-    SPACE_KV_FREE = 16 << 20, /* free pages of kv.db that let writes have that, too */
-    SPACE_LOG_SHARE = 4,      /* the log may have a quarter of what it and nobody have */
-    SPACE_SCARCE = 1 << 30,   /* with less for writes, the log's is given back in a hurry */
+    SPACE_FLUSH_ROWS = 65536,   /* most rows in a memtable; the WAL is reset after each flush */
+    SPACE_FLUSH_SHARE = 4,      /* the WAL of one flush may take a quarter of the free space */
+    SPACE_FLUSH_ROWS_MIN = 512, /* lower bound of the row limit on a small disk */
+    SPACE_DELETES = MEMBER_DISK_RESERVE / 2, /* the part of the reserve that deletes may use */
+    /* with this many bytes of free pages in kv.db, all writes may use that part */
+    SPACE_KV_FREE = 16 << 20,
+    /* the trailing log may take a quarter of the free space plus the log's size */
+    SPACE_LOG_SHARE = 4,
+    /* with less space for writes, the log's unused space is released sooner */
+    SPACE_SCARCE = 1 << 30,
 };
 
 static uint64_t min_u64(uint64_t a, uint64_t b)
@@ -34,9 +37,10 @@ static uint64_t above(uint64_t a, uint64_t b)
     return a > b ? a - b : 0;
 }
 
-/* What is not in kv.db yet needs it twice. The WAL's file keeps its room from flush to flush.
- * What a backup or a copy keeps in the WAL takes of that, and needs its place in kv.db besides:
- * without it neither the WAL nor the log could ever be cut. */
+/* Returns the space that the next flush needs. Buffered rows need it twice, in the WAL and in
+ * kv.db, but the WAL file keeps its allocation between flushes. Pages that a backup or a
+ * snapshot copy keeps in the WAL use part of that allocation, and need space in kv.db as well.
+ * Without that space the WAL could never be checkpointed, nor the log compacted. */
 static uint64_t flush_needs(const struct machine_stats *m)
 {
     uint64_t pages = min_u64((uint64_t)m->memtable_rows * SPACE_PAGE, m->kv_bytes);
@@ -44,7 +48,8 @@ static uint64_t flush_needs(const struct machine_stats *m)
     return m->kv_owed_bytes + m->overlay_bytes + above(m->wal_bytes + wal, m->kv_wal_space);
 }
 
-/* At once, and once for what is committed now. */
+/* Requests an immediate flush up to the commit index. No further flush is requested until a
+ * later entry has been applied. */
 static void ask_flush(struct member *me)
 {
     raft_index commit = raft_commit_index(replica_raft(me->replica));
@@ -54,9 +59,10 @@ static void ask_flush(struct member *me)
     }
 }
 
-/* The log behind the checkpoint is for slow followers, and the disk for clients: on a small one it
- * keeps less. What keys that are overwritten again and again leave there is cut only after a
- * flush, for which their few rows would give no reason. */
+/* Limits the log that is kept before the checkpoint. That log only helps slow followers, so on a
+ * small disk less is kept and the space goes to clients. The log can be compacted only after a
+ * flush, and repeated writes to a few keys never fill a memtable, so a growing log also triggers
+ * a flush. */
 static void bound_log(struct member *me, uint64_t free_bytes, uint64_t log_bytes, uint64_t now_us)
 {
     uint64_t keep = min_u64(MEMBER_TRAILING_BYTES, (free_bytes + log_bytes) / SPACE_LOG_SHARE);
@@ -91,7 +97,8 @@ static void say_small(struct member *me)
     }
 }
 
-/* Small writes may come much faster than the disk is looked at, and each may need a page. */
+/* Limits the rows of a memtable according to the free space. Small writes may arrive much faster
+ * than the space is measured, and each may dirty a page. */
 void space_memtables(struct member *me)
 {
     uint64_t free_bytes, rows = SPACE_FLUSH_ROWS;
@@ -132,7 +139,9 @@ void space_poll(struct member *me, uint64_t now_us)
     needed = flush_needs(&m);
     if (m.kv_free_bytes >= SPACE_KV_FREE)
         reserve = SPACE_DELETES;
-    else /* Where there are no holes. Only the log can use them: deletes must keep their part. */
+    /* The log has free pages if its file system cannot punch holes. Only the log can reuse them,
+     * so they replace only part of the reserve, and deletes keep their share. */
+    else
         reserve -= min_u64(d.log.free_bytes, SPACE_DELETES / 2);
     ballast_keep(me, above(me->least_free, reserve), d.full, d.full || m.flush_failing);
     reserve += ballast_to_come(&me->ballast);
@@ -140,16 +149,16 @@ void space_poll(struct member *me, uint64_t now_us)
     space = me->space_gone ? 0 : above(me->disk_free, needed + reserve);
     deletes = min_u64(deletes, above(log_free + d.log.free_bytes, SPACE_DELETES));
     space = min_u64(space, above(log_free + d.log.free_bytes, reserve));
-    if (d.full || m.flush_failing) /* whatever the file system says */
+    if (d.full || m.flush_failing) /* a failing write overrides the file system's figure */
         deletes = 0;
     replica_flush_pending(me->replica, m.frozen > 0, now_us);
     replica_disk_space(me->replica, space, deletes, now_us);
     disk_scarce(me->disk, space < SPACE_SCARCE);
-    /* What is kept for a snapshot's receiver may take half of the room that there was. */
+    /* The log retained for a snapshot's receiver may take half of the space that was free. */
     replica_log_space(me->replica, above(me->least_free, MEMBER_DISK_RESERVE));
     bound_log(me, me->least_free, d.log.file_bytes, now_us);
     if (replica_space(me->replica) != PEER_SPACE && m.overlay_rows > 0)
-        ask_flush(me); /* what it needs is kept free for it */
+        ask_flush(me); /* the flush releases the space that is reserved for it */
     say_small(me);
     say_changes(me, before);
 }

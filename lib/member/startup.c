@@ -7,26 +7,27 @@
 #include "lib/store/restore.h"
 
 enum {
-    MEMBER_PACE_MS = 4000,         /* an unflushed state is flushed at least so often */
+    MEMBER_PACE_MS = 4000,         /* longest time between flushes while anything is unflushed */
     MEMBER_APPEND_BYTES = 1 << 20, /* payload of one append on the wire */
     MEMBER_TRANSPORT_TIMEOUT_MS = 2000,
     MEMBER_WIRE_INFLIGHT = 8,
-    MEMBER_BURST_BYTES = 256 << 10, /* a millisecond or two of the loop */
+    MEMBER_BURST_BYTES = 256 << 10, /* one or two milliseconds of event loop time */
     MEMBER_APPEND_ENTRIES = 4096,
     MEMBER_UNCOMMITTED_MAX = 65536,
     MEMBER_CACHE_BYTES = 32 << 20,
     MEMBER_SENDING_BYTES = 1 << 30,
     MEMBER_APPLY_AHEAD_BYTES = 16 << 20,
-    MEMBER_BRAKE_US = 4000000, /* longer than a flush on a busy disk */
+    /* time that backpressure bridges; longer than a flush on a busy disk */
+    MEMBER_BRAKE_US = 4000000,
     MEMBER_FLUSH_TIMEOUT_US = 2 * MEMBER_BRAKE_US,
     MEMBER_PROBE_IDLE_US = 5000000,
-    MEMBER_MEMTABLES = 6,     /* at least, in the write buffer */
-    MEMBER_DRIFT_PPM = 10000, /* of each clock: 1 % is far over what quartz does */
+    MEMBER_MEMTABLES = 6,     /* the write buffer holds at least this many memtables */
+    MEMBER_DRIFT_PPM = 10000, /* assumed clock drift; 1 % is far more than a quartz clock has */
 };
 
-/* ---- told by the state machine ---- */
+/* ---- callbacks of the state machine ---- */
 
-/* Only where nodes flush alike is there something to compare. */
+/* Digests are compared only at multiples of the index stride, because all nodes flush there. */
 static void state_was_flushed(void *self, raft_index index, struct digest digest)
 {
     struct member *me = self;
@@ -52,7 +53,7 @@ static void log_may_be_cut(void *self, raft_index index)
 
 static void flush_failing(void *self, bool failing)
 {
-    (void)failing; /* the machine's figures say it, too */
+    (void)failing; /* space_poll() reads it from the state machine's statistics */
     space_poll(self, clock_now_us());
 }
 
@@ -101,7 +102,8 @@ static int start_replica(struct member *me, const struct replica_start *start, s
         return code;
     addresses_start(me);
     presence_start(me);
-    if (me->phase == MEMBER_STOPPING) /* the cluster was being written when the signal came */
+    /* the stop signal arrived while the cluster was being written */
+    if (me->phase == MEMBER_STOPPING)
         replica_shutdown(me->replica);
     else
         me->phase = MEMBER_SERVING;
@@ -141,8 +143,8 @@ void member_enter_cluster(struct member *me, struct digest cluster_id,
         member_give_up(me, &err);
 }
 
-/* What raft.db and kv.db say of each other must fit: the state is never ahead of the log, nor so
- * far behind that the log cannot replay it. */
+/* Checks that raft.db and kv.db belong together. The state must not be ahead of the log, nor so
+ * far behind that the log cannot bring it up to date. */
 static int check_stores(const struct member *me, const struct log_store_state *s, struct err *err)
 {
     raft_index at = machine_start_applied(me->machine);
@@ -232,7 +234,7 @@ static int start_stores(struct member *me, struct log_store_state *s, struct err
         log_warn("rotten bit restored", "file=raft.db-wal bits=%u", s->wal_bits_restored);
     me->id = s->member_id;
     me->kv_generation = s->kv_generation;
-    /* The state's file may be made anew only while there is nothing that it could hold. */
+    /* A missing kv.db may be created only while the log has never been compacted. */
     code = kv_store_ready(me->dir, s->kv_generation, s->snapshot_index == 0, err);
     if (code == 0)
         code = kv_store_reseal(me->dir, s->kv_generation, &resealed, err);

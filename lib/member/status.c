@@ -32,7 +32,8 @@ static void describe_joint(const struct raft_configuration *c, struct api_change
     out->id = in ? in : gone;
 }
 
-/* Then a member has moved, and that is no change to wait for. */
+/* A new configuration with the same members only records a new address, which is not reported as
+ * a pending change. */
 static bool same_members(const struct raft_configuration *a, const struct raft_configuration *b)
 {
     return a->count == b->count && a->joint == b->joint &&
@@ -90,7 +91,8 @@ static void member_seen(const struct member *me, const struct raft_progress_view
         return;
     }
     out->reachable =
-        view_count == 0 && leader != 0 && presence_answers(me, out->id); /* it says so */
+        /* as reported by the leader */
+        view_count == 0 && leader != 0 && presence_answers(me, out->id);
     for (uint32_t i = 0; i < view_count; i++) {
         const struct raft_progress_view *v = &views[i];
         if (v->id != out->id)
@@ -156,8 +158,9 @@ void member_report_leader(struct member *me, struct api_call *call)
     }
 }
 
-/* The digest of the state at the index asked for, if it is known; else that of the last flush, and
- * a flush will end at that index unless it is behind: whoever wants to compare nodes asks again. */
+/* Reports the digest of the state at `index` if it is known. Otherwise the digest of the last
+ * flush stays in `out`, and a flush is scheduled at `index` unless this node has applied beyond
+ * it. A client that compares nodes then asks again. */
 static void digest_wanted(struct member *me, raft_index index, struct api_node *out)
 {
     struct machine_digest digest;

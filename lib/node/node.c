@@ -1,4 +1,4 @@
-/* The life of a node's process: start, signals and stop. */
+/* The life cycle of a node's process: start, signals and stop. */
 #include "lib/node/node.h"
 
 #include <pthread.h>
@@ -15,10 +15,11 @@
 #include "lib/threads/work.h"
 
 enum {
-    NODE_STOP_MS = 3000, /* for pending requests at a stop */
-    NODE_EXIT_MS = 400,  /* of the stop's time, for its last line and the end of the process */
+    NODE_STOP_MS = 3000, /* time that pending requests get to finish during a stop */
+    /* the part of the stop timeout that is kept for the last log line and the exit */
+    NODE_EXIT_MS = 400,
     NODE_LAST_LINE_MS = 100,
-    NODE_OWN_DESCRIPTORS = 256, /* files, and connections to others */
+    NODE_OWN_DESCRIPTORS = 256, /* descriptors reserved for files and outgoing connections */
 };
 
 struct node {
@@ -35,7 +36,8 @@ struct node {
 
 /* ---- stop ---- */
 
-/* The loop ends when leadership has been transferred and all answers are sent, or at the deadline. */
+/* Ends the event loop when leadership has been transferred and all responses are sent, or at the
+ * deadline. */
 static void stop_poll(void *argument)
 {
     const struct node *n = argument;
@@ -69,8 +71,8 @@ static void stop_asked(void *argument, int signum)
     member_shutdown(n->member);
 }
 
-/* A closed terminal, or somebody who wants files opened anew: the log goes to standard error, and
- * options are read at the start. */
+/* SIGHUP is only logged. A closed terminal must not stop the node, and there is nothing to
+ * reopen or reload: the log goes to standard error, and options are read only at startup. */
 static void hung_up(void *argument, int signum)
 {
     (void)argument;
@@ -86,7 +88,7 @@ static bool cut_short(void *node, struct work_list *none)
     _exit(0);
 }
 
-/* Until a stop is cut short. */
+/* Returns the time that is left until the stop is cut short. */
 static uint64_t stop_left_us(const struct node *n)
 {
     uint64_t now_us = clock_now_us();
@@ -95,8 +97,9 @@ static uint64_t stop_left_us(const struct node *n)
     return end_us > now_us ? clock_real_us(end_us - now_us) : 0;
 }
 
-/* Once all clients are answered, what is left only spares the next start some work: the end need
- * not wait for it. NULL: there is no limit. */
+/* Starts a thread that ends the process at the stop timeout. That is safe once all clients are
+ * answered, because the remaining work only saves time at the next start. Returns NULL if no
+ * limit applies. */
 static struct worker *limit_stop(const struct node *n)
 {
     struct worker *limit = NULL;
@@ -130,7 +133,7 @@ static void node_stop(struct node *n)
     loop_timer_free(n->stop_timer);
     loop_free(n->loop);
     if (orderly && stop_left_us(n) < 2 * LOG_STOP_MS * UINT64_C(1000))
-        log_stop_within(NODE_LAST_LINE_MS); /* its reader may hang, and there is no time for that */
+        log_stop_within(NODE_LAST_LINE_MS); /* no time to wait for a log reader that hangs */
 }
 
 /* ---- running ---- */
@@ -146,7 +149,8 @@ static void turn_ends(void *argument)
     member_turn_end(n->member);
 }
 
-/* This also runs while a fault pauses the node, or systemd's watchdog would end it. */
+/* This also runs while a fault pauses the node, because systemd's watchdog would otherwise kill
+ * it. */
 static void systemd_due(void *argument)
 {
     struct node *n = argument;
@@ -168,13 +172,15 @@ static void listener_stats(void *self, struct server_listener_stats *out)
 
 /* ---- start ---- */
 
-/* As many descriptors as we may have: connections are bounded by an option, not by a default of the
- * shell. Of few, clients get half. */
+/* Raises the limit on open files to its hard limit, so that --max-connections bounds the
+ * connections and the shell's default does not. If descriptors are still too few, the connection
+ * limit is lowered; with very few, clients get half of them. */
 static void raise_descriptors(struct node *n)
 {
     const uint64_t others = NODE_OWN_DESCRIPTORS + LIMIT_HTTP_SPARE_CONNECTIONS;
     struct rlimit limit;
-    uint64_t kept, most; /* where there are many, also for a long way to the leader */
+    /* A high limit also reserves descriptors for forwarding to a distant leader. */
+    uint64_t kept, most;
     if (getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur < limit.rlim_max) {
         limit.rlim_cur = limit.rlim_max;
         setrlimit(RLIMIT_NOFILE, &limit);
@@ -185,7 +191,7 @@ static void raise_descriptors(struct node *n)
     kept = others + (kept < LIMIT_PEER_CONNECTIONS ? kept : LIMIT_PEER_CONNECTIONS);
     most = limit.rlim_cur > 2 * kept ? limit.rlim_cur - kept : limit.rlim_cur / 2;
     if (n->options.grpc_port != 0)
-        most /= 2; /* each port has so many */
+        most /= 2; /* the limit applies to each of the two ports */
     if (most < n->options.server.connections_max) {
         n->options.server.connections_max = most;
         log_warn("fewer connections", "max=%llu why=\"limit of open files\"",

@@ -14,14 +14,14 @@ struct node_options {
     struct server_options server;
     const char *host;
     uint16_t port;
-    uint16_t grpc_port;                            /* 0: none */
-    const char *allowed_hosts[HTTP_API_HOSTS_MAX]; /* other names that a Host header may have */
+    uint16_t grpc_port;                            /* 0 if gRPC is disabled */
+    const char *allowed_hosts[HTTP_API_HOSTS_MAX]; /* further names accepted in a Host header */
     uint32_t allowed_host_count;
     uint64_t stop_timeout_ms;
 };
 
-/* Runs until the node has stopped on SIGTERM or SIGINT. Returns 0, or the error for which it could
- * not start or continue. */
+/* Runs the node until SIGTERM or SIGINT stops it. Returns 0, or the error that kept it from
+ * starting or continuing. */
 int node_run(const struct node_options *options, struct err *err);
 
 #endif

@@ -16,12 +16,12 @@ enum {
     INTERVAL_MIN_US = 1000, /* the resolution of the loop's timers */
 };
 
-/* sd_notify waits while systemd does not read, so it has a thread, which lives as long as the
- * process. */
+/* sd_notify() blocks while systemd is not reading, so it runs on a thread of its own, which
+ * lives as long as the process. */
 static struct {
     pthread_mutex_t mutex;
     pthread_cond_t news;
-    char status[STATUS_BYTES]; /* "": told already */
+    char status[STATUS_BYTES]; /* the status to send; empty once the thread has taken it */
     bool started;
 } teller = {.mutex = PTHREAD_MUTEX_INITIALIZER, .news = PTHREAD_COND_INITIALIZER};
 
@@ -45,7 +45,7 @@ static bool start_teller(void)
 {
     pthread_t thread;
     sigset_t all, before;
-    sigfillset(&all); /* signals are the loop's business */
+    sigfillset(&all); /* only the event loop's thread handles signals */
     pthread_sigmask(SIG_SETMASK, &all, &before);
     bool started = pthread_create(&thread, NULL, tell, NULL) == 0;
     pthread_sigmask(SIG_SETMASK, &before, NULL);
@@ -56,7 +56,8 @@ static bool start_teller(void)
     return started;
 }
 
-/* One line: the role, and the first complaint of /readyz?verbose. */
+/* Writes the one-line status: the Raft role or "not ready", and the first problem in
+ * /readyz?verbose. */
 static void describe(const struct member *member, struct server *server, char out[STATUS_BYTES])
 {
     struct buf checks;
@@ -65,7 +66,7 @@ static void describe(const struct member *member, struct server *server, char ou
     const char *line = strstr((const char *)checks.data, ready ? "[!]" : "[-]");
     const char *why = line ? line + 3 : "";
     if (!ready)
-        why += strcspn(why, " "); /* the name of the check */
+        why += strcspn(why, " "); /* skip the name of the check */
     why += strspn(why, " ");
     snprintf(out, STATUS_BYTES, "%s%s%.*s",
              ready ? raft_state_name(raft_state(replica_raft(member_replica(member))))
@@ -74,7 +75,7 @@ static void describe(const struct member *member, struct server *server, char ou
     buf_release(&checks);
 }
 
-/* sd_watchdog_enabled(3) recommends half of the timeout. A third keeps within that half although
+/* sd_watchdog_enabled(3) recommends half of the timeout. A third stays within that half even if
  * timers fire late. */
 uint64_t systemd_interval_us(void)
 {

@@ -1,9 +1,10 @@
 /*
- * What a node tells systemd (sd_notify(3)), if that has started it.
+ * Notifications to systemd (sd_notify(3)), if systemd has started the node.
  *
- * It is READY when it listens, with or without a cluster: members wait for each other, and a boot
- * must not wait for other machines. STATUS says whether it serves. The watchdog hears of the loop
- * alone: a restart brings no majority back, and mends no disk.
+ * The node reports READY as soon as it listens, with or without a cluster, because members wait
+ * for each other and a boot must not wait for other machines. STATUS says whether the node
+ * serves. The watchdog monitors only the event loop, because a restart neither restores a
+ * majority nor repairs a disk.
  */
 #ifndef RAFTKV_NODE_SYSTEMD_H
 #define RAFTKV_NODE_SYSTEMD_H
@@ -13,9 +14,10 @@
 struct member;
 struct server;
 
-/* The time between two calls of systemd_notify: a second, or less if the watchdog demands it. */
+/* Returns the interval for systemd_notify(): a second, or less if the watchdog requires it. */
 uint64_t systemd_interval_us(void);
-/* On the loop's thread, periodically from the moment that the node listens. Never waits. */
+/* Sends the status and the watchdog's keep-alive without blocking. Called periodically on the
+ * event loop's thread once the node listens. */
 void systemd_notify(const struct member *member, struct server *server);
 
 #endif

@@ -9,9 +9,11 @@ enum {
     DISCOVERY_PROBE_MS = 900, /* two probes fit into the timeout of the hello that they verify */
     DISCOVERY_STRANGERS = 16, /* hellos in flight to URLs whose owner is not known */
     DISCOVERY_UNREACHED = 3,  /* consecutive failures after which a node counts as unreachable */
-    DISCOVERY_REACHED_US = 5000000, /* between two hellos to a member that reaches this leader */
-    DISCOVERY_WRITE_US = 10000000,  /* between two addresses of one member in the log */
-    DISCOVERY_AGAIN_US = 60000000,  /* between two reports that this node is unreachable */
+    DISCOVERY_REACHED_US = 5000000, /* interval of hellos to a member that can reach this leader */
+    /* minimum interval between address changes of a member in the log */
+    DISCOVERY_WRITE_US = 10000000,
+    /* minimum interval between reports that this node is unreachable */
+    DISCOVERY_AGAIN_US = 60000000,
     DISCOVERY_HAND_OVER_US = 10000000,
 };
 
@@ -21,9 +23,9 @@ void discovery_init(struct discovery *d, const struct discovery_options *options
     *d = (struct discovery){.options = *options, .io = *io, .replica = replica};
 }
 
-/* ---- what is known ---- */
+/* ---- known addresses ---- */
 
-/* Such a URL leads each machine to itself. */
+/* A loopback URL is useless to other machines, because each resolves it to itself. */
 static bool is_loopback(const char *url)
 {
     const char *host = strstr(url, "://");
@@ -76,7 +78,8 @@ uint32_t discovery_list(const struct discovery *d, struct member_address out[RAF
     return m->configuration.count;
 }
 
-/* The member answers at this URL. `own_word`: it also advertises that URL. */
+/* Records that the member answers at this URL. `own_word` is true if it also advertises that
+ * URL. */
 static void found(struct discovery *d, raft_id id, const char *url, bool own_word)
 {
     struct member_address before = *discovery_address(d, id);
@@ -279,7 +282,7 @@ bool discovery_leader_missed(const struct discovery *d)
 
 /* ---- as a leader ---- */
 
-/* A majority reaches this node at the address that it advertises. */
+/* Returns whether a majority can reach this node at the address that it advertises. */
 static bool majority_reaches(struct discovery *d)
 {
     uint32_t voters = 0, reach = 0;
@@ -293,7 +296,8 @@ static bool majority_reaches(struct discovery *d)
     return reach > voters / 2;
 }
 
-/* A majority says that it does not reach this leader, so it can do without this leader. */
+/* Returns whether a majority reports that it cannot reach this leader. Those voters can elect
+ * another leader and commit without this one. */
 static bool majority_misses(struct discovery *d)
 {
     uint32_t voters = 0, miss = 0;
@@ -314,7 +318,7 @@ static void forget_reach(struct whereabouts *w)
     w->unreached = 0;
 }
 
-/* What a member has said is out of date once it no longer answers this leader. */
+/* A member's reachability report is discarded once the member no longer answers this leader. */
 static void forget_silent(struct discovery *d, uint64_t now_us)
 {
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
@@ -326,8 +330,8 @@ static void forget_silent(struct discovery *d, uint64_t now_us)
     }
 }
 
-/* The address that the log should have for a member. NULL if the log has it, or if it is not
- * confirmed. */
+/* Returns the address that should be written into the log for a member, or NULL if the log has
+ * it already or it is not confirmed. */
 static const char *to_be_written(struct discovery *d, const struct member_address *logged)
 {
     const struct whereabouts *w = whereabouts(d, logged->id);
@@ -338,7 +342,8 @@ static const char *to_be_written(struct discovery *d, const struct member_addres
     return url;
 }
 
-/* Writes one address at a time, like every membership change. Returns true if more may be due. */
+/* Writes at most one address, because only one membership change can run at a time. Returns true
+ * if more may be due. */
 static bool write_addresses(struct discovery *d, uint64_t now_us)
 {
     const struct raft *raft = replica_raft(d->replica);
@@ -362,8 +367,8 @@ static bool write_addresses(struct discovery *d, uint64_t now_us)
     return false;
 }
 
-/* Whether to ask the member if it reaches this leader. A member may stop doing so and still answer
- * what it is sent. */
+/* Returns whether to ask the member if it can reach this leader. The question is repeated,
+ * because a member may lose that ability and still answer the leader's requests. */
 static bool reach_doubted(const struct whereabouts *w, uint64_t now_us)
 {
     return !w->reached || now_us - w->reached_us > DISCOVERY_REACHED_US;
@@ -381,7 +386,8 @@ static void hand_over_unreached(struct discovery *d, uint64_t now_us)
 
 /* ---- periodic work ---- */
 
-/* This is reported once for each member and address. */
+/* Reports loopback addresses in a cluster that also has other addresses, once for each member
+ * and address. */
 static void say_loopback(struct discovery *d)
 {
     const struct membership *m = replica_membership(d->replica);

@@ -1,30 +1,35 @@
 /*
  * Address discovery: where the members of the cluster can be reached now.
  *
- * The log records an address for each member. A member that restarts at another address, with the
- * same member id, is found again without an operator. For that, nodes send a hello once a second:
+ * The log records an address for each member. A member that restarts at another address, with
+ * the same member id, is found again without an operator. For that, nodes send a hello once a
+ * second. A hello is a request that the receiver answers with its id and the addresses of the
+ * members.
  *
  *     a node that                    sends a hello to
- *     has no leader                  every member at its known address, and every member in the
- *                                    answers that this node does not know
- *     is not where the log says      its leader
- *     leads                          each member, to learn whether it reaches this node: until it
- *                                    does, and then every few seconds
- *     has no leader, or leads and    the seed URLs (--cluster and --join); the answer names the
- *     misses a member                member that is there
+ *     has no leader                  every member at its known address, and every member that the
+ *                                    answers list and this node does not know
+ *     has another address than the   its leader
+ *     one in the log
+ *     is the leader                  each member, to learn whether the member can reach it: until
+ *                                    it can, and then every few seconds
+ *     has no leader, or is the       the seed URLs (--cluster and --join); the answer names the
+ *     leader and misses a member     member that is there
  *
- * A hello carries a claim: the id and the URL of its sender. The receiver verifies the claim before
- * it answers. It probes the sender's known address and, if the sender does not answer there, the
- * claimed one. If the sender answers there, that is its address from then on, and the leader writes
- * it into the log as a configuration with the same members. So a hint may come from anywhere, but
- * an address is only taken from the member whose id answers at it. An address that works is kept
- * whatever the member claims, because an operator may have given a better one to `member add`.
+ * A hello carries a claim: the id and the URL of its sender. The receiver verifies the claim
+ * before it answers. It probes the sender's known address and, if the sender does not answer
+ * there, the claimed one. If the sender answers there, that is its address from then on, and the
+ * leader writes it into the log as a configuration with the same members. So a hint may come
+ * from anywhere, but an address is accepted only if the member with that id answers at it. An
+ * address that works is kept whatever the member claims, because an operator may have given a
+ * better one to `member add`.
  *
- * A leader that a majority does not reach transfers leadership: the others would hear it, but could
- * not forward any request to it.
+ * A leader that a majority cannot reach transfers leadership: the others would hear from it, but
+ * could not forward any request to it.
  *
- * This module only decides (`make lint-pure`). Time comes in with each call, and everything that
- * it wants done goes through struct discovery_io. It holds no resources and needs no release.
+ * This module makes decisions and does no I/O (`make lint-pure` checks that). The time is passed
+ * with each call, and all actions go through struct discovery_io. It holds no resources and
+ * needs no release.
  */
 #ifndef RAFTKV_POLICY_DISCOVERY_H
 #define RAFTKV_POLICY_DISCOVERY_H
@@ -45,7 +50,7 @@ enum discovery_reach {
 /* The answer to a hello, from a node of this cluster. All of it is borrowed. */
 struct discovery_hello {
     raft_id id;
-    const char *url; /* that it advertises */
+    const char *url; /* the URL that the node advertises */
     const struct member_address *members;
     uint32_t member_count;
     enum discovery_reach reach;
@@ -55,11 +60,12 @@ struct discovery_hello {
 struct discovery_question {
     char url[LIMIT_URL_BYTES + 1];
     uint32_t timeout_ms;
-    raft_id to;    /* the member that is expected there; 0: any */
-    void *request; /* NULL: the hello carries this node's claim. Otherwise it carries none, and
-                      verifies the claim of this request */
+    raft_id to; /* the member that is expected at the URL, or 0 for any */
+    /* If NULL, the hello carries this node's claim. Otherwise it carries no claim, and is a
+     * probe that verifies the claim of this request. */
+    void *request;
 
-    /* Private, for a verification. */
+    /* The following fields are private, and used only by probes. */
     char claimed[LIMIT_URL_BYTES + 1];
     bool at_claimed;    /* this is the second probe, at the claimed address */
     bool known_answers; /* the first probe, at the known address, succeeded */
@@ -71,8 +77,8 @@ enum discovery_event {
     DISCOVERY_MOVE_WRITTEN, /* this leader has appended the member's new URL to the log */
     DISCOVERY_SELF_MOVED,   /* the log has this node at another address than the URL */
     DISCOVERY_UNREACHABLE,  /* the member does not reach this node at the URL */
-    DISCOVERY_HANDED_OVER,  /* this leader transfers leadership: it is not reached at the URL */
-    DISCOVERY_LOOPBACK,     /* the member has a loopback URL, and others have not */
+    DISCOVERY_HANDED_OVER,  /* this leader is unreachable at the URL, so it transfers leadership */
+    DISCOVERY_LOOPBACK,     /* the member has a loopback URL, but other members do not */
 };
 
 /* No callback may call a function of this module that changes its state. */
@@ -99,17 +105,17 @@ struct discovery_options {
 
 /* What is known of a member's address apart from the log, and whether it reaches this node. */
 struct whereabouts {
-    struct member_address today; /* an empty URL means the address in the log */
+    struct member_address today; /* the discovered address; an empty URL means the one in the log */
     char logged[LIMIT_URL_BYTES + 1];
     bool own_word;      /* the member itself advertises that address */
     bool asked;         /* a hello to it is in flight */
     bool silent;        /* the last hello was not answered, or was answered by another node */
     bool looked_for;    /* a claim of it is being verified */
-    bool reached;       /* it says that it reaches this node */
-    bool reached_there; /* it does so at the address that this node advertises */
-    unsigned unreached; /* consecutive answers that say that it does not */
+    bool reached;       /* it reports that it can reach this node */
+    bool reached_there; /* it can do so at the address that this node advertises */
+    unsigned unreached; /* consecutive answers in which it reports that it cannot */
     bool loopback_said;
-    uint64_t reached_us; /* when it last said whether it reaches this node */
+    uint64_t reached_us; /* when it last reported whether it can reach this node */
     uint64_t written_us; /* when this node last wrote its address into the log */
 };
 
@@ -120,48 +126,53 @@ struct discovery {
     struct replica *replica;
     struct whereabouts whereabouts[RAFT_MEMBERS_MAX];
     unsigned strangers_asked; /* hellos in flight to URLs whose owner is not known */
-    bool addresses_due;       /* a leader may have an address to write */
-    bool poll_due;            /* there is a new leader, so the next turn polls at once */
-    raft_term reached_term;   /* in which the members said whether they reach this node */
-    unsigned leader_missed;   /* consecutive claims of the leader that could not be verified */
-    bool own_said;            /* DISCOVERY_SELF_MOVED was reported */
+    bool addresses_due;       /* the leader may have an address to write into the log */
+    /* there is a new leader, so the next discovery_turn() polls at once */
+    bool poll_due;
+    raft_term reached_term; /* the term to which the members' reachability reports belong */
+    unsigned leader_missed; /* consecutive claims of the leader that could not be verified */
+    bool own_said;          /* DISCOVERY_SELF_MOVED was reported */
     uint64_t unreached_said_us, hand_over_us;
 };
 
 void discovery_init(struct discovery *d, const struct discovery_options *options,
                     const struct discovery_io *io, struct replica *replica);
 
-/* ---- what the owner reports ---- */
+/* ---- events from the owner ---- */
 
-/* To be called after discovery_init, and from the replica's callbacks of the same names. */
+/* The owner calls these after discovery_init(), and from the replica's callbacks of the same
+ * names. */
 void discovery_membership(struct discovery *d, const struct membership *m);
 void discovery_state_changed(struct discovery *d);
-/* Once a second, and once in each iteration of the loop, but not while the node stops. Both may
- * change the replica. */
+/* The owner calls discovery_poll() once a second and discovery_turn() once in each loop
+ * iteration, but not while the node is stopping. Both may change the replica. */
 void discovery_poll(struct discovery *d, uint64_t now_us);
 void discovery_turn(struct discovery *d, uint64_t now_us);
 
-/* A question has ended. `hello` is NULL if no node of this cluster has answered. */
+/* Reports the end of a hello that io.ask has sent. `hello` is NULL if no node of this cluster
+ * answered. */
 void discovery_answered(struct discovery *d, const struct discovery_question *q,
                         const struct discovery_hello *hello, uint64_t now_us);
-/* A hello claims that member `by` is at `url`. Returns true if io.reply answers the request, now or
- * later, and false if the claim is ignored and the owner has to answer. */
+/* Handles a hello which claims that member `by` is at `url`. Returns true if io.reply answers
+ * the request, now or later, and false if the claim is ignored and the owner has to answer. */
 bool discovery_claimed(struct discovery *d, raft_id by, const char *url, void *request);
-/* A node with this id, name and advertised URL has answered at `url`. Returns true if it is a
- * member that advertises that URL, which is then its address. */
+/* Reports that a node with this id, name and advertised URL has answered at `url`. Returns true
+ * if it is a member that advertises that URL, which then becomes its address. */
 bool discovery_met(struct discovery *d, const struct member_address *node, const char *url);
 
-/* ---- what the owner asks ---- */
+/* ---- queries ---- */
 
-/* The current address of a member, or NULL if the id is not known. */
+/* Returns the current address of a member, or NULL if the id is not known. */
 const struct member_address *discovery_address(const struct discovery *d, raft_id id);
-/* The addresses that this node lists in its answer to a hello. Returns their number. */
+/* Copies the addresses that this node lists in its answer to a hello, and returns their number. */
 uint32_t discovery_list(const struct discovery *d, struct member_address out[RAFT_MEMBERS_MAX]);
-/* Whether the member that a question was meant for has not answered it, so that cached connections
- * and name lookups for the URL are suspect. To be asked before discovery_answered. */
+/* Returns true if the member that a hello was meant for did not answer it, so that cached
+ * connections and name lookups for the URL are suspect. Must be called before
+ * discovery_answered(). */
 bool discovery_misdirected(const struct discovery *d, const struct discovery_question *q,
                            const struct discovery_hello *hello);
-/* This node hears its leader but does not reach it, so the requests that it forwards are lost. */
+/* Returns true if this node hears from its leader but cannot reach it, so forwarded requests are
+ * lost. */
 bool discovery_leader_missed(const struct discovery *d);
 
 #endif

@@ -25,7 +25,7 @@ struct forwarder {
     uint32_t count, in_flight_count, query_count;
     uint64_t bytes;
     struct forward_window window;
-    raft_id leader;   /* as of the last forwarder_poll() */
+    raft_id leader;   /* the leader at the last forwarder_poll() */
     uint64_t wake_us; /* UINT64_MAX if no wake-up is pending */
 };
 

@@ -67,12 +67,13 @@ enum forward_responder {
 /* How an attempt ended. */
 struct forward_result {
     enum forward_responder responder;
-    bool sent; /* false only if it is certain that no byte of the request left */
-    /* Of a member's reply: 0 for success, else an enum err_code. A failed condition is
-     * ERR_PRECONDITION_FAILED. The forwarder reads this only if the item is `in_doubt`. */
+    bool sent; /* false only if it is certain that no byte of the request was sent */
+    /* The result in a member's reply: 0 for success, else an enum err_code. A failed condition
+     * is ERR_PRECONDITION_FAILED. The forwarder reads this only if the item is `in_doubt`. */
     int code;
-    bool refused_unread; /* FORWARD_BY_FOREIGN: a node out of connections refused it unread */
-    const void *reply;   /* the owner's, for its `relay` callback */
+    /* FORWARD_BY_FOREIGN: a node without free connections refused the request unread */
+    bool refused_unread;
+    const void *reply; /* opaque; passed on to the owner's `relay` callback */
 };
 
 /* Only `relay` and `fail` may call the forwarder again, and only forwarder_submit(). */
@@ -80,7 +81,7 @@ struct forwarder_io {
     void *self;
     /* Starts an attempt, which the owner ends later with exactly one forwarder_done(). */
     void (*send)(void *self, struct forward_item *item, const struct forward_attempt *attempt);
-    /* Returns whether any byte of the attempt in flight may have left. */
+    /* Returns whether any byte of the attempt in flight may have been sent. */
     bool (*was_sent)(void *self, const struct forward_item *item);
     /* Makes the attempt in flight end at `until_us` at the latest. */
     void (*shorten)(void *self, struct forward_item *item, uint64_t until_us);
@@ -91,7 +92,7 @@ struct forwarder_io {
 
     /* Every item ends in exactly one of these two, which may free it. */
 
-    /* The member's reply is the client's answer. */
+    /* Passes the member's reply on to the client. */
     void (*relay)(void *self, struct forward_item *item, const struct forward_result *result);
     /* There is no reply to relay. `answer` is what the client of a write is told; the owner answers
      * a query from its own knowledge instead. `timed_out` is true for a write past its deadline. */
@@ -100,10 +101,10 @@ struct forwarder_io {
 };
 
 struct forwarder_options {
-    uint32_t items_max; /* waiting and in flight */
-    uint64_t bytes_max; /* of those items */
+    uint32_t items_max; /* limit on the items that are waiting or in flight */
+    uint64_t bytes_max; /* limit on the bytes of those items */
     uint64_t
-        connections_max; /* that a node accepts; the leader is assumed to have the same limit */
+        connections_max; /* this node's connection limit; the leader is assumed to have the same */
 };
 
 struct forwarder *forwarder_new(const struct forwarder_options *options,
@@ -113,7 +114,7 @@ void forwarder_free(struct forwarder *f, uint64_t now_us);
 
 struct forward_request {
     enum forward_kind kind;
-    uint64_t bytes; /* that the owner holds until the request is answered */
+    uint64_t bytes; /* memory that the owner holds until the request is answered */
     uint32_t timeout_ms;
 };
 

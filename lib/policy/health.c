@@ -17,7 +17,7 @@ static bool leads(const struct health_view *h)
     return raft_state(replica_raft(h->replica)) == RAFT_LEADER;
 }
 
-/* ---- what a leader finds ---- */
+/* ---- determining troubles on the leader ---- */
 
 static const enum peer_trouble condition_troubles[PEER_CONDITIONS] = {
     [PEER_DIVERGED] = PEER_DIFFERS,
@@ -45,7 +45,8 @@ static bool majority_full(const struct health_view *h)
     return with_space <= voters / 2;
 }
 
-/* Of several troubles, this returns the one that most keeps the member from confirming writes. */
+/* If a member has several troubles, this returns the one that most hinders it from confirming
+ * writes. */
 static enum peer_trouble trouble_of(const struct health_view *h, const struct raft_progress_view *v,
                                     uint64_t now_us)
 {
@@ -53,7 +54,7 @@ static enum peer_trouble trouble_of(const struct health_view *h, const struct ra
     bool is_self = v->id == h->id;
     if (!is_self && now_us > v->awaited_us + h->election_timeout_us)
         return PEER_SILENT;
-    if (!is_self && v->last_contact_us == 0) { /* not heard yet, so the last finding stands */
+    if (!is_self && v->last_contact_us == 0) { /* no contact yet, so the last finding stands */
         enum peer_trouble before = peer_trouble_of(&h->troubles, v->id);
         return before == PEER_BLOCKED ? PEER_WELL : before;
     }
@@ -67,7 +68,7 @@ static enum peer_trouble trouble_of(const struct health_view *h, const struct ra
     return needs_snapshot(h, v) ? PEER_BEHIND : told;
 }
 
-/* Only a leader has obstacles. */
+/* Only a leader can be PEER_BLOCKED, so that trouble is dropped once another member leads. */
 static void forget_former_leader(struct health_view *h)
 {
     struct peer_troubles *t = &h->troubles;
@@ -100,7 +101,8 @@ bool health_poll(struct health_view *h, uint64_t now_us)
     return true;
 }
 
-/* An obstacle may last only milliseconds, and followers must not report it for a second. */
+/* A change of the obstacle is published at once. It may last only milliseconds, and followers
+ * would otherwise report it for a second. */
 bool health_turn(struct health_view *h, uint64_t now_us)
 {
     return leads(h) && replica_obstacle(h->replica, now_us) != h->obstacle &&
@@ -115,7 +117,7 @@ void health_told(struct health_view *h, const struct peer_troubles *troubles)
         h->troubles.count = 0;
 }
 
-/* ---- what follows from it ---- */
+/* ---- conclusions from the troubles ---- */
 
 bool health_answers(const struct health_view *h, raft_id id)
 {
@@ -139,7 +141,7 @@ static bool lacks_state(const struct health_view *h)
     return leader != 0 && leader != h->id && peer_trouble_of(&h->troubles, h->id) == PEER_BEHIND;
 }
 
-/* The leader and a majority of the voters can confirm writes. */
+/* Returns whether the leader and a majority of the voters can confirm writes. */
 static bool can_commit(const struct health_view *h)
 {
     const struct raft_configuration *c = members(h);
@@ -161,8 +163,8 @@ static bool can_commit(const struct health_view *h)
 
 /* ---- fault tolerance ---- */
 
-/* Whether this leader's writes can have the voter's confirmation soon. A voter that needs a snapshot
- * first may need minutes. */
+/* Returns whether the voter can confirm this leader's writes soon. A voter that first needs a
+ * snapshot cannot, since that may take minutes. */
 static bool counts_now(const struct health_view *h, const struct health_facts *facts,
                        const struct raft_progress_view *v, uint64_t now_us)
 {

@@ -1,12 +1,14 @@
 /*
- * The judgement behind /health and /readyz: whether this node serves, whether writes can commit, and
- * how many more voters may fail.
+ * The verdict behind /health and /readyz: whether this node serves, whether writes can commit,
+ * and how many more voters may fail.
  *
- * Only a leader hears from all members. It finds their troubles and sends them to its followers with
- * each heartbeat, so that every member says the same about the cluster.
+ * Only a leader hears from all members. It determines each member's trouble (enum peer_trouble:
+ * silent, disk full, behind and so on) and sends the list to its followers with each heartbeat,
+ * so that all members report the same about the cluster.
  *
- * This module only decides (`make lint-pure`). Time, and the facts that the replica does not know,
- * come in with each call. It holds no resources and needs no release.
+ * This module makes decisions and does no I/O (`make lint-pure` checks that). The time, and the
+ * facts that the replica does not know, are passed with each call. It holds no resources and
+ * needs no release.
  */
 #ifndef RAFTKV_POLICY_HEALTH_H
 #define RAFTKV_POLICY_HEALTH_H
@@ -18,8 +20,8 @@ struct health_view {
     const struct replica *replica;
     raft_id id;
     uint64_t election_timeout_us;
-    struct peer_troubles troubles;  /* as this leader has found them, or as the leader has told */
-    enum replica_obstacle obstacle; /* of this node, when it last looked as a leader */
+    struct peer_troubles troubles;  /* determined here on the leader, received on followers */
+    enum replica_obstacle obstacle; /* why this node could not commit at its last poll as leader */
 };
 
 void health_init(struct health_view *h, const struct replica *replica, raft_id id,
@@ -27,16 +29,17 @@ void health_init(struct health_view *h, const struct replica *replica, raft_id i
 
 /* ---- the troubles of members ---- */
 
-/* These two return true if this node leads and has found the troubles again; its heartbeats carry
- * them from then on. health_poll is called once a second and before health_judge, health_turn once
- * in each iteration of the loop. */
+/* These two return true if this node is the leader and has recomputed the troubles; its
+ * heartbeats must carry the new list from then on. The owner calls health_poll() once a second
+ * and before health_judge(), and health_turn() once in each loop iteration. */
 bool health_poll(struct health_view *h, uint64_t now_us);
 bool health_turn(struct health_view *h, uint64_t now_us);
-/* The replica has accepted a heartbeat of this node's leader. NULL: it carries no troubles. */
+/* Reports a heartbeat that the replica has accepted from this node's leader. `troubles` is NULL
+ * if the heartbeat carries no list. */
 void health_told(struct health_view *h, const struct peer_troubles *troubles);
 
-/* What the leader knows of a member: whether it answers, whether it also has disk space for entries
- * or a snapshot, and whether it can confirm a write soon. */
+/* These return what the leader knows of a member: whether it answers, whether it also has disk
+ * space for entries or a snapshot, and whether it can confirm a write soon. */
 bool health_answers(const struct health_view *h, raft_id id);
 bool health_takes(const struct health_view *h, raft_id id);
 bool health_counts(const struct health_view *h, raft_id id);
@@ -48,8 +51,8 @@ struct health_facts {
     bool stopping;
     bool paused;                        /* by an injected fault */
     bool leader_missed;                 /* see discovery_leader_missed */
-    bool lacks_space;                   /* for a snapshot that this node needs */
-    bool reads_hang;                    /* the state machine has answered no read for long */
+    bool lacks_space;                   /* no disk space for a snapshot that this node needs */
+    bool reads_hang;                    /* the state machine has stopped answering reads */
     raft_id refusing[RAFT_MEMBERS_MAX]; /* members that keep refusing this leader's appends */
     uint32_t refusing_count;
     bool refusals; /* refused messages, lost entries or another cluster need an operator */

@@ -8,23 +8,23 @@
 
 enum {
     WAYS = 4,
-    SET_SHARE = 512,  /* a set for so many bytes of what may be kept */
-    ITEM_SHARE = 256, /* one answer takes that part of it at most */
-    ITEM_AHEAD = 256, /* of an item, fetched before it is needed */
-    KEYS_AHEAD = 64,  /* written ones, whose sets are */
+    SET_SHARE = 512,  /* bytes of capacity per set */
+    ITEM_SHARE = 256, /* one response may take at most 1/256 of the capacity */
+    ITEM_AHEAD = 256, /* bytes of an item that are prefetched */
+    KEYS_AHEAD = 64,  /* written keys whose sets are prefetched together */
 };
 
 struct item {
     uint64_t version, timestamp_ms;
     uint32_t key_len, body_len;
     bool raw;
-    uint8_t bytes[]; /* key, body */
+    uint8_t bytes[]; /* the key, followed by the body */
 };
 
 struct set {
     raft_index written; /* the last entry that wrote a key of this set */
     struct item *items[WAYS];
-    uint32_t tags[WAYS]; /* of their keys' hashes: other keys cost no look at the item */
+    uint32_t tags[WAYS]; /* bits of the keys' hashes, so most mismatches need not load the item */
 };
 
 struct place {
@@ -37,8 +37,8 @@ struct read_cache {
     raft_index handed;
     struct set *sets;
     uint64_t mask;
-    uint64_t hand;         /* the set that gives way next */
-    struct place expected; /* last */
+    uint64_t hand;         /* the set that evicts next when the cache is over its limit */
+    struct place expected; /* the key of the last read_cache_expect() */
     struct read_cache_stats stats;
 };
 
@@ -87,7 +87,7 @@ static bool is_of(const struct item *i, struct slice key)
     return i->key_len == key.len && memcmp(i->bytes, key.data, key.len) == 0;
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 struct read_cache *read_cache_new(size_t bytes_max)
 {
@@ -108,7 +108,7 @@ void read_cache_reset(struct read_cache *c, raft_index index)
         struct set *s = &c->sets[i];
         while (s->items[0])
             drop(c, s, 0);
-        s->written = index; /* what was evaluated before comes too late */
+        s->written = index; /* rejects late results of reads that were evaluated before the reset */
     }
 }
 
@@ -121,7 +121,7 @@ void read_cache_free(struct read_cache *c)
     }
 }
 
-/* ---- what is written ---- */
+/* ---- invalidation ---- */
 
 struct written {
     struct slice key;
@@ -129,7 +129,7 @@ struct written {
     struct place place;
 };
 
-/* Keys whose sets have been asked for: together they come from memory side by side. */
+/* Written keys whose sets are being prefetched. Batching them lets the memory loads overlap. */
 struct writes {
     struct read_cache *cache;
     struct written keys[KEYS_AHEAD];
@@ -179,10 +179,11 @@ void read_cache_handed(struct read_cache *c, struct entry *const *entries, size_
     forget_all(c, &writes);
 }
 
-/* ---- answers ---- */
+/* ---- lookups ---- */
 
-/* To wait for set and item is a twentieth of a GET. By now the set of the key before has come, and
- * says where its item is. */
+/* CPU cache misses on the set and the item cost a twentieth of a GET, so both are prefetched.
+ * Each call prefetches the set of its own key and the item of the previous key, whose set has
+ * arrived by now. */
 void read_cache_expect(struct read_cache *c, struct slice key)
 {
     const struct place before = c->expected;
@@ -229,7 +230,7 @@ void read_cache_keep(struct read_cache *c, struct slice key, const struct read_a
     for (int way = 0; way < WAYS && p.set->items[way]; way++)
         if (p.set->tags[way] == p.tag && p.set->items[way]->raw == a->raw &&
             is_of(p.set->items[way], key))
-            return; /* two had asked at once */
+            return; /* a concurrent read has cached it already */
     drop(c, p.set, WAYS - 1);
     i = mem_alloc(sizeof(*i) + key.len + body.len);
     *i = (struct item){.version = a->version,

@@ -1,14 +1,15 @@
 /*
- * Answers to GETs that are given again without asking the state machine.
+ * The read cache: responses to GETs that can be repeated without asking the state machine.
  *
- * What is kept for a key is what the state machine would answer after all entries that were handed
- * to it: whoever hands it entries says so here first, and what they write is forgotten, also if a
- * condition of theirs will not hold. So a read that may be evaluated now may be answered from here
- * now. What comes back from the state machine is kept only if nothing that was handed over since
- * has written it.
+ * Invariant: the cached response for a key is what the state machine would answer after applying
+ * all entries that have been passed to it. The owner announces entries here before it passes
+ * them on, and the keys that they may write are invalidated, even if their condition later
+ * fails. Any read that may be evaluated now may therefore be answered from the cache. A result
+ * from the state machine is cached only if no entry announced since then writes its key.
  *
- * Keys share 64-byte sets of four, the last one used first; the last one of a set goes first, and
- * over `bytes_max` those of all sets in turn. Loop thread only; no I/O, no clock.
+ * The cache is set-associative. Each 64-byte set has four items, most recently used first, and a
+ * full set evicts its last item. Above `bytes_max`, the sets take turns to evict their last
+ * item. The cache is used only on the event loop's thread, does no I/O and reads no clock.
  */
 #ifndef RAFTKV_POLICY_READ_CACHE_H
 #define RAFTKV_POLICY_READ_CACHE_H
@@ -22,27 +23,30 @@
 
 struct read_cache;
 
-struct read_cache *read_cache_new(size_t bytes_max); /* 0: keeps nothing, and costs nothing */
+struct read_cache *read_cache_new(size_t bytes_max); /* 0 disables the cache at no cost */
 void read_cache_free(struct read_cache *c);
 
-/* These go to the state machine next. */
+/* Invalidates the keys that these entries may write. Called before the entries go to the state
+ * machine. */
 void read_cache_handed(struct read_cache *c, struct entry *const *entries, size_t count);
-/* The state machine begins anew, after `index`: a start, or a snapshot that was installed. */
+/* Empties the cache because the state machine restarts from `index`, at startup or after a
+ * snapshot. */
 void read_cache_reset(struct read_cache *c, raft_index index);
 
-/* `raw`: of the two forms of an answer, the value's bytes alone. */
+/* A response has two forms. With `raw` it is the bare value, and otherwise an encoded item. */
 struct read_answer {
     bool raw;
     uint64_t version, timestamp_ms;
-    raft_index index; /* up to which the state is told */
+    raft_index index; /* the log index of the state that the response reflects */
 };
 
-/* It will be asked for soon: only makes that quicker. */
+/* Prefetches memory for a key that will be looked up soon. This affects only speed. */
 void read_cache_expect(struct read_cache *c, struct slice key);
-/* What to answer now: fills `a` but for `raw`, which it asks for, and appends the body. */
+/* Looks up the key in the form that a->raw selects. On a hit, fills the rest of `a`, appends the
+ * response to `body` and returns true. */
 bool read_cache_find(struct read_cache *c, struct slice key, struct read_answer *a,
                      struct buf *body);
-/* What the state machine answered, at a->index. */
+/* Offers the cache a response that the state machine produced at a->index. */
 void read_cache_keep(struct read_cache *c, struct slice key, const struct read_answer *a,
                      struct slice body);
 

@@ -11,13 +11,14 @@
 #include "lib/policy/forwarder.h"
 #include "lib/server/server_internal.h"
 
-enum { FORWARD_QUERY_MS = 1000 }; /* after this time, a node reports what it knows itself */
+/* after this time, a node answers a query from its own knowledge */
+enum { FORWARD_QUERY_MS = 1000 };
 
 _Static_assert(MEMBER_PENDING_WRITES / FORWARD_WINDOW_RATE < API_TIMEOUT_DEFAULT_MS / 1000,
                "a full queue can be forwarded within the default timeout");
 
 struct forward {
-    struct forward_item item; /* first */
+    struct forward_item item; /* must be the first field */
     struct server *server;
     struct api_call *call;
     struct server_attempt attempt;

@@ -12,7 +12,7 @@
 
 enum {
     READ_BODY_MAX = 160 << 20, /* a page of 1 MiB, or a value of 16 MiB, with every byte escaped */
-    READ_CACHE_TURN_BYTES = 16 << 20, /* copied from the cache in one loop iteration */
+    READ_CACHE_TURN_BYTES = 16 << 20, /* most bytes copied from the cache in one loop iteration */
 };
 
 static struct slice key_of(const struct kv_read *r)
@@ -39,8 +39,9 @@ static bool cacheable(struct server *s, const struct kv_read *r)
     return !r->encoder->item || r->encoder->item == s->cached_form;
 }
 
-/* All pending reads may become ready in one loop iteration, and each needs a copy of its value. Past
- * a bound they therefore go to the state machine, which answers only a few at a time. */
+/* All pending reads may become ready in one loop iteration, and each needs a copy of its value.
+ * To bound that memory, reads beyond READ_CACHE_TURN_BYTES go to the state machine, which
+ * answers only a few at a time. */
 static bool cache_get(struct server *s, struct kv_read *r)
 {
     struct read_answer a = {.raw = !r->encoder->item};
@@ -122,7 +123,7 @@ void kv_read_ready(void *server, struct replica_request *request)
     r->work.work.done = evaluated;
     r->handed_us = r->request.call && r->request.call->request.timings ? clock_now_us() : 0;
     r->cached = cache_get(s, r);
-    if (r->cached) { /* the replica cannot be called from its own callback */
+    if (r->cached) { /* deferred, because the replica cannot be called from its own callback */
         STAILQ_INSERT_TAIL(&s->cache_hits, &r->work.work, link);
         return;
     }
@@ -176,7 +177,8 @@ static int check_options(const struct server *s, const struct api_request *q, st
 {
     const struct kv_restored *restored = member_restored(s->member);
     bool stale = mode_of(s, q) == REPLICA_STALE;
-    /* A restored state has higher indexes than the one that it replaces, but lacks those writes. */
+    /* A restored cluster has higher indexes than the former one, but lacks the writes after the
+     * backup, so it must not satisfy a min_index from that range. */
     if (q->read.min_index > restored->after && q->read.min_index < restored->begins) {
         return err_set(err, ERR_WRONG_CLUSTER,
                        "min_index=%llu: this cluster was restored from an earlier state, and lacks "
@@ -197,7 +199,7 @@ static void refuse(struct server *s, struct api_call *call, const struct err *er
     server_fail_here(s, call, &e);
 }
 
-/* Takes `scan`, which is NULL for a get. */
+/* Takes ownership of `scan`, which is NULL for a get. */
 static void submit(struct server *s, struct api_call *call, struct scan *scan)
 {
     const struct api_request *q = &call->request;

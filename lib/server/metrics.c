@@ -21,7 +21,7 @@ struct samples {
 
 struct metric {
     const char *name, *kind, *help;
-    double value; /* NAN: not known */
+    double value; /* NAN if it is not known */
 };
 
 static struct api_sample *add(struct samples *out, const struct metric *m)
@@ -290,7 +290,7 @@ static void health(struct server *s, const struct member_stats *member, struct s
     metrics(out, table, sizeof(table) / sizeof(table[0]));
 }
 
-/* Under the names that Prometheus' own libraries give them. */
+/* These metrics have the names that the Prometheus client libraries use. */
 static void process(struct samples *out)
 {
     struct usage u = usage_now();

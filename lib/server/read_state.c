@@ -1,13 +1,13 @@
 /*
- * The part of a read that runs on the state machine's thread. It writes the result into the read,
+ * The part of a read that runs on the state machine thread. It writes the result into the read,
  * and touches neither the server nor the call.
  */
 #include "lib/base/mem.h"
 #include "lib/server/server_internal.h"
 #include "lib/store/kv_store.h"
 
-/* Few reads fail, so the message is allocated only when needed. A corrupt file ends the process,
- * because the other members have the same data. */
+/* Few reads fail, so the message is allocated only when needed. A corrupt file ends the process;
+ * the other members can still serve the data. */
 static void note_error(struct kv_read *r, const struct err *err)
 {
     if (r->code == ERR_CORRUPT)

@@ -42,7 +42,8 @@ static bool choice_differs(enum api_choice given, bool cursor)
     return given != API_UNSET && (given == API_YES) != cursor;
 }
 
-/* A cursor holds the bounds and the direction. Arguments beside it must agree with them. */
+/* A cursor holds the bounds and the direction. Arguments that are given with it must agree with
+ * them. */
 static int take_bounds(const struct api_scan *q, raft_index restored, struct scan_cursor *c,
                        struct err *err)
 {

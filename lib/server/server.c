@@ -7,7 +7,7 @@
 
 /* ---- the end of a call ---- */
 
-/* A forwarded write is counted on the node where its client waits. */
+/* A forwarded write is counted only on the node that received it from the client. */
 static struct operation_meters *client_meters(const struct server *s, const struct api_request *q)
 {
     return q->caller.member && (operations[q->op].access & API_WRITES) ? NULL : s->meters[q->op];
@@ -148,8 +148,8 @@ static bool leads(const struct server *s)
     return raft_state(replica_raft(member_replica(s->member))) == RAFT_LEADER;
 }
 
-/* Ends a call for the leader that is neither executed here nor forwarded, and returns whether it
- * has ended. */
+/* Refuses a leader-only call if this node is stopping, or redirects it if the client asked for
+ * that. Returns whether the call has ended. */
 static bool turn_away(struct server *s, struct api_call *call)
 {
     const struct member_address *leader = member_leader(s->member);
@@ -196,7 +196,7 @@ void server_submit(struct server *s, struct api_call *call)
         server_fail_here(s, call, &e);
     else if (route == ROUTE_HERE)
         server_execute(s, call);
-    else if (replica && replica_removed(replica)) /* what it knows about the cluster is obsolete */
+    else if (replica && replica_removed(replica)) /* its view of the cluster is obsolete */
         api_refuse(call, ERR_REMOVED, "this node was removed from the cluster");
     else if (route == ROUTE_LEADER)
         route_to_leader(s, call);
@@ -204,7 +204,8 @@ void server_submit(struct server *s, struct api_call *call)
         route_to_best(s, call);
 }
 
-/* Only the leader judges the arguments of its operations, so redirects and refusals come first. */
+/* Only the leader validates the arguments of leader-only operations, so a redirect or an
+ * admission error takes precedence over `e`. */
 void server_reject(struct server *s, struct api_call *call, const struct api_error *e)
 {
     struct api_error refusal = *e;

@@ -1,8 +1,9 @@
 /*
- * The request server: it admits, routes, executes and times typed requests, and knows no protocol.
+ * The request server. It admits, routes, executes and times typed requests, independently of any
+ * protocol.
  *
  * Protocol front ends include only this header and lib/api. Every request enters through
- * server_submit(). All functions are called on the loop's thread.
+ * server_submit(). All functions are called on the event loop's thread.
  */
 #ifndef RAFTKV_SERVER_SERVER_H
 #define RAFTKV_SERVER_SERVER_H
@@ -15,15 +16,15 @@ struct server;
 
 /* ---- requests ---- */
 
-/* Takes the call until its responder's `done`. */
+/* Submits a call. The server owns it until it calls the responder's `done`. */
 void server_submit(struct server *s, struct api_call *call);
-/* Takes a call whose request could not be decoded; only its operation, caller and time of arrival
- * must be set. The call ends with `e`, unless it would not have been admitted anyway. */
+/* Submits a call whose request could not be decoded; only its operation, caller and time of
+ * arrival must be set. The call ends with `e`, unless it would not have been admitted anyway. */
 void server_reject(struct server *s, struct api_call *call, const struct api_error *e);
-/* Counts a request that a front end has refused without making a call of it. */
+/* Counts a request that a front end has refused without creating a call for it. */
 void server_count_refusal(struct server *s, enum api_op op, uint64_t received_us);
 
-unsigned server_access(enum api_op op); /* its enum api_access flags */
+unsigned server_access(enum api_op op); /* returns its enum api_access flags */
 /* Applies the admission rules to a request that is not an operation, such as a peer's message. */
 int server_admit(struct server *s, unsigned access, const struct api_caller *caller,
                  struct api_error *e);
@@ -33,24 +34,26 @@ int server_admit(struct server *s, unsigned access, const struct api_caller *cal
 struct api_site *server_site(struct server *s);
 uint64_t server_value_bytes_max(const struct server *s);
 bool server_stopping(const struct server *s);
-/* Returns this node's URL as the log has it, which may differ from the advertised one, or NULL. */
+/* Returns this node's URL as recorded in the Raft log, or NULL. It may differ from the
+ * advertised one. */
 const char *server_logged_url(const struct server *s);
-/* Looks a member up by name or id; ERR_NOT_FOUND. The node must belong to a cluster. */
+/* Looks a member up by name or id, and returns ERR_NOT_FOUND if there is none. The node must
+ * belong to a cluster. */
 int server_find_member(const struct server *s, struct slice name, struct member_address *out,
                        bool *self, struct err *err);
 /* If `checks` is not NULL, it receives the lines of struct api_readiness. */
 bool server_ready(struct server *s, struct buf *checks);
-/* Returns how long clients have waited for this operation, or NULL if it is not measured. */
+/* Returns the histogram of clients' latencies for this operation, or NULL if it is not measured. */
 const struct hist *server_client_waits(const struct server *s, enum api_op op);
 
 /* ---- the link over which requests are forwarded to the leader ---- */
 
 struct server_attempt_result {
-    bool sent;             /* false only if it is certain that no byte of the request left */
-    bool replied;          /* something has replied, though possibly not a node */
+    bool sent;             /* false only if it is certain that no byte of the request was sent */
+    bool replied;          /* a reply has arrived, though possibly not from a node */
     const char *responder; /* the name of the node that has replied, or NULL */
     bool refused_unread;   /* a node without free connections has refused the request unread */
-    const struct api_response *response; /* of the responder; NULL if it is unusable */
+    const struct api_response *response; /* the decoded reply, or NULL if it is unusable */
 };
 
 /* One transmission of a request. It stays in place until the link has called `ended`. */
@@ -81,10 +84,10 @@ struct server_listener_stats {
 };
 
 struct server_options {
-    enum api_consistency read_mode; /* of reads that name none */
+    enum api_consistency read_mode; /* default consistency of reads */
     uint64_t value_bytes_max;
-    uint64_t read_cache_bytes; /* 0: no cache */
-    uint64_t connections_max;  /* of each port */
+    uint64_t read_cache_bytes; /* 0 disables the cache */
+    uint64_t connections_max;  /* limit for each port */
 };
 
 /* What the server needs from the process that runs it. */
@@ -94,18 +97,18 @@ struct server_host {
     void *self;
 };
 
-/* Attaches itself to the member, which must not have started yet. */
+/* The server attaches itself to the member, which must not have started yet. */
 struct server *server_new(struct loop *loop, struct member *member,
                           const struct server_options *options);
-/* Must precede the first request. */
+/* Must be called before the first request. */
 void server_start(struct server *s, const struct server_host *host);
-/* Follows member_turn() in each loop iteration. */
+/* Called after member_turn() in each loop iteration. */
 void server_turn(struct server *s, uint64_t now_us);
-/* Ends the streams, for which a stopping node must not wait. */
+/* Ends all streams, so that a stopping node does not wait for them. */
 void server_quiesce(struct server *s);
-/* Answers all remaining calls. Follows member_leave(). */
+/* Answers all remaining calls. Called after member_leave(). */
 void server_stop(struct server *s);
-/* Follows member_close(). */
+/* Called after member_close(). */
 void server_free(struct server *s);
 
 #endif

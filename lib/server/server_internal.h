@@ -5,12 +5,12 @@
  *   server.c      admission, routing, the end of each call, and the life cycle
  *   kv_write.c    put, delete and batch
  *   kv_read.c     get and scan; scan.c checks a scan's arguments
- *   read_state.c  the part of a read that runs on the state machine's thread
+ *   read_state.c  the part of a read that runs on the state machine thread
  *   watchdog.c    reads that the state machine does not answer in time
- *   forward.c     requests that go to the leader
+ *   forward.c     requests that are forwarded to the leader
  *   reports.c     node status, readiness and health
  *   metrics.c     all metrics
- *   stages.c      where the time of a write goes
+ *   stages.c      the latency breakdown of writes
  */
 #ifndef RAFTKV_SERVER_SERVER_INTERNAL_H
 #define RAFTKV_SERVER_SERVER_INTERNAL_H
@@ -27,9 +27,9 @@
 
 /* Where an operation is executed. */
 enum operation_route {
-    ROUTE_HERE,   /* on the node that was asked, unless the handler forwards it */
+    ROUTE_HERE,   /* on the node that received it, unless the handler forwards it */
     ROUTE_LEADER, /* on the leader */
-    ROUTE_BEST,   /* on the leader, which knows most, or here if the leader cannot be asked */
+    ROUTE_BEST,   /* preferably on the leader, which knows most; here if it is unreachable */
 };
 
 enum operation_limit { LIMITS_KEY = 1 << 0, LIMITS_VALUE = 1 << 1 };
@@ -51,13 +51,13 @@ extern const struct operation operations[API_OPS];
 
 struct operation_meters {
     struct hist served; /* from request to response, on the node that executed it */
-    struct hist client; /* the same on the node that the client asked */
+    struct hist client; /* the same on the node that received it from the client */
     uint64_t errors;
 };
 
-/* A request that is with the replica. */
+/* A request that has been submitted to the replica. */
 struct kv_request {
-    struct replica_request replica; /* first */
+    struct replica_request replica; /* must be the first field */
     struct server *server;
     struct api_call *call; /* NULL for a read whose call has timed out */
 };
@@ -72,16 +72,16 @@ struct scan {
 
 /* A read has copies of its arguments, because the state machine may keep it after its call has ended. */
 struct kv_read {
-    struct kv_request request; /* first */
+    struct kv_request request; /* must be the first field */
     struct machine_read work;
     TAILQ_ENTRY(kv_read) with_state;
     bool watched;
     const struct api_row_encoder *encoder;
     struct scan *scan;  /* NULL for a get */
-    uint64_t handed_us; /* to the state machine; only if timings were requested */
+    uint64_t handed_us; /* when it went to the state machine; set only if timings were requested */
     bool cached;        /* the result is from the read cache */
 
-    /* The result, which is written on the state machine's thread. */
+    /* The result, which is written on the state machine thread. */
     int code;
     struct err *err; /* NULL unless the error has a message */
     raft_index index;
@@ -105,8 +105,8 @@ struct server {
     struct work_list cache_hits; /* reads of this loop iteration that the cache has answered */
     size_t cache_hit_bytes;
 
-    TAILQ_HEAD(, kv_read) reads; /* that are with the state machine */
-    uint64_t reads_since_us;     /* it has answered none of them since then */
+    TAILQ_HEAD(, kv_read) reads; /* reads that the state machine has not answered yet */
+    uint64_t reads_since_us;     /* since when it has answered none of them */
     struct loop_timer *watchdog;
     bool watchdog_set;
 
@@ -157,14 +157,14 @@ void read_evaluate(struct replica_request *request,
 void watchdog_start(struct server *s);
 void watchdog_add(struct kv_read *r);
 void watchdog_remove(struct kv_read *r);
-void watchdog_stop(struct server *s); /* ends the calls that still wait */
+void watchdog_stop(struct server *s); /* ends the calls that are still waiting */
 bool watchdog_reads_hang(const struct server *s);
 
 /* ---- forward.c ---- */
 void forward_start(struct server *s);
 void forward_call(struct server *s, struct api_call *call);
 void forward_turn(struct server *s, uint64_t now_us);
-void forward_stop(struct server *s); /* after the link has ended all attempts */
+void forward_stop(struct server *s); /* called after the link has ended all attempts */
 
 /* ---- reports.c ---- */
 void reports_start(struct server *s);

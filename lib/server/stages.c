@@ -1,4 +1,4 @@
-/* Where the time of a write goes; see stages_internal.h. */
+/* The latency breakdown of writes; see stages_internal.h. */
 #include "lib/server/stages_internal.h"
 
 static void marks_clear(struct stage_marks *m, raft_index floor)
@@ -31,7 +31,8 @@ static void marks_note(struct stage_marks *m, raft_index index, uint64_t now_us)
     m->ring[next].at_us = now_us;
 }
 
-/* When it had come to `index`: the first mark that has. */
+/* Finds the time at which the stage reached `index`, which is that of the first mark at or above
+ * it. */
 static bool marks_find(const struct stage_marks *m, raft_index index, uint64_t *at_us)
 {
     uint32_t low = 0, high = m->count;
@@ -48,8 +49,8 @@ static bool marks_find(const struct stage_marks *m, raft_index index, uint64_t *
     return true;
 }
 
-/* What so many voters have, beside ourselves, that together we are a majority of those with the
- * flag. */
+/* Returns the highest index that enough other voters have to form, together with this node, a
+ * majority of the members with `flag`. Returns `all` if no other voter is needed. */
 static raft_index on_others(const struct raft_progress_view *views, uint32_t count, raft_id self,
                             uint32_t flag, raft_index all)
 {
@@ -61,7 +62,7 @@ static raft_index on_others(const struct raft_progress_view *views, uint32_t cou
         voters++;
         if (views[i].id == self)
             continue;
-        uint32_t at = others++; /* in descending order */
+        uint32_t at = others++; /* insertion sort, in descending order */
         for (; at > 0 && match[at - 1] < views[i].match; at--)
             match[at] = match[at - 1];
         match[at] = views[i].match;
@@ -113,10 +114,11 @@ bool stages_of(const struct stages *s, raft_index index, uint64_t received_us, u
         !marks_find(&s->committed, index, &committed))
         return false;
     if (index > marks_last(&s->durable))
-        durable = now_us; /* others had it sooner: our disk is still at it */
+        durable = now_us; /* the followers committed it while this node's disk is still writing */
     else if (!marks_find(&s->durable, index, &durable))
         return false;
-    /* A change of voters may have committed it by other members than are asked for now. */
+    /* After a change of voters, the entry may have been committed by other members than those
+     * that are counted now. */
     if (!marks_find(&s->replicated, index, &spread))
         spread = proposed;
     us[API_TIMING_QUEUE] = between(received_us, proposed);

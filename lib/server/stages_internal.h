@@ -1,17 +1,20 @@
 /*
- * How long a write spent where, on the leader that took it: the one source of Server-Timing and of
- * the histograms in /metrics.
+ * The latency breakdown of a write on the leader that accepted it. Both the Server-Timing header
+ * and the histograms in /metrics come from here.
  *
- *     received --queue--> proposed --+--persist---> on this disk ---+--> committed --apply--> told
+ *     received --queue--> proposed --+--persist---> on this disk ---+--> committed --apply--> reply
  *                                    +--replicate-> on enough others+
  *                                    '----------commit--------------'
  *
- * persist and replicate go on side by side; a write that other disks committed may be answered
- * while ours is still at it, and persist ends there. queue, commit and apply together are the
- * whole. Nothing is noted of a single write: after each step of the core, how far the log had come
- * by then, at the time that the step was given anyway; a write's times are looked up by its index.
+ * The persist and replicate stages run in parallel. A write that the followers' disks have
+ * committed may be answered while the leader's disk is still writing it; persist then ends with
+ * the reply. The queue, commit and apply stages add up to the total.
  *
- * One thread.
+ * Nothing is recorded per write. After each step of the core, this module records how far the
+ * log has advanced, with the time that was passed to that step, so it reads no clock. A write's
+ * times are then looked up by its index.
+ *
+ * All calls come from one thread.
  */
 #ifndef RAFTKV_SERVER_STAGES_INTERNAL_H
 #define RAFTKV_SERVER_STAGES_INTERNAL_H
@@ -24,9 +27,10 @@
 
 enum { STAGE_MARKS = 1024 };
 
-/* "Up to this index by that time", in order; the oldest are overwritten. */
+/* A ring of marks in ascending order, each meaning "this stage had reached `index` at `at_us`".
+ * The oldest marks are overwritten. */
 struct stage_marks {
-    raft_index floor; /* of what is not above it nothing is known (any more) */
+    raft_index floor; /* no times are known for indexes up to this one */
     uint32_t first, count;
     struct {
         raft_index index;
@@ -35,14 +39,14 @@ struct stage_marks {
 };
 
 struct stages {
-    raft_term term; /* in which this node leads; 0: it does not */
+    raft_term term; /* the term in which this node is the leader, or 0 */
     struct stage_marks proposed, durable, replicated, committed;
 };
 
-/* All zero is the beginning. Call it after each step of the core. */
+/* Called after each step of the core. A zeroed struct stages is a valid initial state. */
 void stages_stepped(struct stages *s, const struct raft *raft, uint64_t now_us);
-/* Of the entry at `index`, whose write came at `received_us` and is answered now. false: it is not
- * known. */
+/* Computes the stage durations of the write at `index`, which arrived at `received_us` and is
+ * being answered now. Returns false if they are not known. */
 bool stages_of(const struct stages *s, raft_index index, uint64_t received_us, uint64_t now_us,
                uint64_t us[API_WRITE_TIMINGS]);
 

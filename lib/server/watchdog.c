@@ -1,6 +1,7 @@
 /*
- * The watchdog for reads that are with the state machine. Its disk may hang, or too many reads may
- * be queued. Their calls then end at their deadlines, and results that arrive later are dropped.
+ * The watchdog for reads that the state machine has not answered yet. Its disk may hang, or too
+ * many reads may be queued. The watchdog then ends their calls at their deadlines, and results
+ * that arrive later are dropped.
  */
 #include "lib/server/server_internal.h"
 
