@@ -70,13 +70,13 @@ static const struct opt options[] = {
      .type = OPT_STRING,
      .value = &set.node_id,
      .argument = "NAME",
-     .help = "the name people type, [A-Za-z0-9._-]{1,64}",
+     .help = "name of this node, [A-Za-z0-9._-]{1,64}",
      .fallback = "node1"},
     {.name = "host",
      .type = OPT_STRING,
      .value = &set.host,
      .argument = "ADDR",
-     .help = "address to listen on",
+     .help = "IP address to listen on",
      .fallback = "127.0.0.1"},
     {.name = "port",
      .type = OPT_UINT,
@@ -90,41 +90,41 @@ static const struct opt options[] = {
      .type = OPT_UINT,
      .value = &set.grpc_port,
      .argument = "N",
-     .help = "another TCP port, for clients that speak gRPC",
+     .help = "TCP port to listen on for gRPC clients",
      .min = 1,
      .max = 65535},
     {.name = "advertise",
      .type = OPT_STRING,
      .value = &set.advertise,
      .argument = "URL",
-     .help = "how others reach this node; required when --host is a wildcard",
+     .help = "URL at which others reach this node; required if --host is a wildcard",
      .fallback = URL_PREFIX "HOST:PORT"},
     {.name = "data-dir",
      .type = OPT_STRING,
      .value = &set.data_dir,
      .argument = "DIR",
-     .help = "directory of the databases and the lock file",
+     .help = "directory for the databases and the lock file",
      .fallback = "./NAME.raftkv"},
     {.name = "cluster",
      .type = OPT_STRING,
      .value = &set.cluster,
      .argument = "NAME=URL,...",
-     .help = "the first members of a new cluster",
+     .help = "bootstrap a new cluster with these members",
      .fallback = "this node alone"},
     {.name = "join",
      .type = OPT_STRING,
      .value = &set.join,
      .argument = "URL,...",
-     .help = "enter a running cluster: learner, promoted when caught up"},
+     .help = "join a running cluster through these members; the node votes once it has caught up"},
     {.name = "standby",
      .type = OPT_FLAG,
      .value = &set.standby,
-     .help = "start empty and wait to be added with 'member add'"},
+     .help = "start without data and wait to be added with 'raftkv-ctl member add'"},
     {.name = "election-timeout",
      .type = OPT_DURATION,
      .value = &set.election_timeout_ms,
      .argument = "DUR",
-     .help = "silence of the leader after which a node stands for election",
+     .help = "how long a node waits without hearing from the leader before it starts an election",
      .min = 50,
      .max = 60000,
      .fallback = "500ms"},
@@ -140,7 +140,7 @@ static const struct opt options[] = {
      .type = OPT_DURATION,
      .value = &set.stop_timeout_ms,
      .argument = "DUR",
-     .help = "time after which a stop no longer waits for the disk",
+     .help = "how long a shutdown may wait for the disk",
      .min = 5000,
      .max = 3600000,
      .fallback = "5s"},
@@ -148,14 +148,14 @@ static const struct opt options[] = {
      .type = OPT_WORD,
      .value = &set.read_mode,
      .argument = "MODE",
-     .help = "consistency of a read that names none: linearizable, lease or stale",
+     .help = "consistency of reads that do not specify one: linearizable, lease or stale",
      .words = read_modes,
      .fallback = "linearizable"},
     {.name = "max-value-size",
      .type = OPT_BYTES,
      .value = &set.value_bytes_max,
      .argument = "BYTES",
-     .help = "largest value that is taken",
+     .help = "maximum size of a value",
      .min = 1,
      .max = LIMIT_VALUE_BYTES_CEILING,
      .fallback = "1MiB"},
@@ -163,7 +163,7 @@ static const struct opt options[] = {
      .type = OPT_UINT,
      .value = &set.connections_max,
      .argument = "N",
-     .help = "open connections of clients at most",
+     .help = "maximum number of open client connections",
      .min = 16,
      .max = 100000,
      .fallback = "12000"},
@@ -171,7 +171,7 @@ static const struct opt options[] = {
      .type = OPT_UINT,
      .value = &set.trailing_entries,
      .argument = "N",
-     .help = "log entries kept for slow followers behind what is checkpointed",
+     .help = "number of log entries that compaction keeps for slow followers",
      .min = 0,
      .max = 100000000,
      .fallback = "10000"},
@@ -179,7 +179,7 @@ static const struct opt options[] = {
      .type = OPT_BYTES,
      .value = &set.read_cache_bytes,
      .argument = "BYTES",
-     .help = "answers to GETs that are kept in memory; 0: none",
+     .help = "memory for cached GET responses; 0 disables the cache",
      .min = 0,
      .max = 1ULL << 40,
      .fallback = "32MiB"},
@@ -187,7 +187,7 @@ static const struct opt options[] = {
      .type = OPT_BYTES,
      .value = &set.write_buffer_bytes,
      .argument = "BYTES",
-     .help = "changes that are applied and not in kv.db yet, kept in memory at most",
+     .help = "maximum memory for changes that are applied but not yet flushed to kv.db",
      .min = 8 << 20,
      .max = 1ULL << 40,
      .fallback = "192MiB"},
@@ -195,30 +195,30 @@ static const struct opt options[] = {
      .type = OPT_STRING,
      .value = &set.allowed_hosts,
      .argument = "NAME,...",
-     .help = "further names that a Host header may bear"},
+     .help = "additional host names to accept in the Host header"},
     {.name = "enable-faults",
      .type = OPT_FLAG,
      .value = &set.enable_faults,
-     .help = "open the fault endpoints: this node can be made to fail, for tests"},
+     .help = "let clients inject faults into this node; for tests only"},
     {.name = "log-level",
      .type = OPT_WORD,
      .value = &set.log_level,
      .argument = "LEVEL",
-     .help = "debug, info, warn or error",
+     .help = "least severe level to log: debug, info, warn or error",
      .words = log_levels,
      .fallback = "info"},
     {.name = "log-format",
      .type = OPT_WORD,
      .value = &set.log_format,
      .argument = "FORMAT",
-     .help = "text or json, on standard error",
+     .help = "format of the log on standard error: text or json",
      .words = log_formats,
      .fallback = "text"},
     {.name = "config",
      .type = OPT_STRING,
      .value = &set.config,
      .argument = "FILE",
-     .help = "JSON object of the same names; flags beat environment beats file"},
+     .help = "read options from a JSON file; the command line and the environment override it"},
     {.name = "version", .type = OPT_ASK, .value = &set.version, .help = "print the version"},
 };
 
@@ -227,12 +227,12 @@ enum { OPTION_COUNT = sizeof(options) / sizeof(options[0]) };
 static const struct opt_set program = {
     .program = "raftkv-node",
     .usage = "[options] | COMMAND …",
-    .summary = "one member of a RaftKV cluster",
+    .summary = "run one node of a RaftKV cluster",
     .env_prefix = "RAFTKV_",
     .options = options,
     .option_count = OPTION_COUNT,
     .footer =
-        "Each option may also be set by the environment, as RAFTKV_READ_MODE for --read-mode.\n\n"
+        "Options may also be set in the environment, such as RAFTKV_READ_MODE for --read-mode.\n\n"
         "Commands:\n  " RESTORE_COMMAND "  " RESTORE_SUMMARY "\n\n"
         "raftkv-node COMMAND --help shows the options of a command.\n",
 };
@@ -244,7 +244,7 @@ static int assign(void *argument, const char *name, const char *text, struct err
     const bool *seen = argument;
     const struct opt *o = opt_find(&program, name);
     if (!o || o->value == &set.config || o->type == OPT_ASK)
-        return err_set(err, ERR_USAGE, "--config %s: unknown name %s", set.config, name);
+        return err_set(err, ERR_USAGE, "--config %s: unknown option %s", set.config, name);
     if (seen[o - options])
         return 0; /* the command line and the environment override the file */
     return opt_assign(&program, name, text, set.config, err);
@@ -323,7 +323,10 @@ static int parse_cluster(struct node_options *o, struct err *err)
     }
     mem_free(list);
     if (code == 0 && o->member.cluster_count > 0 && !self)
-        return err_set(err, ERR_USAGE, "--cluster does not name this node, %s", o->member.name);
+        return err_set(
+            err, ERR_USAGE,
+            "--cluster does not name this node, %s; add it to the list, or correct --node-id",
+            o->member.name);
     qsort(o->member.cluster, o->member.cluster_count, sizeof(o->member.cluster[0]), compare_names);
     return code;
 }
@@ -338,7 +341,7 @@ static int parse_list(const char *option, const char *text, const char **out, ui
         char *url = urls ? mem_alloc(LIMIT_URL_BYTES + 1) : NULL;
         struct err detail = {0};
         if (*item == '\0') {
-            code = err_set(err, ERR_USAGE, "--%s: an empty item", option);
+            code = err_set(err, ERR_USAGE, "--%s: the list has an empty item", option);
         } else if (*count == max) {
             code = err_set(err, ERR_USAGE, "--%s: more than %u items", option, max);
         } else if (urls && url_complete(item, URL_PORT, url, &detail) != 0) {
@@ -397,7 +400,8 @@ static int check_allowed_hosts(const struct node_options *o, struct err *err)
         const char *host = o->allowed_hosts[i];
         if (host[strspn(host,
                         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_")]) {
-            return err_set(err, ERR_USAGE, "--allowed-hosts: '%s' is not a host's name alone",
+            return err_set(err, ERR_USAGE,
+                           "--allowed-hosts: '%s' must be a host name without a scheme or port",
                            host);
         }
     }
@@ -411,16 +415,21 @@ static int name_and_place(struct node_options *o, struct err *err)
     struct err detail = {0};
     bool wildcard = false;
     if (!member_name_valid(set.node_id, strlen(set.node_id)))
-        return err_set(err, ERR_USAGE, "--node-id '%s': 1 to 64 of A-Z a-z 0-9 . _ -", set.node_id);
+        return err_set(
+            err, ERR_USAGE,
+            "--node-id '%s': a name must have 1 to 64 of the characters A-Z a-z 0-9 . _ -",
+            set.node_id);
     if (!parse_address(set.host, &wildcard)) {
         return err_set(err, ERR_USAGE,
-                       "--host '%s': an IPv4 or IPv6 address, 0.0.0.0 or :: for all of them",
+                       "--host '%s': must be an IPv4 or IPv6 address; use 0.0.0.0 or :: to listen "
+                       "on all addresses",
                        set.host);
     }
     if (!set.advertise && wildcard) {
-        return err_set(err, ERR_USAGE,
-                       "--host %s is a wildcard: say with --advertise how others reach this node",
-                       set.host);
+        return err_set(
+            err, ERR_USAGE,
+            "--host %s is a wildcard: set --advertise to the URL at which others reach this node",
+            set.host);
     }
     if (!set.advertise)
         set.advertise = url_format(set.host, (unsigned)set.port, advertise, sizeof(advertise));
@@ -428,7 +437,10 @@ static int name_and_place(struct node_options *o, struct err *err)
         return err_set(err, ERR_USAGE, "--advertise: %s", detail.text);
     const char *url = set.advertise = own_url;
     if (url_of_wildcard(url))
-        return err_set(err, ERR_USAGE, "--advertise %s: nobody is reached at a wildcard", url);
+        return err_set(err, ERR_USAGE,
+                       "--advertise %s: other nodes cannot connect to a wildcard address; use an "
+                       "address or name of this machine",
+                       url);
     if (!set.data_dir) {
         snprintf(dir, sizeof(dir), "./%s.raftkv", set.node_id);
         set.data_dir = dir;
@@ -436,13 +448,14 @@ static int name_and_place(struct node_options *o, struct err *err)
     if (*set.data_dir == '\0')
         return err_set(err, ERR_USAGE, "--data-dir is empty");
     if (set.heartbeat_interval_ms * 3 > set.election_timeout_ms) {
-        return err_set(err, ERR_USAGE,
-                       "--heartbeat-interval %llums is over a third of --election-timeout %llums",
-                       (unsigned long long)set.heartbeat_interval_ms,
-                       (unsigned long long)set.election_timeout_ms);
+        return err_set(
+            err, ERR_USAGE,
+            "--heartbeat-interval %llums must be at most a third of --election-timeout %llums",
+            (unsigned long long)set.heartbeat_interval_ms,
+            (unsigned long long)set.election_timeout_ms);
     }
     if (set.grpc_port == set.port)
-        return err_set(err, ERR_USAGE, "--grpc-port is that of --port: gRPC has one of its own");
+        return err_set(err, ERR_USAGE, "--grpc-port must differ from --port");
     if ((set.cluster != NULL) + (set.join != NULL) + set.standby > 1)
         return err_set(err, ERR_USAGE, "--cluster, --join and --standby cannot be combined");
     o->member.name = set.node_id;
@@ -529,7 +542,8 @@ int main(int argc, char **argv)
         code ? code
              : opt_parse(&program, argc, argv, false, operands, &operand_count, &help, seen, &err);
     if (code == 0 && !help && operand_count > 0)
-        code = err_set(&err, ERR_USAGE, "'%s': raftkv-node takes options only", operands[0]);
+        code = err_set(&err, ERR_USAGE, "unexpected argument '%s' (see raftkv-node --help)",
+                       operands[0]);
     mem_free(operands);
     if (code == 0 && (help || set.version)) {
         char *text = help ? opt_help(&program) : NULL;

@@ -15,7 +15,7 @@ static const struct opt options[] = {
      .type = OPT_STRING,
      .value = &data_dir,
      .argument = "DIR",
-     .help = "the new data directory: none yet, or an empty one"},
+     .help = "data directory to create; it must be empty or not exist yet"},
 };
 
 static const struct opt_set command = {
@@ -24,11 +24,14 @@ static const struct opt_set command = {
     .summary = RESTORE_SUMMARY,
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
-    .footer =
-        "FILE may be gzipped, or a pipe; - is standard input.\n"
-        "Exit codes: 0 restored, 1 FILE does not exist, 2 usage, or the directory has data, "
-        "4 another\nprocess uses it, 7 the disk is full, 70 the file is damaged or no backup, "
-        "or an I/O error.\n",
+    .footer = "FILE is a backup. It may be gzipped or a pipe; - means standard input.\n\n"
+              "Exit codes:\n"
+              "  0   the backup was restored\n"
+              "  1   FILE does not exist\n"
+              "  2   usage error, or the directory already contains data\n"
+              "  4   another process is using the directory\n"
+              "  7   the disk is full\n"
+              "  70  FILE is damaged or is not a backup, or an I/O error occurred\n",
 };
 
 struct program_command restore_command(void)
@@ -52,7 +55,8 @@ static int parse(int argc, char **argv, const char **file, bool *help, struct er
     if (!data_dir || !*data_dir)
         return err_set(err, ERR_USAGE, "--data-dir is missing (see raftkv-node restore --help)");
     if (count != 1)
-        return err_set(err, ERR_USAGE, "want one FILE (see raftkv-node restore --help)");
+        return err_set(err, ERR_USAGE,
+                       "expected exactly one backup FILE (see raftkv-node restore --help)");
     return 0;
 }
 

@@ -5,7 +5,7 @@
 #include "lib/base/program.h"
 
 #define RESTORE_COMMAND "restore"
-#define RESTORE_SUMMARY "make the first member of a new cluster from a backup"
+#define RESTORE_SUMMARY "create the first member of a new cluster from a backup"
 
 struct program_command restore_command(void); /* describes the command for shell completion */
 /* Runs the command, whose name is argv[0], and returns the exit status. */

@@ -72,7 +72,7 @@ static void answered(void *argument, const struct http_result *result)
         take_answer(q->member, &q->asked, result);
     else if (q->asked.request)
         reply_failure(&q->member->site, q->asked.request, ERR_SHUTTING_DOWN,
-                      "this node shuts down");
+                      "this node is shutting down");
     mem_free(q);
 }
 
@@ -133,29 +133,27 @@ static void report(void *self, enum discovery_event event, const struct member_a
         log_info("membership change", "kind=move name=%s url=%s", member->name, url);
         break;
     case DISCOVERY_SELF_MOVED:
-        log_info(
-            "address changed",
-            "known=%s now=%s what=\"the members know this node at the former address, and take "
-            "the latter if they do not reach it there any more\"",
-            member->url, url);
+        log_info("address changed",
+                 "known=%s now=%s what=\"the other members know this node at its former address; "
+                 "they switch to the new one if the former no longer answers\"",
+                 member->url, url);
         break;
     case DISCOVERY_UNREACHABLE:
         log_warn("not reached",
-                 "by=%s url=%s what=\"this member does not reach this node there: --advertise is "
-                 "to name a URL at which the others do\"",
+                 "by=%s url=%s what=\"that member cannot reach this node at this URL; set "
+                 "--advertise to a URL that the other members can reach\"",
                  member->name, url);
         break;
     case DISCOVERY_HANDED_OVER:
         log_warn("leadership handed over",
-                 "url=%s what=\"most members do not reach this leader there, so what clients send "
-                 "to them would not come here: --advertise is to name a URL at which they do\"",
+                 "url=%s what=\"most members cannot reach this leader at this URL, so they cannot "
+                 "forward requests to it; set --advertise to a URL that they can reach\"",
                  url);
         break;
     case DISCOVERY_LOOPBACK:
         log_warn("loopback address",
-                 "member=%s url=%s what=\"on any other machine this address leads to that "
-                 "machine itself: start %s with --advertise and a URL at which the other "
-                 "members reach it\"",
+                 "member=%s url=%s what=\"other machines cannot reach a loopback address; start %s "
+                 "with --advertise and a URL that the other members can reach\"",
                  member->name, url, member->name);
         break;
     }

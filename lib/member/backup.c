@@ -130,7 +130,8 @@ static void spare_space(struct snapshots *s)
         return;
     backup_drop(s);
     err_set(&b->held.err, ERR_DISK_FULL,
-            "this node's disk has no room for what is written during a backup");
+            "this node lacks the disk space for the writes that arrive during a backup; free some "
+            "space, or back up from another member");
     fail(b);
 }
 
@@ -146,7 +147,7 @@ void backup_leave(struct snapshots *s)
 {
     backup_drop(s);
     if (s->backup.piece.call)
-        api_refuse(s->backup.piece.call, ERR_SHUTTING_DOWN, "this node shuts down");
+        api_refuse(s->backup.piece.call, ERR_SHUTTING_DOWN, "this node is shutting down");
     s->backup.piece.call = NULL;
 }
 
@@ -220,11 +221,15 @@ static void read_piece(struct member *me, struct api_call *call, raft_index inde
     struct snapshots *s = me->snapshots;
     struct backup *b = &s->backup;
     if (b->stage != BACKUP_READY || b->index != index) {
-        api_refuse(call, ERR_NOT_FOUND, "the state at index %" PRIu64 " is not held", index);
+        api_refuse(call, ERR_NOT_FOUND,
+                   "this node does not hold a backup at index %" PRIu64 "; start the backup again",
+                   index);
     } else if (offset >= bytes_of(b)) {
-        api_refuse(call, ERR_BAD_REQUEST, "the backup has %" PRIu64 " bytes", bytes_of(b));
+        api_refuse(call, ERR_BAD_REQUEST,
+                   "the offset is past the end of the backup, which has %" PRIu64 " bytes",
+                   bytes_of(b));
     } else if (b->piece.reading) {
-        api_refuse(call, ERR_OVERLOADED, "another piece is being read");
+        api_refuse(call, ERR_OVERLOADED, "another piece of the backup is being read; try again");
     } else {
         b->piece.reading = true;
         b->piece.call = call;
@@ -260,7 +265,7 @@ void member_backup_read(struct member *me, struct api_call *call)
         api_refuse(call, ERR_REMOVED, "this node was removed from the cluster");
     } else if (replica_diverged(me->replica)) {
         api_refuse(call, ERR_NO_LEADER,
-                   "this node's state differs from that of a majority; ask another");
+                   "this node's state differs from that of a majority; use another member");
     } else {
         serve(me, call, q->backup.index, q->backup.piece, q->backup.offset);
     }

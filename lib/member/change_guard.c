@@ -204,8 +204,9 @@ static bool await_successor(struct member *me, const struct held_change *h, uint
     } else if (raft_state(raft) == RAFT_LEADER) {
         if (raft_transfer_target(raft) != 0)
             return false;
-        refuse(h, "the leader is to leave, but no other voter has taken over leadership, so the "
-                  "cluster might have no reachable majority. Check the network between the others");
+        refuse(h, "the change would remove the leader, but no other voter has taken over "
+                  "leadership, so the cluster might have no reachable majority. Check the network "
+                  "between the other voters");
     } else if (member_leader(me) && raft_commit_index(raft) > h->last_own) {
         call->request.timeout_ms = (h->order.deadline_us - now_us) / 1000 + 1;
         me->clients.forward(me->clients.self, call);
@@ -279,7 +280,7 @@ void change_guard_turn(struct member *me, uint64_t now_us)
 void change_guard_stop(struct member *me)
 {
     struct err err;
-    err_set(&err, ERR_SHUTTING_DOWN, "this node shuts down");
+    err_set(&err, ERR_SHUTTING_DOWN, "this node is shutting down");
     while (me->held_changes) {
         struct held_change *h = me->held_changes;
         me->held_changes = h->next;

@@ -82,14 +82,14 @@ static const char *hopeless(const struct member *me, struct waiter *w, enum outc
     const struct raft *raft = replica_raft(me->replica);
     if (w->kind != WAIT_LEADER) {
         return raft_state(raft) != RAFT_LEADER
-                   ? "leadership was lost; whether the change took effect, GET /members tells"
+                   ? "leadership was lost; check GET /members to see whether the change took effect"
                    : NULL;
     }
     w->told |= replica_transfer_told(me->replica);
     if (raft_state(raft) != RAFT_LEADER || raft_transfer_target(raft) != 0)
         return NULL;
     *outcome = w->told ? OUTCOME_UNKNOWN : OUTCOME_NOT_APPLIED;
-    return "nobody took over leadership within an election timeout";
+    return "no other member took over leadership within an election timeout";
 }
 
 void changes_turn(struct member *me, uint64_t now_us)
@@ -103,7 +103,7 @@ void changes_turn(struct member *me, uint64_t now_us)
         if (!reached(me, w)) {
             why = hopeless(me, w, &outcome);
             if (!why && now_us >= w->deadline_us) {
-                why = "not done in time; it may still be";
+                why = "the operation timed out; it may still take effect";
                 e.code = ERR_TIMEOUT;
             }
             if (!why) {
@@ -131,7 +131,8 @@ void changes_stop(struct member *me)
         struct api_error e = {.code = ERR_SHUTTING_DOWN, .outcome = OUTCOME_UNKNOWN};
         me->waiters = w->next;
         snprintf(e.message, sizeof(e.message),
-                 "this node shuts down; GET /members elsewhere tells");
+                 "this node is shutting down; check GET /members on another node to see whether "
+                 "the change took effect");
         api_finish_error(w->call, &e);
         mem_free(w);
     }
@@ -245,7 +246,8 @@ static int judge_newcomer(const struct member *me, const struct asking *a, const
 {
     if (!a->replaced && a->node.auto_promote && stays_learner(me, h->id)) {
         return err_set(err, ERR_CONFLICT,
-                       "%s is a member already, as a learner: member promote %s makes it a voter",
+                       "%s is already a member, as a learner; to make it a voter, run: raftkv-ctl "
+                       "member promote %s",
                        h->name, h->name);
     }
     if (strcmp(h->name, a->node.name) != 0) {
@@ -257,8 +259,8 @@ static int judge_newcomer(const struct member *me, const struct asking *a, const
     }
     if (!h->has_cluster && !h->waits) {
         return err_set(err, ERR_CONFLICT,
-                       "the node at %s forms a cluster of its own; start it with --join or "
-                       "--standby",
+                       "the node at %s is bootstrapping a cluster of its own; start it with --join "
+                       "or --standby",
                        a->node.url);
     }
     /* A removed member cannot return with its old data, because that data may be the reason for
@@ -266,8 +268,8 @@ static int judge_newcomer(const struct member *me, const struct asking *a, const
      * data. */
     if (h->has_cluster && !h->waits && !membership_by_id(replica_membership(me->replica), h->id)) {
         return err_set(err, ERR_CONFLICT,
-                       "the node at %s was a member of this cluster and was removed; it comes "
-                       "back with an empty data directory",
+                       "the node at %s was a member of this cluster and was removed; empty its "
+                       "data directory first",
                        a->node.url);
     }
     return 0;
@@ -306,12 +308,12 @@ static void newcomer_answered(void *argument, const struct http_result *result)
         code = err_set(&err, ERR_NO_LEADER, "%s does not answer: %s", a->node.url, result->detail);
     } else if (result->status != 200 && api_error_decode(result->body, &said, NULL) == 0) {
         for_good = said.code == ERR_FORBIDDEN;
-        code = err_set(&err, ERR_NO_LEADER, "%s refuses: %s", a->node.url, said.message);
-    } else if (result->status != 200) {
         code =
-            err_set(&err, ERR_NO_LEADER, "%s does not answer: no raftkv-node there", a->node.url);
+            err_set(&err, ERR_NO_LEADER, "%s refused the request: %s", a->node.url, said.message);
+    } else if (result->status != 200) {
+        code = err_set(&err, ERR_NO_LEADER, "the server at %s is not a raftkv-node", a->node.url);
     } else if (!me->replica) {
-        code = err_set(&err, ERR_SHUTTING_DOWN, "this node shuts down");
+        code = err_set(&err, ERR_SHUTTING_DOWN, "this node is shutting down");
     } else {
         code = hello_decode(result->body, &h, &err);
         if (code == 0) {
@@ -320,10 +322,11 @@ static void newcomer_answered(void *argument, const struct http_result *result)
         }
         moved = code == 0 && addresses_moved(me, &h, a->node.url) && a->replaced == 0;
         if (code == 0 && a->replaced == h.id) {
-            code = err_set(&err, ERR_BAD_REQUEST,
-                           "the node at %s is %s itself, with its data: there is nothing to "
-                           "replace, and a new address of it becomes known by itself",
-                           a->node.url, h.name);
+            code = err_set(
+                &err, ERR_BAD_REQUEST,
+                "the node at %s is %s itself and still has its data, so there is nothing to "
+                "replace; if its address has changed, the cluster detects that automatically",
+                a->node.url, h.name);
         }
     }
     if (for_good) {

@@ -165,7 +165,8 @@ static bool same_list(const struct forming *f, const struct hello *h, char *why,
         const struct member_address *theirs = i < h->count ? &h->list[i] : NULL;
         if (!ours || !theirs || strcmp(ours->name, theirs->name) != 0 ||
             strcmp(ours->url, theirs->url) != 0) {
-            snprintf(why, why_bytes, "its --cluster has %s%s%s where ours has %s%s%s",
+            snprintf(why, why_bytes,
+                     "has another --cluster list: it has %s%s%s where this node has %s%s%s",
                      theirs ? theirs->name : "nothing", theirs ? "=" : "",
                      theirs ? theirs->url : "", ours ? ours->name : "nothing", ours ? "=" : "",
                      ours ? ours->url : "");
@@ -205,9 +206,9 @@ bool forming_stand_by(struct member *me, const char *url, const struct hello *h)
              "run: raftkv-ctl --endpoints %s member replace %s %s %s",
              url, place->name, place->url,
              strcmp(place->url, me->options.advertise) == 0
-                 ? "If that is lost, this node takes its place; it stands by"
-                 : "If it runs, start this node with another --node-id; if it is gone for good, "
-                   "this one takes its place; it stands by",
+                 ? "If that directory is lost, this node can replace the member. It stands by"
+                 : "If that member is running, give this node another --node-id. If it is "
+                   "permanently lost, this node can replace it, and stands by",
              url, place->name, me->options.name, me->options.advertise);
     if (strcmp(f->lost, before) != 0)
         log_error("stands by", "what=\"%s\"", f->lost);
@@ -231,14 +232,16 @@ static void peer_has_cluster(struct forming *f, struct forming_peer *p, const st
     }
     for (uint32_t i = 0; i < h->count; i++) {
         if (h->list[i].id == me->id) {
-            snprintf(p->why, sizeof(p->why), "has formed the cluster; waiting for its leader");
+            snprintf(p->why, sizeof(p->why),
+                     "has bootstrapped the cluster; its leader has not contacted this node yet");
             return;
         }
     }
     if (!forming_stand_by(me, p->address.url, h)) {
         err_set(&err, ERR_LOCKED,
-                "%s at %s belongs to a cluster that %s is not part of; see --join", p->address.name,
-                p->address.url, me->options.name);
+                "%s at %s belongs to a cluster that %s is not part of; to enter that cluster, use "
+                "--join instead of --cluster",
+                p->address.name, p->address.url, me->options.name);
         member_give_up(me, &err);
     }
 }
@@ -247,11 +250,12 @@ static void judge_hello(struct forming *f, struct forming_peer *p, const struct 
 {
     p->good = false;
     if (strcmp(h->name, p->address.name) != 0) {
-        snprintf(p->why, sizeof(p->why), "the node there is called %s", h->name);
+        snprintf(p->why, sizeof(p->why), "calls itself %s", h->name);
     } else if (h->has_cluster) {
         peer_has_cluster(f, p, h);
     } else if (h->waits) {
-        snprintf(p->why, sizeof(p->why), "waits to be added to another cluster");
+        snprintf(p->why, sizeof(p->why),
+                 "is waiting to be added to a running cluster (--join or --standby)");
     } else if (same_list(f, h, p->why, sizeof(p->why))) {
         p->good = true;
         p->address.id = h->id;
@@ -289,7 +293,7 @@ static void hello_came(void *argument, const struct http_result *result)
         snprintf(p->why, sizeof(p->why), "does not answer (%.120s)", result->detail);
     } else if (result->status != 200 && api_error_decode(result->body, &said, NULL) == 0) {
         p->good = false;
-        snprintf(p->why, sizeof(p->why), "refuses: %.700s", said.message);
+        snprintf(p->why, sizeof(p->why), "refused the request: %.700s", said.message);
     } else if (result->status != 200 || hello_decode(result->body, &h, &err) != 0) {
         p->good = false;
         snprintf(p->why, sizeof(p->why), "is not a raftkv-node (status %d)", result->status);
@@ -351,22 +355,25 @@ void forming_describe(struct member *me, struct buf *out)
     switch (f->mode) {
     case FORMING_SOLO: buf_append_str(out, "starting"); break;
     case FORMING_STANDBY:
-        buf_append_str(out, f->lost[0] ? f->lost : "stands by until member add names it");
+        buf_append_str(out,
+                       f->lost[0] ? f->lost : "this node stands by until member add is run for it");
         break;
     case FORMING_JOIN:
-        buf_printf(out, "asks to join: %s", me->joining.why[0] ? me->joining.why : "no answer yet");
+        buf_printf(out, "this node is asking to join: %s",
+                   me->joining.why[0] ? me->joining.why : "no answer yet");
         break;
     case FORMING_TOGETHER:
         for (uint32_t i = 0; i < f->peer_count; i++) {
             const struct forming_peer *p = &f->peers[i];
             if (!p->good) {
-                buf_printf(out, "%swaits for %s at %s, which %s", any ? "; " : "", p->address.name,
-                           p->address.url, p->why[0] ? p->why : "has not answered yet");
+                buf_printf(out, "%swaiting for %s at %s, which %s", any ? "; " : "",
+                           p->address.name, p->address.url,
+                           p->why[0] ? p->why : "has not answered yet");
                 any = true;
             }
         }
         if (!any)
-            buf_append_str(out, "all have answered; forming");
+            buf_append_str(out, "all nodes have answered; bootstrapping the cluster");
         break;
     }
 }

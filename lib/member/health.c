@@ -66,7 +66,7 @@ static const char *leader_missing(const struct member *me, const struct health_v
     char why[512];
     if (v->fails[HEALTH_LEADER_MISSED]) {
         const struct member_address *leader = member_leader(me);
-        snprintf(out, bytes, "this node hears its leader %s, but does not reach it at %s",
+        snprintf(out, bytes, "this node hears from its leader %s, but does not reach it at %s",
                  leader->name, leader->url);
         return out;
     }
@@ -74,8 +74,8 @@ static const char *leader_missing(const struct member *me, const struct health_v
         return NULL;
 
     if (replica_left_out(me->replica)) {
-        return "no leader is known, nor a committed configuration with this node: it waits to be "
-               "added";
+        return "no leader is known, and this node is in no committed configuration that it knows "
+               "of; it is waiting to be added";
     }
     if (!presence_majority_missing(me, why, sizeof(why)))
         return "no leader is known";
@@ -89,17 +89,16 @@ static const char *first_failure(const struct health_verdict *v, int first, int 
 {
     static const char *const words[HEALTH_FAILURES] = {
         [HEALTH_PAUSED] = "this node is stopped by a fault",
-        [HEALTH_STOPPING] = "this node shuts down",
+        [HEALTH_STOPPING] = "this node is shutting down",
         [HEALTH_REMOVED] = "this node was removed",
-        [HEALTH_NOTHING_APPLIED] = "nothing applied yet",
-        [HEALTH_INSTALLING] = "one is being installed",
-        [HEALTH_LACKS_SPACE] =
-            "this node needs a copy of the state, and lacks the disk space for it",
-        [HEALTH_LACKS_STATE] = "this node waits for a copy of the state",
+        [HEALTH_NOTHING_APPLIED] = "no log entry has been applied yet",
+        [HEALTH_INSTALLING] = "a snapshot is being installed",
+        [HEALTH_LACKS_SPACE] = "this node needs a snapshot, and lacks the disk space for it",
+        [HEALTH_LACKS_STATE] = "this node waits for a copy of the state (a snapshot)",
         [HEALTH_DIVERGED] = "this node's state differs from that of a majority",
-        [HEALTH_WRITE_HANGS] = "a write does not end",
-        [HEALTH_FLUSH_HANGS] = "the write buffer is full, and its flush does not end",
-        [HEALTH_READ_HANGS] = "a read does not end",
+        [HEALTH_WRITE_HANGS] = "a write to the disk hangs",
+        [HEALTH_FLUSH_HANGS] = "the write buffer is full, and its flush to kv.db hangs",
+        [HEALTH_READ_HANGS] = "a read from the disk hangs",
     };
     for (int i = first; i <= last; i++)
         if (v->fails[i])

@@ -73,7 +73,8 @@ static void answered(void *member, const struct http_result *result)
         if (e.code == ERR_BAD_REQUEST && !me->replica)
             ask_why(me);
     } else {
-        snprintf(why, sizeof(why), "no raftkv-node answers there (status %d)", result->status);
+        snprintf(why, sizeof(why), "the server at the --join URL is not a raftkv-node (status %d)",
+                 result->status);
     }
     if (strcmp(why, j->why) != 0)
         log_info("join", "what=\"%s\"", why);
@@ -129,10 +130,11 @@ void joining_poll(struct member *me, uint64_t now_us)
     bool asks = j->next > 0 && !j->added;
     if (!j->told) {
         log_warn("not added", "what=\"%s\"",
-                 asks ? "this node is in no configuration that was committed: its addition came to "
-                        "nothing; it asks again"
-                      : "this node is in no configuration that was committed: its addition came to "
-                        "nothing, or it was removed; member add takes it as it is");
+                 asks ? "this node is in no committed configuration, because its addition did not "
+                        "take effect; it is asking to join again"
+                      : "this node is in no committed configuration: its addition did not take "
+                        "effect, or it was removed. To add it again with its present data, run "
+                        "raftkv-ctl member add");
         j->told = true;
     }
     if (asks)

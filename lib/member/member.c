@@ -143,7 +143,8 @@ struct member *member_new(struct loop *loop, const struct member_options *option
     me->second = loop_timer_new(loop, second_passed, me);
     if (options->faults) {
         me->faults = faults_new(member_peer_at, me);
-        log_warn("faults enabled", "what=\"whoever reaches this port can make this node fail\"");
+        log_warn("faults enabled",
+                 "what=\"any client that can reach this port can make this node fail\"");
     }
     return me;
 }

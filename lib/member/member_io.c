@@ -160,8 +160,8 @@ static void say_stall(const struct member *me, bool begins)
         return;
     }
     log_warn("stalled",
-             "last=%llu durable=%llu applied=%llu what=\"the disk or the state machine has "
-             "finished nothing for an election timeout\"",
+             "last=%llu durable=%llu applied=%llu what=\"the disk or the state machine has made no "
+             "progress for an election timeout\"",
              (unsigned long long)raft_last_index(raft),
              (unsigned long long)raft_durable_index(raft),
              (unsigned long long)replica_applied_index(me->replica));
@@ -201,16 +201,17 @@ void member_io_state_changed(void *self)
              (unsigned long long)raft_term_current(raft));
     if (replica_diverged(me->replica) && !me->diverged_said) {
         me->diverged_said = true;
-        log_error("state diverged",
-                  "what=\"the digest of kv.db differs from that of a majority, so this node "
-                  "serves no reads and does not stay leader; replace this member\"");
+        log_error(
+            "state diverged",
+            "what=\"the digest of kv.db differs from that of a majority, so this node is "
+            "quarantined: it serves no reads and does not stay leader. Replace this member\"");
     }
     if (replica_removed(me->replica) && !me->removed_said) {
         me->removed_said = true;
         log_warn("removed",
-                 "configuration=%llu what=\"this node is not a member of the cluster any more: it "
-                 "serves nobody and never campaigns; to come back it needs an empty data "
-                 "directory\"",
+                 "configuration=%llu what=\"this node is not a member of the cluster any more, so "
+                 "it serves no clients and never campaigns; to add it again, empty its data "
+                 "directory first\"",
                  (unsigned long long)raft_removed_index(raft));
     }
     if (raft_state(raft) != RAFT_LEADER)
@@ -277,12 +278,11 @@ void member_peer_failed(void *self, const struct peer_asked *asked, int code,
         replica_told_removed(me->replica, refusal->configuration_index, clock_now_us());
     if (code == ERR_WRONG_CLUSTER && refusal) {
         char what[ERR_TEXT_BYTES];
-        snprintf(
-            what, sizeof(what),
-            "where %s lived, a node says: %.200s. If that node was restored or recovered by "
-            "mistake, stop it; if it is to succeed this cluster, stop this node. Keep all data "
-            "directories",
-            member_name_of(me, asked->to), refusal->message);
+        snprintf(what, sizeof(what),
+                 "the node at the address of %s answers: %.200s. If that node was restored or "
+                 "recovered by mistake, stop it; if its cluster is meant to replace this one, stop "
+                 "this node. Keep all data directories",
+                 member_name_of(me, asked->to), refusal->message);
         refusals_stranger(me, asked->to, what);
     }
     if (asked->type == RAFT_APPEND || asked->type == RAFT_HEARTBEAT)

@@ -74,8 +74,8 @@ static void refuse_stranger(struct member *me, struct http_request *r, const str
              len > 0 && len <= LIMIT_NAME_BYTES ? name + 1 : "a node", hex64(m->message.from, id),
              cluster);
     refusals_stranger(me, m->message.from, what);
-    refusals_own(me, "it came from another cluster, which takes this node for one of its members; "
-                     "run raftkv-ctl doctor with the URLs of all nodes");
+    refusals_own(me, "it came from another cluster, which lists this node's address as that of one "
+                     "of its members; run raftkv-ctl doctor with the URLs of all nodes");
     refuse(me, r, ERR_WRONG_CLUSTER, 0, "this is a member of cluster %s (%s), not of %s",
            me->site.cluster, me->options.name, cluster);
 }
@@ -114,7 +114,7 @@ static bool read_index(struct member *me, struct http_request *r, const char *he
     *out = digits > 0 && digits <= 16 && text[digits] == '\0' ? strtoull(text, NULL, 10) : 0;
     if (!text || (*out > 0 && *out >> 53 == 0))
         return true;
-    refuse(me, r, ERR_BAD_REQUEST, 0, "%s: no log index", header);
+    refuse(me, r, ERR_BAD_REQUEST, 0, "the header %s is not a valid log index", header);
     return false;
 }
 
@@ -161,8 +161,8 @@ static void serve_message(void *member, struct http_request *r, struct slice non
                hex64(m.message.from, from), (unsigned long long)configuration_index);
     } else if (code == ERR_AGAIN) {
         refuse(me, r, ERR_NO_LEADER, 0,
-               "a snapshot is being installed, this log lacks its end, or the disk is full or "
-               "does not answer");
+               "this node cannot take the message now: it is installing a snapshot, the end of its "
+               "log is missing, or its disk is full or does not answer");
     } else {
         refuse(me, r, code, 0, "a %s is not a request", raft_message_name(m.message.type));
     }

@@ -102,7 +102,7 @@ static const char *const obstacle_words[REPLICA_OBSTACLES] = {
     /* a follower does not know the reason */
     [REPLICA_NO_OBSTACLE] = "its /health gives the reason",
     [REPLICA_HANDS_OVER] = "it is transferring leadership",
-    [REPLICA_BUFFER_FULL] = "its write buffer is full until kv.db has taken more of it",
+    [REPLICA_BUFFER_FULL] = "its write buffer is full until more of it has been flushed to kv.db",
     [REPLICA_BACKLOG] = "too many earlier writes are not applied yet",
     [REPLICA_NOT_READY] = "a majority has not stored the first entry of its term yet",
     [REPLICA_NO_COMMIT] = "a majority has stored no new entry for two election timeouts",
@@ -116,9 +116,12 @@ static void describe_one(const struct member *me, raft_id id, enum peer_trouble 
     if (what == PEER_FULL)
         snprintf(out, bytes, "the disk of %s is nearly full", name);
     else if (what == PEER_BEHIND)
-        snprintf(out, bytes, "%s waits for a copy of the state, and counts for no write", name);
+        snprintf(out, bytes,
+                 "%s waits for a copy of the state (a snapshot), so it cannot confirm writes",
+                 name);
     else if (what == PEER_STALLED)
-        snprintf(out, bytes, "the disk of %s does not answer, so it confirms no write", name);
+        snprintf(out, bytes, "the disk of %s does not answer, so that member cannot confirm writes",
+                 name);
     else if (what == PEER_SLOW)
         snprintf(out, bytes, "%s cannot bring its kv.db up to date: its disk hangs or is too slow",
                  name);

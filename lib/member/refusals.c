@@ -83,14 +83,13 @@ void refusals_heard(struct member *me, raft_id by, int code, const struct peer_r
         return;
     f->lasts = true;
     f->needed = match < raft_last_index(raft) ? match + 1 : match;
-    snprintf(what, sizeof(what),
-             "%s does not take what its leader sends, so no write reaches it: %s",
+    snprintf(what, sizeof(what), "%s rejects the leader's log entries, so no write reaches it: %s",
              member_name_of(me, by), refusal ? refusal->message : err_name(code));
     if (code == ERR_TOO_LARGE) {
         size_t len = strlen(what);
         snprintf(what + len, sizeof(what) - len,
-                 " (an earlier release takes no more than its own --max-value-size: raise it "
-                 "there)");
+                 " (an earlier release accepts no value above its own --max-value-size; raise that "
+                 "option on the member)");
     }
     if (to_be_said(f, what, clock_now_us())) {
         log_warn("append refused", "by=%s code=%s what=%s", member_name_of(me, by), err_name(code),
@@ -101,8 +100,8 @@ void refusals_heard(struct member *me, raft_id by, int code, const struct peer_r
 /* ---- rolled-back disks ---- */
 
 static const char older_words[] =
-    "its data directory is an older copy of itself, without entries that it had acknowledged; its "
-    "leader sends them again, and until they are there it does not lead";
+    "its data directory was rolled back to an older copy, and lacks entries that it had "
+    "acknowledged; it cannot become leader until the leader has sent them again";
 
 static raft_index owed_by(const struct member *me, raft_id member)
 {
@@ -139,7 +138,8 @@ static void look_at_copy(struct member *me, const struct raft_message *reply)
             if (me->older[i] != reply->from)
                 me->older[kept++] = me->older[i];
         me->older_count = kept;
-        log_info("older copy", "member=%s what=\"%s has again all that it had acknowledged\"", name,
+        log_info("older copy",
+                 "member=%s what=\"%s has recovered all entries that it had acknowledged\"", name,
                  name);
     }
 }
@@ -150,9 +150,10 @@ static void look_for_contradiction(struct member *me, const struct raft_message 
 {
     struct peer_refusal more = {.code = ERR_CORRUPT};
     if (!reply->accepted && reply->hint_index > reply->reject_index) {
-        snprintf(more.message, sizeof(more.message),
-                 "it has committed entries that its leader lacks, so acknowledged writes were lost "
-                 "here: keep a copy of its data directory before it is replaced");
+        snprintf(
+            more.message, sizeof(more.message),
+            "it has committed entries that its leader lacks, so the cluster has lost acknowledged "
+            "writes; keep a copy of that member's data directory before you replace it");
         refusals_heard(me, reply->from, more.code, &more);
     }
 }
@@ -171,7 +172,7 @@ void refusals_answered(struct member *me, const struct raft_message *reply)
         raft_match_index(replica_raft(me->replica), reply->from) < f->needed)
         return;
     f->lasts = false;
-    log_info("append taken", "by=%s what=\"it takes what its leader sends again\"",
+    log_info("append taken", "by=%s what=\"the member accepts the leader's log entries again\"",
              member_name_of(me, reply->from));
 }
 
@@ -192,7 +193,7 @@ void refusals_own(struct member *me, const char *why)
     struct refusal *f = &me->refused_here;
     char what[sizeof(f->what)], quoted[2 * sizeof(what)];
     f->last_us = clock_now_us();
-    snprintf(what, sizeof(what), "a message of a peer was refused here: %s", why);
+    snprintf(what, sizeof(what), "this node refused a message from a peer: %s", why);
     if (to_be_said(f, what, f->last_us))
         log_warn("peer refused", "what=%s", log_quote(what, quoted, sizeof(quoted)));
 }
@@ -222,7 +223,8 @@ void refusals_turn(struct member *me)
         log_warn("older copy", "acknowledged=%llu what=\"this node: %s\"",
                  (unsigned long long)lost_up_to, older_words);
     } else {
-        log_info("older copy", "what=\"this node has again all that it had acknowledged\"");
+        log_info("older copy",
+                 "what=\"this node has recovered all entries that it had acknowledged\"");
     }
     me->older_here = lost_up_to;
 }

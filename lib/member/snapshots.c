@@ -121,7 +121,7 @@ static const char *given_up(const struct snapshot_send *send)
         return "leadership was lost";
     return raft_configuration_find(raft_configuration_latest(replica_raft(replica)), send->peer)
                ? NULL
-               : "it is no longer a member";
+               : "the receiver is no longer a member";
 }
 
 static void send_end(struct snapshot_send *send, bool ok, const char *why)
@@ -159,7 +159,7 @@ static void no_space(struct snapshot_send *send, uint64_t bytes)
     send->no_space = true;
     send->refused_bytes = bytes;
     send->failed += send->failed < SNAPSHOT_FAILED_MAX;
-    send_end(send, false, "the receiver has no room for it");
+    send_end(send, false, "the receiver lacks the disk space for it");
 }
 
 /* Ends a transfer whose source was released before all of it had been sent. */
@@ -169,7 +169,7 @@ static void source_lost(struct snapshot_send *send)
     send->failed += send->failed < SNAPSHOT_UNHELD_MAX;
     send_end(send, false,
              send->no_hold ? "this node lacks the disk space for the writes during the transfer"
-                           : "its state is no longer available");
+                           : "the file that was being sent is no longer available");
 }
 
 static void send_chunk(struct snapshot_send *send);
@@ -251,7 +251,7 @@ static void chunk_answered(void *argument, const struct http_result *result)
     } else if (result->status == err_http_status(ERR_DISK_FULL)) {
         no_space(send, s->info.bytes);
     } else if (result->status == err_http_status(ERR_BAD_REQUEST)) {
-        copy_spoilt(send, "the receiver calls it damaged");
+        copy_spoilt(send, "the receiver reports that it is damaged");
     } else if (result->status != 200 || !state || !offset || opt_parse_uint(offset, &next) != 0 ||
                next > s->info.bytes) {
         send_end(send, false, "the receiver refused it");

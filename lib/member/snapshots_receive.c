@@ -91,7 +91,7 @@ static void reply_refusal(struct member *me, struct http_request *request, int c
 {
     if (code == ERR_CORRUPT) { /* the received file is corrupt, not this node's data */
         reply_failure(&me->site, request, ERR_BAD_REQUEST,
-                      "the snapshot is damaged, or none of this cluster");
+                      "the snapshot is damaged, or belongs to another cluster");
     } else {
         reply_err(&me->site, request, err, OUTCOME_NONE);
     }
@@ -163,8 +163,9 @@ static void written(struct work *w)
     mem_free(r->chunk);
     r->chunk = NULL;
     if (r->code == 0 && !has_space(s->member, r->info.bytes - r->next)) {
-        r->code = err_set(&r->err, ERR_DISK_FULL, "no room for a snapshot of %llu bytes",
-                          (unsigned long long)r->info.bytes);
+        r->code =
+            err_set(&r->err, ERR_DISK_FULL, "not enough disk space for a snapshot of %llu bytes",
+                    (unsigned long long)r->info.bytes);
     }
     bool lacked_space = r->no_space;
     r->no_space = r->code == ERR_DISK_FULL;
@@ -227,7 +228,8 @@ static bool verify_sender(struct member *me, struct http_request *r, raft_id *fr
         hex64_parse(from_text, strlen(from_text), from) != 0 ||
         hex64_parse(to_text, strlen(to_text), &to) != 0 || opt_parse_uint(term_text, term) != 0) {
         reply_failure(&me->site, r, ERR_BAD_REQUEST,
-                      "a snapshot needs RaftKV-Cluster, -From, -To, -Term and -Protocol: 1");
+                      "a snapshot request needs the headers RaftKV-Cluster, RaftKV-From, "
+                      "RaftKV-To, RaftKV-Term and RaftKV-Protocol: 1");
         return false;
     }
     if (to != me->id) {
@@ -267,9 +269,9 @@ static int parse_announcement(const struct http_request *r, struct snapshot_info
     code = code ? code : query_number(&p[Q_OFFSET], (1ULL << 53) - 1, offset, err);
     for (size_t i = 0; code == 0 && i < Q_COUNT; i++)
         if (!p[i].seen)
-            code = err_set(err, ERR_BAD_REQUEST, "%s is missing", p[i].name);
+            code = err_set(err, ERR_BAD_REQUEST, "the query parameter %s is missing", p[i].name);
     if (code == 0 && (info->index == 0 || info->term == 0 || info->bytes == 0))
-        code = err_set(err, ERR_BAD_REQUEST, "index, term and bytes are at least 1");
+        code = err_set(err, ERR_BAD_REQUEST, "index, term and bytes must be at least 1");
     info->crc = (uint32_t)crc;
     query_release(p, Q_COUNT);
     return code;
@@ -347,11 +349,13 @@ void snapshots_receive_chunk(struct member *me, struct http_request *r)
         bool installed = receive->installed && same_snapshot(&receive->info, &info);
         reply_progress(me, r, installed ? "installed" : "not_needed", info.bytes);
     } else if (code == ERR_FORBIDDEN) {
-        reply_failure(&me->site, r, ERR_FORBIDDEN, "term %llu is over", (unsigned long long)term);
+        reply_failure(&me->site, r, ERR_FORBIDDEN, "the sender's term %llu is out of date",
+                      (unsigned long long)term);
     } else if (answer_known(me, r, &info, patient)) {
         return;
     } else if (code != 0 || receive->stage != RECEIVE_IDLE || reserved) {
-        reply_failure(&me->site, r, ERR_NO_LEADER, "another snapshot is on its way");
+        reply_failure(&me->site, r, ERR_NO_LEADER,
+                      "another snapshot is being received or installed");
     } else {
         receive_begin(me, r, from, patient, &info, offset);
     }

@@ -75,7 +75,8 @@ static void say_changes(struct member *me, enum peer_space before)
 {
     enum peer_space now = replica_space(me->replica);
     if (before == PEER_SPACE && now != PEER_SPACE && !me->space_told) {
-        log_warn("disk nearly full", "free=%llu what=\"writes are refused until there is room\"",
+        log_warn("disk nearly full",
+                 "free=%llu what=\"writes are refused until disk space is freed\"",
                  (unsigned long long)me->least_free);
         me->space_told = true;
     } else if (me->space_told && now == PEER_SPACE &&
@@ -91,8 +92,8 @@ static void say_small(struct member *me)
     if (!me->space_small && whole <= MEMBER_DISK_RESERVE) {
         me->space_small = true;
         log_warn("disk too small",
-                 "bytes=%llu what=\"no write is taken unless %u MiB stay free: give %s a larger "
-                 "file system\"",
+                 "bytes=%llu what=\"writes are refused unless %u MiB stay free; move %s to a "
+                 "larger file system\"",
                  (unsigned long long)whole, MEMBER_DISK_RESERVE >> 20, data_dir_path(me->dir));
     }
 }
@@ -115,7 +116,8 @@ void space_start(struct member *me)
         return;
     free_bytes = min_u64(free_bytes, data_dir_log_free_bytes(me->dir));
     if (free_bytes < MEMBER_BALLAST && data_dir_ballast_drop(me->dir)) {
-        log_warn("disk full", "free=%llu what=\"this start uses what was kept for it\"",
+        log_warn("disk full",
+                 "free=%llu what=\"deleted the ballast file to free space for startup\"",
                  (unsigned long long)free_bytes);
     }
 }

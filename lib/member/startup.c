@@ -153,12 +153,11 @@ static int check_stores(const struct member *me, const struct log_store_state *s
         return 0;
     return err_set(
         err, ERR_CORRUPT,
-        "%s: kv.%llu.db has applied %llu, but the log in raft.db %s %llu: one of them is "
-        "an older copy. Put both back as they were together; or, if the other members "
-        "have a leader, move this directory away, start with --standby, and run: raftkv-ctl member "
-        "replace %s %s %s",
+        "%s: kv.%llu.db has applied %llu, but the log in raft.db %s %llu: one of them is an older "
+        "copy. Restore both from the same copy; or, if the other members have a leader, move this "
+        "directory away, start with --standby, and run: raftkv-ctl member replace %s %s %s",
         data_dir_path(me->dir), (unsigned long long)s->kv_generation, (unsigned long long)at,
-        ahead ? "ends at" : "begins behind",
+        ahead ? "ends at" : "begins after",
         (unsigned long long)(ahead ? s->last_index : s->snapshot_index), me->options.name,
         me->options.name, me->options.advertise);
 }
@@ -243,9 +242,10 @@ static int start_stores(struct member *me, struct log_store_state *s, struct err
     if (code != 0)
         return code;
     if (resealed > 0) {
-        log_warn("kv.db was written by another program",
-                 "pages=%llu what=\"it is whole, and has its checksums again\"",
-                 (unsigned long long)resealed);
+        log_warn(
+            "kv.db was written by another program",
+            "pages=%llu what=\"its contents are intact, and its page checksums were rewritten\"",
+            (unsigned long long)resealed);
     }
     machine.dir = me->dir;
     machine.generation = s->kv_generation;

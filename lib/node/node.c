@@ -76,14 +76,17 @@ static void stop_asked(void *argument, int signum)
 static void hung_up(void *argument, int signum)
 {
     (void)argument;
-    log_info("hangup", "signal=%d what=\"this node serves on; SIGTERM stops it\"", signum);
+    log_info("hangup", "signal=%d what=\"SIGHUP is ignored; use SIGTERM to stop this node\"",
+             signum);
 }
 
 static bool cut_short(void *node, struct work_list *none)
 {
     (void)node;
     (void)none;
-    log_warn("stop cut short", "what=\"the disk is slow; nothing that was answered is lost\"");
+    log_warn(
+        "stop cut short",
+        "what=\"the disk did not finish within --stop-timeout; no acknowledged write is lost\"");
     log_stop_within(NODE_LAST_LINE_MS);
     _exit(0);
 }
@@ -194,7 +197,9 @@ static void raise_descriptors(struct node *n)
         most /= 2; /* the limit applies to each of the two ports */
     if (most < n->options.server.connections_max) {
         n->options.server.connections_max = most;
-        log_warn("fewer connections", "max=%llu why=\"limit of open files\"",
+        log_warn("fewer connections",
+                 "max=%llu why=\"the limit on open files (ulimit -Hn) is too low for "
+                 "--max-connections\"",
                  (unsigned long long)most);
     }
 }

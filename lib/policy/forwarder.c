@@ -44,7 +44,7 @@ static const struct replica_answer not_read = {
     .code = ERR_OVERLOADED,
     .outcome = OUTCOME_NOT_APPLIED,
     .retryable = true,
-    .message = "the leader has no connection left",
+    .message = "the leader has reached its connection limit",
 };
 
 static uint64_t least(uint64_t a, uint64_t b)
@@ -131,7 +131,8 @@ int forwarder_submit(struct forwarder *f, struct forward_item *item,
     uint64_t timeout_us = (uint64_t)request->timeout_ms * 1000;
     uint64_t deadline_us = view->now_us + timeout_us - least(timeout_us / 20, FORWARD_ANSWER_US);
     if (f->count >= f->options.items_max || f->bytes + request->bytes > f->options.bytes_max)
-        return err_set(err, ERR_OVERLOADED, "too many requests are on their way to the leader");
+        return err_set(err, ERR_OVERLOADED,
+                       "too many requests are being forwarded to the leader; try again later");
     *item = (struct forward_item){
         .kind = request->kind,
         .bytes = request->bytes,

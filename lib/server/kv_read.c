@@ -106,7 +106,7 @@ static void evaluated(struct work *w)
     struct replica *replica = member_replica(s->member);
     watchdog_remove(r);
     if (r->work.skipped && r->request.call) {
-        kv_read_abandon(r, ERR_SHUTTING_DOWN, "this node shuts down");
+        kv_read_abandon(r, ERR_SHUTTING_DOWN, "this node is shutting down");
     } else if (replica && !replica_read_done(replica, &r->request.replica, clock_now_us())) {
         return; /* the replica has taken the read back, and will have it evaluated again */
     } else if (r->request.call) {
@@ -182,13 +182,13 @@ static int check_options(const struct server *s, const struct api_request *q, st
     if (q->read.min_index > restored->after && q->read.min_index < restored->begins) {
         return err_set(err, ERR_WRONG_CLUSTER,
                        "min_index=%llu: this cluster was restored from an earlier state, and lacks "
-                       "what was written after %llu",
+                       "the writes after index %llu",
                        (unsigned long long)q->read.min_index, (unsigned long long)restored->after);
     }
     if (q->read.max_stale_ms > 0 && !stale)
-        return err_set(err, ERR_BAD_REQUEST, "max_stale_ms goes with consistency=stale");
+        return err_set(err, ERR_BAD_REQUEST, "max_stale_ms requires consistency=stale");
     if (q->op == API_SCAN && q->scan.diverged_too && !stale)
-        return err_set(err, ERR_BAD_REQUEST, "fenced is for reads with consistency=stale");
+        return err_set(err, ERR_BAD_REQUEST, "fenced requires consistency=stale");
     return 0;
 }
 

@@ -1,4 +1,5 @@
 /* Put, delete and batch: a write is proposed here, sent to the leader, or refused. */
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "lib/base/clock.h"
@@ -69,6 +70,25 @@ void kv_write(struct server *s, struct api_call *call)
 
 /* ---- the result ---- */
 
+/* `version` is the key's current version, or 0 if the key does not exist. */
+static void describe_failed_condition(const struct api_request *q, uint64_t version,
+                                      struct api_error *e)
+{
+    const char *refusal = q->op == API_DELETE ? "not deleted" : "not written";
+    if (q->condition.kind == CONDITION_ABSENT) {
+        snprintf(e->message, sizeof(e->message), "%s: the key already exists (version %" PRIu64 ")",
+                 refusal, version);
+    } else if (version == 0) {
+        snprintf(e->message, sizeof(e->message),
+                 "%s: there is no such key, expected version %" PRIu64, refusal,
+                 q->condition.version);
+    } else {
+        snprintf(e->message, sizeof(e->message),
+                 "%s: the key's version is %" PRIu64 ", expected %" PRIu64, refusal, version,
+                 q->condition.version);
+    }
+}
+
 /* Describes why the state machine has refused a committed write. */
 static void describe_refusal(const struct api_request *q, const struct apply_result *result,
                              struct api_error *e)
@@ -79,27 +99,21 @@ static void describe_refusal(const struct api_request *q, const struct apply_res
     case ERR_PRECONDITION_FAILED:
         e->has_version = true;
         e->version = result->version;
-        if (result->version == 0) {
-            snprintf(e->message, sizeof(e->message), "there is no such key");
-        } else {
-            snprintf(e->message, sizeof(e->message), "%sthe key's version is %llu",
-                     q->condition.kind == CONDITION_ABSENT ? "it is there: " : "",
-                     (unsigned long long)result->version);
-        }
+        describe_failed_condition(q, result->version, e);
         break;
     case ERR_SEQ_REUSED:
         snprintf(e->message, sizeof(e->message),
-                 "this sequence number belonged to another request");
+                 "this sequence number was already used for a different request");
         break;
     case ERR_SEQ_OLD:
         snprintf(e->message, sizeof(e->message),
-                 "this client has used a higher sequence number; what became of this one is not "
-                 "known any more");
+                 "this client has already used a higher sequence number, so the outcome of this "
+                 "one is no longer known");
         break;
     default:
         snprintf(e->message, sizeof(e->message),
-                 "this client has no session (it begins with 1 and can be forgotten); if this "
-                 "number was sent before, what became of it is not known any more");
+                 "this client has no session: a session begins with sequence number 1, and can "
+                 "expire. If this number was sent before, its outcome is no longer known");
         break;
     }
 }

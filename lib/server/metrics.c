@@ -60,8 +60,8 @@ static void metrics(struct samples *out, const struct metric *table, size_t coun
 
 static void identity(const struct server *s, struct samples *out)
 {
-    struct api_sample *info =
-        add(out, &(struct metric){"raftkv_info", "gauge", "1; who this is", 1});
+    struct api_sample *info = add(
+        out, &(struct metric){"raftkv_info", "gauge", "always 1; the labels identify the node", 1});
     label(info, "version", RAFTKV_VERSION);
     label(info, "node", s->site->name);
     label(info, "cluster", s->site->cluster);
@@ -69,12 +69,13 @@ static void identity(const struct server *s, struct samples *out)
 
 static void requests(const struct server *s, struct samples *out)
 {
-    static const char served[] = "client requests, from their first byte to the reply";
+    static const char served[] =
+        "latency of client requests that this node executed, from the first byte to the reply";
     static const char waited[] =
-        "the same at the node that the client asked, also what the leader did for it";
+        "latency of requests that clients sent to this node, including forwarding to the leader";
     struct metric errors = {
         "raftkv_request_errors_total", "counter",
-        "client requests that were refused or failed, at the node that the client asked", 0};
+        "requests that clients sent to this node and that were refused or failed", 0};
     for (int op = 0; op < API_OPS; op++)
         if (s->meters[op])
             label(add_histogram(out, "raftkv_request_seconds", served, &s->meters[op]->served),
@@ -93,15 +94,15 @@ static void requests(const struct server *s, struct samples *out)
 
 static void writes(const struct server *s, const struct member_stats *member, struct samples *out)
 {
-    static const char stages[] =
-        "writes taken here as leader: queue, commit (persist and replicate side by side), apply";
+    static const char stages[] = "time that writes spent in each stage on this node as leader: "
+                                 "queue, commit (persist and replicate in parallel), apply";
     for (int i = 0; i < API_WRITE_TIMINGS; i++)
         label(add_histogram(out, "raftkv_write_stage_seconds", stages, &s->stage_times[i]), "stage",
               api_timing_names[i]);
-    add_histogram(out, "raftkv_persist_seconds", "batches of log writes, one fsync each",
-                  &member->persist);
-    add_histogram(out, "raftkv_apply_seconds", "batches of entries in the state machine",
-                  &member->apply);
+    add_histogram(out, "raftkv_persist_seconds",
+                  "time to write and fsync one batch of the Raft log", &member->persist);
+    add_histogram(out, "raftkv_apply_seconds",
+                  "time to apply one batch of entries to the state machine", &member->apply);
 }
 
 /* While a member is being replaced by one with the same name, the later of the two is also labelled
@@ -124,10 +125,11 @@ static void add_peer(const struct server *s, struct samples *out, struct metric 
 
 static void peers(const struct server *s, const struct raft *raft, struct samples *out)
 {
-    const struct metric match = {"raftkv_peer_match_index", "gauge",
-                                 "on the leader: what each member has", NAN};
+    const struct metric match = {
+        "raftkv_peer_match_index", "gauge",
+        "highest log index that each member is known to have; only on the leader", NAN};
     const struct metric contact = {"raftkv_peer_last_contact_seconds", "gauge",
-                                   "on the leader: since each member's last reply", NAN};
+                                   "time since each member's last reply; only on the leader", NAN};
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
     uint32_t count = raft_progress(raft, views);
     uint64_t now_us = clock_now_us();
@@ -147,52 +149,70 @@ static void consensus(const struct server *s, const struct replica *replica, str
     struct replica_stats f;
     replica_stats(replica, &f);
     const struct metric table[] = {
-        {"raftkv_raft_term", "gauge", "current term", (double)raft_term_current(raft)},
-        {"raftkv_raft_is_leader", "gauge", "1 on the leader", raft_state(raft) == RAFT_LEADER},
-        {"raftkv_raft_has_leader", "gauge", "1 where a leader is known", leader != NULL},
-        {"raftkv_raft_commit_index", "gauge", "commit index", (double)raft_commit_index(raft)},
-        {"raftkv_raft_applied_index", "gauge", "applied index",
+        {"raftkv_raft_term", "gauge", "current Raft term", (double)raft_term_current(raft)},
+        {"raftkv_raft_is_leader", "gauge", "1 if this node is the leader",
+         raft_state(raft) == RAFT_LEADER},
+        {"raftkv_raft_has_leader", "gauge", "1 if this node knows a leader", leader != NULL},
+        {"raftkv_raft_commit_index", "gauge", "highest log index known to be committed",
+         (double)raft_commit_index(raft)},
+        {"raftkv_raft_applied_index", "gauge", "highest log index applied to the state machine",
          (double)replica_applied_index(replica)},
         {"raftkv_raft_last_index", "gauge", "last index of the log", (double)raft_last_index(raft)},
-        {"raftkv_raft_durable_index", "gauge", "last index on this disk",
+        {"raftkv_raft_durable_index", "gauge", "highest log index synced to this node's disk",
          (double)raft_durable_index(raft)},
         {"raftkv_raft_first_index", "gauge", "first index of the log",
          (double)raft_first_index(raft)},
-        {"raftkv_raft_snapshot_index", "gauge", "index that the log begins behind",
+        {"raftkv_raft_snapshot_index", "gauge",
+         "highest index removed from the log by compaction or a snapshot",
          (double)raft_snapshot_index(raft)},
-        {"raftkv_raft_elections_total", "counter", "elections that this node began",
+        {"raftkv_raft_elections_total", "counter", "elections that this node started",
          (double)f.elections},
         {"raftkv_raft_leaderships_total", "counter", "elections that this node won",
          (double)f.leader_changes},
-        {"raftkv_raft_stalled", "gauge", "1 while a write does not end", replica_stalled(replica)},
-        {"raftkv_disk_nearly_full", "gauge", "1 while there is no room for new writes",
+        {"raftkv_raft_stalled", "gauge", "1 while a write to the disk or the state machine hangs",
+         replica_stalled(replica)},
+        {"raftkv_disk_nearly_full", "gauge",
+         "1 while this node lacks the disk space for new writes",
          replica_space(replica) != PEER_SPACE},
-        {"raftkv_state_diverged", "gauge", "1 where this node's state differs from a majority's",
+        {"raftkv_state_diverged", "gauge", "1 if this node's state differs from the majority's",
          replica_diverged(replica)},
         {"raftkv_state_disputed_index", "gauge",
-         "index where no majority has the same state; 0: none",
+         "highest index at which no majority of the voters has the same state, or 0",
          (double)replica_digest_disputed(replica)},
-        {"raftkv_proposals_total", "counter", "writes put into the log here", (double)f.proposals},
-        {"raftkv_reads_index_total", "counter", "reads by ReadIndex", (double)f.reads_by_index},
-        {"raftkv_reads_lease_total", "counter", "reads by lease", (double)f.reads_by_read_lease},
-        {"raftkv_reads_stale_total", "counter", "stale reads", (double)f.reads_stale},
-        {"raftkv_timeouts_total", "counter", "requests that ran into their deadline",
+        {"raftkv_proposals_total", "counter", "writes that this node appended to the log as leader",
+         (double)f.proposals},
+        {"raftkv_reads_index_total", "counter", "reads confirmed by a read index",
+         (double)f.reads_by_index},
+        {"raftkv_reads_lease_total", "counter", "reads served under a read lease",
+         (double)f.reads_by_read_lease},
+        {"raftkv_reads_stale_total", "counter", "reads served with stale consistency",
+         (double)f.reads_stale},
+        {"raftkv_timeouts_total", "counter", "requests that timed out",
          (double)(f.timeouts + s->timeouts)},
         {"raftkv_refused_total", "counter", "writes refused at admission", (double)f.refused},
-        {"raftkv_appends_sent_total", "counter", "appends sent to peers", (double)f.appends_sent},
-        {"raftkv_appends_held_total", "counter", "appends that came out of order",
-         (double)f.appends_held},
-        {"raftkv_snapshots_installed_total", "counter", "snapshots installed here",
+        {"raftkv_appends_sent_total", "counter", "append messages sent to peers",
+         (double)f.appends_sent},
+        {"raftkv_appends_held_total", "counter",
+         "append messages held back because they arrived out of order", (double)f.appends_held},
+        {"raftkv_snapshots_installed_total", "counter", "snapshots installed on this node",
          (double)f.snapshots_installed},
-        {"raftkv_snapshots_sent_total", "counter", "snapshots sent", (double)f.snapshots_sent},
+        {"raftkv_snapshots_sent_total", "counter", "snapshots sent to other members",
+         (double)f.snapshots_sent},
         {"raftkv_pending_writes", "gauge", "writes waiting for commit", f.pending_writes},
-        {"raftkv_pending_writes_limit", "gauge", "over it 429", MEMBER_PENDING_WRITES},
-        {"raftkv_pending_write_bytes", "gauge", "bytes of them", (double)f.pending_bytes},
-        {"raftkv_pending_write_bytes_limit", "gauge", "over it 429", MEMBER_PENDING_BYTES},
-        {"raftkv_pending_reads", "gauge", "reads under way", f.pending_reads},
-        {"raftkv_pending_reads_limit", "gauge", "over it 429", MEMBER_PENDING_READS},
-        {"raftkv_log_cache_bytes", "gauge", "log tail in memory", (double)f.cache_bytes},
-        {"raftkv_log_cache_entries", "gauge", "entries of it", (double)f.cache_entries},
+        {"raftkv_pending_writes_limit", "gauge",
+         "pending writes above which new ones are refused with 429", MEMBER_PENDING_WRITES},
+        {"raftkv_pending_write_bytes", "gauge", "size of the pending writes",
+         (double)f.pending_bytes},
+        {"raftkv_pending_write_bytes_limit", "gauge",
+         "size of the pending writes above which new ones are refused with 429",
+         MEMBER_PENDING_BYTES},
+        {"raftkv_pending_reads", "gauge", "reads in progress", f.pending_reads},
+        {"raftkv_pending_reads_limit", "gauge",
+         "pending reads above which new ones are refused with 429", MEMBER_PENDING_READS},
+        {"raftkv_log_cache_bytes", "gauge", "size of the recent log entries cached in memory",
+         (double)f.cache_bytes},
+        {"raftkv_log_cache_entries", "gauge", "recent log entries cached in memory",
+         (double)f.cache_entries},
     };
 
     metrics(out, table, sizeof(table) / sizeof(table[0]));
@@ -208,37 +228,48 @@ static void storage(const struct server *s, const struct member_stats *member, s
     machine_stats(member_machine(s->member), &m);
     disk_stats(member_disk(s->member), &d);
     const struct metric table[] = {
-        {"raftkv_log_file_bytes", "gauge", "raft.db", (double)d.log.file_bytes},
-        {"raftkv_log_wal_bytes", "gauge", "its WAL", (double)d.log.wal_bytes},
+        {"raftkv_log_file_bytes", "gauge", "size of raft.db", (double)d.log.file_bytes},
+        {"raftkv_log_wal_bytes", "gauge", "size of the WAL of raft.db", (double)d.log.wal_bytes},
         {"raftkv_log_entries", "gauge", "entries in the log",
          d.log.last >= d.log.first ? (double)(d.log.last - d.log.first + 1) : 0},
-        {"raftkv_kv_file_bytes", "gauge", "kv.db", (double)m.kv_bytes},
-        {"raftkv_kv_wal_bytes", "gauge", "its WAL", (double)m.wal_bytes},
-        {"raftkv_snapshot_bytes", "gauge", "snapshot being sent", (double)member->snapshot_bytes},
+        {"raftkv_kv_file_bytes", "gauge", "size of kv.db", (double)m.kv_bytes},
+        {"raftkv_kv_wal_bytes", "gauge", "size of the WAL of kv.db", (double)m.wal_bytes},
+        {"raftkv_snapshot_bytes", "gauge", "size of the snapshot that is ready to be sent, or 0",
+         (double)member->snapshot_bytes},
         {"raftkv_disk_free_bytes", "gauge",
-         "free on the file system of the data directory, or of a linked raft.db if that is less",
+         "free space for the data directory, or for a linked raft.db if that is less",
          (double)member->disk_free},
-        {"raftkv_disk_reserve_bytes", "gauge", "below it writes are refused", MEMBER_DISK_RESERVE},
-        {"raftkv_disk_full", "gauge", "1 while a batch waits for room", d.full},
+        {"raftkv_disk_reserve_bytes", "gauge", "free disk space below which writes are refused",
+         MEMBER_DISK_RESERVE},
+        {"raftkv_disk_full", "gauge", "1 while a write to raft.db waits for disk space", d.full},
         {"raftkv_log_batches_total", "counter", "transactions on raft.db", (double)d.batches},
-        {"raftkv_log_entries_written_total", "counter", "entries written", (double)d.entries},
-        {"raftkv_keys", "gauge", "keys in kv.db", (double)m.keys},
+        {"raftkv_log_entries_written_total", "counter", "log entries written to raft.db",
+         (double)d.entries},
+        {"raftkv_keys", "gauge", "keys in kv.db as of the last flush", (double)m.keys},
         {"raftkv_sessions", "gauge", "client sessions", (double)m.sessions},
-        {"raftkv_flushed_index", "gauge", "index that kv.db stands at", (double)m.flushed},
-        {"raftkv_checkpointed_index", "gauge", "… without its WAL", (double)m.checkpointed},
-        {"raftkv_flushes_total", "counter", "flushes of the overlay", (double)m.flushes},
-        {"raftkv_flush_failures_total", "counter", "… that failed", (double)m.flush_failures},
+        {"raftkv_flushed_index", "gauge", "highest log index flushed to kv.db or its WAL",
+         (double)m.flushed},
+        {"raftkv_checkpointed_index", "gauge",
+         "highest log index checkpointed from the WAL into kv.db", (double)m.checkpointed},
+        {"raftkv_flushes_total", "counter", "flushes of the write buffer to kv.db",
+         (double)m.flushes},
+        {"raftkv_flush_failures_total", "counter", "flushes of the write buffer that failed",
+         (double)m.flush_failures},
         {"raftkv_flush_failing", "gauge", "1 while kv.db cannot be written", m.flush_failing},
-        {"raftkv_overlay_bytes", "gauge", "applied, not flushed yet", (double)m.overlay_bytes},
-        {"raftkv_overlay_bytes_limit", "gauge", "over it 429",
+        {"raftkv_overlay_bytes", "gauge",
+         "size of the write buffer: changes that are applied but not yet flushed",
+         (double)m.overlay_bytes},
+        {"raftkv_overlay_bytes_limit", "gauge",
+         "size of the write buffer above which writes are refused with 429 (--write-buffer)",
          (double)member_options(s->member)->write_buffer_bytes},
-        {"raftkv_overlay_rows", "gauge", "rows of it", (double)m.overlay_rows},
-        {"raftkv_read_cache_hits_total", "counter", "GETs answered without the state machine",
+        {"raftkv_overlay_rows", "gauge", "rows in the write buffer", (double)m.overlay_rows},
+        {"raftkv_read_cache_hits_total", "counter", "GETs answered from the read cache",
          (double)cache.hits},
-        {"raftkv_read_cache_misses_total", "counter", "GETs that it was asked for",
+        {"raftkv_read_cache_misses_total", "counter", "GETs not found in the read cache",
          (double)cache.misses},
-        {"raftkv_read_cache_bytes", "gauge", "answers that are kept", (double)cache.bytes},
-        {"raftkv_read_cache_bytes_limit", "gauge", "the least used go",
+        {"raftkv_read_cache_bytes", "gauge", "size of the read cache", (double)cache.bytes},
+        {"raftkv_read_cache_bytes_limit", "gauge",
+         "size above which the read cache evicts responses (--read-cache)",
          (double)s->options.read_cache_bytes},
     };
 
@@ -252,28 +283,34 @@ static void network(const struct server *s, const struct member_stats *member, s
     const struct metric table[] = {
         {"raftkv_connections", "gauge", "open HTTP connections", listeners.http_connections},
         {"raftkv_grpc_connections", "gauge", "open gRPC connections", listeners.grpc_connections},
-        {"raftkv_connections_limit", "gauge", "of each port; over it connections are refused",
+        {"raftkv_connections_limit", "gauge",
+         "connections on each port above which new ones are refused",
          (double)s->options.connections_max},
-        {"raftkv_requests_pending", "gauge", "requests not answered yet",
+        {"raftkv_requests_pending", "gauge", "HTTP requests not answered yet",
          listeners.requests_pending},
-        {"raftkv_requests_refused_total", "counter", "requests that the server refused",
+        {"raftkv_requests_refused_total", "counter",
+         "HTTP requests refused or dropped at the protocol level, as for exceeding a limit",
          (double)listeners.requests_refused},
-        {"raftkv_forwarded_total", "counter", "requests passed to the leader",
+        {"raftkv_forwarded_total", "counter", "requests forwarded to the leader",
          (double)s->forwarded},
-        {"raftkv_forward_failed_total", "counter", "… without an answer",
-         (double)s->forward_failed},
-        {"raftkv_redirected_total", "counter", "requests answered with 307", (double)s->redirected},
-        {"raftkv_peer_refused_total", "counter", "messages of strangers and of other clusters",
+        {"raftkv_forward_failed_total", "counter",
+         "forwarded requests that got no usable reply from the leader", (double)s->forward_failed},
+        {"raftkv_redirected_total", "counter", "requests redirected to the leader with status 307",
+         (double)s->redirected},
+        {"raftkv_peer_refused_total", "counter",
+         "Raft messages refused, such as those from non-members and other clusters",
          (double)member->peer_refused},
-        {"raftkv_peer_bytes_sent_total", "counter", "bytes of messages to peers",
+        {"raftkv_peer_bytes_sent_total", "counter", "bytes of messages sent to peers",
          (double)member->peer_bytes_sent},
-        {"raftkv_bytes_received_total", "counter", "bodies of requests", (double)s->site->bytes_in},
-        {"raftkv_bytes_sent_total", "counter", "bodies of replies", (double)s->site->bytes_out},
-        {"raftkv_log_lines_dropped_total", "counter", "lines of the log that nobody read in time",
-         (double)log_dropped()},
-        {"raftkv_faults_active", "gauge", "faults in force that were asked for",
+        {"raftkv_bytes_received_total", "counter", "bytes of request bodies received",
+         (double)s->site->bytes_in},
+        {"raftkv_bytes_sent_total", "counter", "bytes of response bodies sent",
+         (double)s->site->bytes_out},
+        {"raftkv_log_lines_dropped_total", "counter",
+         "log lines dropped because standard error was not read in time", (double)log_dropped()},
+        {"raftkv_faults_active", "gauge", "injected faults that are active",
          (double)member->faults_active},
-        {"raftkv_uptime_seconds", "gauge", "since the start",
+        {"raftkv_uptime_seconds", "gauge", "time since the node started",
          (double)(clock_now_us() - member_started_us(s->member)) / 1e6},
     };
     metrics(out, table, sizeof(table) / sizeof(table[0]));
@@ -282,9 +319,9 @@ static void network(const struct server *s, const struct member_stats *member, s
 static void health(struct server *s, const struct member_stats *member, struct samples *out)
 {
     const struct metric table[] = {
-        {"raftkv_ready", "gauge", "1 where /readyz says 200", server_ready(s, NULL)},
-        {"raftkv_voters", "gauge", "members that vote", member->voters},
-        {"raftkv_voters_up", "gauge", "those that the leader can count on; 0 without a leader",
+        {"raftkv_ready", "gauge", "1 if /readyz answers 200", server_ready(s, NULL)},
+        {"raftkv_voters", "gauge", "voting members of the cluster", member->voters},
+        {"raftkv_voters_up", "gauge", "voters that can confirm writes; 0 without a leader",
          member->voters_up},
     };
     metrics(out, table, sizeof(table) / sizeof(table[0]));
@@ -296,13 +333,13 @@ static void process(struct samples *out)
     struct usage u = usage_now();
     const struct metric table[] = {
         {"process_cpu_seconds_total", "counter", "CPU time, user and system", u.cpu_seconds},
-        {"process_resident_memory_bytes", "gauge", "memory in use", u.resident_bytes},
-        {"process_virtual_memory_bytes", "gauge", "address space in use", u.virtual_bytes},
-        {"process_threads", "gauge", "threads", u.threads},
+        {"process_resident_memory_bytes", "gauge", "resident memory size", u.resident_bytes},
+        {"process_virtual_memory_bytes", "gauge", "virtual memory size", u.virtual_bytes},
+        {"process_threads", "gauge", "number of threads", u.threads},
         {"process_open_fds", "gauge", "open file descriptors", u.descriptors},
         {"process_max_fds", "gauge", "limit of open file descriptors", u.descriptors_max},
-        {"process_start_time_seconds", "gauge", "start of the process, since 1970",
-         u.started_seconds},
+        {"process_start_time_seconds", "gauge",
+         "start time of the process, in seconds since the Unix epoch", u.started_seconds},
     };
     metrics(out, table, sizeof(table) / sizeof(table[0]));
 }

@@ -75,7 +75,7 @@ static void deliver(struct ready_watch *w, const struct api_readiness *readiness
 static void end_watch(struct server *s, struct ready_watch *w)
 {
     TAILQ_REMOVE(&s->ready_watches, w, link);
-    api_refuse(w->call, ERR_SHUTTING_DOWN, "this node shuts down");
+    api_refuse(w->call, ERR_SHUTTING_DOWN, "this node is shutting down");
     mem_free(w);
 }
 
@@ -100,7 +100,7 @@ static void poll_watches(void *server)
 void report_ready_changes(struct server *s, struct api_call *call)
 {
     if (member_stopping(s->member)) {
-        api_refuse(call, ERR_SHUTTING_DOWN, "this node shuts down");
+        api_refuse(call, ERR_SHUTTING_DOWN, "this node is shutting down");
         return;
     }
     struct ready_watch *w = mem_zalloc(sizeof(*w));

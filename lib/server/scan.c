@@ -15,14 +15,15 @@ static int check_bound(const char *name, struct slice bound, struct err *err)
 {
     if (bound.len <= LIMIT_KEY_BYTES)
         return 0;
-    return err_set(err, ERR_BAD_REQUEST, "%s: a key has at most %d bytes", name, LIMIT_KEY_BYTES);
+    return err_set(err, ERR_BAD_REQUEST, "%s: a key may have at most %d bytes", name,
+                   LIMIT_KEY_BYTES);
 }
 
 static int check_number(const char *name, uint64_t value, uint64_t max, struct err *err)
 {
     if (value <= max)
         return 0;
-    return err_set(err, ERR_BAD_REQUEST, "%s=%" PRIu64 ": a number up to %" PRIu64, name, value,
+    return err_set(err, ERR_BAD_REQUEST, "%s=%" PRIu64 ": must be at most %" PRIu64, name, value,
                    max);
 }
 
@@ -60,7 +61,8 @@ static int take_bounds(const struct api_scan *q, raft_index restored, struct sca
                       bound_differs(q->end, &c->end) || choice_differs(q->reverse, c->reverse) ||
                       choice_differs(q->keys_only, c->keys_only))) {
         return err_set(err, ERR_BAD_REQUEST,
-                       "a parameter beside the cursor differs from the scan that it continues");
+                       "a parameter differs from the scan that the cursor continues; repeat the "
+                       "original parameters, or leave them out");
     }
     return code;
 }
@@ -77,7 +79,9 @@ int scan_new(const struct api_scan *arguments, raft_index restored, struct scan 
     code = code ? code : check_number("max_bytes", arguments->max_bytes, API_PAGE_BYTES, err);
     code = code ? code : take_bounds(arguments, restored, &scan->bounds, err);
     if (code == 0 && arguments->digest && c->keys_only)
-        code = err_set(err, ERR_BAD_REQUEST, "a digest is of whole items: not with keys_only");
+        code = err_set(
+            err, ERR_BAD_REQUEST,
+            "digest cannot be combined with keys_only, because a digest covers whole items");
     if (code != 0) {
         scan_free(scan);
         return code;

@@ -122,7 +122,8 @@ static int check_limits(const struct server *s, const struct api_call *call, str
     if ((limits & LIMITS_KEY) && q->key.len == 0)
         return api_error_set(e, ERR_BAD_REQUEST, outcome, "the key is empty");
     if ((limits & LIMITS_KEY) && q->key.len > LIMIT_KEY_BYTES) {
-        api_error_set(e, ERR_TOO_LARGE, outcome, "a key has at most %d bytes", LIMIT_KEY_BYTES);
+        api_error_set(e, ERR_TOO_LARGE, outcome, "a key may have at most %d bytes",
+                      LIMIT_KEY_BYTES);
         return too_large(e, LIMIT_KEY_BYTES, q->key.len);
     }
     if ((limits & LIMITS_VALUE) && q->value.len > s->options.value_bytes_max) {
@@ -154,7 +155,7 @@ static bool turn_away(struct server *s, struct api_call *call)
 {
     const struct member_address *leader = member_leader(s->member);
     if (member_stopping(s->member))
-        api_refuse(call, ERR_SHUTTING_DOWN, "this node shuts down");
+        api_refuse(call, ERR_SHUTTING_DOWN, "this node is shutting down");
     else if (!leads(s) && leader && call->request.redirect && !call->request.caller.member)
         server_redirect(s, call, leader);
     else

@@ -22,13 +22,13 @@ static void poll_reads(void *server)
     {
         const struct api_call *call = r->request.call;
         if (call && call->responder->gone(call)) {
-            kv_read_abandon(r, ERR_TIMEOUT, "its client has gone");
+            kv_read_abandon(r, ERR_TIMEOUT, "the client has disconnected");
         } else if (call && r->request.replica.deadline_us <= now_us) {
             s->timeouts++;
             kv_read_abandon(r, ERR_TIMEOUT,
                             watchdog_reads_hang(s)
-                                ? "not read in time: this node's disk does not answer"
-                                : "not read in time: too many reads wait here");
+                                ? "the read timed out: this node's disk does not answer"
+                                : "the read timed out: too many reads are queued on this node");
         }
     }
     s->watchdog_set = false;
@@ -48,7 +48,7 @@ void watchdog_stop(struct server *s)
     TAILQ_FOREACH(r, &s->reads, with_state)
     {
         if (r->request.call)
-            kv_read_abandon(r, ERR_SHUTTING_DOWN, "this node shuts down");
+            kv_read_abandon(r, ERR_SHUTTING_DOWN, "this node is shutting down");
     }
 }
 
