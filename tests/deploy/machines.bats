@@ -144,7 +144,7 @@ has_color() {
     install_on 1
     run ! on 1 'sed -i s/port/prot/ /etc/raftkv/node.json; systemctl start raftkv'
     assert_equal "$(property 1 ActiveState)" failed
-    wait_until 30 on 1 'journalctl -t raftkv-node | grep "unknown name prot"'
+    wait_until 30 on 1 'journalctl -t raftkv-node | grep "unknown option prot"'
     on 1 "sed -i s/prot/port/ /etc/raftkv/node.json; $(manual 'A single node')"
     on 1 'raftkv-ctl backup FILE; chown raftkv FILE; systemctl stop raftkv; rm -r /var/lib/raftkv'
     on 1 "$(manual 'From a backup')"

@@ -191,7 +191,7 @@ leads_alone() { # NODE: it says so, whoever reaches it
     wait_ready "$moved"
     run ctl member replace "$moved" "$moved" "$(url_of "$moved")"
     assert_failure 2
-    assert_output --partial 'becomes known by itself'
+    assert_output --partial 'the cluster detects that automatically'
     run ctl member add "$moved" "$(url_of "$moved")"
     assert_success
     known_at "$moved" "$(url_of "$moved")"

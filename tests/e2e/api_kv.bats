@@ -135,8 +135,10 @@ setup_file() {
         refused 412 precondition_failed not_applied
         holds '.error.version == ($now | tonumber) and .error.retryable == false' \
             --arg now "$version"
+        [ "$(the .error.message)" = "not written: the key's version is $version, expected $old" ]
         http DELETE "$node" /kv/cond -H "If-Match: \"$old\""
         refused 412 precondition_failed not_applied
+        [ "$(the .error.message)" = "not deleted: the key's version is $version, expected $old" ]
         http GET "$node" '/kv/cond?raw'
         [ "$http_body" = two ]
         http DELETE "$node" /kv/cond -H "If-Match: \"$version\""
@@ -147,6 +149,7 @@ setup_file() {
         http PUT "$node" /kv/cond --data-binary x -H "If-Match: \"$version\""
         refused 412 precondition_failed not_applied
         holds '.error.version == 0'
+        [ "$(the .error.message)" = "not written: there is no such key, expected version $version" ]
     done
 }
 
@@ -158,6 +161,7 @@ setup_file() {
         http PUT "$node" /kv/absent --data-binary two -H 'If-None-Match: *'
         refused 412 precondition_failed not_applied
         holds '.error.version == ($now | tonumber)' --arg now "$version"
+        [ "$(the .error.message)" = "not written: the key already exists (version $version)" ]
         http DELETE "$node" /kv/absent
         put "$node" absent three -H 'If-None-Match: *'
     done

@@ -291,7 +291,7 @@ all_bad_messages() {
     for field in 'RaftKV-Owes: 1x' 'RaftKV-Kept: -1' 'RaftKV-Kept: 0' 'RaftKV-Kept: 9007199254740992'; do
         http POST node1 /raft/message -H "$field" --data-binary "@$file"
         refused 400 bad_request
-        [ "$(the .error.message)" = "${field%:*}: no log index" ]
+        [ "$(the .error.message)" = "the header ${field%:*} is not a valid log index" ]
     done
     message '.cluster = "00000000000000000000000000000000"' >"$file"
     sent 412 wrong_cluster "$file"

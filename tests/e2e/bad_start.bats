@@ -199,7 +199,7 @@ node_says() { # NAME JQ: of GET /node
     # "false" is no choice: the file's stands.
     echo "{\"cluster\": \"chosen=$(url_of chosen),other=http://127.0.0.1:1\"}" >"$BATS_TEST_TMPDIR/config.json"
     RAFTKV_STANDBY=false start_node chosen --config "$BATS_TEST_TMPDIR/config.json"
-    wait_until "$E2E_WAIT_SECONDS" forms 'waits for other'
+    wait_until "$E2E_WAIT_SECONDS" forms 'waiting for other'
     kill_node chosen
     run env RAFTKV_CLUSTER=n1=http://127.0.0.1:1 RAFTKV_JOIN=http://127.0.0.1:1 "$RAFTKV_BIN/raftkv-node"
     assert_failure 2

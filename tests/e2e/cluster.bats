@@ -448,7 +448,7 @@ readyz_says() { # NODE TEXT
     wait_ready node1
     start_node other --node-id node1 --join "$(url_of node1)"
     wait_until "$E2E_WAIT_SECONDS" grep -q " stands by " "$(log_of other)"
-    grep -q 'start this node with another --node-id' "$(log_of other)"
+    grep -q 'give this node another --node-id' "$(log_of other)"
     put node1 a x
 }
 

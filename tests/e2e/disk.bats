@@ -101,7 +101,7 @@ setup() {
     refused 504 timeout
     http GET node1 '/readyz?verbose'
     replied 503
-    [[ $http_body == *'[-]disk a read does not end'* ]]
+    [[ $http_body == *'[-]disk a read from the disk hangs'* ]]
     [ "$(metric_of node1 raftkv_timeouts_total)" = 2 ]
     disk node1
     wait_ready

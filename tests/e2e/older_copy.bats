@@ -28,7 +28,8 @@ copy_of() { # NAME
 
 says_older() { # NODE WHO
     http GET "$1" /health
-    holds '.status == "degraded" and (.problems | any(startswith($who + ": its data directory is an older copy")))' \
+    holds '.status == "degraded" and
+        (.problems | any(startswith($who + ": its data directory was rolled back to an older copy")))' \
         --arg who "$2" 2>/dev/null
 }
 
@@ -50,8 +51,8 @@ said() { # NODE TEXT
         put_many "$LEADER" "r$round" 1 50
         set_back "$FOLLOWER"
         same_everywhere
-        wait_until "$E2E_WAIT_SECONDS" said "$LEADER" "$FOLLOWER has again"
-        wait_until "$E2E_WAIT_SECONDS" said "$FOLLOWER" 'this node has again'
+        wait_until "$E2E_WAIT_SECONDS" said "$LEADER" "$FOLLOWER has recovered all entries"
+        wait_until "$E2E_WAIT_SECONDS" said "$FOLLOWER" 'this node has recovered all entries'
     done
     kill_node "$OTHER"
     put "$LEADER" after x
@@ -72,7 +73,7 @@ said() { # NODE TEXT
     replied 200
     set_back "$FOLLOWER"
     wait_until "$E2E_WAIT_SECONDS" says_older "$LEADER" "$FOLLOWER"
-    wait_until "$E2E_WAIT_SECONDS" said "$FOLLOWER" 'this node: its data directory is an older copy'
+    wait_until "$E2E_WAIT_SECONDS" said "$FOLLOWER" 'this node: its data directory was rolled back to an older copy'
     http DELETE "$LEADER" /faults
     wait_until "$E2E_WAIT_SECONDS" is_well "$LEADER"
     wait_until "$E2E_WAIT_SECONDS" is_well "$FOLLOWER"

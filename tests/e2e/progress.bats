@@ -59,7 +59,7 @@ resident_mib() { # NODE
         stall "$name"
     done
     wait_until "$E2E_WAIT_SECONDS" health_says "$lead" '(.writable | not) and .fault_tolerance == 0'
-    problem_named "$lead" 'does not answer, so it confirms no write'
+    problem_named "$lead" 'does not answer, so that member cannot confirm writes'
     for name in $(running_nodes); do
         health_says "$name" '(.writable | not) and .status != "ok"'
     done

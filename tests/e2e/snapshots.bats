@@ -77,8 +77,8 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     [ "$(tries_ms "$lead" 'I/O error' 4)" -gt 2500 ]
     disk "$victim" 'incoming write full'
     disk "$lead"
-    wait_until "$E2E_WAIT_SECONDS" tried "$lead" 'no room' 2
-    [ "$(tries_ms "$lead" 'no room' 2)" -gt 1500 ]
+    wait_until "$E2E_WAIT_SECONDS" tried "$lead" 'the receiver lacks the disk space' 2
+    [ "$(tries_ms "$lead" 'the receiver lacks the disk space' 2)" -gt 1500 ]
     disk "$victim"
     wait_ready "$victim"
     http GET "$victim" '/kv?prefix=a/'

@@ -85,7 +85,7 @@ paste_manual() { # ENTRY N WORD=TEXT…
     wait_until "$E2E_WAIT_SECONDS" waits
     run ctl doctor
     assert_failure 4
-    assert_output --partial "waits for node2 at http://127.0.0.1:$port"
+    assert_output --partial "waiting for node2 at http://127.0.0.1:$port"
 }
 
 @test "a member that lacks much of the log: doctor says to stop no other one" {
@@ -173,7 +173,8 @@ paste_manual() { # ENTRY N WORD=TEXT…
     start_node "$left" --data-dir "$(data_dir_of again)" --node-id again
     restart_node "$name"
     wait_until "$E2E_WAIT_SECONDS" log_says "$left" "other cluster .*$name \\(member [0-9a-f]+\\) belongs to cluster"
-    wait_until "$E2E_WAIT_SECONDS" log_says "$name" "other cluster .*where $left lived, .*stop it"
+    wait_until "$E2E_WAIT_SECONDS" log_says "$name" \
+        "other cluster .*the node at the address of $left answers: .*stop it"
     run ! answers_ready "$name"
 }
 

@@ -64,7 +64,7 @@ lines_of() { # NODE TEXT
     mkdir "$(node_dir stranger)"
     cp "$(node_dir "$gone")/port" "$(node_dir stranger)/port"
     start_node stranger
-    wait_until "$E2E_WAIT_SECONDS" problem_named "$LEADER" "$gone does not take what its leader sends"
+    wait_until "$E2E_WAIT_SECONDS" problem_named "$LEADER" "$gone rejects the leader's log entries"
     problem_named "$LEADER" "(stranger), not "
     holds '.status == "degraded" and .ready and .fault_tolerance == 0'
     put "$LEADER" a x
@@ -82,7 +82,7 @@ lines_of() { # NODE TEXT
     no_problem node1
     json_post node1 /raft/message '{"v":1}'
     refused 400 bad_request
-    problem_named node1 "a message of a peer was refused here: "
+    problem_named node1 "this node refused a message from a peer: "
     holds '.status == "ok"' # whoever reaches the port can send one
     # Its --max-value-size does not bound them, but what a message may be at most.
     head -c $((16 << 20)) /dev/zero >"$BATS_TEST_TMPDIR/large"
@@ -91,7 +91,7 @@ lines_of() { # NODE TEXT
     head -c $((33 << 20)) /dev/zero >"$BATS_TEST_TMPDIR/large"
     http POST node1 /raft/message -H 'Content-Type: application/json' --data-binary "@$BATS_TEST_TMPDIR/large"
     refused 413 too_large
-    problem_named node1 "refused here: the body is too large"
+    problem_named node1 "from a peer: the body is too large"
     for _ in {1..20}; do
         json_post node1 /raft/message '{"v":1}'
     done
