@@ -166,7 +166,7 @@ void member_shutdown(struct member *me)
         return;
     replica_shutdown(me->replica);
     if (raft_state(replica_raft(me->replica)) == RAFT_LEADER)
-        /* fails if there is no other voter */
+        /* This fails if there is no other voter. */
         replica_transfer(me->replica, 0, clock_now_us(), NULL);
 }
 

@@ -108,7 +108,7 @@ struct disk *member_disk(const struct member *me);
 /* NULL unless faults are enabled */
 struct faults *member_faults(const struct member *me);
 struct http_client *member_http_client(const struct member *me); /* for calls to peers */
-/* the restore that created this cluster, if any */
+/* The restore that created this cluster, if any. */
 const struct kv_restored *member_restored(const struct member *me);
 uint64_t member_started_us(const struct member *me);
 bool member_stopping(const struct member *me);

@@ -116,10 +116,10 @@ struct member {
     } strangers[RAFT_MEMBERS_MAX]; /* members of other clusters that have been logged */
     uint64_t stranger_us;          /* when one of them was last encountered */
     struct presence presence;
-    /* members that this leader has logged as having a rolled-back disk */
+    /* Members that this leader has logged as having a rolled-back disk. */
     raft_id older[RAFT_MEMBERS_MAX];
     uint32_t older_count;
-    /* if this node's disk was rolled back, the last index it had acknowledged */
+    /* If this node's disk was rolled back, the last index it had acknowledged. */
     raft_index older_here;
     struct discovery discovery; /* see addresses.c */
     struct loop_timer *tick, *second;
@@ -136,7 +136,7 @@ struct member {
      * which may be a link to another disk. */
     uint64_t disk_free, least_free;
     uint64_t space_polled; /* replica_written() at the last space_poll() */
-    /* one past the index of the last flush that space.c requested */
+    /* One past the index of the last flush that space.c requested. */
     raft_index flush_asked;
     struct ballast ballast;
     bool space_told, space_small;
@@ -193,13 +193,11 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
 /* Records that a member has not accepted an append or a heartbeat from this node. `code` and
  * `refusal` are as in struct peer_transport_events. */
 void refusals_heard(struct member *me, raft_id by, int code, const struct peer_refusal *refusal);
-void refusals_answered(struct member *me,
-                       /* called after the core has processed the reply */
-                       const struct raft_message *reply);
-bool refusals_last(const struct member *me,
-                   /* Returns whether the member keeps refusing appends, or has lost acknowledged
-                    * entries. */
-                   raft_id by);
+/* Called after the core has processed the reply. */
+void refusals_answered(struct member *me, const struct raft_message *reply);
+/* Returns whether the member keeps refusing appends, or has lost acknowledged
+ * entries. */
+bool refusals_last(const struct member *me, raft_id by);
 /* Records that this node has refused a peer's message as too large, malformed or foreign. */
 void refusals_own(struct member *me, const char *why);
 /* Logs that a member of another cluster has contacted this node, or has answered at the address
@@ -218,11 +216,11 @@ void presence_poll(struct member *me, uint64_t now_us); /* also called before ea
 void presence_turn(struct member *me, uint64_t now_us);
 /* Reports a heartbeat from the leader. `troubles` is its PEER_TROUBLES_HEADER, or NULL. */
 void presence_told(struct member *me, const char *troubles);
-/* Return what the leader knows of a member; see health_answers() in lib/policy/health.h. */
+/* These return what the leader knows of a member: whether it answers, whether it also has disk
+ * space for entries or a snapshot, and whether it can confirm a write soon. */
 bool presence_answers(const struct member *me, raft_id id);
-/* it has space for entries or a snapshot */
 bool presence_takes(const struct member *me, raft_id id);
-bool presence_counts(const struct member *me, raft_id id); /* it can confirm a write soon */
+bool presence_counts(const struct member *me, raft_id id);
 /* Returns the verdict of lib/policy/health.h. `refusals` is the result of refusals_describe();
  * it only affects the choice between "ok" and "degraded". */
 struct health_verdict presence_judge(const struct member *me, bool refusals);
@@ -234,10 +232,9 @@ void presence_describe(const struct member *me, void (*line)(void *argument, con
 bool presence_majority_missing(const struct member *me, char *out, size_t bytes);
 
 /* ---- forming.c ---- */
-int forming_start(struct member *me,
-                  /* Begins to bootstrap or join a cluster. Called if the data directory belongs
-                   * to none. */
-                  struct err *err);
+/* Begins to bootstrap or join a cluster. Called if the data directory belongs
+ * to none. */
+int forming_start(struct member *me, struct err *err);
 void forming_stop(struct member *me);
 /* Appends what this node is waiting for, as /readyz reports it. */
 void forming_describe(struct member *me, struct buf *out);
@@ -312,14 +309,13 @@ const char *member_peer_at(void *member, const char *url); /* a fault_peer_at ca
 
 /* ---- space.c ---- */
 void space_start(struct member *me); /* called before the stores are opened */
-/* sizes the memtables; first called before log replay */
+/* Sizes the memtables; first called before log replay. */
 void space_memtables(struct member *me);
 void space_poll(struct member *me, uint64_t now_us); /* measures the free space */
 void space_turn(struct member *me, uint64_t now_us); /* polls after every few MiB of writes */
-void space_tick(struct member *me,
-                /* Polls before a tick of the replica if raft.db is out of space, so that the
-                 * replica does not mistake a full disk for a hung one. */
-                uint64_t now_us);
+/* Polls before a tick of the replica if raft.db is out of space, so that the
+ * replica does not mistake a full disk for a hung one. */
+void space_tick(struct member *me, uint64_t now_us);
 
 /* ---- ballast.c ---- */
 int ballast_start(struct member *me, struct err *err);

@@ -272,7 +272,7 @@ void member_peer_failed(void *self, const struct peer_asked *asked, int code,
     if (!me->replica)
         return;
     if (code == ERR_OVERLOADED && !refusal && asked->type != RAFT_APPEND)
-        /* too many were in flight, so it was never sent; that says nothing about the peer */
+        /* Too many were in flight, so this one was never sent; that says nothing about the peer. */
         return;
     if (code == ERR_FORBIDDEN && refusal && refusal->configuration_index > 0)
         replica_told_removed(me->replica, refusal->configuration_index, clock_now_us());

@@ -99,7 +99,7 @@ struct health_verdict presence_judge(const struct member *me, bool refusals)
 /* ---- descriptions ---- */
 
 static const char *const obstacle_words[REPLICA_OBSTACLES] = {
-    /* a follower does not know the reason */
+    /* A follower does not know the reason. */
     [REPLICA_NO_OBSTACLE] = "its /health gives the reason",
     [REPLICA_HANDS_OVER] = "it is transferring leadership",
     [REPLICA_BUFFER_FULL] = "its write buffer is full until more of it has been flushed to kv.db",

@@ -20,7 +20,7 @@ enum {
     SNAPSHOT_UNHELD_MAX = 3,   /* the same limit after a held kv.db was released early */
     SNAPSHOT_PIECE_MS = 10000, /* timeout of a chunk; a lost chunk is then sent again */
     SNAPSHOT_LAST_MS = 60000,  /* timeout of the last chunk, which may include verification */
-    /* interval for repeating the cancellation of the helper thread's work */
+    /* Interval for repeating the cancellation of the helper thread's work. */
     SNAPSHOT_STOP_US = 50000,
     SNAPSHOT_AGAIN_US = 1000000, /* minimum delay before a retry after a failure */
 };
@@ -612,7 +612,7 @@ void snapshots_stop(struct member *me)
     loop_timer_free(s->again);
     s->again = NULL;
     if (s->receiver) {
-        /* keep the file; there is no time to delete it */
+        /* Keep the file; there is no time to delete it. */
         snapshot_receive_close(s->receiver, true);
         s->receiver = NULL;
     }
@@ -623,6 +623,6 @@ void snapshots_stop(struct member *me)
     backup_source_close(s->held);
     s->held = NULL;
     if (s->have)
-        /* a large copy is left to the next start */
+        /* A large copy is left to the next start. */
         snapshot_delete(me->dir, s->info.index, &s->stop.set);
 }

@@ -65,7 +65,7 @@ struct snapshot_send {
     enum send_stage stage;
     raft_id peer;        /* kept after the transfer ends, as is `not_before` */
     uint64_t not_before; /* earliest time of the next attempt, in microseconds */
-    /* consecutive failures; each doubles the delay of the next attempt */
+    /* Consecutive failures; each doubles the delay of the next attempt. */
     unsigned failed;
     bool no_space;              /* the last failure was the receiver's lack of space */
     bool no_hold;               /* the last transfer ended because this node lacked space */
@@ -74,7 +74,7 @@ struct snapshot_send {
     struct backup_source *held; /* what SEND_READING reads: the held kv.db, or NULL for the copy */
     uint64_t expected;          /* estimated size of the snapshot when it was offered */
     uint64_t again_us;          /* when to ask again, in SEND_DEFERRING and SEND_PAUSING */
-    /* when the receiver last made progress or was known to be working */
+    /* When the receiver last made progress or was known to be working. */
     uint64_t moved_us;
     raft_index wanted; /* lowest snapshot index from which this node's log can continue */
     raft_term term;    /* the term in which the core asked for the snapshot */
@@ -184,7 +184,7 @@ struct snapshots {
     bool copy_too_large; /* the last copy ran out of space, so kv.db is held next time */
     bool hold_given_up;  /* the held kv.db was released for lack of space */
     bool holding;        /* the source that was requested last is kv.db itself */
-    /* its `source` is set until snapshot_describe() has run on `held` */
+    /* Its `source` is set until snapshot_describe() has run on `held`. */
     struct machine_source opened;
     struct backup_source *held;  /* kv.db if that is the source, otherwise NULL */
     volatile bool cancelled;     /* cancels the snapshot that is being taken */
@@ -220,13 +220,13 @@ void snapshots_run_take(struct snapshots *s);
 void snapshots_run_release(struct work *w);
 /* snapshots_source.c, on the event loop. The first two call snapshots_source_ready() later,
  * never before they return. */
-/* prepares a new source, unless the old one is in use */
+/* Prepares a new source, unless the old one is in use. */
 void snapshots_source_take(struct snapshots *s);
 void snapshots_source_reuse(struct snapshots *s);    /* uses the existing source again */
 void snapshots_source_used(struct snapshots *s);     /* a transfer has stopped reading the source */
 void snapshots_source_replaced(struct snapshots *s); /* another state is being installed */
 void snapshots_source_poll(struct snapshots *s, uint64_t now_us); /* once a second */
-/* estimated size of a copy made now */
+/* Estimated size of a copy made now. */
 uint64_t snapshots_expected(const struct snapshots *s);
 /* Returns whether a copy of this size leaves enough space for the log, even while it is being
  * made. */

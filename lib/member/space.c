@@ -19,11 +19,11 @@ enum {
     SPACE_FLUSH_SHARE = 4,      /* the WAL of one flush may take a quarter of the free space */
     SPACE_FLUSH_ROWS_MIN = 512, /* lower bound of the row limit on a small disk */
     SPACE_DELETES = MEMBER_DISK_RESERVE / 2, /* the part of the reserve that deletes may use */
-    /* with this many bytes of free pages in kv.db, all writes may use that part */
+    /* With this many bytes of free pages in kv.db, all writes may use that part. */
     SPACE_KV_FREE = 16 << 20,
-    /* the trailing log may take a quarter of the free space plus the log's size */
+    /* The trailing log may take a quarter of the free space plus the log's size. */
     SPACE_LOG_SHARE = 4,
-    /* with less space for writes, the log's unused space is released sooner */
+    /* With less space for writes, the log's unused space is released sooner. */
     SPACE_SCARCE = 1 << 30,
 };
 
@@ -139,10 +139,11 @@ void space_poll(struct member *me, uint64_t now_us)
     enum peer_space before = replica_space(me->replica);
     me->space_polled = replica_written(me->replica);
     needed = flush_needs(&m);
+    /* Free pages in the databases lower the reserve. The log has some if its file system cannot
+     * punch holes. Only the log can reuse those, so they count only in part, and deletes keep their
+     * share. */
     if (m.kv_free_bytes >= SPACE_KV_FREE)
         reserve = SPACE_DELETES;
-    /* The log has free pages if its file system cannot punch holes. Only the log can reuse them,
-     * so they replace only part of the reserve, and deletes keep their share. */
     else
         reserve -= min_u64(d.log.free_bytes, SPACE_DELETES / 2);
     ballast_keep(me, above(me->least_free, reserve), d.full, d.full || m.flush_failing);

@@ -17,7 +17,7 @@ enum {
     MEMBER_CACHE_BYTES = 32 << 20,
     MEMBER_SENDING_BYTES = 1 << 30,
     MEMBER_APPLY_AHEAD_BYTES = 16 << 20,
-    /* time that backpressure bridges; longer than a flush on a busy disk */
+    /* Time that backpressure bridges; longer than a flush on a busy disk. */
     MEMBER_BRAKE_US = 4000000,
     MEMBER_FLUSH_TIMEOUT_US = 2 * MEMBER_BRAKE_US,
     MEMBER_PROBE_IDLE_US = 5000000,
@@ -102,7 +102,7 @@ static int start_replica(struct member *me, const struct replica_start *start, s
         return code;
     addresses_start(me);
     presence_start(me);
-    /* the stop signal arrived while the cluster was being written */
+    /* The stop signal arrived while the cluster was being written. */
     if (me->phase == MEMBER_STOPPING)
         replica_shutdown(me->replica);
     else

@@ -91,7 +91,7 @@ static void member_seen(const struct member *me, const struct raft_progress_view
         return;
     }
     out->reachable =
-        /* as reported by the leader */
+        /* A follower uses what the leader has reported. */
         view_count == 0 && leader != 0 && presence_answers(me, out->id);
     for (uint32_t i = 0; i < view_count; i++) {
         const struct raft_progress_view *v = &views[i];

@@ -16,7 +16,7 @@
 
 enum {
     NODE_STOP_MS = 3000, /* time that pending requests get to finish during a stop */
-    /* the part of the stop timeout that is kept for the last log line and the exit */
+    /* The part of the stop timeout that is kept for the last log line and the exit. */
     NODE_EXIT_MS = 400,
     NODE_LAST_LINE_MS = 100,
     NODE_OWN_DESCRIPTORS = 256, /* descriptors reserved for files and outgoing connections */
@@ -253,8 +253,8 @@ static int node_start(struct node *n, struct err *err)
     return code ? code : member_start(n->member, err);
 }
 
-/* Freeing the loop removes its signal handlers, and the default action kills. The signals are blocked
- * so that a second one cannot change the exit status. */
+/* Freeing the loop removes its signal handlers, and the default action kills. The signals are
+ * blocked so that a second one cannot change the exit status. */
 static void ignore_further_signals(void)
 {
     sigset_t set;

@@ -10,9 +10,9 @@ enum {
     DISCOVERY_STRANGERS = 16, /* hellos in flight to URLs whose owner is not known */
     DISCOVERY_UNREACHED = 3,  /* consecutive failures after which a node counts as unreachable */
     DISCOVERY_REACHED_US = 5000000, /* interval of hellos to a member that can reach this leader */
-    /* minimum interval between address changes of a member in the log */
+    /* Minimum interval between address changes of a member in the log. */
     DISCOVERY_WRITE_US = 10000000,
-    /* minimum interval between reports that this node is unreachable */
+    /* Minimum interval between reports that this node is unreachable. */
     DISCOVERY_AGAIN_US = 60000000,
     DISCOVERY_HAND_OVER_US = 10000000,
 };

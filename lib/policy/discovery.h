@@ -127,7 +127,7 @@ struct discovery {
     struct whereabouts whereabouts[RAFT_MEMBERS_MAX];
     unsigned strangers_asked; /* hellos in flight to URLs whose owner is not known */
     bool addresses_due;       /* the leader may have an address to write into the log */
-    /* there is a new leader, so the next discovery_turn() polls at once */
+    /* There is a new leader, so the next discovery_turn() polls at once. */
     bool poll_due;
     raft_term reached_term; /* the term to which the members' reachability reports belong */
     unsigned leader_missed; /* consecutive claims of the leader that could not be verified */

@@ -103,8 +103,8 @@ struct forwarder_io {
 struct forwarder_options {
     uint32_t items_max; /* limit on the items that are waiting or in flight */
     uint64_t bytes_max; /* limit on the bytes of those items */
-    uint64_t
-        connections_max; /* this node's connection limit; the leader is assumed to have the same */
+    /* This node's connection limit; the leader is assumed to have the same. */
+    uint64_t connections_max;
 };
 
 struct forwarder *forwarder_new(const struct forwarder_options *options,

@@ -11,7 +11,7 @@
 #include "lib/policy/forwarder.h"
 #include "lib/server/server_internal.h"
 
-/* after this time, a node answers a query from its own knowledge */
+/* After this time, a node answers a query from its own knowledge. */
 enum { FORWARD_QUERY_MS = 1000 };
 
 _Static_assert(MEMBER_PENDING_WRITES / FORWARD_WINDOW_RATE < API_TIMEOUT_DEFAULT_MS / 1000,

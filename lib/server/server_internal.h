@@ -70,7 +70,7 @@ struct scan {
     bool digest;
 };
 
-/* A read has copies of its arguments, because the state machine may keep it after its call has ended. */
+/* A read copies its arguments, because the state machine may keep it after its call has ended. */
 struct kv_read {
     struct kv_request request; /* must be the first field */
     struct machine_read work;
