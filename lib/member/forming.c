@@ -1,11 +1,13 @@
 /*
- * From an empty data directory to a member: a cluster of its own, a first cluster formed by
- * several, or waiting to be added to one.
+ * Turns a node with an empty data directory into a member. The node bootstraps a single-node
+ * cluster, bootstraps a cluster together with other nodes, or waits to be added to a running
+ * one.
  *
- * Forming: every node asks all others who they are. Once all have answered, are empty and have the
- * same list, each computes the same first membership; once all others say that they have computed
- * the same (`view`), it is written as entry 1, of term 1. A node that was wiped in between has
- * another member id, so another view, and nobody forms with half of them.
+ * To bootstrap together, every node sends hellos to all others. Once all have answered, are
+ * empty and have the same --cluster list, each computes the same initial membership and its
+ * digest (`view`). Once all others report the same view, the node writes the membership as entry
+ * 1 of term 1. A node that is wiped in between gets a new member id and thus another view, so no
+ * cluster is formed from a mix of old and new ids.
  */
 #include <stdio.h>
 #include <string.h>
@@ -18,7 +20,7 @@
 enum {
     FORMING_ASK_US = 100000,
     FORMING_JOIN_US = 1000000,
-    FORMING_STANDBY_US = 10000000, /* its place may be free by now */
+    FORMING_STANDBY_US = 10000000, /* a standby repeats --join, in case its name is free by now */
     FORMING_ASK_TIMEOUT_MS = 1000,
 };
 
@@ -26,10 +28,10 @@ enum forming_mode { FORMING_SOLO, FORMING_TOGETHER, FORMING_JOIN, FORMING_STANDB
 
 struct forming_peer {
     struct forming *forming;
-    struct member_address address; /* id once it has answered well */
+    struct member_address address; /* the id is set after the first acceptable answer */
     struct digest view;
     bool asked, good;
-    char why[800]; /* not good: what is missing */
+    char why[800]; /* the reason why `good` is false */
 };
 
 struct forming {
@@ -37,15 +39,17 @@ struct forming {
     enum forming_mode mode;
     struct loop_timer *timer;
     struct forming_peer peers[RAFT_MEMBERS_MAX];
-    uint32_t peer_count; /* without ourselves */
+    uint32_t peer_count; /* not counting this node */
     struct membership first;
-    struct digest view; /* zero while somebody is missing */
+    struct digest view; /* zero until all peers have answered acceptably */
     bool writing;       /* the cluster is being written to raft.db */
-    bool adopting;      /* … one that was there before */
+    bool adopting;      /* it is an existing cluster, not a new one */
     struct disk_cluster work;
     bool stopped;
-    uint32_t calls;                       /* under way */
-    char lost[4 * LIMIT_URL_BYTES + 800]; /* this node has lost its directory, and what to do */
+    uint32_t calls; /* hellos and disk writes in flight */
+    /* The message for a node whose name or address belongs to a member with another data
+     * directory. */
+    char lost[4 * LIMIT_URL_BYTES + 800];
 };
 
 static const struct digest no_view;
@@ -56,7 +60,7 @@ static void forming_free(struct forming *f)
         mem_free(f);
 }
 
-/* ---- the first membership ---- */
+/* ---- the initial membership ---- */
 
 static void first_add(struct membership *m, const struct member_address *a)
 {
@@ -88,7 +92,7 @@ static void first_make(struct forming *f)
     f->view = membership_cluster_id(&f->first);
 }
 
-/* ---- writing it ---- */
+/* ---- writing the cluster to disk ---- */
 
 static void cluster_written(struct work *w)
 {
@@ -149,9 +153,10 @@ bool forming_adopt(struct member *me, struct digest cluster_id)
     return true;
 }
 
-/* ---- forming together ---- */
+/* ---- bootstrapping with other nodes ---- */
 
-/* The lists must be equal, name by name; the first difference is told. */
+/* Returns whether the peer's --cluster list equals this node's. If not, `why` describes the
+ * first difference. */
 static bool same_list(const struct forming *f, const struct hello *h, char *why, size_t why_bytes)
 {
     const struct member_options *o = &f->member->options;
@@ -160,7 +165,8 @@ static bool same_list(const struct forming *f, const struct hello *h, char *why,
         const struct member_address *theirs = i < h->count ? &h->list[i] : NULL;
         if (!ours || !theirs || strcmp(ours->name, theirs->name) != 0 ||
             strcmp(ours->url, theirs->url) != 0) {
-            snprintf(why, why_bytes, "its --cluster has %s%s%s where ours has %s%s%s",
+            snprintf(why, why_bytes,
+                     "has another --cluster list: it has %s%s%s where this node has %s%s%s",
                      theirs ? theirs->name : "nothing", theirs ? "=" : "",
                      theirs ? theirs->url : "", ours ? ours->name : "nothing", ours ? "=" : "",
                      ours ? ours->url : "");
@@ -170,7 +176,8 @@ static bool same_list(const struct forming *f, const struct hello *h, char *why,
     return true;
 }
 
-/* Of the members that it lists, the one whose name or else address is ours. */
+/* Returns the member in the hello's list that has this node's name or, failing that, its
+ * address. */
 static const struct member_address *our_place(const struct member *me, const struct hello *h)
 {
     const struct member_address *place = NULL;
@@ -199,17 +206,17 @@ bool forming_stand_by(struct member *me, const char *url, const struct hello *h)
              "run: raftkv-ctl --endpoints %s member replace %s %s %s",
              url, place->name, place->url,
              strcmp(place->url, me->options.advertise) == 0
-                 ? "If that is lost, this node takes its place; it stands by"
-                 : "If it runs, start this node with another --node-id; if it is gone for good, "
-                   "this one takes its place; it stands by",
+                 ? "If that directory is lost, this node can replace the member. It stands by"
+                 : "If that member is running, give this node another --node-id. If it is "
+                   "permanently lost, this node can replace it, and stands by",
              url, place->name, me->options.name, me->options.advertise);
     if (strcmp(f->lost, before) != 0)
         log_error("stands by", "what=\"%s\"", f->lost);
     return true;
 }
 
-/* A node of the list has a cluster already. Ours, if it knows our member id; else this data
- * directory is a stranger there. */
+/* Handles a node of the list that already belongs to a cluster. That is this node's cluster if
+ * it contains this node's member id. Otherwise this data directory is unknown there. */
 static void peer_has_cluster(struct forming *f, struct forming_peer *p, const struct hello *h)
 {
     struct member *me = f->member;
@@ -219,20 +226,22 @@ static void peer_has_cluster(struct forming *f, struct forming_peer *p, const st
         p->view = f->view;
         return;
     }
-    if (h->count == 0) { /* it does not know yet who is a member */
+    if (h->count == 0) { /* the peer does not know its cluster's members yet */
         snprintf(p->why, sizeof(p->why), "is entering a cluster");
         return;
     }
     for (uint32_t i = 0; i < h->count; i++) {
         if (h->list[i].id == me->id) {
-            snprintf(p->why, sizeof(p->why), "has formed the cluster; waiting for its leader");
+            snprintf(p->why, sizeof(p->why),
+                     "has bootstrapped the cluster; its leader has not contacted this node yet");
             return;
         }
     }
     if (!forming_stand_by(me, p->address.url, h)) {
         err_set(&err, ERR_LOCKED,
-                "%s at %s belongs to a cluster that %s is not part of; see --join", p->address.name,
-                p->address.url, me->options.name);
+                "%s at %s belongs to a cluster that %s is not part of; to enter that cluster, use "
+                "--join instead of --cluster",
+                p->address.name, p->address.url, me->options.name);
         member_give_up(me, &err);
     }
 }
@@ -241,11 +250,12 @@ static void judge_hello(struct forming *f, struct forming_peer *p, const struct 
 {
     p->good = false;
     if (strcmp(h->name, p->address.name) != 0) {
-        snprintf(p->why, sizeof(p->why), "the node there is called %s", h->name);
+        snprintf(p->why, sizeof(p->why), "calls itself %s", h->name);
     } else if (h->has_cluster) {
         peer_has_cluster(f, p, h);
     } else if (h->waits) {
-        snprintf(p->why, sizeof(p->why), "waits to be added to another cluster");
+        snprintf(p->why, sizeof(p->why),
+                 "is waiting to be added to a running cluster (--join or --standby)");
     } else if (same_list(f, h, p->why, sizeof(p->why))) {
         p->good = true;
         p->address.id = h->id;
@@ -283,7 +293,7 @@ static void hello_came(void *argument, const struct http_result *result)
         snprintf(p->why, sizeof(p->why), "does not answer (%.120s)", result->detail);
     } else if (result->status != 200 && api_error_decode(result->body, &said, NULL) == 0) {
         p->good = false;
-        snprintf(p->why, sizeof(p->why), "refuses: %.700s", said.message);
+        snprintf(p->why, sizeof(p->why), "refused the request: %.700s", said.message);
     } else if (result->status != 200 || hello_decode(result->body, &h, &err) != 0) {
         p->good = false;
         snprintf(p->why, sizeof(p->why), "is not a raftkv-node (status %d)", result->status);
@@ -312,7 +322,7 @@ static void ask_peers(struct forming *f)
     }
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 static void forming_due(void *argument)
 {
@@ -345,22 +355,25 @@ void forming_describe(struct member *me, struct buf *out)
     switch (f->mode) {
     case FORMING_SOLO: buf_append_str(out, "starting"); break;
     case FORMING_STANDBY:
-        buf_append_str(out, f->lost[0] ? f->lost : "stands by until member add names it");
+        buf_append_str(out,
+                       f->lost[0] ? f->lost : "this node stands by until member add is run for it");
         break;
     case FORMING_JOIN:
-        buf_printf(out, "asks to join: %s", me->joining.why[0] ? me->joining.why : "no answer yet");
+        buf_printf(out, "this node is asking to join: %s",
+                   me->joining.why[0] ? me->joining.why : "no answer yet");
         break;
     case FORMING_TOGETHER:
         for (uint32_t i = 0; i < f->peer_count; i++) {
             const struct forming_peer *p = &f->peers[i];
             if (!p->good) {
-                buf_printf(out, "%swaits for %s at %s, which %s", any ? "; " : "", p->address.name,
-                           p->address.url, p->why[0] ? p->why : "has not answered yet");
+                buf_printf(out, "%swaiting for %s at %s, which %s", any ? "; " : "",
+                           p->address.name, p->address.url,
+                           p->why[0] ? p->why : "has not answered yet");
                 any = true;
             }
         }
         if (!any)
-            buf_append_str(out, "all have answered; forming");
+            buf_append_str(out, "all nodes have answered; bootstrapping the cluster");
         break;
     }
 }
@@ -412,5 +425,5 @@ void forming_stop(struct member *me)
     me->forming = NULL;
     loop_timer_free(f->timer);
     f->stopped = true;
-    forming_free(f); /* the last call under way frees it otherwise */
+    forming_free(f); /* if calls are in flight, the last one frees it */
 }

@@ -59,14 +59,14 @@ static void check_line(struct buf *out, const char *check, const char *failure)
     buf_printf(out, "[%c]%s %s\n", failure ? '-' : '+', check, failure ? failure : "ok");
 }
 
-/* NULL: there is a leader, and it can be asked. */
+/* Returns the text of the failed "leader" check, or NULL if a leader is known and reachable. */
 static const char *leader_missing(const struct member *me, const struct health_verdict *v,
                                   char *out, size_t bytes)
 {
     char why[512];
     if (v->fails[HEALTH_LEADER_MISSED]) {
         const struct member_address *leader = member_leader(me);
-        snprintf(out, bytes, "this node hears its leader %s, but does not reach it at %s",
+        snprintf(out, bytes, "this node hears from its leader %s, but does not reach it at %s",
                  leader->name, leader->url);
         return out;
     }
@@ -74,8 +74,8 @@ static const char *leader_missing(const struct member *me, const struct health_v
         return NULL;
 
     if (replica_left_out(me->replica)) {
-        return "no leader is known, nor a committed configuration with this node: it waits to be "
-               "added";
+        return "no leader is known, and this node is in no committed configuration that it knows "
+               "of; it is waiting to be added";
     }
     if (!presence_majority_missing(me, why, sizeof(why)))
         return "no leader is known";
@@ -83,22 +83,22 @@ static const char *leader_missing(const struct member *me, const struct health_v
     return out;
 }
 
-/* The words for the first of the failures `first` to `last` that the node has; NULL if it has none. */
+/* Returns the text of the first failure in the range `first` to `last` that the node has, or
+ * NULL. raftkv-ctl doctor matches parts of these texts. */
 static const char *first_failure(const struct health_verdict *v, int first, int last)
 {
     static const char *const words[HEALTH_FAILURES] = {
         [HEALTH_PAUSED] = "this node is stopped by a fault",
-        [HEALTH_STOPPING] = "this node shuts down",
+        [HEALTH_STOPPING] = "this node is shutting down",
         [HEALTH_REMOVED] = "this node was removed",
-        [HEALTH_NOTHING_APPLIED] = "nothing applied yet",
-        [HEALTH_INSTALLING] = "one is being installed",
-        [HEALTH_LACKS_SPACE] =
-            "this node needs a copy of the state, and lacks the disk space for it",
-        [HEALTH_LACKS_STATE] = "this node waits for a copy of the state",
+        [HEALTH_NOTHING_APPLIED] = "no log entry has been applied yet",
+        [HEALTH_INSTALLING] = "a snapshot is being installed",
+        [HEALTH_LACKS_SPACE] = "this node needs a snapshot, and lacks the disk space for it",
+        [HEALTH_LACKS_STATE] = "this node waits for a copy of the state (a snapshot)",
         [HEALTH_DIVERGED] = "this node's state differs from that of a majority",
-        [HEALTH_WRITE_HANGS] = "a write does not end",
-        [HEALTH_FLUSH_HANGS] = "the write buffer is full, and its flush does not end",
-        [HEALTH_READ_HANGS] = "a read does not end",
+        [HEALTH_WRITE_HANGS] = "a write to the disk hangs",
+        [HEALTH_FLUSH_HANGS] = "the write buffer is full, and its flush to kv.db hangs",
+        [HEALTH_READ_HANGS] = "a read from the disk hangs",
     };
     for (int i = first; i <= last; i++)
         if (v->fails[i])
@@ -106,7 +106,7 @@ static const char *first_failure(const struct health_verdict *v, int first, int 
     return NULL;
 }
 
-/* Of others: it does not keep this node from serving. */
+/* Adds a "[!]" line, which reports a problem in the cluster and does not make this node unready. */
 static void note_line(void *out, const char *text)
 {
     buf_printf(out, "[!]%s\n", text);

@@ -9,7 +9,7 @@
 
 enum { MEMBER_SECOND_US = 1000000 };
 
-/* ---- errors that end the node ---- */
+/* ---- fatal errors ---- */
 
 void member_fatal(void *member, const struct err *err)
 {
@@ -26,7 +26,7 @@ void member_give_up(struct member *me, const struct err *err)
     loop_stop(me->loop);
 }
 
-/* ---- whom it knows ---- */
+/* ---- other members ---- */
 
 const struct member_address *member_leader(const struct member *me)
 {
@@ -143,7 +143,8 @@ struct member *member_new(struct loop *loop, const struct member_options *option
     me->second = loop_timer_new(loop, second_passed, me);
     if (options->faults) {
         me->faults = faults_new(member_peer_at, me);
-        log_warn("faults enabled", "what=\"whoever reaches this port can make this node fail\"");
+        log_warn("faults enabled",
+                 "what=\"any client that can reach this port can make this node fail\"");
     }
     return me;
 }
@@ -165,7 +166,8 @@ void member_shutdown(struct member *me)
         return;
     replica_shutdown(me->replica);
     if (raft_state(replica_raft(me->replica)) == RAFT_LEADER)
-        replica_transfer(me->replica, 0, clock_now_us(), NULL); /* fails without another voter */
+        /* This fails if there is no other voter. */
+        replica_transfer(me->replica, 0, clock_now_us(), NULL);
 }
 
 bool member_transferring(const struct member *me)
@@ -173,8 +175,8 @@ bool member_transferring(const struct member *me)
     return me->replica && raft_handing_over(replica_raft(me->replica));
 }
 
-/* The replica goes first. It answers the writes that it has proposed with an unknown outcome, and
- * the work that the threads still complete is discarded. */
+/* The replica is freed first. It answers the writes that it has proposed with an unknown
+ * outcome, and any work that the threads complete afterwards is discarded. */
 void member_leave(struct member *me)
 {
     if (me->faults)
@@ -218,7 +220,7 @@ void member_free(struct member *me)
     mem_free(me);
 }
 
-/* ---- its parts ---- */
+/* ---- accessors ---- */
 
 const struct err *member_failure(const struct member *me)
 {

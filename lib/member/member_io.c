@@ -1,5 +1,6 @@
 /*
- * What the replica asks of the node, and what the node tells it: the disk, the state machine, peers.
+ * Implements struct replica_io with the disk thread, the state machine thread and the peer
+ * transport, and passes their results back to the replica.
  */
 #include <stdio.h>
 
@@ -8,7 +9,7 @@
 #include "lib/base/mem.h"
 #include "lib/member/member_internal.h"
 
-/* ---- asked by the replica ---- */
+/* ---- requests from the replica ---- */
 
 static void written(struct work *w)
 {
@@ -117,7 +118,8 @@ static void io_compact(void *self, raft_index index, raft_term term, const struc
     worker_post(disk_worker(me->disk), &c->work);
 }
 
-/* Leader and members are learnt apart from each other: whoever comes second makes it a name. */
+/* The leader's id and the members' names become known independently, so this is called after a
+ * change of either. */
 static const char *note_leader(struct member *me)
 {
     snprintf(me->site.leader, sizeof(me->site.leader), "%s",
@@ -162,7 +164,7 @@ static void say_stall(const struct member *me, bool begins)
              (unsigned long long)raft_durable_index(raft),
              (unsigned long long)replica_applied_index(me->replica),
              replica_stalled(me->replica)
-                 ? "the disk or the state machine has finished nothing for an election timeout"
+                 ? "the disk or the state machine has made no progress for an election timeout"
                  : "a majority lacks the disk space for this leader's uncommitted entries, so it "
                    "steps down to let a member without them be elected");
 }
@@ -173,14 +175,15 @@ static void io_stepped(void *self, const struct raft_event *event, const struct 
     struct member *me = self;
     (void)update;
     (void)status;
-    if (!me->replica) /* not yet while it is being made */
+    if (!me->replica) /* NULL while replica_new() is running */
         return;
     me->clients.stepped(me->clients.self, replica_raft(me->replica), event->now_us);
     if (event->type == RAFT_STALL)
         say_stall(me, event->ok);
 }
 
-/* Elections that nobody wins follow each other every second: the first is said. */
+/* Failed elections repeat about once a second, so only the first state change without a leader
+ * is logged at info level. */
 static void say_state(struct member *me, const char *leader)
 {
     const struct raft *raft = replica_raft(me->replica);
@@ -200,16 +203,17 @@ void member_io_state_changed(void *self)
              (unsigned long long)raft_term_current(raft));
     if (replica_diverged(me->replica) && !me->diverged_said) {
         me->diverged_said = true;
-        log_error("state diverged",
-                  "what=\"the digest of kv.db differs from that of a majority, so this node "
-                  "serves no reads and does not stay leader; replace this member\"");
+        log_error(
+            "state diverged",
+            "what=\"the digest of kv.db differs from that of a majority, so this node is "
+            "quarantined: it serves no reads and does not stay leader. Replace this member\"");
     }
     if (replica_removed(me->replica) && !me->removed_said) {
         me->removed_said = true;
         log_warn("removed",
-                 "configuration=%llu what=\"this node is not a member of the cluster any more: it "
-                 "serves nobody and never campaigns; to come back it needs an empty data "
-                 "directory\"",
+                 "configuration=%llu what=\"this node is not a member of the cluster any more, so "
+                 "it serves no clients and never campaigns; to add it again, empty its data "
+                 "directory first\"",
                  (unsigned long long)raft_removed_index(raft));
     }
     if (raft_state(raft) != RAFT_LEADER)
@@ -218,14 +222,14 @@ void member_io_state_changed(void *self)
     say_state(me, leader);
 }
 
-/* Parts of a large append may be a while apart where several share a slow line. */
+/* Returns whether a peer's message is still arriving. The parts of a large append may be far
+ * apart if several appends share a slow link. */
 static bool io_arriving(void *self)
 {
     const struct member *me = self;
     return clock_now_us() < me->part_us + me->options.election_timeout_ms * 1000 / 2;
 }
 
-/* What the replica asks of the node. */
 struct replica_io member_io(struct member *me)
 {
     return (struct replica_io){
@@ -247,7 +251,7 @@ struct replica_io member_io(struct member *me)
     };
 }
 
-/* ---- told by peers ---- */
+/* ---- replies from peers ---- */
 
 void member_peer_replied(void *self, const struct peer_asked *asked,
                          const struct peer_message *reply)
@@ -270,17 +274,17 @@ void member_peer_failed(void *self, const struct peer_asked *asked, int code,
     if (!me->replica)
         return;
     if (code == ERR_OVERLOADED && !refusal && asked->type != RAFT_APPEND)
-        return; /* it never left, since others are on their way: nothing is known of the peer */
+        /* Too many were in flight, so this one was never sent; that says nothing about the peer. */
+        return;
     if (code == ERR_FORBIDDEN && refusal && refusal->configuration_index > 0)
         replica_told_removed(me->replica, refusal->configuration_index, clock_now_us());
     if (code == ERR_WRONG_CLUSTER && refusal) {
         char what[ERR_TEXT_BYTES];
-        snprintf(
-            what, sizeof(what),
-            "where %s lived, a node says: %.200s. If that node was restored or recovered by "
-            "mistake, stop it; if it is to succeed this cluster, stop this node. Keep all data "
-            "directories",
-            member_name_of(me, asked->to), refusal->message);
+        snprintf(what, sizeof(what),
+                 "the node at the address of %s answers: %.200s. If that node was restored or "
+                 "recovered by mistake, stop it; if its cluster is meant to replace this one, stop "
+                 "this node. Keep all data directories",
+                 member_name_of(me, asked->to), refusal->message);
         refusals_stranger(me, asked->to, what);
     }
     if (asked->type == RAFT_APPEND || asked->type == RAFT_HEARTBEAT)

@@ -1,9 +1,11 @@
 /*
- * What a leader sends and a member does not take, and what a member had taken and has no more: said
- * in the log of its leader and in its own, and in /health, in words.
+ * Reports members that refuse the leader's appends, members that have lost acknowledged entries
+ * because their disk was rolled back, and messages from other clusters. The reports appear in
+ * the logs of the leader and of the member, and in /health.
  *
- * Whoever does not answer, or cannot for now, is none of these: /members shows it. Who refuses
- * appends may still answer heartbeats, so that nothing else tells that no write reaches it.
+ * Members that do not answer, or refuse only temporarily, are not reported here; /members shows
+ * them. A member that refuses appends may still answer heartbeats, so nothing else would reveal
+ * that no write reaches it.
  */
 #include <stdio.h>
 #include <string.h>
@@ -13,14 +15,16 @@
 #include "lib/member/member_internal.h"
 
 enum {
-    REFUSALS_CHANGED_US = 1000000, /* between two lines of the log, if the words differ … */
-    REFUSALS_AGAIN_US = 60000000, /* … and if they are the same; /health tells as long of our own */
+    REFUSALS_CHANGED_US = 1000000, /* minimum interval between log lines with different texts */
+    /* The minimum interval between identical log lines. /health also reports a refusal by this
+     * node for this long. */
+    REFUSALS_AGAIN_US = 60000000,
 };
 
 static bool only_for_now(int code)
 {
     switch (code) {
-    case ERR_NO_LEADER: /* a snapshot is being installed, or the member enters the cluster */
+    case ERR_NO_LEADER: /* the member is installing a snapshot, or entering the cluster */
     case ERR_SHUTTING_DOWN:
     case ERR_OVERLOADED:
     case ERR_UNREACHABLE:
@@ -30,7 +34,7 @@ static bool only_for_now(int code)
     }
 }
 
-/* Whether it is time for a line; the words are kept. */
+/* Stores the text, and returns whether the rate limit allows it to be logged now. */
 static bool to_be_said(struct refusal *f, const char *what, uint64_t now_us)
 {
     uint64_t rest_us = strcmp(f->what, what) == 0 ? REFUSALS_AGAIN_US : REFUSALS_CHANGED_US;
@@ -51,7 +55,8 @@ static struct refusal *find(struct member *me, raft_id by)
     return NULL;
 }
 
-/* There is room for all members: a place is free, or of one who is none any more. */
+/* The table has a slot for every member, since a new member takes a free slot or that of a
+ * former member. */
 static struct refusal *find_or_make(struct member *me, raft_id by)
 {
     const struct raft_configuration *latest = raft_configuration_latest(replica_raft(me->replica));
@@ -78,14 +83,13 @@ void refusals_heard(struct member *me, raft_id by, int code, const struct peer_r
         return;
     f->lasts = true;
     f->needed = match < raft_last_index(raft) ? match + 1 : match;
-    snprintf(what, sizeof(what),
-             "%s does not take what its leader sends, so no write reaches it: %s",
+    snprintf(what, sizeof(what), "%s rejects the leader's log entries, so no write reaches it: %s",
              member_name_of(me, by), refusal ? refusal->message : err_name(code));
     if (code == ERR_TOO_LARGE) {
         size_t len = strlen(what);
         snprintf(what + len, sizeof(what) - len,
-                 " (an earlier release takes no more than its own --max-value-size: raise it "
-                 "there)");
+                 " (an earlier release accepts no value above its own --max-value-size; raise that "
+                 "option on the member)");
     }
     if (to_be_said(f, what, clock_now_us())) {
         log_warn("append refused", "by=%s code=%s what=%s", member_name_of(me, by), err_name(code),
@@ -93,11 +97,11 @@ void refusals_heard(struct member *me, raft_id by, int code, const struct peer_r
     }
 }
 
-/* ---- older copies of a directory ---- */
+/* ---- rolled-back disks ---- */
 
 static const char older_words[] =
-    "its data directory is an older copy of itself, without entries that it had acknowledged; its "
-    "leader sends them again, and until they are there it does not lead";
+    "its data directory was rolled back to an older copy, and lacks entries that it had "
+    "acknowledged; it cannot become leader until the leader has sent them again";
 
 static raft_index owed_by(const struct member *me, raft_id member)
 {
@@ -117,7 +121,8 @@ static bool is_older(const struct member *me, raft_id member)
     return false;
 }
 
-/* A refusal is where the core finds out; an acknowledgement may be the one that ends it. */
+/* Logs the beginning and end of a member's recovery from a rolled-back disk. The core detects
+ * the rollback from a rejected append, and an accepted one may complete the recovery. */
 static void look_at_copy(struct member *me, const struct raft_message *reply)
 {
     bool was_older = is_older(me, reply->from);
@@ -133,24 +138,27 @@ static void look_at_copy(struct member *me, const struct raft_message *reply)
             if (me->older[i] != reply->from)
                 me->older[kept++] = me->older[i];
         me->older_count = kept;
-        log_info("older copy", "member=%s what=\"%s has again all that it had acknowledged\"", name,
+        log_info("older copy",
+                 "member=%s what=\"%s has recovered all entries that it had acknowledged\"", name,
                  name);
     }
 }
 
-/* Only who has committed other entries than ours hints behind what it was asked for. */
+/* A rejection whose hint lies after the rejected index can only come from a member that has
+ * committed other entries than this leader has. */
 static void look_for_contradiction(struct member *me, const struct raft_message *reply)
 {
     struct peer_refusal more = {.code = ERR_CORRUPT};
     if (!reply->accepted && reply->hint_index > reply->reject_index) {
-        snprintf(more.message, sizeof(more.message),
-                 "it has committed entries that its leader lacks, so acknowledged writes were lost "
-                 "here: keep a copy of its data directory before it is replaced");
+        snprintf(
+            more.message, sizeof(more.message),
+            "it has committed entries that its leader lacks, so the cluster has lost acknowledged "
+            "writes; keep a copy of that member's data directory before you replace it");
         refusals_heard(me, reply->from, more.code, &more);
     }
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 void refusals_answered(struct member *me, const struct raft_message *reply)
 {
@@ -164,7 +172,7 @@ void refusals_answered(struct member *me, const struct raft_message *reply)
         raft_match_index(replica_raft(me->replica), reply->from) < f->needed)
         return;
     f->lasts = false;
-    log_info("append taken", "by=%s what=\"it takes what its leader sends again\"",
+    log_info("append taken", "by=%s what=\"the member accepts the leader's log entries again\"",
              member_name_of(me, reply->from));
 }
 
@@ -178,14 +186,14 @@ bool refusals_last(const struct member *me, raft_id by)
     return false;
 }
 
-/* ---- as a member ---- */
+/* ---- as a receiver ---- */
 
 void refusals_own(struct member *me, const char *why)
 {
     struct refusal *f = &me->refused_here;
     char what[sizeof(f->what)], quoted[2 * sizeof(what)];
     f->last_us = clock_now_us();
-    snprintf(what, sizeof(what), "a message of a peer was refused here: %s", why);
+    snprintf(what, sizeof(what), "this node refused a message from a peer: %s", why);
     if (to_be_said(f, what, f->last_us))
         log_warn("peer refused", "what=%s", log_quote(what, quoted, sizeof(quoted)));
 }
@@ -215,12 +223,13 @@ void refusals_turn(struct member *me)
         log_warn("older copy", "acknowledged=%llu what=\"this node: %s\"",
                  (unsigned long long)lost_up_to, older_words);
     } else {
-        log_info("older copy", "what=\"this node has again all that it had acknowledged\"");
+        log_info("older copy",
+                 "what=\"this node has recovered all entries that it had acknowledged\"");
     }
     me->older_here = lost_up_to;
 }
 
-/* ---- both ---- */
+/* ---- in either role ---- */
 
 static void describe_older(const char *name, void (*line)(void *argument, const char *text),
                            void *argument)
@@ -253,7 +262,8 @@ bool refusals_describe(const struct member *me, void (*line)(void *argument, con
         describe_older("this node", line, argument);
     if (own->last_us > 0 && clock_now_us() - own->last_us < REFUSALS_AGAIN_US) {
         line(argument, own->what);
-        /* Two clusters that claim the same node are more than a bad message. */
+        /* One bad message does not degrade the health status, but two clusters that claim the
+         * same node do. */
         any |= me->stranger_us > 0 && clock_now_us() - me->stranger_us < REFUSALS_AGAIN_US;
     }
     return any;

@@ -1,6 +1,4 @@
-/*
- * A snapshot comes in, and is installed.
- */
+/* Receives, verifies and installs a snapshot. */
 #include <stddef.h>
 #include <stdio.h>
 #include <string.h>
@@ -11,11 +9,12 @@
 #include "lib/base/opt.h"
 #include "lib/member/snapshots_internal.h"
 
-/* Each piece earns its sender time in which nobody else may begin another snapshot. So one that sends
- * 4 MiB a second may pause for a while; one that has a slow disk, or has ended, is not waited for. */
+/* Each chunk earns its sender a period in which no other sender may begin a snapshot. A sender
+ * that achieves 4 MiB a second can therefore pause for a while, but one that is slow or dead is
+ * soon displaced. */
 enum { CREDIT_A_PIECE_US = 250000, CREDIT_MAX_US = 5000000 };
 
-/* ---- the helper's thread ---- */
+/* ---- on the helper thread ---- */
 
 static bool same_snapshot(const struct snapshot_info *a, const struct snapshot_info *b)
 {
@@ -46,19 +45,19 @@ void snapshots_run_receive(struct snapshots *s, struct snapshot_receive *r)
         r->code = snapshot_receive_chunk(s->receiver, r->offset, r->chunk, r->chunk_len, &r->err);
     r->next = snapshot_receive_offset(s->receiver);
     if (r->code == ERR_BAD_REQUEST)
-        r->code = 0; /* not at our offset: `next` says where we are */
+        r->code = 0; /* the chunk had the wrong offset; `next` tells the sender the right one */
 }
 
 void snapshots_run_verify(struct snapshots *s, struct snapshot_receive *r)
 {
     r->code = snapshot_receive_finish(s->receiver, r->generation, &s->stop, &r->verified, &r->err);
-    snapshot_receive_close(s->receiver, r->code == ERR_AGAIN); /* no time to delete it */
+    snapshot_receive_close(s->receiver, r->code == ERR_AGAIN); /* if cancelled, keep the file */
     s->receiver = NULL;
 }
 
 /* ---- receiving ---- */
 
-/* `r` may be NULL: who sends it will ask. */
+/* `r` is NULL if no request is waiting; the sender then polls for the result. */
 static void reply_progress(struct member *me, struct http_request *r, const char *state,
                            uint64_t offset)
 {
@@ -76,7 +75,8 @@ static void reply_progress(struct member *me, struct http_request *r, const char
     reply_send(&me->site, r, &reply);
 }
 
-/* The end: who waits is told, or will be when it asks again. */
+/* Ends the transfer. The sender learns the result now if its request is waiting, and otherwise
+ * when it polls. */
 static void received(struct snapshots *s, const char *state)
 {
     struct snapshot_receive *r = &s->receive;
@@ -89,9 +89,9 @@ static void received(struct snapshots *s, const char *state)
 static void reply_refusal(struct member *me, struct http_request *request, int code,
                           const struct err *err)
 {
-    if (code == ERR_CORRUPT) { /* what came, not what is here */
+    if (code == ERR_CORRUPT) { /* the received file is corrupt, not this node's data */
         reply_failure(&me->site, request, ERR_BAD_REQUEST,
-                      "the snapshot is damaged, or none of this cluster");
+                      "the snapshot is damaged, or belongs to another cluster");
     } else {
         reply_err(&me->site, request, err, OUTCOME_NONE);
     }
@@ -140,7 +140,8 @@ static void verified(struct work *w)
     }
 }
 
-/* Looked at anew: what there was of another snapshot has just been deleted. */
+/* Measures the free space again, because the remains of another snapshot may just have been
+ * deleted. */
 static bool has_space(struct member *me, uint64_t bytes)
 {
     data_dir_free_bytes(me->dir, &me->disk_free, NULL);
@@ -162,8 +163,9 @@ static void written(struct work *w)
     mem_free(r->chunk);
     r->chunk = NULL;
     if (r->code == 0 && !has_space(s->member, r->info.bytes - r->next)) {
-        r->code = err_set(&r->err, ERR_DISK_FULL, "no room for a snapshot of %llu bytes",
-                          (unsigned long long)r->info.bytes);
+        r->code =
+            err_set(&r->err, ERR_DISK_FULL, "not enough disk space for a snapshot of %llu bytes",
+                    (unsigned long long)r->info.bytes);
     }
     bool lacked_space = r->no_space;
     r->no_space = r->code == ERR_DISK_FULL;
@@ -176,7 +178,7 @@ static void written(struct work *w)
         if (r->chunk_len > 0 && (r->credit_us += CREDIT_A_PIECE_US) > CREDIT_MAX_US)
             r->credit_us = CREDIT_MAX_US;
         reply_progress(s->member, request, "more", r->next);
-    } else if (s->helper) { /* else the node stops, and answers it so */
+    } else if (s->helper) { /* otherwise the node is stopping, and the HTTP server answers */
         r->stage = RECEIVE_VERIFYING;
         r->in_part = false;
         if (r->patient) {
@@ -210,7 +212,8 @@ bool snapshots_space_lacking(const struct member *me)
     return r && r->no_space && r->info.index > raft_commit_index(replica_raft(me->replica));
 }
 
-/* Who sends it, to whom, in which cluster and term: as with a message. false: answered. */
+/* Checks the sender, receiver, cluster and term headers, as for a Raft message. Returns false if
+ * it has refused the request. */
 static bool verify_sender(struct member *me, struct http_request *r, raft_id *from, raft_term *term)
 {
     const char *cluster = http_request_header(r, "RaftKV-Cluster", NULL);
@@ -225,7 +228,8 @@ static bool verify_sender(struct member *me, struct http_request *r, raft_id *fr
         hex64_parse(from_text, strlen(from_text), from) != 0 ||
         hex64_parse(to_text, strlen(to_text), &to) != 0 || opt_parse_uint(term_text, term) != 0) {
         reply_failure(&me->site, r, ERR_BAD_REQUEST,
-                      "a snapshot needs RaftKV-Cluster, -From, -To, -Term and -Protocol: 1");
+                      "a snapshot request needs the headers RaftKV-Cluster, RaftKV-From, "
+                      "RaftKV-To, RaftKV-Term and RaftKV-Protocol: 1");
         return false;
     }
     if (to != me->id) {
@@ -265,15 +269,16 @@ static int parse_announcement(const struct http_request *r, struct snapshot_info
     code = code ? code : query_number(&p[Q_OFFSET], (1ULL << 53) - 1, offset, err);
     for (size_t i = 0; code == 0 && i < Q_COUNT; i++)
         if (!p[i].seen)
-            code = err_set(err, ERR_BAD_REQUEST, "%s is missing", p[i].name);
+            code = err_set(err, ERR_BAD_REQUEST, "the query parameter %s is missing", p[i].name);
     if (code == 0 && (info->index == 0 || info->term == 0 || info->bytes == 0))
-        code = err_set(err, ERR_BAD_REQUEST, "index, term and bytes are at least 1");
+        code = err_set(err, ERR_BAD_REQUEST, "index, term and bytes must be at least 1");
     info->crc = (uint32_t)crc;
     query_release(p, Q_COUNT);
     return code;
 }
 
-/* Of a snapshot that this node is or was busy with. false: not answered. */
+/* Answers a request about the snapshot that this node is verifying or installing, or has
+ * refused. Returns false if the request has not been answered. */
 static bool answer_known(struct member *me, struct http_request *request,
                          const struct snapshot_info *info, bool patient)
 {
@@ -344,11 +349,13 @@ void snapshots_receive_chunk(struct member *me, struct http_request *r)
         bool installed = receive->installed && same_snapshot(&receive->info, &info);
         reply_progress(me, r, installed ? "installed" : "not_needed", info.bytes);
     } else if (code == ERR_FORBIDDEN) {
-        reply_failure(&me->site, r, ERR_FORBIDDEN, "term %llu is over", (unsigned long long)term);
+        reply_failure(&me->site, r, ERR_FORBIDDEN, "the sender's term %llu is out of date",
+                      (unsigned long long)term);
     } else if (answer_known(me, r, &info, patient)) {
         return;
     } else if (code != 0 || receive->stage != RECEIVE_IDLE || reserved) {
-        reply_failure(&me->site, r, ERR_NO_LEADER, "another snapshot is on its way");
+        reply_failure(&me->site, r, ERR_NO_LEADER,
+                      "another snapshot is being received or installed");
     } else {
         receive_begin(me, r, from, patient, &info, offset);
     }
@@ -374,14 +381,14 @@ static void opened(void *argument)
     }
 }
 
-/* The old state goes at once: the new one may need its room to be opened. */
+/* The old state is deleted at once, because opening the new one may need its disk space. */
 static void installed(struct work *w)
 {
     struct disk_install *i = (struct disk_install *)w;
     struct snapshots *s = i->owner;
     struct member *me = s->member;
     if (!me->machine)
-        return; /* the node stops, and the next start opens it */
+        return; /* the node is stopping; the next start opens the new state */
     me->kv_generation = i->generation;
     snapshots_source_replaced(s);
     backup_drop(s);
@@ -398,8 +405,8 @@ static void closed(void *argument)
     worker_flush(disk_worker(s->member->disk));
 }
 
-/* All connections to the old file are closed first; then the one commit point in raft.db; then the
- * new file is opened. */
+/* Installation has three steps: close all connections to the old file, commit the transaction in
+ * raft.db that names the new file, and open the new file. That transaction is the commit point. */
 void snapshots_install(void *member, uint64_t generation, const struct snapshot_cut *cut)
 {
     struct member *me = member;

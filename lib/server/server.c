@@ -7,7 +7,7 @@
 
 /* ---- the end of a call ---- */
 
-/* A forwarded write is counted on the node where its client waits. */
+/* A forwarded write is counted only on the node that received it from the client. */
 static struct operation_meters *client_meters(const struct server *s, const struct api_request *q)
 {
     return q->caller.member && (operations[q->op].access & API_WRITES) ? NULL : s->meters[q->op];
@@ -122,7 +122,8 @@ static int check_limits(const struct server *s, const struct api_call *call, str
     if ((limits & LIMITS_KEY) && q->key.len == 0)
         return api_error_set(e, ERR_BAD_REQUEST, outcome, "the key is empty");
     if ((limits & LIMITS_KEY) && q->key.len > LIMIT_KEY_BYTES) {
-        api_error_set(e, ERR_TOO_LARGE, outcome, "a key has at most %d bytes", LIMIT_KEY_BYTES);
+        api_error_set(e, ERR_TOO_LARGE, outcome, "a key may have at most %d bytes",
+                      LIMIT_KEY_BYTES);
         return too_large(e, LIMIT_KEY_BYTES, q->key.len);
     }
     if ((limits & LIMITS_VALUE) && q->value.len > s->options.value_bytes_max) {
@@ -148,13 +149,13 @@ static bool leads(const struct server *s)
     return raft_state(replica_raft(member_replica(s->member))) == RAFT_LEADER;
 }
 
-/* Ends a call for the leader that is neither executed here nor forwarded, and returns whether it
- * has ended. */
+/* Refuses a leader-only call if this node is stopping, or redirects it if the client asked for
+ * that. Returns whether the call has ended. */
 static bool turn_away(struct server *s, struct api_call *call)
 {
     const struct member_address *leader = member_leader(s->member);
     if (member_stopping(s->member))
-        api_refuse(call, ERR_SHUTTING_DOWN, "this node shuts down");
+        api_refuse(call, ERR_SHUTTING_DOWN, "this node is shutting down");
     else if (!leads(s) && leader && call->request.redirect && !call->request.caller.member)
         server_redirect(s, call, leader);
     else
@@ -196,7 +197,7 @@ void server_submit(struct server *s, struct api_call *call)
         server_fail_here(s, call, &e);
     else if (route == ROUTE_HERE)
         server_execute(s, call);
-    else if (replica && replica_removed(replica)) /* what it knows about the cluster is obsolete */
+    else if (replica && replica_removed(replica)) /* its view of the cluster is obsolete */
         api_refuse(call, ERR_REMOVED, "this node was removed from the cluster");
     else if (route == ROUTE_LEADER)
         route_to_leader(s, call);
@@ -204,7 +205,8 @@ void server_submit(struct server *s, struct api_call *call)
         route_to_best(s, call);
 }
 
-/* Only the leader judges the arguments of its operations, so redirects and refusals come first. */
+/* Only the leader validates the arguments of leader-only operations, so a redirect or an
+ * admission error takes precedence over `e`. */
 void server_reject(struct server *s, struct api_call *call, const struct api_error *e)
 {
     struct api_error refusal = *e;
