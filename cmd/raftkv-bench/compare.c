@@ -16,7 +16,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &worse_max,
         .argument = "N",
-        .help = "exit code 9 if the second is over N % worse: rate, P50 to P99.9",
+        .help = "exit with 9 if B's throughput or a latency percentile is over N % worse",
         .max = WORSE_MAX,
     },
 };
@@ -49,14 +49,16 @@ static int run_compare(int operand_count, const char *const *operands)
     if (isfinite(worst))
         printf("worse by %.1f %%: %s\n", worst, where);
     else
-        printf("worse: %s, since more operations than that had no answer\n", where);
+        printf("worse: %s, because too few operations of the second result were answered to reach "
+               "that percentile\n",
+               where);
     return EXIT_VIOLATED;
 }
 
 const struct program_command compare_command = {
     .name = "compare",
     .usage = "[options] A.json B.json",
-    .summary = "compare two results of -o json",
+    .summary = "compare two results that were saved with -o json",
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
     .operands_min = 2,

@@ -49,14 +49,14 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &endpoints_text,
         .argument = "URL,…",
-        .help = "a running cluster; RAFTKV_ENDPOINTS, or " URL_LOCAL,
+        .help = "the cluster to test (default: RAFTKV_ENDPOINTS, or " URL_LOCAL ")",
     },
     {
         .name = "local",
         .type = OPT_UINT,
         .value = &local,
         .argument = "N",
-        .help = "start so many nodes, and remove them in the end",
+        .help = "start a temporary cluster of N nodes",
         .min = 1,
         .max = LOCAL_MAX,
     },
@@ -65,14 +65,14 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &program_text,
         .argument = "FILE",
-        .help = "program of those nodes; raftkv-node beside this program",
+        .help = "node executable for --local (default: raftkv-node in this program's directory)",
     },
     {
         .name = "target",
         .type = OPT_WORD,
         .value = &target_word,
         .argument = "all|leader",
-        .help = "spread over all endpoints, or follow the leader",
+        .help = "spread requests over all endpoints, or send them to the leader",
         .words = target_words,
         .fallback = "all",
     },
@@ -82,7 +82,7 @@ static const struct opt options[] = {
         .type = OPT_WORD,
         .value = &workload_word,
         .argument = "NAME",
-        .help = "what is asked for, see Workloads",
+        .help = "the mix of operations; see Workloads",
         .words = workload_words,
         .fallback = "mixed",
     },
@@ -91,7 +91,7 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &ratio_text,
         .argument = "OP=N,…",
-        .help = "parts of the operations of mixed: put, insert, get, delete, scan, conditional",
+        .help = "weights for the mixed workload: put, insert, get, delete, scan, conditional",
         .fallback = "get=50,put=50",
     },
     {
@@ -99,17 +99,17 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &keys_count,
         .argument = "N",
-        .help = "different keys, or as many as --preload",
+        .help = "number of distinct keys",
         .min = 1,
         .max = KEYS_COUNT_MAX,
-        .fallback = "10000",
+        .fallback = "the value of --preload, or 10000",
     },
     {
         .name = "key-order",
         .type = OPT_WORD,
         .value = &order_word,
         .argument = "ORDER",
-        .help = "uniform, zipfian, sequential or latest; as the workload likes",
+        .help = "uniform, zipfian, sequential or latest (default: set by the workload)",
         .words = order_words,
     },
     {
@@ -117,22 +117,22 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &prefix_text,
         .argument = "TEXT",
-        .help = "what keys begin with; with --history something new",
-        .fallback = "bench-",
+        .help = "prefix of all keys",
+        .fallback = "bench-, plus a random part with --history",
     },
     {
         .name = "key-file",
         .type = OPT_STRING,
         .value = &keys_file,
         .argument = "FILE",
-        .help = "take the keys from there, one a line",
+        .help = "read the keys from this file, one per line",
     },
     {
         .name = "value-size",
         .type = OPT_STRING,
         .value = &value_text,
         .argument = "N[..M]",
-        .help = "bytes of a value, or drawn evenly from N to M",
+        .help = "value size in bytes, or a uniformly random size from N to M",
         .fallback = "100",
     },
     {
@@ -140,7 +140,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &scan_max,
         .argument = "N",
-        .help = "items of a scan, drawn evenly from 1 to N",
+        .help = "each scan requests a uniformly random number of items from 1 to N",
         .min = 1,
         .max = LIMIT_PAGE_ITEMS,
         .fallback = "100",
@@ -150,7 +150,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &preload,
         .argument = "N",
-        .help = "put so many keys before anything is measured",
+        .help = "write N keys before the measurement starts",
         .min = 1,
         .max = KEYS_COUNT_MAX,
     },
@@ -160,7 +160,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &clients,
         .argument = "N",
-        .help = "requests under way at a time",
+        .help = "number of clients, each with at most one request in flight",
         .min = 1,
         .max = BENCH_CLIENTS_MAX,
         .fallback = "64",
@@ -170,7 +170,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &connections,
         .argument = "N",
-        .help = "TCP connections at most; one a client",
+        .help = "maximum number of TCP connections (default: one per client)",
         .min = 1,
         .max = BENCH_CLIENTS_MAX,
     },
@@ -180,7 +180,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &threads,
         .argument = "N",
-        .help = "threads of this program",
+        .help = "number of threads that generate the load",
         .min = 1,
         .max = BENCH_THREADS_MAX,
         .fallback = "1",
@@ -191,8 +191,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &rate,
         .argument = "N",
-        .help =
-            "open loop: so many operations a second, whatever the answers do; without: closed loop",
+        .help = "start N operations per second in an open loop (default: a closed loop)",
         .min = 1,
         .max = RATE_MAX,
     },
@@ -201,7 +200,7 @@ static const struct opt options[] = {
         .type = OPT_WORD,
         .value = &arrivals_word,
         .argument = "even|poisson",
-        .help = "distances of an open loop",
+        .help = "spacing of the requests in an open loop",
         .words = arrivals_words,
         .fallback = "even",
     },
@@ -210,7 +209,7 @@ static const struct opt options[] = {
         .type = OPT_DURATION,
         .value = &ramp_ms,
         .argument = "DUR",
-        .help = "begin with less and grow for so long; not counted",
+        .help = "raise the load gradually for this long, without measuring",
         .max = 86400000,
         .fallback = "0",
     },
@@ -219,7 +218,7 @@ static const struct opt options[] = {
         .type = OPT_DURATION,
         .value = &warmup_ms,
         .argument = "DUR",
-        .help = "full load that is not counted",
+        .help = "then run the full load for this long, without measuring",
         .max = 86400000,
         .fallback = "0",
     },
@@ -229,7 +228,7 @@ static const struct opt options[] = {
         .type = OPT_DURATION,
         .value = &time_ms,
         .argument = "DUR",
-        .help = "measure for so long",
+        .help = "duration of the measurement",
         .min = 1,
         .max = 604800000,
         .fallback = "10s",
@@ -240,7 +239,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &count,
         .argument = "N",
-        .help = "end after so many operations; without --time: only then",
+        .help = "stop after N operations; there is then no time limit unless --time is given",
         .min = 1,
         .max = UINT64_C(1) << 50,
     },
@@ -249,7 +248,7 @@ static const struct opt options[] = {
         .type = OPT_DURATION,
         .value = &timeout_ms,
         .argument = "DUR",
-        .help = "of a request",
+        .help = "time limit for each request",
         .min = 1,
         .max = 600000,
         .fallback = "5s",
@@ -259,7 +258,7 @@ static const struct opt options[] = {
         .type = OPT_WORD,
         .value = &consistency_word,
         .argument = "linearizable|lease|stale",
-        .help = "of reads; as the nodes like",
+        .help = "read consistency (default: the node's setting)",
         .words = consistency_words,
     },
     {
@@ -267,14 +266,14 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &seed_text,
         .argument = "N",
-        .help = "draw keys, operations and arrivals from this number",
+        .help = "random seed for keys, operations and arrival times",
     },
     {
         .name = "slo",
         .type = OPT_STRING,
         .value = &slo_text,
         .argument = "OBJECTIVE,…",
-        .help = "objectives: put.p99<10ms,get.p99<5ms,errors<0.1%",
+        .help = "objectives to check, such as put.p99<10ms,get.p99<5ms,errors<0.1%",
     },
     {
         .name = "output",
@@ -282,7 +281,7 @@ static const struct opt options[] = {
         .type = OPT_WORD,
         .value = &output_word,
         .argument = "text|json",
-        .help = "form of the result on stdout",
+        .help = "format of the result on standard output",
         .words = output_words,
         .fallback = "text",
     },
@@ -291,28 +290,28 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &csv_path,
         .argument = "FILE",
-        .help = "write a line a second",
+        .help = "write the statistics of each second as CSV",
     },
     {
         .name = "hdr",
         .type = OPT_STRING,
         .value = &hdr_path,
         .argument = "FILE",
-        .help = "write percentiles as HdrHistogram does; FILE.OP for each operation",
+        .help = "write percentiles in HdrHistogram's format, and FILE.OP for each operation",
     },
     {
         .name = "html",
         .type = OPT_STRING,
         .value = &html_path,
         .argument = "FILE",
-        .help = "write a page with curves",
+        .help = "write an HTML page with charts",
     },
     {
         .name = "history",
         .type = OPT_STRING,
         .value = &history_path,
         .argument = "FILE",
-        .help = "record all that was asked and told, for raftkv-check history",
+        .help = "record every request and response, for raftkv-check history",
     },
 };
 
@@ -331,13 +330,14 @@ static int parse_value(struct bench_options *o)
         memcpy(low, value_text, len);
     if (opt_parse_bytes(low, &from) != 0 || opt_parse_bytes(high, &to) != 0 || from > to ||
         to > LIMIT_VALUE_BYTES_CEILING)
-        return command_usage(&load_command,
-                             "--value-size: '%s' is neither N nor N..M, bytes of at most %d",
-                             value_text, LIMIT_VALUE_BYTES_CEILING);
+        return command_usage(
+            &load_command,
+            "--value-size: '%s' is neither a size N nor a range N..M of at most %d bytes",
+            value_text, LIMIT_VALUE_BYTES_CEILING);
     if (history_path && from < STAMP_BYTES)
         return command_usage(&load_command,
-                             "--value-size: with --history at least %d bytes, which make each "
-                             "value different",
+                             "--value-size: --history needs values of at least %d bytes, so that "
+                             "each value is unique",
                              STAMP_BYTES);
     o->value_min = (uint32_t)from;
     o->value_max = (uint32_t)to;
@@ -350,7 +350,7 @@ static int parse_workload(struct bench_options *o)
     o->workload = *bench_workload_find(workload_words[workload_word]);
     o->scan_max = (uint32_t)scan_max;
     if (ratio_text && strcmp(o->workload.name, "mixed") != 0)
-        return command_usage(&load_command, "--ratio is for --workload mixed, not %s",
+        return command_usage(&load_command, "--ratio applies only to --workload mixed, not %s",
                              o->workload.name);
     if (ratio_text) {
         o->workload.summary = ratio_text;
@@ -358,8 +358,8 @@ static int parse_workload(struct bench_options *o)
             return command_usage(&load_command, "--ratio: %s", err.text);
     }
     if (history_path && o->workload.ratio[BENCH_SCAN] > 0)
-        return command_usage(&load_command,
-                             "--history: scans of a range have no form in a history");
+        return command_usage(
+            &load_command, "--history cannot record range scans; choose a workload without scans");
     return 0;
 }
 
@@ -371,15 +371,17 @@ static int parse_keys(struct bench_options *o)
     if (order_word >= 0)
         o->keys.order = (enum keys_order)order_word;
     if (keys_file && (keys_count || prefix_text))
-        return command_usage(&load_command, "--key-file says what --%s would",
+        return command_usage(&load_command, "--key-file and --%s cannot be used together",
                              keys_count ? "keys" : "key-prefix");
     if (keys_file && o->workload.inserts > 0)
-        return command_usage(&load_command, "--key-file has no new keys, which workload %s inserts",
+        return command_usage(&load_command,
+                             "--key-file cannot be used with workload %s, which inserts new keys",
                              o->workload.name);
     if (!keys_file && preload > o->keys.count)
-        return command_usage(&load_command, "--preload: more than --keys, %" PRIu64, o->keys.count);
+        return command_usage(&load_command, "--preload must not exceed --keys, which is %" PRIu64,
+                             o->keys.count);
     if (prefix_text && strlen(prefix_text) >= sizeof(prefix))
-        return command_usage(&load_command, "--key-prefix: more than %d bytes",
+        return command_usage(&load_command, "--key-prefix must not be longer than %d bytes",
                              KEYS_PREFIX_BYTES - 1);
     if (prefix_text || !history_path)
         snprintf(prefix, sizeof(prefix), "%s", prefix_text ? prefix_text : "bench-");
@@ -402,7 +404,7 @@ static int parse_load(struct bench_options *o)
     o->count = count;
     o->timeout_ms = (uint32_t)timeout_ms;
     if (threads > clients || (connections && threads > connections))
-        return command_usage(&load_command, "--threads: more than --%s",
+        return command_usage(&load_command, "--threads must not exceed --%s",
                              threads > clients ? "clients" : "connections");
     o->seed = 1 + random_id() % SEED_MAX;
     if (seed_text && (opt_parse_uint(seed_text, &o->seed) != 0 || o->seed == 0))
@@ -416,9 +418,9 @@ static int parse_cluster(struct bench_options *o)
     o->leader_only = target_word == 1;
     o->consistency = consistency_word >= 0 ? consistency_words[consistency_word] : NULL;
     if (local && endpoints_text)
-        return command_usage(&load_command, "either --endpoints or --local");
+        return command_usage(&load_command, "use either --endpoints or --local, not both");
     if (program_text && !local)
-        return command_usage(&load_command, "--node-program is for --local");
+        return command_usage(&load_command, "--node-program applies only with --local");
     o->local = (uint32_t)local;
     o->node_program = program_path;
     if (!local) {
@@ -430,7 +432,9 @@ static int parse_cluster(struct bench_options *o)
     if (program_text)
         snprintf(program_path, sizeof(program_path), "%s", program_text);
     else if (!program_beside("raftkv-node", program_path, sizeof(program_path)))
-        return command_usage(&load_command, "raftkv-node is not found: use --node-program");
+        return command_usage(
+            &load_command,
+            "cannot find raftkv-node in this program's directory; use --node-program");
     if (access(program_path, X_OK) == 0)
         return 0;
     return command_usage(&load_command, "--node-program: %s: %s", program_path, strerror(errno));
@@ -594,7 +598,7 @@ static int judge(const struct bench_report *report)
         return EXIT_INCONCLUSIVE;
     if (anything_answered(report))
         return EXIT_DONE;
-    fprintf(stderr, "raftkv-bench: nothing was answered while it was measured\n");
+    fprintf(stderr, "raftkv-bench: no request was answered during the measurement\n");
     return EXIT_UNAVAILABLE;
 }
 

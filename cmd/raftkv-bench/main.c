@@ -6,17 +6,16 @@
 static const struct program_command *const commands[] = {&compare_command, NULL};
 
 static const char footer[] =
-    "Workloads: put, get, delete, scan, conditional, mixed, and those of YCSB, a to f.\n"
-    "Exit codes: 0 measured, and every objective held; 2 usage; 4 nobody serves, or nothing was\n"
-    "answered; 9 an objective of --slo was violated; 10 one was inconclusive, or it was "
-    "interrupted;\n"
-    "70 internal error.\n";
+    "Workloads: put, get, delete, scan, conditional, mixed, and YCSB's workloads a to f.\n"
+    "Exit codes: 0 the measurement finished and every objective was met; 2 usage; 4 the cluster "
+    "is\nunavailable, or no request was answered; 9 an objective of --slo was violated; 10 an "
+    "objective\nwas inconclusive, or the load ended early; 70 internal error.\n";
 
 int main(int argc, char **argv)
 {
     static const struct program program = {
         .name = "raftkv-bench",
-        .summary = "Puts a cluster under load and says how fast and how surely it was served.",
+        .summary = "Puts a cluster under load and reports throughput, latency and errors.",
         .commands = commands,
         .otherwise = &load_command,
         .footer = footer,

@@ -70,8 +70,8 @@ static int exit_status_of(const struct program_command *command, int status)
 {
     if (WIFEXITED(status))
         return WEXITSTATUS(status);
-    fprintf(stderr, "raftkv-check: %s: the process that looked died of signal %d\n", command->name,
-            WTERMSIG(status));
+    fprintf(stderr, "raftkv-check: %s: the checking process was killed by signal %d\n",
+            command->name, WTERMSIG(status));
     return EXIT_INTERNAL;
 }
 
@@ -85,7 +85,7 @@ static char *scratch_make(const char *parent, struct err *err)
     snprintf(path, space, "%s/raftkv-check-XXXXXX", parent);
     if (mkdtemp(path))
         return path;
-    err_errno(err, ERR_IO, errno, "cannot make a directory in %s", parent);
+    err_errno(err, ERR_IO, errno, "cannot create a temporary directory in %s", parent);
     mem_free(path);
     return NULL;
 }
@@ -115,7 +115,7 @@ int aside_run(const struct program_command *command, const char *parent, aside_w
     if (pid > 0)
         ending = await(pid, &waited, &status);
     else
-        err_errno(&err, ERR_IO, errno, "cannot make a process");
+        err_errno(&err, ERR_IO, errno, "cannot start the checking process");
     if (verify_scratch_erase(scratch, pid > 0 ? &err : NULL) != 0 || pid < 0)
         command_failed(command, &err);
     mem_free(scratch);

@@ -19,11 +19,11 @@ int aside_run(const struct program_command *command, const char *parent, aside_w
 
 #define ASIDE_OPTION(variable)                                                                     \
     {                                                                                              \
-        "temp-dir", 0, OPT_STRING, &(variable), "DIR", "make the copies here, not in TMPDIR", 0,   \
-            0, NULL, "/tmp"                                                                        \
+        "temp-dir", 0, OPT_STRING, &(variable), "DIR",                                             \
+            "put temporary copies here instead of in TMPDIR", 0, 0, NULL, "/tmp"                   \
     }
 #define ASIDE_EXIT_CODES                                                                           \
-    "Exit codes: 0 nothing is wrong, 2 usage, 9 something is wrong, 10 something could not be\n"   \
-    "looked at (a node uses the directory, no permission, no room for a copy).\n"
+    "Exit codes: 0 nothing is wrong, 2 usage, 9 something is wrong, 10 the check is incomplete\n"  \
+    "(a node is using the directory, permission was denied, or there is no space for a copy).\n"
 
 #endif

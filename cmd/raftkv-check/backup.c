@@ -68,13 +68,13 @@ static int run(int operand_count, const char *const *operands)
 const struct program_command backup_command = {
     .name = "backup",
     .usage = "[options] FILE…",
-    .summary = "prove that backups are whole",
+    .summary = "verify backup files",
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
     .operands_min = 1,
     .operands_max = -1,
-    .footer = "FILE may be gzipped, or a pipe; - is standard input.\n"
-              "Exit codes: 0 each is whole, 2 usage, 9 one is damaged, or none of RaftKV's, 10 one "
-              "could not\nbe read.\n",
+    .footer = "FILE may be gzipped or a pipe; - means standard input.\n"
+              "Exit codes: 0 all files are intact, 2 usage, 9 a file is damaged or is not a RaftKV "
+              "backup,\n10 a file could not be read.\n",
     .run = run,
 };

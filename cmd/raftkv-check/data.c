@@ -16,7 +16,7 @@ static int run(int operand_count, const char *const *operands)
 const struct program_command data_command = {
     .name = "data",
     .usage = "[options] DIR…",
-    .summary = "look through data directories of nodes that do not run",
+    .summary = "verify the data directories of stopped nodes",
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
     .operands_min = 1,

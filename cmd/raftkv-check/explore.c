@@ -28,39 +28,39 @@ static int disk_word, symmetry_word;
     }
 
 static const struct opt options[] = {
-    {"nodes", 0, OPT_UINT, &settings.nodes, "N", "voters at the beginning", 1, EXPLORE_NODES_MAX,
+    {"nodes", 0, OPT_UINT, &settings.nodes, "N", "number of initial voters", 1, EXPLORE_NODES_MAX,
      NULL, "3"},
-    {"spares", 0, OPT_UINT, &settings.spares, "N", "nodes outside the cluster, to be added", 0,
+    {"spares", 0, OPT_UINT, &settings.spares, "N", "number of extra nodes that can be added", 0,
      EXPLORE_NODES_MAX - 1, NULL, "0"},
-    BUDGET("timeouts", EXPLORE_TIMEOUTS, "election timeouts, and leaders that lose their quorum",
-           "3"),
-    BUDGET("heartbeats", EXPLORE_HEARTBEATS, "rounds of heartbeats of a leader", "0"),
-    BUDGET("crashes", EXPLORE_CRASHES, "crashes, each with a start", "0"),
-    {"messages", 0, OPT_UINT, &settings.messages, "N", "messages in flight; more are lost", 1,
-     EXPLORE_IN_FLIGHT_MAX, NULL, "3"},
-    {"batch", 0, OPT_UINT, &settings.batch, "N", "entries of an append at most", 1, EXPLORE_LOG_MAX,
-     NULL, "1"},
-    BUDGET("losses", EXPLORE_LOSSES, "messages lost, beside those", "0"),
-    BUDGET("duplicates", EXPLORE_DUPLICATES, "messages delivered once more", "0"),
-    BUDGET("proposals", EXPLORE_PROPOSALS, "entries proposed", "1"),
-    BUDGET("changes", EXPLORE_CHANGES, "changes of membership", "0"),
-    BUDGET("transfers", EXPLORE_TRANSFERS, "transfers of leadership", "0"),
-    BUDGET("compactions", EXPLORE_COMPACTIONS, "compactions of a log", "0"),
-    BUDGET("reads", EXPLORE_READS, "reads asked for", "0"),
+    BUDGET("timeouts", EXPLORE_TIMEOUTS,
+           "maximum election timeouts, including leaders losing their quorum", "3"),
+    BUDGET("heartbeats", EXPLORE_HEARTBEATS, "maximum heartbeat rounds", "0"),
+    BUDGET("crashes", EXPLORE_CRASHES, "maximum crashes, each followed by a restart", "0"),
+    {"messages", 0, OPT_UINT, &settings.messages, "N",
+     "maximum messages in flight; any excess is lost", 1, EXPLORE_IN_FLIGHT_MAX, NULL, "3"},
+    {"batch", 0, OPT_UINT, &settings.batch, "N", "maximum entries in one append message", 1,
+     EXPLORE_LOG_MAX, NULL, "1"},
+    BUDGET("losses", EXPLORE_LOSSES, "maximum additional lost messages", "0"),
+    BUDGET("duplicates", EXPLORE_DUPLICATES, "maximum duplicated messages", "0"),
+    BUDGET("proposals", EXPLORE_PROPOSALS, "maximum proposed entries", "1"),
+    BUDGET("changes", EXPLORE_CHANGES, "maximum membership changes", "0"),
+    BUDGET("transfers", EXPLORE_TRANSFERS, "maximum leadership transfers", "0"),
+    BUDGET("compactions", EXPLORE_COMPACTIONS, "maximum log compactions", "0"),
+    BUDGET("reads", EXPLORE_READS, "maximum read requests", "0"),
     {"disk", 0, OPT_WORD, &disk_word, "quick|slow",
-     "writes are durable at once, or later, and lost in a crash", 0, 0, disk_words, "quick"},
+     "quick: writes are durable at once; slow: a crash can lose them", 0, 0, disk_words, "quick"},
     {"symmetry", 0, OPT_WORD, &symmetry_word, "on|off",
-     "states that differ by the names of nodes count as one", 0, 0, switch_words, "on"},
-    {"depth", 0, OPT_UINT, &settings.depth, "N", "steps from the beginning; 0: any", 0, UINT32_MAX,
-     NULL, "0"},
-    {"states", 0, OPT_UINT, &settings.states, "N", "distinct states; 0: any number", 0,
+     "merge states that differ only in node names", 0, 0, switch_words, "on"},
+    {"depth", 0, OPT_UINT, &settings.depth, "N",
+     "maximum steps from the initial state; 0 means no limit", 0, UINT32_MAX, NULL, "0"},
+    {"states", 0, OPT_UINT, &settings.states, "N", "maximum distinct states; 0 means no limit", 0,
      UINT32_MAX / 2, NULL, "0"},
-    {"memory", 0, OPT_BYTES, &settings.memory_bytes, "SIZE", "memory", UINT64_C(16) << 20,
+    {"memory", 0, OPT_BYTES, &settings.memory_bytes, "SIZE", "memory limit", UINT64_C(16) << 20,
      UINT64_C(1) << 40, NULL, "2GiB"},
-    {"time", 0, OPT_DURATION, &settings.time_ms, "DUR", "time; 0: any", 0, UINT64_MAX / 2, NULL,
-     "0"},
-    {"jobs", 0, OPT_UINT, &settings.jobs, "N", "threads; 0: one a processor", 0, EXPLORE_JOBS_MAX,
-     NULL, "0"},
+    {"time", 0, OPT_DURATION, &settings.time_ms, "DUR", "time limit; 0 means no limit", 0,
+     UINT64_MAX / 2, NULL, "0"},
+    {"jobs", 0, OPT_UINT, &settings.jobs, "N", "number of threads; 0 means one per processor", 0,
+     EXPLORE_JOBS_MAX, NULL, "0"},
 };
 
 /* ---- while it runs ---- */
@@ -74,7 +74,7 @@ static void show_progress(void *argument, const struct explore_progress *p)
         return;
     shown_ms = p->elapsed_ms;
     fprintf(stderr,
-            "\r%" PRIu64 " states, depth %" PRIu32 ", %" PRIu64 " of it left, %" PRIu64
+            "\r%" PRIu64 " states, depth %" PRIu32 ", %" PRIu64 " left at this depth, %" PRIu64
             " states/s, %" PRIu64 " MiB\x1b[K",
             p->states, p->depth, p->queued, p->states * 1000 / (p->elapsed_ms + 1),
             p->memory_bytes >> 20);
@@ -100,7 +100,7 @@ static void print_counterexample(const struct explore_report *r)
         printf("%3zu. %s\n", i + 1, r->steps[i].text);
         print_lines(r->steps[i].trace, "       ");
     }
-    printf("The same options find it again, whatever --jobs.\n\n");
+    printf("The same options reproduce this violation, with any value of --jobs.\n\n");
 }
 
 static void print_bounds(void)
@@ -121,7 +121,7 @@ static void print_counts(const struct explore_report *r)
     for (uint32_t k = 0; k < EXPLORE_KINDS; k++)
         if (r->per_kind[k] > 0)
             printf(" %" PRIu64 " %s,", r->per_kind[k], explore_kind_name(k));
-    printf(" %" PRIu64 " in all\n", r->transitions);
+    printf(" %" PRIu64 " in total\n", r->transitions);
     printf("per depth    ");
     for (uint32_t d = 0; d <= r->depth && d < EXPLORE_DEPTHS; d++)
         printf(" %" PRIu64, r->per_depth[d]);
@@ -131,13 +131,19 @@ static void print_counts(const struct explore_report *r)
 static const char *end_text(enum explore_end end)
 {
     switch (end) {
-    case EXPLORE_WHOLE: return "everything within the bounds was seen, nothing is violated";
+    case EXPLORE_WHOLE: return "no violation in any state within the bounds";
     case EXPLORE_VIOLATED: return "violated";
-    case EXPLORE_DEPTH: return "inconclusive: --depth ended it, nothing is violated so far";
-    case EXPLORE_STATES: return "inconclusive: --states ended it, nothing is violated so far";
-    case EXPLORE_MEMORY: return "inconclusive: --memory ended it, nothing is violated so far";
-    case EXPLORE_TIME: return "inconclusive: --time ended it, nothing is violated so far";
-    case EXPLORE_CUT: return "inconclusive: steps were left out, nothing is violated elsewhere";
+    case EXPLORE_DEPTH:
+        return "inconclusive: the --depth limit was reached; no violation was found before that";
+    case EXPLORE_STATES:
+        return "inconclusive: the --states limit was reached; no violation was found before that";
+    case EXPLORE_MEMORY:
+        return "inconclusive: the --memory limit was reached; no violation was found before that";
+    case EXPLORE_TIME:
+        return "inconclusive: the --time limit was reached; no violation was found before that";
+    case EXPLORE_CUT:
+        return "inconclusive: steps were left out (see the line \"cut\"); no violation was found "
+               "in the rest";
     }
     return "";
 }
@@ -145,20 +151,24 @@ static const char *end_text(enum explore_end end)
 static void print_report(const struct explore_report *r)
 {
     print_bounds();
-    printf("states        %" PRIu64 " distinct (%" PRIu32 " permutations of names count as one), "
+    printf("states        %" PRIu64 " distinct (%" PRIu32
+           " permutations of node names count as one state), "
            "depth %" PRIu32 "\n",
            r->states, r->permutations, r->depth);
     print_counts(r);
     printf("cores         %" PRIu64 " node states, %" PRIu64 " messages, %" PRIu64
-           " steps of the core\n",
+           " distinct steps of the Raft core\n",
            r->node_states, r->message_kinds, r->core_steps);
     if (r->cut > 0)
-        printf("cut           %" PRIu64 " steps with more writes or entries than fit\n", r->cut);
+        printf("cut           %" PRIu64 " steps were skipped because they need more pending writes "
+                                        "or log entries than a state can hold\n",
+               r->cut);
     printf("speed         %.2f s, %.0f states/s, %.0f transitions/s\n", r->seconds,
            (double)r->states / r->seconds, (double)r->transitions / r->seconds);
     printf("memory        %" PRIu64 " MiB of at most %" PRIu64 " MiB\n", r->memory_bytes >> 20,
            settings.memory_bytes >> 20);
-    printf("collisions    odds that two states were taken for one: %.1e\n", r->collision_odds);
+    printf("collisions    probability that two different states had the same hash: %.1e\n",
+           r->collision_odds);
     printf("result        %s\n", end_text(r->end));
 }
 
@@ -195,10 +205,11 @@ static int run(int operand_count, const char *const *operands)
 const struct program_command explore_command = {
     .name = "explore",
     .usage = "[options]",
-    .summary = "search all states that cores can reach within bounds",
+    .summary = "search every state that a small cluster can reach",
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
-    .footer = "Exit codes: 0 all seen, 9 violated, 10 a limit ended it (--depth, --states, "
-              "--memory, --time)\nor steps were left out (cut).\n",
+    .footer =
+        "Exit codes: 0 no violation in any state, 9 a violation was found, 10 the search is "
+        "incomplete\n(it reached --depth, --states, --memory or --time, or steps were left out).\n",
     .run = run,
 };

@@ -38,7 +38,7 @@ int findings_result(const struct findings *f)
     }
     if (f->unknown > 0) {
         printf("result: inconclusive, %s\n",
-               f->loss[0] ? f->loss : "nothing is wrong with what could be looked at");
+               f->loss[0] ? f->loss : "nothing is wrong in the parts that could be checked");
         return EXIT_INCONCLUSIVE;
     }
     printf("result: %s\n", f->loss[0] ? f->loss : "nothing is wrong");

@@ -39,7 +39,7 @@ static const struct opt options[] = {
         .type = OPT_WORD,
         .value = &method_word,
         .argument = "auto|index|zones|search",
-        .help = "how to check; auto: the fastest that can tell, for each key",
+        .help = "checking method; auto picks the fastest applicable one for each key",
         .words = method_words,
         .fallback = "auto",
     },
@@ -48,7 +48,7 @@ static const struct opt options[] = {
         .type = OPT_DURATION,
         .value = &time_ms,
         .argument = "DUR",
-        .help = "time for each file; 0: any",
+        .help = "time limit for each file; 0 means no limit",
         .max = UINT64_MAX / 2,
         .fallback = "0",
     },
@@ -57,7 +57,7 @@ static const struct opt options[] = {
         .type = OPT_DURATION,
         .value = &shorten_ms,
         .argument = "DUR",
-        .help = "time to find the moment and the smallest set of a violation; 0: any",
+        .help = "time limit for minimizing a violation; 0 means no limit",
         .max = UINT64_MAX / 2,
         .fallback = "10s",
     },
@@ -66,7 +66,7 @@ static const struct opt options[] = {
         .type = OPT_BYTES,
         .value = &memory_bytes,
         .argument = "SIZE",
-        .help = "memory for each file",
+        .help = "memory limit for each file",
         .min = UINT64_C(1) << 20,
         .max = UINT64_C(1) << 40,
         .fallback = "2GiB",
@@ -76,14 +76,14 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &page_path,
         .argument = "FILE",
-        .help = "write a page that shows the operations in time",
+        .help = "write an HTML page with a timeline of the operations",
     },
     {
         .name = "json",
         .type = OPT_STRING,
         .value = &json_path,
         .argument = "FILE",
-        .help = "write the results, one object a line (-: stdout)",
+        .help = "write one line of JSON for each file; - means standard output",
     },
 };
 
@@ -97,9 +97,8 @@ const struct program_command history_command = {
     .option_count = sizeof(options) / sizeof(options[0]),
     .operands_min = 1,
     .operands_max = -1,
-    .footer =
-        "Exit codes: 0 linearizable, 2 a file is not a history, or the method does not fit it, "
-        "9 not\nlinearizable, 10 a limit ended it (--time, --memory).\n",
+    .footer = "Exit codes: 0 linearizable, 2 a file is not a history, or --method cannot check "
+              "it,\n9 not linearizable, 10 inconclusive because --time or --memory was reached.\n",
     .run = run_history,
 };
 
@@ -157,7 +156,8 @@ static enum read_end read_on(struct reading *r, struct err *err)
     for (bool first = true;; first = false) {
         int code = text_file_read(&r->file, READ_BYTES, &r->bytes, err);
         if (code == ERR_TOO_LARGE)
-            err_set(err, ERR_BAD_REQUEST, "%.200s:%" PRIu32 ": a line or map of more than %d bytes",
+            err_set(err, ERR_BAD_REQUEST,
+                    "%.200s:%" PRIu32 ": a line or map is longer than the limit of %d bytes",
                     r->file.name, r->parser.line, HISTORY_UNIT_BYTES_MAX);
         size_t seen = r->bytes.len;
         if (code != 0 || parse_some(r, r->file.ended, err) != 0)
@@ -184,7 +184,7 @@ static enum read_end read_history(const char *path, bool peeks, struct history *
     history_parser_init(&r.parser, h, path, *format);
     enum read_end end = read_on(&r, err);
     if (end == READ_WHOLE && h->event_count == 0) {
-        err_set(err, ERR_USAGE, "%s: no operations in it", path);
+        err_set(err, ERR_USAGE, "%s: the file contains no operations", path);
         end = READ_FAILED;
     }
     *format = r.parser.format;
@@ -250,8 +250,8 @@ static void print_counts(const struct checked *c)
 {
     const struct history *h = &c->history;
     uint32_t processes = history_process_count(h);
-    printf("%s: %s: %" PRIu32 " operation%s of %" PRIu32 " process%s, %" PRIu32
-           " of unknown outcome",
+    printf("%s: %s: %" PRIu32 " operation%s by %" PRIu32 " process%s, %" PRIu32
+           " with an unknown outcome",
            c->path, verdict_text(c), h->count, h->count == 1 ? "" : "s", processes,
            processes == 1 ? "" : "es", c->unknown);
     print_methods(c);
@@ -281,7 +281,7 @@ static void print_violation(const struct checked *c)
     struct buf text;
     buf_init(&text, TEXT_BYTES);
     (void)history_part_text(p, &text);
-    printf("%s, by %s: %s\n", (const char *)text.data, history_method_name(c->report.method),
+    printf("%s (method %s): %s\n", (const char *)text.data, history_method_name(c->report.method),
            c->report.why);
     buf_release(&text);
 }
@@ -291,21 +291,26 @@ static void print_proof(const struct checked *c)
     const struct history_part *p = &c->parts.parts[c->report.violated];
     struct buf text;
     buf_init(&text, TEXT_BYTES);
-    printf("%s%" PRIu32 " of its %" PRIu32 " operations, which no order explains:\n",
+    printf("These %" PRIu32 " of its %" PRIu32 " operations cannot be put in any valid order:\n",
            c->proof.smallest ? "" : "at most ", c->proof.count, p->count);
     uint32_t left_out = c->proof.count > SHOWN_MAX ? c->proof.count - SHOWN_MAX : 0;
     if (left_out > 0)
-        printf("    … %" PRIu32 " before these; --html and --json have all\n", left_out);
+        printf("    … %" PRIu32
+               " earlier operations are omitted; --html and --json list all of them\n",
+               left_out);
     for (uint32_t i = left_out; i < c->proof.count; i++)
         print_operation(c, c->proof.ops[i], &text);
     if (c->proof.breaks != HISTORY_NO_ID)
-        printf("Up to the return in line %" PRIu32 " it is linearizable, with it (*) no longer.\n",
+        printf("They are linearizable until the operation marked * returns, in line %" PRIu32 ".\n",
                c->history.operations[c->proof.breaks].return_line);
     else
-        printf("%s ended the search for the moment at which it stops being linearizable.\n",
+        printf("The %s limit was reached before the first operation that breaks linearizability "
+               "was found.\n",
                c->shortening_ended_by);
     if (!c->proof.smallest)
-        printf("%s ended the shortening: fewer operations may show it.\n", c->shortening_ended_by);
+        printf("The %s limit was reached while minimizing, so fewer operations may be enough to "
+               "show the violation.\n",
+               c->shortening_ended_by);
     buf_release(&text);
 }
 
@@ -323,7 +328,7 @@ static int write_page(const struct checked *c, struct err *err)
     int code = history_page(c->parts.count > 0 ? &c->parts.parts[shown] : NULL, &c->report,
                             violated ? &c->proof : NULL, c->path, &page);
     if (code != 0) {
-        err_set(err, code, "the page would have more than %d bytes", PAGE_BYTES);
+        err_set(err, code, "cannot write the page: it would be larger than %d bytes", PAGE_BYTES);
     } else {
         FILE *f = fopen(page_path, "we");
         bool good = f && fwrite(page.data, 1, page.len, f) == page.len;
@@ -425,14 +430,15 @@ static int say(struct checked *c)
 {
     struct err err;
     if (c->report.verdict == VERDICT_UNFIT)
-        return command_usage(&history_command, "%s: --method %s does not fit: %s", c->path,
-                             history_method_name(c->report.method), c->report.why);
+        return command_usage(&history_command, "%s: --method %s cannot check this history: %s",
+                             c->path, history_method_name(c->report.method), c->report.why);
     if (json_file != stdout) {
         print_counts(c);
         if (c->report.verdict == VERDICT_VIOLATED)
             print_violation(c);
         if (c->ended_by)
-            printf("inconclusive: %s ended it, nothing is violated so far\n", c->ended_by);
+            printf("inconclusive: the %s limit was reached; no violation was found before that\n",
+                   c->ended_by);
     }
     if (c->report.verdict == VERDICT_VIOLATED)
         shorten(c);
@@ -531,7 +537,8 @@ static bool is_history(const char *path, int count, const char *const *paths)
 static int run_history(int count, const char *const *paths)
 {
     if (page_path && count > 1)
-        return command_usage(&history_command, "--html shows one FILE, not %d", count);
+        return command_usage(&history_command, "--html accepts only one history, but %d were given",
+                             count);
     if (page_path && is_history(page_path, count, paths))
         return command_usage(&history_command, "--html would overwrite the history %s", page_path);
     if (json_path && strcmp(json_path, "-") != 0 && is_history(json_path, count, paths))

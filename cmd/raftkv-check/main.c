@@ -26,8 +26,8 @@ static const struct program_command *const commands[] = {
     NULL,
 };
 
-static const char footer[] = "Exit codes: 0 done, 2 usage, 9 a check was violated, 10 a check "
-                             "was inconclusive, 70 internal\nerror.\n";
+static const char footer[] = "Exit codes: 0 done, 2 usage, 9 a check found a violation, 10 a check "
+                             "was inconclusive,\n70 internal error.\n";
 
 static void complete(struct completion *c, const char *what)
 {
@@ -43,7 +43,7 @@ int main(int argc, char **argv)
 {
     static const struct program program = {
         .name = "raftkv-check",
-        .summary = "Checks that Raft, and this program's Raft, keeps what it promises.",
+        .summary = "Tests RaftKV's guarantees, and verifies its data directories and backups.",
         .commands = commands,
         .footer = footer,
         .complete = complete,

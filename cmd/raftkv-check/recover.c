@@ -9,7 +9,7 @@ static const char *temp_dir, *to;
 
 static const struct opt options[] = {
     {"write", 0, OPT_STRING, &to, "NEWDIR",
-     "make the first member of a new cluster from the newest directory", 0, 0, NULL, NULL},
+     "create the first member of a new cluster from the newest directory", 0, 0, NULL, NULL},
     ASIDE_OPTION(temp_dir),
 };
 
@@ -27,7 +27,7 @@ static int run(int operand_count, const char *const *operands)
 const struct program_command recover_command = {
     .name = "recover",
     .usage = "[options] DIR…",
-    .summary = "say which directory of a lost cluster is the newest, and go on with it",
+    .summary = "recover the data of a cluster that has lost its majority",
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
     .operands_min = 1,

@@ -7,8 +7,8 @@
 static const char *temp_dir, *from;
 
 static const struct opt options[] = {
-    {"from", 0, OPT_STRING, &from, "FILE", "begin with this snapshot or older kv.*.db", 0, 0, NULL,
-     NULL},
+    {"from", 0, OPT_STRING, &from, "FILE", "start from this snapshot or older kv.*.db file", 0, 0,
+     NULL, NULL},
     ASIDE_OPTION(temp_dir),
 };
 
@@ -27,7 +27,7 @@ static int run(int operand_count, const char *const *operands)
 const struct program_command replay_command = {
     .name = "replay",
     .usage = "[options] DIR",
-    .summary = "build the state of a data directory anew from its log, and compare",
+    .summary = "rebuild a node's state from its log and compare it with the stored state",
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
     .operands_min = 1,

@@ -19,14 +19,14 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &endpoints,
         .argument = "URL,URL,…",
-        .help = "the nodes to compare; RAFTKV_ENDPOINTS if not given",
+        .help = "the nodes to compare (default: RAFTKV_ENDPOINTS)",
     },
     {
         .name = "timeout",
         .type = OPT_DURATION,
         .value = &timeout_ms,
         .argument = "DUR",
-        .help = "wait so long for nodes to be comparable",
+        .help = "time limit for the whole comparison",
         .min = 100,
         .max = UINT64_C(24) * 3600 * 1000,
         .fallback = "30s",
@@ -48,7 +48,8 @@ static int run(int operand_count, const char *const *operands)
     if (!endpoints)
         endpoints = getenv("RAFTKV_ENDPOINTS");
     if (!endpoints || !*endpoints)
-        return command_usage(&replicas_command, "--endpoints URL,URL,… is missing");
+        return command_usage(&replicas_command,
+                             "--endpoints URL,URL,… is missing; give it or set RAFTKV_ENDPOINTS");
     struct replicas_options how = {
         .endpoints = endpoints, .timeout_ms = (uint32_t)timeout_ms, .rows = rows};
     findings_init(&findings);
@@ -61,10 +62,10 @@ static int run(int operand_count, const char *const *operands)
 const struct program_command replicas_command = {
     .name = "replicas",
     .usage = "[options]",
-    .summary = "compare the states of nodes that run",
+    .summary = "compare the data of running nodes",
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
-    .footer = "Exit codes: 0 the same, 2 usage, 9 something differs, 10 a node could not be "
-              "reached, or not\ncompared within --timeout.\n",
+    .footer = "Exit codes: 0 the nodes have the same data, 2 usage, 9 their data differs, 10 a "
+              "node could\nnot be reached, or the comparison did not finish within --timeout.\n",
     .run = run,
 };

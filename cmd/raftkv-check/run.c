@@ -32,7 +32,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &nodes,
         .argument = "N",
-        .help = "nodes to start",
+        .help = "number of nodes to start",
         .min = 1,
         .max = RUN_NODES_MAX,
         .fallback = "3",
@@ -42,21 +42,21 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &program_text,
         .argument = "FILE",
-        .help = "program of the nodes; raftkv-node beside this program",
+        .help = "node executable (default: raftkv-node in this program's directory)",
     },
     {
         .name = "endpoints",
         .type = OPT_STRING,
         .value = &endpoints_text,
         .argument = "URL,…",
-        .help = "a cluster that runs already, instead of nodes of our own",
+        .help = "test this running cluster instead of starting nodes",
     },
     {
         .name = "workload",
         .type = OPT_WORD,
         .value = &workload_word,
         .argument = "NAME",
-        .help = "what clients do: register, append, set, bank, scan or batch",
+        .help = "client workload: register, append, set, bank, scan or batch",
         .words = workload_words,
         .fallback = "register",
     },
@@ -65,22 +65,22 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &faults_text,
         .argument = "NAME,…",
-        .help = "faults, or none; NAME+NAME: at the same time",
-        .fallback = "kill,pause,partition,slow,transfer; with --endpoints none",
+        .help = "faults to inject, or none; NAME+NAME injects both at once",
+        .fallback = "kill,pause,partition,slow,transfer; none with --endpoints",
     },
     {
         .name = "seed",
         .type = OPT_STRING,
         .value = &seed_text,
         .argument = "N",
-        .help = "draw schedule and load from this number",
+        .help = "random seed for the fault schedule and the load",
     },
     {
         .name = "time",
         .type = OPT_DURATION,
         .value = &time_ms,
         .argument = "DUR",
-        .help = "for so long there are load and faults",
+        .help = "duration of the load and the faults",
         .min = 1000,
         .max = 86400000,
         .fallback = "30s",
@@ -90,7 +90,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &clients,
         .argument = "N",
-        .help = "clients at a time",
+        .help = "number of concurrent clients",
         .min = 1,
         .max = WORKLOAD_CLIENTS_MAX,
         .fallback = "10",
@@ -100,7 +100,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &keys,
         .argument = "N",
-        .help = "keys in use at a time; as the workload likes",
+        .help = "number of keys in use at a time (default: set by the workload)",
         .min = 1,
         .max = WORKLOAD_KEYS_MAX,
     },
@@ -109,7 +109,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &rate,
         .argument = "N",
-        .help = "operations a second, all clients together; 0: any",
+        .help = "total operations per second; 0 means no limit",
         .max = 1000000,
         .fallback = "2000",
     },
@@ -118,7 +118,7 @@ static const struct opt options[] = {
         .type = OPT_WORD,
         .value = &consistency_word,
         .argument = "linearizable|lease|stale",
-        .help = "of reads; stale ones are judged as if they were linearizable",
+        .help = "read consistency; reads are always checked for linearizability",
         .words = consistency_words,
         .fallback = "linearizable",
     },
@@ -127,7 +127,7 @@ static const struct opt options[] = {
         .type = OPT_WORD,
         .value = &protocol_word,
         .argument = "http|grpc",
-        .help = "that clients speak",
+        .help = "client protocol",
         .words = protocol_words,
         .fallback = "http",
     },
@@ -136,14 +136,14 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &report_dir,
         .argument = "DIR",
-        .help = "keep history, logs and data there, with a page report.html",
+        .help = "keep the history, logs, data and report.html in this directory",
     },
     {
         .name = "json",
         .type = OPT_STRING,
         .value = &json_path,
         .argument = "FILE",
-        .help = "write the results as one object (-: stdout)",
+        .help = "write the results as a JSON object; - means standard output",
     },
 };
 
@@ -159,7 +159,9 @@ static int find_program(void)
     if (program_text)
         snprintf(program_path, sizeof(program_path), "%s", program_text);
     else if (!program_beside("raftkv-node", program_path, sizeof(program_path)))
-        return command_usage(&run_command, "raftkv-node is not found: use --node-program");
+        return command_usage(
+            &run_command,
+            "cannot find raftkv-node in this program's directory; use --node-program");
     if (access(program_path, X_OK) == 0)
         return 0;
     return command_usage(&run_command, "--node-program: %s: %s", program_path, strerror(errno));
@@ -172,20 +174,20 @@ static int check_faults(void)
         unsigned needs = fault_set_needs(&sets[i]);
         if (endpoints_text && needs & (FAULT_OF_PROCESS | FAULT_OF_CLIENTS | FAULT_OF_NAMES))
             return command_usage(&run_command,
-                                 "--faults: %s needs nodes of our own, so no "
-                                 "--endpoints",
+                                 "--faults: %s needs nodes that this command starts, so it cannot "
+                                 "be used with --endpoints",
                                  sets[i].name);
         if (endpoints_text && needs & FAULT_OF_LINK)
             return command_usage(&run_command,
-                                 "--faults: %s needs a proxy between nodes of our "
-                                 "own, so no --endpoints",
+                                 "--faults: %s needs a proxy between the nodes, so it cannot be "
+                                 "used with --endpoints",
                                  sets[i].name);
         if (!endpoints_text && needs & FAULT_OF_NODE &&
             !program_has_option(program_path, "--enable-faults"))
-            return command_usage(&run_command,
-                                 "--faults: %s needs nodes that know "
-                                 "--enable-faults, and %s does not",
-                                 sets[i].name, program_path);
+            return command_usage(
+                &run_command,
+                "--faults: %s needs nodes that support --enable-faults, and %s does not",
+                sets[i].name, program_path);
     }
     return 0;
 }
@@ -194,7 +196,7 @@ static int check_protocol(const struct run_options *o)
 {
     if (o->grpc && !program_has_option(program_path, "--grpc-port"))
         return command_usage(&run_command,
-                             "--protocol grpc needs nodes that know --grpc-port, and "
+                             "--protocol grpc needs nodes that support --grpc-port, and "
                              "%s does not",
                              program_path);
     return 0;
@@ -214,7 +216,10 @@ static int check_report(void)
     while ((entry = readdir(dir)) != NULL)
         empty = empty && (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0);
     closedir(dir);
-    return empty ? 0 : command_usage(&run_command, "--report: %s is not empty", report_dir);
+    return empty ? 0
+                 : command_usage(&run_command,
+                                 "--report: %s is not empty; name a new or empty directory",
+                                 report_dir);
 }
 
 static int parse(struct run_options *o)
@@ -238,12 +243,13 @@ static int parse(struct run_options *o)
     if (seed_text && (opt_parse_uint(seed_text, &seed) != 0 || seed == 0))
         return command_usage(&run_command, "--seed: '%s' is not a positive number", seed_text);
     if (o->grpc && endpoints_text)
-        return command_usage(&run_command,
-                             "--protocol grpc needs nodes of our own, so no --endpoints");
+        return command_usage(&run_command, "--protocol grpc needs nodes that this command starts, "
+                                           "so it cannot be used with --endpoints");
     if (o->grpc && strcmp(workload->name, "batch") == 0)
-        return command_usage(&run_command, "--protocol grpc: it has no batches");
+        return command_usage(&run_command,
+                             "the batch workload cannot be used with --protocol grpc");
     if (endpoints_text && program_text)
-        return command_usage(&run_command, "either --endpoints or --node-program");
+        return command_usage(&run_command, "use either --endpoints or --node-program, not both");
     if (fault_sets_parse(faults_text ? faults_text : usual, sets, &set_count, &err) != 0)
         return command_usage(&run_command, "--faults: %s", err.text);
     o->seed = seed;
@@ -267,7 +273,7 @@ static void show(void *argument, const struct run_progress *p)
             "\r%.1f of %.0f s, %" PRIu64 " operations, %" PRIu64 "/s, %" PRIu64
             " unknown, %s leads term %" PRIu64 "%s%s\x1b[K",
             (double)p->elapsed_ms / 1000, (double)p->time_ms / 1000, p->answered, p->answered_a_s,
-            p->unknown, p->leader[0] ? p->leader : "nobody", p->term, *p->fault ? ", " : "",
+            p->unknown, p->leader[0] ? p->leader : "no node", p->term, *p->fault ? ", " : "",
             p->fault);
     fflush(stderr);
 }
@@ -362,8 +368,9 @@ static const char footer[] =
     "partition-one-way, partition-ring, partition-flapping), slow, lossy, disk-stall, disk-error,\n"
     "disk-full, clock-jump, clock-drift, crash, membership, transfer, rolling-restart,\n"
     "connections, names.\n"
-    "Exit codes: 0 nothing is violated, 2 usage, 9 a promise was broken, 10 inconclusive:\n"
-    "interrupted, no answers, or a history that could not be judged to its end.\n";
+    "Exit codes: 0 no violation, 2 usage, 9 a guarantee was violated, 10 inconclusive (the run "
+    "was\n"
+    "interrupted, no request was answered, or the history could not be checked completely).\n";
 
 const struct program_command run_command = {
     .name = "run",

@@ -26,27 +26,27 @@ static const struct opt options[] = {
         .name = "rewrite",
         .type = OPT_FLAG,
         .value = &rewrite,
-        .help = "put what is decided in the place of what is expected",
+        .help = "replace each script's expected output with the actual output",
     },
     {
         .name = "verbose",
         .letter = 'v',
         .type = OPT_FLAG,
         .value = &verbose,
-        .help = "print each script with what is decided in it",
+        .help = "print each script with its actual output",
     },
     {
         .name = "play",
         .type = OPT_FLAG,
         .value = &play,
-        .help = "step through the script, and try commands of your own",
+        .help = "step through the script interactively, and try your own commands",
     },
     {
         .name = "html",
         .type = OPT_STRING,
         .value = &page_path,
         .argument = "FILE",
-        .help = "write a page that draws the messages as arrows",
+        .help = "write an HTML page that draws the messages as arrows",
     },
 };
 
@@ -57,9 +57,10 @@ static int read_file(const char *path, struct buf *text, struct err *err)
     int code = text_file_whole(path, SCENARIO_FILE_BYTES, text, err);
     if (code == 0)
         return text_file_check_line_ends(path, slice_of(text->data, text->len), err);
-    return code == ERR_TOO_LARGE ? err_set(err, ERR_USAGE, "%s: a script has %d bytes at most",
-                                           path, SCENARIO_FILE_BYTES)
-                                 : code;
+    return code == ERR_TOO_LARGE
+               ? err_set(err, ERR_USAGE, "%s: the script is larger than the limit of %d bytes",
+                         path, SCENARIO_FILE_BYTES)
+               : code;
 }
 
 static int write_all(int fd, const struct buf *text)
@@ -227,7 +228,8 @@ static int write_page(struct scenario_page *page, int fd, struct err *err)
     buf_init(&text, SCENARIO_PAGE_BYTES);
     int code = scenario_page_finish(page, &text);
     if (code != 0)
-        err_set(err, code, "the page would have more than %d bytes", SCENARIO_PAGE_BYTES);
+        err_set(err, code, "cannot write the page: it would be larger than %d bytes",
+                SCENARIO_PAGE_BYTES);
     else if (write_all(fd, &text) != 0)
         code = err_errno(err, ERR_IO, errno, "cannot write %s", page_path);
     if (close(fd) != 0 && code == 0)
@@ -246,8 +248,8 @@ static int perform(const char *path, struct slice text, struct scenario_result *
     struct scenario_viewer viewer = {on_prose, on_step, play ? on_ask : NULL, &a};
     buf_init(&a.state, SCENARIO_FILE_BYTES);
     if (play && isatty(STDIN_FILENO))
-        fputs("Enter runs the next command, c all the rest, q quits. Or type a command of\n"
-              "raftkv-scenario(7), such as: messages, crash NODE, run 2s\n\n",
+        fputs("Press Enter to run the next command, c to run the rest, or q to quit. You can also\n"
+              "type any command of raftkv-scenario(7), such as: messages, crash NODE, run 2s\n\n",
               stderr);
     int code = scenario_play(path, text, &viewer, result, err);
     int written = a.page ? write_page(a.page, fd, err) : 0;
@@ -297,15 +299,16 @@ static int run_shown(int count, const char *const *paths)
 {
     const char *option = play ? "--play" : "--html";
     if (count > 1)
-        return command_usage(&scenario_command, "%s shows one FILE, not %d", option, count);
+        return command_usage(&scenario_command, "%s accepts only one script, but %d were given",
+                             option, count);
     if (rewrite || verbose)
-        return command_usage(&scenario_command, "%s and %s exclude each other", option,
+        return command_usage(&scenario_command, "%s and %s cannot be used together", option,
                              rewrite ? "--rewrite" : "--verbose");
     if (page_path && text_file_same(page_path, paths[0]))
         return command_usage(&scenario_command, "--html would overwrite the script");
     if (page_path && holds_no_page(page_path))
-        return command_usage(&scenario_command, "--html would overwrite %s, which is not a page",
-                             page_path);
+        return command_usage(&scenario_command,
+                             "--html would overwrite %s, which is not an HTML page", page_path);
     return show_script(paths[0]);
 }
 
@@ -316,7 +319,7 @@ static int run_scenario(int count, const char *const *paths);
 const struct program_command scenario_command = {
     .name = "scenario",
     .usage = "[options] FILE…",
-    .summary = "run scripts of well-known situations and compare the decisions",
+    .summary = "run scripted Raft scenarios and check their expected output",
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
     .operands_min = 1,

@@ -29,7 +29,7 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &seed_text,
         .argument = "N",
-        .help = "run this seed alone, and say what it draws",
+        .help = "run only this seed, and print its settings and faults",
     },
     {
         .name = "seeds",
@@ -44,7 +44,7 @@ static const struct opt options[] = {
         .type = OPT_DURATION,
         .value = &time_ms,
         .argument = "DUR",
-        .help = "run seeds from A on for so long",
+        .help = "run consecutive seeds for this long",
         .min = 1,
         .max = UINT32_MAX,
     },
@@ -53,7 +53,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &nodes,
         .argument = "N",
-        .help = "voters at the beginning; drawn if not given",
+        .help = "number of initial voters (default: chosen by the seed)",
         .min = 1,
         .max = SIM_VOTERS_MAX,
     },
@@ -62,7 +62,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &jobs,
         .argument = "N",
-        .help = "processes at a time; as many as there are processors",
+        .help = "number of parallel processes (default: one per processor)",
         .min = 1,
         .max = SIM_JOBS_MAX,
     },
@@ -71,7 +71,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &clients,
         .argument = "N",
-        .help = "no more clients than so many",
+        .help = "use at most N clients",
         .min = 1,
         .max = SIM_CLIENTS_MAX,
     },
@@ -80,7 +80,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &requests,
         .argument = "N",
-        .help = "no more requests than so many while there are faults",
+        .help = "send at most N requests during the fault phase",
         .min = 1,
         .max = UINT32_MAX,
     },
@@ -89,7 +89,7 @@ static const struct opt options[] = {
         .type = OPT_DURATION,
         .value = &from_ms,
         .argument = "DUR",
-        .help = "clients begin at this virtual time",
+        .help = "start the clients at this virtual time",
         .min = 1,
         .max = UINT32_MAX,
     },
@@ -98,21 +98,21 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &faults_text,
         .argument = "N,N,…",
-        .help = "only these of the seed's faults, by number; none: none",
+        .help = "inject only the seed's faults with these numbers, or none",
     },
     {
         .name = "without",
         .type = OPT_STRING,
         .value = &without_text,
         .argument = "WORD,…",
-        .help = "leave out what goes on all the time: loss, duplication, slow-links, …",
+        .help = "disable these background conditions: loss, duplication, slow-links, …",
     },
     {
         .name = "until",
         .type = OPT_DURATION,
         .value = &until_ms,
         .argument = "DUR",
-        .help = "end the run at this virtual time, without its last phases",
+        .help = "end the run at this virtual time, skipping the final phases",
         .min = 1,
         .max = UINT32_MAX,
     },
@@ -120,28 +120,28 @@ static const struct opt options[] = {
         .name = "coverage",
         .type = OPT_FLAG,
         .value = &coverage,
-        .help = "list rare situations, and in how many seeds each came about",
+        .help = "list rare situations and the number of seeds that reached each",
     },
     {
         .name = "trace",
         .type = OPT_STRING,
         .value = &trace_file,
         .argument = "FILE",
-        .help = "write every decision of the seed (-: to stdout)",
+        .help = "write every decision made in the run; - means standard output",
     },
     {
         .name = "story",
         .type = OPT_STRING,
         .value = &story_file,
         .argument = "FILE",
-        .help = "write the smallest run that fails as a scenario file",
+        .help = "write the smallest failing run as a scenario file",
     },
     {
         .name = "json",
         .type = OPT_STRING,
         .value = &json_file,
         .argument = "FILE",
-        .help = "write the figures of the campaign",
+        .help = "write the statistics of all runs as JSON",
     },
 };
 
@@ -170,7 +170,7 @@ static int parse_setup(struct sim_setup *s, uint64_t *first, uint64_t *last)
     *first = 1;
     *last = time_ms > 0 ? UINT64_MAX - 1 : SEEDS_DEFAULT;
     if (seed_text && seeds_text)
-        return command_usage(&sim_command, "either --seed or --seeds");
+        return command_usage(&sim_command, "use either --seed or --seeds, not both");
     if (seed_text) {
         if (opt_parse_uint(seed_text, first) != 0 || *first == 0)
             return command_usage(&sim_command, "--seed: '%s' is not a positive number", seed_text);
@@ -179,10 +179,11 @@ static int parse_setup(struct sim_setup *s, uint64_t *first, uint64_t *last)
     if (seeds_text && !parse_range(seeds_text, first, last))
         return command_usage(&sim_command, "--seeds: '%s' is not a range like 1..100", seeds_text);
     if (!seed_text && (trace_file || faults_text))
-        return command_usage(&sim_command, "--trace and --faults are of one seed: want --seed N");
-    if (seed_text && (time_ms > 0 || json_file || coverage))
         return command_usage(&sim_command,
-                             "--time, --json and --coverage are of many seeds: not with --seed");
+                             "--trace and --faults apply to a single seed; add --seed N");
+    if (seed_text && (time_ms > 0 || json_file || coverage))
+        return command_usage(&sim_command, "--time, --json and --coverage apply to a range of "
+                                           "seeds and cannot be used with --seed");
     if ((faults_text && sim_setup_read(s, "--faults", faults_text, &err) != 0) ||
         (without_text && sim_setup_read(s, "--without", without_text, &err) != 0))
         return command_usage(&sim_command, "%s", err.text);
@@ -193,15 +194,15 @@ static int parse_setup(struct sim_setup *s, uint64_t *first, uint64_t *last)
 
 static void print_stats(const struct sim_totals *t, double seconds)
 {
-    printf("%" PRIu64 " seeds, %" PRIu64 " steps of cores, %" PRIu64
+    printf("%" PRIu64 " seeds, %" PRIu64 " Raft steps, %" PRIu64
            " events, %.1f virtual hours in %.1f s: %.0f steps/s, %.0f times real time\n",
            t->seeds, t->steps, t->events, (double)t->virtual_us / 3.6e9, seconds,
            (double)t->steps / seconds, (double)t->virtual_us / 1e6 / seconds);
     printf("%" PRIu64 " elections, %" PRIu64 " snapshots installed, %" PRIu64
            " configurations, %" PRIu64 " transfers\n",
            t->elections, t->installs, t->changes, t->transfers);
-    printf("%" PRIu64 " writes (%" PRIu64 " told again), %" PRIu64 " reads, %" PRIu64
-           " scans, %" PRIu64 " unknown, %" PRIu64 " refused\n",
+    printf("%" PRIu64 " writes (%" PRIu64 " retries answered from the session), %" PRIu64
+           " reads, %" PRIu64 " scans, %" PRIu64 " unknown, %" PRIu64 " refused\n",
            t->writes, t->replayed, t->reads, t->scans, t->unknown, t->refused);
     printf("faults:");
     for (int i = 0; i < SIM_FAULT_KINDS; i++)
@@ -219,7 +220,7 @@ static int print_coverage(const struct sim_totals *t)
         printf("%9" PRIu64 "  %s\n", t->marks[i], mark_sentence((enum mark)i));
     }
     if (missing > 0)
-        printf("%u of %d situations never came about\n", missing, MARKS);
+        printf("%u of %d situations were never reached\n", missing, MARKS);
     return missing > 0 ? EXIT_INCONCLUSIVE : EXIT_DONE;
 }
 
@@ -270,8 +271,8 @@ static void explain(struct sim_setup *s, struct sim_result *r)
     printf("VIOLATED, seed %" PRIu64 ": %s\n%s", s->seed, r->what, r->last);
     uint32_t runs = sim_minimise(s, r, try_run, &err);
     if (err.code != 0)
-        printf("\nThe search for a smaller run was given up: %s\n", err.text);
-    printf("\nThe smallest run found that fails (%u were tried):\n\n", runs);
+        printf("\nThe search for a smaller failing run was abandoned: %s\n", err.text);
+    printf("\nThe smallest failing run that was found (%u were tried):\n\n", runs);
     if (write_story(s, stdout, &err) != 0)
         command_failed(&sim_command, &err);
 }
@@ -362,7 +363,9 @@ static int run_seeds(struct sim_setup *s, uint64_t first, uint64_t last)
     if (result.violated)
         explain(s, &result);
     else
-        printf("VIOLATED, seed %" PRIu64 ", and not again when run alone\n", s->seed);
+        printf("VIOLATED, seed %" PRIu64
+               ", but the violation did not recur when the seed was run alone\n",
+               s->seed);
     save_story(s);
     return EXIT_VIOLATED;
 }
@@ -383,10 +386,10 @@ static int run_sim(int operand_count, const char *const *operands)
 const struct program_command sim_command = {
     .name = "sim",
     .usage = "[options]",
-    .summary = "run whole clusters in virtual time, with faults",
+    .summary = "simulate whole clusters under faults, in virtual time",
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
-    .footer = "Each run is drawn from its seed alone and is the same on every machine. Exit status "
-              "9: a\npromise was broken; the smallest run that shows it is printed.\n",
+    .footer = "Each run depends only on its seed, and is the same on every machine. If a guarantee "
+              "is\nviolated, the smallest failing run is printed and the exit status is 9.\n",
     .run = run_sim,
 };

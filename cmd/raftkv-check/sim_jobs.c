@@ -140,7 +140,8 @@ static int reap(uint64_t job_count, uint64_t *seed, struct err *err)
         if (w->pid > 0 && status == 0 && !w->violated)
             continue;
         if (w->seed == 0)
-            code = err_set(err, ERR_IO, "a process could not be made, or died between runs");
+            code =
+                err_set(err, ERR_IO, "a worker process could not be started, or died between runs");
         else if (sim_check_not_killed(status, w->seed, err) != 0)
             code = ERR_IO;
         else if (*seed == 0 || w->seed < *seed)
@@ -157,9 +158,9 @@ int sim_jobs_many(const struct sim_setup *setup, const struct sim_jobs *jobs, ui
     *seed = 0;
     shared = mmap(NULL, sizeof(*shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (shared == MAP_FAILED)
-        return err_errno(err, ERR_IO, errno, "memory to share");
+        return err_errno(err, ERR_IO, errno, "cannot allocate shared memory");
     if (pipe(fds) != 0)
-        return err_errno(err, ERR_IO, errno, "a pipe");
+        return err_errno(err, ERR_IO, errno, "cannot create a pipe");
     atomic_store(&shared->next, jobs->first);
     shared->first = jobs->first;
     shared->last = jobs->last;

@@ -74,7 +74,7 @@ int compare_read(struct compare_side *s, struct slice json, struct err *err)
     memset(s, 0, sizeof(*s));
     int code = json_walk(json, take, s, err);
     if (code == 0 && !s->is_result)
-        code = err_set(err, ERR_BAD_REQUEST, "no result of raftkv-bench -o json");
+        code = err_set(err, ERR_BAD_REQUEST, "this is not a result of raftkv-bench -o json");
     return code;
 }
 

@@ -47,7 +47,8 @@ static int split(struct keys *k, size_t bytes, uint64_t *newlines, struct err *e
         const uint8_t *end = memchr(k->text + at, '\n', bytes - at);
         size_t len = end ? (size_t)(end - k->text) - at : bytes - at;
         if (len > LIMIT_KEY_BYTES)
-            return err_set(err, ERR_USAGE, "%s, line %" PRIu64 ": a key has 1 to %d bytes",
+            return err_set(err, ERR_USAGE,
+                           "%s, line %" PRIu64 ": the key is longer than the limit of %d bytes",
                            k->options.file, line, LIMIT_KEY_BYTES);
         if (len > 0) {
             if (count == space) {
@@ -64,8 +65,8 @@ static int split(struct keys *k, size_t bytes, uint64_t *newlines, struct err *e
         at += len + 1;
     }
     if (count == 0 || count > KEYS_COUNT_MAX)
-        return err_set(err, ERR_USAGE, "%s: has %s", k->options.file,
-                       count ? "too many keys" : "no key");
+        return err_set(err, ERR_USAGE, "%s contains %s", k->options.file,
+                       count ? "too many keys" : "no keys");
     k->options.count = count;
     return 0;
 }
@@ -101,24 +102,26 @@ static int read_file(struct keys *k, struct err *err)
     code = text_file_rest(&file, KEYS_FILE_BYTES_MAX, &text, err);
     text_file_close(&file);
     if (code == ERR_TOO_LARGE)
-        code = err_set(err, ERR_USAGE, "%s has more than %d bytes", k->options.file,
+        code = err_set(err, ERR_USAGE, "%s is larger than the limit of %d bytes", k->options.file,
                        KEYS_FILE_BYTES_MAX);
     if (code == 0 && is_json_array(slice_of(text.data, text.len)))
-        code = err_set(err, ERR_USAGE,
-                       "%s is a JSON array, but a key a line is wanted: jq -r '.[]' makes that",
-                       k->options.file);
+        code = err_set(
+            err, ERR_USAGE,
+            "%s is a JSON array, but must have one key per line; convert it with jq -r '.[]'",
+            k->options.file);
     /* Before the keys are split, since the one long line of such a file may be too long a key. */
     if (code == 0 && text.len > 0 && !memchr(text.data, '\n', text.len - 1) &&
         memchr(text.data, '\r', text.len))
         code = err_set(
             err, ERR_USAGE,
-            "%s has no newline between its keys, but CR: tr '\\r' '\\n' makes newlines of them",
+            "%s separates its keys with CR instead of newlines; convert it with tr '\\r' '\\n'",
             k->options.file);
     if (code == 0) {
         k->text = buf_take(&text, &bytes);
         code = split(k, bytes, &newlines, err);
         if (code == 0 && file.cr_lf > 0 && file.cr_lf < newlines)
-            note(k, "some of its lines end with CR LF, others with LF: no CR is part of a key");
+            note(k, "some lines end with CR LF and others with LF; the CR of a line end is not "
+                    "part of the key");
     }
     buf_release(&text);
     return code;

@@ -94,7 +94,7 @@ static void put_stats(FILE *out, const struct bench_report *b)
     struct bench_stats_op *f = mem_alloc(sizeof(*f));
     stats_of(&b->stats, BENCH_STATS_ALL, f);
     fputs("<dl class=\"tiles\">", out);
-    html_tile(out, "answers a second", "%.0f", bench_stats_rate(f, b->measured_us));
+    html_tile(out, "answers per second", "%.0f", bench_stats_rate(f, b->measured_us));
     put_latency(out, "median latency", &f->latency, hist_quantile(&f->latency, 0.5));
     put_latency(out, "P99", &f->latency, hist_quantile(&f->latency, 0.99));
     put_latency(out, "slowest", &f->latency, f->latency.max_us);
@@ -103,11 +103,13 @@ static void put_stats(FILE *out, const struct bench_report *b)
     fputs("</dl>\n", out);
     mem_free(f);
     if (b->why[0])
-        html_between(out, "<p class=\"bad\">It ended early: ", b->why, "</p>\n");
+        html_between(out, "<p class=\"bad\">The load ended early: ", b->why, "</p>\n");
     if (b->rate_missed)
-        fputs("<p class=\"warn\">The rate that was asked for was not kept.</p>\n", out);
+        fputs("<p class=\"warn\">The requested rate was not sustained.</p>\n", out);
     if (b->limited_by_us)
-        fputs("<p class=\"warn\">raftkv-bench itself was the limit.</p>\n", out);
+        fputs("<p class=\"warn\">raftkv-bench itself was the limit, so the cluster may be faster "
+              "than these results show.</p>\n",
+              out);
 }
 
 static void put_head(FILE *out, const struct bench_result *r)
@@ -131,10 +133,10 @@ void report_html(FILE *out, const struct bench_result *r)
     struct html_draft text;
     put_head(out, r);
     put_stats(out, r->report);
-    put_over_time(out, r, "Answers and failures a second", ANSWERED, FAILED);
+    put_over_time(out, r, "Answers and failures per second", ANSWERED, FAILED);
     put_over_time(out, r, "Latency over time", P50, SLOWEST);
     put_percentiles(out, r);
-    fputs("<section><h2>All figures</h2><div class=\"scroll\"><pre class=\"terminal\">", out);
+    fputs("<section><h2>Full report</h2><div class=\"scroll\"><pre class=\"terminal\">", out);
     report_text(html_draft_open(&text), r);
     html_draft_put(&text, out);
     fputs("</pre></div></section>\n", out);

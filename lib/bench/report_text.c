@@ -32,8 +32,9 @@ void report_load(FILE *out, const struct bench_options *o)
             o->connections, o->threads, o->threads > 1 ? "s" : "");
     if (o->local)
         fprintf(out, "; %" PRIu32 " local node%s", o->local, o->local > 1 ? "s" : "");
-    fprintf(out, "; %s, reads %s; seed %" PRIu64, o->leader_only ? "leader only" : "all endpoints",
-            o->consistency ? o->consistency : "as the nodes like", o->seed);
+    fprintf(out, "; %s, read consistency %s; seed %" PRIu64,
+            o->leader_only ? "leader only" : "all endpoints",
+            o->consistency ? o->consistency : "set by the nodes", o->seed);
 }
 
 static void print_times(FILE *out, const struct bench_result *r)
@@ -45,7 +46,7 @@ static void print_times(FILE *out, const struct bench_result *r)
                 b->preloaded, (double)b->preload_us / 1e6, b->preload_failed);
     fprintf(out, "measured       %.1f s", (double)b->measured_us / 1e6);
     if (o->ramp_ms + o->warmup_ms > 0)
-        fprintf(out, ", behind %.1f s of ramp and warm-up, whose %" PRIu64 " answers do not count",
+        fprintf(out, ", after %.1f s of ramp and warm-up, whose %" PRIu64 " answers do not count",
                 (double)(o->ramp_ms + o->warmup_ms) / 1e3, b->excluded);
     fputc('\n', out);
 }
@@ -106,10 +107,12 @@ static void print_answers(FILE *out, const struct bench_result *r, struct bench_
 {
     stats_of(&r->report->stats, BENCH_STATS_ALL, f);
     if (f->absent > 0)
-        fprintf(out, "absent         %" PRIu64 " answers said that there is no such key\n",
+        fprintf(out, "absent         %" PRIu64 " reads found that the key does not exist\n",
                 f->absent);
     if (f->unmet > 0)
-        fprintf(out, "unmet          %" PRIu64 " answers said that somebody else wrote meanwhile\n",
+        fprintf(out,
+                "unmet          %" PRIu64
+                " conditional writes were rejected because another client wrote the key first\n",
                 f->unmet);
 }
 
@@ -127,11 +130,12 @@ static void print_honesty(FILE *out, const struct bench_result *r)
     const struct bench_report *b = r->report;
     if (r->options->rate > 0)
         fprintf(out, "schedule       %" PRIu64 " requests due, %" PRIu64 " begun in time%s\n",
-                b->due, b->begun, b->rate_missed ? ": the rate was NOT kept" : "");
+                b->due, b->begun, b->rate_missed ? ": the requested rate was NOT sustained" : "");
     else
-        fprintf(out, "under way      %.1f requests on average, of %" PRIu32 " clients\n",
+        fprintf(out, "in flight      %.1f requests on average, from %" PRIu32 " clients\n",
                 b->under_way, r->options->clients);
-    fprintf(out, "busiest thread %.0f %% of a core, and waited %.0f %% of the time for one%s\n",
+    fprintf(out,
+            "busiest thread used %.0f %% of a core, and waited for a core %.0f %% of the time%s\n",
             b->thread_cpu * 100, b->thread_waited * 100, limit_text(b));
     if (b->why[0])
         fprintf(out, "ended early    %s\n", b->why);

@@ -43,7 +43,7 @@ static int start_nodes(struct bench *b, struct err *err)
         return code;
     if (b->fleet.interrupted)
         return err_set(err, ERR_UNREACHABLE, "interrupted");
-    return err_set(err, ERR_UNREACHABLE, "%s%sthe nodes formed no cluster within %d s",
+    return err_set(err, ERR_UNREACHABLE, "%s%sthe nodes did not form a cluster within %d s",
                    b->fleet.why, b->fleet.why[0] ? ": " : "", FORM_MS / 1000);
 }
 

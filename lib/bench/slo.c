@@ -71,8 +71,8 @@ static int parse_subject(struct slo *s, const char *name, struct err *err)
     if (parse_metric(s, name))
         return 0;
     return err_set(err, ERR_USAGE,
-                   "'%s': want [OPERATION.]METRIC, with p99 (any number), max, mean, rate, errors "
-                   "or unknown",
+                   "'%s': expected [OPERATION.]METRIC, where METRIC is a percentile such as p99, "
+                   "or max, mean, rate, errors or unknown",
                    name);
 }
 
@@ -81,17 +81,17 @@ static int parse_limit(struct slo *s, const char *text, struct err *err)
     const char *unit;
     bool number = parse_number(text, &s->limit, &unit);
     if (s->metric == SLO_RATE)
-        return number && !*unit ? 0 : err_set(err, ERR_USAGE, "'%s': want a number", text);
+        return number && !*unit ? 0 : err_set(err, ERR_USAGE, "'%s': expected a number", text);
     if (s->metric == SLO_ERRORS || s->metric == SLO_UNKNOWN)
         return number && strcmp(unit, "%") == 0
                    ? 0
-                   : err_set(err, ERR_USAGE, "'%s': want a percentage, as 0.1%%", text);
+                   : err_set(err, ERR_USAGE, "'%s': expected a percentage, such as 0.1%%", text);
     for (size_t i = 0; number && i < sizeof(units) / sizeof(units[0]); i++)
         if (strcmp(unit, units[i].name) == 0) {
             s->limit *= units[i].us;
             return 0;
         }
-    return err_set(err, ERR_USAGE, "'%s': want a time in us, ms or s, as 10ms", text);
+    return err_set(err, ERR_USAGE, "'%s': expected a time in us, ms or s, such as 10ms", text);
 }
 
 static int parse_one(struct slo *s, const char *text, struct err *err)
@@ -99,7 +99,7 @@ static int parse_one(struct slo *s, const char *text, struct err *err)
     char subject[SLO_TEXT_BYTES];
     size_t len = strcspn(text, "<>");
     if (!text[len])
-        return err_set(err, ERR_USAGE, "'%s': want METRIC<VALUE, as put.p99<10ms", text);
+        return err_set(err, ERR_USAGE, "'%s': expected METRIC<VALUE, such as put.p99<10ms", text);
     memcpy(subject, text, len);
     subject[len] = '\0';
     s->below = text[len] == '<';
@@ -114,7 +114,7 @@ int slo_parse(struct slo_set *set, const char *text, struct err *err)
     for (const char *from = text; *from;) {
         size_t len = strcspn(from, ",");
         if (set->count == SLO_MAX)
-            return err_set(err, ERR_USAGE, "more than %d objectives", SLO_MAX);
+            return err_set(err, ERR_USAGE, "at most %d objectives are allowed", SLO_MAX);
         if (len >= SLO_TEXT_BYTES)
             return err_set(err, ERR_USAGE, "'%.*s' is too long", (int)len, from);
         struct slo *s = &set->list[set->count++];

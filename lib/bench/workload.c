@@ -14,21 +14,17 @@ static const struct bench_workload workloads[] = {
     {"put", "puts", KEYS_UNIFORM, {[BENCH_PUT] = 1}, 0},
     {"get", "gets", KEYS_UNIFORM, {[BENCH_GET] = 1}, 0},
     {"delete", "deletes", KEYS_SEQUENTIAL, {[BENCH_DELETE] = 1}, 0},
-    {"scan", "scans from a key on", KEYS_UNIFORM, {[BENCH_SCAN] = 1}, 0},
+    {"scan", "range scans from a start key", KEYS_UNIFORM, {[BENCH_SCAN] = 1}, 0},
     {"conditional",
-     "a get, then a put if nobody wrote meanwhile",
+     "a get, then a put if the key is unchanged",
      KEYS_UNIFORM,
      {[BENCH_CONDITIONAL] = 1},
      0},
-    {"mixed",
-     "half gets, half puts, or as --ratio says",
-     KEYS_UNIFORM,
-     {[BENCH_PUT] = 1, [BENCH_GET] = 1},
-     0},
+    {"mixed", "half gets, half puts", KEYS_UNIFORM, {[BENCH_PUT] = 1, [BENCH_GET] = 1}, 0},
     {"a", "YCSB A: half gets, half puts", KEYS_ZIPFIAN, {[BENCH_PUT] = 50, [BENCH_GET] = 50}, 0},
     {"b", "YCSB B: 95 % gets, 5 % puts", KEYS_ZIPFIAN, {[BENCH_PUT] = 5, [BENCH_GET] = 95}, 0},
     {"c", "YCSB C: gets", KEYS_ZIPFIAN, {[BENCH_GET] = 1}, 0},
-    {"d", "YCSB D: 95 % gets of the latest, 5 % new keys", KEYS_LATEST, {[BENCH_GET] = 95}, 5},
+    {"d", "YCSB D: 95 % gets of recent keys, 5 % new keys", KEYS_LATEST, {[BENCH_GET] = 95}, 5},
     {"e", "YCSB E: 95 % scans, 5 % new keys", KEYS_ZIPFIAN, {[BENCH_SCAN] = 95}, 5},
     {"f",
      "YCSB F: half gets, half read-modify-write",
@@ -88,22 +84,27 @@ int bench_workload_parse_ratio(struct bench_workload *w, const char *text, struc
         size_t len = strcspn(from, ",");
         uint64_t parts;
         if (len >= sizeof(word))
-            return err_set(err, ERR_USAGE, "'%.*s' is not an OPERATION=PARTS", (int)len, from);
+            return err_set(err, ERR_USAGE, "'%.*s' is not of the form OPERATION=WEIGHT", (int)len,
+                           from);
         memcpy(word, from, len);
         word[len] = '\0';
         char *sign = strchr(word, '=');
         if (!sign || opt_parse_uint(sign + 1, &parts) != 0 || parts > PARTS_MAX)
-            return err_set(err, ERR_USAGE, "'%s' is not an OPERATION=PARTS, as get=95", word);
+            return err_set(err, ERR_USAGE,
+                           "'%s' is not of the form OPERATION=WEIGHT, such as get=95", word);
         *sign = '\0';
         unsigned *place = parts_of(w, word);
         if (!place)
-            return err_set(err, ERR_USAGE,
-                           "'%s' is not an operation: put, insert, get, delete, scan, conditional",
-                           word);
+            return err_set(
+                err, ERR_USAGE,
+                "'%s' is not an operation; use put, insert, get, delete, scan or conditional",
+                word);
         *place = (unsigned)parts;
         from += len + (from[len] == ',');
     }
-    return sum_of(w) > 0 ? 0 : err_set(err, ERR_USAGE, "'%s' leaves no operation", text);
+    return sum_of(w) > 0
+               ? 0
+               : err_set(err, ERR_USAGE, "'%s' gives no operation a weight above 0", text);
 }
 
 enum bench_op bench_workload_draw(const struct bench_workload *w, struct prng *p, bool *insert)

@@ -92,7 +92,7 @@ static enum history_verdict contradiction(struct index_check *c, uint32_t key, u
     if (may_explain(c, key, value))
         return verdict_why(
             c->why, VERDICT_UNFIT,
-            "an operation of unknown outcome without index may explain line %" PRIu32,
+            "a write with an unknown outcome, and therefore no index, may explain line %" PRIu32,
             op->call_line);
     return verdict_why(c->why, VERDICT_VIOLATED, "the %s of line %" PRIu32 " %s",
                        history_kind_name(op->kind), op->call_line, what);
@@ -279,24 +279,24 @@ static enum history_verdict replay(struct index_check *c)
         if (!first && c->writes[i - 1].version == w->version)
             return verdict_why(c->why, VERDICT_VIOLATED,
                                "lines %" PRIu32 " and %" PRIu32
-                               " wrote the same key at the same index, %" PRIu64,
+                               " both wrote the same key at log index %" PRIu64,
                                c->part->history->operations[c->writes[i - 1].op].call_line,
                                op->call_line, index_shown(w->version));
         if (op->kind == HISTORY_CAS && before != op->expect && want_before(c, i, op->expect))
             continue;
         if (op->kind == HISTORY_CAS && before != op->expect)
             return contradiction(c, w->key, believed(first ? NULL : w - 1, op->expect), op,
-                                 "was done, but its key had another value at its index");
+                                 "succeeded, but the key had a different value at its log index");
         if (existed == HISTORY_EXISTED && before == 0 && want_there(c, i))
             continue;
         if (existed == HISTORY_EXISTED && before == 0)
             return contradiction(c, w->key, HISTORY_NO_ID, op,
-                                 "deleted something, but its key was absent at its index");
+                                 "reported a deletion, but the key was absent at its log index");
         if (existed == HISTORY_WAS_ABSENT && before != 0 && want_before(c, i, 0))
             continue;
         if (existed == HISTORY_WAS_ABSENT && before != 0)
             return contradiction(c, w->key, 0, op,
-                                 "deleted nothing, but its key was there at its index");
+                                 "deleted nothing, but the key existed at its log index");
         if (op->kind == HISTORY_APPEND) {
             if (limits_memory_left(c->limits, c->part->history, 0) == 0)
                 return VERDICT_OPEN;
@@ -357,17 +357,19 @@ static enum history_verdict place_unversioned(struct index_check *c,
         *place = place_by_value(c, op->key, op->value, low);
         if (*place != UINT64_MAX)
             return VERDICT_LINEARIZABLE;
-        return contradiction(c, op->key, c->appends ? HISTORY_NO_ID : op->value, op,
-                             "read what its key did not have then, by the indexes");
+        return contradiction(
+            c, op->key, c->appends ? HISTORY_NO_ID : op->value, op,
+            "read a value that the key did not have at that time, according to the log indexes");
     }
     const struct index_write *w = write_at(c, op->key, index_place(op->index));
     if ((w ? w->value : 0) != op->value)
         return contradiction(c, op->key, believed(w, op->value), op,
-                             "read what its key did not have at its index");
+                             "read a value that the key did not have at the log index of the read");
     *place = w && w->version > low ? w->version : low;
     if (*place < next_version(c, op->key, index_place(op->index)))
         return VERDICT_LINEARIZABLE;
-    return contradiction(c, op->key, op->value, op, "is stale: it read what was overwritten");
+    return contradiction(c, op->key, op->value, op,
+                         "is stale: it read a value that had been overwritten");
 }
 
 static enum history_verdict place_get(struct index_check *c, const struct history_operation *op,
@@ -383,12 +385,13 @@ static enum history_verdict place_get(struct index_check *c, const struct histor
                            ", which no operation wrote",
                            op->call_line, op->version);
     if (w->value != op->value && w->appended)
-        return contradiction(c, op->key, HISTORY_NO_ID, op,
-                             "read another value than was appended to at that version");
+        return contradiction(
+            c, op->key, HISTORY_NO_ID, op,
+            "read a value that differs from the result of the append at that version");
     if (w->value != op->value)
         return verdict_why(c->why, VERDICT_VIOLATED,
-                           "the get of line %" PRIu32 " read another value than was written at"
-                           " version %" PRIu64,
+                           "the get of line %" PRIu32
+                           " read a value that differs from the one written at version %" PRIu64,
                            op->call_line, op->version);
     uint64_t next = next_version(c, op->key, version);
     *place = version > low ? version : low;
@@ -396,7 +399,8 @@ static enum history_verdict place_get(struct index_check *c, const struct histor
         return VERDICT_LINEARIZABLE;
     return verdict_why(c->why, VERDICT_VIOLATED,
                        "the get of line %" PRIu32 " is stale: version %" PRIu64
-                       " was overwritten at %" PRIu64 ", and a place from %" PRIu64 " on is needed",
+                       " was overwritten at index %" PRIu64
+                       ", and the log had reached index %" PRIu64 " before the get was called",
                        op->call_line, op->version, index_shown(next), index_shown(low));
 }
 
@@ -423,17 +427,18 @@ static enum history_verdict check_scan(struct index_check *c, const struct histo
         }
         if (seen != value)
             return contradiction(c, p->keys[k], believed(w, seen), op,
-                                 "does not show what was there at its index");
+                                 "does not match the state at its log index");
         if (item && item->version && (!w || index_place(item->version) != w->version))
             return verdict_why(c->why, VERDICT_VIOLATED,
                                "the scan of line %" PRIu32 " shows version %" PRIu64
-                               " of a key that had version %" PRIu64 " at its index",
+                               " for a key that had version %" PRIu64 " at its index",
                                op->call_line, item->version, w ? index_shown(w->version) : 0);
     }
     if (found == op->item_count)
         return VERDICT_LINEARIZABLE;
     return verdict_why(c->why, VERDICT_VIOLATED,
-                       "the scan of line %" PRIu32 " shows a key twice, or one without its prefix",
+                       "the scan of line %" PRIu32
+                       " returned a key twice, or a key outside its prefix",
                        op->call_line);
 }
 
@@ -444,8 +449,8 @@ static enum history_verdict too_late(struct index_check *c, const struct history
 {
     return verdict_why(
         c->why, VERDICT_VIOLATED,
-        "the %s of line %" PRIu32 " stands at %" PRIu64 " in the log, but what stands at %" PRIu64
-        " had been told before it was called",
+        "the %s of line %" PRIu32 " has log index %" PRIu64
+        ", but an operation at the later index %" PRIu64 " had returned before it was called",
         history_kind_name(op->kind), op->call_line, index_shown(place), index_shown(low));
 }
 
@@ -466,7 +471,8 @@ static enum history_verdict place(struct index_check *c, uint32_t i, uint64_t lo
     if (version == 0 && part_existed(c->part, op) == HISTORY_WAS_ABSENT) {
         c->places[i] = place_by_value(c, op->key, 0, low);
         if (c->places[i] == UINT64_MAX)
-            v = contradiction(c, op->key, 0, op, "deleted nothing, but its key was there then");
+            v = contradiction(c, op->key, 0, op,
+                              "deleted nothing, but the key existed at that time");
         return v;
     }
     if (version == 0)
@@ -526,7 +532,8 @@ static enum history_verdict confirm(struct index_check *c)
     bool holds = check_order(p, order, count);
     mem_free(order);
     return holds ? VERDICT_LINEARIZABLE
-                 : verdict_why(c->why, VERDICT_UNFIT, "the order of the indexes is not confirmed");
+                 : verdict_why(c->why, VERDICT_UNFIT,
+                               "replaying the operations in log order did not confirm that order");
 }
 
 enum history_verdict check_index(const struct history_part *p, const struct history_limits *limits,
@@ -544,7 +551,7 @@ enum history_verdict check_index(const struct history_part *p, const struct hist
         v = confirm(&c);
     if (v == VERDICT_VIOLATED && c.guessed)
         v = verdict_why(why, VERDICT_UNFIT,
-                        "which of several operations of unknown outcome was read is not clear");
+                        "it is not clear which of several writes with an unknown outcome was read");
     index_release(&c);
     return v;
 }

@@ -419,12 +419,11 @@ void search_why(const struct search *s, char *why)
 {
     const struct search_op *op = s->wrong;
     if (op)
-        verdict_why(why, VERDICT_VIOLATED, "the %s of line %" PRIu32 " %s what %s",
+        verdict_why(why, VERDICT_VIOLATED, "the %s of line %" PRIu32 " %s a value that %s",
                     history_kind_name(op->effect.kind), op->line,
                     op->effect.kind == HISTORY_CAS ? "found" : "read", s->wrong_value);
     else
-        verdict_why(why, VERDICT_VIOLATED,
-                    "no order of these operations explains what was replied");
+        verdict_why(why, VERDICT_VIOLATED, "no order of these operations explains their responses");
 }
 
 struct search *search_new(const struct history_part *p)

@@ -92,7 +92,7 @@ static enum history_verdict add_read(struct zones *z, const struct history_opera
     uint32_t which = op->value ? *slot_of(z, op->value) : 0;
     if (op->value && !which)
         return verdict_why(z->why, VERDICT_VIOLATED,
-                           "the get of line %" PRIu32 " read what nobody had written",
+                           "the get of line %" PRIu32 " read a value that no operation had written",
                            op->call_line);
     struct cluster *c = &z->clusters[which];
     uint32_t ret = part_return(z->part, op);
@@ -121,14 +121,16 @@ static enum history_verdict clash(struct zones *z, const struct cluster *within,
 {
     if (within->writer == HISTORY_NO_ID)
         return verdict_why(z->why, VERDICT_VIOLATED,
-                           "absent was read after the put of line %" PRIu32 " had taken effect",
+                           "the key was read as absent after the put of line %" PRIu32
+                           " had taken effect",
                            line_of(z, other));
     if (other->writer == HISTORY_NO_ID)
         return clash(z, other, within);
-    return verdict_why(z->why, VERDICT_VIOLATED,
-                       "the value of the put of line %" PRIu32 " was there without a gap while that"
-                       " of line %" PRIu32 " must have been there too",
-                       line_of(z, within), line_of(z, other));
+    return verdict_why(
+        z->why, VERDICT_VIOLATED,
+        "the key must have kept the value of the put of line %" PRIu32
+        " throughout a period in which it must also have had the value of the put of line %" PRIu32,
+        line_of(z, within), line_of(z, other));
 }
 
 /* The forward zones as f << 32 | cluster, in order; a violation if two overlap. */
@@ -193,7 +195,7 @@ static enum history_verdict judge(struct zones *z)
 enum history_verdict check_zones(const struct history_part *p, char *why)
 {
     if (p->several_keys)
-        return verdict_why(why, VERDICT_UNFIT, "a scan or a batch ties keys together");
+        return verdict_why(why, VERDICT_UNFIT, "a scan or a batch spans several keys");
     struct zones z = {.part = p, .count = 1, .slot_mask = 15, .why = why};
     while (z.slot_mask < p->count * UINT64_C(2))
         z.slot_mask = z.slot_mask * 2 + 1;

@@ -115,7 +115,7 @@ static bool read_token(struct edn_text *t, struct edn_form *f)
 static bool next(struct edn_text *t, struct edn_form *f, int depth)
 {
     if (depth > DEPTH_MAX)
-        return edn_fail(t, "nested too deep");
+        return edn_fail(t, "nested too deeply");
     if (!skip(t, depth) || t->at == t->end)
         return false;
     switch (*t->at) {
@@ -125,7 +125,7 @@ static bool next(struct edn_text *t, struct edn_form *f, int depth)
     case '{': return read_collection(t, f, depth);
     case ')':
     case ']':
-    case '}': return edn_fail(t, "a closing bracket that nothing opened");
+    case '}': return edn_fail(t, "an unmatched closing bracket");
     case '#': return is_hash_token(t) ? read_token(t, f) : read_tagged(t, f, depth);
     default: return read_token(t, f);
     }

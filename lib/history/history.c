@@ -145,18 +145,21 @@ static int advance(struct history *h, const struct history_event *e,
                    const struct history_process *process, struct err *err)
 {
     if (h->event_count > 0 && e->has_ns != h->timed)
-        return err_set(err, ERR_BAD_REQUEST, "a time on %s",
+        return err_set(err, ERR_BAD_REQUEST,
+                       "'time' must be given on all lines or on none; it is given on %s",
                        e->has_ns ? "this line, but not on those before"
                                  : "the lines before, but not on this one");
     h->timed = e->has_ns;
     if (e->has_ns && e->ns < h->last_ns)
         return err_set(err, ERR_BAD_REQUEST,
-                       "the time goes back, from %" PRIu64 " to %" PRIu64 " ns", h->last_ns, e->ns);
+                       "the time goes backwards, from %" PRIu64 " to %" PRIu64 " ns", h->last_ns,
+                       e->ns);
     if (!e->has_ns || e->ns != h->last_ns || h->event_count == 0 || process->moment == h->moment)
         h->moment++;
     h->last_ns = e->ns;
     if (++h->event_count > HISTORY_EVENTS_MAX)
-        return err_set(err, ERR_BAD_REQUEST, "more than %d events", HISTORY_EVENTS_MAX);
+        return err_set(err, ERR_BAD_REQUEST, "the history has more than the limit of %d events",
+                       HISTORY_EVENTS_MAX);
     return 0;
 }
 
@@ -179,11 +182,13 @@ static int invoke(struct history *h, const struct history_event *e, struct histo
 {
     if (process->state == PROCESS_ENDED)
         return err_set(err, ERR_BAD_REQUEST,
-                       "process %" PRIu32 " goes on after an outcome that it does not know",
+                       "process %" PRIu32 " invokes an operation after one with an unknown outcome "
+                                          "(info); use a new process number",
                        e->process);
     if (process->state == PROCESS_BUSY)
         return err_set(err, ERR_BAD_REQUEST,
-                       "process %" PRIu32 " invokes while its operation of line %" PRIu32
+                       "process %" PRIu32
+                       " invokes an operation while its operation of line %" PRIu32
                        " has not returned",
                        e->process, h->operations[process->operation].call_line);
     const char *missing = missing_of(e);
@@ -217,12 +222,12 @@ static int returned_ok(const struct history_event *e, struct history_operation *
 {
     if (op->kind == HISTORY_GET) {
         if (e->value == HISTORY_NO_ID)
-            return err_set(err, ERR_BAD_REQUEST, "a get that is ok needs 'value'");
+            return err_set(err, ERR_BAD_REQUEST, "a successful get needs 'value'");
         op->value = e->value;
     }
     if (op->kind == HISTORY_SCAN) {
         if (!e->has_items)
-            return err_set(err, ERR_BAD_REQUEST, "a scan that is ok needs 'items'");
+            return err_set(err, ERR_BAD_REQUEST, "a successful scan needs 'items'");
         op->items = e->items;
         op->item_count = e->item_count;
     }
@@ -258,7 +263,7 @@ static int returned(struct history *h, const struct history_event *e,
     if (e->key != HISTORY_NO_ID && e->key != op->key)
         return err_set(err, ERR_BAD_REQUEST,
                        "process %" PRIu32
-                       " returns with another key than it invoked in line %" PRIu32,
+                       " returns with a different key than it invoked in line %" PRIu32,
                        e->process, op->call_line);
     op->return_line = e->line;
     op->return_ns = e->ns;

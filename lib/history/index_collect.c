@@ -77,7 +77,8 @@ static void add_unknown(struct index_check *c, uint32_t i)
 static enum history_verdict unfit(struct index_check *c, const struct history_operation *op,
                                   const char *what)
 {
-    return verdict_why(c->why, VERDICT_UNFIT, "the %s of line %" PRIu32 " bears no %s",
+    return verdict_why(c->why, VERDICT_UNFIT,
+                       "the %s of line %" PRIu32 " has no %s in its response",
                        history_kind_name(op->kind), op->call_line, what);
 }
 
@@ -333,7 +334,7 @@ enum history_verdict index_collect(struct index_check *c)
         if (part_has(c->part, operation(c, i)))
             v = take_operation(c, i, &bears);
     if (v == VERDICT_LINEARIZABLE && !bears)
-        v = verdict_why(c->why, VERDICT_UNFIT, "no reply bears an index");
+        v = verdict_why(c->why, VERDICT_UNFIT, "no response has a log index");
     if (v != VERDICT_LINEARIZABLE)
         return v;
     for (uint32_t i = 0; i < c->unknown_count; i++)

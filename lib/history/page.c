@@ -176,9 +176,9 @@ static const char *diagnose(const struct page *g, const struct history_operation
         return *witness ? "missed an append" : otherwise;
     }
     if (!source.exists)
-        return "saw a value that nobody had written by then";
+        return "saw a value that no operation had written by then";
     *witness = find_witness(g, &source);
-    return *witness ? "saw a state that was already gone" : otherwise;
+    return *witness ? "saw a state that had already been overwritten" : otherwise;
 }
 
 static void put_sentence(struct page *g)
@@ -259,7 +259,7 @@ static void put_details(struct page *g, const struct history_operation *op)
     if (op->call_ns)
         fprintf(g->out, " at %" PRIu64 " ns", op->call_ns);
     if (op->outcome == HISTORY_UNKNOWN)
-        fputs("\nnever returned, or did not know", g->out);
+        fputs("\nnever returned, or returned an unknown outcome", g->out);
     else
         fprintf(g->out, "\nreturned in line %" PRIu32, op->return_line);
     if (op->outcome != HISTORY_UNKNOWN && op->return_ns)
@@ -340,19 +340,20 @@ static void put_violation(struct page *g)
     put_sentence(g);
     fputs(".</p>\n", g->out);
     put_last(g, "proof", proof->ops, proof->count);
-    fprintf(g->out,
-            "<p class=\"dim\">Time runs to the right. Each operation must seem to take effect at "
-            "one moment within its bar%s, and there are no such moments for these.",
-            g->report->method == METHOD_INDEX ? ", in the order of the log" : "");
+    fprintf(
+        g->out,
+        "<p class=\"dim\">Time runs to the right. Each operation must appear to take effect at one "
+        "moment within its bar%s. For these operations, no choice of moments explains the answers.",
+        g->report->method == METHOD_INDEX ? ", in the order of the log" : "");
     if (g->impossible)
         html_between(g->out, " Up to the dashed line the history of ", part_text(g),
-                     " is linearizable. Other keys may have gone wrong earlier.");
-    fprintf(g->out,
-            "</p>\n<details%s><summary>%s that shows it: %" PRIu32 " operation%s</summary>\n"
-            "<table><tr><th>line<th>process<th>operation</tr>\n",
-            proof->count <= ROWS_IN_SIGHT ? " open" : "",
-            proof->smallest ? "The smallest set" : "A set", proof->count,
-            proof->count == 1 ? "" : "s");
+                     " is linearizable. Other keys may have earlier violations.");
+    fprintf(
+        g->out,
+        "</p>\n<details%s><summary>%s that shows the violation: %" PRIu32 " operation%s</summary>\n"
+        "<table><tr><th>line<th>process<th>operation</tr>\n",
+        proof->count <= ROWS_IN_SIGHT ? " open" : "",
+        proof->smallest ? "The smallest set" : "A set", proof->count, proof->count == 1 ? "" : "s");
     for (uint32_t i = 0; i < proof->count && i < LISTED_MAX; i++) {
         const struct history_operation *op = operation(g, proof->ops[i]);
         fprintf(g->out, "<tr><td>%" PRIu32 "<td>%" PRIu32 "<td class=\"long%s", op->call_line,
@@ -360,8 +361,9 @@ static void put_violation(struct page *g)
         put_operation(g, op);
         fputs("</tr>\n", g->out);
     }
-    fprintf(g->out, "</table>%s<p class=\"dim\">In the whole history, the method “%s” noticed",
-            proof->count > LISTED_MAX ? "<p>… --json has the rest.</p>" : "",
+    fprintf(g->out,
+            "</table>%s<p class=\"dim\">In the whole history, the method “%s” found this violation",
+            proof->count > LISTED_MAX ? "<p>… The output of --json lists the rest.</p>" : "",
             history_method_name(g->report->method));
     html_between(g->out, ": ", g->report->why, ".</p></details></section>\n");
 }
@@ -374,14 +376,15 @@ static void put_part(struct page *g)
     if (g->proof)
         fputs("<span class=\"op shows\">shows the violation</span>"
               "<span class=\"op impossible\">impossible</span>"
-              "<span class=\"op open\">still under way</span>",
+              "<span class=\"op open\">still in flight</span>",
               g->out);
     fputs("<span class=\"op open unknown\">outcome unknown</span></p>\n", g->out);
     uint32_t shown = put_last(g, "all", g->part->ops, g->part->count);
     fprintf(g->out,
             "<p class=\"dim\">%" PRIu32 " of %" PRIu32 " operations are shown%s. "
             "Point at a bar or tap it for details.</p></section>\n",
-            shown, g->part->count, g->proof ? "" : ", from the largest part of the history");
+            shown, g->part->count,
+            g->proof ? "" : ", for the key or key group with the most operations");
 }
 
 int history_page(const struct history_part *p, const struct history_report *report,

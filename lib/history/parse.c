@@ -132,13 +132,13 @@ int parse_bracket(struct history_parser *p, uint8_t c, uint32_t line, struct err
 {
     if (c == '[' || c == '(') {
         if (p->bracket)
-            return parse_fail(p, line, err, "brackets within brackets: %s are wanted there",
+            return parse_fail(p, line, err, "unexpected nested bracket; expected %s",
                               p->format == HISTORY_JSON ? "objects" : "maps");
         p->bracket = (char)c;
         return 0;
     }
     if (p->bracket != (c == ']' ? '[' : '('))
-        return parse_fail(p, line, err, "a closing bracket that nothing opened");
+        return parse_fail(p, line, err, "an unmatched closing bracket");
     p->bracket = 0;
     return 0;
 }
@@ -195,7 +195,9 @@ int history_parse(struct history_parser *p, struct slice bytes, bool last, size_
         if (!last)
             return 0;
         *used = bytes.len;
-        return next_of(bytes, &at) == NOTHING ? 0 : parse_fail(p, p->line, err, "no whole event");
+        return next_of(bytes, &at) == NOTHING
+                   ? 0
+                   : parse_fail(p, p->line, err, "the file contains no complete event");
     }
     while (*used < bytes.len) {
         struct slice rest = slice_of(bytes.data + *used, bytes.len - *used);

@@ -25,12 +25,12 @@ static bool read_map(struct edn_text *t, struct parse_operation *o)
         if (!edn_next(t, &name))
             return false;
         if (!edn_next(t, &value))
-            return t->why ? false : edn_fail(t, "a key without a value in a map");
+            return t->why ? false : edn_fail(t, "a key of the map has no value");
         for (size_t i = 0; name.type == EDN_KEYWORD && i < sizeof(rows) / sizeof(rows[0]); i++) {
             if (!slice_is(name.text, rows[i].name))
                 continue;
             if (rows[i].form->text.data)
-                return edn_fail(t, "a key stands twice in a map");
+                return edn_fail(t, "a key appears twice in the map");
             *rows[i].form = value;
         }
     }
@@ -42,7 +42,7 @@ static int map_event(struct history_parser *p, struct slice text, uint32_t line,
     struct edn_text t = edn_text_of(text);
     struct parse_operation o = {0};
     if (!read_map(&t, &o))
-        return parse_fail(p, line, err, "%s", t.why ? t.why : "a map that is not whole");
+        return parse_fail(p, line, err, "%s", t.why ? t.why : "the map is incomplete");
     return parse_operation(p, &o, line, err);
 }
 
@@ -72,7 +72,7 @@ int history_parse_edn(struct history_parser *p, struct slice bytes, bool last, s
                           t.why ? t.why : "the file ends in the map that begins here");
     }
     if (form.type != EDN_MAP)
-        return parse_fail(p, line, err, "a map {…} is wanted");
+        return parse_fail(p, line, err, "expected a map {…}");
     *used = (size_t)(t.at - bytes.data);
     return map_event(p, form.text, line, err);
 }

@@ -86,7 +86,7 @@ static int read_operation(struct history_parser *p, struct slice text, bool ends
     /* The last column is the error. Jepsen also writes one after :ok, such as :not-found. */
     bool failed = slice_is(o.type.text, "fail") || slice_is(o.type.text, "info");
     if (t.at < t.end && !failed && !(slice_is(o.type.text, "ok") && *t.at == '\t'))
-        return parse_fail(p, p->line, err, "something stands behind the value");
+        return parse_fail(p, p->line, err, "unexpected text after the value");
     return parse_operation(p, &o, p->line, err);
 }
 

@@ -48,7 +48,7 @@ static bool read_bytes(struct json_text *t, struct intern *in, bool base64, uint
     if (good)
         *id = intern_add(in, slice_of(bytes, len));
     mem_free(bytes);
-    return good || json_text_fail(t, "base64 with padding is wanted");
+    return good || json_text_fail(t, "expected base64 with padding");
 }
 
 static bool read_value(struct line *l, struct json_text *t, bool base64, uint32_t *id)
@@ -77,7 +77,7 @@ static bool read_kind(struct json_text *t, uint8_t *kind)
             *kind = kinds[i];
             return true;
         }
-    return json_text_fail(t, "\"op\" is none of put, get, delete, scan, batch, cas, append");
+    return json_text_fail(t, "\"op\" must be one of put, get, delete, scan, batch, cas, append");
 }
 
 /* ---- elements of "items" and "ops" ---- */
@@ -156,7 +156,7 @@ static bool batched_item(void *argument, struct json_text *t)
         (l->item_kind != HISTORY_PUT && l->item_kind != HISTORY_DELETE))
         return json_text_fail(t, "'op' of an element must be put or delete");
     if ((l->item_kind == HISTORY_PUT) != (l->item.value != 0))
-        return json_text_fail(t, "'value' stands with a put, and with nothing else");
+        return json_text_fail(t, "a put must have a 'value', and a delete must not");
     return keep_item(l);
 }
 
@@ -177,7 +177,7 @@ static bool read_batch(struct line *l, struct json_text *t)
     qsort(items, l->event.item_count, sizeof(*items), item_order);
     for (uint32_t i = 1; i < l->event.item_count; i++)
         if (items[i].key == items[i - 1].key)
-            return json_text_fail(t, "a batch has a key twice");
+            return json_text_fail(t, "a key appears twice in the batch");
     return true;
 }
 
@@ -242,7 +242,7 @@ static bool read_type(struct line *l, struct json_text *t)
     if (!json_text_string(t, &word))
         return false;
     return parse_type(word, &l->event.type) ||
-           json_text_fail(t, "\"type\" is none of invoke, ok, fail, info");
+           json_text_fail(t, "\"type\" must be one of invoke, ok, fail, info");
 }
 
 static bool read_process(struct line *l, struct json_text *t)
@@ -319,8 +319,8 @@ static const char *wrong_with(struct line *l)
         return "'op' is missing";
     if (e->has_kind && e->kind == HISTORY_SCAN) {
         if (l->scan_only_by_prefix)
-            return "a scan is checked by its 'prefix' only: no start, end, limit, max_bytes, "
-                   "cursor, keys_only";
+            return "only scans by 'prefix' can be checked; start, end, limit, max_bytes, cursor "
+                   "and keys_only are not supported";
         e->key = l->prefix;
     }
     return NULL;
@@ -401,7 +401,7 @@ static int parse_spread(struct history_parser *p, struct slice bytes, bool last,
         return parse_bracket(p, bytes.data[at], line, err);
     }
     if (bytes.data[at] != '{')
-        return parse_fail(p, line, err, "an object {…} is wanted");
+        return parse_fail(p, line, err, "expected an object {…}");
     struct slice rest = slice_of(bytes.data + at, bytes.len - at);
     size_t len = object_bytes(rest);
     if (len == 0 && last)

@@ -61,7 +61,7 @@ static const char *read_key(struct history *h, const struct parse_operation *o,
     if (o->key.text.data)
         return read_bytes(h, &o->key, &h->keys, &e->key) && e->key != 0
                    ? NULL
-                   : ":key is neither a string nor a number";
+                   : ":key must be a string or a number";
     if (e->type == HISTORY_INVOKE)
         e->key = intern_add(&h->keys, slice_str("register"));
     return NULL;
@@ -74,9 +74,9 @@ static const char *read_value(struct history *h, const struct parse_operation *o
     if (e->kind == HISTORY_CAS) {
         if (!read_pair(&o->value, &from, &to) || !read_bytes(h, &from, &h->values, &e->expect) ||
             !read_bytes(h, &to, &h->values, &e->value))
-            return ":value is not [FROM TO]";
+            return ":value must be [FROM TO]";
     } else if (o->value.text.data && !read_bytes(h, &o->value, &h->values, &e->value)) {
-        return ":value is neither a string, nor a number, nor nil";
+        return ":value must be a string, a number or nil";
     }
     if (e->type == HISTORY_INVOKE && e->value == 0 &&
         (e->kind == HISTORY_CAS || e->kind == HISTORY_APPEND))
@@ -90,13 +90,13 @@ static const char *wrong_with(struct history *h, struct parse_operation *o, stru
 {
     uint64_t process;
     if (o->type.type != EDN_KEYWORD || !parse_type(o->type.text, &e->type))
-        return ":type is none of :invoke, :ok, :fail, :info";
+        return ":type must be one of :invoke, :ok, :fail, :info";
     if (o->process.type != EDN_NUMBER ||
         !parse_number(edn_number(o->process.text), UINT32_MAX - 1, &process))
-        return ":process is not a whole number";
+        return ":process must be a whole number";
     e->process = (uint32_t)process;
     if (o->f.type != EDN_KEYWORD || !parse_function(o->f.text, &e->kind))
-        return ":f is none of :read, :write, :cas, :get, :put, :append, :delete";
+        return ":f must be one of :read, :write, :cas, :get, :put, :append, :delete";
     split_key(o, e->kind);
     const char *wrong = read_key(h, o, e);
     if (wrong)

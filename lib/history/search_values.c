@@ -198,7 +198,7 @@ static void look_at(struct search *s, const struct search_op *op, struct search_
     if (written && v->last_return >= overwritten[seen.slot])
         return;
     s->wrong = op;
-    s->wrong_value = written ? "had been overwritten before its call" : "nobody had written";
+    s->wrong_value = written ? "had been overwritten before its call" : "no operation had written";
 }
 
 void search_glance(struct search *s)

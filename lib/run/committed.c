@@ -22,7 +22,8 @@ static int read_rows(struct history *h, const struct state_base *rows, struct ke
     while (code == 0 && (code = rows->next(rows->self, &row, err)) == 0) {
         uint32_t key = intern_add(&h->keys, row.key);
         if (h->keys.count > known)
-            return err_set(err, ERR_CORRUPT, "version %" PRIu64 " is of a key that nobody wrote",
+            return err_set(err, ERR_CORRUPT,
+                           "version %" PRIu64 " belongs to a key that no client wrote",
                            row.version);
         keys[key].version = row.version;
         keys[key].value = intern_add(&h->values, row.value);
@@ -58,7 +59,8 @@ static int take_writes(const struct history *h, uint64_t index, uint64_t asked_n
             continue;
         if (op->version > index && op->return_ns < asked_ns)
             return err_set(err, ERR_CORRUPT,
-                           "it lacks version %" PRIu64 ", which was acknowledged before",
+                           "it lacks version %" PRIu64
+                           ", which was acknowledged before the backup was requested",
                            op->version);
         if (op->version > index)
             continue;
@@ -89,10 +91,10 @@ int committed_judge(struct history *h, uint64_t index, uint64_t asked_ns,
         if (is_explained(&keys[i], index))
             continue;
         struct slice key = intern_get(&h->keys, i);
-        code =
-            err_set(err, ERR_CORRUPT,
-                    "key '%.*s' has version %" PRIu64 ", and is not as write %" PRIu64 " left it",
-                    (int)key.len, (const char *)key.data, keys[i].version, keys[i].written);
+        code = err_set(err, ERR_CORRUPT,
+                       "key '%.*s' has version %" PRIu64
+                       " and does not match its last acknowledged write, version %" PRIu64,
+                       (int)key.len, (const char *)key.data, keys[i].version, keys[i].written);
     }
     mem_free(keys);
     return code;

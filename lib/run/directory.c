@@ -14,7 +14,7 @@ int directory_make_temporary(const char *name, char *out, size_t bytes, struct e
 {
     const char *base = getenv("TMPDIR");
     if (snprintf(out, bytes, "%s/%s-XXXXXX", base && *base ? base : "/tmp", name) >= (int)bytes)
-        return err_set(err, ERR_USAGE, "TMPDIR: the directory's name is too long");
+        return err_set(err, ERR_USAGE, "the path in TMPDIR is too long");
     return mkdtemp(out) ? 0 : err_errno(err, ERR_IO, errno, "%s", out);
 }
 

@@ -141,13 +141,17 @@ static void end_pause(struct fault_run *f)
 }
 
 static const struct fault fault_kill = {
-    "kill",  "some nodes, a minority, are killed and started", FAULT_OF_PROCESS, begin_kill, NULL,
+    "kill",  "kill a minority of the nodes, then restart them", FAULT_OF_PROCESS, begin_kill, NULL,
     end_kill};
 static const struct fault fault_kill_all = {
-    "kill-all", "all nodes are killed at once and started", FAULT_OF_PROCESS, begin_kill_all, NULL,
+    "kill-all", "kill all nodes at once, then restart them", FAULT_OF_PROCESS, begin_kill_all, NULL,
     end_kill};
-static const struct fault fault_pause = {
-    "pause", "some nodes, a minority, stand still", FAULT_OF_PROCESS, begin_pause, NULL, end_pause};
+static const struct fault fault_pause = {"pause",
+                                         "suspend a minority of the nodes, then resume them",
+                                         FAULT_OF_PROCESS,
+                                         begin_pause,
+                                         NULL,
+                                         end_pause};
 
 /* ---- the table ---- */
 
@@ -197,7 +201,7 @@ static int no_fault(const char *name, struct err *err)
         size_t len = strlen(all);
         snprintf(all + len, sizeof(all) - len, "%s%s", i > 0 ? ", " : "", faults[i]->name);
     }
-    return err_set(err, ERR_USAGE, "'%s' is not a fault; there are %s", name, all);
+    return err_set(err, ERR_USAGE, "'%s' is not a fault; the faults are %s", name, all);
 }
 
 /* One word of the list into a set. */
@@ -215,16 +219,17 @@ static int parse_set(const char *word, struct fault_set *set, struct err *err)
         if (!fault)
             return no_fault(name, err);
         if (set->count == FAULT_PARTS_MAX)
-            return err_set(err, ERR_USAGE, "'%s': %d at once at most", word, FAULT_PARTS_MAX);
+            return err_set(err, ERR_USAGE, "'%s': at most %d faults can be combined", word,
+                           FAULT_PARTS_MAX);
         for (unsigned i = 0; i < set->count; i++)
             if (set->parts[i] == fault)
-                return err_set(err, ERR_USAGE, "'%s' has %s twice", word, name);
+                return err_set(err, ERR_USAGE, "'%s' names %s twice", word, name);
         set->parts[set->count++] = fault;
         from += len;
         if (*from == '+' && *++from == '\0')
             return err_set(err, ERR_USAGE, "'%s' ends in +", word);
     }
-    return set->count > 0 ? 0 : err_set(err, ERR_USAGE, "an empty word");
+    return set->count > 0 ? 0 : err_set(err, ERR_USAGE, "the list has an empty item");
 }
 
 int fault_sets_parse(const char *text, struct fault_set sets[FAULT_SETS_MAX], unsigned *count,
@@ -238,7 +243,7 @@ int fault_sets_parse(const char *text, struct fault_set sets[FAULT_SETS_MAX], un
         size_t len = strcspn(from, ",");
         snprintf(word, sizeof(word), "%.*s", (int)len, from);
         if (*count == FAULT_SETS_MAX)
-            return err_set(err, ERR_USAGE, "more than %d words", FAULT_SETS_MAX);
+            return err_set(err, ERR_USAGE, "the list has more than %d items", FAULT_SETS_MAX);
         int code = parse_set(word, &sets[*count], err);
         if (code != 0)
             return code;

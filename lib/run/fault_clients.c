@@ -80,9 +80,10 @@ static void end_connections(struct fault_run *f)
     mem_free(f->sockets);
 }
 
-const struct fault fault_connections = {"connections",
-                                        "clients take every connection of the followers, or of all",
-                                        FAULT_OF_CLIENTS,
-                                        begin_connections,
-                                        fill,
-                                        end_connections};
+const struct fault fault_connections = {
+    "connections",
+    "fill every client connection slot of the followers, or of all nodes",
+    FAULT_OF_CLIENTS,
+    begin_connections,
+    fill,
+    end_connections};

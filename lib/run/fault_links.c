@@ -58,7 +58,7 @@ static void leader_alone(struct fault_run *f)
 {
     int leader = fault_leader(f);
     f->targets = leader >= 0 ? 1U << leader : fault_minority(f);
-    fault_say(f, "alone: ");
+    fault_say(f, "isolated: ");
     fault_say_members(f, f->targets);
     cut_both(f, f->targets, all_members(f) & ~f->targets, true);
 }
@@ -69,7 +69,7 @@ static void one_way(struct fault_run *f)
     f->targets = fault_minority(f);
     rest &= ~f->targets;
     bool deaf = prng_chance(&f->prng, 1, 2);
-    fault_say(f, deaf ? "deaf: " : "mute: ");
+    fault_say(f, deaf ? "cannot receive: " : "cannot send: ");
     fault_say_members(f, f->targets);
     cut_ways(f, deaf ? rest : f->targets, deaf ? f->targets : rest, true);
 }
@@ -153,13 +153,13 @@ static void draw_lossy(struct fault_run *f, struct proxy_link *link)
 
 static void begin_slow(struct fault_run *f)
 {
-    fault_say(f, "delays of up to %d ms and as much again", DELAY_MAX_MS);
+    fault_say(f, "delays of up to %d ms, plus as much jitter", DELAY_MAX_MS);
     disturb(f, draw_slow);
 }
 
 static void begin_lossy(struct fault_run *f)
 {
-    fault_say(f, "up to %d %% of pieces lost", LOSS_MAX / 10);
+    fault_say(f, "up to %d %% packet loss", LOSS_MAX / 10);
     disturb(f, draw_lossy);
 }
 
@@ -196,29 +196,31 @@ static void end_lossy(struct fault_run *f)
     clear_links(f, clear_lossy);
 }
 
-const struct fault fault_partition = {
-    "partition",    "links are cut: halves, leader alone, one way, ring, flapping",
-    FAULT_OF_LINK,  begin_partition,
-    tick_partition, end_partition};
-const struct fault fault_halves = {"partition-halves",
-                                   "a minority and the rest do not hear each other",
-                                   FAULT_OF_LINK,
-                                   halves,
-                                   NULL,
-                                   end_partition};
+const struct fault fault_partition = {"partition",    "partition the network in one of five ways",
+                                      FAULT_OF_LINK,  begin_partition,
+                                      tick_partition, end_partition};
+const struct fault fault_halves = {
+    "partition-halves", "separate a minority from the other nodes", FAULT_OF_LINK, halves, NULL,
+    end_partition};
 const struct fault fault_alone = {
-    "partition-leader", "the leader is alone", FAULT_OF_LINK, leader_alone, NULL, end_partition};
+    "partition-leader", "isolate the leader", FAULT_OF_LINK, leader_alone, NULL, end_partition};
 const struct fault fault_one_way = {
-    "partition-one-way", "a minority is deaf, or mute", FAULT_OF_LINK, one_way, NULL,
+    "partition-one-way",
+    "block either the incoming or the outgoing traffic of a minority",
+    FAULT_OF_LINK,
+    one_way,
+    NULL,
     end_partition};
 const struct fault fault_ring = {
-    "partition-ring", "each node hears two others only", FAULT_OF_LINK, ring, NULL, end_partition};
-const struct fault fault_flapping = {"partition-flapping", "halves that come and go",
-                                     FAULT_OF_LINK,        flapping,
-                                     tick_partition,       end_partition};
-const struct fault fault_slow = {"slow",        "links between nodes are slow, and some are narrow",
+    "partition-ring", "let each node reach only its two neighbours", FAULT_OF_LINK, ring, NULL,
+    end_partition};
+const struct fault fault_flapping = {
+    "partition-flapping", "repeatedly separate and reconnect a minority",
+    FAULT_OF_LINK,        flapping,
+    tick_partition,       end_partition};
+const struct fault fault_slow = {"slow",        "delay the links between nodes, and throttle some",
                                  FAULT_OF_LINK, begin_slow,
                                  NULL,          end_slow};
-const struct fault fault_lossy = {"lossy",       "links between nodes lose packets and connections",
+const struct fault fault_lossy = {"lossy",       "lose packets and reset connections between nodes",
                                   FAULT_OF_LINK, begin_lossy,
                                   NULL,          end_lossy};

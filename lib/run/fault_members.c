@@ -79,7 +79,7 @@ static void change_members(struct fault_run *f, struct fleet_member *in, struct 
     if (code != 0)
         fault_say(f, " (%.80s)", err.text);
     if (!await_members(f, in ? in->name : NULL, out ? out->name : NULL)) {
-        fault_say(f, " (not done in time)");
+        fault_say(f, " (did not finish in time)");
         return;
     }
     if (in)
@@ -110,7 +110,7 @@ static void begin_membership(struct fault_run *f)
     if (!in && !out)
         return;
     if (in)
-        fault_say(f, "add %s%s", in->name, out ? " for " : "");
+        fault_say(f, "add %s%s", in->name, out ? " to replace " : "");
     else
         fault_say(f, "remove ");
     if (out)
@@ -129,7 +129,8 @@ static void hand_over(struct fault_run *f)
     int code =
         admin_transfer(f->fleet, f->fleet->program ? f->fleet->members[to].name : NULL, &err);
     fault_say(f, "%s%s%s", f->text[0] ? ", " : "to ",
-              f->fleet->program ? f->fleet->members[to].name : "anybody", code ? " (refused)" : "");
+              f->fleet->program ? f->fleet->members[to].name : "any member",
+              code ? " (refused)" : "");
 }
 
 static void tick_transfer(struct fault_run *f)
@@ -151,7 +152,7 @@ static void begin_rolling(struct fault_run *f)
         int status = fleet_member_end(f->fleet, m, SIGTERM, STOP_MS);
         if (status != 0 && !m->may_end) {
             describe_status(status, text, sizeof(text));
-            fleet_fail(f->fleet, "%s was asked to stop and ended with %s", m->name, text);
+            fleet_fail(f->fleet, "%s was asked to stop and exited with %s", m->name, text);
         }
         if (fleet_member_start(f->fleet, m, &err) != 0 ||
             !fleet_await_ready(f->fleet, m, READY_MS)) {
@@ -159,16 +160,16 @@ static void begin_rolling(struct fault_run *f)
             return;
         }
     }
-    fault_say(f, "all, one after the other");
+    fault_say(f, "all nodes, one at a time");
 }
 
 const struct fault fault_membership = {
-    "membership", "members are added, removed, replaced", FAULT_OF_PROCESS, begin_membership, NULL,
+    "membership", "add, remove or replace a member", FAULT_OF_PROCESS, begin_membership, NULL,
     NULL};
 const struct fault fault_transfer = {
-    "transfer", "leadership is handed over", 0, hand_over, tick_transfer, NULL};
+    "transfer", "transfer leadership repeatedly", 0, hand_over, tick_transfer, NULL};
 const struct fault fault_rolling = {"rolling-restart",
-                                    "all nodes are restarted one by one",
+                                    "restart all nodes, one at a time",
                                     FAULT_OF_PROCESS,
                                     begin_rolling,
                                     NULL,

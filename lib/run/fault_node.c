@@ -115,27 +115,30 @@ static void begin_names(struct fault_run *f)
 }
 
 const struct fault fault_names = {
-    "names",  "no name can be looked up", FAULT_OF_NODE | FAULT_OF_NAMES, begin_names, NULL,
+    "names",  "make host name lookups fail", FAULT_OF_NODE | FAULT_OF_NAMES, begin_names, NULL,
     take_back};
-const struct fault fault_disk_stall = {"disk-stall",  "syncs of some nodes take long, or never end",
+const struct fault fault_disk_stall = {"disk-stall",  "delay or block the disk syncs of a minority",
                                        FAULT_OF_NODE, begin_disk_stall,
                                        NULL,          take_back};
-const struct fault fault_disk_error = {"disk-error",
-                                       "syncs of some nodes fail, and end the node",
-                                       FAULT_OF_NODE | FAULT_OF_PROCESS,
-                                       begin_disk_error,
-                                       NULL,
-                                       take_back};
-const struct fault fault_disk_full = {
-    "disk-full", "disks of some nodes are full", FAULT_OF_NODE, begin_disk_full, NULL, take_back};
-const struct fault fault_clock_jump = {"clock-jump",  "wall clocks of some nodes jump",
+const struct fault fault_disk_error = {
+    "disk-error",
+    "fail the disk syncs of a minority, which makes those nodes exit",
+    FAULT_OF_NODE | FAULT_OF_PROCESS,
+    begin_disk_error,
+    NULL,
+    take_back};
+const struct fault fault_disk_full = {"disk-full",   "make the disks of a minority appear full",
+                                      FAULT_OF_NODE, begin_disk_full,
+                                      NULL,          take_back};
+const struct fault fault_clock_jump = {"clock-jump",  "shift the wall clocks of a minority",
                                        FAULT_OF_NODE, begin_clock_jump,
                                        NULL,          take_back};
-const struct fault fault_clock_drift = {"clock-drift", "clocks of some nodes go fast or slow",
-                                        FAULT_OF_NODE, begin_clock_drift,
-                                        NULL,          take_back};
+const struct fault fault_clock_drift = {
+    "clock-drift", "speed up or slow down the clocks of a minority",
+    FAULT_OF_NODE, begin_clock_drift,
+    NULL,          take_back};
 const struct fault fault_crash = {"crash",
-                                  "some nodes end at a chosen point of their work",
+                                  "crash a minority before or after a persist or an apply",
                                   FAULT_OF_NODE | FAULT_OF_PROCESS,
                                   begin_crash,
                                   NULL,

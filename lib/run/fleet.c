@@ -37,7 +37,8 @@ static int add_endpoints(struct fleet *c, const char *list, struct err *err)
     for (const char *from = list; *from;) {
         size_t len = strcspn(from, ",");
         if (c->count == FLEET_NODES_MAX)
-            return err_set(err, ERR_USAGE, "--endpoints: more than %d", FLEET_NODES_MAX);
+            return err_set(err, ERR_USAGE, "--endpoints: at most %d endpoints are allowed",
+                           FLEET_NODES_MAX);
         struct fleet_member *m = &c->members[c->count];
         char item[2 * LIMIT_URL_BYTES];
         struct err why;
@@ -50,7 +51,7 @@ static int add_endpoints(struct fleet *c, const char *list, struct err *err)
         c->count++;
         from += len + (from[len] == ',');
     }
-    return c->count > 0 ? 0 : err_set(err, ERR_USAGE, "--endpoints: none is given");
+    return c->count > 0 ? 0 : err_set(err, ERR_USAGE, "--endpoints: the list is empty");
 }
 
 int fleet_init(struct fleet *c, const char *program, const char *dir, const char *endpoints,
@@ -233,7 +234,7 @@ static int make_member(struct fleet *c, bool joins, struct err *err)
     m->port = free_port();
     m->grpc_port = c->grpc ? free_port() : 0;
     if (m->port == 0 || (c->grpc && m->grpc_port == 0))
-        return err_set(err, ERR_IO, "no port is free");
+        return err_set(err, ERR_IO, "cannot find a free TCP port");
     snprintf(m->name, sizeof(m->name), "node%u", c->count + 1);
     url_format("127.0.0.1", m->port, m->url, sizeof(m->url));
     uint16_t peer_port = m->port;
@@ -263,7 +264,8 @@ int fleet_start(struct fleet *c, unsigned count, struct err *err)
 struct fleet_member *fleet_add(struct fleet *c, struct err *err)
 {
     if (c->count == FLEET_NODES_MAX) {
-        err_set(err, ERR_OVERLOADED, "there were %d nodes already", FLEET_NODES_MAX);
+        err_set(err, ERR_OVERLOADED, "cannot add a node: a run can start at most %d",
+                FLEET_NODES_MAX);
         return NULL;
     }
     if (make_member(c, true, err) != 0)
@@ -400,7 +402,7 @@ static void note_end(struct fleet *c, struct fleet_member *m)
     bool expected = m->may_end || m->state == MEMBER_GONE;
     describe_status(reap(c, m), text, sizeof(text));
     if (!expected)
-        fleet_fail(c, "%s ended by itself: %s", m->name, text);
+        fleet_fail(c, "%s exited unexpectedly with %s", m->name, text);
 }
 
 static void look(struct fleet *c, int wait_ms)

@@ -74,9 +74,10 @@ static void put_faults(FILE *out, const struct run_report *r, const struct chart
         if (seconds(e->to_us) <= c->x_from || seconds(e->from_us) >= c->x_to)
             continue;
         if (!any)
-            fputs("<div class=\"scroll\"><table><tr><th>no.<th>fault<th>at<th>for<th>longest gap"
-                  "<th>new leader<th>what was done</tr>\n",
-                  out);
+            fputs(
+                "<div class=\"scroll\"><table><tr><th>no.<th>fault<th>start<th>duration<th>longest "
+                "write gap<th>new leader<th>details</tr>\n",
+                out);
         any = true;
         fprintf(out, "<tr><td>%" PRIu32 "<td>", i + 1);
         html_put(out, e->name);
@@ -137,12 +138,13 @@ static void put_course(FILE *out, const struct run_report *r)
         .line_count = 2,
         .spans = spans,
         .span_count = fill_spans(r, spans, names),
-        .shade = r->event_count > 0 ? "a fault is on" : NULL,
+        .shade = r->event_count > 0 ? "a fault is active" : NULL,
     };
     html_between(out, "<section><h2>", c.title, "</h2>\n");
     put_whole(out, c);
-    fputs("<p class=\"dim\">A leader's bar shows its term, a fault's bar its number. Two leaders "
-          "overlap while the older one has not noticed that it was replaced.</p>\n",
+    fputs("<p class=\"dim\">The number on a leader's bar is its term, and the number on a fault's "
+          "bar refers to the table. Two leaders overlap until the older one notices that it was "
+          "replaced.</p>\n",
           out);
     if (c.x_to > WHOLE_SECONDS_MAX)
         put_pieces(out, r, &c);
@@ -163,7 +165,8 @@ static void put_stats(FILE *out, const struct run_report *r)
     html_tile(out, "unknown outcomes", "%" PRIu64, s->totals[STATS_UNKNOWN]);
     html_tile(out, "faults", "%" PRIu32, r->event_count);
     html_tile(out, "available", "%.1f %%", stats_availability(s, r->measured_us));
-    html_tile(out, "longest gap", "%" PRIu64 " ms", stats_longest_gap_us(s, 0, UINT64_MAX) / 1000);
+    html_tile(out, "longest write gap", "%" PRIu64 " ms",
+              stats_longest_gap_us(s, 0, UINT64_MAX) / 1000);
     fputs("</dl>\n", out);
 }
 
@@ -182,17 +185,17 @@ void run_print_page(FILE *out, const struct run_options *o, const struct run_rep
     if (r->why[0])
         html_between(out, "<section class=\"lead\">", r->why, "</section>\n");
     if (r->not_linearizable)
-        fputs(
-            "<section>To see the operations that show it, run this in the directory of this page: "
-            "<code>raftkv-check history --html history.html history.jsonl</code></section>\n",
-            out);
+        fputs("<section>To see the operations that are not linearizable, run this in the directory "
+              "of this page: "
+              "<code>raftkv-check history --html history.html history.jsonl</code></section>\n",
+              out);
     if (r->measured_us > 0) {
         put_stats(out, r);
         put_course(out, r);
         rest.event_count = 0; /* they have their table */
     }
     fprintf(out,
-            "<section><h2>What was found, with %" PRIu32 " clients on %" PRIu32
+            "<section><h2>Full report, with %" PRIu32 " clients on %" PRIu32
             " keys</h2><div class=\"scroll\"><pre class=\"terminal\">",
             o->clients, o->keys);
     run_print_text(html_draft_open(&text), o, &rest);

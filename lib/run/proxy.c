@@ -152,7 +152,7 @@ int proxy_new(uint64_t seed, struct proxy **out, struct err *err)
     if (errnum == 0)
         errnum = pthread_create(&p->thread, NULL, run_proxy, p);
     if (errnum != 0) {
-        err_errno(err, ERR_IO, errnum, "cannot make the proxy");
+        err_errno(err, ERR_IO, errnum, "cannot start the proxy");
         close(p->epoll);
         close(p->wake);
         pthread_mutex_destroy(&p->lock);
@@ -199,7 +199,8 @@ int proxy_add(struct proxy *p, const char *name, uint16_t target, unsigned *plac
     do
         n->port = free_port();
     while (n->port == target);
-    code = n->port == 0 ? err_set(err, ERR_IO, "no port is free") : listen_for(p, n, err);
+    code =
+        n->port == 0 ? err_set(err, ERR_IO, "cannot find a free TCP port") : listen_for(p, n, err);
     *place = p->node_count;
     *port = n->port;
     if (code == 0)

@@ -17,15 +17,16 @@ bool refusal_fits(const struct refusal *r, char why[REFUSAL_WHY_BYTES])
     char *rest = why + len;
     size_t space = REFUSAL_WHY_BYTES - (size_t)len;
     if (!r->has_named)
-        snprintf(rest, space, "and no version named");
+        snprintf(rest, space, "but the response did not name the key's version");
     else if (r->named == r->expected)
-        snprintf(rest, space, "since it met version %" PRIu64, r->named);
+        snprintf(rest, space, "although the response named that same version, %" PRIu64, r->named);
     else if (goes_back(r->expected, r->named))
-        snprintf(rest, space, "since it met version %" PRIu64 ", an older one", r->named);
+        snprintf(rest, space, "but the response named an older version, %" PRIu64, r->named);
     else if (r->has_after && r->after == r->expected && r->expected != 0)
-        snprintf(rest, space, "and the key has that version still");
+        snprintf(rest, space, "but the key still has that version");
     else if (r->has_after && goes_back(r->named, r->after))
-        snprintf(rest, space, "since it met version %" PRIu64 "; now the key has %" PRIu64,
+        snprintf(rest, space,
+                 "citing version %" PRIu64 ", but a later read returned the older version %" PRIu64,
                  r->named, r->after);
     else
         return true;

@@ -52,7 +52,7 @@ static int make_directory(struct run *r, struct err *err)
         if (code != 0)
             return code;
     } else if (snprintf(r->dir, sizeof(r->dir), "%s", r->options->report) >= (int)sizeof(r->dir)) {
-        return err_set(err, ERR_USAGE, "the directory's name is too long");
+        return err_set(err, ERR_USAGE, "the path of the report directory is too long");
     }
     snprintf(r->history_path, sizeof(r->history_path), "%s/history.jsonl", r->dir);
     return 0;
@@ -88,15 +88,15 @@ static bool await_cluster(struct run *r)
     struct api_status status;
     if (r->fleet.program && !fleet_await_ready(&r->fleet, NULL, FORM_MS)) {
         if (!r->fleet.interrupted && !r->fleet.failed)
-            run_judge(r->report, RUN_INCONCLUSIVE, "the nodes formed no cluster within %d s",
+            run_judge(r->report, RUN_INCONCLUSIVE, "the nodes did not form a cluster within %d s",
                       FORM_MS / 1000);
         return false;
     }
     int code = admin_status(&r->fleet, &status, &err);
     if (code == 0 && !status.has_cluster)
-        code = err_set(&err, ERR_NO_LEADER, "it has no cluster yet");
+        code = err_set(&err, ERR_NO_LEADER, "the node is not part of a cluster yet");
     if (code != 0) {
-        run_judge(r->report, RUN_INCONCLUSIVE, "no %s serves: %s",
+        run_judge(r->report, RUN_INCONCLUSIVE, "no %s is serving requests: %s",
                   r->fleet.program ? "node" : "endpoint", err.text);
         return false;
     }
@@ -128,7 +128,7 @@ static bool load_and_faults(struct run *r, struct err *err)
         return false;
     recorder_begin(&r->recorder);
     if (!load_prepare(&r->load, PREPARE_MS)) {
-        run_judge(r->report, RUN_INCONCLUSIVE, "the workload could not be prepared");
+        run_judge(r->report, RUN_INCONCLUSIVE, "the workload's initial keys could not be written");
         return false;
     }
     schedule_draw(&r->schedule, r->options->seed, r->options->time_ms, r->options->set_count);
@@ -163,7 +163,7 @@ static void stop_nodes(struct run *r, bool in_order)
         if (!in_order || status <= 0 || r->fleet.interrupted)
             continue;
         describe_status(status, text, sizeof(text));
-        fleet_fail(&r->fleet, "%s was asked to stop and ended with %s", m->name, text);
+        fleet_fail(&r->fleet, "%s was asked to stop and exited with %s", m->name, text);
     }
 }
 
@@ -196,7 +196,8 @@ static void judge_workload(struct run *r, bool whole)
         return;
     bool good = tally_judge(t);
     snprintf(report->workload, sizeof(report->workload),
-             "%llu acknowledged, %llu lost or twice; %llu unknown, %llu of them applied",
+             "%llu acknowledged, %llu lost or duplicated; %llu with an unknown outcome, of which "
+             "%llu were applied",
              (unsigned long long)t->acknowledged, (unsigned long long)t->lost + t->twice,
              (unsigned long long)t->unknown, (unsigned long long)t->unknown_applied);
     if (!good)
@@ -233,7 +234,7 @@ static void judge_all(struct run *r, bool whole)
     if (r->load.told_wrongly[0]) /* after the history: what was read may have been wrong */
         run_judge(r->report, RUN_VIOLATED, "%s", r->load.told_wrongly);
     if (r->report->stats.totals[STATS_OK] == 0)
-        run_judge(r->report, RUN_INCONCLUSIVE, "nothing was answered");
+        run_judge(r->report, RUN_INCONCLUSIVE, "no request was answered");
     judge_interruption(r);
 }
 

@@ -105,7 +105,7 @@ void run_backups_start(struct run *r)
     r->backups->run = r;
     if (pthread_create(&r->backups->thread, NULL, take_all, r->backups) == 0)
         return;
-    run_judge(r->report, RUN_INCONCLUSIVE, "there is no thread to take backups");
+    run_judge(r->report, RUN_INCONCLUSIVE, "cannot start the thread that takes backups");
     mem_free(r->backups);
     r->backups = NULL;
 }
@@ -154,7 +154,7 @@ void run_backups_judge(struct run *r, struct history *h)
     if (!b)
         return;
     if (b->wrong.code)
-        run_judge(r->report, RUN_VIOLATED, "a backup was refused: %s", b->wrong.text);
+        run_judge(r->report, RUN_VIOLATED, "a backup failed verification: %s", b->wrong.text);
     snprintf(path, sizeof(path), "%s/restored.raftkv", r->dir);
     for (unsigned i = 0; i < b->count && !fleet_interrupted(&r->fleet); i++) {
         struct err err = {0};
@@ -162,9 +162,10 @@ void run_backups_judge(struct run *r, struct history *h)
         right += code == 0;
         if (code)
             run_judge(r->report, code == ERR_CORRUPT ? RUN_VIOLATED : RUN_INCONCLUSIVE,
-                      "backup %u, of index %" PRIu64 ", restored: %s", i + 1, b->taken[i].index,
-                      err.text);
+                      "restoring and checking backup %u (index %" PRIu64 ") failed: %s", i + 1,
+                      b->taken[i].index, err.text);
     }
     snprintf(r->report->backups, sizeof(r->report->backups),
-             "%u taken in %u tries, %u restored to what was committed", b->count, b->tries, right);
+             "%u taken in %u attempts; %u were restored and matched the committed writes", b->count,
+             b->tries, right);
 }

@@ -64,7 +64,7 @@ void run_compare(struct run *r)
         run_judge(r->report, RUN_INCONCLUSIVE, "the replicas could not be compared: %s", err.text);
     if (agreed.index > 0 && c.equal)
         snprintf(r->report->replicas, sizeof(r->report->replicas),
-                 "%u equal at index %" PRIu64 " (digest %.8s…)", count, agreed.index,
+                 "%u have identical data at index %" PRIu64 " (digest %.8s…)", count, agreed.index,
                  hex128(agreed.digest, hex));
     buf_release(&endpoints);
 }

@@ -139,7 +139,7 @@ static void end_all_faults(struct run *r)
         if (c->faults && fleet_member_answers(m))
             admin_fault(m, NULL, &err);
         if (m->state == MEMBER_DOWN && fleet_member_start(c, m, &err) != 0)
-            fleet_fail(c, "%s cannot be started again: %s", m->name, err.text);
+            fleet_fail(c, "%s cannot be restarted: %s", m->name, err.text);
     }
 }
 
@@ -154,8 +154,9 @@ static bool all_ready(struct run *r)
             continue;
         if (!fleet_await_ready(&r->fleet, m, now < until ? (uint32_t)((until - now) / 1000) : 0)) {
             if (!r->fleet.interrupted && !r->fleet.failed)
-                run_judge(r->report, RUN_VIOLATED, "%s is not ready %d s after all was healed",
-                          m->name, HEALED_MS / 1000);
+                run_judge(r->report, RUN_VIOLATED,
+                          "%s is not ready %d s after all faults were removed", m->name,
+                          HEALED_MS / 1000);
             return false;
         }
     }
@@ -188,7 +189,8 @@ bool run_heal(struct run *r)
             break;
         }
         if (now > from + (uint64_t)PROGRESS_MS * 1000) {
-            run_judge(r->report, RUN_VIOLATED, "no client got an answer within %d s of healing",
+            run_judge(r->report, RUN_VIOLATED,
+                      "no client got an answer within %d s after all faults were removed",
                       PROGRESS_MS / 1000);
             return false;
         }

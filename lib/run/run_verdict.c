@@ -84,7 +84,8 @@ static void judge(struct run *r, struct history *h)
         run_judge(report, RUN_VIOLATED, "the history is not linearizable: %s", found.why);
     else if (found.verdict != VERDICT_LINEARIZABLE)
         run_judge(report, RUN_INCONCLUSIVE,
-                  "%" PRIu32 " parts of the history could not be judged within %d s and %d MiB",
+                  "%" PRIu32
+                  " keys or key groups of the history could not be checked within %d s and %d MiB",
                   found.open, TIME_MS / 1000, MEMORY_MIB);
     history_parts_release(&parts);
     run_backups_judge(r, h);

@@ -68,7 +68,7 @@ void tally_seen(struct tally *t, uint32_t group, uint32_t number)
     pthread_mutex_lock(&t->lock);
     struct tally_element *e = number < t->count ? &t->elements[number] : NULL;
     if (!e || e->group != group)
-        violated(t, "element %" PRIu32 " was never added there", number);
+        violated(t, "element %" PRIu32 " was found in a key to which no client added it", number);
     else if (e->seen < 2)
         e->seen++;
     pthread_mutex_unlock(&t->lock);
@@ -88,12 +88,12 @@ void tally_seen_list(struct tally *t, uint32_t group, struct slice text)
             number = 0;
             digits = false;
         } else {
-            violated(t, "at byte %zu of a list stands what no append has written", i);
+            violated(t, "byte %zu of a list was not written by any append", i);
             return;
         }
     }
     if (digits)
-        violated(t, "a list ends within an element");
+        violated(t, "a list ends in the middle of an element");
 }
 
 bool tally_judge(struct tally *t)
@@ -107,11 +107,11 @@ bool tally_judge(struct tally *t)
         t->lost += e->added == TALLY_ACKNOWLEDGED && e->seen == 0;
         t->twice += e->seen > 1;
         if (e->added == TALLY_ACKNOWLEDGED && e->seen == 0)
-            violated(t, "element %" PRIu32 " was acknowledged, and is lost", i);
+            violated(t, "element %" PRIu32 " was acknowledged, but is lost", i);
         if (e->added == TALLY_FAILED && e->seen > 0)
-            violated(t, "element %" PRIu32 " was refused, and is there", i);
+            violated(t, "element %" PRIu32 " was refused, but is present", i);
         if (e->seen > 1)
-            violated(t, "element %" PRIu32 " is there more than once", i);
+            violated(t, "element %" PRIu32 " is present more than once", i);
     }
     return !t->why[0];
 }

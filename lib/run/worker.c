@@ -76,9 +76,10 @@ static void judge_stamp(struct worker *w, uint64_t version, uint64_t timestamp_m
 {
     uint64_t first = stamps_first(w->load->stamps, version, timestamp_ms);
     if (first != timestamp_ms)
-        load_told_wrongly(
-            w->load, "version %" PRIu64 " was told with the timestamps %" PRIu64 " and %" PRIu64,
-            version, first, timestamp_ms);
+        load_told_wrongly(w->load,
+                          "version %" PRIu64 " was returned with two different timestamps, %" PRIu64
+                          " and %" PRIu64,
+                          version, first, timestamp_ms);
 }
 
 /* Of a put that was done. */

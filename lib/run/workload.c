@@ -123,7 +123,7 @@ static void element_seen(struct worker *w, const struct api_item *item)
     }
     struct slice key = element_key(w, (uint32_t)number, key_text);
     if (slice_compare(key, slice_of(item->key.data, item->key.len)) != 0)
-        load_violated(w->load, "key %.*s holds the value of another one", (int)item->key.len,
+        load_violated(w->load, "key %.*s holds the value of another key", (int)item->key.len,
                       (const char *)item->key.data);
     tally_seen(&w->load->tally, 0, (uint32_t)number);
 }
@@ -223,7 +223,8 @@ static bool scan_banks(struct worker *w)
         check_bank(w, slice_of(page.items[i].key.data, page.items[i].key.len),
                    slice_of(page.items[i].value.data, page.items[i].value.len), accounts);
     if (good && page.count != w->load->keys)
-        load_violated(w->load, "a scan has %zu banks of %" PRIu32, page.count, w->load->keys);
+        load_violated(w->load, "a scan returned %zu banks instead of %" PRIu32, page.count,
+                      w->load->keys);
     api_page_release(&page);
     return good;
 }
@@ -282,9 +283,10 @@ static bool scan_bundle(struct worker *w, uint32_t group)
     for (size_t i = 1; whole && i < page.count; i++)
         whole = same_sheet(&page.items[0], &page.items[i]);
     if (good && !whole)
-        load_violated(w->load,
-                      "a scan of %s sees a part of a batch: %zu keys, from version %" PRIu64,
-                      prefix, page.count, page.items[0].version);
+        load_violated(
+            w->load,
+            "a scan of %s saw a partly applied batch: %zu keys, the first with version %" PRIu64,
+            prefix, page.count, page.items[0].version);
     api_page_release(&page);
     return good;
 }
@@ -351,12 +353,14 @@ static bool register_finish(struct worker *w)
 
 static const struct workload workloads[] = {
     {"register", "put, get, compare-and-set, delete", 10, NULL, register_step, register_finish},
-    {"append", "lists that grow; none twice, none lost", 8, NULL, append_step, append_finish},
-    {"set", "keys that are added; none lost", 100, NULL, set_step, set_finish},
-    {"bank", "transfers by conditional writes; totals stay", 5, bank_prepare, bank_step,
+    {"append", "append to lists; no element is lost or duplicated", 8, NULL, append_step,
+     append_finish},
+    {"set", "add keys; no key is lost", 100, NULL, set_step, set_finish},
+    {"bank", "transfers by conditional writes; totals never change", 5, bank_prepare, bank_step,
      scan_banks},
-    {"scan", "put, delete, and scans of all", 20, NULL, scan_step, scan_finish},
-    {"batch", "keys written together, seen together", 5, NULL, batch_step, batch_finish},
+    {"scan", "put, delete, get, and scans of all keys", 20, NULL, scan_step, scan_finish},
+    {"batch", "groups of keys that are written and read atomically", 5, NULL, batch_step,
+     batch_finish},
 };
 
 const struct workload *workload_at(unsigned i)
