@@ -4,7 +4,7 @@
 
 #include "lib/base/program.h"
 
-extern const struct program_command load_command; /* without a name: what the program does */
+extern const struct program_command load_command; /* the default when no command is named */
 extern const struct program_command compare_command;
 
 #endif

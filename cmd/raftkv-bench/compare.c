@@ -1,4 +1,4 @@
-/* raftkv-bench compare: two results beside each other (lib/bench/compare.h). */
+/* raftkv-bench compare: prints two results side by side (see lib/bench/compare.h). */
 #include <math.h>
 #include <stdio.h>
 

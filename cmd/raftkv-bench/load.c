@@ -1,6 +1,6 @@
 /*
- * raftkv-bench without a command: the options of a measurement, its live line, its reports
- * (lib/bench/bench.h).
+ * raftkv-bench without a command: parses the options of a measurement, shows its progress, and
+ * writes its reports (see lib/bench/bench.h).
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -24,7 +24,7 @@ enum {
     RATE_MAX = 10000000,
     LOCAL_MAX = 7,
     SCAN_DEFAULT = 100,
-    STAMP_BYTES = 24, /* of a value, that make it unlike all others: for a history */
+    STAMP_BYTES = 24, /* leading bytes that make each value unique, as a history needs */
 };
 
 static const char *const consistency_words[] = {"linearizable", "lease", "stale", NULL};
@@ -385,7 +385,7 @@ static int parse_keys(struct bench_options *o)
                              KEYS_PREFIX_BYTES - 1);
     if (prefix_text || !history_path)
         snprintf(prefix, sizeof(prefix), "%s", prefix_text ? prefix_text : "bench-");
-    else /* what a history does not tell of must not be there */
+    else /* a history assumes that its keys are absent at the start */
         snprintf(prefix, sizeof(prefix), "bench-%08x-", (unsigned)random_id());
     o->keys.prefix = prefix;
     return 0;
@@ -440,11 +440,11 @@ static int parse_cluster(struct bench_options *o)
     return command_usage(&load_command, "--node-program: %s: %s", program_path, strerror(errno));
 }
 
-/* Before the load, not after it: what cannot be written in the end. */
+/* Checks that a report file can be written, so that a mistake is reported before the load runs. */
 static int check_file(const char *option, const char *path)
 {
     if (path && text_file_is_pipe(path) && access(path, W_OK) == 0)
-        return 0; /* closing it would send its reader away */
+        return 0; /* opening and closing the pipe would give its reader an end of file */
     FILE *file = path ? fopen(path, "ae") : NULL;
     if (path && !file)
         return command_usage(&load_command, "--%s: %s: %s", option, path, strerror(errno));
@@ -453,7 +453,7 @@ static int check_file(const char *option, const char *path)
     return 0;
 }
 
-/* After check_file, so that the reports exist. */
+/* Must be called after check_file, which creates the report files. */
 static int check_files_differ(void)
 {
     const char *const names[] = {"key-file", "history", "csv", "hdr", "html"};
@@ -491,7 +491,7 @@ static int parse(struct bench_options *o)
     return status;
 }
 
-/* ---- while it runs, and afterwards ---- */
+/* ---- progress and reports ---- */
 
 static void show(void *argument, const struct bench_progress *p)
 {
@@ -512,7 +512,8 @@ static int write_failed(const char *path)
     return command_failed(&load_command, &err);
 }
 
-/* The load has blocked SIGINT and SIGTERM, and the reader of a pipe may never come. */
+/* Opening a named pipe blocks until it has a reader, which may never come. SIGINT and SIGTERM,
+ * which the load has blocked, are therefore unblocked first. */
 static FILE *open_report(const char *path)
 {
     sigset_t none;
@@ -546,7 +547,7 @@ static int write_hdr(const char *path, const struct bench_result *r, unsigned op
     return fclose(file) != 0 || broken ? write_failed(path) : EXIT_DONE;
 }
 
-/* All together in the file, each operation in one of its own. */
+/* Writes the histogram of all operations to FILE, and that of each operation to FILE.OP. */
 static int write_hdrs(const struct bench_result *r)
 {
     char path[PATH_BYTES];

@@ -1,5 +1,6 @@
 /*
- * raftkv-bench: how fast is it, and how surely? Without a command it puts a cluster under load.
+ * raftkv-bench: measures a cluster's throughput, latency and errors. Without a command, it runs
+ * the load.
  */
 #include "cmd/raftkv-bench/command.h"
 

@@ -1,6 +1,7 @@
 /*
- * The parent makes the scratch directory, waits, and deletes it; the child copies, looks and
- * prints. So neither a signal nor a failed assertion leaves a copy after.
+ * The parent process creates the scratch directory, waits for the child, and deletes the
+ * directory. The child makes the copies, checks them and prints the findings. This way neither a
+ * signal nor a failed assertion leaves a copy behind.
  */
 #include "cmd/raftkv-check/aside.h"
 
@@ -50,7 +51,8 @@ static _Noreturn void child(const struct job *job, const char *scratch, const si
 
 /* ---- the parent ---- */
 
-/* Waits for the child's end, or kills it when a signal ends us; that signal, else 0. */
+/* Waits for the child to exit. If a terminating signal arrives first, kills the child and
+ * returns that signal; otherwise returns 0. */
 static int await(pid_t pid, const sigset_t *waited, int *status)
 {
     int ending = 0;
@@ -101,7 +103,7 @@ int aside_run(const struct program_command *command, const char *parent, aside_w
     sigemptyset(&waited);
     for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++)
         sigaddset(&waited, signals[i]);
-    signal(SIGCHLD, SIG_DFL); /* inherited as ignored, it would never come */
+    signal(SIGCHLD, SIG_DFL); /* if inherited as ignored, SIGCHLD would never arrive */
     sigprocmask(SIG_BLOCK, &waited, &before);
     char *scratch = scratch_make(parent, &err);
     if (!scratch) {
@@ -123,6 +125,6 @@ int aside_run(const struct program_command *command, const char *parent, aside_w
         signal(ending, SIG_DFL);
         raise(ending);
     }
-    sigprocmask(SIG_SETMASK, &before, NULL); /* and so the signal comes */
+    sigprocmask(SIG_SETMASK, &before, NULL); /* delivers the signal raised above */
     return pid > 0 ? exit_status_of(command, status) : EXIT_INTERNAL;
 }

@@ -1,6 +1,7 @@
 /*
- * Looking at data directories in a process of its own, beside a scratch directory that is deleted
- * however that process ends, and when we are told to end too (SIGINT, SIGTERM, SIGHUP).
+ * Runs a check of data directories in a child process that has a scratch directory. The scratch
+ * directory is deleted however the child ends, and also when this process receives SIGINT,
+ * SIGTERM or SIGHUP.
  */
 #ifndef RAFTKV_CMD_CHECK_ASIDE_H
 #define RAFTKV_CMD_CHECK_ASIDE_H
@@ -8,12 +9,13 @@
 #include "cmd/raftkv-check/check.h"
 #include "lib/store/inspect.h"
 
-/* The work to do on the command's operands. An error that it returns is a usage error. */
+/* The check to run on the command's operands. An error that it returns is reported as a usage
+ * error. */
 typedef int aside_work(const char *const *paths, size_t path_count, const char *scratch,
                        const struct finding_sink *sink, struct err *err);
 
-/* `parent`: where the scratch directory is made; NULL: TMPDIR, or /tmp. Prints the result, and
- * returns the exit status. */
+/* Runs `work`, prints the result, and returns the exit status. The scratch directory is created
+ * in `parent`, or in TMPDIR (default /tmp) if `parent` is NULL. */
 int aside_run(const struct program_command *command, const char *parent, aside_work *work,
               int operand_count, const char *const *operands);
 

@@ -1,6 +1,4 @@
-/*
- * raftkv-check backup: is it whole (lib/store/backup.h)?
- */
+/* raftkv-check backup: verifies backup files (see lib/store/backup.h). */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

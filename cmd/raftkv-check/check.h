@@ -1,6 +1,4 @@
-/*
- * The commands of raftkv-check: each is a row of main.c's table and has a file of its own.
- */
+/* The commands of raftkv-check. Each has its own file and a row in the table in main.c. */
 #ifndef RAFTKV_CMD_CHECK_H
 #define RAFTKV_CMD_CHECK_H
 

@@ -1,6 +1,4 @@
-/*
- * raftkv-check data: data directories of nodes that do not run (lib/verify/verify.h).
- */
+/* raftkv-check data: verifies the data directories of stopped nodes (see lib/verify/verify.h). */
 #include "cmd/raftkv-check/aside.h"
 #include "lib/verify/verify.h"
 

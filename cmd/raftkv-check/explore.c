@@ -1,5 +1,6 @@
 /*
- * raftkv-check explore: bounded exhaustive search of the core's states (lib/explore/explore.h).
+ * raftkv-check explore: a bounded exhaustive search of the Raft core's states (see
+ * lib/explore/explore.h).
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -63,7 +64,7 @@ static const struct opt options[] = {
      EXPLORE_JOBS_MAX, NULL, "0"},
 };
 
-/* ---- while it runs ---- */
+/* ---- progress ---- */
 
 static uint64_t shown_ms;
 
@@ -81,9 +82,9 @@ static void show_progress(void *argument, const struct explore_progress *p)
     fflush(stderr);
 }
 
-/* ---- afterwards ---- */
+/* ---- the report ---- */
 
-/* Each line of `text` after `indent`. */
+/* Prints each line of `text`, preceded by `indent`. */
 static void print_lines(const char *text, const char *indent)
 {
     while (*text) {
@@ -161,7 +162,7 @@ static void print_report(const struct explore_report *r)
            r->node_states, r->message_kinds, r->core_steps);
     if (r->cut > 0)
         printf("cut           %" PRIu64 " steps were skipped because they need more pending writes "
-                                        "or log entries than a state can hold\n",
+               "or log entries than a state can hold\n",
                r->cut);
     printf("speed         %.2f s, %.0f states/s, %.0f transitions/s\n", r->seconds,
            (double)r->states / r->seconds, (double)r->transitions / r->seconds);

@@ -1,4 +1,4 @@
-/* Findings of data, replay and replicas: printed as they come, and counted. */
+/* Prints and counts the findings of the commands data, replay, recover, backup and replicas. */
 #ifndef RAFTKV_CMD_CHECK_FINDINGS_H
 #define RAFTKV_CMD_CHECK_FINDINGS_H
 
@@ -7,11 +7,12 @@
 struct findings {
     struct finding_sink sink;
     unsigned long wrong, unknown;
-    char loss[ERR_TEXT_BYTES]; /* the text of a FINDING_LOSS, kept for the last line; "": none */
+    /* The text of a FINDING_LOSS, kept for the result line; empty if there was none. */
+    char loss[ERR_TEXT_BYTES];
 };
 
 void findings_init(struct findings *f);
-/* Prints the last line; the exit status. */
+/* Prints the result line and returns the exit status. */
 int findings_result(const struct findings *f);
 
 #endif

@@ -1,5 +1,6 @@
 /*
- * raftkv-check history: whether recorded histories are linearizable (lib/history/check.h).
+ * raftkv-check history: checks whether recorded histories are linearizable (see
+ * lib/history/check.h).
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -125,10 +126,10 @@ struct reading {
     struct text_file file;
     struct buf bytes;
     struct history_parser parser;
-    bool peeks; /* the first operation is enough */
+    bool peeks; /* stop as soon as an operation has been read */
 };
 
-/* Parses what is there, and keeps what is not whole. */
+/* Parses the complete units in the buffer, and keeps an incomplete one for the next call. */
 static int parse_some(struct reading *r, bool last, struct err *err)
 {
     size_t used;
@@ -138,7 +139,8 @@ static int parse_some(struct reading *r, bool last, struct err *err)
     return code;
 }
 
-/* As the operations in the first bytes of a file are to those bytes, so all are to its size. */
+/* Reserves memory for all operations. Their number is extrapolated from the size of the file and
+ * the operations found in its first `bytes_seen` bytes. */
 static void expect_operations(const struct reading *r, uint64_t bytes_seen)
 {
     struct history *h = r->parser.history;
@@ -173,7 +175,7 @@ static enum read_end read_on(struct reading *r, struct err *err)
     }
 }
 
-/* A `format` of HISTORY_AUTO becomes the one that is found. */
+/* If `*format` is HISTORY_AUTO, it is replaced by the detected format. */
 static enum read_end read_history(const char *path, bool peeks, struct history *h,
                                   enum history_format *format, struct err *err)
 {
@@ -194,9 +196,9 @@ static enum read_end read_history(const char *path, bool peeks, struct history *
     return end;
 }
 
-/* ---- what is said ---- */
+/* ---- the text report ---- */
 
-struct checked { /* a file */
+struct checked { /* the check of one file */
     const char *path;
     enum history_format format;
     struct history history;
@@ -204,7 +206,7 @@ struct checked { /* a file */
     struct history_limits limits;
     struct history_report report;
     struct history_proof proof;
-    const char *ended_by; /* the limit: "--time" */
+    const char *ended_by; /* the option whose limit was reached, such as "--time" */
     const char *shortening_ended_by;
     uint32_t unknown;
 };
@@ -220,7 +222,7 @@ static const char *verdict_text(const struct checked *c)
     }
 }
 
-/* "1000 keys by index, 2 by search (123 steps)" */
+/* Prints how many keys each method checked, and the number of search steps. */
 static void print_methods(const struct checked *c)
 {
     bool any = false;
@@ -314,7 +316,7 @@ static void print_proof(const struct checked *c)
     buf_release(&text);
 }
 
-/* ---- the files that are written ---- */
+/* ---- the HTML and JSON reports ---- */
 
 static int write_page(const struct checked *c, struct err *err)
 {
@@ -411,7 +413,7 @@ static void judge(struct checked *c)
         c->ended_by = c->report.out_of_memory ? "--memory" : "--time";
 }
 
-/* The verdict is out before this begins. */
+/* Minimizes the violation. The verdict is flushed first, because this can take long. */
 static void shorten(struct checked *c)
 {
     uint64_t own_us = deadline_after(shorten_ms);
@@ -478,7 +480,8 @@ static int check_file(const char *path)
     return status;
 }
 
-/* What counts most: a file that could not be read, then a violation, then what was left open. */
+/* Combines two exit statuses. An error takes precedence over a violation, and a violation over
+ * an inconclusive result. */
 static int worse(int a, int b)
 {
     static const int order[] = {EXIT_INTERNAL, EXIT_USAGE, EXIT_VIOLATED, EXIT_INCONCLUSIVE};
@@ -503,7 +506,7 @@ static int close_json(void)
     struct err err;
     bool bad = ferror(json_file);
     if (json_file == stdout)
-        return EXIT_DONE; /* main looks at it */
+        return EXIT_DONE; /* program_main checks stdout for errors */
     if (fclose(json_file) == 0 && !bad)
         return EXIT_DONE;
     err_errno(&err, ERR_IO, errno, "cannot write %s", json_path);
@@ -522,7 +525,8 @@ static bool has_operations(const char *path, enum history_format format)
     return any;
 }
 
-/* One of `paths`, or a file with operations in any format: in `--json *.json` the first is such. */
+/* Returns true if `path` is one of `paths`, or contains operations in any format. This protects
+ * the first file in `--json *.json`, which the shell turns into the option's value. */
 static bool is_history(const char *path, int count, const char *const *paths)
 {
     for (int i = 0; i < count; i++)

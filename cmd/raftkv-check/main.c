@@ -1,14 +1,12 @@
-/*
- * raftkv-check: is it correct? The table of commands; each has a file of its own.
- */
+/* raftkv-check: the table of commands. Each command has its own file. */
 #include <string.h>
 
 #include "cmd/raftkv-check/check.h"
 #include "lib/base/complete.h"
 #include "lib/run/fault.h"
 
-/* jemalloc's: what runs one cluster after another had better keep its pages, and clear them
- * itself. */
+/* Options for jemalloc. A process that simulates one cluster after another is faster if it keeps
+ * its pages and clears them itself than if it returns them to the kernel. */
 extern const char *malloc_conf;
 const char *malloc_conf = "dirty_decay_ms:-1,muzzy_decay_ms:-1,thp:always";
 

@@ -1,5 +1,6 @@
 /*
- * raftkv-check recover: the way back from a lost majority (lib/verify/recover.h).
+ * raftkv-check recover: recovers the data of a cluster that has lost its majority (see
+ * lib/verify/recover.h).
  */
 #include "lib/verify/recover.h"
 

@@ -1,5 +1,6 @@
 /*
- * raftkv-check replay: the state of a node once more, from its log (lib/verify/verify.h).
+ * raftkv-check replay: rebuilds a node's state from its log and compares it with the stored
+ * state (see lib/verify/verify.h).
  */
 #include "cmd/raftkv-check/aside.h"
 #include "lib/verify/verify.h"

@@ -1,6 +1,6 @@
 /*
- * raftkv-check replicas: do the nodes of a running cluster have the same state
- * (lib/verify/replicas.h)?
+ * raftkv-check replicas: checks that the nodes of a running cluster have the same state (see
+ * lib/verify/replicas.h).
  */
 #include <stdio.h>
 #include <stdlib.h>

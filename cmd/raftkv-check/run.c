@@ -1,6 +1,4 @@
-/*
- * raftkv-check run: real nodes, load, faults, and a verdict (lib/run/run.h).
- */
+/* raftkv-check run: tests real nodes under load and faults (see lib/run/run.h). */
 #include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
@@ -22,7 +20,7 @@ static const char *const workload_words[] = {"register", "append", "set", "bank"
 static const char *const protocol_words[] = {"http", "grpc", NULL};
 
 static const char *program_text, *endpoints_text, *seed_text, *report_dir, *json_path;
-static const char *faults_text; /* NULL: what is usual */
+static const char *faults_text; /* NULL: the default faults */
 static int workload_word, consistency_word, protocol_word;
 static uint64_t nodes = 3, time_ms = 30000, clients = 10, keys, rate = 2000;
 
@@ -153,7 +151,7 @@ static char program_path[PATH_BYTES];
 
 /* ---- options ---- */
 
-/* raftkv-node beside this program. */
+/* Finds the node executable: --node-program, or raftkv-node in this program's directory. */
 static int find_program(void)
 {
     if (program_text)
@@ -167,7 +165,7 @@ static int find_program(void)
     return command_usage(&run_command, "--node-program: %s: %s", program_path, strerror(errno));
 }
 
-/* What a fault needs must be there. */
+/* Rejects faults that cannot be injected into the chosen nodes. */
 static int check_faults(void)
 {
     for (unsigned i = 0; i < set_count; i++) {
@@ -264,7 +262,7 @@ static int parse(struct run_options *o)
     return status;
 }
 
-/* ---- while it runs, and afterwards ---- */
+/* ---- progress and reports ---- */
 
 static void show(void *argument, const struct run_progress *p)
 {

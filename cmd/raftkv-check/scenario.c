@@ -1,5 +1,6 @@
 /*
- * raftkv-check scenario: scripts of well-known situations, and what the core decides in them.
+ * raftkv-check scenario: runs scripted Raft scenarios and compares the core's decisions with the
+ * expected ones (see raftkv-scenario(7)).
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -74,7 +75,7 @@ static int write_all(int fd, const struct buf *text)
     return 0;
 }
 
-/* The old file stays whole until the new one is; a link stays a link. */
+/* Replaces the file atomically. If `path` is a symbolic link, its target is replaced. */
 static int replace_file(const char *path, const struct buf *text, struct err *err)
 {
     char file[PATH_MAX], beside[PATH_MAX + sizeof(".new")];
@@ -123,7 +124,7 @@ static int judge(const char *path, const struct scenario_result *result, struct 
     if (verbose)
         print(&result->text);
     if (result->breach[0] != '\0') {
-        /* What breaks Raft is not written down as what is expected. */
+        /* A run that violates an invariant must never become the expected output. */
         print(&result->diff);
         printf("%s\n", result->breach);
         totals->differs = true;
@@ -162,11 +163,11 @@ static int run_script(const char *path, struct totals *totals, struct err *err)
 /* ---- --play and --html ---- */
 
 struct audience {
-    struct scenario_page *page; /* NULL: none */
-    struct buf state;           /* the table that was printed last */
-    char *typed;                /* getline's */
+    struct scenario_page *page; /* NULL without --html */
+    struct buf state;           /* the table of node states that was printed last */
+    char *typed;                /* buffer for getline */
     size_t typed_space;
-    bool runs_on; /* without asking */
+    bool runs_on; /* run the remaining commands without prompting */
 };
 
 static void print_indented(struct slice lines, const char *indent)
@@ -221,7 +222,7 @@ static const char *on_ask(void *argument, struct slice next, const char *complai
     return a->runs_on ? "" : strcmp(a->typed, "q") == 0 ? NULL : a->typed;
 }
 
-/* Takes `page` and `fd`. */
+/* Writes the page. Frees `page` and closes `fd`. */
 static int write_page(struct scenario_page *page, int fd, struct err *err)
 {
     struct buf text;
@@ -258,8 +259,9 @@ static int perform(const char *path, struct slice text, struct scenario_result *
     return written != 0 ? written : code;
 }
 
-/* What is expected does not count here. A rehearsal finds a mistake in the script before anybody
- * has stepped up to it, and before a page is overwritten. */
+/* Runs a script for --play or --html, ignoring its expected output. A silent rehearsal comes
+ * first, so that a mistake in the script is reported before the user has stepped up to it and
+ * before an existing page is overwritten. */
 static int show_script(const char *path)
 {
     struct buf text;
@@ -284,7 +286,8 @@ static int show_script(const char *path)
     return code != 0 ? command_failed(&scenario_command, &err) : status;
 }
 
-/* In `--html *.txt` the first script stands where the page should. */
+/* Returns true if the file has content that is not HTML. This protects the first script in
+ * `--html *.txt`, which the shell turns into the option's value. */
 static bool holds_no_page(const char *path)
 {
     FILE *file = text_file_filled(path) ? fopen(path, "re") : NULL;
@@ -327,7 +330,7 @@ const struct program_command scenario_command = {
     .run = run_scenario,
 };
 
-/* A file that cannot be run does not keep the others from it. */
+/* A script that cannot be run does not prevent the others from running. */
 static int run_scenario(int count, const char *const *paths)
 {
     struct totals totals = {0};

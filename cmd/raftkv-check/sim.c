@@ -1,6 +1,6 @@
 /*
- * raftkv-check sim: many runs of the simulator; on a violation the smallest run that shows it, and
- * how to see it again.
+ * raftkv-check sim: runs the simulator for many seeds. After a violation it prints the smallest
+ * failing run as a scenario file that reproduces it.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -190,7 +190,7 @@ static int parse_setup(struct sim_setup *s, uint64_t *first, uint64_t *last)
     return 0;
 }
 
-/* ---- what is said ---- */
+/* ---- reports ---- */
 
 static void print_stats(const struct sim_totals *t, double seconds)
 {
@@ -211,7 +211,7 @@ static void print_stats(const struct sim_totals *t, double seconds)
     printf("\n");
 }
 
-/* EXIT_INCONCLUSIVE if there is one of which nothing can be said. */
+/* Returns EXIT_INCONCLUSIVE if some situation was never reached, and so was not tested. */
 static int print_coverage(const struct sim_totals *t)
 {
     uint32_t missing = 0;
@@ -320,7 +320,7 @@ static int run_seed(struct sim_setup *s)
     int code = sim_run_apart(s, &result, &err);
     s->trace = NULL;
     if (trace && !to_stdout)
-        fclose(trace); /* the process that wrote it has flushed it */
+        fclose(trace); /* the child process that wrote the trace has already flushed it */
     if (code != 0)
         return command_failed(&sim_command, &err);
     sim_totals_add(&t, &result);

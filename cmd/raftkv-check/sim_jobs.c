@@ -1,7 +1,4 @@
-/*
- * Many runs of the simulator, in several processes at a time, which count in memory that all of them
- * share.
- */
+/* Runs the simulator in several worker processes, which keep their counters in shared memory. */
 #include "cmd/raftkv-check/sim_jobs.h"
 
 #include <errno.h>
@@ -22,7 +19,7 @@ enum { SECOND_MS = 1000 };
 
 struct worker {
     pid_t pid;
-    uint64_t seed; /* that it runs now; 0: none */
+    uint64_t seed; /* the seed that it is running; 0 between runs */
     bool violated;
     struct sim_totals totals;
 };
@@ -75,7 +72,8 @@ struct sim_totals sim_jobs_totals(void)
     return t;
 }
 
-/* The counter may wrap around. The first seed is run however short the time is. */
+/* Returns true if the seed should be run. The lower bound is checked because the counter may
+ * wrap around. The first seed is run however short the time limit is. */
 static bool is_wanted(uint64_t seed)
 {
     bool late = shared->deadline_ms > 0 && clock_now_us() / 1000 >= shared->deadline_ms;
@@ -117,7 +115,7 @@ static void show_progress(uint64_t began_ms)
             t.seeds, t.steps, t.steps * 1000 / took_ms, (double)t.virtual_us / 3.6e9, faults);
 }
 
-/* A worker that dies cannot tell the others to stop. */
+/* Stops the other workers if one has died, because a dead worker cannot set the flag itself. */
 static void look_for_deaths(uint64_t job_count)
 {
     for (uint64_t i = 0; i < job_count; i++) {
@@ -129,8 +127,9 @@ static void look_for_deaths(uint64_t job_count)
     }
 }
 
-/* *seed: the lowest that failed; 0: none did. An error unless each worker was there, and ended by
- * itself or in a run that counts as failed. */
+/* Waits for all workers, and sets *seed to the lowest failing seed, if there is one. Returns an
+ * error if a worker could not be started, died between runs, or was killed from outside. A
+ * worker that crashed during a run counts as a failure of its seed. */
 static int reap(uint64_t job_count, uint64_t *seed, struct err *err)
 {
     int code = 0;
@@ -176,7 +175,7 @@ int sim_jobs_many(const struct sim_setup *setup, const struct sim_jobs *jobs, ui
     close(fds[1]);
     bool live = isatty(STDERR_FILENO);
     struct pollfd p = {.fd = fds[0], .events = POLLIN};
-    while (poll(&p, 1, SECOND_MS) <= 0) { /* its other ends close with the last worker */
+    while (poll(&p, 1, SECOND_MS) <= 0) { /* the pipe closes when the last worker exits */
         look_for_deaths(job_count);
         if (live)
             show_progress(began_ms);

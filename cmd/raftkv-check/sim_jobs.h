@@ -1,5 +1,6 @@
 /*
- * Many runs of the simulator, in processes of their own. One thread.
+ * Runs the simulator for many seeds in worker processes. Call these functions from one thread
+ * only.
  */
 #ifndef RAFTKV_CMD_SIM_JOBS_H
 #define RAFTKV_CMD_SIM_JOBS_H
@@ -9,26 +10,27 @@
 
 enum { SIM_JOBS_MAX = 256 };
 
-/* What many runs come to; numbers only. */
+/* Totals over many runs. All fields must be uint64_t, because the struct is summed as an array. */
 struct sim_totals {
     uint64_t seeds, steps, events, virtual_us;
     uint64_t elections, installs, changes, transfers;
     uint64_t writes, reads, scans, unknown, refused, replayed;
     uint64_t faults[SIM_FAULT_KINDS];
-    uint64_t marks[MARKS]; /* seeds in which each came about */
+    uint64_t marks[MARKS]; /* number of seeds that reached each rare situation */
 };
 
 struct sim_jobs {
     uint64_t first, last; /* seeds */
-    uint64_t time_ms;     /* no new run is begun after it; 0: any time */
-    uint64_t count;       /* processes at a time, 1 … SIM_JOBS_MAX */
+    uint64_t time_ms;     /* no run starts after this time; 0: no limit */
+    uint64_t count;       /* number of worker processes, 1 to SIM_JOBS_MAX */
 };
 
-/* Runs many until one fails, with a live line on stderr if that is a terminal. *seed: the lowest
- * that failed; 0: none did. An error: not all that was asked for was run. */
+/* Runs the seeds until one fails, and shows progress on stderr if that is a terminal. Sets *seed
+ * to the lowest failing seed, or to 0 if none failed. An error means that not all of the
+ * requested seeds were run. */
 int sim_jobs_many(const struct sim_setup *setup, const struct sim_jobs *jobs, uint64_t *seed,
                   struct err *err);
-struct sim_totals sim_jobs_totals(void); /* of sim_jobs_many */
+struct sim_totals sim_jobs_totals(void); /* the totals of the last sim_jobs_many */
 void sim_totals_add(struct sim_totals *t, const struct sim_result *r);
 
 #endif

@@ -5,24 +5,24 @@
 # profile of a short run. This adds about half a minute to the build and saves about 40 % of the CPU
 # time of each seed.
 trained_layers := base raft kv replica json explore sim
-# Linking as a whole would lose the names of embedded files.
+# Link-time optimisation would lose the symbols of embedded files.
 trained_sources := $(shell grep -L '^EMBED' $(trained_layers:%=lib/%/*.c))
 trained_objects := $(trained_sources:%.c=$(OUT)/trained/%.o)
 counting_objects := $(patsubst %.c,$(OUT)/counting/%.o,$(trained_sources) cmd/raftkv-check/sim_jobs.c)
 counting := $(OUT)/counting/raftkv-check
 profile := $(OUT)/profile
 
-# The ordinary objects have the warnings. Loops here go over a handful of members, so unrolled or as
-# vectors they only take room in the processor's cache.
+# Warnings are off because the ordinary objects already report them. Loops here cover only a few
+# members, so unrolling or vectorizing them would only waste the instruction cache.
 trained_cflags = $(ALL_CFLAGS) -w -dumpbase $(profile)/$* \
 	$(addprefix -fno-,tree-slp-vectorize tree-loop-vectorize unroll-loops peel-loops unswitch-loops tracer)
 
-# Each of these objects knows the whole path of its counts: a tree that was moved needs new ones.
+# Instrumented objects contain the absolute path of their profile, so rebuild them if the tree moves.
 $(OUT)/counting/place: FORCE
 	@mkdir -p $(@D)
 	@pwd -P | cmp -s - $@ || pwd -P >$@
 
-# Counts are written by exit, which the simulator's child processes would skip.
+# The profile is written by exit(), which the simulator's child processes would skip by calling _exit().
 $(OUT)/counting/%.o: %.c $(OUT)/obj/%.o $(OUT)/counting/place cmd/raftkv-check/trained.mk
 	@mkdir -p $(@D)
 	$(if $(V),,@echo "  CC    counting/$*.o")
@@ -33,8 +33,8 @@ $(counting): $(counting_objects) | \
 	$(link)
 	$(Q)$(CC) $(ALL_CFLAGS) -fprofile-generate $(ALL_LDFLAGS) -o $@ $^ $| $(LIBS)
 
-# Whoever has put a bug in wants the program that tells of it: the verdicts do not count here, and a
-# run that goes on for ever is ended.
+# The build must succeed even if the code has a bug, so that the simulator can then report it. The
+# training run's exit status is therefore ignored, and a CPU limit ends it if it loops.
 $(profile)/log: $(counting)
 	@rm -rf $(@D) && mkdir -p $(@D)
 	$(if $(V),,@echo "  TRAIN raftkv-check")

@@ -1,7 +1,7 @@
 /*
- * Arrivals are drawn as positions on a line on which one comes a unit, and moved into time by the
- * inverse of how many the rate brings until then: rate t² / (2 ramp) within the ramp, straight
- * after it.
+ * Arrivals are first generated as positions on a scale with one arrival per unit. A position is
+ * then converted to a time by inverting the expected number of arrivals until time t, which is
+ * rate t² / (2 ramp) during the ramp and grows linearly after it.
  */
 #include "lib/bench/arrivals.h"
 

@@ -1,9 +1,9 @@
 /*
- * When requests of an open loop should begin: a schedule that knows nothing of answers. The rate
- * grows evenly over a ramp and stays then; the distances are equal, or exponential (Poisson), which
- * is how many users that know nothing of each other arrive.
+ * The start times of requests in an open loop. The schedule does not depend on responses. The
+ * rate rises linearly during the ramp and is constant afterwards. Intervals are either equal or
+ * exponentially distributed (a Poisson process), which models many independent users.
  *
- * Each of `parts` threads takes an equal part; together they make the whole rate.
+ * Each of `parts` threads generates an equal share of the total rate.
  */
 #ifndef RAFTKV_BENCH_ARRIVALS_H
 #define RAFTKV_BENCH_ARRIVALS_H
@@ -16,7 +16,7 @@ enum arrivals_kind { ARRIVALS_EVEN, ARRIVALS_POISSON };
 
 struct arrivals {
     enum arrivals_kind kind;
-    double per_us; /* of this part, after the ramp */
+    double per_us; /* this thread's rate after the ramp */
     double ramp_us;
     double position; /* arrivals so far, as a real number */
     struct prng prng;
@@ -24,7 +24,8 @@ struct arrivals {
 
 void arrivals_init(struct arrivals *a, enum arrivals_kind kind, double rate, uint64_t ramp_us,
                    unsigned part, unsigned parts, uint64_t seed);
-/* µs from the beginning of the schedule to the next arrival; never decreases. */
+/* Returns the time of the next arrival, in µs from the start of the schedule. It never
+ * decreases. */
 uint64_t arrivals_next(struct arrivals *a);
 
 #endif

@@ -1,17 +1,22 @@
 /*
- * Load on a cluster, and how fast and how surely it was served.
+ * Puts a cluster under load and measures throughput, latency and errors.
  *
- * Closed loop: each client asks as soon as its last answer is whole and this program comes to it,
- * and a latency lasts from then to when the reply was whole: how many requests were under way says
- * how long clients had to wait for this program. Open loop (a rate): requests have a time at
- * which they should begin, drawn beforehand, and latencies count from that one, also where a
- * request had to wait for a free client or for this program: no coordinated omission.
+ * In a closed loop, a client sends its next request as soon as it has the previous response and
+ * its thread is free. Latency is measured from then until the response is complete. It does not
+ * include the time that a client waits for its thread; the average number of requests in flight
+ * shows that.
  *
- * Whatever began within the measured time is counted, as answered (with a latency), as an error (of
- * a read, or certainly not applied) or as unknown (a write that may have been applied). The rate is
- * of what was answered within it, whenever that began: a backlog is served first.
+ * In an open loop (`rate` is set), each request has a scheduled start time, and its latency is
+ * measured from that time even if the request had to wait for a free client or for its thread.
+ * This avoids coordinated omission.
  *
- * bench_execute belongs to the main thread, one a process: it takes SIGINT and SIGTERM.
+ * Every operation that starts in the measured period is counted as answered (with a latency), as
+ * an error (a failed read, or a write that was certainly not applied), or as unknown (a write
+ * that may have been applied). Throughput counts the operations that were answered in that
+ * period, whenever they started, because a backlog is served first.
+ *
+ * Call bench_execute from the main thread, one at a time per process, because it takes over
+ * SIGINT and SIGTERM.
  */
 #ifndef RAFTKV_BENCH_BENCH_H
 #define RAFTKV_BENCH_BENCH_H
@@ -32,54 +37,56 @@ enum {
 struct bench_progress {
     const char *phase; /* "preload", "ramp", "warm-up", "measured", "last answers" */
     double elapsed_s;
-    uint64_t answered, failed, unknown; /* of this phase and those before, since the load began */
-    double answered_a_s;                /* of the last second, as the next */
+    uint64_t answered, failed, unknown; /* totals since the load began, over all phases */
+    double answered_a_s;                /* answered_a_s and p99_us cover the last second */
     uint64_t p99_us;
 };
 
 struct bench_options {
-    const char *endpoints;    /* URL,URL,…; NULL: nodes of our own */
-    uint32_t local;           /* … so many */
-    const char *node_program; /* … of raftkv-node */
-    bool leader_only;         /* all requests go to the leader; else they are spread */
-    const char *consistency;  /* of reads; NULL: as the node likes */
+    const char *endpoints;    /* comma-separated URLs; NULL: start local nodes */
+    uint32_t local;           /* number of local nodes */
+    const char *node_program; /* path of raftkv-node, for local nodes */
+    bool leader_only;         /* send all requests to the leader instead of spreading them */
+    const char *consistency;  /* read consistency; NULL: the node's default */
     struct bench_workload workload;
     struct keys_options keys;
-    uint64_t preload;              /* this many keys, from the first on, before anything else */
+    uint64_t preload;              /* number of keys to write before the measurement */
     uint32_t value_min, value_max; /* bytes */
-    uint32_t scan_max;             /* items asked for by a scan: from 1 to this */
+    uint32_t scan_max;             /* a scan requests between 1 and this many items */
     uint32_t clients, connections, threads;
-    double rate; /* of all clients together, a second; 0: closed loop */
+    double rate; /* total operations per second; 0: closed loop */
     enum arrivals_kind arrivals;
-    uint64_t ramp_ms, warmup_ms, time_ms; /* time_ms 0: until `count` */
-    uint64_t count;                       /* operations, warm-up included; 0: until time_ms */
-    uint32_t timeout_ms;                  /* of a request */
+    uint64_t ramp_ms, warmup_ms, time_ms; /* time_ms 0: run until `count` is reached */
+    uint64_t count;                       /* operation limit, including the warm-up; 0: none */
+    uint32_t timeout_ms;                  /* per request */
     uint64_t seed;
-    const char *history;                                          /* file; NULL: none */
-    void (*show)(void *argument, const struct bench_progress *p); /* once a second; or NULL */
+    /* path of the history file, or NULL */
+    const char *history;
+    /* Called once per second; may be NULL. */
+    void (*show)(void *argument, const struct bench_progress *p);
     void *argument;
 };
 
 struct bench_report {
-    struct bench_stats stats;     /* measured, all threads */
-    struct bench_stats_row *rows; /* a second each, from the beginning of the load on */
+    struct bench_stats stats;     /* the measured period, summed over all threads */
+    struct bench_stats_row *rows; /* one per second since the load began */
     size_t row_count;
-    uint64_t measured_us; /* length of the measured time */
-    uint64_t excluded;    /* operations answered before it: ramp and warm-up */
+    uint64_t measured_us; /* length of the measured period */
+    uint64_t excluded;    /* operations answered during ramp and warm-up */
     uint64_t preloaded, preload_us, preload_failed;
-    double thread_cpu;    /* the busiest thread of ours, of one core, while it measured … */
-    double thread_waited; /* … and how much of that time it was ready, and had no core */
-    bool limited_by_us;   /* it had no time left, or no core: the server might be faster */
-    double under_way;     /* closed loop: requests, on average */
-    bool rate_missed;     /* open loop: less was begun than was due */
-    uint64_t due, begun;  /* open loop, within the measured time */
+    double thread_cpu;    /* fraction of a core that the busiest thread used while measuring */
+    double thread_waited; /* fraction of that time in which it was runnable but had no core */
+    bool limited_by_us;   /* the load generator was the bottleneck; see bench_is_limit */
+    double under_way;     /* closed loop: average number of requests in flight */
+    bool rate_missed;     /* open loop: under 99 % of the due requests started in time */
+    uint64_t due, begun;  /* open loop: requests due, and started, in the measured period */
     bool interrupted;
-    char why[BENCH_TEXT_BYTES];      /* it ended early; "": it did not */
-    char keys_note[KEYS_NOTE_BYTES]; /* keys.h */
+    char why[BENCH_TEXT_BYTES];      /* why the load ended early, or "" */
+    char keys_note[KEYS_NOTE_BYTES]; /* a warning about the key file; see keys.h */
 };
 
-/* An error says that nothing was measured: ERR_UNREACHABLE, ERR_NO_LEADER, … To be released in
- * either case. */
+/* An error, such as ERR_UNREACHABLE or ERR_NO_LEADER, means that there is no result. The report
+ * must be released in either case. */
 int bench_execute(const struct bench_options *options, struct bench_report *report,
                   struct err *err);
 void bench_report_release(struct bench_report *r);

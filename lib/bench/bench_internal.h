@@ -1,4 +1,4 @@
-/* The parts of a measurement; see bench.h. */
+/* State and functions that the files of a measurement share; see bench.h. */
 #ifndef RAFTKV_BENCH_BENCH_INTERNAL_H
 #define RAFTKV_BENCH_BENCH_INTERNAL_H
 
@@ -12,28 +12,30 @@
 #include "lib/run/fleet.h"
 #include "lib/run/record.h"
 
-/* Where requests go. */
+/* The nodes to which requests are sent. */
 struct targets {
     struct target {
         char url[LIMIT_URL_BYTES + 1];
-        char name[LIMIT_NAME_BYTES + 1]; /* "": not known */
+        char name[LIMIT_NAME_BYTES + 1]; /* empty if unknown */
     } list[LIMIT_ENDPOINTS];
     unsigned count;
-    char cluster[HEX128_BYTES]; /* its id: by now another one's node may be at an endpoint */
+    /* The cluster id. Requests carry it, because a node of another cluster may take over an
+     * endpoint. */
+    char cluster[HEX128_BYTES];
     bool leader_only;
-    _Atomic unsigned leader; /* place of the one that led last, for leader_only */
+    _Atomic unsigned leader; /* index of the last known leader, for leader_only */
 };
 
-/* Asks the endpoints who is there. ERR_UNREACHABLE, ERR_NO_LEADER: nobody serves, or the fleet was
- * interrupted. */
+/* Fills `t` from the cluster's status. Returns ERR_UNREACHABLE or ERR_NO_LEADER if no node is
+ * serving, and ERR_UNREACHABLE if the fleet was interrupted. */
 int targets_find(struct targets *t, const char *endpoints, bool leader_only, struct fleet *fleet,
                  struct err *err);
-void targets_follow(struct targets *t, const char *leader); /* as a reply named it */
+void targets_follow(struct targets *t, const char *leader); /* `leader` comes from a response */
 unsigned targets_first(const struct targets *t, uint32_t client);
-/* Behind one that failed. */
+/* Returns the target to use after a request to `failed` has failed. */
 unsigned targets_next(struct targets *t, unsigned failed);
 
-/* One stretch of load with all its threads: the preload, or what is measured. */
+/* One phase of the load with all its threads: either the preload or the measurement. */
 struct phase {
     const struct bench_options *options;
     struct targets *targets;
@@ -42,36 +44,36 @@ struct phase {
     const struct bench_workload *workload;
     enum keys_order order;
     double rate;
-    uint64_t count;           /* operations; 0: any number */
-    bool preload;             /* nothing is measured, and what is refused for now repeated */
-    uint64_t ramp_us;         /* … of the beginning, in which clients come one by one */
-    uint64_t warmup_us;       /* after it */
-    uint64_t time_us;         /* measured after that; 0: no end */
-    uint64_t began_us;        /* CLOCK_BOOTTIME, as the next three; set by phase_start */
-    uint64_t from_us, to_us;  /* measured is what begins within; UINT64_MAX: never, no end */
-    _Atomic uint64_t begun;   /* operations */
-    _Atomic uint64_t last_us; /* when the last one ended */
+    uint64_t count;           /* operation limit; 0: none */
+    bool preload;             /* nothing is measured, and temporary refusals are retried */
+    uint64_t ramp_us;         /* initial period in which the load rises */
+    uint64_t warmup_us;       /* follows the ramp */
+    uint64_t time_us;         /* measured period after the warm-up; 0: unlimited */
+    uint64_t began_us;        /* set by phase_start; all times here use CLOCK_BOOTTIME */
+    uint64_t from_us, to_us;  /* the measured period; UINT64_MAX means never */
+    _Atomic uint64_t begun;   /* operations claimed from `count` */
+    _Atomic uint64_t last_us; /* when the last thread finished */
     _Atomic unsigned threads_running;
-    atomic_bool stop; /* interrupted: nothing begins, nothing is waited for */
+    atomic_bool stop; /* start no more requests, and abandon those in flight */
     struct worker *workers;
 };
 
-/* Starts options->threads threads; they end by themselves when all is done. Time counts from when
- * they are ready. */
+/* Starts options->threads threads, which exit when their work is done. The phase's clock starts
+ * when all of them have been set up. */
 int phase_start(struct phase *p, struct err *err);
-/* Adds what ended since the last time to `second`, from all threads. */
+/* Adds to `second` the operations of all threads that have finished since the previous call. */
 void phase_collect(struct phase *p, struct bench_stats_second *second);
-/* What a thread did with its time, in µs. */
+/* A thread's wall-clock, CPU and waiting time, in µs. */
 struct thread_time {
     uint64_t wall, ran;
-    uint64_t waited; /* it was ready, and had no core */
+    uint64_t waited; /* time in which it was runnable but had no core */
 };
 
-/* Waits for the threads and sums up. */
+/* The totals of a phase, which phase_end computes after it has joined the threads. */
 struct phase_sum {
     struct bench_stats stats;
     uint64_t excluded, due, begun, under_way_us;
-    struct thread_time busiest; /* of the thread that had least time left while it measured */
+    struct thread_time busiest; /* the thread with the least idle time while measuring */
 };
 void phase_end(struct phase *p, struct phase_sum *sum);
 
@@ -86,19 +88,19 @@ struct worker {
     struct channel *channel;
     struct bench_client *clients;
     unsigned client_count;
-    struct bench_client **idle; /* free; a ring of client_count */
+    struct bench_client **idle; /* ring of free clients, with capacity client_count */
     unsigned idle_first, idle_count;
-    struct bench_client *paused, **paused_end; /* in the order in which their pauses end */
-    unsigned again_count;                      /* of them: with something to repeat */
-    uint64_t answered_us;                      /* a preload: when one succeeded last */
+    struct bench_client *paused, **paused_end; /* ordered by the end of their pauses */
+    unsigned again_count;                      /* paused clients that will retry */
+    uint64_t answered_us;                      /* last success, for the preload's time limit */
     struct prng prng;
     struct keys_chooser chooser;
     struct arrivals arrivals;
-    uint64_t due_us; /* of the next arrival; UINT64_MAX: there are no more */
+    uint64_t due_us; /* time of the next arrival; UINT64_MAX if there are no more */
     uint64_t due, begun, excluded;
-    uint64_t under_way_us;       /* closed loop: of all requests, within the measured time */
-    struct thread_time from, to; /* the measured time, as far as it lasted; wall 0: not yet */
-    pthread_mutex_t lock;        /* of the two below, which others read */
+    uint64_t under_way_us;       /* total time in flight during the measured period */
+    struct thread_time from, to; /* samples at the ends of the measured period; wall 0: not taken */
+    pthread_mutex_t lock;        /* protects the next two fields, which the main thread reads */
     struct bench_stats_second second;
     struct bench_stats stats;
 };
@@ -110,33 +112,34 @@ struct bench_client {
     uint64_t paused_until_us;
     unsigned target;
     uint32_t number;
-    /* the operation */
+    /* The current operation. */
     enum bench_op op;
-    bool writing;      /* its put, of a conditional one */
-    bool found;        /* … which is on condition of `version`, else of absence */
-    uint64_t begun_us; /* for the latency: open loop, when it should have begun */
-    bool again;        /* it was refused, and is to be repeated after the pause: of a preload */
+    bool writing;      /* a conditional operation is in its put */
+    bool found;        /* the get found the key: the put requires `version`, not absence */
+    uint64_t begun_us; /* start of the latency; the scheduled time in an open loop */
+    bool again;        /* a refused preload write, to be retried after the pause */
     uint64_t key_number, version;
     struct buf key, path, value, read;
-    uint64_t values;  /* made so far */
-    uint32_t process; /* in the history */
-    bool open;        /* … where it has an invocation without an end */
+    uint64_t values;  /* values generated so far */
+    uint32_t process; /* process number in the history */
+    bool open;        /* the history has an invocation without a return */
 };
 
 void bench_client_init(struct bench_client *c, struct worker *w, uint32_t number);
 void bench_client_release(struct bench_client *c);
 void bench_client_begin(struct bench_client *c, uint64_t begun_us);
-/* The operation that was refused, with a new value. */
+/* Retries the refused operation with a new value. */
 void bench_client_repeat(struct bench_client *c);
-/* The reply to its request: a channel_done. */
+/* Handles the response to the client's request. This is the channel's `done` callback. */
 void bench_client_reply(void *client, const struct channel_reply *reply);
-/* Interrupted: what it had asked for has no answer. */
+/* Ends the client's operation without a response, after an interruption. */
 void bench_client_give_up(struct bench_client *c);
-/* client.c -> worker.c: the operation is over. `pause`: the client rests before the next one. */
+/* Called by client.c when an operation has ended. With `pause`, the client waits briefly before
+ * its next operation. */
 void worker_ended(struct worker *w, struct bench_client *c, struct bench_stats_end *end,
                   bool pause);
 
-/* What a reply says of an operation: an answer, an error, or a write of unknown outcome. */
+/* Classifies a response as an answer, an error, or a write with an unknown outcome. */
 void outcome_of(enum bench_op op, bool writing, const struct channel_reply *reply,
                 struct bench_stats_end *end);
 

@@ -1,9 +1,9 @@
 /*
  * libcurl on epoll; see channel_internal.h.
  *
- * libcurl asks for its sockets to be watched and forgotten anew with every request. A connection's
- * descriptor stays watched for reading until it is closed, which takes it out of the epoll set by
- * itself: so a request costs no epoll_ctl.
+ * libcurl asks for a socket to be watched and then unwatched for every request. This file
+ * instead keeps a connection's descriptor registered for reading until it is closed, which
+ * removes it from the epoll set automatically. A request therefore needs no call to epoll_ctl.
  */
 #include "lib/bench/channel_internal.h"
 
@@ -25,30 +25,30 @@
 #include "lib/net/curl_usual.h"
 
 enum {
-    EVENTS = 256,          /* taken at a time */
-    CONNECT_MS_MAX = 2000, /* for a connection, within the request's time */
+    EVENTS = 256,          /* events per call to epoll */
+    CONNECT_MS_MAX = 2000, /* connect timeout, within the request's timeout */
     REPLY_BYTES_MAX = 64 << 20,
 };
 
 struct channel_call {
     struct channel *channel;
-    struct channel_call *next; /* of all */
+    struct channel_call *next; /* list of all calls */
     CURL *easy;
     void *owner;
     struct buf body;
     struct channel_reply reply;
-    enum channel_method method; /* that the handle is set to */
-    struct curl_slist *headers; /* with a condition; NULL: those that all have */
-    CURLU *url;                 /* of `node`, which the handle is set to */
+    enum channel_method method; /* the handle's current method */
+    struct curl_slist *headers; /* headers including a condition; NULL: the shared ones */
+    CURLU *url;                 /* parsed form of `node`, the handle's current URL */
     char node[LIMIT_URL_BYTES + 1];
     unsigned sendings;
-    bool first; /* request: none was sent yet */
-    bool fresh; /* the handle is set to open a connection */
+    bool first; /* no request has been sent yet */
+    bool fresh; /* the handle is set to open a new connection */
 };
 
 struct watch {
-    uint32_t events; /* as epoll has them; 0: not in the set */
-    bool ours;       /* opened by us for a connection */
+    uint32_t events; /* events registered with epoll; 0: not registered */
+    bool ours;       /* a connection's socket, opened by on_open */
     bool wanted;
 };
 
@@ -56,14 +56,14 @@ struct channel {
     CURLM *multi;
     struct channel_options options;
     int epoll;
-    struct watch *watches; /* by descriptor */
+    struct watch *watches; /* indexed by descriptor */
     size_t watch_count;
     uint64_t due_us; /* libcurl's timer */
     struct channel_call *calls;
-    struct curl_slist *headers[2]; /* of a request without a body, and with one */
+    struct curl_slist *headers[2]; /* for requests without a body, and with one */
     char cluster_line[sizeof("RaftKV-Cluster: ") + HEX128_BYTES];
     unsigned pending;
-    unsigned opening; /* calls that were told to open a connection */
+    unsigned opening; /* calls that were made to open a new connection */
     bool fine_waits;  /* the kernel has epoll_pwait2 */
 };
 
@@ -106,7 +106,8 @@ static int set_events(struct channel *c, int fd, uint32_t events)
         return 0;
     int op = events == 0 ? EPOLL_CTL_DEL : w->events == 0 ? EPOLL_CTL_ADD : EPOLL_CTL_MOD;
     int code = epoll_ctl(c->epoll, op, fd, &e);
-    /* Closed without a word by libcurl and opened again: then it is the other of the two. */
+    /* libcurl may have closed and reopened the descriptor without telling us. In that case the
+     * other one of ADD and MOD is needed. */
     if (code != 0 && (errno == EEXIST || errno == ENOENT) && op != EPOLL_CTL_DEL)
         code = epoll_ctl(c->epoll, errno == EEXIST ? EPOLL_CTL_MOD : EPOLL_CTL_ADD, fd, &e);
     w->events = events;
@@ -139,7 +140,7 @@ static void act_on(struct channel *c, const struct epoll_event *e)
 {
     int fd = e->data.fd, running;
     if (!watch_of(c, fd)->wanted) {
-        /* An idle connection that was closed, or worse: libcurl looks before it uses it. */
+        /* An idle connection was closed or has failed. libcurl checks it before reusing it. */
         set_events(c, fd, 0);
         return;
     }
@@ -157,7 +158,7 @@ static size_t on_body(char *data, size_t size, size_t count, void *argument)
     return buf_append(&call->body, data, size * count) == 0 ? size * count : 0;
 }
 
-/* The number in a header's value, quoted or not. */
+/* Parses the number in a header's value, which may be quoted. */
 static uint64_t number_in(const char *value)
 {
     while (*value == ' ' || *value == '"')
@@ -180,7 +181,7 @@ static void take_leader(struct channel_call *call, const char *value, size_t len
 static size_t on_header(char *line, size_t size, size_t count, void *argument)
 {
     struct channel_call *call = argument;
-    size_t len = size * count; /* libcurl puts a NUL after it */
+    size_t len = size * count; /* libcurl terminates the line with a NUL */
     if (len > 5 && strncasecmp(line, "ETag:", 5) == 0) {
         call->reply.has_version = true;
         call->reply.version = number_in(line + 5);
@@ -240,8 +241,8 @@ struct channel_call *channel_call_new(struct channel *c, void *owner)
     return call;
 }
 
-/* As few as can be: libcurl looks through them a dozen times a request, and formats them byte by
- * byte. What it would add is left out by "Name:". */
+/* Returns as few headers as possible, because libcurl scans the list a dozen times per request
+ * and formats it byte by byte. An entry "Name:" suppresses a header that libcurl would add. */
 static struct curl_slist *usual_headers(const struct channel *c, bool body)
 {
     struct curl_slist *list = curl_usual_append(NULL, "Accept:");
@@ -271,7 +272,7 @@ static void set_method(struct channel_call *call, enum channel_method method)
     call->method = method;
     curl_easy_setopt(e, CURLOPT_HTTPHEADER, call->channel->headers[method == CHANNEL_PUT]);
     if (method == CHANNEL_PUT) {
-        curl_easy_setopt(e, CURLOPT_POST, 1L); /* whose body is memory */
+        curl_easy_setopt(e, CURLOPT_POST, 1L); /* POST mode takes the body from memory */
         curl_easy_setopt(e, CURLOPT_CUSTOMREQUEST, "PUT");
         return;
     }
@@ -292,8 +293,9 @@ static void set_condition(struct channel_call *call, const char *condition)
     curl_slist_free_all(old);
 }
 
-/* The first request of each opens a connection, as long as there may be more. By itself libcurl
- * would take one that is free: many clients who wait for us, not for the node, would share few. */
+/* Makes each client's first request open a new connection, up to the connection limit. Otherwise
+ * libcurl would reuse any idle connection, and clients that are waiting for this thread rather
+ * than for the node would share only a few. */
 static void set_fresh(struct channel_call *call)
 {
     struct channel *c = call->channel;
@@ -363,7 +365,7 @@ static void hand_out(struct channel *c)
     }
 }
 
-/* ---- time ---- */
+/* ---- waiting ---- */
 
 static int wait_events(struct channel *c, struct epoll_event *events, uint64_t until_us)
 {
@@ -404,7 +406,7 @@ void channel_turn(struct channel *c, uint64_t until_us)
     hand_out(c);
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 int channel_new(const struct channel_options *options, struct channel **out, struct err *err)
 {

@@ -1,12 +1,15 @@
 /*
- * Requests of one thread to nodes: libcurl's multi socket interface on epoll, with as little as
- * possible done anew for a request. Each client has an easy handle, which it keeps.
+ * A channel sends one thread's requests to the nodes. It uses libcurl's multi socket interface
+ * on epoll, and repeats as little setup as possible for each request: every client keeps its own
+ * easy handle.
  *
- * Not lib/net's client on lib/net's loop: that one's timers are as coarse as a millisecond, which
- * an open loop would have in its latencies, and it sets up a handle for each call.
+ * The client and loop of lib/net are not used, because their timers have a resolution of one
+ * millisecond, which would show in the latencies of an open loop, and because they set up a
+ * handle for each call.
  *
- * Nothing is sent twice: libcurl would do so when a kept connection dies before the reply, and hide
- * the first try. No redirect is followed, no proxy and no Expect used.
+ * No request is sent twice. By default libcurl resends a request when a reused connection dies
+ * before the response, which would hide the first attempt. Redirects, proxies and Expect are
+ * disabled.
  */
 #ifndef RAFTKV_BENCH_CHANNEL_INTERNAL_H
 #define RAFTKV_BENCH_CHANNEL_INTERNAL_H
@@ -19,46 +22,48 @@
 #include "lib/base/limits.h"
 
 struct channel;
-struct channel_call; /* of one client: one request at a time */
+struct channel_call; /* belongs to one client, and has one request at a time */
 
 enum channel_method { CHANNEL_GET, CHANNEL_PUT, CHANNEL_DELETE };
 
 struct channel_request {
     enum channel_method method;
-    const char *node;      /* http://HOST:PORT; copied, as the next */
-    const char *target;    /* from the path on */
-    struct slice body;     /* of a PUT; borrowed until the reply */
-    const char *condition; /* a header, "If-Match: \"7\""; NULL: none; copied */
+    const char *node;      /* http://HOST:PORT; copied */
+    const char *target;    /* path and query; copied */
+    struct slice body;     /* body of a PUT; borrowed until the response */
+    const char *condition; /* a header such as "If-Match: \"7\"", or NULL; copied */
 };
 
 struct channel_reply {
-    int code;  /* 0: a reply came; ERR_UNREACHABLE, ERR_TIMEOUT, ERR_UNKNOWN (cut off, reset) */
-    bool sent; /* false: certainly no byte of the request left */
+    /* 0 if a response arrived; otherwise ERR_UNREACHABLE, ERR_TIMEOUT, or ERR_UNKNOWN if the
+     * connection was closed or reset. */
+    int code;
+    bool sent; /* false only if no byte of the request was sent */
     int status;
     struct slice body;
-    bool from_node; /* it bears RaftKV-Node */
+    bool from_node; /* the response has a RaftKV-Node header */
     bool has_version, has_index;
     uint64_t version, index;
-    char leader[LIMIT_NAME_BYTES + 1]; /* "": none named */
+    char leader[LIMIT_NAME_BYTES + 1]; /* empty if the response names no leader */
 };
 
 typedef void channel_done(void *owner, const struct channel_reply *reply);
 
 struct channel_options {
-    unsigned connections; /* at most */
+    unsigned connections; /* maximum number of connections */
     uint32_t timeout_ms;
-    const char *cluster; /* id of the only one that is meant: each request names it; copied;
-                            NULL or "": not named */
-    channel_done *done;  /* of every request, within channel_turn */
+    /* The cluster id to send with each request; copied. None is sent if this is NULL or empty. */
+    const char *cluster;
+    channel_done *done; /* called from channel_turn for every finished request */
 };
 
 int channel_new(const struct channel_options *options, struct channel **out, struct err *err);
-void channel_free(struct channel *c); /* with its calls; what is on its way is dropped */
+void channel_free(struct channel *c); /* also frees its calls, and drops requests in flight */
 struct channel_call *channel_call_new(struct channel *c, void *owner);
 void channel_send(struct channel_call *call, const struct channel_request *request);
 unsigned channel_pending(const struct channel *c);
-/* Sends what is to be sent, waits for something to happen, until `until_us` at most
- * (CLOCK_BOOTTIME; 0: does not wait), and tells what was done. */
+/* Sends pending requests, waits for events until `until_us` at the latest (CLOCK_BOOTTIME; 0
+ * does not wait), and calls `done` for the finished requests. */
 void channel_turn(struct channel *c, uint64_t until_us);
 
 #endif

@@ -1,8 +1,9 @@
 /*
- * A client: one operation at a time, as requests and back, and as lines of the history.
+ * A client performs one operation at a time. It turns the operation into requests, interprets
+ * the responses, and records both in the history.
  *
- * A conditional operation is two requests, a get and a put; its latency is of both. In the history
- * it is a get, and a compare-and-set that expects what was read.
+ * A conditional operation consists of a get and a put, and its latency covers both. The history
+ * shows it as a get followed by a compare-and-set that expects the value that was read.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,11 +19,11 @@
 enum {
     PATH_BYTES_MAX = 6 * LIMIT_KEY_BYTES + 256,
     CONDITION_BYTES = 64,
-    STAMP_BYTES = 24, /* that make a value differ from all others */
+    STAMP_BYTES = 24, /* leading bytes that make each value unique */
     READ_BYTES_MAX = LIMIT_VALUE_BYTES_CEILING,
 };
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 void bench_client_init(struct bench_client *c, struct worker *w, uint32_t number)
 {
@@ -59,7 +60,8 @@ static struct slice of_buf(const struct buf *b)
     return slice_of(b->data ? b->data : (const uint8_t *)"", b->len);
 }
 
-/* The call as it stands in the history: of a conditional operation, the part that runs. */
+/* Describes the current request for the history. For a conditional operation, that is its get or
+ * its put. */
 static struct record_call call_of(const struct bench_client *c)
 {
     static const enum record_op ops[BENCH_OPS] = {[BENCH_PUT] = RECORD_PUT,
@@ -160,7 +162,7 @@ static void make_key_path(struct bench_client *c, bool read)
     }
 }
 
-/* Its first bytes are written anew: who and the how-manyeth. */
+/* Makes the value unique by overwriting its first bytes with the client's number and a counter. */
 static void make_value(struct bench_client *c)
 {
     const struct bench_options *o = c->worker->phase->options;
@@ -217,7 +219,7 @@ void bench_client_repeat(struct bench_client *c)
 
 /* ---- replies ---- */
 
-/* The second half of a conditional operation. */
+/* Sends the put of a conditional operation. */
 static void send_conditional(struct bench_client *c, const struct channel_reply *reply)
 {
     char condition[CONDITION_BYTES] = "If-None-Match: *";

@@ -15,8 +15,8 @@ enum kind { KIND_RATE, KIND_LATENCY, KIND_NUMBER };
 static const struct {
     const char *member, *title;
     enum kind kind;
-    bool judged;    /* it counts for compare_worst */
-    double answers; /* … if so large a part of all operations was answered */
+    bool judged;    /* considered by compare_worst */
+    double answers; /* fraction of operations that must have been answered for this to be valid */
 } stats[COMPARE_STATS] = {
     {"rate", "rate", KIND_RATE, true, 0},        {"mean_us", "mean", KIND_LATENCY, false, 0},
     {"p50_us", "P50", KIND_LATENCY, true, 0.5},  {"p95_us", "P95", KIND_LATENCY, true, 0.95},
@@ -80,7 +80,7 @@ int compare_read(struct compare_side *s, struct slice json, struct err *err)
 
 /* ---- comparing ---- */
 
-/* How much more b has, in per cent; not finite if a has nothing. */
+/* Returns the change from a to b in per cent. It is not finite if a's value is 0. */
 static double change(const struct compare_side *a, const struct compare_side *b, unsigned op,
                      unsigned f)
 {
@@ -130,7 +130,8 @@ static bool has_answers(const struct compare_side *s, unsigned op, unsigned f)
     return of[COMPARE_ANSWERED] >= stats[f].answers * all;
 }
 
-/* By how many per cent b is worse; less than 0: better, or there is nothing to compare. */
+/* Returns by how many per cent b is worse. The result is negative if b is better or the two
+ * cannot be compared. */
 static double worse_by(const struct compare_side *a, const struct compare_side *b, unsigned op,
                        unsigned f)
 {

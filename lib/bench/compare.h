@@ -1,4 +1,4 @@
-/* Two results of `-o json`, figure by figure. */
+/* Compares two results of `raftkv-bench -o json`, statistic by statistic. */
 #ifndef RAFTKV_BENCH_COMPARE_H
 #define RAFTKV_BENCH_COMPARE_H
 
@@ -28,17 +28,19 @@ struct compare_side {
     bool is_result;
     bool has[BENCH_STATS_ALL + 1][COMPARE_STATS];
     double value[BENCH_STATS_ALL + 1]
-                [COMPARE_STATS]; /* as in the file: µs, a second, or a number */
-    char settings[COMPARE_SETTINGS][COMPARE_SETTING_BYTES]; /* what was asked for */
+                [COMPARE_STATS]; /* in µs, per second, or a count, as in the file */
+    char settings[COMPARE_SETTINGS][COMPARE_SETTING_BYTES]; /* the options of the measurement */
 };
 
-/* ERR_BAD_REQUEST: that is no result of raftkv-bench. */
+/* Returns ERR_BAD_REQUEST if the text is not a result of raftkv-bench. */
 int compare_read(struct compare_side *s, struct slice json, struct err *err);
-/* A line for each figure that either has, and one for each setting in which they differ. */
+/* Prints a line for each setting that differs, and one for each statistic that either result
+ * has. */
 void compare_print(FILE *out, const struct compare_side *a, const struct compare_side *b);
-/* By how many per cent b is worse than a where it is worst: a lower rate, higher P50 to P99.9; and
- * where that is, "put P99". Infinite: so many operations of b had no answer that it has no such
- * percentile. Without anything to compare, or nothing worse: 0, "". */
+/* Returns the largest regression of b relative to a, in per cent, considering throughput and P50
+ * to P99.9. Writes its name, such as "put P99", to `where`. The result is infinite if too few
+ * operations of b were answered to reach a percentile. If nothing is worse or comparable, the
+ * result is 0 and `where` is empty. */
 double compare_worst(const struct compare_side *a, const struct compare_side *b, char *where,
                      size_t bytes);
 

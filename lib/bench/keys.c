@@ -1,4 +1,4 @@
-/* Keys by number, and numbers by distribution; see keys.h. */
+/* Maps key numbers to keys, and draws key numbers from a distribution; see keys.h. */
 #include "lib/bench/keys.h"
 
 #include <inttypes.h>
@@ -13,20 +13,20 @@
 #include "lib/base/text_file.h"
 
 static const double YCSB_EXPONENT = 0.99;
-/* A prime above every number of keys: rank times this, modulo the number of keys, meets each
- * once. */
+/* A prime that is larger than any number of keys. Multiplying ranks by it, modulo the number of
+ * keys, therefore maps them one-to-one onto key numbers. */
 static const uint64_t SPREAD = 2654435761;
 
 _Static_assert(KEYS_COUNT_MAX < 2654435761, "ranks are spread one to one");
 
-/* ---- a file ---- */
+/* ---- key files ---- */
 
 static bool is_blank(uint8_t c)
 {
     return c == ' ' || c == '\t';
 }
 
-/* What somebody may not have meant, said of the first such thing. */
+/* Records a warning about a likely mistake in the file. Only the first warning is kept. */
 static void note(struct keys *k, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 static void note(struct keys *k, const char *fmt, ...)
@@ -78,7 +78,8 @@ static bool is_string(void *argument, struct json_text *t)
     return json_text_string(t, &string);
 }
 
-/* As jq prints it. Its lines are no keys that anybody has. */
+/* Detects a JSON array of strings, as jq prints it, whose lines are surely not the intended
+ * keys. */
 static bool is_json_array(struct slice text)
 {
     struct json_text t;
@@ -109,7 +110,8 @@ static int read_file(struct keys *k, struct err *err)
             err, ERR_USAGE,
             "%s is a JSON array, but must have one key per line; convert it with jq -r '.[]'",
             k->options.file);
-    /* Before the keys are split, since the one long line of such a file may be too long a key. */
+    /* This check comes before splitting, which might reject the file's single long line as too
+     * long a key. */
     if (code == 0 && text.len > 0 && !memchr(text.data, '\n', text.len - 1) &&
         memchr(text.data, '\r', text.len))
         code = err_set(

@@ -1,14 +1,14 @@
 /*
- * Which key is next. Keys are numbered from 0: their text is a prefix and twelve digits, or a line
- * of a file.
+ * Chooses the key of the next operation. Keys are numbered from 0. A key's text is either a
+ * prefix followed by twelve digits, or a line of a file. The orders are:
  *
- *     uniform     each as likely as any other
- *     zipfian     a few very often: the one of rank k as 1 / k^0.99, as in YCSB; ranks are spread
- *                 over all numbers, so that neighbours are not hot together
- *     sequential  one after the other, and around, all threads together
- *     latest      zipfian, counted from the newest key backwards
+ *     uniform     All keys are equally likely.
+ *     zipfian     The key of rank k has a probability proportional to 1 / k^0.99, as in YCSB.
+ *                 Ranks are scattered over the key numbers, so that hot keys are not adjacent.
+ *     sequential  All threads together step through the keys in order, and wrap around.
+ *     latest      Like zipfian, but ranked from the newest key backwards.
  *
- * `struct keys` is shared by all threads; each has a chooser of its own.
+ * All threads share `struct keys`, and each has its own chooser.
  */
 #ifndef RAFTKV_BENCH_KEYS_H
 #define RAFTKV_BENCH_KEYS_H
@@ -32,25 +32,25 @@ enum {
 
 struct keys_options {
     enum keys_order order;
-    uint64_t count;     /* at the beginning; of a file: its lines */
-    const char *prefix; /* without a file */
-    const char *file;   /* a key a line, as text_file.h reads it; NULL: made from numbers */
+    uint64_t count;     /* initial number of keys; for a file, its non-empty lines */
+    const char *prefix; /* unused with a file */
+    const char *file;   /* one key per line (see text_file.h); NULL: generate the keys */
 };
 
 struct keys {
     struct keys_options options;
-    uint8_t *text; /* of the file */
+    uint8_t *text; /* contents of the file */
     struct slice *lines;
-    char note[KEYS_NOTE_BYTES]; /* what may not be meant in the file; "": nothing */
-    _Atomic uint64_t count;     /* with those that were added */
-    _Atomic uint64_t next;      /* of sequential */
+    char note[KEYS_NOTE_BYTES]; /* a warning about a likely mistake in the file, or "" */
+    _Atomic uint64_t count;     /* number of keys, including inserted ones */
+    _Atomic uint64_t next;      /* next key number in sequential order */
 };
 
 int keys_init(struct keys *k, const struct keys_options *options, struct err *err);
 void keys_release(struct keys *k);
-/* The key of that number, at most LIMIT_KEY_BYTES, appended. */
+/* Appends the key with that number to `out`. It has at most LIMIT_KEY_BYTES. */
 void keys_text(const struct keys *k, uint64_t number, struct buf *out);
-/* A number that no key had. Not of keys from a file. */
+/* Returns an unused key number. Must not be used with keys from a file. */
 uint64_t keys_add(struct keys *k);
 
 struct keys_chooser {

@@ -1,6 +1,7 @@
 /*
- * What a reply says of an operation, by "Errors" of raftkv-http(7): not_applied is believed only from
- * a node, and everything else that left the socket without a success is unknown if it writes.
+ * Classifies a response according to the section on errors in raftkv-http(7). The outcome
+ * not_applied is trusted only if it comes from a node. Any other write that was sent and did not
+ * succeed has an unknown outcome.
  */
 #include "lib/bench/bench_internal.h"
 #include "lib/json/api.h"
@@ -23,7 +24,7 @@ void outcome_of(enum bench_op op, bool writing, const struct channel_reply *repl
         return;
     }
     if (!reply->from_node || api_error_decode(reply->body, &error, NULL) != 0) {
-        end->code = ERR_CORRUPT; /* no node says so */
+        end->code = ERR_CORRUPT; /* this is not a node's response */
         return;
     }
     end->code = error.code;

@@ -1,4 +1,7 @@
-/* A line a second, from the beginning of the load on: what ended in it. */
+/*
+ * The CSV report: one line for each second of the load, covering the operations that ended in
+ * it.
+ */
 #include <inttypes.h>
 
 #include "lib/bench/report.h"

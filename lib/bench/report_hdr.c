@@ -1,6 +1,6 @@
 /*
- * The percentile distribution in the text form of HdrHistogram, five steps each time the distance
- * to 100 % is halved.
+ * The percentile distribution in HdrHistogram's text format, with five lines for each halving of
+ * the distance to 100 %.
  */
 #include <inttypes.h>
 #include <math.h>
@@ -10,7 +10,7 @@
 
 enum { STEPS_A_HALF = 5 };
 
-/* From the middles of the buckets. */
+/* Estimates the standard deviation from the midpoints of the buckets. */
 static double deviation_us(const struct hist *h)
 {
     double mean = (double)h->sum_us / (double)h->count, sum = 0;

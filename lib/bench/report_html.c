@@ -1,4 +1,4 @@
-/* A measurement as a page: the main figures, curves over time and by percentile, the table. */
+/* The HTML report: the main statistics, charts over time and by percentile, and the text report. */
 #include <inttypes.h>
 #include <math.h>
 
@@ -26,7 +26,7 @@ static double value_of(const struct bench_stats_row *row, enum curve curve)
                                      row->p99_us,   row->max_us};
     if (curve >= P50)
         return row->answered > 0 ? (double)values[curve] : NAN;
-    /* The moment that is left after the last second says nothing about a rate. */
+    /* A very short final row would give a meaningless rate. */
     bool tells = row->seconds > (row->from_s > 0 ? 0.1 : 0);
     return tells ? (double)values[curve] / row->seconds : NAN;
 }
@@ -59,7 +59,8 @@ static void put_over_time(FILE *out, const struct bench_result *r, const char *t
     mem_free(points);
 }
 
-/* A curve ends where the answers are too few to tell: a thousand reach to 99.9 %. */
+/* Each curve ends at the highest percentile that its sample supports; 1,000 answers reach 99.9
+ * %. */
 static void put_percentiles(FILE *out, const struct bench_result *r)
 {
     struct chart_point points[BENCH_OPS][PERCENTILE_POINTS];

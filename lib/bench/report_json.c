@@ -1,4 +1,4 @@
-/* One JSON object; compare.c reads it again. */
+/* The JSON report, a single object. compare.c reads this format. */
 #include <inttypes.h>
 
 #include "lib/base/check.h"
@@ -13,7 +13,7 @@ static void put_text(FILE *out, const char *name, const char *text)
 {
     struct buf quoted;
     buf_init(&quoted, TEXT_BYTES);
-    if (json_quote(slice_str(text), &quoted) != 0) { /* not UTF-8, a file's name */
+    if (json_quote(slice_str(text), &quoted) != 0) { /* not UTF-8, as a file name may be */
         buf_clear(&quoted);
         ASSERT(buf_append_str(&quoted, "\"?\"") == 0);
     }

@@ -1,4 +1,4 @@
-/* The table that the terminal shows. */
+/* The text report. */
 #include <inttypes.h>
 #include <string.h>
 

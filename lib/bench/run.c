@@ -1,4 +1,4 @@
-/* A measurement from the first node to the last answer; see bench.h. */
+/* The phases of a measurement, from starting the nodes to the last answer; see bench.h. */
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
@@ -14,27 +14,30 @@
 enum {
     FORM_MS = 30000,
     STOP_MS = 10000,
-    TICK_US = 50000, /* so often the end is looked for */
+    TICK_US = 50000, /* interval for checking whether the threads have finished */
     SECOND_US = 1000000,
 };
 
-static const double LIMITED = 0.9;    /* of its time: then a thread of ours has none left */
-static const double WAITED = 0.1;     /* … it had no core: then latencies are too long */
-static const double KEPT_RATE = 0.99; /* of what was due began in time: the rate was kept */
+/* A thread is saturated if it runs or waits for a core for this fraction of the time. */
+static const double LIMITED = 0.9;
+/* Waiting for a core for this fraction of the time inflates the latencies. */
+static const double WAITED = 0.1;
+/* The rate was sustained if this fraction of the due requests started in time. */
+static const double KEPT_RATE = 0.99;
 
 struct bench {
     const struct bench_options *options;
     struct bench_report *report;
     struct fleet fleet;
-    char dir[BENCH_TEXT_BYTES]; /* of nodes of our own; "": none */
+    char dir[BENCH_TEXT_BYTES]; /* directory of the local nodes, or "" */
     struct targets targets;
     struct keys keys;
     struct recorder recorder;
     bool recording;
-    uint64_t answered, failed, unknown; /* so far, for the live line */
+    uint64_t answered, failed, unknown; /* running totals for the progress line */
 };
 
-/* ---- nodes of our own ---- */
+/* ---- local nodes ---- */
 
 static int start_nodes(struct bench *b, struct err *err)
 {
@@ -51,12 +54,13 @@ static void stop_nodes(struct bench *b)
 {
     for (unsigned i = 0; i < b->fleet.count; i++)
         if (b->fleet.members[i].pid != 0)
-            kill(b->fleet.members[i].pid, SIGTERM); /* all at once: no leader is looked for */
+            /* all at once, so that none waits for a successor */
+            kill(b->fleet.members[i].pid, SIGTERM);
     for (unsigned i = 0; i < b->fleet.count; i++)
         fleet_member_end(&b->fleet, &b->fleet.members[i], SIGTERM, STOP_MS);
 }
 
-/* ---- beginning ---- */
+/* ---- starting ---- */
 
 static int find_targets(struct bench *b, struct err *err)
 {
@@ -80,8 +84,8 @@ static int open_history(struct bench *b, struct err *err)
     return code;
 }
 
-/* A pipe for the history waits for its reader before fleet_init blocks the signals. A file is
- * emptied only when there is a cluster to record. */
+/* If the history is a pipe, it is opened before fleet_init blocks the signals, because opening
+ * it waits for a reader. A regular file is truncated only after the cluster has been found. */
 static int begin(struct bench *b, struct err *err)
 {
     const struct bench_options *o = b->options;
@@ -107,7 +111,7 @@ static int begin(struct bench *b, struct err *err)
     return code;
 }
 
-/* ---- seconds ---- */
+/* ---- statistics per second ---- */
 
 static const char *phase_name(const struct phase *p, uint64_t from_us)
 {
@@ -127,7 +131,7 @@ static void add_row(struct bench_report *r, const struct bench_stats_row *row)
     r->rows[r->row_count++] = *row;
 }
 
-/* Of all that ended between the two times. */
+/* Makes a row of the operations that ended between the two times, and shows the progress. */
 static void end_second(struct bench *b, struct phase *p, uint64_t from_us, uint64_t to_us)
 {
     struct bench_stats_second *second = mem_zalloc(sizeof(*second));
@@ -154,7 +158,7 @@ static void end_second(struct bench *b, struct phase *p, uint64_t from_us, uint6
         b->options->show(b->options->argument, &progress);
 }
 
-/* Until all threads have ended. */
+/* Collects a row every second until all threads have finished. */
 static void watch(struct bench *b, struct phase *p)
 {
     uint64_t row_us = p->began_us;
@@ -215,8 +219,9 @@ static int preload(struct bench *b, struct err *err)
     return code;
 }
 
-/* A time that was asked for is measured whole, though an open loop have nothing due at its end;
- * what ends by a count, or is stopped, ends with the last answer. */
+/* Returns the end of the measured period. A requested duration counts in full, even if an open
+ * loop has no request due near its end. A measurement that is ended by --count or interrupted
+ * ends with its last answer. */
 static uint64_t measured_until_us(struct phase *p)
 {
     uint64_t last_us = atomic_load(&p->last_us);
@@ -271,7 +276,7 @@ int bench_execute(const struct bench_options *options, struct bench_report *repo
     memset(report, 0, sizeof(*report));
     b->options = options;
     b->report = report;
-    sighandler_t on_pipe = signal(SIGPIPE, SIG_IGN); /* the reader of a history may go */
+    sighandler_t on_pipe = signal(SIGPIPE, SIG_IGN); /* the reader of a history pipe may exit */
     int code = begin(b, err);
     bool begun = code == 0;
     if (code == 0)

@@ -1,4 +1,4 @@
-/* Objectives; see slo.h. */
+/* Service level objectives; see slo.h. */
 #include "lib/bench/slo.h"
 
 #include <math.h>
@@ -26,7 +26,7 @@ static const struct {
 
 /* ---- parsing ---- */
 
-/* Digits with at most one point; what is behind them in `end`. */
+/* Parses digits with at most one decimal point. `end` receives the position after them. */
 static bool parse_number(const char *text, double *number, const char **end)
 {
     size_t digits = strspn(text, "0123456789"), len = digits;
@@ -128,9 +128,10 @@ int slo_parse(struct slo_set *set, const char *text, struct err *err)
     return set->count > 0 ? 0 : err_set(err, ERR_USAGE, "no objective is given");
 }
 
-/* ---- judging ---- */
+/* ---- evaluating ---- */
 
-/* Of all operations; `at_least`: it was not answered, and is no less than the slowest answer. */
+/* Returns a quantile over all operations, answered or not. If it falls among the unanswered
+ * ones, sets *at_least and returns the slowest answer as a lower bound. */
 static double quantile_of_all(const struct bench_stats_op *f, double quantile, bool *at_least)
 {
     const struct hist *h = &f->latency;
@@ -140,7 +141,7 @@ static double quantile_of_all(const struct bench_stats_op *f, double quantile, b
                                       : (double)hist_quantile(h, place / (double)h->count);
 }
 
-/* false: there is nothing to say. */
+/* Computes the objective's metric. Returns false if there is no data for it. */
 static bool value_of(const struct slo *s, const struct bench_stats_op *f, uint64_t measured_us,
                      double *out, bool *at_least)
 {

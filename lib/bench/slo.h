@@ -1,17 +1,17 @@
 /*
- * Objectives, "put.p99<10ms,get.p99<5ms,errors<0.1%", and whether figures meet them.
+ * Parses and evaluates service level objectives, such as "put.p99<10ms,get.p99<5ms,errors<0.1%".
  *
- *     [OPERATION.]METRIC<VALUE    or <=, >, >=; without OPERATION: all together
+ *     [OPERATION.]METRIC<VALUE    or <=, >, >=; without OPERATION, all operations together
  *
- *     p50, p99, p99.9, …              latency; what was not answered counts as slower than any
- *                                     answer; VALUE in us, ms or s
- *     max, mean                       latency of what was answered
- *     rate                            answers a second
- *     errors                          what was not answered, unknown outcomes too; VALUE in %
- *     unknown                         writes of unknown outcome alone; VALUE in %
+ *     p50, p99, p99.9, …    latency percentile, in us, ms or s; an unanswered operation counts
+ *                           as slower than any answered one
+ *     max, mean             latency of the answered operations
+ *     rate                  answers per second
+ *     errors                unanswered operations, including unknown outcomes, in %
+ *     unknown               writes with an unknown outcome, in %
  *
- * An objective of something that did not happen is inconclusive, and so is a percentile that was
- * not answered, unless the slowest answer decides it.
+ * An objective for an operation that never ran is inconclusive. So is a percentile that falls
+ * among the unanswered operations, unless the slowest answer already decides it.
  */
 #ifndef RAFTKV_BENCH_SLO_H
 #define RAFTKV_BENCH_SLO_H
@@ -28,13 +28,13 @@ enum slo_metric { SLO_QUANTILE, SLO_MAX_LATENCY, SLO_MEAN, SLO_RATE, SLO_ERRORS,
 
 struct slo {
     char text[SLO_TEXT_BYTES];
-    unsigned op; /* enum bench_op, or FIGURES_ALL */
+    unsigned op; /* enum bench_op, or BENCH_STATS_ALL */
     enum slo_metric metric;
     double quantile; /* 0 … 1 */
     bool below, or_equal;
-    double limit; /* µs, a second, or per cent */
+    double limit; /* in µs, per second, or per cent, depending on the metric */
     enum slo_verdict verdict;
-    double value; /* as limit */
+    double value; /* the measured value, in the unit of `limit` */
 };
 
 struct slo_set {
@@ -42,11 +42,11 @@ struct slo_set {
     unsigned count;
 };
 
-int slo_parse(struct slo_set *s, const char *text, struct err *err); /* ERR_USAGE */
-/* Fills verdict and value of each; returns the worst. */
+int slo_parse(struct slo_set *s, const char *text, struct err *err); /* fails with ERR_USAGE */
+/* Sets the verdict and value of each objective, and returns the worst verdict. */
 enum slo_verdict slo_judge(struct slo_set *s, const struct bench_stats *f, uint64_t measured_us);
 const char *slo_verdict_word(enum slo_verdict v); /* "held", "inconclusive", "violated" */
-/* The value as people write it: "3.1ms", "0.02%", "1204/s"; "-" if inconclusive. */
+/* Formats the measured value, as in "3.1ms", "0.02%" or "1204/s", or "-" if it is inconclusive. */
 void slo_value_text(const struct slo *s, char *out, size_t bytes);
 
 #endif

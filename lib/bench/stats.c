@@ -1,4 +1,4 @@
-/* Counting; see stats.h. */
+/* The statistics of a measurement; see stats.h. */
 #include "lib/bench/stats.h"
 
 #include <string.h>
@@ -97,7 +97,7 @@ uint64_t bench_stats_total(const struct bench_stats_op *f)
     return f->latency.count + bench_stats_errors(f) + bench_stats_unknown(f);
 }
 
-/* ---- a second ---- */
+/* ---- statistics per second ---- */
 
 void bench_stats_second_add(struct bench_stats_second *s, const struct bench_stats_end *end)
 {

@@ -1,4 +1,7 @@
-/* Where requests go: the endpoints in turn, or whoever leads. */
+/*
+ * Chooses the node for each request: clients are spread over the endpoints, or all follow the
+ * leader.
+ */
 #include <stdio.h>
 #include <string.h>
 
@@ -83,7 +86,7 @@ unsigned targets_first(const struct targets *t, uint32_t client)
 unsigned targets_next(struct targets *t, unsigned failed)
 {
     unsigned next = (failed + 1) % t->count;
-    /* Of all clients that fail there, the first one moves the rest. */
+    /* The first client that fails on the presumed leader moves all clients to the next node. */
     if (t->leader_only)
         atomic_compare_exchange_strong(&t->leader, &failed, next);
     return next;

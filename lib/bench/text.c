@@ -1,4 +1,4 @@
-/* Figures as people read them. */
+/* Formats statistics for display. */
 #include "lib/bench/text.h"
 
 #include <stdio.h>

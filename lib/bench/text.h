@@ -1,4 +1,4 @@
-/* Figures as people read them. */
+/* Formats statistics for display. */
 #ifndef RAFTKV_BENCH_TEXT_H
 #define RAFTKV_BENCH_TEXT_H
 
@@ -6,7 +6,7 @@
 
 enum { TEXT_LATENCY_BYTES = 32 };
 
-/* "87us", "1.23ms", "4.56s": three digits. */
+/* Formats a latency with up to three significant digits: "87us", "1.23ms", "4.56s". */
 void text_latency(double us, char *out, size_t bytes);
 
 #endif

@@ -1,6 +1,6 @@
 /*
- * A thread of the load: it begins what is due, as long as there are clients for it, and counts what
- * ends.
+ * One thread of the load. It starts the operations that are due, as long as it has free clients,
+ * and counts those that finish.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,22 +14,22 @@
 #include "lib/bench/bench_internal.h"
 
 enum {
-    PAUSE_US = 10000,     /* of a client whose operation failed */
-    AGAIN_US = 100000,    /* … of a preload: the nodes are to catch up */
-    INSIST_US = 60000000, /* a preload: so long without a success nothing is given up */
-    LOOK_US = 100000,     /* so often an interruption is looked for */
-    BEGIN_AT_ONCE = 64    /* requests begun before replies are looked for */
+    PAUSE_US = 10000,     /* a client's pause after a failed operation */
+    AGAIN_US = 100000,    /* the same during the preload, so that the nodes can catch up */
+    INSIST_US = 60000000, /* the preload stops retrying after this long without a success */
+    LOOK_US = 100000,     /* interval for checking for an interruption */
+    BEGIN_AT_ONCE = 64    /* requests started before checking for responses */
 };
 
 static const uint64_t WEYL = UINT64_C(0x9e3779b97f4a7c15);
 
 /* ---- counting ---- */
 
-/* Since the thread began. Without /proc nothing is known of its waiting. */
+/* Samples this thread's times. Without /proc, the waiting time is reported as 0. */
 static struct thread_time own_time(void)
 {
     struct thread_time t = {.wall = clock_now_us()};
-    char line[80]; /* nanoseconds that it ran, and that it waited */
+    char line[80]; /* nanoseconds spent running, and waiting for a core */
     struct rusage u;
     getrusage(RUSAGE_THREAD, &u);
     t.ran = (uint64_t)(u.ru_utime.tv_sec + u.ru_stime.tv_sec) * 1000000 +
@@ -61,7 +61,7 @@ static void count(struct worker *w, uint64_t begun_us, uint64_t ended_us,
         w->excluded++;
 }
 
-/* The part of a request that lies within the measured time. */
+/* Adds the part of a request's duration that lies within the measured period. */
 static void count_under_way(struct worker *w, uint64_t begun_us, uint64_t ended_us)
 {
     const struct phase *p = w->phase;
@@ -71,7 +71,7 @@ static void count_under_way(struct worker *w, uint64_t begun_us, uint64_t ended_
         w->under_way_us += to_us - from_us;
 }
 
-/* Whoever has waited longest is next: else few clients would do the work of all. */
+/* Free clients are used in FIFO order; otherwise a few of them would do all the work. */
 static void set_free(struct worker *w, struct bench_client *c)
 {
     w->idle[(w->idle_first + w->idle_count++) % w->client_count] = c;
@@ -93,8 +93,9 @@ static void rest(struct worker *w, struct bench_client *c, uint64_t until_us)
     w->paused_end = &c->next_paused;
 }
 
-/* A preload is faster than disks are: what a node had no room for, and surely did not do, is asked
- * for again, or keys would be missing in what is measured. */
+/* The preload can write faster than the disks. A write that was certainly refused because of
+ * overload or a missing leader is retried, because the measurement would otherwise find keys
+ * missing. */
 static bool is_to_repeat(const struct worker *w, const struct bench_stats_end *end, uint64_t now_us)
 {
     return w->phase->preload && !end->unknown && now_us < w->answered_us + INSIST_US &&
@@ -138,9 +139,9 @@ static void wake_rested(struct worker *w, uint64_t now_us)
     }
 }
 
-/* ---- beginning ---- */
+/* ---- starting operations ---- */
 
-/* One more operation, if there are any left of a given number. */
+/* Claims one operation. Returns false if the operation limit has been reached. */
 static bool take_one(struct phase *p)
 {
     return p->count == 0 || atomic_fetch_add(&p->begun, 1) < p->count;
@@ -167,7 +168,8 @@ static bool begin_due(struct worker *w, uint64_t now_us)
     return true;
 }
 
-/* Closed loop: `due_us` UINT64_MAX says that it is over. */
+/* Starts an operation in a closed loop. Here `due_us` serves only as a flag: UINT64_MAX means
+ * that the load is over. */
 static bool begin_free(struct worker *w, uint64_t now_us)
 {
     if (w->due_us == UINT64_MAX)
@@ -190,7 +192,8 @@ static void begin_all(struct worker *w)
     }
 }
 
-/* What was due and found no client until so long after the end. */
+/* Counts as errors the requests that still had no free client one timeout after the measured
+ * period ended. */
 static void count_not_begun(struct worker *w)
 {
     for (; w->due_us != UINT64_MAX; next_arrival(w)) {
@@ -224,7 +227,7 @@ static void note_time(struct worker *w, uint64_t now_us, bool over)
         w->to = own_time();
 }
 
-/* Clients of a closed loop come one after the other over the ramp. */
+/* Makes the clients available. In a closed loop, they start one by one during the ramp. */
 static void put_to_work(struct worker *w)
 {
     const struct phase *p = w->phase;
@@ -293,7 +296,7 @@ static void *run_worker(void *argument)
 
 /* ---- all threads ---- */
 
-/* The part of `all` that thread `number` of `threads` gets. */
+/* Returns the share of `all` that thread `number` of `threads` gets. */
 static unsigned share(unsigned all, unsigned number, unsigned threads)
 {
     return all / threads + (number < all % threads);
@@ -353,7 +356,8 @@ int phase_start(struct phase *p, struct err *err)
     p->workers = mem_calloc(threads, sizeof(p->workers[0]));
     for (; code == 0 && made < threads; made++)
         code = worker_start(&p->workers[made], p, made, &client, err);
-    /* Not before: many clients with large values take a second to make. */
+    /* The clock starts only now, because setting up many clients with large values takes a
+     * second. */
     set_times(p);
     for (unsigned i = 0; code == 0 && i < threads; i++) {
         int rc = pthread_create(&p->workers[i].thread, NULL, run_worker, &p->workers[i]);
@@ -391,7 +395,8 @@ static uint64_t busy_us(const struct thread_time *t)
     return t->ran + t->waited;
 }
 
-/* Threads measure for equally long. */
+/* Keeps the busiest thread's times. All threads measure for equally long, so absolute times can
+ * be compared. */
 static void add_time(const struct worker *w, struct thread_time *busiest)
 {
     struct thread_time t = {w->to.wall - w->from.wall, w->to.ran - w->from.ran,

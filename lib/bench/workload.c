@@ -56,7 +56,7 @@ const struct bench_workload *bench_workload_find(const char *name)
     return NULL;
 }
 
-/* The place of the parts of that operation; NULL: there is none of that name. */
+/* Returns the address of the named operation's weight, or NULL if there is no such operation. */
 static unsigned *parts_of(struct bench_workload *w, const char *name)
 {
     if (strcmp(name, "insert") == 0)

@@ -1,7 +1,7 @@
 /*
- * Rejection-inversion: 1 / x^exponent is integrated as if x were continuous, a point of that area
- * is drawn evenly, and the number nearest to it is taken if the point lies under that number's own
- * bar; see zipf.h.
+ * Rejection-inversion treats 1 / x^exponent as a continuous function and draws a uniformly
+ * random point from the area under it. The nearest integer is accepted if the point lies within
+ * that integer's own share of the area; see zipf.h.
  */
 #include "lib/bench/zipf.h"
 
@@ -11,7 +11,7 @@
 
 static const double SMALL = 1e-8;
 
-/* (exp(x) - 1) / x, and log(1 + x) / x, near 0 too. */
+/* These compute (exp(x) - 1) / x and log(1 + x) / x, accurately also near 0. */
 static double expm1_by(double x)
 {
     return fabs(x) > SMALL ? expm1(x) / x : 1 + x / 2;

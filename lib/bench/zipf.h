@@ -1,6 +1,7 @@
 /*
- * Numbers drawn by Zipf's law: k of 1 … n with a probability proportional to 1 / k^exponent. By
- * rejection-inversion (Hörmann and Derflinger, 1996): constant time, and n may grow at any moment.
+ * Generates random numbers that follow Zipf's law: k between 1 and n has a probability
+ * proportional to 1 / k^exponent. The method is rejection-inversion (Hörmann and Derflinger,
+ * 1996), which takes constant time and lets n grow at any moment.
  */
 #ifndef RAFTKV_BENCH_ZIPF_H
 #define RAFTKV_BENCH_ZIPF_H
@@ -16,7 +17,7 @@ struct zipf {
 };
 
 void zipf_init(struct zipf *z, uint64_t n, double exponent); /* n and exponent > 0 */
-void zipf_grow(struct zipf *z, uint64_t n);                  /* another n */
+void zipf_grow(struct zipf *z, uint64_t n);                  /* changes n */
 uint64_t zipf_draw(const struct zipf *z, struct prng *p);    /* 1 … n */
 
 #endif

@@ -1,4 +1,4 @@
-/* Judging a whole history: the method for each part, and searches in turns. */
+/* Checks a whole history: chooses the method for each part, and interleaves the searches. */
 #include "lib/history/check.h"
 
 #include <stdarg.h>
@@ -10,8 +10,8 @@
 #include "lib/history/check_internal.h"
 
 enum {
-    ROUND_STEPS = 20000, /* of each search in the first round … */
-    ROUND_GROWTH = 8,    /* … and so many times more in each that follows */
+    ROUND_STEPS = 20000, /* steps of each search in the first round */
+    ROUND_GROWTH = 8,    /* factor by which the steps grow in each later round */
     RADIX_BITS = 11,
 };
 
@@ -68,7 +68,7 @@ bool value_ends_with(const struct history *h, uint32_t value, uint32_t suffix)
 
 /* ---- sorting ---- */
 
-/* Radix, from the lowest digit that differs. */
+/* A radix sort, least significant digit first, that skips digits in which all numbers agree. */
 void sort_numbers(uint64_t *numbers, uint64_t *spare, uint32_t count)
 {
     uint64_t differ = 0;
@@ -148,7 +148,7 @@ struct judge {
     const struct history_parts *parts;
     const struct history_limits *limits;
     struct history_report *report;
-    uint32_t *searched; /* the parts that are left to the search */
+    uint32_t *searched; /* the parts that need a search */
     struct search **searches;
     uint32_t search_count;
 };
@@ -161,7 +161,8 @@ static void found(struct judge *j, enum history_verdict verdict, uint32_t part,
     j->report->method = method;
 }
 
-/* Whether index or zones settled the part, or reached a limit. */
+/* Tries the index and zones methods. Returns true if one of them decided the part or reached a
+ * limit. */
 static bool settled(struct judge *j, uint32_t i)
 {
     const struct history_limits *limits = j->limits;
@@ -207,7 +208,7 @@ static bool fast_methods(struct judge *j)
     return true;
 }
 
-/* One search within its round. False: nothing more is to be done. */
+/* Runs one search for one round. Returns false if a violation or a limit ends the whole check. */
 static bool turn(struct judge *j, uint32_t k, uint64_t steps, uint64_t *bytes)
 {
     uint32_t part = j->searched[k];
@@ -244,8 +245,8 @@ static bool turn(struct judge *j, uint32_t k, uint64_t steps, uint64_t *bytes)
     return false;
 }
 
-/* Round after round, so that a part that takes long does not keep the others waiting: most
- * violations are found in few steps (reliability of budgets: each round is eight times longer). */
+/* Runs the searches in rounds of growing length, so that a slow part does not delay the others.
+ * Most violations are found in few steps. */
 static void search_in_rounds(struct judge *j)
 {
     uint64_t bytes = 0;

@@ -1,14 +1,17 @@
 /*
- * Whether a history is linearizable, by three methods. Keys are independent of each other
- * (locality, Herlihy and Wing 1990, theorem 1), so a history is judged in parts: a key, or the keys
- * that a scan or a batch ties together. Reads of unknown outcome and failed operations say nothing
- * and are in no part.
+ * Checks whether a history is linearizable. Keys are independent of each other (locality;
+ * Herlihy and Wing 1990, theorem 1), so a history is checked in parts. A part is one key, or a
+ * group of keys that scans or batches tie together. Failed operations and reads with an unknown
+ * outcome carry no information and belong to no part.
  *
- *     index   the log's own order, by the indexes that replies bear: does it respect real time, and
- *             does each reply follow from it? O(n log n)
- *     zones   unique values: Gibbons and Korach, "Testing Shared Memories", 1997. O(n log n)
- *     search  all orders, depth first, with a memory of what was seen: Wing and Gong 1993, Lowe
- * 2017
+ * There are three methods:
+ *
+ *     index   Takes the order of the log from the indexes in the responses, and checks that it
+ *             respects real time and explains every response. O(n log n).
+ *     zones   Requires unique values (Gibbons and Korach, "Testing Shared Memories", 1997).
+ *             O(n log n).
+ *     search  Tries all orders depth first, and remembers the states that it has seen (Wing and
+ *             Gong 1993, Lowe 2017).
  */
 #ifndef RAFTKV_HISTORY_CHECK_H
 #define RAFTKV_HISTORY_CHECK_H
@@ -20,31 +23,34 @@ enum history_method { METHOD_INDEX, METHOD_ZONES, METHOD_SEARCH, METHOD_COUNT };
 enum history_verdict {
     VERDICT_LINEARIZABLE,
     VERDICT_VIOLATED,
-    VERDICT_OPEN,  /* a budget or limit ended it */
-    VERDICT_UNFIT, /* the method cannot tell */
+    VERDICT_OPEN,  /* inconclusive: a step, time or memory limit was reached */
+    VERDICT_UNFIT, /* the method is not applicable to this history */
 };
 
 enum { HISTORY_WHY_BYTES = 200 };
 
-/* A set of operations, looked at until a moment: what returns at `until` or later has not returned
- * and is of unknown outcome, what is called then is not there. */
+/* A set of operations, considered up to the position `until`. An operation that returns at or
+ * after `until` counts as having an unknown outcome, and one that is called at or after `until`
+ * is ignored. An operation's "place in the part" is its index in `ops`. */
 struct history_part {
-    struct history *history; /* values may be added to it */
-    const uint32_t *ops;     /* indexes of operations, in the order of their calls; borrowed */
+    struct history *history; /* a check may add values to it */
+    const uint32_t *ops;     /* operation indexes in call order; borrowed */
     uint32_t count;
-    uint32_t until; /* HISTORY_NEVER: all of it */
+    uint32_t until; /* HISTORY_NEVER: the whole history */
     bool several_keys;
-    const uint32_t *keys; /* all keys of the part in the order of their bytes; borrowed */
+    const uint32_t *keys; /* the part's keys in byte order; borrowed */
     uint32_t key_count;
 };
 
-/* When its return came; HISTORY_NEVER. */
+/* Returns the position of the operation's return, or HISTORY_NEVER if it has none within the
+ * part. */
 static inline uint32_t part_return(const struct history_part *p, const struct history_operation *op)
 {
     return op->outcome == HISTORY_OK && op->ret < p->until ? op->ret : HISTORY_NEVER;
 }
 
-/* What a delete has told so far. */
+/* Returns whether a delete found its key, or HISTORY_MAY_EXIST if it has not returned within the
+ * part. */
 static inline enum history_existed part_existed(const struct history_part *p,
                                                 const struct history_operation *op)
 {
@@ -52,29 +58,31 @@ static inline enum history_existed part_existed(const struct history_part *p,
     return told ? (enum history_existed)op->existed : HISTORY_MAY_EXIST;
 }
 
-/* Whether an operation of the part is to be judged: called in time, and no read without return. */
+/* Returns true if the operation is to be checked: it was called before `until`, and is not a
+ * read without a return. */
 static inline bool part_has(const struct history_part *p, const struct history_operation *op)
 {
     return op->call < p->until && (part_return(p, op) != HISTORY_NEVER || !history_is_read(op));
 }
 
-/* Each fills `why` (HISTORY_WHY_BYTES) for VERDICT_VIOLATED and VERDICT_UNFIT. */
+/* Each method fills `why` (HISTORY_WHY_BYTES) when it returns VERDICT_VIOLATED or VERDICT_UNFIT. */
 struct history_limits;
 enum history_verdict check_index(const struct history_part *p, const struct history_limits *limits,
                                  char *why);
 enum history_verdict check_zones(const struct history_part *p, char *why);
 
-/* Whether these operations, by their places in the part, are a linearization of it in this order. */
+/* Returns true if `order`, a list of places in the part, is a linearization of the part. */
 bool check_order(const struct history_part *p, const uint32_t *order, uint32_t count);
 
-/* A search that can be interrupted: each call goes on for `steps` more. */
+/* A resumable search. Each call to search_run continues it for `steps` more steps. */
 struct search;
 struct search *search_new(const struct history_part *p); /* `p` must outlive it */
 void search_free(struct search *s);
-/* VERDICT_OPEN: the steps are used up, or memory over `bytes_max` would be needed. */
+/* Returns VERDICT_OPEN if the steps are used up, or if more than `bytes_max` of memory would be
+ * needed. */
 enum history_verdict search_run(struct search *s, uint64_t steps, uint64_t bytes_max);
-void search_why(const struct search *s, char *why); /* after VERDICT_VIOLATED */
-bool search_is_full(const struct search *s);        /* it was the memory */
+void search_why(const struct search *s, char *why); /* call after VERDICT_VIOLATED */
+bool search_is_full(const struct search *s);        /* true if the memory limit stopped it */
 uint64_t search_bytes(const struct search *s);
 uint64_t search_steps(const struct search *s);
 
@@ -83,38 +91,38 @@ uint64_t search_steps(const struct search *s);
 struct history_parts {
     struct history_part *parts;
     uint32_t count;
-    uint32_t *ops, *keys; /* of all parts */
+    uint32_t *ops, *keys; /* storage for the arrays of all parts */
 };
 
-/* The parts of a history; they borrow from it and from `parts`. */
+/* Splits a history into parts, which point into `h` and `parts`. */
 void history_parts_init(struct history_parts *parts, struct history *h);
 void history_parts_release(struct history_parts *parts);
 
-/* ---- the whole ---- */
+/* ---- checking a whole history ---- */
 
 struct history_limits {
-    bool forced; /* only `method`; else the fastest that can tell */
+    bool forced; /* use only `method`, instead of the fastest applicable one */
     enum history_method method;
-    uint64_t memory_bytes;        /* of history and search together; 0: any */
-    bool (*stop)(void *argument); /* asked now and then; true: no time left; may be NULL */
+    uint64_t memory_bytes;        /* for history and searches together; 0: no limit */
+    bool (*stop)(void *argument); /* polled; returns true when time is up; may be NULL */
     void *argument;
 };
 
 struct history_report {
     enum history_verdict verdict;
-    uint32_t parts[METHOD_COUNT]; /* judged by each method */
-    uint32_t open;                /* not judged to the end */
-    uint32_t violated;            /* the part, by its place */
-    enum history_method method;   /* that of the violated or unfit part */
-    uint64_t steps;               /* of all searches */
+    uint32_t parts[METHOD_COUNT]; /* number of parts that each method checked */
+    uint32_t open;                /* number of parts whose check did not finish */
+    uint32_t violated;            /* index of the part with the violation */
+    enum history_method method;   /* the method that returned VIOLATED or UNFIT */
+    uint64_t steps;               /* total steps of all searches */
     bool out_of_memory;
     char why[HISTORY_WHY_BYTES];
 };
 
-/* VERDICT_UNFIT only if a method was forced. */
+/* Checks all parts. The verdict can be VERDICT_UNFIT only if a method was forced. */
 void history_judge(const struct history_parts *parts, const struct history_limits *limits,
                    struct history_report *report);
-/* One part by one method, within a number of steps. */
+/* Checks one part with one method. `steps` and `bytes_max` limit a search. */
 enum history_verdict history_judge_part(const struct history_part *p, enum history_method method,
                                         uint64_t steps, uint64_t bytes_max, char *why);
 const char *history_method_name(enum history_method method);

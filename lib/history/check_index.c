@@ -1,17 +1,20 @@
 /*
- * The log as a witness: writes took effect in the order of the log indexes that replies bear
- * (`version`), and what was read must be the state somewhere in that order, in real time.
+ * The index method uses the log as a witness. Writes took effect in the order of the log indexes
+ * in their responses (`version`), and each read must match the state at some point in that order
+ * that is consistent with real time.
  *
- * Every operation is given a place in the log. A write stands at its index, a scan after the index
- * that it was served at. A get may stand anywhere from the write that it read to the next write of
- * its key; it is given the earliest such place that is not before the places of all operations that
- * had returned when it was called. If that place does not exist, or a write or scan stands before
- * such an operation, the order breaks real time, and since every place is the earliest possible, no
- * other choice would do. Operations that have no outcome and were read are placed where the read
- * says that they are; those that nobody read need not have happened.
+ * Every operation is given a place in the log. A write is placed at its index, and a scan after
+ * the index at which it was served. A get may be anywhere between the write that it read and the
+ * next write of its key. It is given the earliest such place that is not before any operation
+ * that had returned when it was called. If there is no such place, or if a write or scan is
+ * placed before an operation that had already returned, the order contradicts real time. Because
+ * every place is the earliest possible, no other choice could succeed.
  *
- * What does not bear an index is known by its value: a get without one is placed as early as its
- * value allows. So only writes must bear one, and scans.
+ * A write with an unknown outcome is placed where a read shows it to be. If no operation read
+ * it, it need not have happened.
+ *
+ * A get without an index is placed as early as its value allows. Only writes and scans therefore
+ * need an index.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -54,7 +57,7 @@ uint32_t index_write_behind(const struct index_check *c, uint32_t key, uint64_t 
     return low;
 }
 
-/* The last write of the key up to a version; NULL: none, so it is absent. */
+/* Returns the key's last write up to a version, or NULL if there is none and the key is absent. */
 static const struct index_write *write_at(const struct index_check *c, uint32_t key,
                                           uint64_t version)
 {
@@ -62,7 +65,7 @@ static const struct index_write *write_at(const struct index_check *c, uint32_t 
     return behind > 0 && c->writes[behind - 1].key == key ? &c->writes[behind - 1] : NULL;
 }
 
-/* Where the next write of the key stands; UINT64_MAX: nowhere. */
+/* Returns the place of the key's next write after a version, or UINT64_MAX if there is none. */
 static uint64_t next_version(const struct index_check *c, uint32_t key, uint64_t version)
 {
     uint32_t behind = index_write_behind(c, key, version);
@@ -71,9 +74,10 @@ static uint64_t next_version(const struct index_check *c, uint32_t key, uint64_t
     return UINT64_MAX;
 }
 
-/* ---- what a write of unknown outcome may explain ---- */
+/* ---- what a write with an unknown outcome may explain ---- */
 
-/* Whether one that was not placed may have written this; HISTORY_NO_ID: anything. */
+/* Returns true if an unplaced unknown write may have written the value. HISTORY_NO_ID matches
+ * any value. */
 static bool may_explain(const struct index_check *c, uint32_t key, uint32_t value)
 {
     for (uint32_t i = 0; i < c->unknown_count; i++) {
@@ -98,16 +102,17 @@ static enum history_verdict contradiction(struct index_check *c, uint32_t key, u
                        history_kind_name(op->kind), op->call_line, what);
 }
 
-/* What must have been written for `seen` to be read where `w` is expected: after an append it may
- * be anything, since what was appended to may be of unknown outcome. */
+/* Returns the value that an unknown write must have written to explain reading `seen` where `w`
+ * was expected. After an append any value could explain it, because the unknown write may have
+ * preceded the append. */
 static uint32_t believed(const struct index_write *w, uint32_t seen)
 {
     return w && w->appended ? HISTORY_NO_ID : seen;
 }
 
-/* ---- values in the order of the log ---- */
+/* ---- values in log order ---- */
 
-/* `value` without what was put after it; HISTORY_NO_ID: it does not end so. */
+/* Returns `value` without the suffix, or HISTORY_NO_ID if it does not end with the suffix. */
 static uint32_t without_suffix(struct history *h, uint32_t value, uint32_t suffix)
 {
     if (value == 0)
@@ -121,9 +126,10 @@ static uint32_t without_suffix(struct history *h, uint32_t value, uint32_t suffi
     return intern_add(&h->values, slice_of(whole.data, whole.len - end.len));
 }
 
-/* The key must have had this value directly before write `i`: an operation of unknown outcome wrote
- * it there, or what the appends before it were put after. It stands as late as it can, which
- * leaves most room. True: one was placed, and all is to be replayed. */
+/* The key must have had this value immediately before write `i`. Looks for an unknown write that
+ * wrote either the value, or the prefix to which the preceding appends added. That write is
+ * placed as late as possible, which constrains the others least. Returns true if a write was
+ * placed, so that the replay must be repeated. */
 static bool want_before(struct index_check *c, uint32_t i, uint32_t value)
 {
     struct history *h = c->part->history;
@@ -143,8 +149,8 @@ static bool want_before(struct index_check *c, uint32_t i, uint32_t value)
     return false;
 }
 
-/* The key must have been there directly before write `i`, with whatever value: of the puts of
- * unknown outcome, that which was called first fits earliest. */
+/* The key must have existed, with any value, immediately before write `i`. Places the unknown
+ * put that was called first, because it can take effect earliest. */
 static bool want_there(struct index_check *c, uint32_t i)
 {
     uint32_t key = c->writes[i].key;
@@ -161,7 +167,7 @@ static bool want_there(struct index_check *c, uint32_t i)
     return true;
 }
 
-/* What was read after an append tells what it was put after. */
+/* A value that was read after an append reveals the value that the key had before the append. */
 static void want_read(struct index_check *c, uint32_t key, uint32_t value, uint64_t place)
 {
     uint32_t behind = index_write_behind(c, key, place);
@@ -189,7 +195,7 @@ static void want_reads(struct index_check *c)
     }
 }
 
-/* ---- what is shown without a version ---- */
+/* ---- values that were read without a version ---- */
 
 static const struct history_item *item_of(const struct index_check *c,
                                           const struct history_operation *op, uint32_t key)
@@ -207,9 +213,10 @@ static int index_order(const void *a, const void *b, void *argument)
     return (x->index > y->index) - (x->index < y->index);
 }
 
-/* A key that is shown otherwise than the log has it was written by an operation of unknown outcome:
- * what is absent bears no version that would have told. What is found explains what is shown later,
- * so the key waits for the next round; after a plain delete, only until its next write. */
+/* If a read shows a key differently from the known writes, an operation with an unknown outcome
+ * must have written it. An absent key has no version that would identify that write. The
+ * inferred write may also explain later reads, so the key is skipped until the next round, or,
+ * after a simple delete, only until its next write. */
 static void want_value(struct index_check *c, uint32_t k, uint32_t seen, uint64_t index,
                        uint64_t *waits_until)
 {
@@ -228,7 +235,7 @@ static void want_shown(struct index_check *c, const struct history_operation *op
     const struct history_part *p = c->part;
     uint32_t from, to;
     keys_with_prefix(p->history, p->keys, p->key_count, op->key, &from, &to);
-    if (op->kind == HISTORY_GET) { /* of those with this prefix, the key itself is the first */
+    if (op->kind == HISTORY_GET) { /* the key itself sorts first among those with this prefix */
         want_value(c, from, op->value, op->index, waits_until);
         return;
     }
@@ -239,7 +246,8 @@ static void want_shown(struct index_check *c, const struct history_operation *op
     }
 }
 
-/* Scans, and gets that bear the index that they were served at but no version. */
+/* Infers unknown writes from scans, and from gets that have the index at which they were served
+ * but no version. */
 static void want_all_shown(struct index_check *c)
 {
     const struct history_part *p = c->part;
@@ -265,7 +273,8 @@ static void want_all_shown(struct index_check *c)
 
 /* ---- replay ---- */
 
-/* What stands before each write must be what it says, and gives appends their values. */
+/* Replays each key's writes in log order. Checks that each write is consistent with the
+ * preceding value, and computes the results of appends. */
 static enum history_verdict replay(struct index_check *c)
 {
     for (uint32_t i = 0; i < c->sorted_count; i++) {
@@ -312,7 +321,8 @@ static bool found_more(const struct index_check *c)
     return c->changed || c->write_count > c->sorted_count;
 }
 
-/* Replays until nothing more is found out about operations of unknown outcome. */
+/* Repeats the replay until nothing more can be inferred about the writes with an unknown
+ * outcome. */
 static enum history_verdict replay_all(struct index_check *c)
 {
     enum history_verdict v;
@@ -333,14 +343,14 @@ static enum history_verdict replay_all(struct index_check *c)
 
 /* ---- places ---- */
 
-/* The earliest place from `low` on where the key has the value; UINT64_MAX: none. */
+/* Returns the earliest place from `low` on at which the key has the value, or UINT64_MAX. */
 static uint64_t place_by_value(struct index_check *c, uint32_t key, uint32_t value, uint64_t low)
 {
     const struct index_write *w = write_at(c, key, low);
     if ((w ? w->value : 0) == value)
         return low;
     if (may_explain(c, key, c->appends ? HISTORY_NO_ID : value))
-        c->guessed = true; /* an earlier place is possible */
+        c->guessed = true; /* an unknown write could allow an earlier place */
     for (uint32_t i = index_write_behind(c, key, low);
          i < c->write_count && c->writes[i].key == key; i++)
         if (c->writes[i].value == value)
@@ -348,7 +358,7 @@ static uint64_t place_by_value(struct index_check *c, uint32_t key, uint32_t val
     return UINT64_MAX;
 }
 
-/* Of a get that bears no version: by its index, or by its value alone. */
+/* Places a get that has no version, by its index if it has one and otherwise by its value. */
 static enum history_verdict place_unversioned(struct index_check *c,
                                               const struct history_operation *op, uint64_t low,
                                               uint64_t *place)
@@ -404,8 +414,8 @@ static enum history_verdict place_get(struct index_check *c, const struct histor
                        op->call_line, op->version, index_shown(next), index_shown(low));
 }
 
-/* A scan's items against the state at its index, put together from the versions of the writes. Keys
- * mostly come in order, so the item is looked for where the last one was. */
+/* Compares a scan's items with the state at its index, as reconstructed from the writes. Items
+ * are usually in key order, so the item after the previous match is tried first. */
 static enum history_verdict check_scan(struct index_check *c, const struct history_operation *op)
 {
     const struct history_part *p = c->part;
@@ -454,7 +464,8 @@ static enum history_verdict too_late(struct index_check *c, const struct history
         history_kind_name(op->kind), op->call_line, index_shown(place), index_shown(low));
 }
 
-/* The place of operation `i` of the part, which is called when all up to `low` had returned. */
+/* Places operation `i` of the part. `low` is the highest place of any operation that had
+ * returned when it was called. */
 static enum history_verdict place(struct index_check *c, uint32_t i, uint64_t low)
 {
     const struct history_operation *op = &c->part->history->operations[c->part->ops[i]];
@@ -506,9 +517,9 @@ static enum history_verdict sweep(struct index_check *c)
     return v;
 }
 
-/* ---- the order that was found ---- */
+/* ---- confirming the order ---- */
 
-/* At one place the writes come first, then what read them in the order of the calls. */
+/* Within one place, writes come first, and then the reads in call order. */
 static int place_order(const void *a, const void *b, void *argument)
 {
     const struct index_check *c = argument;
@@ -520,7 +531,8 @@ static int place_order(const void *a, const void *b, void *argument)
     return (x > y) - (x < y);
 }
 
-/* Nothing passes on the strength of what was inferred. */
+/* Verifies the resulting order independently, so that no history passes only because of an
+ * inference. */
 static enum history_verdict confirm(struct index_check *c)
 {
     const struct history_part *p = c->part;

@@ -1,20 +1,21 @@
 /*
- * Whether one given order is a linearization: it is played on a plain store and held against real
- * time. Nothing here knows of indexes, or of how the order was found.
+ * Checks whether a given order is a linearization, by replaying it on a simple store and
+ * comparing it with real time. This file does not depend on indexes or on how the order was
+ * found.
  */
 #include "lib/base/mem.h"
 #include "lib/history/check_internal.h"
 
 struct cell {
     uint32_t value;
-    const struct history_operation *shown_by; /* the last scan that had the key */
+    const struct history_operation *shown_by; /* the last scan that returned the key */
 };
 
 /* `store` has a cell for each key of the part. */
 static struct cell *cell_of(const struct history_part *p, struct cell *store, uint32_t key)
 {
     uint32_t from = 0, to;
-    if (p->key_count > 1) /* of those with this prefix, the key itself is the first */
+    if (p->key_count > 1) /* the key itself sorts first among those with this prefix */
         keys_with_prefix(p->history, p->keys, p->key_count, key, &from, &to);
     return &store[from];
 }
@@ -38,7 +39,7 @@ static bool scan_holds(const struct history_part *p, struct cell *store,
     return true;
 }
 
-/* False: the store would have replied otherwise. */
+/* Applies the operation. Returns false if the store would have given a different response. */
 static bool play(const struct history_part *p, struct cell *store,
                  const struct history_operation *op)
 {

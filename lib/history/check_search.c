@@ -1,32 +1,36 @@
 /*
- * Wing and Gong, "Testing and Verifying Concurrent Objects", 1993, with Lowe's memory of what was
- * seen ("Testing for Linearizability", 2017): depth first over the orders in which operations may
- * have taken effect. Next may be any operation that was called before the first return that is
- * left.
+ * The search method follows Wing and Gong, "Testing and Verifying Concurrent Objects", 1993,
+ * with Lowe's memoization ("Testing for Linearizability", 2017). It searches depth first over
+ * the orders in which the operations may have taken effect. Any operation that was called before
+ * the first remaining return may come next.
  *
- * What keeps it short:
- * - A read of what nobody had written, or of what was certainly overwritten, needs no step at all.
- * - A read that agrees with the state is taken at once: the state stays, and an order that takes it
- *   later stays one if it is moved here. So only writes are branched over.
- * - Values that nobody looks for are one value, and of operations that do the same only the one
- *   that returns first is tried: in an order that explains all, two such can change places.
- * - A value is not overwritten while it is needed, unless it can be written again in time.
- * - An operation of unknown outcome is tried only if something that may come next notices it: a
- *   linearization without those that nobody notices is one, too. Since they do not return, they may
- *   stand directly before who notices them. (Not so a batch: one of its keys may be overwritten
- *   before another is noticed.)
- * - No dead end is entered twice (search_dead_ends.c).
- * - An early wrong move may take very long to be found out, and no order of trying moves avoids
- *   that in all histories. So the search begins anew with another order, after ever longer attempts.
- *   The dead ends are kept.
+ * These rules prune the search:
+ * - A read of a value that was never written, or was certainly overwritten, is detected before
+ *   the first step.
+ * - A read that agrees with the current state is linearized at once. It does not change the
+ *   state, so any valid order that has it later remains valid if it is moved here. The search
+ *   therefore branches only on writes.
+ * - All values that no operation reads are treated as one value. Of several operations with the
+ *   same effect, only the one that returns first is tried, because two such operations can swap
+ *   places in a valid order.
+ * - A value is not overwritten while an operation still needs it, unless it can be written again
+ *   in time.
+ * - An operation with an unknown outcome is tried only if an operation that may come next
+ *   notices its effect. A linearization remains valid without the unnoticed ones, and since they
+ *   never return, they can be moved to just before the operation that notices them. Batches are
+ *   exempt, because one of their keys may be overwritten before another is noticed.
+ * - No dead end is entered twice (see search_dead_ends.c).
+ * - An early wrong move can take very long to refute, and no order of trying moves avoids that
+ *   for all histories. The search therefore restarts with a different order after attempts of
+ *   growing length. It keeps the dead ends across restarts.
  */
 #include <inttypes.h>
 
 #include "lib/base/mem.h"
 #include "lib/history/search_internal.h"
 
-/* The moves from a state are tried in passes. A move is direct if it is the operation whose return
- * comes next, or makes what that one needs. */
+/* The moves from a state are tried in passes. A move is direct if it is the operation that
+ * returns next, or produces the value that this operation needs. */
 enum { BY_GROUP = 1, DIRECT = 2, INDIRECT = 4, ANY = DIRECT | INDIRECT, PASSES_MAX = 4 };
 
 static const uint8_t attempts[][PASSES_MAX + 1] = {
@@ -82,7 +86,7 @@ static void undo_to(struct search *s, uint32_t undo_count)
     }
 }
 
-/* Whether what the operation says of the state holds. */
+/* Returns true if the operation's response is consistent with the current state. */
 static bool agrees(const struct search *s, const struct search_effect *e)
 {
     uint32_t now = s->slots[e->slot];
@@ -100,7 +104,8 @@ static bool agrees(const struct search *s, const struct search_effect *e)
     }
 }
 
-/* Whether it changes nothing where it agrees, so that it can be taken at once. */
+/* Returns true if the operation leaves the state unchanged, so that it can be linearized as soon
+ * as it agrees. */
 static bool only_reads(const struct search_effect *e)
 {
     return e->kind == HISTORY_GET || e->kind == HISTORY_SCAN ||
@@ -135,7 +140,8 @@ static const struct search_op *op_at(const struct search *s, uint32_t node)
     return &s->ops[node / NODES];
 }
 
-/* The call last, so that its next is one that is still there. */
+/* Linearizes an operation by unlinking its nodes. The call node is unlinked last, so that its
+ * `next` still points to a node in the list. */
 static void take(struct search *s, uint32_t op)
 {
     for (uint32_t node = (op + 1) * NODES; node-- > op * NODES;) {
@@ -158,7 +164,7 @@ static void put_back(struct search *s)
 
 /* ---- levels ---- */
 
-/* Takes all reads that agree. */
+/* Linearizes all reads that may come next and agree with the current state. */
 static void settle(struct search *s)
 {
     uint32_t node = s->next[s->head];
@@ -189,7 +195,7 @@ static void leave(struct search *s)
         s->groups[l->group].used--;
 }
 
-/* The slot that the last move wrote, and the value that it had before. Not of a batch. */
+/* Returns the slot that the last move wrote, with its previous value. Not valid after a batch. */
 static struct search_pair overwritten(const struct search *s)
 {
     return s->undo[s->level->undo_count];
@@ -202,7 +208,8 @@ static bool group_left(const struct search_group *g, uint32_t before)
     return g->used < g->count && g->members[g->used].call < before;
 }
 
-/* Whether the last move overwrote what is still needed, and nothing can write that in time. */
+/* Returns true if the last move overwrote a value that is still needed, and no operation can
+ * write that value again in time. */
 static bool strands_a_reader(struct search *s)
 {
     if (s->part->several_keys)
@@ -223,7 +230,7 @@ static bool strands_a_reader(struct search *s)
     return true;
 }
 
-/* Whether one that does the same may come next, and returns before `op`. */
+/* Returns true if an operation with the same effect may come next and returns before `op`. */
 static bool has_earlier_twin(const struct search *s, const struct search_op *op)
 {
     for (uint32_t node = s->next[s->head]; is_call(node); node = s->next[node]) {
@@ -235,14 +242,16 @@ static bool has_earlier_twin(const struct search *s, const struct search_op *op)
     return false;
 }
 
-/* What a scan saw in a slot; HISTORY_NO_ID: it does not cover it. */
+/* Returns the value that a scan saw in a slot, or HISTORY_NO_ID if the scan does not cover the
+ * slot. */
 static uint32_t scanned(const struct search *s, const struct search_effect *e, uint32_t slot)
 {
     uint32_t at = e->pair_count > 0 ? slot - s->pairs[e->pairs].slot : 0;
     return at < e->pair_count ? s->pairs[e->pairs + at].value : HISTORY_NO_ID;
 }
 
-/* Whether the last move is of use to this, which is not taken at once. */
+/* Returns true if the effect `e` depends on the last move. Gets are not considered, because they
+ * are linearized at once. */
 static bool notices(const struct search *s, const struct search_effect *e)
 {
     struct search_pair was = overwritten(s);
@@ -266,8 +275,9 @@ static bool may_be_noticed(const struct search *s)
     return false;
 }
 
-/* Whether the unnoticed moves have led back to a state on their way, or were made from the same
- * level before, in another order and to the same end. */
+/* Returns true if the current run of unnoticed moves has returned to one of its own earlier
+ * states, or if the same moves were already made from the same level, in another order and with
+ * the same result. */
 static bool repeats(struct search *s)
 {
     const struct search_level *l = s->level;
@@ -277,7 +287,7 @@ static bool repeats(struct search *s)
             return true;
         struct fingerprint one = {0};
         toggle(&one, MEMBER_GROUP, l->group, 0);
-        moves.a += one.a; /* a group may come twice */
+        moves.a += one.a; /* sum instead of xor, because a group may occur twice */
         moves.b += one.b;
     }
     if (!s->part->several_keys || s->level->unnoticed < 2)
@@ -299,7 +309,7 @@ static bool is_direct(const struct search *s, const struct search_effect *e)
     if (agrees(s, urgent) || e->slot != urgent->slot)
         return e == urgent;
     uint32_t needed = effect_needs(urgent);
-    if (needed == HISTORY_NO_ID) /* anything but what is there */
+    if (needed == HISTORY_NO_ID) /* any value other than the current one helps */
         return e->value != s->slots[e->slot];
     if (!s->by_bytes)
         return e->value == needed;
@@ -319,7 +329,7 @@ static bool in_pass(const struct search *s, const struct search_effect *e, unsig
     return (pass & ANY) == ANY || is_direct(s, e) == ((pass & DIRECT) != 0);
 }
 
-/* Tries the next operation of a pass, in the order of returns. False: there is none. */
+/* Tries the next operation of a pass, in return order. Returns false if there is none. */
 static bool try_operation(struct search *s, unsigned pass)
 {
     uint64_t best = UINT64_MAX;
@@ -343,7 +353,8 @@ static bool try_operation(struct search *s, unsigned pass)
     return true;
 }
 
-/* The same of groups. One that is used up is tried too, to see whether it is missed. */
+/* Like try_operation, but for groups. An exhausted group is tried too, to find out whether it is
+ * missed. */
 static bool try_group(struct search *s, unsigned pass)
 {
     if (s->level->from == s->group_count)
@@ -369,7 +380,7 @@ static bool try_group(struct search *s, unsigned pass)
     return true;
 }
 
-/* False: nothing is left to be tried. */
+/* Performs one step. Returns false if no move is left to try. */
 static bool step(struct search *s)
 {
     struct search_level *l = s->level;
@@ -378,7 +389,7 @@ static bool step(struct search *s)
     if (pass == 0 && l == s->levels)
         return false;
     if (pass == 0) {
-        if (l->unnoticed == 0) /* else not all moves were tried */
+        if (l->unnoticed == 0) /* otherwise some moves were skipped */
             dead_ends_add(s, s->now, l->entered);
         leave(s);
     } else if (!(pass & BY_GROUP ? try_group(s, pass) : try_operation(s, pass))) {

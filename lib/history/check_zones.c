@@ -1,15 +1,16 @@
 /*
- * Gibbons and Korach, "Testing Shared Memories", SIAM J. Comput. 26 (1997), section 4.2: registers
- * whose values are written once each.
+ * The zones method follows Gibbons and Korach, "Testing Shared Memories", SIAM J. Comput. 26
+ * (1997), section 4.2. It applies to registers in which each value is written only once.
  *
- * A cluster is a write with the reads of its value. Let f be the earliest return in it and s the
- * latest call. If f < s, all of the cluster's value must be there from f to s: a forward zone. Else
- * it is enough that it is there at some moment from s to f: a backward zone. The history is
- * linearizable if and only if no read returns before its write is called, forward zones do not
- * overlap, and no backward zone lies wholly within a forward one.
+ * A cluster is a write together with the reads of its value. Let f be the earliest return in the
+ * cluster and s the latest call. If f < s, the register must hold the value during the whole
+ * interval from f to s, which is called a forward zone. Otherwise it must hold the value at some
+ * moment between s and f, which is called a backward zone. The history is linearizable if and
+ * only if no read returns before its write is called, no two forward zones overlap, and no
+ * backward zone lies entirely within a forward zone.
  *
- * Absent is the value that was written before all. A write of unknown outcome has no return; if
- * nobody read it, it need not have happened.
+ * The absent value is treated as written before all operations. A write with an unknown outcome
+ * has no return, and need not have happened if no operation read it.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -20,18 +21,18 @@
 
 struct cluster {
     uint32_t f, s;
-    uint32_t write_call; /* 0: absent, before all */
+    uint32_t write_call; /* 0 for the absent value */
     uint32_t value;
-    uint32_t writer; /* operation; HISTORY_NO_ID: none */
+    uint32_t writer; /* index of the write, or HISTORY_NO_ID */
     bool read;
     bool unknown;
 };
 
 struct zones {
     const struct history_part *part;
-    struct cluster *clusters; /* [0]: absent */
+    struct cluster *clusters; /* element 0 is the absent value */
     uint32_t count;
-    uint32_t *slots; /* value -> cluster, a power of two of them */
+    uint32_t *slots; /* hash table from value to cluster; its size is a power of two */
     uint32_t slot_mask;
     char *why;
 };
@@ -133,7 +134,8 @@ static enum history_verdict clash(struct zones *z, const struct cluster *within,
         line_of(z, within), line_of(z, other));
 }
 
-/* The forward zones as f << 32 | cluster, in order; a violation if two overlap. */
+/* Fills `forward` with the forward zones as sorted (f << 32 | cluster). An overlap is a
+ * violation. */
 static enum history_verdict forward_zones(struct zones *z, uint64_t *forward, uint32_t *count)
 {
     uint64_t *spare = mem_alloc(z->count * sizeof(*spare));
@@ -159,7 +161,7 @@ static enum history_verdict backward_zones(struct zones *z, const uint64_t *forw
         const struct cluster *c = &z->clusters[i];
         if (c->f < c->s || (c->unknown && !c->read))
             continue;
-        uint32_t low = 0, high = count; /* the last forward zone that begins before s */
+        uint32_t low = 0, high = count; /* find the last forward zone that begins before s */
         while (low < high) {
             uint32_t middle = low + (high - low) / 2;
             if (forward[middle] >> 32 < c->s)

@@ -1,4 +1,4 @@
-/* EDN as forms; see edn_internal.h. */
+/* A reader for EDN; see edn_internal.h. */
 #include <string.h>
 
 #include "lib/history/edn_internal.h"
@@ -74,7 +74,7 @@ static bool read_collection(struct edn_text *t, struct edn_form *f, int depth)
     return true;
 }
 
-/* "#{…}" is a set, "#tag form" the form. */
+/* Reads "#{…}" as a set, and "#tag form" as the form without its tag. */
 static bool read_tagged(struct edn_text *t, struct edn_form *f, int depth)
 {
     const uint8_t *tag = ++t->at;
@@ -88,7 +88,7 @@ static bool read_tagged(struct edn_text *t, struct edn_form *f, int depth)
     return true;
 }
 
-/* "##Inf" and the variable "#'a/b" are whole forms, not tags of the next one. */
+/* "##Inf" and the variable "#'a/b" are complete forms, not tags of the next form. */
 static bool is_hash_token(const struct edn_text *t)
 {
     return t->end - t->at > 1 && (t->at[1] == '#' || t->at[1] == '\'');
@@ -98,7 +98,7 @@ static bool read_token(struct edn_text *t, struct edn_form *f)
 {
     const uint8_t *from = t->at;
     if (*from == '\\' && t->end - from > 1)
-        t->at += 2; /* a character, which may be one that ends other tokens: \] */
+        t->at += 2; /* a character literal, which may be a delimiter such as \] */
     while (t->at < t->end && (t->at == from || !ends_token(*t->at)))
         t->at++;
     f->text = slice_of(from, (size_t)(t->at - from));
@@ -141,7 +141,7 @@ bool edn_next(struct edn_text *t, struct edn_form *f)
     return next(t, f, 0);
 }
 
-/* ---- what they stand for ---- */
+/* ---- decoding strings and numbers ---- */
 
 bool edn_unescape(struct slice s, uint8_t *out, size_t *len)
 {
@@ -169,7 +169,7 @@ struct slice edn_number(struct slice s)
         if (s.data[i] == '.' && point == 0 && i > 0)
             point = i;
         else if (s.data[i] < '0' || s.data[i] > '9')
-            return s; /* 1e3, 1/2, 0x1f */
+            return s; /* forms such as 1e3, 1/2 and 0x1f are left unchanged */
     }
     while (point > 0 && len > point && (s.data[len - 1] == '0' || len - 1 == point))
         len--;

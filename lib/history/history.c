@@ -1,4 +1,4 @@
-/* A history is filled with events: which process does what, and what it may not do. */
+/* Builds a history from events, and checks that each process's sequence of events is valid. */
 #include "lib/history/history.h"
 
 #include <inttypes.h>
@@ -21,13 +21,13 @@ const char *history_kind_name(uint32_t kind)
     return kind_names[kind];
 }
 
-/* ---- processes: number -> what it does ---- */
+/* ---- the table of processes ---- */
 
 struct history_process {
     uint32_t number;
     uint32_t state;     /* PROCESS_… */
-    uint32_t operation; /* the open one */
-    uint32_t moment;    /* of its last event */
+    uint32_t operation; /* the operation in flight */
+    uint32_t moment;    /* the moment of its last event */
 };
 
 struct history_processes {
@@ -68,7 +68,7 @@ static struct history_process *process_of(struct history_processes *p, uint32_t 
     return found;
 }
 
-/* ---- the whole ---- */
+/* ---- life cycle ---- */
 
 void history_init(struct history *h)
 {
@@ -140,7 +140,8 @@ uint32_t history_add_item(struct history *h, struct history_item item)
 
 /* ---- events ---- */
 
-/* A moment lasts while the clock says the same, but two events of a process are never of one. */
+/* Advances the current moment. Events with the same timestamp share a moment, but two events of
+ * one process never do. */
 static int advance(struct history *h, const struct history_event *e,
                    const struct history_process *process, struct err *err)
 {
@@ -183,7 +184,7 @@ static int invoke(struct history *h, const struct history_event *e, struct histo
     if (process->state == PROCESS_ENDED)
         return err_set(err, ERR_BAD_REQUEST,
                        "process %" PRIu32 " invokes an operation after one with an unknown outcome "
-                                          "(info); use a new process number",
+                       "(info); use a new process number",
                        e->process);
     if (process->state == PROCESS_BUSY)
         return err_set(err, ERR_BAD_REQUEST,

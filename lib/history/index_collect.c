@@ -1,7 +1,8 @@
 /*
- * The check by log index, first half: which write stands where. Those whose outcome nobody was told
- * are found by the versions that reads bear: of those that may have written what was read, the one
- * that was called first is given the lowest version, which leaves most room for the others.
+ * The first half of the index method, which finds the place of each write in the log. Writes
+ * with an unknown outcome are located through the versions that reads returned. Of the writes
+ * that may have produced a value, the one called first gets the lowest version, which constrains
+ * the others least.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -72,7 +73,7 @@ static void add_unknown(struct index_check *c, uint32_t i)
     }
 }
 
-/* ---- what replies bear ---- */
+/* ---- versions and indexes in responses ---- */
 
 static enum history_verdict unfit(struct index_check *c, const struct history_operation *op,
                                   const char *what)
@@ -101,7 +102,7 @@ static enum history_verdict take_operation(struct index_check *c, uint32_t i, bo
     return VERDICT_LINEARIZABLE;
 }
 
-/* Where those that wrote the value begin. */
+/* Returns the first unknown write of this key and value, or the position where it would be. */
 static struct index_unknown *first_of(const struct index_check *c, uint32_t key, uint32_t value)
 {
     uint32_t low = 0, high = c->unknown_count;
@@ -122,7 +123,7 @@ static bool same_unknown(const struct index_check *c, const struct index_unknown
     return u < c->unknown + c->unknown_count && u->key == key && u->value == value;
 }
 
-/* How many may have written the value, and whether all are puts or all are deletes. */
+/* Counts the unknown writes of this key and value. Clears *alike unless all are puts or deletes. */
 static uint32_t candidates(const struct index_check *c, uint32_t key, uint32_t value, bool *alike)
 {
     const struct index_unknown *u = first_of(c, key, value);
@@ -142,7 +143,8 @@ static void mark_placed(struct index_check *c, uint32_t place_in_part)
             c->unknown[i].placed = true;
 }
 
-/* One that was found to stand after this place, with nothing of the key between, stands here. Not so one key of a batch. */
+/* If the key's next write after `place` is an inferred write of this value, moves it to `place`.
+ * A batch of several keys is not moved. */
 static bool move_down(struct index_check *c, uint32_t key, uint32_t value, uint64_t place)
 {
     uint32_t behind = index_write_behind(c, key, place);
@@ -159,7 +161,7 @@ static bool move_down(struct index_check *c, uint32_t key, uint32_t value, uint6
 
 bool index_infer(struct index_check *c, uint32_t key, uint32_t value, uint64_t place)
 {
-    if (place == 0) /* there is no room before the beginning */
+    if (place == 0) /* no write can precede the start of the log */
         return false;
     if (move_down(c, key, value, place))
         return true;
@@ -167,7 +169,7 @@ bool index_infer(struct index_check *c, uint32_t key, uint32_t value, uint64_t p
     for (; same_unknown(c, u, key, value); u++) {
         if (u->placed || u->kind == HISTORY_APPEND)
             continue;
-        c->guessed = true; /* another may have stood there, or this one elsewhere */
+        c->guessed = true; /* another write may belong here, or this one elsewhere */
         u->placed = true;
         add_writes(c, u->place_in_part, place);
         mark_placed(c, u->place_in_part);
@@ -176,8 +178,9 @@ bool index_infer(struct index_check *c, uint32_t key, uint32_t value, uint64_t p
     return false;
 }
 
-/* Of puts of the same, or deletes, the one that was called first takes the lowest place: what has
- * been found out since may stand below what was placed before. */
+/* Reassigns places among identical unknown puts or deletes, so that the one called first has the
+ * lowest place. This is needed because a newly inferred place may be lower than those assigned
+ * earlier. */
 void index_share_out(struct index_check *c)
 {
     for (uint32_t i = 0; i < c->unknown_count; i++) {
@@ -198,7 +201,7 @@ void index_share_out(struct index_check *c)
     for (uint32_t i = 0; i < c->write_count; i++) {
         struct index_write *w = &c->writes[i];
         const struct history_operation *op = operation(c, w->place_in_part);
-        /* What an append made may be the value of a put, but it is none of them. */
+        /* An append's result may equal the value of a put, but the two are not interchangeable. */
         if (part_return(c->part, op) != HISTORY_NEVER || op->kind == HISTORY_APPEND)
             continue;
         struct index_unknown *first = first_of(c, w->key, w->value);
@@ -212,7 +215,7 @@ void index_share_out(struct index_check *c)
     }
 }
 
-/* ---- what reads tell of writes of unknown outcome ---- */
+/* ---- what reads reveal about writes with an unknown outcome ---- */
 
 static bool is_written(const struct index_check *c, uint32_t key, uint64_t version)
 {
@@ -267,7 +270,7 @@ static int unknown_order(const void *a, const void *b)
     return (x->call > y->call) - (x->call < y->call);
 }
 
-/* The first that was not placed and may have written the whole value; NULL. */
+/* Returns the first unplaced write, other than an append, of the observed value, or NULL. */
 static struct index_unknown *writer_of(struct index_check *c, const struct observation *o)
 {
     struct index_unknown *first = first_of(c, o->key, o->value);
@@ -277,7 +280,7 @@ static struct index_unknown *writer_of(struct index_check *c, const struct obser
     return NULL;
 }
 
-/* The same of appends. */
+/* Returns the first unplaced append that may have produced the observed value, or NULL. */
 static struct index_unknown *appender_of(struct index_check *c, const struct observation *o)
 {
     if (!c->appends_unknown)
@@ -291,7 +294,8 @@ static struct index_unknown *appender_of(struct index_check *c, const struct obs
     return NULL;
 }
 
-/* First by the values that were seen, which tell most, then by what was seen to be absent. */
+/* Places unknown writes at the versions that were read. It is called first for the values that
+ * were present, which identify a write best, and then for the absent ones. */
 static enum history_verdict place_unknown(struct index_check *c, const struct observations *o,
                                           bool absent)
 {
@@ -302,11 +306,11 @@ static enum history_verdict place_unknown(struct index_check *c, const struct ob
         if ((seen->value == 0) != absent || (absent && is_written(c, seen->key, seen->version)))
             continue;
         if (before && before->version == seen->version && before->key == seen->key)
-            continue; /* another value would be noticed where gets are placed */
+            continue; /* a conflicting value is detected when the gets are placed */
         struct index_unknown *u = writer_of(c, seen), *append = appender_of(c, seen);
         u = u ? u : append;
         if (!u && before && before->version == seen->version)
-            continue; /* a batch that was found by another of its keys */
+            continue; /* a batch that was already placed through another of its keys */
         if (!u)
             return verdict_why(c->why, VERDICT_VIOLATED,
                                "line %" PRIu32 " read version %" PRIu64

@@ -1,10 +1,11 @@
-/* The check by log index: what its two halves share. */
+/* State shared by the two halves of the index method, index_collect.c and check_index.c. */
 #ifndef RAFTKV_HISTORY_INDEX_INTERNAL_H
 #define RAFTKV_HISTORY_INDEX_INTERNAL_H
 
 #include "lib/history/check_internal.h"
 
-/* Places in the log: an index and, one before it, room for a write that must have been there. */
+/* Converts a log index to a place in the log. Places are doubled indexes, so the odd place
+ * before each index is free for a write whose index is unknown but which must precede it. */
 static inline uint64_t index_place(uint64_t index)
 {
     return index * 2;
@@ -16,58 +17,58 @@ static inline uint64_t index_shown(uint64_t place)
 }
 
 struct index_write {
-    uint64_t version;    /* its place */
-    uint32_t key, value; /* value: what the key has from there on */
+    uint64_t version;    /* the write's place in the log */
+    uint32_t key, value; /* `value` is the key's value from this write on */
     uint32_t op, place_in_part;
-    bool explained; /* what stands before it has just been found out */
-    bool appended;  /* the value is what an append made of what was there */
+    bool explained; /* the preceding write was inferred in this round */
+    bool appended;  /* `value` is the result of an append */
 };
 
-/* A key that an operation of unknown outcome may have written. */
+/* A write to one key by an operation with an unknown outcome. */
 struct index_unknown {
-    uint32_t key, value; /* of an append: what is put after */
+    uint32_t key, value; /* for an append, `value` is the suffix */
     uint32_t call;
     uint32_t place_in_part;
     uint8_t kind;
     bool placed;
-    bool alike;     /* all that wrote this value to this key are puts or deletes */
-    uint32_t taken; /* of the first of its value: how many are placed */
+    bool alike;     /* all unknown writes of this key and value are puts or deletes */
+    uint32_t taken; /* in the first entry for a key and value: how many are placed */
 };
 
 struct index_check {
     const struct history_part *part;
     const struct history_limits *limits;
-    struct index_write *writes; /* by key, then version */
+    struct index_write *writes; /* sorted by key, then version */
     uint32_t write_count, write_space;
-    uint32_t sorted_count;         /* the writes that have been sorted */
-    struct index_unknown *unknown; /* by key, then value, then call */
+    uint32_t sorted_count;         /* length of the sorted prefix of `writes` */
+    struct index_unknown *unknown; /* sorted by key, then value, then call */
     uint32_t unknown_count, unknown_space;
-    uint64_t *versions; /* by place in the part: where a write stands; 0: not known */
+    uint64_t *versions; /* each write's place in the log, by place in the part; 0 if unknown */
     uint64_t *places;
-    bool changed; /* a write was moved */
-    bool guessed; /* some of unknown outcome were placed by more than the version that was read */
+    bool changed; /* a write was moved in this round */
+    bool guessed; /* some unknown write was placed by a guess, not by a version that was read */
     bool appends; /* there are appends in the log */
-    bool appends_unknown; /* there are appends of unknown outcome */
+    bool appends_unknown; /* there are appends with an unknown outcome */
     char *why;
 };
 
-/* For loops in which one step may go through all writes, or all items of a scan. */
+/* Polls the time limit, in loops where one step may visit all writes or all items of a scan. */
 static inline bool index_stops(const struct index_check *c, uint32_t step)
 {
     enum { BETWEEN_LOOKS = 256 };
     return (step + 1) % BETWEEN_LOOKS == 0 && limits_stop(c->limits);
 }
 
-/* Writes with their versions, those of unknown outcome by what was read of them.
- * VERDICT_LINEARIZABLE: go on. */
+/* Collects the writes with their versions. Writes with an unknown outcome get the versions at
+ * which they were read. VERDICT_LINEARIZABLE means that the check can continue. */
 enum history_verdict index_collect(struct index_check *c);
-/* A put or delete of unknown outcome that wrote this value must have stood at this place; false:
- * there is none that was not placed. The writes are no longer sorted then. */
+/* Assigns the given place in the log to an unknown write of this value, other than an append.
+ * Returns false if no such write is available. Afterwards the writes are no longer sorted. */
 bool index_infer(struct index_check *c, uint32_t key, uint32_t value, uint64_t place);
 void index_share_out(struct index_check *c);
 void index_release(struct index_check *c);
 void index_sort_writes(struct index_check *c);
-/* The first write after all of the key up to a version. */
+/* Returns the index of the first element of `writes` that sorts after (key, version). */
 uint32_t index_write_behind(const struct index_check *c, uint32_t key, uint64_t version);
 
 #endif

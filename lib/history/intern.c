@@ -1,4 +1,4 @@
-/* Byte strings as small numbers: a hash table over blocks that only grow. */
+/* String interning, implemented as a hash table over append-only blocks; see intern.h. */
 #include "lib/history/intern.h"
 
 #include <string.h>
@@ -44,7 +44,7 @@ static const uint8_t *keep(struct intern *in, struct slice bytes)
         in->block_left = size;
         in->bytes += sizeof(*block) + size;
     }
-    /* Filled from the end, so that what is left is all there is to know. */
+    /* A block is filled from its end, so `block_left` is also the offset of the new string. */
     in->block_left -= bytes.len;
     uint8_t *to = in->blocks->data + in->block_left;
     if (bytes.len > 0)
@@ -52,7 +52,8 @@ static const uint8_t *keep(struct intern *in, struct slice bytes)
     return to;
 }
 
-/* The hash stands beside the id, so that other strings are passed without looking at them. */
+/* A slot holds the hash next to the id, so that probing skips other strings without reading
+ * them. */
 static uint64_t slot_of(uint32_t hash, uint32_t id)
 {
     return (uint64_t)hash << 32 | id;

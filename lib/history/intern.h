@@ -1,7 +1,7 @@
 /*
- * Byte strings as small numbers: equal bytes have the same id, so that checkers compare ids. An id
- * stays valid for the life of the table; id 0 is taken for "no bytes at all" (an absent value) and
- * never given out.
+ * Interns byte strings: equal strings get the same small id, so that checks can compare ids. An
+ * id stays valid for the life of the table. Id 0 represents an absent value and is never
+ * assigned.
  */
 #ifndef RAFTKV_HISTORY_INTERN_H
 #define RAFTKV_HISTORY_INTERN_H
@@ -20,18 +20,18 @@ struct intern_string {
 struct intern_block;
 
 struct intern {
-    struct intern_string *strings; /* by id; [0] is not used */
+    struct intern_string *strings; /* indexed by id; element 0 is unused */
     uint32_t count, space;
-    uint64_t *slots; /* hash << 32 | id, a power of two of them; 0: free */
+    uint64_t *slots; /* hash table of (hash << 32 | id), 0 if free; its size is a power of two */
     uint32_t slot_count;
-    struct intern_block *blocks; /* the bytes; a block never moves */
+    struct intern_block *blocks; /* storage for the strings; a block never moves */
     size_t block_left;
-    size_t bytes; /* allocated in all */
+    size_t bytes; /* total memory allocated */
 };
 
 void intern_init(struct intern *in);
 void intern_release(struct intern *in);
-/* The id of these bytes, which are copied when they are new. */
+/* Returns the id of the string, which is copied if it is new. */
 uint32_t intern_add(struct intern *in, struct slice bytes);
 struct slice intern_get(const struct intern *in, uint32_t id);
 

@@ -1,9 +1,10 @@
 /*
- * The moment of a violation, by halving, and a set of operations that shows it, by leaving out
- * (delta debugging: Zeller and Hildebrandt, 2002).
+ * Finds the moment of a violation by bisection, and a minimal set of operations that shows it by
+ * delta debugging (Zeller and Hildebrandt, 2002).
  *
- * A trial that runs out of steps says nothing. Whatever depends on one is tried again in the next
- * round, which has more steps, so that a hard trial does not take the time of the easy ones.
+ * A trial that runs out of steps is inconclusive. Anything that depends on such a trial is
+ * repeated in the next round, which allows more steps, so that a hard trial does not use up the
+ * time of the easy ones.
  */
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
@@ -14,20 +15,22 @@
 enum { FIRST_STEPS = 100000, FIRST_STEPS_AN_OPERATION = 20, ROUND_GROWTH = 8 };
 
 struct minimiser {
-    struct history_part part; /* until the earliest return with which it is known to be violated */
+    struct history_part part; /* ends at the earliest return known to give a violation */
     enum history_method method;
     const struct history_limits *limits;
-    uint64_t steps; /* of a trial in this round */
+    uint64_t steps; /* step limit of a trial in this round */
     bool more_steps_help;
     bool
-        by_values; /* indexes could not tell in some trial: it may have missed what only they show */
-    uint64_t *returns;  /* part_returns of the whole */
-    uint32_t good, bad; /* it is linearizable with so many of them, and violated with so many */
+        /* The index method was not applicable in some trial, so that trial may have missed a
+         * violation that only indexes show. */
+        by_values;
+    uint64_t *returns;  /* part_returns of the whole part */
+    uint32_t good, bad; /* the first `good` returns are linearizable; the first `bad` are not */
     struct sources *sources;
-    uint32_t *set; /* places in the part, in order: violated, and each has its sources */
+    uint32_t *set; /* sorted places in the part: a violating set that includes its sources */
     uint32_t count;
-    bool *in;      /* by place: what is tried */
-    uint32_t *ops; /* room for a trial */
+    bool *in;      /* by place: included in the current trial */
+    uint32_t *ops; /* scratch array for a trial */
 };
 
 static const struct history_operation *operation(const struct minimiser *m, uint32_t place)
@@ -46,7 +49,8 @@ static bool at_limit(const struct minimiser *m)
     return limits_stop(m->limits) || memory_left(m) == 0;
 }
 
-/* The order of the log is as good as any. But indexes that go wrong count only if they are what found the violation. */
+/* Checks a candidate. If the index method finds a valid order, that settles it. A violation that
+ * it reports counts only if the index method found the original violation. */
 static enum history_verdict trial(struct minimiser *m, const struct history_part *p)
 {
     char why[HISTORY_WHY_BYTES];
@@ -73,7 +77,8 @@ static bool moment_is_known(const struct minimiser *m)
     return m->good + 1 == m->bad;
 }
 
-/* Prefixes of linearizable histories are linearizable. True: the part ends earlier now. */
+/* Bisects for the first violating return, which works because every prefix of a linearizable
+ * history is linearizable. Returns true if the part now ends earlier. */
 static bool find_moment(struct minimiser *m)
 {
     uint32_t until = m->part.until;
@@ -99,7 +104,8 @@ static bool returns_last(const struct minimiser *m, uint32_t place)
     return part_return(&m->part, operation(m, place)) == m->part.until - 1;
 }
 
-/* The set may end before any prefix that was found violated. True: it does, and so does the part now. */
+/* The set may end earlier than any prefix that was found to be violated. If so, shortens the
+ * part to match and returns true. */
 static bool end_with_set(struct minimiser *m)
 {
     uint32_t until = 0;
@@ -117,7 +123,8 @@ static bool end_with_set(struct minimiser *m)
     return true;
 }
 
-/* Of returns with the same time it takes the smallest set to tell which one is to blame. */
+/* Returns the operation whose return causes the violation, or HISTORY_NO_ID. If several return
+ * at the same moment, it can be identified only when the set is minimal. */
 static uint32_t breaking_operation(const struct minimiser *m, bool smallest)
 {
     uint32_t last = 0, count = 0;
@@ -132,7 +139,8 @@ static uint32_t breaking_operation(const struct minimiser *m, bool smallest)
 
 /* ---- the set ---- */
 
-/* Judges those of the set that are `in`. If they are violated, they are the set from now on. */
+/* Checks the operations of the set that are marked in `in`. If they show a violation, they
+ * become the new set. */
 static enum history_verdict try_subset(struct minimiser *m)
 {
     struct history_part p = m->part;
@@ -157,7 +165,8 @@ static enum history_verdict try_subset(struct minimiser *m)
     return v;
 }
 
-/* Takes an operation in, with its sources and theirs. False: a limit came first. */
+/* Includes an operation and, transitively, its sources. Returns false if a limit was reached
+ * first. */
 static bool take_in(struct minimiser *m, uint32_t place)
 {
     uint32_t *waiting = m->ops, waiting_count = 0, count;
@@ -174,7 +183,8 @@ static bool take_in(struct minimiser *m, uint32_t place)
     return waiting_count == 0;
 }
 
-/* Most violations lie in what returned last: twice as much of that is tried each time. */
+/* Finds an initial set. Most violations involve the operations that returned last, so it tries
+ * the last 1, 2, 4, … of them with their sources. */
 static void begin_set(struct minimiser *m)
 {
     if (m->sources)
@@ -203,7 +213,8 @@ static bool lacks_source(struct minimiser *m, uint32_t place)
     return false;
 }
 
-/* Tries the set without a run of it, and without all that lose a source by that. */
+/* Tries the set without the range [from, to), and without every operation that thereby loses a
+ * source. */
 static enum history_verdict leave_out(struct minimiser *m, uint32_t from, uint32_t to)
 {
     enum { BETWEEN_LOOKS = 64 };
@@ -223,7 +234,8 @@ static enum history_verdict leave_out(struct minimiser *m, uint32_t from, uint32
     return try_subset(m);
 }
 
-/* Runs of half the length each time. True: without any one that is left it is linearizable. */
+/* Removes ranges of operations, halving their length each time. Returns true if the set is
+ * minimal, so that removing any operation makes it linearizable. */
 static bool shrink(struct minimiser *m)
 {
     for (uint32_t size = (m->count + 1) / 2; !at_limit(m); size = (size + 1) / 2) {
@@ -247,7 +259,7 @@ void history_prove(const struct history_part *p, enum history_method method,
 {
     struct minimiser m = {.part = *p, .method = method, .limits = limits};
     m.returns = part_returns(p, &m.bad);
-    ASSERT(m.bad > 0); /* only a reply can be wrong */
+    ASSERT(m.bad > 0); /* a violation needs at least one response */
     m.part.until = (uint32_t)(m.returns[m.bad - 1] >> 32) + 1;
     m.steps = FIRST_STEPS + (uint64_t)p->count * FIRST_STEPS_AN_OPERATION;
     m.set = mem_calloc(p->count, sizeof(*m.set));

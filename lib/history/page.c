@@ -1,8 +1,10 @@
 /*
- * A history as a page. A violation comes first: a sentence, and the few operations that show it.
- * Then all that led up to it. A process has a row, an operation a bar from its call to its return.
- * Bars stand by the order of events, not by the clock: each event is a line of a grid, and the
- * browser moves the lines apart until every bar has room for its text.
+ * Renders a history as an HTML page. A violation comes first, as one sentence and the few
+ * operations that show it, followed by the operations that led up to it.
+ *
+ * Each process has a row, and each operation a bar from its call to its return. Bars are
+ * positioned by the order of events, not by time: each event is a grid line, and the browser
+ * spaces the lines so that every bar fits its text.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -21,16 +23,17 @@ struct page {
     FILE *out;
     const struct history_part *part;
     const struct history_report *report;
-    const struct history_proof *proof;          /* NULL: nothing is violated */
-    const struct history_operation *impossible; /* NULL: none is known */
-    uint32_t until;                             /* the position where the page ends */
+    const struct history_proof *proof; /* NULL without a violation */
+    /* the operation that breaks linearizability, or NULL */
+    const struct history_operation *impossible;
+    uint32_t until; /* the position where the page ends */
     struct buf text;
 };
 
 struct grid {
     uint64_t positions[2 * BARS_MAX], processes[BARS_MAX]; /* sorted */
     uint32_t position_count, process_count;
-    uint32_t top; /* the process in the first row, by its place */
+    uint32_t top; /* index of the process in the first row */
 };
 
 static const struct history_operation *operation(const struct page *g, uint32_t op)
@@ -51,11 +54,12 @@ static bool in_proof(const struct page *g, uint32_t op)
     return g->proof && low < g->proof->count && g->proof->ops[low] == op;
 }
 
-/* Good until the next call. */
+/* The result is valid until the next call. */
 static const char *text_of(struct page *g, const struct history_operation *op)
 {
     buf_clear(&g->text);
-    (void)history_operation_text(g->part->history, op, &g->text); /* it cuts what is long */
+    /* long strings are abbreviated, so it fits */
+    (void)history_operation_text(g->part->history, op, &g->text);
     return (const char *)g->text.data;
 }
 
@@ -71,7 +75,8 @@ static void put_operation(struct page *g, const struct history_operation *op)
     html_between(g->out, "<code>", text_of(g, op), "</code>");
 }
 
-/* Without its place in the log, and without the key if there is only one. */
+/* Prints an operation without its version and index, and without its key if the part has only
+ * one. */
 static void put_briefly(struct page *g, const struct history_operation *op)
 {
     static const char no_key[] = " \"\"";
@@ -86,12 +91,12 @@ static void put_briefly(struct page *g, const struct history_operation *op)
     html_between(g->out, "", key ? key + strlen(no_key) : text, "</code>");
 }
 
-/* ---- the sentence ---- */
+/* ---- the explanation ---- */
 
-/* Where the value that the impossible operation found can have come from. */
+/* The possible origin of the value that the impossible operation saw. */
 struct source {
     uint32_t value;
-    bool exists;   /* a write of it was called in time, or it is "absent" */
+    bool exists;   /* a write of it was called in time, or it is the absent value */
     uint32_t over; /* the position by which all these writes had returned */
 };
 
@@ -105,7 +110,8 @@ static bool replaces_value(const struct history_operation *op)
     return op->kind == HISTORY_PUT || op->kind == HISTORY_CAS || op->kind == HISTORY_DELETE;
 }
 
-/* false: it found no single value, or values come about in other ways too. */
+/* Returns false if the operation did not see a single value, or if appends or batches may also
+ * have produced values. */
 static bool find_source(const struct page *g, struct source *s)
 {
     const struct history_operation *bad = g->impossible;
@@ -125,7 +131,8 @@ static bool find_source(const struct page *g, struct source *s)
     return bad->kind == HISTORY_GET || bad->kind == HISTORY_CAS;
 }
 
-/* One that wrote or read a later value, and returned before the impossible one was called. */
+/* Finds an operation that wrote or read a later value, and returned before the impossible one
+ * was called. */
 static const struct history_operation *find_witness(const struct page *g, const struct source *s)
 {
     const struct history_operation *bad = g->impossible;
@@ -140,7 +147,8 @@ static const struct history_operation *find_witness(const struct page *g, const 
     return NULL;
 }
 
-/* An append that a get lacks, though it had returned and nothing can have replaced it since. */
+/* Finds an append that is missing from a get's result, although it had returned and no write can
+ * have replaced it since. */
 static const struct history_operation *find_missed(const struct page *g)
 {
     const struct history_operation *bad = g->impossible;
@@ -166,7 +174,8 @@ static const struct history_operation *find_missed(const struct page *g)
     return NULL;
 }
 
-/* What the process of the impossible operation did, and if possible the operation that proves it. */
+/* Describes what went wrong with the impossible operation. Sets *witness to the operation that
+ * proves it, if one is found. */
 static const char *diagnose(const struct page *g, const struct history_operation **witness)
 {
     static const char otherwise[] = "got an answer that no order of the operations explains";
@@ -210,7 +219,7 @@ static uint32_t sort_unique(uint64_t *numbers, uint32_t count)
     return n;
 }
 
-/* How many of the sorted numbers are smaller. */
+/* Returns how many of the sorted numbers are smaller than `n`. */
 static uint32_t rank_of(const uint64_t *numbers, uint32_t count, uint64_t n)
 {
     uint32_t low = 0, high = count;
@@ -239,7 +248,7 @@ static void lay_out(const struct page *g, const uint32_t *ops, uint32_t count, s
         grid->top = rank_of(grid->processes, grid->process_count, g->impossible->process);
 }
 
-/* Grid lines count from 1, and the first column has the names. */
+/* Grid lines are numbered from 1, and the first column holds the process names. */
 static uint32_t column_of(const struct grid *grid, uint32_t position)
 {
     return 2 + rank_of(grid->positions, grid->position_count, position);
@@ -267,7 +276,8 @@ static void put_details(struct page *g, const struct history_operation *op)
     fputs("</span>", g->out);
 }
 
-/* The bar of the first of `ops`. One without an end gives way to the next of its process. */
+/* Draws the bar of ops[0]. The bar of an operation that never returned ends at its process's
+ * next call. */
 static void put_bar(struct page *g, const struct grid *grid, const uint32_t *ops, uint32_t count)
 {
     const struct history_operation *op = operation(g, ops[0]);
@@ -314,8 +324,8 @@ static void put_bars(struct page *g, const char *name, const uint32_t *ops, uint
     mem_free(grid);
 }
 
-/* Draws the last operations before the end of the page, and the impossible one however early it was
- * called. Returns how many. */
+/* Draws the last operations before the end of the page, and always includes the impossible one.
+ * Returns the number drawn. */
 static uint32_t put_last(struct page *g, const char *name, const uint32_t *ops, uint32_t count)
 {
     uint32_t chosen[BARS_MAX], first = BARS_MAX;

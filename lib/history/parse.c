@@ -1,4 +1,4 @@
-/* Which format it is, and what the parsers have in common. */
+/* Format detection, and helpers that the parsers share. */
 #include "lib/history/parse.h"
 
 #include <inttypes.h>
@@ -143,11 +143,12 @@ int parse_bracket(struct history_parser *p, uint8_t c, uint32_t line, struct err
     return 0;
 }
 
-/* ---- from the front ---- */
+/* ---- detecting the format and consuming input ---- */
 
 enum { NOTHING = -1 };
 
-/* The next that is no blank, from `at` on, which then stands after it. */
+/* Returns the next byte from `*at` on that is neither white space nor a comma, and advances
+ * `*at` past it. */
 static int next_of(struct slice bytes, size_t *at)
 {
     while (*at < bytes.len && (parse_is_blank(bytes.data[*at]) || bytes.data[*at] == ','))
@@ -155,7 +156,8 @@ static int next_of(struct slice bytes, size_t *at)
     return *at < bytes.len ? bytes.data[(*at)++] : NOTHING;
 }
 
-/* JSON's members have quotes, EDN's keywords a colon. HISTORY_AUTO: more is needed. */
+/* JSON's field names begin with a quote, and EDN's keywords with a colon. Returns HISTORY_AUTO
+ * if more input is needed. */
 static enum history_format detect(struct slice bytes)
 {
     size_t at = 0;

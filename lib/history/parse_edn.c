@@ -1,11 +1,10 @@
 /*
- * Histories as EDN maps, as Jepsen, Knossos and porcupine keep them:
+ * Parses histories of EDN maps, as Jepsen, Knossos and Porcupine store them:
  *
  *     [{:process 0, :type :invoke, :f :cas, :value [1 2]} …]
  *     {:process 0, :type :ok, :f :get, :key "7", :value ""}
  *
- * Events of processes that are no numbers (:nemesis) are passed over, as are keys of a map that are
- * not known here.
+ * Events whose process is a keyword (:nemesis) are ignored, and so are unknown keys of a map.
  */
 #include <string.h>
 
@@ -46,7 +45,7 @@ static int map_event(struct history_parser *p, struct slice text, uint32_t line,
     return parse_operation(p, &o, line, err);
 }
 
-/* ---- from the front ---- */
+/* ---- consuming input ---- */
 
 int history_parse_edn(struct history_parser *p, struct slice bytes, bool last, size_t *used,
                       struct err *err)
@@ -55,7 +54,7 @@ int history_parse_edn(struct history_parser *p, struct slice bytes, bool last, s
     struct edn_form form;
     bool skipped = edn_skip(&t);
     if (skipped && t.at == t.end) {
-        /* A comment may go on in what comes next: it is read again with that. */
+        /* A comment may continue in the next input, so it is left to be read again. */
         *used = last ? bytes.len : 0;
         return 0;
     }

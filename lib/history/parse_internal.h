@@ -1,4 +1,4 @@
-/* What the parsers have in common. */
+/* Helpers that the parsers share. */
 #ifndef RAFTKV_HISTORY_PARSE_INTERNAL_H
 #define RAFTKV_HISTORY_PARSE_INTERNAL_H
 
@@ -7,8 +7,8 @@
 
 enum { PARSE_WHY_BYTES = 256 };
 
-/* Each takes one line, map or object from the front of `bytes` and says how long it was; 0: it is
- * not whole yet (never when `last`). */
+/* Each of these parses one line, map or object at the front of `bytes`, and sets `used` to its
+ * length. `used` is 0 if the unit is incomplete, which never happens when `last` is true. */
 int history_parse_json(struct history_parser *p, struct slice bytes, bool last, size_t *used,
                        struct err *err);
 int history_parse_jepsen(struct history_parser *p, struct slice bytes, bool last, size_t *used,
@@ -16,40 +16,40 @@ int history_parse_jepsen(struct history_parser *p, struct slice bytes, bool last
 int history_parse_edn(struct history_parser *p, struct slice bytes, bool last, size_t *used,
                       struct err *err);
 
-/* What Jepsen says of an event, as it stands there; no `text.data`: nothing. */
+/* The fields of a Jepsen event, as uninterpreted forms. A missing field has NULL `text.data`. */
 struct parse_operation {
     struct edn_form process, type, f, key, value;
 };
 
-/* Gives it to the history, unless the process is a keyword (:nemesis). */
+/* Adds the event to the history, unless its process is a keyword such as :nemesis. */
 int parse_operation(struct history_parser *p, struct parse_operation *o, uint32_t line,
                     struct err *err);
 
-/* Whether the JSON object has Jepsen's member "f" and not RaftKV's member "op". */
+/* Returns true if the JSON object has Jepsen's field "f" and not RaftKV's field "op". */
 bool parse_is_jepsen_object(struct history_parser *p, struct slice text);
-/* Gives the event of such an object to the history. */
+/* Adds the event in such an object to the history. */
 int parse_jepsen_object(struct history_parser *p, struct slice text, uint32_t line,
                         struct err *err);
 
-/* Opens or closes the one vector, list or array that all maps or objects may stand in. */
+/* Opens or closes the single vector, list or array that may enclose all maps or objects. */
 int parse_bracket(struct history_parser *p, uint8_t c, uint32_t line, struct err *err);
 uint32_t parse_count_lines(struct slice bytes);
 
-/* "NAME:LINE: …"; returns ERR_BAD_REQUEST. */
+/* Sets the message "NAME:LINE: …" and returns ERR_BAD_REQUEST. */
 int parse_fail(const struct history_parser *p, uint32_t line, struct err *err, const char *fmt, ...)
     __attribute__((format(printf, 4, 5)));
-/* Gives the event to the history, and its complaint a place. */
+/* Adds the event to the history, and prefixes any error with file and line. */
 int parse_event(struct history_parser *p, const struct history_event *e, struct err *err);
 
 bool slice_is(struct slice s, const char *word);
 bool parse_is_blank(uint8_t c);
-/* A line without its end; false: not whole yet. */
+/* Extracts the next line without trailing white space. Returns false if the line is incomplete. */
 bool parse_line(struct slice bytes, bool last, struct slice *line, size_t *used);
-/* "invoke", "ok", "fail", "info" into `type`. */
+/* Parses "invoke", "ok", "fail" or "info". */
 bool parse_type(struct slice word, uint8_t *type);
-/* Whole decimal number from 0 to max. */
+/* Parses a decimal integer from 0 to `max`. */
 bool parse_number(struct slice word, uint64_t max, uint64_t *number);
-/* Jepsen's names of operations; false: none of them. */
+/* Parses one of Jepsen's operation names. Returns false for any other word. */
 bool parse_function(struct slice word, uint8_t *kind);
 
 #endif

@@ -1,11 +1,11 @@
 /*
- * Lines of a Jepsen log, whatever stands in front of them, and of its history.txt:
+ * Parses the lines of a Jepsen log, with any prefix, and of its history.txt:
  *
  *     INFO  jepsen.util - 3<tab>:invoke<tab>:cas<tab>[3 0]
  *     2020-03-03 13:46:42,041{GMT}<tab>INFO<tab>[jepsen worker 1] jepsen.util: 3<tab>:ok<tab>…
  *     3<tab>:fail<tab>:cas<tab>[3 0]<tab>:timed-out
  *
- * The columns may be parted by blanks. What a log tells besides is passed over.
+ * The columns may also be separated by spaces. Other lines of a log are ignored.
  */
 #include <string.h>
 
@@ -13,7 +13,8 @@
 
 enum { WORDS_BEFORE_LEVEL = 3 };
 
-static const char *const loggers[] = {"jepsen.util", "jepsen.print"}; /* by version of Jepsen */
+/* depends on Jepsen's version */
+static const char *const loggers[] = {"jepsen.util", "jepsen.print"};
 
 static struct slice skip_blanks(struct slice s)
 {
@@ -32,7 +33,7 @@ static struct slice take_word(struct slice *rest)
     return slice_of(from.data, len);
 }
 
-/* "3 :invoke …" */
+/* Returns true for text such as "3 :invoke …", whose second word is a keyword. */
 static bool is_operation(struct slice s)
 {
     take_word(&s);
@@ -40,7 +41,8 @@ static bool is_operation(struct slice s)
     return s.len > 0 && s.data[0] == ':';
 }
 
-/* What is behind "jepsen.util - ", "jepsen.util: " or "jepsen.util "; nothing: it is not there. */
+/* Returns the text after "jepsen.util - ", "jepsen.util: " or "jepsen.util ", or an empty slice
+ * if the line does not name the logger. */
 static struct slice behind_logger(struct slice line, const char *logger)
 {
     const uint8_t *at = memmem(line.data, line.len, logger, strlen(logger));
@@ -77,7 +79,7 @@ static int read_operation(struct history_parser *p, struct slice text, bool ends
     struct edn_text t = edn_text_of(text);
     for (size_t i = 0; i < sizeof(columns) / sizeof(columns[0]); i++) {
         if (i > 0 && o.process.type == EDN_KEYWORD)
-            return 0; /* :nemesis may say anything */
+            return 0; /* lines of :nemesis can have any form */
         if (!edn_next(&t, columns[i].form))
             return parse_fail(p, p->line, err, "the %s is %s%s", columns[i].name,
                               t.why ? t.why : "missing",

@@ -1,10 +1,10 @@
 /*
- * Jepsen's operations as JSON objects:
+ * Parses Jepsen's operations as JSON objects:
  *
  *     {"process":0,"type":"invoke","f":"cas","value":[1,2]}
  *
- * Each member that matters is rewritten as EDN and then read like that of history.edn, so the two
- * files of one run cannot differ in meaning. As there, "time" and "index" are ignored.
+ * Each relevant field is rewritten as EDN and then interpreted like that of history.edn, so the
+ * two files of one run cannot differ in meaning. As in EDN, "time" and "index" are ignored.
  */
 #include <ctype.h>
 
@@ -35,14 +35,15 @@ bool parse_is_jepsen_object(struct history_parser *p, struct slice text)
     struct names found = {false, false};
     struct json_text t;
     json_text_init(&t, text, &p->scratch);
-    json_text_object(&t, note_name, &found); /* a syntax error is reported when it is read */
+    /* a syntax error is reported later, by the real parse */
+    json_text_object(&t, note_name, &found);
     return found.f && !found.op;
 }
 
 /* ---- from JSON to EDN ---- */
 
-/* Rewrites a value that is known to be valid JSON, which also bounds its depth. `out` has room for
- * twice its length: only an element such as `1` grows, by the blank that follows it. */
+/* Rewrites a value that is known to be valid JSON, which also bounds its depth. `out` must hold
+ * twice the value's length, because an element such as `1` grows by the space that follows it. */
 static bool put_value(void *out, struct json_text *t)
 {
     struct slice string;
@@ -54,7 +55,7 @@ static bool put_value(void *out, struct json_text *t)
     if (*from == '[')
         return buf_append_byte(out, '[') == 0 && json_text_array(t, put_value, out) &&
                buf_append_byte(out, ']') == 0;
-    if (*from == '{') /* no operation has a map in these members, so its content does not matter */
+    if (*from == '{') /* no operation has a map in these fields, so its content does not matter */
         return json_text_skip(t) && buf_append_str(out, "{}") == 0;
     if (*from != '"')
         return json_text_skip(t) && buf_append(out, from, (size_t)(t->at - from)) == 0 &&
@@ -68,7 +69,7 @@ static bool put_value(void *out, struct json_text *t)
     return good && buf_append_byte(out, '"') == 0;
 }
 
-/* `form` points into `edn`, which the caller releases. An absent member stays absent. */
+/* `form` points into `edn`, which the caller releases. An absent field stays absent. */
 static void rewrite(struct history_parser *p, struct slice json, struct buf *edn,
                     struct edn_form *form)
 {
@@ -119,7 +120,8 @@ int parse_jepsen_object(struct history_parser *p, struct slice text, uint32_t li
         return parse_fail(p, line, err, "%s", t.why);
     for (size_t i = 0; i < MEMBER_COUNT; i++)
         rewrite(p, members[i], &edn[i], forms[i]);
-    /* The operations of a keyword are ignored, so any other string stays one and is refused. */
+    /* The operations of a keyword process are ignored, so only "nemesis" becomes a keyword. Any
+     * other string is rejected. */
     if (o.process.type == EDN_STRING && slice_is(o.process.text, "nemesis"))
         make_keyword(&o.process);
     make_keyword(&o.type);

@@ -1,12 +1,11 @@
 /*
- * Histories as JSON lines, the format that raftkv-bench and raftkv-check write:
+ * Parses histories of JSON lines, the format that raftkv-bench and raftkv-check write:
  *
  *     {"process":3,"type":"invoke","op":"put","key":"k","value":"v","time":123}
  *     {"process":3,"type":"ok","op":"put","version":42,"time":456}
  *
- * The same objects may be spread over lines, or stand in an array, as other programs print them.
- * Members that are not known here are passed over, but for those that would change what a scan
- * means.
+ * The objects may also span lines or be elements of an array, as other programs print them.
+ * Unknown fields are ignored, but fields that would change the meaning of a scan are rejected.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -21,16 +20,16 @@
 struct line {
     struct history_parser *parser;
     struct history_event event;
-    struct history_item item; /* of the element that is being read */
+    struct history_item item; /* the array element that is being read */
     uint32_t prefix;
-    uint32_t seen, item_seen;        /* bits of the members' table */
-    uint8_t item_kind;               /* of an element of "ops" */
-    const char *scan_only_by_prefix; /* a member that a scan may not have */
+    uint32_t seen, item_seen;        /* one bit for each field that has been read */
+    uint8_t item_kind;               /* the operation of an element of "ops" */
+    const char *scan_only_by_prefix; /* a field that was present and that a scan must not have */
 };
 
 /* ---- values ---- */
 
-/* A string, or bytes in base64, as an id of `in`. */
+/* Reads a string, optionally in base64, and interns it in `in`. */
 static bool read_bytes(struct json_text *t, struct intern *in, bool base64, uint32_t *id)
 {
     struct slice text;
@@ -166,7 +165,7 @@ static int item_order(const void *a, const void *b)
     return (x->key > y->key) - (x->key < y->key);
 }
 
-/* Of a batch each key may be there once; sorted, so that equal ones stand together. */
+/* Reads the operations of a batch, and sorts them to detect a duplicate key. */
 static bool read_batch(struct line *l, struct json_text *t)
 {
     if (!json_text_array(t, batched_item, l))
@@ -181,7 +180,7 @@ static bool read_batch(struct line *l, struct json_text *t)
     return true;
 }
 
-/* ---- members of a line ---- */
+/* ---- fields of a line ---- */
 
 enum member {
     MEMBER_PROCESS,
@@ -200,7 +199,8 @@ enum member {
     MEMBER_OF_SCAN,
 };
 
-/* A million lines look a name up here seven times each: the length tells most of them apart. */
+/* Each of up to millions of lines looks up about seven names here. Comparing lengths first rules
+ * out most rows. */
 #define MEMBER(name, member, base64)                                                               \
     {                                                                                              \
         name, sizeof(name) - 1, member, base64                                                     \
@@ -347,7 +347,7 @@ static int read_object(struct history_parser *p, struct slice text, uint32_t num
     return parse_event(p, &line.event, err);
 }
 
-/* ---- objects that are spread over lines, or in an array ---- */
+/* ---- objects that span lines or are in an array ---- */
 
 static size_t skip_blanks(struct slice bytes)
 {
@@ -357,7 +357,7 @@ static size_t skip_blanks(struct slice bytes)
     return at;
 }
 
-/* The first line tells: "[", or nothing but "{". */
+/* Returns true if the input begins with "[", or with a line that has only "{". */
 static bool is_spread(struct slice bytes)
 {
     size_t at = skip_blanks(bytes);
@@ -369,7 +369,7 @@ static bool is_spread(struct slice bytes)
     return false;
 }
 
-/* Behind the bracket that closes the first one; 0: it is not there. */
+/* Returns the length of the first object, including its closing brace, or 0 if it is incomplete. */
 static size_t object_bytes(struct slice bytes)
 {
     uint32_t depth = 0;

@@ -1,15 +1,15 @@
 /*
- * Operations as Jepsen writes them, whether in a map, a JSON object or a line of a log: five forms.
- * All three formats come through here, so that a history means the same in each. In particular,
- * :fail says only that the operation had no effect, not why.
+ * Interprets Jepsen's operations, which consist of five forms: process, type, f, key and value.
+ * EDN maps, JSON objects and log lines all pass through this file, so that a history means the
+ * same in each format. In particular, :fail says only that the operation had no effect, not why.
  *
- * Tests of many keys at once (jepsen.independent) have the key in the value: [KEY VALUE]. That is
- * told from a compare-and-set's [FROM TO] by its second part, which is a vector again.
+ * Tests of many keys (jepsen.independent) put the key in the value, as [KEY VALUE]. For a
+ * compare-and-set, this differs from [FROM TO] in that its second element is itself a vector.
  */
 #include "lib/base/mem.h"
 #include "lib/history/parse_internal.h"
 
-/* A string, or a number as it is written; nil, and "" where it means that, is absent. */
+/* Interns a string, keyword or number. nil gives the absent id, and so does "" as a value. */
 static bool read_bytes(struct history *h, const struct edn_form *f, struct intern *in, uint32_t *id)
 {
     if (f->type == EDN_SYMBOL && slice_is(f->text, "nil")) {
@@ -35,7 +35,7 @@ static bool read_bytes(struct history *h, const struct edn_form *f, struct inter
     return good;
 }
 
-/* Of a vector with two forms in it. */
+/* Reads a vector of exactly two forms. */
 static bool read_pair(const struct edn_form *f, struct edn_form *a, struct edn_form *b)
 {
     if (f->type != EDN_VECTOR)
@@ -44,7 +44,7 @@ static bool read_pair(const struct edn_form *f, struct edn_form *a, struct edn_f
     return edn_next(&t, a) && edn_next(&t, b) && edn_skip(&t) && t.at == t.end;
 }
 
-/* [KEY VALUE] as two of the five. */
+/* Splits a value of the form [KEY VALUE] into the key and value fields. */
 static void split_key(struct parse_operation *o, uint8_t kind)
 {
     struct edn_form key, value;
@@ -82,7 +82,7 @@ static const char *read_value(struct history *h, const struct parse_operation *o
         (e->kind == HISTORY_CAS || e->kind == HISTORY_APPEND))
         return "a :cas or :append that writes nil or \"\" is not supported";
     if (e->kind == HISTORY_PUT && e->value == 0)
-        e->kind = HISTORY_DELETE; /* writes what an absent one reads as */
+        e->kind = HISTORY_DELETE; /* writing nil or "" is the same as deleting */
     return NULL;
 }
 
@@ -103,7 +103,7 @@ static const char *wrong_with(struct history *h, struct parse_operation *o, stru
         return wrong;
     if (e->type == HISTORY_INVOKE || e->type == HISTORY_RETURN_OK)
         return read_value(h, o, e);
-    e->has_kind = e->kind != HISTORY_PUT; /* it may have been of nil */
+    e->has_kind = e->kind != HISTORY_PUT; /* a put of nil was invoked as a delete */
     return NULL;
 }
 

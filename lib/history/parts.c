@@ -1,6 +1,7 @@
 /*
- * A history in parts: keys that no operation ties together are apart. Union by the smaller key over
- * batches and over the keys that a scan's prefix covers, then a counting sort of the operations.
+ * Splits a history into independent parts. Union-find joins the keys of each batch and the keys
+ * under each scanned prefix, with the smallest key id as the root. A counting sort then groups
+ * the operations by part.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -10,7 +11,7 @@
 #include "lib/history/check.h"
 #include "lib/history/check_internal.h"
 
-/* ---- keys in the order of their bytes ---- */
+/* ---- keys in byte order ---- */
 
 static int key_order(const void *a, const void *b, void *argument)
 {
@@ -50,10 +51,10 @@ void keys_with_prefix(const struct history *h, const uint32_t *keys, uint32_t co
 
 struct ties {
     struct history *h;
-    uint32_t *parent; /* by key id; 0 stands for scans that cover no key */
-    bool *is_key;     /* a prefix alone is none */
-    bool *several;    /* by root */
-    uint32_t *sorted; /* keys in the order of their bytes */
+    uint32_t *parent; /* indexed by key id; 0 represents the scans that cover no key */
+    bool *is_key;     /* false for an id that is used only as a prefix */
+    bool *several;    /* by root: the part has a scan or a batch */
+    uint32_t *sorted; /* keys in byte order */
     uint32_t key_count;
 };
 
@@ -92,7 +93,7 @@ static void note_keys(struct ties *t)
             t->sorted[t->key_count++] = key;
 }
 
-/* Which key stands for the operation's part. */
+/* Returns a key that identifies the operation's part. */
 static uint32_t key_of(struct ties *t, const struct history_operation *op)
 {
     if (op->kind == HISTORY_BATCH)
@@ -129,7 +130,7 @@ static void tie_all(struct ties *t)
     for (uint32_t i = 0; i < t->h->count && !ties; i++)
         ties =
             t->h->operations[i].kind == HISTORY_SCAN || t->h->operations[i].kind == HISTORY_BATCH;
-    if (ties) /* else each part has one key */
+    if (ties) /* otherwise each part has one key, and no sorting is needed */
         qsort_r(t->sorted, t->key_count, sizeof(*t->sorted), key_order, &t->h->keys);
     for (uint32_t i = 0; i < t->h->count; i++)
         if (history_matters(&t->h->operations[i]))
@@ -144,7 +145,7 @@ static void tie_all(struct ties *t)
 
 /* ---- the parts ---- */
 
-/* Sorts operations and keys by part, keeping their order within it. */
+/* Sorts operations and keys by part, preserving their order within each part. */
 static void fill(struct history_parts *parts, struct ties *t, const uint32_t *part_of_root)
 {
     struct history *h = t->h;

@@ -1,11 +1,11 @@
 /*
- * What shows that a part of a history is not linearizable, for people: the moment from which on it
- * is not, a set of operations as small as possible that is not either, and both as text and as a
- * page.
+ * Explains why a part of a history is not linearizable. A proof consists of the moment at which
+ * the part stops being linearizable, and a set of operations, as small as possible, that is not
+ * linearizable either. It can be printed as text or as an HTML page.
  *
- * Operations are only left out, never changed, and only so that the rest is a history that a
- * linearizable system would have allowed if it allowed the whole: reads at will, a write only together
- * with all that may have seen it (sources_internal.h).
+ * Operations are only removed, never changed, and only in ways that keep a linearizable history
+ * linearizable. Any read may be removed, but a write only together with every operation that may
+ * have seen it (see sources_internal.h).
  */
 #ifndef RAFTKV_HISTORY_PROOF_H
 #define RAFTKV_HISTORY_PROOF_H
@@ -13,30 +13,31 @@
 #include "lib/history/check.h"
 
 struct history_proof {
-    uint32_t *ops; /* indexes of operations, in the order of their calls */
+    uint32_t *ops; /* operation indexes in call order */
     uint32_t count;
-    uint32_t breaks; /* the operation with whose return the history stops to be linearizable; or
-                        HISTORY_NO_ID: not found out */
-    uint32_t until;  /* position after that return; HISTORY_NEVER */
-    bool smallest;   /* none of them can be left out; false: a limit ended the shortening */
+    /* The operation whose return makes the history non-linearizable, or HISTORY_NO_ID if it was
+     * not determined. */
+    uint32_t breaks;
+    uint32_t until; /* the position after that return, or HISTORY_NEVER */
+    bool smallest;  /* no operation can be removed; false if a limit ended the minimization */
 };
 
-/* `p` is violated by this method. When a limit is reached, the proof is what was found so far. */
+/* Builds the proof for a part in which `method` found a violation. If a limit is reached, the
+ * proof is the best one found so far. */
 void history_prove(const struct history_part *p, enum history_method method,
                    const struct history_limits *limits, struct history_proof *proof);
 void history_proof_release(struct history_proof *proof);
 
-/* "put k \"v\"", with what was replied; other bytes than printable ones as \xNN, long ones cut. */
+/* Formats an operation with its response, such as `put "k" "v"`. Unprintable bytes become \xNN,
+ * and long strings are abbreviated. */
 int history_operation_text(const struct history *h, const struct history_operation *op,
                            struct buf *out);
-/* The key of a part, or how many keys it has. */
+/* Formats the part's key, or the number of its keys if it has several. */
 int history_part_text(const struct history_part *p, struct buf *out);
 
-/*
- * A page (HTML, complete in itself) with the operations of a part as bars along time, a row for
- * each process. `proof` NULL: nothing is violated. `p` NULL: nothing was checked. ERR_TOO_LARGE if
- * `out` has no room.
- */
+/* Writes a self-contained HTML page that shows the operations of a part as bars on a timeline,
+ * with one row for each process. `proof` is NULL if there is no violation, and `p` is NULL if
+ * nothing was checked. Returns ERR_TOO_LARGE if the page does not fit in `out`. */
 int history_page(const struct history_part *p, const struct history_report *report,
                  const struct history_proof *proof, const char *title, struct buf *out);
 

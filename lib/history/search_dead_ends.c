@@ -1,23 +1,28 @@
 /*
- * The search's memory. A set of linearized operations with a state is kept as a fingerprint of 128
- * bits: with 10^9 of them the odds that any two are taken for one are 10^-21.
+ * The search's memo of dead ends. A set of linearized operations, together with the resulting
+ * state, is stored as a 128-bit fingerprint. With 10^9 fingerprints, the probability of any
+ * collision is 10^-21.
  *
- * Which operations of unknown outcome were used on the way is no part of it, or each dead end would
- * be walked again for each subset of them. It has reasons instead: the groups that were missed
- * beyond it, and how far they were used. Who comes with no more of those left gets no further.
+ * The fingerprint does not include which operations with an unknown outcome were used, because
+ * each dead end would then be explored again for every subset of them. Instead a dead end has
+ * reasons. A reason lists the groups that were missed (needed, but exhausted) beyond the dead
+ * end, and how many of each had been used. A path that arrives with no more of those operations
+ * left cannot get further.
  */
 #include "lib/base/mem.h"
 #include "lib/history/search_internal.h"
 
 enum { SPACE_AT_FIRST = 1 << 6 };
 
-/* A reason is a run of numbers in `reasons`: these two, then pairs of group and use. */
+/* A reason is a sequence of numbers in `reasons`: these two header fields, then pairs of group
+ * and use count. */
 enum { REASON_NEXT, REASON_END, REASON_PAIRS };
-enum { NO_REASON, ALWAYS, FIRST_REASON }; /* places in `reasons` */
+/* offsets in `reasons`; the first two are special values */
+enum { NO_REASON, ALWAYS, FIRST_REASON };
 
 struct dead_end {
     struct fingerprint print;
-    uint32_t reason; /* NO_REASON: the place is free */
+    uint32_t reason; /* NO_REASON marks a free table entry */
 };
 
 static struct dead_end *place_of(const struct dead_ends *d, struct fingerprint f)

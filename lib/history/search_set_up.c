@@ -1,4 +1,4 @@
-/* The search: a part of a history as operations on slots. */
+/* Prepares a search by converting a part of a history into operations on slots. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -32,7 +32,7 @@ static struct key_slot *key_slots(const struct history_part *p)
     return list;
 }
 
-/* UINT32_MAX: it is no key of the part. */
+/* Returns UINT32_MAX if the key is not in the part. */
 static uint32_t slot_of(const struct search *s, const struct key_slot *list, uint32_t key)
 {
     struct key_slot wanted = {.key = key};
@@ -52,7 +52,7 @@ static void add_pair(struct search *s, uint32_t slot, uint32_t value)
     s->pairs[s->pair_count++] = (struct search_pair){slot, value};
 }
 
-/* Every key that the prefix covers, absent if the scan did not show it. */
+/* Gives a scan one pair for every key under its prefix. Keys that it did not return are absent. */
 static void set_scan(struct search *s, const struct key_slot *list,
                      const struct history_operation *op, struct search_effect *e)
 {
@@ -109,7 +109,8 @@ static void add_operations(struct search *s, const struct key_slot *list, bool r
 
 /* ---- unknown outcomes ---- */
 
-/* VALUE_UNREAD first: where any value will do, that one is missed least. */
+/* Sorts VALUE_UNREAD first. Where any value will do, a write that no operation reads is the best
+ * one to use up. */
 int effect_order(const struct search_effect *x, const struct search_effect *y)
 {
     if (x->value != y->value)
@@ -186,7 +187,8 @@ static void make_lists(struct search *s)
         events[at++] = (uint64_t)s->ops[i].ret << 32 | (i * NODES + NODE_RETURN);
     }
     sort_numbers(events, spare, count);
-    s->head = s->op_count * NODES + NODE_RETURN; /* so that it ends a run of calls */
+    /* the head looks like a return, so it ends a sequence of calls */
+    s->head = s->op_count * NODES + NODE_RETURN;
     uint32_t nodes = value_head(s, s->value_count, NODE_WRITER);
     s->next = search_array(s, nodes, sizeof(*s->next));
     s->previous = search_array(s, nodes, sizeof(*s->previous));

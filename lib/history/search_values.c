@@ -1,10 +1,10 @@
-/* The search: which values anybody looks for, and whether somebody writes them. */
+/* Finds the values that operations read or expect, and the writes that can produce them. */
 #include <stdlib.h>
 
 #include "lib/base/mem.h"
 #include "lib/history/search_internal.h"
 
-/* HISTORY_NO_ID: it is not among them. */
+/* Returns the index of `wanted`, or HISTORY_NO_ID. */
 static uint32_t find_number(const uint64_t *sorted, uint32_t count, uint64_t wanted)
 {
     uint32_t low = 0, high = count;
@@ -18,7 +18,7 @@ static uint32_t find_number(const uint64_t *sorted, uint32_t count, uint64_t wan
     return low < count && sorted[low] == wanted ? low : HISTORY_NO_ID;
 }
 
-/* Sorts them and keeps each once; how many are left. */
+/* Sorts the numbers, removes duplicates, and returns the new count. */
 static uint32_t make_set(uint64_t *numbers, uint32_t count)
 {
     uint64_t *spare = mem_alloc((count + UINT64_C(1)) * sizeof(*spare));
@@ -75,7 +75,7 @@ static int bytes_order(const void *a, const void *b, void *search)
                          bytes_of(search, *(const uint32_t *)b));
 }
 
-/* Of the last `len` bytes, from that of one less (FNV-1a). */
+/* Extends the FNV-1a hash of the last `len - 1` bytes to that of the last `len` bytes. */
 static uint64_t hash_end(uint64_t hash, struct slice bytes, size_t len)
 {
     return (hash ^ bytes.data[bytes.len - len]) * UINT64_C(0x100000001b3);
@@ -95,8 +95,8 @@ static void raise_to(uint32_t *number, uint32_t least)
     *number = *number > least ? *number : least;
 }
 
-/* Marks the values that end with what is appended to their slot; `ends` is the set of the appends'
- * hashes. One too many does no harm. */
+/* Marks the values that end with a suffix that some operation appends to their slot. `ends` is
+ * the set of the appends' hashes. A false match is harmless. */
 static void mark_appended(struct search *s, const uint64_t *ends, uint32_t count)
 {
     uint32_t *last_return = mem_calloc(count, sizeof(*last_return)), longest = 0;
@@ -138,7 +138,7 @@ static void note_appends(struct search *s)
     mem_free(ends);
 }
 
-/* Whether a value that is looked for begins with this one. */
+/* Returns true if this value is a prefix of a value that some operation reads or expects. */
 static bool may_grow_into_one(const struct search *s, uint32_t value)
 {
     uint32_t low = 0, high = s->value_count;
@@ -188,7 +188,7 @@ void search_find_values(struct search *s)
     }
 }
 
-/* ---- what is wrong at a glance ---- */
+/* ---- violations that need no search ---- */
 
 static void look_at(struct search *s, const struct search_op *op, struct search_pair seen,
                     const uint32_t *overwritten)
@@ -203,7 +203,7 @@ static void look_at(struct search *s, const struct search_op *op, struct search_
 
 void search_glance(struct search *s)
 {
-    /* By slot: what returned before this position has been overwritten by now. */
+    /* For each slot: any write that returned before this position has been overwritten by now. */
     uint32_t *overwritten = mem_calloc(s->part->key_count + UINT64_C(1), sizeof(*overwritten));
     for (uint32_t node = s->next[s->head]; node != s->head && !s->wrong; node = s->next[node]) {
         const struct search_op *op = &s->ops[node / NODES];

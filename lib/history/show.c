@@ -1,4 +1,4 @@
-/* Operations as text. */
+/* Formats operations as text. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -22,7 +22,8 @@ static int put_quoted(struct buf *out, struct slice s)
     return code == 0 ? buf_append_byte(out, '"') : code;
 }
 
-/* Of what is long, both ends, and a checksum for those that differ only in between. */
+/* Abbreviates a long string to its two ends, and adds a checksum to distinguish strings that
+ * differ only in the middle. */
 static int put_bytes(struct buf *out, struct slice s)
 {
     const size_t half = SHOWN_BYTES / 2;
@@ -66,7 +67,7 @@ static int put_items(const struct history *h, const struct history_operation *op
     return code == 0 ? buf_append_byte(out, '}') : code;
 }
 
-/* What stands after the key. */
+/* Prints the arguments and the response, which follow the key. */
 static int put_rest(const struct history *h, const struct history_operation *op, struct buf *out)
 {
     int code = 0;

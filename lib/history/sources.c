@@ -1,4 +1,7 @@
-/* Which writes an operation may have seen; see sources_internal.h. Found when first asked for. */
+/*
+ * Finds the writes that an operation may have seen; see sources_internal.h. Each list is
+ * computed on first use.
+ */
 #include <stdlib.h>
 #include <string.h>
 
@@ -7,7 +10,7 @@
 #include "lib/history/sources_internal.h"
 
 struct write {
-    uint64_t version; /* 0: not told */
+    uint64_t version; /* 0 if not given */
     uint32_t key, value;
     uint32_t call, ret;
     uint32_t place;
@@ -15,28 +18,28 @@ struct write {
 };
 
 struct source_list {
-    size_t first; /* in `places` */
+    size_t first; /* offset in `places` */
     uint32_t count;
     bool known;
 };
 
 struct sources {
     const struct history_part *part;
-    struct write *writes; /* by key, then call */
+    struct write *writes; /* sorted by key, then call */
     uint32_t write_count;
-    struct source_list *lists; /* by place */
+    struct source_list *lists; /* indexed by place in the part */
     uint32_t *places;
     size_t place_count, place_space;
-    uint32_t *taken; /* by value: the last sight that got a source with it */
+    uint32_t *taken; /* by value: the number of the last sight that got a source with this value */
     uint32_t sights;
 };
 
-/* What an operation saw of one key. */
+/* A sight is one operation's observation of one key. */
 struct sight {
     uint32_t key, value;
     uint64_t version;
-    bool other;    /* it saw anything but `value` */
-    bool appended; /* an append may have made it */
+    bool other;    /* it saw some value other than `value` */
+    bool appended; /* an append may have produced the value */
 };
 
 static const struct history_operation *operation(const struct sources *s, uint32_t place)
@@ -76,7 +79,7 @@ static void add_writes(struct sources *s, uint32_t place)
     }
 }
 
-/* Where the writes of a key begin that were called from this position on. */
+/* Returns the key's first write that was called at or after this position. */
 static const struct write *writes_from(const struct sources *s, uint32_t key, uint32_t call)
 {
     uint32_t low = 0, high = s->write_count;
@@ -93,7 +96,7 @@ static const struct write *writes_from(const struct sources *s, uint32_t key, ui
 
 /* ---- sights ---- */
 
-/* Whether the write may have made what was seen, or a piece of it. */
+/* Returns true if the write may have produced the observed value or a piece of it. */
 static bool fits(const struct history *h, const struct write *w, const struct sight *seen)
 {
     if (seen->other)
@@ -124,8 +127,8 @@ static void add_sight(struct sources *s, uint32_t place, struct sight seen)
     const struct history_operation *op = operation(s, place);
     const struct write *first = writes_from(s, seen.key, 0);
     const struct write *end = writes_from(s, seen.key, part_return(s->part, op));
-    uint32_t overwritten = 0; /* is what returned before this position */
-    uint32_t appended = 0;    /* the last return of an append that may have made it */
+    uint32_t overwritten = 0; /* writes that returned before this position were overwritten */
+    uint32_t appended = 0;    /* the last return of an append that may have produced the value */
     size_t before = s->place_count;
     bool names_append = false;
     s->sights++;
@@ -151,7 +154,7 @@ static void add_sight(struct sources *s, uint32_t place, struct sight seen)
     }
 }
 
-/* A scan saw that the keys that it does not show were absent. */
+/* Adds a scan's sights. It also observed that the keys it did not return were absent. */
 static void add_scan(struct sources *s, uint32_t place)
 {
     const struct history_part *p = s->part;

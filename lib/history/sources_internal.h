@@ -1,11 +1,12 @@
 /*
- * The sources of an operation: the writes that may have made what it saw. Take any order that
- * explains a history, and leave operations out so that each one that stays keeps its sources: the
- * order explains the rest. So a set with all its sources that no order explains proves a violation.
+ * The sources of an operation are the writes that may have produced what it saw. If an order
+ * explains a history, and operations are removed so that each remaining one keeps its sources,
+ * the same order explains the rest. A set that includes all its sources and that no order
+ * explains therefore proves a violation.
  *
- * A write that was certainly overwritten before the operation was called cannot be what it saw. The
- * last such write counts as a source all the same if no other has its value: without it a stale read
- * would look like a read of what nobody wrote.
+ * A write that was certainly overwritten before the operation was called cannot be what it saw.
+ * The last such write still counts as a source if no other source has its value, because without
+ * it a stale read would look like a read of a value that was never written.
  */
 #ifndef RAFTKV_HISTORY_SOURCES_INTERNAL_H
 #define RAFTKV_HISTORY_SOURCES_INTERNAL_H
@@ -16,8 +17,9 @@ struct sources;
 
 struct sources *sources_new(const struct history_part *p); /* `p` must outlive it */
 void sources_free(struct sources *s);
-/* Operations are named by their places in the part. The list is valid until the next call. */
+/* Returns the sources of an operation. Operations are identified by their places in the part.
+ * The list is valid until the next call. */
 const uint32_t *sources_of(struct sources *s, uint32_t place, uint32_t *count);
-uint64_t sources_bytes(const struct sources *s); /* of the lists that were asked for so far */
+uint64_t sources_bytes(const struct sources *s); /* memory of the lists computed so far */
 
 #endif

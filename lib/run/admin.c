@@ -1,4 +1,4 @@
-/* Operators' requests; see admin.h. */
+/* Administrative requests; see admin.h. */
 #include "lib/run/admin.h"
 
 #include <stdio.h>
@@ -38,8 +38,8 @@ static int change(struct fleet *c, enum client_change what, const char *path, st
     return code;
 }
 
-/* The leader refuses a change that other faults have left without a majority. A run wants those
- * changes too, since they must be safe, and so repeats them with force. */
+/* The leader refuses a change if other faults have left it without a majority. Such changes must
+ * also be safe, so the run repeats them with ?force in order to test them. */
 static int change_members(struct fleet *c, enum client_change what, const char *path,
                           struct slice body, struct err *err)
 {

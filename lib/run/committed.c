@@ -6,11 +6,11 @@
 #include "lib/base/mem.h"
 
 struct key_state {
-    uint64_t version; /* of its row; 0: there is none */
+    uint64_t version; /* version of its row; 0 if it has no row */
     uint32_t value;
-    uint64_t written; /* by the last acknowledged write; 0: none */
-    bool as_written;  /* the row is what that left … */
-    bool as_unknown;  /* … or what one would leave whose place nobody was told */
+    uint64_t written; /* version of the last acknowledged write; 0 if there is none */
+    bool as_written;  /* the row matches that write */
+    bool as_unknown;  /* the row matches a write whose version is unknown */
 };
 
 static int read_rows(struct history *h, const struct state_base *rows, struct key_state *keys,

@@ -1,4 +1,7 @@
-/* Whether rows are the state at one index of the log, by what clients were told of their writes. */
+/*
+ * Checks that a set of rows is the state at one log index, judging by the responses that clients
+ * received for their writes.
+ */
 #ifndef RAFTKV_RUN_COMMITTED_H
 #define RAFTKV_RUN_COMMITTED_H
 
@@ -6,11 +9,12 @@
 #include "lib/kv/state.h"
 
 /*
- * Each key must be as its last acknowledged write up to `index` left it, or as one of unknown outcome
- * may have after that. What was acknowledged before `asked_ns` must not lie past `index`. The history
- * has all writes that there were; keys and values are added to it.
+ * Each key must hold the result of its last acknowledged write up to `index`, or of a later
+ * write with an unknown outcome. A write that was acknowledged before `asked_ns` must not have
+ * an index above `index`. The history must contain every write; this function adds keys and
+ * values to it.
  *
- * ERR_CORRUPT says what is not so. Else an error of `rows`.
+ * Returns ERR_CORRUPT with a description of the first mismatch, or an error from reading `rows`.
  */
 int committed_judge(struct history *h, uint64_t index, uint64_t asked_ns,
                     const struct state_base *rows, struct err *err);

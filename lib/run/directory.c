@@ -1,4 +1,4 @@
-/* Directories for the data of nodes; see directory.h. */
+/* Temporary data directories; see directory.h. */
 #include "lib/run/directory.h"
 
 #include <dirent.h>

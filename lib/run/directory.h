@@ -1,4 +1,4 @@
-/* Directories for the data of nodes that live no longer than this process. */
+/* Temporary data directories for nodes that do not outlive this process. */
 #ifndef RAFTKV_RUN_DIRECTORY_H
 #define RAFTKV_RUN_DIRECTORY_H
 
@@ -6,9 +6,9 @@
 
 #include "lib/base/err.h"
 
-/* Makes $TMPDIR/NAME-XXXXXX (/tmp without TMPDIR), its path in `out`. */
+/* Creates $TMPDIR/NAME-XXXXXX (in /tmp if TMPDIR is not set), and stores its path in `out`. */
 int directory_make_temporary(const char *name, char *out, size_t bytes, struct err *err);
-/* A directory with all that is in it. */
+/* Deletes a directory recursively. */
 void directory_erase(const char *path);
 
 #endif

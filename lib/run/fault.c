@@ -1,4 +1,4 @@
-/* Faults of processes, the table, and what all rows of it use; see fault.h. */
+/* Process faults, the table of all faults, and the helpers that they share; see fault.h. */
 #include "lib/run/fault.h"
 
 #include <signal.h>
@@ -11,7 +11,7 @@
 
 enum { READY_MS = 5000, FAULT_LIST_BYTES = 400 };
 
-/* ---- whom ---- */
+/* ---- choosing and describing targets ---- */
 
 uint32_t fault_candidates(const struct fault_run *f)
 {
@@ -204,7 +204,7 @@ static int no_fault(const char *name, struct err *err)
     return err_set(err, ERR_USAGE, "'%s' is not a fault; the faults are %s", name, all);
 }
 
-/* One word of the list into a set. */
+/* Parses one item of the list, such as "kill+slow". */
 static int parse_set(const char *word, struct fault_set *set, struct err *err)
 {
     char name[FAULT_NAME_BYTES];

@@ -1,9 +1,12 @@
 /*
- * The faults, as a table: what each is called, what it needs, how it begins and ends. Several may
- * last at once ("kill+partition"). What a fault does to whom is drawn from its seed when it begins:
- * mostly to a minority, to the leader in every other case; kill-all and what is said so to all.
+ * The table of faults. Each row gives a fault's name, its prerequisites, and the functions that
+ * begin and end it. Several faults can be active at once ("kill+partition").
  *
- * All of this is called by the thread that owns the cluster, and waits there.
+ * A fault chooses its targets and its severity from its seed when it begins. Most faults affect
+ * a minority of the nodes, into which the leader is deliberately put half of the time; a few,
+ * such as kill-all, affect all nodes.
+ *
+ * These functions block, and must be called by the thread that owns the fleet.
  */
 #ifndef RAFTKV_RUN_FAULT_H
 #define RAFTKV_RUN_FAULT_H
@@ -19,53 +22,54 @@
 enum {
     FAULT_TEXT_BYTES = 200,
     FAULT_SETS_MAX = 32,
-    FAULT_PARTS_MAX = 3, /* of a set: "kill+partition+slow" */
+    FAULT_PARTS_MAX = 3, /* faults in one set, as in "kill+partition+slow" */
     FAULT_NAME_BYTES = 64,
     FAULT_TICK_MS = 100,
 };
 
 enum fault_needs {
-    FAULT_OF_PROCESS = 1, /* of a node that we started */
-    FAULT_OF_LINK = 2,    /* the proxy */
-    FAULT_OF_NODE = 4,    /* --enable-faults */
-    FAULT_OF_CLIENTS = 8, /* of nodes that we started with --max-connections */
-    FAULT_OF_NAMES = 16,  /* of nodes that we started, and that know each other by name */
+    FAULT_OF_PROCESS = 1, /* node processes that this program started */
+    FAULT_OF_LINK = 2,    /* the proxy between the nodes */
+    FAULT_OF_NODE = 4,    /* nodes that run with --enable-faults */
+    FAULT_OF_CLIENTS = 8, /* nodes that this program started with --max-connections */
+    FAULT_OF_NAMES = 16,  /* nodes that this program started with host names as addresses */
 };
 
 struct fault;
 
-/* One that lasts, or did. */
+/* One injection of a fault, active or finished. */
 struct fault_run {
     const struct fault *fault;
     struct fleet *fleet;
     struct observer *observer;
     struct prng prng;
-    uint32_t targets; /* bits by place */
+    uint32_t targets; /* one bit for each index in the fleet's member table */
     uint32_t ticks;
     bool on;
-    int *sockets; /* of fault_clients.c */
+    int *sockets; /* idle connections that fault_clients.c holds */
     unsigned socket_count;
-    char text[FAULT_TEXT_BYTES]; /* what it did: "node2", "node1 | node2 node3" */
+    char text[FAULT_TEXT_BYTES]; /* details for the report: "node2", "node1 | node2 node3" */
 };
 
 struct fault {
     const char *name, *summary;
     unsigned needs; /* enum fault_needs */
     void (*begin)(struct fault_run *f);
-    void (*tick)(struct fault_run *f); /* every FAULT_TICK_MS while it lasts; NULL */
+    void (*tick)(struct fault_run *f); /* called every FAULT_TICK_MS; may be NULL */
     void (*end)(struct fault_run *f);  /* NULL: nothing to undo */
 };
 
-/* A word of --faults: one fault, or some that come together. */
+/* One item of --faults: a single fault, or several that are injected together. */
 struct fault_set {
     const struct fault *parts[FAULT_PARTS_MAX];
-    unsigned count; /* 0: none */
+    unsigned count; /* number of parts */
     char name[FAULT_NAME_BYTES];
 };
 
 const struct fault *fault_at(unsigned i); /* NULL after the last one */
 const struct fault *fault_find(const char *name);
-/* "kill,pause+slow"; "none": no set. ERR_USAGE names the word. */
+/* Parses a list such as "kill,pause+slow"; "none" gives no sets. Returns ERR_USAGE with a
+ * message that names the invalid item. */
 int fault_sets_parse(const char *text, struct fault_set sets[FAULT_SETS_MAX], unsigned *count,
                      struct err *err);
 unsigned fault_set_needs(const struct fault_set *set);
@@ -75,18 +79,18 @@ void fault_begin(struct fault_run *f, const struct fault *fault, struct fleet *c
 void fault_tick(struct fault_run *f);
 void fault_end(struct fault_run *f);
 
-/* ---- for the rows of the table ---- */
+/* ---- helpers for the implementations of faults ---- */
 
-/* Members that vote and whose process runs. */
+/* Returns the voters whose processes are running, as a bit mask. */
 uint32_t fault_candidates(const struct fault_run *f);
-/* Some of them, no more than can be spared of the voters; with or without the leader. */
+/* Chooses a random minority of the voters (at least one), with or without the leader. */
 uint32_t fault_minority(struct fault_run *f);
-/* One of `of`, as its place; -1: there is none. */
+/* Returns the index of a random member of the bit mask `of`, or -1 if the mask is empty. */
 int fault_pick(struct fault_run *f, uint32_t of);
-int fault_leader(const struct fault_run *f); /* its place; -1 */
+int fault_leader(const struct fault_run *f); /* index of the last known leader, or -1 */
 void fault_say(struct fault_run *f, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 void fault_say_members(struct fault_run *f, uint32_t which);
-/* Starts what is down of these, and waits until it is ready. */
+/* Starts those of the given nodes that are down, and waits until they are ready. */
 void fault_restart(struct fault_run *f, uint32_t which);
 
 extern const struct fault fault_partition, fault_halves, fault_alone, fault_one_way, fault_ring,

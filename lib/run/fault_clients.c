@@ -1,5 +1,7 @@
-/* What clients do to members without meaning any harm: pools that keep every connection; see
- * fault.h. */
+/*
+ * The fault "connections": imitates connection pools that occupy every connection slot of a node
+ * with idle connections; see fault.h.
+ */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/in.h>
@@ -18,7 +20,7 @@ static unsigned per_member(const struct fault_run *f)
     return f->fleet->connections + MORE_THAN_FULL;
 }
 
-/* A new one; clients connect and have nothing to say yet. */
+/* Opens a connection on which nothing will be sent. */
 static int dial(uint16_t port)
 {
     struct sockaddr_in to = {
@@ -38,7 +40,7 @@ static bool is_closed(int fd)
     return got >= 0 || (errno != EAGAIN && errno != ENOTCONN);
 }
 
-/* Those that were refused or pushed out come again at once. */
+/* Opens the connections, and reopens those that the node has refused or evicted. */
 static void fill(struct fault_run *f)
 {
     for (unsigned i = 0; i < f->socket_count; i++) {
@@ -58,7 +60,7 @@ static void begin_connections(struct fault_run *f)
     int leader = fault_leader(f);
     f->targets = fault_candidates(f);
     if (leader >= 0 && prng_chance(&f->prng, 2, 3))
-        f->targets &= ~(1U << leader); /* its clients go on: so must it */
+        f->targets &= ~(1U << leader); /* the leader must keep serving its clients */
     fault_say_members(f, f->targets);
     f->socket_count = f->fleet->count * per_member(f);
     f->sockets = mem_alloc(f->socket_count * sizeof(f->sockets[0]));

@@ -1,4 +1,4 @@
-/* Faults of the network between nodes, made by the proxy; see fault.h. */
+/* Faults of the network between nodes, which the proxy injects; see fault.h. */
 #include <string.h>
 
 #include "lib/run/fault.h"
@@ -6,12 +6,12 @@
 enum {
     DELAY_MIN_MS = 10,
     DELAY_MAX_MS = 150,
-    SLOW_BYTES_A_MS = 200, /* of a link that is throttled too */
-    LOSS_MIN = 20,         /* of 1,000 */
+    SLOW_BYTES_A_MS = 200, /* bandwidth of a throttled link */
+    LOSS_MIN = 20,         /* per 1,000 packets */
     LOSS_MAX = 150,
 };
 
-/* Links of all pairs of members for which `cut` says so. */
+/* Returns the nodes that have not been removed, as a bit mask. */
 static uint32_t all_members(const struct fault_run *f)
 {
     uint32_t bits = 0;
@@ -28,7 +28,7 @@ static void set_cut(struct fault_run *f, int from, int to, bool cut)
     proxy_set(f->fleet->proxy, (unsigned)from, (unsigned)to, &link);
 }
 
-/* From each of `from` to each of `to`. */
+/* Cuts or restores the link from each node in `from` to each node in `to`. */
 static void cut_ways(struct fault_run *f, uint32_t from, uint32_t to, bool cut)
 {
     for (int i = 0; i < PROXY_NODES_MAX; i++)
@@ -74,7 +74,8 @@ static void one_way(struct fault_run *f)
     cut_ways(f, deaf ? rest : f->targets, deaf ? f->targets : rest, true);
 }
 
-/* Each hears its two neighbours; of three the first and the last do not hear each other. */
+/* Each node reaches only its two neighbours. A ring of three would cut nothing, so with three
+ * nodes the link between the first and the last is cut. */
 static void ring(struct fault_run *f)
 {
     int order[PROXY_NODES_MAX], count = 0;
@@ -126,7 +127,7 @@ static void end_partition(struct fault_run *f)
 
 /* ---- slow, lossy ---- */
 
-/* Each ordered pair on its own: some links stay as they were. */
+/* Applies `draw` to each directed link independently, leaving about a third of them unchanged. */
 static void disturb(struct fault_run *f, void (*draw)(struct fault_run *f, struct proxy_link *link))
 {
     for (unsigned i = 0; i < f->fleet->count; i++)

@@ -1,4 +1,7 @@
-/* What operators do to a cluster under load: members, leadership, restarts in turn; see fault.h. */
+/*
+ * Administrative actions under load: membership changes, leadership transfers and rolling
+ * restarts; see fault.h.
+ */
 #include <signal.h>
 #include <string.h>
 
@@ -7,7 +10,7 @@
 #include "lib/run/fault.h"
 
 enum {
-    CHANGE_MS = 6000, /* a change that has not come through by then may come later */
+    CHANGE_MS = 6000, /* wait for a change; one that takes longer may still complete later */
     ASK_AGAIN_MS = 50,
     TRANSFER_TICKS = 4,
     STOP_MS = 10000,
@@ -32,7 +35,8 @@ static bool has_member(const struct api_status *s, const char *name)
     return false;
 }
 
-/* Until the members are as wanted: `in` votes, `out` is gone, no change runs (NULL: nobody). */
+/* Waits until `in` is a voter, `out` is no longer a member, and no change is in progress. Either
+ * name may be NULL. */
 static bool await_members(struct fault_run *f, const char *in, const char *out)
 {
     struct api_status status;
@@ -47,7 +51,7 @@ static bool await_members(struct fault_run *f, const char *in, const char *out)
     return false;
 }
 
-/* What came late of earlier changes is taken notice of. */
+/* Updates which nodes are voters, because an earlier change may have completed late. */
 static void look_at_members(struct fault_run *f)
 {
     struct api_status status;
@@ -65,7 +69,8 @@ static unsigned voters(const struct fault_run *f)
     return count;
 }
 
-/* Who is to leave; a request of unknown outcome is seen to by await_members. */
+/* Adds `in`, removes `out`, or replaces `out` with `in`. If the request's outcome is unknown,
+ * await_members finds out whether it took effect. */
 static void change_members(struct fault_run *f, struct fleet_member *in, struct fleet_member *out)
 {
     struct err err;
@@ -101,7 +106,7 @@ static void begin_membership(struct fault_run *f)
             fault_say(f, "%s", err.text);
             return;
         }
-        fleet_await_alive(f->fleet, in, READY_MS); /* it must say who it is */
+        fleet_await_alive(f->fleet, in, READY_MS); /* the leader will ask the node for its id */
     }
     if (!add || both) {
         int place = fault_pick(f, fault_candidates(f));

@@ -1,5 +1,7 @@
-/* Faults that nodes with --enable-faults make themselves: disks, clocks, crashes at a point; see
- * fault.h. */
+/*
+ * Faults that nodes with --enable-faults inject into themselves: disks, clocks, crashes and name
+ * lookups; see fault.h.
+ */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,7 +18,8 @@ enum {
     CLEAR_PAUSE_MS = 50,
 };
 
-/* Gives it to all targets. A target that a fault beside this one has ended does not take it. */
+/* Sends the fault to all targets, skipping those that a concurrent fault has killed or
+ * suspended. */
 static void give(struct fault_run *f, const char *json, bool may_end)
 {
     struct err err;
@@ -32,7 +35,8 @@ static void give(struct fault_run *f, const char *json, bool may_end)
     }
 }
 
-/* Clears them; a node whose disk stands still may not answer at once. */
+/* Clears the targets' faults and restarts those that exited. The request is retried, because a
+ * node with a stalled disk may not answer at once. */
 static void take_back(struct fault_run *f)
 {
     struct err err;
@@ -107,7 +111,8 @@ static void begin_crash(struct fault_run *f)
     give(f, json, true);
 }
 
-/* Who has open connections needs none: what comes of it shows beside other faults. */
+/* Established connections need no name lookups, so this has an effect only together with other
+ * faults. */
 static void begin_names(struct fault_run *f)
 {
     f->targets = fault_candidates(f);

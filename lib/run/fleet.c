@@ -25,12 +25,12 @@
 enum {
     ARGUMENTS_MAX = 32,
     ARGUMENT_BYTES = 4096,
-    READY_TRY_MS = 500, /* for one reply of /readyz */
+    READY_TRY_MS = 500, /* timeout of one request to /readyz or /livez */
     READY_PAUSE_MS = 20,
-    LOOK_MS = 100, /* so often a signal is looked for, which another thread may have seen */
+    LOOK_MS = 100, /* interval for checking for a signal, which another thread may have consumed */
 };
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 static int add_endpoints(struct fleet *c, const char *list, struct err *err)
 {
@@ -162,13 +162,14 @@ static void make_arguments(const struct fleet *c, const struct fleet_member *m, 
     buf_release(&list);
 }
 
-/* In the child: only what may be called after fork in a process of several threads. */
+/* Runs in the child after a fork from a multithreaded process, so it may call only
+ * async-signal-safe functions. */
 _Noreturn static void become(const struct arguments *a, pid_t parent, int in, int out)
 {
     sigset_t none;
     sigemptyset(&none);
     pthread_sigmask(SIG_SETMASK, &none, NULL);
-    setpgid(0, 0); /* a terminal's ^C is for us: nodes are stopped in order */
+    setpgid(0, 0); /* keeps Ctrl-C from the nodes, so that this program can stop them */
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != parent)
         _exit(126);
@@ -189,7 +190,7 @@ static int spawn(struct fleet_member *m, const struct arguments *a, const char *
         close(out);
         return ERR_IO;
     }
-    signal(SIGCHLD, SIG_DFL); /* inherited as ignored, it would hide how the node ends */
+    signal(SIGCHLD, SIG_DFL); /* if inherited as ignored, the node's exit status would be lost */
     m->pid = fork();
     if (m->pid == 0)
         become(a, parent, in, out);
@@ -202,7 +203,7 @@ static int spawn(struct fleet_member *m, const struct arguments *a, const char *
     return m->pidfd >= 0 ? 0 : err_errno(err, ERR_IO, errno, "pidfd_open");
 }
 
-/* Its port in the proxy. */
+/* Opens or closes the node's port in the proxy. */
 static int open_port(const struct fleet *c, const struct fleet_member *m, bool open,
                      struct err *err)
 {
@@ -301,7 +302,7 @@ bool program_has_option(const char *program, const char *option)
     return strstr(text, option) != NULL;
 }
 
-/* ---- ending ---- */
+/* ---- stopping ---- */
 
 void describe_status(int status, char *out, size_t bytes)
 {

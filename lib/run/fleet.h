@@ -1,10 +1,11 @@
 /*
- * The processes of a local cluster: started, killed, stopped, awaited. Peers reach each other
- * through the proxy (proxy.h) if there is one, clients go straight to the nodes.
+ * A fleet is the set of node processes of a local cluster. These functions start, kill, suspend
+ * and wait for the processes. Nodes reach each other through the proxy (proxy.h) if there is
+ * one, and clients connect to the nodes directly.
  *
- * All of it belongs to one thread, which must outlive the nodes: they are killed by the kernel when
- * it ends. Others may read fleet_urls and fleet_url. Waiting is for events: an end of a process
- * (pidfd), SIGINT or SIGTERM (signalfd).
+ * The fleet belongs to one thread, which must outlive the nodes, because the kernel kills them
+ * when that thread ends. Other threads may call fleet_urls and fleet_url. Waits are woken by the
+ * exit of a process (pidfd) and by SIGINT or SIGTERM (signalfd).
  */
 #ifndef RAFTKV_RUN_FLEET_H
 #define RAFTKV_RUN_FLEET_H
@@ -22,94 +23,97 @@
 #include "lib/run/proxy.h"
 
 enum {
-    FLEET_NODES_MAX = PROXY_NODES_MAX, /* with those that were removed */
+    FLEET_NODES_MAX = PROXY_NODES_MAX, /* including removed nodes */
     FLEET_TEXT_BYTES = 256,
 };
 
 enum member_state {
-    MEMBER_DOWN, /* its process was killed, or ended */
+    MEMBER_DOWN, /* its process was killed or has exited */
     MEMBER_RUNS,
-    MEMBER_STOPPED, /* SIGSTOP */
+    MEMBER_STOPPED, /* suspended by SIGSTOP */
     MEMBER_GONE,    /* removed from the cluster */
 };
 
 struct fleet_member {
     char name[LIMIT_NAME_BYTES + 1];
     char url[LIMIT_URL_BYTES + 1];      /* for clients */
-    char peer_url[LIMIT_URL_BYTES + 1]; /* as it advertises itself: the proxy's port, if any */
-    uint16_t port, grpc_port;           /* grpc_port 0: none */
-    unsigned place;                     /* in the proxy and in the cluster's table */
+    char peer_url[LIMIT_URL_BYTES + 1]; /* advertised to peers; the proxy's port, if any */
+    uint16_t port, grpc_port;           /* grpc_port is 0 without gRPC */
+    unsigned place;                     /* index in the proxy and in `members` */
     enum member_state state;
     bool joins;   /* started with --standby */
-    bool votes;   /* a voter, as far as we know */
-    bool may_end; /* a fault may end the process by itself */
+    bool votes;   /* a voter, according to the last known configuration */
+    bool may_end; /* an injected fault may make the process exit */
     pid_t pid;
     int pidfd;
 };
 
 struct fleet {
-    const char *program;        /* raftkv-node; NULL: endpoints of others, no processes */
-    const char *dir;            /* of data and logs */
-    bool faults;                /* nodes get --enable-faults */
-    struct proxy *proxy;        /* NULL: peers reach each other without one */
-    uint32_t trailing_entries;  /* that nodes keep; 0: as they like */
-    uint32_t connections;       /* --max-connections; 0: as they like */
-    bool names;                 /* peers know each other by name */
-    bool grpc;                  /* nodes get a gRPC port */
-    char cluster[HEX128_BYTES]; /* its id, once it serves: who has one of its ports later is a
-                                   stranger */
-    pthread_mutex_t lock;       /* of count, name, url and state, for other threads */
+    const char *program;       /* path of raftkv-node; NULL for an external cluster */
+    const char *dir;           /* directory for data and logs */
+    bool faults;               /* start nodes with --enable-faults */
+    struct proxy *proxy;       /* NULL: nodes connect to each other directly */
+    uint32_t trailing_entries; /* --trailing-entries; 0: the node's default */
+    uint32_t connections;      /* --max-connections; 0: the node's default */
+    bool names;                /* nodes address each other by host name */
+    bool grpc;                 /* give each node a gRPC port */
+    /* The cluster id, once it is known. Requests carry it, so that a node of another cluster
+     * that later takes over one of the ports is not mistaken for a member. */
+    char cluster[HEX128_BYTES];
+    pthread_mutex_t lock; /* protects count, and each member's name, url and state */
     struct fleet_member members[FLEET_NODES_MAX];
     unsigned count, first_count;
     int signals;             /* signalfd; -1: none */
-    atomic_bool interrupted; /* SIGINT or SIGTERM came */
-    bool failed;             /* a process ended that nothing should have ended */
+    atomic_bool interrupted; /* SIGINT or SIGTERM was received */
+    bool failed;             /* a failure ended the run; see fleet_fail */
     char why[FLEET_TEXT_BYTES];
 };
 
-/* `endpoints`: URL,URL,… of a cluster of others, or NULL. Blocks SIGINT and SIGTERM for this thread
- * and those it starts from now on, and takes them in fleet_wait. */
+/* `endpoints` is the comma-separated list of URLs of an external cluster, or NULL. Blocks SIGINT
+ * and SIGTERM in this thread and in the threads that it starts later; fleet_wait receives them. */
 int fleet_init(struct fleet *c, const char *program, const char *dir, const char *endpoints,
                struct err *err);
-/* Kills what runs. */
+/* Kills the nodes that are still running. */
 void fleet_release(struct fleet *c);
-/* Whether the program knows the option: it stands in its --help. */
+/* Returns true if the option appears in the program's --help. */
 bool program_has_option(const char *program, const char *option);
 
-/* Makes `count` members and starts them as one cluster. */
+/* Creates `count` nodes and starts them as one cluster. */
 int fleet_start(struct fleet *c, unsigned count, struct err *err);
-/* One more, which waits to be added; NULL: there is no room, or it could not be started. */
+/* Starts one more node as a standby. Returns NULL if the fleet is full or the node cannot be
+ * started. */
 struct fleet_member *fleet_add(struct fleet *c, struct err *err);
 int fleet_member_start(struct fleet *c, struct fleet_member *m, struct err *err);
-/* The signal, and the wait for its end, for `wait_ms` at most, or until we are interrupted; then
- * SIGKILL. Returns the status of
- * waitpid, -1 if it did not run. */
+/* Sends the signal and waits for the process to exit. Sends SIGKILL after `wait_ms`, or earlier
+ * if the run is interrupted. Returns the status from waitpid, or -1 if the process was not
+ * running. */
 int fleet_member_end(struct fleet *c, struct fleet_member *m, int signum, uint32_t wait_ms);
 void fleet_member_stop(struct fleet *c, struct fleet_member *m);
 void fleet_member_continue(struct fleet *c, struct fleet_member *m);
 void fleet_member_gone(struct fleet *c,
-                       struct fleet_member *m);          /* removed: its process is not needed */
-bool fleet_member_answers(const struct fleet_member *m); /* MEMBER_RUNS */
+                       struct fleet_member *m);          /* marks it as removed and kills it */
+bool fleet_member_answers(const struct fleet_member *m); /* true in state MEMBER_RUNS */
 
-/* Something that must not be: the run ends. The first one stays. */
+/* Records a failure, which ends the run. Only the first failure is kept. */
 void fleet_fail(struct fleet *c, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-/* For what takes long without a fleet_wait, on any thread: looks whether a signal has come. */
+/* Returns true if SIGINT or SIGTERM was received. Long operations that do not call fleet_wait
+ * poll this, on any thread. */
 bool fleet_interrupted(void *fleet);
-/* Waits so long, or until something happened that ends the run; false then. Ends of processes are
- * seen here. */
+/* Waits for `ms`, and reaps the nodes that exit meanwhile. Returns false as soon as the run is
+ * interrupted or has failed. */
 bool fleet_wait(struct fleet *c, uint32_t ms);
-/* Until /readyz of the member, or of all that run (NULL), says 200. */
+/* Waits until /readyz returns 200 on `m`, or on all running nodes if `m` is NULL. */
 bool fleet_await_ready(struct fleet *c, const struct fleet_member *m, uint32_t ms);
 
-/* Until /livez of a member answers: it listens. */
+/* Waits until /livez of the node answers, which shows that it is listening. */
 bool fleet_await_alive(struct fleet *c, const struct fleet_member *m, uint32_t ms);
 
-/* Of those that are members, as URL,URL,… from the one at `first` on (modulo their number); `grpc`:
- * of their gRPC ports. */
+/* Writes the comma-separated URLs of the nodes that have not been removed, starting with number
+ * `first` (modulo their count). With `grpc`, writes the URLs of their gRPC ports. */
 void fleet_urls(struct fleet *c, unsigned first, bool grpc, struct buf *out);
-/* Of one of them alone. */
+/* Like fleet_urls, but writes only the URL of node number `which`. */
 void fleet_url(struct fleet *c, unsigned which, bool grpc, struct buf *out);
-/* "signal 9 (Killed)", "exit status 70" */
+/* Formats a status from waitpid, as "signal 9 (Killed)" or "exit status 70". */
 void describe_status(int status, char *out, size_t bytes);
 
 #endif

@@ -1,4 +1,4 @@
-/* Watching for leaders; see observer.h. */
+/* Tracks the leader; see observer.h. */
 #include "lib/run/observer.h"
 
 #include <pthread.h>
@@ -18,8 +18,8 @@ enum { EVERY_US = 20000, TIMEOUT_MS = 400, REPLY_BYTES_MAX = 64 << 10, LEADERS_M
 struct asked {
     struct observer *observer;
     unsigned place;
-    bool waits;                  /* for a reply */
-    struct observer_leader *led; /* the last time that it led; NULL */
+    bool waits;                  /* a request is in flight */
+    struct observer_leader *led; /* its latest period as leader, or NULL */
 };
 
 struct observer {
@@ -31,7 +31,7 @@ struct observer {
     pthread_t thread;
     atomic_bool stop;
     struct asked asked[FLEET_NODES_MAX];
-    pthread_mutex_t lock; /* of all below */
+    pthread_mutex_t lock; /* protects the fields below */
     struct observer_view view;
     struct observer_leader seen[LEADERS_MAX];
     unsigned seen_count;
@@ -101,7 +101,7 @@ static void on_reply(void *argument, const struct http_result *result)
         note_leader(asked->observer, asked->place, &a);
 }
 
-/* ---- asking ---- */
+/* ---- polling ---- */
 
 static void ask(struct observer *o, unsigned place, const char *base)
 {
@@ -151,7 +151,7 @@ static void *run_observer(void *argument)
     return NULL;
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 static void release(struct observer *o)
 {

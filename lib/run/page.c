@@ -1,6 +1,6 @@
 /*
- * A run as a page: answers a second, and below them who led when and which fault was on. A long run
- * is shown as a whole, and then piece by piece.
+ * The HTML report of a run: a chart of answers per second, with lanes below it for leaders and
+ * faults. A long run is shown once as a whole, and then in pieces.
  */
 #include <inttypes.h>
 #include <math.h>
@@ -14,8 +14,9 @@
 enum {
     WHOLE_SECONDS_MAX = 150,
     PIECES_MAX = 60,
-    LANES_SECONDS_MAX = 900, /* beyond it a fault is about a pixel: only the pieces have lanes */
-    GAP_US_MIN = 250000,     /* a light load has shorter ones all the time */
+    /* In a longer run a fault is about one pixel wide, so only the pieces have lanes. */
+    LANES_SECONDS_MAX = 900,
+    GAP_US_MIN = 250000, /* a light load always has shorter gaps */
 };
 enum { LEADER_COLOUR = 2, GAP_COLOUR = 3, FAULT_COLOUR = 1 };
 
@@ -33,7 +34,7 @@ static int by_lane(const void *a, const void *b)
     return strverscmp(((const struct chart_span *)a)->lane, ((const struct chart_span *)b)->lane);
 }
 
-/* Returns how many there are. `names` has room for a name for each leader. */
+/* Returns the number of spans. `names` must have one element for each leader. */
 static size_t fill_spans(const struct run_report *r, struct chart_span *spans,
                          struct lane_name *names)
 {
@@ -65,7 +66,7 @@ static size_t fill_spans(const struct run_report *r, struct chart_span *spans,
     return count;
 }
 
-/* Those that touch the chart. */
+/* Prints a table of the faults that overlap the chart's time range. */
 static void put_faults(FILE *out, const struct run_report *r, const struct chart *c)
 {
     bool any = false;
@@ -118,7 +119,7 @@ static void put_pieces(FILE *out, const struct run_report *r, const struct chart
 
 static void put_course(FILE *out, const struct run_report *r)
 {
-    size_t count = (size_t)(r->measured_us / 1000000); /* whole seconds */
+    size_t count = (size_t)(r->measured_us / 1000000); /* complete seconds */
     struct chart_point *points = mem_calloc(2 * count + 1, sizeof(*points));
     struct lane_name *names = mem_calloc(r->leader_count + 1, sizeof(*names));
     struct chart_span *spans =
@@ -192,7 +193,7 @@ void run_print_page(FILE *out, const struct run_options *o, const struct run_rep
     if (r->measured_us > 0) {
         put_stats(out, r);
         put_course(out, r);
-        rest.event_count = 0; /* they have their table */
+        rest.event_count = 0; /* the faults already have their own table */
     }
     fprintf(out,
             "<section><h2>Full report, with %" PRIu32 " clients on %" PRIu32

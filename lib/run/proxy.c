@@ -18,7 +18,7 @@
 #include "lib/run/proxy_internal.h"
 
 enum {
-    PORT_FIRST = 10240, /* ports of connections begin at 32768 */
+    PORT_FIRST = 10240, /* stays below the ephemeral ports, which begin at 32768 */
     PORT_COUNT = 9000,
     PORT_TRIES = 200,
     EVENTS_A_TURN = 64,
@@ -46,7 +46,7 @@ static int bind_port(uint16_t port)
 
 uint16_t free_port(void)
 {
-    static atomic_bool given[PORT_COUNT]; /* to be bound later, perhaps */
+    static atomic_bool given[PORT_COUNT]; /* ports that were returned, and may not be bound yet */
     for (int i = 0; i < PORT_TRIES; i++) {
         uint64_t which = random_id() % PORT_COUNT;
         uint16_t port = (uint16_t)(PORT_FIRST + which);
@@ -88,7 +88,8 @@ static void handle(struct proxy *p, const struct epoll_event *event)
         connection_accept(p, w->side);
 }
 
-/* Every connection is looked at: there are some hundred, and links change under all of them. */
+/* Visits every connection. There are only a few hundred, and a change to a link can affect any
+ * of them. */
 static uint64_t pump_all(struct proxy *p)
 {
     uint64_t next = UINT64_MAX;
@@ -136,7 +137,7 @@ static void wake(struct proxy *p)
     ASSERT(write(p->wake, &one, sizeof(one)) == sizeof(one) || errno == EAGAIN);
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 int proxy_new(uint64_t seed, struct proxy **out, struct err *err)
 {

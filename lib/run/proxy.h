@@ -1,16 +1,17 @@
 /*
- * The network between local nodes, to be broken at will: a TCP proxy in a thread of its own, with a
- * listening port in front of each node. Nodes advertise that port, so all they send to each other
- * goes through here; clients go to the nodes' own ports.
+ * A TCP proxy that injects network faults between local nodes. It runs in its own thread and has
+ * one listening port in front of each node. Nodes advertise that port, so all traffic between
+ * them passes through the proxy; clients use the nodes' own ports.
  *
- * Who sends is read from the first request of a connection: nodes name themselves in its
- * User-Agent. So each ordered pair of nodes is a link of its own: what node i asks of node j, and
- * what i answers to j, goes over link i -> j. A connection without a node's name is a stranger's
- * and is never touched.
+ * The proxy identifies the sender from the User-Agent of a connection's first request, in which
+ * a node gives its name. Each ordered pair of nodes is therefore a separate link: link i -> j
+ * carries the requests of node i to node j, and also the responses of i to j. Connections
+ * without a node's name are not affected by faults.
  *
- * TCP loses nothing, so a cut link is silent: bytes stay where they are, as if they were sent again
- * and again, and come late when it heals, or the connection is reset then (one in two, drawn from
- * the seed). A lost packet is a pause as long as a retransmission, one in eight a reset.
+ * TCP never drops data, so a cut link is silent: the bytes wait, as if they were being
+ * retransmitted. When the link heals, they are either delivered late or the connection is reset,
+ * with equal probability. A lost packet is modelled as a pause as long as a retransmission, and
+ * one loss in eight resets the connection.
  *
  * Every function may be called by any thread.
  */
@@ -26,34 +27,35 @@ enum { PROXY_NODES_MAX = 16 };
 
 struct proxy;
 
-/* All zero: nothing is wrong with it. */
+/* The faults of one link. All zeros mean a healthy link. */
 struct proxy_link {
     bool cut;
-    uint32_t delay_ms, jitter_ms; /* each piece of data comes so much later, in order */
-    uint32_t loss_per_mille;      /* pieces that are "lost" */
-    uint32_t bytes_a_ms;          /* 0: any number */
+    uint32_t delay_ms, jitter_ms; /* added to each piece of data; order is preserved */
+    uint32_t loss_per_mille;      /* pieces per 1,000 that count as lost */
+    uint32_t bytes_a_ms;          /* bandwidth limit; 0: unlimited */
 };
 
 struct proxy_stats {
     uint64_t connections, strangers, resets, bytes;
-    uint64_t held; /* pieces that came to a cut link or had to wait */
+    uint64_t held; /* pieces whose delivery was delayed */
 };
 
 int proxy_new(uint64_t seed, struct proxy **out, struct err *err);
 void proxy_free(struct proxy *p);
-/* A port in front of 127.0.0.1:`target` for the node called `name`; the place of the node, which
- * counts from 0, in `place`. The port is one that nobody had a moment ago. */
+/* Opens a free port that forwards to 127.0.0.1:`target`, for the node called `name`. Stores the
+ * node's index, counted from 0, in `place`. */
 int proxy_add(struct proxy *p, const char *name, uint16_t target, unsigned *place, uint16_t *port,
               struct err *err);
-/* While a node does not run its port is closed, and connections are refused as they would be. */
+/* Opens or closes a node's port. The port is closed while the node is down, so that connections
+ * are refused as they would be without the proxy. */
 int proxy_open(struct proxy *p, unsigned place, bool open, struct err *err);
 void proxy_set(struct proxy *p, unsigned from, unsigned to, const struct proxy_link *link);
 struct proxy_link proxy_get(struct proxy *p, unsigned from, unsigned to);
-void proxy_heal(struct proxy *p); /* all links */
+void proxy_heal(struct proxy *p); /* removes the faults of all links */
 void proxy_stats(struct proxy *p, struct proxy_stats *stats);
 
-/* A TCP port of 127.0.0.1 that can be bound now and was given to nobody in this process before,
- * below the ports that connections get; 0: none. Any thread. */
+/* Returns a TCP port of 127.0.0.1 that can be bound now and that this function has not returned
+ * before, or 0 if none is found. The port is below the ephemeral range. Thread-safe. */
 uint16_t free_port(void);
 
 #endif

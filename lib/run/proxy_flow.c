@@ -1,4 +1,7 @@
-/* Connections through the proxy: pieces of data that wait for their time; see proxy_internal.h. */
+/*
+ * Connections through the proxy. Data is queued in pieces, each with the time at which it is
+ * due; see proxy_internal.h.
+ */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/in.h>
@@ -15,7 +18,7 @@
 #include "lib/base/mem.h"
 #include "lib/run/proxy_internal.h"
 
-/* ---- who it is ---- */
+/* ---- identifying the sender ---- */
 
 bool proxy_sender(const char *head, char name[LIMIT_NAME_BYTES + 1])
 {
@@ -63,7 +66,8 @@ static bool is_cut(struct proxy *p, const struct connection *c, unsigned way)
     return c->identified && link_of(p, c, way)->cut;
 }
 
-/* When a piece arrives; false: it was lost together with the connection. */
+/* Sets the time at which a piece is delivered. Returns false if the connection is to be reset
+ * instead. */
 static bool schedule(struct proxy *p, struct connection *c, unsigned way, struct piece *piece)
 {
     const struct proxy_link *link = link_of(p, c, way);
@@ -141,7 +145,8 @@ static void read_side(struct proxy *p, struct connection *c, unsigned side)
         connection_close(p, c, true);
 }
 
-/* Whether the head of a flow may go: a link that was cut meanwhile holds it. */
+/* Returns true if queued data may be sent. Cutting a link also holds back data that is already
+ * queued. */
 static bool may_send(struct proxy *p, const struct connection *c, unsigned way)
 {
     return !c->connecting && !is_cut(p, c, way) && (c->identified || way == 1) && !c->gone;
@@ -204,7 +209,7 @@ uint64_t connection_pump(struct proxy *p, struct connection *c)
     return next;
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 static void watch_side(struct proxy *p, struct connection *c, unsigned side, int fd)
 {
@@ -262,7 +267,8 @@ static void detach(struct proxy *p, struct watch *w)
     w->detached = true;
 }
 
-/* A side has failed. Behind a cut link the other one does not see that before it heals. */
+/* Handles the failure of one side. If the link is cut, the other side does not notice until the
+ * link heals. */
 static void side_failed(struct proxy *p, struct connection *c)
 {
     if (!c->connecting && (is_cut(p, c, 0) || is_cut(p, c, 1))) {
@@ -283,7 +289,8 @@ void connection_event(struct proxy *p, struct connection *c, unsigned side, uint
     if (events & EPOLLIN && may_read(p, c, side))
         read_side(p, c, side);
     else if (c->flows[side].in_ended && !(events & EPOLLERR))
-        detach(p, &c->sides[side]); /* all was said there, and some of it is still on its way */
+        /* this side has finished sending, but its data may still be queued */
+        detach(p, &c->sides[side]);
     else if (events & (EPOLLERR | EPOLLHUP))
         side_failed(p, c);
 }

@@ -1,5 +1,7 @@
-/* The proxy's thread (proxy.c) and its connections (proxy_flow.c). Everything here is used with the
- * proxy's lock held. */
+/*
+ * Declarations shared by the proxy's thread (proxy.c) and its connections (proxy_flow.c).
+ * Everything here is used with the proxy's lock held.
+ */
 #ifndef RAFTKV_RUN_PROXY_INTERNAL_H
 #define RAFTKV_RUN_PROXY_INTERNAL_H
 
@@ -13,10 +15,10 @@
 enum {
     PROXY_CONNECTIONS_MAX = 4096,
     PROXY_PIECE_BYTES = 64 << 10,
-    PROXY_QUEUE_BYTES = 1 << 20, /* of one direction of a connection; then nothing is read */
-    PROXY_HEAD_BYTES = 4096,     /* of a first request, in which the sender's name stands */
-    PROXY_RESEND_MS = 200,       /* what a lost packet costs, at least */
-    PROXY_RESETS_OF_LOSSES = 8,  /* one loss of so many resets the connection */
+    PROXY_QUEUE_BYTES = 1 << 20, /* per direction; reading pauses at this limit */
+    PROXY_HEAD_BYTES = 4096,     /* bytes of the first request searched for the sender's name */
+    PROXY_RESEND_MS = 200,       /* minimum delay that a lost packet causes */
+    PROXY_RESETS_OF_LOSSES = 8,  /* one loss in this many resets the connection */
     PROXY_NOBODY = PROXY_NODES_MAX,
 };
 
@@ -33,29 +35,29 @@ struct flow {
     size_t queued;
     uint64_t last_due_us;
     bool in_ended; /* the sender closed its side */
-    bool out_full; /* wait until it takes more */
+    bool out_full; /* the receiving socket is full; wait for EPOLLOUT */
     bool out_shut;
 };
 
-/* What an event of epoll belongs to: a side of a connection, a port, or the wake-up. */
+/* The source of an epoll event: one side of a connection, or a listening port. */
 struct watch {
     struct connection *connection;
-    unsigned side; /* 0: who connected, 1: the node; of a port: the place of the node */
+    unsigned side; /* 0: the initiator, 1: the node; for a port, the node's index */
     uint32_t events;
     int fd;
-    bool detached; /* epoll looks at it no more */
+    bool detached; /* removed from the epoll set */
 };
 
-/* flows[0] goes from the one who connected to the node, flows[1] back. */
+/* flows[0] goes from the initiator to the node, and flows[1] in the opposite direction. */
 struct connection {
     struct connection *next, *previous;
     struct watch sides[2];
     struct flow flows[2];
-    unsigned from, to; /* places; from: PROXY_NOBODY for a stranger */
+    unsigned from, to; /* node indexes; `from` is PROXY_NOBODY for an unknown sender */
     bool identified, connecting;
-    bool was_cut; /* since it was healed last */
-    bool gone;    /* a side has failed, unseen by the other behind a cut link */
-    bool closed;  /* freed at the end of the turn */
+    bool was_cut; /* its link was cut since it last healed */
+    bool gone;    /* one side has failed, but a cut link hides that from the other */
+    bool closed;  /* to be freed at the end of the loop iteration */
     char head[PROXY_HEAD_BYTES + 1];
     size_t head_len;
 };
@@ -63,7 +65,7 @@ struct connection {
 struct proxy_node {
     char name[LIMIT_NAME_BYTES + 1];
     uint16_t port, target;
-    struct watch listening; /* fd -1: closed */
+    struct watch listening; /* its fd is -1 while the port is closed */
 };
 
 struct proxy {
@@ -81,17 +83,19 @@ struct proxy {
     struct proxy_stats stats;
 };
 
-/* Takes one connection of a node's port. */
+/* Accepts one connection on a node's port. */
 void connection_accept(struct proxy *p, unsigned place);
 void connection_event(struct proxy *p, struct connection *c, unsigned side, uint32_t events);
-/* Sends what is due, asks epoll for what is wanted; UINT64_MAX or when the next piece is due. */
+/* Sends the pieces that are due and updates the epoll events. Returns the time at which the next
+ * piece is due, or UINT64_MAX. */
 uint64_t connection_pump(struct proxy *p, struct connection *c);
-/* A link was healed: what has waited behind it comes late, or never. */
+/* Called after a link has healed. If the connection was cut, it either resumes or is reset. */
 void connection_healed(struct proxy *p, struct connection *c);
 void connection_close(struct proxy *p, struct connection *c, bool reset);
-void connections_sweep(struct proxy *p); /* frees those that are closed */
+void connections_sweep(struct proxy *p); /* frees the closed connections */
 
-/* The name in the User-Agent of a request's head, "" if there is none; false: it is not whole. */
+/* Extracts the node name from the User-Agent in a request's headers; the name is empty if there
+ * is none. Returns false if the headers are incomplete. */
 bool proxy_sender(const char *head, char name[LIMIT_NAME_BYTES + 1]);
 
 #endif

@@ -1,4 +1,4 @@
-/* Histories as they happen; see record.h. */
+/* Records histories; see record.h. */
 #include "lib/run/record.h"
 
 #include <errno.h>
@@ -86,7 +86,7 @@ static void put_result(struct buf *line, const struct record_call *call,
     put_place(line, result);
 }
 
-/* The line's time is read under the lock that orders the lines. */
+/* Called with the lock held, so that the order of the timestamps is the order of the lines. */
 static uint64_t write_line(struct recorder *r, struct buf *line)
 {
     uint64_t now = recorder_now_us(r);
@@ -131,7 +131,7 @@ void recorder_return(struct recorder *r, uint32_t process, const struct record_c
     buf_release(&line);
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 static ssize_t write_out(void *recorder, const char *data, size_t len)
 {
@@ -156,7 +156,7 @@ int recorder_open(struct recorder *r, const char *path, struct err *err)
     r->fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666);
     if (r->fd < 0)
         return err_errno(err, ERR_IO, errno, "%s", path);
-    fcntl(r->fd, F_SETFL, O_NONBLOCK); /* only now: opening a pipe waits for its reader */
+    fcntl(r->fd, F_SETFL, O_NONBLOCK); /* set after open, which must wait for a pipe's reader */
     r->file = fopencookie(r, "w", (cookie_io_functions_t){.write = write_out});
     ASSERT(r->file);
     pthread_mutex_init(&r->lock, NULL);

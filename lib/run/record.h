@@ -1,15 +1,16 @@
 /*
- * What clients asked for and were told, as the JSON lines of raftkv-check(1), "HISTORIES", in the order in
- * which it happened: each line gets its time and its place under one lock.
+ * Records clients' requests and responses as JSON lines, in the format described under HISTORIES
+ * in raftkv-check(1). Each line gets its timestamp and its position in the file under one lock,
+ * so the file is in time order.
  *
- * How a call ends in the history:
+ * An operation ends in one of three ways:
  *
- *     ok     it was answered: done, and for reads also "no such key"
- *     fail   certainly not applied: every try was refused before it could be, or a condition did
- *            not hold, and then with the version that it met; also each read that got no answer,
- *            since that says nothing
- *     info   it may have been applied, or may be yet. That process does nothing more: its client
- *            goes on under a new number, and a new session
+ *     ok     It succeeded. For a read, this includes "no such key".
+ *     fail   It was certainly not applied: every attempt was refused, or its condition did not
+ *            hold, in which case the line has the key's actual version. A read without a
+ *            response also fails, because it tells nothing about the state.
+ *     info   It may have been applied, or may still be. The process performs no further
+ *            operations; its client continues with a new process number and a new session.
  */
 #ifndef RAFTKV_RUN_RECORD_H
 #define RAFTKV_RUN_RECORD_H
@@ -36,46 +37,47 @@ enum record_op {
 
 struct record_call {
     enum record_op op;
-    struct slice key;    /* of a scan: the prefix; of a batch: its operations, as JSON */
-    struct slice value;  /* put, append, cas */
-    struct slice expect; /* cas; data NULL: absent */
+    struct slice key;    /* for a scan, the prefix; for a batch, its operations as JSON */
+    struct slice value;  /* for put, append and cas */
+    struct slice expect; /* for cas; NULL data means that the key must be absent */
 };
 
 enum record_end { RECORD_OK, RECORD_FAIL, RECORD_INFO };
 
 struct record_result {
     bool has_version, has_index, has_deleted, deleted;
-    bool unmet; /* it failed since a condition did not hold */
+    bool unmet; /* it failed because its condition did not hold */
     uint64_t version, index;
-    struct slice value;          /* of a get; data NULL: no such key */
-    const struct api_page *page; /* of a scan */
+    struct slice value;          /* result of a get; NULL data means no such key */
+    const struct api_page *page; /* result of a scan */
 };
 
 struct recorder {
-    FILE *file; /* buffers for `fd` */
+    FILE *file; /* buffers the writes to `fd` */
     int fd;
     uint64_t began_us;
     pthread_mutex_t lock;
     struct stats stats;
-    uint32_t processes; /* numbers given */
+    uint32_t processes; /* process numbers assigned so far */
     uint64_t lines;
-    atomic_int error; /* errno of the write that failed; none follows it */
-    /* May be set before the first line. Any thread asks it while the reader of a pipe takes nothing. */
+    atomic_int error; /* errno of the first failed write; nothing is written after it */
+    /* Optional, and set before the first line. Any thread may call it while a write to a pipe is
+     * blocked; if it returns true, the write fails. */
     bool (*give_up)(void *argument);
     void *argument;
 };
 
 int recorder_open(struct recorder *r, const char *path, struct err *err);
-/* Time counts from now on, not from the opening. Before the first line. */
+/* Restarts the clock of the history at zero. Must be called before the first line is written. */
 void recorder_begin(struct recorder *r);
 int recorder_close(struct recorder *r, struct err *err);
-uint32_t recorder_process(struct recorder *r); /* a new number */
+uint32_t recorder_process(struct recorder *r); /* assigns a new process number */
 uint64_t recorder_now_us(const struct recorder *r);
 void recorder_invoke(struct recorder *r, uint32_t process, const struct record_call *call);
 void recorder_return(struct recorder *r, uint32_t process, const struct record_call *call,
                      enum record_end end, const struct record_result *result);
 
-/* How a call of the client library ended, by the rules above. */
+/* Classifies the result of a call to the client library by the rules above. */
 enum record_end record_end_of(bool write, int code, const struct client_reply *reply);
 bool record_op_writes(enum record_op op);
 

@@ -1,10 +1,10 @@
-/* Conditions that were refused; see refusal.h. */
+/* Checks refused conditional writes; see refusal.h. */
 #include "lib/run/refusal.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
-/* Of two versions that a key had one after the other: 0 comes at any time. */
+/* Returns true if a key's version decreased. Version 0 (absent) is possible at any time. */
 static bool goes_back(uint64_t earlier, uint64_t later)
 {
     return later != 0 && later < earlier;

@@ -1,7 +1,8 @@
 /*
- * Whether a refused condition can have failed. A write expected a version that was read just before,
- * the refusal names the one that the key had instead, and another read follows. Versions are
- * indexes of the log: those of a key only grow, and none comes back once it was overwritten.
+ * Checks that a conditional write was refused for a valid reason. The write expected the version
+ * that was read just before it, the refusal names the version that the key had instead, and
+ * another read follows. Versions are log indexes, so a key's version only grows, and an
+ * overwritten version never returns.
  */
 #ifndef RAFTKV_RUN_REFUSAL_H
 #define RAFTKV_RUN_REFUSAL_H
@@ -11,14 +12,14 @@
 
 enum { REFUSAL_WHY_BYTES = 160 };
 
-struct refusal { /* versions; 0: there is no such key */
+struct refusal { /* a version of 0 means that the key does not exist */
     uint64_t expected;
     bool has_named, has_after;
-    uint64_t named; /* by the refusal */
-    uint64_t after; /* read after it */
+    uint64_t named; /* the version named in the refusal */
+    uint64_t after; /* the version read after the refusal */
 };
 
-/* False: `why` says what it contradicts. */
+/* Returns false if the refusal is impossible, with the reason in `why`. */
 bool refusal_fits(const struct refusal *r, char why[REFUSAL_WHY_BYTES]);
 
 #endif

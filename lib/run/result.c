@@ -1,4 +1,4 @@
-/* What a run found, as text and as JSON; see run.h. */
+/* The report of a run as text and as JSON; see run.h. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -88,7 +88,7 @@ static void put_text(FILE *out, const char *name, const char *text)
 {
     struct buf b;
     buf_init(&b, 1 << 16);
-    /* Log lines and error texts may bear anything: what is no UTF-8 is not said. */
+    /* Error texts may contain any bytes. A text that is not UTF-8 is replaced by "?". */
     if (json_quote(slice_str(text), &b) != 0) {
         buf_clear(&b);
         ASSERT(buf_append_str(&b, "\"?\"") == 0);

@@ -1,4 +1,4 @@
-/* A run from its directory to its verdict; see run.h. */
+/* The phases of a run, from creating its directory to the verdict; see run.h. */
 #include "lib/run/run_internal.h"
 
 #include <signal.h>
@@ -58,7 +58,7 @@ static int make_directory(struct run *r, struct err *err)
     return 0;
 }
 
-/* ---- beginning ---- */
+/* ---- starting ---- */
 
 static void draw_prefix(struct run *r)
 {
@@ -74,14 +74,15 @@ static int start_nodes(struct run *r, struct err *err)
     c->faults = needs & FAULT_OF_NODE;
     c->names = needs & FAULT_OF_NAMES;
     c->grpc = r->options->grpc;
-    if (needs & FAULT_OF_CLIENTS) /* as many as can be taken, and no fewer than clients need */
+    /* a limit that the fault can fill, but that is enough for the clients */
+    if (needs & FAULT_OF_CLIENTS)
         c->connections = 256 + 2 * r->options->clients;
-    c->trailing_entries = 200; /* few, so that who was away for long needs a snapshot */
+    c->trailing_entries = 200; /* small, so that a node that was down for long needs a snapshot */
     int code = proxy_new(r->options->seed, &c->proxy, err);
     return code ? code : fleet_start(c, r->options->nodes, err);
 }
 
-/* Until the cluster serves; for endpoints, until one of them does. */
+/* Waits until the cluster serves requests. With --endpoints, one serving endpoint is enough. */
 static bool await_cluster(struct run *r)
 {
     struct err err;
@@ -120,7 +121,7 @@ static int begin(struct run *r, struct err *err)
     return code;
 }
 
-/* ---- the middle ---- */
+/* ---- load and faults ---- */
 
 static bool load_and_faults(struct run *r, struct err *err)
 {
@@ -149,14 +150,15 @@ static bool load_and_faults(struct run *r, struct err *err)
     return whole;
 }
 
-/* ---- the end ---- */
+/* ---- stopping and checking ---- */
 
 static void stop_nodes(struct run *r, bool in_order)
 {
     char text[64];
     for (unsigned i = 0; i < r->fleet.count; i++)
         if (r->fleet.members[i].pid != 0 && in_order)
-            kill(r->fleet.members[i].pid, SIGTERM); /* all at once: no leader is looked for */
+            /* all at once, so that none waits for a successor */
+            kill(r->fleet.members[i].pid, SIGTERM);
     for (unsigned i = 0; i < r->fleet.count; i++) {
         struct fleet_member *m = &r->fleet.members[i];
         int status = fleet_member_end(&r->fleet, m, in_order ? SIGTERM : SIGKILL, STOP_MS);
@@ -204,7 +206,7 @@ static void judge_workload(struct run *r, bool whole)
         run_judge(report, RUN_VIOLATED, "%s: %s", r->options->workload->name, t->why);
 }
 
-/* Last of all: it is the reason for whatever else could not be done. */
+/* Called last, because an interruption overrides any other reason for an inconclusive verdict. */
 static void judge_interruption(struct run *r)
 {
     struct run_report *report = r->report;
@@ -231,14 +233,14 @@ static void judge_all(struct run *r, bool whole)
         run_judge(r->report, RUN_INCONCLUSIVE, "%s", err.text);
     else if (!fleet_interrupted(&r->fleet))
         run_judge_history(r);
-    if (r->load.told_wrongly[0]) /* after the history: what was read may have been wrong */
+    if (r->load.told_wrongly[0]) /* after the history, because a wrong read can cause this too */
         run_judge(r->report, RUN_VIOLATED, "%s", r->load.told_wrongly);
     if (r->report->stats.totals[STATS_OK] == 0)
         run_judge(r->report, RUN_INCONCLUSIVE, "no request was answered");
     judge_interruption(r);
 }
 
-/* What a violated run left is evidence; what any other one left in a temporary place is not. */
+/* Deletes a temporary directory, unless it holds the evidence of a violation. */
 static void leave_directory(struct run *r)
 {
     if (r->temporary && r->report->verdict != RUN_VIOLATED)

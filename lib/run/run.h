@@ -1,10 +1,10 @@
 /*
- * A cluster of real processes under load and faults, and what is to be said of it afterwards: is
- * the history linearizable, did the workload keep its promise, do the replicas agree, how available
- * was it.
+ * Runs a cluster of real processes under load and faults, and then reports whether the history
+ * is linearizable, whether the workload's invariant held, whether the replicas agree, and how
+ * available the cluster was.
  *
- * One run a process: SIGINT and SIGTERM are taken for the length of it. Nodes never outlive the
- * thread that calls.
+ * A process can execute only one run at a time, because a run takes over SIGINT and SIGTERM. The
+ * nodes never outlive the calling thread.
  */
 #ifndef RAFTKV_RUN_RUN_H
 #define RAFTKV_RUN_RUN_H
@@ -27,66 +27,69 @@ enum {
 struct run_progress {
     uint64_t elapsed_ms, time_ms;
     uint64_t answered, unknown, answered_a_s;
-    const char *fault; /* "": none */
+    const char *fault; /* the active fault, or "" */
     const char *leader;
     uint64_t term;
 };
 
 struct run_options {
     uint32_t nodes;
-    const char *program;   /* raftkv-node */
-    const char *endpoints; /* NULL: nodes of our own */
+    const char *program;   /* path of raftkv-node */
+    const char *endpoints; /* NULL: the run starts its own nodes */
     const struct workload *workload;
     const struct fault_set *sets;
     unsigned set_count;
     uint64_t seed;
     uint32_t time_ms, clients, keys, rate;
-    const char *consistency; /* of reads: "linearizable" */
-    bool grpc;               /* clients speak gRPC, with nodes of our own */
-    const char *report;      /* directory, there and empty; NULL: a temporary one */
-    void (*show)(void *argument, const struct run_progress *p); /* five times a second; or NULL */
+    const char *consistency; /* read consistency, such as "linearizable" */
+    bool grpc;               /* clients use gRPC; not with `endpoints` */
+    const char *report;      /* an existing, empty directory; NULL: use a temporary one */
+    /* Called five times per second; may be NULL. */
+    void (*show)(void *argument, const struct run_progress *p);
     void *argument;
 };
 
 enum run_verdict { RUN_HOLDS, RUN_VIOLATED, RUN_INCONCLUSIVE };
 
-/* A fault as it came. Times are µs since the beginning. */
+/* One injected fault. Times are in µs since the beginning of the run. */
 struct run_event {
     char name[FAULT_NAME_BYTES];
     char text[FAULT_TEXT_BYTES * 2];
     uint64_t from_us, to_us;
-    uint64_t leader_us; /* from its beginning to a leader of a new term; 0: there was none */
-    uint64_t gap_us;    /* longest time without an acknowledged write that touches it */
-    uint64_t term;      /* before it */
+    /* time from the fault's start to a new leader; 0 unless RUN_LEADER_REPLACED */
+    uint64_t leader_us;
+    uint64_t gap_us; /* longest gap between acknowledged writes that overlaps the fault */
+    uint64_t term;   /* the last leader's term when the fault began */
 };
 
 struct run_report {
     enum run_verdict verdict;
-    char why[RUN_WHY_BYTES]; /* if not RUN_HOLDS */
+    char why[RUN_WHY_BYTES]; /* the reason, unless the verdict is RUN_HOLDS */
     bool interrupted, not_linearizable;
-    char dir[RUN_TEXT_BYTES]; /* history, logs, data; "": deleted */
+    char dir[RUN_TEXT_BYTES]; /* where history, logs and data are kept; "" if deleted */
     struct stats stats;
-    uint64_t measured_us; /* of load and faults; what comes after is for healing and checks */
+    uint64_t measured_us; /* duration of load and faults, without healing and final checks */
     struct run_event *events;
     uint32_t event_count;
     struct observer_leader *leaders;
     size_t leader_count;
-    char history[RUN_TEXT_BYTES];  /* how it was judged: "4 of 10 keys by …" */
-    char workload[RUN_TEXT_BYTES]; /* what its end check found */
-    char replicas[RUN_TEXT_BYTES]; /* what their comparison found */
-    char backups[RUN_TEXT_BYTES];  /* how many were taken and restored */
-    uint64_t recovery_us;          /* from healing to the first success after it */
+    char history[RUN_TEXT_BYTES];  /* the history's verdict, and how it was checked */
+    char workload[RUN_TEXT_BYTES]; /* result of the workload's final check */
+    char replicas[RUN_TEXT_BYTES]; /* result of comparing the replicas */
+    char backups[RUN_TEXT_BYTES];  /* how many backups were taken and restored */
+    uint64_t recovery_us;          /* time from removing all faults to the next answer */
     bool proxied;
     struct proxy_stats proxy;
-    uint64_t terms; /* leaders seen */
+    uint64_t terms; /* the highest term in which a leader was seen */
 };
 
-/* An error says that nothing was looked at. The report is filled in either case. */
+/* An error means that the run could not start and nothing was checked. The report is initialized
+ * in either case. */
 int run_execute(const struct run_options *options, struct run_report *report, struct err *err);
 void run_report_release(struct run_report *r);
 
 const char *run_verdict_word(enum run_verdict v); /* "ok", "violated", "inconclusive" */
-/* What a person reads; what a script reads (one JSON object); a page with a curve. */
+/* Print the report as text, as one JSON object, and as an HTML page with a chart. */
 void run_print_text(FILE *out, const struct run_options *o, const struct run_report *r);
 void run_print_json(FILE *out, const struct run_options *o, const struct run_report *r);
 void run_print_page(FILE *out, const struct run_options *o, const struct run_report *r);

@@ -1,6 +1,7 @@
 /*
- * Backups of our own nodes, taken by a thread while load and faults go on. One may fail; one that
- * succeeds is restored at the end, and must be what was committed at its index (committed.h).
+ * A thread takes backups of the run's own nodes during the load and the faults. An attempt is
+ * allowed to fail. Each successful backup is restored at the end, and must contain exactly what
+ * was committed at its index (see committed.h).
  */
 #include <inttypes.h>
 #include <time.h>
@@ -14,7 +15,7 @@
 #include "lib/verify/backup.h"
 
 enum {
-    BACKUPS_MAX = 16, /* spread over the run, and no closer than … */
+    BACKUPS_MAX = 16, /* spread over the run, at least APART_MS apart */
     APART_MS = 1000,
     REQUEST_MS = 1000,
     STEP_MS = 20,
@@ -32,10 +33,10 @@ struct run_backups {
     atomic_bool stop;
     struct taken taken[BACKUPS_MAX];
     unsigned count, tries;
-    struct err wrong; /* the first that came damaged, or differed from the majority */
+    struct err wrong; /* the first backup that was corrupt or differed from the majority */
 };
 
-/* ---- taking ---- */
+/* ---- taking backups ---- */
 
 static bool stopped(void *backups)
 {
@@ -78,7 +79,7 @@ static void take(struct run_backups *b)
     buf_release(&urls);
 }
 
-/* false: the run is over. */
+/* Waits until the next backup is due. Returns false if the run is over. */
 static bool await_turn(struct run_backups *b)
 {
     const struct timespec step = {.tv_nsec = STEP_MS * 1000000L};
@@ -118,7 +119,7 @@ void run_backups_stop(struct run *r)
     pthread_join(r->backups->thread, NULL);
 }
 
-/* ---- judging ---- */
+/* ---- checking backups ---- */
 
 static int restore_and_judge(const struct taken *t, const char *path, struct history *h,
                              struct err *err)

@@ -1,6 +1,6 @@
 /*
- * Whether all members came to the same state, once nobody writes any more: their digests at one
- * index, and their rows. See lib/verify/replicas.h.
+ * Checks that all members have the same state after the writes have stopped, by comparing their
+ * digests at one index and their rows. See lib/verify/replicas.h.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -29,7 +29,7 @@ static void judge_finding(void *comparison, enum finding kind, const char *text)
         run_judge(c->report, RUN_INCONCLUSIVE, "the replicas could not be compared: %s", text);
 }
 
-/* The URLs of those that vote, with commas between. */
+/* Writes the voters' URLs, separated by commas, and returns their number. */
 static unsigned members(const struct run *r, struct buf *endpoints)
 {
     unsigned count = 0;

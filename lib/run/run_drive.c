@@ -1,4 +1,4 @@
-/* Faults by their schedule, and the end of all faults; see run.h. */
+/* Injects faults according to the schedule, and removes all of them at the end; see run.h. */
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -10,12 +10,12 @@
 
 enum {
     SHOW_EVERY_US = 200000,
-    HEALED_MS = 20000,   /* until all nodes are ready again */
-    PROGRESS_MS = 15000, /* until clients get through again */
+    HEALED_MS = 20000,   /* time allowed for all nodes to become ready */
+    PROGRESS_MS = 15000, /* time allowed until a client gets an answer */
     STEP_MS = 20,
 };
 
-/* ---- waiting and showing ---- */
+/* ---- waiting and progress ---- */
 
 static uint64_t answered(struct run *r, uint64_t *unknown)
 {
@@ -70,7 +70,7 @@ bool run_wait(struct run *r, uint64_t until_us, struct fault_run *faults, unsign
     }
 }
 
-/* ---- one entry ---- */
+/* ---- one entry of the schedule ---- */
 
 static void describe(struct run_event *e, const struct fault_run *faults, unsigned count)
 {
@@ -114,7 +114,7 @@ void run_drive(struct run *r)
     for (uint32_t i = 0; goes_on && i < r->schedule.count; i++) {
         const struct schedule_entry *entry = &r->schedule.entries[i];
         uint64_t at = r->began_us + (uint64_t)entry->at_ms * 1000;
-        /* Earlier ones may have taken longer than planned: what is late is shorter, or left out. */
+        /* If earlier faults took longer than planned, this one may be shortened or skipped. */
         if (clock_now_us() >= end)
             break;
         goes_on = run_wait(r, at, NULL, 0) && run_entry(r, entry, end);
@@ -131,7 +131,7 @@ static void end_all_faults(struct run *r)
     struct err err;
     struct fleet *c = &r->fleet;
     if (!c->program)
-        return; /* those of endpoints were ended by themselves */
+        return; /* on an external cluster, each fault has already been cleared */
     proxy_heal(c->proxy);
     for (unsigned i = 0; i < c->count; i++) {
         struct fleet_member *m = &c->members[i];
@@ -143,7 +143,7 @@ static void end_all_faults(struct run *r)
     }
 }
 
-/* Members must be ready; a node that was made to be added and never was is no member. */
+/* Waits until all members are ready. A standby that was never added is not a member. */
 static bool all_ready(struct run *r)
 {
     uint64_t until = clock_now_us() + (uint64_t)HEALED_MS * 1000;
@@ -163,7 +163,7 @@ static bool all_ready(struct run *r)
     return true;
 }
 
-/* The members as they are in the end, whatever came of the changes that were asked for. */
+/* Reads the final member list, because requested changes may or may not have taken effect. */
 static void settle_members(struct run *r)
 {
     struct api_status status;

@@ -1,4 +1,4 @@
-/* The parts of a run; see run.h. */
+/* State and functions that the files of a run share; see run.h. */
 #ifndef RAFTKV_RUN_RUN_INTERNAL_H
 #define RAFTKV_RUN_RUN_INTERNAL_H
 
@@ -14,31 +14,35 @@ struct run {
     struct recorder recorder;
     struct load load;
     struct schedule schedule;
-    struct run_backups *backups; /* mem_free; NULL: none are taken */
+    struct run_backups *backups; /* freed with mem_free; NULL if no backups are taken */
     char dir[RUN_TEXT_BYTES];
     char history_path[RUN_TEXT_BYTES + 16];
-    uint64_t began_us; /* of load and schedule */
+    uint64_t began_us; /* start of the load and of the schedule */
     uint64_t shown_us, shown_answered;
-    const char *fault; /* that lasts; for the live line */
+    const char *fault; /* the active fault, for the progress line */
     bool temporary, recording;
 };
 
-/* The worst verdict stays, and of equals the first. */
+/* Records a verdict. The report keeps the worst verdict, with the first reason that was given
+ * for it. */
 void run_judge(struct run_report *r, enum run_verdict verdict, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
-/* Waits, shows progress, ticks faults (NULL: none); false: the run is over. */
+/* Waits until `until_us`, while showing progress and ticking `faults` (which may be NULL).
+ * Returns false if the run was interrupted or has failed. */
 bool run_wait(struct run *r, uint64_t until_us, struct fault_run *faults, unsigned count);
 
-/* run_drive.c: the schedule from beginning to end, then everything is healed. */
+/* run_drive.c: run_drive executes the fault schedule, and run_heal then removes all faults and
+ * waits for the cluster to recover. */
 void run_drive(struct run *r);
 bool run_heal(struct run *r);
-/* run_compare.c: the state of all members at one index. */
+/* run_compare.c: compares the state of all members at one index. */
 void run_compare(struct run *r);
-/* run_backups.c: taken between the first two calls, and restored by the third. */
+/* run_backups.c: backups are taken between the first two calls, and the third restores and
+ * checks them. */
 void run_backups_start(struct run *r);
 void run_backups_stop(struct run *r);
 void run_backups_judge(struct run *r, struct history *h);
-/* run_verdict.c: the history, from the file. */
+/* run_verdict.c: reads the history back from its file and checks it. */
 void run_judge_history(struct run *r);
 
 #endif

@@ -1,4 +1,4 @@
-/* The history of a run, read back from its file and judged by lib/history; see run.h. */
+/* Reads a run's history back from its file and checks it with lib/history; see run.h. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -11,7 +11,7 @@
 enum { READ_BYTES = 1 << 20, TIME_MS = 120000, MEMORY_MIB = 4096 };
 
 struct time_left {
-    struct fleet *fleet; /* that may be interrupted */
+    struct fleet *fleet; /* polled for an interruption */
     uint64_t until_us;
 };
 
@@ -46,7 +46,6 @@ static int read_file(struct run *r, struct history *h, struct err *err)
     return code;
 }
 
-/* Keys of which nothing is known, since all that was asked of them failed, have empty parts. */
 static uint32_t parts_with_operations(const struct history_parts *parts)
 {
     uint32_t count = 0;

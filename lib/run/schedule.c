@@ -1,4 +1,4 @@
-/* Schedules of faults; see schedule.h. */
+/* Fault schedules; see schedule.h. */
 #include "lib/run/schedule.h"
 
 #include <string.h>
@@ -7,8 +7,8 @@
 #include "lib/base/prng.h"
 
 enum {
-    START_MS = 800, /* the first one comes then */
-    END_MS = 700,   /* the last one is over so long before the end */
+    START_MS = 800, /* start of the first fault */
+    END_MS = 700,   /* the last fault ends at least this long before the run does */
     QUIET_MIN_MS = 300,
     QUIET_MAX_MS = 1200,
     LENGTH_MIN_MS = 600,

@@ -1,7 +1,7 @@
 /*
- * When which fault comes: drawn from a seed, the same on every machine. What a fault then does (to
- * which nodes, how hard) is drawn from its own seed when it begins, since that may depend on who
- * leads at that moment.
+ * The fault schedule says which fault begins when. It is generated from a seed and is the same
+ * on every machine. A fault's targets and severity are chosen from its own seed only when it
+ * begins, because they may depend on which node is the leader at that moment.
  */
 #ifndef RAFTKV_RUN_SCHEDULE_H
 #define RAFTKV_RUN_SCHEDULE_H
@@ -12,7 +12,7 @@ enum { SCHEDULE_MAX = 4096 };
 
 struct schedule_entry {
     uint32_t at_ms, for_ms;
-    uint32_t set; /* which of the fault sets */
+    uint32_t set; /* index of the fault set */
     uint64_t seed;
 };
 
@@ -21,8 +21,9 @@ struct schedule {
     uint32_t count;
 };
 
-/* Faults of `set_count` sets within `time_ms`: one after the other, each set once before one comes
- * again, with quiet times between and at the end. A run too short for any has none. */
+/* Schedules faults from `set_count` sets within `time_ms`. Faults do not overlap, and there is a
+ * quiet period between them and at the end. Every set is used once before any is repeated. A
+ * very short run has no faults. */
 void schedule_draw(struct schedule *s, uint64_t seed, uint32_t time_ms, uint32_t set_count);
 void schedule_release(struct schedule *s);
 

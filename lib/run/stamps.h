@@ -1,6 +1,7 @@
 /*
- * A version has one timestamp, whoever tells it and whenever. That can be judged without trust in any
- * clock. A version is forgotten when one comes that is higher by a multiple of 2^18. For all threads.
+ * Remembers the timestamp of each version, to check that all nodes always report the same one.
+ * This check does not rely on any clock. A version is forgotten when one that is higher by a
+ * multiple of 2^18 is recorded. Thread-safe.
  */
 #ifndef RAFTKV_RUN_STAMPS_H
 #define RAFTKV_RUN_STAMPS_H
@@ -9,7 +10,8 @@
 
 struct stamps *stamps_new(void);
 void stamps_free(struct stamps *s);
-/* The timestamp that was first told of the version: this one, if no other is remembered. */
+/* Returns the first timestamp that was reported for the version, or `timestamp_ms` if no earlier
+ * one is remembered. */
 uint64_t stamps_first(struct stamps *s, uint64_t version, uint64_t timestamp_ms);
 
 #endif

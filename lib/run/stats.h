@@ -1,8 +1,9 @@
 /*
- * Availability of a run: what was answered when. Times are µs since the beginning of the recording.
+ * Availability statistics of a run. Times are in µs since the beginning of the recording.
  *
- * A tenth of a second is available if anything was answered in it; a gap is a time in which no write
- * was done. No locks: the recorder has one.
+ * Time is divided into slots of 100 ms, and a slot counts as available if any request was
+ * answered in it. A gap is a period in which no write succeeded. There is no locking here; the
+ * recorder's lock protects the statistics.
  */
 #ifndef RAFTKV_RUN_STATS_H
 #define RAFTKV_RUN_STATS_H
@@ -13,12 +14,12 @@
 
 enum {
     STATS_SLOTS_A_SECOND = 10,
-    STATS_GAP_MIN_US = 50000, /* shorter ones are not kept */
+    STATS_GAP_MIN_US = 50000, /* shorter gaps are not recorded */
 };
 
 enum stats_kind {
     STATS_OK,
-    STATS_UNMET,   /* answered: a condition did not hold */
+    STATS_UNMET,   /* answered, but its condition did not hold */
     STATS_FAILED,  /* certainly not applied, or a read without an answer */
     STATS_UNKNOWN, /* outcome unknown */
     STATS_KINDS
@@ -26,7 +27,7 @@ enum stats_kind {
 
 struct stats_second {
     uint32_t counts[STATS_KINDS];
-    uint16_t slots; /* a bit for each tenth in which something was answered */
+    uint16_t slots; /* one bit for each slot in which a request was answered */
 };
 
 struct stats_gap {
@@ -44,15 +45,17 @@ struct stats {
 
 void stats_init(struct stats *s);
 void stats_release(struct stats *s);
-/* Times do not decrease. `write`: it would have changed something. */
+/* Counts a finished operation. `at_us` must not decrease between calls. `write` is true for an
+ * operation that changes the state if it succeeds. */
 void stats_add(struct stats *s, uint64_t at_us, enum stats_kind kind, bool write);
-/* The end of what is measured: what was open becomes a gap. */
+/* Ends the measurement. The time since the last successful write becomes the final gap. */
 void stats_end(struct stats *s, uint64_t at_us);
-/* The longest gap that touches from … to, whole; 0: none was as long as STATS_GAP_MIN_US. */
+/* Returns the full length of the longest gap that overlaps the given period, or 0 if none
+ * reached STATS_GAP_MIN_US. */
 uint64_t stats_longest_gap_us(const struct stats *s, uint64_t from_us, uint64_t to_us);
-/* Tenths of a second of that second in which something was answered. */
+/* Returns the number of available slots in the given second. */
 unsigned stats_slots(const struct stats *s, size_t second);
-/* Of all whole seconds before `at_us`, in per cent. */
+/* Returns the percentage of available slots in all complete seconds before `at_us`. */
 double stats_availability(const struct stats *s, uint64_t at_us);
 
 #endif

@@ -1,4 +1,4 @@
-/* End checks by elements; see tally.h. */
+/* The final check of added elements; see tally.h. */
 #include "lib/run/tally.h"
 
 #include <inttypes.h>

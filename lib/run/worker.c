@@ -1,4 +1,4 @@
-/* Clients: threads, their operations and what is recorded of them; see workload.h. */
+/* The client threads of a run, their operations, and the recording of those; see workload.h. */
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -12,12 +12,12 @@
 #include "lib/run/workload.h"
 
 enum {
-    CALL_TIMEOUT_MS = 1000, /* short, so that outcomes are unknown often */
-    FAILURES_MAX = 3,       /* in a row; then another node is tried */
+    CALL_TIMEOUT_MS = 1000, /* short, so that unknown outcomes are frequent */
+    FAILURES_MAX = 3,       /* consecutive failures after which another node is tried */
     PAUSE_MS = 20,          /* after a failure */
-    SLICE_US = 100000,      /* of a wait: then the end is looked for */
+    SLICE_US = 100000,      /* interval for checking the stop flag during a wait */
     VALUE_BYTES_MAX = 1 << 20,
-    ONE_NODE_OF = 3, /* one client of so many knows one node only */
+    ONE_NODE_OF = 3, /* one client in this many knows only one node */
 };
 
 /* ---- a client and its process ---- */
@@ -70,7 +70,7 @@ static void worker_release(struct worker *w)
     buf_release(&w->value);
 }
 
-/* ---- what no history holds: timestamps, and the order of a scan ---- */
+/* ---- checks that the history does not cover: timestamps and scan order ---- */
 
 static void judge_stamp(struct worker *w, uint64_t version, uint64_t timestamp_ms)
 {
@@ -82,7 +82,7 @@ static void judge_stamp(struct worker *w, uint64_t version, uint64_t timestamp_m
                           version, first, timestamp_ms);
 }
 
-/* Of a put that was done. */
+/* Checks the timestamp in the response to a successful put. */
 static void judge_stored(struct worker *w)
 {
     struct api_item item;
@@ -92,7 +92,7 @@ static void judge_stored(struct worker *w)
     api_item_release(&item);
 }
 
-/* `before` is the page that it follows; NULL. */
+/* Checks the order and timestamps of a page. `before` is the preceding page, or NULL. */
 static void judge_page(struct worker *w, const struct api_page *before, const struct api_page *page)
 {
     const struct buf *last =
@@ -112,7 +112,8 @@ static void judge_page(struct worker *w, const struct api_page *before, const st
 
 /* ---- operations ---- */
 
-/* Each operation moves the client's next turn: they lie evenly, with some spread. */
+/* Records the invocation, and schedules the worker's next operation at an interval with random
+ * jitter. */
 static void invoke(struct worker *w, const struct record_call *call)
 {
     const struct load *l = w->load;
@@ -121,7 +122,8 @@ static void invoke(struct worker *w, const struct record_call *call)
     recorder_invoke(w->load->recorder, w->process, call);
 }
 
-/* The end of an operation: a process whose write is of unknown outcome does nothing more. */
+/* Records the end of an operation. After an unknown outcome, the worker continues as a new
+ * process. */
 static enum record_end end_call(struct worker *w, const struct record_call *call,
                                 enum record_end end, struct record_result *result)
 {
@@ -238,7 +240,7 @@ enum record_end worker_batch(struct worker *w, struct slice ops)
     return end_call(w, &call, record_end_of(true, code, &w->reply), &result);
 }
 
-/* What came of a condition that did not hold is judged by a read after it. */
+/* Reads the key again to check that the refusal of a conditional write was justified. */
 static void judge_refusal(struct worker *w, struct slice key, struct refusal *refusal)
 {
     char why[REFUSAL_WHY_BYTES];
@@ -248,7 +250,7 @@ static void judge_refusal(struct worker *w, struct slice key, struct refusal *re
         load_told_wrongly(w->load, "%.*s: %s", (int)key.len, (const char *)key.data, why);
 }
 
-/* A write on the condition that the key is as the last get found it. */
+/* Writes on the condition that the key is unchanged since the last get. */
 static enum record_end write_read(struct worker *w, const struct record_call *call,
                                   struct slice value)
 {
@@ -295,7 +297,7 @@ enum record_end worker_scan(struct worker *w, struct slice prefix, struct api_pa
     int code = client_scan(w->client, &scan, &w->reply, page, NULL);
     if (code == 0)
         judge_page(w, NULL, page);
-    /* Of several pages each has an index of its own: no one moment. */
+    /* Each page is read at its own index, so a scan of several pages is not a snapshot. */
     enum record_end end =
         code == 0 && page->next ? RECORD_FAIL : record_end_of(false, code, &w->reply);
     end_call(w, &call, end, &result);
@@ -372,7 +374,7 @@ static bool run_alone(struct load *l, bool (*what)(struct worker *), uint32_t ms
     struct worker *w = mem_alloc(sizeof(*w));
     uint64_t until = clock_now_us() + (uint64_t)ms * 1000;
     bool done = what == NULL;
-    worker_init(w, l, l->clients * 3); /* one that knows all nodes */
+    worker_init(w, l, l->clients * 3); /* a multiple of ONE_NODE_OF, so that it knows all nodes */
     while (!done && clock_now_us() < until && !fleet_interrupted(l->fleet)) {
         done = what(w);
         if (!done)
@@ -393,7 +395,7 @@ bool load_finish(struct load *l, uint32_t ms)
     return run_alone(l, l->workload->finish, ms);
 }
 
-/* Who is late catches up for a while only. */
+/* Waits until the next operation is due. A worker that is over a second late does not catch up. */
 static void await_turn(struct worker *w)
 {
     const struct load *l = w->load;

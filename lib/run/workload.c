@@ -9,11 +9,11 @@
 #include "lib/base/opt.h"
 
 enum {
-    LIST_ELEMENTS = 50, /* appended to a key, about; then other keys are used */
+    LIST_ELEMENTS = 50, /* approximate appends per key, after which new keys are used */
     ACCOUNTS = 5,
     ACCOUNT_START = 20,
     VALUE_TEXT_BYTES = 64,
-    SHEETS = 5, /* keys of a bundle */
+    SHEETS = 5, /* keys in a bundle */
     BUNDLE_TEXT_BYTES = 4096,
 };
 
@@ -22,7 +22,7 @@ static uint32_t draw_group(struct worker *w)
     return (uint32_t)prng_below(&w->prng, w->load->keys);
 }
 
-/* A value that nobody else writes. */
+/* Returns a value that is unique within the run. */
 static struct slice new_value(struct worker *w, char out[VALUE_TEXT_BYTES])
 {
     snprintf(out, VALUE_TEXT_BYTES, "%" PRIu32 ".%" PRIu64, w->number, ++w->values);
@@ -46,7 +46,7 @@ static void register_step(struct worker *w)
         worker_cas(w, key, value);
 }
 
-/* ---- append: each element is in its list once ---- */
+/* ---- append: each element appears in its list once ---- */
 
 static uint32_t list_of(struct worker *w)
 {
@@ -86,7 +86,7 @@ static bool append_finish(struct worker *w)
     return true;
 }
 
-/* ---- set: elements are keys ---- */
+/* ---- set: each element is a key ---- */
 
 static struct slice element_key(const struct worker *w, uint32_t number,
                                 char out[WORKLOAD_KEY_BYTES])
@@ -136,9 +136,10 @@ static bool set_finish(struct worker *w)
     return worker_scan_all(w, slice_str(w->load->prefix), element_seen);
 }
 
-/* ---- bank: what is in a bank stays in it ---- */
+/* ---- bank: transfers do not change a bank's total ---- */
 
-/* "20,20,20,20,20" into numbers; false: it is no bank, or its total is not what it was. */
+/* Parses balances such as "20,20,20,20,20". Returns false if the text is malformed or the total
+ * has changed. */
 static bool parse_bank(struct slice text, uint32_t accounts[ACCOUNTS])
 {
     uint32_t total = 0, count = 0;
@@ -238,9 +239,9 @@ static void bank_step(struct worker *w)
         transfer(w, worker_key(w, draw_group(w), key_text));
 }
 
-/* ---- batch: bundles of keys that are only ever written together ---- */
+/* ---- batch: bundles of keys that are always written together ---- */
 
-/* The prefix of a bundle's keys; nothing else begins with it. */
+/* Returns the prefix of a bundle's keys, which no other key has. */
 static struct slice bundle_prefix(const struct worker *w, uint32_t group,
                                   char out[WORKLOAD_KEY_BYTES])
 {
@@ -248,7 +249,7 @@ static struct slice bundle_prefix(const struct worker *w, uint32_t group,
     return slice_str(out);
 }
 
-/* One value for all of them; NULL: all are deleted. */
+/* Sets all keys of the bundle to `value`, or deletes them if `value` is NULL. */
 static void write_bundle(struct worker *w, uint32_t group, const char *value)
 {
     char prefix[WORKLOAD_KEY_BYTES];
@@ -273,7 +274,8 @@ static bool same_sheet(const struct api_item *a, const struct api_item *b)
                                                      slice_of(b->value.data, b->value.len)) == 0;
 }
 
-/* All of a bundle or nothing, of one version and value: else a batch was torn. */
+/* Checks that batches are atomic: a scan must return either no key of the bundle, or all of them
+ * with the same version and value. */
 static bool scan_bundle(struct worker *w, uint32_t group)
 {
     char prefix[WORKLOAD_KEY_BYTES];
@@ -312,7 +314,7 @@ static bool batch_finish(struct worker *w)
     return true;
 }
 
-/* ---- scan: pages of keys that come and go ---- */
+/* ---- scan: scans of keys that are being written and deleted ---- */
 
 static void scan_step(struct worker *w)
 {

@@ -1,6 +1,7 @@
 /*
- * What clients do, as a table, and the operations they do it with. Each client is a thread with a
- * client of lib/client, a random generator and, in the history, a process at a time.
+ * The table of workloads, and the operations from which they are built. Each worker is a thread
+ * with its own lib/client client and random generator. In the history, a worker is one process
+ * at a time.
  */
 #ifndef RAFTKV_RUN_WORKLOAD_H
 #define RAFTKV_RUN_WORKLOAD_H
@@ -28,46 +29,48 @@ struct worker;
 
 struct workload {
     const char *name, *summary;
-    uint32_t keys; /* when --keys does not say */
-    /* Before the load, by one worker; true when it is done. NULL: nothing to do. */
+    uint32_t keys; /* default for --keys */
+    /* Run by one worker before the load. Returns true on success. May be NULL. */
     bool (*prepare)(struct worker *w);
     void (*step)(struct worker *w); /* one operation, or a few that belong together */
-    /* After the load, when all is healed, by one worker: reads all, and judges what it can. False:
-     * it could not be read. NULL: nothing to do. */
+    /* Run by one worker after the load, when all faults are removed. Reads the final state and
+     * checks it. Returns false if the state could not be read. May be NULL. */
     bool (*finish)(struct worker *w);
 };
 
-const struct workload *workload_find(const char *name); /* NULL: none */
+const struct workload *workload_find(const char *name); /* NULL if there is no such workload */
 const struct workload *workload_at(unsigned i);         /* NULL after the last one */
 
-/* The load: what all clients share. */
+/* The state that all workers share. */
 struct load {
     const struct workload *workload;
     struct fleet *fleet;
     struct recorder *recorder;
-    const char *consistency; /* of reads */
+    const char *consistency; /* read consistency */
     uint32_t clients, keys;
-    uint32_t rate; /* operations a second of all together; 0: as fast as it goes */
+    uint32_t rate; /* total operations per second; 0: unlimited */
     uint64_t seed;
-    char prefix[32]; /* of all keys */
+    char prefix[32]; /* prefix of all keys */
     struct tally tally;
     struct stamps *stamps;
     atomic_bool stop;
-    pthread_mutex_t lock;              /* of the next two */
-    char why[LOAD_WHY_BYTES];          /* the first violation that a client saw; "": none */
-    char told_wrongly[LOAD_WHY_BYTES]; /* the first wrong refusal, timestamp or order of a scan */
+    pthread_mutex_t lock;     /* protects the next two fields */
+    char why[LOAD_WHY_BYTES]; /* the first violation of the workload's invariant, or "" */
+    /* the first invalid refusal, timestamp or scan order, or "" */
+    char told_wrongly[LOAD_WHY_BYTES];
     struct worker *workers;
     uint32_t started;
 };
 
 void load_init(struct load *l);
 void load_release(struct load *l);
-/* Runs workload->prepare or finish in this thread, at most so long; false: not done. Ends soon when
- * the fleet is interrupted, as all that clients do. */
+/* Run workload->prepare or workload->finish in the calling thread, retrying for up to `ms`. They
+ * return false if it did not succeed. Like all client operations, they return soon after the
+ * fleet is interrupted. */
 bool load_prepare(struct load *l, uint32_t ms);
 bool load_finish(struct load *l, uint32_t ms);
 int load_start(struct load *l, struct err *err);
-void load_stop(struct load *l); /* waits for all */
+void load_stop(struct load *l); /* waits for all workers */
 void load_violated(struct load *l, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 void load_told_wrongly(struct load *l, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
@@ -82,29 +85,31 @@ struct worker {
     struct client_reply reply;
     struct buf urls;
     uint32_t process;
-    uint32_t failures; /* in a row */
-    uint64_t due_us;   /* of the next operation, where there is a rate */
-    struct buf value;  /* of the last get */
+    uint32_t failures; /* consecutive failures */
+    uint64_t due_us;   /* when the next operation is due, if the rate is limited */
+    struct buf value;  /* result of the last get */
     bool present;
-    uint64_t version; /* 0: there is no such key */
-    uint64_t values;  /* made so far */
+    uint64_t version; /* 0 if the key does not exist */
+    uint64_t values;  /* values generated so far */
 };
 
-/* The key `group` of the workload as text in `out`. */
+/* Formats key number `group` of the workload in `out`. */
 struct slice worker_key(const struct worker *w, uint32_t group, char out[WORKLOAD_KEY_BYTES]);
-/* Recorded operations: how each ended. A get fills value, present, version; a scan takes all pages
- * into `page`'s place, one after the other, and is recorded only if there is no more than one. */
+/* These operations are recorded in the history and return their outcome. A get fills the
+ * worker's `value`, `present` and `version`. A scan reads one page into `page`, and counts as
+ * failed if further pages exist. */
 enum record_end worker_get(struct worker *w, struct slice key);
 enum record_end worker_put(struct worker *w, struct slice key, struct slice value);
 enum record_end worker_delete(struct worker *w, struct slice key);
-/* On the condition that the key is still as the get just before found it. */
+/* Writes the value on the condition that the key is unchanged since the preceding get. */
 enum record_end worker_cas(struct worker *w, struct slice key, struct slice value);
-/* A get, and such a write. */
+/* Appends by means of a get and a conditional put. */
 enum record_end worker_append(struct worker *w, struct slice key, struct slice value);
-/* A write of all at once; `ops` is the list in POST /batch's JSON. */
+/* Writes a batch. `ops` is the JSON array of operations for POST /batch. */
 enum record_end worker_batch(struct worker *w, struct slice ops);
 enum record_end worker_scan(struct worker *w, struct slice prefix, struct api_page *page);
-/* Every item with the prefix, over all pages, without a record; false: some could not be read. */
+/* Calls `each` for every item with the prefix, across all pages, without recording the scan in
+ * the history. Returns false if a page could not be read. */
 bool worker_scan_all(struct worker *w, struct slice prefix,
                      void (*each)(struct worker *w, const struct api_item *item));
 
