@@ -119,10 +119,10 @@ static void print_answers(FILE *out, const struct bench_result *r, struct bench_
 static const char *limit_text(const struct bench_report *b)
 {
     if (!b->limited_by_us)
-        return "";
-    return b->thread_waited > b->thread_cpu
-               ? ": raftkv-bench itself is the limit, others use its cores"
-               : ": raftkv-bench itself is the limit, use more --threads, on cores of their own";
+        return bench_lacked_cores(b) ? "; this waiting is included in the latencies" : "";
+    return bench_needs_threads(b)
+               ? ": raftkv-bench itself is the limit; use more --threads, each with its own core"
+               : ": raftkv-bench itself is the limit, because other processes are using its cores";
 }
 
 static void print_honesty(FILE *out, const struct bench_result *r)

@@ -236,6 +236,23 @@ static double part(uint64_t us, uint64_t of_us)
     return of_us > 0 ? (double)us / (double)of_us : 0;
 }
 
+bool bench_lacked_cores(const struct bench_report *r)
+{
+    return r->thread_waited >= WAITED;
+}
+
+bool bench_needs_threads(const struct bench_report *r)
+{
+    return r->thread_cpu + r->thread_waited >= LIMITED && r->thread_cpu >= r->thread_waited;
+}
+
+bool bench_is_limit(const struct bench_report *r, bool open_loop)
+{
+    if (open_loop && !r->rate_missed)
+        return r->thread_cpu >= LIMITED;
+    return r->thread_cpu + r->thread_waited >= LIMITED || bench_lacked_cores(r);
+}
+
 static void sum_up(struct bench *b, struct phase *p, const struct phase_sum *sum)
 {
     struct bench_report *r = b->report;
@@ -245,11 +262,11 @@ static void sum_up(struct bench *b, struct phase *p, const struct phase_sum *sum
     r->measured_us = end_us > p->from_us ? end_us - p->from_us : 0;
     r->thread_cpu = part(sum->busiest.ran, sum->busiest.wall);
     r->thread_waited = part(sum->busiest.waited, sum->busiest.wall);
-    r->limited_by_us = r->thread_cpu + r->thread_waited >= LIMITED || r->thread_waited >= WAITED;
     r->under_way = p->rate > 0 ? 0 : part(sum->under_way_us, r->measured_us);
     r->due = sum->due;
     r->begun = sum->begun;
     r->rate_missed = p->rate > 0 && (double)r->begun < KEPT_RATE * (double)r->due;
+    r->limited_by_us = bench_is_limit(r, p->rate > 0);
 }
 
 static int measure(struct bench *b, struct err *err)

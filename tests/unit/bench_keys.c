@@ -197,10 +197,10 @@ static void keys_of_a_file_are_its_lines(void)
     static char long_key[LIMIT_KEY_BYTES + 3] = "a\n";
     memset(long_key + 2, 'x', LIMIT_KEY_BYTES + 1);
     CHECK_EQ(load_file(long_key, sizeof(long_key), &k, &err), ERR_USAGE);
-    CHECK(strstr(err.text, "line 2: a key has 1 to 4096 bytes") != NULL);
+    CHECK(strstr(err.text, "line 2: the key is longer than the limit of 4096 bytes") != NULL);
     keys_release(&k);
     CHECK_EQ(load_file("", 0, &k, &err), ERR_USAGE);
-    CHECK(strstr(err.text, "has no key") != NULL);
+    CHECK(strstr(err.text, "contains no keys") != NULL);
     keys_release(&k);
     struct keys_options options = {.file = "/nonexistent/keys"};
     CHECK_EQ(keys_init(&k, &options, &err), ERR_USAGE);
@@ -224,7 +224,7 @@ static void keys_of_a_file_are_read_as_it_was_saved(void)
          "a\0\r\0\n\0b\0",
          10, "a", "b", ""},
         {"a\rb\nc\n", 6, "a\rb", "c", "the CR in line 1 is part of the key"},
-        {"a\r\nb\n", 5, "a", "b", "some of its lines end with CR LF"},
+        {"a\r\nb\n", 5, "a", "b", "some lines end with CR LF"},
         {"a\nb \n", 5, "a", "b ", "the blank at the end of line 2 is part of the key"},
         {"[1]\n[2]", 7, "[1]", "[2]", ""},
     };
@@ -244,10 +244,12 @@ static void keys_of_a_file_are_read_as_it_was_saved(void)
     struct keys k;
     struct err err;
     CHECK_EQ(load_file("[\n  \"a\",\n  \"b\"\n]\n", 17, &k, &err), ERR_USAGE);
-    CHECK(strstr(err.text, "is a JSON array, but a key a line is wanted: jq -r '.[]'") != NULL);
+    CHECK(strstr(err.text,
+                 "is a JSON array, but must have one key per line; convert it with jq -r '.[]'") !=
+          NULL);
     keys_release(&k);
     CHECK_EQ(load_file("a\rb", 3, &k, &err), ERR_USAGE);
-    CHECK(strstr(err.text, "has no newline between its keys, but CR: tr '\\r' '\\n'") != NULL);
+    CHECK(strstr(err.text, "with CR instead of newlines; convert it with tr '\\r' '\\n'") != NULL);
     keys_release(&k);
     CHECK_EQ(load_file("a\rb\n", 4, &k, &err), ERR_USAGE);
     keys_release(&k);

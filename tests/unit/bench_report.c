@@ -165,7 +165,7 @@ static void what_is_no_result_is_refused(void)
     static struct compare_side side;
     struct err err;
     CHECK_EQ(compare_read(&side, slice_str("{}"), &err), ERR_BAD_REQUEST);
-    CHECK(strstr(err.text, "no result of raftkv-bench") != NULL);
+    CHECK(strstr(err.text, "not a result of raftkv-bench") != NULL);
     CHECK_EQ(compare_read(&side, slice_str("{\"tool\":\"wrk\"}"), &err), ERR_BAD_REQUEST);
     CHECK_EQ(compare_read(&side, slice_str("{\"tool\":"), &err), ERR_BAD_REQUEST);
 }
@@ -223,7 +223,7 @@ static void text_and_page_say_the_same(void)
     static const char *const parts[] = {
         "unknown       put no_reply 4",
         "errors        get not_begun 2",
-        "the rate was NOT kept",
+        "the requested rate was NOT sustained",
         "raftkv-bench itself is the limit",
         "ended early    node1 ended by itself",
         "inconclusive: -",
@@ -239,6 +239,38 @@ static void text_and_page_say_the_same(void)
     CHECK(strstr(page, "nan") == NULL && strstr(page, "inf,") == NULL);
     free(text);
     free(page);
+}
+
+static void it_is_the_limit_only_if_it_held_the_load_back(void)
+{
+    static const struct {
+        double cpu, waited;
+        bool open_loop, rate_missed, limit;
+        const char *ending;
+    } loads[] = {
+        {0.14, 0.20, true, false, false, "is included in the latencies\n"},
+        {0.14, 0.80, true, false, false, "is included in the latencies\n"},
+        {0.14, 0.02, true, false, false, "of the time\n"},
+        {0.14, 0.02, true, true, false, "of the time\n"},
+        {0.95, 0.00, true, false, true, "use more --threads"},
+        {0.30, 0.20, true, true, true, "other processes are using its cores\n"},
+        {0.30, 0.20, false, false, true, "other processes are using its cores\n"},
+        {0.85, 0.08, false, false, true, "use more --threads"},
+        {0.50, 0.02, false, false, false, "of the time\n"},
+    };
+    for (size_t i = 0; i < sizeof(loads) / sizeof(loads[0]); i++) {
+        case_row("load %zu", i);
+        fill(1);
+        report.thread_cpu = loads[i].cpu;
+        report.thread_waited = loads[i].waited;
+        report.rate_missed = loads[i].rate_missed;
+        report.limited_by_us = bench_is_limit(&report, loads[i].open_loop);
+        char *text = text_of(report_text);
+        CHECK((strstr(text, "itself is the limit") != NULL) == loads[i].limit);
+        CHECK(strstr(text, loads[i].ending) != NULL);
+        free(text);
+    }
+    case_row_done();
 }
 
 static void nothing_measured_is_printed_too(void)
@@ -266,6 +298,8 @@ static const struct test_case cases[] = {
     {"csv_has_a_line_a_second", csv_has_a_line_a_second},
     {"hdr_rises_to_the_maximum", hdr_rises_to_the_maximum},
     {"text_and_page_say_the_same", text_and_page_say_the_same},
+    {"it_is_the_limit_only_if_it_held_the_load_back",
+     it_is_the_limit_only_if_it_held_the_load_back},
     {"nothing_measured_is_printed_too", nothing_measured_is_printed_too},
 };
 
