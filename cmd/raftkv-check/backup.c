@@ -71,8 +71,9 @@ const struct program_command backup_command = {
     .option_count = sizeof(options) / sizeof(options[0]),
     .operands_min = 1,
     .operands_max = -1,
-    .footer = "FILE may be gzipped or a pipe; - means standard input.\n"
-              "Exit codes: 0 all files are intact, 2 usage, 9 a file is damaged or is not a RaftKV "
-              "backup,\n10 a file could not be read.\n",
+    .footer =
+        "FILE may be gzipped or a pipe; - means standard input.\n"
+        "Exit codes: 0 all files are intact, 2 usage, 9 a file is damaged or is not a RaftKV\n"
+        "backup, 10 a file could not be read.\n",
     .run = run,
 };

@@ -210,7 +210,7 @@ const struct program_command explore_command = {
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
     .footer =
-        "Exit codes: 0 no violation in any state, 9 a violation was found, 10 the search is "
-        "incomplete\n(it reached --depth, --states, --memory or --time, or steps were left out).\n",
+        "Exit codes: 0 no violation in any state, 9 a violation was found, 10 the search is\n"
+        "incomplete (it reached --depth, --states, --memory or --time, or steps were left out).\n",
     .run = run,
 };

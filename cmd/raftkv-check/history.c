@@ -98,8 +98,9 @@ const struct program_command history_command = {
     .option_count = sizeof(options) / sizeof(options[0]),
     .operands_min = 1,
     .operands_max = -1,
-    .footer = "Exit codes: 0 linearizable, 2 a file is not a history, or --method cannot check "
-              "it,\n9 not linearizable, 10 inconclusive because --time or --memory was reached.\n",
+    .footer =
+        "Exit codes: 0 linearizable, 2 a file is not a history, or --method cannot check it, 9\n"
+        "not linearizable, 10 inconclusive because --time or --memory was reached.\n",
     .run = run_history,
 };
 
@@ -225,19 +226,12 @@ static const char *verdict_text(const struct checked *c)
 /* Prints how many keys each method checked, and the number of search steps. */
 static void print_methods(const struct checked *c)
 {
-    bool any = false;
-    for (int m = 0; m < METHOD_COUNT; m++) {
-        if (c->report.parts[m] == 0)
-            continue;
-        printf("%s%" PRIu32 "%s by %s", any ? ", " : "; ", c->report.parts[m],
-               any                       ? ""
-               : c->report.parts[m] == 1 ? " part"
-                                         : " parts",
-               history_method_name((enum history_method)m));
-        any = true;
-    }
+    char methods[HISTORY_METHODS_BYTES];
+    history_methods_text(&c->parts, &c->report, methods);
+    if (methods[0])
+        printf("; %s", methods);
     if (c->report.steps > 0)
-        printf(" (%" PRIu64 " steps)", c->report.steps);
+        printf(", %" PRIu64 " search steps", c->report.steps);
 }
 
 static bool anything_matters(const struct history *h)
@@ -294,7 +288,7 @@ static void print_proof(const struct checked *c)
     struct buf text;
     buf_init(&text, TEXT_BYTES);
     printf("These %" PRIu32 " of its %" PRIu32 " operations cannot be put in any valid order:\n",
-           c->proof.smallest ? "" : "at most ", c->proof.count, p->count);
+           c->proof.count, p->count);
     uint32_t left_out = c->proof.count > SHOWN_MAX ? c->proof.count - SHOWN_MAX : 0;
     if (left_out > 0)
         printf("    … %" PRIu32

@@ -24,8 +24,9 @@ static const struct program_command *const commands[] = {
     NULL,
 };
 
-static const char footer[] = "Exit codes: 0 done, 2 usage, 9 a check found a violation, 10 a check "
-                             "was inconclusive,\n70 internal error.\n";
+static const char footer[] =
+    "Exit codes: 0 done, 2 usage, 9 a check found a violation, 10 a check was inconclusive,\n"
+    "70 internal error.\n";
 
 static void complete(struct completion *c, const char *what)
 {

@@ -65,7 +65,8 @@ const struct program_command replicas_command = {
     .summary = "compare the data of running nodes",
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
-    .footer = "Exit codes: 0 the nodes have the same data, 2 usage, 9 their data differs, 10 a "
-              "node could\nnot be reached, or the comparison did not finish within --timeout.\n",
+    .footer =
+        "Exit codes: 0 the nodes have the same data, 2 usage, 9 their data differs, 10 a node\n"
+        "could not be reached, or the comparison did not finish within --timeout.\n",
     .run = run,
 };

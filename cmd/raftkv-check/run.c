@@ -363,12 +363,12 @@ static int run_run(int operand_count, const char *const *operands)
 
 static const char footer[] =
     "Faults: kill, kill-all, pause, partition (one of: partition-halves, partition-leader,\n"
-    "partition-one-way, partition-ring, partition-flapping), slow, lossy, disk-stall, disk-error,\n"
-    "disk-full, clock-jump, clock-drift, crash, membership, transfer, rolling-restart,\n"
-    "connections, names.\n"
-    "Exit codes: 0 no violation, 2 usage, 9 a guarantee was violated, 10 inconclusive (the run "
-    "was\n"
-    "interrupted, no request was answered, or the history could not be checked completely).\n";
+    "partition-one-way, partition-ring, partition-flapping), slow, lossy, disk-stall,\n"
+    "disk-error, disk-full, clock-jump, clock-drift, crash, membership, transfer,\n"
+    "rolling-restart, connections, names.\n"
+    "Exit codes: 0 no violation, 2 usage, 9 a guarantee was violated, 10 inconclusive (the\n"
+    "run was interrupted, no request was answered, or the history could not be checked\n"
+    "completely).\n";
 
 const struct program_command run_command = {
     .name = "run",

@@ -389,7 +389,8 @@ const struct program_command sim_command = {
     .summary = "simulate whole clusters under faults, in virtual time",
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
-    .footer = "Each run depends only on its seed, and is the same on every machine. If a guarantee "
-              "is\nviolated, the smallest failing run is printed and the exit status is 9.\n",
+    .footer =
+        "Each run depends only on its seed, and is the same on every machine. If a guarantee is\n"
+        "violated, the smallest failing run is printed and the exit status is 9.\n",
     .run = run_sim,
 };

@@ -35,6 +35,13 @@ int history_operation_text(const struct history *h, const struct history_operati
 /* Formats the part's key, or the number of its keys if it has several. */
 int history_part_text(const struct history_part *p, struct buf *out);
 
+enum { HISTORY_METHODS_BYTES = 176 };
+
+/* Describes how many keys each method checked, such as "10 keys checked against the log order
+ * (index)". The text is empty if no part was checked. */
+void history_methods_text(const struct history_parts *parts, const struct history_report *report,
+                          char out[HISTORY_METHODS_BYTES]);
+
 /* Writes a self-contained HTML page that shows the operations of a part as bars on a timeline,
  * with one row for each process. `proof` is NULL if there is no violation, and `p` is NULL if
  * nothing was checked. Returns ERR_TOO_LARGE if the page does not fit in `out`. */

@@ -1,5 +1,6 @@
 /* Formats operations as text. */
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "lib/base/hash.h"
@@ -122,4 +123,26 @@ int history_part_text(const struct history_part *p, struct buf *out)
         return buf_printf(out, "%" PRIu32 " keys", p->key_count);
     int code = buf_append_str(out, "key ");
     return code == 0 ? put_key(p->history, p->keys[0], out) : code;
+}
+
+void history_methods_text(const struct history_parts *parts, const struct history_report *report,
+                          char out[HISTORY_METHODS_BYTES])
+{
+    static const char *const how[METHOD_COUNT] = {[METHOD_INDEX] = "against the log order",
+                                                  [METHOD_ZONES] = "by unique values",
+                                                  [METHOD_SEARCH] = "by trying all orders"};
+    bool groups = false;
+    size_t len = 0;
+    for (uint32_t i = 0; i < parts->count; i++)
+        groups = groups || parts->parts[i].key_count > 1;
+    out[0] = '\0';
+    for (int m = 0; m < METHOD_COUNT && len < HISTORY_METHODS_BYTES; m++) {
+        if (report->parts[m] == 0)
+            continue;
+        len +=
+            (size_t)snprintf(out + len, HISTORY_METHODS_BYTES - len, "%s%" PRIu32 " %s%s %s%s (%s)",
+                             len > 0 ? ", " : "", report->parts[m], groups ? "key group" : "key",
+                             report->parts[m] == 1 ? "" : "s", len > 0 ? "" : "checked ", how[m],
+                             history_method_name((enum history_method)m));
+    }
 }

@@ -73,7 +73,9 @@ void fault_say(struct fault_run *f, const char *fmt, ...)
 void fault_say_members(struct fault_run *f, uint32_t which)
 {
     const char *before = "";
-    int leader = fault_leader(f);
+    struct observer_view view;
+    observer_view(f->observer, &view);
+    int leader = view.leads ? view.place : -1;
     for (int i = 0; i < FLEET_NODES_MAX; i++)
         if (which >> i & 1) {
             fault_say(f, "%s%s%s", before, f->fleet->members[i].name,

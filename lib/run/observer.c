@@ -78,6 +78,7 @@ static void note_leader(struct observer *o, unsigned place, const struct answer 
         o->view.term = a->term;
         o->view.place = (int)place;
         o->view.led_us = now;
+        o->view.leads = true;
         memcpy(o->view.leader, a->name, sizeof(o->view.leader));
     }
     struct observer_leader *led = o->asked[place].led;
@@ -91,6 +92,15 @@ static void note_leader(struct observer *o, unsigned place, const struct answer 
     pthread_mutex_unlock(&o->lock);
 }
 
+/* Called for a node that is down, does not answer, or says that it is not the leader. */
+static void note_no_leader(struct observer *o, unsigned place)
+{
+    pthread_mutex_lock(&o->lock);
+    if (o->view.place == (int)place)
+        o->view.leads = false;
+    pthread_mutex_unlock(&o->lock);
+}
+
 static void on_reply(void *argument, const struct http_result *result)
 {
     struct asked *asked = argument;
@@ -99,6 +109,8 @@ static void on_reply(void *argument, const struct http_result *result)
     if (result->code == 0 && result->status == 200 &&
         json_walk(result->body, read_member, &a, NULL) == 0 && a.leads)
         note_leader(asked->observer, asked->place, &a);
+    else
+        note_no_leader(asked->observer, asked->place);
 }
 
 /* ---- polling ---- */
@@ -130,9 +142,12 @@ static void on_turn(void *argument)
         if (c->members[i].state == MEMBER_RUNS)
             memcpy(urls[i], c->members[i].url, sizeof(urls[i]));
     pthread_mutex_unlock(&c->lock);
-    for (unsigned i = 0; i < count; i++)
-        if (urls[i][0] && !o->asked[i].waits)
+    for (unsigned i = 0; i < count; i++) {
+        if (!urls[i][0])
+            note_no_leader(o, i);
+        else if (!o->asked[i].waits)
             ask(o, i, urls[i]);
+    }
     loop_timer_at(o->timer, loop_now_us(o->loop) + EVERY_US);
 }
 

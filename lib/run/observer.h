@@ -14,6 +14,7 @@ struct observer_view {
     char leader[LIMIT_NAME_BYTES + 1]; /* the last leader seen with the highest term, or "" */
     int place;                         /* its index in the fleet, or -1 */
     uint64_t term;
+    bool leads;      /* it still led at the last poll */
     uint64_t led_us; /* when it last reported that it leads (clock_now_us) */
 };
 

@@ -69,6 +69,11 @@ static size_t fill_spans(const struct run_report *r, struct chart_span *spans,
 /* Prints a table of the faults that overlap the chart's time range. */
 static void put_faults(FILE *out, const struct run_report *r, const struct chart *c)
 {
+    static const char *const leader_texts[] = {[RUN_LEADER_SAME] = "none",
+                                               [RUN_LEADER_REPLACED] = "yes",
+                                               [RUN_LEADER_CHANGED] =
+                                                   "yes, but the old one was not a target",
+                                               [RUN_LEADER_NONE] = "no leader at start"};
     bool any = false;
     for (uint32_t i = 0; i < r->event_count; i++) {
         const struct run_event *e = &r->events[i];
@@ -87,7 +92,7 @@ static void put_faults(FILE *out, const struct run_report *r, const struct chart
         if (e->leader_us > 0)
             fprintf(out, "after %" PRIu64 " ms", e->leader_us / 1000);
         else
-            fputs("none", out);
+            fputs(leader_texts[e->leader], out);
         html_between(out, "<td class=\"long\">", e->text, "</tr>\n");
     }
     if (any)
@@ -185,6 +190,8 @@ void run_print_page(FILE *out, const struct run_options *o, const struct run_rep
                                         .style = chart_style()});
     if (r->why[0])
         html_between(out, "<section class=\"lead\">", r->why, "</section>\n");
+    else if (r->history[0])
+        html_between(out, "<section class=\"lead\">The history is ", r->history, ".</section>\n");
     if (r->not_linearizable)
         fputs("<section>To see the operations that are not linearizable, run this in the directory "
               "of this page: "

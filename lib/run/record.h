@@ -1,5 +1,5 @@
 /*
- * Records clients' requests and responses as JSON lines, in the format described under HISTORIES
+ * Records clients' requests and responses as JSON lines, in the format described under HISTORY FORMATS
  * in raftkv-check(1). Each line gets its timestamp and its position in the file under one lock,
  * so the file is in time order.
  *

@@ -6,32 +6,62 @@
 #include "lib/json/api.h"
 #include "lib/run/run.h"
 
-enum { ROW_SECONDS = 60 };
+enum { OUTAGES_LISTED = 20, OUTAGES_PER_LINE = 4 };
 
 static const char *const verdict_texts[] = {"ok", "VIOLATED", "inconclusive"};
 
-/* A digit a second: tenths of it in which something was answered, 9 for all but one, * for all. */
-static void print_seconds(FILE *out, const struct run_report *r)
+static void print_outages(FILE *out, const struct run_report *r)
 {
-    size_t count = (size_t)(r->measured_us / 1000000);
-    for (size_t i = 0; i < count; i++) {
-        unsigned slots = stats_slots(&r->stats, i);
-        if (i % ROW_SECONDS == 0)
-            fprintf(out, i ? "\n               " : "per second     ");
-        fputc(slots >= STATS_SLOTS_A_SECOND ? '*' : (char)('0' + slots), out);
+    struct stats_gap outage = {0};
+    unsigned count = 0;
+    for (; stats_next_outage(&r->stats, r->measured_us, &outage); count++) {
+        if (count >= OUTAGES_LISTED)
+            continue;
+        if (count == 0)
+            fputs("outages        no answers ", out);
+        else
+            fputs(count % OUTAGES_PER_LINE ? ", " : ",\n               ", out);
+        fprintf(out, "from %.1f to %.1f s", (double)outage.from_us / 1e6,
+                (double)outage.to_us / 1e6);
     }
+    if (count > OUTAGES_LISTED)
+        fprintf(out, ", and %u more times", count - OUTAGES_LISTED);
     if (count > 0)
-        fprintf(out, "   (tenths with an answer, *: all)\n");
+        fputc('\n', out);
+}
+
+static void print_availability(FILE *out, const struct run_report *r)
+{
+    uint64_t gap_ms = stats_longest_gap_us(&r->stats, 0, UINT64_MAX) / 1000;
+    fprintf(
+        out,
+        "availability   %.1f %% (the share of 100 ms intervals in which a request was answered)\n",
+        stats_availability(&r->stats, r->measured_us));
+    print_outages(out, r);
+    fputs("write gap      the longest time without a successful write was ", out);
+    if (gap_ms > 0)
+        fprintf(out, "%" PRIu64 " ms\n", gap_ms);
+    else
+        fprintf(out, "under %d ms\n", STATS_GAP_MIN_US / 1000);
+    if (r->recovery_us > 0)
+        fprintf(out,
+                "recovery       a request was answered %" PRIu64
+                " ms after all faults were removed\n",
+                r->recovery_us / 1000);
 }
 
 static void print_event(FILE *out, const struct run_event *e)
 {
+    static const char *const leader_texts[] = {[RUN_LEADER_SAME] = "no new leader",
+                                               [RUN_LEADER_REPLACED] = "new leader",
+                                               [RUN_LEADER_CHANGED] = "leader changed",
+                                               [RUN_LEADER_NONE] = "no leader at start"};
     fprintf(out, "  %6.1f s  %5.1f s  %-18s gap %4" PRIu64 " ms, ", (double)e->from_us / 1e6,
             (double)(e->to_us - e->from_us) / 1e6, e->name, e->gap_us / 1000);
     if (e->leader_us > 0)
         fprintf(out, "new leader %4" PRIu64 " ms", e->leader_us / 1000);
     else
-        fprintf(out, "same leader       ");
+        fprintf(out, "%-18s", leader_texts[e->leader]);
     fprintf(out, "  %s\n", e->text);
 }
 
@@ -47,8 +77,9 @@ static void print_found(FILE *out, const struct run_report *r)
         fprintf(out, "backups        %s\n", r->backups);
     if (r->proxied)
         fprintf(out,
-                "links          %" PRIu64 " connections, %" PRIu64 " MiB, %" PRIu64
-                " pieces late, %" PRIu64 " resets\n",
+                "links          %" PRIu64 " connections between nodes carried %" PRIu64
+                " MiB; the proxy delayed %" PRIu64 " chunks of data and reset %" PRIu64
+                " connections\n",
                 r->proxy.connections, r->proxy.bytes >> 20, r->proxy.held, r->proxy.resets);
 }
 
@@ -57,29 +88,26 @@ void run_print_text(FILE *out, const struct run_options *o, const struct run_rep
     const uint64_t *totals = r->stats.totals;
     double seconds = (double)r->measured_us / 1e6;
     if (r->event_count > 0)
-        fprintf(out, "faults         at, for, what\n");
+        fprintf(out, "faults         start, duration, name, longest gap between writes, effect on "
+                     "the leader, details\n");
     for (uint32_t i = 0; i < r->event_count; i++)
         print_event(out, &r->events[i]);
     if (seconds > 0)
         fprintf(out,
-                "operations     %" PRIu64 " done, %" PRIu64 " with a condition that did not hold, "
-                "%" PRIu64 " failed, %" PRIu64 " unknown; %.0f/s\n",
+                "operations     %" PRIu64 " succeeded, %" PRIu64
+                " had a condition that did not hold, %" PRIu64 " failed, %" PRIu64
+                " had an unknown outcome; %.0f answers/s\n",
                 totals[STATS_OK], totals[STATS_UNMET], totals[STATS_FAILED], totals[STATS_UNKNOWN],
                 (double)(totals[STATS_OK] + totals[STATS_UNMET]) / seconds);
     if (seconds > 0)
-        fprintf(out,
-                "availability   %.1f %% of tenths of a second, longest gap %" PRIu64 " ms, %" PRIu64
-                " ms after healing\n",
-                stats_availability(&r->stats, r->measured_us),
-                stats_longest_gap_us(&r->stats, 0, UINT64_MAX) / 1000, r->recovery_us / 1000);
-    print_seconds(out, r);
+        print_availability(out, r);
     print_found(out, r);
     fprintf(out, "result         %s%s%s\n", verdict_texts[r->verdict], r->why[0] ? ": " : "",
             r->why);
     if (r->dir[0])
         fprintf(out, "kept in        %s\n", r->dir);
     if (r->verdict == RUN_VIOLATED)
-        fprintf(out, "The same schedule of faults again: --seed %" PRIu64 "\n", o->seed);
+        fprintf(out, "To repeat this schedule of faults, use --seed %" PRIu64 "\n", o->seed);
 }
 
 /* ---- JSON ---- */

@@ -169,6 +169,17 @@ static void stop_nodes(struct run *r, bool in_order)
     }
 }
 
+void run_event_note_leader(struct run_event *e, uint64_t after_us)
+{
+    if (!e->had_leader)
+        e->leader = RUN_LEADER_NONE;
+    else if (after_us == 0)
+        e->leader = RUN_LEADER_SAME;
+    else
+        e->leader = e->hit_leader ? RUN_LEADER_REPLACED : RUN_LEADER_CHANGED;
+    e->leader_us = e->leader == RUN_LEADER_REPLACED ? after_us : 0;
+}
+
 static void finish_events(struct run *r)
 {
     const struct stats *s = &r->recorder.stats;
@@ -178,8 +189,9 @@ static void finish_events(struct run *r)
         uint64_t end = i + 1 < r->report->event_count ? r->report->events[i + 1].from_us
                                                       : r->report->measured_us;
         e->gap_us = stats_longest_gap_us(s, e->from_us, e->to_us);
-        if (leader > r->recorder.began_us + e->from_us && leader < r->recorder.began_us + end)
-            e->leader_us = leader - r->recorder.began_us - e->from_us;
+        uint64_t from = r->recorder.began_us + e->from_us;
+        bool elected = leader > from && leader < r->recorder.began_us + end;
+        run_event_note_leader(e, elected ? leader - from : 0);
     }
     struct observer_view view;
     observer_view(r->observer, &view);

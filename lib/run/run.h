@@ -51,6 +51,14 @@ struct run_options {
 
 enum run_verdict { RUN_HOLDS, RUN_VIOLATED, RUN_INCONCLUSIVE };
 
+/* What happened to the leadership between the start of a fault and the start of the next one. */
+enum run_leader {
+    RUN_LEADER_SAME,     /* no new leader was seen */
+    RUN_LEADER_REPLACED, /* the fault affected the leader, and a new one was elected */
+    RUN_LEADER_CHANGED,  /* a new one was elected, although the fault targeted other nodes */
+    RUN_LEADER_NONE,     /* there was no leader when the fault began */
+};
+
 /* One injected fault. Times are in µs since the beginning of the run. */
 struct run_event {
     char name[FAULT_NAME_BYTES];
@@ -60,7 +68,14 @@ struct run_event {
     uint64_t leader_us;
     uint64_t gap_us; /* longest gap between acknowledged writes that overlaps the fault */
     uint64_t term;   /* the last leader's term when the fault began */
+    bool had_leader; /* some node was the leader when the fault began */
+    bool hit_leader; /* the fault targeted that node, or the cluster as a whole */
+    enum run_leader leader;
 };
+
+/* Sets `leader` and `leader_us`. `after_us` is the time from the start of the fault until a leader
+ * of a later term was seen, or 0 if none was. */
+void run_event_note_leader(struct run_event *e, uint64_t after_us);
 
 struct run_report {
     enum run_verdict verdict;

@@ -43,7 +43,7 @@ static void show(struct run *r)
         .answered_a_s =
             r->shown_us ? (count - r->shown_answered) * 1000000 / (now - r->shown_us) : 0,
         .fault = r->fault,
-        .leader = view.leader,
+        .leader = view.leads ? view.leader : "",
         .term = view.term,
     };
     r->shown_us = now;
@@ -88,13 +88,18 @@ static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_
     struct observer_view view;
     struct run_event *e = &r->report->events[r->report->event_count++];
     observer_view(r->observer, &view);
-    *e = (struct run_event){.from_us = recorder_now_us(&r->recorder), .term = view.term};
+    *e = (struct run_event){
+        .from_us = recorder_now_us(&r->recorder), .term = view.term, .had_leader = view.leads};
     snprintf(e->name, sizeof(e->name), "%s", set->name);
     r->fault = set->name;
     uint64_t until = clock_now_us() + (uint64_t)entry->for_ms * 1000;
     until = until < end_us ? until : end_us;
-    for (unsigned i = 0; i < set->count; i++)
+    for (unsigned i = 0; i < set->count; i++) {
         fault_begin(&faults[i], set->parts[i], &r->fleet, r->observer, entry->seed + i);
+        /* A fault without targets, such as slow or transfer, affects the whole cluster. */
+        if (view.leads && (faults[i].targets == 0 || faults[i].targets >> view.place & 1))
+            e->hit_leader = true;
+    }
     describe(e, faults, set->count);
     bool goes_on = run_wait(r, until, faults, set->count);
     for (unsigned i = 0; i < set->count && !r->fleet.interrupted; i++)

@@ -6,6 +6,7 @@
 #include "lib/base/text_file.h"
 #include "lib/history/check.h"
 #include "lib/history/parse.h"
+#include "lib/history/proof.h"
 #include "lib/run/run_internal.h"
 
 enum { READ_BYTES = 1 << 20, TIME_MS = 120000, MEMORY_MIB = 4096 };
@@ -46,25 +47,16 @@ static int read_file(struct run *r, struct history *h, struct err *err)
     return code;
 }
 
-static uint32_t parts_with_operations(const struct history_parts *parts)
-{
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < parts->count; i++)
-        count += parts->parts[i].count > 0;
-    return count;
-}
-
 static void describe(struct run_report *report, const struct history *h,
                      const struct history_parts *parts, const struct history_report *found)
 {
-    size_t len = (size_t)snprintf(report->history, sizeof(report->history),
-                                  "%" PRIu32 " operations in %" PRIu32 " parts", h->count,
-                                  parts_with_operations(parts));
-    for (int m = 0; m < METHOD_COUNT && len < sizeof(report->history); m++)
-        if (found->parts[m] > 0)
-            len += (size_t)snprintf(report->history + len, sizeof(report->history) - len,
-                                    ", %" PRIu32 " by %s", found->parts[m],
-                                    history_method_name((enum history_method)m));
+    char methods[HISTORY_METHODS_BYTES];
+    const char *verdict = found->verdict == VERDICT_LINEARIZABLE ? "linearizable"
+                          : found->verdict == VERDICT_VIOLATED   ? "not linearizable"
+                                                                 : "inconclusive";
+    history_methods_text(parts, found, methods);
+    snprintf(report->history, sizeof(report->history), "%s: %" PRIu32 " operations%s%s", verdict,
+             h->count, methods[0] ? "; " : "", methods);
 }
 
 static void judge(struct run *r, struct history *h)

@@ -79,6 +79,25 @@ unsigned stats_slots(const struct stats *s, size_t second)
     return second < s->second_count ? (unsigned)__builtin_popcount(s->seconds[second].slots) : 0;
 }
 
+static bool is_available(const struct stats *s, uint64_t slot)
+{
+    uint64_t second = slot / STATS_SLOTS_A_SECOND;
+    return second < s->second_count && s->seconds[second].slots >> slot % STATS_SLOTS_A_SECOND & 1;
+}
+
+bool stats_next_outage(const struct stats *s, uint64_t at_us, struct stats_gap *outage)
+{
+    const uint64_t slot_us = 1000000 / STATS_SLOTS_A_SECOND;
+    uint64_t slot = outage->to_us / slot_us, end = at_us / 1000000 * STATS_SLOTS_A_SECOND;
+    while (slot < end && is_available(s, slot))
+        slot++;
+    outage->from_us = slot * slot_us;
+    while (slot < end && !is_available(s, slot))
+        slot++;
+    outage->to_us = slot * slot_us;
+    return outage->to_us > outage->from_us;
+}
+
 double stats_availability(const struct stats *s, uint64_t at_us)
 {
     size_t seconds = (size_t)(at_us / 1000000);

@@ -114,12 +114,12 @@ struct row {
 };
 
 static const struct row rows[] = {
-    {"1put:k=a 1ok 2get:k 2ok=a", UNFIT, LIN, LIN, "bears no version"},
-    {"1put:k=a 1ok 2get:k 2ok=-", UNFIT, BAD, BAD, "absent was read after"},
+    {"1put:k=a 1ok 2get:k 2ok=a", UNFIT, LIN, LIN, "has no version"},
+    {"1put:k=a 1ok 2get:k 2ok=-", UNFIT, BAD, BAD, "read as absent after"},
     {"2get:k 2ok=a 1put:k=a 1ok", UNFIT, BAD, BAD, "before the put that it read was called"},
     {"1put:k=a 2get:k 2ok=a 1ok", UNFIT, LIN, LIN, ""},
-    {"2get:k 2ok=z", UNFIT, BAD, BAD, "what nobody had written"},
-    {"1put:k=a 1ok 1put:k=b 1ok 2get:k 2ok=a", UNFIT, BAD, BAD, "without a gap"},
+    {"2get:k 2ok=z", UNFIT, BAD, BAD, "a value that no operation had written"},
+    {"1put:k=a 1ok 1put:k=b 1ok 2get:k 2ok=a", UNFIT, BAD, BAD, "throughout a period"},
     /* two readers see two concurrent writes in different orders */
     {"1put:k=a 2put:k=b 3get:k 3ok=a 3get:k 3ok=b 4get:k 4ok=b 4get:k 4ok=a 1ok 2ok", UNFIT, BAD,
      BAD, ""},
@@ -136,29 +136,31 @@ static const struct row rows[] = {
     {"1append:k=a 1ok 1append:k=b 1ok 2get:k 2ok=ab", UNFIT, UNFIT, LIN, ""},
     {"1append:k=a 1ok 1append:k=b 1ok 2get:k 2ok=ba", UNFIT, UNFIT, BAD, ""},
     {"1append:k=a 1ok 1delete:k 1ok 2get:k 2ok=a", UNFIT, UNFIT, BAD, "had been overwritten"},
-    {"1cas:k>a=b 1ok 1put:k=a 1ok", UNFIT, UNFIT, BAD, "found what nobody had written"},
+    {"1cas:k>a=b 1ok 1put:k=a 1ok", UNFIT, UNFIT, BAD,
+     "found a value that no operation had written"},
     /* by index */
     {"1put:k=a 1ok@3 1put:k=b 1ok@4 2get:k 2ok=b@4", LIN, LIN, LIN, ""},
     {"1put:k=a 1ok@3 1put:k=b 1ok@4 2get:k 2ok=a@3", BAD, BAD, BAD, "is stale"},
-    {"1put:k=a 1ok@4 1put:k=b 1ok@3", BAD, LIN, LIN, "stands at 3 in the log"},
-    {"1put:k=a 1ok@3 2put:k=b 2ok@3", BAD, LIN, LIN, "at the same index, 3"},
+    {"1put:k=a 1ok@4 1put:k=b 1ok@3", BAD, LIN, LIN, "has log index 3,"},
+    {"1put:k=a 1ok@3 2put:k=b 2ok@3", BAD, LIN, LIN, "the same key at log index 3"},
     {"1put:k=a 1ok@3 2get:k 2ok=a@4", BAD, LIN, LIN, "which no operation wrote"},
-    {"1put:k=a 1ok@3 2get:k 2ok=b@3", BAD, BAD, BAD, "another value than was written"},
+    {"1put:k=a 1ok@3 2get:k 2ok=b@3", BAD, BAD, BAD, "differs from the one written"},
     {"1put:k=a 1info 2get:k 2ok=a@7 3put:k=b 3ok@9", LIN, LIN, LIN, ""},
-    {"1cas:k>a=b 1ok@3", BAD, UNFIT, BAD, "another value at its index"},
+    {"1cas:k>a=b 1ok@3", BAD, UNFIT, BAD, "a different value at its log index"},
     {"2put:k=a 2info 1cas:k>a=b 1ok@3", LIN, UNFIT, LIN, ""},
     {"1append:k=a 1ok@1 1append:k=b 1ok@2 2get:k 2ok=ab@2", LIN, UNFIT, LIN, ""},
     {"1put:a=1 1ok@1 1put:b=2 1ok@2 2scan: 2ok[a=1,b=2]%2", LIN, UNFIT, LIN, ""},
-    {"1put:a=1 1ok@1 1put:b=2 1ok@2 2scan: 2ok[b=2]%2", BAD, UNFIT, BAD, "what was there"},
-    {"1put:a=1 1ok@1 1put:b=2 1ok@2 2scan: 2ok[a=1]%1", BAD, UNFIT, BAD, "stands at 1"},
+    {"1put:a=1 1ok@1 1put:b=2 1ok@2 2scan: 2ok[b=2]%2", BAD, UNFIT, BAD,
+     "does not match the state"},
+    {"1put:a=1 1ok@1 1put:b=2 1ok@2 2scan: 2ok[a=1]%1", BAD, UNFIT, BAD, "has log index 1,"},
     {"1put:a=1 1ok@1 2scan:a 2ok[a=1,a=1]%1", BAD, UNFIT, BAD, "a key twice"},
-    {"1put:a=1 1ok@1 2scan:b 2ok[a=1]%1", BAD, UNFIT, BAD, "without its prefix"},
+    {"1put:a=1 1ok@1 2scan:b 2ok[a=1]%1", BAD, UNFIT, BAD, "outside its prefix"},
     {"2scan:b 2ok[]%1", LIN, UNFIT, LIN, ""},
     /* absent at an index, without a version: a delete of unknown outcome stood no later, however
      * late another reply would have it */
     {"1put:k=a 1ok@1 2delete:k 2info 3get:k 3ok=-%3 3cas:k>-=b 3ok@7", LIN, UNFIT, LIN, ""},
-    {"1put:k=a 1ok@1 3get:k 3ok=-%3 3cas:k>-=b 3ok@7", BAD, UNFIT, BAD, "at its index"},
-    {"1put:k=a 1ok@1 2get:k 2ok=-%3", BAD, BAD, BAD, "at its index"},
+    {"1put:k=a 1ok@1 3get:k 3ok=-%3 3cas:k>-=b 3ok@7", BAD, UNFIT, BAD, "log index"},
+    {"1put:k=a 1ok@1 2get:k 2ok=-%3", BAD, BAD, BAD, "at the log index of the read"},
     /* a delete that found nothing: another one, of unknown outcome, had been there */
     {"1put:k=a 1ok@1 2delete:k 2info 3delete:k 3ok@4!", LIN, UNFIT, LIN, ""},
     {"1put:k=a 1ok@1 2delete:k 2info 3delete:k 3ok@4! 3get:k 3ok=a@1", UNFIT, UNFIT, BAD, ""},
@@ -170,12 +172,12 @@ static const struct row rows[] = {
     /* what is inferred obeys real time, also when it is moved down or stands before all */
     {"1get:k 1ok=a%3 2cas:k>-=a 2info 3delete:k 3ok@6+", UNFIT, UNFIT, BAD, ""},
     {"1get:k 2cas:k>a=a 3cas:k>b=a 1ok=b 1cas:k>a=b 1ok@2 4put:k=b", UNFIT, UNFIT, BAD, ""},
-    {"3delete:k 3ok@4+", BAD, UNFIT, BAD, "deleted something"},
+    {"3delete:k 3ok@4+", BAD, UNFIT, BAD, "reported a deletion"},
     /* an append and a put, both of unknown outcome, may make the same value */
     {"1put:k=a 1ok@1 2append:k=b 1get:k 1ok=ab@2 3put:k=ab", UNFIT, UNFIT, LIN, "is not clear"},
     {"2put:k=ab 1get:k 1ok=z@1 3put:k=z 1get:k 1ok=ab@2 1put:k=a 1ok@3 4append:k=b 1get:k 1ok=ab@4 "
      "5put:k=x 1cas:k>x=y 1ok@6",
-     UNFIT, UNFIT, BAD, "what nobody had written"},
+     UNFIT, UNFIT, BAD, "a value that no operation had written"},
 };
 
 static void methods_know_their_rules(void)
@@ -414,7 +416,7 @@ static void names_no_moment_on_a_guess(void)
     history_parts_init(&parts, &h);
     REQUIRE(judge(&limits[1]) == VERDICT_VIOLATED);
     CHECK_EQ(report.steps, 0);
-    CHECK(strstr(report.why, "the get of line 100 read what nobody had written"));
+    CHECK(strstr(report.why, "the get of line 100 read a value that no operation had written"));
     for (size_t i = 0; i < sizeof(limits) / sizeof(limits[0]); i++) {
         struct history_proof proof;
         history_prove(&parts.parts[report.violated], report.method, &limits[i], &proof);

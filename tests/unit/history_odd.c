@@ -198,7 +198,7 @@ static const char *flaw_of(const struct store *s, const struct history_part *p,
 {
     char why[HISTORY_WHY_BYTES];
     switch (history_judge_part(p, method, SEARCH_STEPS, UINT64_MAX, why)) {
-    case VERDICT_UNFIT: return strstr(why, "not confirmed") ? "a wrong order was found" : NULL;
+    case VERDICT_UNFIT: return strstr(why, "did not confirm") ? "a wrong order was found" : NULL;
     case VERDICT_OPEN: return "undecided";
     case VERDICT_LINEARIZABLE: return allowed ? NULL : "a violation passes";
     case VERDICT_VIOLATED: break;

@@ -216,15 +216,15 @@ static void a_refusal_fits_what_was_read(void)
         {0, 7, 7, NULL},
         {0, 7, 0, NULL},
         {5, 7, NONE, NULL},
-        {5, NONE, 7, "no version named"},
-        {0, NONE, NONE, "no version named"},
-        {5, 5, 5, "it met version 5"},
-        {0, 0, 0, "it met version 0"},
-        {5, 4, 7, "version 4, an older one"},
-        {5, 0, 5, "has that version still"},
-        {5, 7, 5, "has that version still"},
-        {5, 9, 7, "met version 9; now the key has 7"},
-        {0, 9, 7, "met version 9; now the key has 7"},
+        {5, NONE, 7, "did not name the key's version"},
+        {0, NONE, NONE, "did not name the key's version"},
+        {5, 5, 5, "that same version, 5"},
+        {0, 0, 0, "that same version, 0"},
+        {5, 4, 7, "an older version, 4"},
+        {5, 0, 5, "still has that version"},
+        {5, 7, 5, "still has that version"},
+        {5, 9, 7, "version 9, but a later read returned the older version 7"},
+        {0, 9, 7, "version 9, but a later read returned the older version 7"},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         char why[REFUSAL_WHY_BYTES];
@@ -270,17 +270,17 @@ static void each_acknowledged_element_is_there_once(void)
     judge_elements("0,", true, "");
     judge_elements("0,2,", true, "");
     judge_elements("2,0,", true, "");
-    judge_elements("", false, "element 0 was acknowledged, and is lost");
-    judge_elements("2,", false, "element 0 was acknowledged, and is lost");
-    judge_elements("0,0,", false, "element 0 is there more than once");
-    judge_elements("0,2,2,", false, "element 2 is there more than once");
-    judge_elements("0,1,", false, "element 1 was refused, and is there");
-    judge_elements("0,3,", false, "element 3 was never added there");
-    judge_elements("0,9,", false, "element 9 was never added there");
-    judge_elements("0,2", false, "ends within");
-    judge_elements("0,x,", false, "no append has written");
-    judge_elements("0,,", false, "no append has written");
-    judge_elements("0,99999999999999999999,", false, "no append has written");
+    judge_elements("", false, "element 0 was acknowledged, but is lost");
+    judge_elements("2,", false, "element 0 was acknowledged, but is lost");
+    judge_elements("0,0,", false, "element 0 is present more than once");
+    judge_elements("0,2,2,", false, "element 2 is present more than once");
+    judge_elements("0,1,", false, "element 1 was refused, but is present");
+    judge_elements("0,3,", false, "element 3 was found in a key to which no client added it");
+    judge_elements("0,9,", false, "element 9 was found in a key to which no client added it");
+    judge_elements("0,2", false, "ends in the middle of");
+    judge_elements("0,x,", false, "was not written by any append");
+    judge_elements("0,,", false, "was not written by any append");
+    judge_elements("0,99999999999999999999,", false, "was not written by any append");
     case_row_done();
 }
 

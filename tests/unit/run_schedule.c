@@ -102,7 +102,7 @@ static void other_words_are_refused_by_name(void)
         {"", "empty"},
         {"kill,", "empty"},
         {"kill,,pause", "empty"},
-        {"frob", "'frob' is not a fault; there are kill, "},
+        {"frob", "'frob' is not a fault; the faults are kill, "},
         {"frob", ", rolling-restart"},
         {"kill+", "ends in"},
         {"+kill", "''"},
