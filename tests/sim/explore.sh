@@ -1,13 +1,23 @@
 #!/usr/bin/env bash
-# The exhaustive search under several bounds, each up to so many distinct states, in bounded memory.
-# explore.sh STATES RAFTKV_CHECK [OPTIONS…]
-# With SECONDS_ALL=N the spaces share so many seconds, and the first violation ends the search.
+# Runs the exhaustive search on several state spaces, each up to STATES distinct states and in bounded memory.
+# Usage: explore.sh STATES RAFTKV_CHECK [OPTIONS…]
+# With SECONDS_ALL=N, the spaces share a budget of N seconds, and the first violation ends the search.
 set -u
 
 states=$1 program=$2
 shift 2
 
-# What each is to come across: name, then bounds. raftkv-check(1) says how large they are.
+# Each line has the name of a space and its bounds. `make test-all` searches nine of the sixteen spaces up to ten
+# million states each, and these seven completely:
+#
+#   space          events combined                                 nodes     states  depth
+#   elections      three elections                                     3    456,756     40
+#   move-leader    two elections, a change, a transfer                 3    247,530     52
+#   move-read      a write, a read, a transfer                         3    903,850     41
+#   leave-disk     two elections, a change, a read, a crash            2    435,127     51
+#   join-snapshot  a change, a snapshot, a read                      2+1  2,163,610     49
+#   snapshot-disk  a snapshot, slow disks, a crash                     3    131,292     28
+#   everything     write, read, change, transfer, snapshot, crash      2    110,178     33
 spaces='
 move-leader    --timeouts 2 --proposals 0 --messages 2 --changes 1 --transfers 1
 move-read      --timeouts 1 --proposals 1 --messages 2 --transfers 1 --reads 1 --heartbeats 1
@@ -37,7 +47,7 @@ while read -r name bounds; do
     # shellcheck disable=SC2086
     report=$("$program" explore $bounds --states "$states" "${limit[@]}" "$@")
     status=$?
-    # A space that no limit ends counts as searched to its end, so nothing of it may be missing.
+    # A space that reaches no limit counts as completely searched, so skipped steps are a failure.
     [[ $report != *'steps were left out'* ]] || status="$status (steps were left out)"
     printf '%-14s %s\n' "$name" "$(sed -nE 's/^(states|speed|memory) +//p' <<<"$report" | paste -sd';')"
     case $status in
