@@ -508,7 +508,7 @@ CASES
 
 @test "check run: backups are taken under faults, and restore to what was committed" {
     run -0 check run --time 6s --seed 3 --rate 300 --faults transfer --workload batch --report report
-    assert_line --regexp '^backups +[1-9][0-9]* taken in [0-9]+ tries, [1-9][0-9]* restored to what was committed$'
+    assert_line --regexp '^backups +[1-9][0-9]* taken in [0-9]+ attempts; [1-9][0-9]* were restored and matched the committed writes$'
     check backup report/backup*.db
 }
 

@@ -87,7 +87,7 @@ one_node() {
     run bench -w a --preload 100 --time 2s --warmup 1s --rate 200 --arrivals poisson \
         --csv f.csv --hdr f.hdr --html f.html
     assert_success
-    assert_line --regexp '^measured +2\.0 s, behind 1\.0 s of ramp and warm-up, whose [0-9]+ answers do not count$'
+    assert_line --regexp '^measured +2\.0 s, after 1\.0 s of ramp and warm-up, whose [0-9]+ answers do not count$'
     assert_line --regexp '^schedule +[0-9]+ requests due, [0-9]+ begun in time'
     [ "$(head -1 f.csv)" = from_s,length_s,phase,answered,rate,errors,unknown,p50_us,p95_us,p99_us,p999_us,max_us ]
     grep -q ',warm-up,' f.csv && grep -q ',measured,' f.csv
@@ -99,7 +99,7 @@ one_node() {
     HOME=$BATS_TEST_TMPDIR run /usr/bin/python3 -B "$REPO/tests/e2e/report_page.py" "$PWD/f.html"
     assert_success
     assert_line --regexp '^command: raftkv-bench .*--html f.html$'
-    assert_line 'Answers and failures a second: in the chart'
+    assert_line 'Answers and failures per second: in the chart'
     assert_line 'Latency over time: in the chart'
     assert_line 'Latency by percentile: in the chart'
     assert_line 'complaints: 0'
@@ -185,7 +185,7 @@ connected() { # N: to n1, besides us
     assert_success
     run "$RAFTKV_BIN/raftkv-check" history h.json
     assert_success
-    assert_output --regexp '^h.json: linearizable: [0-9]+ operations of [0-9]+ processes'
+    assert_output --regexp '^h.json: linearizable: [0-9]+ operations by [0-9]+ processes'
     [ "$(jq -s 'map(select(.type == "invoke" and .op == "put")) | length' h.json)" -gt 300 ]
     jq -es '(map(select(.op == "cas")) | length > 0) and (map(.time) | . == sort)' h.json >/dev/null
     # A value that was never written must be seen.
@@ -194,7 +194,7 @@ connected() { # N: to n1, besides us
     assert_failure 9
     run bench -w e -n 10 --history x.json
     assert_failure 2
-    assert_output --partial '--history: scans of a range have no form in a history'
+    assert_output --partial '--history cannot record range scans'
 }
 
 @test "bench: compare" {
@@ -216,7 +216,7 @@ connected() { # N: to n1, besides us
     echo '{}' >none.json
     run bench compare a.json none.json
     assert_failure 2
-    assert_output 'raftkv-bench: compare: none.json: no result of raftkv-bench -o json'
+    assert_output 'raftkv-bench: compare: none.json: this is not a result of raftkv-bench -o json'
     run bench compare a.json nonexistent.json
     assert_failure 2
     run bench compare a.json
@@ -293,24 +293,24 @@ connected() { # N: to n1, besides us
     done <<'END'
 --nonsense|--nonsense
 -w x|-w: 'x' is none of put, get
--w put --ratio get=1|--ratio is for --workload mixed, not put
--w mixed --ratio get|'get' is not an OPERATION=PARTS
+-w put --ratio get=1|--ratio applies only to --workload mixed, not put
+-w mixed --ratio get|'get' is not of the form OPERATION=WEIGHT
 -w mixed --ratio fly=1|'fly' is not an operation
--w mixed --ratio get=0|leaves no operation
+-w mixed --ratio get=0|gives no operation a weight
 --value-size 9..3|--value-size: '9..3' is neither
 --value-size x|--value-size: 'x' is neither
---value-size 5 --history h|--value-size: with --history at least
---slo put.p99|--slo: 'put.p99': want METRIC<VALUE
---preload 5 --keys 3|--preload: more than --keys, 3
+--value-size 5 --history h|--value-size: --history needs values of at least
+--slo put.p99|--slo: 'put.p99': expected METRIC<VALUE
+--preload 5 --keys 3|--preload must not exceed --keys, which is 3
 --key-file nonexistent|nonexistent: No such file
 --key-file k --csv ./k|--csv would overwrite the file of --key-file
 --history both --html both|--html would overwrite the file of --history
---key-file x --keys 3|--key-file says what --keys would
--t 9 -c 3|--threads: more than --clients
+--key-file x --keys 3|--key-file and --keys cannot be used together
+-t 9 -c 3|--threads must not exceed --clients
 -c 0|-c: '0' is not a whole number from 1
 --seed 0|--seed: '0' is not a positive number
 --local 1 --endpoints http://127.0.0.1:1|either --endpoints or --local
---node-program x|--node-program is for --local
+--node-program x|--node-program applies only with --local
 --local 1 --node-program nonexistent|--node-program: nonexistent
 --consistency eventual|--consistency
 frob|unknown command 'frob'

@@ -273,7 +273,7 @@ one_stopped() {
         assert_failure 2
         run check $command --temp-dir "$BATS_TEST_TMPDIR/nowhere" "$BATS_TEST_TMPDIR/foreign"
         assert_failure 10
-        assert_output --partial 'cannot make a directory in'
+        assert_output --partial 'cannot create a temporary directory in'
     done
     run check replay a b
     assert_failure 2

@@ -14,7 +14,7 @@ check() {
         assert_line --regexp '^bounds +3 nodes, 3 messages in flight, disk quick, 1 timeouts, 1 proposals$'
         assert_line --regexp '^states +[0-9]+ distinct \(6 permutations'
         assert_line --regexp '^memory +[0-9]+ MiB of at most 2048 MiB$'
-        assert_line --regexp '^result +everything within the bounds was seen'
+        assert_line --regexp '^result +no violation in any state within the bounds'
         grep '^states\|^per depth' <<<"$output" >"$BATS_TEST_TMPDIR/$jobs"
     done
     cmp "$BATS_TEST_TMPDIR/1" "$BATS_TEST_TMPDIR/2"
@@ -26,7 +26,7 @@ check() {
         # shellcheck disable=SC2086
         run check explore --timeouts 3 --proposals 2 $limit
         assert_failure 10
-        assert_line --regexp "^result +inconclusive: ${limit% *} ended it"
+        assert_line --regexp "^result +inconclusive: the ${limit% *} limit was reached"
     done
     run check explore --timeouts 1 --proposals 6 --disk slow --messages 1
     assert_failure 10

@@ -116,16 +116,16 @@ END
     stale_read stale.json
     run check history "$file"
     assert_failure 9
-    assert_line --regexp 'stale.json: not linearizable: 4 operations of 3 processes, 0 of unknown outcome; 1 part by zones$'
-    assert_line --regexp '^key "k", by zones: the value of the put of line 1 '
-    assert_line '3 of its 4 operations, which no order explains:'
+    assert_line --regexp 'stale.json: not linearizable: 4 operations by 3 processes, 0 with an unknown outcome; 1 key checked by unique values \(zones\)$'
+    assert_line --regexp '^key "k" \(method zones\): the key must have kept the value of the put of line 1 '
+    assert_line 'These 3 of its 4 operations cannot be put in any valid order:'
     assert_line --regexp '^    process 0    lines 1-2 +put "k" "old"$'
     assert_line --regexp '^    process 0    lines 3-5 +put "k" "new"$'
     assert_line --regexp '^  \* process 2    lines 7-8 +get "k" -> "old"$'
-    assert_line 'Up to the return in line 8 it is linearizable, with it (*) no longer.'
+    assert_line 'They are linearizable until the operation marked * returns, in line 8.'
     run check history --method search "$file"
     assert_failure 9
-    assert_line --partial '1 part by search'
+    assert_line --partial '1 key checked by trying all orders (search)'
     short_kv
     run check history "$file" "$kv_file"
     assert_failure 9
@@ -142,10 +142,10 @@ END
     read -r -t 30 -u "$out" line
     read -r -t 30 -u "$out" line
     kill "$pid"
-    assert_equal "$line" 'key "k", by search: the get of line 83 read what nobody had written'
+    assert_equal "$line" 'key "k" (method search): the get of line 83 read a value that no operation had written'
     run check history --shorten 100ms --json "$BATS_TEST_TMPDIR/result" "$file"
     assert_failure 9
-    assert_line -- '--shorten ended the search for the moment at which it stops being linearizable.'
+    assert_line -- 'The --shorten limit was reached before the first operation that breaks linearizability was found.'
     assert_equal "$(jq -c '[.breaks_at_line, .shortening_ended_by]' "$BATS_TEST_TMPDIR/result")" '[null,"--shorten"]'
 }
 
@@ -158,7 +158,7 @@ END
 END
     run check history "$file"
     assert_failure 9
-    assert_line --regexp 'by index: the put of line 3 stands at 4 in the log, but what stands at 5 had been told'
+    assert_line --regexp 'method index\): the put of line 3 has log index 4, but an operation at the later index 5 had returned'
     run check history --method search "$file"
     assert_success
 }
@@ -167,11 +167,11 @@ END
     stale_read stale.json
     run check history --method index "$file"
     assert_failure 2
-    assert_output --partial '--method index does not fit: the put of line 1 bears no version'
+    assert_output --partial '--method index cannot check this history: the put of line 1 has no version'
     short_kv
     run check history --method zones "$kv_file"
     assert_failure 2
-    assert_output --partial '--method zones does not fit: the append of line 1 is neither put nor get'
+    assert_output --partial '--method zones cannot check this history: the append of line 1 is neither put nor get'
 }
 
 @test "history: what a limit ends is inconclusive, never ok" {
@@ -179,11 +179,11 @@ END
     "$maker" 20000 10 values >"$BATS_TEST_TMPDIR/long.json"
     run check history --memory 1MiB "$BATS_TEST_TMPDIR/long.json"
     assert_failure 10
-    assert_line 'inconclusive: --memory ended it, nothing is violated so far'
+    assert_line 'inconclusive: the --memory limit was reached; no violation was found before that'
     "$maker" 300000 10 repeated >"$BATS_TEST_TMPDIR/long.json"
     run check history --time 1ms "$BATS_TEST_TMPDIR/long.json"
     assert_failure 10
-    assert_line 'inconclusive: --time ended it, nothing is violated so far'
+    assert_line 'inconclusive: the --time limit was reached; no violation was found before that'
 }
 
 @test "history: what the maker makes is linearizable, by every method that its replies allow" {
@@ -193,10 +193,10 @@ END
         run check history "$BATS_TEST_TMPDIR/$mix.json"
         assert_success
         case $mix in
-        values) assert_output --partial '10 parts by zones' ;;
-        indexes) assert_output --partial 'by index' ;;
-        scans) assert_output --partial '1 part by index' ;;
-        repeated) assert_output --partial '10 parts by search' ;;
+        values) assert_output --partial '10 keys checked by unique values (zones)' ;;
+        indexes) assert_output --partial 'against the log order (index)' ;;
+        scans) assert_output --partial '1 key group checked against the log order (index)' ;;
+        repeated) assert_output --partial '10 keys checked by trying all orders (search)' ;;
         esac
     done
     # A reply that cannot be, in the middle.
@@ -213,12 +213,12 @@ END
         assert_failure 2
         assert_output --partial "raftkv-check: history: $BATS_TEST_TMPDIR/bad:$want"
     done <<'END'
-| no operations in it
-\n\n| no operations in it
+| the file contains no operations
+\n\n| the file contains no operations
 hello\n|1: this is not a line of a Jepsen log or history.txt, nor is it JSON or EDN
 {"process":1,"type":"invoke","op":"get","key":"k"}\n{"process":1,"ty|2: column 17: the text ends in a string (the file ends in this line)
-{"process":1,"type":"invoke","op":"get","key":"k"}\n{"process":1,"type":"invoke","op":"get","key":"k"}\n|2: process 1 invokes while its operation of line 1 has not returned
-{"process":1,"type":"invoke","op":"get","key":"k"}\n{"process":1,"type":"info"}\n{"process":1,"type":"invoke","op":"get","key":"k"}\n|3: process 1 goes on after an outcome that it does not know
+{"process":1,"type":"invoke","op":"get","key":"k"}\n{"process":1,"type":"invoke","op":"get","key":"k"}\n|2: process 1 invokes an operation while its operation of line 1 has not returned
+{"process":1,"type":"invoke","op":"get","key":"k"}\n{"process":1,"type":"info"}\n{"process":1,"type":"invoke","op":"get","key":"k"}\n|3: process 1 invokes an operation after one with an unknown outcome
 [{:process 1, :type :invoke, :f :read, :value nil}\n|2: the file ends, and its vector is not closed
 END
     short_kv
@@ -244,7 +244,7 @@ $BATS_TEST_TMPDIR|cannot read $BATS_TEST_TMPDIR: Is a directory
 --method fast $file|method
 --memory 1 $file|memory
 --time 5 $file|time
---html x $file $file|--html shows one FILE, not 2
+--html x $file $file|--html accepts only one history, but 2 were given
 --json $BATS_TEST_TMPDIR/no/x $file|cannot write $BATS_TEST_TMPDIR/no/x
 END
     run check history "$file.missing" "$kv_file"
@@ -305,7 +305,7 @@ findings() {
 END
     run check history "$file"
     assert_success
-    assert_line --partial '1 of unknown outcome; none succeeded, so nothing was checked'
+    assert_line --partial '1 with an unknown outcome; none succeeded, so nothing was checked'
 }
 
 @test "history: --json says the same to scripts" {

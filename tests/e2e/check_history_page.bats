@@ -23,10 +23,10 @@ page_of() {
         run sed -n '/id="why"/ { s/<[^>]*>//g; s/&quot;//g; s/&gt;/>/g; p }' page.html
         assert_output "Process 2 $want."
     done <<'END'
-1:put:a 2:get|saw a state that was already gone: get -> absent began after process 1 had finished put a
-1:put:a 3:delete 2:get:a|saw a state that was already gone: get -> a began after process 3 had finished delete
-1:put:a 1:put:b:info 3:get:b 2:get:a|saw a state that was already gone: get -> a began after process 3 had finished get -> b
-1:put:a 2:get:b 1:put:b|saw a value that nobody had written by then: get -> b
+1:put:a 2:get|saw a state that had already been overwritten: get -> absent began after process 1 had finished put a
+1:put:a 3:delete 2:get:a|saw a state that had already been overwritten: get -> a began after process 3 had finished delete
+1:put:a 1:put:b:info 3:get:b 2:get:a|saw a state that had already been overwritten: get -> a began after process 3 had finished get -> b
+1:put:a 2:get:b 1:put:b|saw a value that no operation had written by then: get -> b
 1:append:a 3:append:b 2:get:a|missed an append: get -> a began after process 3 had finished append b
 1:append:a 3:append:b 2:get:ba|got an answer that no order of the operations explains: get -> ba
 END

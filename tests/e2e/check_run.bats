@@ -36,10 +36,10 @@ nothing_left() {
     run check run --time 6s --seed 11 --faults kill,pause --report "$PWD/report" --json figures.json
     assert_success
     assert_line --regexp '^seed 11: workload register, 3 nodes, 10 clients, 10 keys, faults: kill pause'
-    assert_line --regexp '^operations +[0-9]+ done, '
+    assert_line --regexp '^operations +[0-9]+ succeeded, '
     assert_line --regexp '^availability +[0-9.]+ %'
-    assert_line --regexp '^history +[0-9]+ operations in [0-9]+ parts'
-    assert_line --regexp '^replicas +3 equal at index [0-9]+'
+    assert_line --regexp '^history +linearizable: [0-9]+ operations; [0-9]+ keys? checked '
+    assert_line --regexp '^replicas +3 have identical data at index [0-9]+'
     assert_line --regexp '^result +ok$'
     jq -e '.result == "ok" and .seed == 11 and .done > 0 and (.faults | length > 0) and (.seconds | length >= 6)' \
         figures.json
@@ -49,6 +49,7 @@ nothing_left() {
     check history report/history.jsonl
     [ -s report/node1.log ] && [ -s report/node3.log ] && [ -d report/node2.raftkv ]
     grep -q '</html>' report/report.html
+    grep -q 'The history is linearizable' report/report.html
     run ! grep -qE 'src=|href=|<script|https?:' report/report.html
     HOME=$BATS_TEST_TMPDIR run /usr/bin/python3 -B "$REPO/tests/e2e/run_page.py" "$PWD/report/report.html"
     assert_success
@@ -65,7 +66,7 @@ nothing_left() {
 @test "run: partitions and a lossy network, appends" {
     run check run --time 6s --seed 12 --faults partition+lossy,transfer --workload append
     assert_success
-    assert_line --regexp '^end check +[0-9]+ acknowledged, 0 lost or twice'
+    assert_line --regexp '^end check +[0-9]+ acknowledged, 0 lost or duplicated'
     assert_line --regexp '^links +[0-9]+ connections'
     assert_line --regexp '^result +ok$'
     nothing_left
@@ -77,7 +78,7 @@ nothing_left() {
     output=$(tr -s '\r' '\n' <<<"$output")
     mapfile -t lines <<<"$output"
     assert_line --regexp '^[0-9.]+ of 7 s, [0-9]+ operations, [0-9]+/s, [0-9]+ unknown, node[1-3] leads term [0-9]+, partition-(leader|ring)'
-    assert_line --regexp '^ .* partition-leader .*alone: node[1-3] \(leader\)$'
+    assert_line --regexp '^ .* partition-leader .*isolated: node[1-3] \(leader\)$'
     assert_line --regexp '^ .* partition-ring .*ring: node[1-3] node[1-3] node[1-3]$'
     assert_line --regexp '^result +ok$'
     nothing_left
@@ -87,14 +88,14 @@ nothing_left() {
     run check run --time 8s --seed 13 --faults membership,kill-all --workload set --clients 5
     assert_success
     assert_line --regexp '^ .* membership .*(add|remove) node'
-    assert_line --regexp '^end check +[0-9]+ acknowledged, 0 lost or twice'
+    assert_line --regexp '^end check +[0-9]+ acknowledged, 0 lost or duplicated'
     nothing_left
 }
 
 @test "run: leaders are killed and handed over, batches" {
     run check run --time 6s --seed 15 --faults kill,partition,transfer --workload batch --report "$PWD/report"
     assert_success
-    assert_line --regexp '^history +[0-9]+ operations in [0-9]+ parts?, [0-9]+ by index'
+    assert_line --regexp '^history +linearizable: [0-9]+ operations; [0-9]+ key groups? checked against the log order'
     assert_line --regexp '^result +ok$'
     jq -es '(map(select(.op == "batch" and .type == "ok")) | length > 20) and
         (map(select(.op == "batch" and .type == "invoke")) | all(.ops | length == 5)) and
@@ -120,7 +121,8 @@ nothing_left() {
     assert_failure 9
     # The words that follow depend on which read is met first.
     assert_line --regexp '^result +VIOLATED: the history is not linearizable: '
-    assert_line "The same schedule of faults again: --seed $seed"
+    assert_line --regexp '^history +not linearizable: '
+    assert_line "To repeat this schedule of faults, use --seed $seed"
     grep -q 'history --html history.html history.jsonl' "stale-$seed/report.html"
     run check history "stale-$seed/history.jsonl"
     assert_failure 9
@@ -154,14 +156,14 @@ END
     run check run --endpoints "$(endpoints)" --time 5s --seed 3 --workload scan --faults transfer
     assert_success
     assert_line --regexp '^seed 3: workload scan, nodes at http://127.0.0.1:'
-    assert_line --regexp '^ .* transfer .*to anybody'
-    assert_line --regexp '^replicas +3 equal'
+    assert_line --regexp '^ .* transfer .*to any member'
+    assert_line --regexp '^replicas +3 have identical data'
     # Again, in the same cluster: other keys.
     run check run --endpoints "$(endpoints)" --time 2s --workload bank
     assert_success
     run check run --endpoints "$(endpoints)" --faults kill
     assert_failure 2
-    assert_output --partial 'kill needs nodes of our own'
+    assert_output --partial 'kill needs nodes that this command starts'
     run check run --endpoints "$(endpoints)" --faults slow+transfer
     assert_failure 2
     assert_output --partial 'needs a proxy'
@@ -211,7 +213,7 @@ between() {
     between 'replace:("value"[^}]*"timestamp".)\d:\g<1>9'
     run check run --endpoints "$between_url" --time 1s --workload append
     assert_failure 9
-    assert_line --regexp '^result +VIOLATED: version [0-9]+ was told with the timestamps'
+    assert_line --regexp '^result +VIOLATED: version [0-9]+ was returned with two different timestamps'
 }
 
 @test "run: the read that an append is based on is in the history, and one key is one part" {
@@ -219,7 +221,7 @@ between() {
     run check run --endpoints "$(url_of node1)" --time 1s --workload append --clients 1 --report kept
     assert_success
     jq -es 'map(select(.type == "invoke").op) | join(" ") | test("get append") and (test("append append") | not)' kept/history.jsonl
-    assert_line --regexp "^history .* in $(jq -s 'map(.key) | unique | length' kept/history.jsonl) parts"
+    assert_line --regexp "^history .*; $(jq -s 'map(.key) | unique | length' kept/history.jsonl) keys checked"
 }
 
 @test "run: an outage of writes is a gap though reads are answered" {
@@ -235,7 +237,7 @@ between() {
     free_port port
     run check run --endpoints "http://127.0.0.1:$port" --time 2s
     assert_failure 10
-    assert_line --regexp '^result +inconclusive: no endpoint serves'
+    assert_line --regexp '^result +inconclusive: no endpoint is serving requests'
     nothing_left
 }
 
@@ -245,7 +247,7 @@ between() {
         run check run --protocol grpc --workload $workload --time 5s --seed 6 --faults kill,pause
         assert_success
         assert_line --regexp "^seed 6: workload $workload, 3 nodes by gRPC, "
-        assert_line --regexp '^history +[0-9]{3,} operations'
+        assert_line --regexp '^history +linearizable: [0-9]{3,} operations'
         assert_line --regexp '^result +ok$'
     done
     nothing_left
@@ -310,7 +312,7 @@ between() {
 --seed x|--seed: 'x'
 --faults frob|'frob' is not a fault
 --faults kill+kill|twice
---faults kill,|empty word
+--faults kill,|empty item
 --workload frob|workload
 --nodes 0|nodes
 --nodes 8|nodes
@@ -324,8 +326,8 @@ between() {
 --node-program /no/such|/no/such
 --endpoints http://a --node-program /bin/true|either --endpoints
 --faults disk-full --node-program /bin/true|/bin/true does not
---protocol grpc --workload batch|it has no batches
---protocol grpc --endpoints http://a|no --endpoints
+--protocol grpc --workload batch|batch workload cannot be used
+--protocol grpc --endpoints http://a|cannot be used with --endpoints
 --protocol grpc --node-program /bin/true|/bin/true does not
 1|too many arguments
 END

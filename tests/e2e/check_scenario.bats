@@ -166,7 +166,7 @@ END
     assert_usage 'bad.txt:1: no line of a script'
     head -c 2000000 /dev/zero | tr '\0' '#' >bad.txt
     run --separate-stderr scenario bad.txt
-    assert_usage 'bad.txt: a script has 1048576 bytes at most'
+    assert_usage 'bad.txt: the script is larger than the limit of 1048576 bytes'
     head -c 100000 /dev/urandom >bad.txt
     run --separate-stderr scenario bad.txt
     assert_equal "$status" 2
@@ -291,10 +291,10 @@ own_script() {
         run --separate-stderr scenario $args </dev/null
         assert_usage "$want"
     done <<'END'
---play figure-7.txt changed.txt|--play shows one FILE, not 2
---html page.html --rewrite changed.txt|--html and --rewrite exclude each other
+--play figure-7.txt changed.txt|--play accepts only one script, but 2 were given
+--html page.html --rewrite changed.txt|--html and --rewrite cannot be used together
 --html ./changed.txt changed.txt|would overwrite the script
---html wrong.txt changed.txt|would overwrite wrong.txt, which is not a page
+--html wrong.txt changed.txt|would overwrite wrong.txt, which is not an HTML page
 --play --html no/page.html changed.txt|cannot write no/page.html
 --play --html page.html wrong.txt|wrong.txt:3: no command is called 'fly'
 END

@@ -9,9 +9,9 @@ check() {
 @test "sim: seeds run, and the figures say what happened" {
     run check sim --seeds 1..20
     assert_success
-    assert_line --regexp '^20 seeds, [0-9]+ steps of cores, [0-9]+ events, [0-9.]+ virtual hours in [0-9.]+ s'
+    assert_line --regexp '^20 seeds, [0-9]+ Raft steps, [0-9]+ events, [0-9.]+ virtual hours in [0-9.]+ s'
     assert_line --regexp '^[0-9]+ elections, [0-9]+ snapshots installed'
-    assert_line --regexp '^[0-9]+ writes \([0-9]+ told again\), [0-9]+ reads'
+    assert_line --regexp '^[0-9]+ writes \([0-9]+ retries answered from the session\), [0-9]+ reads'
     assert_line --regexp '^faults: kill [0-9]+, kill-all '
     assert_line 'no violation'
 }
@@ -168,15 +168,15 @@ check() {
 --seeds 0..4|--seeds: '0..4'
 --seeds 1..99999999999999999999|--seeds:
 --seed 1 --seeds 1..2|either --seed or --seeds
---trace out|want --seed N
---seeds 1..2 --faults 1|want --seed N
+--trace out|add --seed N
+--seeds 1..2 --faults 1|add --seed N
 --seed 1 --faults 64|--faults: '64'
 --seed 1 --faults x|--faults: 'x'
 --without nothing|--without: 'nothing'
 --nodes 8|nodes
 --nodes 0|nodes
---seed 1 --time 1s|not with --seed
---seed 1 --json out|not with --seed
+--seed 1 --time 1s|cannot be used with --seed
+--seed 1 --json out|cannot be used with --seed
 --frob|--frob
 1 2|too many arguments
 END
@@ -243,7 +243,7 @@ has_ended() {
 @test "commands: help, version, and what is none" {
     run check --help
     assert_success
-    assert_line --regexp '^  sim +run whole clusters'
+    assert_line --regexp '^  sim +simulate whole clusters'
     run check sim --help
     assert_success
     assert_line --partial '--seeds'
