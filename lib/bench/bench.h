@@ -93,13 +93,13 @@ void bench_report_release(struct bench_report *r);
 
 /*
  * Returns true if the load generator, not the cluster, limited the result: its busiest thread was
- * saturated, or often waited for a core. In an open loop that sustained its rate, waiting for a core
- * does not count, because the cluster still received the requested load.
+ * saturated, or often waited for a core. In an open loop that sustained its rate, waiting for a
+ * core does not count, because the cluster still received the requested load.
  */
 bool bench_is_limit(const struct bench_report *r, bool open_loop);
 /* Returns true if the busiest thread waited for a core for long enough to inflate the latencies. */
 bool bench_lacked_cores(const struct bench_report *r);
-/* Returns true if the busiest thread had no idle time, and spent more of it running than waiting. */
+/* Returns true if the busiest thread had no idle time, and ran for longer than it waited. */
 bool bench_needs_threads(const struct bench_report *r);
 
 #endif

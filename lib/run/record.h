@@ -1,7 +1,7 @@
 /*
- * Records clients' requests and responses as JSON lines, in the format described under HISTORY FORMATS
- * in raftkv-check(1). Each line gets its timestamp and its position in the file under one lock,
- * so the file is in time order.
+ * Records clients' requests and responses as JSON lines, in the format described under HISTORY
+ * FORMATS in raftkv-check(1). Each line gets its timestamp and its position in the file under one
+ * lock, so the file is in time order.
  *
  * An operation ends in one of three ways:
  *

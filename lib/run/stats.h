@@ -56,8 +56,8 @@ uint64_t stats_longest_gap_us(const struct stats *s, uint64_t from_us, uint64_t 
 /* Returns the number of available slots in the given second. */
 unsigned stats_slots(const struct stats *s, size_t second);
 /* Finds the next outage, which is a sequence of unavailable slots, that begins at or after
- * outage->to_us and within the complete seconds before `at_us`. Start with a zeroed `outage`. Returns
- * false if there is no further one. */
+ * outage->to_us and within the complete seconds before `at_us`. Start with a zeroed `outage`.
+ * Returns false if there is no further one. */
 bool stats_next_outage(const struct stats *s, uint64_t at_us, struct stats_gap *outage);
 /* Returns the percentage of available slots in all complete seconds before `at_us`. */
 double stats_availability(const struct stats *s, uint64_t at_us);
