@@ -1,6 +1,7 @@
 /*
- * The parent makes the scratch directory, waits, and deletes it; the child copies, looks and
- * prints. So neither a signal nor a failed assertion leaves a copy after.
+ * The parent process creates the scratch directory, waits for the child, and deletes the
+ * directory. The child makes the copies, checks them and prints the findings. This way neither a
+ * signal nor a failed assertion leaves a copy behind.
  */
 #include "cmd/raftkv-check/aside.h"
 
@@ -50,7 +51,8 @@ static _Noreturn void child(const struct job *job, const char *scratch, const si
 
 /* ---- the parent ---- */
 
-/* Waits for the child's end, or kills it when a signal ends us; that signal, else 0. */
+/* Waits for the child to exit. If a terminating signal arrives first, kills the child and
+ * returns that signal; otherwise returns 0. */
 static int await(pid_t pid, const sigset_t *waited, int *status)
 {
     int ending = 0;
@@ -70,8 +72,8 @@ static int exit_status_of(const struct program_command *command, int status)
 {
     if (WIFEXITED(status))
         return WEXITSTATUS(status);
-    fprintf(stderr, "raftkv-check: %s: the process that looked died of signal %d\n", command->name,
-            WTERMSIG(status));
+    fprintf(stderr, "raftkv-check: %s: the checking process was killed by signal %d\n",
+            command->name, WTERMSIG(status));
     return EXIT_INTERNAL;
 }
 
@@ -85,7 +87,7 @@ static char *scratch_make(const char *parent, struct err *err)
     snprintf(path, space, "%s/raftkv-check-XXXXXX", parent);
     if (mkdtemp(path))
         return path;
-    err_errno(err, ERR_IO, errno, "cannot make a directory in %s", parent);
+    err_errno(err, ERR_IO, errno, "cannot create a temporary directory in %s", parent);
     mem_free(path);
     return NULL;
 }
@@ -101,7 +103,7 @@ int aside_run(const struct program_command *command, const char *parent, aside_w
     sigemptyset(&waited);
     for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++)
         sigaddset(&waited, signals[i]);
-    signal(SIGCHLD, SIG_DFL); /* inherited as ignored, it would never come */
+    signal(SIGCHLD, SIG_DFL); /* if inherited as ignored, SIGCHLD would never arrive */
     sigprocmask(SIG_BLOCK, &waited, &before);
     char *scratch = scratch_make(parent, &err);
     if (!scratch) {
@@ -115,7 +117,7 @@ int aside_run(const struct program_command *command, const char *parent, aside_w
     if (pid > 0)
         ending = await(pid, &waited, &status);
     else
-        err_errno(&err, ERR_IO, errno, "cannot make a process");
+        err_errno(&err, ERR_IO, errno, "cannot start the checking process");
     if (verify_scratch_erase(scratch, pid > 0 ? &err : NULL) != 0 || pid < 0)
         command_failed(command, &err);
     mem_free(scratch);
@@ -123,6 +125,6 @@ int aside_run(const struct program_command *command, const char *parent, aside_w
         signal(ending, SIG_DFL);
         raise(ending);
     }
-    sigprocmask(SIG_SETMASK, &before, NULL); /* and so the signal comes */
+    sigprocmask(SIG_SETMASK, &before, NULL); /* delivers the signal raised above */
     return pid > 0 ? exit_status_of(command, status) : EXIT_INTERNAL;
 }

@@ -1,6 +1,4 @@
-/*
- * raftkv-check data: data directories of nodes that do not run (lib/verify/verify.h).
- */
+/* raftkv-check data: verifies the data directories of stopped nodes (see lib/verify/verify.h). */
 #include "cmd/raftkv-check/aside.h"
 #include "lib/verify/verify.h"
 
@@ -16,7 +14,7 @@ static int run(int operand_count, const char *const *operands)
 const struct program_command data_command = {
     .name = "data",
     .usage = "[options] DIR…",
-    .summary = "look through data directories of nodes that do not run",
+    .summary = "verify the data directories of stopped nodes",
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
     .operands_min = 1,

@@ -1,14 +1,12 @@
-/*
- * raftkv-check: is it correct? The table of commands; each has a file of its own.
- */
+/* raftkv-check: the table of commands. Each command has its own file. */
 #include <string.h>
 
 #include "cmd/raftkv-check/check.h"
 #include "lib/base/complete.h"
 #include "lib/run/fault.h"
 
-/* jemalloc's: what runs one cluster after another had better keep its pages, and clear them
- * itself. */
+/* Options for jemalloc. A process that simulates one cluster after another is faster if it keeps
+ * its pages and clears them itself than if it returns them to the kernel. */
 extern const char *malloc_conf;
 const char *malloc_conf = "dirty_decay_ms:-1,muzzy_decay_ms:-1,thp:always";
 
@@ -26,8 +24,9 @@ static const struct program_command *const commands[] = {
     NULL,
 };
 
-static const char footer[] = "Exit codes: 0 done, 2 usage, 9 a check was violated, 10 a check "
-                             "was inconclusive, 70 internal\nerror.\n";
+static const char footer[] =
+    "Exit codes: 0 done, 2 usage, 9 a check found a violation, 10 a check was inconclusive,\n"
+    "70 internal error.\n";
 
 static void complete(struct completion *c, const char *what)
 {
@@ -43,7 +42,7 @@ int main(int argc, char **argv)
 {
     static const struct program program = {
         .name = "raftkv-check",
-        .summary = "Checks that Raft, and this program's Raft, keeps what it promises.",
+        .summary = "Tests RaftKV's guarantees, and verifies its data directories and backups.",
         .commands = commands,
         .footer = footer,
         .complete = complete,

@@ -1,5 +1,6 @@
 /*
- * raftkv-check scenario: scripts of well-known situations, and what the core decides in them.
+ * raftkv-check scenario: runs scripted Raft scenarios and compares the core's decisions with the
+ * expected ones (see raftkv-scenario(7)).
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -26,27 +27,27 @@ static const struct opt options[] = {
         .name = "rewrite",
         .type = OPT_FLAG,
         .value = &rewrite,
-        .help = "put what is decided in the place of what is expected",
+        .help = "replace each script's expected output with the actual output",
     },
     {
         .name = "verbose",
         .letter = 'v',
         .type = OPT_FLAG,
         .value = &verbose,
-        .help = "print each script with what is decided in it",
+        .help = "print each script with its actual output",
     },
     {
         .name = "play",
         .type = OPT_FLAG,
         .value = &play,
-        .help = "step through the script, and try commands of your own",
+        .help = "step through the script interactively, and try your own commands",
     },
     {
         .name = "html",
         .type = OPT_STRING,
         .value = &page_path,
         .argument = "FILE",
-        .help = "write a page that draws the messages as arrows",
+        .help = "write an HTML page that draws the messages as arrows",
     },
 };
 
@@ -57,9 +58,10 @@ static int read_file(const char *path, struct buf *text, struct err *err)
     int code = text_file_whole(path, SCENARIO_FILE_BYTES, text, err);
     if (code == 0)
         return text_file_check_line_ends(path, slice_of(text->data, text->len), err);
-    return code == ERR_TOO_LARGE ? err_set(err, ERR_USAGE, "%s: a script has %d bytes at most",
-                                           path, SCENARIO_FILE_BYTES)
-                                 : code;
+    return code == ERR_TOO_LARGE
+               ? err_set(err, ERR_USAGE, "%s: the script is larger than the limit of %d bytes",
+                         path, SCENARIO_FILE_BYTES)
+               : code;
 }
 
 static int write_all(int fd, const struct buf *text)
@@ -73,7 +75,7 @@ static int write_all(int fd, const struct buf *text)
     return 0;
 }
 
-/* The old file stays whole until the new one is; a link stays a link. */
+/* Replaces the file atomically. If `path` is a symbolic link, its target is replaced. */
 static int replace_file(const char *path, const struct buf *text, struct err *err)
 {
     char file[PATH_MAX], beside[PATH_MAX + sizeof(".new")];
@@ -122,7 +124,7 @@ static int judge(const char *path, const struct scenario_result *result, struct 
     if (verbose)
         print(&result->text);
     if (result->breach[0] != '\0') {
-        /* What breaks Raft is not written down as what is expected. */
+        /* A run that violates an invariant must never become the expected output. */
         print(&result->diff);
         printf("%s\n", result->breach);
         totals->differs = true;
@@ -161,11 +163,11 @@ static int run_script(const char *path, struct totals *totals, struct err *err)
 /* ---- --play and --html ---- */
 
 struct audience {
-    struct scenario_page *page; /* NULL: none */
-    struct buf state;           /* the table that was printed last */
-    char *typed;                /* getline's */
+    struct scenario_page *page; /* NULL without --html */
+    struct buf state;           /* the table of node states that was printed last */
+    char *typed;                /* buffer for getline */
     size_t typed_space;
-    bool runs_on; /* without asking */
+    bool runs_on; /* run the remaining commands without prompting */
 };
 
 static void print_indented(struct slice lines, const char *indent)
@@ -220,14 +222,15 @@ static const char *on_ask(void *argument, struct slice next, const char *complai
     return a->runs_on ? "" : strcmp(a->typed, "q") == 0 ? NULL : a->typed;
 }
 
-/* Takes `page` and `fd`. */
+/* Writes the page. Frees `page` and closes `fd`. */
 static int write_page(struct scenario_page *page, int fd, struct err *err)
 {
     struct buf text;
     buf_init(&text, SCENARIO_PAGE_BYTES);
     int code = scenario_page_finish(page, &text);
     if (code != 0)
-        err_set(err, code, "the page would have more than %d bytes", SCENARIO_PAGE_BYTES);
+        err_set(err, code, "cannot write the page: it would be larger than %d bytes",
+                SCENARIO_PAGE_BYTES);
     else if (write_all(fd, &text) != 0)
         code = err_errno(err, ERR_IO, errno, "cannot write %s", page_path);
     if (close(fd) != 0 && code == 0)
@@ -246,8 +249,8 @@ static int perform(const char *path, struct slice text, struct scenario_result *
     struct scenario_viewer viewer = {on_prose, on_step, play ? on_ask : NULL, &a};
     buf_init(&a.state, SCENARIO_FILE_BYTES);
     if (play && isatty(STDIN_FILENO))
-        fputs("Enter runs the next command, c all the rest, q quits. Or type a command of\n"
-              "raftkv-scenario(7), such as: messages, crash NODE, run 2s\n\n",
+        fputs("Press Enter to run the next command, c to run the rest, or q to quit. You can also\n"
+              "type any command of raftkv-scenario(7), such as: messages, crash NODE, run 2s\n\n",
               stderr);
     int code = scenario_play(path, text, &viewer, result, err);
     int written = a.page ? write_page(a.page, fd, err) : 0;
@@ -256,8 +259,9 @@ static int perform(const char *path, struct slice text, struct scenario_result *
     return written != 0 ? written : code;
 }
 
-/* What is expected does not count here. A rehearsal finds a mistake in the script before anybody
- * has stepped up to it, and before a page is overwritten. */
+/* Runs a script for --play or --html, ignoring its expected output. A silent rehearsal comes
+ * first, so that a mistake in the script is reported before the user has stepped up to it and
+ * before an existing page is overwritten. */
 static int show_script(const char *path)
 {
     struct buf text;
@@ -282,7 +286,8 @@ static int show_script(const char *path)
     return code != 0 ? command_failed(&scenario_command, &err) : status;
 }
 
-/* In `--html *.txt` the first script stands where the page should. */
+/* Returns true if the file has content that is not HTML. This protects the first script in
+ * `--html *.txt`, which the shell turns into the option's value. */
 static bool holds_no_page(const char *path)
 {
     FILE *file = text_file_filled(path) ? fopen(path, "re") : NULL;
@@ -297,15 +302,16 @@ static int run_shown(int count, const char *const *paths)
 {
     const char *option = play ? "--play" : "--html";
     if (count > 1)
-        return command_usage(&scenario_command, "%s shows one FILE, not %d", option, count);
+        return command_usage(&scenario_command, "%s accepts only one script, but %d were given",
+                             option, count);
     if (rewrite || verbose)
-        return command_usage(&scenario_command, "%s and %s exclude each other", option,
+        return command_usage(&scenario_command, "%s and %s cannot be used together", option,
                              rewrite ? "--rewrite" : "--verbose");
     if (page_path && text_file_same(page_path, paths[0]))
         return command_usage(&scenario_command, "--html would overwrite the script");
     if (page_path && holds_no_page(page_path))
-        return command_usage(&scenario_command, "--html would overwrite %s, which is not a page",
-                             page_path);
+        return command_usage(&scenario_command,
+                             "--html would overwrite %s, which is not an HTML page", page_path);
     return show_script(paths[0]);
 }
 
@@ -316,7 +322,7 @@ static int run_scenario(int count, const char *const *paths);
 const struct program_command scenario_command = {
     .name = "scenario",
     .usage = "[options] FILE…",
-    .summary = "run scripts of well-known situations and compare the decisions",
+    .summary = "run scripted Raft scenarios and check their expected output",
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
     .operands_min = 1,
@@ -324,7 +330,7 @@ const struct program_command scenario_command = {
     .run = run_scenario,
 };
 
-/* A file that cannot be run does not keep the others from it. */
+/* A script that cannot be run does not prevent the others from running. */
 static int run_scenario(int count, const char *const *paths)
 {
     struct totals totals = {0};

@@ -1,4 +1,4 @@
-/* Keys by number, and numbers by distribution; see keys.h. */
+/* Maps key numbers to keys, and draws key numbers from a distribution; see keys.h. */
 #include "lib/bench/keys.h"
 
 #include <inttypes.h>
@@ -13,20 +13,20 @@
 #include "lib/base/text_file.h"
 
 static const double YCSB_EXPONENT = 0.99;
-/* A prime above every number of keys: rank times this, modulo the number of keys, meets each
- * once. */
+/* A prime that is larger than any number of keys. Multiplying ranks by it, modulo the number of
+ * keys, therefore maps them one-to-one onto key numbers. */
 static const uint64_t SPREAD = 2654435761;
 
 _Static_assert(KEYS_COUNT_MAX < 2654435761, "ranks are spread one to one");
 
-/* ---- a file ---- */
+/* ---- key files ---- */
 
 static bool is_blank(uint8_t c)
 {
     return c == ' ' || c == '\t';
 }
 
-/* What somebody may not have meant, said of the first such thing. */
+/* Records a warning about a likely mistake in the file. Only the first warning is kept. */
 static void note(struct keys *k, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 static void note(struct keys *k, const char *fmt, ...)
@@ -47,7 +47,8 @@ static int split(struct keys *k, size_t bytes, uint64_t *newlines, struct err *e
         const uint8_t *end = memchr(k->text + at, '\n', bytes - at);
         size_t len = end ? (size_t)(end - k->text) - at : bytes - at;
         if (len > LIMIT_KEY_BYTES)
-            return err_set(err, ERR_USAGE, "%s, line %" PRIu64 ": a key has 1 to %d bytes",
+            return err_set(err, ERR_USAGE,
+                           "%s, line %" PRIu64 ": the key is longer than the limit of %d bytes",
                            k->options.file, line, LIMIT_KEY_BYTES);
         if (len > 0) {
             if (count == space) {
@@ -64,8 +65,8 @@ static int split(struct keys *k, size_t bytes, uint64_t *newlines, struct err *e
         at += len + 1;
     }
     if (count == 0 || count > KEYS_COUNT_MAX)
-        return err_set(err, ERR_USAGE, "%s: has %s", k->options.file,
-                       count ? "too many keys" : "no key");
+        return err_set(err, ERR_USAGE, "%s contains %s", k->options.file,
+                       count ? "too many keys" : "no keys");
     k->options.count = count;
     return 0;
 }
@@ -77,7 +78,8 @@ static bool is_string(void *argument, struct json_text *t)
     return json_text_string(t, &string);
 }
 
-/* As jq prints it. Its lines are no keys that anybody has. */
+/* Detects a JSON array of strings, as jq prints it, whose lines are surely not the intended
+ * keys. */
 static bool is_json_array(struct slice text)
 {
     struct json_text t;
@@ -101,24 +103,27 @@ static int read_file(struct keys *k, struct err *err)
     code = text_file_rest(&file, KEYS_FILE_BYTES_MAX, &text, err);
     text_file_close(&file);
     if (code == ERR_TOO_LARGE)
-        code = err_set(err, ERR_USAGE, "%s has more than %d bytes", k->options.file,
+        code = err_set(err, ERR_USAGE, "%s is larger than the limit of %d bytes", k->options.file,
                        KEYS_FILE_BYTES_MAX);
     if (code == 0 && is_json_array(slice_of(text.data, text.len)))
-        code = err_set(err, ERR_USAGE,
-                       "%s is a JSON array, but a key a line is wanted: jq -r '.[]' makes that",
-                       k->options.file);
-    /* Before the keys are split, since the one long line of such a file may be too long a key. */
+        code = err_set(
+            err, ERR_USAGE,
+            "%s is a JSON array, but must have one key per line; convert it with jq -r '.[]'",
+            k->options.file);
+    /* This check comes before splitting, which might reject the file's single long line as too
+     * long a key. */
     if (code == 0 && text.len > 0 && !memchr(text.data, '\n', text.len - 1) &&
         memchr(text.data, '\r', text.len))
         code = err_set(
             err, ERR_USAGE,
-            "%s has no newline between its keys, but CR: tr '\\r' '\\n' makes newlines of them",
+            "%s separates its keys with CR instead of newlines; convert it with tr '\\r' '\\n'",
             k->options.file);
     if (code == 0) {
         k->text = buf_take(&text, &bytes);
         code = split(k, bytes, &newlines, err);
         if (code == 0 && file.cr_lf > 0 && file.cr_lf < newlines)
-            note(k, "some of its lines end with CR LF, others with LF: no CR is part of a key");
+            note(k, "some lines end with CR LF and others with LF; the CR of a line end is not "
+                    "part of the key");
     }
     buf_release(&text);
     return code;

@@ -1,4 +1,4 @@
-/* A measurement as a page: the main figures, curves over time and by percentile, the table. */
+/* The HTML report: the main statistics, charts over time and by percentile, and the text report. */
 #include <inttypes.h>
 #include <math.h>
 
@@ -26,7 +26,7 @@ static double value_of(const struct bench_stats_row *row, enum curve curve)
                                      row->p99_us,   row->max_us};
     if (curve >= P50)
         return row->answered > 0 ? (double)values[curve] : NAN;
-    /* The moment that is left after the last second says nothing about a rate. */
+    /* A very short final row would give a meaningless rate. */
     bool tells = row->seconds > (row->from_s > 0 ? 0.1 : 0);
     return tells ? (double)values[curve] / row->seconds : NAN;
 }
@@ -59,7 +59,8 @@ static void put_over_time(FILE *out, const struct bench_result *r, const char *t
     mem_free(points);
 }
 
-/* A curve ends where the answers are too few to tell: a thousand reach to 99.9 %. */
+/* Each curve ends at the highest percentile that its sample supports; 1,000 answers reach 99.9
+ * %. */
 static void put_percentiles(FILE *out, const struct bench_result *r)
 {
     struct chart_point points[BENCH_OPS][PERCENTILE_POINTS];
@@ -94,7 +95,7 @@ static void put_stats(FILE *out, const struct bench_report *b)
     struct bench_stats_op *f = mem_alloc(sizeof(*f));
     stats_of(&b->stats, BENCH_STATS_ALL, f);
     fputs("<dl class=\"tiles\">", out);
-    html_tile(out, "answers a second", "%.0f", bench_stats_rate(f, b->measured_us));
+    html_tile(out, "answers per second", "%.0f", bench_stats_rate(f, b->measured_us));
     put_latency(out, "median latency", &f->latency, hist_quantile(&f->latency, 0.5));
     put_latency(out, "P99", &f->latency, hist_quantile(&f->latency, 0.99));
     put_latency(out, "slowest", &f->latency, f->latency.max_us);
@@ -103,11 +104,13 @@ static void put_stats(FILE *out, const struct bench_report *b)
     fputs("</dl>\n", out);
     mem_free(f);
     if (b->why[0])
-        html_between(out, "<p class=\"bad\">It ended early: ", b->why, "</p>\n");
+        html_between(out, "<p class=\"bad\">The load ended early: ", b->why, "</p>\n");
     if (b->rate_missed)
-        fputs("<p class=\"warn\">The rate that was asked for was not kept.</p>\n", out);
+        fputs("<p class=\"warn\">The requested rate was not sustained.</p>\n", out);
     if (b->limited_by_us)
-        fputs("<p class=\"warn\">raftkv-bench itself was the limit.</p>\n", out);
+        fputs("<p class=\"warn\">raftkv-bench itself was the limit, so the cluster may be faster "
+              "than these results show.</p>\n",
+              out);
 }
 
 static void put_head(FILE *out, const struct bench_result *r)
@@ -131,10 +134,10 @@ void report_html(FILE *out, const struct bench_result *r)
     struct html_draft text;
     put_head(out, r);
     put_stats(out, r->report);
-    put_over_time(out, r, "Answers and failures a second", ANSWERED, FAILED);
+    put_over_time(out, r, "Answers and failures per second", ANSWERED, FAILED);
     put_over_time(out, r, "Latency over time", P50, SLOWEST);
     put_percentiles(out, r);
-    fputs("<section><h2>All figures</h2><div class=\"scroll\"><pre class=\"terminal\">", out);
+    fputs("<section><h2>Full report</h2><div class=\"scroll\"><pre class=\"terminal\">", out);
     report_text(html_draft_open(&text), r);
     html_draft_put(&text, out);
     fputs("</pre></div></section>\n", out);

@@ -1,4 +1,4 @@
-/* Which format it is, and what the parsers have in common. */
+/* Format detection, and helpers that the parsers share. */
 #include "lib/history/parse.h"
 
 #include <inttypes.h>
@@ -132,22 +132,23 @@ int parse_bracket(struct history_parser *p, uint8_t c, uint32_t line, struct err
 {
     if (c == '[' || c == '(') {
         if (p->bracket)
-            return parse_fail(p, line, err, "brackets within brackets: %s are wanted there",
+            return parse_fail(p, line, err, "unexpected nested bracket; expected %s",
                               p->format == HISTORY_JSON ? "objects" : "maps");
         p->bracket = (char)c;
         return 0;
     }
     if (p->bracket != (c == ']' ? '[' : '('))
-        return parse_fail(p, line, err, "a closing bracket that nothing opened");
+        return parse_fail(p, line, err, "an unmatched closing bracket");
     p->bracket = 0;
     return 0;
 }
 
-/* ---- from the front ---- */
+/* ---- detecting the format and consuming input ---- */
 
 enum { NOTHING = -1 };
 
-/* The next that is no blank, from `at` on, which then stands after it. */
+/* Returns the next byte from `*at` on that is neither white space nor a comma, and advances
+ * `*at` past it. */
 static int next_of(struct slice bytes, size_t *at)
 {
     while (*at < bytes.len && (parse_is_blank(bytes.data[*at]) || bytes.data[*at] == ','))
@@ -155,7 +156,8 @@ static int next_of(struct slice bytes, size_t *at)
     return *at < bytes.len ? bytes.data[(*at)++] : NOTHING;
 }
 
-/* JSON's members have quotes, EDN's keywords a colon. HISTORY_AUTO: more is needed. */
+/* JSON's field names begin with a quote, and EDN's keywords with a colon. Returns HISTORY_AUTO
+ * if more input is needed. */
 static enum history_format detect(struct slice bytes)
 {
     size_t at = 0;
@@ -195,7 +197,9 @@ int history_parse(struct history_parser *p, struct slice bytes, bool last, size_
         if (!last)
             return 0;
         *used = bytes.len;
-        return next_of(bytes, &at) == NOTHING ? 0 : parse_fail(p, p->line, err, "no whole event");
+        return next_of(bytes, &at) == NOTHING
+                   ? 0
+                   : parse_fail(p, p->line, err, "the file contains no complete event");
     }
     while (*used < bytes.len) {
         struct slice rest = slice_of(bytes.data + *used, bytes.len - *used);

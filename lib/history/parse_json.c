@@ -1,12 +1,11 @@
 /*
- * Histories as JSON lines, the format that raftkv-bench and raftkv-check write:
+ * Parses histories of JSON lines, the format that raftkv-bench and raftkv-check write:
  *
  *     {"process":3,"type":"invoke","op":"put","key":"k","value":"v","time":123}
  *     {"process":3,"type":"ok","op":"put","version":42,"time":456}
  *
- * The same objects may be spread over lines, or stand in an array, as other programs print them.
- * Members that are not known here are passed over, but for those that would change what a scan
- * means.
+ * The objects may also span lines or be elements of an array, as other programs print them.
+ * Unknown fields are ignored, but fields that would change the meaning of a scan are rejected.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -21,16 +20,16 @@
 struct line {
     struct history_parser *parser;
     struct history_event event;
-    struct history_item item; /* of the element that is being read */
+    struct history_item item; /* the array element that is being read */
     uint32_t prefix;
-    uint32_t seen, item_seen;        /* bits of the members' table */
-    uint8_t item_kind;               /* of an element of "ops" */
-    const char *scan_only_by_prefix; /* a member that a scan may not have */
+    uint32_t seen, item_seen;        /* one bit for each field that has been read */
+    uint8_t item_kind;               /* the operation of an element of "ops" */
+    const char *scan_only_by_prefix; /* a field that was present and that a scan must not have */
 };
 
 /* ---- values ---- */
 
-/* A string, or bytes in base64, as an id of `in`. */
+/* Reads a string, optionally in base64, and interns it in `in`. */
 static bool read_bytes(struct json_text *t, struct intern *in, bool base64, uint32_t *id)
 {
     struct slice text;
@@ -48,7 +47,7 @@ static bool read_bytes(struct json_text *t, struct intern *in, bool base64, uint
     if (good)
         *id = intern_add(in, slice_of(bytes, len));
     mem_free(bytes);
-    return good || json_text_fail(t, "base64 with padding is wanted");
+    return good || json_text_fail(t, "expected base64 with padding");
 }
 
 static bool read_value(struct line *l, struct json_text *t, bool base64, uint32_t *id)
@@ -77,7 +76,7 @@ static bool read_kind(struct json_text *t, uint8_t *kind)
             *kind = kinds[i];
             return true;
         }
-    return json_text_fail(t, "\"op\" is none of put, get, delete, scan, batch, cas, append");
+    return json_text_fail(t, "\"op\" must be one of put, get, delete, scan, batch, cas, append");
 }
 
 /* ---- elements of "items" and "ops" ---- */
@@ -156,7 +155,7 @@ static bool batched_item(void *argument, struct json_text *t)
         (l->item_kind != HISTORY_PUT && l->item_kind != HISTORY_DELETE))
         return json_text_fail(t, "'op' of an element must be put or delete");
     if ((l->item_kind == HISTORY_PUT) != (l->item.value != 0))
-        return json_text_fail(t, "'value' stands with a put, and with nothing else");
+        return json_text_fail(t, "a put must have a 'value', and a delete must not");
     return keep_item(l);
 }
 
@@ -166,7 +165,7 @@ static int item_order(const void *a, const void *b)
     return (x->key > y->key) - (x->key < y->key);
 }
 
-/* Of a batch each key may be there once; sorted, so that equal ones stand together. */
+/* Reads the operations of a batch, and sorts them to detect a duplicate key. */
 static bool read_batch(struct line *l, struct json_text *t)
 {
     if (!json_text_array(t, batched_item, l))
@@ -177,11 +176,11 @@ static bool read_batch(struct line *l, struct json_text *t)
     qsort(items, l->event.item_count, sizeof(*items), item_order);
     for (uint32_t i = 1; i < l->event.item_count; i++)
         if (items[i].key == items[i - 1].key)
-            return json_text_fail(t, "a batch has a key twice");
+            return json_text_fail(t, "a key appears twice in the batch");
     return true;
 }
 
-/* ---- members of a line ---- */
+/* ---- fields of a line ---- */
 
 enum member {
     MEMBER_PROCESS,
@@ -200,7 +199,8 @@ enum member {
     MEMBER_OF_SCAN,
 };
 
-/* A million lines look a name up here seven times each: the length tells most of them apart. */
+/* Each of up to millions of lines looks up about seven names here. Comparing lengths first rules
+ * out most rows. */
 #define MEMBER(name, member, base64)                                                               \
     {                                                                                              \
         name, sizeof(name) - 1, member, base64                                                     \
@@ -242,7 +242,7 @@ static bool read_type(struct line *l, struct json_text *t)
     if (!json_text_string(t, &word))
         return false;
     return parse_type(word, &l->event.type) ||
-           json_text_fail(t, "\"type\" is none of invoke, ok, fail, info");
+           json_text_fail(t, "\"type\" must be one of invoke, ok, fail, info");
 }
 
 static bool read_process(struct line *l, struct json_text *t)
@@ -319,8 +319,8 @@ static const char *wrong_with(struct line *l)
         return "'op' is missing";
     if (e->has_kind && e->kind == HISTORY_SCAN) {
         if (l->scan_only_by_prefix)
-            return "a scan is checked by its 'prefix' only: no start, end, limit, max_bytes, "
-                   "cursor, keys_only";
+            return "only scans by 'prefix' can be checked; start, end, limit, max_bytes, cursor "
+                   "and keys_only are not supported";
         e->key = l->prefix;
     }
     return NULL;
@@ -347,7 +347,7 @@ static int read_object(struct history_parser *p, struct slice text, uint32_t num
     return parse_event(p, &line.event, err);
 }
 
-/* ---- objects that are spread over lines, or in an array ---- */
+/* ---- objects that span lines or are in an array ---- */
 
 static size_t skip_blanks(struct slice bytes)
 {
@@ -357,7 +357,7 @@ static size_t skip_blanks(struct slice bytes)
     return at;
 }
 
-/* The first line tells: "[", or nothing but "{". */
+/* Returns true if the input begins with "[", or with a line that has only "{". */
 static bool is_spread(struct slice bytes)
 {
     size_t at = skip_blanks(bytes);
@@ -369,7 +369,7 @@ static bool is_spread(struct slice bytes)
     return false;
 }
 
-/* Behind the bracket that closes the first one; 0: it is not there. */
+/* Returns the length of the first object, including its closing brace, or 0 if it is incomplete. */
 static size_t object_bytes(struct slice bytes)
 {
     uint32_t depth = 0;
@@ -401,7 +401,7 @@ static int parse_spread(struct history_parser *p, struct slice bytes, bool last,
         return parse_bracket(p, bytes.data[at], line, err);
     }
     if (bytes.data[at] != '{')
-        return parse_fail(p, line, err, "an object {…} is wanted");
+        return parse_fail(p, line, err, "expected an object {…}");
     struct slice rest = slice_of(bytes.data + at, bytes.len - at);
     size_t len = object_bytes(rest);
     if (len == 0 && last)

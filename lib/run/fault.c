@@ -1,4 +1,4 @@
-/* Faults of processes, the table, and what all rows of it use; see fault.h. */
+/* Process faults, the table of all faults, and the helpers that they share; see fault.h. */
 #include "lib/run/fault.h"
 
 #include <signal.h>
@@ -11,7 +11,7 @@
 
 enum { READY_MS = 5000, FAULT_LIST_BYTES = 400 };
 
-/* ---- whom ---- */
+/* ---- choosing and describing targets ---- */
 
 uint32_t fault_candidates(const struct fault_run *f)
 {
@@ -73,7 +73,9 @@ void fault_say(struct fault_run *f, const char *fmt, ...)
 void fault_say_members(struct fault_run *f, uint32_t which)
 {
     const char *before = "";
-    int leader = fault_leader(f);
+    struct observer_view view;
+    observer_view(f->observer, &view);
+    int leader = view.leads ? view.place : -1;
     for (int i = 0; i < FLEET_NODES_MAX; i++)
         if (which >> i & 1) {
             fault_say(f, "%s%s%s", before, f->fleet->members[i].name,
@@ -141,13 +143,17 @@ static void end_pause(struct fault_run *f)
 }
 
 static const struct fault fault_kill = {
-    "kill",  "some nodes, a minority, are killed and started", FAULT_OF_PROCESS, begin_kill, NULL,
+    "kill",  "kill a minority of the nodes, then restart them", FAULT_OF_PROCESS, begin_kill, NULL,
     end_kill};
 static const struct fault fault_kill_all = {
-    "kill-all", "all nodes are killed at once and started", FAULT_OF_PROCESS, begin_kill_all, NULL,
+    "kill-all", "kill all nodes at once, then restart them", FAULT_OF_PROCESS, begin_kill_all, NULL,
     end_kill};
-static const struct fault fault_pause = {
-    "pause", "some nodes, a minority, stand still", FAULT_OF_PROCESS, begin_pause, NULL, end_pause};
+static const struct fault fault_pause = {"pause",
+                                         "suspend a minority of the nodes, then resume them",
+                                         FAULT_OF_PROCESS,
+                                         begin_pause,
+                                         NULL,
+                                         end_pause};
 
 /* ---- the table ---- */
 
@@ -197,10 +203,10 @@ static int no_fault(const char *name, struct err *err)
         size_t len = strlen(all);
         snprintf(all + len, sizeof(all) - len, "%s%s", i > 0 ? ", " : "", faults[i]->name);
     }
-    return err_set(err, ERR_USAGE, "'%s' is not a fault; there are %s", name, all);
+    return err_set(err, ERR_USAGE, "'%s' is not a fault; the faults are %s", name, all);
 }
 
-/* One word of the list into a set. */
+/* Parses one item of the list, such as "kill+slow". */
 static int parse_set(const char *word, struct fault_set *set, struct err *err)
 {
     char name[FAULT_NAME_BYTES];
@@ -215,16 +221,17 @@ static int parse_set(const char *word, struct fault_set *set, struct err *err)
         if (!fault)
             return no_fault(name, err);
         if (set->count == FAULT_PARTS_MAX)
-            return err_set(err, ERR_USAGE, "'%s': %d at once at most", word, FAULT_PARTS_MAX);
+            return err_set(err, ERR_USAGE, "'%s': at most %d faults can be combined", word,
+                           FAULT_PARTS_MAX);
         for (unsigned i = 0; i < set->count; i++)
             if (set->parts[i] == fault)
-                return err_set(err, ERR_USAGE, "'%s' has %s twice", word, name);
+                return err_set(err, ERR_USAGE, "'%s' names %s twice", word, name);
         set->parts[set->count++] = fault;
         from += len;
         if (*from == '+' && *++from == '\0')
             return err_set(err, ERR_USAGE, "'%s' ends in +", word);
     }
-    return set->count > 0 ? 0 : err_set(err, ERR_USAGE, "an empty word");
+    return set->count > 0 ? 0 : err_set(err, ERR_USAGE, "the list has an empty item");
 }
 
 int fault_sets_parse(const char *text, struct fault_set sets[FAULT_SETS_MAX], unsigned *count,
@@ -238,7 +245,7 @@ int fault_sets_parse(const char *text, struct fault_set sets[FAULT_SETS_MAX], un
         size_t len = strcspn(from, ",");
         snprintf(word, sizeof(word), "%.*s", (int)len, from);
         if (*count == FAULT_SETS_MAX)
-            return err_set(err, ERR_USAGE, "more than %d words", FAULT_SETS_MAX);
+            return err_set(err, ERR_USAGE, "the list has more than %d items", FAULT_SETS_MAX);
         int code = parse_set(word, &sets[*count], err);
         if (code != 0)
             return code;

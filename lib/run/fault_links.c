@@ -1,4 +1,4 @@
-/* Faults of the network between nodes, made by the proxy; see fault.h. */
+/* Faults of the network between nodes, which the proxy injects; see fault.h. */
 #include <string.h>
 
 #include "lib/run/fault.h"
@@ -6,12 +6,12 @@
 enum {
     DELAY_MIN_MS = 10,
     DELAY_MAX_MS = 150,
-    SLOW_BYTES_A_MS = 200, /* of a link that is throttled too */
-    LOSS_MIN = 20,         /* of 1,000 */
+    SLOW_BYTES_A_MS = 200, /* bandwidth of a throttled link */
+    LOSS_MIN = 20,         /* per 1,000 packets */
     LOSS_MAX = 150,
 };
 
-/* Links of all pairs of members for which `cut` says so. */
+/* Returns the nodes that have not been removed, as a bit mask. */
 static uint32_t all_members(const struct fault_run *f)
 {
     uint32_t bits = 0;
@@ -28,7 +28,7 @@ static void set_cut(struct fault_run *f, int from, int to, bool cut)
     proxy_set(f->fleet->proxy, (unsigned)from, (unsigned)to, &link);
 }
 
-/* From each of `from` to each of `to`. */
+/* Cuts or restores the link from each node in `from` to each node in `to`. */
 static void cut_ways(struct fault_run *f, uint32_t from, uint32_t to, bool cut)
 {
     for (int i = 0; i < PROXY_NODES_MAX; i++)
@@ -58,7 +58,7 @@ static void leader_alone(struct fault_run *f)
 {
     int leader = fault_leader(f);
     f->targets = leader >= 0 ? 1U << leader : fault_minority(f);
-    fault_say(f, "alone: ");
+    fault_say(f, "isolated: ");
     fault_say_members(f, f->targets);
     cut_both(f, f->targets, all_members(f) & ~f->targets, true);
 }
@@ -69,12 +69,13 @@ static void one_way(struct fault_run *f)
     f->targets = fault_minority(f);
     rest &= ~f->targets;
     bool deaf = prng_chance(&f->prng, 1, 2);
-    fault_say(f, deaf ? "deaf: " : "mute: ");
+    fault_say(f, deaf ? "cannot receive: " : "cannot send: ");
     fault_say_members(f, f->targets);
     cut_ways(f, deaf ? rest : f->targets, deaf ? f->targets : rest, true);
 }
 
-/* Each hears its two neighbours; of three the first and the last do not hear each other. */
+/* Each node reaches only its two neighbours. A ring of three would cut nothing, so with three
+ * nodes the link between the first and the last is cut. */
 static void ring(struct fault_run *f)
 {
     int order[PROXY_NODES_MAX], count = 0;
@@ -126,7 +127,7 @@ static void end_partition(struct fault_run *f)
 
 /* ---- slow, lossy ---- */
 
-/* Each ordered pair on its own: some links stay as they were. */
+/* Applies `draw` to each directed link independently, leaving about a third of them unchanged. */
 static void disturb(struct fault_run *f, void (*draw)(struct fault_run *f, struct proxy_link *link))
 {
     for (unsigned i = 0; i < f->fleet->count; i++)
@@ -153,13 +154,13 @@ static void draw_lossy(struct fault_run *f, struct proxy_link *link)
 
 static void begin_slow(struct fault_run *f)
 {
-    fault_say(f, "delays of up to %d ms and as much again", DELAY_MAX_MS);
+    fault_say(f, "delays of up to %d ms, plus as much jitter", DELAY_MAX_MS);
     disturb(f, draw_slow);
 }
 
 static void begin_lossy(struct fault_run *f)
 {
-    fault_say(f, "up to %d %% of pieces lost", LOSS_MAX / 10);
+    fault_say(f, "up to %d %% packet loss", LOSS_MAX / 10);
     disturb(f, draw_lossy);
 }
 
@@ -196,29 +197,31 @@ static void end_lossy(struct fault_run *f)
     clear_links(f, clear_lossy);
 }
 
-const struct fault fault_partition = {
-    "partition",    "links are cut: halves, leader alone, one way, ring, flapping",
-    FAULT_OF_LINK,  begin_partition,
-    tick_partition, end_partition};
-const struct fault fault_halves = {"partition-halves",
-                                   "a minority and the rest do not hear each other",
-                                   FAULT_OF_LINK,
-                                   halves,
-                                   NULL,
-                                   end_partition};
+const struct fault fault_partition = {"partition",    "partition the network in one of five ways",
+                                      FAULT_OF_LINK,  begin_partition,
+                                      tick_partition, end_partition};
+const struct fault fault_halves = {
+    "partition-halves", "separate a minority from the other nodes", FAULT_OF_LINK, halves, NULL,
+    end_partition};
 const struct fault fault_alone = {
-    "partition-leader", "the leader is alone", FAULT_OF_LINK, leader_alone, NULL, end_partition};
+    "partition-leader", "isolate the leader", FAULT_OF_LINK, leader_alone, NULL, end_partition};
 const struct fault fault_one_way = {
-    "partition-one-way", "a minority is deaf, or mute", FAULT_OF_LINK, one_way, NULL,
+    "partition-one-way",
+    "block either the incoming or the outgoing traffic of a minority",
+    FAULT_OF_LINK,
+    one_way,
+    NULL,
     end_partition};
 const struct fault fault_ring = {
-    "partition-ring", "each node hears two others only", FAULT_OF_LINK, ring, NULL, end_partition};
-const struct fault fault_flapping = {"partition-flapping", "halves that come and go",
-                                     FAULT_OF_LINK,        flapping,
-                                     tick_partition,       end_partition};
-const struct fault fault_slow = {"slow",        "links between nodes are slow, and some are narrow",
+    "partition-ring", "let each node reach only its two neighbours", FAULT_OF_LINK, ring, NULL,
+    end_partition};
+const struct fault fault_flapping = {
+    "partition-flapping", "repeatedly separate and reconnect a minority",
+    FAULT_OF_LINK,        flapping,
+    tick_partition,       end_partition};
+const struct fault fault_slow = {"slow",        "delay the links between nodes, and throttle some",
                                  FAULT_OF_LINK, begin_slow,
                                  NULL,          end_slow};
-const struct fault fault_lossy = {"lossy",       "links between nodes lose packets and connections",
+const struct fault fault_lossy = {"lossy",       "lose packets and reset connections between nodes",
                                   FAULT_OF_LINK, begin_lossy,
                                   NULL,          end_lossy};

@@ -1,5 +1,7 @@
-/* Faults that nodes with --enable-faults make themselves: disks, clocks, crashes at a point; see
- * fault.h. */
+/*
+ * Faults that nodes with --enable-faults inject into themselves: disks, clocks, crashes and name
+ * lookups; see fault.h.
+ */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,7 +18,8 @@ enum {
     CLEAR_PAUSE_MS = 50,
 };
 
-/* Gives it to all targets. A target that a fault beside this one has ended does not take it. */
+/* Sends the fault to all targets, skipping those that a concurrent fault has killed or
+ * suspended. */
 static void give(struct fault_run *f, const char *json, bool may_end)
 {
     struct err err;
@@ -32,7 +35,8 @@ static void give(struct fault_run *f, const char *json, bool may_end)
     }
 }
 
-/* Clears them; a node whose disk stands still may not answer at once. */
+/* Clears the targets' faults and restarts those that exited. The request is retried, because a
+ * node with a stalled disk may not answer at once. */
 static void take_back(struct fault_run *f)
 {
     struct err err;
@@ -107,7 +111,8 @@ static void begin_crash(struct fault_run *f)
     give(f, json, true);
 }
 
-/* Who has open connections needs none: what comes of it shows beside other faults. */
+/* Established connections need no name lookups, so this has an effect only together with other
+ * faults. */
 static void begin_names(struct fault_run *f)
 {
     f->targets = fault_candidates(f);
@@ -115,27 +120,30 @@ static void begin_names(struct fault_run *f)
 }
 
 const struct fault fault_names = {
-    "names",  "no name can be looked up", FAULT_OF_NODE | FAULT_OF_NAMES, begin_names, NULL,
+    "names",  "make host name lookups fail", FAULT_OF_NODE | FAULT_OF_NAMES, begin_names, NULL,
     take_back};
-const struct fault fault_disk_stall = {"disk-stall",  "syncs of some nodes take long, or never end",
+const struct fault fault_disk_stall = {"disk-stall",  "delay or block the disk syncs of a minority",
                                        FAULT_OF_NODE, begin_disk_stall,
                                        NULL,          take_back};
-const struct fault fault_disk_error = {"disk-error",
-                                       "syncs of some nodes fail, and end the node",
-                                       FAULT_OF_NODE | FAULT_OF_PROCESS,
-                                       begin_disk_error,
-                                       NULL,
-                                       take_back};
-const struct fault fault_disk_full = {
-    "disk-full", "disks of some nodes are full", FAULT_OF_NODE, begin_disk_full, NULL, take_back};
-const struct fault fault_clock_jump = {"clock-jump",  "wall clocks of some nodes jump",
+const struct fault fault_disk_error = {
+    "disk-error",
+    "fail the disk syncs of a minority, which makes those nodes exit",
+    FAULT_OF_NODE | FAULT_OF_PROCESS,
+    begin_disk_error,
+    NULL,
+    take_back};
+const struct fault fault_disk_full = {"disk-full",   "make the disks of a minority appear full",
+                                      FAULT_OF_NODE, begin_disk_full,
+                                      NULL,          take_back};
+const struct fault fault_clock_jump = {"clock-jump",  "shift the wall clocks of a minority",
                                        FAULT_OF_NODE, begin_clock_jump,
                                        NULL,          take_back};
-const struct fault fault_clock_drift = {"clock-drift", "clocks of some nodes go fast or slow",
-                                        FAULT_OF_NODE, begin_clock_drift,
-                                        NULL,          take_back};
+const struct fault fault_clock_drift = {
+    "clock-drift", "speed up or slow down the clocks of a minority",
+    FAULT_OF_NODE, begin_clock_drift,
+    NULL,          take_back};
 const struct fault fault_crash = {"crash",
-                                  "some nodes end at a chosen point of their work",
+                                  "crash a minority before or after a persist or an apply",
                                   FAULT_OF_NODE | FAULT_OF_PROCESS,
                                   begin_crash,
                                   NULL,

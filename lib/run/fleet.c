@@ -25,19 +25,20 @@
 enum {
     ARGUMENTS_MAX = 32,
     ARGUMENT_BYTES = 4096,
-    READY_TRY_MS = 500, /* for one reply of /readyz */
+    READY_TRY_MS = 500, /* timeout of one request to /readyz or /livez */
     READY_PAUSE_MS = 20,
-    LOOK_MS = 100, /* so often a signal is looked for, which another thread may have seen */
+    LOOK_MS = 100, /* interval for checking for a signal, which another thread may have consumed */
 };
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 static int add_endpoints(struct fleet *c, const char *list, struct err *err)
 {
     for (const char *from = list; *from;) {
         size_t len = strcspn(from, ",");
         if (c->count == FLEET_NODES_MAX)
-            return err_set(err, ERR_USAGE, "--endpoints: more than %d", FLEET_NODES_MAX);
+            return err_set(err, ERR_USAGE, "--endpoints: at most %d endpoints are allowed",
+                           FLEET_NODES_MAX);
         struct fleet_member *m = &c->members[c->count];
         char item[2 * LIMIT_URL_BYTES];
         struct err why;
@@ -50,7 +51,7 @@ static int add_endpoints(struct fleet *c, const char *list, struct err *err)
         c->count++;
         from += len + (from[len] == ',');
     }
-    return c->count > 0 ? 0 : err_set(err, ERR_USAGE, "--endpoints: none is given");
+    return c->count > 0 ? 0 : err_set(err, ERR_USAGE, "--endpoints: the list is empty");
 }
 
 int fleet_init(struct fleet *c, const char *program, const char *dir, const char *endpoints,
@@ -161,13 +162,14 @@ static void make_arguments(const struct fleet *c, const struct fleet_member *m, 
     buf_release(&list);
 }
 
-/* In the child: only what may be called after fork in a process of several threads. */
+/* Runs in the child after a fork from a multithreaded process, so it may call only
+ * async-signal-safe functions. */
 _Noreturn static void become(const struct arguments *a, pid_t parent, int in, int out)
 {
     sigset_t none;
     sigemptyset(&none);
     pthread_sigmask(SIG_SETMASK, &none, NULL);
-    setpgid(0, 0); /* a terminal's ^C is for us: nodes are stopped in order */
+    setpgid(0, 0); /* keeps Ctrl-C from the nodes, so that this program can stop them */
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != parent)
         _exit(126);
@@ -188,7 +190,7 @@ static int spawn(struct fleet_member *m, const struct arguments *a, const char *
         close(out);
         return ERR_IO;
     }
-    signal(SIGCHLD, SIG_DFL); /* inherited as ignored, it would hide how the node ends */
+    signal(SIGCHLD, SIG_DFL); /* if inherited as ignored, the node's exit status would be lost */
     m->pid = fork();
     if (m->pid == 0)
         become(a, parent, in, out);
@@ -201,7 +203,7 @@ static int spawn(struct fleet_member *m, const struct arguments *a, const char *
     return m->pidfd >= 0 ? 0 : err_errno(err, ERR_IO, errno, "pidfd_open");
 }
 
-/* Its port in the proxy. */
+/* Opens or closes the node's port in the proxy. */
 static int open_port(const struct fleet *c, const struct fleet_member *m, bool open,
                      struct err *err)
 {
@@ -233,7 +235,7 @@ static int make_member(struct fleet *c, bool joins, struct err *err)
     m->port = free_port();
     m->grpc_port = c->grpc ? free_port() : 0;
     if (m->port == 0 || (c->grpc && m->grpc_port == 0))
-        return err_set(err, ERR_IO, "no port is free");
+        return err_set(err, ERR_IO, "cannot find a free TCP port");
     snprintf(m->name, sizeof(m->name), "node%u", c->count + 1);
     url_format("127.0.0.1", m->port, m->url, sizeof(m->url));
     uint16_t peer_port = m->port;
@@ -263,7 +265,8 @@ int fleet_start(struct fleet *c, unsigned count, struct err *err)
 struct fleet_member *fleet_add(struct fleet *c, struct err *err)
 {
     if (c->count == FLEET_NODES_MAX) {
-        err_set(err, ERR_OVERLOADED, "there were %d nodes already", FLEET_NODES_MAX);
+        err_set(err, ERR_OVERLOADED, "cannot add a node: a run can start at most %d",
+                FLEET_NODES_MAX);
         return NULL;
     }
     if (make_member(c, true, err) != 0)
@@ -299,7 +302,7 @@ bool program_has_option(const char *program, const char *option)
     return strstr(text, option) != NULL;
 }
 
-/* ---- ending ---- */
+/* ---- stopping ---- */
 
 void describe_status(int status, char *out, size_t bytes)
 {
@@ -400,7 +403,7 @@ static void note_end(struct fleet *c, struct fleet_member *m)
     bool expected = m->may_end || m->state == MEMBER_GONE;
     describe_status(reap(c, m), text, sizeof(text));
     if (!expected)
-        fleet_fail(c, "%s ended by itself: %s", m->name, text);
+        fleet_fail(c, "%s exited unexpectedly with %s", m->name, text);
 }
 
 static void look(struct fleet *c, int wait_ms)

@@ -1,4 +1,4 @@
-/* Watching for leaders; see observer.h. */
+/* Tracks the leader; see observer.h. */
 #include "lib/run/observer.h"
 
 #include <pthread.h>
@@ -18,8 +18,8 @@ enum { EVERY_US = 20000, TIMEOUT_MS = 400, REPLY_BYTES_MAX = 64 << 10, LEADERS_M
 struct asked {
     struct observer *observer;
     unsigned place;
-    bool waits;                  /* for a reply */
-    struct observer_leader *led; /* the last time that it led; NULL */
+    bool waits;                  /* a request is in flight */
+    struct observer_leader *led; /* its latest period as leader, or NULL */
 };
 
 struct observer {
@@ -31,7 +31,7 @@ struct observer {
     pthread_t thread;
     atomic_bool stop;
     struct asked asked[FLEET_NODES_MAX];
-    pthread_mutex_t lock; /* of all below */
+    pthread_mutex_t lock; /* protects the fields below */
     struct observer_view view;
     struct observer_leader seen[LEADERS_MAX];
     unsigned seen_count;
@@ -78,6 +78,7 @@ static void note_leader(struct observer *o, unsigned place, const struct answer 
         o->view.term = a->term;
         o->view.place = (int)place;
         o->view.led_us = now;
+        o->view.leads = true;
         memcpy(o->view.leader, a->name, sizeof(o->view.leader));
     }
     struct observer_leader *led = o->asked[place].led;
@@ -91,6 +92,15 @@ static void note_leader(struct observer *o, unsigned place, const struct answer 
     pthread_mutex_unlock(&o->lock);
 }
 
+/* Called for a node that is down, does not answer, or says that it is not the leader. */
+static void note_no_leader(struct observer *o, unsigned place)
+{
+    pthread_mutex_lock(&o->lock);
+    if (o->view.place == (int)place)
+        o->view.leads = false;
+    pthread_mutex_unlock(&o->lock);
+}
+
 static void on_reply(void *argument, const struct http_result *result)
 {
     struct asked *asked = argument;
@@ -99,9 +109,11 @@ static void on_reply(void *argument, const struct http_result *result)
     if (result->code == 0 && result->status == 200 &&
         json_walk(result->body, read_member, &a, NULL) == 0 && a.leads)
         note_leader(asked->observer, asked->place, &a);
+    else
+        note_no_leader(asked->observer, asked->place);
 }
 
-/* ---- asking ---- */
+/* ---- polling ---- */
 
 static void ask(struct observer *o, unsigned place, const char *base)
 {
@@ -130,9 +142,12 @@ static void on_turn(void *argument)
         if (c->members[i].state == MEMBER_RUNS)
             memcpy(urls[i], c->members[i].url, sizeof(urls[i]));
     pthread_mutex_unlock(&c->lock);
-    for (unsigned i = 0; i < count; i++)
-        if (urls[i][0] && !o->asked[i].waits)
+    for (unsigned i = 0; i < count; i++) {
+        if (!urls[i][0])
+            note_no_leader(o, i);
+        else if (!o->asked[i].waits)
             ask(o, i, urls[i]);
+    }
     loop_timer_at(o->timer, loop_now_us(o->loop) + EVERY_US);
 }
 
@@ -151,7 +166,7 @@ static void *run_observer(void *argument)
     return NULL;
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 static void release(struct observer *o)
 {

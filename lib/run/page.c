@@ -1,6 +1,6 @@
 /*
- * A run as a page: answers a second, and below them who led when and which fault was on. A long run
- * is shown as a whole, and then piece by piece.
+ * The HTML report of a run: a chart of answers per second, with lanes below it for leaders and
+ * faults. A long run is shown once as a whole, and then in pieces.
  */
 #include <inttypes.h>
 #include <math.h>
@@ -14,8 +14,9 @@
 enum {
     WHOLE_SECONDS_MAX = 150,
     PIECES_MAX = 60,
-    LANES_SECONDS_MAX = 900, /* beyond it a fault is about a pixel: only the pieces have lanes */
-    GAP_US_MIN = 250000,     /* a light load has shorter ones all the time */
+    /* In a longer run a fault is about one pixel wide, so only the pieces have lanes. */
+    LANES_SECONDS_MAX = 900,
+    GAP_US_MIN = 250000, /* a light load always has shorter gaps */
 };
 enum { LEADER_COLOUR = 2, GAP_COLOUR = 3, FAULT_COLOUR = 1 };
 
@@ -33,7 +34,7 @@ static int by_lane(const void *a, const void *b)
     return strverscmp(((const struct chart_span *)a)->lane, ((const struct chart_span *)b)->lane);
 }
 
-/* Returns how many there are. `names` has room for a name for each leader. */
+/* Returns the number of spans. `names` must have one element for each leader. */
 static size_t fill_spans(const struct run_report *r, struct chart_span *spans,
                          struct lane_name *names)
 {
@@ -65,18 +66,24 @@ static size_t fill_spans(const struct run_report *r, struct chart_span *spans,
     return count;
 }
 
-/* Those that touch the chart. */
+/* Prints a table of the faults that overlap the chart's time range. */
 static void put_faults(FILE *out, const struct run_report *r, const struct chart *c)
 {
+    static const char *const leader_texts[] = {[RUN_LEADER_SAME] = "none",
+                                               [RUN_LEADER_REPLACED] = "yes",
+                                               [RUN_LEADER_CHANGED] =
+                                                   "yes, but the old one was not a target",
+                                               [RUN_LEADER_NONE] = "no leader at start"};
     bool any = false;
     for (uint32_t i = 0; i < r->event_count; i++) {
         const struct run_event *e = &r->events[i];
         if (seconds(e->to_us) <= c->x_from || seconds(e->from_us) >= c->x_to)
             continue;
         if (!any)
-            fputs("<div class=\"scroll\"><table><tr><th>no.<th>fault<th>at<th>for<th>longest gap"
-                  "<th>new leader<th>what was done</tr>\n",
-                  out);
+            fputs(
+                "<div class=\"scroll\"><table><tr><th>no.<th>fault<th>start<th>duration<th>longest "
+                "write gap<th>new leader<th>details</tr>\n",
+                out);
         any = true;
         fprintf(out, "<tr><td>%" PRIu32 "<td>", i + 1);
         html_put(out, e->name);
@@ -85,7 +92,7 @@ static void put_faults(FILE *out, const struct run_report *r, const struct chart
         if (e->leader_us > 0)
             fprintf(out, "after %" PRIu64 " ms", e->leader_us / 1000);
         else
-            fputs("none", out);
+            fputs(leader_texts[e->leader], out);
         html_between(out, "<td class=\"long\">", e->text, "</tr>\n");
     }
     if (any)
@@ -117,7 +124,7 @@ static void put_pieces(FILE *out, const struct run_report *r, const struct chart
 
 static void put_course(FILE *out, const struct run_report *r)
 {
-    size_t count = (size_t)(r->measured_us / 1000000); /* whole seconds */
+    size_t count = (size_t)(r->measured_us / 1000000); /* complete seconds */
     struct chart_point *points = mem_calloc(2 * count + 1, sizeof(*points));
     struct lane_name *names = mem_calloc(r->leader_count + 1, sizeof(*names));
     struct chart_span *spans =
@@ -137,12 +144,13 @@ static void put_course(FILE *out, const struct run_report *r)
         .line_count = 2,
         .spans = spans,
         .span_count = fill_spans(r, spans, names),
-        .shade = r->event_count > 0 ? "a fault is on" : NULL,
+        .shade = r->event_count > 0 ? "a fault is active" : NULL,
     };
     html_between(out, "<section><h2>", c.title, "</h2>\n");
     put_whole(out, c);
-    fputs("<p class=\"dim\">A leader's bar shows its term, a fault's bar its number. Two leaders "
-          "overlap while the older one has not noticed that it was replaced.</p>\n",
+    fputs("<p class=\"dim\">The number on a leader's bar is its term, and the number on a fault's "
+          "bar refers to the table. Two leaders overlap until the older one notices that it was "
+          "replaced.</p>\n",
           out);
     if (c.x_to > WHOLE_SECONDS_MAX)
         put_pieces(out, r, &c);
@@ -163,7 +171,8 @@ static void put_stats(FILE *out, const struct run_report *r)
     html_tile(out, "unknown outcomes", "%" PRIu64, s->totals[STATS_UNKNOWN]);
     html_tile(out, "faults", "%" PRIu32, r->event_count);
     html_tile(out, "available", "%.1f %%", stats_availability(s, r->measured_us));
-    html_tile(out, "longest gap", "%" PRIu64 " ms", stats_longest_gap_us(s, 0, UINT64_MAX) / 1000);
+    html_tile(out, "longest write gap", "%" PRIu64 " ms",
+              stats_longest_gap_us(s, 0, UINT64_MAX) / 1000);
     fputs("</dl>\n", out);
 }
 
@@ -181,18 +190,20 @@ void run_print_page(FILE *out, const struct run_options *o, const struct run_rep
                                         .style = chart_style()});
     if (r->why[0])
         html_between(out, "<section class=\"lead\">", r->why, "</section>\n");
+    else if (r->history[0])
+        html_between(out, "<section class=\"lead\">The history is ", r->history, ".</section>\n");
     if (r->not_linearizable)
-        fputs(
-            "<section>To see the operations that show it, run this in the directory of this page: "
-            "<code>raftkv-check history --html history.html history.jsonl</code></section>\n",
-            out);
+        fputs("<section>To see the operations that are not linearizable, run this in the directory "
+              "of this page: "
+              "<code>raftkv-check history --html history.html history.jsonl</code></section>\n",
+              out);
     if (r->measured_us > 0) {
         put_stats(out, r);
         put_course(out, r);
-        rest.event_count = 0; /* they have their table */
+        rest.event_count = 0; /* the faults already have their own table */
     }
     fprintf(out,
-            "<section><h2>What was found, with %" PRIu32 " clients on %" PRIu32
+            "<section><h2>Full report, with %" PRIu32 " clients on %" PRIu32
             " keys</h2><div class=\"scroll\"><pre class=\"terminal\">",
             o->clients, o->keys);
     run_print_text(html_draft_open(&text), o, &rest);

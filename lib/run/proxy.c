@@ -18,7 +18,7 @@
 #include "lib/run/proxy_internal.h"
 
 enum {
-    PORT_FIRST = 10240, /* ports of connections begin at 32768 */
+    PORT_FIRST = 10240, /* stays below the ephemeral ports, which begin at 32768 */
     PORT_COUNT = 9000,
     PORT_TRIES = 200,
     EVENTS_A_TURN = 64,
@@ -46,7 +46,7 @@ static int bind_port(uint16_t port)
 
 uint16_t free_port(void)
 {
-    static atomic_bool given[PORT_COUNT]; /* to be bound later, perhaps */
+    static atomic_bool given[PORT_COUNT]; /* ports that were returned, and may not be bound yet */
     for (int i = 0; i < PORT_TRIES; i++) {
         uint64_t which = random_id() % PORT_COUNT;
         uint16_t port = (uint16_t)(PORT_FIRST + which);
@@ -88,7 +88,8 @@ static void handle(struct proxy *p, const struct epoll_event *event)
         connection_accept(p, w->side);
 }
 
-/* Every connection is looked at: there are some hundred, and links change under all of them. */
+/* Visits every connection. There are only a few hundred, and a change to a link can affect any
+ * of them. */
 static uint64_t pump_all(struct proxy *p)
 {
     uint64_t next = UINT64_MAX;
@@ -136,7 +137,7 @@ static void wake(struct proxy *p)
     ASSERT(write(p->wake, &one, sizeof(one)) == sizeof(one) || errno == EAGAIN);
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 int proxy_new(uint64_t seed, struct proxy **out, struct err *err)
 {
@@ -152,7 +153,7 @@ int proxy_new(uint64_t seed, struct proxy **out, struct err *err)
     if (errnum == 0)
         errnum = pthread_create(&p->thread, NULL, run_proxy, p);
     if (errnum != 0) {
-        err_errno(err, ERR_IO, errnum, "cannot make the proxy");
+        err_errno(err, ERR_IO, errnum, "cannot start the proxy");
         close(p->epoll);
         close(p->wake);
         pthread_mutex_destroy(&p->lock);
@@ -199,7 +200,8 @@ int proxy_add(struct proxy *p, const char *name, uint16_t target, unsigned *plac
     do
         n->port = free_port();
     while (n->port == target);
-    code = n->port == 0 ? err_set(err, ERR_IO, "no port is free") : listen_for(p, n, err);
+    code =
+        n->port == 0 ? err_set(err, ERR_IO, "cannot find a free TCP port") : listen_for(p, n, err);
     *place = p->node_count;
     *port = n->port;
     if (code == 0)

@@ -1,4 +1,4 @@
-/* A run from its directory to its verdict; see run.h. */
+/* The phases of a run, from creating its directory to the verdict; see run.h. */
 #include "lib/run/run_internal.h"
 
 #include <signal.h>
@@ -52,13 +52,13 @@ static int make_directory(struct run *r, struct err *err)
         if (code != 0)
             return code;
     } else if (snprintf(r->dir, sizeof(r->dir), "%s", r->options->report) >= (int)sizeof(r->dir)) {
-        return err_set(err, ERR_USAGE, "the directory's name is too long");
+        return err_set(err, ERR_USAGE, "the path of the report directory is too long");
     }
     snprintf(r->history_path, sizeof(r->history_path), "%s/history.jsonl", r->dir);
     return 0;
 }
 
-/* ---- beginning ---- */
+/* ---- starting ---- */
 
 static void draw_prefix(struct run *r)
 {
@@ -74,29 +74,30 @@ static int start_nodes(struct run *r, struct err *err)
     c->faults = needs & FAULT_OF_NODE;
     c->names = needs & FAULT_OF_NAMES;
     c->grpc = r->options->grpc;
-    if (needs & FAULT_OF_CLIENTS) /* as many as can be taken, and no fewer than clients need */
+    /* a limit that the fault can fill, but that is enough for the clients */
+    if (needs & FAULT_OF_CLIENTS)
         c->connections = 256 + 2 * r->options->clients;
-    c->trailing_entries = 200; /* few, so that who was away for long needs a snapshot */
+    c->trailing_entries = 200; /* small, so that a node that was down for long needs a snapshot */
     int code = proxy_new(r->options->seed, &c->proxy, err);
     return code ? code : fleet_start(c, r->options->nodes, err);
 }
 
-/* Until the cluster serves; for endpoints, until one of them does. */
+/* Waits until the cluster serves requests. With --endpoints, one serving endpoint is enough. */
 static bool await_cluster(struct run *r)
 {
     struct err err;
     struct api_status status;
     if (r->fleet.program && !fleet_await_ready(&r->fleet, NULL, FORM_MS)) {
         if (!r->fleet.interrupted && !r->fleet.failed)
-            run_judge(r->report, RUN_INCONCLUSIVE, "the nodes formed no cluster within %d s",
+            run_judge(r->report, RUN_INCONCLUSIVE, "the nodes did not form a cluster within %d s",
                       FORM_MS / 1000);
         return false;
     }
     int code = admin_status(&r->fleet, &status, &err);
     if (code == 0 && !status.has_cluster)
-        code = err_set(&err, ERR_NO_LEADER, "it has no cluster yet");
+        code = err_set(&err, ERR_NO_LEADER, "the node is not part of a cluster yet");
     if (code != 0) {
-        run_judge(r->report, RUN_INCONCLUSIVE, "no %s serves: %s",
+        run_judge(r->report, RUN_INCONCLUSIVE, "no %s is serving requests: %s",
                   r->fleet.program ? "node" : "endpoint", err.text);
         return false;
     }
@@ -120,7 +121,7 @@ static int begin(struct run *r, struct err *err)
     return code;
 }
 
-/* ---- the middle ---- */
+/* ---- load and faults ---- */
 
 static bool load_and_faults(struct run *r, struct err *err)
 {
@@ -128,7 +129,7 @@ static bool load_and_faults(struct run *r, struct err *err)
         return false;
     recorder_begin(&r->recorder);
     if (!load_prepare(&r->load, PREPARE_MS)) {
-        run_judge(r->report, RUN_INCONCLUSIVE, "the workload could not be prepared");
+        run_judge(r->report, RUN_INCONCLUSIVE, "the workload's initial keys could not be written");
         return false;
     }
     schedule_draw(&r->schedule, r->options->seed, r->options->time_ms, r->options->set_count);
@@ -149,22 +150,34 @@ static bool load_and_faults(struct run *r, struct err *err)
     return whole;
 }
 
-/* ---- the end ---- */
+/* ---- stopping and checking ---- */
 
 static void stop_nodes(struct run *r, bool in_order)
 {
     char text[64];
     for (unsigned i = 0; i < r->fleet.count; i++)
         if (r->fleet.members[i].pid != 0 && in_order)
-            kill(r->fleet.members[i].pid, SIGTERM); /* all at once: no leader is looked for */
+            /* all at once, so that none waits for a successor */
+            kill(r->fleet.members[i].pid, SIGTERM);
     for (unsigned i = 0; i < r->fleet.count; i++) {
         struct fleet_member *m = &r->fleet.members[i];
         int status = fleet_member_end(&r->fleet, m, in_order ? SIGTERM : SIGKILL, STOP_MS);
         if (!in_order || status <= 0 || r->fleet.interrupted)
             continue;
         describe_status(status, text, sizeof(text));
-        fleet_fail(&r->fleet, "%s was asked to stop and ended with %s", m->name, text);
+        fleet_fail(&r->fleet, "%s was asked to stop and exited with %s", m->name, text);
     }
+}
+
+void run_event_note_leader(struct run_event *e, uint64_t after_us)
+{
+    if (!e->had_leader)
+        e->leader = RUN_LEADER_NONE;
+    else if (after_us == 0)
+        e->leader = RUN_LEADER_SAME;
+    else
+        e->leader = e->hit_leader ? RUN_LEADER_REPLACED : RUN_LEADER_CHANGED;
+    e->leader_us = e->leader == RUN_LEADER_REPLACED ? after_us : 0;
 }
 
 static void finish_events(struct run *r)
@@ -176,8 +189,9 @@ static void finish_events(struct run *r)
         uint64_t end = i + 1 < r->report->event_count ? r->report->events[i + 1].from_us
                                                       : r->report->measured_us;
         e->gap_us = stats_longest_gap_us(s, e->from_us, e->to_us);
-        if (leader > r->recorder.began_us + e->from_us && leader < r->recorder.began_us + end)
-            e->leader_us = leader - r->recorder.began_us - e->from_us;
+        uint64_t from = r->recorder.began_us + e->from_us;
+        bool elected = leader > from && leader < r->recorder.began_us + end;
+        run_event_note_leader(e, elected ? leader - from : 0);
     }
     struct observer_view view;
     observer_view(r->observer, &view);
@@ -196,14 +210,15 @@ static void judge_workload(struct run *r, bool whole)
         return;
     bool good = tally_judge(t);
     snprintf(report->workload, sizeof(report->workload),
-             "%llu acknowledged, %llu lost or twice; %llu unknown, %llu of them applied",
+             "%llu acknowledged, %llu lost or duplicated; %llu with an unknown outcome, of which "
+             "%llu were applied",
              (unsigned long long)t->acknowledged, (unsigned long long)t->lost + t->twice,
              (unsigned long long)t->unknown, (unsigned long long)t->unknown_applied);
     if (!good)
         run_judge(report, RUN_VIOLATED, "%s: %s", r->options->workload->name, t->why);
 }
 
-/* Last of all: it is the reason for whatever else could not be done. */
+/* Called last, because an interruption overrides any other reason for an inconclusive verdict. */
 static void judge_interruption(struct run *r)
 {
     struct run_report *report = r->report;
@@ -230,14 +245,14 @@ static void judge_all(struct run *r, bool whole)
         run_judge(r->report, RUN_INCONCLUSIVE, "%s", err.text);
     else if (!fleet_interrupted(&r->fleet))
         run_judge_history(r);
-    if (r->load.told_wrongly[0]) /* after the history: what was read may have been wrong */
+    if (r->load.told_wrongly[0]) /* after the history, because a wrong read can cause this too */
         run_judge(r->report, RUN_VIOLATED, "%s", r->load.told_wrongly);
     if (r->report->stats.totals[STATS_OK] == 0)
-        run_judge(r->report, RUN_INCONCLUSIVE, "nothing was answered");
+        run_judge(r->report, RUN_INCONCLUSIVE, "no request was answered");
     judge_interruption(r);
 }
 
-/* What a violated run left is evidence; what any other one left in a temporary place is not. */
+/* Deletes a temporary directory, unless it holds the evidence of a violation. */
 static void leave_directory(struct run *r)
 {
     if (r->temporary && r->report->verdict != RUN_VIOLATED)

@@ -1,4 +1,4 @@
-/* Faults by their schedule, and the end of all faults; see run.h. */
+/* Injects faults according to the schedule, and removes all of them at the end; see run.h. */
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -10,12 +10,12 @@
 
 enum {
     SHOW_EVERY_US = 200000,
-    HEALED_MS = 20000,   /* until all nodes are ready again */
-    PROGRESS_MS = 15000, /* until clients get through again */
+    HEALED_MS = 20000,   /* time allowed for all nodes to become ready */
+    PROGRESS_MS = 15000, /* time allowed until a client gets an answer */
     STEP_MS = 20,
 };
 
-/* ---- waiting and showing ---- */
+/* ---- waiting and progress ---- */
 
 static uint64_t answered(struct run *r, uint64_t *unknown)
 {
@@ -43,7 +43,7 @@ static void show(struct run *r)
         .answered_a_s =
             r->shown_us ? (count - r->shown_answered) * 1000000 / (now - r->shown_us) : 0,
         .fault = r->fault,
-        .leader = view.leader,
+        .leader = view.leads ? view.leader : "",
         .term = view.term,
     };
     r->shown_us = now;
@@ -70,7 +70,7 @@ bool run_wait(struct run *r, uint64_t until_us, struct fault_run *faults, unsign
     }
 }
 
-/* ---- one entry ---- */
+/* ---- one entry of the schedule ---- */
 
 static void describe(struct run_event *e, const struct fault_run *faults, unsigned count)
 {
@@ -88,13 +88,18 @@ static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_
     struct observer_view view;
     struct run_event *e = &r->report->events[r->report->event_count++];
     observer_view(r->observer, &view);
-    *e = (struct run_event){.from_us = recorder_now_us(&r->recorder), .term = view.term};
+    *e = (struct run_event){
+        .from_us = recorder_now_us(&r->recorder), .term = view.term, .had_leader = view.leads};
     snprintf(e->name, sizeof(e->name), "%s", set->name);
     r->fault = set->name;
     uint64_t until = clock_now_us() + (uint64_t)entry->for_ms * 1000;
     until = until < end_us ? until : end_us;
-    for (unsigned i = 0; i < set->count; i++)
+    for (unsigned i = 0; i < set->count; i++) {
         fault_begin(&faults[i], set->parts[i], &r->fleet, r->observer, entry->seed + i);
+        /* A fault without targets, such as slow or transfer, affects the whole cluster. */
+        if (view.leads && (faults[i].targets == 0 || faults[i].targets >> view.place & 1))
+            e->hit_leader = true;
+    }
     describe(e, faults, set->count);
     bool goes_on = run_wait(r, until, faults, set->count);
     for (unsigned i = 0; i < set->count && !r->fleet.interrupted; i++)
@@ -114,7 +119,7 @@ void run_drive(struct run *r)
     for (uint32_t i = 0; goes_on && i < r->schedule.count; i++) {
         const struct schedule_entry *entry = &r->schedule.entries[i];
         uint64_t at = r->began_us + (uint64_t)entry->at_ms * 1000;
-        /* Earlier ones may have taken longer than planned: what is late is shorter, or left out. */
+        /* If earlier faults took longer than planned, this one may be shortened or skipped. */
         if (clock_now_us() >= end)
             break;
         goes_on = run_wait(r, at, NULL, 0) && run_entry(r, entry, end);
@@ -131,7 +136,7 @@ static void end_all_faults(struct run *r)
     struct err err;
     struct fleet *c = &r->fleet;
     if (!c->program)
-        return; /* those of endpoints were ended by themselves */
+        return; /* on an external cluster, each fault has already been cleared */
     proxy_heal(c->proxy);
     for (unsigned i = 0; i < c->count; i++) {
         struct fleet_member *m = &c->members[i];
@@ -139,11 +144,11 @@ static void end_all_faults(struct run *r)
         if (c->faults && fleet_member_answers(m))
             admin_fault(m, NULL, &err);
         if (m->state == MEMBER_DOWN && fleet_member_start(c, m, &err) != 0)
-            fleet_fail(c, "%s cannot be started again: %s", m->name, err.text);
+            fleet_fail(c, "%s cannot be restarted: %s", m->name, err.text);
     }
 }
 
-/* Members must be ready; a node that was made to be added and never was is no member. */
+/* Waits until all members are ready. A standby that was never added is not a member. */
 static bool all_ready(struct run *r)
 {
     uint64_t until = clock_now_us() + (uint64_t)HEALED_MS * 1000;
@@ -154,15 +159,16 @@ static bool all_ready(struct run *r)
             continue;
         if (!fleet_await_ready(&r->fleet, m, now < until ? (uint32_t)((until - now) / 1000) : 0)) {
             if (!r->fleet.interrupted && !r->fleet.failed)
-                run_judge(r->report, RUN_VIOLATED, "%s is not ready %d s after all was healed",
-                          m->name, HEALED_MS / 1000);
+                run_judge(r->report, RUN_VIOLATED,
+                          "%s is not ready %d s after all faults were removed", m->name,
+                          HEALED_MS / 1000);
             return false;
         }
     }
     return true;
 }
 
-/* The members as they are in the end, whatever came of the changes that were asked for. */
+/* Reads the final member list, because requested changes may or may not have taken effect. */
 static void settle_members(struct run *r)
 {
     struct api_status status;
@@ -188,7 +194,8 @@ bool run_heal(struct run *r)
             break;
         }
         if (now > from + (uint64_t)PROGRESS_MS * 1000) {
-            run_judge(r->report, RUN_VIOLATED, "no client got an answer within %d s of healing",
+            run_judge(r->report, RUN_VIOLATED,
+                      "no client got an answer within %d s after all faults were removed",
                       PROGRESS_MS / 1000);
             return false;
         }

@@ -1,4 +1,4 @@
-/* The history of a run, read back from its file and judged by lib/history; see run.h. */
+/* Reads a run's history back from its file and checks it with lib/history; see run.h. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -6,12 +6,13 @@
 #include "lib/base/text_file.h"
 #include "lib/history/check.h"
 #include "lib/history/parse.h"
+#include "lib/history/proof.h"
 #include "lib/run/run_internal.h"
 
 enum { READ_BYTES = 1 << 20, TIME_MS = 120000, MEMORY_MIB = 4096 };
 
 struct time_left {
-    struct fleet *fleet; /* that may be interrupted */
+    struct fleet *fleet; /* polled for an interruption */
     uint64_t until_us;
 };
 
@@ -46,26 +47,16 @@ static int read_file(struct run *r, struct history *h, struct err *err)
     return code;
 }
 
-/* Keys of which nothing is known, since all that was asked of them failed, have empty parts. */
-static uint32_t parts_with_operations(const struct history_parts *parts)
-{
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < parts->count; i++)
-        count += parts->parts[i].count > 0;
-    return count;
-}
-
 static void describe(struct run_report *report, const struct history *h,
                      const struct history_parts *parts, const struct history_report *found)
 {
-    size_t len = (size_t)snprintf(report->history, sizeof(report->history),
-                                  "%" PRIu32 " operations in %" PRIu32 " parts", h->count,
-                                  parts_with_operations(parts));
-    for (int m = 0; m < METHOD_COUNT && len < sizeof(report->history); m++)
-        if (found->parts[m] > 0)
-            len += (size_t)snprintf(report->history + len, sizeof(report->history) - len,
-                                    ", %" PRIu32 " by %s", found->parts[m],
-                                    history_method_name((enum history_method)m));
+    char methods[HISTORY_METHODS_BYTES];
+    const char *verdict = found->verdict == VERDICT_LINEARIZABLE ? "linearizable"
+                          : found->verdict == VERDICT_VIOLATED   ? "not linearizable"
+                                                                 : "inconclusive";
+    history_methods_text(parts, found, methods);
+    snprintf(report->history, sizeof(report->history), "%s: %" PRIu32 " operations%s%s", verdict,
+             h->count, methods[0] ? "; " : "", methods);
 }
 
 static void judge(struct run *r, struct history *h)
@@ -84,7 +75,8 @@ static void judge(struct run *r, struct history *h)
         run_judge(report, RUN_VIOLATED, "the history is not linearizable: %s", found.why);
     else if (found.verdict != VERDICT_LINEARIZABLE)
         run_judge(report, RUN_INCONCLUSIVE,
-                  "%" PRIu32 " parts of the history could not be judged within %d s and %d MiB",
+                  "%" PRIu32
+                  " keys or key groups of the history could not be checked within %d s and %d MiB",
                   found.open, TIME_MS / 1000, MEMORY_MIB);
     history_parts_release(&parts);
     run_backups_judge(r, h);

@@ -9,11 +9,11 @@
 #include "lib/base/opt.h"
 
 enum {
-    LIST_ELEMENTS = 50, /* appended to a key, about; then other keys are used */
+    LIST_ELEMENTS = 50, /* approximate appends per key, after which new keys are used */
     ACCOUNTS = 5,
     ACCOUNT_START = 20,
     VALUE_TEXT_BYTES = 64,
-    SHEETS = 5, /* keys of a bundle */
+    SHEETS = 5, /* keys in a bundle */
     BUNDLE_TEXT_BYTES = 4096,
 };
 
@@ -22,7 +22,7 @@ static uint32_t draw_group(struct worker *w)
     return (uint32_t)prng_below(&w->prng, w->load->keys);
 }
 
-/* A value that nobody else writes. */
+/* Returns a value that is unique within the run. */
 static struct slice new_value(struct worker *w, char out[VALUE_TEXT_BYTES])
 {
     snprintf(out, VALUE_TEXT_BYTES, "%" PRIu32 ".%" PRIu64, w->number, ++w->values);
@@ -46,7 +46,7 @@ static void register_step(struct worker *w)
         worker_cas(w, key, value);
 }
 
-/* ---- append: each element is in its list once ---- */
+/* ---- append: each element appears in its list once ---- */
 
 static uint32_t list_of(struct worker *w)
 {
@@ -86,7 +86,7 @@ static bool append_finish(struct worker *w)
     return true;
 }
 
-/* ---- set: elements are keys ---- */
+/* ---- set: each element is a key ---- */
 
 static struct slice element_key(const struct worker *w, uint32_t number,
                                 char out[WORKLOAD_KEY_BYTES])
@@ -123,7 +123,7 @@ static void element_seen(struct worker *w, const struct api_item *item)
     }
     struct slice key = element_key(w, (uint32_t)number, key_text);
     if (slice_compare(key, slice_of(item->key.data, item->key.len)) != 0)
-        load_violated(w->load, "key %.*s holds the value of another one", (int)item->key.len,
+        load_violated(w->load, "key %.*s holds the value of another key", (int)item->key.len,
                       (const char *)item->key.data);
     tally_seen(&w->load->tally, 0, (uint32_t)number);
 }
@@ -136,9 +136,10 @@ static bool set_finish(struct worker *w)
     return worker_scan_all(w, slice_str(w->load->prefix), element_seen);
 }
 
-/* ---- bank: what is in a bank stays in it ---- */
+/* ---- bank: transfers do not change a bank's total ---- */
 
-/* "20,20,20,20,20" into numbers; false: it is no bank, or its total is not what it was. */
+/* Parses balances such as "20,20,20,20,20". Returns false if the text is malformed or the total
+ * has changed. */
 static bool parse_bank(struct slice text, uint32_t accounts[ACCOUNTS])
 {
     uint32_t total = 0, count = 0;
@@ -223,7 +224,8 @@ static bool scan_banks(struct worker *w)
         check_bank(w, slice_of(page.items[i].key.data, page.items[i].key.len),
                    slice_of(page.items[i].value.data, page.items[i].value.len), accounts);
     if (good && page.count != w->load->keys)
-        load_violated(w->load, "a scan has %zu banks of %" PRIu32, page.count, w->load->keys);
+        load_violated(w->load, "a scan returned %zu banks instead of %" PRIu32, page.count,
+                      w->load->keys);
     api_page_release(&page);
     return good;
 }
@@ -237,9 +239,9 @@ static void bank_step(struct worker *w)
         transfer(w, worker_key(w, draw_group(w), key_text));
 }
 
-/* ---- batch: bundles of keys that are only ever written together ---- */
+/* ---- batch: bundles of keys that are always written together ---- */
 
-/* The prefix of a bundle's keys; nothing else begins with it. */
+/* Returns the prefix of a bundle's keys, which no other key has. */
 static struct slice bundle_prefix(const struct worker *w, uint32_t group,
                                   char out[WORKLOAD_KEY_BYTES])
 {
@@ -247,7 +249,7 @@ static struct slice bundle_prefix(const struct worker *w, uint32_t group,
     return slice_str(out);
 }
 
-/* One value for all of them; NULL: all are deleted. */
+/* Sets all keys of the bundle to `value`, or deletes them if `value` is NULL. */
 static void write_bundle(struct worker *w, uint32_t group, const char *value)
 {
     char prefix[WORKLOAD_KEY_BYTES];
@@ -272,7 +274,8 @@ static bool same_sheet(const struct api_item *a, const struct api_item *b)
                                                      slice_of(b->value.data, b->value.len)) == 0;
 }
 
-/* All of a bundle or nothing, of one version and value: else a batch was torn. */
+/* Checks that batches are atomic: a scan must return either no key of the bundle, or all of them
+ * with the same version and value. */
 static bool scan_bundle(struct worker *w, uint32_t group)
 {
     char prefix[WORKLOAD_KEY_BYTES];
@@ -282,9 +285,10 @@ static bool scan_bundle(struct worker *w, uint32_t group)
     for (size_t i = 1; whole && i < page.count; i++)
         whole = same_sheet(&page.items[0], &page.items[i]);
     if (good && !whole)
-        load_violated(w->load,
-                      "a scan of %s sees a part of a batch: %zu keys, from version %" PRIu64,
-                      prefix, page.count, page.items[0].version);
+        load_violated(
+            w->load,
+            "a scan of %s saw a partly applied batch: %zu keys, the first with version %" PRIu64,
+            prefix, page.count, page.items[0].version);
     api_page_release(&page);
     return good;
 }
@@ -310,7 +314,7 @@ static bool batch_finish(struct worker *w)
     return true;
 }
 
-/* ---- scan: pages of keys that come and go ---- */
+/* ---- scan: scans of keys that are being written and deleted ---- */
 
 static void scan_step(struct worker *w)
 {
@@ -351,12 +355,14 @@ static bool register_finish(struct worker *w)
 
 static const struct workload workloads[] = {
     {"register", "put, get, compare-and-set, delete", 10, NULL, register_step, register_finish},
-    {"append", "lists that grow; none twice, none lost", 8, NULL, append_step, append_finish},
-    {"set", "keys that are added; none lost", 100, NULL, set_step, set_finish},
-    {"bank", "transfers by conditional writes; totals stay", 5, bank_prepare, bank_step,
+    {"append", "append to lists; no element is lost or duplicated", 8, NULL, append_step,
+     append_finish},
+    {"set", "add keys; no key is lost", 100, NULL, set_step, set_finish},
+    {"bank", "transfers by conditional writes; totals never change", 5, bank_prepare, bank_step,
      scan_banks},
-    {"scan", "put, delete, and scans of all", 20, NULL, scan_step, scan_finish},
-    {"batch", "keys written together, seen together", 5, NULL, batch_step, batch_finish},
+    {"scan", "put, delete, get, and scans of all keys", 20, NULL, scan_step, scan_finish},
+    {"batch", "groups of keys that are written and read atomically", 5, NULL, batch_step,
+     batch_finish},
 };
 
 const struct workload *workload_at(unsigned i)
