@@ -1,25 +1,72 @@
 #!/usr/bin/env bash
-# A three-node cluster on this machine, on free ports.
+# Runs a three-node cluster on this machine, on free ports.
 #
-#   cluster.sh start [DIR]        start it (DIR: ./raftkv-cluster), wait until every node is ready
-#   cluster.sh status [DIR]       which nodes run, and what they say
-#   cluster.sh kill NODE [DIR]    kill -9 one node: node1, node2, node3
-#   cluster.sh restart NODE [DIR] start it again, on its data
-#   cluster.sh endpoints [DIR]    URL,URL,URL: for RAFTKV_ENDPOINTS
-#   cluster.sh stop [DIR]         SIGTERM (SIGKILL after 30 s), wait until all have ended; the data stays
+# usage: cluster.sh start [DIR]          start the nodes, and wait until all are ready
+#        cluster.sh status [DIR]         show which nodes are running, and the cluster's status
+#        cluster.sh kill NODE [DIR]      kill node1, node2 or node3 with SIGKILL
+#        cluster.sh restart NODE [DIR]   start that node again with its data and settings
+#        cluster.sh endpoints [DIR]      print the nodes' URLs as a value for RAFTKV_ENDPOINTS
+#        cluster.sh stop [DIR]           stop the nodes (SIGTERM, then SIGKILL after 30 s); keep the data
 #
-# DIR holds, for each node, its data (nodeN.raftkv), log (nodeN.log), port and pid. RAFTKV_BIN is
-# where the programs are (../build/bin).
+# DIR (default: ./raftkv-cluster) holds each node's data directory (nodeN.raftkv), log (nodeN.log),
+# port and process id. start prints a shell command that sets RAFTKV_ENDPOINTS, so you can run
+# eval "$(cluster.sh start)". It prints the address of the live page on standard error.
+#
+# Give the nodes options through RAFTKV_* variables, such as RAFTKV_ENABLE_FAULTS=true; see
+# raftkv-node(1). Each start saves these variables in DIR, and restart uses them again, except those
+# that are set in its own environment. RAFTKV_BIN names the directory of the programs.
 set -eu
 
-here=$(cd "$(dirname "$0")" && pwd)
-bin=${RAFTKV_BIN:-$here/../build/bin}
-[ -x "$bin/raftkv-node" ] || bin=$(dirname "$(command -v raftkv-node || echo "$bin/raftkv-node")") # installed
 nodes=(node1 node2 node3)
+
+help() { sed -n '2,/^[^#]/s/^# \?//p' "$0"; }
+
+usage_error() {
+    echo "cluster.sh: $1" >&2
+    help | sed -n '/^usage:/,/^$/{/./p}' >&2
+    exit 2
+}
 
 die() {
     echo "cluster.sh: $1" >&2
     exit 1
+}
+
+# Sets `bin`. The programs are in RAFTKV_BIN, in the build or installation that this script belongs to, or in PATH.
+find_programs() {
+    local here found
+    here=$(dirname "$(realpath "$0")")
+    bin=$here/../build/bin
+    [[ $here != */share/doc/raftkv/examples ]] || bin=${here%/share/doc/raftkv/examples}/bin
+    bin=${RAFTKV_BIN:-$bin}
+    [ ! -x "$bin/raftkv-node" ] || return 0
+    found=$(command -v raftkv-node) ||
+        die "raftkv-node is neither in $bin nor in PATH; run make, or set RAFTKV_BIN to its directory"
+    bin=$(dirname "$found")
+}
+
+# Saves the RAFTKV_* variables as NAME=VALUE, each followed by a NUL. Paths are made absolute, because
+# restart may run in another directory.
+save_settings() {
+    local name value
+    for name in "${!RAFTKV_@}"; do
+        value=${!name}
+        [ -n "$value" ] || continue
+        case $name in
+        RAFTKV_BIN | RAFTKV_CONFIG) [[ $value == /* ]] || value=$PWD/$value ;;
+        esac
+        printf '%s=%s\0' "$name" "$value"
+    done >"$dir/settings"
+}
+
+load_settings() {
+    local setting
+    [ -e "$dir/settings" ] || return 0
+    while IFS= read -rd '' setting; do
+        if [[ $setting =~ ^(RAFTKV_[A-Za-z0-9_]*)= && ! -v ${BASH_REMATCH[1]} ]]; then
+            export "${setting?}"
+        fi
+    done <"$dir/settings"
 }
 
 url() { echo "http://127.0.0.1:$(<"$dir/$1.port")"; }
@@ -32,7 +79,7 @@ endpoints() {
     echo "${list#,}"
 }
 
-# The pid may belong to somebody else by now: ours has this data directory on its command line.
+# Whether the node is running. Its pid may have been reused, so look for its data directory in the command line.
 runs() {
     local pid
     pid=$(cat "$dir/$1.pid" 2>/dev/null) && [ -n "$pid" ] &&
@@ -63,7 +110,7 @@ launch() {
     echo $! >"$dir/$1.pid"
 }
 
-# Until the node is ready; fails when its process has ended.
+# Waits until the node is ready. Fails if its process exits, or after 30 seconds.
 await_ready() {
     local deadline=$((SECONDS + 30))
     until ready "$1"; do
@@ -77,7 +124,7 @@ await_end() {
     local deadline=$((SECONDS + 30))
     while runs "$1"; do
         if [ "$SECONDS" -ge "$deadline" ]; then
-            echo "cluster.sh: $1 does not end: kill -9" >&2
+            echo "cluster.sh: $1 has not stopped after 30 s; sending SIGKILL" >&2
             kill -KILL "$(<"$dir/$1.pid")" 2>/dev/null || true
             deadline=$((SECONDS + 30))
         fi
@@ -92,7 +139,7 @@ stop_all() {
         if runs "$node"; then
             pid=$(<"$dir/$node.pid")
             kill -TERM "$pid" 2>/dev/null || true
-            kill -CONT "$pid" 2>/dev/null || true # somebody may have stopped it
+            kill -CONT "$pid" 2>/dev/null || true # a process paused with SIGSTOP cannot handle SIGTERM
         fi
     done
     for node in "${nodes[@]}"; do
@@ -111,8 +158,9 @@ start() {
     local node try new=
     mkdir -p "$dir"
     for node in "${nodes[@]}"; do
-        ! runs "$node" || die "$node of $dir runs already"
+        ! runs "$node" || die "$node in $dir is already running"
     done
+    save_settings
     [ -e "$dir/node1.port" ] || new=1
     for try in 1 2 3 4 5; do
         [ -z "$new" ] || pick_ports
@@ -122,12 +170,12 @@ start() {
         if all_ready; then
             return
         fi
-        # Somebody was quicker at one of the ports? Nothing has been stored yet: take others.
+        # If another process took one of the ports first, a new cluster has no data yet and can use other ports.
         stop_all
         if [ -z "$new" ] || ! grep -qi 'address already in use' "$dir"/*.log; then
             break
         fi
-        echo "cluster.sh: try $try found a port taken" >&2
+        echo "cluster.sh: attempt $try failed because a port was in use" >&2
         rm -rf "$dir"/node?.raftkv "$dir"/node?.log
     done
     tail -n 5 "$dir"/*.log >&2
@@ -149,54 +197,66 @@ status() {
 need_node() {
     case $1 in
     node1 | node2 | node3) ;;
-    *) die "'$1' is none of ${nodes[*]}" ;;
+    *) die "unknown node '$1'; use one of: ${nodes[*]}" ;;
     esac
 }
 
-usage() {
-    sed -n '4,9s/^# *//p' "$0"
-}
-
-command=${1:-}
-[ $# -eq 0 ] || shift
+operands=()
+while [ $# -gt 0 ]; do
+    case $1 in
+    -h | --help)
+        help
+        exit 0
+        ;;
+    --)
+        shift
+        break
+        ;;
+    -?*) usage_error "unknown option $1; put -- before a directory that begins with a dash" ;;
+    *) operands+=("$1") ;;
+    esac
+    shift
+done
+set -- "${operands[@]}" "$@"
+[ $# -ge 1 ] || usage_error "a command is required"
+command=$1
+shift
 node=
 case $command in
+start | status | endpoints | stop) ;;
 kill | restart)
-    need_node "${1:-}"
+    [ $# -ge 1 ] || usage_error "NODE is missing"
+    need_node "$1"
     node=$1
     shift
     ;;
+*) usage_error "unknown command '$command'" ;;
 esac
-dir=$(realpath -m "${1:-raftkv-cluster}")
-case $command in
-start) ;;
-status | kill | restart | endpoints | stop)
-    [ -e "$dir/node3.port" ] || die "there is no cluster in $dir"
-    ;;
---help | -h)
-    usage
-    exit 0
-    ;;
-*)
-    usage >&2
-    exit 2
-    ;;
-esac
+[ $# -le 1 ] || usage_error "unexpected argument '$2'"
+dir=$(realpath -m -- "${1:-raftkv-cluster}")
+[ "$command" = start ] || [ -e "$dir/node3.port" ] || die "there is no cluster in $dir"
 case $command in
 start)
+    find_programs
     start
     echo "export RAFTKV_ENDPOINTS=$(endpoints)"
+    echo "The cluster is ready. Open $(url node1)/ in a browser to see its live page." >&2
     ;;
-status) status ;;
+status)
+    find_programs
+    status
+    ;;
 endpoints) endpoints ;;
 stop) stop_all ;;
 kill)
-    runs "$node" || die "$node does not run"
+    runs "$node" || die "$node is not running"
     kill -KILL "$(<"$dir/$node.pid")"
     await_end "$node"
     ;;
 restart)
-    ! runs "$node" || die "$node runs already"
+    ! runs "$node" || die "$node is already running"
+    load_settings
+    find_programs
     launch "$node"
     await_ready "$node" || die "$node did not become ready; see $dir/$node.log"
     ;;

@@ -1,9 +1,30 @@
 #!/usr/bin/env bash
-# The tour: three real nodes in a temporary directory, some thousand real keys, the leader killed.
-# Takes under a minute, ends only the processes it started, leaves nothing behind.
+# A tour of RaftKV: starts three nodes in a temporary directory, stores a few thousand keys, kills the
+# leader, and verifies that the data is still there.
 #
-# Keys are the source tree itself: "file/PATH" holds a file, "line/PATH:NUMBER" a line of it.
+# usage: demo.sh
+#
+# It takes under a minute, stops only the processes that it started, and leaves no files behind.
+# The data is the source tree itself: "file/PATH" holds a file, and "line/PATH:NUMBER" one of its lines.
 set -eu
+
+help() { sed -n '2,/^[^#]/s/^# \?//p' "$0"; }
+
+usage_error() {
+    echo "demo.sh: $1" >&2
+    help | sed -n '/^usage:/,/^$/{/./p}' >&2
+    exit 2
+}
+
+case ${1:-} in
+-h | --help)
+    help
+    exit 0
+    ;;
+--) shift ;;
+-?*) usage_error "unknown option $1" ;;
+esac
+[ $# -eq 0 ] || usage_error "unexpected argument '$1'"
 
 here=$(cd "$(dirname "$0")" && pwd)
 export RAFTKV_BIN=${RAFTKV_BIN:-$here/../build/bin}
@@ -23,7 +44,7 @@ die() {
     exit 1
 }
 
-# Whatever happens, also to standard output or to somebody who cannot wait, nothing is left behind.
+# Cleans up on every exit, even if standard output is closed or a second signal arrives.
 interrupted=
 finish() {
     local status=$?
@@ -33,7 +54,7 @@ finish() {
     if [ -n "$interrupted" ]; then
         say "interrupted: stopped the nodes, and cleaned up" >&2
     elif [ $status -ne 0 ]; then
-        echo "demo.sh: it failed; logs of the nodes:" >&2
+        echo "demo.sh: the demo failed; the nodes' logs end as follows:" >&2
         tail -n 10 "$cluster"/*.log >&2
     fi
     rm -rf "$work"
@@ -44,7 +65,7 @@ trap 'interrupted=1; exit 130' INT
 trap 'interrupted=1; exit 143' TERM
 trap 'interrupted=1; exit 129' HUP
 
-# An awaited thing is asked for again and again, for half a minute at most.
+# await MESSAGE COMMAND...: repeats the command until it succeeds, and fails after 30 seconds.
 await() {
     local what=$1 deadline=$((SECONDS + 30))
     shift
@@ -54,7 +75,7 @@ await() {
     done
 }
 
-# What is to be stored, a copy of it (somebody may be editing), and what a scan must give afterwards.
+# Lists the files to store, copies them in case they are edited meanwhile, and writes the expected scan output.
 prepare() {
     (
         cd "$here/.."
@@ -64,7 +85,7 @@ prepare() {
     mkdir "$work/tree"
     tar -C "$here/.." -cf - -T "$work/files" | tar -C "$work/tree" -xf -
     cd "$work/tree"
-    # Lines of the largest files, until there are some thousand.
+    # Take the largest files until they have 4000 lines together.
     xargs wc -l <"$work/files" | grep -v ' total$' | sort -k1,1nr |
         awk '{ if (lines < 4000) { print $2; lines += $1 } }' >"$work/lined"
     # shellcheck disable=SC2016 # awk expands
@@ -72,7 +93,7 @@ prepare() {
         <"$work/lined" | sort >"$work/lines"
 }
 
-# $1 endpoints, by turns: any node takes any request.
+# write_config ENDPOINTS: prints a curl configuration that spreads the writes over the three nodes.
 write_config() {
     local urls
     IFS=, read -ra urls <<<"$1"
@@ -111,7 +132,7 @@ check_everything() {
 }
 
 say "starting three nodes in $cluster"
-nodes start >/dev/null
+nodes start >"$work/started" 2>&1 || die "$(<"$work/started")"
 RAFTKV_ENDPOINTS=$(nodes endpoints)
 export RAFTKV_ENDPOINTS
 say "the cluster has formed:"
@@ -120,28 +141,28 @@ ctl status | show
 prepare
 count=$(cat "$work/files" "$work/lines" | wc -l)
 say "storing $count keys: $(wc -l <"$work/files") files of the source tree and" \
-    "$(wc -l <"$work/lines") of their lines, by turns through each node"
+    "$(wc -l <"$work/lines") of their lines, spread over all three nodes"
 write_config "$RAFTKV_ENDPOINTS" >"$work/config"
 loading=$EPOCHREALTIME
 bad=$(curl --noproxy '*' --no-progress-meter --parallel --parallel-max 32 -K "$work/config" 2>&1 | grep -cvx 200) || true
 [ "$bad" = 0 ] || die "$bad of the writes failed"
-say "all are committed on a majority of disks, after $(since "$loading" 1) s"
+say "all writes are committed, each on a majority of the disks, after $(since "$loading" 1) s"
 
 file=$(head -n 1 "$work/files")
 ctl get "file/$file" | cmp - "$work/tree/$file"
-say "raftkv-ctl get file/$file gives back the file, byte for byte"
+say "raftkv-ctl get file/$file returns the file, byte for byte"
 say "raftkv-ctl scan file/lib/base/ --keys-only --limit 5:"
 ctl scan file/lib/base/ --keys-only --limit 5 | show
 check_everything
-say "a scan of everything is equal to the source tree"
+say "a scan of all keys matches the source tree"
 
 version=$(ctl put greeting hello)
 status=0
 ctl put --if-absent greeting again 2>/dev/null || status=$?
-[ $status -eq 3 ] || die "a condition was not kept"
+[ $status -eq 3 ] || die "put --if-absent did not fail for an existing key"
 ctl put --if-version "$version" greeting 'hello again' >/dev/null
-say "put greeting: version $version; --if-absent now ends with exit status 3," \
-    "--if-version $version writes"
+say "put greeting: version $version; --if-absent now fails with exit status 3," \
+    "and --if-version $version succeeds"
 
 leader=$(ctl leader)
 killed=$EPOCHREALTIME
@@ -152,7 +173,7 @@ say "the next write was committed $(since "$killed" 2) s after the kill, as vers
     "the leader is now $(ctl leader)"
 [ "$(ctl get greeting)" = 'hello again' ] || die "greeting is lost"
 check_everything
-say "all $count keys are there, equal to the source tree"
+say "all $count keys are still there and match the source tree"
 
 nodes restart "$leader"
 caught_up() {
@@ -165,6 +186,6 @@ ctl status | show
 
 ctl delete greeting after-the-kill >/dev/null
 nodes stop
-say "stopped all three"
+say "stopped all three nodes"
 rm -rf "$work"
 say "done, and cleaned up"

@@ -1,45 +1,54 @@
 #!/usr/bin/env bash
-# Leader election among any number of candidates.
+# Elects a leader among any number of candidates.
 #
-#   elect.sh campaign NAME CANDIDATE [SECONDS]   stand for election, until SIGTERM
-#   elect.sh leader NAME                         who leads; exit status 1: nobody
+# usage: elect.sh campaign NAME CANDIDATE [SECONDS]   take part in the election NAME until SIGTERM
+#        elect.sh leader NAME                         print its leader; exit status 1 if there is none
 #
-# The key election/NAME holds the leader's name. A candidate takes it with put --if-absent, and
-# goes on writing it with --if-version: each write is a sign of life. The others watch the version;
-# when it stands still for SECONDS (default 5) they take it over with --if-version, and exactly one
-# of them succeeds. Each CANDIDATE needs a name of its own. campaign prints a line for each change:
-# "CANDIDATE leads, epoch VERSION", "CANDIDATE leads no more" or "CANDIDATE follows LEADER".
+# The key election/NAME holds the leader's name, so each CANDIDATE needs a unique name. A candidate
+# becomes leader with put --if-absent, and then rewrites the key with --if-version as a heartbeat.
+# The other candidates watch the key's version. If it does not change for SECONDS (default: 5), they
+# try to take over with --if-version, and exactly one of them succeeds.
 #
-# A leader that cannot give a sign of life says "leads no more" after nine tenths of SECONDS, before
-# anybody else may lead. Stopped meanwhile, it cannot. Therefore there is the epoch, which only grows:
-# work done in the name of an older one is refused by whoever compares. leader says who led last,
-# also when that one is gone and nobody has taken over yet.
+# campaign prints a line for each change: "CANDIDATE leads, epoch VERSION", "CANDIDATE leads no more",
+# "CANDIDATE follows LEADER", or "CANDIDATE resigns" when a leader is told to stop.
+#
+# A leader whose heartbeats fail prints "leads no more" after nine tenths of SECONDS, which is before
+# another candidate can take over. A leader whose process is paused cannot do that. The epoch covers
+# this case: it only increases, so a resource should reject work from an epoch older than the newest
+# one it has seen. The leader command prints the most recent leader, even if that candidate has died
+# and no other has taken over yet.
 set -eu
 
-bin=${RAFTKV_BIN:-$(dirname "$0")/../build/bin}
-ctl=$bin/raftkv-ctl
-[ -x "$ctl" ] || ctl=raftkv-ctl # installed
+# The programs are in RAFTKV_BIN, in the build or installation that this script belongs to, or in PATH.
+here=$(dirname "$(realpath "$0")")
+bin=$here/../build/bin
+[[ $here != */share/doc/raftkv/examples ]] || bin=${here%/share/doc/raftkv/examples}/bin
+ctl=${RAFTKV_BIN:-$bin}/raftkv-ctl
+[ -x "$ctl" ] || ctl=raftkv-ctl
 
-usage() {
-    sed -n '4,5s/^# *//p' "$0" >&2
+help() { sed -n '2,/^[^#]/s/^# \?//p' "$0"; }
+
+usage_error() {
+    echo "elect.sh: $1" >&2
+    help | sed -n '/^usage:/,/^$/{/./p}' >&2
     exit 2
 }
 
-# Sets now: milliseconds of a clock that nobody sets, and that goes on while the machine sleeps.
+# Sets `now` to the uptime in milliseconds. This clock cannot be set, and it keeps running during a suspend.
 clock() {
     local up
     read -r up _ </proc/uptime
     now=$((10#${up/./} * 10))
 }
 
-# The cluster does not answer: told once, until it does again.
+# Reports only the first error of an outage. `silent` is reset when the cluster answers again.
 silent=
 complain() {
     [ "$silent" = 1 ] || [ -z "$1" ] || echo "elect.sh: $1" >&2
     silent=1
 }
 
-# put TIMEOUT_MS CONDITION...: sets status, and version if that is 0.
+# put TIMEOUT_MS CONDITION...: writes the key. Sets `status`, and on success `version`.
 put() {
     local output timeout=$1
     shift
@@ -52,7 +61,7 @@ put() {
     esac
 }
 
-# look TIMEOUT_MS: sets status, and holder and version if that is 0; 1: nobody leads.
+# look TIMEOUT_MS: reads the key. Sets `status` (1: there is no leader), and on success `holder` and `version`.
 look() {
     local item
     status=0
@@ -68,14 +77,15 @@ look() {
     esac
 }
 
-# pause MILLISECONDS: ends early when a signal comes.
+# pause MILLISECONDS: sleeps, but returns early when a signal arrives.
 pause() {
     [ "$1" -gt 0 ] || return 0
     sleep "$(($1 / 1000)).$(printf %03d $(($1 % 1000)))" &
     wait $! || kill $! 2>/dev/null || true
 }
 
-# wrote: a moment before the version was written. Returns when somebody else may lead.
+# Sends heartbeats, and returns before another candidate can take over.
+# `wrote` is a time before the current version was written.
 lead() {
     local sent left rest unsure=
     echo "$me leads, epoch $version"
@@ -94,7 +104,7 @@ lead() {
         rest=$((left < ttl_ms / 3 ? left : ttl_ms / 3))
         put $rest --if-version "$version"
         if [ $status -eq 3 ] && [ -n "$unsure" ]; then
-            # A sign of life of unknown outcome may have been written.
+            # The version may have changed because our own heartbeat with an unknown outcome was applied.
             look $rest
             [ $status -ne 0 ] || [ "$holder" = "$me" ] || status=3
             if [ $status -eq 0 ]; then
@@ -127,7 +137,7 @@ campaign() {
         tried=
         look 5000
         if [ $status -eq 0 ] && [ "$holder" = "$me" ] && [ -n "$unsure" ]; then
-            tried=1 # the put of unknown outcome was written
+            tried=1 # our put with an unknown outcome was applied
         else
             wrote=$begun
             if [ $status -eq 1 ]; then
@@ -141,7 +151,7 @@ campaign() {
                 fi
                 if [ "$version" != "$seen" ]; then
                     seen=$version
-                    clock # it may have been written while we looked
+                    clock # count from now, because this version may have been written during the read
                     since=$now
                 elif [ $((now - since)) -ge $ttl_ms ]; then
                     tried=1
@@ -159,18 +169,39 @@ campaign() {
     done
 }
 
-[ $# -ge 2 ] || usage
+operands=()
+while [ $# -gt 0 ]; do
+    case $1 in
+    -h | --help)
+        help
+        exit 0
+        ;;
+    --)
+        shift
+        break
+        ;;
+    -?*) usage_error "unknown option $1; put -- before an argument that begins with a dash" ;;
+    *) operands+=("$1") ;;
+    esac
+    shift
+done
+set -- "${operands[@]}" "$@"
+[ $# -ge 2 ] || usage_error "a command and NAME are required"
 key=election/$2
 ending=
 case $1 in
-leader) exec "$ctl" -o text get -- "$key" ;;
+leader)
+    [ $# -le 2 ] || usage_error "unexpected argument '$3'"
+    exec "$ctl" -o text get -- "$key"
+    ;;
 campaign)
-    [ $# -ge 3 ] || usage
+    [ $# -ge 3 ] || usage_error "CANDIDATE is missing"
+    [ $# -le 4 ] || usage_error "unexpected argument '$5'"
     me=$3
-    [[ ${4:-5} =~ ^[1-9][0-9]{0,4}$ ]] || usage
+    [[ ${4:-5} =~ ^[1-9][0-9]{0,4}$ ]] || usage_error "SECONDS must be an integer from 1 to 99999, not '$4'"
     ttl_ms=$((${4:-5} * 1000))
     trap 'ending=1' TERM INT HUP
     campaign
     ;;
-*) usage ;;
+*) usage_error "unknown command '$1'" ;;
 esac

@@ -26,6 +26,7 @@ in_background() { # FILE COMMAND…
 
 teardown() {
     local pid
+    [ -z "${cluster_dir:-}" ] || "$REPO/examples/cluster.sh" stop "$cluster_dir" || true
     for pid in "${background[@]}"; do
         kill "$pid" 2>/dev/null || true
         wait "$pid" 2>/dev/null || true
@@ -53,6 +54,44 @@ key_exists() {
     ctl get "$1" >/dev/null 2>&1
 }
 
+# ---- options
+
+@test "every script: --help prints the usage, an unknown option is refused, and neither does anything" {
+    local call before
+    mkdir empty
+    cd empty
+    before=$(ctl scan)
+    for call in cluster.sh 'cluster.sh start' counter.sh 'counter.sh k' demo.sh elect.sh 'elect.sh campaign e' \
+        lock.sh 'lock.sh job' reload.sh 'reload.sh k file'; do
+        # shellcheck disable=SC2086
+        run -0 --separate-stderr timeout 10 "$REPO"/examples/$call --help
+        assert_line --partial "usage: ${call%% *}"
+        assert_equal "$stderr" ''
+        # shellcheck disable=SC2086
+        run -2 --separate-stderr timeout 10 "$REPO"/examples/$call --frob
+        assert_output ''
+        [[ $stderr == *'unknown option --frob'*"usage: ${call%% *}"* ]]
+    done
+    assert_equal "$(ls -A)" ''
+    assert_equal "$(ctl scan)" "$before"
+}
+
+@test "every script: -- ends the options" {
+    run -0 "$REPO/examples/lock.sh" job -- echo hi
+    assert_output hi
+    run -0 "$REPO/examples/lock.sh" -t 5 -- -job -- printf %s, -t -- --help
+    assert_output -- '-t,--,--help,'
+    run -0 "$REPO/examples/lock.sh" job printf %s, --help
+    assert_output -- '--help,'
+    ctl put election/-e somebody
+    run -0 "$REPO/examples/elect.sh" leader -- -e
+    assert_output somebody
+    run -1 "$REPO/examples/cluster.sh" endpoints -- -d
+    assert_output --regexp 'no cluster in .*/-d$'
+    run -2 "$REPO/examples/demo.sh" -- --help
+    assert_output --partial "unexpected argument '--help'"
+}
+
 # ---- counter
 
 @test "counter: four at once count five each" {
@@ -73,7 +112,7 @@ key_exists() {
     ctl put word text
     run "$REPO/examples/counter.sh" word
     assert_failure 1
-    assert_output --partial 'no counter'
+    assert_output --partial 'is not a counter'
     run ctl get word
     assert_output text
 }
@@ -86,9 +125,11 @@ key_exists() {
 }
 
 @test "counter: keys like options, numbers like octal ones, arguments like code" {
-    run "$REPO/examples/counter.sh" -k
+    run "$REPO/examples/counter.sh" -- -k
     assert_success
     assert_output 1
+    run -0 "$REPO/examples/counter.sh" signed -5
+    assert_output -- -5
     ctl put octal 010
     run "$REPO/examples/counter.sh" octal
     assert_failure 1
@@ -280,7 +321,7 @@ uptime_ms() {
 
 @test "reload: the file follows the key, the command runs at each change" {
     # shellcheck disable=SC2016
-    in_background out "$REPO/examples/reload.sh" -i 0.1 conf app.conf bash -c 'echo "reload $RELOAD_VERSION"'
+    in_background out "$REPO/examples/reload.sh" -i 0.1 conf app.conf -- bash -c 'echo "reload $RELOAD_VERSION"'
     first=$(ctl put conf 'a = 1')
     wait_until "$E2E_WAIT_SECONDS" has_line out "reload $first"
     assert_equal "$(cat app.conf)" 'a = 1'
@@ -299,7 +340,7 @@ uptime_ms() {
     : >app.conf
     chmod 640 app.conf
     ctl put -- -conf 'a = 1' >/dev/null
-    in_background out "$REPO/examples/reload.sh" -i 0.1 -conf app.conf echo reload
+    in_background out "$REPO/examples/reload.sh" -i 0.1 -- -conf app.conf echo reload
     wait_until "$E2E_WAIT_SECONDS" has_line out reload
     assert_equal "$(stat -c %a app.conf)" 640
     assert_equal "$(cat app.conf)" 'a = 1'
@@ -318,10 +359,11 @@ uptime_ms() {
 # ---- cluster and demo
 
 @test "cluster: start, status, kill, restart, stop, start again" {
-    http_proxy=http://127.0.0.1:1 run "$REPO/examples/cluster.sh" start here
+    http_proxy=http://127.0.0.1:1 run --separate-stderr "$REPO/examples/cluster.sh" start here
     assert_success
     assert_output --regexp '^export RAFTKV_ENDPOINTS=http://.*,http://.*,http://'
     eval "$output"
+    [[ $stderr == *"Open ${RAFTKV_ENDPOINTS%%,*}/ in a browser"* ]]
     "$RAFTKV_BIN/raftkv-ctl" put k v
     leader=$("$RAFTKV_BIN/raftkv-ctl" leader)
     run "$REPO/examples/cluster.sh" kill "$leader" here
@@ -344,6 +386,28 @@ uptime_ms() {
     assert_success
     run "$REPO/examples/cluster.sh" frob
     assert_failure 2
+}
+
+@test "cluster: installed outside PATH it finds its programs, and restart keeps the settings of start" {
+    local examples=$PWD/prefix/share/doc/raftkv/examples url
+    mkdir -p "$examples" elsewhere
+    cp "$REPO"/examples/*.sh "$examples"
+    ln -s "$RAFTKV_BIN" prefix/bin
+    echo '{"election-timeout": "700ms"}' >node.json
+    cluster_dir=$PWD/raftkv-cluster
+    RAFTKV_ENABLE_FAULTS=true RAFTKV_CONFIG=node.json run -0 env -u RAFTKV_BIN "$examples/cluster.sh" start
+    run -0 env -u RAFTKV_BIN "$examples/counter.sh" installed
+    url=$("$examples/cluster.sh" endpoints | cut -d, -f1)
+    cd elsewhere
+    run -0 "$examples/cluster.sh" kill node1 "$cluster_dir"
+    run -0 env -u RAFTKV_BIN "$examples/cluster.sh" restart node1 "$cluster_dir"
+    run -0 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$url" fault list
+    run -0 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$url" node
+    assert_line --regexp '^election_timeout_ms +700$'
+    run -0 "$examples/cluster.sh" kill node1 "$cluster_dir"
+    RAFTKV_ENABLE_FAULTS=false run -0 "$examples/cluster.sh" restart node1 "$cluster_dir"
+    run -6 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$url" fault list
+    grep -qx raftkv-cluster/ "$REPO/.gitignore"
 }
 
 @test "demo: runs in under a minute and leaves nothing behind" {
