@@ -1,4 +1,10 @@
-/* batch: operations from a file as one write. */
+/*
+ * The batch command, which applies the operations in a file as one atomic write.
+ *
+ * The input is a sequence, or one array, of JSON objects. Each object is an operation, a body of
+ * POST /batch, or a page of a scan, whose items become puts. All operations are collected into one
+ * body, which is checked with the node's own decoder and then sent in its compact form.
+ */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -8,16 +14,24 @@
 #include "lib/base/json_text.h"
 #include "lib/base/text_file.h"
 
-/* A node takes no longer body; with it the list's own few bytes are behind a file of that size. */
-enum { BATCH_FILE_BYTES = 2 * LIMIT_BATCH_BYTES + LIMIT_BATCH_WRITES * 128 };
+enum {
+    ESCAPE_BYTES = 6, /* the longest JSON form of one byte, as in \u0000 */
+    /* Enough for the largest batch, even if it is indented and every byte is escaped. */
+    FILE_BYTES = ESCAPE_BYTES * LIMIT_BATCH_BYTES + LIMIT_BATCH_WRITES * 1024,
+    /* A page's base64 may turn into escapes when its items are collected. */
+    COLLECTED_BYTES = (ESCAPE_BYTES + 1) * FILE_BYTES,
+};
 
 struct reading {
     const char *name;
     struct slice text;
     struct buf *body;
-    bool any;
+    bool any;     /* the body has an operation */
+    bool has_ops; /* the current object has had its field "ops" */
     struct err *err;
 };
+
+enum shape { SHAPE_OP, SHAPE_BODY, SHAPE_PAGE };
 
 static bool is_blank(uint8_t c)
 {
@@ -40,37 +54,117 @@ static uint64_t line_of(const struct reading *r, const uint8_t *at)
     return line;
 }
 
-/* The next object goes into the body as it stands; one that is no operation is named. */
+/* Adds the file name and the line of `at` to the error that is set, and returns false. */
+static bool fail_at(struct reading *r, const uint8_t *at)
+{
+    err_prefix(r->err, "%s, line %" PRIu64, r->name, line_of(r, at));
+    return false;
+}
+
+/* Returns the text of the next value. If that is malformed, returns all the rest, so that the
+ * decoder can say what is wrong. */
+static struct slice next_value(struct json_text *t)
+{
+    const uint8_t *from = skip_blanks(t);
+    const uint8_t *end = json_text_skip(t) ? t->at : t->end;
+    return slice_of(from, (size_t)(end - from));
+}
+
+static void begin_op(struct reading *r)
+{
+    ASSERT(!r->any || buf_append_byte(r->body, ',') == 0);
+    r->any = true;
+}
+
 static bool take_op(void *argument, struct json_text *t)
 {
     struct reading *r = argument;
-    const uint8_t *from = skip_blanks(t);
-    const uint8_t *end = json_text_skip(t) ? t->at : t->end;
-    struct slice op = slice_of(from, (size_t)(end - from));
-    if (api_batch_op_check(op, r->err) != 0) {
-        err_prefix(r->err, "%s, line %" PRIu64, r->name, line_of(r, from));
-        return false;
-    }
-    ASSERT((!r->any || buf_append_byte(r->body, ',') == 0) &&
-           buf_append(r->body, op.data, op.len) == 0);
-    r->any = true;
+    struct slice op = next_value(t);
+    if (api_batch_op_check(op, r->err) != 0)
+        return fail_at(r, op.data);
+    begin_op(r);
+    ASSERT(buf_append(r->body, op.data, op.len) == 0);
     return true;
 }
 
-/* Objects one after the other, however they are spread over lines, or a list of them. */
+static bool take_body_field(void *argument, struct json_text *t, struct slice name)
+{
+    struct reading *r = argument;
+    if (!json_text_is(name, "ops") || r->has_ops) {
+        err_set(r->err, ERR_USAGE, "a request body must have the field \"ops\" once, and no other");
+        return fail_at(r, t->at);
+    }
+    r->has_ops = true;
+    return json_text_array(t, take_op, r);
+}
+
+static void add_put(struct reading *r, const struct api_item *item)
+{
+    struct slice value =
+        item->value.len ? slice_of(item->value.data, item->value.len) : slice_str("");
+    begin_op(r);
+    ASSERT(buf_append_str(r->body, "{\"op\":\"put\",") == 0 &&
+           json_bytes_member("key", slice_of(item->key.data, item->key.len), r->body) == 0 &&
+           buf_append_byte(r->body, ',') == 0 && json_bytes_member("value", value, r->body) == 0 &&
+           buf_append_byte(r->body, '}') == 0);
+}
+
+static bool take_page(struct reading *r, struct json_text *t)
+{
+    struct slice text = next_value(t);
+    struct api_page page;
+    if (api_page_decode(text, &page, r->err) != 0) {
+        err_prefix(r->err, "invalid scan output");
+        return fail_at(r, text.data);
+    }
+    size_t taken = 0;
+    while (taken < page.count && page.items[taken].has_value)
+        add_put(r, &page.items[taken++]);
+    bool complete = taken == page.count;
+    api_page_release(&page);
+    if (complete)
+        return true;
+    err_set(r->err, ERR_USAGE, "the scan output has no values; scan without --keys-only");
+    return fail_at(r, text.data);
+}
+
+/* Stops at the first field that shows what kind of object this is. */
+static bool find_shape(void *argument, struct json_text *t, struct slice name)
+{
+    enum shape *shape = argument;
+    if (json_text_is(name, "ops"))
+        *shape = SHAPE_BODY;
+    else if (json_text_is(name, "items"))
+        *shape = SHAPE_PAGE;
+    return *shape == SHAPE_OP && !json_text_is(name, "op") && json_text_skip(t);
+}
+
+static bool take_object(void *argument, struct json_text *t)
+{
+    struct reading *r = argument;
+    struct json_text ahead = *t;
+    enum shape shape = SHAPE_OP;
+    json_text_object(&ahead, find_shape, &shape);
+    r->has_ops = false;
+    if (shape == SHAPE_BODY)
+        return json_text_object(t, take_body_field, r);
+    return shape == SHAPE_PAGE ? take_page(r, t) : take_op(r, t);
+}
+
+/* Reads one array of objects, or a sequence of objects with any line breaks. */
 static bool take_all(struct reading *r, struct json_text *t)
 {
     const uint8_t *at = skip_blanks(t);
     if (at < t->end && *at == '[')
-        return json_text_array(t, take_op, r) && json_text_end(t);
+        return json_text_array(t, take_object, r) && json_text_end(t);
     while (skip_blanks(t) < t->end)
-        if (!take_op(r, t))
+        if (!take_object(r, t))
             return false;
     return true;
 }
 
-/* `body` gets {"ops":[…]}. */
-static int body_make(const char *name, struct slice text, struct buf *body, struct err *err)
+/* Writes all operations of `text` into `body` as {"ops":[…]}. */
+static int collect(const char *name, struct slice text, struct buf *body, struct err *err)
 {
     struct reading r = {.name = name, .text = text, .body = body, .err = err};
     struct json_text t;
@@ -83,10 +177,38 @@ static int body_make(const char *name, struct slice text, struct buf *body, stru
         err_set(err, ERR_USAGE, "%s, line %" PRIu64 ": bad JSON: %s", name, line_of(&r, t.at),
                 t.why);
     else if (err->code == 0 && !r.any)
-        err_set(err, ERR_USAGE, "%s: no operation in it", name);
+        err_set(err, ERR_USAGE, "%s contains no operations", name);
     ASSERT(buf_append_str(body, "]}") == 0);
     buf_release(&scratch);
     return err->code;
+}
+
+static int over_limit(const char *why, struct err *err)
+{
+    return err_set(
+        err, ERR_TOO_LARGE,
+        "%s. Nothing was written. A batch holds at most %d operations and %d MiB of keys "
+        "and values, so split the input; scan output can be split by lines",
+        why, LIMIT_BATCH_WRITES, LIMIT_BATCH_BYTES >> 20);
+}
+
+/* Checks the batch as a whole, and rewrites `body` in a form that fits the node's limit on the size
+ * of a request. Only the node knows its limit on the size of a value. */
+static int compact(struct buf *body, struct err *err)
+{
+    struct api_error e;
+    struct buf writes;
+    uint32_t count;
+    int code = api_batch_decode(slice_of(body->data, body->len), LIMIT_VALUE_BYTES_CEILING, &writes,
+                                &count, &e);
+    if (code == ERR_TOO_LARGE)
+        return over_limit(e.message, err);
+    if (code != 0)
+        return err_set(err, code, "%s", e.message);
+    buf_clear(body);
+    ASSERT(api_batch_encode(slice_of(writes.data, writes.len), body) == 0);
+    buf_release(&writes);
+    return 0;
 }
 
 static int batch(struct ctl *c, struct slice body)
@@ -108,10 +230,14 @@ static int run_batch(struct ctl *c, int argc, const char *const *argv)
     const char *name = strcmp(argv[0], "-") == 0 ? "standard input" : argv[0];
     struct buf text, body;
     struct err err;
-    buf_init(&body, 2 * BATCH_FILE_BYTES);
-    int code = text_file_whole(argv[0], BATCH_FILE_BYTES, &text, &err);
-    if (code == 0)
-        code = body_make(name, slice_of(text.data, text.len), &body, &err);
+    buf_init(&body, COLLECTED_BYTES);
+    int code = text_file_whole(argv[0], FILE_BYTES, &text, &err);
+    if (code == ERR_TOO_LARGE) {
+        struct err why = err;
+        over_limit(why.text, &err);
+    }
+    code = code ? code : collect(name, slice_of(text.data, text.len), &body, &err);
+    code = code ? code : compact(&body, &err);
     int status =
         code == 0 ? batch(c, slice_of(body.data, body.len)) : ctl_failed(c, code, &err, NULL);
     buf_release(&text);
@@ -124,11 +250,14 @@ const struct ctl_command batch_command = {
         {
             .name = "batch",
             .usage = "[options] FILE",
-            .summary = "write several keys at once, print their version",
-            .footer = "FILE has JSON objects, - is standard input:\n"
-                      "  {\"op\":\"put\",\"key\":\"a\",\"value\":\"1\"}\n"
-                      "  {\"op\":\"delete\",\"key\":\"b\"}\n"
-                      "All of it takes effect, or nothing. A key may stand there once.\n",
+            .summary = "apply several puts and deletes atomically, and print their version",
+            .footer =
+                "FILE (- for standard input) contains operations as JSON objects:\n"
+                "  {\"op\":\"put\",\"key\":\"a\",\"value\":\"1\"}\n"
+                "  {\"op\":\"delete\",\"key\":\"b\"}\n"
+                "It may also contain a body of POST /batch, or the output of -o json scan.\n"
+                "Either all operations take effect or none does. Each key may appear only once.\n"
+                "A batch holds at most 1024 operations and 2 MiB of keys and values.\n",
             .operands_min = 1,
             .operands_max = 1,
         },

@@ -143,7 +143,7 @@ END
     [[ $stderr == *"standard input, line 2: bad JSON: "*"']' is wanted behind the elements"* ]]
     run --separate-stderr "$RAFTKV_BIN/raftkv-ctl" batch - <<<''
     [ "$status" -eq 2 ]
-    [[ $stderr == *'no operation in it'* ]]
+    [[ $stderr == *'standard input contains no operations'* ]]
     run --separate-stderr "$RAFTKV_BIN/raftkv-ctl" batch "$BATS_TEST_TMPDIR/none"
     [ "$status" -eq 2 ]
     run --separate-stderr "$RAFTKV_BIN/raftkv-ctl" batch - \
@@ -171,6 +171,65 @@ END
         [ "$status" -eq 0 ] || fail_with "$row: $stderr"
         [ "$(rows "$LEADER" saved-)" = "saved-a=1@$output saved-b=é@$output" ]
     done
+}
+
+@test "raftkv-ctl batch: the body of POST /batch, compact or indented" {
+    local row body='{"ops":[{"op":"put","key":"body-a","value":"1"},
+        {"op":"delete","key":"body-b"}]}'
+    for row in cat 'jq .' 'jq -c .' "{ printf '\xef\xbb\xbf'; jq . | sed 's/$/\r/'; }"; do
+        ctl put body-b x
+        run -0 ctl batch - < <(eval "$row" <<<"$body")
+        [ "$(rows "$LEADER" body-)" = "body-a=1@$output" ]
+    done
+    run -2 ctl batch - <<<$'{"ops":[{"op":"put","key":"body-c","value":"1"},\n{"op":"put"}]}'
+    assert_output --regexp 'standard input, line 2: .*key.* missing'
+    for body in '{"ops":[]}' '{"ops":1}' '{"ops":[{"op":"put","key":"body-c","value":"1"}' '{"ops":[{"ops":[]}]}' \
+        '{"ops":[{"op":"put","key":"body-c","value":"1"}],"if":1}' \
+        '{"ops":[{"op":"put","key":"body-c","value":"1"}],"ops":[]}'; do
+        run -2 ctl batch - <<<"$body"
+    done
+    run -1 ctl get body-c
+}
+
+@test "raftkv-ctl batch: the output of scan restores keys of any bytes" {
+    cd "$BATS_TEST_TMPDIR"
+    ctl put copy/empty ''
+    printf '\0\377' | ctl put $'copy/\xff' -
+    head -c 1000000 /dev/zero | ctl put copy/zeros - # six times as long in JSON
+    head -c 100000 /dev/urandom | ctl put copy/zz -
+    ctl scan -0 copy/ >before
+    ctl -o json scan copy/ >pages
+    ctl delete copy/empty $'copy/\xff' copy/zeros copy/zz
+    ctl batch - <pages
+    ctl scan -0 copy/ | cmp - before
+    run -0 ctl batch - < <(ctl -o json scan copy/e | jq '.items[].key |= "re" + .')
+    [ "$(rows "$LEADER" recopy/)" = "recopy/empty=@$output" ]
+    run -2 ctl batch - < <(ctl -o json scan --keys-only copy/)
+    assert_output --partial 'scan without --keys-only'
+    run -2 ctl batch - < <(head -c 1000 pages)
+    assert_output --partial 'line 1: invalid scan output'
+    run -2 ctl batch - < <(ctl -o json scan no-such-prefix)
+    ctl scan -0 copy/ | cmp - before
+}
+
+@test "raftkv-ctl batch: a scan over the limits is refused whole, and fits page by page" {
+    local from page
+    cd "$BATS_TEST_TMPDIR"
+    for from in 0 1000; do
+        jq -nc "range($from; $from + 1000)"' | {op: "put", key: "many/\(.)", value: "v"}' | ctl batch -
+    done
+    ctl -o json scan many/ | sed 's,"many/,"more/,g' >pages
+    run -7 ctl batch pages
+    assert_output --regexp '2000.*Nothing was written.*at most 1024 operations.*split the input'
+    run -7 ctl batch - < <(jq -nc 'range(3) | {op: "put", key: "more/\(.)", value: ("v" * 700000)}')
+    assert_output --partial '2 MiB of keys and values'
+    run -7 ctl batch - < <(head -c 14000000 /dev/zero | tr '\0' ' ')
+    assert_output --partial 'split the input'
+    [ -z "$(rows "$LEADER" more/)" ]
+    while read -r page; do
+        ctl batch - <<<"$page"
+    done <pages
+    assert_equal "$(ctl scan more/ | wc -l)" 2000
 }
 
 # ---- timings
