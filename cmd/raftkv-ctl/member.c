@@ -118,10 +118,15 @@ static void show_progress(const struct goal *g, const struct api_status *s, char
         snprintf(line, sizeof(line), "%s: waiting", g->verb);
     if (strcmp(line, last) == 0)
         return;
-    if (m)
-        ctl_note("%s of %" PRIu64 " entries", line, s->commit > m->match ? s->commit : m->match);
-    else
+    if (!m)
         ctl_note("%s", line);
+    else if (m->match == 0) /* the commit index is no count: a restored log starts near 10^15 */
+        ctl_note("%s: %s, waiting for its first log entries or a snapshot", m->name, m->role);
+    else if (m->match < s->commit)
+        ctl_note("%s: %s, %" PRIu64 " %s behind the leader", m->name, m->role, s->commit - m->match,
+                 s->commit - m->match == 1 ? "entry" : "entries");
+    else
+        ctl_note("%s: %s, caught up", m->name, m->role);
     memcpy(last, line, sizeof(line));
 }
 
