@@ -44,7 +44,7 @@ member_names() {
     while kill -0 "$adding" 2>/dev/null; do
         ctl put k v >/dev/null
     done
-    assert_equal "$(grep -c 'node4: learner, 0 of' "$BATS_TEST_TMPDIR/said")" 1
+    assert_equal "$(grep -c 'node4: learner, waiting for its first log entries or a snapshot$' "$BATS_TEST_TMPDIR/said")" 1
 }
 
 @test "any endpoint will do, the first that answers" {
