@@ -13,6 +13,25 @@
 
 static const char condition_help[] = "only if the key has version N";
 
+/* Reports a failed put or delete, and returns the exit status. A failed condition is described here,
+ * so that the message is the same with nodes of every release. `expected` is 0 for --if-absent. */
+static int write_failed(const struct ctl *c, int code, struct err *err, const char *key,
+                        const char *result, uint64_t expected)
+{
+    const struct client_reply *r = &c->reply;
+    char shown[SHOWN_KEY_BYTES];
+    if (code != ERR_PRECONDITION_FAILED || !r->has_version)
+        return ctl_failed(c, code, err, shown_key(key, shown));
+    if (expected == 0)
+        err_set(err, code, "%s: key already exists (version %" PRIu64 ")", result, r->version);
+    else if (r->version == 0)
+        err_set(err, code, "%s: key does not exist, expected version %" PRIu64, result, expected);
+    else
+        err_set(err, code, "%s: version is %" PRIu64 ", expected %" PRIu64, result, r->version,
+                expected);
+    return ctl_failed(c, code, err, shown_key(key, shown));
+}
+
 /* ---- put ---- */
 
 static const char *put_file;
@@ -47,14 +66,13 @@ static const struct opt put_options[] = {
 static int put(struct ctl *c, const char *key, struct slice value)
 {
     struct err err;
-    char shown[SHOWN_KEY_BYTES];
     enum command_condition condition = put_version > 0 ? CONDITION_VERSION
                                        : put_absent    ? CONDITION_ABSENT
                                                        : CONDITION_NONE;
     int code =
         client_put(c->client, slice_str(key), value, condition, put_version, &c->reply, &err);
     if (code != 0)
-        return ctl_failed(c, code, &err, shown_key(key, shown));
+        return write_failed(c, code, &err, key, "not written", put_version);
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else
@@ -183,7 +201,7 @@ static int run_delete(struct ctl *c, int argc, const char *const *argv)
         int code = client_delete(c->client, slice_str(argv[i]), condition, delete_version,
                                  &c->reply, &err);
         if (code != 0)
-            return ctl_failed(c, code, &err, shown_key(argv[i], shown));
+            return write_failed(c, code, &err, argv[i], "not deleted", delete_version);
         if (c->output == OUTPUT_JSON)
             ctl_print_body(c);
         else
