@@ -33,6 +33,11 @@ struct reading {
 
 enum shape { SHAPE_OP, SHAPE_BODY, SHAPE_PAGE };
 
+static bool is_named(struct slice name, const char *word)
+{
+    return slice_compare(name, slice_str(word)) == 0;
+}
+
 static bool is_blank(uint8_t c)
 {
     return c == ' ' || c == '\t' || c == '\r' || c == '\n';
@@ -90,7 +95,7 @@ static bool take_op(void *argument, struct json_text *t)
 static bool take_body_field(void *argument, struct json_text *t, struct slice name)
 {
     struct reading *r = argument;
-    if (!json_text_is(name, "ops") || r->has_ops) {
+    if (!is_named(name, "ops") || r->has_ops) {
         err_set(r->err, ERR_USAGE, "a request body must have the field \"ops\" once, and no other");
         return fail_at(r, t->at);
     }
@@ -132,11 +137,11 @@ static bool take_page(struct reading *r, struct json_text *t)
 static bool find_shape(void *argument, struct json_text *t, struct slice name)
 {
     enum shape *shape = argument;
-    if (json_text_is(name, "ops"))
+    if (is_named(name, "ops"))
         *shape = SHAPE_BODY;
-    else if (json_text_is(name, "items"))
+    else if (is_named(name, "items"))
         *shape = SHAPE_PAGE;
-    return *shape == SHAPE_OP && !json_text_is(name, "op") && json_text_skip(t);
+    return *shape == SHAPE_OP && !is_named(name, "op") && json_text_skip(t);
 }
 
 static bool take_object(void *argument, struct json_text *t)
