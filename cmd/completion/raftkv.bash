@@ -1,7 +1,8 @@
-# bash completion for RaftKV. The programs say what fits; this unquotes the line and quotes their offers.
+# bash completion for RaftKV. The programs compute the candidates; this script unquotes the command
+# line for them and quotes their results.
 
 # Splits $1 into `words` and leaves the quote that is still open in `quote`. Nothing is expanded or run.
-# COMP_WORDS will not do: it keeps quotes, and is cut at each = and :.
+# COMP_WORDS is unsuitable, because it keeps quotes and is split at each = and :.
 _raftkv_split() {
     local i char word='' begun=''
     words=() quote=''
@@ -25,7 +26,7 @@ _raftkv_split() {
     words+=("$word")
 }
 
-# Makes `offer` fit to stand behind the open `quote`.
+# Escapes `offer` so that it can follow the open `quote`.
 _raftkv_quote() {
     local char
     case $quote in
@@ -38,7 +39,7 @@ _raftkv_quote() {
         offer=${offer//!/'"\!"'}
         ;;
     esac
-    # Readline takes a quote at either end for the opening or the closing one.
+    # Readline treats a quote at either end as the opening or closing quote, so double it.
     [[ $offer != "$quote"* ]] || offer=$quote$offer
     [[ $offer != *"$quote" ]] || offer+=$quote
 }

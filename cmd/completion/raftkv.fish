@@ -1,4 +1,4 @@
-# fish completion for RaftKV, installed under the name of each program. The programs say what fits.
+# fish completion for RaftKV, installed under the name of each program. The programs compute the candidates.
 
 function __raftkv_complete
     set -l words (commandline -opc)
@@ -12,7 +12,7 @@ function __raftkv_complete
         case directories
             complete -C "__raftkv_takes_files $token" | string match -- '*/'
         case words
-            # fish would leave a tilde at the beginning unquoted.
+            # Omit candidates with a leading tilde, which fish would insert unquoted.
             string match -v -- '~*' $answer[2..]
     end
 end

@@ -1,5 +1,5 @@
 #compdef raftkv-node raftkv-ctl raftkv-check raftkv-bench
-# zsh completion for RaftKV. The programs say what fits.
+# zsh completion for RaftKV. The programs compute the candidates.
 
 local -a answer plain explained expl suffix
 local offer quote=$compstate[quote]

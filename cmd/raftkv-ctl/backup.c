@@ -1,4 +1,4 @@
-/* backup: the state in a file that is proved. */
+/* The backup command: options, progress display and summary. lib/verify/backup.h does the work. */
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
@@ -15,7 +15,7 @@ enum { SHOW_US = 200000, MIB = 1 << 20 };
 static uint64_t keep;
 static bool without_majority;
 static const char *temp_dir;
-static volatile sig_atomic_t ending; /* the signal that has come */
+static volatile sig_atomic_t ending; /* the signal that was received, or 0 */
 
 static const struct opt options[] = {
     {
@@ -23,7 +23,7 @@ static const struct opt options[] = {
         .type = OPT_UINT,
         .value = &keep,
         .argument = "N",
-        .help = "write into a directory, and delete all but the newest N there",
+        .help = "write into the directory DIR, and keep only its newest N backups",
         .min = 1,
         .max = 1000000,
     },
@@ -31,22 +31,23 @@ static const struct opt options[] = {
         .name = "without-majority",
         .type = OPT_FLAG,
         .value = &without_majority,
-        .help = "be content with a member whose state no majority confirms",
+        .help = "back up a member's state even if no majority confirms it",
     },
     {
         .name = "temp-dir",
         .type = OPT_STRING,
         .value = &temp_dir,
         .argument = "DIR",
-        .help = "verify a backup for standard output or a pipe here, not in TMPDIR",
+        .help = "where to verify a streamed backup, instead of TMPDIR",
         .fallback = "/tmp",
     },
 };
 
 struct shown {
     uint64_t at_us;
-    const char *what; /* NULL: the line is empty */
-    bool quiet;       /* standard error goes where the backup goes (2>&1), and would spoil it */
+    const char *what; /* the step that the progress line shows; NULL if it is empty */
+    /* standard error goes to the backup stream (2>&1), so notes would corrupt it */
+    bool quiet;
 };
 
 static void show(void *self, const char *what, uint64_t done, uint64_t bytes)
@@ -90,8 +91,9 @@ static bool is_ending(void *self)
     return ending != 0;
 }
 
-/* No later backup removes the temporary file of a stream, so this one must live to delete it. A
- * second signal ends the program at once, and a signal that was ignored (nohup) stays ignored. */
+/* Catches signals so that the temporary file of a streamed backup is deleted, because no later
+ * backup would remove it. A second signal ends the program at once, and a signal that was
+ * ignored (nohup) stays ignored. */
 static void catch_signals(void)
 {
     static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
@@ -169,9 +171,9 @@ const struct ctl_command backup_command = {
             .summary = "write a backup and verify it",
             .options = options,
             .option_count = sizeof(options) / sizeof(options[0]),
-            .footer = "FILE may be a pipe; - is standard output.\n"
-                      "Exit status 0 only if the backup was read again, is what a majority has, "
-                      "and was written in full.\n",
+            .footer = "FILE may be a pipe, or - for standard output. The exit status is 0 only if "
+                      "the backup\n"
+                      "was read back, matches the state of a majority, and was written in full.\n",
             .operands_min = 1,
             .operands_max = 1,
         },

@@ -1,4 +1,7 @@
-/* leader, status, node, health: what nodes say of the cluster and of themselves. */
+/*
+ * The leader, status, node and health commands, which show what the nodes report about the
+ * cluster and about themselves.
+ */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -123,7 +126,7 @@ const struct ctl_command status_command = {
 
 /* ---- leader ---- */
 
-/* A status with a leader, from whichever node knows one. */
+/* Polls the endpoints until one returns a status that names a leader, or the timeout expires. */
 static int await_leader(struct ctl *c, struct api_status *s)
 {
     uint64_t deadline_us = clock_now_us() + c->timeout_ms * 1000;
@@ -150,7 +153,7 @@ static int print_leader(struct ctl *c, const struct api_status *s)
     return EXIT_DONE;
 }
 
-/* `text` is the leader's name or member id. */
+/* Whether `text` is the leader's name or member id. */
 static bool leads(const struct api_status *s, const char *text)
 {
     char id[HEX64_BYTES];
@@ -161,7 +164,8 @@ static bool leads(const struct api_status *s, const char *text)
     return strcmp(s->leader, text) == 0;
 }
 
-/* The answer can be lost with the old leader; then the cluster tells whether it was done. */
+/* Polls the status until it shows the new leader. The response to a transfer can be lost when
+ * the old leader steps down, so the status decides whether it succeeded. */
 static int settle_transfer(struct ctl *c, const char *old, const char *to, const struct err *why)
 {
     uint64_t deadline_us = clock_now_us() + c->timeout_ms * 1000;
@@ -185,7 +189,7 @@ static int transfer(struct ctl *c, const char *to)
     struct buf body;
     char old[sizeof(s.leader)];
     if (to && !member_name_valid(to, strlen(to)))
-        return command_usage(c->command, "\"%.80s\" is not a name or id of a member", to);
+        return command_usage(c->command, "\"%.80s\" is not a valid member name or id", to);
     int status = await_leader(c, &s);
     if (status != EXIT_DONE)
         return status;
@@ -198,7 +202,9 @@ static int transfer(struct ctl *c, const char *to)
     if (code != 0 && c->reply.outcome == OUTCOME_NOT_APPLIED)
         return ctl_failed(c, code, &err, "transfer");
     if (code == 0)
-        err_set(&err, ERR_UNKNOWN, "the node said done, and no other leader is seen");
+        err_set(&err, ERR_UNKNOWN,
+                "the node reported success, but the new leader was not seen in time; check with "
+                "raftkv-ctl leader");
     return settle_transfer(c, old, to, &err);
 }
 
@@ -206,7 +212,8 @@ static int run_leader(struct ctl *c, int argc, const char *const *argv)
 {
     struct api_status s;
     if (argc > 0 && strcmp(argv[0], "transfer") != 0)
-        return command_usage(c->command, "unknown subcommand '%.64s': want transfer", argv[0]);
+        return command_usage(c->command, "unknown subcommand '%.64s'; the only one is transfer",
+                             argv[0]);
     if (argc > 0)
         return transfer(c, argc > 1 ? argv[1] : NULL);
     int status = await_leader(c, &s);
@@ -218,14 +225,15 @@ const struct ctl_command leader_command = {
         {
             .name = "leader",
             .usage = "[options] | transfer [ID]",
-            .summary = "show the leader, or hand leadership over",
-            .footer = "ID is a name or a member id; without it, the best follower takes over.\n",
+            .summary = "show the leader, or transfer leadership",
+            .footer = "ID is a member's name or id. The default is the reachable voter with the "
+                      "longest log.\n",
             .operands_max = 2,
         },
     .run = run_leader,
 };
 
-/* ---- node and health: each endpoint by itself ---- */
+/* ---- node and health, which query each endpoint separately ---- */
 
 static int put_pair(void *argument, const char *path, struct slice text)
 {
@@ -272,7 +280,7 @@ const struct ctl_command node_command = {
         {
             .name = "node",
             .usage = "[options]",
-            .summary = "show what each endpoint says of itself",
+            .summary = "show the state and statistics of the node at each endpoint",
             .operands_max = 0,
         },
     .run = run_node,
@@ -342,8 +350,8 @@ const struct ctl_command health_command = {
         {
             .name = "health",
             .usage = "[options]",
-            .summary = "ask each endpoint whether it is well",
-            .footer = "Exit status 4 if one of them is not, or does not answer.\n",
+            .summary = "show the health of each endpoint",
+            .footer = "The exit status is 4 if an endpoint is unavailable or does not answer.\n",
             .operands_max = 0,
         },
     .run = run_health,

@@ -1,4 +1,7 @@
-/* What only raftkv-ctl can offer to a shell: keys, members, faults. Failures offer nothing. */
+/*
+ * Shell completions specific to raftkv-ctl: keys, members and faults. If a request fails,
+ * nothing is offered and no error is printed.
+ */
 #include "lib/base/complete.h"
 
 #include <inttypes.h>
@@ -10,7 +13,7 @@
 
 enum { KEYS_OFFERED = 200, FAULTS_MAX = 256 };
 
-/* Whether there are more. */
+/* Offers one page of keys, and returns whether more keys match. */
 static bool offer_page(struct ctl *c, struct completion *to, const struct client_scan *scan)
 {
     struct api_page page;
@@ -24,7 +27,8 @@ static bool offer_page(struct ctl *c, struct completion *to, const struct client
     return more;
 }
 
-/* Of many, the first and the last ones: a shell inserts what all offers begin with. */
+/* If many keys match, offers the first and the last ones. A shell inserts the common prefix of
+ * all offers, and these have the same common prefix as the full set. */
 static void offer_keys(struct ctl *c, struct completion *to)
 {
     struct client_scan scan = {
@@ -92,10 +96,10 @@ static void offer_faults(struct ctl *c, struct completion *to)
     }
 }
 
-/* The first row that fits counts. */
+/* The first matching row is used. */
 static const struct {
     const char *what;
-    const struct ctl_command *of; /* NULL: any */
+    const struct ctl_command *of; /* NULL matches any command */
     void (*offer)(struct ctl *c, struct completion *to);
 } offers[] = {
     {"KIND", &fault_command, offer_kinds},

@@ -1,6 +1,7 @@
 /*
- * What the commands of raftkv-ctl share: global options, the client, output. One file a group of
- * commands; each command returns the exit status.
+ * Declarations shared by the commands of raftkv-ctl: global options, the client, and output
+ * helpers. Each group of commands has its own file, and each command returns the process's exit
+ * status.
  */
 #ifndef RAFTKV_CMD_CTL_H
 #define RAFTKV_CMD_CTL_H
@@ -22,11 +23,11 @@ struct ctl {
     uint64_t timeout_ms;
     const struct program_command *command;
     struct client *client;
-    struct client_reply reply; /* of the last call */
+    struct client_reply reply; /* the reply to the most recent client call */
 };
 
 struct ctl_command {
-    struct program_command command; /* first, and without a `run` of its own */
+    struct program_command command; /* must be the first field; its own `run` is unused */
     int (*run)(struct ctl *c, int argc, const char *const *argv);
 };
 
@@ -40,37 +41,38 @@ void ctl_complete(struct ctl *c, struct completion *to, const char *what);
 
 /* ---- input.c ---- */
 
-/* All of a file, or of standard input (-), into `out`, whose maximum is one byte more than may
- * come: more is refused here, as a node would. */
+/* Reads a whole file, or standard input for "-", into `out`. Set the maximum of `out` to one
+ * byte more than the largest allowed input: input that fills it fails with ERR_TOO_LARGE. */
 int ctl_read_file(const char *path, struct buf *out, struct err *err);
 
 /* ---- output.c ---- */
 
-/* The end of a call that failed; the exit status that belongs to it. `about` (may be NULL) names
- * what was asked for. */
+/* Prints the error of a failed call and returns the matching exit status. `about` names the key
+ * or subcommand concerned, and may be NULL. */
 int ctl_failed(const struct ctl *c, int code, const struct err *err, const char *about);
 void ctl_note(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
-/* The body of the last reply and a newline. */
+/* Prints the body of the last reply, ending it with a newline. */
 void ctl_print_body(const struct ctl *c);
-/* A key as messages show it: quoted, what is not printable as \xNN, cut to fit. */
+/* Formats a key for a message: in quotes, with unprintable bytes as \xNN, and truncated to fit. */
 enum { SHOWN_KEY_BYTES = 160 };
 const char *shown_key(const char *key, char out[SHOWN_KEY_BYTES]);
 
-/* Rows of text in aligned columns. */
+/* A text table with aligned columns. Cells are added row by row. */
 struct table;
 struct table *table_new(size_t columns);
 void table_cell(struct table *t, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-void table_print(struct table *t); /* and frees it; no blanks at line ends */
+void table_print(struct table *t); /* also frees the table; the last column is not padded */
 void table_free(struct table *t);
 
 /* ---- cluster.c ---- */
 
-/* The members as a table, as `status` and `member list` show them; sorts them by name. */
+/* Sorts the members by name and prints the table of `status` and `member list`. */
 struct api_status;
 void print_members(struct api_status *s);
-/* As client_status; a failure is told, and its exit status returned. */
+/* Calls client_status. On failure, prints the error and returns its exit status. */
 int read_status(struct ctl *c, const char *path, struct api_status *s);
-/* Waits until the clock has moved by a poll interval; false when `deadline_us` is over. */
+/* Sleeps for one poll interval. Returns false without sleeping if that would reach
+ * `deadline_us`. */
 bool poll_wait(uint64_t deadline_us);
 
 #endif

@@ -1,4 +1,7 @@
-/* doctor: asks every endpoint and member, and says in words what is wrong and what to do about it. */
+/*
+ * The doctor command, which queries every endpoint and member, and reports each problem with
+ * advice on how to fix it.
+ */
 #include "cmd/raftkv-ctl/doctor.h"
 
 #include <inttypes.h>
@@ -10,8 +13,8 @@
 
 enum { TEXT_BYTES = 4096, FINDINGS_BYTES = 1 << 20 };
 
-/* How the leader's /health words what a finding about a member may have said: the text before and
- * after the member's name. These must follow lib/member/presence.c. */
+/* Problems in the leader's /health that may duplicate a finding about a member, recognized by
+ * the text before and after the member's name. These fragments must match lib/member/presence.c. */
 static const struct {
     const char *before, *after;
     unsigned topics;
@@ -57,7 +60,7 @@ void doctor_find(struct doctor *d, const char *about, const char *what, const ch
     buf_release(&todo);
 }
 
-/* ---- what the leader knows ---- */
+/* ---- problems that the leader reports ---- */
 
 static int take_health(void *health, const char *path, struct slice text)
 {
@@ -83,8 +86,8 @@ static void ask_leader(struct doctor *d)
             continue;
         if (s->relayed)
             doctor_find(d, d->status.leader,
-                        "leads, but can be reached only through another member, so the problems "
-                        "that it knows of cannot be read",
+                        "is the leader, but can be reached only through another member, so its "
+                        "health report cannot be read",
                         "run doctor with an endpoint that leads to @");
         else if (doctor_ask(d, s, client_read_from, "/health", &err) == 0 &&
                  json_walk(slice_of(d->reply.body.data, d->reply.body.len), take_health, &d->health,
@@ -116,7 +119,8 @@ static bool is_repetition(const struct doctor *d, const char *problem)
     return false;
 }
 
-/* Returns whether one of them says that writes do not commit. */
+/* Reports the leader's problems, except duplicates. Returns whether one of those reported says
+ * that writes do not commit. */
 static bool report_problems(struct doctor *d)
 {
     bool said = false;
@@ -127,23 +131,25 @@ static bool report_problems(struct doctor *d)
         if (strstr(problem, "came from another cluster")) {
             doctor_find(d, "cluster",
                         "within the last minute, the leader has refused a message that came from "
-                        "another cluster, but none of the nodes that were asked belongs to one",
-                        "if the members of a former cluster were just stopped, this ends within a "
-                        "minute; otherwise the leader's log names the sender: add its URL to the "
-                        "endpoints");
+                        "another cluster, but none of the nodes that doctor contacted belongs to "
+                        "another cluster",
+                        "if the members of a former cluster were just stopped, this finding clears "
+                        "within a minute; otherwise find the sender in the leader's log, add its "
+                        "URL to the endpoints, and run doctor again");
             continue;
         }
         said |= strstr(problem, "commit") != NULL;
         doctor_find(d, "cluster", problem,
-                    doctor_has_command(problem) ? "" : "the leader's log says more");
+                    doctor_has_command(problem) ? "" : "see the leader's log for details");
     }
     return said;
 }
 
 /* ---- whether writes commit ---- */
 
-/* A leader learns that the disks of its followers hang only when they have something to write, and
- * one of an earlier release calls itself writable even then. */
+/* Sends the leader a probe write. Its /health is not enough: a leader learns that its followers'
+ * disks hang only when they have something to write, and a leader of an earlier release reports
+ * itself as writable even then. */
 static int verify_progress(struct doctor *d, struct err *err)
 {
     const struct sighting *s = d->health.leader;
@@ -156,7 +162,7 @@ static int verify_progress(struct doctor *d, struct err *err)
     return code;
 }
 
-/* Returns whether writes commit, as far as can be seen. */
+/* Returns whether a probe write was committed. */
 static bool examine_writes(struct doctor *d)
 {
     bool said = report_problems(d);
@@ -197,20 +203,21 @@ static void examine_change(struct doctor *d, bool commits)
                 "the new voters, and so does every write",
                 change->kind, m ? " " : "", m ? m->name : "");
         doctor_find(d, "cluster", what.text,
-                    "it cannot be withdrawn: bring back the members that are named above; if they "
-                    "are gone for good, stop the others, then: raftkv-check recover");
+                    "the change cannot be cancelled, so bring back the members named above; if "
+                    "they are permanently lost, stop the others, then run: raftkv-check recover");
     } else if (strcmp(change->phase, "catching_up") == 0 && m && d->status.leader[0] &&
                !m->reachable) {
         err_set(&what, 0, "a membership change (%s %s) is stuck: %s does not answer the leader",
                 change->kind, m->name, m->name);
         char id[HEX64_BYTES];
-        err_set(&advice, 0, "bring it back, or give the change up: raftkv-ctl member remove %s",
+        err_set(&advice, 0,
+                "bring that node back, or cancel the change with: raftkv-ctl member remove %s",
                 hex64(m->id, id));
         doctor_find(d, "cluster", what.text, advice.text);
     }
 }
 
-/* ---- a cluster that works ---- */
+/* ---- configuration of a working cluster ---- */
 
 static uint32_t voters_of(const struct api_status *s)
 {
@@ -229,7 +236,7 @@ static void examine_timeouts(struct doctor *d)
     buf_append_str(&what, "the election timeouts differ:");
     for (uint32_t i = 0; i < d->status.member_count; i++) {
         const struct api_node *n = &d->members[i].node;
-        if (n->election_timeout_ms == 0) /* an earlier release does not tell */
+        if (n->election_timeout_ms == 0) /* earlier releases do not report it */
             continue;
         buf_printf(&what, "%s %s has %" PRIu64 "ms", first_ms ? "," : "", n->name,
                    n->election_timeout_ms);
@@ -242,26 +249,29 @@ static void examine_timeouts(struct doctor *d)
     buf_release(&what);
 }
 
-/* Two voters and unequal timeouts are reported only when all else is well. A rolling restart relies
- * on that (raftkv-service(7)). One voter with learners is "degraded" by design, and no finding. */
+/* Two voters and unequal timeouts are reported only if there is no other finding; the rolling
+ * restart in raftkv-service(7) relies on that. A single voter with learners is "degraded" by
+ * design, so it is not reported. */
 static void examine_setup(struct doctor *d)
 {
     uint32_t voters = voters_of(&d->status);
     if (voters > 2 && d->status.fault_tolerance == 0) {
         doctor_find(d, "cluster",
-                    "all members answer, but one has not all writes, so none may fail",
-                    "its leader names it and says why, in its log and in \"problems\" of its "
-                    "/health");
+                    "all members answer, but a voter is missing some writes, so the cluster cannot "
+                    "tolerate a failure",
+                    "to find that voter and the cause, see the leader's log and the \"problems\" "
+                    "field of its /health");
         return;
     }
     if (!d->health.ok && (voters > 2 || d->status.member_count == 1)) {
         doctor_find(d, "cluster", "the status in the leader's /health is not ok",
-                    "the leader's log says more");
+                    "see the leader's log for details");
         return;
     }
     if (voters == 2)
-        doctor_find(d, "cluster", "two members vote, so none of them may fail",
-                    "add a third: start it with --standby, then: raftkv-ctl member add NAME URL");
+        doctor_find(d, "cluster",
+                    "only two members vote, so the cluster stops if either of them fails",
+                    "start a third node with --standby, then run: raftkv-ctl member add NAME URL");
     examine_timeouts(d);
 }
 
@@ -310,8 +320,8 @@ const struct ctl_command doctor_command = {
         {
             .name = "doctor",
             .usage = "[options]",
-            .summary = "ask all members what is wrong, and say what to do",
-            .footer = "Exit status 0 only if nothing is wrong, else 4.\n",
+            .summary = "diagnose problems in the cluster, and suggest fixes",
+            .footer = "The exit status is 0 if no problem is found, and 4 otherwise.\n",
             .operands_max = 0,
         },
     .run = run_doctor,

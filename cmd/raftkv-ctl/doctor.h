@@ -1,8 +1,10 @@
 /*
- * What the parts of `doctor` share.
+ * Declarations shared by the two parts of the doctor command.
  *
- *   doctor.c          the command, its output, and the examination of the cluster as a whole
- *   doctor_nodes.c    the examination of each endpoint and each member
+ *   doctor.c          the command, its output, and the checks of the cluster as a whole
+ *   doctor_nodes.c    the checks of each endpoint and each member
+ *
+ * A finding is one reported problem: its subject, a description, and advice.
  */
 #ifndef RAFTKV_CMD_CTL_DOCTOR_H
 #define RAFTKV_CMD_CTL_DOCTOR_H
@@ -12,21 +14,22 @@
 
 enum { DOCTOR_PROBLEMS_MAX = 4 * RAFT_MEMBERS_MAX };
 
-/* What was found at one URL. */
+/* The result of querying one URL. */
 struct sighting {
-    struct client *client; /* reaches it as endpoint `at` */
+    struct client *client; /* the URL is endpoint number `at` of this client */
     size_t at;
     bool answers;
-    bool relayed;       /* only its /node could be read, through the node at that endpoint */
-    struct err trouble; /* why it does not, or why it gave no status */
-    char sender[LIMIT_NAME_BYTES + 1]; /* RaftKV-Node of the first answer; "": any node will do */
-    char cluster[HEX128_BYTES];        /* "": it has none */
+    bool relayed;       /* only /node could be read, relayed by the node at that endpoint */
+    struct err trouble; /* why it did not answer, or why it gave no status */
+    char sender[LIMIT_NAME_BYTES + 1]; /* RaftKV-Node of the first reply; "" accepts any node */
+    char cluster[HEX128_BYTES];        /* "" if the node belongs to no cluster */
     struct api_node node;
 };
 
-/* What a finding has said of a member, so that the leader's words for it are not shown again. */
+/* Kinds of finding about a member. Once one is reported, the leader's description of the same
+ * problem is suppressed. */
 enum topic {
-    TOPIC_ABSENT = 1, /* it does not answer, or another node answers in its place */
+    TOPIC_ABSENT = 1, /* the member does not answer, or another node answers in its place */
     TOPIC_UNHEARD = 2,
     TOPIC_SPACE = 4,
     TOPIC_SNAPSHOT = 8,
@@ -36,7 +39,7 @@ enum topic {
 
 /* The leader's answer to GET /health. */
 struct leader_health {
-    const struct sighting *leader; /* NULL: there is none, or it did not answer */
+    const struct sighting *leader; /* NULL if there is no leader or it did not answer */
     bool ok, writable;
     size_t problem_count;
     char *problems[DOCTOR_PROBLEMS_MAX];
@@ -44,7 +47,7 @@ struct leader_health {
 
 struct doctor {
     struct ctl *c;
-    struct client_reply reply; /* of the last question */
+    struct client_reply reply; /* the reply to the most recent request */
     struct sighting endpoints[LIMIT_ENDPOINTS];
     size_t endpoint_count;
 
@@ -52,33 +55,34 @@ struct doctor {
     struct api_status status;
     char cluster[HEX128_BYTES];
     struct client *member_client;
-    struct sighting members[RAFT_MEMBERS_MAX]; /* in the order of the status */
+    struct sighting members[RAFT_MEMBERS_MAX]; /* in the same order as status.members */
     struct leader_health health;
 
     struct buf found; /* the findings as JSON */
     unsigned count;
-    unsigned told[RAFT_MEMBERS_MAX]; /* of enum topic */
+    unsigned told[RAFT_MEMBERS_MAX]; /* for each member, the reported topics as a bit set */
     bool leaderless_told, other_cluster_told;
 };
 
 /* ---- doctor.c ---- */
 
-/* Reports a finding. In `advice`, which may be empty, '@' stands for `about`. */
+/* Reports a finding. `advice` may be empty; each '@' in it is replaced with `about`. */
 void doctor_find(struct doctor *d, const char *about, const char *what, const char *advice);
-/* Whether a problem in the leader's /health includes the command that helps. */
+/* Whether a problem in the leader's /health already includes a command that fixes it. */
 bool doctor_has_command(const char *problem);
 
 /* ---- doctor_nodes.c ---- */
 
 typedef int doctor_question(struct client *c, size_t endpoint, const char *path,
                             struct client_reply *reply, struct err *err);
-/* A GET whose answer is left in d->reply. It is repeated while a load balancer sends it to a node
- * that is down, or to another node than the one that was sighted. */
+/* Sends a GET and leaves the reply in d->reply. Retries briefly if a load balancer routes the
+ * request to a node that is down, or to a different node from the one that first answered at
+ * this URL. */
 int doctor_ask(struct doctor *d, const struct sighting *s, doctor_question *ask, const char *path,
                struct err *err);
-/* Asks every endpoint, chooses the cluster to examine, and asks each of its members. */
+/* Queries every endpoint, chooses the cluster to examine, and queries each of its members. */
 int doctor_survey(struct doctor *d, struct err *err);
-/* Where the member answers, at its own URL or else at an endpoint; NULL if nowhere. */
+/* Returns where the member answers: at its own URL, or else at an endpoint. NULL if neither. */
 const struct sighting *doctor_locate(const struct doctor *d, uint32_t member);
 void doctor_examine_members(struct doctor *d);
 void doctor_examine_endpoints(struct doctor *d);

@@ -1,8 +1,9 @@
 /*
- * doctor: who answers at each endpoint and at each member's URL, and what is wrong there.
+ * The part of doctor that finds out which node answers at each endpoint and at each member's
+ * URL, and what is wrong with that node.
  *
- * A node is identified by its cluster id and member id, never by its name or address: a restored or
- * emptied node has the name and address of the member that it is not.
+ * A node is identified by its cluster id and member id, never by its name or address. A restored
+ * or emptied node keeps the name and address of a member, but is no longer that member.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -12,42 +13,47 @@
 #include "lib/base/clock.h"
 
 enum {
-    BEHIND = 1000,     /* entries that a follower may lack under load */
-    TRIES = 32,        /* of a question that a load balancer sends to the wrong node ... */
-    RETRY_US = 500000, /* ... within this time, so that a node that hangs is asked once */
+    BEHIND = 1000,     /* entries by which a follower may lag under load without a finding */
+    TRIES = 32,        /* attempts when a load balancer picks the wrong node */
+    RETRY_US = 500000, /* time limit on those attempts, so a hung node is asked only once */
 };
 
-/* What a failed check of /readyz calls for. The first row that matches counts. */
+/* Advice for each failed check of /readyz. The first matching row is used. */
 static const struct check_advice {
-    const char *check, *text; /* text "": whatever it says */
+    const char *check, *text; /* the check's name, and a fragment of its line ("" matches any) */
     const char *advice;
     enum topic topic;
 } advices[] = {
-    {"cluster", "raftkv-ctl ", "run that command, if this node is to take the place", TOPIC_ABSENT},
+    {"cluster", "raftkv-ctl ", "run that command if this node should replace the member",
+     TOPIC_ABSENT},
     {"cluster", "",
      "if it was just added, wait; if it has lost its data directory, run: "
      "raftkv-ctl member replace @ @ URL",
      TOPIC_ABSENT},
-    {"running", "", "it is being stopped; start it again", TOPIC_UNHEARD},
+    {"running", "", "the node is shutting down; start it again after it has stopped",
+     TOPIC_UNHEARD},
     {"member", "",
-     "stop it; to take it back, start it with a new --data-dir and --standby, then: "
+     "stop the node; to add it back, start it with a new --data-dir and --standby, then run: "
      "raftkv-ctl member add @ URL",
      TOPIC_ABSENT},
     {"leader", "does not reach it",
-     "start the leader with --advertise and a URL that all others reach, or mend the network",
+     "restart the leader with an --advertise URL that all members can reach, or repair the network",
      TOPIC_UNHEARD},
-    {"leader", "", "start the members that do not answer, or mend the network between them",
+    {"leader", "", "start the members that do not answer, or repair the network between them",
      TOPIC_UNHEARD},
     {"state", "", "wait until it has received its first entries from the leader", 0},
     {"snapshot", "disk space",
      "free space on its file system, or stop it and move its data directory to a larger one",
      TOPIC_SNAPSHOT},
-    {"snapshot", "", "it catches up: wait, and stop no other member meanwhile", TOPIC_SNAPSHOT},
+    {"snapshot", "",
+     "it is catching up; wait, and do not stop any other member until it has finished",
+     TOPIC_SNAPSHOT},
     {"digest", "",
-     "its data differs. While the other members have a leader, move its directory away and keep "
-     "it, start it with --standby, then: raftkv-ctl member replace @ @ URL",
+     "its data differs from the majority's. While the other members have a leader, stop it, move "
+     "its data directory away and keep it, start it with --standby, then run: raftkv-ctl member "
+     "replace @ @ URL",
      TOPIC_DIGEST},
-    {"disk", "", "its disk does not answer: see what the system's log says of it", TOPIC_DISK},
+    {"disk", "", "its disk is not responding; look for disk errors in the system log", TOPIC_DISK},
     {"space", "",
      "free space on its file system or give it a larger one. While deletes are still accepted, "
      "deleting keys (raftkv-ctl delete KEY) also helps",
@@ -55,8 +61,8 @@ static const struct check_advice {
 };
 
 static const char two_clusters_advice[] =
-    "both clusters may take writes, so keep all data directories. Decide which cluster is to go "
-    "on, and stop the nodes of the other (see \"other cluster\" in raftkv-node(1)); if they are "
+    "both clusters may take writes, so keep all data directories. Decide which cluster to keep, "
+    "and stop the nodes of the other (see \"other cluster\" in raftkv-node(1)); if they are "
     "unrelated, correct the list of endpoints or the member's address";
 
 static struct slice reply_body(const struct doctor *d)
@@ -69,7 +75,7 @@ static const char *url_of(const struct sighting *s)
     return client_endpoint(s->client, s->at);
 }
 
-/* ---- asking ---- */
+/* ---- requests ---- */
 
 int doctor_ask(struct doctor *d, const struct sighting *s, doctor_question *ask, const char *path,
                struct err *err)
@@ -104,11 +110,12 @@ static void sight(struct doctor *d, struct client *client, size_t at, struct sig
     if (s->answers)
         memcpy(s->cluster, d->reply.cluster, sizeof(s->cluster));
     else
-        err_prefix(&s->trouble, "the reply of %s is not that of a node", url_of(s));
+        err_prefix(&s->trouble, "the reply from %s does not come from a RaftKV node", url_of(s));
 }
 
-/* Between clusters, the one that serves and has more members is the likelier subject. Within one, a
- * node that is cut off knows less than the others. */
+/* Whether status `a` is a better basis for the examination than `b`. Between clusters, prefer
+ * one with a leader, then the larger one. Within a cluster, prefer the newer status, because a
+ * partitioned node's is out of date. */
 static bool knows_more(const struct api_status *a, const struct api_status *b)
 {
     if (a->member_count == 0 || b->member_count == 0)
@@ -148,7 +155,8 @@ static const struct sighting *endpoint_at(const struct doctor *d, const char *ur
     return NULL;
 }
 
-/* From outside the cluster's network, a member may answer only at an endpoint, or through one. */
+/* Looks for a member that does not answer at its own URL. From outside the cluster's network, it
+ * may be reachable only at one of the endpoints, or relayed through one. */
 static void find_detour(struct doctor *d, uint32_t member)
 {
     const struct api_member *m = &d->status.members[member];
@@ -224,7 +232,8 @@ const struct sighting *doctor_locate(const struct doctor *d, uint32_t member)
 
 /* ---- readiness ---- */
 
-/* The lines of /readyz?verbose, valid until the next question. NULL: no answer, as `err` says. */
+/* Returns the lines of /readyz?verbose, which are valid until the next request. If the node does
+ * not answer, returns NULL and sets `err`. */
 static const char *ask_checks(struct doctor *d, const struct sighting *s, struct err *err)
 {
     if (doctor_ask(d, s, client_text_from, "/readyz?verbose", err) != 0)
@@ -232,7 +241,7 @@ static const char *ask_checks(struct doctor *d, const struct sighting *s, struct
     return d->reply.body.len > 0 ? (const char *)d->reply.body.data : "";
 }
 
-/* Copies the next failed check, "disk a write does not end", and moves `*rest` past it. */
+/* Copies the next failed check into `line` as "NAME REASON", and advances `*rest` past it. */
 static bool next_failure(const char **rest, struct err *line)
 {
     const char *at = strstr(*rest, "[-]");
@@ -252,7 +261,7 @@ static const char *detail_of(const char *line)
 
 static const struct check_advice *advice_for(const char *line)
 {
-    static const struct check_advice unknown = {"", "", "see what its log says", 0};
+    static const struct check_advice unknown = {"", "", "see its log for details", 0};
     for (size_t i = 0; i < sizeof(advices) / sizeof(advices[0]); i++) {
         size_t len = strlen(advices[i].check);
         if (strncmp(line, advices[i].check, len) == 0 && line[len] == ' ' &&
@@ -262,7 +271,8 @@ static const struct check_advice *advice_for(const char *line)
     return &unknown;
 }
 
-/* Whether one of the leader's problems names the member and contains `text`, or with NULL a command. */
+/* Whether one of the leader's problems names the member and contains `text`. If `text` is NULL,
+ * the problem must contain a command instead. */
 static bool leader_says(const struct doctor *d, const char *name, const char *text)
 {
     size_t len = strlen(name);
@@ -276,8 +286,9 @@ static bool leader_says(const struct doctor *d, const char *name, const char *te
     return false;
 }
 
-/* Whether a failed check only follows from something that is reported elsewhere. Advice to wait
- * would mislead where the leader knows that waiting does not help. */
+/* Whether a failed check is only a consequence of a problem that is reported elsewhere. Such a
+ * check is suppressed, because advice to wait would mislead when the leader knows that waiting
+ * will not help. */
 static bool is_consequence(const struct doctor *d, const char *name, const struct check_advice *a,
                            const char *checks)
 {
@@ -300,7 +311,7 @@ static bool report_checks(struct doctor *d, uint32_t member, const char *checks)
     struct err line;
     while (next_failure(&rest, &line)) {
         const struct check_advice *a = advice_for(line.text);
-        /* Without a leader, all members say the same. */
+        /* Without a leader, every member fails this check, so it is reported only once. */
         bool leaderless = strcmp(a->check, "leader") == 0 && !a->text[0] && !d->status.leader[0];
         d->told[member] |= a->topic;
         if (is_consequence(d, name, a, checks) || (leaderless && d->leaderless_told))
@@ -308,8 +319,8 @@ static bool report_checks(struct doctor *d, uint32_t member, const char *checks)
         d->leaderless_told |= leaderless;
         if (is_member(d, &d->members[member], member) && strstr(line.text, "until member add"))
             doctor_find(d, name, "was added, but has not entered the cluster yet",
-                        "if that lasts, its disk hangs or the leader does not reach it: see its "
-                        "log and the system's");
+                        "if this persists, its disk is hanging or the leader cannot reach it; see "
+                        "its log and the system log");
         else
             doctor_find(d, name, detail_of(line.text), a->advice);
     }
@@ -321,14 +332,15 @@ static bool report_checks(struct doctor *d, uint32_t member, const char *checks)
 static void report_silent(struct doctor *d, uint32_t member, const char *why)
 {
     const struct api_member *m = &d->status.members[member];
-    const char *advice = "start it again; if its machine is gone for good, start another with "
-                         "--standby, then: raftkv-ctl member replace @ NAME URL";
+    const char *advice = "start it again; if its machine is permanently lost, start a new node "
+                         "with --standby, then run: raftkv-ctl member replace @ NAME URL";
     if (!d->status.leader[0])
-        advice = "start it again; if it runs at another address now, start all members with a "
-                 "--cluster that has the new URLs; nobody can be replaced before there is a "
-                 "leader; if a majority is gone for good: raftkv-check recover";
+        advice = "start it again; if it runs at another address now, start all members with the "
+                 "new URLs in --cluster; no member can be replaced until there is a leader; if a "
+                 "majority is permanently lost, run: raftkv-check recover";
     else if (m->reachable)
-        advice = "the cluster hears it: run doctor again where that address leads to the member";
+        advice = "the cluster can reach this member, but this machine cannot; run doctor from a "
+                 "machine that can reach its address";
     d->told[member] |= TOPIC_ABSENT;
     doctor_find(d, m->name, why, advice);
 }
@@ -343,7 +355,7 @@ static void report_foreign(struct doctor *d, const char *about, const struct sig
     doctor_find(d, about, what.text, advice);
 }
 
-/* A node with a cluster answers at the member's URL, and is not that member. */
+/* Reports that a different node, which belongs to a cluster, answers at the member's URL. */
 static void report_impostor(struct doctor *d, uint32_t member)
 {
     const struct api_member *m = &d->status.members[member];
@@ -352,12 +364,13 @@ static void report_impostor(struct doctor *d, uint32_t member)
     struct err what;
     d->told[member] |= TOPIC_ABSENT;
     if (is_foreign(d, s)) {
-        report_foreign(d, m->name, s,
-                       !d->status.leader[0] || m->reachable
-                           ? two_clusters_advice
-                           : "the other members serve: leave them as they are. If this node was "
-                             "restored by mistake, stop it, move its directory away and keep it, "
-                             "start it with --standby, then: raftkv-ctl member replace @ @ URL");
+        report_foreign(
+            d, m->name, s,
+            !d->status.leader[0] || m->reachable
+                ? two_clusters_advice
+                : "the other members are serving, so leave them as they are. If this node was "
+                  "restored by mistake, stop it, move its data directory away and keep it, start "
+                  "it with --standby, then run: raftkv-ctl member replace @ @ URL");
         return;
     }
     err_set(&what, 0, "another node answers at %s: %s, with member id %s", m->url, s->node.name,
@@ -367,7 +380,7 @@ static void report_impostor(struct doctor *d, uint32_t member)
                 "address of its own");
 }
 
-/* As only a leader knows it. */
+/* Whether a follower lags by more than BEHIND entries. Only a leader's status has match indexes. */
 static bool is_behind(const struct doctor *d, const struct api_member *m)
 {
     return strcmp(m->state, "follower") == 0 && m->match > 0 &&
@@ -393,13 +406,15 @@ static void examine_member(struct doctor *d, uint32_t member)
         return;
     } else if (d->status.leader[0] && !m->reachable) {
         d->told[member] |= TOPIC_UNHEARD;
-        doctor_find(d, m->name, "answers here, but not to the leader",
-                    "look at the network between them, and whether the others reach the address "
-                    "that raftkv-ctl member list shows for @");
+        doctor_find(
+            d, m->name, "answers doctor, but does not answer the leader",
+            "check the network between them, and whether the other members can reach the address "
+            "that raftkv-ctl member list shows for @");
     } else if (is_behind(d, m) && !leader_says(d, m->name, NULL)) {
         err_set(&err, 0, "lacks %" PRIu64 " entries of the log", d->status.commit - m->match);
-        doctor_find(d, m->name, err.text,
-                    "it catches up: wait, and stop no other member before it has them");
+        doctor_find(
+            d, m->name, err.text,
+            "it is catching up; wait, and do not stop any other member until it has finished");
     }
 }
 
@@ -425,17 +440,18 @@ static void report_outsider(struct doctor *d, const struct sighting *s)
     struct err line, what;
     const char *checks = ask_checks(d, s, &line);
     const char *why = line.text;
-    const char *advice = "start the nodes that it waits for; if it is to join a cluster: "
-                         "raftkv-ctl --endpoints URL-OF-A-MEMBER member add NAME @";
+    const char *advice =
+        "start the nodes that it is waiting for; to add it to an existing cluster, run: "
+        "raftkv-ctl --endpoints URL-OF-A-MEMBER member add NAME @";
     if (checks)
         why = next_failure(&checks, &line) ? detail_of(line.text) : "the leader does not list it";
     if (strstr(why, "raftkv-ctl "))
-        advice = "run that command, if this node is to take the place";
+        advice = "run that command if this node should replace the member";
     else if (strcmp(s->node.state, "removed") == 0)
-        advice = "stop it, and take it off the list of endpoints";
+        advice = "stop it, and remove it from the list of endpoints";
     else if (s->cluster[0])
-        advice = "if it was just added, run doctor again; if it was removed, stop it and take it "
-                 "off the list of endpoints; otherwise see what its log says";
+        advice = "if it was just added, run doctor again; if it was removed, stop it and remove it "
+                 "from the list of endpoints; otherwise see its log for details";
     err_set(&what, 0, "%s is not a member: %s", s->node.name, why);
     doctor_find(d, url_of(s), what.text, advice);
 }
@@ -454,14 +470,15 @@ static bool report_clone(struct doctor *d, const struct sighting *s)
                 s->node.name, m->name, hex64(m->id, id));
         doctor_find(d, url_of(s), what.text,
                     "each copy may take writes of its own, so keep all data directories. Decide "
-                    "which node is to go on; stop the others, move their directories away, and "
+                    "which node to keep; stop the others, move their data directories away, and "
                     "start them with --join and the URL of that node");
         return true;
     }
     return false;
 }
 
-/* Without a status, only a node's own word shows that it is not a member. */
+/* Whether it is unknown if this node is a member. Without a status, a node counts as a
+ * non-member only if it reports that it has no cluster or was removed. */
 static bool membership_is_unknown(const struct doctor *d, const struct sighting *s)
 {
     return d->status.member_count == 0 && s->cluster[0] && strcmp(s->node.state, "removed") != 0;
@@ -471,7 +488,7 @@ static void report_without_status(struct doctor *d, const struct sighting *s)
 {
     struct err what;
     err_set(&what, 0, "%s answers, but the list of members could not be read: %s", s->node.name,
-            s->trouble.text[0] ? s->trouble.text : "it knows of none yet");
+            s->trouble.text[0] ? s->trouble.text : "it does not know any members yet");
     doctor_find(d, url_of(s), what.text,
                 "run doctor again, with the members' own URLs as endpoints");
 }
@@ -486,7 +503,7 @@ void doctor_examine_endpoints(struct doctor *d)
             doctor_find(d, url_of(s), s->trouble.text,
                         d->status.member_count > 0
                             ? "no member has this address: correct the list of endpoints, or "
-                              "start what should answer there"
+                              "start the node that should answer there"
                             : "start it, or correct the list of endpoints");
         else if (membership_is_unknown(d, s))
             report_without_status(d, s);

@@ -1,4 +1,4 @@
-/* fault: what one node is to suffer; it must run with --enable-faults. */
+/* The fault command, which injects faults into one node that runs with --enable-faults. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -15,7 +15,8 @@ static struct slice body_of(const struct ctl *c)
     return slice_of(c->reply.body.data, c->reply.body.len);
 }
 
-/* "delay peer=node2 delay_ms=100" into *f; the exit status of what is wrong with it. */
+/* Parses arguments such as "delay peer=node2 delay_ms=100" into *f. If they are invalid, prints
+ * the error and returns its exit status. */
 static int parse(struct ctl *c, int argc, const char *const *argv, struct api_fault *f)
 {
     struct err err;
@@ -24,7 +25,7 @@ static int parse(struct ctl *c, int argc, const char *const *argv, struct api_fa
     for (int i = 1; code == 0 && i < argc; i++) {
         const char *equals = strchr(argv[i], '=');
         if (!equals || (size_t)(equals - argv[i]) >= sizeof(name))
-            return command_usage(c->command, "'%.64s' is not NAME=VALUE", argv[i]);
+            return command_usage(c->command, "'%.64s' does not have the form NAME=VALUE", argv[i]);
         snprintf(name, sizeof(name), "%.*s", (int)(equals - argv[i]), argv[i]);
         for (int k = 1; k < i; k++)
             if (strncmp(argv[k], argv[i], (size_t)(equals - argv[i]) + 1) == 0)
@@ -67,7 +68,7 @@ static int add(struct ctl *c, int argc, const char *const *argv)
     return EXIT_DONE;
 }
 
-/* The faults that the last reply has, a line each. */
+/* Prints the faults in the last reply, one per line. */
 static int print_list(struct ctl *c, const char *what)
 {
     static struct api_fault list[LIST_MAX];
@@ -99,7 +100,8 @@ static int clear(struct ctl *c, int argc, const char *const *argv)
     uint64_t id;
     struct err err;
     if (argc > 0 && opt_parse_uint(argv[0], &id) != 0)
-        return command_usage(c->command, "'%.64s' is not an id of a fault", argv[0]);
+        return command_usage(c->command, "'%.64s' is not a fault id; fault list shows the ids",
+                             argv[0]);
     if (argc > 0)
         snprintf(path, sizeof(path), "/faults/%" PRIu64, id);
     int code =
@@ -113,7 +115,7 @@ static int clear(struct ctl *c, int argc, const char *const *argv)
 
 static const struct {
     const char *name, *usage;
-    int min, max; /* operands after it */
+    int min, max; /* number of operands after the subcommand */
     int (*run)(struct ctl *, int, const char *const *);
 } verbs[] = {
     {"add", "add KIND [NAME=VALUE…]", 1, 9, add},
@@ -127,13 +129,14 @@ static int run_fault(struct ctl *c, int argc, const char *const *argv)
         int count = argc - 1;
         if (strcmp(argv[0], verbs[i].name) != 0)
             continue;
-        if (count < verbs[i].min || count > verbs[i].max)
-            return command_usage(c->command, "too %s arguments: want %s",
-                                 count < verbs[i].min ? "few" : "many", verbs[i].usage);
+        if (count < verbs[i].min)
+            return command_usage(c->command, "too few arguments; usage: %s", verbs[i].usage);
+        if (count > verbs[i].max)
+            return command_usage(c->command, "unexpected argument \"%.64s\"; usage: %s",
+                                 argv[1 + verbs[i].max], verbs[i].usage);
         return verbs[i].run(c, count, argv + 1);
     }
-    return command_usage(c->command, "unknown subcommand '%.64s': want add, list or clear",
-                         argv[0]);
+    return command_usage(c->command, "unknown subcommand '%.64s'; use add, list or clear", argv[0]);
 }
 
 const struct ctl_command fault_command = {
@@ -141,14 +144,14 @@ const struct ctl_command fault_command = {
         {
             .name = "fault",
             .usage = "[options] add KIND [NAME=VALUE…] | list | clear [ID]",
-            .summary = "make one node fail, for tests",
-            .footer = "Speaks to the first endpoint alone, a node that runs with "
-                      "--enable-faults.\n\n"
-                      "Kinds, with what they take (in brackets: may be left out):\n"
-                      "  drop peer [per_mille], delay peer delay_ms, fsync-delay delay_ms [file],\n"
-                      "  fsync-error [file], disk-error [file], disk-full [file],\n"
-                      "  disk-stall [file], clock-offset offset_ms, clock-rate ppm, names,\n"
-                      "  crash point [after], isolate, pause\n",
+            .summary = "inject faults into one node, for testing",
+            .footer =
+                "Only the first endpoint is contacted. That node must run with --enable-faults.\n\n"
+                "Kinds of fault and their parameters (optional ones in brackets):\n"
+                "  drop peer [per_mille], delay peer delay_ms, fsync-delay delay_ms [file],\n"
+                "  fsync-error [file], disk-error [file], disk-full [file],\n"
+                "  disk-stall [file], clock-offset offset_ms, clock-rate ppm, names,\n"
+                "  crash point [after], isolate, pause\n",
             .operands_min = 1,
             .operands_max = 10,
         },

@@ -1,4 +1,4 @@
-/* Files and standard input, as a whole. */
+/* Reads a whole file, or all of standard input, into memory. */
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -12,7 +12,8 @@ static int read_all(int fd, const char *name, struct buf *out, struct err *err)
 {
     for (;;) {
         if (out->len == out->max)
-            return err_set(err, ERR_TOO_LARGE, "%s has more than %zu bytes", name, out->max - 1);
+            return err_set(err, ERR_TOO_LARGE, "%s has more than %zu bytes, the limit for a value",
+                           name, out->max - 1);
         size_t space = out->max - out->len;
         space = space < READ_BYTES ? space : READ_BYTES;
         if (buf_reserve(out, space) != 0)

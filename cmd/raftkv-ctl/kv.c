@@ -1,4 +1,4 @@
-/* put, get, delete: one key at a time, its bytes as they come from the command line. */
+/* The put, get and delete commands. Keys and values are the unmodified bytes of the arguments. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -13,8 +13,9 @@
 
 static const char condition_help[] = "only if the key has version N";
 
-/* Reports a failed put or delete, and returns the exit status. A failed condition is described here,
- * so that the message is the same with nodes of every release. `expected` is 0 for --if-absent. */
+/* Reports a failed put or delete, and returns the exit status. A failed condition is described
+ * here, so that the message is the same with nodes of every release. `expected` is 0 for
+ * --if-absent. */
 static int write_failed(const struct ctl *c, int code, struct err *err, const char *key,
                         const char *result, uint64_t expected)
 {
@@ -44,7 +45,7 @@ static const struct opt put_options[] = {
         .type = OPT_STRING,
         .value = &put_file,
         .argument = "FILE",
-        .help = "take the value from FILE (-: standard input)",
+        .help = "read the value from FILE (- for standard input)",
     },
     {
         .name = "if-version",
@@ -59,7 +60,7 @@ static const struct opt put_options[] = {
         .name = "if-absent",
         .type = OPT_FLAG,
         .value = &put_absent,
-        .help = "only if there is no such key",
+        .help = "only if the key does not exist",
     },
 };
 
@@ -88,14 +89,16 @@ static int run_put(struct ctl *c, int argc, const char *const *argv)
     if (put_absent && put_version > 0)
         return command_usage(c->command, "--if-absent and --if-version cannot be combined");
     if (argc == 1 && !file)
-        return command_usage(c->command, "a value is missing: VALUE, - or --file FILE");
+        return command_usage(
+            c->command, "the value is missing; give VALUE, - for standard input, or --file FILE");
     if (argc == 2 && strcmp(argv[1], "-") == 0 && !operand_is_literal(argv[1]))
         file = "-";
     if (!file) {
         struct stat input;
         bool piped = fstat(STDIN_FILENO, &input) == 0 && S_ISFIFO(input.st_mode);
         if (piped && strcmp(argv[1], "-") == 0)
-            ctl_note("put: behind -- the value is a dash; --file - reads standard input");
+            ctl_note("put: after --, - is stored as a literal dash; use --file - to read standard "
+                     "input");
         return put(c, argv[0], slice_str(argv[1]));
     }
 
@@ -115,10 +118,10 @@ const struct ctl_command put_command = {
         {
             .name = "put",
             .usage = "[options] KEY VALUE | KEY - | KEY --file FILE",
-            .summary = "store a value under a key, print its version",
-            .footer = "- takes the value from standard input. Behind -- nothing is an option, and "
-                      "- a dash:\n"
-                      "scripts write put -- \"$key\" \"$value\".\n\n"
+            .summary = "store a value under a key, and print its version",
+            .footer = "A VALUE of - reads standard input. After --, all arguments are literal, "
+                      "including -,\n"
+                      "so in scripts use put -- \"$key\" \"$value\".\n\n"
                       "  raftkv-ctl put greeting hello\n"
                       "  raftkv-ctl put page - <index.html\n",
             .options = put_options,
@@ -156,8 +159,9 @@ const struct ctl_command get_command = {
         {
             .name = "get",
             .usage = "[options] KEY",
-            .summary = "print the bytes of a value",
-            .footer = "A newline is added only on a terminal. A missing key is exit status 1.\n\n"
+            .summary = "print the value of a key",
+            .footer = "A newline is added only on a terminal. The exit status is 1 if the key does "
+                      "not exist.\n\n"
                       "  greeting=$(raftkv-ctl get greeting)\n",
             .operands_min = 1,
             .operands_max = 1,
@@ -184,18 +188,18 @@ static const struct opt delete_options[] = {
         .name = "must-exist",
         .type = OPT_FLAG,
         .value = &delete_must_exist,
-        .help = "exit status 1 if a key was not there",
+        .help = "exit with status 1 if a key did not exist",
     },
 };
 
-/* Ends at the first key that could not be deleted: what comes after was not tried. */
+/* Stops at the first key that cannot be deleted, without trying the remaining keys. */
 static int run_delete(struct ctl *c, int argc, const char *const *argv)
 {
     enum command_condition condition = delete_version > 0 ? CONDITION_VERSION : CONDITION_NONE;
     char shown[SHOWN_KEY_BYTES];
     int status = EXIT_DONE;
     if (delete_version > 0 && argc > 1)
-        return command_usage(c->command, "--if-version goes with one key");
+        return command_usage(c->command, "--if-version can be used with only one key");
     for (int i = 0; i < argc; i++) {
         struct err err;
         int code = client_delete(c->client, slice_str(argv[i]), condition, delete_version,
@@ -219,8 +223,9 @@ const struct ctl_command delete_command = {
         {
             .name = "delete",
             .usage = "[options] KEY…",
-            .summary = "delete keys, one after the other",
-            .footer = "A key that is not there is no error. The first failure ends the command.\n\n"
+            .summary = "delete keys, each in a separate write",
+            .footer = "Deleting a missing key is not an error. The command stops at the first "
+                      "failure.\n\n"
                       "  raftkv-ctl delete greeting page\n",
             .options = delete_options,
             .option_count = sizeof(delete_options) / sizeof(delete_options[0]),

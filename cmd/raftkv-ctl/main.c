@@ -1,6 +1,6 @@
 /*
- * raftkv-ctl: the cluster from the command line. Global options and the table of commands; each
- * group of commands has a file of its own.
+ * raftkv-ctl, the command-line client. This file has the global options and the table of
+ * commands; each group of commands has its own file.
  */
 #include <stdio.h>
 
@@ -33,7 +33,7 @@ static const struct opt globals[] = {
         .type = OPT_STRING,
         .value = &endpoints,
         .argument = "URL,URL",
-        .help = "nodes to ask, in this order",
+        .help = "nodes to contact, tried in this order",
         .fallback = URL_LOCAL,
     },
     {
@@ -41,7 +41,7 @@ static const struct opt globals[] = {
         .letter = 'o',
         .type = OPT_WORD,
         .value = &output,
-        .help = "form of the output",
+        .help = "output format",
         .words = outputs,
         .fallback = "text",
     },
@@ -50,7 +50,7 @@ static const struct opt globals[] = {
         .type = OPT_DURATION,
         .value = &timeout_ms,
         .argument = "DUR",
-        .help = "time for a request, with all its retries",
+        .help = "time limit for each request, including retries",
         .min = 1,
         .max = TIMEOUT_MAX_MS,
         .fallback = "5s",
@@ -59,15 +59,15 @@ static const struct opt globals[] = {
         .name = "consistency",
         .type = OPT_WORD,
         .value = &consistency,
-        .help = "of get and scan; the node's own if not given",
+        .help = "read consistency of get and scan (default: the node's)",
         .words = modes,
     },
 };
 
 static const char footer[] =
-    "The environment variable RAFTKV_ENDPOINTS stands for --endpoints.\n\n"
-    "Exit codes: 0 done, 1 not found, 2 usage, 3 a condition did not hold, 4 unavailable and not\n"
-    "applied, 5 outcome unknown, 6 not authorised, 7 over a limit, 8 too stale, 70 internal "
+    "The environment variable RAFTKV_ENDPOINTS is the default for --endpoints.\n\n"
+    "Exit codes: 0 success, 1 not found, 2 usage error, 3 condition failed, 4 unavailable and not\n"
+    "applied, 5 outcome unknown, 6 not authorised, 7 limit exceeded, 8 too stale, 70 internal "
     "error.\n";
 
 static const char *const meant[] = {"set",    "put",    "del",     "delete",      "rm",   "delete",
@@ -97,7 +97,8 @@ static int run(const struct program_command *command, int argc, const char *cons
     return status;
 }
 
-/* Somebody waits at the keyboard: any node's answer will do, and soon none. */
+/* Shell completion. A user is waiting at the keyboard, so it uses stale reads, which any node
+ * can answer, and a short timeout. */
 static void complete(struct completion *to, const char *what)
 {
     struct err err;
@@ -117,7 +118,7 @@ int main(int argc, char **argv)
 {
     static const struct program program = {
         .name = "raftkv-ctl",
-        .summary = "Reads, writes and looks after a RaftKV cluster.",
+        .summary = "Reads and writes keys, and administers a RaftKV cluster.",
         .env_prefix = "RAFTKV_",
         .options = globals,
         .option_count = sizeof(globals) / sizeof(globals[0]),

@@ -1,6 +1,7 @@
 /*
- * member: list, add, remove, promote, replace. A change is asked for once; what came of it, the
- * membership tells, also when the answer was lost on the way.
+ * The member command: list, add, remove, promote and replace. A change is requested only once.
+ * The command then polls the membership to learn the result, which also works if the response
+ * was lost.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -24,7 +25,7 @@ static const struct opt member_options[] = {
         .name = "learner",
         .type = OPT_FLAG,
         .value = &stay_learner,
-        .help = "add: do not promote it when it has caught up",
+        .help = "with add: keep the node a learner after it has caught up",
     },
     {
         .name = "force",
@@ -37,24 +38,25 @@ static const struct opt member_options[] = {
         .type = OPT_DURATION,
         .value = &wait_ms,
         .argument = "DUR",
-        .help = "for a change to be done; 0s: not at all",
+        .help = "how long to wait for a change to complete; 0s does not wait",
         .max = WAIT_MAX_MS,
         .fallback = "10m",
     },
 };
 
-/* What a change is to lead to. Neither `comes` nor `goes`: whom it is about is not known here, and
- * only the answer tells. */
+/* The membership that a change should produce. If neither `comes` nor `goes` is set, the status
+ * did not list the member concerned, and only the response can show the result. */
 struct goal {
-    const char *verb;                 /* "add", as messages say it */
-    char comes[LIMIT_NAME_BYTES + 1]; /* name of the member that is to be there; "": none */
-    const char *url;                  /* … under this address; NULL: whichever */
-    const char *role;                 /* … in this role */
-    raft_id goes;                     /* member that is not to be there; 0: none */
+    const char *verb;                 /* the subcommand, for messages */
+    char comes[LIMIT_NAME_BYTES + 1]; /* name of the member that must be present, or "" */
+    const char *url;                  /* its required address; NULL for any */
+    const char *role;                 /* its required role; NULL for any */
+    raft_id goes;                     /* id of the member that must be gone, or 0 */
     char goes_name[LIMIT_NAME_BYTES + 1];
 };
 
-/* While a wiped node is replaced, its name is there twice, and means the one that votes. */
+/* Finds a member by name, preferring a voter. A name appears twice while a node that lost its
+ * data is being replaced under the same name. */
 static const struct api_member *by_name(const struct api_status *s, const char *name)
 {
     const struct api_member *found = NULL;
@@ -85,7 +87,8 @@ static const struct api_member *by_text(const struct api_status *s, const char *
     return m;
 }
 
-/* The member that comes, once it is there: who goes may have the same name. */
+/* Returns the incoming member, or NULL if it is not listed yet. The outgoing member may have the
+ * same name, and is skipped. */
 static const struct api_member *comer(const struct goal *g, const struct api_status *s)
 {
     for (uint32_t i = 0; g->comes[0] && i < s->member_count; i++) {
@@ -107,7 +110,8 @@ static bool reached(const struct goal *g, const struct api_status *s)
     return m && (!g->role || strcmp(m->role, g->role) == 0);
 }
 
-/* On stderr, whenever the member has moved. The commit index alone changes with every write. */
+/* Prints progress on stderr when the incoming member's role or match index has changed. A new
+ * commit index alone prints nothing, because it changes with every write. */
 static void show_progress(const struct goal *g, const struct api_status *s, char last[160])
 {
     char line[160];
@@ -130,7 +134,7 @@ static void show_progress(const struct goal *g, const struct api_status *s, char
     memcpy(last, line, sizeof(line));
 }
 
-/* Whether the cluster is at it: else nothing is to be waited for. */
+/* Whether the cluster shows any sign of the change. If not, there is nothing to wait for. */
 static bool under_way(const struct goal *g, const struct api_status *s)
 {
     return s->change.kind || comer(g, s);
@@ -147,19 +151,21 @@ static int print_result(struct ctl *c, const struct goal *g, const struct api_st
     return EXIT_DONE;
 }
 
-/* The only endpoints that answer are those of the member that goes, and it says that it is gone. */
+/* Whether the member being removed has replied that it is removed. This is the only confirmation
+ * available when no other endpoint answers. */
 static bool left_behind(const struct ctl *c, const struct goal *g, int code)
 {
     return code == ERR_REMOVED && !g->comes[0] && g->goes &&
            strcmp(c->reply.node, g->goes_name) == 0;
 }
 
-/* Until the membership shows it; `why`: that the answer was lost, or NULL if it was "done". */
+/* Polls until the membership matches the goal. `why` is the error if the request's outcome is
+ * unknown, or NULL if the request succeeded. */
 static int await_goal(struct ctl *c, const struct goal *g, const struct err *why)
 {
     uint64_t now_us = clock_now_us();
     uint64_t deadline_us = now_us + wait_ms * 1000;
-    uint64_t seen_us = now_us + c->timeout_ms * 1000; /* until then it must have begun */
+    uint64_t seen_us = now_us + c->timeout_ms * 1000; /* the change must be visible by then */
     bool begun = !why, told = false;
     char last[160] = "";
     struct api_status s;
@@ -177,12 +183,15 @@ static int await_goal(struct ctl *c, const struct goal *g, const struct err *why
         if ((!begun && clock_now_us() >= seen_us) || !poll_wait(deadline_us))
             break;
         if (code != 0 && !told)
-            ctl_note("%s: nobody tells how it goes: %s", g->verb, err.text);
+            ctl_note("%s: cannot read the progress of the change, still trying: %s", g->verb,
+                     err.text);
         told = code != 0;
     }
     c->reply.outcome = OUTCOME_UNKNOWN;
     if (!why)
-        err_set(&err, ERR_UNKNOWN, "it was begun and is not done; `member list` tells (%s)",
+        err_set(&err, ERR_UNKNOWN,
+                "the change was accepted but has not completed; check it with raftkv-ctl member "
+                "list (%s)",
                 c->reply.endpoint);
     return ctl_failed(c, ERR_UNKNOWN, why ? why : &err, g->verb);
 }
@@ -204,16 +213,17 @@ static int change(struct ctl *c, struct goal *g, enum client_change verb, const 
             ctl_print_body(c);
         return EXIT_DONE;
     }
-    g->url = NULL; /* the node has taken it for the one we meant */
+    g->url = NULL; /* the node accepted the URL, and may list it in another form */
     return await_goal(c, g, NULL);
 }
 
-/* "/members/ID/WHAT"; the member is looked up first, since its name is free again afterwards. */
+/* Builds the path "/members/ID" + `what` and reads the status. The member must be looked up
+ * before the change, because its name can be reused afterwards. */
 static int begin(struct ctl *c, const char *id, const char *what, struct buf *path,
                  struct api_status *s)
 {
-    if (!member_name_valid(id, strlen(id))) { /* a member id in hex is one, too */
-        command_usage(c->command, "\"%.80s\" is not a name or id of a member", id);
+    if (!member_name_valid(id, strlen(id))) { /* a member id in hex is also a valid name */
+        command_usage(c->command, "\"%.80s\" is not a valid member name or id", id);
         return EXIT_USAGE;
     }
     ASSERT(buf_printf(path, "/members/%s%s", id, what) == 0);
@@ -241,11 +251,13 @@ static int request_body(struct ctl *c, const char *name, const char *url, bool w
         return command_usage(c->command, "the URL is too long");
     snprintf(request.url, sizeof(request.url), "%s", url);
     if (api_member_request_encode(&request, with_auto_promote, body) != 0)
-        return command_usage(c->command, "this name or URL cannot be sent");
+        return command_usage(c->command,
+                             "the name or URL cannot be encoded as JSON; it must be valid UTF-8");
     return EXIT_DONE;
 }
 
-/* As the members will say it; what is none the cluster refuses. */
+/* Returns the URL in the normalized form that members report. An invalid URL is returned
+ * unchanged, for the cluster to refuse. */
 static const char *whole_url(const char *text)
 {
     static char url[LIMIT_URL_BYTES + 1];
@@ -258,8 +270,9 @@ static int add(struct ctl *c, const char *const *argv, struct buf *path, struct 
     struct goal g = {
         .verb = "add", .url = whole_url(argv[1]), .role = stay_learner ? "learner" : "voter"};
     if (!set_name(&g, argv[0]))
-        return command_usage(c->command, "\"%.80s\" is not a name: want [A-Za-z0-9._-]{1,64}",
-                             argv[0]);
+        return command_usage(
+            c->command,
+            "\"%.80s\" is not a valid name; use 1 to 64 letters, digits, '.', '_' or '-'", argv[0]);
     int status = request_body(c, argv[0], g.url, true, body);
     return status == EXIT_DONE
                ? change(c, &g, CLIENT_POST, "/members", slice_of(body->data, body->len))
@@ -302,10 +315,11 @@ static int replace(struct ctl *c, const char *const *argv, struct buf *path, str
     const struct api_member *goes = by_text(&s, argv[0]);
     set_goes(&g, goes);
     if (goes && strcmp(goes->role, "learner") == 0)
-        g.role = NULL; /* it is just exchanged */
+        g.role = NULL; /* replacing a learner need not produce a voter */
     if (!set_name(&g, argv[1]))
-        return command_usage(c->command, "\"%.80s\" is not a name: want [A-Za-z0-9._-]{1,64}",
-                             argv[1]);
+        return command_usage(
+            c->command,
+            "\"%.80s\" is not a valid name; use 1 to 64 letters, digits, '.', '_' or '-'", argv[1]);
     status = request_body(c, argv[1], g.url, false, body);
     return status == EXIT_DONE ? change(c, &g, CLIENT_POST, (const char *)path->data,
                                         slice_of(body->data, body->len))
@@ -346,9 +360,11 @@ static int run_member(struct ctl *c, int argc, const char *const *argv)
         struct buf path, body;
         if (strcmp(argv[0], verbs[i].name) != 0)
             continue;
-        if (argc - 1 != verbs[i].operands)
-            return command_usage(c->command, "too %s arguments: want %s",
-                                 argc - 1 < verbs[i].operands ? "few" : "many", verbs[i].usage);
+        if (argc - 1 < verbs[i].operands)
+            return command_usage(c->command, "too few arguments; usage: %s", verbs[i].usage);
+        if (argc - 1 > verbs[i].operands)
+            return command_usage(c->command, "unexpected argument \"%.64s\"; usage: %s",
+                                 argv[1 + verbs[i].operands], verbs[i].usage);
         buf_init(&path, BODY_BYTES);
         buf_init(&body, BODY_BYTES);
         int status = verbs[i].run(c, argv + 1, &path, &body);
@@ -357,7 +373,7 @@ static int run_member(struct ctl *c, int argc, const char *const *argv)
         return status;
     }
     return command_usage(c->command,
-                         "unknown subcommand '%.64s': want list, add, remove, promote or replace",
+                         "unknown subcommand '%.64s'; use list, add, remove, promote or replace",
                          argv[0]);
 }
 
@@ -366,10 +382,10 @@ const struct ctl_command member_command = {
         {
             .name = "member",
             .usage = "[options] list | add NAME URL | remove ID | promote ID | replace ID NAME URL",
-            .summary = "show and change the members",
-            .footer = "ID is a name or a member id. A change is waited for; what it does meanwhile "
-                      "stands "
-                      "on\nstandard error.\n",
+            .summary = "list or change the cluster's members",
+            .footer = "ID is a member's name or id. The command waits until a change is complete, "
+                      "and prints\n"
+                      "its progress on standard error.\n",
             .options = member_options,
             .option_count = sizeof(member_options) / sizeof(member_options[0]),
             .operands_min = 1,

@@ -1,4 +1,4 @@
-/* What the commands print, and how they end. */
+/* Output helpers of the commands: error messages, notes, keys and tables. */
 #include <ctype.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -35,7 +35,8 @@ void ctl_print_body(const struct ctl *c)
         putchar('\n');
 }
 
-/* UTF-8 without the control characters U+0080 … U+009F, which terminals obey. */
+/* Whether the key is valid UTF-8 and has none of the control characters U+0080 to U+009F, which
+ * terminals interpret. */
 static bool is_text(const char *key)
 {
     for (const char *p = key; (p = strchr(p, 0xc2)) != NULL; p++)
@@ -52,7 +53,7 @@ const char *shown_key(const char *key, char out[SHOWN_KEY_BYTES])
     for (const char *p = key; *p; p++) {
         if (at + 12 > SHOWN_KEY_BYTES) {
             while (text && (out[at - 1] & 0xc0) == 0x80)
-                at--; /* no half character */
+                at--; /* do not split a UTF-8 sequence */
             at -= text && (out[at - 1] & 0xc0) == 0xc0;
             at += (size_t)snprintf(out + at, SHOWN_KEY_BYTES - at, "…");
             break;
@@ -92,7 +93,7 @@ void table_cell(struct table *t, const char *fmt, ...)
     va_end(ap);
     for (char *p = text; *p; p++)
         if ((unsigned char)*p < ' ' || *p == 0x7f)
-            *p = ' '; /* what a node sends is not to move the cursor */
+            *p = ' '; /* text from a node must not control the terminal */
     if (t->cells == t->space) {
         t->space = t->space * 2 + 64;
         t->text = mem_realloc(t->text, t->space * sizeof(*t->text));

@@ -1,4 +1,4 @@
-/* scan: keys in order, page after page. */
+/* The scan command, which prints keys in order and fetches them one page at a time. */
 #include <stdio.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
@@ -17,21 +17,21 @@ static const struct opt scan_options[] = {
         .type = OPT_STRING,
         .value = &scan_start,
         .argument = "KEY",
-        .help = "first key (included)",
+        .help = "start of the key range (inclusive)",
     },
     {
         .name = "end",
         .type = OPT_STRING,
         .value = &scan_end,
         .argument = "KEY",
-        .help = "last key (not included)",
+        .help = "end of the key range (exclusive)",
     },
     {
         .name = "limit",
         .type = OPT_UINT,
         .value = &scan_limit,
         .argument = "N",
-        .help = "at most N keys",
+        .help = "print at most N keys",
         .min = 1,
         .max = UINT64_MAX,
     },
@@ -39,20 +39,20 @@ static const struct opt scan_options[] = {
         .name = "reverse",
         .type = OPT_FLAG,
         .value = &scan_reverse,
-        .help = "in descending order",
+        .help = "print keys in descending order",
     },
     {
         .name = "keys-only",
         .type = OPT_FLAG,
         .value = &scan_keys_only,
-        .help = "without values",
+        .help = "print keys without their values",
     },
     {
         .name = "null",
         .letter = '0',
         .type = OPT_FLAG,
         .value = &scan_null,
-        .help = "a NUL behind each key and value",
+        .help = "end each key and value with a NUL",
     },
 };
 
@@ -116,9 +116,9 @@ const struct ctl_command scan_command = {
             .name = "scan",
             .usage = "[options] [PREFIX]",
             .summary = "print keys and values in order",
-            .footer = "A line is KEY, a tab and VALUE, their bytes as they are. With -0 a NUL "
-                      "stands behind "
-                      "each of\nthem; with -o json a line is a page, as the node sends it.\n\n"
+            .footer = "Each line is a key, a tab and its value, without any escaping. With -o "
+                      "json, each line\n"
+                      "is one page of results, which the batch command accepts as input.\n\n"
                       "  raftkv-ctl scan --keys-only users/\n",
             .options = scan_options,
             .option_count = sizeof(scan_options) / sizeof(scan_options[0]),

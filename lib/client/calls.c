@@ -1,4 +1,4 @@
-/* The calls that the client offers, each as one request description; see client.h. */
+/* The calls of client.h. Each builds a struct call and passes it to the retry loop in client.c. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -9,7 +9,8 @@
 #include "lib/json/walk.h"
 #include "lib/net/http_server.h"
 
-enum { TARGET_BYTES_MAX = 1 << 20 }; /* the node has the say on the length of keys */
+/* generous, because the node enforces the limit on key length */
+enum { TARGET_BYTES_MAX = 1 << 20 };
 
 static void add(struct buf *b, const char *text)
 {
@@ -21,7 +22,8 @@ static int add_encoded(struct buf *b, const char *name, struct slice bytes, bool
 {
     add(b, name);
     if (target_encode(bytes, keep_slash, b) != 0)
-        return err_set(err, ERR_TOO_LARGE, "an argument of %zu bytes", bytes.len);
+        return err_set(err, ERR_TOO_LARGE, "an argument of %zu bytes is too long for a request",
+                       bytes.len);
     return 0;
 }
 
@@ -43,7 +45,7 @@ static int accept_item(const struct call *call, struct client_reply *reply, stru
     if (code != 0)
         return code;
     if (strcmp(call->method, "DELETE") == 0 && !item.has_deleted)
-        code = err_set(err, ERR_BAD_REQUEST, "no member \"deleted\"");
+        code = err_set(err, ERR_BAD_REQUEST, "the field \"deleted\" is missing");
     reply->has_version = true;
     reply->version = item.version;
     reply->deleted = item.has_deleted && item.deleted;
@@ -63,11 +65,13 @@ static int accept_batch(const struct call *call, struct client_reply *reply, str
     return 0;
 }
 
-/* A value's bytes can be anything; that they are one the version in ETag tells. */
+/* A raw value can be any bytes, so only the version in ETag shows that the reply is a value. */
 static int accept_raw(const struct call *call, struct client_reply *reply, struct err *err)
 {
     (void)call;
-    return reply->has_version ? 0 : err_set(err, ERR_BAD_REQUEST, "no version in ETag");
+    return reply->has_version
+               ? 0
+               : err_set(err, ERR_BAD_REQUEST, "it has no version in an ETag header");
 }
 
 static int accept_object(const struct call *call, struct client_reply *reply, struct err *err)
@@ -157,7 +161,7 @@ int client_get(struct client *c, struct slice key, bool raw, struct client_reply
     return code;
 }
 
-/* Which keys, and in which direction. */
+/* Appends the query parameters of a scan's first page: bounds, direction and keys_only. */
 static int scan_bounds(const struct client_scan *scan, struct buf *b, struct err *err)
 {
     int code = add_encoded(b, "/kv?prefix=", scan->prefix, true, err);
@@ -172,7 +176,8 @@ static int scan_bounds(const struct client_scan *scan, struct buf *b, struct err
     return code;
 }
 
-/* A cursor holds all of that; with both, the longest bounds would not fit into a request. */
+/* A cursor encodes those parameters, so it is sent without them. With the longest bounds, both
+ * together would not fit into a request. */
 static int scan_target(const struct client *c, const struct client_scan *scan, struct buf *b,
                        struct err *err)
 {
@@ -220,7 +225,7 @@ static int ask_status(struct client *c, const char *path, struct client_reply *r
     int code = client_read(c, path, reply, err);
     if (code != 0 || api_status_decode(slice_of(reply->body.data, reply->body.len), s, err) == 0)
         return code;
-    err_prefix(err, "the reply of %s", reply->endpoint);
+    err_prefix(err, "invalid reply from %s", reply->endpoint);
     return err->code = ERR_INTERNAL;
 }
 
@@ -229,7 +234,7 @@ static bool knows(const struct api_status *s, enum client_wanted wanted)
     return wanted == CLIENT_LEADER ? s->leader[0] != '\0' : s->member_count > 0;
 }
 
-/* Those that were silent on the way to an answer are not asked again. */
+/* Asks each endpoint at most about once: requests that got no answer also count towards `asked`. */
 int client_status(struct client *c, const char *path, enum client_wanted wanted,
                   struct client_reply *reply, struct api_status *status, struct err *err)
 {
@@ -316,7 +321,8 @@ int client_probe_write_at(struct client *c, size_t endpoint, struct client_reply
                         .pass_timeout = true,
                         .pinned = true,
                         .condition = CONDITION_VERSION,
-                        .expected = (UINT64_C(1) << 53) - 1, /* no log index gets that far */
+                        /* a version that no log index reaches */
+                        .expected = (UINT64_C(1) << 53) - 1,
                         .accept = accept_object};
     int code = client_call_at(c, endpoint, &call, reply, err);
     return code == ERR_PRECONDITION_FAILED ? 0 : code;

@@ -1,6 +1,6 @@
 /*
- * The client: endpoints, tries, deadlines and sessions. What a single exchange means is decided in
- * verdict.c, how it is made in wire.c.
+ * The client's retry loop, with its endpoints, deadlines and sessions. wire.c performs each
+ * exchange, and verdict.c classifies its result.
  */
 #include "lib/client/client.h"
 
@@ -20,13 +20,18 @@
 #include "lib/net/url.h"
 
 enum {
-    CONNECT_TIMEOUT_MS = 1000, /* with other endpoints to turn to */
-    SILENCE_MIN_MS = 400,      /* likewise: a silent node is left after half of the time … */
-    SILENCE_MS = 2000,         /* … but so long at most, twice that the next time */
-    REST_MS = 50,              /* of a pause; then it is asked whether there is time left */
-    TRY_NEEDS_MS = 200,        /* less than this (or a tenth of the time) is no time for a reply */
-    REPLY_MARGIN_MS = 400,     /* a node answers "timeout" so long before we stop listening (or a
-                                  fifth of the time): one that forwards needs up to 250 ms more */
+    CONNECT_TIMEOUT_MS = 1000, /* applies only if there are other nodes to try */
+    /* If there are other nodes, a silent node is abandoned after half of the remaining time,
+     * provided that this half is at least SILENCE_MIN_MS. */
+    SILENCE_MIN_MS = 400,
+    SILENCE_MS = 2000, /* upper limit on that wait; it doubles after each timeout */
+    /* a backoff sleeps in steps this long, and polls `stop` between them */
+    REST_MS = 50,
+    /* minimum time left to retry a write, or a tenth of the timeout if less */
+    TRY_NEEDS_MS = 200,
+    /* The node's timeout is shorter than ours by this much, or by a fifth if that is less, so
+     * that its "timeout" reply arrives in time. A node that forwards needs up to 250 ms extra. */
+    REPLY_MARGIN_MS = 400,
 };
 
 struct endpoint {
@@ -38,21 +43,22 @@ struct client {
     struct wire *wire;
     struct endpoint endpoints[LIMIT_ENDPOINTS];
     size_t endpoint_count;
-    size_t at; /* endpoint to ask next: one that answered, if any did */
+    size_t at; /* the endpoint to try next: the last one that answered, if any did */
     uint32_t timeout_ms;
     char *consistency;
     bool grpc;
     bool (*stop)(void *argument);
     void *argument;
-    char cluster[HEX128_BYTES]; /* "": not known yet */
-    bool cluster_leads;         /* who said so knows a leader, or it was told beforehand */
-    struct prng prng;           /* spreads retries of many clients */
+    char cluster[HEX128_BYTES]; /* "" until it is known */
+    /* the id is final: it was configured, or came from a cluster with a leader */
+    bool cluster_leads;
+    struct prng prng; /* jitter, which spreads the retries of many clients */
     char session[HEX128_BYTES];
-    uint64_t seq;        /* of the last write; 0: the session has none */
-    bool session_broken; /* the last write did not get an answer of the state machine */
+    uint64_t seq;        /* sequence number of the last write; 0 in a new session */
+    bool session_broken; /* the last write got no result from the state machine */
 };
 
-/* ---- making ---- */
+/* ---- construction ---- */
 
 static int add_endpoint(struct client *c, const char *text, size_t len, struct err *err)
 {
@@ -73,9 +79,10 @@ static int add_endpoints(struct client *c, const char *list, struct err *err)
     for (const char *from = list;; from++) {
         size_t len = strcspn(from, ",");
         if (len == 0)
-            return err_set(err, ERR_USAGE, "an empty endpoint in \"%s\": want URL,URL,…", list);
+            return err_set(err, ERR_USAGE,
+                           "the list \"%s\" has an empty endpoint; use the form URL,URL,…", list);
         if (c->endpoint_count == LIMIT_ENDPOINTS)
-            return err_set(err, ERR_USAGE, "more than %d endpoints", LIMIT_ENDPOINTS);
+            return err_set(err, ERR_USAGE, "too many endpoints: the limit is %d", LIMIT_ENDPOINTS);
         int code = add_endpoint(c, from, len, err);
         if (code != 0)
             return code;
@@ -148,7 +155,7 @@ static void turn(struct client *c)
     c->at = (c->at + 1) % c->endpoint_count;
 }
 
-/* A node without a leader may be left over from an old cluster. */
+/* A node without a leader may be left over from an old cluster, so its cluster id is forgotten. */
 void client_turn(struct client *c)
 {
     if (!c->cluster_leads)
@@ -184,7 +191,7 @@ static void reply_clear(struct client_reply *r)
 
 struct failure {
     struct verdict verdict;
-    const char *endpoint; /* NULL: there was none */
+    const char *endpoint; /* NULL if no such failure has occurred */
 };
 
 struct trial {
@@ -192,17 +199,18 @@ struct trial {
     const struct call *call;
     struct client_reply *reply;
     uint64_t deadline_us;
-    struct buf url, message; /* by gRPC, what is sent and what came */
+    struct buf url, message; /* `message` holds the gRPC request, and then the converted reply */
     struct verdict verdict;
-    struct failure unsettled; /* of the first try that may have been applied … */
-    bool maybe_applied;       /* … if there was one */
-    struct failure other;     /* the last one that differs from what came after it */
-    struct failure telling;   /* the last of those that say most about the cluster … */
-    unsigned telling_weight;  /* … by failure_weight */
-    size_t silent;            /* tries in a row that no node of ours answered */
-    size_t turns;             /* to another endpoint */
+    struct failure unsettled; /* the first attempt that may have been applied */
+    bool maybe_applied;       /* whether `unsettled` is set */
+    /* the last failure whose error code differs from the next attempt's */
+    struct failure other;
+    struct failure telling;  /* the latest of the most informative failures */
+    unsigned telling_weight; /* its failure_weight */
+    size_t silent;           /* consecutive attempts that no member of the cluster answered */
+    size_t turns;            /* number of moves to another endpoint */
     uint32_t backoff_ms;
-    uint32_t silence_ms; /* longest that a silent node is waited for, when there are others */
+    uint32_t silence_ms; /* longest wait for a silent node, if there are others to try */
 };
 
 static bool is_stopped(const struct client *c)
@@ -236,7 +244,7 @@ static void add_header(struct wire_request *request, const char *name, const cha
     ASSERT(len > 0 && len < WIRE_HEADER_BYTES);
 }
 
-/* Nodes that can be asked: an endpoint's name may lead to several. */
+/* Counts the nodes that can be tried. An endpoint's host name may resolve to several. */
 static size_t node_count(const struct client *c)
 {
     size_t count = 0;
@@ -252,7 +260,7 @@ static void set_times(const struct trial *t, struct wire_request *request)
     uint32_t left = left_ms(t);
     request->timeout_ms = left > 0 ? left : 1;
     request->silence_ms = request->timeout_ms;
-    /* A stopped node accepts connections and says nothing: leave time for asking another. */
+    /* A paused node accepts connections but never replies, so leave time to try another. */
     if (others && call->kind != CALL_CHANGE && left / 2 >= SILENCE_MIN_MS)
         request->silence_ms = left / 2 < t->silence_ms ? left / 2 : t->silence_ms;
     request->stop = t->c->stop;
@@ -262,7 +270,8 @@ static void set_times(const struct trial *t, struct wire_request *request)
         request->connect_timeout_ms = CONNECT_TIMEOUT_MS;
 }
 
-/* What the node is told: it answers "timeout" before nobody listens any more. */
+/* The timeout to send to the node. It is shorter than ours, so that the node's "timeout" reply
+ * arrives while we are still waiting. */
 static uint32_t node_timeout_ms(const struct wire_request *request)
 {
     uint32_t margin = request->silence_ms / 5;
@@ -327,7 +336,7 @@ static void fill_request(struct trial *t, struct wire_request *request)
     memset(request, 0, sizeof(*request));
     set_times(t, request);
     request->name = t->call->pinned ? NULL : &c->endpoints[c->at].name;
-    /* Of a write it would hide that the first one may have been applied. */
+    /* If libcurl resent a write, we would not learn that the first copy may have been applied. */
     request->send_again = t->call->kind == CALL_READ;
     buf_clear(&t->url);
     if (c->grpc)
@@ -360,7 +369,8 @@ static void take_reply(struct trial *t, const struct wire_reply *wire)
     memcpy(reply->cluster, wire->cluster, sizeof(reply->cluster));
 }
 
-/* From a success only: a refusal may come from a node that is left over from an old cluster. */
+/* Learns the cluster id. Call it only after a success, because a refusal may come from a node
+ * that is left over from an old cluster. */
 static void learn_cluster(struct trial *t, const struct wire_reply *wire)
 {
     struct client *c = t->c;
@@ -370,7 +380,8 @@ static void learn_cluster(struct trial *t, const struct wire_reply *wire)
     c->cluster_leads = wire->leader[0] || is_write(t->call);
 }
 
-/* What a name leads to is asked first: on how many there are hangs how long one is waited for. */
+/* Performs one exchange. The host name is resolved first, because the time allowed for each node
+ * depends on how many nodes there are. */
 static void exchange(struct trial *t, struct wire_reply *wire)
 {
     struct wire *w = t->c->wire;
@@ -384,7 +395,7 @@ static void exchange(struct trial *t, struct wire_reply *wire)
     wire_exchange(w, &request, wire);
     if (request.grpc)
         grpc_told(t->call, wire, &t->message);
-    if (request.grpc && wire->exchange.from_node) /* which does not say its name there */
+    if (request.grpc && wire->exchange.from_node) /* gRPC replies do not name the node */
         snprintf(wire->node, sizeof(wire->node), "%s", t->c->endpoints[t->c->at].url);
 }
 
@@ -428,8 +439,9 @@ static void try_once(struct trial *t)
     }
 }
 
-/* A session can be forgotten: unused for long, or pushed out by many others. If no earlier try may
- * have been applied under it, the write goes out as the first of a new one. */
+/* Starts a new session if the cluster has forgotten ours, and returns whether it did. Sessions
+ * expire when unused, or are evicted by newer ones. Resending the write in a new session is safe
+ * only if no earlier attempt may have been applied. */
 static bool session_forgotten(struct trial *t)
 {
     struct client *c = t->c;
@@ -441,8 +453,8 @@ static bool session_forgotten(struct trial *t)
     return true;
 }
 
-/* Whether the call ends here: an answer that settles it, or one after which it must not be sent
- * again. */
+/* Whether the call ends with this attempt, because the result is final or because the request
+ * must not be sent again. */
 static bool settled(struct trial *t)
 {
     const struct verdict *v = &t->verdict;
@@ -459,7 +471,8 @@ static bool settled(struct trial *t)
     switch (v->kind) {
     case VERDICT_DONE: return true;
     case VERDICT_REFUSED:
-        /* What an HTTP parser refuses, the others may refuse too; or it was another program's. */
+        /* A refusal without a RaftKV error comes from a node's HTTP parser or from another
+         * program, so each endpoint gets one attempt. */
         return v->answered ? !session_forgotten(t)
                            : t->call->pinned || t->silent >= t->c->endpoint_count;
     case VERDICT_RETRY: return t->call->pinned;
@@ -469,8 +482,8 @@ static bool settled(struct trial *t)
     return true;
 }
 
-/* What must be left for another try. A write that was certainly not applied is not sent once more
- * at the last moment, only to end as one of unknown outcome. */
+/* The minimum time that must remain for another attempt. Without it, a write that was certainly
+ * not applied could be resent at the last moment and end with an unknown outcome. */
 static uint32_t needed_ms(const struct trial *t)
 {
     uint32_t tenth = t->c->timeout_ms / 10;
@@ -490,7 +503,8 @@ static void rest(const struct client *c, uint32_t ms)
     }
 }
 
-/* Goes to the next endpoint and waits as long as is due; false when there is no time left. */
+/* Moves to the next endpoint, and backs off after each full round. Returns false if the call
+ * should give up. */
 static bool turn_to_next(struct trial *t)
 {
     struct client *c = t->c;
@@ -498,10 +512,11 @@ static bool turn_to_next(struct trial *t)
     uint32_t wait = t->verdict.retry_after_ms;
     ASSERT(nodes > 0);
     turn(c);
-    /* A node that is silent, or full, costs no pause before asking another. */
+    /* Within a round, the next node is tried without a pause, even if this one was overloaded. */
     if (++t->turns % nodes != 0)
         return left_ms(t) > needed_ms(t);
-    /* With a write of unknown outcome every answer within the time is worth waiting for. */
+    /* Give up after several rounds without any answer, unless a write may have been applied:
+     * then any answer before the deadline could settle it. */
     if (t->silent >= nodes * LIMIT_CLIENT_SILENT_ROUNDS && !t->maybe_applied)
         return false;
     if (wait == 0) {
@@ -516,8 +531,9 @@ static bool turn_to_next(struct trial *t)
     return !is_stopped(c);
 }
 
-/* Where endpoints failed in different ways, the reason may be either: one is gone, say, and the other
- * belongs to a cluster that has no leader any more. The more telling one comes first. */
+/* Builds the error message. If endpoints failed in different ways, either failure may be the
+ * cause: for example, one node is down and another has no leader. Both are reported, the more
+ * informative one first. */
 static int tell(const struct trial *t, struct err *err)
 {
     const struct failure last = {t->verdict, t->reply->endpoint};
@@ -558,8 +574,8 @@ int client_call(struct client *c, const struct call *call, struct client_reply *
     buf_init(&t.url, LIMIT_URL_BYTES + strlen(call->target) + 64);
     buf_init(&t.message, LIMIT_CLIENT_REPLY_BYTES);
     if (has_session(call)) {
-        /* Sequence numbers without gaps belong to writes that were answered; after any other end
-         * the old session says nothing about the next write. */
+        /* A session's sequence numbers must have no gaps. If the last write got no result from
+         * the state machine, its number may be unused, so start a new session. */
         if (c->session_broken)
             session_renew(c);
         c->seq++;

@@ -1,25 +1,29 @@
 /*
- * Synchronous client of a cluster: takes the first of its endpoints that answers (any node serves
- * any request), retries what may be retried within one deadline, and says of a write that failed
- * whether it may have been applied.
+ * A synchronous client for a cluster. It uses the first endpoint that answers, since any node
+ * serves any request, and retries within one deadline where that is safe. When a write fails, it
+ * reports whether the write may have been applied.
  *
- * Retried are reads; writes of keys, which carry a client id and a sequence number and so are
- * applied once however often they are sent; and whatever was certainly not applied. A change of the
- * membership or the leader has no session: once it left for a node and no answer came, its outcome
- * is unknown and it is not sent again. libcurl sends nothing again by itself but reads.
+ * The client retries reads, writes of keys, and any request that was certainly not applied.
+ * Writes of keys are safe to retry because they carry a session (a client id and a sequence
+ * number), so the cluster applies them only once. Membership changes and leadership transfers
+ * have no session: if one was sent and no reply came, its outcome is unknown and it is not sent
+ * again. libcurl's own automatic resending is allowed only for reads.
  *
- * With several endpoints, one is left when it is silent: when no byte has moved for a while, either
- * way. A name with several addresses is as good as several endpoints.
+ * With several endpoints, the client moves on from one that is silent, meaning that no byte has
+ * been transferred in either direction for some time. A host name with several addresses counts
+ * as several endpoints.
  *
- * All of a client's calls go to one cluster, that of the first success, whose id each request
- * names: at an endpoint there may be a node of another one by now, which refuses them, and the next
- * endpoint is asked. Calls to one
- * endpoint by its number are taken by whoever is there.
+ * All calls of a client go to one cluster: the one that served its first successful call. Each
+ * request carries that cluster's id. If an endpoint now leads to a node of another cluster, that
+ * node refuses the request, and the client tries the next endpoint. Calls that select an
+ * endpoint by number carry no cluster id, so any node there accepts them.
  *
- * A write that may have been applied never ends as "not applied": after one try of unknown outcome
- * only an answer of the state machine (done, or a condition that did not hold) is believed.
+ * A write that may have been applied is never reported as not applied. After an attempt with an
+ * unknown outcome, only a result from the state machine (success or a failed condition) settles
+ * the write.
  *
- * One thread a client. What a program prints, and how it loads a cluster, is not here: cmd, lib/bench.
+ * A client must be used by one thread only. It prints nothing and generates no load; see cmd and
+ * lib/bench for that.
  */
 #ifndef RAFTKV_CLIENT_CLIENT_H
 #define RAFTKV_CLIENT_CLIENT_H
@@ -37,98 +41,104 @@
 struct client;
 
 struct client_options {
-    const char *endpoints;   /* URL,URL,…; "http://" may be left out */
-    uint32_t timeout_ms;     /* of each call, all its tries together; > 0 */
-    const char *consistency; /* of gets and scans; NULL: the node's own */
-    const char *cluster;     /* id of the only one that is meant; NULL: that of the first success */
-    bool grpc; /* endpoints are gRPC ports, which take puts, gets, deletes and scans only */
-    bool (*stop)(
-        void *argument); /* asked often while a call waits; true: no time is left. Or NULL */
+    const char *endpoints;   /* comma-separated URLs; "http://" may be omitted */
+    uint32_t timeout_ms;     /* limit for each call, including retries; must be > 0 */
+    const char *consistency; /* for gets and scans; NULL uses the node's default */
+    const char *cluster;     /* id of the required cluster; NULL learns it from the first success */
+    bool grpc; /* the endpoints are gRPC ports, which support only put, get, delete and scan */
+    /* Optional. Polled while a call waits; returning true ends the call as if it had timed out. */
+    bool (*stop)(void *argument);
     void *argument;
 };
 
-/* What came of a call. The buffer belongs to the caller (client_reply_release). */
+/* The result of a call. The caller owns the buffer and frees it with client_reply_release. */
 struct client_reply {
-    int status;           /* HTTP status of the last reply; 0: none came */
-    struct buf body;      /* of the last reply, an error's too */
-    enum outcome outcome; /* of a write that failed: NOT_APPLIED or UNKNOWN; else NONE */
+    int status;           /* HTTP status of the last reply; 0 if none arrived */
+    struct buf body;      /* body of the last reply, even if that was an error */
+    enum outcome outcome; /* NOT_APPLIED or UNKNOWN for a failed write, otherwise NONE */
     bool has_version;
-    uint64_t version; /* put, get, delete; of a failed condition: the current one (0: absent) */
+    /* From a put, get or delete. After a failed condition, the key's current version (0 if
+     * absent). */
+    uint64_t version;
     bool has_index;
-    uint64_t index;                    /* RaftKV-Index: the node had applied so much */
-    bool deleted;                      /* delete: the key was there */
-    bool replayed;                     /* the answer of an earlier try */
-    char node[LIMIT_NAME_BYTES + 1];   /* that answered; "": none did */
-    char leader[LIMIT_NAME_BYTES + 1]; /* as that node knows it; "": none */
-    char cluster[HEX128_BYTES];        /* of that node; "": none */
-    const char *endpoint; /* that was asked last; lives as long as the client. NULL: none */
-    unsigned sends;       /* requests that left for a node */
+    uint64_t index;                    /* RaftKV-Index: the node's applied index */
+    bool deleted;                      /* for a delete: the key existed */
+    bool replayed;                     /* this is the stored result of an earlier attempt */
+    char node[LIMIT_NAME_BYTES + 1];   /* the node that answered, or "" */
+    char leader[LIMIT_NAME_BYTES + 1]; /* the leader according to that node, or "" */
+    char cluster[HEX128_BYTES];        /* that node's cluster id, or "" */
+    const char *endpoint; /* the last endpoint tried, or NULL; valid as long as the client */
+    unsigned sends;       /* number of requests actually sent */
 };
 void client_reply_init(struct client_reply *r);
 void client_reply_release(struct client_reply *r);
 
-/* ERR_USAGE names an endpoint that is none. */
+/* Fails with ERR_USAGE if an endpoint is invalid; the message names it. */
 int client_new(const struct client_options *options, struct client **out, struct err *err);
 void client_free(struct client *c);
 size_t client_endpoint_count(const struct client *c);
 const char *client_endpoint(const struct client *c, size_t i);
-/* The next call begins with the next endpoint: for a caller who is not content with this one's
- * answer. If no leader is known there, the next may be of another cluster. */
+/* Makes the next call start at the next endpoint, for a caller that wants another node's answer.
+ * If no node that knows a leader has answered yet, the client also forgets the cluster id, so
+ * the next endpoint may belong to another cluster. */
 void client_turn(struct client *c);
 
-/*
- * All return 0 or an error of lib/base/err.h: ERR_UNKNOWN for a write that may have been
- * applied, ERR_UNREACHABLE when no node answered; `err` says what and which endpoint.
- */
+/* All calls return 0 or an error code from lib/base/err.h. ERR_UNKNOWN means that a write may
+ * have been applied, and ERR_UNREACHABLE that no node answered. `err` describes the failure and
+ * names the endpoint. */
 int client_put(struct client *c, struct slice key, struct slice value,
                enum command_condition condition, uint64_t expected, struct client_reply *reply,
                struct err *err);
 int client_delete(struct client *c, struct slice key, enum command_condition condition,
                   uint64_t expected, struct client_reply *reply, struct err *err);
-/* Puts and deletes as one write: `body` is POST /batch's JSON. Of the reply, the version. */
+/* Applies puts and deletes as one write. `body` is the JSON of POST /batch. Sets reply->version. */
 int client_batch(struct client *c, struct slice body, struct client_reply *reply, struct err *err);
-/* `raw`: the body is the value's bytes; else the item as JSON. */
+/* With `raw`, the reply's body is the value's bytes; otherwise it is the item as JSON. */
 int client_get(struct client *c, struct slice key, bool raw, struct client_reply *reply,
                struct err *err);
 
-struct client_scan { /* slices with data NULL are absent */
+struct client_scan { /* a slice whose data is NULL is not set */
     struct slice prefix, start, end;
-    const char *cursor; /* NULL: from the beginning; else it has the say on all but the limit */
-    uint32_t limit;     /* 0: the node's default */
+    const char *cursor; /* NULL for the first page; otherwise it overrides all fields but `limit` */
+    uint32_t limit;     /* 0 uses the node's default */
     bool reverse, keys_only;
 };
-/* One page, undecoded in the reply and, if `page` is not NULL, decoded (api_page_release). */
+/* Fetches one page, and leaves its JSON in the reply. If `page` is not NULL, also decodes it
+ * there; free it with api_page_release. */
 int client_scan(struct client *c, const struct client_scan *scan, struct client_reply *reply,
                 struct api_page *page, struct err *err);
 
-/* GET of /status, /members, … from whichever endpoint answers; the body is a JSON object. */
+/* GETs a JSON object, such as /status or /members, from the first endpoint that answers. */
 int client_read(struct client *c, const char *path, struct client_reply *reply, struct err *err);
-/* /status or /members, decoded. A node may have lost its disk, be cut off, or be left over from an old
- * cluster: endpoints are asked until one knows what is wanted. Else the best answer counts. */
+/* GETs and decodes /status or /members. A node may have lost its disk, be partitioned, or be
+ * left over from an old cluster, so endpoints are tried until one knows a cluster or a leader,
+ * as `wanted` says. If none does, the most informative reply is returned. */
 enum client_wanted { CLIENT_CLUSTER, CLIENT_LEADER };
 int client_status(struct client *c, const char *path, enum client_wanted wanted,
                   struct client_reply *reply, struct api_status *status, struct err *err);
-/* A GET from that endpoint alone, once; a node's reply counts whatever its status (/readyz says 503). */
+/* Sends one GET to the given endpoint, without retries. Any JSON reply from a node is a success,
+ * whatever its HTTP status, because /readyz and /health report problems with 503. */
 int client_read_from(struct client *c, size_t endpoint, const char *path,
                      struct client_reply *reply, struct err *err);
 
-/* The same for a reply that is plain text. */
+/* Like client_read_from, for a plain-text reply. */
 int client_text_from(struct client *c, size_t endpoint, const char *path,
                      struct client_reply *reply, struct err *err);
 
-/* As client_read_from, but an error of the node's is one of the call. */
+/* Like client_read_from, but an error response from the node makes the call fail. */
 int client_fetch_from(struct client *c, size_t endpoint, const char *path,
                       struct client_reply *reply, struct err *err);
 
-/* … and of bytes, which are not JSON. */
+/* Like client_fetch_from, for a reply of raw bytes. */
 int client_bytes_from(struct client *c, size_t endpoint, const char *path,
                       struct client_reply *reply, struct err *err);
 
 enum client_change { CLIENT_POST, CLIENT_DELETE };
-/* A change of members or leader: no session, see above. `body` is JSON, or empty with DELETE. */
+/* Requests a membership change or leadership transfer. These have no session; see the top of
+ * this file. `body` is JSON, or empty for a DELETE. */
 int client_change(struct client *c, enum client_change change, const char *path, struct slice body,
                   struct client_reply *reply, struct err *err);
-/* A change that concerns one endpoint and nobody else: sent there, once. */
+/* Sends a change that affects only one node to the given endpoint, without retries. */
 int client_change_at(struct client *c, size_t endpoint, enum client_change change, const char *path,
                      struct slice body, struct client_reply *reply, struct err *err);
 
@@ -137,8 +147,9 @@ int client_change_at(struct client *c, size_t endpoint, enum client_change chang
 int client_probe_write_at(struct client *c, size_t endpoint, struct client_reply *reply,
                           struct err *err);
 
-/* The exit status of a program whose call ended so: a read is never of unknown outcome, a write
- * that was certainly not applied neither. */
+/* Returns the exit status for a call's result. The status for an unknown outcome is used only
+ * for a write that may have been applied, never for a read or for a write that certainly was
+ * not. */
 int client_exit_status(int code, const struct client_reply *reply);
 
 #endif

@@ -7,7 +7,7 @@
 #include "lib/base/check.h"
 #include "lib/net/raftkv_proto.h"
 
-enum { FRAME_BYTES = 5 }; /* before a message: is it compressed, and its length */
+enum { FRAME_BYTES = 5 }; /* message prefix: compression flag and length */
 
 /* https://grpc.io/docs/guides/status-codes/ */
 enum {
@@ -17,7 +17,7 @@ enum {
     STATUS_UNAVAILABLE = 14
 };
 
-/* ---- asking ---- */
+/* ---- requests ---- */
 
 static uint64_t consistency_number(const char *word)
 {
@@ -86,7 +86,7 @@ static const char *ask(const struct call *call, const char *consistency, struct 
 {
     if (call->scan)
         return ask_scan(call, consistency, out);
-    ASSERT(call->key.data); /* no other call has a method */
+    ASSERT(call->key.data); /* only scans and single-key calls are supported */
     if (call->kind == CALL_READ)
         return ask_get(call, consistency, out);
     return call->body.data ? ask_put(call, session, seq, out) : ask_delete(call, session, seq, out);
@@ -105,7 +105,7 @@ const char *grpc_ask(const struct call *call, const char *consistency, const cha
     return method;
 }
 
-/* ---- told ---- */
+/* ---- replies ---- */
 
 static int tell_page(struct slice message, struct buf *json, struct err *err)
 {
@@ -114,7 +114,7 @@ static int tell_page(struct slice message, struct buf *json, struct err *err)
     char next[LIMIT_CURSOR_BYTES + 1];
     int code = protobuf_decode(message, &proto_page_end, &end, err);
     if (code == 0 && end.next.len >= sizeof(next))
-        code = err_set(err, ERR_TOO_LARGE, "a cursor of %zu bytes", end.next.len);
+        code = err_set(err, ERR_TOO_LARGE, "a cursor of %zu bytes is too long", end.next.len);
     if (code == 0)
         code = api_page_begin(json);
     for (bool first = true; code == 0 && protobuf_next(&rest, PROTO_PAGE_ITEMS, &one);
@@ -135,7 +135,7 @@ static int tell_page(struct slice message, struct buf *json, struct err *err)
     return api_page_end(json, end.next.len ? next : NULL, end.index);
 }
 
-/* A key that is not there is no error here, and one of HTTP's. */
+/* gRPC reports a missing key as a success, so convert that to the HTTP API's not_found error. */
 static int tell_item(const struct call *call, struct slice message, struct wire_reply *reply,
                      struct buf *json, struct err *err)
 {
@@ -183,7 +183,7 @@ static int tell(const struct call *call, struct wire_reply *reply, struct buf *j
 {
     struct slice body = reply->exchange.body;
     if (body.len < FRAME_BYTES || body.data[0] != 0)
-        return err_set(err, ERR_BAD_REQUEST, "no message, or a compressed one");
+        return err_set(err, ERR_BAD_REQUEST, "the reply has no message, or a compressed one");
     body = slice_of(body.data + FRAME_BYTES, body.len - FRAME_BYTES);
     if (call->scan)
         return tell_page(body, json, err);
@@ -191,7 +191,8 @@ static int tell(const struct call *call, struct wire_reply *reply, struct buf *j
                                    : tell_written(call, body, reply, json, err);
 }
 
-/* Without trailers of ours it is the word of a library or a proxy. */
+/* Without the raftkv-error trailer, the status comes from a gRPC library or a proxy, and is
+ * mapped to the nearest error code. */
 static int error_code(const struct wire_grpc *g)
 {
     int code = g->error[0] ? err_by_name(g->error) : 0;
@@ -231,12 +232,12 @@ void grpc_told(const struct call *call, struct wire_reply *reply, struct buf *js
     x->from_node = reply->grpc.status >= 0;
     if (!x->from_node) {
         x->end = EXCHANGE_BROKEN;
-        x->detail = "a reply without grpc-status";
+        x->detail = "the reply has no grpc-status";
     } else if (reply->grpc.status != STATUS_OK) {
         tell_error(call, reply, json);
     } else if (tell(call, reply, json, &err) != 0) {
         x->end = EXCHANGE_BROKEN;
-        x->detail = "a reply that is no message of raftkv.proto";
+        x->detail = "the reply is not a valid message of raftkv.proto";
     }
     x->body = slice_of(json->data, json->len);
 }

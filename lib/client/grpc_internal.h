@@ -1,10 +1,11 @@
 /*
- * Calls by gRPC: what is asked for as a message of raftkv.proto, and what came as HTTP would have
- * told it, so that the rest of the client knows no difference.
+ * gRPC transport for the client. It encodes a call as a message of raftkv.proto, and converts
+ * the reply to its HTTP equivalent, so that the rest of the client handles both protocols alike.
  *
- * A node's status is believed as client libraries do: after UNAVAILABLE they send a write again, so
- * it must not have been applied, whatever stands beside it. Without the trailer raftkv-error it is a
- * proxy's, which may have lost the node after passing the write on.
+ * Statuses are interpreted as gRPC client libraries do. They resend a write after UNAVAILABLE,
+ * so from a node that status means "not applied", whatever the other trailers say. Without the
+ * raftkv-error trailer, the status comes from a proxy, which may have lost its connection to the
+ * node after forwarding the write.
  */
 #ifndef RAFTKV_CLIENT_GRPC_INTERNAL_H
 #define RAFTKV_CLIENT_GRPC_INTERNAL_H
@@ -12,10 +13,12 @@
 #include "lib/client/call_internal.h"
 #include "lib/client/wire_internal.h"
 
-/* Path of the method, and the call's body, framed. `session`: NULL, or that of a write. */
+/* Writes the framed request message into `body` and returns the method's path. `session` is the
+ * client id for a write, and otherwise NULL. */
 const char *grpc_ask(const struct call *call, const char *consistency, const char *session,
                      uint64_t seq, struct buf *body);
-/* Status and body of `reply` become those of the HTTP API; `json` has the new body. */
+/* Converts the status and body of `reply` to those of the HTTP API. The new body is stored in
+ * `json`. */
 void grpc_told(const struct call *call, struct wire_reply *reply, struct buf *json);
 
 #endif

@@ -1,4 +1,4 @@
-/* Classification of an exchange; see verdict_internal.h. No I/O. */
+/* Classifies the result of an exchange; see verdict_internal.h. This file does no I/O. */
 #include "lib/client/verdict_internal.h"
 
 #include <inttypes.h>
@@ -36,10 +36,12 @@ static void of_silence(const struct exchange *x, struct verdict *v)
     }
 }
 
-/* A status without an error of ours in the body: what an HTTP parser refuses, or a stranger. */
+/* Classifies an HTTP status that came without a RaftKV error body. It comes from the node's HTTP
+ * parser, or from another program. */
 static void of_bare_status(const struct exchange *x, struct verdict *v)
 {
-    snprintf(v->text, sizeof(v->text), "HTTP status %d without an error of RaftKV", x->status);
+    snprintf(v->text, sizeof(v->text), "HTTP status %d without a RaftKV error in the body",
+             x->status);
     switch (x->status) {
     case 400:
     case 411:
@@ -48,24 +50,25 @@ static void of_bare_status(const struct exchange *x, struct verdict *v)
         break;
     case 413:
     case 414:
-    case 431: /* the target did not fit into the parser's memory */
+    case 431: /* the request's headers did not fit into the parser's buffer */
         v->kind = VERDICT_REFUSED;
         v->code = ERR_TOO_LARGE;
         break;
     default:
-        /* Even 404 and 412: a proxy's "not found" is not the cluster's. */
+        /* This includes 404 and 412: a proxy's "not found" says nothing about the key. */
         v->kind = VERDICT_LOST;
         v->code = ERR_INTERNAL;
         break;
     }
 }
 
-/* Whether the write of this error may have been applied by this try: earlier ones the caller keeps
- * in mind. Without a word on it, an error of the client's making (4xx) was refused before, one of
- * the server's making may have come after. */
+/* Whether this attempt may have applied the write; the caller tracks earlier attempts. If the
+ * error states no outcome, a 4xx means that the write was refused beforehand, while a 5xx may
+ * have occurred after it was applied. */
 static bool maybe_applied(const struct api_error *e, int status)
 {
-    /* Unknown is what became of that number before; what came now was refused. */
+    /* For these errors, "unknown" refers to earlier uses of the sequence number. This attempt
+     * was refused. */
     if (e->code == ERR_SESSION_UNKNOWN || e->code == ERR_SEQ_OLD)
         return false;
     switch (e->outcome) {
@@ -101,7 +104,7 @@ static void of_error(const struct exchange *x, const struct api_error *e, bool w
     else
         v->kind = e->retryable ? VERDICT_RETRY : VERDICT_REFUSED;
     if (v->kind == VERDICT_REFUSED && (e->code == ERR_REMOVED || e->code == ERR_WRONG_CLUSTER)) {
-        /* Not the cluster's answer, but that of a node which has none to give: another may. */
+        /* This node cannot answer for the cluster, but another endpoint may. */
         v->kind = VERDICT_RETRY;
         v->answered = false;
     }
@@ -116,7 +119,7 @@ void verdict_of(const struct exchange *x, bool write, struct verdict *v)
     }
     if (x->status >= 200 && x->status <= 299) {
         if (!x->from_node) {
-            verdict_garbled("it has no RaftKV-Node", v);
+            verdict_garbled("it has no RaftKV-Node header", v);
             return;
         }
         v->kind = VERDICT_DONE;
@@ -136,5 +139,5 @@ void verdict_garbled(const char *why, struct verdict *v)
     memset(v, 0, sizeof(*v));
     v->kind = VERDICT_LOST;
     v->code = ERR_INTERNAL;
-    snprintf(v->text, sizeof(v->text), "the reply is not one of RaftKV: %s", why);
+    snprintf(v->text, sizeof(v->text), "the reply is not a valid RaftKV response: %s", why);
 }

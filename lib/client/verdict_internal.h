@@ -1,5 +1,6 @@
 /*
- * What one exchange with a node means: the pure part of the client, where outcomes are classified.
+ * Classifies one exchange (a request and its reply) into a verdict: whether it succeeded, may be
+ * retried, or may have been applied. This is the pure part of the client.
  */
 #ifndef RAFTKV_CLIENT_VERDICT_INTERNAL_H
 #define RAFTKV_CLIENT_VERDICT_INTERNAL_H
@@ -10,45 +11,48 @@
 #include "lib/base/buf.h"
 #include "lib/json/api.h"
 
-/* As libcurl ended it. */
+/* How libcurl ended the exchange. */
 enum exchange_end {
-    EXCHANGE_REPLIED,    /* a whole reply came */
-    EXCHANGE_NOT_SENT,   /* no connection: certainly no byte of the request left */
+    EXCHANGE_REPLIED,    /* a complete reply arrived */
+    EXCHANGE_NOT_SENT,   /* no connection was made, so nothing was sent */
     EXCHANGE_TIMED_OUT,  /* sent, no reply in time */
-    EXCHANGE_BROKEN,     /* sent; connection closed, reset, reply cut off or malformed */
-    EXCHANGE_OVER_LIMIT, /* sent; the reply is larger than we take */
+    EXCHANGE_BROKEN,     /* sent; the connection was lost, or the reply is truncated or malformed */
+    EXCHANGE_OVER_LIMIT, /* sent; the reply exceeds the size limit */
 };
 
 struct exchange {
     enum exchange_end end;
-    const char *detail; /* libcurl's words, unless replied */
+    const char *detail; /* description of the failure, unless a reply arrived */
     int status;
-    bool from_node; /* it names itself in RaftKV-Node, as all successes of a node do */
+    bool from_node; /* the reply has RaftKV-Node, as every success from a node does */
     struct slice body;
-    uint32_t retry_after_s; /* header; 0: none */
+    uint32_t retry_after_s; /* the Retry-After header; 0 if absent */
 };
 
 enum verdict_kind {
     VERDICT_DONE,        /* 2xx */
-    VERDICT_REFUSED,     /* definite: asking again gives the same */
-    VERDICT_RETRY,       /* certainly not applied; another try may succeed */
+    VERDICT_REFUSED,     /* a definite refusal; a retry would get the same */
+    VERDICT_RETRY,       /* certainly not applied; a retry may succeed */
     VERDICT_LOST,        /* a write may have been applied */
-    VERDICT_UNREACHABLE, /* certainly not applied, since never sent */
+    VERDICT_UNREACHABLE, /* never sent, so certainly not applied */
 };
 
 struct verdict {
     enum verdict_kind kind;
-    int code;       /* enum err_code; 0 when done */
-    bool evaluated; /* the state machine answered: with a session this settles earlier tries too */
-    bool answered;  /* by a member of the cluster, not by silence or a stranger */
+    int code; /* enum err_code; 0 on success */
+    /* the state machine answered; with a session, that settles earlier attempts too */
+    bool evaluated;
+    /* the reply came from a member of the cluster, not from another node or program */
+    bool answered;
     uint32_t retry_after_ms;
     bool has_version;
-    uint64_t version; /* of a failed condition */
+    uint64_t version; /* the key's version after a failed condition */
     char text[ERR_TEXT_BYTES];
 };
 
 void verdict_of(const struct exchange *x, bool write, struct verdict *v);
-/* A 2xx whose body is not what this call's answer looks like: nobody we know sent it. */
+/* Sets the verdict for a 2xx reply that is not a valid response to the call, and so presumably
+ * came from another program. */
 void verdict_garbled(const char *why, struct verdict *v);
 
 #endif

@@ -17,7 +17,7 @@
 #include "lib/base/version.h"
 #include "lib/net/curl_usual.h"
 
-/* How often the kernel is asked what it still has to send: nothing tells when that gets less. */
+/* Interval for polling the socket's send queue, because no event signals that it has shrunk. */
 enum { LOOK_MS = 50 };
 
 struct wire {
@@ -25,15 +25,16 @@ struct wire {
     CURL *curl;
     struct curl_usual_receiver receiver;
     struct buf body;
-    const struct wire_request *request; /* while an exchange runs */
+    const struct wire_request *request; /* set while an exchange is in progress */
     struct wire_reply *reply;
     bool over_limit, silent;
-    bool passed_over;                 /* an address, just now */
-    char address[WIRE_ADDRESS_BYTES]; /* that the request was sent to */
+    bool passed_over;                 /* an address was skipped in the last libcurl call */
+    char address[WIRE_ADDRESS_BYTES]; /* the address that the request was sent to */
     char detail[CURL_ERROR_SIZE + 64];
 };
 
-/* Called before each sending, also the one that libcurl makes by itself on a fresh connection. */
+/* Called before each transmission of the request, including libcurl's automatic resend on a new
+ * connection. */
 static int on_send(void *argument, char *remote, char *local, int remote_port, int local_port)
 {
     (void)local;
@@ -57,7 +58,8 @@ static size_t on_body(char *data, size_t size, size_t count, void *argument)
     return size * count;
 }
 
-/* The value of header `name` if `line` is that, without blanks around it. */
+/* If `line` is the header `name`, copies its value without surrounding whitespace and returns
+ * true. */
 static bool header_value(const char *line, size_t len, const char *name, char *out, size_t space)
 {
     size_t name_len = strlen(name);
@@ -86,7 +88,8 @@ static void parse_etag(char *value, struct wire_reply *reply)
     reply->has_version = opt_parse_uint(value + 1, &reply->version) == 0;
 }
 
-/* A longer message is cut: it is for people. */
+/* Parses one gRPC trailer. A long grpc-message is truncated, which is harmless because only
+ * people read it. */
 static void grpc_trailer(const char *line, size_t len, struct wire_grpc *g)
 {
     char value[WIRE_HEADER_BYTES];
@@ -113,7 +116,7 @@ static size_t on_header(char *line, size_t size, size_t count, void *argument)
     char value[WIRE_HEADER_BYTES];
     uint64_t number;
     if (len > 5 && memcmp(line, "HTTP/", 5) == 0) {
-        /* A new reply begins: what a 1xx before it said is void. */
+        /* A new response begins, so discard the headers of any 1xx response before it. */
         reply->has_version = reply->has_index = reply->replayed = false;
         reply->leader[0] = reply->node[0] = reply->cluster[0] = '\0';
         reply->exchange.retry_after_s = 0;
@@ -152,7 +155,7 @@ int wire_new(struct wire **out, struct err *err)
         .header = on_header,
         .body = on_body,
         .detail = w->detail,
-        .large_replies = true, /* each read also costs a poll */
+        .large_replies = true, /* fewer, larger reads, because each read also costs a poll */
     };
     w->curl = curl_usual_easy(&w->receiver);
     buf_init(&w->body, LIMIT_CLIENT_REPLY_BYTES);
@@ -194,7 +197,7 @@ static curl_socket_t count_address(void *argument, curlsocktype purpose,
         name->ipv6++;
     else
         name->ipv4++;
-    return CURL_SOCKET_BAD; /* libcurl goes on to the next one */
+    return CURL_SOCKET_BAD; /* makes libcurl go on to the next address */
 }
 
 static curl_socket_t open_socket(void *argument, curlsocktype purpose,
@@ -249,12 +252,12 @@ static void set_up(struct wire *w, const struct wire_request *request, struct cu
     if (request->name) {
         SET(CURLOPT_OPENSOCKETFUNCTION, open_socket);
         SET(CURLOPT_OPENSOCKETDATA, w);
-        /* The one that is kept may lead to who is passed over. */
+        /* The cached connection may lead to an address that must be skipped. */
         SET(CURLOPT_FRESH_CONNECT, request->name->passed_count > 0 ? 1L : 0L);
     }
 }
 
-/* Of the request, what the kernel has not got rid of yet. */
+/* Returns the number of request bytes still in the kernel's send queue. */
 static int64_t bytes_waiting(const struct wire *w)
 {
     fd_set in, out, other;
@@ -262,8 +265,9 @@ static int64_t bytes_waiting(const struct wire *w)
     FD_ZERO(&in);
     FD_ZERO(&out);
     FD_ZERO(&other);
-    /* One exchange has one connection. Where its descriptor is too large for a set, there is none,
-     * and what libcurl has handed over counts as sent. */
+    /* An exchange has only one connection, so the highest descriptor is the right one. If it is
+     * too large for an fd_set, libcurl reports none, and all bytes handed to the kernel count as
+     * sent. */
     if (w->reply->sends == 0 || curl_multi_fdset(w->multi, &in, &out, &other, &fd) != CURLM_OK ||
         fd < 0 || ioctl(fd, SIOCOUTQ, &waiting) != 0)
         return 0;
@@ -288,7 +292,7 @@ static CURLcode result_of(struct wire *w)
     return message ? message->data.result : CURLE_FAILED_INIT;
 }
 
-/* As curl_easy_perform, and an end when nothing has moved for too long. */
+/* Like curl_easy_perform, but also times out after `silence_ms` without progress. */
 static CURLcode perform(struct wire *w)
 {
     uint64_t limit_us = (uint64_t)w->request->silence_ms * 1000;
@@ -301,7 +305,7 @@ static CURLcode perform(struct wire *w)
             return CURLE_FAILED_INIT;
         if (running == 0)
             return result_of(w);
-        if (w->passed_over) /* libcurl turns to the next address when it is called again */
+        if (w->passed_over) /* libcurl tries the next address only when it is called again */
             continue;
         uint64_t now_us = clock_now_us();
         int64_t waiting = bytes_waiting(w), so_far = bytes_handed(w) - waiting;
@@ -335,7 +339,7 @@ static enum exchange_end end_of(const struct wire *w, CURLcode code)
 static void describe(struct wire *w, CURLcode code)
 {
     if (w->over_limit)
-        snprintf(w->detail, sizeof(w->detail), "the reply has over %d bytes",
+        snprintf(w->detail, sizeof(w->detail), "the reply exceeds the limit of %d bytes",
                  LIMIT_CLIENT_REPLY_BYTES);
     else if (code == CURLE_ABORTED_BY_CALLBACK)
         snprintf(w->detail, sizeof(w->detail), "the connection was closed without a reply");
@@ -344,7 +348,7 @@ static void describe(struct wire *w, CURLcode code)
                  "the reply is not HTTP/1.1; if this is a node's gRPC port, use its HTTP port "
                  "(--port) instead");
     else if (w->silent && w->reply->sends > 0 && w->request->silence_ms < w->request->timeout_ms)
-        snprintf(w->detail, sizeof(w->detail), "no reply, and silence for %u ms",
+        snprintf(w->detail, sizeof(w->detail), "no reply: the connection was silent for %u ms",
                  w->request->silence_ms);
     else if (code == CURLE_OPERATION_TIMEDOUT && w->reply->sends > 0)
         snprintf(w->detail, sizeof(w->detail), "no reply within %u ms", w->request->timeout_ms);
@@ -414,7 +418,7 @@ void wire_exchange(struct wire *w, const struct wire_request *request, struct wi
         reply->exchange.body = slice_of(w->body.data, w->body.len);
     end(w, code);
     if (request->name && reply->exchange.end == EXCHANGE_NOT_SENT)
-        memset(request->name, 0, sizeof(*request->name)); /* it may lead elsewhere by now */
+        memset(request->name, 0, sizeof(*request->name)); /* resolve the name again next time */
     curl_slist_free_all(headers);
     w->request = NULL;
     w->reply = NULL;

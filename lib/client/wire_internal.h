@@ -1,16 +1,18 @@
 /*
- * One HTTP exchange, blocking, over a kept connection: the client's only use of libcurl.
+ * Performs one blocking HTTP exchange over a persistent connection. This is the client's only
+ * use of libcurl.
  *
- * An exchange ends when nothing has moved for `silence_ms`: neither a byte of the reply, nor one of
- * the request that the other side's kernel has taken. On a slow line it may take longer than that.
+ * An exchange fails after `silence_ms` without progress. Progress is a byte of the reply
+ * arriving, or the peer's kernel acknowledging a byte of the request. On a slow link, the whole
+ * exchange may therefore take longer than `silence_ms`.
  *
- * A name can have the addresses of several nodes. libcurl goes on to the next one only where no
- * connection is made, and one that hangs accepts connections: so those that failed are kept
- * in mind (struct wire_name), and passed over.
+ * A host name can resolve to the addresses of several nodes. libcurl tries the next address only
+ * if it cannot connect, but a hung node still accepts connections. struct wire_name therefore
+ * records the addresses that failed, so that they are skipped.
  *
- * Paths go out as they stand, no redirect is followed, no proxy and no Expect used, no signal
- * raised. libcurl sends a request again by itself when a kept-alive connection dies before the
- * first byte of the reply; that is allowed only if the request says so.
+ * Paths are sent unmodified. No redirects are followed, no proxy or Expect header is used, and
+ * no signal is raised. libcurl resends a request by itself if a reused connection dies before
+ * the first byte of the reply; that is allowed only if the request sets `send_again`.
  */
 #ifndef RAFTKV_CLIENT_WIRE_INTERNAL_H
 #define RAFTKV_CLIENT_WIRE_INTERNAL_H
@@ -28,61 +30,63 @@
 enum {
     WIRE_HEADERS_MAX = 8,
     WIRE_HEADER_BYTES = 128,
-    WIRE_PASSED_MAX = 16,    /* addresses of a name that are kept in mind */
+    WIRE_PASSED_MAX = 16,    /* failed addresses remembered for each host name */
     WIRE_ADDRESS_BYTES = 46, /* an IPv6 address as text */
 };
 
-/* All zero: nothing is known yet. */
+/* What is known about a host name. All zero means that it has not been resolved yet. */
 struct wire_name {
-    unsigned ipv4, ipv6;   /* addresses that it has */
-    unsigned passed_count; /* … that are passed over */
+    unsigned ipv4, ipv6;   /* number of addresses of each family */
+    unsigned passed_count; /* number of addresses to skip, listed in `passed` */
     char passed[WIRE_PASSED_MAX][WIRE_ADDRESS_BYTES];
 };
 
 struct wire_request {
-    const char *method;                                /* "GET" */
-    const char *url;                                   /* complete, encoded */
+    const char *method;                                /* for example "GET" */
+    const char *url;                                   /* complete and percent-encoded */
     char headers[WIRE_HEADERS_MAX][WIRE_HEADER_BYTES]; /* "Name: value" */
     unsigned header_count;
     struct slice body; /* sent if data is not NULL */
-    bool grpc;         /* by HTTP/2, without asking first whether it is known there */
-    bool send_again;   /* libcurl may send it twice */
+    bool grpc;         /* use HTTP/2 with prior knowledge */
+    bool send_again;   /* libcurl may resend the request */
     uint32_t timeout_ms, connect_timeout_ms, silence_ms;
-    bool (*stop)(void *argument); /* true: the exchange ends as if its time were over; or NULL */
+    bool (*stop)(void *argument); /* optional; returning true ends the exchange as a timeout */
     void *argument;
-    struct wire_name *name; /* of the URL's host; NULL: libcurl takes which it likes */
+    struct wire_name *name; /* state of the URL's host name; NULL lets libcurl choose the address */
 };
 
-/* What trailers of gRPC say. */
+/* The contents of the gRPC trailers. */
 struct wire_grpc {
-    int status; /* -1: none came */
+    int status; /* -1 if there was no grpc-status */
     char message[WIRE_HEADER_BYTES], error[32], outcome[32];
     bool has_version;
     uint64_t version;
 };
 
 struct wire_reply {
-    struct exchange exchange; /* body borrowed until the next exchange */
+    struct exchange exchange; /* its body is valid until the next exchange */
     unsigned sends;
     bool has_version; /* ETag: "N" */
     uint64_t version;
     bool has_index; /* RaftKV-Index */
     uint64_t index;
     bool replayed;
-    char node[LIMIT_NAME_BYTES + 1], leader[LIMIT_NAME_BYTES + 1]; /* "": absent */
-    char cluster[HEX128_BYTES];                                    /* likewise */
+    char node[LIMIT_NAME_BYTES + 1], leader[LIMIT_NAME_BYTES + 1]; /* "" if absent */
+    char cluster[HEX128_BYTES];                                    /* "" if absent */
     struct wire_grpc grpc;
 };
 
 struct wire;
 int wire_new(struct wire **out, struct err *err);
 void wire_free(struct wire *w);
-/* That the name leads to; one that has an IPv4 and an IPv6 address is one. At least 1. */
+/* Estimates the number of nodes behind the name, which is at least 1. One IPv4 and one IPv6
+ * address together count as one node. */
 unsigned wire_name_nodes(const struct wire_name *name);
-/* Who was asked last is not asked again under that name, until all were. */
+/* Skips the address of the last exchange from now on, until all addresses of the name have been
+ * tried. */
 void wire_pass_over(const struct wire *w, struct wire_name *name);
-/* Fills request->name without a connection being made. False if the name has no address, or none
- * was told in time; then `reply` is that of an exchange that could not be sent. */
+/* Resolves the host name into request->name without connecting. Returns false if it has no
+ * address or the lookup timed out; `reply` then describes an exchange that was not sent. */
 bool wire_look_up(struct wire *w, const struct wire_request *request, struct wire_reply *reply);
 void wire_exchange(struct wire *w, const struct wire_request *request, struct wire_reply *reply);
 
