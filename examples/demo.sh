@@ -144,7 +144,8 @@ say "storing $count keys: $(wc -l <"$work/files") files of the source tree and" 
     "$(wc -l <"$work/lines") of their lines, spread over all three nodes"
 write_config "$RAFTKV_ENDPOINTS" >"$work/config"
 loading=$EPOCHREALTIME
-bad=$(curl --noproxy '*' --no-progress-meter --parallel --parallel-max 32 -K "$work/config" 2>&1 | grep -cvx 200) || true
+bad=$(curl --noproxy '*' --no-progress-meter --parallel --parallel-max 32 -K "$work/config" 2>&1 |
+    grep -cvx 200) || true
 [ "$bad" = 0 ] || die "$bad of the writes failed"
 say "all writes are committed, each on a majority of the disks, after $(since "$loading" 1) s"
 

@@ -1,4 +1,4 @@
-# Three members, as an example: see raftkv-service(7). Clients in the namespace ask http://raftkv:5001.
+# An example cluster of three members; see raftkv-service(7). Clients in the namespace use http://raftkv:5001.
 apiVersion: v1
 kind: Service
 metadata:
@@ -31,9 +31,9 @@ kind: StatefulSet
 metadata:
   name: raftkv
 spec:
-  replicas: 3 # those of --cluster
+  replicas: 3 # must match the members in --cluster
   serviceName: raftkv-members
-  podManagementPolicy: Parallel # the first would wait for the others for ever
+  podManagementPolicy: Parallel # otherwise the first pod would wait forever for the others
   minReadySeconds: 10
   selector:
     matchLabels: {app: raftkv}
@@ -56,7 +56,7 @@ spec:
             matchLabels: {app: raftkv}
       containers:
         - name: raftkv
-          image: raftkv:0.1.0 # where you have pushed it
+          image: raftkv:0.1.0 # replace with the name of your image
           env:
             - name: POD
               valueFrom:
@@ -73,7 +73,7 @@ spec:
             - --allowed-hosts=raftkv, raftkv.$(NAMESPACE), raftkv.$(NAMESPACE).svc,
               raftkv.$(NAMESPACE).svc.cluster.local
           ports: [{name: http, containerPort: 5001}]
-          startupProbe: # a start may have to read all data: up to an hour
+          startupProbe: # allow an hour, because startup may have to read all data
             httpGet: {path: /livez, port: http}
             periodSeconds: 2
             failureThreshold: 1800

@@ -7,7 +7,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot be scraped. If it runs, see --allowed-hosts."
+          summary: "{{ $labels.instance }} cannot be scraped. If the node is running, check its --allowed-hosts."
       - alert: RaftKVNoLeader
         expr: count by (job) (up{job=~"raftkv.*"}) unless on (job) raftkv_raft_has_leader == 1
         for: 1m
@@ -19,7 +19,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} lacks a voter. Stop no other; raftkv-ctl doctor says what helps."
+          summary: "{{ $labels.job }} is missing a voter. Do not stop any other member; run raftkv-ctl doctor."
       - alert: RaftKVNotReady
         expr: raftkv_ready == 0
         for: 5m
@@ -31,12 +31,12 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} keeps electing. Look at network and disks, or raise --election-timeout."
+          summary: "{{ $labels.job }} has frequent elections. Check network and disks, or raise --election-timeout."
       - alert: RaftKVStateDiffers
         expr: raftkv_state_diverged + raftkv_state_disputed_index > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} finds that members have different data. Run raftkv-check replicas."
+          summary: "{{ $labels.instance }} reports that members have different data. Run raftkv-check replicas."
       - alert: RaftKVClustersDiffer
         expr: count by (job) (count by (job, cluster) (raftkv_info{cluster!=""})) > 1
         for: 1m
@@ -54,7 +54,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is short of room for a snapshot. Free some, or delete keys."
+          summary: "{{ $labels.instance }} is low on disk space for a snapshot. Free disk space, or delete keys."
       - alert: RaftKVDiskSlow
         expr: rate(raftkv_persist_seconds_sum[5m]) / rate(raftkv_persist_seconds_count[5m]) > 0.1
         for: 10m
@@ -66,7 +66,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Requests at {{ $labels.instance }} keep running into their deadlines."
+          summary: "Requests at {{ $labels.instance }} keep timing out."
       - alert: RaftKVManyConnections
         expr: raftkv_connections > 0.9 * raftkv_connections_limit or raftkv_grpc_connections > 0.9 * raftkv_connections_limit
         for: 5m

@@ -1,6 +1,7 @@
-# A whole configuration for Prometheus, or two parts for yours. One job is one cluster, with all its members.
+# A complete Prometheus configuration. You can also copy its two sections into your own.
+# Use one job for each cluster, and list all its members as targets.
 rule_files:
-  - alerts.yml # beside this file
+  - alerts.yml # in the same directory as this file
 
 scrape_configs:
   - job_name: raftkv
