@@ -11,7 +11,7 @@ tests:
         eval_time: 32m
         exp_alerts:
           - exp_labels: {job: raftkv, instance: a, severity: warning}
-            exp_annotations: {summary: "a cannot be scraped. If it runs, see --allowed-hosts."}
+            exp_annotations: {summary: "a cannot be scraped. If the node is running, check its --allowed-hosts."}
   - interval: 1m
     input_series:
       - {series: 'up{job="raftkv",instance="a"}', values: 1x90}
@@ -35,7 +35,7 @@ tests:
         eval_time: 35m
         exp_alerts:
           - exp_labels: {job: raftkv, severity: warning}
-            exp_annotations: {summary: "raftkv lacks a voter. Stop no other; raftkv-ctl doctor says what helps."}
+            exp_annotations: {summary: "raftkv is missing a voter. Do not stop any other member; run raftkv-ctl doctor."}
   - interval: 1m
     input_series:
       - {series: 'raftkv_ready{job="raftkv",instance="a"}', values: 1x29 0+0x60}
@@ -55,7 +55,7 @@ tests:
         eval_time: 36m
         exp_alerts:
           - exp_labels: {job: raftkv, severity: warning}
-            exp_annotations: {summary: "raftkv keeps electing. Look at network and disks, or raise --election-timeout."}
+            exp_annotations: {summary: "raftkv has frequent elections. Check network and disks, or raise --election-timeout."}
   - interval: 1m
     input_series:
       - {series: 'raftkv_state_diverged{job="raftkv",instance="a"}', values: 0+0x29 1x60}
@@ -66,7 +66,7 @@ tests:
         eval_time: 30m
         exp_alerts:
           - exp_labels: {job: raftkv, instance: a, severity: critical}
-            exp_annotations: {summary: "a finds that members have different data. Run raftkv-check replicas."}
+            exp_annotations: {summary: "a reports that members have different data. Run raftkv-check replicas."}
   - interval: 1m
     input_series:
       - {series: 'raftkv_disk_full{job="raftkv",instance="a"}', values: 0+0x90}
@@ -93,7 +93,7 @@ tests:
         eval_time: 35m
         exp_alerts:
           - exp_labels: {job: raftkv, instance: a, severity: warning}
-            exp_annotations: {summary: "a is short of room for a snapshot. Free some, or delete keys."}
+            exp_annotations: {summary: "a is low on disk space for a snapshot. Free disk space, or delete keys."}
   - interval: 1m
     input_series:
       - {series: 'raftkv_persist_seconds_sum{job="raftkv",instance="a"}', values: 0+9x29 361+100x60}
@@ -114,7 +114,7 @@ tests:
         eval_time: 40m
         exp_alerts:
           - exp_labels: {job: raftkv, instance: a, severity: warning}
-            exp_annotations: {summary: "Requests at a keep running into their deadlines."}
+            exp_annotations: {summary: "Requests at a keep timing out."}
   - interval: 1m
     input_series:
       - {series: 'raftkv_connections{job="raftkv",instance="a"}', values: 90x29 91x60}

@@ -172,7 +172,7 @@ leads_alone() { # NODE: it says so, whoever reaches it
     assert_failure 4
     assert_output --regexp "^$name: .*does not reach it at $(url_of "$old")"
     assert_output --partial --advertise
-    refute_output --partial 'not to the leader'
+    refute_output --partial 'but does not answer the leader'
     for name in $(followers); do
         post "$name" /faults "{\"kind\":\"drop\",\"peer\":\"$old\"}"
     done

@@ -150,6 +150,6 @@ balancer() { start_proxy balancer.py "$1" "$(port_of node1)" "$(port_of node2)" 
     wait_until "$E2E_WAIT_SECONDS" ctl --endpoints "$via" doctor
     tunnel_to "$(port_of "$(followers | head -n 1)")"
     run -4 ctl --endpoints "$via" doctor
-    assert_line --index 0 --partial "$lead: leads, but can be reached only through another member"
+    assert_line --index 0 --partial "$lead: is the leader, but can be reached only through another member"
     assert_equal "${#lines[@]}" 2
 }

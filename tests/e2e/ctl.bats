@@ -68,12 +68,13 @@ usage_error() { # what the line must name, arguments…
     usage_error 'too few' delete
     usage_error 'cannot be combined' scan -0 -o json
     usage_error frob member frob
-    usage_error 'want add NAME URL' member add a
-    usage_error 'is not a name' member add 'a b' http://127.0.0.1:1
-    usage_error 'is not a name or id' member remove ''
-    usage_error 'is not a name or id' member promote 'a/b'
-    usage_error 'is not a name or id' member replace $'\xff' node9 http://127.0.0.1:1
-    usage_error 'is not a name or id' leader transfer ''
+    usage_error 'usage: add NAME URL' member add a
+    usage_error 'unexpected argument "b"' member remove a b
+    usage_error 'is not a valid name' member add 'a b' http://127.0.0.1:1
+    usage_error 'is not a valid member name or id' member remove ''
+    usage_error 'is not a valid member name or id' member promote 'a/b'
+    usage_error 'is not a valid member name or id' member replace $'\xff' node9 http://127.0.0.1:1
+    usage_error 'is not a valid member name or id' leader transfer ''
     usage_error frob leader frob
     usage_error /nonexistent put a --file /nonexistent
     usage_error /tmp put a --file /tmp
@@ -212,12 +213,14 @@ usage_error() { # what the line must name, arguments…
     version=$(ctl put --if-absent cond a)
     run --separate-stderr ctl put --if-absent cond b
     assert_equal "$status" 3
-    assert_complaint '"cond"'
+    assert_complaint "\"cond\": not written: key already exists (version $version)"
     next=$(ctl put --if-version "$version" cond b)
     run ctl put --if-version "$version" cond c
     assert_equal "$status" 3
+    assert_output "raftkv-ctl: put \"cond\": not written: version is $next, expected $version"
     run ctl delete --if-version "$version" cond
     assert_equal "$status" 3
+    assert_output --partial "not deleted: version is $next, expected $version"
     run ctl get cond
     assert_output b
     run ctl delete --if-version "$next" cond
@@ -226,6 +229,7 @@ usage_error() { # what the line must name, arguments…
     assert_equal "$status" 3
     run ctl put --if-version "$next" cond d
     assert_equal "$status" 3
+    assert_output --partial "not written: key does not exist, expected version $next"
 }
 
 @test "delete: several keys, missing ones, --must-exist" {
@@ -565,7 +569,7 @@ assert_unknown() {
     scripted_server reset 0 ''
     scripted_ctl member add node9 http://127.0.0.1:1
     assert_unknown
-    [[ $stderr == *'nobody tells'* ]]
+    [[ $stderr == *'cannot read the progress'* ]]
     scripted_server reply 200 "$one" reset 0 ''
     scripted_ctl leader transfer node2
     assert_unknown

@@ -150,5 +150,5 @@ played_doctor() {
     echo '[-]cluster stands by until member add names it' >"$play/node2/readyz"
     run -4 played_doctor
     assert_line --index 0 'node2: was added, but has not entered the cluster yet'
-    assert_line --index 1 --partial 'its disk hangs'
+    assert_line --index 1 --partial 'its disk is hanging'
 }

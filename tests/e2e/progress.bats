@@ -104,7 +104,7 @@ resident_mib() { # NODE
     run -4 ctl doctor
     assert_output --partial "raftkv-ctl member replace $victim NAME URL"
     assert_output --partial '113 MiB must be free' # with the reserve, the ballast and a margin
-    refute_output --partial 'catches up: wait'
+    refute_output --partial 'is catching up; wait'
 
     # Without it there is no majority, and so no change of members.
     kill_node "$(running_nodes | grep -vx -e "$lead" -e "$victim")"

@@ -116,7 +116,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     wait_until "$E2E_WAIT_SECONDS" problem_named node1 'lacks the disk space for the writes'
     run -4 ctl doctor
     assert_output --regexp 'Free [0-9]+ MiB on node1'
-    refute_output --partial 'catches up: wait'
+    refute_output --partial 'is catching up; wait'
     disk node2
     wait_ready node2
     disk node1

@@ -64,7 +64,7 @@ well() { ctl doctor >/dev/null; }
     start_node node3
     wait_until "$E2E_WAIT_SECONDS" problem_named node3 'another cluster'
     run -4 ctl --endpoints "$(url_of node3)" doctor
-    assert_output --regexp 'another cluster.*this ends within a minute; otherwise'
+    assert_output --regexp 'another cluster.*this finding clears within a minute; otherwise'
     refute_output --partial 'run raftkv-ctl doctor'
     run -4 ctl --endpoints "$(url_of node3),$(url_of node1)" doctor
     assert_line --index 0 --regexp '^node3: the node node3 at .* belongs to a different cluster'

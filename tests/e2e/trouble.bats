@@ -150,7 +150,7 @@ paste_manual() { # ENTRY N WORD=TEXT…
     done
     wait_until "$E2E_WAIT_SECONDS" log_says "$left" 'no leader .*1 of 3 voters answers, 2 are needed'
     run -4 ctl doctor
-    assert_output --partial 'gone for good: raftkv-check recover'
+    assert_output --partial 'permanently lost, run: raftkv-check recover'
     kill_node "$left"
     rm -r "$(data_dir_of "${lost[0]}")"
 
