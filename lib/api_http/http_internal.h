@@ -88,7 +88,7 @@ void exchange_begin(struct http_api *api, const struct operation_route *route,
                     struct http_request *r, struct slice argument, const struct api_caller *caller);
 
 /* ---- kv_decode.c, kv_encode.c ---- */
-http_decoder decode_get, decode_put, decode_delete, decode_scan, decode_batch;
+http_decoder decode_get, decode_put, decode_delete, decode_scan, decode_batch, decode_page_write;
 http_encoder encode_get, encode_put, encode_delete, encode_scan, encode_batch;
 extern const struct api_row_encoder rows_as_json, rows_as_bytes, rows_as_digest;
 /* Returns whether the request's If-None-Match lists this version. */

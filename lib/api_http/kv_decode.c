@@ -285,6 +285,20 @@ int decode_put(struct http_exchange *x, struct slice argument, struct err *err)
     return code ? code : check_whole(x->http, err);
 }
 
+/* The live page sends the key of a write in the query, which browsers and proxies do not normalize. */
+int decode_page_write(struct http_exchange *x, struct slice argument, struct err *err)
+{
+    struct query_parameter p[] = {{.name = "key"}};
+    (void)argument;
+    int code = query_parse(x->http->query, p, 1, err);
+    x->bytes = p[0].value;
+    x->call.request.key = slice_of(x->bytes.data, x->bytes.len);
+    x->call.request.value = x->http->body;
+    code = code ? code : check_whole(x->http, err);
+    code = code ? code : decode_conditions(x, err);
+    return code ? code : decode_session(x->http, &x->call.request.session, err);
+}
+
 int decode_batch(struct http_exchange *x, struct slice argument, struct err *err)
 {
     struct api_request *q = &x->call.request;

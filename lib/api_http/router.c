@@ -252,7 +252,7 @@ static bool admit_encoding(struct http_api *api, struct http_request *r,
 static int check_headers(struct http_api *api, const struct http_request *r,
                          const struct http_route *route, struct api_caller *caller, struct err *err)
 {
-    bool for_keys = strncmp(route->path, "/kv", 3) == 0; /* their decoders judge conditions */
+    bool for_keys = strstr(route->path, "/kv") != NULL; /* their decoders judge conditions */
     unsigned count = 0;
     *caller = (struct api_caller){.member = from_peer(api, r) || forwarded(r)};
     if (route->body != BODY_PEER &&

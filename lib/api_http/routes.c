@@ -35,6 +35,8 @@ const struct operation_route operation_routes[] = {
     {API_FAULT_ADD, HTTP_POST, "/faults", BODY_SMALL, decode_fault, encode_fault},
     {API_FAULT_CLEAR, HTTP_DELETE, "/faults", BODY_NONE, decode_nothing, encode_faults},
     {API_FAULT_REMOVE, HTTP_DELETE, "/faults/{id}", BODY_NONE, decode_fault_id, encode_faults},
+    {API_PUT, HTTP_PUT, "/debug/kv", BODY_VALUE, decode_page_write, encode_put},
+    {API_DELETE, HTTP_DELETE, "/debug/kv", BODY_NONE, decode_page_write, encode_delete},
 };
 const size_t operation_route_count = sizeof(operation_routes) / sizeof(operation_routes[0]);
 

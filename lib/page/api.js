@@ -1,4 +1,4 @@
-/* What nodes say (debug.c, survey.c), and how they are asked. */
+/* The responses of a node (debug.c, survey.c), how to request them, and conversions between bytes and text. */
 
 /**
  * @typedef {{key?: string, key_base64?: string, value?: string, value_base64?: string}} Bytes
@@ -16,7 +16,7 @@
  * @typedef {{self: string, cluster: string, now_us: number, members: Respondent[]}} Survey
  */
 
-/* Stands for what a node does not say: one without a cluster, or of an earlier release. */
+/* Defaults for the fields that a node omits if it has no cluster yet, or is of an earlier release. */
 const EMPTY_VIEW = {
     state: 'unknown', term: 0, vote: '', leader: '', checks: '',
     first: 1, last: 0, durable: 0, commit: 0, applied: 0,
@@ -33,35 +33,47 @@ const EMPTY_VIEW = {
 /* A proxy may serve the page below a path of its own, with or without a slash at its end. */
 const API_ROOT = location.origin + location.pathname.replace(/\/?$/, '/');
 
+/** A request that failed. Its message is a sentence for the user, which gives the outcome of a write. */
+class Failure extends Error {
+    /** @param {string} method @param {{message: string, outcome: string, code?: string, version?: number}} error */
+    constructor(method, {message, outcome, code, version}) {
+        super(method === 'GET' ? `The read failed: ${message}.` : outcome === 'not_applied' ? `Not done: ${message}.`
+            : `${code === 'timeout' ? 'Timed out' : `No result (${message})`}; it may still take effect.`);
+        this.code = code;
+        this.version = version || 0;
+    }
+}
+
 /**
- * The header RaftKV-Page identifies our requests behind a proxy (origin.c). A failure is thrown
- * as a sentence, which says of a write what became of it.
- * @param {string} method @param {string} path @param {object} [body] @returns {Promise<any>}
+ * Sends a request and returns the JSON of its response, or throws a Failure. The body is sent as it is if it
+ * is a Uint8Array, and as JSON otherwise. The header RaftKV-Page identifies the page behind a proxy (origin.c).
+ * @param {string} method @param {string} path @param {object} [body] @param {object} [headers]
+ * @returns {Promise<any>}
  */
-async function call(method, path, body, timeoutMs = 8000) {
+async function call(method, path, body, headers, timeoutMs = 8000) {
     const abort = new AbortController(), timer = setTimeout(() => abort.abort(), timeoutMs);
-    let error = {message: 'no answer', outcome: 'unknown'};
+    const json = body && !(body instanceof Uint8Array);
+    let error = {message: 'the node did not answer', outcome: 'unknown'};
     try {
-        const response = await fetch(API_ROOT + path, {method, body: JSON.stringify(body), signal: abort.signal,
-            cache: 'no-store', headers: {'RaftKV-Page': '1', ...body && {'Content-Type': 'application/json'}}});
-        error.message = `status ${response.status}`;
+        const response = await fetch(API_ROOT + path, {method, signal: abort.signal, cache: 'no-store',
+            body: body instanceof Uint8Array ? body : JSON.stringify(body),
+            headers: {'RaftKV-Page': '1', ...headers, ...json && {'Content-Type': 'application/json'}}});
+        error.message = `HTTP status ${response.status}`;
         const answer = await response.json();
         if (response.ok)
             return answer;
         error = answer.error || error;
     } catch {
-        // `error` says how far it came
+        // `error` describes how far the request got.
     } finally {
         clearTimeout(timer);
     }
-    const done = method === 'GET' ? 'Not read' : error.outcome === 'not_applied' ? 'Not done'
-        : 'Unknown whether it is done';
-    throw new Error(`${done}: ${error.message}.`);
+    throw new Failure(method, error);
 }
 
 /**
- * Shows what a task has to say, or why it failed.
- * @param {string} id @param {() => Promise<string>} task
+ * Runs a task, and shows its result or its error in the element `id`, unless a later task has taken the element.
+ * @param {string} id @param {() => Promise<Child | Child[]>} task
  */
 async function report(id, task) {
     const turn = $(id).dataset.turn = String(Number($(id).dataset.turn || 0) + 1);
@@ -89,9 +101,23 @@ const latin1 = bytes => Array.from(bytes, byte => String.fromCharCode(byte)).joi
 const hex = (bytes, prefix) =>
     Array.from(bytes, byte => prefix + byte.toString(16).toUpperCase().padStart(2, '0')).join('');
 
+/** Percent-encodes bytes for a query. Common characters stay as they are, so that long keys fit.
+ * @param {Uint8Array} bytes */
+const inQuery = bytes => latin1(bytes).replace(/[^\w./-]/g, c => hex([c.charCodeAt(0)], '%'));
+
+/** @param {Uint8Array} a @param {Uint8Array} b */
+const sameBytes = (a, b) => a.length === b.length && a.every((byte, i) => byte === b[i]);
+
+/** Returns a key in the form in which a node sends it: as text if it is UTF-8, and in base64 otherwise.
+ * @param {Uint8Array} key @returns {Bytes} */
+function asItem(key) {
+    const text = new TextDecoder('utf-8', {ignoreBOM: true}).decode(key);
+    return sameBytes(utf8(text), key) ? {key: text} : {key_base64: btoa(latin1(key))};
+}
+
 /**
- * Text in which each byte can be seen: \xNN stands for backslashes, for what is invisible or turns
- * the direction of writing, and for what is not UTF-8.
+ * Returns text in which every byte is visible. \xNN replaces backslashes, invisible characters, characters
+ * that change the direction of writing, and bytes that are not UTF-8.
  * @param {Bytes} item @param {'key' | 'value'} name
  */
 function escaped(item, name, lengthMax = Infinity) {

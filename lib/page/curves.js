@@ -1,9 +1,9 @@
-/* Rates and latencies of the whole cluster, a point for each second, and who led when. */
+/* Charts of the cluster's throughput and latency with one point a second, and the timeline of leaders. */
 
 /** @param {Waits} waits */
 const answers = waits => waits.reduce((sum, [, count]) => sum + count, 0);
 
-/** In milliseconds; NaN of nothing.
+/** Returns the quantile in milliseconds, or NaN if there were no requests.
  * @param {Waits} waits @param {number} share */
 function quantile(waits, share) {
     let left = answers(waits) * share;
@@ -13,11 +13,11 @@ function quantile(waits, share) {
 
 /** @type {{title: string, series: [string, (load: Load) => number][]}[]} */
 const CHARTS = [
-    {title: 'Per second', series: [['entries committed', l => l.commits * 1000 / l.ms],
+    {title: 'Throughput, per second', series: [['entries committed', l => l.commits * 1000 / l.ms],
         ['reads', l => answers(l.reads) * 1000 / l.ms]]},
-    {title: 'A write waits, in ms', series: [['median', l => quantile(l.writes, 0.5)],
+    {title: 'Write latency, in ms', series: [['median', l => quantile(l.writes, 0.5)],
         ['99th percentile', l => quantile(l.writes, 0.99)]]},
-    {title: 'A read waits, in ms', series: [['median', l => quantile(l.reads, 0.5)],
+    {title: 'Read latency, in ms', series: [['median', l => quantile(l.reads, 0.5)],
         ['99th percentile', l => quantile(l.reads, 0.99)]]},
 ];
 
@@ -36,7 +36,7 @@ function pointOf(frames) {
     return {at: lastOf(frames).at, values: CHARTS.map(chart => chart.series.map(([, of]) => of(sum)))};
 }
 
-/** Those of the seconds that are over.
+/** Returns a point for each completed second.
  * @param {Frame[]} frames */
 function pointsOf(frames) {
     let first = 0;
@@ -50,7 +50,7 @@ function pointsOf(frames) {
     });
 }
 
-/** Round numbers from 0 up to `most` or beyond.
+/** Returns round numbers for an axis from 0 to at least `most`.
  * @param {number} most */
 function ticksTo(most) {
     const power = 10 ** Math.floor(Math.log10(most / 3));

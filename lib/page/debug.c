@@ -1,6 +1,7 @@
 /*
- * /debug: the inside of this member, for people who want to see Raft work. Nothing is kept or
- * counted for it: all is read when somebody asks.
+ * The /debug routes, which show the internal state of this member to people who want to watch
+ * Raft at work. Nothing is recorded or counted for them; everything is read when a request
+ * arrives.
  */
 #include <inttypes.h>
 
@@ -13,15 +14,16 @@
 enum {
     DEBUG_TRACE = RAFT_TRACE_MAX + RAFT_TRACE_OLDER_MAX,
     DEBUG_LOG_ENTRIES = 100,
-    /* In /debug/raft, which the live page asks for several times a second: */
+    /* The following limits apply to /debug/raft, which the live page polls several times a
+     * second. */
     DEBUG_RECENT_US = 5000000,
     DEBUG_RECENT_ENTRIES = 16,
     DEBUG_RECENT_TERMS = 16,
     DEBUG_KEY_BYTES = 40,
-    DEBUG_BUCKETS_MERGED = 1 << (HIST_SUB_BITS - 2), /* leaves four to a power of two */
+    DEBUG_BUCKETS_MERGED = 1 << (HIST_SUB_BITS - 2), /* leaves four buckets for each power of two */
 };
 
-/* A comma, unless this is the first element of an array. */
+/* Appends a comma, unless the next element is the first of its array. */
 static void put_comma(struct buf *out)
 {
     if (out->data[out->len - 1] != '[')
@@ -30,7 +32,7 @@ static void put_comma(struct buf *out)
 
 /* ---- the log ---- */
 
-/* What an entry does to its first key. */
+/* Appends the entry's operation on its first key, and its number of keys. */
 static void put_command(const struct entry *e, struct buf *out)
 {
     struct command c;
@@ -46,7 +48,7 @@ static void put_command(const struct entry *e, struct buf *out)
     if (first.key.len > DEBUG_KEY_BYTES) {
         first.key.len = DEBUG_KEY_BYTES;
         for (int i = 0; i < 3 && (first.key.data[first.key.len] & 0xC0) == 0x80; i++)
-            first.key.len--; /* not inside a character: text stays text */
+            first.key.len--; /* Do not cut inside a UTF-8 character. */
     }
     json_bytes_member("key", first.key, out);
 }
@@ -75,7 +77,7 @@ static void put_entries(const struct live_page *page, uint64_t count, bool comma
     buf_append_byte(out, ']');
 }
 
-/* The first entry in the log that has the term of entry `index`. */
+/* Returns the index of the first entry in the log that has the same term as entry `index`. */
 static raft_index term_begin(const struct raft *raft, raft_index index)
 {
     raft_index low = raft_first_index(raft);
@@ -89,7 +91,7 @@ static raft_index term_begin(const struct raft *raft, raft_index index)
     return index;
 }
 
-/* Where the last terms begin, newest first. */
+/* Appends the first index of each recent term, newest first. */
 static void put_terms(const struct raft *raft, struct buf *out)
 {
     raft_index end = raft_last_index(raft) + 1;
@@ -122,14 +124,16 @@ static void put_decision(struct live_page *page, const struct raft_trace *t, str
     json_quote(slice_str(line), out);
     buf_printf(out, ",\"kind\":\"%s\",\"peer\":\"%s\",\"numbers\":[", raft_trace_kind(t),
                member_name_of(page->member, t->peer));
-    for (size_t i = 0; i < 4; i++) { /* what JSON cannot hold is an id, which the sentence names */
+    /* A number too large for JSON is a member id, which the decision's text already names. */
+    for (size_t i = 0; i < 4; i++) {
         put_comma(out);
         buf_printf(out, "%" PRIu64, numbers[i] >> 53 ? 0 : numbers[i]);
     }
     buf_append_str(out, "]}");
 }
 
-/* recent: only those of the last seconds, and no appends that were taken. */
+/* With `recent`, this appends only the decisions of the last seconds, and omits accepted
+ * appends. */
 static void put_decisions(struct live_page *page, bool recent, struct buf *out)
 {
     struct raft_trace *trace = mem_calloc(DEBUG_TRACE, sizeof(*trace));
@@ -199,7 +203,8 @@ static void put_progress(const struct live_page *page, const struct raft *raft, 
     buf_append_str(out, "],");
 }
 
-/* The addresses as the log has them; /members has those that were found since. */
+/* Appends the addresses that are recorded in the log. /members also shows those discovered
+ * since. */
 static void put_addresses(const struct live_page *page, struct buf *out)
 {
     const struct membership *m = replica_membership(member_replica(page->member));
@@ -213,7 +218,8 @@ static void put_addresses(const struct live_page *page, struct buf *out)
     buf_append_byte(out, ']');
 }
 
-/* How long clients have waited here since the start: [up to so many µs, so many]. */
+/* Appends the histogram of client latencies since the start, as pairs of an upper bound in
+ * microseconds and a count. */
 static void put_waits(const struct live_page *page, bool reads, struct buf *out)
 {
     buf_printf(out, ",\"%s\":[", reads ? "reads" : "writes");
@@ -235,7 +241,7 @@ static void put_waits(const struct live_page *page, bool reads, struct buf *out)
     buf_append_byte(out, ']');
 }
 
-/* The checks of /readyz, and the faults in force if there can be any. */
+/* Appends the checks of /readyz, and the active faults if fault injection is enabled. */
 static void put_troubles(struct live_page *page, struct buf *out)
 {
     struct buf checks;

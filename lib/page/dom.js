@@ -1,4 +1,4 @@
-/* Makes and shows elements. A string only ever becomes a text node or the value of an attribute. */
+/* Creates and updates elements. A string only becomes a text node or an attribute value, never markup. */
 
 /** @typedef {Node | string | false | undefined} Child */
 
@@ -22,7 +22,7 @@ function el(tag, attributes, ...children) {
 
 /** @param {Element} e @param {string} name @param {string} value */
 function setAttribute(e, name, value) {
-    if (name === 'style') // the page's policy forbids the attribute
+    if (name === 'style') // The Content-Security-Policy forbids the attribute itself.
         /** @type {HTMLElement} */ (e).style.cssText = value;
     else if (e.getAttribute(name) !== value)
         e.setAttribute(name, value);
@@ -32,7 +32,7 @@ function setAttribute(e, name, value) {
 const $ = id => /** @type {HTMLInputElement} */ (document.getElementById(id));
 
 /**
- * Changes only what differs, so that focus, selection and a click that has begun survive.
+ * Changes only the nodes that differ, so that the focus, the selection and a click in progress survive.
  * @param {Element} old @param {Element} wanted
  */
 function patchChildren(old, wanted) {
@@ -61,7 +61,7 @@ function patchChildren(old, wanted) {
 const show = (id, ...children) => patchChildren($(id), el('div', {}, ...children));
 
 /**
- * What buttons do, by their data-do; they are given their data-with.
+ * The actions of buttons. A button's data-do attribute names its action, and data-with is the argument.
  * @type {Record<string, (argument: string) => unknown>}
  */
 const actions = {};

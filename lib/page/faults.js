@@ -1,20 +1,20 @@
-/* What can be done to members that run with --enable-faults, and experiments that are made of it. */
+/* The faults that the page can inject into members that run with --enable-faults, and experiments that use them. */
 
 /** @type {Record<string, {label: string, state: string, why: string, fields?: (view: View) => object}>} */
 const FAULTS = {
     pause: {label: 'Stop', state: 'stopped',
-        why: 'It sends nothing and takes nothing. The others can only notice its silence.'},
+        why: 'It neither sends nor receives anything. The others can only notice its silence.'},
     isolate: {label: 'Cut off', state: 'cut off',
-        why: 'It runs on and clients reach it, but no message gets through between it and other members.'},
+        why: 'It still runs and clients can reach it, but all messages between it and other members are lost.'},
     'fsync-delay': {label: 'Slow', state: 'slowed down',
-        why: 'Its disk takes long for each write. Commits wait for it only if no majority is quicker.',
-        // Two such writes in a row are no stall yet.
+        why: 'Each write to its disk is delayed. Commits wait for it only if the other members are not a majority.',
+        // The delay is short enough that two such writes in a row do not count as a stall.
         fields: view => ({file: 'raft.db', delay_ms: Math.ceil(view.election_timeout_ms * 0.4)})},
 };
 
-const EXPERIMENT_KEY = utf8('raft-demo');
+const EXPERIMENT_KEY = 'raft-demo';
 
-/** What stands before a path that is meant for this member.
+/** Returns the path prefix that sends a request to this member.
  * @param {Member} m */
 const routeTo = m => m.id === recording.self ? '' : `debug/members/${m.id}/`;
 
@@ -33,16 +33,24 @@ const takesFaults = m => Boolean(selfNow().view.faults && m.view.faults && !m.er
 function leaderNow() {
     const leader = leaderOf(membersNow());
     if (!leader)
-        throw new Error('Nobody leads just now. Wait for the election, or heal some members.');
+        throw new Error('There is no leader right now. Wait for the election, or heal some members.');
     return leader;
 }
 
-/** Each says what to look for.
+/** Writes the experiments' key without a condition, through a batch, which members of every release accept.
+ * @param {string} route @param {string} value */
+async function writeDemoKey(route, value) {
+    const {version} = await call('POST', `${route}batch`, {ops: [{op: 'put', key: EXPERIMENT_KEY, value}]});
+    listKeys();
+    return committed('Written', version);
+}
+
+/** Each experiment returns a lesson, which tells the user what to look for.
  * @type {Record<string, () => Promise<string>>} */
 const EXPERIMENTS = {
     async 'Write a key'() {
-        const done = await writeKey(keyRoute(), EXPERIMENT_KEY, utf8(new Date().toLocaleTimeString()));
-        return `${done} Find it at the end of the logs below.`;
+        const done = await writeDemoKey(keyRoute(), new Date().toLocaleTimeString());
+        return `${done} Find it at the end of the logs.`;
     },
     async 'Stop the leader'() {
         const leader = leaderNow();
@@ -56,14 +64,15 @@ const EXPERIMENTS = {
         if (membersNow().filter(votes).length === 1)
             throw new Error('A single voter is a majority by itself: this needs more members.');
         await inflict(leader, 'isolate');
-        report('outcome', () => writeKey(routeTo(leader), EXPERIMENT_KEY, utf8('written at a cut-off leader')));
+        report('result', () => writeDemoKey(routeTo(leader), 'written at a cut-off leader').catch(error => error.message)
+            .then(outcome => `The write to ${leader.name}: ${outcome}`));
         return `${leader.name} adds the write to its log, but cannot commit it alone. Once the others have elected a leader, compare the logs. Then heal ${leader.name}, and see which entry stays.`;
     },
     async 'Stop a majority'() {
         const voters = membersNow().filter(votes), leader = leaderOf(voters);
         const first = voters.sort((a, b) => Number(a === leader) - Number(b === leader));
         await Promise.all(first.slice(0, Math.floor(voters.length / 2) + 1).filter(runs).map(m => inflict(m, 'pause')));
-        return 'The rest cannot know whether the others are stopped or go on without them, so they decide nothing. Try to write; then heal one member and try again.';
+        return 'The remaining members cannot know whether the others have stopped or are continuing without them, so they commit nothing. Try to write; then heal one member and try again.';
     },
     async 'Heal all'() {
         await Promise.all(membersNow().filter(takesFaults).map(heal));
@@ -71,7 +80,7 @@ const EXPERIMENTS = {
     },
 };
 
-/** They act on the present, whatever time is shown.
+/** Returns a member's fault buttons. They act on the present, whatever time is shown.
  * @param {string} id */
 function faultButtons(id) {
     return membersNow().some(m => m.id === id && takesFaults(m)) && [
@@ -90,6 +99,8 @@ function showExperiments() {
 
 actions.experiment = name => {
     goTo(LIVE);
+    if ($('result').textContent !== '…') // A write that is still waiting gets its answer during this experiment.
+        show('result');
     report('lesson', EXPERIMENTS[name]);
 };
 

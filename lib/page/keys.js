@@ -1,18 +1,16 @@
 /*
- * Keys: listed, read, written. Scans and batches do it all, since a browser would change a path
- * such as /kv/.. before it is sent.
+ * The key editor. Keys travel in the query, never in the path, because a browser or a proxy would normalize
+ * a path such as /kv/.. before the node sees it.
  */
 
-const KEYS_A_PAGE = 10, KEY_SHOWN = 200;
+let edits = 0; // This counts every action in the editor, so that a late answer does not undo a newer one.
 
-/** @type {{items: Item[], next: string | null}} */
-let listing = {items: [], next: null};
-let listings = 0;
-let edits = 0; // all that is done in the editor: an answer that comes late must not undo it
+/** The key that the editor last read or wrote, and its version then. Version 0 means that it did not exist. */
+let known = {key: new Uint8Array(), version: 0};
 
-/** What stands before a path, for the member that is chosen, or for one that can answer. */
+/** Returns the path prefix that reaches the chosen member, or else a member that can answer. */
 function keyRoute() {
-    if (recording.frames.length === 0) // no member is known until the node has answered once
+    if (recording.frames.length === 0) // No member is known until the node has answered once.
         return '';
     const self = selfNow(), chosen = membersNow().find(m => m.id === $('via').value);
     return routeTo(chosen || (!connected(self) && membersNow().find(connected)) || self);
@@ -21,26 +19,7 @@ function keyRoute() {
 /** @param {string} id */
 const typed = id => $('escapes').checked ? unescaped($(id).value) : utf8($(id).value);
 
-/** @param {string} [cursor] */
-async function listKeys(cursor) {
-    const from = cursor ? `cursor=${cursor}` : `prefix=${hex(typed('prefix'), '%')}`, turn = ++listings;
-    const page = await call('GET', `${keyRoute()}kv?limit=${KEYS_A_PAGE}&${from}`)
-        .catch(error => ({items: [], next: null, failure: error.message}));
-    if (turn !== listings)
-        return;
-    listing = page;
-    $('more').disabled = !listing.next;
-    const found = listing.items.length > 0, when = new Date().toString().slice(4, 24);
-    const long = listing.items.some(item => String(item.version).length > INDEX_DIGITS_MAX);
-    show('keys', el('caption', {class: 'dim'}, page.failure || (!found && 'No such keys.'), ` As of ${when}; List asks again.`),
-        found && el('tr', {}, el('th', {}, 'Key'), el('th', {}, 'Value'), el('th', {class: long ? 'long' : ''}, 'Version')),
-        listing.items.map((item, i) => el('tr', {},
-            el('td', {}, button(escaped(item, 'key', KEY_SHOWN), 'open', i)),
-            el('td', {}, escaped(item, 'value', KEY_SHOWN)),
-            el('td', {}, String(item.version)))));
-}
-
-/** Into the editor, with escapes where its fields would hide or change a byte.
+/** Puts an item into the editor. It uses hex escapes if a text field would hide or change any byte.
  * @param {Item} item */
 function openItem(item) {
     const plain = item.key !== undefined && item.value !== undefined &&
@@ -48,26 +27,45 @@ function openItem(item) {
     $('escapes').checked = !plain;
     $('key').value = plain ? String(item.key) : escaped(item, 'key');
     $('value').value = plain ? String(item.value) : escaped(item, 'value');
-    return `${bytesOf(item, 'value').length.toLocaleString('en')} bytes, written by entry ${item.version}.`;
+    return `${bytesOf(item, 'value').length.toLocaleString('en')} bytes, version ${item.version}.`;
 }
 
 /** @param {Uint8Array} key */
 async function readKey(key) {
-    const turn = ++edits;
-    const {items: [item]} = await call('GET', `${keyRoute()}kv?limit=1&prefix=${hex(key, '%')}`);
-    if (turn !== edits)
-        return 'The answer is not shown, because you have typed since. Read asks again.';
-    return item && bytesOf(item, 'key').length === key.length ? openItem(item) : 'There is no such key.';
+    const edit = ++edits;
+    const {items: [item]} = await call('GET', `${keyRoute()}kv?limit=1&prefix=${inQuery(key)}`);
+    if (edit !== edits)
+        return 'The answer is not shown, because you have typed since. Press Read to ask again.';
+    const found = item && bytesOf(item, 'key').length === key.length;
+    known = {key, version: found ? item.version : 0};
+    return found ? openItem(item) : 'There is no such key.';
 }
 
-/** @param {string} route @param {Uint8Array} key @param {Uint8Array} [value] without it: deletes */
-async function writeKey(route, key, value) {
-    const op = {op: value ? 'put' : 'delete', key_base64: btoa(latin1(key)), value_base64: value && btoa(latin1(value))};
-    const answer = await call('POST', `${route}batch`, {ops: [op]});
-    listKeys();
-    if (!value && !answer.deletes[0].deleted)
-        return 'There was no such key.';
-    return `${value ? 'Written' : 'Deleted'}: a majority has entry ${answer.version} on disk.`;
+/** @param {string} verb @param {number} version */
+const committed = (verb, version) => `${verb}: a majority has entry ${version} on disk.`;
+
+/** Writes the key, or deletes it if there is no value. The key must still have version `expected`, so that
+ * the user never replaces a value unseen. On a conflict, the user may repeat the change against the new version.
+ * @param {Uint8Array} key @param {Uint8Array | undefined} value @param {number | undefined} expected
+ * @returns {Promise<Child | Child[]>} */
+async function changeKey(key, value, expected) {
+    const condition = expected ? {'If-Match': `"${expected}"`} : value && {'If-None-Match': '*'};
+    try {
+        const answer = await call(value ? 'PUT' : 'DELETE', `${keyRoute()}debug/kv?key=${inQuery(key)}`, value, condition);
+        known = {key, version: value ? answer.version : 0};
+        listKeys();
+        return value || answer.deleted ? committed(value ? 'Written' : 'Deleted', answer.version) : 'There was no such key.';
+    } catch (error) {
+        if (!(error instanceof Failure) || error.code !== 'precondition_failed')
+            throw error;
+        const now = error.version, why = !now ? 'the key was deleted after you read it'
+            : expected ? `the key has changed since you read it (version ${now}, expected ${expected})`
+                : `the key already exists (version ${now})`;
+        actions.force = () => report('outcome', () => changeKey(key, value, now));
+        return [el('span', {class: 'bad'}, `Conflict, not ${value ? 'written' : 'deleted'}: ${why}.`),
+            now > 0 && ' Read shows its current value. ',
+            (now > 0 || Boolean(value)) && button(value ? 'Write anyway' : 'Delete anyway', 'force', '')];
+    }
 }
 
 function showKeyRoutes() {
@@ -75,24 +73,22 @@ function showKeyRoutes() {
     show('via', el('option', {value: ''}, 'any member'), membersNow().map(m => el('option', {value: m.id}, m.name)));
 }
 
-actions.more = () => listKeys(listing.next || undefined);
-actions.open = i => report('outcome', () => readKey(bytesOf(listing.items[Number(i)], 'key')));
-
-$('search').onsubmit = event => {
-    event.preventDefault();
-    listKeys();
+$('editor').oninput = ({target}) => {
+    const force = $('outcome').querySelector('button'); // It would write what was in the editor before.
+    edits++;
+    if (force && target !== $('via'))
+        force.remove();
 };
-
-$('editor').oninput = () => { edits++; };
 
 $('editor').onsubmit = event => {
     const op = event.submitter ? event.submitter.getAttribute('value') : 'get';
+    const key = typed('key'), expected = sameBytes(key, known.key) ? known.version : undefined;
     event.preventDefault();
     edits++;
     if (op === 'get')
-        report('outcome', () => readKey(typed('key')));
+        report('outcome', () => readKey(key));
     else if (op === 'put')
-        report('outcome', () => writeKey(keyRoute(), typed('key'), typed('value')));
+        report('outcome', () => changeKey(key, typed('value'), expected));
     else if (confirm(`Delete the key ${$('key').value.slice(0, KEY_SHOWN)}?`))
-        report('outcome', () => writeKey(keyRoute(), typed('key')));
+        report('outcome', () => changeKey(key, undefined, expected));
 };

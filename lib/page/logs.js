@@ -1,7 +1,7 @@
-/* The logs of all members, with equal indexes below each other. */
+/* The table of logs, with one row for each member and one column for each index. */
 
-const LOG_COLUMN_PX = 72, LOG_MARGIN_PX = 90, LOG_COLUMNS_MAX = 16;
-const INDEX_DIGITS_MAX = 7; // that fit into a column; a restored cluster has indexes of 16 digits
+const LOG_COLUMN_PX = 68, LOG_GAP_PX = 18, LOG_MARGIN_PX = 90, LOG_COLUMNS_MAX = 16;
+const INDEX_DIGITS_MAX = 7; // So many fit into a column, but a restored cluster has indexes of 16 digits.
 
 /** The heading of a column shows the last digits of a long index, which are those that differ.
  * @param {number} index 0 for the entries that are left out */
@@ -12,7 +12,7 @@ function drawIndex(index) {
 }
 
 /**
- * The end of each log, however far they lie apart, and before these ends as much as fits.
+ * Returns up to `room` indexes: the last one of each log, however far apart they are, and then earlier ones.
  * @param {Member[]} members @param {number} room
  */
 function logIndexes(members, room) {
@@ -22,6 +22,17 @@ function logIndexes(members, room) {
             if (end > back && indexes.size < room)
                 indexes.add(end - back);
     return [...indexes].sort((a, b) => a - b);
+}
+
+/** Returns the columns that fit into `width` pixels. Index 0 stands for entries that are left out.
+ * @param {Member[]} members @param {number} width */
+function logColumns(members, width) {
+    for (let room = LOG_COLUMNS_MAX; ; room--) {
+        const columns = logIndexes(members, room)
+            .flatMap((index, i, all) => index - 1 > (all[i - 1] || 0) ? [0, index] : [index]);
+        if (room === 1 || columns.reduce((px, index) => px + (index ? LOG_COLUMN_PX : LOG_GAP_PX), 0) <= width)
+            return columns;
+    }
 }
 
 /** @param {Entry | undefined} entry */
@@ -35,7 +46,7 @@ function entryText(entry) {
 }
 
 /**
- * Entries with the same index and term are the same entry, so any member may say what is in one.
+ * Entries with the same index and term are the same entry, so any member's copy can supply the contents.
  * @param {View} view @param {number} index @param {Entry[]} known
  */
 function drawEntry(view, index, known) {
@@ -44,19 +55,18 @@ function drawEntry(view, index, known) {
     const run = view.terms.find(r => r.first <= index), term = run ? run.term : 0;
     const text = index < view.first ? 'snapshot' : index === 1 ? 'members'
         : entryText(known.find(e => e.index === index && e.term === term));
-    const committed = index <= view.commit, applied = index <= view.applied;
-    const state = applied ? 'applied' : committed ? 'committed' : index <= view.durable ? 'on disk' : 'not on disk yet';
+    const isCommitted = index <= view.commit, applied = index <= view.applied;
+    const state = applied ? 'applied' : isCommitted ? 'committed' : index <= view.durable ? 'on disk' : 'not on disk yet';
     const title = [`entry ${index}`, term && `term ${term}`, state, text].filter(Boolean).join(', ');
-    return el('span', {class: `entry ${term ? termColour(term) : ''} ${committed ? 'committed' : ''}`, title,
+    return el('span', {class: `entry ${term ? termColour(term) : ''} ${isCommitted ? 'committed' : ''}`, title,
         role: 'img', 'aria-label': title}, `${term ? `t${term}` : ''}${applied ? ' ✓' : ''}`, el('small', {}, text));
 }
 
 /** @param {Member[]} members */
 function showLogs(members) {
-    const room = Math.floor(($('curves').clientWidth - LOG_MARGIN_PX) / LOG_COLUMN_PX);
+    const width = $('logs-box').clientWidth - LOG_MARGIN_PX;
     const known = members.flatMap(m => m.view.entries.filter(e => e.kind));
-    const columns = logIndexes(members, Math.min(room, LOG_COLUMNS_MAX)) // 0 stands for those left out
-        .flatMap((index, i, all) => index - 1 > (all[i - 1] || 0) ? [0, index] : [index]);
+    const columns = logColumns(members, width);
     show('logs',
         el('tr', {}, el('td', {}), columns.map(drawIndex)),
         members.map(m => el('tr', {},

@@ -1,14 +1,14 @@
-/* Asks the node while the page can be seen, and shows one moment of what was recorded. */
+/* Polls the node while the page is visible, and shows one moment of the recording. */
 
 const LIVE = Infinity;
-const POLL_MS = 250, READING_MS = 4000; // a replay rests so long at each line of the story
+const POLL_MS = 250, READING_MS = 4000; // At normal speed, a replay pauses this long at each line of the story.
 const STORY_LINES = 150, TRACE_TRIES = 6;
 
 let recording = new Recording();
 let cursor = LIVE;
-let replay = 0; // its timer
+let replay = 0; // The timer of a running replay.
 let unanswered = false;
-let storyEnd = 0; // where the list was scrolled to its end: a change of its size must not end the following
+let storyEnd = 0; // The scroll position when the story was last scrolled to its end, so that it keeps following if it is resized.
 
 const membersNow = () => lastOf(recording.frames).members;
 const selfNow = () => membersNow().filter(m => m.id === recording.self)[0];
@@ -26,12 +26,12 @@ function timeOfDay(at, exact = false) {
 /** @param {Telling} telling */
 const sentence = ({what, why}) => [el('b', {}, what), ' ', el('span', {class: 'dim'}, why)];
 
-/** @param {boolean} moved the cursor has, and the list follows it */
+/** @param {boolean} moved true if the cursor has moved, so that the list scrolls to it */
 function showStory(moved) {
     const list = $('story'), atEnd = list.scrollTop >= Math.min(storyEnd, list.scrollHeight - list.clientHeight) - 40;
     const all = story(), past = all.filter(line => line.happening.at <= cursor).length;
     const lines = all.slice(Math.max(past - STORY_LINES, 0), past + STORY_LINES);
-    // The steps reach every line, so the tab key need not.
+    // The Step buttons reach every line, so the lines are not tab stops.
     show('story', lines.map(({happening: h, times}) => el('li', {class: h.at > cursor ? 'future' : ''},
         el('button', {'data-do': 'seek', 'data-with': h.at, tabindex: -1, 'aria-current': String(h.at === cursor)},
             el('time', {}, timeOfDay(h.at, true)), el('span', {}, sentence(h), times > 1 && ` (${times} times)`)))));
@@ -49,7 +49,7 @@ function showStory(moved) {
 function showHeadline(members, at) {
     const self = selfNow(), others = membersNow().filter(m => m !== self);
     const [style, text] = unanswered && cursor === LIVE
-        ? ['bad', `${self.name}, which serves this page, has not answered since ${timeOfDay(recording.end)}. All below is as it was then.`]
+        ? ['bad', `${self.name}, which serves this page, has not answered since ${timeOfDay(recording.end)}. Everything below shows that moment.`]
         : recording.covers(at) ? headline(members, self)
             : ['warn', `The page has no recording of that time. Members and logs are shown as of ${timeOfDay(recording.frames[recording.frameIndex(at)].at)}.`];
     show('headline', el('span', {class: style}, text),
@@ -67,7 +67,7 @@ function showTime(at, happening) {
     slider.setAttribute('aria-valuetext', cursor === LIVE ? 'live' : timeOfDay(at));
     show('clock', timeOfDay(at));
     show('play', cursor === LIVE || replay ? 'Pause' : 'Play');
-    show('caption', happening ? sentence(happening) : 'This is the past. Step goes on to the next thing that happens.');
+    show('caption', happening ? sentence(happening) : 'This is the past. Step moves to the next event.');
     $('caption').hidden = cursor === LIVE;
     $('live').setAttribute('aria-pressed', String(cursor === LIVE));
     document.body.classList.toggle('past', cursor !== LIVE || unanswered);
@@ -94,17 +94,17 @@ function render(moved = false) {
 
 /* ---- moving in time ---- */
 
-/** @param {number} at @param {number} [restMs] plays on after so long */
+/** @param {number} at @param {number} [restMs] continues playing after this pause, at normal speed */
 function goTo(at, restMs) {
     clearTimeout(replay);
     cursor = at;
-    replay = restMs && at !== LIVE ? setTimeout(playOn, restMs) : 0;
+    replay = restMs && at !== LIVE ? setTimeout(playOn, restMs / Number($('speed').value)) : 0;
     render(true);
 }
 
 const nextStop = () => stops().find(at => at > cursor) || LIVE;
 
-/* Twice as fast as life, so that it ends in the present. */
+/* Between events, normal speed is twice real time, so that a replay catches up with the present. */
 function playOn() {
     const frame = recording.frames.find(f => f.at > cursor), next = frame ? frame.at : LIVE;
     if (nextStop() <= next)
@@ -124,6 +124,37 @@ $('time').oninput = () =>
     goTo($('time').value === '0' ? LIVE : Math.max(recording.end + Number($('time').value), recording.begin));
 $('detail').onchange = () => render(true);
 
+$('speed').onchange = () => replay && goTo(cursor, stops().includes(cursor) ? READING_MS : POLL_MS / 2);
+
+/** @param {number} steps */
+function changeSpeed(steps) {
+    const speed = /** @type {HTMLSelectElement} */ (document.getElementById('speed'));
+    speed.selectedIndex = Math.min(Math.max(speed.selectedIndex + steps, 0), speed.length - 1);
+    speed.dispatchEvent(new Event('change'));
+}
+
+/** @type {Record<string, () => unknown>} by KeyboardEvent.key, in lower case */
+const SHORTCUTS = {
+    'arrowleft': () => actions.back(''),
+    'arrowright': () => actions.forth(''),
+    'p': () => actions.play(''),
+    'l': () => actions.live(''),
+    'r': () => lastFault() && actions.replay(String(lastFault().at)),
+    '-': () => changeSpeed(-1),
+    '+': () => changeSpeed(1),
+    '=': () => changeSpeed(1),
+};
+
+/* Text fields and lists keep all their keys, and the slider keeps its arrows. */
+document.onkeydown = event => {
+    const key = event.key.toLowerCase(), keeps = `textarea, select, input:not([type${key.startsWith('arrow') ? '=checkbox' : ''}])`;
+    if (!(key in SHORTCUTS) || event.ctrlKey || event.altKey || event.metaKey || recording.frames.length === 0 ||
+        (event.target instanceof Element && event.target.matches(keeps)))
+        return;
+    event.preventDefault();
+    SHORTCUTS[key]();
+};
+
 document.onclick = ({target}) => {
     const pressed = target instanceof Element && target.closest('button');
     if (pressed && pressed.dataset.do && recording.frames.length > 0)
@@ -132,7 +163,7 @@ document.onclick = ({target}) => {
 
 /* ---- watching ---- */
 
-/** Fetches the decisions that were missed. The node keeps a trace that comes late for the next question.
+/** Fetches the decisions that were missed. A member's trace that arrives late is returned by the next request.
  * @param {Recording} asking */
 async function catchUp(asking, tries = TRACE_TRIES) {
     asking.complete = true;
@@ -145,9 +176,9 @@ async function catchUp(asking, tries = TRACE_TRIES) {
         setTimeout(catchUp, 2 * POLL_MS, asking, tries - 1);
 }
 
-async function look() {
+async function poll() {
     /** @type {Survey | undefined} */
-    const survey = await call('GET', 'debug/cluster', undefined, GAP_MS).catch(() => undefined);
+    const survey = await call('GET', 'debug/cluster', undefined, undefined, GAP_MS).catch(() => undefined);
     unanswered = !survey;
     if (!survey)
         return;
@@ -165,10 +196,10 @@ async function look() {
 async function watch() {
     try {
         if (!document.hidden) {
-            await look();
+            await poll();
             render();
         } else {
-            document.title = 'Not watching · RaftKV'; // or the lack of a warning would be good news
+            document.title = 'Not watching · RaftKV'; // Otherwise the lack of a warning would suggest that all is well.
         }
     } finally {
         setTimeout(watch, POLL_MS);

@@ -1,4 +1,4 @@
-/* The members: in one sentence, as a picture, and each with its numbers. */
+/* Shows the members three ways: as a headline, as a picture, and as a card for each. */
 
 /** @param {Member} m */
 function stateOf(m) {
@@ -7,13 +7,13 @@ function stateOf(m) {
     return m.view.state === 'follower' && m.role === 'learner' ? 'learner' : m.view.state.replace('_', '-');
 }
 
-/** What keeps it from serving, in the words of /readyz.
+/** Returns the failed checks of /readyz, which keep the member from serving.
  * @param {Member} m */
 const troublesOf = m => m.view.checks.split('\n')
     .filter(line => /^\[-\](?!leader no leader|running .* by a fault)/.test(line))
     .map(line => line.slice(3).replace(' ', ': '));
 
-/** Whether a leader has heard this member lately.
+/** Returns whether the leader has recently heard from this member.
  * @param {Member} leader @param {Member} m */
 function heardBy(leader, m) {
     const {progress, now_us, election_timeout_ms} = leader.view;
@@ -21,12 +21,12 @@ function heardBy(leader, m) {
         return true;
     if (!connected(leader) || (!m.error && !connected(m)))
         return false;
-    if (!now_us || progress.length === 0) // of an earlier release, or elected since the frame
+    if (!now_us || progress.length === 0) // The leader is of an earlier release, or was elected after the frame.
         return !m.error && m.view.term === leader.view.term;
     return progress.some(p => p.name === m.name && now_us - (p.contact_us || 0) < election_timeout_ms * 1000);
 }
 
-/** The members by the leader's list: that of the node that serves the page may be behind.
+/** Returns the members in the leader's configuration, since that of the serving node may be out of date.
  * @param {Member} leader @param {Member[]} members @returns {Member[]} */
 function ledBy(leader, members) {
     const led = leader.view.progress.flatMap(({name, role}) =>
@@ -34,7 +34,8 @@ function ledBy(leader, members) {
     return led.length > 0 ? led : members;
 }
 
-/** While voters change, the old and the new ones each need a majority: of those that are worse off.
+/** Counts the available voters. During a change, the old and the new voters each need a majority, and the
+ * count of the weaker set is returned.
  * @param {Member[]} members @param {(m: Member) => boolean} isThere */
 const tally = (members, isThere) => ['outgoing', 'incoming'].map(without => {
     const voters = members.filter(m => votes(m) && m.role !== without);
@@ -49,11 +50,11 @@ function headline(members, self) {
         return ['warn', `${self.name} is not a member of a cluster.`];
     const {there, all, needed, spare} = tally(listed, leader ? m => heardBy(leader, m) : connected);
     if (!leader && spare >= 0)
-        return ['warn', 'No leader is in sight. Writes must wait until a majority has elected one.'];
+        return ['warn', 'There is no leader. Writes must wait until a majority has elected one.'];
     if (!leader)
-        return ['bad', `No leader is in sight: ${there} of ${counted(all, 'voter')} can be reached, and a majority is ${needed}. Nothing is written without one.`];
+        return ['bad', `There is no leader: ${there} of ${counted(all, 'voter')} can be reached, and a majority is ${needed}. Nothing can be written without a majority.`];
     if (spare < 0)
-        return ['bad', `${leader.name} believes that it leads term ${leader.view.term}, but hears no majority: it can commit nothing.`];
+        return ['bad', `${leader.name} believes that it leads term ${leader.view.term}, but no majority answers it, so it cannot commit anything.`];
     const leads = `${leader.name} leads term ${leader.view.term}`;
     const troubled = listed.filter(m => runs(m) && troublesOf(m).length > 0).map(m => m.name);
     if (troubled.length > 0)
@@ -64,11 +65,11 @@ function headline(members, self) {
         return ['warn', `${margin} ${self.name}, which serves this page, is not among its members.`];
     const unheard = listed.filter(m => m.role === 'learner' && !heardBy(leader, m)).map(m => m.name);
     if (unheard.length > 0)
-        return ['warn', `${margin} It does not hear ${counted(unheard.length, 'learner')}: ${unheard.join(', ')}.`];
+        return ['warn', `${margin} It gets no answer from ${counted(unheard.length, 'learner')}: ${unheard.join(', ')}.`];
     return [there === all ? 'good' : 'warn', margin];
 }
 
-/** Milliseconds until it stands for election, or NaN.
+/** Returns the milliseconds until the member campaigns, or NaN if its timer is not running.
  * @param {Member} m @param {number} at */
 function timeLeft(m, at) {
     if (!runs(m) || m.view.state === 'leader' || !m.view.election_us)
@@ -144,7 +145,7 @@ function lagOf(m, leader) {
     const progress = leader && leader !== m && leader.view.progress.find(p => p.name === m.name);
     if (!leader || !progress)
         return '';
-    const has = progress.match || m.view.commit; // a new leader knows nothing of those that it has not heard
+    const has = progress.match || m.view.commit; // A new leader knows no match index until the member answers.
     if (has === 0 && m.error)
         return 'lag unknown';
     const lag = Math.max(leader.view.last - has, 0);
@@ -163,7 +164,7 @@ function showMembers(members, at) {
             .map(f => f.kind in FAULTS ? FAULTS[f.kind].state : `fault: ${f.kind}`)];
         const facts = [term > 0 && `commit ${commit}`, lagOf(m, leader),
             left >= 0 && `election in ${(left / 1000).toFixed(1)} s`,
-            term > 0 && !now_us && 'an earlier release, which tells less'];
+            term > 0 && !now_us && 'an earlier release, which reports fewer details'];
         return el('div', {class: `member ${runs(m) ? termColour(term) : ''}`, role: 'group', 'aria-label': m.name},
             el('b', {}, linkTo(m), ` ${stateOf(m)}`),
             el('span', {class: 'dim'}, (m.role === 'incoming' || m.role === 'outgoing') && `, ${m.role}`),

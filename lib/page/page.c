@@ -1,7 +1,6 @@
 /*
- * The live page, put together from the files of this directory, and the table of its routes.
- * Its scripts are one program, which
- * begins in main.js.
+ * The live page and the table of its routes. The page is assembled from the files in this
+ * directory. Its scripts form one program, which starts in main.js.
  */
 #include <stdio.h>
 
@@ -20,15 +19,18 @@ EMBED(recording_js, "lib/page/recording.js");
 EMBED(members_js, "lib/page/members.js");
 EMBED(logs_js, "lib/page/logs.js");
 EMBED(curves_js, "lib/page/curves.js");
+EMBED(browse_js, "lib/page/browse.js");
 EMBED(keys_js, "lib/page/keys.js");
 EMBED(faults_js, "lib/page/faults.js");
 EMBED(main_js, "lib/page/main.js");
 
-static const char *const scripts[] = {dom_js,  api_js,    story_js, recording_js, members_js,
-                                      logs_js, curves_js, keys_js,  faults_js,    main_js};
+static const char *const scripts[] = {dom_js,     api_js,    story_js,  recording_js,
+                                      members_js, logs_js,   curves_js, browse_js,
+                                      keys_js,    faults_js, main_js};
 
-/* Whatever a key contains, the browser runs only our script, makes no markup of any string, and
- * speaks to this node alone. No other page may frame this one and have its buttons pressed. */
+/* The Content-Security-Policy. Whatever a key contains, the browser runs only our script, never
+ * parses a string as markup, and connects only to this node. Other pages may not frame this one,
+ * which would let them trick a user into pressing its buttons. */
 #define POLICY                                                                                     \
     "default-src 'none'; script-src 'nonce-%s'; style-src 'nonce-%s'; connect-src 'self'; "        \
     "img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "                 \
@@ -71,6 +73,9 @@ static const struct http_route routes[] = {
     {HTTP_GET, "/debug/cluster", BODY_NONE, OBSERVE, serve_survey_raft},
     {HTTP_GET, "/debug/cluster/trace", BODY_NONE, OBSERVE, serve_survey_trace},
     {HTTP_GET, "/debug/members/{id}/kv", BODY_NONE, RELAY, serve_survey_relay},
+    {HTTP_PUT, "/debug/members/{id}/debug/kv", BODY_VALUE, RELAY | API_WRITES, serve_survey_relay},
+    {HTTP_DELETE, "/debug/members/{id}/debug/kv", BODY_NONE, RELAY | API_WRITES,
+     serve_survey_relay},
     {HTTP_POST, "/debug/members/{id}/batch", BODY_BATCH, RELAY | API_WRITES, serve_survey_relay},
     {HTTP_POST, "/debug/members/{id}/faults", BODY_SMALL, RELAY | API_WRITES, serve_survey_relay},
     {HTTP_DELETE, "/debug/members/{id}/faults", BODY_NONE, RELAY | API_WRITES, serve_survey_relay},

@@ -2,7 +2,7 @@
  * The private state of the live page.
  *
  *   page.c    the routes, and the page itself
- *   debug.c   /debug: the inside of this member
+ *   debug.c   /debug: the internal state of this member
  *   survey.c  /debug/cluster and /debug/members: the same for all members
  */
 #ifndef RAFTKV_PAGE_PAGE_INTERNAL_H

@@ -1,7 +1,8 @@
 /*
- * The last minutes. A frame is what all members said at one time. An election is over in less time
- * than lies between two frames, so the state at any other time is made of the frame before it and
- * the decisions since. Times are milliseconds on the clock of the node that serves the page.
+ * The recording of the last minutes. A frame holds the views of all members at one time. An election takes
+ * less time than the interval between two frames, so the state at any other time is reconstructed from the
+ * preceding frame and the decisions made since.
+ * Times are milliseconds on the clock of the node that serves the page.
  */
 
 /**
@@ -11,7 +12,7 @@
  */
 
 const KEPT_MS = 5 * 60000, KEPT_HAPPENINGS = 3000;
-const GAP_MS = 3000; // frames that lie further apart say nothing of the time between them
+const GAP_MS = 3000; // If two frames are further apart, the time between them counts as not recorded.
 
 /** @param {Member} m @param {string} kind */
 const suffers = (m, kind) => (m.view.faults || []).some(f => f.kind === kind);
@@ -25,7 +26,7 @@ const connected = m => runs(m) && !suffers(m, 'isolate');
 /** @param {Member} m */
 const votes = m => m.role !== 'learner' && m.role !== 'none';
 
-/** Of those who believe that they lead, the one with the latest term.
+/** Returns the member with the latest term among those that believe that they lead.
  * @param {Member[]} members @returns {Member | undefined} */
 const leaderOf = members => members.filter(m => runs(m) && m.view.state === 'leader')
     .sort((a, b) => b.view.term - a.view.term)[0];
@@ -36,7 +37,8 @@ function waitsSince(before, now) {
     return now.flatMap(([us, count]) => count === had.get(us) ? [] : [[us, count - (had.get(us) || 0)]]);
 }
 
-/** NaN where a leader may have been out of sight: what it did then is not of this moment.
+/** Returns the number of entries committed between two frames. It is NaN if a leader may have been
+ * unreachable, because its commits could then belong to an earlier time.
  * @param {Member[]} before @param {Member[]} now */
 function commitsSince(before, now) {
     const leader = leaderOf(now);
@@ -55,26 +57,27 @@ class Recording {
         this.frames = [];
         /** @type {Happening[]} in the order of time */
         this.happenings = [];
-        /** @type {Map<string, number>} decisions that were told, and their times */
+        /** @type {Map<string, number>} the decisions that were already added, and their times */
         this.told = new Map();
-        /** @type {Map<string, {low: number, high: number}>} ours less a member's clock, in µs */
+        /** @type {Map<string, {low: number, high: number}>} bounds of our clock minus each member's, in µs */
         this.offsets = new Map();
-        this.complete = false; // no decision can have been missed
+        this.complete = false; // True if no decision can have been missed.
     }
 
     get begin() { return this.frames[0].at; }
 
     get end() { return lastOf(this.frames).at; }
 
-    /** Not after a restore or a reboot, nor when another node answers.
+    /** Returns whether the survey continues this recording. It does not after a restore or a reboot, or if
+     * another node answers.
      * @param {Survey} survey */
     continuedBy(survey) {
         return survey.self === this.self && survey.cluster === this.cluster && survey.now_us / 1000 >= this.end;
     }
 
     /**
-     * A member read its clock between question and answer, which bounds how far it is from ours.
-     * Members on one machine have the same.
+     * Estimates the offset of a member's clock. The member read it between our request and its response, which
+     * bounds the offset. If the bounds include 0, the member is assumed to share our clock.
      * @param {Respondent} m @param {number} nowUs
      */
     offsetOf(m, nowUs) {
@@ -85,7 +88,7 @@ class Recording {
         return low <= 0 && high >= 0 ? 0 : (low + high) / 2;
     }
 
-    /** Each gets a time of its own, at which one can stop.
+    /** Adds a happening. Each gets a distinct time, so that a replay can stop at it.
      * @param {Happening} happening */
     tell(happening) {
         let i = this.happenings.length;
@@ -119,7 +122,7 @@ class Recording {
             return;
         this.self = survey.self;
         this.cluster = survey.cluster;
-        const late = Date.now() - at - this.wallOffset; // the answer that came quickest tells best
+        const late = Date.now() - at - this.wallOffset; // The fastest response gives the best estimate.
         if (late < 0 || late > GAP_MS)
             this.wallOffset += late;
         const members = survey.members.map(m => {
@@ -151,16 +154,16 @@ class Recording {
                 frame.load.reads.push(...waitsSince(before.view.reads, m.view.reads));
                 frame.load.writes.push(...waitsSince(before.view.writes, m.view.writes));
             }
-            for (const telling of tellFaults(before, m)) // as early as can be: before what follows from it
+            for (const telling of tellFaults(before, m)) // A fault is dated early, before its consequences.
                 this.tell({...telling, at: earlier.at + 0.001, member: m.id});
             const change = tellChange(before, m, earlier);
             if (change)
                 this.tellOrExtend(change, m, frame);
-            before.view = {...before.view, reads: [], writes: []}; // most of a frame's memory
+            before.view = {...before.view, reads: [], writes: []}; // The histograms take most of a frame's memory.
         }
     }
 
-    /** Under load, commits are one line that grows.
+    /** Adds a change. Consecutive commits are merged into one line, so that load does not flood the story.
      * @param {Telling} change @param {Member} m @param {Frame} frame */
     tellOrExtend(change, m, frame) {
         const {happening: last} = lastOf(storyLines(this.happenings, false)) || {};

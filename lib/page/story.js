@@ -1,6 +1,6 @@
 /*
- * What happens, as sentences for people who have not read about Raft: the decisions of the cores
- * (lib/raft/trace_table.h says what their numbers mean), and what differs between two frames.
+ * The story: events as sentences for people who do not know Raft. They come from the decisions of the cores
+ * (lib/raft/trace_table.h defines their numbers) and from the differences between two frames.
  */
 
 /**
@@ -10,8 +10,8 @@
  * @property {Partial<View>} [effect] on the member's view
  * @property {[string, string, string]} [arrow] from, to (* for all voters), label
  * @property {boolean} [detail] shown only on demand
- * @property {boolean} [chapter] what is told after it is no repetition of what was before
- * @property {boolean} [settled] of all members at once: the next frame shows it best
+ * @property {boolean} [chapter] a later line is never merged with one before this one
+ * @property {boolean} [settled] it affects all members at once, so the next frame is shown for it
  * @property {number} [committedFrom]
  *
  * @typedef {Telling & {at: number, member: string}} Happening
@@ -19,7 +19,7 @@
  */
 
 const PRE_CANDIDATE = 1, VOTE_WON = 1, VOTE_LOST = 2;
-const REPETITION_MS = 30000; // what comes again after a longer time is news
+const REPETITION_MS = 30000; // A line that recurs after a longer time is shown again.
 
 /** @type {Record<string, (facts: Facts) => Telling>} */
 const TELLINGS = {
@@ -28,14 +28,14 @@ const TELLINGS = {
         why: `Its disk remembers term ${term} and the log up to entry ${b}.`}),
     LEADER_SILENT: ({me, peer, a}) => ({
         what: `${me}'s election timer runs out.`, effect: {leader: '', election_us: 1},
-        why: `It has not heard its leader ${peer} for ${duration(a / 1000)}. Timers have random lengths, so that one member is first.`}),
+        why: `It has not heard from its leader ${peer} for ${duration(a / 1000)}. Timers have random lengths, so that one member times out first.`}),
     PRE_VOTE_STARTS: ({me, a}) => ({
         what: `${me} asks who would vote for it in term ${a}.`,
-        why: 'This pre-vote binds nobody, so a member that cannot win disturbs nobody.',
+        why: 'This pre-vote changes no term, so a member that cannot win does not disturb the others.',
         effect: {state: 'pre_candidate', leader: '', election_us: 0}, arrow: [me, '*', 'would you?']}),
     PRE_VOTE_GRANTED: ({me, peer}) => ({
         what: `${me} would vote for ${peer}.`, arrow: [me, peer, 'I would'],
-        why: `It hears no leader either, and ${peer}'s log is not behind its own.`}),
+        why: `It has not heard from a leader either, and ${peer}'s log is not behind its own.`}),
     CAMPAIGNS: ({me, term, c}) => ({
         what: `${me} begins term ${term}, votes for itself and asks for votes.`,
         why: c ? 'Its leader has asked it to take over.' : 'A majority would vote for it.',
@@ -46,13 +46,13 @@ const TELLINGS = {
         effect: {state: 'follower', term: b, vote: '', leader: ''}, arrow: [peer, me, `term ${b}`]}),
     VOTE_GRANTED: ({me, peer, term}) => ({
         what: `${me} votes for ${peer}.`, effect: {vote: peer, election_us: 0}, arrow: [me, peer, 'my vote'],
-        why: `Its one vote of term ${term} was free, and ${peer}'s log is not behind its own.`}),
+        why: `It had not yet voted in term ${term}, and ${peer}'s log is not behind its own.`}),
     VOTE_PROMISED: ({me, peer}) => ({
         what: `${me} refuses ${peer} its vote.`, arrow: [me, peer, 'no'],
-        why: 'It leads, or has heard a leader or has started less than an election timeout ago.'}),
+        why: 'It is the leader, or less than an election timeout ago it heard from a leader or restarted.'}),
     VOTE_GIVEN: ({me, peer, a}) => ({
         what: `${me} refuses ${peer} its vote.`, arrow: [me, peer, 'no'],
-        why: `It has only one in term ${a}, and that is taken.`}),
+        why: `It has only one vote in term ${a}, and has given it to another member.`}),
     VOTE_BEHIND: ({me, peer}) => ({
         what: `${me} refuses ${peer} its vote.`, arrow: [me, peer, 'no'],
         why: `${peer}'s log is behind its own, and might lack a committed entry.`}),
@@ -69,36 +69,36 @@ const TELLINGS = {
         effect: {state: 'follower', leader: peer, term}, arrow: [peer, me, 'I lead']}),
     READY: ({me, a}) => ({
         what: `${me} serves clients.`, settled: true,
-        why: `A majority has its entry ${a}, so that one and all before it are committed.`}),
+        why: `A majority has its entry ${a}, so that entry and all earlier ones are committed.`}),
     NO_QUORUM: ({me, a}) => ({
         what: `${me} steps down.`, effect: {state: 'follower', leader: ''},
-        why: `No majority has answered it for ${duration(a / 1000)}: it can commit nothing, and there may be a new leader.`}),
+        why: `No majority has answered it for ${duration(a / 1000)}: it cannot commit anything, and there may be a new leader.`}),
     LEADS_NO_MORE: ({me, term}) => ({
-        what: `${me} has ended leading term ${term}.`, effect: {state: 'follower', leader: ''}, detail: true}),
+        what: `${me} no longer leads term ${term}.`, effect: {state: 'follower', leader: ''}, detail: true}),
     TRUNCATES: ({me, peer, a, b, c, d}) => ({
         what: `${me} throws away its ${entryRange(a, b)}.`, effect: {last: a - 1},
-        why: `Its entry ${a} is of term ${c}, that of its leader ${peer} of term ${d}. Nothing committed goes, and no client was told that it is done.`}),
+        why: `Its entry ${a} is of term ${c}, but its leader ${peer} has one of term ${d} there. These entries were never committed, so no client was told that they succeeded.`}),
     PROBE: ({me, peer, d}) => ({
         what: `${me} goes back to entry ${d} for ${peer}.`, arrow: [me, peer, `from ${d}`],
-        why: 'A follower takes entries only where they fit the end of what it shares with the leader.'}),
+        why: `A follower accepts entries only if its log matches the leader's up to the entry before them.`}),
     SNAPSHOT_NEEDED: ({me, peer, a}) => ({
         what: `${me} offers ${peer} a snapshot, a copy of all keys.`, arrow: [me, peer, 'snapshot'],
-        why: `${peer} needs entry ${a}, which has been cut from the log to save room.`}),
-    INSTALLED: ({me, a}) => ({what: `${me} has installed a snapshot.`, why: `It stands for the log up to entry ${a}.`}),
-    STALLED: ({me, a}) => a ? {what: `${me}'s disk stands still.`, why: 'A member that cannot write must not lead.'}
-        : {what: `${me}'s disk moves again.`, chapter: true},
+        why: `${peer} needs entry ${a}, which has been compacted away to save disk space.`}),
+    INSTALLED: ({me, a}) => ({what: `${me} has installed a snapshot.`, why: `It replaces the log up to entry ${a}.`}),
+    STALLED: ({me, a}) => a ? {what: `${me}'s disk has stalled.`, why: 'A member that cannot write must not lead.'}
+        : {what: `${me}'s disk works again.`, chapter: true},
     TRANSFER: ({me, peer}) => ({
-        what: `${me} hands over to ${peer}.`, why: `It adds no entries, so that ${peer} can catch up.`, chapter: true}),
+        what: `${me} transfers leadership to ${peer}.`, why: `It adds no entries, so that ${peer} can catch up.`, chapter: true}),
     TIMEOUT_NOW: ({me, peer}) => ({
         what: `${me} tells ${peer} to begin an election at once.`, arrow: [me, peer, 'take over'],
-        why: 'That spares the wait for a timer.'}),
+        why: 'The new leader then need not wait for its election timer.'}),
     CONFIGURATION: ({me, a, b, c, d}) => ({
         what: `${me} now counts ${counted(b, 'voter')} among ${counted(d, 'member')}.`,
-        why: `Entry ${a} says so.${c ? ` Until the change ends, decisions also need a majority of the ${counted(c, 'old voter')}.` : ''}`}),
+        why: `Entry ${a} changed the configuration.${c ? ` Until the change ends, decisions also need a majority of the ${counted(c, 'old voter')}.` : ''}`}),
     PROMOTES: ({me, peer}) => ({what: `${me} makes ${peer} a voter.`, why: 'It has caught up with the log.'}),
 };
 
-/* Told in the core's own words, and yet no details. */
+/* These decisions have no sentence above, but are important enough to be shown by default in the core's words. */
 const ALARMS = ['TWO_LEADERS', 'FENCED', 'OWES', 'LOST', 'VOTE_OWED', 'APPEND_CONTRADICTS', 'REMOVED', 'RETIRES',
     'ROLLBACK', 'TRANSFER_FAILED'];
 
@@ -117,7 +117,7 @@ function tellFaults(before, m) {
         ? {what: `${m.name} is ${FAULTS[kind].state}.`, why: FAULTS[kind].why}
         : {what: `${m.name} is given the fault ${kind}.`});
     if (had.length > 0 && faults.length === 0)
-        told.push({what: `${m.name} is healed.`, why: 'It goes on with what it knows.'});
+        told.push({what: `${m.name} is healed.`, why: 'It continues from the state that it had.'});
     return told.map(telling => ({...telling, effect: {faults}, chapter: true}));
 }
 
@@ -138,7 +138,7 @@ function tellChange(before, m, earlier) {
     // It may have stepped down since.
     if ((is.state === 'leader' || (was.state === 'leader' && is.term === was.term)) && is.last > Math.max(was.last, is.commit)) {
         return {what: `${m.name} has added ${entryRange(Math.max(was.last, is.commit) + 1, is.last)} to its log.`,
-            why: 'Nothing is committed until a majority has the same.'};
+            why: 'An entry is not committed until a majority has it.'};
     }
     if (leader && was.leader !== leader.name && was.commit < leader.view.commit && is.commit > was.commit)
         return {what: `${m.name} catches up, to entry ${is.commit}.`, why: 'Its leader sends what it has missed.'};
@@ -146,7 +146,7 @@ function tellChange(before, m, earlier) {
 }
 
 /**
- * The lines of the story: what repeats itself within a chapter is counted.
+ * Returns the lines of the story. A line that repeats within a chapter is shown once, with a count.
  * @param {Happening[]} happenings @param {boolean} details
  */
 function storyLines(happenings, details) {

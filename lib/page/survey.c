@@ -1,11 +1,11 @@
 /*
- * All members at a glance: /debug/cluster asks each for its view (debug.c) and answers with
- * all of them. A browser speaks only to the node that served its page, so /debug/members passes
- * its requests on to another member.
+ * The state of all members in one response. /debug/cluster asks each member for its view, which
+ * is the JSON that debug.c produces, and returns them together. A browser talks only to the node
+ * that served its page, so /debug/members relays its requests to another member.
  *
- * Nobody is asked unless somebody looks, and all who look share one round of questions. These go
- * over connections of their own, which faults spare: a member that is cut off can still be watched,
- * and healed.
+ * Members are polled only while a page is open, and all open pages share one round of requests.
+ * These requests use their own connections, which injected faults do not affect, so a member
+ * that is cut off can still be watched and healed.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,9 +18,10 @@
 #include "lib/page/page_internal.h"
 
 enum {
-    SURVEY_FRESH_US = 200000,    /* an answer is given again for so long */
-    SURVEY_PATIENCE_US = 300000, /* a view that takes longer is for the next round */
-    SURVEY_TIMEOUT_MS = 1500,    /* of a question, and the age at which a view is dropped */
+    SURVEY_FRESH_US = 200000,    /* how long a round's answer is reused */
+    SURVEY_PATIENCE_US = 300000, /* a view that takes longer is used in the next round */
+    /* the timeout of a request, and the age at which a view is dropped */
+    SURVEY_TIMEOUT_MS = 1500,
     SURVEY_VIEW_BYTES = 512 << 10,
     SURVEY_BYTES = RAFT_MEMBERS_MAX * (SURVEY_VIEW_BYTES + 4096),
     SURVEY_WAITERS = 256,
@@ -34,14 +35,14 @@ static const struct subject {
     debug_view *here;
 } subjects[SUBJECTS] = {{"/debug/raft", debug_raft}, {"/debug/trace", debug_trace}};
 
-/* A member, and what it said last. */
+/* A member that is polled, and its latest view. */
 struct respondent {
     struct round *round;
     raft_id id;
-    uint64_t pending_us;            /* a question is out since then; 0: none is */
-    uint64_t asked_us, answered_us; /* the view was made between them */
+    uint64_t pending_us;            /* when the request in flight was sent; 0 if there is none */
+    uint64_t asked_us, answered_us; /* the view was made between these times */
     struct buf view;
-    struct err trouble; /* why there is none */
+    struct err trouble; /* why there is no view */
 };
 
 struct round {
@@ -49,7 +50,7 @@ struct round {
     const struct subject *subject;
     struct respondent respondents[RAFT_MEMBERS_MAX];
     struct http_request *waiters[SURVEY_WAITERS];
-    size_t waiter_count; /* 0: no round runs */
+    size_t waiter_count; /* 0 if no round is running */
     struct loop_timer *patience;
     uint64_t begun_us, ended_us;
     struct buf answer;
@@ -61,7 +62,8 @@ struct survey {
     unsigned relays;
 };
 
-/* Its own, or one that nobody needs any more; NULL while former members owe answers in all those. */
+/* Returns the member's slot, or takes over one that is no longer needed. Returns NULL if all
+ * spare slots still await responses from former members. */
 static struct respondent *respondent_for(struct round *o, raft_id id)
 {
     const struct raft_configuration *c =
@@ -155,7 +157,8 @@ static void round_end(void *round)
                    slice_of(o->answer.data, o->answer.len));
 }
 
-/* A member that still owes an answer to an earlier round holds up no other. */
+/* Ends the round when all of its requests are answered. A member that has not yet answered an
+ * earlier round does not delay this one. */
 static void round_poll(struct round *o)
 {
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
@@ -184,10 +187,11 @@ static int check_view(const struct respondent *p, const struct http_result *resu
     if (result->status == err_http_status(ERR_WRONG_CLUSTER) || !name ||
         strcmp(name, member_name_of(p->round->page->member, p->id)) != 0) {
         http_result_misdirected(result);
-        return err_set(err, ERR_UNREACHABLE, "somebody else answers at its address");
+        return err_set(err, ERR_UNREACHABLE, "another server answers at its address");
     }
     if (result->status != 200 || !is_json_object(result->body))
-        return err_set(err, ERR_UNREACHABLE, "status %d, and no view", result->status);
+        return err_set(err, ERR_UNREACHABLE, "it answered with status %d instead of its state",
+                       result->status);
     return 0;
 }
 
@@ -237,9 +241,9 @@ static void round_begin(struct round *o)
     round_poll(o);
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
-/* Begins when somebody first looks. false: answered. */
+/* Creates the survey on first use. Returns false if the request has been answered with an error. */
 static bool survey_start(struct live_page *page, struct http_request *r)
 {
     const struct http_client_options options = {.connections_per_host = SUBJECTS + SURVEY_RELAYS,
@@ -247,7 +251,7 @@ static bool survey_start(struct live_page *page, struct http_request *r)
     struct http_client *client;
     struct err err = {0};
     if (member_stopping(page->member)) {
-        reply_failure(page->site, r, ERR_SHUTTING_DOWN, "this node shuts down");
+        reply_failure(page->site, r, ERR_SHUTTING_DOWN, "this node is shutting down");
         return false;
     }
     if (page->survey)
@@ -276,7 +280,7 @@ void page_stop(struct live_page *page)
 {
     if (!page->survey)
         return;
-    http_client_free(page->survey->client); /* ends all calls, and with them the rounds */
+    http_client_free(page->survey->client); /* This ends all calls, and with them the rounds. */
     for (struct round *o = page->survey->rounds; o < page->survey->rounds + SUBJECTS; o++) {
         loop_timer_free(o->patience);
         buf_release(&o->answer);
@@ -297,7 +301,8 @@ static void join_round(struct live_page *page, struct http_request *r, size_t su
     if (o->answer.len > 0 && clock_now_us() - o->ended_us < SURVEY_FRESH_US) {
         reply_copy(page, r, 200, slice_of(o->answer.data, o->answer.len));
     } else if (o->waiter_count == SURVEY_WAITERS) {
-        reply_failure(page->site, r, ERR_OVERLOADED, "%d others wait for the same", SURVEY_WAITERS);
+        reply_failure(page->site, r, ERR_OVERLOADED,
+                      "%d requests are already waiting for this answer", SURVEY_WAITERS);
     } else {
         o->waiters[o->waiter_count++] = r;
         if (o->waiter_count == 1)
@@ -329,17 +334,24 @@ static void relayed(void *request, const struct http_result *result)
     }
     bool sent = result->code == 0 || result->sent;
     enum outcome outcome = sent ? OUTCOME_UNKNOWN : OUTCOME_NOT_APPLIED;
-    err_set(&err, sent ? ERR_TIMEOUT : ERR_NO_LEADER, "that member does not answer: %s",
-            result->code != 0 ? result->detail : "somebody else does");
+    err_set(&err, sent ? ERR_TIMEOUT : ERR_NO_LEADER, "the member did not answer: %s",
+            result->code != 0 ? result->detail : "another server answers at its address");
     reply_err(page->site, r, &err, http_request_writes(r) ? outcome : OUTCOME_NONE);
 }
 
-/* `path`: what follows the member's id. */
+/* Sends the request to the member at `to`. `path` is the part of the path after the member's id. */
 static void relay(struct live_page *page, struct http_request *r, const char *to, struct slice path)
 {
-    const struct http_header headers[] = {{"RaftKV-Cluster", page->site->cluster},
-                                          {"Content-Type", "application/json"}};
+    static const char *const conditions[] = {"If-Match", "If-None-Match"};
+    struct http_header headers[4] = {{"RaftKV-Cluster", page->site->cluster},
+                                     {"Content-Type", "application/json"}};
+    size_t header_count = 2;
     struct buf url;
+    for (size_t i = 0; i < sizeof(conditions) / sizeof(conditions[0]); i++) {
+        const char *value = http_request_header(r, conditions[i], NULL);
+        if (value)
+            headers[header_count++] = (struct http_header){conditions[i], value};
+    }
     buf_init(&url, LIMIT_URL_BYTES + path.len + 1 + r->query.len);
     buf_printf(&url, "%s%.*s", to, (int)path.len, (const char *)path.data);
     if (r->query.len > 0)
@@ -347,12 +359,12 @@ static void relay(struct live_page *page, struct http_request *r, const char *to
     struct http_call call = {.method = http_request_writes(r) ? r->method : HTTP_GET,
                              .url = (const char *)url.data,
                              .headers = headers,
-                             .header_count = 2,
+                             .header_count = header_count,
                              .body = r->body.data,
                              .body_len = r->body.len,
                              .timeout_ms = API_TIMEOUT_DEFAULT_MS + SURVEY_TIMEOUT_MS,
                              .reply_max = LIMIT_PEER_MESSAGE_BYTES,
-                             .idempotent = r->method != HTTP_POST};
+                             .idempotent = !http_request_writes(r)};
     r->user = page;
     page->survey->relays++;
     http_client_call(page->survey->client, &call, relayed, r);
@@ -373,7 +385,7 @@ void serve_survey_relay(void *self, struct http_request *r, struct slice member)
     else if (http_request_header(r, "RaftKV-Client", NULL))
         reply_failure(page->site, r, ERR_BAD_REQUEST, "RaftKV-Client is not supported here");
     else if (page->survey->relays == SURVEY_RELAYS)
-        reply_failure(page->site, r, ERR_OVERLOADED, "%d requests are passed on already",
+        reply_failure(page->site, r, ERR_OVERLOADED, "%d requests are already being relayed",
                       SURVEY_RELAYS);
     else
         relay(page, r, member_address_of(page->member, id)->url,

@@ -52,8 +52,17 @@ def enter(selector, text):
     find(selector).send_keys(text)
 
 
-def picture(name, width=1400, scheme="light"):
-    emulate(browser, width, 1600 if width > 600 else 3200, scheme)
+def shortcut(key):
+    find("body").send_keys(key)
+
+
+def in_view(selector):
+    return browser.execute_script("""const box = document.querySelector(arguments[0]).getBoundingClientRect();
+        return box.top >= 0 && box.bottom <= innerHeight""", selector)
+
+
+def picture(name, width=1400, scheme="light", height=None):
+    emulate(browser, width, height or (1600 if width > 600 else 3200), scheme)
     browser.execute_script("render(true); scrollTo(0, 0)")
     assert browser.execute_script("return document.documentElement.scrollWidth") <= width, name
     if "PICTURES" in os.environ:
@@ -100,7 +109,20 @@ def learner():
     sees("#ring", "vote for me")
     picture("election", scheme="dark")
     press("Replay")
-    sees("#caption", "timer runs out")
+    sees("#caption", f"{old} is stopped")
+    shortcut("+++")
+    assert texts("#speed", "value") == ["8"]
+    sees("#caption", f"{new} is the leader|{new} serves clients")
+    shortcut("l")
+    assert texts("#live", "ariaPressed") == ["true"]
+    shortcut("----rp")
+    assert texts("#speed", "value") == ["0.5"] and texts("#play") == ["Play"]
+    shortcut(Keys.RIGHT)
+    assert f"{old} is stopped" not in texts("#caption")[0]
+    shortcut(Keys.LEFT)
+    assert f"{old} is stopped" in texts("#caption")[0]
+    enter("#key", "l")
+    assert texts("#key", "value") == ["l"] and texts("#live", "ariaPressed") == ["false"]
     find("#time").send_keys(Keys.HOME)
     assert leader() == old
     press("Heal", old)
@@ -111,19 +133,23 @@ def learner():
     assert leader(2) != old
     lost = sees("#logs .entry", r"entry (\d+), term \d+, on disk, put raft-demo", "title")[1]
     sees("#logs .entry", rf"entry {lost}, term \d+, applied, no-op", "title")
-    picture("cut-off")
+    picture("cut-off", 1366, height=768)
+    emulate(browser, 1366, 768)
+    browser.execute_script("render(true); scrollTo(0, 0)")
+    assert all(in_view(part) for part in ("#lesson", "#result", "#ring", "#members", "#logs"))
     picture("phone", 360, "dark")
     browser.execute_script("render(true); $('story').style.height = '8rem'")  # still follows when it shrinks
     until(lambda: browser.execute_script("const s = $('story'); return s.scrollHeight - s.scrollTop - s.clientHeight < 2"))
+    sees("#result", f"The write to {old}: .*may still take effect")
     press("Heal all")
     sees("#story", f"{old} throws away its entry {lost}")
-    sees("#outcome", "Not done|Unknown whether")
+    assert texts("#result") == [""]
 
     leader()
     press("Slow", old)
     sees(f"[aria-label={old}]", "slowed down")
     press("Stop a majority")
-    sees("#headline", "No leader is in sight: 1 of 3")
+    sees("#headline", "There is no leader: 1 of 3")
     press("Heal all")
     leader()
 
@@ -150,7 +176,7 @@ def rare_moments():
             learner: headline([joint[0], member('e', 'learner', {}, 'gone')], joint[0]),
             joint: headline(joint, joint[0])[1], commits: String(back.load.commits)};""")
     assert got == {"stalls": [1, 1, 1], "asks": [2, 1], "commits": "NaN",
-                   "learner": ["warn", "a leads term 0, as the only voter. It does not hear 1 learner: e."],
+                   "learner": ["warn", "a leads term 0, as the only voter. It gets no answer from 1 learner: e."],
                    "joint": "a leads term 0, with 2 of 3 voters. A majority is 2, so no more may fail."}, got
 
 
@@ -177,6 +203,59 @@ def late_answers():
     assert texts("#value", "value") == ["typed"]
 
 
+def conflicts():
+    """The editor never replaces or deletes a value that it has not shown."""
+    def stored():
+        return kv("GET", b"c", query="?raw")
+
+    kv("PUT", b"c", b"first")
+    enter("#key", "c")
+    enter("#value", "mine")
+    press("Write")
+    sees("#outcome", "Conflict, not written: the key already exists")
+    press("Read")
+    read = sees("#outcome", r"^5 bytes, version (\d+)")[1]
+    other = json.loads(kv("PUT", b"c", b"other"))["version"]
+    enter("#value", "mine")
+    press("Write")
+    sees("#outcome", f"Conflict, not written: .*version {other}, expected {read}")
+    press("Delete")
+    browser.switch_to.alert.accept()
+    sees("#outcome", "Conflict, not deleted")
+    assert stored() == b"other"
+    press("Write")
+    sees("#outcome", "Write anyway")
+    press("Write anyway")
+    sees("#outcome", "Written")
+    assert stored() == b"mine"
+    kv("DELETE", b"c")
+    press("Write")
+    sees("#outcome", "the key was deleted after you read it")
+
+
+def folders():
+    for i in range(12):
+        kv("PUT", f"p/{i:02}".encode(), b"v")
+        kv("PUT", f"p/03/{i:02}".encode(), b"v")
+    kv("PUT", b"p/030", b"v")  # the first key after the folder
+    first_page = "^p/00\np/01\np/02\np/03\np/03/\np/030\n(.*\n){3}p/07$"
+    find("#folders").click()
+    enter("#prefix", "p/" + Keys.ENTER)
+    sees("#keys button", first_page)
+    picture("folders")
+    press("Next")
+    sees("#keys button", "^p/08\np/09\np/10\np/11$")
+    assert texts("#next", "disabled") == [True]
+    press("Previous")
+    sees("#keys button", first_page)
+    press("p/03/")
+    sees("#keys button", "^p/03/00\n(.*\n){8}p/03/09$")
+    press("Up")
+    sees("#keys button", first_page)
+    press("Up")
+    sees("#keys button", "\np/\n")
+
+
 def operator():
     """Without faults. The argument is the pid of the node that serves the page."""
     markup = b"</script><img src=x onerror=\"document.title='run'\">"
@@ -187,10 +266,10 @@ def operator():
     leader()
     rare_moments()
     assert not texts("#members button, #experiments button")
-    press("List")
+    find("#folders").click()
     until(lambda: len(texts("#keys button")) == len(odd))
     assert {markup.decode(), r"a\xE2\x80\xAEb"} < set(texts("#keys button"))
-    sees("#keys caption", r"As of .* \d\d:\d\d")
+    sees("#keys caption", r"as of .* \d\d:\d\d")
     sees("#logs", "put </script><img")
     for i, key in enumerate(sorted(odd)):  # what is opened and written again stays the same
         browser.find_elements(By.CSS_SELECTOR, "#keys button")[i].send_keys(Keys.ENTER)
@@ -209,13 +288,9 @@ def operator():
     press("Delete")
     browser.switch_to.alert.accept()
     sees("#outcome", "Deleted")
-    for i in range(12):
-        kv("PUT", f"p/{i:02}".encode(), b"v")
-    enter("#prefix", "p/" + Keys.ENTER)
-    sees("#keys button", "^p/00\n(.*\n)*p/09$")
-    press("Next page")
-    sees("#keys button", "^p/10\np/11$")
-    until(lambda: kv("PUT", b"k", b"v") and re.search(r"entries committed [1-9].*write waits.*?median \d", texts("#curves")[0]))
+    conflicts()
+    folders()
+    until(lambda: kv("PUT", b"k", b"v") and re.search(r"entries committed [1-9].*Write latency.*?median \d", texts("#curves")[0]))
 
     os.kill(int(sys.argv[3]), signal.SIGSTOP)
     sees("#headline", r"has not answered since .* Watch from node\d node\d")
@@ -245,7 +320,7 @@ def proxied():
         assert texts(selector, "scrollWidth") == texts(selector, "clientWidth"), selector
     picture("restored", 1200)
     browser.execute_script("recording = new Recording(); $('editor').requestSubmit()")  # before any answer
-    sees("#outcome", "written by entry")
+    sees("#outcome", f"version {version}")
 
 
 with page(url) as browser:
