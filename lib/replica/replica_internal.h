@@ -29,11 +29,11 @@ enum {
     /* The minimum interval between leadership transfers because of a full or unfit disk, in
      * election timeouts. */
     REPLICA_LOW_TIMEOUTS = 20,
-    REPLICA_SLOW_TIMEOUTS = 4,    /* election timeouts that a write may take on a slow disk */
+    REPLICA_SLOW_TIMEOUTS = 4, /* election timeouts that a write may take on a slow disk */
     /* The election timeouts for which a leader abstains after it gave up its tail. Meanwhile two
      * more members may be elected with the same tail, and give it up in turn. */
     REPLICA_ABSTAIN_TIMEOUTS = 12,
-    REPLICA_MARKS = 64,           /* log marks in each options.trailing_bytes of the log */
+    REPLICA_MARKS = 64, /* log marks in each options.trailing_bytes of the log */
 };
 
 /* An append that the core has requested. The replica splits it into messages, called slices. */
