@@ -335,9 +335,15 @@ static bool writes_hang(const struct replica *replica)
  * elect a member with a shorter log. */
 static bool abstains(struct replica *replica, uint64_t now_us)
 {
-    if (!replica->withheld && replica_tail_is_stuck(replica, now_us))
+    const struct raft *raft = replica->raft;
+    if (!replica->withheld && replica_tail_is_stuck(replica, now_us)) {
+        replica->abstains_term = raft_term_current(raft);
         replica->abstains_until_us =
             now_us + REPLICA_ABSTAIN_TIMEOUTS * replica->options.raft.election_timeout_us;
+    }
+    if (now_us < replica->abstains_until_us &&
+        raft_term_at(raft, raft_commit_index(raft)) > replica->abstains_term)
+        replica->abstains_until_us = 0; /* a later leader has settled what becomes of the tail */
     return now_us < replica->abstains_until_us;
 }
 

@@ -199,6 +199,7 @@ struct replica {
     /* The core was sent RAFT_STALL, for a real stall or because this member abstains. */
     bool withheld;
     uint64_t abstains_until_us;   /* this member neither leads nor campaigns until then */
+    raft_term abstains_term;      /* the term in which it began to abstain */
     uint64_t now_us;              /* the time of the last tick or loop iteration */
     uint64_t space, delete_space; /* see replica_disk_space */
     /* The term in which an inherited tail was last refused: see takes_tail in space.c. */

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The figures of DESIGN.md: one node and three, wrk beside them on the same machine. 64 connections,
+# Throughput and latency of one node and of three, with wrk on the same machine. 64 connections,
 # values of 100 bytes, 100,000 keys: written once in order, then written and read at random. Then
 # the time from a kill -9 of the leader to the next acknowledged write, eight times.
 # A batch writes 100 keys: its requests a second count a hundredfold.
