@@ -14,6 +14,13 @@
 
 #include "lib/base/err.h"
 
+struct tls;
+
+/* Makes every later https connection of this process use the certificate and authorities of `tls`,
+ * which must outlive those connections. Call it before any handle is created. Without it, no
+ * certificate is presented, and the system's authorities are trusted. */
+void curl_usual_tls(struct tls *tls);
+
 /* Limits on the connections of a multi handle. Zero keeps libcurl's default. */
 struct curl_usual_pool {
     unsigned per_host_max;

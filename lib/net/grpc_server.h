@@ -26,6 +26,10 @@
 #include "lib/base/err.h"
 #include "lib/net/loop.h"
 
+struct io_threads;
+struct tls;
+struct tls_peer;
+
 /* https://grpc.github.io/grpc/core/md_doc_statuscodes.html */
 enum grpc_status {
     GRPC_OK = 0,
@@ -44,12 +48,14 @@ enum grpc_status {
 };
 
 struct grpc_call {
-    const char *method;   /* "/package.Service/Method" */
-    struct slice message; /* the request; valid until grpc_reply or grpc_keep */
-    uint64_t received_us; /* CLOCK_BOOTTIME */
-    uint64_t timeout_us;  /* the client's grpc-timeout; 0: none */
-    const char *cluster;  /* the metadata raftkv-cluster, possibly truncated; NULL: none */
-    void *user;           /* for the handler's use */
+    const char *method;    /* "/package.Service/Method" */
+    struct slice message;  /* the request; valid until grpc_reply or grpc_keep */
+    uint64_t received_us;  /* CLOCK_BOOTTIME */
+    uint64_t timeout_us;   /* the client's grpc-timeout; 0: none */
+    const char *cluster;   /* the metadata raftkv-cluster, possibly truncated; NULL: none */
+    bool encrypted;        /* the call arrived over TLS */
+    struct tls_peer *peer; /* the client's certificate, or NULL; valid inside `handle` only */
+    void *user;            /* for the handler's use */
 };
 
 /* A trailer that accompanies the status. Characters other than printable ASCII become '?'. */
@@ -76,6 +82,8 @@ bool grpc_send(struct grpc_call *call, struct buf *body);
 bool grpc_gone(const struct grpc_call *call);
 
 struct grpc_server_options {
+    struct io_threads *threads; /* as in struct http_server_options */
+    struct tls *tls;
     const char *host; /* numeric address */
     uint16_t port;    /* 0: any free one */
     unsigned connections_max;

@@ -26,6 +26,10 @@
 #include "lib/base/err.h"
 #include "lib/net/loop.h"
 
+struct io_threads;
+struct tls;
+struct tls_peer;
+
 enum http_method { HTTP_GET, HTTP_HEAD, HTTP_PUT, HTTP_POST, HTTP_DELETE, HTTP_OTHER };
 
 struct http_request {
@@ -33,8 +37,10 @@ struct http_request {
     struct slice path;  /* as received, not decoded; ends before any '?' */
     struct slice query; /* not decoded, without the '?'; data is NULL if there is none */
     struct slice body;
-    uint64_t received_us; /* when the request line arrived (CLOCK_BOOTTIME) */
-    void *user;           /* for the handler's use, until it replies */
+    bool encrypted;        /* the request arrived over TLS */
+    struct tls_peer *peer; /* the client's certificate, or NULL; valid inside callbacks only */
+    uint64_t received_us;  /* when the request line arrived (CLOCK_BOOTTIME) */
+    void *user;            /* for the handler's use, until it replies */
 };
 
 static inline bool http_request_writes(const struct http_request *r)
@@ -74,6 +80,10 @@ void http_reply_drop(const struct http_reply *reply);
 bool http_reply(struct http_request *r, const struct http_reply *reply);
 
 struct http_server_options {
+    struct io_threads *threads; /* NULL: the loop's own thread reads and writes the sockets */
+    /* NULL: no TLS. Otherwise both TLS and plain connections are accepted, and the callbacks decide
+     * what a request may do without TLS. */
+    struct tls *tls;
     const char *host; /* numeric address */
     uint16_t port;    /* 0: any free one */
     /* The limit on the bytes of incomplete bodies, which applies to clients and to members
