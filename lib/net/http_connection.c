@@ -1,68 +1,34 @@
-/*
- * The sockets of the HTTP server: listening, connection slots, deadlines and lingering.
- *
- * Connections are accepted here and then given to libmicrohttpd with MHD_add_connection. By
- * itself, libmicrohttpd stops accepting at its connection limit, which leaves clients hanging.
- * It also has only an idle timeout, which never expires for a client that sends a byte now and
- * then.
- */
-#include <arpa/inet.h>
-#include <errno.h>
-#include <fcntl.h>
-#include <linux/tcp.h> /* glibc's tcp_info lacks the byte counters */
-#include <stdio.h>
-#include <string.h>
-#include <sys/epoll.h>
-#include <sys/socket.h>
-#include <unistd.h>
-
-#include "lib/base/check.h"
-#include "lib/base/log.h"
+/* The connections of the HTTP server: their phases, deadlines and slots; see server_internal.h. */
 #include "lib/base/mem.h"
 #include "lib/net/server_internal.h"
 
 enum {
     AHEAD_MAX = 8 * LIMIT_HTTP_AHEAD_BYTES,
-    BETWEEN_US = 1000000, /* a connection counts as idle after this time without a request */
+    BETWEEN_US = 1000000,         /* a connection counts as idle after this time without a request */
+    BODY_WINDOW_BYTES = 256 << 10, /* read ahead of the parser within a body, at most */
+    DISCARD_WINDOW_BYTES = 64 << 10,
 };
 
-const char connections_full[] = "too many connections: try again later, or use another member";
+const char http_connections_full[] = "too many connections: try again later, or use another member";
 
-/* ---- phases and deadlines ---- */
-
-static void unlink_phase(struct connection *c)
+static bool is_streamed(const struct http_connection *c)
 {
-    if (c->phase == PHASE_BUSY)
-        return;
-    struct list *l = &c->server->phases[c->phase];
-    *(c->prev ? &c->prev->next : &l->head) = c->next;
-    *(c->next ? &c->next->prev : &l->tail) = c->prev;
-    c->prev = c->next = NULL;
-    c->phase = PHASE_BUSY;
+    return c->request && c->request->state == REQUEST_STREAMED;
 }
 
-/* Returns whether the server waits for input from the client in this phase. */
-static bool awaits(enum phase phase)
-{
-    return phase == PHASE_IDLE || phase == PHASE_KEPT || phase == PHASE_HEAD || phase == PHASE_BODY;
-}
+/* ---- phases ---- */
 
-void connection_phase(struct connection *c, enum phase phase)
+void http_connection_phase(struct http_connection *c, enum phase phase)
 {
     struct http_server *s = c->server;
-    if (c->ended && awaits(phase))
-        phase = PHASE_ENDED;
-    else if (phase == PHASE_IDLE && c->place == PLACE_MEMBER)
+    if (phase == PHASE_IDLE && c->slot == SLOT_MEMBER)
         phase = PHASE_KEPT;
-    unlink_phase(c);
+    TAILQ_REMOVE(&s->phases[c->phase], c, link);
+    TAILQ_INSERT_TAIL(&s->phases[phase], c, link);
     c->phase = phase;
     if (phase == PHASE_BUSY)
         return;
-    struct list *l = &s->phases[phase];
     c->deadline_us = loop_now_us(s->loop) + s->phase_us[phase];
-    c->prev = l->tail;
-    *(l->tail ? &l->tail->next : &l->head) = c;
-    l->tail = c;
     /* The timer is only ever moved to an earlier time. If it fires too early, it finds the next
      * deadline. */
     if (c->deadline_us < s->timer_us) {
@@ -71,54 +37,147 @@ void connection_phase(struct connection *c, enum phase phase)
     }
 }
 
-static void take_place(struct connection *c, enum place place)
+void http_connection_close(struct http_connection *c, bool reset)
 {
-    c->server->taken[c->place]--;
-    c->server->taken[place]++;
-    c->place = place;
-}
-
-static void connection_free(struct connection *c)
-{
-    unlink_phase(c);
-    c->server->taken[c->place]--;
-    c->server->connections--;
+    struct http_server *s = c->server;
+    struct request *r = c->request;
+    TAILQ_REMOVE(&s->phases[c->phase], c, link);
+    if (c->ready)
+        TAILQ_REMOVE(&s->ready, c, ready_link);
+    s->taken[c->slot]--;
+    s->connections--;
+    s->reply_bytes -= c->reply_counted;
+    connection_close(c->connection, reset);
+    buf_release(&c->in);
     mem_free(c);
+    if (!r)
+        return;
+    r->connection = NULL;
+    r->pub.peer = NULL;
+    if (r->state == REQUEST_STREAMED)
+        r->stream.gone(r->stream.self);
+    if (r->state != REQUEST_HANDED)
+        request_free(r);
 }
 
-/* Shuts the socket down. libmicrohttpd owns the descriptor, and cleans up when it sees the end. */
-static void cut(struct connection *c)
+void http_connection_ready(struct http_connection *c)
 {
-    unlink_phase(c);
-    shutdown(c->fd, SHUT_RDWR);
+    if (!c->ready)
+        TAILQ_INSERT_TAIL(&c->server->ready, c, ready_link);
+    c->ready = true;
+    loop_again(c->server->loop);
 }
 
-void connection_told(struct connection *c)
+void http_connection_wrote(struct http_connection *c)
 {
-    c->linger = true;
-    connection_phase(c, PHASE_TOLD);
-    shutdown(c->fd, SHUT_WR);
+    if (connection_blocked(c->connection)) {
+        if (c->phase != PHASE_REPLY) {
+            c->ahead = 0;
+            http_connection_phase(c, PHASE_REPLY);
+        }
+        return;
+    }
+    if (c->reply_counted > 0)
+        loop_again(c->server->loop); /* let a pending shutdown check whether it can finish */
+    c->server->reply_bytes -= c->reply_counted;
+    c->reply_counted = 0;
+    if (is_streamed(c))
+        http_connection_phase(c, PHASE_BUSY);
+    else if (c->closing)
+        http_connection_phase(c, c->slot == SLOT_DOOR ? PHASE_LEAVING : PHASE_LINGER);
+    else
+        http_connection_phase(c, PHASE_IDLE);
+    if (!c->parsing && (c->in.len > 0 || c->ended))
+        http_connection_ready(c);
 }
 
-static void linger_end(struct connection *c)
+/* ---- input ---- */
+
+/* While a request waits for its reply, only as much is read as the next head may need. */
+static size_t window_of(const struct http_connection *c)
 {
-    int fd = c->fd;
-    loop_poll_free(c->poll);
-    connection_free(c);
-    close(fd);
+    const struct request *r = c->request;
+    if (c->closing)
+        return DISCARD_WINDOW_BYTES;
+    if (r && r->state == REQUEST_BODY) {
+        uint64_t left = r->head.chunked ? DISCARD_WINDOW_BYTES : r->head.length - r->body_seen;
+        return LIMIT_HTTP_HEAD_BYTES + (left < BODY_WINDOW_BYTES ? left : BODY_WINDOW_BYTES);
+    }
+    return c->in.len < LIMIT_HTTP_HEAD_BYTES ? LIMIT_HTTP_HEAD_BYTES - c->in.len : 0;
 }
+
+/* A client that has only ended its side still gets the replies to its complete requests. The end of a
+ * stream's client means that it has gone. */
+static void after_end(struct http_connection *c)
+{
+    bool lingers = c->phase == PHASE_LINGER || c->phase == PHASE_LEAVING;
+    if (lingers || is_streamed(c)) {
+        http_connection_close(c, false);
+    } else if (c->phase != PHASE_BUSY && c->phase != PHASE_REPLY && !c->ready) {
+        if (connection_unsent(c->connection) == 0) {
+            http_connection_close(c, false);
+            return;
+        }
+        if (c->request)
+            request_free(c->request);
+        c->closing = true;
+        connection_shut(c->connection);
+        http_connection_wrote(c);
+    }
+}
+
+static void on_input(void *connection, struct slice bytes)
+{
+    struct http_connection *c = connection;
+    if (c->closing)
+        c->discarded += bytes.len;
+    else
+        request_input(c, bytes);
+    if (c->discarded > LIMIT_HTTP_DRAIN_BYTES)
+        http_connection_close(c, false);
+    else if (c->ended)
+        after_end(c);
+    else
+        connection_window(c->connection, window_of(c));
+}
+
+void http_connection_resume(struct http_connection *c)
+{
+    on_input(c, slice_str(""));
+}
+
+static void on_ended(void *connection, bool broken)
+{
+    struct http_connection *c = connection;
+    c->ended = true;
+    if (broken)
+        http_connection_close(c, false);
+    else
+        after_end(c);
+}
+
+static void on_sent(void *connection, size_t bytes)
+{
+    struct http_connection *c = connection;
+    (void)bytes;
+    if (c->phase != PHASE_REPLY || connection_blocked(c->connection))
+        return;
+    http_connection_wrote(c);
+    if (is_streamed(c)) {
+        loop_again(c->server->loop); /* for the hooks that dispatch what the callback causes */
+        c->request->stream.ready(c->request->stream.self);
+    }
+}
+
+/* ---- deadlines ---- */
 
 /* Returns whether at least LIMIT_HTTP_PACE_BYTES were received or acknowledged since the last
  * call. */
-static bool moves_on(struct connection *c)
+static bool moves_on(struct http_connection *c)
 {
-    struct tcp_info info = {.tcpi_state = 0};
-    socklen_t len = sizeof(info);
-    if (getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &len) < 0)
-        return false;
     uint64_t before = c->moved;
-    c->moved = info.tcpi_bytes_received + info.tcpi_bytes_acked;
-    if (c->moved - before < LIMIT_HTTP_PACE_BYTES)
+    c->moved = connection_transferred(c->connection);
+    if (c->moved < before + LIMIT_HTTP_PACE_BYTES)
         return false;
     c->ahead = c->moved - before < AHEAD_MAX ? c->moved - before : AHEAD_MAX;
     return true;
@@ -127,7 +186,7 @@ static bool moves_on(struct connection *c)
 /* Returns whether the client may still be reading buffered data. Its kernel buffers megabytes,
  * and accepts more only after much of that has been read, so a slow client can look as if it had
  * stopped. */
-static bool reads_ahead(struct connection *c)
+static bool reads_ahead(struct http_connection *c)
 {
     if (c->ahead < LIMIT_HTTP_AHEAD_BYTES)
         return false;
@@ -135,174 +194,66 @@ static bool reads_ahead(struct connection *c)
     return true;
 }
 
-void connection_pace(struct connection *c)
+/* Refuses a connection that has not sent a request. */
+static void show_out(struct http_connection *c)
 {
-    moves_on(c);
-    c->ahead = 0;
+    request_refuse(request_new(c->server, c, 0, 0), 429, http_connections_full, 0, 0);
+    http_connection_close(c, false);
 }
 
-/* Refuses a connection that has not sent a request. A request that arrives now is not executed. */
-static void show_out(struct connection *c)
+static void time_over(struct http_connection *c)
 {
-    c->told = true;
-    request_refuse_socket(c->server, c->fd, 429, connections_full);
-    cut(c);
-}
-
-static void time_over(struct connection *c)
-{
-    struct http_server *s = c->server;
-    switch (c->phase) {
-    case PHASE_LINGER:
-    case PHASE_LEAVING: linger_end(c); return;
-    case PHASE_DOOR: show_out(c); return;
-    case PHASE_HEAD: s->refused++; break;
-    case PHASE_BODY:
-        if (moves_on(c))
-            connection_phase(c, PHASE_BODY);
-        else
-            request_refuse(c->request, 408, "timed out waiting for the request body", 0, 0);
-        return;
-    case PHASE_REPLY: {
-        if (moves_on(c) || reads_ahead(c)) {
-            connection_phase(c, PHASE_REPLY);
-            return;
-        }
-        /* Reset the connection, or the unread reply would stay in the kernel's buffers. */
-        struct linger now = {.l_onoff = 1};
-        setsockopt(c->fd, SOL_SOCKET, SO_LINGER, &now, sizeof(now));
-        s->refused++;
-        break;
+    enum phase phase = c->phase;
+    if (phase == PHASE_DOOR) {
+        show_out(c);
+    } else if ((phase == PHASE_BODY && moves_on(c)) ||
+               (phase == PHASE_REPLY && (moves_on(c) || reads_ahead(c)))) {
+        http_connection_phase(c, phase);
+    } else if (phase == PHASE_BODY) {
+        request_refuse(c->request, 408, "timed out waiting for the request body", 0, 0);
+    } else {
+        c->server->refused += phase == PHASE_HEAD || phase == PHASE_REPLY;
+        /* Without a reset, an unread reply would stay in the kernel's buffers. */
+        http_connection_close(c, phase == PHASE_REPLY);
     }
-    default: break;
-    }
-    cut(c);
 }
 
-void connection_deadlines(void *server)
+void http_connection_deadlines(void *server)
 {
     struct http_server *s = server;
     uint64_t now_us = loop_now_us(s->loop), next_us = UINT64_MAX;
-    s->timer_us = 0; /* keeps connection_phase from setting the timer, which is set below */
+    struct http_connection *c;
+    s->timer_us = 0; /* keeps http_connection_phase from setting the timer, which is set below */
     for (int phase = 0; phase < PHASES_TIMED; phase++)
-        while (s->phases[phase].head && s->phases[phase].head->deadline_us <= now_us)
-            time_over(s->phases[phase].head);
+        while ((c = TAILQ_FIRST(&s->phases[phase])) != NULL && c->deadline_us <= now_us)
+            time_over(c);
     for (int phase = 0; phase < PHASES_TIMED; phase++)
-        if (s->phases[phase].head && s->phases[phase].head->deadline_us < next_us)
-            next_us = s->phases[phase].head->deadline_us;
+        if ((c = TAILQ_FIRST(&s->phases[phase])) != NULL && c->deadline_us < next_us)
+            next_us = c->deadline_us;
     s->timer_us = next_us;
     loop_timer_at(s->timer, next_us);
 }
 
-/* ---- clients that stop sending ---- */
+/* ---- slots ---- */
 
-/* Called once for each connection whose client has shut down its sending side. Any input that
- * libmicrohttpd has not read yet has already arrived, so a short deadline is enough, and a
- * client that only half-closes still gets its reply. */
-static void on_ends(void *server, int events)
+static void take_slot(struct http_connection *c, enum slot slot)
 {
-    struct http_server *s = server;
-    struct epoll_event ends[LIMIT_HTTP_ACCEPTS];
-    (void)events;
-    int count = epoll_wait(s->ends_fd, ends, LIMIT_HTTP_ACCEPTS, 0);
-    for (int i = 0; i < count; i++) {
-        struct connection *c = ends[i].data.ptr;
-        c->ended = true;
-        if (awaits(c->phase))
-            connection_phase(c, PHASE_ENDED);
-    }
+    c->server->taken[c->slot]--;
+    c->server->taken[slot]++;
+    c->slot = slot;
 }
-
-static int watch_ends(struct http_server *s, struct err *err)
-{
-    s->ends_fd = epoll_create1(EPOLL_CLOEXEC);
-    if (s->ends_fd < 0)
-        return err_errno(err, ERR_IO, errno, "cannot watch connections");
-    int code = loop_poll_new(s->loop, s->ends_fd, on_ends, s, &s->ends_poll, err);
-    if (code == 0)
-        loop_poll_set(s->ends_poll, POLL_READ);
-    return code;
-}
-
-/* ---- lingering ---- */
-
-static void on_linger(void *argument, int events)
-{
-    (void)events;
-    static char waste[64 << 10]; /* never read; shared, because there is one loop thread */
-    struct connection *c = argument;
-    for (int i = 0; i < 16; i++) {
-        ssize_t n = recv(c->fd, waste, sizeof(waste), MSG_DONTWAIT);
-        if (n < 0 && (errno == EAGAIN || errno == EINTR))
-            return;
-        if (n > 0)
-            c->drained += (size_t)n;
-        if (n <= 0 || c->drained > LIMIT_HTTP_DRAIN_BYTES) {
-            linger_end(c);
-            return;
-        }
-    }
-}
-
-/* The refusal and our end of the stream have been sent, and libmicrohttpd is about to close its
- * descriptor. A duplicate keeps the connection open. */
-static bool linger_begin(struct connection *c)
-{
-    int fd = fcntl(c->fd, F_DUPFD_CLOEXEC, 0);
-    if (fd < 0)
-        return false;
-    if (loop_poll_new(c->server->loop, fd, on_linger, c, &c->poll, NULL) < 0) {
-        close(fd);
-        return false;
-    }
-    c->fd = fd;
-    loop_poll_set(c->poll, POLL_READ);
-    connection_phase(c, c->place == PLACE_DOOR ? PHASE_LEAVING : PHASE_LINGER);
-    return true;
-}
-
-void connection_close_lingering(struct http_server *s)
-{
-    while (s->phases[PHASE_LINGER].head)
-        linger_end(s->phases[PHASE_LINGER].head);
-    while (s->phases[PHASE_LEAVING].head)
-        linger_end(s->phases[PHASE_LEAVING].head);
-}
-
-void connection_notify(void *server, struct MHD_Connection *mhd, void **context,
-                       enum MHD_ConnectionNotificationCode what)
-{
-    struct http_server *s = server;
-    if (what == MHD_CONNECTION_NOTIFY_STARTED) {
-        *context = s->accepting;
-        return;
-    }
-    struct connection *c = *context;
-    void *request = c->request;
-    *context = NULL;
-    if (request) /* libmicrohttpd 0.9.75 does not end a request whose headers filled its pool */
-        request_end(s, mhd, &request, MHD_REQUEST_TERMINATED_WITH_ERROR);
-    if (c == s->accepting)
-        s->accepting = NULL;
-    if (!c->linger || !linger_begin(c))
-        connection_free(c);
-}
-
-/* ---- connection slots ---- */
 
 /* Evicts the connection that has been idle longest, to free its slot. A client that had a reply
  * very recently is spared, because it may already have sent its next request. */
 static bool push_out(struct http_server *s, enum phase idle)
 {
-    struct connection *oldest = s->phases[idle].head;
+    struct http_connection *oldest = TAILQ_FIRST(&s->phases[idle]);
     if (!oldest)
         return false;
     uint64_t idle_us = loop_now_us(s->loop) + s->phase_us[idle] - oldest->deadline_us;
     if (idle == PHASE_IDLE && idle_us < BETWEEN_US)
         return false;
-    take_place(oldest, PLACE_DOOR);
-    oldest->told = true; /* a request that arrives now is not executed */
-    cut(oldest);
+    http_connection_close(oldest, false);
     return true;
 }
 
@@ -310,156 +261,48 @@ static bool push_out(struct http_server *s, enum phase idle)
  * and then the one that has been silent longest, since a member sends its request at once. */
 static void make_space_at_door(struct http_server *s)
 {
-    struct connection *silent = s->phases[PHASE_DOOR].head;
-    if (s->taken[PLACE_DOOR] < LIMIT_HTTP_DOOR)
+    if (s->taken[SLOT_DOOR] < LIMIT_HTTP_DOOR)
         return;
-    if (s->phases[PHASE_LEAVING].head)
-        linger_end(s->phases[PHASE_LEAVING].head);
-    else if (silent)
-        show_out(silent);
+    if (!TAILQ_EMPTY(&s->phases[PHASE_LEAVING]))
+        http_connection_close(TAILQ_FIRST(&s->phases[PHASE_LEAVING]), false);
+    else if (!TAILQ_EMPTY(&s->phases[PHASE_DOOR]))
+        show_out(TAILQ_FIRST(&s->phases[PHASE_DOOR]));
 }
 
-/* Evicted connections keep their slots until libmicrohttpd has run. New connections wait for
- * that instead of being refused, because one of them may be a member's. */
-static bool door_is_full(struct http_server *s)
-{
-    return s->taken[PLACE_DOOR] >= LIMIT_HTTP_DOOR + LIMIT_HTTP_ACCEPTS;
-}
-
-bool connection_admit(struct connection *c, bool member)
+bool http_connection_admit(struct http_connection *c, bool member)
 {
     struct http_server *s = c->server;
-    if (member && c->place != PLACE_MEMBER &&
-        (s->taken[PLACE_MEMBER] < LIMIT_HTTP_MEMBERS ||
-         (c->place == PLACE_DOOR && push_out(s, PHASE_KEPT))))
-        take_place(c, PLACE_MEMBER);
-    if (c->place == PLACE_DOOR &&
-        (s->taken[PLACE_CLIENT] < s->options.connections_max || push_out(s, PHASE_IDLE)))
-        take_place(c, PLACE_CLIENT);
-    return c->place != PLACE_DOOR;
+    if (member && c->slot != SLOT_MEMBER &&
+        (s->taken[SLOT_MEMBER] < LIMIT_HTTP_MEMBERS ||
+         (c->slot == SLOT_DOOR && push_out(s, PHASE_KEPT)))) {
+        take_slot(c, SLOT_MEMBER);
+        connection_bring_home(c->connection);
+    }
+    if (c->slot == SLOT_DOOR &&
+        (s->taken[SLOT_CLIENT] < s->options.connections_max || push_out(s, PHASE_IDLE)))
+        take_slot(c, SLOT_CLIENT);
+    return c->slot != SLOT_DOOR;
 }
 
-/* ---- accepting connections ---- */
-
-static void refuse_connection(struct http_server *s, int fd)
+void http_connection_accepted(void *server, int fd)
 {
-    char waste[4096];
-    request_refuse_socket(s, fd, 429, connections_full);
-    shutdown(fd, SHUT_WR);
-    /* Discard any request that has arrived, because closing with unread input resets the
-     * connection. */
-    while (recv(fd, waste, sizeof(waste), MSG_DONTWAIT) == (ssize_t)sizeof(waste))
-        ;
-    close(fd);
-}
-
-static void take_connection(struct http_server *s, int fd, const union address *address,
-                            socklen_t address_len)
-{
-    enum place place = PLACE_CLIENT;
-    if (s->taken[PLACE_CLIENT] >= s->options.connections_max && !push_out(s, PHASE_IDLE)) {
-        place = PLACE_DOOR;
+    static const struct connection_protocol protocol = {
+        .name = "http/1.1", .input = on_input, .ended = on_ended, .sent = on_sent};
+    struct http_server *s = server;
+    enum slot slot = SLOT_CLIENT;
+    if (s->taken[SLOT_CLIENT] >= s->options.connections_max && !push_out(s, PHASE_IDLE)) {
+        slot = SLOT_DOOR;
         make_space_at_door(s);
     }
-    int on = 1;
-    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
-    struct connection *c = mem_zalloc(sizeof(*c));
+    struct http_connection *c = mem_zalloc(sizeof(*c));
     c->server = s;
-    c->fd = fd;
+    c->slot = slot;
     c->phase = PHASE_BUSY;
-    c->place = place;
+    buf_init(&c->in, 2 * LIMIT_HTTP_HEAD_BYTES + BODY_WINDOW_BYTES);
+    TAILQ_INSERT_TAIL(&s->phases[PHASE_BUSY], c, link);
     s->connections++;
-    s->taken[place]++;
-    s->accepting = c;
-    enum MHD_Result added = MHD_add_connection(s->daemon, fd, &address->any, address_len);
-    bool there = s->accepting != NULL; /* otherwise it has already been closed and freed */
-    s->accepting = NULL;
-    if (there && added == MHD_YES) {
-        struct epoll_event end = {.events = EPOLLRDHUP | EPOLLET, .data.ptr = c};
-        connection_phase(c, place == PLACE_DOOR ? PHASE_DOOR : PHASE_HEAD);
-        /* if this fails, the deadlines still apply */
-        epoll_ctl(s->ends_fd, EPOLL_CTL_ADD, fd, &end);
-    } else if (there) {
-        connection_free(c);
-    }
-}
-
-static void on_listen(void *argument, int events)
-{
-    (void)events;
-    struct http_server *s = argument;
-    for (int i = 0; i < LIMIT_HTTP_ACCEPTS && !door_is_full(s); i++) {
-        union address address;
-        memset(&address, 0, sizeof(address));
-        socklen_t len = sizeof(address);
-        int fd = accept4(s->listen_fd, &address.any, &len, SOCK_NONBLOCK | SOCK_CLOEXEC);
-        if (fd >= 0) {
-            take_connection(s, fd, &address, len);
-            continue;
-        }
-        if (errno == ECONNABORTED || errno == EINTR)
-            continue;
-        if ((errno != EMFILE && errno != ENFILE) || s->spare_fd < 0)
-            return;
-        /* Descriptors have run out. The listening socket would stay readable and the loop would
-         * spin, so use the spare descriptor to accept the connection and refuse it. */
-        close(s->spare_fd);
-        fd = accept4(s->listen_fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
-        if (fd >= 0)
-            refuse_connection(s, fd);
-        s->spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
-        /* Linux reports this error even if no connection waits, so do not go on to refuse new
-         * ones */
-        return;
-    }
-}
-
-static int parse_address(const char *host, uint16_t port, union address *out, socklen_t *len,
-                         struct err *err)
-{
-    memset(out, 0, sizeof(*out));
-    if (inet_pton(AF_INET, host, &out->v4.sin_addr) == 1) {
-        out->v4.sin_family = AF_INET;
-        out->v4.sin_port = htons(port);
-        *len = sizeof(out->v4);
-        return 0;
-    }
-    if (inet_pton(AF_INET6, host, &out->v6.sin6_addr) == 1) {
-        out->v6.sin6_family = AF_INET6;
-        out->v6.sin6_port = htons(port);
-        *len = sizeof(out->v6);
-        return 0;
-    }
-    return err_set(err, ERR_IO, "cannot listen on '%s': not a numeric IP address", host);
-}
-
-int connection_listen(struct http_server *s, struct err *err)
-{
-    const char *host = s->options.host;
-    unsigned port = s->options.port;
-    union address address;
-    socklen_t len;
-    int on = 1;
-    int code = parse_address(host, s->options.port, &address, &len, err);
-    if (code < 0)
-        return code;
-    s->listen_fd = socket(address.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    /* On Linux, SO_REUSEADDR ignores old connections on the port, but still fails if it has a
-     * listener. */
-    if (s->listen_fd < 0 ||
-        setsockopt(s->listen_fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) < 0 ||
-        bind(s->listen_fd, &address.any, len) < 0 || listen(s->listen_fd, LIMIT_HTTP_BACKLOG) < 0)
-        return err_errno(err, ERR_IO, errno,
-                         address.any.sa_family == AF_INET6 ? "cannot listen on [%s]:%u"
-                                                           : "cannot listen on %s:%u",
-                         host, port);
-    len = sizeof(address);
-    if (getsockname(s->listen_fd, &address.any, &len) < 0)
-        return err_errno(err, ERR_IO, errno, "cannot listen on %s:%u", host, port);
-    s->port = ntohs(address.any.sa_family == AF_INET6 ? address.v6.sin6_port : address.v4.sin_port);
-    s->spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
-    code = loop_poll_new(s->loop, s->listen_fd, on_listen, s, &s->listen_poll, err);
-    if (code == 0)
-        loop_poll_set(s->listen_poll, POLL_READ);
-    return code < 0 ? code : watch_ends(s, err);
+    s->taken[slot]++;
+    c->connection = connection_new(s->options.threads, fd, s->options.tls, &protocol, c);
+    http_connection_phase(c, slot == SLOT_DOOR ? PHASE_DOOR : PHASE_HEAD);
+    connection_window(c->connection, window_of(c));
 }

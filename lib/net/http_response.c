@@ -1,12 +1,5 @@
-/*
- * Turns replies into libmicrohttpd's response objects.
- *
- * libmicrohttpd copies each header of a response twice and scans it five times. For the eight
- * headers that every reply has, that is a third of the cost of a small GET outside the kernel.
- * Most headers are the same from one reply to the next, so responses with small bodies are
- * reused, and only the headers that differ are replaced. They are grouped by body length, which
- * libmicrohttpd fixes when a response is created.
- */
+/* Replies and streams of the HTTP server; see http_server.h and server_internal.h. */
+#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 
@@ -15,218 +8,271 @@
 #include "lib/base/mem.h"
 #include "lib/net/server_internal.h"
 
-enum { KEPT_BODY_BYTES = 1024, KEPT_HEADERS = 12, KEPT_NAME_BYTES = 32, KEPT_VALUE_BYTES = 72 };
-enum { STATUS_LINE_BYTES = 256 }; /* including the Content-Length header */
-_Static_assert(KEPT_HEADERS *(KEPT_NAME_BYTES + KEPT_VALUE_BYTES + 4) + STATUS_LINE_BYTES <=
-                   LIMIT_HTTP_REPLY_HEAD_BYTES,
-               "there is always room for the head of one that is kept");
-
-struct kept_response {
-    struct kept_response *next; /* in the list of unused responses */
-    struct MHD_Response *response;
-    unsigned header_count;
-    struct {
-        char name[KEPT_NAME_BYTES], value[KEPT_VALUE_BYTES];
-    } headers[KEPT_HEADERS];
-    size_t body_len;
-    char body[];
+enum {
+    FIXED_BYTES = 160,       /* the status line, and the headers that frame the response */
+    COPIED_BYTES = 16 << 10, /* a body up to this size is copied after its head */
+    CHUNK_FRAME_BYTES = 24,
 };
 
-/* Writes all headers of a reply to `out`, and returns their number. */
-static size_t headers_of(const struct http_reply *reply, bool close, struct http_header *out)
+static const char replies_full[] =
+    "too many bytes of responses are waiting for clients to read them; try again later";
+
+/* ---- the head of a response ---- */
+
+static const char *reason_of(int status)
 {
-    size_t count = 0;
-    if (reply->content_type || reply->body_len)
-        out[count++] = (struct http_header){
-            "Content-Type", reply->content_type ? reply->content_type : "application/json"};
+    static const struct {
+        int status;
+        const char *reason;
+    } reasons[] = {
+        {200, "OK"},
+        {201, "Created"},
+        {202, "Accepted"},
+        {204, "No Content"},
+        {304, "Not Modified"},
+        {307, "Temporary Redirect"},
+        {400, "Bad Request"},
+        {401, "Unauthorized"},
+        {403, "Forbidden"},
+        {404, "Not Found"},
+        {405, "Method Not Allowed"},
+        {408, "Request Timeout"},
+        {409, "Conflict"},
+        {410, "Gone"},
+        {412, "Precondition Failed"},
+        {413, "Content Too Large"},
+        {414, "URI Too Long"},
+        {415, "Unsupported Media Type"},
+        {421, "Misdirected Request"},
+        {429, "Too Many Requests"},
+        {431, "Request Header Fields Too Large"},
+        {500, "Internal Server Error"},
+        {503, "Service Unavailable"},
+        {504, "Gateway Timeout"},
+        {505, "HTTP Version Not Supported"},
+        {507, "Insufficient Storage"},
+    };
+    for (size_t i = 0; i < sizeof(reasons) / sizeof(reasons[0]); i++)
+        if (reasons[i].status == status)
+            return reasons[i].reason;
+    return ""; /* RFC 9112 §4 allows an empty phrase */
+}
+
+static const char *type_of(const struct http_reply *reply)
+{
+    return reply->content_type ? reply->content_type : reply->body_len ? "application/json" : NULL;
+}
+
+/* Returns an upper bound on the length of the head. */
+static size_t head_bytes(const struct http_reply *reply)
+{
+    size_t bytes = FIXED_BYTES + (type_of(reply) ? strlen(type_of(reply)) : 0);
     for (size_t i = 0; i < reply->header_count; i++)
-        out[count++] = reply->headers[i];
-    if (close)
-        out[count++] = (struct http_header){"Connection", "close"};
-    return count;
+        bytes += strlen(reply->headers[i].name) + strlen(reply->headers[i].value) + 4;
+    return bytes;
 }
 
-static void add_header(struct MHD_Response *response, const struct http_header *h)
+static char *put_number(char *at, uint64_t number)
 {
-    if (MHD_add_response_header(response, h->name, h->value) != MHD_YES)
-        log_error("reply_header", "name=%s problem=\"refused by libmicrohttpd\"", h->name);
+    return at + decimal(number, at);
 }
 
-/* Casts away const. libmicrohttpd has one parameter type for bodies that it frees and bodies
- * that it only reads. */
-static void *body_of(const void *body)
+/* A line end in a value would let the text after it pass for another header, or another response. */
+static char *put_header(char *at, const char *name, const char *value)
+{
+    size_t len = strcspn(value, "\r\n");
+    if (value[len] != '\0') {
+        log_error("reply_header", "name=%s problem=\"its value contains a line end\"", name);
+        return at;
+    }
+    at = mempcpy(stpcpy(at, name), ": ", 2);
+    return mempcpy(mempcpy(at, value, len), "\r\n", 2);
+}
+
+static bool status_has_body(int status)
+{
+    return status != 204 && status != 304;
+}
+
+/* Returns the end of the head. A stream to an HTTP/1.0 client ends with its connection. */
+static char *put_head(char *at, const struct request *r, const struct http_reply *reply)
+{
+    at = put_number(stpcpy(at, "HTTP/1.1 "), (uint64_t)reply->status);
+    at = stpcpy(stpcpy(stpcpy(at, " "), reason_of(reply->status)), "\r\n");
+    if (r->head.close || r->head.old)
+        at = put_header(at, "Connection", r->head.close ? "close" : "Keep-Alive");
+    if (type_of(reply))
+        at = put_header(at, "Content-Type", type_of(reply));
+    for (size_t i = 0; i < reply->header_count; i++)
+        at = put_header(at, reply->headers[i].name, reply->headers[i].value);
+    if (r->state != REQUEST_STREAMED && status_has_body(reply->status))
+        at = stpcpy(put_number(stpcpy(at, "Content-Length: "), reply->body_len), "\r\n");
+    else if (r->state == REQUEST_STREAMED && !r->head.old)
+        at = put_header(at, "Transfer-Encoding", "chunked");
+    return mempcpy(at, "\r\n", 2);
+}
+
+/* ---- replies ---- */
+
+/* Casts away const. A reply has one field for bodies that the server frees and bodies that it only
+ * reads. */
+static void *body_of(const struct http_reply *reply)
 {
     union {
         const void *in;
         void *out;
-    } it = {.in = body};
-    return it.out;
+    } body = {.in = reply->body};
+    return body.out;
 }
 
 void http_reply_drop(const struct http_reply *reply)
 {
     if (reply->body_take)
-        mem_free(body_of(reply->body));
+        mem_free(body_of(reply));
 }
 
-/* ---- reusable responses ---- */
-
-static void kept_free(struct kept_response *k)
+static void send_to_socket(const struct request *r, const struct http_reply *reply)
 {
-    MHD_destroy_response(k->response);
-    mem_free(k);
+    char *text = mem_alloc(head_bytes(reply) + reply->body_len), *end = put_head(text, r, reply);
+    if (reply->body_len > 0)
+        end = mempcpy(end, reply->body, reply->body_len);
+    ssize_t sent = send(r->fd, text, (size_t)(end - text), MSG_NOSIGNAL);
+    (void)sent; /* if it fails, the client sees the connection close */
+    mem_free(text);
 }
 
-static struct kept_response *kept_new(size_t body_len)
+static void queue_reply(const struct request *r, const struct http_reply *reply)
 {
-    struct kept_response *k = mem_alloc(sizeof(*k) + body_len + 1);
-    memset(k, 0, offsetof(struct kept_response, headers));
-    k->body_len = body_len;
-    k->response = MHD_create_response_from_buffer(body_len, k->body, MHD_RESPMEM_PERSISTENT);
-    ASSERT(k->response); /* it allocates a few hundred bytes */
-    return k;
-}
-
-static bool fits(const struct http_header *headers, size_t count, const struct http_reply *reply)
-{
-    if (reply->body_len > KEPT_BODY_BYTES || count > KEPT_HEADERS)
-        return false;
-    for (size_t i = 0; i < count; i++)
-        if (strlen(headers[i].name) >= KEPT_NAME_BYTES ||
-            strlen(headers[i].value) >= KEPT_VALUE_BYTES)
-            return false;
-    return true;
-}
-
-static bool same_names(const struct kept_response *k, const struct http_header *headers,
-                       size_t count)
-{
-    if (k->header_count != count)
-        return false;
-    for (size_t i = 0; i < count; i++)
-        if (strcmp(k->headers[i].name, headers[i].name) != 0)
-            return false;
-    return true;
-}
-
-static void set_headers(struct kept_response *k, const struct http_header *headers, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (i < k->header_count && strcmp(k->headers[i].value, headers[i].value) == 0)
-            continue;
-        if (i < k->header_count)
-            MHD_del_response_header(k->response, k->headers[i].name, k->headers[i].value);
-        else
-            memcpy(k->headers[i].name, headers[i].name, strlen(headers[i].name) + 1);
-        memcpy(k->headers[i].value, headers[i].value, strlen(headers[i].value) + 1);
-        add_header(k->response, &headers[i]);
-    }
-    k->header_count = (unsigned)count;
-}
-
-/* Returns an unused response with the reply's body length and header names. If the first one in
- * the list does not match, it is replaced by a new one. */
-static struct kept_response *kept_take(struct http_server *s, const struct http_header *headers,
-                                       size_t count, const struct http_reply *reply)
-{
-    struct kept_list *list = &s->kept[reply->body_len % KEPT_LISTS];
-    struct kept_response *k = list->first;
-    if (k) {
-        list->first = k->next;
-        list->count--;
-        for (size_t at = 0; k->next && at < sizeof(*k); at += CACHE_LINE_BYTES)
-            __builtin_prefetch((const char *)k->next + at); /* replies come in bursts */
-        if (k->body_len == reply->body_len && same_names(k, headers, count))
-            return k;
-        kept_free(k);
-    }
-    return kept_new(reply->body_len);
-}
-
-void response_give_back(struct http_server *s, struct kept_response *k)
-{
-    if (!k)
-        return;
-    struct kept_list *list = &s->kept[k->body_len % KEPT_LISTS];
-    if (list->count == KEPT_IN_LIST) {
-        kept_free(k);
-        return;
-    }
-    k->next = list->first;
-    list->first = k;
-    list->count++;
-}
-
-void response_free_kept(struct http_server *s)
-{
-    for (int i = 0; i < KEPT_LISTS; i++)
-        while (s->kept[i].first) {
-            struct kept_response *k = s->kept[i].first;
-            s->kept[i].first = k->next;
-            kept_free(k);
-        }
-}
-
-/* ---- queueing ---- */
-
-/* Returns whether the headers fit into the connection's memory pool. */
-static bool has_space(const struct request *r, const struct http_header *headers, size_t count)
-{
-    size_t bytes = STATUS_LINE_BYTES;
-    for (size_t i = 0; i < count; i++)
-        bytes += strlen(headers[i].name) + strlen(headers[i].value) + 4;
-    return bytes <= r->space;
-}
-
-void response_send(const struct request *r, const struct http_reply *reply)
-{
-    struct http_header headers[LIMIT_HTTP_REPLY_HEADERS + 2];
-    ASSERT(reply->header_count <= LIMIT_HTTP_REPLY_HEADERS);
-    size_t count = headers_of(reply, true, headers);
-    struct buf text;
-    buf_init(&text, 2 * LIMIT_HTTP_CONNECTION_BYTES + reply->body_len);
-    buf_printf(&text, "HTTP/1.1 %d %s\r\nContent-Length: %zu\r\n", reply->status,
-               MHD_get_reason_phrase_for((unsigned)reply->status), reply->body_len);
-    for (size_t i = 0; i < count; i++)
-        buf_printf(&text, "%s: %s\r\n", headers[i].name, headers[i].value);
-    buf_append_str(&text, "\r\n");
-    if (r->pub.method != HTTP_HEAD)
-        buf_append(&text, reply->body, reply->body_len);
-    ssize_t n = send(r->fd, text.data, text.len, MSG_DONTWAIT | MSG_NOSIGNAL);
-    (void)n; /* if the write fails, the client sees the connection close */
-    buf_release(&text);
-    http_reply_drop(reply);
-}
-
-bool response_queue(struct request *r, const struct http_reply *reply, bool close)
-{
-    struct http_header headers[LIMIT_HTTP_REPLY_HEADERS + 2];
-    ASSERT(reply->header_count <= LIMIT_HTTP_REPLY_HEADERS);
-    size_t count = headers_of(reply, close, headers);
-    if (!close && fits(headers, count, reply)) {
-        struct kept_response *k = kept_take(r->server, headers, count, reply);
-        set_headers(k, headers, count);
-        if (reply->body_len)
-            memcpy(k->body, reply->body, reply->body_len);
+    struct connection *to = r->connection->connection;
+    size_t len = r->pub.method != HTTP_HEAD && status_has_body(reply->status) ? reply->body_len : 0;
+    size_t copied = reply->body_take && len > COPIED_BYTES ? 0 : len;
+    char *text = (char *)connection_reserve(to, head_bytes(reply) + copied);
+    char *end = put_head(text, r, reply);
+    if (copied > 0)
+        end = mempcpy(end, reply->body, copied);
+    connection_commit(to, (size_t)(end - text));
+    if (copied < len)
+        connection_write_take(to, body_of(reply), len);
+    else
         http_reply_drop(reply);
-        r->kept = k; /* set first, because the next call can end the request */
-        MHD_queue_response(r->mhd, (unsigned)reply->status, k->response);
+}
+
+/* Accounts for a large reply, which stays in memory until the client has read it. Over the limit
+ * only a GET is refused, because a refusal would misreport a write that has been applied. */
+static bool has_space_for(const struct request *r, const struct http_reply *reply)
+{
+    struct http_server *s = r->server;
+    struct http_connection *c = r->connection;
+    if (reply->body_len < LIMIT_HTTP_PACE_BYTES || r->member)
+        return true;
+    if (r->pub.method == HTTP_GET && s->reply_bytes > 0 &&
+        s->reply_bytes + reply->body_len > LIMIT_HTTP_REPLIES_BYTES)
+        return false;
+    c->reply_counted += reply->body_len;
+    s->reply_bytes += reply->body_len;
+    c->moved = connection_transferred(c->connection); /* its progress is measured from here */
+    return true;
+}
+
+static void take_from_handler(struct request *r)
+{
+    if (r->state == REQUEST_HANDED) {
+        LIST_REMOVE(r, link);
+        r->server->pending--;
+        r->state = REQUEST_COMPLETE;
+    }
+}
+
+/* Frees a request whose whole response has been queued. */
+static void finish(struct request *r)
+{
+    struct http_connection *c = r->connection;
+    c->closing = r->head.close;
+    request_free(r);
+    if (c->closing)
+        connection_shut(c->connection);
+    http_connection_wrote(c);
+    if (c->closing && !c->parsing)
+        http_connection_ready(c); /* to open the window for the input that is discarded */
+}
+
+bool http_reply(struct http_request *request, const struct http_reply *reply)
+{
+    struct request *r = (struct request *)request;
+    struct http_server *s = r->server;
+    ASSERT(r->state == REQUEST_HANDED || (r->head.close && r->state != REQUEST_STREAMED));
+    if (r->connection && !has_space_for(r, reply)) {
+        http_reply_drop(reply);
+        take_from_handler(r);
+        request_refuse(r, 429, replies_full, 0, 0);
+        return false;
+    }
+    take_from_handler(r);
+    r->head.close |= reply->close || !s->listener;
+    if (r->connection) {
+        queue_reply(r, reply);
+        finish(r);
         return true;
     }
-    if (!has_space(r, headers, count)) {
-        http_reply_drop(reply);
+    if (r->fd >= 0)
+        send_to_socket(r, reply);
+    http_reply_drop(reply);
+    request_free(r);
+    return true;
+}
+
+/* ---- streams ---- */
+
+bool http_stream_begin(struct http_request *request, const struct http_reply *reply,
+                       const struct http_stream *stream)
+{
+    struct request *r = (struct request *)request;
+    struct http_connection *c = r->connection;
+    ASSERT(r->state == REQUEST_HANDED && reply->body_len == 0);
+    take_from_handler(r);
+    if (!c) {
+        request_free(r);
         return false;
     }
-    enum MHD_ResponseMemoryMode mode =
-        reply->body_take ? MHD_RESPMEM_MUST_FREE : MHD_RESPMEM_MUST_COPY;
-    if (!reply->body)
-        mode = MHD_RESPMEM_PERSISTENT;
-    struct MHD_Response *response = MHD_create_response_from_buffer(
-        reply->body ? reply->body_len : 0, body_of(reply->body ? reply->body : ""), mode);
-    ASSERT(response);
-    for (size_t i = 0; i < count; i++)
-        add_header(response, &headers[i]);
-    MHD_queue_response(r->mhd, (unsigned)reply->status, response);
-    MHD_destroy_response(response);
+    r->state = REQUEST_STREAMED;
+    r->stream = *stream;
+    r->head.close = c->closing = true;
+    queue_reply(r, reply);
+    if (request->method == HTTP_HEAD) {
+        finish(r);
+        return false;
+    }
+    http_request_drop_body(request);
+    http_connection_wrote(c);
+    http_connection_ready(c); /* to keep reading, which is how the client's end is noticed */
     return true;
+}
+
+bool http_stream_write(struct http_request *request, struct slice data)
+{
+    const struct request *r = (const struct request *)request;
+    struct connection *to = r->connection->connection;
+    ASSERT(r->state == REQUEST_STREAMED);
+    if (connection_unsent(to) >= LIMIT_HTTP_STREAM_BYTES)
+        return false;
+    if (data.len == 0) /* an empty chunk would end the body */
+        return true;
+    char *text = (char *)connection_reserve(to, CHUNK_FRAME_BYTES + data.len), *end = text;
+    if (!r->head.old)
+        end += snprintf(end, CHUNK_FRAME_BYTES, "%zx\r\n", data.len);
+    end = mempcpy(end, data.data, data.len);
+    if (!r->head.old)
+        end = mempcpy(end, "\r\n", 2);
+    connection_commit(to, (size_t)(end - text));
+    http_connection_wrote(r->connection);
+    return true;
+}
+
+void http_stream_end(struct http_request *request)
+{
+    struct request *r = (struct request *)request;
+    ASSERT(r->state == REQUEST_STREAMED);
+    if (!r->head.old)
+        connection_write(r->connection->connection, "0\r\n\r\n", 5);
+    finish(r);
 }

@@ -1,35 +1,37 @@
 /*
- * The private state of the HTTP server, shared by http_server.c (the libmicrohttpd daemon),
- * http_request.c, http_response.c and http_connection.c (sockets, connection slots and
- * deadlines).
+ * The private state of the HTTP server:
+ *
+ *   http_server.c      its life cycle
+ *   http_connection.c  connection slots, phases and deadlines
+ *   http_request.c     input, until a request is passed to the handler
+ *   http_response.c    replies and streams
  *
  * A connection is always in one phase, and every phase except BUSY has a deadline. Each phase
  * has a constant timeout, so appending to the phase's list keeps that list sorted by deadline.
  *
- *     accept -> HEAD or DOOR -> [BODY] -> BUSY -> REPLY -> IDLE or KEPT -> HEAD …
- *                     \----------\-> TOLD -> LINGER or LEAVING -> closed
+ *     accept -> HEAD or DOOR -> [BODY] -> BUSY -> [REPLY] -> IDLE or KEPT -> HEAD …
+ *                     \----------\-------------------^  '--> LINGER or LEAVING -> closed
  *
- * HEAD     The request line and headers are arriving.
+ * HEAD     The TLS handshake, the request line and the headers are arriving.
  * DOOR     The same, but all client slots are taken. The connection has an overflow slot until its
  *          first request shows whether it is a member, a probe or a client.
- * BUSY     The handler has the request, and is responsible for its deadline.
+ * BUSY     The handler has the request or streams its response, and is responsible for deadlines.
+ * REPLY    Output is waiting for the client. No further request is parsed meanwhile.
  * KEPT     The same as IDLE, for a member's connection.
- * ENDED    Replaces HEAD, BODY, IDLE and KEPT once the client has shut down its sending side.
- * TOLD     A refusal was written directly to the socket, which libmicrohttpd still owns.
- * LINGER   Input after a refusal is read and discarded. Closing at once would reset the
- *          connection, and the client could lose the refusal.
+ * LINGER   Our side has ended, and input is read and discarded. Closing at once would reset the
+ *          connection, and the client could lose the last response.
  * LEAVING  The same as LINGER, for a connection that got no regular slot.
  */
 #ifndef RAFTKV_NET_SERVER_INTERNAL_H
 #define RAFTKV_NET_SERVER_INTERNAL_H
 
-#include <microhttpd.h>
-#include <netinet/in.h>
-#include <stdbool.h>
-#include <stdint.h>
+#include <bsd/sys/queue.h>
 
 #include "lib/base/limits.h"
+#include "lib/net/connection.h"
+#include "lib/net/http_parse.h"
 #include "lib/net/http_server.h"
+#include "lib/net/listener.h"
 #include "lib/net/net_internal.h"
 
 enum phase {
@@ -39,160 +41,109 @@ enum phase {
     PHASE_HEAD,
     PHASE_BODY,
     PHASE_REPLY,
-    PHASE_ENDED,
-    PHASE_TOLD,
     PHASE_LINGER,
     PHASE_LEAVING,
-    PHASE_BUSY
+    PHASE_BUSY,
+    PHASES
 };
 enum { PHASES_TIMED = PHASE_BUSY };
 
 /* The kind of slot that a connection occupies. A connection that has carried a member's request
- * gets a member slot, which clients cannot take. PLACE_DOOR is the overflow slot of a connection
- * that has no regular slot yet, or has lost it. */
-enum place { PLACE_CLIENT, PLACE_MEMBER, PLACE_DOOR, PLACES };
+ * gets a member slot, which clients cannot take. SLOT_DOOR is the overflow slot of a connection
+ * that has no regular slot. */
+enum slot { SLOT_CLIENT, SLOT_MEMBER, SLOT_DOOR, SLOTS };
 
-union address {
-    struct sockaddr any;
-    struct sockaddr_in v4;
-    struct sockaddr_in6 v6;
-};
-
-struct connection {
-    struct connection *prev, *next; /* in the list of its phase */
+struct http_connection {
+    TAILQ_ENTRY(http_connection) link;       /* in the list of its phase */
+    TAILQ_ENTRY(http_connection) ready_link; /* in the server's list `ready` */
     struct http_server *server;
+    struct connection *connection;
+    struct request *request; /* the request that is arriving, awaits its reply, or is streamed */
+    struct buf in;           /* input that could not be parsed yet */
+    struct http_search search;
     uint64_t deadline_us;
-    int fd;
+    uint64_t began_us;    /* when the first byte of the current head arrived */
+    uint64_t moved;       /* bytes transferred in both directions at the last check */
+    uint64_t ahead;       /* how many of those the client may have buffered but not read */
+    size_t reply_counted; /* its share of the server's reply_bytes */
+    size_t discarded;
     enum phase phase;
-    enum place place;
-    bool ended;              /* the client has shut down its sending side */
-    bool told;               /* it was refused or evicted, so no further request is executed */
-    bool linger;             /* enter LINGER when libmicrohttpd closes the connection */
-    struct request *request; /* the request that is arriving or awaits its reply */
-    uint64_t moved;          /* bytes transferred in both directions at the last check */
-    uint64_t ahead;          /* how many of those the client may have buffered but not read */
-    struct loop_poll *poll;  /* used while lingering */
-    size_t drained;
+    enum slot slot;
+    bool ended;   /* the client has ended its side */
+    bool closing; /* the last response has been queued, or begun */
+    bool ready;
+    bool parsing; /* request_input is running */
 };
+TAILQ_HEAD(http_connections, http_connection);
 
 enum request_state {
-    REQUEST_HEAD,   /* the request line has arrived */
-    REQUEST_BODY,   /* the headers have been checked */
-    REQUEST_HANDED, /* the handler has the request */
-    REQUEST_ANSWERED
+    REQUEST_BODY,     /* the body is arriving */
+    REQUEST_COMPLETE, /* it waits to be passed to the handler */
+    REQUEST_HANDED,   /* the handler has it */
+    REQUEST_STREAMED,
 };
 
 struct request {
-    struct http_request pub;
-    struct request *prev, *next; /* in the list of requests that the handler has */
+    struct http_request pub;  /* must be the first field */
+    LIST_ENTRY(request) link; /* in the list of requests that the handler has */
     struct http_server *server;
-    struct connection *connection; /* NULL: it was closed while the handler had the request */
-    struct MHD_Connection *mhd;
+    struct http_connection *connection; /* NULL: it was closed while the handler had the request */
+    int fd; /* not negative: there is no connection, and the reply is written to this socket */
+    struct http_head head;
+    struct http_chunks chunks;
+    struct http_stream stream;
     enum request_state state;
-    unsigned looks; /* how often libmicrohttpd has polled it while the handler had it */
-    bool suspended;
-    bool close;          /* close the connection after the reply */
-    bool refusing;       /* the server itself is refusing it, which is allowed in any state */
-    bool direct;         /* the reply bypasses libmicrohttpd, and is written to `fd` */
-    bool member;         /* the result of the `member` callback */
-    bool body_too_large; /* reported when the body ends */
-    int fd;
-    size_t space; /* bytes left for the headers of the reply */
+    bool member; /* the result of the `member` callback */
     size_t body_max;
-    uint64_t body_length; /* from Content-Length; 0: not given */
     uint64_t body_seen;
-    size_t body_counted;  /* its share of the server's body_bytes */
-    size_t reply_counted; /* its share of the server's reply_bytes */
+    size_t body_counted; /* its share of the server's body_bytes */
     struct buf body;
-    struct kept_response *kept; /* its reply, if that is a reusable response */
-    const char *raw;            /* libmicrohttpd's copy of the target; only its address is used */
-    char *target;               /* our copy of the target, as received */
-    size_t target_len;
-    char target_small[160];
-    unsigned header_count;
-    struct http_header headers[LIMIT_HTTP_HEADERS];
+    struct http_header headers[]; /* followed by the text of the head */
 };
-
-struct list {
-    struct connection *head, *tail;
-};
-
-/* Reusable responses (see http_response.c) are kept in lists by the length of their bodies. */
-enum { KEPT_LISTS = 64, KEPT_IN_LIST = 64 };
-
-struct kept_list {
-    struct kept_response *first;
-    unsigned count;
-};
-
-extern const char connections_full[];
 
 struct http_server {
     struct loop *loop;
     struct http_server_options options;
-    struct connection *accepting; /* set during MHD_add_connection */
-    struct MHD_Daemon *daemon;
-    struct loop_poll *daemon_poll;
-    int listen_fd; /* -1: no longer accepting */
-    int spare_fd;  /* closed to accept and refuse a connection when descriptors have run out */
-    struct loop_poll *listen_poll;
+    struct io_threads *own_threads; /* if the options name none */
+    struct listener *listener;      /* NULL: no longer accepting */
     uint16_t port;
     struct loop_timer *timer;
     uint64_t timer_us; /* UINT64_MAX: off */
-    struct list phases[PHASES_TIMED];
+    struct http_connections phases[PHASES];
     uint64_t phase_us[PHASES_TIMED];
-    /* a separate epoll instance, because libmicrohttpd misses an end of stream that arrives with
-     * data */
-    int ends_fd;
-    struct loop_poll *ends_poll;
-    struct request *handed;
+    struct http_connections ready; /* these have input to parse in the next loop iteration */
+    LIST_HEAD(, request) handed;
     unsigned pending, connections;
-    unsigned taken[PLACES];
+    unsigned taken[SLOTS];
     uint64_t body_bytes[2]; /* of incomplete bodies: [0] from clients, [1] from members */
     uint64_t reply_bytes;   /* of large replies that are being sent to clients */
     uint64_t turn_bytes;    /* of members' bodies handled in this loop iteration */
     uint64_t refused;
-    uint64_t handled; /* the total number of requests passed to the handler */
-    bool answered;    /* a request was answered since the daemon last ran */
-    bool left;        /* the daemon has more work that is ready now */
-    bool stopping;
-    struct kept_list kept[KEPT_LISTS];
 };
 
-void connection_phase(struct connection *c, enum phase phase);
-int connection_listen(struct http_server *s, struct err *err);
-void connection_deadlines(void *server); /* the timer's callback */
-void connection_notify(void *server, struct MHD_Connection *mhd, void **context,
-                       enum MHD_ConnectionNotificationCode what);
-void connection_close_lingering(struct http_server *s);
+extern const char http_connections_full[];
+
+/* ---- http_connection.c ---- */
+void http_connection_accepted(void *server, int fd);
+void http_connection_phase(struct http_connection *c, enum phase phase);
+void http_connection_deadlines(void *server); /* the timer's callback */
 /* Finds a slot for a connection whose headers have arrived. Returns false if there is none. */
-bool connection_admit(struct connection *c, bool member);
-/* Resets the measurement of progress at the start of a large reply. */
-void connection_pace(struct connection *c);
-/* Enters PHASE_TOLD after a refusal was written directly to the socket. */
-void connection_told(struct connection *c);
+bool http_connection_admit(struct http_connection *c, bool member);
+/* Enters the phase that follows from the output that has been queued. It never frees `c`. */
+void http_connection_wrote(struct http_connection *c);
+/* Makes the next loop iteration continue with the connection's input. */
+void http_connection_ready(struct http_connection *c);
+void http_connection_resume(struct http_connection *c); /* may free `c` */
+void http_connection_close(struct http_connection *c, bool reset);
 
-/* Callbacks of libmicrohttpd. */
-void *request_begin(void *server, const char *uri, struct MHD_Connection *mhd);
-enum MHD_Result request_step(void *server, struct MHD_Connection *mhd, const char *url,
-                             const char *method, const char *version, const char *data, size_t *len,
-                             void **context);
-void request_end(void *server, struct MHD_Connection *mhd, void **context,
-                 enum MHD_RequestTerminationCode code);
-/* Refuses a request in any state by writing directly to the socket. Returns MHD_NO, which makes
- * libmicrohttpd close the connection. */
-enum MHD_Result request_refuse(struct request *r, int status, const char *why, uint64_t limit,
-                               uint64_t actual);
-void request_refuse_socket(struct http_server *s, int fd, int status, const char *why);
-/* Refuses all requests that the handler has. */
-void request_refuse_handed(struct http_server *s, int status, const char *why);
-
-/* Writes a reply directly to the socket, as far as it fits without blocking. The connection must
- * be closed afterwards. */
-void response_send(const struct request *r, const struct http_reply *reply);
-/* Returns false if libmicrohttpd has no space for the reply's headers. */
-bool response_queue(struct request *r, const struct http_reply *reply, bool close);
-void response_give_back(struct http_server *s, struct kept_response *k); /* `k` may be NULL */
-void response_free_kept(struct http_server *s);
+/* ---- http_request.c ---- */
+/* Parses `bytes` after the input that was kept, and keeps what cannot be parsed yet. */
+void request_input(struct http_connection *c, struct slice bytes);
+struct request *request_new(struct http_server *s, struct http_connection *c, size_t headers,
+                            size_t text_bytes);
+void request_free(struct request *r);
+/* Answers through the `refusal` callback, which frees the request. The connection then ends. */
+void request_refuse(struct request *r, int status, const char *why, uint64_t limit,
+                    uint64_t actual);
 
 #endif

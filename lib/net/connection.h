@@ -1,0 +1,68 @@
+/*
+ * An accepted connection as a stream of bytes, with or without TLS. The HTTP and gRPC servers are
+ * built on it.
+ *
+ * All functions and callbacks run on the home loop (io_threads.h), whichever thread has the socket.
+ * No function calls back before it returns. Output is sent at the end of the loop iteration, after
+ * the messages to other members.
+ */
+#ifndef RAFTKV_NET_CONNECTION_H
+#define RAFTKV_NET_CONNECTION_H
+
+#include <stdbool.h>
+
+#include "lib/base/buf.h"
+#include "lib/net/io_threads.h"
+
+struct connection;
+struct tls;
+struct tls_peer;
+
+struct connection_protocol {
+    const char *name; /* for ALPN */
+    /* Bytes have arrived. They are valid only during the call. */
+    void (*input)(void *self, struct slice bytes);
+    /* The client has ended its side, or the connection is broken and can send nothing either. */
+    void (*ended)(void *self, bool broken);
+    /* The socket has accepted more output. This may be long in coming unless the connection is
+     * blocked. */
+    void (*sent)(void *self, size_t bytes);
+};
+
+/* Takes over the socket. With `tls`, the client's first byte decides whether TLS is used. Nothing is
+ * read until connection_window allows it. */
+struct connection *connection_new(struct io_threads *threads, int fd, struct tls *tls,
+                                  const struct connection_protocol *protocol, void *self);
+/* Closes and frees the connection; no callback follows. Output that the socket does not accept at
+ * once is lost. With `reset`, so is the output in the kernel's buffers. */
+void connection_close(struct connection *c, bool reset);
+
+/* Lets `bytes` more bytes arrive. An earlier allowance is not added to this, but neither is it
+ * withdrawn. */
+void connection_window(struct connection *c, size_t bytes);
+
+/* Queues `len` bytes of output, which the caller writes to the result before it calls
+ * connection_commit with the number that it has used. */
+uint8_t *connection_reserve(struct connection *c, size_t len);
+void connection_commit(struct connection *c, size_t len);
+void connection_write(struct connection *c, const void *data, size_t len);
+void connection_write_take(struct connection *c, void *data, size_t len); /* frees `data` */
+/* Ends our side after the queued output. The connection is blocked until that has been done. */
+void connection_shut(struct connection *c);
+
+/* Returns an upper bound on the output that the socket has not accepted yet. */
+size_t connection_unsent(const struct connection *c);
+/* Returns whether more than a few KiB of output may be waiting. The `sent` callback then reports the
+ * progress, until this is false again. */
+bool connection_blocked(const struct connection *c);
+/* Returns the bytes that TCP has received, plus those that the client has acknowledged. */
+uint64_t connection_transferred(const struct connection *c);
+
+/* Moves the socket to the home loop, where its traffic does not queue behind that of clients. */
+void connection_bring_home(struct connection *c);
+
+/* These two are valid once input has arrived. */
+bool connection_encrypted(const struct connection *c);
+struct tls_peer *connection_peer(const struct connection *c); /* NULL: no client certificate */
+
+#endif

@@ -1,0 +1,134 @@
+/*
+ * The private state of connections. A connection has two halves, which share no mutable state:
+ *
+ *   connection.c         the half that the protocol uses, on the home loop
+ *   connection_socket.c  the half that has the socket and TLS, on the loop of some I/O thread
+ *   io_threads.c         those loops, and the mailboxes through which the halves talk
+ *
+ * If the socket is on the home loop too, the halves call each other instead of sending messages.
+ */
+#ifndef RAFTKV_NET_CONNECTION_INTERNAL_H
+#define RAFTKV_NET_CONNECTION_INTERNAL_H
+
+#include <bsd/sys/queue.h>
+#include <pthread.h>
+
+#include "lib/net/connection.h"
+#include "lib/net/net_internal.h"
+
+enum { IO_READ_BYTES = 256 << 10, TLS_HANDSHAKE_BYTE = 0x16 };
+
+enum io_kind {
+    /* Commands to the socket's half. */
+    IO_ATTACH, /* begin to serve the socket on this loop */
+    IO_DETACH, /* stop serving it; answered by IO_DETACHED */
+    IO_WRITE,
+    IO_WINDOW, /* `len` more bytes may be read */
+    IO_DRAIN,  /* answered by IO_DRAINED when no output is left */
+    IO_SHUT,
+    IO_CLOSE, /* with a reset if `len` is not 0; answered by IO_CLOSED */
+    IO_STOP,  /* ends the thread, and has no connection */
+    /* Reports to the protocol's half. */
+    IO_INPUT,
+    IO_SENT, /* `len` more bytes were sent */
+    IO_DRAINED, /* the same, and they were the last */
+    IO_ENDED,
+    IO_BROKEN,
+    IO_DETACHED,
+    IO_CLOSED,
+};
+
+struct io_message {
+    STAILQ_ENTRY(io_message) link;
+    struct connection *connection;
+    enum io_kind kind;
+    size_t len;
+    uint8_t *data; /* either `bytes`, or memory that the message owns */
+    uint8_t bytes[];
+};
+STAILQ_HEAD(io_messages, io_message);
+
+enum socket_state {
+    SOCKET_UNDECIDED, /* on a TLS port, before the first byte */
+    SOCKET_HANDSHAKE,
+    SOCKET_OPEN,
+    SOCKET_BROKEN,
+};
+
+struct socket {
+    struct io_loop *io;
+    struct loop_poll *poll;
+    struct ssl_st *ssl;
+    TAILQ_ENTRY(connection) due_link, handshake_link;
+    struct io_messages out;
+    size_t out_at;     /* the bytes of the first message that were sent */
+    size_t unreported; /* bytes that were sent since the last report */
+    size_t window;
+    enum socket_state state;
+    bool due, queued;  /* it is in the loop's list of that name */
+    bool ended;        /* the client has ended its side */
+    bool full;         /* the socket accepts no output until it is writable */
+    bool buffered;     /* OpenSSL may hold input, which epoll does not see */
+    bool drain, shut, close, reset; /* commands that are not completed yet */
+    bool is_shut;
+};
+
+struct connection {
+    /* These never change. */
+    int fd;
+    struct tls *tls;
+    const struct connection_protocol *protocol;
+    struct io_threads *threads;
+    /* The socket's half sets these before its first report of input. */
+    bool encrypted;
+    struct tls_peer *peer;
+    /* The protocol's half. */
+    void *self;
+    struct io_loop *at;       /* where the socket is; NULL while it moves */
+    struct io_messages held;  /* commands that wait for the end of the move */
+    struct io_message *draft; /* between connection_reserve and connection_commit */
+    size_t window, unsent;
+    bool blocked, closed, spoken;
+    struct socket socket;
+};
+TAILQ_HEAD(connections, connection);
+
+/* An event loop that serves sockets: that of an I/O thread, or the home loop. */
+struct io_loop {
+    struct io_threads *threads;
+    struct loop *loop;
+    struct loop_wake *wake;
+    pthread_t thread;
+    pthread_mutex_t lock;
+    struct io_messages inbox;    /* under `lock` */
+    struct io_messages received; /* taken from the inbox, and not yet handled */
+    struct io_messages reports;  /* for the home loop; delivered at the end of the iteration */
+    struct io_messages commands; /* the same for this loop, and used by the home loop's thread */
+    struct connections due;      /* sockets with work for the end of the iteration */
+    struct connections handshakes;
+    uint8_t *buffer; /* IO_READ_BYTES, shared by all reads */
+};
+
+struct io_threads {
+    struct io_loop home;
+    uint64_t warned_us; /* when a TLS client on a plain port was last logged */
+    unsigned count, next;
+    struct io_loop others[];
+};
+
+/* ---- io_threads.c ---- */
+struct io_message *io_message_new(struct connection *c, enum io_kind kind, size_t len,
+                                  size_t capacity);
+void io_message_free(struct io_message *m);
+
+/* ---- connection.c ---- */
+/* `data` is used only by IO_INPUT. IO_CLOSED frees the connection. */
+void connection_report(struct connection *c, enum io_kind kind, const uint8_t *data, size_t len);
+
+/* ---- connection_socket.c ---- */
+void socket_command(struct io_loop *io, struct connection *c, enum io_kind kind, size_t len);
+void socket_write(struct io_message *m); /* takes the message */
+void socket_handshakes(struct io_loop *io); /* advances a few of them */
+void socket_serve_due(struct io_loop *io);
+
+#endif

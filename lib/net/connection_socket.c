@@ -1,0 +1,386 @@
+/*
+ * The half of a connection that has the socket and TLS; see connection_internal.h.
+ *
+ * Commands only take note of what is wanted. The work is done when the socket is ready, or at the end
+ * of the loop iteration, so that all output of an iteration leaves in one system call.
+ */
+#include <errno.h>
+#include <netdb.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "lib/net/connection_internal.h"
+#include "lib/net/tls.h"
+
+enum {
+    /* Steps of handshakes in one loop iteration. Each can take a millisecond, and a flood of new
+     * connections must not hold up the open ones. */
+    TURN_HANDSHAKES = 4,
+    REPORT_BYTES = 16 << 10, /* progress that is reported before all output is sent */
+    WRITE_PIECES = 16,
+    CLOSE_READS = 4,
+};
+
+/* What a read or write returns instead of a number of bytes. */
+enum { TRANSFER_LATER = -1, TRANSFER_FAILED = -2 };
+
+static void report(struct connection *c, enum io_kind kind, const uint8_t *data, size_t len)
+{
+    struct io_loop *io = c->socket.io;
+    if (io == &c->threads->home) {
+        connection_report(c, kind, data, len);
+        return;
+    }
+    struct io_message *m = io_message_new(c, kind, len, data ? len : 0);
+    if (data)
+        memcpy(m->data, data, len);
+    STAILQ_INSERT_TAIL(&io->reports, m, link);
+}
+
+static void make_due(struct connection *c)
+{
+    struct socket *s = &c->socket;
+    if (!s->due)
+        TAILQ_INSERT_TAIL(&s->io->due, c, socket.due_link);
+    s->due = true;
+    loop_reach(s->io->loop, LOOP_SEND);
+}
+
+static void watch(const struct socket *s)
+{
+    bool reads = s->state == SOCKET_OPEN ? s->window > 0 && !s->ended : !s->full;
+    bool rests = s->queued || s->state == SOCKET_BROKEN;
+    if (s->poll)
+        loop_poll_set(s->poll, rests ? 0 : (reads ? POLL_READ : 0) | (s->full ? POLL_WRITE : 0));
+}
+
+static void fail(struct connection *c)
+{
+    if (c->socket.state == SOCKET_BROKEN)
+        return;
+    c->socket.state = SOCKET_BROKEN;
+    report(c, IO_BROKEN, NULL, 0);
+}
+
+static ssize_t plain_result(ssize_t n)
+{
+    return n >= 0 ? n : errno == EAGAIN || errno == EINTR ? TRANSFER_LATER : TRANSFER_FAILED;
+}
+
+/* Returns 0 at the end of the stream. A read can also need to write, to answer a key update. */
+static ssize_t tls_result(struct socket *s, int n)
+{
+    int error = SSL_get_error(s->ssl, n);
+    s->full |= error == SSL_ERROR_WANT_WRITE;
+    if (error == SSL_ERROR_NONE)
+        return n;
+    if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE)
+        return TRANSFER_LATER;
+    ERR_clear_error(); /* the queue is the thread's, and would mislead the next connection */
+    return error == SSL_ERROR_ZERO_RETURN ? 0 : TRANSFER_FAILED;
+}
+
+/* ---- handshakes ---- */
+
+static void queue_handshake(struct connection *c)
+{
+    c->socket.queued = true;
+    TAILQ_INSERT_TAIL(&c->socket.io->handshakes, c, socket.handshake_link);
+}
+
+static void decide_protocol(struct connection *c)
+{
+    struct socket *s = &c->socket;
+    uint8_t first = 0;
+    ssize_t n = plain_result(recv(c->fd, &first, 1, MSG_PEEK));
+    if (n == TRANSFER_LATER)
+        return;
+    if (first != TLS_HANDSHAKE_BYTE) {
+        s->state = SOCKET_OPEN;
+        make_due(c);
+        return;
+    }
+    s->ssl = tls_accept(c->tls, c->protocol->name);
+    if (!s->ssl || SSL_set_fd(s->ssl, c->fd) != 1) {
+        ERR_clear_error();
+        fail(c);
+        return;
+    }
+    SSL_set_accept_state(s->ssl);
+    SSL_set_read_ahead(s->ssl, 1); /* one system call for a record, instead of two */
+    s->state = SOCKET_HANDSHAKE;
+    queue_handshake(c);
+}
+
+static void log_handshake(const struct connection *c)
+{
+    struct sockaddr_storage address;
+    socklen_t len = sizeof(address);
+    char host[NI_MAXHOST] = "unknown";
+    if (getpeername(c->fd, (struct sockaddr *)&address, &len) == 0)
+        getnameinfo((struct sockaddr *)&address, len, host, sizeof(host), NULL, 0, NI_NUMERICHOST);
+    tls_handshake_failed(c->tls, host);
+}
+
+static void step_handshake(struct connection *c)
+{
+    struct socket *s = &c->socket;
+    int error = SSL_get_error(s->ssl, SSL_do_handshake(s->ssl));
+    s->full = error == SSL_ERROR_WANT_WRITE;
+    if (error == SSL_ERROR_NONE) {
+        c->encrypted = true;
+        c->peer = tls_peer_new(c->tls, s->ssl);
+        s->state = SOCKET_OPEN;
+        s->buffered = SSL_has_pending(s->ssl);
+        make_due(c);
+    } else if (error != SSL_ERROR_WANT_READ && !s->full) {
+        log_handshake(c);
+        fail(c);
+    }
+    ERR_clear_error();
+    watch(s);
+}
+
+void socket_handshakes(struct io_loop *io)
+{
+    struct connection *c;
+    for (int i = 0; (c = TAILQ_FIRST(&io->handshakes)) != NULL; i++) {
+        if (i == TURN_HANDSHAKES) {
+            loop_again(io->loop);
+            return;
+        }
+        TAILQ_REMOVE(&io->handshakes, c, socket.handshake_link);
+        c->socket.queued = false;
+        if (!c->socket.close)
+            step_handshake(c);
+    }
+}
+
+/* ---- input ---- */
+
+/* Reads records while OpenSSL holds more. An end or error after some data is left for the next
+ * call, which meets it again. */
+static ssize_t read_tls(struct socket *s, uint8_t *to, size_t size)
+{
+    size_t len = 0;
+    ssize_t n;
+    do {
+        n = tls_result(s, SSL_read(s->ssl, to + len, (int)(size - len)));
+        len += n > 0 ? (size_t)n : 0;
+        s->buffered = n > 0 ? SSL_has_pending(s->ssl) : n != TRANSFER_LATER && len > 0;
+    } while (n > 0 && s->buffered && len < size);
+    return len > 0 && n != TRANSFER_FAILED ? (ssize_t)len : n;
+}
+
+static void read_input(struct connection *c)
+{
+    struct socket *s = &c->socket;
+    size_t size = s->window < IO_READ_BYTES ? s->window : IO_READ_BYTES;
+    if (s->state != SOCKET_OPEN || s->ended || s->close || size == 0)
+        return;
+    uint8_t *to = s->io->buffer;
+    ssize_t n = s->ssl ? read_tls(s, to, size) : plain_result(recv(c->fd, to, size, 0));
+    if (n > 0) {
+        s->window -= (size_t)n;
+        if (s->buffered)
+            make_due(c);
+        report(c, IO_INPUT, to, (size_t)n);
+    } else if (n == 0) {
+        s->ended = true;
+        report(c, IO_ENDED, NULL, 0);
+    } else if (n == TRANSFER_FAILED) {
+        fail(c);
+    }
+}
+
+/* ---- output ---- */
+
+static ssize_t write_some(struct connection *c)
+{
+    struct socket *s = &c->socket;
+    struct iovec pieces[WRITE_PIECES];
+    struct msghdr all = {.msg_iov = pieces};
+    size_t at = s->out_at, len = 0;
+    for (struct io_message *m = STAILQ_FIRST(&s->out); m && all.msg_iovlen < WRITE_PIECES;
+         m = STAILQ_NEXT(m, link)) {
+        pieces[all.msg_iovlen++] = (struct iovec){m->data + at, m->len - at};
+        len += m->len - at;
+        at = 0;
+    }
+    if (s->ssl) {
+        size_t size = pieces[0].iov_len < IO_READ_BYTES ? pieces[0].iov_len : IO_READ_BYTES;
+        ssize_t n = tls_result(s, SSL_write(s->ssl, pieces[0].iov_base, (int)size));
+        return n == 0 ? TRANSFER_FAILED : n;
+    }
+    ssize_t n = plain_result(all.msg_iovlen == 1 ? send(c->fd, pieces[0].iov_base, len, MSG_NOSIGNAL)
+                                                 : sendmsg(c->fd, &all, MSG_NOSIGNAL));
+    s->full = n == TRANSFER_LATER || (n >= 0 && (size_t)n < len);
+    return n;
+}
+
+static void forget_sent(struct socket *s, size_t bytes)
+{
+    struct io_message *m;
+    s->out_at += bytes;
+    while ((m = STAILQ_FIRST(&s->out)) != NULL && s->out_at >= m->len) {
+        s->out_at -= m->len;
+        STAILQ_REMOVE_HEAD(&s->out, link);
+        io_message_free(m);
+    }
+}
+
+/* The alert that ends a TLS stream is sent only if the socket accepts it at once. The length of each
+ * response is known without it. */
+static void end_our_side(struct connection *c)
+{
+    struct socket *s = &c->socket;
+    if (s->is_shut)
+        return;
+    s->is_shut = true;
+    if (s->ssl && SSL_shutdown(s->ssl) < 0)
+        ERR_clear_error();
+    shutdown(c->fd, SHUT_WR);
+}
+
+static void write_output(struct connection *c)
+{
+    struct socket *s = &c->socket;
+    while (s->state == SOCKET_OPEN && !s->full && !STAILQ_EMPTY(&s->out)) {
+        ssize_t n = write_some(c);
+        if (n == TRANSFER_FAILED)
+            fail(c);
+        if (n < 0)
+            break;
+        forget_sent(s, (size_t)n);
+        s->unreported += (size_t)n;
+    }
+    if (s->state != SOCKET_OPEN)
+        return;
+    bool empty = STAILQ_EMPTY(&s->out), drained = empty && s->drain;
+    size_t sent = s->unreported;
+    if (empty && (s->shut || (s->close && s->ssl)))
+        end_our_side(c);
+    if (drained || sent >= REPORT_BYTES) {
+        s->drain &= !drained;
+        s->unreported = 0;
+        report(c, drained ? IO_DRAINED : IO_SENT, NULL, sent);
+    }
+}
+
+/* ---- events ---- */
+
+static void on_ready(void *connection, int events)
+{
+    struct connection *c = connection;
+    struct socket *s = &c->socket;
+    if (s->close)
+        return;
+    if (s->state == SOCKET_HANDSHAKE) { /* even after an error, which the handshake can explain */
+        queue_handshake(c);
+    } else if (events & POLL_ERROR) {
+        fail(c);
+    } else if (s->state == SOCKET_UNDECIDED) {
+        decide_protocol(c);
+    } else {
+        if (events & POLL_WRITE) {
+            s->full = false;
+            make_due(c);
+        }
+        if (events & POLL_READ)
+            read_input(c);
+    }
+    watch(s);
+}
+
+static void leave_loop(struct connection *c)
+{
+    struct socket *s = &c->socket;
+    if (s->due)
+        TAILQ_REMOVE(&s->io->due, c, socket.due_link);
+    if (s->queued)
+        TAILQ_REMOVE(&s->io->handshakes, c, socket.handshake_link);
+    s->due = s->queued = false;
+    loop_poll_free(s->poll);
+    s->poll = NULL;
+}
+
+/* Unread input is discarded first, because it would turn the close into a reset, and the client could
+ * lose the last response. */
+static void close_socket(struct connection *c)
+{
+    struct socket *s = &c->socket;
+    if (s->reset) {
+        setsockopt(c->fd, SOL_SOCKET, SO_LINGER, &(struct linger){.l_onoff = 1},
+                   sizeof(struct linger));
+    } else {
+        s->full = false;
+        write_output(c);
+        for (int i = 0; i < CLOSE_READS && !s->ended; i++)
+            s->ended = recv(c->fd, s->io->buffer, IO_READ_BYTES, 0) <= 0;
+    }
+    leave_loop(c);
+    forget_sent(s, SIZE_MAX / 2);
+    SSL_free(s->ssl);
+    close(c->fd);
+    report(c, IO_CLOSED, NULL, 0);
+}
+
+/* A socket that becomes due again meanwhile waits for the next iteration, so that a fast client of an
+ * endless stream cannot keep the loop here. */
+void socket_serve_due(struct io_loop *io)
+{
+    const struct connection *last = TAILQ_LAST(&io->due, connections);
+    for (bool more = last != NULL; more;) {
+        struct connection *c = TAILQ_FIRST(&io->due);
+        struct socket *s = &c->socket;
+        more = c != last;
+        TAILQ_REMOVE(&io->due, c, socket.due_link);
+        s->due = false;
+        if (s->close) {
+            close_socket(c);
+            continue;
+        }
+        if (!s->poll)
+            fail(c);
+        write_output(c);
+        if (s->buffered && s->window > 0) {
+            read_input(c);
+            loop_again(io->loop); /* for the hooks that dispatch what the input has caused */
+        }
+        watch(s);
+    }
+}
+
+/* ---- commands ---- */
+
+void socket_write(struct io_message *m)
+{
+    STAILQ_INSERT_TAIL(&m->connection->socket.out, m, link);
+    make_due(m->connection);
+}
+
+void socket_command(struct io_loop *io, struct connection *c, enum io_kind kind, size_t len)
+{
+    struct socket *s = &c->socket;
+    switch (kind) {
+    case IO_ATTACH:
+        s->io = io;
+        loop_poll_new(io->loop, c->fd, on_ready, c, &s->poll, NULL); /* checked when it is due */
+        break;
+    case IO_DETACH:
+        leave_loop(c);
+        report(c, IO_DETACHED, NULL, 0);
+        return;
+    case IO_WINDOW: s->window += len; break;
+    case IO_DRAIN: s->drain = true; break;
+    case IO_SHUT: s->shut = true; break;
+    default:
+        s->close = true;
+        s->reset = len != 0;
+        break;
+    }
+    make_due(c);
+}

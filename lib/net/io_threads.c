@@ -1,0 +1,186 @@
+/* The loops that serve sockets, and their mailboxes; see connection_internal.h. */
+#include <signal.h>
+
+#include "lib/base/check.h"
+#include "lib/base/mem.h"
+#include "lib/net/connection_internal.h"
+
+/* The home loop handles this much in one iteration, so that it soon returns to the members. */
+enum { TURN_MESSAGES = 1024, TURN_BYTES = 2 << 20 };
+
+/* ---- messages ---- */
+
+struct io_message *io_message_new(struct connection *c, enum io_kind kind, size_t len,
+                                  size_t capacity)
+{
+    struct io_message *m = mem_alloc(sizeof(*m) + capacity);
+    m->connection = c;
+    m->kind = kind;
+    m->len = len;
+    m->data = m->bytes;
+    return m;
+}
+
+void io_message_free(struct io_message *m)
+{
+    if (m->data != m->bytes)
+        mem_free(m->data);
+    mem_free(m);
+}
+
+static void deliver(struct io_messages *messages, struct io_loop *to)
+{
+    if (STAILQ_EMPTY(messages))
+        return;
+    pthread_mutex_lock(&to->lock);
+    STAILQ_CONCAT(&to->inbox, messages);
+    pthread_mutex_unlock(&to->lock);
+    loop_wake_send(to->wake);
+}
+
+static void take_inbox(void *io_loop)
+{
+    struct io_loop *io = io_loop;
+    pthread_mutex_lock(&io->lock);
+    STAILQ_CONCAT(&io->received, &io->inbox);
+    pthread_mutex_unlock(&io->lock);
+}
+
+static void handle(struct io_loop *io, struct io_message *m)
+{
+    if (m->kind == IO_WRITE) {
+        socket_write(m);
+        return;
+    }
+    if (m->kind == IO_STOP)
+        loop_stop(io->loop);
+    else if (m->kind < IO_STOP)
+        socket_command(io, m->connection, m->kind, m->len);
+    else
+        connection_report(m->connection, m->kind, m->data, m->len);
+    io_message_free(m);
+}
+
+/* ---- an iteration of a loop ---- */
+
+static void turn_begins(void *io_loop)
+{
+    struct io_loop *io = io_loop;
+    bool home = io == &io->threads->home;
+    struct io_message *m;
+    for (size_t count = 0, bytes = 0; (m = STAILQ_FIRST(&io->received)) != NULL; count++) {
+        if (home && (count == TURN_MESSAGES || bytes >= TURN_BYTES)) {
+            loop_again(io->loop);
+            break;
+        }
+        bytes += m->kind == IO_INPUT ? m->len : 0;
+        STAILQ_REMOVE_HEAD(&io->received, link);
+        handle(io, m);
+    }
+    socket_handshakes(io);
+}
+
+static void turn_ends(void *io_loop)
+{
+    struct io_loop *io = io_loop;
+    struct io_threads *t = io->threads;
+    socket_serve_due(io);
+    deliver(&io->reports, &t->home);
+    for (unsigned i = 0; io == &t->home && i < t->count; i++)
+        deliver(&t->others[i].commands, &t->others[i]);
+}
+
+/* ---- life cycle ---- */
+
+static void io_loop_init(struct io_loop *io, struct io_threads *t, struct loop *loop)
+{
+    io->threads = t;
+    io->loop = loop;
+    io->wake = loop_wake_new(loop, take_inbox, io);
+    io->buffer = mem_alloc(IO_READ_BYTES);
+    pthread_mutex_init(&io->lock, NULL);
+    STAILQ_INIT(&io->inbox);
+    STAILQ_INIT(&io->received);
+    STAILQ_INIT(&io->reports);
+    STAILQ_INIT(&io->commands);
+    TAILQ_INIT(&io->due);
+    TAILQ_INIT(&io->handshakes);
+    loop_hook_add(loop, LOOP_FIRST, turn_begins, io);
+    loop_hook_add(loop, LOOP_SEND, turn_ends, io);
+}
+
+static void io_loop_release(struct io_loop *io)
+{
+    ASSERT(TAILQ_EMPTY(&io->due) && TAILQ_EMPTY(&io->handshakes));
+    loop_hook_remove(io->loop, LOOP_FIRST, turn_begins, io);
+    loop_hook_remove(io->loop, LOOP_SEND, turn_ends, io);
+    loop_wake_free(io->wake);
+    pthread_mutex_destroy(&io->lock);
+    mem_free(io->buffer);
+}
+
+static void *thread_main(void *io_loop)
+{
+    loop_run(((struct io_loop *)io_loop)->loop);
+    return NULL;
+}
+
+static int start_thread(struct io_threads *t, struct io_loop *io, struct err *err)
+{
+    struct loop *loop;
+    sigset_t all, before;
+    int code = loop_new(&loop, err);
+    if (code != 0)
+        return code;
+    io_loop_init(io, t, loop);
+    sigfillset(&all); /* only the home loop handles signals */
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    int failed = pthread_create(&io->thread, NULL, thread_main, io);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (failed) {
+        io_loop_release(io);
+        loop_free(loop);
+        return err_errno(err, ERR_INTERNAL, failed, "an I/O thread could not be started");
+    }
+    pthread_setname_np(io->thread, "raftkv-io");
+    return 0;
+}
+
+int io_threads_new(struct loop *home, unsigned count, struct io_threads **out, struct err *err)
+{
+    ASSERT(count <= IO_THREADS_MAX);
+    struct io_threads *t = mem_zalloc(sizeof(*t) + count * sizeof(t->others[0]));
+    io_loop_init(&t->home, t, home);
+    for (; t->count < count; t->count++) {
+        int code = start_thread(t, &t->others[t->count], err);
+        if (code != 0) {
+            io_threads_free(t);
+            return code;
+        }
+    }
+    *out = t;
+    return 0;
+}
+
+void io_threads_free(struct io_threads *t)
+{
+    if (!t)
+        return;
+    for (unsigned i = 0; i < t->count; i++) {
+        struct io_message *stop = io_message_new(NULL, IO_STOP, 0, 0);
+        STAILQ_INSERT_TAIL(&t->others[i].commands, stop, link);
+    }
+    turn_ends(&t->home);
+    for (unsigned i = 0; i < t->count; i++) {
+        pthread_join(t->others[i].thread, NULL);
+        io_loop_release(&t->others[i]);
+        loop_free(t->others[i].loop);
+    }
+    /* The last reports free the connections, or bring them home to be closed here. */
+    take_inbox(&t->home);
+    while (!STAILQ_EMPTY(&t->home.received))
+        turn_begins(&t->home);
+    socket_serve_due(&t->home);
+    io_loop_release(&t->home);
+    mem_free(t);
+}

@@ -1,0 +1,19 @@
+/*
+ * The threads that read and write the sockets of a node's servers, and encrypt their traffic. They
+ * move only bytes: requests are parsed and answered on the loop that owns the threads, which is
+ * called the home loop. With no threads, the home loop does the I/O itself.
+ */
+#ifndef RAFTKV_NET_IO_THREADS_H
+#define RAFTKV_NET_IO_THREADS_H
+
+#include "lib/net/loop.h"
+
+enum { IO_THREADS_MAX = 64 };
+
+struct io_threads;
+int io_threads_new(struct loop *home, unsigned count, struct io_threads **out, struct err *err);
+/* Sends what the sockets accept without blocking, and ends the threads. The servers that use them
+ * must have been stopped. `t` may be NULL. */
+void io_threads_free(struct io_threads *t);
+
+#endif

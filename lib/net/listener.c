@@ -1,0 +1,151 @@
+/* A listening TCP socket; see listener.h. */
+#include "lib/net/listener.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <netinet/tcp.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "lib/base/limits.h"
+#include "lib/base/mem.h"
+#include "lib/net/net_internal.h"
+
+enum { PAUSE_US = 100000 };
+
+struct listener {
+    struct loop *loop;
+    struct listener_options options;
+    int fd;
+    int spare_fd; /* closed to accept and refuse a connection when descriptors have run out */
+    uint16_t port;
+    struct loop_poll *poll;
+    struct loop_timer *pause;
+};
+
+union address {
+    struct sockaddr any;
+    struct sockaddr_in v4;
+    struct sockaddr_in6 v6;
+};
+
+static void resume(void *listener)
+{
+    struct listener *l = listener;
+    if (l->spare_fd < 0)
+        l->spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
+    loop_poll_set(l->poll, POLL_READ);
+}
+
+static void refuse_one(struct listener *l)
+{
+    char waste[4096];
+    close(l->spare_fd);
+    l->spare_fd = -1;
+    int fd = accept4(l->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    if (fd >= 0) {
+        if (l->options.refused)
+            l->options.refused(l->options.self, fd);
+        shutdown(fd, SHUT_WR);
+        /* Closing with unread input would reset the connection. */
+        for (int i = 0; i < 16 && recv(fd, waste, sizeof(waste), 0) == (ssize_t)sizeof(waste); i++)
+            continue;
+        close(fd);
+    }
+    resume(l);
+}
+
+static void on_ready(void *listener, int events)
+{
+    struct listener *l = listener;
+    (void)events;
+    for (int i = 0; i < LIMIT_HTTP_ACCEPTS; i++) {
+        int fd = accept4(l->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+        if (fd >= 0) {
+            l->options.accepted(l->options.self, fd);
+        } else if (errno == EAGAIN) {
+            return;
+        } else if ((errno == EMFILE || errno == ENFILE) && l->spare_fd >= 0) {
+            refuse_one(l); /* only one, since Linux reports this even if no connection waits */
+            return;
+        } else if (errno != ECONNABORTED && errno != EINTR) {
+            loop_poll_set(l->poll, 0); /* the socket stays readable, and the loop would spin */
+            loop_timer_at(l->pause, loop_now_us(l->loop) + PAUSE_US);
+            return;
+        }
+    }
+}
+
+/* Accepted sockets inherit these options. SO_REUSEADDR ignores old connections on the port, but
+ * binding still fails if the port has a listener. */
+static bool set_options(int fd)
+{
+    static const struct {
+        int level, name, value;
+    } options[] = {
+        {SOL_SOCKET, SO_REUSEADDR, 1},   {IPPROTO_TCP, TCP_NODELAY, 1},
+        {SOL_SOCKET, SO_KEEPALIVE, 1},   {IPPROTO_TCP, TCP_KEEPIDLE, 60},
+        {IPPROTO_TCP, TCP_KEEPINTVL, 10}, {IPPROTO_TCP, TCP_KEEPCNT, 3},
+    };
+    for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++)
+        if (setsockopt(fd, options[i].level, options[i].name, &options[i].value, sizeof(int)) < 0)
+            return false;
+    return true;
+}
+
+static int open_socket(struct listener *l, struct err *err)
+{
+    const char *host = l->options.host;
+    bool six = strchr(host, ':');
+    union address a;
+    memset(&a, 0, sizeof(a));
+    a.any.sa_family = six ? AF_INET6 : AF_INET;
+    socklen_t len = six ? sizeof(a.v6) : sizeof(a.v4);
+    in_port_t *port = six ? &a.v6.sin6_port : &a.v4.sin_port;
+    if (inet_pton(a.any.sa_family, host, six ? (void *)&a.v6.sin6_addr : &a.v4.sin_addr) != 1)
+        return err_set(err, ERR_IO, "cannot listen on '%s': not a numeric IP address", host);
+    *port = htons(l->options.port);
+    l->fd = socket(a.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (l->fd < 0 || !set_options(l->fd) || bind(l->fd, &a.any, len) < 0 ||
+        listen(l->fd, LIMIT_HTTP_BACKLOG) < 0 || getsockname(l->fd, &a.any, &len) < 0)
+        return err_errno(err, ERR_IO, errno, six ? "cannot listen on [%s]:%u" : "cannot listen on %s:%u",
+                         host, l->options.port);
+    l->port = ntohs(*port);
+    return loop_poll_new(l->loop, l->fd, on_ready, l, &l->poll, err);
+}
+
+int listener_new(struct loop *loop, const struct listener_options *options, struct listener **out,
+                 struct err *err)
+{
+    struct listener *l = mem_alloc(sizeof(*l));
+    *l = (struct listener){.loop = loop, .options = *options, .fd = -1, .spare_fd = -1};
+    l->pause = loop_timer_new(loop, resume, l);
+    int code = open_socket(l, err);
+    if (code != 0) {
+        listener_free(l);
+        return code;
+    }
+    resume(l);
+    *out = l;
+    return 0;
+}
+
+uint16_t listener_port(const struct listener *l)
+{
+    return l->port;
+}
+
+void listener_free(struct listener *l)
+{
+    if (!l)
+        return;
+    loop_timer_free(l->pause);
+    loop_poll_free(l->poll);
+    if (l->fd >= 0)
+        close(l->fd);
+    if (l->spare_fd >= 0)
+        close(l->spare_fd);
+    mem_free(l);
+}

@@ -1,0 +1,27 @@
+/* A listening TCP socket on the event loop. */
+#ifndef RAFTKV_NET_LISTENER_H
+#define RAFTKV_NET_LISTENER_H
+
+#include <stdint.h>
+
+#include "lib/net/loop.h"
+
+struct listener_options {
+    const char *host; /* numeric address */
+    uint16_t port;    /* 0: any free one */
+    /* Takes over a new connection. Its socket is non-blocking, sends without delay, and uses TCP
+     * keepalive to detect a client that has died. */
+    void (*accepted)(void *self, int fd);
+    /* Called instead when the process has run out of descriptors. It may send a refusal, and the
+     * socket is closed when it returns. May be NULL. */
+    void (*refused)(void *self, int fd);
+    void *self;
+};
+
+struct listener;
+int listener_new(struct loop *l, const struct listener_options *options, struct listener **out,
+                 struct err *err); /* ERR_IO names the address and the cause */
+uint16_t listener_port(const struct listener *l);
+void listener_free(struct listener *l); /* `l` may be NULL */
+
+#endif
