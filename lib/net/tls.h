@@ -28,11 +28,13 @@ struct tls_files {
     const char *cert, *key; /* this program's certificate chain and private key */
     const char *ca;         /* the authorities of servers and members; NULL: the system's */
     const char *client_ca;  /* the authorities of clients */
+    bool serves; /* the program is a node, so `cert` must be a member's if `ca` is given */
 };
 
-/* Reads and checks the files. The error names the file and what is wrong with it. */
+/* Reads and checks the files, whose paths are copied. The error, ERR_USAGE, names the file and what
+ * is wrong with it. A certificate that has expired is not an error here. */
 int tls_new(const struct tls_files *files, struct tls **out, struct err *err);
-void tls_free(struct tls *t);
+void tls_free(struct tls *t); /* `t` may be NULL */
 
 /* Creates the server's side of a connection, without a socket. `protocol` is the one protocol that
  * ALPN may select: "http/1.1" or "h2". The caller frees the result with SSL_free. Returns NULL if
@@ -50,5 +52,75 @@ void tls_peer_free(struct tls_peer *p); /* `p` may be NULL */
 /* Gives a client's context, which libcurl has made for one connection, the current certificate, key
  * and authorities. Returns false if OpenSSL fails. */
 bool tls_connect(struct tls *t, struct ssl_ctx_st *context);
+
+/* ---- the identity of peers ---- */
+
+enum tls_verdict {
+    TLS_ACCEPTED,
+    TLS_NO_CERTIFICATE,
+    TLS_WRONG_AUTHORITY,
+    TLS_EXPIRED,
+    TLS_NOT_YET_VALID,
+    TLS_WRONG_USAGE,
+    TLS_WRONG_NAME,
+    TLS_INVALID, /* for any other reason, such as a weak key */
+    TLS_VERDICTS
+};
+
+/* Sets the names of which a member's certificate must have one as a subject alternative name: host
+ * names, IP addresses, and patterns in which a leading "*." stands for one label. They are copied.
+ * Until the first call, no peer is a member. */
+void tls_member_names(struct tls *t, const char *const *names, size_t count);
+
+/*
+ * A member has a certificate from `ca` for server authentication, with one of the members' names.
+ * A client has one from `client_ca` for client authentication, or is a member. `p` may be NULL.
+ *
+ * The verdicts are kept in the peer. They are renewed when the authorities or the names have
+ * changed, or a certificate of the chain has expired.
+ */
+enum tls_verdict tls_peer_member(struct tls *t, struct tls_peer *p);
+enum tls_verdict tls_peer_client(struct tls *t, struct tls_peer *p);
+
+/* Describes a certificate for a message, in printable ASCII without quotes or backslashes. */
+enum { TLS_TEXT_BYTES = 96 };
+struct tls_description {
+    char subject[TLS_TEXT_BYTES], issuer[TLS_TEXT_BYTES];
+    char names[TLS_TEXT_BYTES]; /* the alternative names, or "none" */
+    const char *flaw;           /* the reason for TLS_INVALID */
+};
+void tls_peer_describe(const struct tls_peer *p, struct tls_description *out);
+
+/* Returns whether this program's own certificate is valid for a host name or IP address. */
+bool tls_has_name(struct tls *t, const char *host);
+
+/* ---- reloading and expiry ---- */
+
+/*
+ * Reads the files again, and uses them if they have changed and are valid. It blocks, and only one
+ * thread may call it. The result is logged, and so is the lack of a change if the reload is `asked`
+ * for. Otherwise a failure counts only when the next call confirms it, because a certificate and
+ * its key are often replaced one after the other; it is then logged once.
+ */
+void tls_reload(struct tls *t, bool asked);
+
+enum tls_file { TLS_CERT, TLS_CA, TLS_CLIENT_CA, TLS_KEY, TLS_FILES };
+enum { TLS_CERTIFICATE_FILES = TLS_KEY, TLS_TIME_BYTES = 32 };
+
+/* When the certificate of a file that expires first is valid, in seconds since 1970. Both are 0 if
+ * the file was not given. */
+struct tls_validity {
+    int64_t from_s, until_s;
+};
+
+struct tls_status {
+    struct tls_validity validity[TLS_CERTIFICATE_FILES];
+    uint64_t reloads, reload_failures;
+    struct err failure; /* why the files on disk are not in use; its code is 0 if they are */
+};
+void tls_status(struct tls *t, struct tls_status *out);
+
+const char *tls_option(enum tls_file file);                     /* such as "--tls-cert" */
+const char *tls_time(int64_t time_s, char out[TLS_TIME_BYTES]); /* as in RFC 3339; returns `out` */
 
 #endif

@@ -1,0 +1,335 @@
+/* The current set of certificates, its replacement, and the two sides of a handshake; see tls.h. */
+#include <openssl/err.h>
+#include <string.h>
+#include <time.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/mem.h"
+#include "lib/net/tls_internal.h"
+
+enum {
+    TLS_CHAIN_BYTES_MAX = 32 << 10, /* of the certificates that a client sends */
+    TLS_AGAIN_US = 10000000,        /* the interval between log lines with the same cause */
+};
+
+/* ---- contexts ---- */
+
+/* Applies what servers and clients have in common, whatever the system's openssl.cnf says. Only
+ * ciphers with forward secrecy and authenticated encryption are offered. The groups are named
+ * because P-384, which some systems prefer, makes a handshake several times as expensive. */
+static bool configure(SSL_CTX *context, const struct tls_set *set)
+{
+    if (SSL_CTX_get_security_level(context) < TLS_SECURITY_LEVEL)
+        SSL_CTX_set_security_level(context, TLS_SECURITY_LEVEL);
+    SSL_CTX_set_options(context,
+                        SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET | SSL_OP_NO_COMPRESSION);
+    SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
+    SSL_CTX_set_mode(context, SSL_MODE_NO_AUTO_CHAIN);
+    return SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION) == 1 &&
+           SSL_CTX_set_cipher_list(context, "ECDHE+AESGCM:ECDHE+CHACHA20") == 1 &&
+           SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"
+                                             "TLS_CHACHA20_POLY1305_SHA256") == 1 &&
+           SSL_CTX_set1_groups_list(context, "X25519:P-256:P-384:P-521") == 1 &&
+           (!set->certificate ||
+            SSL_CTX_use_cert_and_key(context, set->certificate, set->key, set->chain, 1) == 1);
+}
+
+/* A client that offers only other protocols is refused, as RFC 7301 §3.2 requires. One that
+ * offers HTTP/1.0 is served without a selection. */
+static int select_protocol(SSL *ssl, const unsigned char **out, unsigned char *out_len,
+                           const unsigned char *offered, unsigned len, void *unused)
+{
+    struct slice wanted = slice_str(SSL_get_app_data(ssl));
+    int otherwise = SSL_TLSEXT_ERR_ALERT_FATAL;
+    (void)unused;
+    for (unsigned at = 0; at < len && offered[at] < len - at; at += 1U + offered[at]) {
+        struct slice one = slice_of(offered + at + 1, offered[at]);
+        if (slice_compare(one, wanted) == 0) {
+            *out = one.data;
+            *out_len = offered[at];
+            return SSL_TLSEXT_ERR_OK;
+        }
+        if (slice_compare(one, slice_str("http/1.0")) == 0 &&
+            slice_compare(wanted, slice_str("http/1.1")) == 0)
+            otherwise = SSL_TLSEXT_ERR_NOACK;
+    }
+    return otherwise;
+}
+
+/* The chain is judged by tls_peer_new. OpenSSL still checks that the client has the private key. */
+static int judge_later(X509_STORE_CTX *chain, void *unused)
+{
+    (void)chain;
+    (void)unused;
+    return 1;
+}
+
+static int make_server(const struct tls *t, struct tls_set *set, struct err *err)
+{
+    ERR_clear_error();
+    SSL_CTX *context = set->server = SSL_CTX_new(TLS_server_method());
+    if (!context || !configure(context, set) || SSL_CTX_set_num_tickets(context, 0) != 1) {
+        const char *reason = ERR_reason_error_string(ERR_peek_error());
+        return err_set(
+            err, ERR_USAGE,
+            "--tls-cert %s: the certificate cannot be used (%s); it needs an EC key or an "
+            "RSA key of at least 2048 bits, and a signature with SHA-256 or better",
+            t->paths[TLS_CERT], reason ? reason : "unknown error");
+    }
+    SSL_CTX_set_options(context, SSL_OP_IGNORE_UNEXPECTED_EOF | SSL_OP_CIPHER_SERVER_PREFERENCE);
+    SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ENABLE_PARTIAL_WRITE |
+                                  SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+    SSL_CTX_set_alpn_select_cb(context, select_protocol, NULL);
+    if (t->paths[TLS_CA] || t->paths[TLS_CLIENT_CA]) {
+        SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
+        SSL_CTX_set_cert_verify_callback(context, judge_later, NULL);
+        SSL_CTX_set_max_cert_list(context, TLS_CHAIN_BYTES_MAX);
+    }
+    return 0;
+}
+
+static int prepare(const struct tls *t, struct tls_set *set, struct err *err)
+{
+    int code = tls_set_parse(t, set, err);
+    if (code == 0 && set->certificate)
+        code = make_server(t, set, err);
+    ERR_clear_error();
+    return code;
+}
+
+/* ---- life cycle ---- */
+
+int tls_new(const struct tls_files *files, struct tls **out, struct err *err)
+{
+    const char *paths[TLS_FILES] = {[TLS_CERT] = files->cert,
+                                    [TLS_CA] = files->ca,
+                                    [TLS_CLIENT_CA] = files->client_ca,
+                                    [TLS_KEY] = files->key};
+    if (!files->cert != !files->key)
+        return err_set(err, ERR_USAGE, "--tls-cert and --tls-key must be given together");
+    struct tls *t = mem_zalloc(sizeof(*t));
+    pthread_mutex_init(&t->mutex, NULL);
+    t->serves = files->serves;
+    for (int file = 0; file < TLS_FILES; file++)
+        t->paths[file] = paths[file] ? mem_strdup(paths[file]) : NULL;
+    int code = tls_set_read(t, NULL, &t->set, err);
+    code = code ? code : prepare(t, t->set, err);
+    if (code == 0)
+        *out = t;
+    else
+        tls_free(t);
+    return code;
+}
+
+void tls_free(struct tls *t)
+{
+    if (!t)
+        return;
+    tls_member_names(t, NULL, 0);
+    tls_set_release(t->set);
+    for (int file = 0; file < TLS_FILES; file++)
+        mem_free(t->paths[file]);
+    pthread_mutex_destroy(&t->mutex);
+    mem_free(t);
+}
+
+struct tls_set *tls_current(struct tls *t)
+{
+    pthread_mutex_lock(&t->mutex);
+    struct tls_set *set = t->set;
+    atomic_fetch_add(&set->references, 1);
+    pthread_mutex_unlock(&t->mutex);
+    return set;
+}
+
+void tls_status(struct tls *t, struct tls_status *out)
+{
+    pthread_mutex_lock(&t->mutex);
+    memcpy(out->validity, t->set->validity, sizeof(out->validity));
+    out->reloads = t->reloads;
+    out->reload_failures = t->reload_failures;
+    out->failure = t->failure;
+    pthread_mutex_unlock(&t->mutex);
+}
+
+/* ---- reloading ---- */
+
+static bool differs(const struct tls_set *a, const struct tls_set *b, enum tls_file file)
+{
+    return slice_compare(slice_of(a->text[file].data, a->text[file].len),
+                         slice_of(b->text[file].data, b->text[file].len)) != 0;
+}
+
+static bool valid_now(const struct tls_set *set)
+{
+    int64_t now_s = time(NULL);
+    return set->validity[TLS_CERT].from_s <= now_s && now_s < set->validity[TLS_CERT].until_s;
+}
+
+/* A certificate that works is not exchanged for one that has expired or is not valid yet. */
+static int check_dates(const struct tls *t, const struct tls_set *old, const struct tls_set *fresh,
+                       struct err *err)
+{
+    const struct tls_validity *v = &fresh->validity[TLS_CERT];
+    char from[TLS_TIME_BYTES], until[TLS_TIME_BYTES];
+    if (valid_now(fresh) || !valid_now(old))
+        return 0;
+    return err_set(err, ERR_USAGE,
+                   "--tls-cert %s: the certificate %s; it is valid from %s until %s",
+                   t->paths[TLS_CERT], time(NULL) < v->from_s ? "is not valid yet" : "has expired",
+                   tls_time(v->from_s, from), tls_time(v->until_s, until));
+}
+
+static void install(struct tls *t, struct tls_set *fresh)
+{
+    char until[TLS_TIME_BYTES];
+    atomic_fetch_add(&fresh->references, 1);
+    pthread_mutex_lock(&t->mutex);
+    struct tls_set *old = t->set;
+    t->set = fresh;
+    t->reloads++;
+    t->failure = (struct err){0};
+    if (differs(old, fresh, TLS_CA) || differs(old, fresh, TLS_CLIENT_CA))
+        atomic_fetch_add(&t->authorities_version, 1);
+    pthread_mutex_unlock(&t->mutex);
+    tls_set_release(old);
+    log_info("tls reloaded", "expires=%s", tls_time(fresh->validity[TLS_CERT].until_s, until));
+}
+
+/* Records why the files are not in use, or that they are. Returns whether that is news. */
+static bool record(struct tls *t, const struct err *failure, bool asked)
+{
+    pthread_mutex_lock(&t->mutex);
+    bool news = asked || strcmp(t->failure.text, failure->text) != 0;
+    t->failure = *failure;
+    t->reload_failures += news && failure->code != 0;
+    pthread_mutex_unlock(&t->mutex);
+    return news;
+}
+
+void tls_reload(struct tls *t, bool asked)
+{
+    struct tls_set *old = tls_current(t), *fresh;
+    struct err failure = {0};
+    char quoted[2 * ERR_TEXT_BYTES];
+    bool changed = false;
+    int code = tls_set_read(t, old, &fresh, &failure);
+    for (enum tls_file file = 0; code == 0 && file < TLS_FILES; file++)
+        changed |= differs(old, fresh, file);
+    if (changed) {
+        code = prepare(t, fresh, &failure);
+        code = code ? code : check_dates(t, old, fresh, &failure);
+    }
+    bool confirmed = asked || strcmp(t->suspected.text, failure.text) == 0;
+    t->suspected = failure;
+    if (code == 0 && changed)
+        install(t, fresh);
+    else if (code == 0 && record(t, &failure, asked))
+        log_info("tls unchanged", "what=\"the files hold the certificates that are in use\"");
+    else if (code != 0 && confirmed && record(t, &failure, asked))
+        log_warn("tls reload failed", "why=%s what=\"the former certificates stay in use\"",
+                 log_quote(failure.text, quoted, sizeof(quoted)));
+    tls_set_release(fresh);
+    tls_set_release(old);
+}
+
+/* ---- as a server ---- */
+
+struct ssl_st *tls_accept(struct tls *t, const char *protocol)
+{
+    struct tls_set *set = tls_current(t);
+    SSL *ssl = set->server ? SSL_new(set->server) : NULL; /* it keeps the context alive */
+    tls_set_release(set);
+    if (!ssl || SSL_set_app_data(ssl, (void *)(uintptr_t)protocol) != 1) {
+        SSL_free(ssl);
+        ERR_clear_error();
+        return NULL;
+    }
+    SSL_set_accept_state(ssl);
+    return ssl;
+}
+
+static const char *cause_of(int reason)
+{
+    static const struct {
+        int reason;
+        const char *text;
+    } causes[] = {
+        {SSL_R_TLSV1_ALERT_UNKNOWN_CA,
+         "wrong authority: the client does not trust the issuer of this node's certificate"},
+        {SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED,
+         "expired: by the client's clock, this node's certificate has expired"},
+        {SSL_R_SSLV3_ALERT_BAD_CERTIFICATE,
+         "the client rejects this node's certificate, which may be not yet valid, from another "
+         "authority, or for another name"},
+        {SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN, "the client rejects this node's certificate"},
+        {SSL_R_UNSUPPORTED_PROTOCOL, "the client supports neither TLS 1.2 nor TLS 1.3"},
+        {SSL_R_NO_SHARED_CIPHER, "the client offers no cipher with ECDHE and AES-GCM or ChaCha20"},
+        {SSL_R_NO_APPLICATION_PROTOCOL,
+         "the client asks for another protocol; --port serves HTTP/1.1, and --grpc-port gRPC"},
+    };
+    for (size_t i = 0; i < sizeof(causes) / sizeof(causes[0]); i++)
+        if (causes[i].reason == reason)
+            return causes[i].text;
+    return NULL;
+}
+
+/* Each cause is limited separately, so that a frequent one does not hide the others. */
+static bool due_to_be_said(struct tls *t, int reason)
+{
+    uint64_t now_us = clock_now_us();
+    size_t at = 0;
+    pthread_mutex_lock(&t->mutex);
+    for (size_t i = 1; i < TLS_CAUSES_KEPT && t->causes[at].reason != reason; i++)
+        if (t->causes[i].reason == reason || t->causes[i].said_us < t->causes[at].said_us)
+            at = i;
+    bool due = t->causes[at].said_us == 0 || now_us - t->causes[at].said_us >= TLS_AGAIN_US;
+    if (due) {
+        t->causes[at].reason = reason;
+        t->causes[at].said_us = now_us;
+    }
+    pthread_mutex_unlock(&t->mutex);
+    return due;
+}
+
+/* A client that merely disconnects leaves no error in the queue, and is not logged. */
+void tls_handshake_failed(struct tls *t, const char *address)
+{
+    unsigned long error = ERR_peek_error();
+    int reason = ERR_GET_REASON(error);
+    const char *cause = cause_of(reason) ? cause_of(reason) : ERR_reason_error_string(error);
+    char quoted[ERR_TEXT_BYTES];
+    ERR_clear_error();
+    if (error != 0 && due_to_be_said(t, reason))
+        log_warn("tls handshake failed", "from=%s what=%s", address,
+                 log_quote(cause ? cause : "unknown error", quoted, sizeof(quoted)));
+}
+
+/* ---- as a client ---- */
+
+/* libcurl compares the host with the common name if a certificate has no alternative name. The
+ * common name of a client's certificate is a user's name, so it must not identify a server. */
+static int verify_server(X509_STORE_CTX *chain, void *unused)
+{
+    (void)unused;
+    if (X509_verify_cert(chain) != 1)
+        return 0;
+    if (tls_names_a_host(X509_STORE_CTX_get0_cert(chain)))
+        return 1;
+    X509_STORE_CTX_set_error(chain, X509_V_ERR_HOSTNAME_MISMATCH);
+    return 0;
+}
+
+/* The authorities become the store for verification, which takes precedence over the context's
+ * ordinary store. libcurl may add the system's authorities to the latter at any time. */
+bool tls_connect(struct tls *t, struct ssl_ctx_st *context)
+{
+    struct tls_set *set = tls_current(t);
+    X509_STORE *authorities = set->authorities[TLS_CA];
+    bool done = configure(context, set) &&
+                (!authorities || SSL_CTX_set1_verify_cert_store(context, authorities) == 1);
+    SSL_CTX_set_cert_verify_callback(context, verify_server, NULL);
+    tls_set_release(set);
+    return done;
+}

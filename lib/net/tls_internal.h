@@ -1,0 +1,76 @@
+/*
+ * The private state behind tls.h.
+ *
+ *   tls_set.c   reading and checking the files
+ *   tls.c       the current set, reloading, and the two sides of a handshake
+ *   tls_peer.c  judging certificates
+ */
+#ifndef RAFTKV_NET_TLS_INTERNAL_H
+#define RAFTKV_NET_TLS_INTERNAL_H
+
+#include <openssl/ssl.h>
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "lib/base/buf.h"
+#include "lib/net/tls.h"
+
+/* OpenSSL's level for 112 bits of security: RSA keys have 2048 bits, and SHA-1 is refused. */
+enum { TLS_SECURITY_LEVEL = 2 };
+
+/* The contents of the files at one time. It does not change once it is in use. */
+struct tls_set {
+    atomic_uint references;
+    struct buf text[TLS_FILES];
+    struct tls_validity validity[TLS_CERTIFICATE_FILES];
+    X509 *certificate;      /* these three are NULL without a certificate */
+    STACK_OF(X509) * chain; /* its intermediate authorities */
+    EVP_PKEY *key;
+    X509_STORE *authorities[TLS_CERTIFICATE_FILES]; /* for TLS_CA and TLS_CLIENT_CA, if given */
+    SSL_CTX *server;                                /* NULL without a certificate */
+};
+
+enum { TLS_CAUSES_KEPT = 8 };
+
+struct tls {
+    char *paths[TLS_FILES];
+    bool serves;
+    /* These count the changes of the authorities and of `names`. They are incremented with the
+     * mutex held, and let a peer check its verdicts without it. */
+    atomic_uint authorities_version, names_version;
+    struct err suspected; /* the failure of the last reload; used only by tls_reload */
+
+    pthread_mutex_t mutex; /* protects the remaining fields, and is never held during I/O */
+    struct tls_set *set;
+    char **names;
+    size_t name_count;
+    uint64_t reloads, reload_failures;
+    struct err failure;
+    struct {
+        int reason;
+        uint64_t said_us;
+    } causes[TLS_CAUSES_KEPT]; /* the failures of handshakes that were logged last */
+};
+
+/* ---- tls_set.c ---- */
+/* Reads the files into a new set, which the caller releases even after an error. A pipe can be read
+ * only once, so its text is taken from `before`, which may be NULL. */
+int tls_set_read(const struct tls *t, const struct tls_set *before, struct tls_set **out,
+                 struct err *err);
+int tls_set_parse(const struct tls *t, struct tls_set *set, struct err *err);
+void tls_set_release(struct tls_set *set);
+/* Returns the validity of the certificate that expires first. */
+struct tls_validity tls_validity_of(const STACK_OF(X509) * certificates);
+
+/* ---- tls.c ---- */
+struct tls_set *tls_current(struct tls *t); /* the caller releases it */
+
+/* ---- tls_peer.c ---- */
+/* Verifies a chain for an X509_PURPOSE_* and with further X509_V_FLAG_*, and returns an X509_V_*
+ * code. If the chain is valid, `until_s` is lowered to the time at which it expires. */
+int tls_verify(X509_STORE *authorities, X509 *certificate, STACK_OF(X509) * chain, int purpose,
+               unsigned long flags, int64_t *until_s);
+/* Returns whether a host name or an IP address is among the subject alternative names. */
+bool tls_names_a_host(const X509 *certificate);
+
+#endif
