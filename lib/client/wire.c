@@ -248,7 +248,7 @@ static void set_up(struct wire *w, const struct wire_request *request, struct cu
     }
     SET(CURLOPT_CUSTOMREQUEST, request->method);
     if (request->grpc)
-        curl_usual_http2(w->curl);
+        curl_usual_http2(w->curl, request->url);
     if (request->name) {
         SET(CURLOPT_OPENSOCKETFUNCTION, open_socket);
         SET(CURLOPT_OPENSOCKETDATA, w);

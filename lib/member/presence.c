@@ -27,6 +27,7 @@ static const struct {
     [HTTP_NO_NAME] = {"has an address that cannot be resolved",
                       "have addresses that cannot be resolved"},
     [HTTP_NO_ROUTE] = {"cannot be reached", "cannot be reached"},
+    [HTTP_TLS] = {"fails the TLS handshake", "fail the TLS handshake"},
 };
 
 static const struct raft_configuration *members(const struct member *me)

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "lib/base/mem.h"
+#include "lib/net/curl_tls.h"
 #include "lib/net/net_internal.h"
 
 struct socket_watch {
@@ -38,8 +39,9 @@ static void on_socket_event(void *argument, int events)
     struct socket_watch *w = argument;
     struct curl_sockets *s = w->all;
     if (!w->wanted) {
-        /* An unused connection was closed or received stray data. libcurl checks a connection
-         * before reusing it, so just stop watching. */
+        /* An unused connection was closed or received stray data. libcurl closes it when it
+         * next looks for a connection to reuse. */
+        curl_tls_check_idle(w->fd);
         loop_poll_set(w->poll, 0);
         return;
     }

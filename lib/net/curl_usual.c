@@ -4,6 +4,7 @@
 #include <pthread.h>
 
 #include "lib/base/check.h"
+#include "lib/net/curl_tls.h"
 #include "lib/net/url.h"
 
 enum {
@@ -54,6 +55,30 @@ int curl_usual_multi(const struct curl_usual_pool *pool, CURLM **out, struct err
 
 #define SET(option, value) ASSERT(curl_easy_setopt(easy, option, value) == CURLE_OK)
 
+static struct tls *process_tls;
+
+void curl_usual_tls(struct tls *tls)
+{
+    process_tls = tls;
+}
+
+static void configure_tls(CURL *easy)
+{
+    SET(CURLOPT_SSL_VERIFYPEER, 1L);
+    SET(CURLOPT_SSL_VERIFYHOST, 2L);
+    SET(CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
+    SET(CURLOPT_SSL_SESSIONID_CACHE, 0L); /* a resumed session checks no certificate */
+    SET(CURLOPT_SSL_CTX_FUNCTION, curl_tls_prepare);
+    SET(CURLOPT_SSL_CTX_DATA, process_tls);
+    if (!process_tls)
+        return;
+    /* tls_connect supplies the authorities. libcurl 7.88 would afterwards add the system's to them,
+     * or replace them with those of an earlier connection. */
+    SET(CURLOPT_CAINFO, NULL);
+    SET(CURLOPT_CAPATH, NULL);
+    SET(CURLOPT_CA_CACHE_TIMEOUT, 0L);
+}
+
 static void configure(CURL *easy, const struct curl_usual_receiver *receiver)
 {
     SET(CURLOPT_PATH_AS_IS, 1L);
@@ -62,10 +87,11 @@ static void configure(CURL *easy, const struct curl_usual_receiver *receiver)
     SET(CURLOPT_NOSIGNAL, 1L);
     SET(CURLOPT_QUICK_EXIT, 1L);
     SET(CURLOPT_FOLLOWLOCATION, 0L);
-    SET(CURLOPT_PROTOCOLS_STR, URL_SCHEME);
+    SET(CURLOPT_PROTOCOLS_STR, URL_SCHEMES);
     SET(CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
     SET(CURLOPT_NETRC, (long)CURL_NETRC_IGNORED);
     SET(CURLOPT_TCP_NODELAY, 1L);
+    configure_tls(easy);
 
     SET(CURLOPT_BUFFERSIZE, (long)(receiver->large_replies ? LARGE_RECEIVE_BYTES : RECEIVE_BYTES));
     SET(CURLOPT_ERRORBUFFER, receiver->detail);
@@ -92,8 +118,12 @@ void curl_usual_reset(CURL *easy, const struct curl_usual_receiver *receiver)
     configure(easy, receiver);
 }
 
-void curl_usual_http2(CURL *easy)
+void curl_usual_http2(CURL *easy, const char *url)
 {
+    if (url_is_tls(url)) {
+        SET(CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_2_0); /* negotiated by ALPN */
+        return;
+    }
     bool reuses = curl_version_info(CURLVERSION_NOW)->version_num >= VERSION_REUSING_HTTP2;
     SET(CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE);
     SET(CURLOPT_FORBID_REUSE, reuses ? 0L : 1L);

@@ -4,7 +4,8 @@
  * and requests, so a setting that is made here applies to every connection that a program opens.
  *
  * A request uses its URL as given and HTTP/1.1. It uses no proxy, follows no redirect, raises no
- * signal, and does not wait for a name lookup that is still running when it ends.
+ * signal, and does not wait for a name lookup that is still running when it ends. An https
+ * URL needs TLS 1.2 or later, and the server's certificate and name are always verified.
  */
 #ifndef RAFTKV_NET_CURL_USUAL_H
 #define RAFTKV_NET_CURL_USUAL_H
@@ -49,8 +50,8 @@ struct curl_usual_receiver {
 CURL *curl_usual_easy(const struct curl_usual_receiver *receiver);
 /* Returns a handle to the state in which it was created. Its connections stay open. */
 void curl_usual_reset(CURL *easy, const struct curl_usual_receiver *receiver);
-/* Makes the handle use HTTP/2, as gRPC requires, until it is reset. */
-void curl_usual_http2(CURL *easy);
+/* Makes the handle use HTTP/2 for `url`, as gRPC requires, until it is reset. */
+void curl_usual_http2(CURL *easy, const char *url);
 
 /* Appends a copy of `line` to `list`, which may be NULL, and returns the longer list. */
 struct curl_slist *curl_usual_append(struct curl_slist *list, const char *line);

@@ -18,6 +18,7 @@
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
 #include "lib/net/client_internal.h"
+#include "lib/net/curl_tls.h"
 #include "lib/net/net_internal.h"
 
 /* ---- time ---- */
@@ -224,6 +225,9 @@ void call_finish(struct http_pending *call, CURLcode code)
 {
     struct http_client *c = call->client;
     long status = 0;
+    enum curl_tls_failure tls = curl_tls_explain(call->request.easy, code, call->detail);
+    if (tls == CURL_TLS_REFUSED && call->sendings == 1)
+        call->sendings = 0;
     const char *detail = call->detail[0] ? call->detail : curl_easy_strerror(code);
     if (call->sendings > 1 && !call->idempotent)
         detail = "the connection was closed before the reply";
@@ -245,7 +249,7 @@ void call_finish(struct http_pending *call, CURLcode code)
         result.status = (int)status;
         result.detail = "";
     } else {
-        result.trouble = trouble_of(call, code);
+        result.trouble = tls == CURL_TLS_NONE ? trouble_of(call, code) : HTTP_TLS;
     }
     call->failed = result.code != 0;
     if (call->held)

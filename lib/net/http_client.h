@@ -7,7 +7,7 @@
  *
  * The outcome of a forwarded write depends on whether a failed call was sent. `sent` is false
  * only if it is certain that no byte of the request left this process, because no connection was
- * made or the call was aborted first. libcurl resends a request by itself when a reused
+ * made, its TLS handshake failed, or the call was aborted first. libcurl resends a request by itself when a reused
  * connection dies before the reply. CURLOPT_PREREQFUNCTION prevents that unless the call is
  * `idempotent`.
  */
@@ -53,6 +53,7 @@ enum http_trouble {
     HTTP_CLOSED, /* the connection was refused */
     HTTP_NO_NAME,
     HTTP_NO_ROUTE,
+    HTTP_TLS, /* the handshake fails until a setting changes; `detail` names cause and cure */
     HTTP_TROUBLES
 };
 

@@ -246,7 +246,7 @@ static bool split(const char *url, char host[LIMIT_URL_BYTES + 1], char port[8])
     if (digits > 0)
         snprintf(port, 8, "%.*s", (int)digits, behind + 1);
     else
-        snprintf(port, 8, "%s", URL_SCHEME_PORT);
+        snprintf(port, 8, "%u", url_scheme_port(url - scheme_bytes));
     /* libcurl resolves localhost by itself. */
     return inet_pton(AF_INET, host, &address) != 1 && (faults.enabled || !is_local(host));
 }

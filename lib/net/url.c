@@ -4,17 +4,59 @@
 #include <stdio.h>
 #include <string.h>
 
+static const char *default_prefix = URL_PREFIX;
+
+void url_default_tls(bool tls)
+{
+    default_prefix = tls ? URL_PREFIX_TLS : URL_PREFIX;
+}
+
+bool url_is_tls(const char *url)
+{
+    return strncmp(url, URL_PREFIX_TLS, strlen(URL_PREFIX_TLS)) == 0;
+}
+
 size_t url_scheme_bytes(const char *url)
 {
-    size_t len = strlen(URL_PREFIX);
-    return strncmp(url, URL_PREFIX, len) == 0 ? len : 0;
+    const char *prefix = url_is_tls(url) ? URL_PREFIX_TLS : URL_PREFIX;
+    return strncmp(url, prefix, strlen(prefix)) == 0 ? strlen(prefix) : 0;
+}
+
+unsigned url_scheme_port(const char *url)
+{
+    return url_is_tls(url) ? 443 : 80;
+}
+
+bool url_host(const char *url, char out[LIMIT_URL_BYTES + 1])
+{
+    const char *host = url + url_scheme_bytes(url);
+    if (host == url)
+        return false;
+    bool bracket = *host == '[';
+    host += bracket;
+    size_t len = strcspn(host, bracket ? "]" : ":/?#");
+    if (len == 0 || len > LIMIT_URL_BYTES)
+        return false;
+    memcpy(out, host, len);
+    out[len] = '\0';
+    return true;
+}
+
+static const char *format(const char *prefix, const char *host, unsigned port, char *out,
+                          size_t out_bytes)
+{
+    snprintf(out, out_bytes, strchr(host, ':') ? "%s[%s]:%u" : "%s%s:%u", prefix, host, port);
+    return out;
 }
 
 const char *url_format(const char *host, unsigned port, char *out, size_t out_bytes)
 {
-    snprintf(out, out_bytes, strchr(host, ':') ? URL_PREFIX "[%s]:%u" : URL_PREFIX "%s:%u", host,
-             port);
-    return out;
+    return format(URL_PREFIX, host, port, out, out_bytes);
+}
+
+const char *url_format_tls(const char *host, unsigned port, char *out, size_t out_bytes)
+{
+    return format(URL_PREFIX_TLS, host, port, out, out_bytes);
 }
 
 static bool host_char(char ch)
@@ -54,7 +96,8 @@ bool url_valid(const char *url, struct err *err)
     }
     if (good && *at == '\0')
         return true;
-    err_set(err, ERR_BAD_REQUEST, "'%s' is not of the form " URL_PREFIX "HOST:PORT", url);
+    err_set(err, ERR_BAD_REQUEST,
+            "'%s' is not of the form " URL_PREFIX "HOST:PORT or " URL_PREFIX_TLS "HOST:PORT", url);
     return false;
 }
 
@@ -77,7 +120,7 @@ int url_complete(const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1],
         snprintf(behind, sizeof(behind), ":%u", port);
     bool fits = len <= LIMIT_URL_BYTES; /* otherwise url_valid rejects `text` as too long */
     if (fits)
-        snprintf(whole, sizeof(whole), "%s%.*s%s", has_scheme ? "" : URL_PREFIX, (int)len, text,
+        snprintf(whole, sizeof(whole), "%s%.*s%s", has_scheme ? "" : default_prefix, (int)len, text,
                  behind);
     if (!url_valid(fits ? whole : text, err))
         return ERR_BAD_REQUEST;

@@ -81,7 +81,7 @@ usage_error() { # what the line must name, arguments…
 }
 
 @test "bad endpoints are exit status 2 and named" {
-    for bad in '' ',' 'http://a,,' https://a:1 http://a:1/b 'http://a b' http://a:99999; do
+    for bad in '' ',' 'http://a,,' ftp://a:1 http://a:1/b 'http://a b' http://a:99999; do
         run --separate-stderr "$RAFTKV_BIN/raftkv-ctl" --endpoints "$bad" get a
         [ "$status" -eq 2 ] || fail_with "exit status $status of '$bad'"
         assert_complaint endpoint

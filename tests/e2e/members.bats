@@ -156,7 +156,7 @@ member_json() { # NAME [NAME TO GIVE]
     bad 400 bad_request "{\"name\":\"no de\",\"url\":\"$(url_of node2)\"}"
     bad 400 bad_request '{"name":"node2","url":"node2:5001"}'
     bad 400 bad_request '{"name":"node2","url":"http://127.0.0.1:5001/path"}'
-    bad 400 bad_request '{"name":"node2","url":"https://127.0.0.1:5001"}'
+    bad 400 bad_request '{"name":"node2","url":"ftp://127.0.0.1:5001"}'
     bad 400 bad_request '{"name":"node2","url":"http://127.0.0.1:99999"}'
     bad 409 conflict "{\"name\":\"node3\",\"url\":\"$(url_of node2)\"}"
     bad 409 conflict "$(member_json stranger)"

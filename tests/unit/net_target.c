@@ -161,7 +161,7 @@ static void test_url(void)
     static const char *const good[] = {"http://127.0.0.1:5001", "http://node1", "http://[::1]:80",
                                        "http://a-b.c_d:65535"};
     static const char *const bad[] = {
-        "",           "node1:5001",   "https://a:1",    "http://",         "http://:5",
+        "",           "node1:5001",   "ftp://a:1",      "http://",         "http://:5",
         "http://a:",  "http://a:0",   "http://a:65536", "http://a:123456", "http://a:5x",
         "http://a/",  "http://a:1/x", "http://u@a:1",   "http://[::1",     "http://[]:1",
         "http://a b", "http://a?x",   "HTTP://a",

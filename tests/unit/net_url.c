@@ -17,7 +17,10 @@ static const struct {
     {" ", NULL},
     {"::1", NULL},
     {"[::1]:5001", "http://[::1]:5001"},
-    {"https://node1:5001", NULL},
+    {"https://node1:5001", "https://node1:5001"},
+    {"https://node1/", "https://node1"},
+    {"https://", NULL},
+    {"ftp://node1:5001", NULL},
     {"http://node1:5001/x", NULL},
     {"http://", NULL},
     {"/", NULL},
@@ -56,21 +59,44 @@ static void formatted(void)
     char url[LIMIT_URL_BYTES + 1];
     CHECK_EQ(strcmp(url_format("node1", 7, url, sizeof(url)), "http://node1:7"), 0);
     CHECK_EQ(strcmp(url_format("::1", 65535, url, sizeof(url)), "http://[::1]:65535"), 0);
-    CHECK_EQ(strcmp(url_format("127.0.0.1", URL_PORT, url, sizeof(url)), URL_LOCAL), 0);
+    CHECK_EQ(strcmp(url_format("127.0.0.1", URL_PORT, url, sizeof(url)), URL_PREFIX URL_LOCAL), 0);
+    CHECK_EQ(strcmp(url_format_tls("::1", 7, url, sizeof(url)), "https://[::1]:7"), 0);
+}
+
+static void default_scheme(void)
+{
+    char url[LIMIT_URL_BYTES + 1];
+    url_default_tls(true);
+    CHECK(url_complete("a", URL_PORT, url, NULL) == 0 && strcmp(url, "https://a:5001") == 0);
+    CHECK(url_complete("http://a", URL_PORT, url, NULL) == 0 && strcmp(url, "http://a") == 0);
+    url_default_tls(false);
+    CHECK(url_complete("a", URL_PORT, url, NULL) == 0 && strcmp(url, "http://a:5001") == 0);
+}
+
+static void host(void)
+{
+    char name[LIMIT_URL_BYTES + 1];
+    CHECK(url_host("https://a.b:1/kv/c:d", name) && strcmp(name, "a.b") == 0);
+    CHECK(url_host("http://a?b", name) && strcmp(name, "a") == 0);
+    CHECK(url_host("https://[::1]:1/", name) && strcmp(name, "::1") == 0);
+    CHECK(!url_host("https://:1", name));
+    CHECK(!url_host("a:1", name));
 }
 
 static void scheme(void)
 {
     CHECK_EQ(url_scheme_bytes("http://node1"), strlen("http://"));
+    CHECK_EQ(url_scheme_bytes("https://node1"), strlen("https://"));
+    CHECK_EQ(url_scheme_port("http://node1"), 80);
+    CHECK_EQ(url_scheme_port("https://node1"), 443);
     CHECK_EQ(url_scheme_bytes("http:/"), 0);
     CHECK_EQ(url_scheme_bytes("ftp://node1"), 0);
     CHECK_EQ(url_scheme_bytes(""), 0);
 }
 
 static const struct test_case cases[] = {
-    {"as_written", as_written},
-    {"too_long", too_long},
-    {"formatted", formatted},
-    {"scheme", scheme},
+    {"as_written", as_written},         {"too_long", too_long},
+    {"formatted", formatted},           {"scheme", scheme},
+    {"default_scheme", default_scheme}, {"host", host},
 };
 CASES_MAIN(cases)

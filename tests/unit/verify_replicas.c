@@ -147,7 +147,7 @@ static void test_usage(void)
 {
     static const char *const bad[] = {"http://127.0.0.1:1", "x y,http://a:1", "",
                                       "http://127.0.0.1:1,,http://127.0.0.1:2",
-                                      "https://127.0.0.1:1,http://127.0.0.1:2"};
+                                      "ftp://127.0.0.1:1,http://127.0.0.1:2"};
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
         struct heard h;
         struct err err = {0};
