@@ -58,7 +58,7 @@ sanitizer := $(sanitize_$(VARIANT))
 OUT := $(if $(filter release,$(VARIANT)),$(BUILD),$(BUILD)/$(VARIANT))
 
 # --- flags
-modules := libcurl jansson libmicrohttpd libnghttp2 libuv sqlite3 libbsd libxxhash nettle libsystemd zlib openssl
+modules := libcurl jansson libnghttp2 libuv sqlite3 libbsd libxxhash nettle libsystemd zlib openssl
 WARNINGS := -Wall -Wextra -Werror -Wconversion -Wshadow -Wstrict-prototypes -Wmissing-prototypes \
 	-Wvla -Wformat=2 -Wno-format-zero-length -Wcast-qual
 CFLAGS ?= -O2 -g
@@ -81,8 +81,8 @@ ALL_CFLAGS = -std=c11 $(DEFINES) $(WARNINGS) -fPIE -fstack-protector-strong $(PK
 	$(CFLAGS) $(cflags_variant) $(EXTRA_CFLAGS)
 ALL_LDFLAGS = -pie -Wl,-z,relro,-z,now,-z,noexecstack -Wl,--as-needed $(LDFLAGS) \
 	$(if $(sanitizer),-fsanitize=$(sanitizer)) $(if $(filter cov,$(VARIANT)),--coverage)
-# jemalloc, but for sanitizers with an allocator of their own: libmicrohttpd allocates each header of
-# a reply three times, which glibc's caches are too small for when a turn answers many.
+# jemalloc, except under sanitizers that have an allocator of their own. One loop iteration allocates and frees
+# more requests than glibc's caches hold.
 LIBS := $(if $(filter release ubsan cov,$(VARIANT)),-ljemalloc) $(PKG_LIBS) -lisal -lpthread -lm
 
 # --- what there is. ONLY="base raft" leaves out all but those layers and their unit tests.

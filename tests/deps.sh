@@ -5,14 +5,14 @@ set -eu
 
 packages=(
     build-essential gcc make pkg-config binutils
-    libjansson-dev libmicrohttpd-dev libnghttp2-dev libuv1-dev libcurl4-openssl-dev libsqlite3-dev
+    libjansson-dev libssl-dev libnghttp2-dev libuv1-dev libcurl4-openssl-dev libsqlite3-dev
     libbsd-dev libxxhash-dev nettle-dev libisal-dev libjemalloc-dev libsystemd-dev zlib1g-dev
     curl jq
 )
 [ "${1:-}" != all ] || packages+=(
     clang libclang-rt-dev bats bats-assert bats-support gojq perl sqlite3 wrk git util-linux
     chromium chromium-driver python3-selenium eslint node-typescript
-    protobuf-compiler-grpc python3-grpcio python3-protobuf nghttp2-client
+    protobuf-compiler-grpc python3-grpcio python3-h11 openssl python3-protobuf nghttp2-client
     shellcheck cppcheck flake8 clang-format clang-tidy strace procps iproute2
     bash-completion zsh fish python3-pexpect systemd
     lintian mmdebstrap buildah systemd-container python3-kubernetes python3-yaml

@@ -58,10 +58,8 @@ enum {
 enum {
     LIMIT_QUERY_BYTES = 18 << 10, /* a query string: a cursor and a few parameters */
     LIMIT_QUERY_NAME_BYTES = 64,
-    /* request line, request headers and reply headers together */
-    LIMIT_HTTP_CONNECTION_BYTES = 28 << 10,
-    /* the part of that which is kept for the reply's headers */
-    LIMIT_HTTP_REPLY_HEAD_BYTES = 4 << 10,
+    LIMIT_HTTP_HEAD_BYTES = 24 << 10,   /* the request line and the headers together */
+    LIMIT_HTTP_STREAM_BYTES = 64 << 10, /* unsent output at which a stream accepts no more */
     /* in a request; generous, because proxies add headers */
     LIMIT_HTTP_HEADERS = 100,
     /* the most that is allocated for a body before it arrives */
@@ -85,7 +83,6 @@ enum {
     /* connections that may be open in addition to those of clients */
     LIMIT_HTTP_SPARE_CONNECTIONS = LIMIT_HTTP_MEMBERS + LIMIT_HTTP_DOOR + LIMIT_HTTP_ACCEPTS,
     LIMIT_HTTP_BACKLOG = 4096,
-    LIMIT_HTTP_REPLY_HEADERS = 24,
     LIMIT_HTTP_CLIENT_IDLE_S =
         15, /* an older idle connection is not reused, because servers close theirs */
     LIMIT_HTTP_CLIENT_KEPT = 2048,   /* idle connections kept open, to all hosts */
@@ -111,12 +108,10 @@ _Static_assert(LIMIT_LOG_LINE_BYTES * 16 <= LIMIT_LOG_QUEUE_BYTES, "the queue ho
 _Static_assert(LIMIT_CLIENT_REPLY_BYTES / 6 > LIMIT_VALUE_BYTES_CEILING + LIMIT_KEY_BYTES + 4096,
                "a page of the largest item fits, a byte escaped as six");
 _Static_assert(LIMIT_COMPACT_ROWS_MIN <= LIMIT_COMPACT_ROWS_MAX, "bounds in order");
-_Static_assert(3 * LIMIT_KEY_BYTES + 8192 + LIMIT_HTTP_REPLY_HEAD_BYTES <=
-                   LIMIT_HTTP_CONNECTION_BYTES,
-               "the longest key, each byte of it escaped, and headers fit");
-_Static_assert(LIMIT_QUERY_BYTES + 6144 + LIMIT_HTTP_REPLY_HEAD_BYTES <=
-                   LIMIT_HTTP_CONNECTION_BYTES,
-               "so does the longest query");
+_Static_assert(3 * LIMIT_KEY_BYTES + 8192 <= LIMIT_HTTP_HEAD_BYTES,
+               "the longest key, with each byte escaped, must leave space for headers");
+_Static_assert(LIMIT_QUERY_BYTES + 6144 <= LIMIT_HTTP_HEAD_BYTES,
+               "the longest query must leave space for headers");
 _Static_assert(LIMIT_PEER_MESSAGE_BYTES *LIMIT_PEER_APPENDS <= LIMIT_HTTP_BODIES_BYTES,
                "all that a leader has on its way fits");
 _Static_assert(LIMIT_CURSOR_BYTES + 512 <= LIMIT_QUERY_BYTES,

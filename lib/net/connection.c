@@ -45,7 +45,8 @@ struct connection *connection_new(struct io_threads *threads, int fd, struct tls
     c->protocol = protocol;
     c->threads = threads;
     c->self = self;
-    c->at = threads->count > 0 ? &threads->others[threads->next++ % threads->count] : &threads->home;
+    c->at =
+        threads->count > 0 ? &threads->others[threads->next++ % threads->count] : &threads->home;
     c->socket.state = tls ? SOCKET_UNDECIDED : SOCKET_OPEN;
     STAILQ_INIT(&c->held);
     STAILQ_INIT(&c->socket.out);

@@ -30,7 +30,7 @@ enum io_kind {
     IO_STOP,  /* ends the thread, and has no connection */
     /* Reports to the protocol's half. */
     IO_INPUT,
-    IO_SENT, /* `len` more bytes were sent */
+    IO_SENT,    /* `len` more bytes were sent */
     IO_DRAINED, /* the same, and they were the last */
     IO_ENDED,
     IO_BROKEN,
@@ -65,10 +65,10 @@ struct socket {
     size_t unreported; /* bytes that were sent since the last report */
     size_t window;
     enum socket_state state;
-    bool due, queued;  /* it is in the loop's list of that name */
-    bool ended;        /* the client has ended its side */
-    bool full;         /* the socket accepts no output until it is writable */
-    bool buffered;     /* OpenSSL may hold input, which epoll does not see */
+    bool due, queued;               /* it is in the loop's list of that name */
+    bool ended;                     /* the client has ended its side */
+    bool full;                      /* the socket accepts no output until it is writable */
+    bool buffered;                  /* OpenSSL may hold input, which epoll does not see */
     bool drain, shut, close, reset; /* commands that are not completed yet */
     bool is_shut;
 };
@@ -127,7 +127,7 @@ void connection_report(struct connection *c, enum io_kind kind, const uint8_t *d
 
 /* ---- connection_socket.c ---- */
 void socket_command(struct io_loop *io, struct connection *c, enum io_kind kind, size_t len);
-void socket_write(struct io_message *m); /* takes the message */
+void socket_write(struct io_message *m);    /* takes the message */
 void socket_handshakes(struct io_loop *io); /* advances a few of them */
 void socket_serve_due(struct io_loop *io);
 

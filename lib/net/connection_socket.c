@@ -215,8 +215,9 @@ static ssize_t write_some(struct connection *c)
         ssize_t n = tls_result(s, SSL_write(s->ssl, pieces[0].iov_base, (int)size));
         return n == 0 ? TRANSFER_FAILED : n;
     }
-    ssize_t n = plain_result(all.msg_iovlen == 1 ? send(c->fd, pieces[0].iov_base, len, MSG_NOSIGNAL)
-                                                 : sendmsg(c->fd, &all, MSG_NOSIGNAL));
+    ssize_t n =
+        plain_result(all.msg_iovlen == 1 ? send(c->fd, pieces[0].iov_base, len, MSG_NOSIGNAL)
+                                         : sendmsg(c->fd, &all, MSG_NOSIGNAL));
     s->full = n == TRANSFER_LATER || (n >= 0 && (size_t)n < len);
     return n;
 }

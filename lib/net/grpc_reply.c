@@ -49,6 +49,7 @@ void grpc_stream_leave(struct grpc_stream *s)
     s->connection->lasting -= s->lasting;
     s->server->lasting -= s->lasting;
     s->connection = NULL;
+    s->call.peer = NULL;
     if (!s->handed || s->answered)
         stream_free(s);
 }

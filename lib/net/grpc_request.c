@@ -36,6 +36,8 @@ static int on_begin(nghttp2_session *session, const nghttp2_frame *frame, void *
     s->id = frame->hd.stream_id;
     s->call.method = s->method;
     s->call.received_us = loop_now_us(c->server->loop);
+    s->call.encrypted = connection_encrypted(c->connection);
+    s->call.peer = connection_peer(c->connection);
     s->due_us = s->call.received_us + QUIET_US;
     buf_init(&s->in, PREFIX_BYTES + c->server->options.message_max);
     buf_init(&s->out, 0);

@@ -2,12 +2,6 @@
  * The connections of the gRPC server. Output is written at the end of each loop iteration, with
  * all frames for one connection in one write.
  */
-#include <arpa/inet.h>
-#include <errno.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
-#include <string.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include "lib/base/limits.h"
@@ -19,7 +13,7 @@ void grpc_mark(struct grpc_connection *c)
     if (!c->dirty)
         TAILQ_INSERT_TAIL(&c->server->dirty, c, dirty_link);
     c->dirty = true;
-    loop_last(c->server->loop);
+    loop_reach(c->server->loop, LOOP_LAST);
 }
 
 void grpc_used(struct grpc_connection *c)
@@ -47,10 +41,8 @@ static void connection_free(struct grpc_connection *c)
     if (c->dirty)
         TAILQ_REMOVE(&s->dirty, c, dirty_link);
     s->connection_count--;
-    loop_poll_free(c->poll);
     nghttp2_session_del(c->session);
-    buf_release(&c->out);
-    close(c->fd);
+    connection_close(c->connection, false);
     mem_free(c);
     if (s->quiet)
         loop_again(s->loop); /* let a pending shutdown check again whether it can finish */
@@ -61,7 +53,7 @@ static void count_sent(struct grpc_connection *c, size_t bytes)
     uint64_t now_us = loop_now_us(c->server->loop);
     c->moved += bytes;
     c->took += bytes;
-    if (c->out.len == 0 || c->moved >= LIMIT_HTTP_PACE_BYTES) {
+    if (!connection_blocked(c->connection) || c->moved >= LIMIT_HTTP_PACE_BYTES) {
         c->moved_us = now_us;
         c->moved = 0;
     }
@@ -74,35 +66,25 @@ static void count_sent(struct grpc_connection *c, size_t bytes)
 
 static void flush(struct grpc_connection *c)
 {
-    if (c->out.len == 0) /* the timeout for new output starts now */
+    struct buf *out = &c->server->frames;
+    const uint8_t *frames;
+    ssize_t len = 1;
+    if (!connection_blocked(c->connection)) /* the timeout for new output starts now */
         count_sent(c, 0);
-    for (;;) {
-        const uint8_t *frames;
-        while (c->out.len < OUT_BYTES) {
-            ssize_t len = nghttp2_session_mem_send(c->session, &frames);
-            if (len <= 0) {
-                c->broken |= len < 0;
-                break;
-            }
-            buf_append(&c->out, frames, (size_t)len);
-        }
-        if (c->out.len == 0)
-            break;
-        ssize_t sent = send(c->fd, c->out.data, c->out.len, MSG_NOSIGNAL | MSG_DONTWAIT);
-        if (sent < 0) {
-            c->broken |= errno != EAGAIN && errno != EINTR;
-            break;
-        }
-        buf_consume(&c->out, (size_t)sent);
-        count_sent(c, (size_t)sent);
-        if (c->out.len > 0)
-            break;
-    }
-    if (c->out.len == 0 && c->out.cap > KEPT_BYTES)
-        buf_release(&c->out);
-    /* Stop reading from a client that keeps sending but does not read, or frames would pile up. */
-    bool full = c->out.len > 0 && nghttp2_session_get_outbound_queue_size(c->session) > FRAMES_MAX;
-    loop_poll_set(c->poll, (full ? 0 : POLL_READ) | (c->out.len > 0 ? POLL_WRITE : 0));
+    while (connection_unsent(c->connection) + out->len < OUT_BYTES &&
+           (len = nghttp2_session_mem_send(c->session, &frames)) > 0)
+        buf_append(out, frames, (size_t)len);
+    c->broken |= len < 0;
+    connection_write(c->connection, out->data, out->len);
+    buf_clear(out);
+}
+
+/* Stops reading from a client that keeps sending but does not read, or frames would pile up. */
+static void read_on(const struct grpc_connection *c)
+{
+    if (!connection_blocked(c->connection) || c->told_us != 0 ||
+        nghttp2_session_get_outbound_queue_size(c->session) <= FRAMES_MAX)
+        connection_window(c->connection, IN_BYTES);
 }
 
 /* Shuts down only our side. Closing a socket with unread input would make the kernel discard the
@@ -110,8 +92,7 @@ static void flush(struct grpc_connection *c)
 static void tell_end(struct grpc_connection *c)
 {
     c->told_us = loop_now_us(c->server->loop);
-    shutdown(c->fd, SHUT_WR);
-    loop_poll_set(c->poll, POLL_READ);
+    connection_shut(c->connection);
 }
 
 /* Runs once in each loop iteration, after all replies of that iteration. */
@@ -124,26 +105,40 @@ static void flush_all(void *server)
         c->dirty = false;
         if (c->told_us == 0)
             flush(c);
-        if (c->broken)
+        if (c->broken) {
             connection_free(c);
-        else if (c->told_us == 0 && c->out.len == 0 && !nghttp2_session_want_read(c->session) &&
-                 !nghttp2_session_want_write(c->session))
+            continue;
+        }
+        if (c->told_us == 0 && !connection_blocked(c->connection) &&
+            !nghttp2_session_want_read(c->session) && !nghttp2_session_want_write(c->session))
             tell_end(c);
+        read_on(c);
     }
 }
 
-static void on_ready(void *connection, int events)
+static void on_input(void *connection, struct slice bytes)
 {
-    static uint8_t bytes[IN_BYTES]; /* shared, because there is only one loop thread */
     struct grpc_connection *c = connection;
     grpc_resume(c); /* before new calls take the memory */
-    if (events & (POLL_READ | POLL_ERROR)) {
-        ssize_t len = recv(c->fd, bytes, sizeof(bytes), MSG_DONTWAIT);
-        c->broken |= len == 0 || (len < 0 && errno != EAGAIN && errno != EINTR);
-        if (len > 0 && c->told_us == 0 &&
-            nghttp2_session_mem_recv(c->session, bytes, (size_t)len) != len)
-            c->broken = true; /* not HTTP/2, or a flood; a GOAWAY is sent if possible */
-    }
+    if (c->told_us == 0 && !c->broken &&
+        nghttp2_session_mem_recv(c->session, bytes.data, bytes.len) != (ssize_t)bytes.len)
+        c->broken = true; /* not HTTP/2, or a flood; a GOAWAY is sent if possible */
+    grpc_mark(c);
+}
+
+static void on_ended(void *connection, bool broken)
+{
+    struct grpc_connection *c = connection;
+    (void)broken;
+    c->broken = true;
+    grpc_mark(c);
+}
+
+static void on_sent(void *connection, size_t bytes)
+{
+    struct grpc_connection *c = connection;
+    count_sent(c, bytes);
+    grpc_resume(c);
     grpc_mark(c);
 }
 
@@ -184,7 +179,7 @@ static void look(void *server)
     TAILQ_FOREACH(c, &s->connections, link)
     {
         bool idle = TAILQ_EMPTY(&c->streams);
-        bool takes_nothing = c->out.len > 0 && now_us > c->moved_us + QUIET_US;
+        bool takes_nothing = connection_blocked(c->connection) && now_us > c->moved_us + QUIET_US;
         end_late(c, now_us);
         c->stalled_looks = TAILQ_EMPTY(&c->deferred) ? 0 : c->stalled_looks + 1;
         grpc_resume(c);
@@ -197,8 +192,6 @@ static void look(void *server)
             continue;
         grpc_mark(c);
     }
-    if (s->poll)
-        loop_poll_set(s->poll, POLL_READ);
     loop_timer_at(s->look, now_us + LOOK_US);
 }
 
@@ -218,31 +211,20 @@ static bool open_session(struct grpc_connection *c)
 
 static void take_connection(struct grpc_server *s, int fd)
 {
-    int on = 1, idle_s = 60, pause_s = 10, tries = 3; /* TCP keepalive, to detect dead clients */
+    static const struct connection_protocol protocol = {
+        .name = "h2", .input = on_input, .ended = on_ended, .sent = on_sent};
     struct grpc_connection *c = mem_zalloc(sizeof(*c));
-    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
-    setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on));
-    setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle_s, sizeof(idle_s));
-    setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &pause_s, sizeof(pause_s));
-    setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &tries, sizeof(tries));
     c->server = s;
-    c->fd = fd;
+    c->connection = connection_new(s->options.threads, fd, s->options.tls, &protocol, c);
     c->moved_us = c->took_us = c->used_us = loop_now_us(s->loop);
     TAILQ_INIT(&c->streams);
     TAILQ_INIT(&c->deferred);
-    buf_init(&c->out, OUT_BYTES + (64 << 10)); /* with space for one more frame */
-    if (loop_poll_new(s->loop, fd, on_ready, c, &c->poll, NULL) != 0) {
-        close(fd);
-        mem_free(c);
-        return;
-    }
     TAILQ_INSERT_TAIL(&s->connections, c, link);
     s->connection_count++;
     if (!open_session(c)) {
         connection_free(c);
         return;
     }
-    loop_poll_set(c->poll, POLL_READ);
     grpc_mark(c);
 }
 
@@ -275,52 +257,27 @@ static bool make_place(struct grpc_server *s)
     return true;
 }
 
-static void on_listen(void *server, int events)
+/* A rejected connection is closed before any call is executed, so its client can try another node. */
+static void on_accepted(void *server, int fd)
 {
-    struct grpc_server *s = server;
-    (void)events;
-    for (int i = 0; i < LIMIT_HTTP_ACCEPTS; i++) {
-        int fd = accept4(s->listen_fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
-        if (fd < 0) {
-            if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM)
-                loop_poll_set(s->poll, 0); /* until the next periodic check, to avoid a busy loop */
-            return;
-        }
-        /* A rejected connection is closed before any call is executed, so its client can try
-         * another node. */
-        if (make_place(s))
-            take_connection(s, fd);
-        else
-            close(fd);
-    }
+    if (make_place(server))
+        take_connection(server, fd);
+    else
+        close(fd);
 }
 
 /* ---- life cycle ---- */
 
-static int listen_at(struct grpc_server *s, struct err *err)
+static int start_listening(struct grpc_server *s, struct err *err)
 {
-    const char *host = s->options.host;
-    union {
-        struct sockaddr any;
-        struct sockaddr_in v4;
-        struct sockaddr_in6 v6;
-    } a = {.any.sa_family = strchr(host, ':') ? AF_INET6 : AF_INET};
-    bool six = a.any.sa_family == AF_INET6;
-    socklen_t len = six ? sizeof(a.v6) : sizeof(a.v4);
-    int on = 1;
-    if (inet_pton(a.any.sa_family, host, six ? (void *)&a.v6.sin6_addr : &a.v4.sin_addr) != 1)
-        return err_set(err, ERR_IO, "cannot listen on '%s': not a numeric IP address", host);
-    *(six ? &a.v6.sin6_port : &a.v4.sin_port) = htons(s->options.port);
-    s->listen_fd = socket(a.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (s->listen_fd < 0 ||
-        setsockopt(s->listen_fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) < 0 ||
-        bind(s->listen_fd, &a.any, len) < 0 || listen(s->listen_fd, LIMIT_HTTP_BACKLOG) < 0 ||
-        getsockname(s->listen_fd, &a.any, &len) < 0)
-        return err_errno(err, ERR_IO, errno, "cannot listen on %s, port %u", host, s->options.port);
-    s->port = ntohs(six ? a.v6.sin6_port : a.v4.sin_port);
-    int code = loop_poll_new(s->loop, s->listen_fd, on_listen, s, &s->poll, err);
+    const struct listener_options options = {
+        .host = s->options.host, .port = s->options.port, .accepted = on_accepted, .self = s};
+    int code = s->options.threads ? 0 : io_threads_new(s->loop, 0, &s->own_threads, err);
+    if (s->own_threads)
+        s->options.threads = s->own_threads;
+    code = code ? code : listener_new(s->loop, &options, &s->listener, err);
     if (code == 0)
-        loop_poll_set(s->poll, POLL_READ);
+        s->port = listener_port(s->listener);
     return code;
 }
 
@@ -344,13 +301,13 @@ int grpc_server_start(struct loop *l, const struct grpc_server_options *options,
     struct grpc_server *s = mem_zalloc(sizeof(*s));
     s->loop = l;
     s->options = *options;
-    s->listen_fd = -1;
+    buf_init(&s->frames, OUT_BYTES + (64 << 10)); /* with space for one more frame */
     TAILQ_INIT(&s->connections);
     TAILQ_INIT(&s->dirty);
     loop_hook_add(l, LOOP_LAST, flush_all, s);
     s->look = loop_timer_new(l, look, s);
     loop_timer_at(s->look, loop_now_us(l) + LOOK_US);
-    int code = set_up(s) ? listen_at(s, err)
+    int code = set_up(s) ? start_listening(s, err)
                          : err_set(err, ERR_INTERNAL, "out of memory while setting up HTTP/2");
     if (code != 0) {
         grpc_server_stop(s);
@@ -377,12 +334,8 @@ unsigned grpc_server_connections(const struct grpc_server *s)
 
 static void listen_no_more(struct grpc_server *s)
 {
-    if (s->poll)
-        loop_poll_free(s->poll);
-    s->poll = NULL;
-    if (s->listen_fd >= 0)
-        close(s->listen_fd);
-    s->listen_fd = -1;
+    listener_free(s->listener);
+    s->listener = NULL;
 }
 
 void grpc_server_quiesce(struct grpc_server *s)
@@ -404,6 +357,8 @@ void grpc_server_stop(struct grpc_server *s)
     flush_all(s); /* send the last replies */
     while (!TAILQ_EMPTY(&s->connections))
         connection_free(TAILQ_FIRST(&s->connections));
+    io_threads_free(s->own_threads);
+    buf_release(&s->frames);
     loop_hook_remove(s->loop, LOOP_LAST, flush_all, s);
     loop_timer_free(s->look);
     nghttp2_session_callbacks_del(s->callbacks);

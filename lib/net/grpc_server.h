@@ -1,5 +1,5 @@
 /*
- * A gRPC server: HTTP/2 without TLS, on its own port and on the caller's event loop. nghttp2
+ * A gRPC server: HTTP/2 on its own port and on the caller's event loop. nghttp2
  * reads and writes the frames. The handler decodes and encodes the messages.
  *
  * Use it only on the loop's thread. A call is passed to the handler when its request is

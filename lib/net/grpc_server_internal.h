@@ -2,7 +2,7 @@
  * The private state of the gRPC server. A call is an HTTP/2 stream, and a connection is an
  * nghttp2 session.
  *
- *   grpc_server.c   the server's life cycle, and the sockets and timeouts of connections
+ *   grpc_server.c   the server's life cycle, and the output and timeouts of connections
  *   grpc_request.c  incoming frames, until a call is passed to the handler
  *   grpc_reply.c    responses, until the client has received them
  */
@@ -12,7 +12,9 @@
 #include <bsd/sys/queue.h>
 #include <nghttp2/nghttp2.h>
 
+#include "lib/net/connection.h"
 #include "lib/net/grpc_server.h"
+#include "lib/net/listener.h"
 #include "lib/net/net_internal.h"
 
 enum {
@@ -26,10 +28,9 @@ enum {
     /* smaller messages, such as health checks and responses to writes, are exempt from those two
      * limits */
     SMALL_BYTES = 1024,
-    OUT_BYTES = 256 << 10, /* written to a socket at a time */
-    KEPT_BYTES = 16 << 10, /* the largest output buffer that is kept for reuse */
-    FRAMES_MAX = 2000,     /* frames other than DATA that may be queued for a full socket */
-    IN_BYTES = 64 << 10,
+    OUT_BYTES = 256 << 10,       /* frames that are queued for a socket at a time */
+    FRAMES_MAX = 2000,           /* frames other than DATA that may be queued for a full socket */
+    IN_BYTES = 128 << 10,        /* read ahead of the parser, at most */
     CALLS_MAX = 100000,          /* concurrent calls on all connections */
     LASTING_MAX = CALLS_MAX / 2, /* streaming calls (grpc_keep) among those */
     /* above this number of streaming calls, each connection gets only one */
@@ -56,9 +57,10 @@ TAILQ_HEAD(grpc_streams, grpc_stream);
 struct grpc_server {
     struct loop *loop;
     struct grpc_server_options options;
-    int listen_fd;
+    struct io_threads *own_threads; /* if the options name none */
+    struct listener *listener;      /* NULL: no longer accepting */
     uint16_t port;
-    struct loop_poll *poll;
+    struct buf frames; /* gathers the output of one connection at a time */
     struct loop_timer *look;
     nghttp2_session_callbacks *callbacks;
     nghttp2_option *option;
@@ -75,10 +77,8 @@ struct grpc_connection {
     TAILQ_ENTRY(grpc_connection) link;
     TAILQ_ENTRY(grpc_connection) dirty_link;
     struct grpc_server *server;
-    int fd;
-    struct loop_poll *poll;
+    struct connection *connection;
     nghttp2_session *session;
-    struct buf out; /* frames that the socket has not accepted yet */
     struct grpc_streams streams;
     struct grpc_streams deferred; /* reads among `streams` that wait for memory for a response */
     /* when output last progressed by LIMIT_HTTP_PACE_BYTES, or none was waiting */

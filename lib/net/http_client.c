@@ -33,7 +33,7 @@ static int on_timeout_wanted(CURLM *multi, long timeout_ms, void *client)
     else if (timeout_ms == 0)
         c->kick = true; /* deferred to the last stage, because libcurl is not reentrant */
     if (c->kick)
-        loop_last(c->loop);
+        loop_reach(c->loop, LOOP_LAST);
     loop_timer_at(c->timer, when_us);
     return 0;
 }
@@ -165,7 +165,7 @@ void call_send(struct http_pending *call)
     CURLMcode code = curl_multi_add_handle(c->multi, call->request.easy);
     ASSERT(code == CURLM_OK);
     c->kick = true;
-    loop_last(c->loop);
+    loop_reach(c->loop, LOOP_LAST);
 }
 
 /* ---- starting a call ---- */

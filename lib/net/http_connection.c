@@ -4,7 +4,7 @@
 
 enum {
     AHEAD_MAX = 8 * LIMIT_HTTP_AHEAD_BYTES,
-    BETWEEN_US = 1000000,         /* a connection counts as idle after this time without a request */
+    BETWEEN_US = 1000000, /* a connection counts as idle after this time without a request */
     BODY_WINDOW_BYTES = 256 << 10, /* read ahead of the parser within a body, at most */
     DISCARD_WINDOW_BYTES = 64 << 10,
 };

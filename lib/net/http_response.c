@@ -4,12 +4,13 @@
 #include <sys/socket.h>
 
 #include "lib/base/check.h"
+#include "lib/base/hash.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/net/server_internal.h"
 
 enum {
-    FIXED_BYTES = 160,       /* the status line, and the headers that frame the response */
+    FIXED_BYTES = 192,       /* the status line, and the headers that frame the response */
     COPIED_BYTES = 16 << 10, /* a body up to this size is copied after its head */
     CHUNK_FRAME_BYTES = 24,
 };

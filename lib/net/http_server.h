@@ -1,10 +1,9 @@
 /*
- * An HTTP/1.1 server that runs libmicrohttpd in external epoll mode on the event loop. It never
- * blocks.
+ * An HTTP/1.1 server on the event loop. It never blocks.
  *
  * Use it only on the loop's thread. Each request is passed to the handler once, with its
- * complete body. The handler must answer it exactly once with http_reply, inside the callback or
- * at any later time, and must not use it afterwards. If the client has disconnected in the
+ * complete body. The handler must answer it exactly once with http_reply or http_stream_begin,
+ * inside the callback or at any later time, and must not use it afterwards. If the client has disconnected in the
  * meantime, the reply is silently discarded.
  *
  * The server refuses these requests before the handler sees them:
@@ -12,7 +11,7 @@
  * - those with no Host header or several, with both Content-Length and Transfer-Encoding, or
  *   with a repeated header that may appear only once;
  * - those whose body exceeds the limit that `body_max` returns, or stops arriving;
- * - those whose headers arrive too slowly, or leave no space for the headers of the reply;
+ * - those whose headers arrive too slowly, or are too large;
  * - those that exceed the limits on connections or on buffered bodies.
  */
 #ifndef RAFTKV_NET_HTTP_SERVER_H
@@ -49,8 +48,7 @@ static inline bool http_request_writes(const struct http_request *r)
 }
 
 /* Returns the first value of a header, or NULL if it is absent. The name is case-insensitive.
- * `count`, which may be NULL, receives the number of occurrences. All headers are available
- * inside the callback. After it, a request whose client has disconnected has none. */
+ * `count`, which may be NULL, receives the number of occurrences. */
 const char *http_request_header(const struct http_request *r, const char *name, unsigned *count);
 /* Returns whether the client has disconnected, so that a reply would be discarded. */
 bool http_request_gone(const struct http_request *r);
@@ -78,6 +76,29 @@ struct http_reply {
 void http_reply_drop(const struct http_reply *reply);
 /* Returns false if a 429 was sent instead, because too many replies are waiting to be read. */
 bool http_reply(struct http_request *r, const struct http_reply *reply);
+
+/* ---- streams: responses of unknown length ---- */
+
+struct http_stream {
+    /* The client has read the output that was waiting, so http_stream_write accepts more. */
+    void (*ready)(void *self);
+    /* The client has disconnected or stopped reading, or the server stops. The request is freed
+     * when this returns, and must not be used even during the call. */
+    void (*gone)(void *self);
+    void *self;
+};
+
+/* Answers the request with the status and headers of `reply`, which has no body. Returns false if no
+ * body can follow, because the client has gone or used HEAD; the request is then freed. Otherwise
+ * the stream lasts until http_stream_end or `gone`, and its connection ends with it. */
+bool http_stream_begin(struct http_request *r, const struct http_reply *reply,
+                       const struct http_stream *stream);
+/* Queues a copy of `data`. Returns false, without queueing it, while LIMIT_HTTP_STREAM_BYTES are
+ * waiting for the client. */
+bool http_stream_write(struct http_request *r, struct slice data);
+void http_stream_end(struct http_request *r); /* frees the request */
+
+/* ---- the server ---- */
 
 struct http_server_options {
     struct io_threads *threads; /* NULL: the loop's own thread reads and writes the sockets */

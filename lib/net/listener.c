@@ -85,8 +85,8 @@ static bool set_options(int fd)
     static const struct {
         int level, name, value;
     } options[] = {
-        {SOL_SOCKET, SO_REUSEADDR, 1},   {IPPROTO_TCP, TCP_NODELAY, 1},
-        {SOL_SOCKET, SO_KEEPALIVE, 1},   {IPPROTO_TCP, TCP_KEEPIDLE, 60},
+        {SOL_SOCKET, SO_REUSEADDR, 1},    {IPPROTO_TCP, TCP_NODELAY, 1},
+        {SOL_SOCKET, SO_KEEPALIVE, 1},    {IPPROTO_TCP, TCP_KEEPIDLE, 60},
         {IPPROTO_TCP, TCP_KEEPINTVL, 10}, {IPPROTO_TCP, TCP_KEEPCNT, 3},
     };
     for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++)
@@ -110,8 +110,9 @@ static int open_socket(struct listener *l, struct err *err)
     l->fd = socket(a.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (l->fd < 0 || !set_options(l->fd) || bind(l->fd, &a.any, len) < 0 ||
         listen(l->fd, LIMIT_HTTP_BACKLOG) < 0 || getsockname(l->fd, &a.any, &len) < 0)
-        return err_errno(err, ERR_IO, errno, six ? "cannot listen on [%s]:%u" : "cannot listen on %s:%u",
-                         host, l->options.port);
+        return err_errno(err, ERR_IO, errno,
+                         six ? "cannot listen on [%s]:%u" : "cannot listen on %s:%u", host,
+                         l->options.port);
     l->port = ntohs(*port);
     return loop_poll_new(l->loop, l->fd, on_ready, l, &l->poll, err);
 }

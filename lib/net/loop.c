@@ -43,7 +43,7 @@ struct loop {
     struct clock_cache *clock;
     struct loop_signal *signals;
     bool timers_ran; /* a timer has fired since the hooks last ran */
-    bool last_ahead; /* LOOP_LAST will run before the next wait */
+    int next_stage;  /* this stage and the later ones will run before the next wait */
     bool stopped;
 };
 
@@ -92,14 +92,14 @@ static void run_hooks(struct loop *l)
 {
     l->timers_ran = false;
     for (int stage = 0; stage < LOOP_STAGES; stage++) {
-        l->last_ahead = stage != LOOP_LAST;
+        l->next_stage = stage + 1;
         for (int i = 0; i < HOOKS_MAX; i++) {
             struct hook *h = &l->hooks[stage][i];
             if (h->fn)
                 h->fn(h->argument);
         }
     }
-    l->last_ahead = true; /* the hooks always run after timers and events */
+    l->next_stage = 0; /* the hooks always run after timers and events */
 }
 
 static void on_prepare(uv_prepare_t *handle)
@@ -133,6 +133,7 @@ int loop_new(struct loop **out, struct err *err)
     }
     l->clock = mem_alloc(sizeof(*l->clock));
     clock_refresh(l->clock);
+    l->next_stage = LOOP_STAGES;
     uv_prepare_init(&l->uv, &l->prepare);
     uv_check_init(&l->uv, &l->check);
     uv_idle_init(&l->uv, &l->idle);
@@ -148,10 +149,10 @@ void loop_run(struct loop *l)
 {
     l->stopped = false;
     l->clock->stale = true;
-    l->last_ahead = true;
+    l->next_stage = 0;
     while (!l->stopped)
         uv_run(&l->uv, UV_RUN_DEFAULT);
-    l->last_ahead = false;
+    l->next_stage = LOOP_STAGES;
 }
 
 void loop_stop(struct loop *l)
@@ -330,9 +331,9 @@ void loop_again(struct loop *l)
     uv_idle_start(&l->idle, on_idle);
 }
 
-void loop_last(struct loop *l)
+void loop_reach(struct loop *l, enum loop_stage stage)
 {
-    if (!l->last_ahead)
+    if ((int)stage < l->next_stage)
         loop_again(l);
 }
 

@@ -21,17 +21,16 @@ void loop_poll_set(struct loop_poll *p, int events); /* 0: none */
 int loop_poll_events(const struct loop_poll *p);
 void loop_poll_free(struct loop_poll *p);
 
-/* A loop iteration ends with three stages of hooks. LOOP_FIRST delivers the results of I/O,
- * LOOP_TURN (loop_every_turn) dispatches the work that they produced, and LOOP_LAST writes the
- * resulting output to the sockets. */
-enum loop_stage { LOOP_FIRST, LOOP_TURN, LOOP_LAST, LOOP_STAGES };
+/* A loop iteration ends with four stages of hooks. LOOP_FIRST delivers the results of I/O,
+ * LOOP_TURN (loop_every_turn) dispatches the work that they produced, LOOP_LAST sends the resulting
+ * requests to other nodes, and LOOP_SEND the responses. */
+enum loop_stage { LOOP_FIRST, LOOP_TURN, LOOP_LAST, LOOP_SEND, LOOP_STAGES };
 void loop_hook_add(struct loop *l, enum loop_stage stage, void (*fn)(void *), void *argument);
 void loop_hook_remove(struct loop *l, enum loop_stage stage, void (*fn)(void *), void *argument);
 
 /* Makes the next wait return at once, because there is work that no descriptor will signal. */
 void loop_again(struct loop *l);
-/* Ensures that LOOP_LAST runs before the loop blocks. Calls loop_again if that stage is already
- * past. */
-void loop_last(struct loop *l);
+/* Ensures that the stage runs before the loop blocks. Calls loop_again if it has already begun. */
+void loop_reach(struct loop *l, enum loop_stage stage);
 
 #endif

@@ -7,7 +7,7 @@ set -eu
 top=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 build=$(cd "${1:-$top/build}" && pwd)
 room=$build/debian13 root=$build/debian13/root
-libraries=(libsqlite3-0 libmicrohttpd12t64 libcurl4t64 libuv1t64 libjansson4 libbsd0 libxxhash0 libnettle8t64 libisal2
+libraries=(libsqlite3-0 libssl3t64 libcurl4t64 libuv1t64 libjansson4 libbsd0 libxxhash0 libnettle8t64 libisal2
     libjemalloc2 libsystemd0)
 
 # apt-get with lists, cache and packages of its own: this machine's stay as they are.

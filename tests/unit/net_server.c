@@ -18,7 +18,7 @@
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
-#include "lib/net/loop.h"
+#include "lib/net/io_threads.h"
 #include "tests/support/http.h"
 #include "tests/unit/tap.h"
 
@@ -27,6 +27,7 @@ enum { BODY_MAX = 1 << 20, HELD_MAX = 4096, CROWD = 2000 };
 struct fixture {
     struct loop *loop;
     struct http_server *server;
+    unsigned thread_count;
     struct loop_timer *later;
     struct loop_wake *finished, *release_wake;
     struct http_request *held[HELD_MAX];
@@ -42,6 +43,9 @@ struct fixture {
     unsigned held_seen;
     unsigned parts;
     bool client_went;
+    struct http_request *stream;
+    uint64_t streamed, stream_goal; /* bytes; the first is under lock, as are the next two */
+    unsigned stream_pauses, streams_gone;
 };
 
 static struct fixture f = {.lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
@@ -98,6 +102,48 @@ static void varied(struct http_request *r)
     http_reply(r, &reply);
 }
 
+enum { STREAM_PIECE = 1000 };
+
+/* Writes numbered lines until the server accepts no more. */
+static void stream_on(void *self)
+{
+    char piece[STREAM_PIECE + 1];
+    (void)self;
+    pthread_mutex_lock(&f.lock);
+    for (; f.streamed < f.stream_goal; f.streamed += STREAM_PIECE) {
+        snprintf(piece, sizeof(piece), "%0*u\n", STREAM_PIECE - 1,
+                 (unsigned)(f.streamed / STREAM_PIECE));
+        if (!http_stream_write(f.stream, slice_of(piece, STREAM_PIECE)))
+            break;
+    }
+    f.stream_pauses += f.streamed < f.stream_goal;
+    if (f.streamed == f.stream_goal && f.stream_goal > 0)
+        http_stream_end(f.stream);
+    pthread_mutex_unlock(&f.lock);
+}
+
+static void stream_gone(void *self)
+{
+    (void)self;
+    pthread_mutex_lock(&f.lock);
+    f.streams_gone++;
+    pthread_cond_broadcast(&f.changed);
+    pthread_mutex_unlock(&f.lock);
+}
+
+/* The query is the number of lines. With 0 the stream stays open and silent. */
+static void stream(struct http_request *r)
+{
+    pthread_mutex_lock(&f.lock);
+    f.stream_goal = strtoull((const char *)r->query.data, NULL, 10) * STREAM_PIECE;
+    f.streamed = f.stream_pauses = 0;
+    pthread_mutex_unlock(&f.lock);
+    f.stream = r;
+    if (http_stream_begin(r, &(struct http_reply){.status = 200, .content_type = "text/plain"},
+                          &(struct http_stream){.ready = stream_on, .gone = stream_gone}))
+        stream_on(NULL);
+}
+
 static void handle(void *self, struct http_request *r)
 {
     (void)self;
@@ -123,6 +169,11 @@ static void handle(void *self, struct http_request *r)
         struct http_reply reply = {.status = 200, .body_len = 64 << 20, .body_take = true};
         reply.body = mem_zalloc(reply.body_len);
         http_reply(r, &reply);
+    } else if (path_is(r, "/stream")) {
+        stream(r);
+    } else if (path_is(r, "/split")) {
+        struct http_header split = {"X-Split", "a\r\nX-Second: b"};
+        http_reply(r, &(struct http_reply){.status = 200, .headers = &split, .header_count = 1});
     } else if (path_is(r, "/varied")) {
         varied(r);
     } else if (path_is(r, "/bare")) {
@@ -254,8 +305,9 @@ static void begin(void)
         .handle = handle,
         .refusal = refusal,
     };
+    must(io_threads_new(f.loop, f.thread_count, &f.options.threads, NULL) == 0);
     f.server = NULL;
-    f.held_count = f.delayed_count = f.handled = f.held_seen = f.parts = 0;
+    f.streams_gone = f.held_count = f.delayed_count = f.handled = f.held_seen = f.parts = 0;
     f.later = loop_timer_new(f.loop, on_later, NULL);
     f.finished = loop_wake_new(f.loop, on_finished, NULL);
     f.release_wake = loop_wake_new(f.loop, on_release, NULL);
@@ -279,6 +331,7 @@ static void serve(void (*client)(void))
 static void end(void)
 {
     http_server_stop(f.server);
+    io_threads_free(f.options.threads);
     loop_timer_free(f.later);
     loop_wake_free(f.finished);
     loop_wake_free(f.release_wake);
@@ -383,11 +436,11 @@ static void client_sizes(void)
     asked(text, 200, NULL, "the longest query");
     snprintf(text, sizeof(text), "GET /kv/%030000d HTTP/1.1\r\nHost: a\r\n\r\n", 1);
     h = ask(text);
-    ok(h.status == 414 || h.status == 0, "a longer target is refused (%d)", h.status);
+    is_i64(h.status, 414, "a longer target is refused");
     http_forget(&h);
     snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nHost: a\r\nX: %040000d\r\n\r\n", 1);
     h = ask(text);
-    ok(h.status == 431 || h.status == 0, "a huge header is refused (%d)", h.status);
+    is_i64(h.status, 431, "a huge header is refused");
     http_forget(&h);
 
     static char value[BODY_MAX];
@@ -492,8 +545,12 @@ static void client_refusals(void)
           "absolute target without a path");
     asked("GET /a\tb HTTP/1.1\r\nHost: a\r\n\r\n", 400, "control", "control character");
     asked("GET / HTTP/2.0\r\nHost: a\r\n\r\n", 505, NULL, "another version");
-    asked("GET /a b HTTP/1.1\r\nHost: a\r\n\r\n", 0, NULL, "blank in the target: closed");
-    asked("\x16\x03\x01\x02garbage\r\n\r\n", 0, NULL, "garbage: closed");
+    asked("GET /a b HTTP/1.1\r\nHost: a\r\n\r\n", 400, "%20", "blank in the target");
+    asked("\x16\x03\x01\x02garbage\r\n\r\n", 400, "does not use TLS", "a TLS handshake");
+    asked("\x01", 400, "not an HTTP request", "garbage is refused at its first byte");
+    h = ask("GET /split HTTP/1.1\r\nHost: a\r\n\r\n");
+    is_str(http_heard_header(&h, "X-Second"), "", "a header's value cannot add a header");
+    http_forget(&h);
     static const char nul[] = "GET /a\0b HTTP/1.1\r\nHost: a\r\n\r\n";
     int fd = http_dial(f.port);
     http_say_bytes(fd, nul, sizeof(nul) - 1);
@@ -760,8 +817,7 @@ static void went(int fd, bool reset)
 enum { GONE_COMPANY = 48, GONE = 10 };
 static int company[GONE_COMPANY];
 
-/* So many wait that none is suspended at once, and then a connection ends before libmicrohttpd has
- * looked at it again: the request stays the handler's, without a connection. */
+/* A connection ends while the handler has its request, which stays the handler's. */
 static void client_gone_at_once(void)
 {
     for (unsigned i = 0; i < GONE_COMPANY; i++) {
@@ -791,7 +847,8 @@ static void test_gone_at_once(void)
     is_u64(http_server_pending(f.server), GONE_COMPANY + GONE,
            "what nobody waits for is still with the handler");
     const struct http_request *first = f.held[GONE_COMPANY];
-    ok(http_request_header(first, "Host", NULL) == NULL, "its headers went with its client");
+    ok(http_request_gone(first), "which learns of a reset");
+    is_str(http_request_header(first, "Host", NULL), "a", "its headers are there");
     is_u64(first->body.len, 3, "its body is there");
     f.held_count -= GONE / 2; /* the others are left to the server's end */
     serve(client_released);
@@ -870,7 +927,7 @@ static void test_crowd(void)
     end();
 }
 
-/* Responses are used again: none may say anything of another one. */
+/* No response may contain anything of another one. */
 static void client_varied(void)
 {
     enum { CLIENTS = 100, ROUNDS = 20 };
@@ -1025,7 +1082,7 @@ static void client_long_heads(void)
 {
     static char text[64 << 10];
     unsigned silent = 0, refused = 0;
-    for (int bytes = 9000; bytes < 14600; bytes += 40) {
+    for (int bytes = LIMIT_HTTP_HEAD_BYTES - 100; bytes < LIMIT_HTTP_HEAD_BYTES; bytes++) {
         unsigned before = f.handled;
         snprintf(text, sizeof(text),
                  "PUT / HTTP/1.1\r\nHost: a\r\nCookie: %0*d\r\nContent-Length: 1\r\n\r\nx", bytes,
@@ -1036,7 +1093,7 @@ static void client_long_heads(void)
         http_forget(&h);
     }
     is_u64(silent, 0, "nothing is done without an answer");
-    ok(refused > 0, "what leaves no room for one is refused (%u)", refused);
+    ok(refused > 0, "what exceeds the limit is refused (%u)", refused);
     snprintf(text, sizeof(text), "GET /location?%0*d HTTP/1.1\r\nHost: a\r\n\r\n",
              3 * LIMIT_KEY_BYTES, 1);
     int fd = http_dial(f.port);
@@ -1044,8 +1101,6 @@ static void client_long_heads(void)
     is_i64(recv(fd, text, 12, MSG_WAITALL), 12, "a reply whose head names the longest key");
     ok(memcmp(text, "HTTP/1.1 307", 12) == 0, "has room");
     close(fd);
-    snprintf(text, sizeof(text), "GET /location?%018000d HTTP/1.1\r\nHost: a\r\n\r\n", 1);
-    asked(text, 431, "no space", "one that has no room");
 }
 
 /* Nothing but the end of their streams tells of them: no deadline comes in time. */
@@ -1166,6 +1221,89 @@ static void client_descriptors(void)
     close(spare);
 }
 
+/* ---- streams ---- */
+
+static int open_stream(const char *method, unsigned lines, const char *version)
+{
+    char text[100];
+    int fd = http_dial(f.port);
+    snprintf(text, sizeof(text), "%s /stream?%u HTTP/%s\r\nHost: a\r\n\r\n", method, lines,
+             version);
+    http_say(fd, text);
+    return fd;
+}
+
+/* Returns the body, with its framing, once the connection has ended. */
+static const char *read_stream(int fd, struct buf *all)
+{
+    char piece[4096];
+    buf_init(all, 64 << 20);
+    for (ssize_t n; (n = recv(fd, piece, sizeof(piece), 0)) > 0;)
+        buf_append(all, piece, (size_t)n);
+    close(fd);
+    return strstr((const char *)all->data, "\r\n\r\n") + 4;
+}
+
+static void await_streams_gone(unsigned count)
+{
+    pthread_mutex_lock(&f.lock);
+    while (f.streams_gone < count)
+        pthread_cond_wait(&f.changed, &f.lock);
+    pthread_mutex_unlock(&f.lock);
+}
+
+static int silent_stream;
+
+static void client_streams(void)
+{
+    enum { LINES = 20000 };
+    struct buf all;
+    unsigned line = 0;
+    const char *at = read_stream(open_stream("GET", LINES, "1.1"), &all);
+    for (; strncmp(at, "3e8\r\n", 5) == 0 && strtoul(at + 5, NULL, 10) == line; line++)
+        at += 5 + STREAM_PIECE + 2;
+    is_u64(line, LINES, "a stream arrives whole and in order, in chunks");
+    is_str(at, "0\r\n\r\n", "and ends with the last chunk");
+    buf_release(&all);
+    pthread_mutex_lock(&f.lock);
+    ok(f.stream_pauses >= LINES * STREAM_PIECE / (LIMIT_HTTP_STREAM_BYTES + STREAM_PIECE) - 1,
+       "it paused whenever its buffer was full");
+    pthread_mutex_unlock(&f.lock);
+    is_u64(strlen(read_stream(open_stream("GET", 3, "1.0"), &all)), 3 * STREAM_PIECE,
+           "HTTP/1.0 gets it without chunks");
+    buf_release(&all);
+    is_str(read_stream(open_stream("HEAD", 3, "1.1"), &all), "", "HEAD gets no body");
+    buf_release(&all);
+
+    int fd = open_stream("GET", 0, "1.1");
+    char first;
+    must(recv(fd, &first, 1, 0) == 1);
+    shutdown(fd, SHUT_WR);
+    await_streams_gone(1);
+    is_u64(f.streams_gone, 1, "a silent stream learns that its client has gone");
+    close(fd);
+
+    fd = open_stream("GET", 1000000000, "1.1");
+    await_streams_gone(2);
+    pthread_mutex_lock(&f.lock);
+    ok(f.streamed < 64 << 20, "a client that does not read holds up its stream, and is cut off");
+    pthread_mutex_unlock(&f.lock);
+    close(fd);
+    silent_stream = open_stream("GET", 0, "1.1");
+    must(recv(silent_stream, &first, 1, 0) == 1);
+}
+
+static void test_streams(void)
+{
+    begin();
+    f.options.body_timeout_ms = 500;
+    serve(client_streams);
+    is_u64(http_server_pending(f.server), 0, "an open stream does not hold up a stop");
+    end();
+    is_u64(f.streams_gone, 3, "and learns of it");
+    close(silent_stream);
+}
+
 /* ---- life ---- */
 
 static int stop_fds[3];
@@ -1244,13 +1382,12 @@ static void test_start(void)
     end();
 }
 
-int main(void)
+static void test_with_threads(unsigned count, rlim_t descriptors)
 {
-    struct rlimit files;
-    must(getrlimit(RLIMIT_NOFILE, &files) == 0);
-    files.rlim_cur = files.rlim_max;
-    setrlimit(RLIMIT_NOFILE, &files);
+    diag("%u I/O threads", count);
+    f.thread_count = count;
     test_start();
+    test_streams();
     whole_case(client_echo);
     whole_case(client_sizes);
     whole_case(client_later);
@@ -1271,9 +1408,19 @@ int main(void)
     test_bodies();
     whole_case(client_descriptors);
     test_stop();
-    if (files.rlim_max >= 2 * CROWD + 100)
+    if (descriptors >= 2 * CROWD + 100)
         test_crowd();
     else
         skip("many connections", "too few descriptors");
+}
+
+int main(void)
+{
+    struct rlimit files;
+    must(getrlimit(RLIMIT_NOFILE, &files) == 0);
+    files.rlim_cur = files.rlim_max;
+    setrlimit(RLIMIT_NOFILE, &files);
+    test_with_threads(0, files.rlim_max);
+    test_with_threads(3, files.rlim_max);
     return done();
 }
