@@ -144,7 +144,8 @@ int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor 
             "%s: it is damaged, or is from before the cluster was restored; start the scan again",
             bad);
     if (raw[0] != CURSOR_VERSION)
-        return err_set(err, ERR_BAD_REQUEST, "%s: it has format version %u, not %d", bad, raw[0],
+        return err_set(err, ERR_BAD_REQUEST,
+                       "%s: it has format version %u, not %d; start the scan again", bad, raw[0],
                        CURSOR_VERSION);
 
     size_t prefix_len = get16(raw + 2), start_len = get16(raw + 4), end_len = get16(raw + 6),

@@ -9,7 +9,7 @@ enum {
     GRPC_PREFIX_BYTES = 16 << 10, /* allowed in a request message in addition to the value */
     GRPC_ANSWER_BYTES = 160 << 20,
     GRPC_ANSWER_US =
-        100000, /* the most of a deadline that is reserved for delivering the response */
+        100000, /* at most this much of a deadline is reserved for delivering the response */
 };
 
 /* ---- errors ---- */

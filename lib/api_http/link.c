@@ -33,7 +33,7 @@ struct decoded {
 static void decode_timings(const char *text, struct api_timings *out)
 {
     *out = (struct api_timings){0};
-    for (int i = 0; i < API_TIMINGS; i++) {
+    for (enum api_timing i = 0; i < API_TIMINGS; i++) {
         char lead[32], *end;
         size_t len = (size_t)snprintf(lead, sizeof(lead), "%s;dur=", api_timing_names[i]);
         const char *at = strstr(text, lead);

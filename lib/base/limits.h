@@ -118,7 +118,7 @@ _Static_assert(LIMIT_QUERY_BYTES + 6144 + LIMIT_HTTP_REPLY_HEAD_BYTES <=
                    LIMIT_HTTP_CONNECTION_BYTES,
                "so does the longest query");
 _Static_assert(LIMIT_PEER_MESSAGE_BYTES *LIMIT_PEER_APPENDS <= LIMIT_HTTP_BODIES_BYTES,
-               "all that a leader has on its way fits");
+               "a leader's appends in flight must fit the limit on request bodies");
 _Static_assert(LIMIT_CURSOR_BYTES + 512 <= LIMIT_QUERY_BYTES,
                "the longest cursor fits into a query, with limit, consistency and timeout");
 _Static_assert(LIMIT_ENTRY_BYTES / 3 * 4 + LIMIT_PEER_HEAD_BYTES < LIMIT_PEER_MESSAGE_BYTES,

@@ -1,6 +1,7 @@
 /*
  * Memtables, and the overlay: a hash index over all memtables of a state. The overlay finds a
- * key's newest row in one lookup, however many memtables wait for the flusher.
+ * key's newest row in one lookup, however many memtables wait for the flusher. In names such as
+ * `overlay_bytes`, and outside lib/kv, "overlay" means the whole write buffer.
  *
  * Two threads use a frozen memtable concurrently, but they use different fields. The flusher
  * reads those that no longer change, such as the key, value and version. The state machine

@@ -200,7 +200,9 @@ static bool await_successor(struct member *me, const struct held_change *h, uint
     const struct raft *raft = replica_raft(me->replica);
     struct api_call *call = h->order.call;
     if (now_us >= h->order.deadline_us) {
-        api_refuse(call, ERR_NO_LEADER, "no other voter has taken over leadership in time");
+        api_refuse(
+            call, ERR_NO_LEADER,
+            "the change would remove the leader, but no other voter took over leadership in time");
     } else if (raft_state(raft) == RAFT_LEADER) {
         if (raft_transfer_target(raft) != 0)
             return false;

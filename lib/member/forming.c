@@ -201,15 +201,16 @@ bool forming_stand_by(struct member *me, const char *url, const struct hello *h)
     loop_timer_at(f->timer,
                   me->options.join_count > 0 ? clock_now_us() + FORMING_STANDBY_US : UINT64_MAX);
     snprintf(before, sizeof(before), "%s", f->lost);
-    snprintf(f->lost, sizeof(f->lost),
-             "the cluster at %s has a member %s at %s with another data directory. %s until you "
-             "run: raftkv-ctl --endpoints %s member replace %s %s %s",
-             url, place->name, place->url,
-             strcmp(place->url, me->options.advertise) == 0
-                 ? "If that directory is lost, this node can replace the member. It stands by"
-                 : "If that member is running, give this node another --node-id. If it is "
-                   "permanently lost, this node can replace it, and stands by",
-             url, place->name, me->options.name, me->options.advertise);
+    snprintf(
+        f->lost, sizeof(f->lost),
+        "the cluster at %s has a member %s at %s with another data directory. %s until you "
+        "run: raftkv-ctl --endpoints %s member replace %s %s %s",
+        url, place->name, place->url,
+        strcmp(place->url, me->options.advertise) == 0
+            ? "If that directory is lost, this node can replace the member. It waits as a standby"
+            : "If that member is running, give this node another --node-id. If it is "
+              "permanently lost, this node can replace it, and waits as a standby",
+        url, place->name, me->options.name, me->options.advertise);
     if (strcmp(f->lost, before) != 0)
         log_error("stands by", "what=\"%s\"", f->lost);
     return true;
@@ -355,8 +356,9 @@ void forming_describe(struct member *me, struct buf *out)
     switch (f->mode) {
     case FORMING_SOLO: buf_append_str(out, "starting"); break;
     case FORMING_STANDBY:
-        buf_append_str(out,
-                       f->lost[0] ? f->lost : "this node stands by until member add is run for it");
+        buf_append_str(out, f->lost[0]
+                                ? f->lost
+                                : "this node waits as a standby until member add is run for it");
         break;
     case FORMING_JOIN:
         buf_printf(out, "this node is asking to join: %s",

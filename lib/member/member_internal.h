@@ -121,7 +121,7 @@ struct member {
     uint32_t older_count;
     /* If this node's disk was rolled back, the last index it had acknowledged. */
     raft_index older_here;
-    struct discovery discovery; /* see addresses.c */
+    struct discovery discovery; /* where the members can be reached now; see addresses.c */
     struct loop_timer *tick, *second;
 
     enum member_phase phase;

@@ -231,7 +231,9 @@ static int start_stores(struct member *me, struct log_store_state *s, struct err
     if (code != 0)
         return code;
     if (s->wal_bits_restored > 0)
-        log_warn("rotten bit restored", "file=raft.db-wal bits=%u", s->wal_bits_restored);
+        log_warn("rotten bit restored",
+                 "file=raft.db-wal bits=%u what=\"a flipped bit in the last commit was repaired\"",
+                 s->wal_bits_restored);
     me->id = s->member_id;
     me->kv_generation = s->kv_generation;
     /* A missing kv.db may be created only while the log has never been compacted. */

@@ -1,7 +1,7 @@
 /* The table of logs, with one row for each member and one column for each index. */
 
 const LOG_COLUMN_PX = 68, LOG_GAP_PX = 18, LOG_MARGIN_PX = 90, LOG_COLUMNS_MAX = 16;
-const INDEX_DIGITS_MAX = 7; // So many fit into a column, but a restored cluster has indexes of 16 digits.
+const INDEX_DIGITS_MAX = 7; // This many fit into a column, but a restored cluster has indexes of 16 digits.
 
 /** The heading of a column shows the last digits of a long index, which are those that differ.
  * @param {number} index 0 for the entries that are left out */

@@ -54,7 +54,7 @@ static enum peer_trouble trouble_of(const struct health_view *h, const struct ra
     bool is_self = v->id == h->id;
     if (!is_self && now_us > v->awaited_us + h->election_timeout_us)
         return PEER_SILENT;
-    if (!is_self && v->last_contact_us == 0) { /* no contact yet, so the last finding stands */
+    if (!is_self && v->last_contact_us == 0) { /* no contact yet, so keep the last report */
         enum peer_trouble before = peer_trouble_of(&h->troubles, v->id);
         return before == PEER_BLOCKED ? PEER_WELL : before;
     }

@@ -14,7 +14,7 @@
 #include "lib/sim/apart.h"
 
 enum {
-    FIRST_LINES = 1500, /* so many lines and the last steps fit in a file, even at full length */
+    FIRST_LINES = 1500, /* this many lines and the last steps fit in a file, even at full length */
     LAST_STEPS = 25,
     TRACE_BYTES = 256 << 20,
     COMMENT_COLUMNS = 96,

@@ -188,7 +188,7 @@ static int check_options(const struct server *s, const struct api_request *q, st
     if (q->read.max_stale_ms > 0 && !stale)
         return err_set(err, ERR_BAD_REQUEST, "max_stale_ms requires consistency=stale");
     if (q->op == API_SCAN && q->scan.diverged_too && !stale)
-        return err_set(err, ERR_BAD_REQUEST, "fenced requires consistency=stale");
+        return err_set(err, ERR_BAD_REQUEST, "the parameter 'fenced' requires consistency=stale");
     return 0;
 }
 

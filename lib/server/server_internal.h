@@ -106,7 +106,7 @@ struct server {
     size_t cache_hit_bytes;
 
     TAILQ_HEAD(, kv_read) reads; /* reads that the state machine has not answered yet */
-    uint64_t reads_since_us;     /* since when it has answered none of them */
+    uint64_t reads_since_us;     /* no read has been answered since this time */
     struct loop_timer *watchdog;
     bool watchdog_set;
 

@@ -164,7 +164,7 @@ static int make_plain(struct plain_file *f, struct err *err)
     if (code)
         return code;
     if (len != sizeof(page))
-        return err_set(err, ERR_CORRUPT, "%s: the copy is shorter than one page", f->path);
+        return err_set(err, ERR_CORRUPT, "%s: the snapshot file is shorter than one page", f->path);
     kv_page_without_wal(page);
     return plain_write(f, 0, page, sizeof(page), err);
 }

@@ -295,7 +295,7 @@ uptime_ms() {
 }
 
 @test "elect: a sign of life of unknown outcome is no end, silence is" {
-    in_background a.out "$REPO/examples/elect.sh" campaign mayor a 6
+    in_background a.out "$REPO/examples/elect.sh" campaign mayor a 10
     wait_until "$E2E_WAIT_SECONDS" has_line a.out 'a leads'
     pause_node node1
     wait_until "$E2E_WAIT_SECONDS" has_line a.out 'may have been applied' || { resume_node node1; false; }

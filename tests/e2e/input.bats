@@ -40,7 +40,7 @@ grpc_get() { # FILE HEADER…: sends the bytes of the file, and prints the heade
         --endpoints "127.0.0.1:$nobody" member remove ''
     assert_output --partial node1
     run -2 "$RAFTKV_BIN/raftkv-check" sim --seed 1 --without nonsense --without loss
-    assert_output --partial "'nonsense' is none of"
+    assert_output --partial "'nonsense' is unknown"
     run "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put -c 1 -n 5 --slo 'p50>50s' --slo 'errors<100%'
     assert_output --partial 'p50>50s'
     assert_output --partial 'errors<100%'

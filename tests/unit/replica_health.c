@@ -344,8 +344,9 @@ static void stuck_tail_is_given_up(void)
     for (raft_id id = 2; id <= 3; id++)
         replica_disk_space(rig_replica(r, id), 0, PLENTY, r->now_us);
     run_and_tell_space(r, 6 * RIG_ELECTION);
-    REQUIRE(rig_leader(r) > 1);
+    REQUIRE(rig_leader(r) != 0); /* perhaps node 1 again, which alone has space */
     CHECK(raft_leader_ready(rig_core(r, rig_leader(r))));
+    CHECK(raft_last_index(rig_core(r, 1)) < 25);
     rig_free(r);
 }
 
