@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "cmd/raftkv-node/restore.h"
+#include "cmd/raftkv-node/tls_options.h"
 #include "lib/base/buf.h"
 #include "lib/base/complete.h"
 #include "lib/base/err.h"
@@ -43,7 +44,9 @@ static struct settings {
     const char *advertise_source;
     uint64_t port, grpc_port, election_timeout_ms, heartbeat_interval_ms, stop_timeout_ms,
         value_bytes_max, trailing_entries, connections_max, read_cache_bytes, write_buffer_bytes;
-    bool standby, enable_faults, version;
+    struct tls_files tls;
+    const char *tls_member_names;
+    bool standby, enable_faults, version, tls_transition, open_health;
     int read_mode, log_level, log_format;
 } set = {
     .node_id = "node1",
@@ -196,6 +199,39 @@ static const struct opt options[] = {
      .value = &set.allowed_hosts,
      .argument = "NAME,...",
      .help = "additional host names to accept in the Host header"},
+    {.name = "tls-cert",
+     .type = OPT_STRING,
+     .value = &set.tls.cert,
+     .argument = "FILE",
+     .help = "this node's certificate in PEM format; turns on TLS for all ports"},
+    {.name = "tls-key",
+     .type = OPT_STRING,
+     .value = &set.tls.key,
+     .argument = "FILE",
+     .help = "the private key of --tls-cert"},
+    {.name = "tls-ca",
+     .type = OPT_STRING,
+     .value = &set.tls.ca,
+     .argument = "FILE",
+     .help = "the authorities of members' certificates; required in a cluster with TLS"},
+    {.name = "tls-client-ca",
+     .type = OPT_STRING,
+     .value = &set.tls.client_ca,
+     .argument = "FILE",
+     .help = "require of every client a certificate from these authorities"},
+    {.name = "tls-member-names",
+     .type = OPT_STRING,
+     .value = &set.tls_member_names,
+     .argument = "NAME,...",
+     .help = "names in members' certificates, such as *.db.example, instead of the members' hosts"},
+    {.name = "tls-transition",
+     .type = OPT_FLAG,
+     .value = &set.tls_transition,
+     .help = "also accept connections without TLS, while a cluster moves to TLS"},
+    {.name = "open-health",
+     .type = OPT_FLAG,
+     .value = &set.open_health,
+     .help = "serve /livez, /readyz and /metrics without a client certificate"},
     {.name = "enable-faults",
      .type = OPT_FLAG,
      .value = &set.enable_faults,
@@ -408,6 +444,12 @@ static int check_allowed_hosts(const struct node_options *o, struct err *err)
     return 0;
 }
 
+/* During a transition, addresses stay http until the operator changes them. */
+static bool tls_only(void)
+{
+    return set.tls.cert && !set.tls_transition;
+}
+
 static int name_and_place(struct node_options *o, struct err *err)
 {
     static char advertise[LIMIT_URL_BYTES + 1], own_url[LIMIT_URL_BYTES + 1],
@@ -431,8 +473,10 @@ static int name_and_place(struct node_options *o, struct err *err)
             "--host %s is a wildcard: set --advertise to the URL at which others reach this node",
             set.host);
     }
-    if (!set.advertise)
-        set.advertise = url_format(set.host, (unsigned)set.port, advertise, sizeof(advertise));
+    if (!set.advertise) {
+        set.advertise = (tls_only() ? url_format_tls : url_format)(set.host, (unsigned)set.port,
+                                                                   advertise, sizeof(advertise));
+    }
     if (url_complete(set.advertise, (unsigned)set.port, own_url, &detail) != 0)
         return err_set(err, ERR_USAGE, "--advertise: %s", detail.text);
     const char *url = set.advertise = own_url;
@@ -468,7 +512,14 @@ static int name_and_place(struct node_options *o, struct err *err)
 
 static int make_options(struct node_options *o, struct err *err)
 {
+    url_default_tls(tls_only());
     int code = name_and_place(o, err);
+    o->tls = set.tls;
+    o->tls.serves = true;
+    o->member.tls_members = set.tls.ca != NULL;
+    o->member.tls_transition = set.tls_transition;
+    o->server.client_certificates = set.tls.client_ca != NULL;
+    o->server.open_health = set.open_health;
     o->member.standby = set.standby;
     o->member.election_timeout_ms = set.election_timeout_ms;
     o->member.heartbeat_interval_ms = set.heartbeat_interval_ms;
@@ -488,7 +539,11 @@ static int make_options(struct node_options *o, struct err *err)
     code = code ? code
                 : parse_list("allowed-hosts", set.allowed_hosts, o->allowed_hosts,
                              HTTP_API_HOSTS_MAX, &o->allowed_host_count, false, err);
-    return code ? code : check_allowed_hosts(o, err);
+    code = code ? code : check_allowed_hosts(o, err);
+    code = code ? code
+                : parse_list("tls-member-names", set.tls_member_names, o->member.member_names,
+                             MEMBER_NAMES_MAX, &o->member.member_name_count, false, err);
+    return code ? code : tls_options_check(o, err);
 }
 
 /* --cluster, --join and --standby are alternatives. Once one of them is set, all three are

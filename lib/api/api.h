@@ -47,6 +47,7 @@ enum api_access {
     API_BEFORE_CLUSTER = 1 << 1, /* admitted before the node belongs to a cluster */
     API_WHILE_PAUSED = 1 << 2,   /* admitted while an injected fault pauses the node */
     API_NEEDS_FAULTS = 1 << 3,   /* admitted only with --enable-faults */
+    API_OPEN_HEALTH = 1 << 4,    /* with --open-health, admitted without a client certificate */
 };
 
 /* ---- requests ---- */

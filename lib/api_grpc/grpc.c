@@ -126,16 +126,34 @@ static uint64_t timeout_ms_of(const struct grpc_call *call)
     return ms < 1 ? 1 : ms > API_TIMEOUT_MAX_MS ? API_TIMEOUT_MAX_MS : ms;
 }
 
+/* Refuses a call that the node's TLS settings do not let in, and then returns true. */
+static bool turned_away(struct server *server, struct grpc_call *call, enum api_op op)
+{
+    const struct server_visitor visitor = {
+        .encrypted = call->encrypted, .peer = call->peer, .access = server_access(op)};
+    struct api_error e;
+    struct err err;
+    if (server_gate(server, &visitor, &err) == 0)
+        return false;
+    server_gate_refused(server, &visitor, &err);
+    api_error_from(&e, &err, visitor.access & API_WRITES ? OUTCOME_NOT_APPLIED : OUTCOME_NONE);
+    answer_error(call, &e);
+    return true;
+}
+
 static void handle(void *server, struct grpc_call *call)
 {
     static const struct api_responder responder = {.done = done, .event = event, .gone = gone};
+    const struct grpc_method *method = grpc_method_find(call->method);
+    if (turned_away(server, call, method->op))
+        return;
     struct grpc_exchange *x = mem_zalloc(sizeof(*x));
     struct api_request *q = &x->call.request;
     struct api_error e;
     struct err err;
     x->server = server;
     x->grpc = call;
-    x->method = grpc_method_find(call->method);
+    x->method = method;
     x->call.responder = &responder;
     q->op = x->method->op;
     q->received_us = call->received_us;
@@ -162,7 +180,8 @@ int grpc_api_listen(struct loop *loop, struct server *server,
                     const struct grpc_api_options *options, struct grpc_server **out,
                     struct err *err)
 {
-    const struct grpc_server_options listener = {.host = options->host,
+    const struct grpc_server_options listener = {.tls = options->tls,
+                                                 .host = options->host,
                                                  .port = options->port,
                                                  .connections_max = options->connections_max,
                                                  .message_max = server_value_bytes_max(server) +

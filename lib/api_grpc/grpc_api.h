@@ -6,6 +6,7 @@
 #include "lib/server/server.h"
 
 struct grpc_api_options {
+    struct tls *tls; /* NULL: none */
     const char *host;
     uint16_t port;
     unsigned connections_max;

@@ -123,6 +123,13 @@ static void call_ended(void *argument, const struct http_result *result)
     struct server_attempt_result ended = {.sent = result->sent, .replied = result->code == 0};
     struct decoded decoded;
     attempt->pending = NULL;
+    /* The leader has closed a connection that was made with a certificate which is no longer valid.
+     * It has not acted on the request, and the next connection has the current certificate. */
+    if (ended.replied && result->status == err_http_status(ERR_UNAUTHENTICATED) &&
+        http_result_header(result, "RaftKV-Node")) {
+        attempt->ended(attempt, &(struct server_attempt_result){.sent = attempt->may_resend});
+        return;
+    }
     if (ended.replied)
         ended.responder = http_result_header(result, "RaftKV-Node");
     if (!ended.responder || strcmp(ended.responder, attempt->leader) != 0)

@@ -61,10 +61,9 @@ static const struct router_entry *entry_of(const struct http_api *api, const str
     return find(api, r, &argument);
 }
 
-static bool from_peer(void *api, const struct http_request *head)
+static bool has_peer_path(const struct http_request *head)
 {
     static const char prefix[] = "/raft/";
-    (void)api;
     return head->path.len >= sizeof(prefix) &&
            memcmp(head->path.data, prefix, sizeof(prefix) - 1) == 0;
 }
@@ -74,11 +73,35 @@ static bool forwarded(const struct http_request *r)
     return http_request_header(r, "RaftKV-Forwarded", NULL) != NULL;
 }
 
+static struct server_visitor visitor_of(const struct http_request *r, const struct router_entry *e)
+{
+    return (struct server_visitor){.encrypted = r->encrypted,
+                                   .peer = r->peer,
+                                   .as_member = has_peer_path(r) || forwarded(r),
+                                   .access = e ? e->route.access : 0};
+}
+
+/* Returns whether the node's TLS settings let the request in. */
+static bool let_in(const struct http_api *api, const struct http_request *r,
+                   const struct router_entry *e)
+{
+    if (!api->options.tls)
+        return true;
+    const struct server_visitor visitor = visitor_of(r, e);
+    return server_gate(api->server, &visitor, NULL) == 0;
+}
+
+static bool from_peer(void *api, const struct http_request *head)
+{
+    return has_peer_path(head) && let_in(api, head, NULL);
+}
+
 /* A probe is a read that asks about this node alone. */
 static bool is_probe(void *api, const struct http_request *head)
 {
     const struct router_entry *e = entry_of(api, head);
-    return e && (e->route.access & API_BEFORE_CLUSTER) && !http_request_writes(head);
+    return e && (e->route.access & API_BEFORE_CLUSTER) && !http_request_writes(head) &&
+           let_in(api, head, e);
 }
 
 /* Returns the route's limit on the body. --max-value-size applies only to what clients send:
@@ -88,6 +111,8 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
     const struct http_api *api = self;
     const struct router_entry *e = entry_of(api, head);
     (void)refuse;
+    if (!let_in(api, head, e))
+        return 0; /* listener_refuses gives the reason */
     switch (e ? e->route.body : BODY_SMALL) {
     case BODY_VALUE: return server_value_bytes_max(api->server);
     case BODY_BATCH: return ROUTER_BATCH_BODY;
@@ -102,7 +127,7 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
 static void body_arriving(void *api, const struct http_request *head)
 {
     const struct router_entry *e = entry_of(api, head);
-    if (e && e->route.body == BODY_PEER)
+    if (e && e->route.body == BODY_PEER && let_in(api, head, e))
         e->mount->part(e->mount->self);
 }
 
@@ -126,6 +151,23 @@ static void refuse(struct http_api *api, struct http_request *r, const struct ro
 {
     count_refusal(api, r, e);
     reply_err(api->site, r, err, refused_outcome(r));
+}
+
+/* Refuses a request that is not let in, and then returns true. The connection is closed, so that the
+ * next one can bring a renewed certificate. */
+static bool turned_away(struct http_api *api, struct http_request *r, const struct router_entry *e)
+{
+    struct api_error error;
+    struct err err;
+    if (!api->options.tls)
+        return false;
+    const struct server_visitor visitor = visitor_of(r, e);
+    if (server_gate(api->server, &visitor, &err) == 0)
+        return false;
+    server_gate_refused(api->server, &visitor, &err);
+    api_error_from(&error, &err, refused_outcome(r));
+    reply_send_error(api->site, r, &(struct reply){.close = true}, &error);
+    return true;
 }
 
 static const char *method_name(enum http_method method)
@@ -201,6 +243,8 @@ static void listener_refuses(void *self, struct http_request *r, int status, con
     const struct router_entry *e = entry_of(api, r);
     bool reveals_route = status == 405 || status == 413;
     struct err err;
+    if (reveals_route && turned_away(api, r, e))
+        return;
     if (reveals_route && origin_check(api, r, &err) != 0) {
         refuse(api, r, e, &err);
     } else if (reveals_route && !e) {
@@ -259,12 +303,12 @@ static bool admit_encoding(struct http_api *api, struct http_request *r,
 }
 
 /* Checks the headers that do not depend on the operation, and fills `caller` from them. */
-static int check_headers(struct http_api *api, const struct http_request *r,
-                         const struct http_route *route, struct api_caller *caller, struct err *err)
+static int check_headers(const struct http_request *r, const struct http_route *route,
+                         struct api_caller *caller, struct err *err)
 {
     bool for_keys = strstr(route->path, "/kv") != NULL; /* their decoders check conditions */
     unsigned count = 0;
-    *caller = (struct api_caller){.member = from_peer(api, r) || forwarded(r)};
+    *caller = (struct api_caller){.member = has_peer_path(r) || forwarded(r)};
     if (route->body != BODY_PEER &&
         route->body != BODY_CHUNK) /* these check the cluster themselves */
         caller->cluster = http_request_header(r, "RaftKV-Cluster", &count);
@@ -285,7 +329,7 @@ static void dispatch(struct http_api *api, struct http_request *r, const struct 
     struct api_caller caller;
     struct api_error error;
     struct err err;
-    if (check_headers(api, r, &e->route, &caller, &err) != 0)
+    if (check_headers(r, &e->route, &caller, &err) != 0)
         refuse(api, r, e, &err);
     else if (e->operation)
         exchange_begin(api, e->operation, r, argument, &caller);
@@ -302,6 +346,8 @@ static void handle(void *self, struct http_request *r)
     const struct router_entry *e = find(api, r, &argument);
     struct err err;
     api->site->bytes_in += r->body.len;
+    if (turned_away(api, r, e))
+        return;
     if (origin_check(api, r, &err) != 0)
         refuse(api, r, e, &err);
     else if (!e)
@@ -344,7 +390,8 @@ struct http_api *http_api_new(struct loop *loop, struct server *server,
 {
     /* These concern the HTTP listener itself, so they are not operations. */
     static const struct http_route own[] = {
-        {HTTP_GET, "/livez", BODY_NONE, API_BEFORE_CLUSTER | API_WHILE_PAUSED, serve_livez},
+        {HTTP_GET, "/livez", BODY_NONE, API_BEFORE_CLUSTER | API_WHILE_PAUSED | API_OPEN_HEALTH,
+         serve_livez},
         {HTTP_GET, "/members/{id}/node", BODY_NONE, API_READS, relay_node},
         {HTTP_GET, "/members/{id}/backup", BODY_NONE, API_READS, relay_backup},
         {HTTP_DELETE, "/members/{id}/backup", BODY_NONE, API_WRITES, relay_backup},
@@ -367,6 +414,7 @@ struct http_api *http_api_new(struct loop *loop, struct server *server,
 int http_api_listen(struct http_api *api, struct err *err)
 {
     const struct http_server_options options = {
+        .tls = api->options.tls,
         .host = api->options.host,
         .port = api->options.port,
         .connections_max = api->options.connections_max,

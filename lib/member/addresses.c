@@ -59,7 +59,10 @@ static void take_answer(struct member *me, const struct discovery_question *q,
                                      .member_count = h.count,
                                      .reach = reach_of(http_result_header(result, reached_header))};
         answer = &heard;
+        if (h.id == q->to && url_is_tls(q->url))
+            names_heard(me, &h);
     }
+    refusals_tls(me, q->to, q->url, result);
     if (discovery_misdirected(&me->discovery, q, answer))
         http_result_misdirected(result);
     discovery_answered(&me->discovery, q, answer, clock_now_us());
@@ -124,9 +127,10 @@ static void route(void *self, raft_id id, const char *url)
 static void report(void *self, enum discovery_event event, const struct member_address *member,
                    const char *url)
 {
-    (void)self;
+    struct member *me = self;
     switch (event) {
     case DISCOVERY_MEMBER_MOVED:
+        me->names_due = true;
         log_info("member moved", "name=%s from=%s to=%s", member->name, member->url, url);
         break;
     case DISCOVERY_MOVE_WRITTEN:
@@ -167,6 +171,7 @@ void addresses_start(struct member *me)
         .self = me, .ask = ask, .reply = reply, .route = route, .report = report};
     struct discovery_options o = {.id = me->id,
                                   .advertise = me->options.advertise,
+                                  .tls_only = member_tls_only(me),
                                   .election_timeout_us = me->options.election_timeout_ms * 1000};
     for (uint32_t i = 0; i < me->options.cluster_count; i++)
         o.seeds[o.seed_count++] = me->options.cluster[i].url;
@@ -201,6 +206,7 @@ bool addresses_moved(struct member *me, const struct hello *h, const char *url)
 void addresses_membership(struct member *me, const struct membership *m)
 {
     discovery_membership(&me->discovery, m);
+    names_update(me, m);
 }
 
 void addresses_state(struct member *me)

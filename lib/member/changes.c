@@ -305,9 +305,10 @@ static void newcomer_answered(void *argument, const struct http_result *result)
     int code;
     struct api_error said;
     if (result->code != 0) {
+        for_good = result->trouble == HTTP_TLS;
         code = err_set(&err, ERR_NO_LEADER, "%s does not answer: %s", a->node.url, result->detail);
     } else if (result->status != 200 && api_error_decode(result->body, &said, NULL) == 0) {
-        for_good = said.code == ERR_FORBIDDEN;
+        for_good = said.code == ERR_FORBIDDEN || said.code == ERR_UNAUTHENTICATED;
         code =
             err_set(&err, ERR_NO_LEADER, "%s refused the request: %s", a->node.url, said.message);
     } else if (result->status != 200) {
@@ -349,6 +350,22 @@ static uint64_t deadline_of(const struct api_call *call)
     return clock_now_us() + call->request.timeout_ms * 1000;
 }
 
+static int check_newcomer_url(const struct member *me, const char *url, struct err *err)
+{
+    const struct member_options *o = &me->options;
+    if (!url_valid(url, err))
+        return ERR_BAD_REQUEST;
+    if ((o->tls || url_is_tls(url)) && !o->tls_members) {
+        return err_set(err, ERR_BAD_REQUEST,
+                       "%s has no --tls-ca, so it cannot recognise members by their certificates",
+                       o->name);
+    }
+    if (member_tls_only(me) && !url_is_tls(url))
+        return err_set(err, ERR_BAD_REQUEST,
+                       "this cluster uses TLS, so a member's URL must begin with " URL_PREFIX_TLS);
+    return 0;
+}
+
 static void ask_newcomer(struct member *me, struct api_call *call, raft_id replaced)
 {
     const struct api_change_request *q = &call->request.change;
@@ -359,7 +376,7 @@ static void ask_newcomer(struct member *me, struct api_call *call, raft_id repla
                                     .timeout_ms = (uint32_t)call->request.timeout_ms,
                                     .reply_max = LIMIT_PEER_HELLO_BYTES,
                                     .idempotent = true};
-    if (!url_valid(q->node->url, &err)) {
+    if (check_newcomer_url(me, q->node->url, &err) != 0) {
         api_refuse_err(call, &err);
         return;
     }

@@ -119,6 +119,7 @@ static void second_passed(void *argument)
     joining_poll(me, now_us);
     presence_poll(me, now_us);
     addresses_poll(me, now_us);
+    names_poll(me);
     peer_transport_look_up(me->transport);
 }
 
@@ -225,6 +226,11 @@ void member_free(struct member *me)
 const struct err *member_failure(const struct member *me)
 {
     return me->failed ? &me->fatal : NULL;
+}
+
+bool member_tls_only(const struct member *me)
+{
+    return me->options.tls && !me->options.tls_transition;
 }
 
 const struct member_options *member_options(const struct member *me)

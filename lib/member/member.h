@@ -15,11 +15,14 @@
 
 enum {
     MEMBER_JOIN_MAX = 16,
+    MEMBER_NAMES_MAX = 64,
     MEMBER_DISK_RESERVE = 64 << 20, /* bytes that must stay free; see space.c */
     MEMBER_PENDING_BYTES = 128 << 20,
     MEMBER_PENDING_WRITES = 16384,
     MEMBER_PENDING_READS = 65536,
 };
+
+struct tls;
 
 struct member_options {
     const char *name;
@@ -38,6 +41,13 @@ struct member_options {
     uint64_t trailing_entries;
     uint64_t write_buffer_bytes; /* limit on changes that are applied but not yet in kv.db */
     bool faults;                 /* faults may be injected */
+
+    struct tls *tls;     /* NULL: the node has no TLS */
+    bool tls_members;    /* it has an authority for members; otherwise it cannot have peers */
+    bool tls_transition; /* it also accepts and makes connections without TLS */
+    /* The names of members' certificates. If there are none, the members' hosts are used. */
+    const char *member_names[MEMBER_NAMES_MAX];
+    uint32_t member_name_count;
 };
 
 /* The callbacks of the layer that submits clients' requests to the replica. */

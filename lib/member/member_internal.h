@@ -9,6 +9,7 @@
  *   joining.c        asking to be added to a running cluster
  *   restored.c       the first start of a restored directory
  *   addresses.c      the current addresses of members
+ *   names.c          the names that members' certificates must have
  *   presence.c       reporting members that are down or impaired
  *   refusals.c       rejected appends, rolled-back disks and foreign clusters
  *   status.c         the status of the cluster and of this node
@@ -108,8 +109,9 @@ struct member {
     struct snapshots *snapshots;
     struct forming *forming;
     struct joining joining;
-    struct refusal refusals[RAFT_MEMBERS_MAX]; /* members' refusals of this leader's appends */
-    struct refusal refused_here;               /* the last peer message that this node refused */
+    struct refusal refusals[RAFT_MEMBERS_MAX];     /* members' refusals of this leader's appends */
+    struct refusal tls_failures[RAFT_MEMBERS_MAX]; /* why TLS with each member fails */
+    struct refusal refused_here; /* the last peer message that this node refused */
     struct {
         raft_id id;
         uint64_t said_us;
@@ -122,6 +124,10 @@ struct member {
     /* If this node's disk was rolled back, the last index it had acknowledged. */
     raft_index older_here;
     struct discovery discovery; /* see addresses.c */
+    /* Members that only other members' answers have named so far; see names.c. */
+    struct member_address hearsay[RAFT_MEMBERS_MAX];
+    uint32_t hearsay_count;
+    bool names_due; /* a member was found at another address */
     struct loop_timer *tick, *second;
 
     enum member_phase phase;
@@ -159,7 +165,9 @@ struct member {
 /* Stops the event loop, after which member_failure() returns the error. */
 void member_give_up(struct member *me, const struct err *err);
 bool member_paused(const struct member *me); /* by an injected fault */
-void member_wake(struct member *me);         /* sets the timer to the replica's next wake time */
+/* Returns whether this node has TLS, and neither accepts nor makes connections without it. */
+bool member_tls_only(const struct member *me);
+void member_wake(struct member *me); /* sets the timer to the replica's next wake time */
 
 /* ---- startup.c ---- */
 /* Starts the replica of a new member. `first` is the membership that entry 1 holds, or NULL if the
@@ -193,6 +201,8 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
 /* Records that a member has not accepted an append or a heartbeat from this node. `code` and
  * `refusal` are as in struct peer_transport_events. */
 void refusals_heard(struct member *me, raft_id by, int code, const struct peer_refusal *refusal);
+/* Records whether a hello to a member has failed because of TLS, on either side. */
+void refusals_tls(struct member *me, raft_id to, const char *url, const struct http_result *result);
 /* Called after the core has processed the reply. */
 void refusals_answered(struct member *me, const struct raft_message *reply);
 /* Returns whether the member keeps refusing appends, or has lost acknowledged
@@ -273,6 +283,12 @@ bool addresses_told(struct member *me, struct http_request *r);
 /* Returns true, and records the address, if the node that answered with `h` at `url` is a member
  * that advertises that URL. */
 bool addresses_moved(struct member *me, const struct hello *h, const char *url);
+
+/* ---- names.c ---- */
+/* Called at startup, with `m` NULL, and whenever the membership has changed. */
+void names_update(struct member *me, const struct membership *m);
+void names_heard(struct member *me, const struct hello *h); /* a member has answered a hello */
+void names_poll(struct member *me);
 
 /* ---- snapshots.c ---- */
 int snapshots_start(struct member *me, struct err *err);

@@ -1,6 +1,6 @@
 /*
  * Reports members that refuse the leader's appends, members that have lost acknowledged entries
- * because their disk was rolled back, and messages from other clusters. The reports appear in
+ * because their disk was rolled back, failures of TLS, and messages from other clusters. The reports appear in
  * the logs of the leader and of the member, and in /health.
  *
  * Members that do not answer, or refuse only temporarily, are not reported here; /members shows
@@ -19,6 +19,7 @@ enum {
     /* The minimum interval between identical log lines. /health also reports a refusal by this
      * node for this long. */
     REFUSALS_AGAIN_US = 60000000,
+    REFUSALS_TLS_US = 10000000, /* how long a failure of TLS is reported if no hello follows it */
 };
 
 static bool only_for_now(int code)
@@ -47,23 +48,24 @@ static bool to_be_said(struct refusal *f, const char *what, uint64_t now_us)
 
 /* ---- as a leader ---- */
 
-static struct refusal *find(struct member *me, raft_id by)
+static struct refusal *find(struct refusal table[RAFT_MEMBERS_MAX], raft_id by)
 {
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
-        if (me->refusals[i].by == by)
-            return &me->refusals[i];
+        if (table[i].by == by)
+            return &table[i];
     return NULL;
 }
 
 /* The table has a slot for every member, since a new member takes a free slot or that of a
  * former member. */
-static struct refusal *find_or_make(struct member *me, raft_id by)
+static struct refusal *find_or_make(const struct member *me, struct refusal table[RAFT_MEMBERS_MAX],
+                                    raft_id by)
 {
     const struct raft_configuration *latest = raft_configuration_latest(replica_raft(me->replica));
-    struct refusal *f = find(me, by);
+    struct refusal *f = find(table, by);
     for (size_t i = 0; !f && i < RAFT_MEMBERS_MAX; i++) {
-        if (!raft_configuration_find(latest, me->refusals[i].by)) {
-            f = &me->refusals[i];
+        if (!raft_configuration_find(latest, table[i].by)) {
+            f = &table[i];
             memset(f, 0, sizeof(*f));
             f->by = by;
         }
@@ -79,7 +81,7 @@ void refusals_heard(struct member *me, raft_id by, int code, const struct peer_r
     struct refusal *f;
     if (only_for_now(code) || raft_state(raft) != RAFT_LEADER ||
         !raft_configuration_find(raft_configuration_latest(raft), by) ||
-        (f = find_or_make(me, by)) == NULL)
+        (f = find_or_make(me, me->refusals, by)) == NULL)
         return;
     f->lasts = true;
     f->needed = match < raft_last_index(raft) ? match + 1 : match;
@@ -95,6 +97,33 @@ void refusals_heard(struct member *me, raft_id by, int code, const struct peer_r
         log_warn("append refused", "by=%s code=%s what=%s", member_name_of(me, by), err_name(code),
                  log_quote(what, quoted, sizeof(quoted)));
     }
+}
+
+/* ---- TLS ---- */
+
+/* Hellos reveal these failures, because they are sent by a leader and by a node without one. A node
+ * answers a hello with one of these errors only if its TLS settings refuse the sender. */
+void refusals_tls(struct member *me, raft_id to, const char *url, const struct http_result *result)
+{
+    char what[sizeof(me->tls_failures[0].what)], quoted[2 * sizeof(what)];
+    struct api_error said;
+    struct refusal *f;
+    if (!raft_configuration_find(raft_configuration_latest(replica_raft(me->replica)), to) ||
+        (f = find_or_make(me, me->tls_failures, to)) == NULL)
+        return;
+    bool refused = result->code == 0 && result->status != 200 &&
+                   api_error_decode(result->body, &said, NULL) == 0 &&
+                   (said.code == ERR_UNAUTHENTICATED || said.code == ERR_BAD_REQUEST ||
+                    (said.code == ERR_FORBIDDEN && url_is_tls(url)));
+    f->lasts = refused || result->trouble == HTTP_TLS;
+    f->last_us = clock_now_us();
+    if (!f->lasts)
+        return;
+    snprintf(what, sizeof(what), "TLS with %.64s fails: %.300s", member_name_of(me, to),
+             refused ? said.message : result->detail);
+    if (to_be_said(f, what, f->last_us))
+        log_warn("tls failed", "member=%s url=%s what=%s", member_name_of(me, to), url,
+                 log_quote(what, quoted, sizeof(quoted)));
 }
 
 /* ---- rolled-back disks ---- */
@@ -168,7 +197,7 @@ void refusals_answered(struct member *me, const struct raft_message *reply)
         look_for_contradiction(me, reply);
     }
     if (reply->type != RAFT_APPEND_REPLY || !reply->accepted ||
-        (f = find(me, reply->from)) == NULL || !f->lasts ||
+        (f = find(me->refusals, reply->from)) == NULL || !f->lasts ||
         raft_match_index(replica_raft(me->replica), reply->from) < f->needed)
         return;
     f->lasts = false;
@@ -251,6 +280,12 @@ bool refusals_describe(const struct member *me, void (*line)(void *argument, con
             line(argument, f->what);
             any = true;
         }
+    }
+    for (size_t i = 0; raft && i < RAFT_MEMBERS_MAX; i++) {
+        const struct refusal *f = &me->tls_failures[i];
+        if (f->lasts && clock_now_us() - f->last_us < REFUSALS_TLS_US &&
+            raft_configuration_find(raft_configuration_latest(raft), f->by))
+            line(argument, f->what);
     }
     for (uint32_t i = 0; raft && i < me->older_count; i++) {
         if (raft_configuration_find(raft_configuration_latest(raft), me->older[i])) {

@@ -288,7 +288,13 @@ int member_open(struct member *me, struct err *err)
 
 int member_start(struct member *me, struct err *err)
 {
+    names_update(me, NULL);
     int code = me->stored.has_cluster ? start_member(me, &me->stored, err) : forming_start(me, err);
+    if (code == 0 && me->replica && me->options.tls && !me->options.tls_members &&
+        replica_membership(me->replica)->configuration.count > 1) {
+        code = err_set(err, ERR_USAGE,
+                       "--tls-ca is required, because this node's cluster has other members");
+    }
     log_store_forget_start(me->log_store);
     me->stored = (struct log_store_state){0};
     return code;

@@ -308,19 +308,6 @@ void tls_handshake_failed(struct tls *t, const char *address)
 
 /* ---- as a client ---- */
 
-/* libcurl compares the host with the common name if a certificate has no alternative name. The
- * common name of a client's certificate is a user's name, so it must not identify a server. */
-static int verify_server(X509_STORE_CTX *chain, void *unused)
-{
-    (void)unused;
-    if (X509_verify_cert(chain) != 1)
-        return 0;
-    if (tls_names_a_host(X509_STORE_CTX_get0_cert(chain)))
-        return 1;
-    X509_STORE_CTX_set_error(chain, X509_V_ERR_HOSTNAME_MISMATCH);
-    return 0;
-}
-
 /* The authorities become the store for verification, which takes precedence over the context's
  * ordinary store. libcurl may add the system's authorities to the latter at any time. */
 bool tls_connect(struct tls *t, struct ssl_ctx_st *context)
@@ -329,7 +316,6 @@ bool tls_connect(struct tls *t, struct ssl_ctx_st *context)
     X509_STORE *authorities = set->authorities[TLS_CA];
     bool done = configure(context, set) &&
                 (!authorities || SSL_CTX_set1_verify_cert_store(context, authorities) == 1);
-    SSL_CTX_set_cert_verify_callback(context, verify_server, NULL);
     tls_set_release(set);
     return done;
 }

@@ -26,9 +26,11 @@ struct tls_peer;
 /* Paths of PEM files. NULL means that the option was not given. */
 struct tls_files {
     const char *cert, *key; /* this program's certificate chain and private key */
-    const char *ca;         /* the authorities of servers and members; NULL: the system's */
+    const char *ca;         /* the authorities of servers and members */
     const char *client_ca;  /* the authorities of clients */
-    bool serves; /* the program is a node, so `cert` must be a member's if `ca` is given */
+    /* The program is a node. If `ca` is given, `cert` must then come from it, and otherwise no server
+     * is trusted. Other programs trust the system's authorities if `ca` is NULL. */
+    bool serves;
 };
 
 /* Reads and checks the files, whose paths are copied. The error, ERR_USAGE, names the file and what

@@ -70,7 +70,5 @@ struct tls_set *tls_current(struct tls *t); /* the caller releases it */
  * code. If the chain is valid, `until_s` is lowered to the time at which it expires. */
 int tls_verify(X509_STORE *authorities, X509 *certificate, STACK_OF(X509) * chain, int purpose,
                unsigned long flags, int64_t *until_s);
-/* Returns whether a host name or an IP address is among the subject alternative names. */
-bool tls_names_a_host(const X509 *certificate);
 
 #endif

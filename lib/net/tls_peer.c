@@ -226,13 +226,6 @@ static void describe_hosts(const X509 *certificate, char out[TLS_TEXT_BYTES])
     GENERAL_NAMES_free(names);
 }
 
-bool tls_names_a_host(const X509 *certificate)
-{
-    char hosts[TLS_TEXT_BYTES] = "";
-    describe_hosts(certificate, hosts);
-    return hosts[0] != '\0';
-}
-
 void tls_peer_describe(const struct tls_peer *p, struct tls_description *out)
 {
     int result = verdict_of(p->as_client) == TLS_INVALID ? p->as_client : p->as_member;

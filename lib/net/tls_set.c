@@ -152,6 +152,14 @@ static int parse_authorities(const struct tls *t, struct tls_set *set, enum tls_
     return code || stored ? code : refuse(t, file, "OpenSSL cannot store the authorities", err);
 }
 
+static int trust_system(struct tls_set *set, struct err *err)
+{
+    X509_STORE *store = set->authorities[TLS_CA] = X509_STORE_new();
+    if (store && X509_STORE_set_default_paths(store) == 1)
+        return 0;
+    return err_set(err, ERR_USAGE, "the system's authorities cannot be read; give --tls-ca");
+}
+
 static int parse_key(const struct tls *t, struct tls_set *set, struct err *err)
 {
     BIO *in = reader_of(set, TLS_KEY);
@@ -203,6 +211,8 @@ int tls_set_parse(const struct tls *t, struct tls_set *set, struct err *err)
     for (enum tls_file file = TLS_CA; code == 0 && file <= TLS_CLIENT_CA; file++)
         if (t->paths[file])
             code = parse_authorities(t, set, file, err);
+    if (code == 0 && !t->paths[TLS_CA] && !t->serves)
+        code = trust_system(set, err);
     if (code != 0 || !t->paths[TLS_CERT])
         return code;
     code = parse_certificates(t, set, TLS_CERT, &set->chain, err);

@@ -10,6 +10,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/version.h"
+#include "lib/node/certificates.h"
 #include "lib/node/systemd.h"
 #include "lib/page/page.h"
 #include "lib/threads/work.h"
@@ -24,6 +25,7 @@ enum {
 
 struct node {
     struct node_options options;
+    struct certificates certificates;
     struct loop *loop;
     struct member *member;
     struct server *server;
@@ -71,11 +73,15 @@ static void stop_asked(void *argument, int signum)
     member_shutdown(n->member);
 }
 
-/* SIGHUP is only logged. A closed terminal must not stop the node, and there is nothing to
- * reopen or reload: the log goes to standard error, and options are read only at startup. */
+/* SIGHUP reloads the TLS files. There is nothing else to reopen or reload: the log goes to standard
+ * error, and options are read only at startup. A closed terminal must not stop the node. */
 static void hung_up(void *argument, int signum)
 {
-    (void)argument;
+    struct node *n = argument;
+    if (n->certificates.tls) {
+        certificates_reload(&n->certificates);
+        return;
+    }
     log_info("hangup", "signal=%d what=\"SIGHUP is ignored; use SIGTERM to stop this node\"",
              signum);
 }
@@ -135,6 +141,7 @@ static void node_stop(struct node *n)
     loop_timer_free(n->systemd_timer);
     loop_timer_free(n->stop_timer);
     loop_free(n->loop);
+    certificates_stop(&n->certificates);
     if (orderly && stop_left_us(n) < 2 * LOG_STOP_MS * UINT64_C(1000))
         log_stop_within(NODE_LAST_LINE_MS); /* no time to wait for a log reader that hangs */
 }
@@ -207,7 +214,8 @@ static void raise_descriptors(struct node *n)
 static void assemble(struct node *n)
 {
     const struct node_options *o = &n->options;
-    const struct http_api_options http = {.host = o->host,
+    const struct http_api_options http = {.tls = n->certificates.tls,
+                                          .host = o->host,
                                           .port = o->port,
                                           .connections_max = (unsigned)o->server.connections_max,
                                           .advertise = o->member.advertise,
@@ -232,7 +240,8 @@ static int start_listeners(struct node *n, struct err *err)
     const struct server_host host = {.link = http_api_link(n->http, member_http_client(n->member)),
                                      .listener_stats = listener_stats,
                                      .self = n};
-    const struct grpc_api_options grpc = {.host = n->options.host,
+    const struct grpc_api_options grpc = {.tls = n->certificates.tls,
+                                          .host = n->options.host,
                                           .port = n->options.grpc_port,
                                           .connections_max =
                                               (unsigned)n->options.server.connections_max};
@@ -271,15 +280,20 @@ int node_run(const struct node_options *options, struct err *err)
     char hex[HEX64_BYTES];
     signal(SIGPIPE, SIG_IGN);
     raise_descriptors(&n);
-    int code = loop_new(&n.loop, err);
-    if (code != 0)
+    int code = certificates_start(&n.certificates, options, err);
+    code = code ? code : loop_new(&n.loop, err);
+    if (code != 0) {
+        certificates_stop(&n.certificates);
         return code;
+    }
+    n.options.member.tls = n.certificates.tls;
     assemble(&n);
     code = node_start(&n, err);
     if (code == 0) {
         log_info("started", "version=%s id=%s address=%s:%u data=%s", RAFTKV_VERSION,
                  hex64(member_id(n.member), hex), options->host,
                  http_server_port(http_api_listener(n.http)), options->member.data_dir);
+        certificates_warn(&n.certificates, options);
         systemd_due(&n);
         member_run(n.member);
         loop_run(n.loop);

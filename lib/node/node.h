@@ -7,11 +7,13 @@
 
 #include "lib/api_http/http_api.h"
 #include "lib/member/member.h"
+#include "lib/net/tls.h"
 #include "lib/server/server.h"
 
 struct node_options {
     struct member_options member;
     struct server_options server;
+    struct tls_files tls; /* `cert` is NULL without TLS */
     const char *host;
     uint16_t port;
     uint16_t grpc_port;                            /* 0 if gRPC is disabled */

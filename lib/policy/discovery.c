@@ -33,6 +33,26 @@ static bool is_loopback(const char *url)
                     strncasecmp(host + 3, "localhost", 9) == 0);
 }
 
+static bool is_tls(const char *url)
+{
+    return strncmp(url, "https:", 6) == 0;
+}
+
+/* Copies the URL at which this node tries to reach a node that is said to be at `url`. */
+static void usable_url(const struct discovery *d, const char *url, char out[LIMIT_URL_BYTES + 1])
+{
+    bool upgraded = d->options.tls_only && strncmp(url, "http:", 5) == 0;
+    snprintf(out, LIMIT_URL_BYTES + 1, "%s%s", upgraded ? "https" : "", upgraded ? url + 4 : url);
+}
+
+/* Returns whether a claimed address is preferred even if the known one works. */
+static bool is_better(const char *claimed, const char *known)
+{
+    if (is_loopback(claimed) != is_loopback(known))
+        return is_loopback(known); /* others can reach it too */
+    return is_tls(claimed) && !is_tls(known);
+}
+
 static const struct raft_configuration *latest(const struct discovery *d)
 {
     return raft_configuration_latest(replica_raft(d->replica));
@@ -103,6 +123,11 @@ void discovery_membership(struct discovery *d, const struct membership *m)
         if (strcmp(w->logged, a->url) != 0) { /* a new entry supersedes what was found before */
             snprintf(w->logged, sizeof(w->logged), "%s", a->url);
             w->today.url[0] = '\0';
+            if (d->options.tls_only && !is_tls(a->url)) {
+                memcpy(w->today.name, a->name, sizeof(w->today.name));
+                usable_url(d, a->url, w->today.url);
+                w->own_word = false;
+            }
         }
         if (a->id != d->options.id)
             d->io.route(d->io.self, a->id, discovery_address(d, a->id)->url);
@@ -131,7 +156,7 @@ static void ask(struct discovery *d, raft_id to, const char *url)
         d->strangers_asked++;
     else
         whereabouts(d, to)->asked = true;
-    snprintf(q.url, sizeof(q.url), "%s", url);
+    usable_url(d, url, q.url);
     d->io.ask(d->io.self, &q);
 }
 
@@ -210,7 +235,7 @@ static void hello_answered(struct discovery *d, const struct discovery_question 
 
 bool discovery_claimed(struct discovery *d, raft_id by, const char *url, void *request)
 {
-    if (!is_other_member(d, by))
+    if (!is_other_member(d, by) || (d->options.tls_only && !is_tls(url)))
         return false;
     if (whereabouts(d, by)->looked_for) {
         d->io.reply(d->io.self, request, DISCOVERY_REACH_LATER);
@@ -240,9 +265,7 @@ static void probe_answered(struct discovery *d, const struct discovery_question 
     if (is_other_member(d, q->to)) {
         const char *known = discovery_address(d, q->to)->url;
         bool same = strcmp(known, q->claimed) == 0;
-        /* A member on this machine may exchange a loopback address for one that others reach. */
-        if (!q->at_claimed && !same &&
-            (!answers || (is_loopback(known) && !is_loopback(q->claimed)))) {
+        if (!q->at_claimed && !same && (!answers || is_better(q->claimed, known))) {
             probe_claimed(d, q, answers);
             return;
         }
@@ -330,6 +353,16 @@ static void forget_silent(struct discovery *d, uint64_t now_us)
     }
 }
 
+static bool all_have_tls(const struct discovery *d)
+{
+    for (uint32_t i = 0; i < latest(d)->count; i++) {
+        raft_id id = latest(d)->members[i].id;
+        if (!is_tls(id == d->options.id ? d->options.advertise : discovery_address(d, id)->url))
+            return false;
+    }
+    return true;
+}
+
 /* Returns the address that should be written into the log for a member, or NULL if the log has
  * it already or it is not confirmed. */
 static const char *to_be_written(struct discovery *d, const struct member_address *logged)
@@ -339,7 +372,7 @@ static const char *to_be_written(struct discovery *d, const struct member_addres
     const char *url = is_self ? d->options.advertise : discovery_address(d, logged->id)->url;
     if (strcmp(url, logged->url) == 0 || !(is_self ? majority_reaches(d) : w->own_word))
         return NULL;
-    return url;
+    return is_tls(url) && !is_tls(logged->url) && !all_have_tls(d) ? NULL : url;
 }
 
 /* Writes at most one address, because only one membership change can run at a time. Returns true

@@ -24,6 +24,10 @@
  * address that works is kept whatever the member claims, because an operator may have given a
  * better one to `member add`.
  *
+ * A cluster moves to TLS in the same way. An https address replaces an http one that still works,
+ * but the leader writes it into the log only once every member has one, because a member of an
+ * earlier release could not use it. A node that requires TLS reads every http address as https.
+ *
  * A leader that a majority cannot reach transfers leadership: the others would hear from it, but
  * could not forward any request to it.
  *
@@ -98,6 +102,7 @@ struct discovery_io {
 struct discovery_options {
     raft_id id;
     const char *advertise;
+    bool tls_only; /* this node makes no connections without TLS */
     uint64_t election_timeout_us;
     const char *seeds[DISCOVERY_SEEDS_MAX];
     uint32_t seed_count;

@@ -9,10 +9,11 @@
 #include "lib/base/mem.h"
 #include "lib/base/usage.h"
 #include "lib/base/version.h"
+#include "lib/net/tls.h"
 #include "lib/server/server_internal.h"
 #include "lib/threads/disk.h"
 
-enum { SAMPLES_MAX = 160 + 3 * API_OPS + 2 * RAFT_MEMBERS_MAX };
+enum { SAMPLES_MAX = 170 + 3 * API_OPS + 2 * RAFT_MEMBERS_MAX };
 
 struct samples {
     struct api_sample list[SAMPLES_MAX];
@@ -316,6 +317,45 @@ static void network(const struct server *s, const struct member_stats *member, s
     metrics(out, table, sizeof(table) / sizeof(table[0]));
 }
 
+/* These metrics exist only on a node with TLS. */
+static void certificates(const struct server *s, struct samples *out)
+{
+    static const char *const files[TLS_CERTIFICATE_FILES] = {
+        [TLS_CERT] = "cert", [TLS_CA] = "ca", [TLS_CLIENT_CA] = "client_ca"};
+    struct metric expiry = {
+        "raftkv_tls_expiry_timestamp_seconds", "gauge",
+        "when the first certificate of each file expires, in seconds since the Unix epoch", NAN};
+    struct metric soon = {"raftkv_tls_expires_soon", "gauge",
+                          "1 if it has at most 30 days and at most a third of its lifetime left",
+                          NAN};
+    struct tls_status status;
+    if (!member_options(s->member)->tls)
+        return;
+    tls_status(member_options(s->member)->tls, &status);
+    for (int i = 0; i < TLS_CERTIFICATE_FILES; i++) {
+        expiry.value = (double)status.validity[i].until_s;
+        if (status.validity[i].until_s != 0)
+            label(add(out, &expiry), "file", files[i]);
+    }
+    for (int i = 0; i < TLS_CERTIFICATE_FILES; i++) {
+        soon.value = gate_expires_soon(&status.validity[i]);
+        if (status.validity[i].until_s != 0)
+            label(add(out, &soon), "file", files[i]);
+    }
+    const struct metric table[] = {
+        {"raftkv_tls_reloads_total", "counter", "times that changed TLS files were put to use",
+         (double)status.reloads},
+        {"raftkv_tls_reload_failures_total", "counter", "times that the TLS files were rejected",
+         (double)status.reload_failures},
+        {"raftkv_tls_reload_failing", "gauge", "1 while the TLS files on disk cannot be used",
+         status.failure.code != 0},
+        {"raftkv_tls_refused_total", "counter",
+         "requests refused for lack of TLS or of an acceptable certificate",
+         (double)s->gate_refusals},
+    };
+    metrics(out, table, sizeof(table) / sizeof(table[0]));
+}
+
 static void health(struct server *s, const struct member_stats *member, struct samples *out)
 {
     const struct metric table[] = {
@@ -357,6 +397,7 @@ void report_metrics(struct server *s, struct api_call *call)
         consensus(s, replica, out);
     storage(s, member, out);
     network(s, member, out);
+    certificates(s, out);
     health(s, member, out);
     process(out);
     api_finish(call, &(struct api_response){.metrics = {out->list, out->count}});

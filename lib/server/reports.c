@@ -7,7 +7,10 @@ enum { READY_POLL_US = 1000000 };
 
 bool server_ready(struct server *s, struct buf *checks)
 {
-    return member_ready(s->member, checks);
+    bool ready = member_ready(s->member, checks);
+    if (checks)
+        gate_describe(s, checks);
+    return ready;
 }
 
 void report_node(struct server *s, struct api_call *call)

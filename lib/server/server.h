@@ -13,6 +13,23 @@
 struct loop;
 struct member;
 struct server;
+struct tls_peer;
+
+/* ---- TLS ---- */
+
+/* The sender of a request, as far as it is known before the body is read. */
+struct server_visitor {
+    bool encrypted;
+    struct tls_peer *peer;
+    bool as_member;  /* the request is one that only members send */
+    unsigned access; /* the enum api_access flags of what it asks for; 0 if that is unknown */
+};
+
+/* Returns 0 if the TLS settings let the request in, and otherwise the error for its sender. A front
+ * end must call it before it acts on a request. It has no effects, and is cheap. */
+int server_gate(const struct server *s, const struct server_visitor *v, struct err *err);
+/* Counts a request that was refused for that reason, and logs it if it claimed to be a member's. */
+void server_gate_refused(struct server *s, const struct server_visitor *v, const struct err *why);
 
 /* ---- requests ---- */
 
@@ -88,6 +105,8 @@ struct server_options {
     uint64_t value_bytes_max;
     uint64_t read_cache_bytes; /* 0 disables the cache */
     uint64_t connections_max;  /* limit for each port */
+    bool client_certificates;  /* every client needs a certificate */
+    bool open_health;          /* except for what is marked API_OPEN_HEALTH */
 };
 
 /* What the server needs from the process that runs it. */

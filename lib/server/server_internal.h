@@ -3,6 +3,7 @@
  *
  *   operations.c  the table of operations
  *   server.c      admission, routing, the end of each call, and the life cycle
+ *   gate.c        whom TLS lets in, and the state of this node's certificates
  *   kv_write.c    put, delete and batch
  *   kv_read.c     get and scan; scan.c checks a scan's arguments
  *   read_state.c  the part of a read that runs on the state machine thread
@@ -115,6 +116,7 @@ struct server {
 
     TAILQ_HEAD(, ready_watch) ready_watches;
     struct loop_timer *ready_timer;
+    uint64_t gate_refusals, gate_said_us;
 
     struct stages stages;
     struct operation_meters *meters[API_OPS]; /* NULL if the operation is not measured */
@@ -165,6 +167,13 @@ void forward_start(struct server *s);
 void forward_call(struct server *s, struct api_call *call);
 void forward_turn(struct server *s, uint64_t now_us);
 void forward_stop(struct server *s); /* called after the link has ended all attempts */
+
+/* ---- gate.c ---- */
+struct tls_validity;
+/* Returns whether at most 30 days are left, and at most a third of the certificate's lifetime. */
+bool gate_expires_soon(const struct tls_validity *v);
+/* Appends a "[!]tls" line for each problem. None of them makes the node unready. */
+void gate_describe(const struct server *s, struct buf *checks);
 
 /* ---- reports.c ---- */
 void reports_start(struct server *s);

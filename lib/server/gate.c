@@ -1,0 +1,149 @@
+/*
+ * The rules by which a node with TLS lets a request in, for every protocol, and its reports on its
+ * own certificates. A request is refused unless a rule admits it:
+ *
+ *     the request                          is admitted if
+ *     arrived without TLS                  --tls-transition is set
+ *     is one that only members send        it has a member's certificate
+ *     is a probe, with --open-health       always
+ *     is any other, with --tls-client-ca   it has a client's or a member's certificate
+ *     is any other                         always
+ */
+#include <time.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/net/tls.h"
+#include "lib/server/server_internal.h"
+
+enum {
+    GATE_AGAIN_US = 10000000, /* the interval between log lines about refused members */
+    GATE_EXPIRY_WARNING_S = 30 * 24 * 3600,
+};
+
+/* ---- admission ---- */
+
+static int refuse_name(const struct server *s, const struct tls_description *d, struct err *err)
+{
+    if (member_options(s->member)->member_name_count > 0) {
+        return err_set(err, ERR_FORBIDDEN,
+                       "wrong name: no alternative name of the certificate (%s) matches "
+                       "--tls-member-names of %s",
+                       d->names, s->site->name);
+    }
+    return err_set(
+        err, ERR_FORBIDDEN,
+        "wrong name: no alternative name of the certificate (%s) is the host of a member "
+        "that %s knows; if it belongs to a new or moved member, list all members' names "
+        "in --tls-member-names",
+        d->names, s->site->name);
+}
+
+static int refuse_certificate(const struct server *s, const struct tls_peer *peer,
+                              enum tls_verdict verdict, bool as_member, struct err *err)
+{
+    const char *option = tls_option(as_member ? TLS_CA : TLS_CLIENT_CA), *node = s->site->name;
+    struct tls_description d;
+    if (verdict == TLS_NO_CERTIFICATE) {
+        return err_set(err, ERR_UNAUTHENTICATED, "no certificate was presented: %s",
+                       as_member
+                           ? "only members may send this request"
+                           : "this node requires one of every client; give it with --tls-cert "
+                             "and --tls-key, or with curl's --cert and --key");
+    }
+    tls_peer_describe(peer, &d);
+    switch (verdict) {
+    case TLS_WRONG_NAME: return refuse_name(s, &d, err);
+    case TLS_WRONG_USAGE:
+        return err_set(err, ERR_FORBIDDEN,
+                       "wrong usage: the certificate of '%s' is not valid for %s", d.subject,
+                       as_member ? "server authentication, so it is not a member's"
+                                 : "client authentication");
+    case TLS_WRONG_AUTHORITY:
+        return err_set(err, ERR_UNAUTHENTICATED,
+                       "wrong authority: the certificate of '%s' was issued by '%s', which is not "
+                       "an authority in %s of %s",
+                       d.subject, d.issuer, option, node);
+    case TLS_EXPIRED:
+        return err_set(err, ERR_UNAUTHENTICATED,
+                       "expired: by the clock of %s, the certificate of '%s' or its authority has "
+                       "expired; renew it",
+                       node, d.subject);
+    case TLS_NOT_YET_VALID:
+        return err_set(
+            err, ERR_UNAUTHENTICATED,
+            "not yet valid: by the clock of %s, the certificate of '%s' or its authority "
+            "is not valid yet; check the clocks",
+            node, d.subject);
+    default:
+        return err_set(err, ERR_UNAUTHENTICATED, "the certificate of '%s' is not acceptable: %s",
+                       d.subject, d.flaw);
+    }
+}
+
+int server_gate(const struct server *s, const struct server_visitor *v, struct err *err)
+{
+    const struct member_options *o = member_options(s->member);
+    if (!o->tls || (!v->encrypted && o->tls_transition))
+        return 0;
+    if (!v->encrypted) {
+        return err_set(err, ERR_BAD_REQUEST,
+                       "this port requires TLS, but the request was sent without it; use https://");
+    }
+    if (v->as_member && !o->tls_members) {
+        return err_set(err, ERR_FORBIDDEN, "%s has no --tls-ca, so it recognises no other members",
+                       s->site->name);
+    }
+    if (!v->as_member && (!s->options.client_certificates ||
+                          (s->options.open_health && (v->access & API_OPEN_HEALTH))))
+        return 0;
+    enum tls_verdict verdict =
+        v->as_member ? tls_peer_member(o->tls, v->peer) : tls_peer_client(o->tls, v->peer);
+    return verdict == TLS_ACCEPTED ? 0 : refuse_certificate(s, v->peer, verdict, v->as_member, err);
+}
+
+void server_gate_refused(struct server *s, const struct server_visitor *v, const struct err *why)
+{
+    char quoted[2 * ERR_TEXT_BYTES];
+    uint64_t now_us = clock_now_us();
+    s->gate_refusals++;
+    if (!v->as_member || (s->gate_said_us != 0 && now_us - s->gate_said_us < GATE_AGAIN_US))
+        return;
+    s->gate_said_us = now_us;
+    log_warn("not a member", "what=%s", log_quote(why->text, quoted, sizeof(quoted)));
+}
+
+/* ---- this node's certificates ---- */
+
+bool gate_expires_soon(const struct tls_validity *v)
+{
+    int64_t third_s = (v->until_s - v->from_s) / 3;
+    return v->until_s - time(NULL) <=
+           (third_s < GATE_EXPIRY_WARNING_S ? third_s : GATE_EXPIRY_WARNING_S);
+}
+
+/* raftkv-ctl doctor matches parts of these texts. */
+void gate_describe(const struct server *s, struct buf *checks)
+{
+    const struct member_options *o = member_options(s->member);
+    struct tls_status status;
+    char when[TLS_TIME_BYTES];
+    int64_t now_s = time(NULL);
+    if (!o->tls)
+        return;
+    tls_status(o->tls, &status);
+    for (enum tls_file file = 0; file < (enum tls_file)TLS_CERTIFICATE_FILES; file++) {
+        const struct tls_validity *v = &status.validity[file];
+        if (now_s < v->from_s) {
+            buf_printf(checks, "[!]tls a certificate in %s is not valid until %s\n",
+                       tls_option(file), tls_time(v->from_s, when));
+        } else if (v->until_s != 0 && gate_expires_soon(v)) {
+            buf_printf(checks, "[!]tls a certificate in %s %s at %s\n", tls_option(file),
+                       now_s < v->until_s ? "expires" : "expired", tls_time(v->until_s, when));
+        }
+    }
+    if (status.failure.code != 0)
+        buf_printf(checks, "[!]tls the last reload failed: %s\n", status.failure.text);
+    if (o->tls_transition)
+        buf_append_str(checks, "[!]tls --tls-transition admits any connection without TLS\n");
+}
