@@ -23,6 +23,7 @@ static const struct {
     {"", " does not answer", TOPIC_UNHEARD},
     {"", " refuses connections", TOPIC_UNHEARD},
     {"", " cannot be reached", TOPIC_UNHEARD},
+    {"", " fails the TLS handshake", TOPIC_UNHEARD},
     {"", " waits for a copy", TOPIC_SNAPSHOT},
     {"the disk of ", " is nearly full", TOPIC_SPACE},
     {"the disk of ", " does not answer", TOPIC_DISK},

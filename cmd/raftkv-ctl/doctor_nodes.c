@@ -18,7 +18,7 @@ enum {
     RETRY_US = 500000, /* time limit on those attempts, so a hung node is asked only once */
 };
 
-/* Advice for each failed check of /readyz. The first matching row is used. */
+/* Advice for each failed check of /readyz, and its notes on TLS. The first matching row is used. */
 static const struct check_advice {
     const char *check, *text; /* the check's name, and a fragment of its line ("" matches any) */
     const char *advice;
@@ -58,6 +58,19 @@ static const struct check_advice {
      "free space on its file system or give it a larger one. While deletes are still accepted, "
      "deleting keys (raftkv-ctl delete KEY) also helps",
      TOPIC_SPACE},
+    {"tls", "reload failed",
+     "correct the file; until then the node uses its former certificates, but it may not start "
+     "again",
+     0},
+    {"tls", "--tls-transition",
+     "once all members and clients use https, restart the members one at a time without that "
+     "option",
+     0},
+    {"tls", "not valid until", "correct the clock of its machine, or replace the certificate", 0},
+    {"tls", "",
+     "renew the certificate, or remove it from the file if it is an authority that is no longer "
+     "used; the node reloads the file by itself",
+     0},
 };
 
 static const char two_clusters_advice[] =
@@ -241,10 +254,11 @@ static const char *ask_checks(struct doctor *d, const struct sighting *s, struct
     return d->reply.body.len > 0 ? (const char *)d->reply.body.data : "";
 }
 
-/* Copies the next failed check into `line` as "NAME REASON", and advances `*rest` past it. */
-static bool next_failure(const char **rest, struct err *line)
+/* Copies the next line that begins with `start`, such as "[-]", into `line` as "NAME REASON", and
+ * advances `*rest` past it. */
+static bool next_line(const char **rest, const char *start, struct err *line)
 {
-    const char *at = strstr(*rest, "[-]");
+    const char *at = strstr(*rest, start);
     if (!at)
         return false;
     size_t len = strcspn(at + 3, "\n");
@@ -309,7 +323,7 @@ static bool report_checks(struct doctor *d, uint32_t member, const char *checks)
 {
     const char *name = d->status.members[member].name, *rest = checks;
     struct err line;
-    while (next_failure(&rest, &line)) {
+    while (next_line(&rest, "[-]", &line)) {
         const struct check_advice *a = advice_for(line.text);
         /* Without a leader, every member fails this check, so it is reported only once. */
         bool leaderless = strcmp(a->check, "leader") == 0 && !a->text[0] && !d->status.leader[0];
@@ -325,6 +339,16 @@ static bool report_checks(struct doctor *d, uint32_t member, const char *checks)
             doctor_find(d, name, detail_of(line.text), a->advice);
     }
     return rest != checks;
+}
+
+/* These lines do not make a node unready. A member that is itself named "tls" may be the subject of
+ * other notes, which the leader reports. */
+static void report_tls(struct doctor *d, const char *name, const char *checks)
+{
+    struct err line;
+    while (next_line(&checks, "[!]tls ", &line))
+        if (strstr(line.text, "--tls-") || strstr(line.text, "reload failed"))
+            doctor_find(d, name, detail_of(line.text), advice_for(line.text)->advice);
 }
 
 /* ---- members ---- */
@@ -397,6 +421,8 @@ static void examine_member(struct doctor *d, uint32_t member)
         return;
     }
     const char *checks = s->relayed ? "" : s->answers ? ask_checks(d, s, &err) : NULL;
+    if (checks)
+        report_tls(d, m->name, checks);
     if (!checks) {
         report_silent(d, member, err.text);
     } else if (s->relayed && !s->node.ready) {

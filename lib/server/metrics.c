@@ -317,32 +317,28 @@ static void network(const struct server *s, const struct member_stats *member, s
     metrics(out, table, sizeof(table) / sizeof(table[0]));
 }
 
-/* These metrics exist only on a node with TLS. */
 static void certificates(const struct server *s, struct samples *out)
 {
     static const char *const files[TLS_CERTIFICATE_FILES] = {
         [TLS_CERT] = "cert", [TLS_CA] = "ca", [TLS_CLIENT_CA] = "client_ca"};
     struct metric expiry = {
         "raftkv_tls_expiry_timestamp_seconds", "gauge",
-        "when the first certificate of each file expires, in seconds since the Unix epoch", NAN};
-    struct metric soon = {"raftkv_tls_expires_soon", "gauge",
-                          "1 if it has at most 30 days and at most a third of its lifetime left",
-                          NAN};
-    struct tls_status status;
-    if (!member_options(s->member)->tls)
-        return;
-    tls_status(member_options(s->member)->tls, &status);
+        "when the first certificate of each TLS file expires, in seconds since the Unix epoch",
+        NAN};
+    struct tls_status status = {.reloads = 0};
+    bool soon = false;
+    if (member_options(s->member)->tls)
+        tls_status(member_options(s->member)->tls, &status);
     for (int i = 0; i < TLS_CERTIFICATE_FILES; i++) {
-        expiry.value = (double)status.validity[i].until_s;
-        if (status.validity[i].until_s != 0)
+        if (status.validity[i].until_s != 0) {
+            expiry.value = (double)status.validity[i].until_s;
             label(add(out, &expiry), "file", files[i]);
-    }
-    for (int i = 0; i < TLS_CERTIFICATE_FILES; i++) {
-        soon.value = gate_expires_soon(&status.validity[i]);
-        if (status.validity[i].until_s != 0)
-            label(add(out, &soon), "file", files[i]);
+            soon |= gate_expires_soon(&status.validity[i]);
+        }
     }
     const struct metric table[] = {
+        {"raftkv_tls_expires_soon", "gauge",
+         "1 if a certificate has at most 30 days and at most a third of its lifetime left", soon},
         {"raftkv_tls_reloads_total", "counter", "times that changed TLS files were put to use",
          (double)status.reloads},
         {"raftkv_tls_reload_failures_total", "counter", "times that the TLS files were rejected",

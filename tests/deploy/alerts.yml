@@ -155,3 +155,20 @@ tests:
           - exp_labels: {job: raftkv, severity: critical}
             exp_annotations:
               summary: "The nodes of raftkv belong to different clusters. Run raftkv-ctl doctor with all their URLs."
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_tls_expires_soon{job="raftkv",instance="a"}', values: 0+0x29 1x60}
+      - {series: 'raftkv_tls_reload_failing{job="raftkv",instance="a"}', values: 0+0x29 1x60}
+    alert_rule_test:
+      - {alertname: RaftKVCertificateExpires, eval_time: 44m}
+      - alertname: RaftKVCertificateExpires
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: warning}
+            exp_annotations: {summary: "A certificate of a expires soon, or has expired. Run raftkv-ctl doctor."}
+      - {alertname: RaftKVCertificateRejected, eval_time: 34m}
+      - alertname: RaftKVCertificateRejected
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: warning}
+            exp_annotations: {summary: "a cannot use its changed TLS files; its log says why."}

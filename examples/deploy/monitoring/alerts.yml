@@ -78,3 +78,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps restarting; its log says why."
+      - alert: RaftKVCertificateExpires
+        expr: raftkv_tls_expires_soon == 1
+        for: 15m # cert-manager renews a certificate just when this begins
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires soon, or has expired. Run raftkv-ctl doctor."
+      - alert: RaftKVCertificateRejected
+        expr: raftkv_tls_reload_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its changed TLS files; its log says why."
