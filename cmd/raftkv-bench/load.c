@@ -16,6 +16,7 @@
 #include "lib/base/text_file.h"
 #include "lib/bench/report.h"
 #include "lib/bench/text.h"
+#include "lib/client/tls_options.h"
 #include "lib/net/url.h"
 
 enum {
@@ -313,6 +314,7 @@ static const struct opt options[] = {
         .argument = "FILE",
         .help = "record every request and response, for raftkv-check history",
     },
+    TLS_OPTIONS,
 };
 
 static struct slo_set slo;
@@ -440,6 +442,14 @@ static int parse_cluster(struct bench_options *o)
     return command_usage(&load_command, "--node-program: %s: %s", program_path, strerror(errno));
 }
 
+static int parse_tls(struct bench_options *o)
+{
+    struct err err;
+    int code = local ? tls_options_refuse("the nodes of --local use plain HTTP", &err)
+                     : tls_options_start(o->endpoints, &err);
+    return code == 0 ? 0 : command_usage(&load_command, "%s", err.text);
+}
+
 /* Checks that a report file can be written, so that a mistake is reported before the load runs. */
 static int check_file(const char *option, const char *path)
 {
@@ -482,7 +492,7 @@ static int parse_output(void)
 static int parse(struct bench_options *o)
 {
     int (*const parts[])(struct bench_options *) = {parse_value, parse_workload, parse_keys,
-                                                    parse_load, parse_cluster};
+                                                    parse_load,  parse_cluster,  parse_tls};
     int status = parse_output();
     memset(o, 0, sizeof(*o));
     o->history = history_path;
@@ -618,6 +628,8 @@ static int run_load(int operand_count, const char *const *operands)
     int code = bench_execute(&o, &report, &err);
     if (o.show)
         fprintf(stderr, "\r\x1b[K");
+    if (report.tls_note[0])
+        fprintf(stderr, "raftkv-bench: %s\n", report.tls_note);
     if (code != 0) {
         bench_report_release(&report);
         return command_failed(&load_command, &err);

@@ -9,6 +9,7 @@
 
 #include "cmd/raftkv-check/check.h"
 #include "lib/base/prng.h"
+#include "lib/client/tls_options.h"
 #include "lib/run/run.h"
 
 enum { PATH_BYTES = 4096, SEED_MAX = 1000000000 };
@@ -143,6 +144,7 @@ static const struct opt options[] = {
         .argument = "FILE",
         .help = "write the results as a JSON object; - means standard output",
     },
+    TLS_OPTIONS,
 };
 
 static struct fault_set sets[FAULT_SETS_MAX];
@@ -200,6 +202,15 @@ static int check_protocol(const struct run_options *o)
     return 0;
 }
 
+static int start_tls(void)
+{
+    struct err err;
+    int code = endpoints_text
+                   ? tls_options_start(endpoints_text, &err)
+                   : tls_options_refuse("without --endpoints, the nodes use plain HTTP", &err);
+    return code == 0 ? 0 : command_usage(&run_command, "%s", err.text);
+}
+
 static int check_report(void)
 {
     if (!report_dir)
@@ -253,6 +264,8 @@ static int parse(struct run_options *o)
     o->seed = seed;
     o->set_count = set_count;
     int status = endpoints_text ? 0 : find_program();
+    if (status == 0)
+        status = start_tls();
     if (status == 0)
         status = check_protocol(o);
     if (status == 0)

@@ -29,11 +29,12 @@ struct ctl {
 struct ctl_command {
     struct program_command command; /* must be the first field; its own `run` is unused */
     int (*run)(struct ctl *c, int argc, const char *const *argv);
+    bool offline; /* it contacts no node, and gets no client */
 };
 
 extern const struct ctl_command put_command, get_command, delete_command, batch_command,
     scan_command, member_command, leader_command, status_command, node_command, health_command,
-    doctor_command, fault_command, backup_command;
+    doctor_command, fault_command, backup_command, certs_command;
 
 /* ---- complete.c ---- */
 

@@ -5,18 +5,17 @@
 #include <stdio.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "lib/client/tls_options.h"
 #include "lib/net/url.h"
 
 enum { TIMEOUT_DEFAULT_MS = 5000, TIMEOUT_COMPLETE_MS = 500, TIMEOUT_MAX_MS = 60000 };
 
 static const struct program_command *const commands[] = {
-    &put_command.command,    &get_command.command,
-    &delete_command.command, &batch_command.command,
-    &scan_command.command,   &member_command.command,
-    &leader_command.command, &status_command.command,
-    &node_command.command,   &health_command.command,
-    &doctor_command.command, &backup_command.command,
-    &fault_command.command,  NULL,
+    &put_command.command,    &get_command.command,    &delete_command.command,
+    &batch_command.command,  &scan_command.command,   &member_command.command,
+    &leader_command.command, &status_command.command, &node_command.command,
+    &health_command.command, &doctor_command.command, &backup_command.command,
+    &certs_command.command,  &fault_command.command,  NULL,
 };
 
 static const char *const outputs[] = {"text", "json", NULL};
@@ -62,10 +61,12 @@ static const struct opt globals[] = {
         .help = "read consistency of get and scan (default: the node's)",
         .words = modes,
     },
+    TLS_OPTIONS,
 };
 
 static const char footer[] =
-    "The environment variable RAFTKV_ENDPOINTS is the default for --endpoints.\n\n"
+    "The environment variable RAFTKV_ENDPOINTS is the default for --endpoints, RAFTKV_TLS_CA for\n"
+    "--tls-ca, and so on.\n\n"
     "Exit codes: 0 success, 1 not found, 2 usage error, 3 condition failed, 4 unavailable and not\n"
     "applied, 5 outcome unknown, 6 not authorised, 7 limit exceeded, 8 too stale, 70 internal "
     "error.\n";
@@ -85,7 +86,10 @@ static int run(const struct program_command *command, int argc, const char *cons
     struct client_options options = {.endpoints = endpoints,
                                      .timeout_ms = (uint32_t)timeout_ms,
                                      .consistency = consistency < 0 ? NULL : modes[consistency]};
-    int code = client_new(&options, &c.client, &err);
+    int code = of_ctl->offline ? tls_options_refuse("this command contacts no node", &err)
+                               : tls_options_start(endpoints, &err);
+    if (code == 0 && !of_ctl->offline)
+        code = client_new(&options, &c.client, &err);
     if (code != 0) {
         fprintf(stderr, "raftkv-ctl: %s\n", err.text);
         return err_exit_status(code);
@@ -106,7 +110,7 @@ static void complete(struct completion *to, const char *what)
                         timeout_ms == TIMEOUT_DEFAULT_MS ? TIMEOUT_COMPLETE_MS : timeout_ms};
     struct client_options options = {
         .endpoints = endpoints, .timeout_ms = (uint32_t)c.timeout_ms, .consistency = "stale"};
-    if (client_new(&options, &c.client, &err) != 0)
+    if (tls_options_start(endpoints, &err) != 0 || client_new(&options, &c.client, &err) != 0)
         return;
     client_reply_init(&c.reply);
     ctl_complete(&c, to, what);

@@ -219,6 +219,7 @@ static int bad_value(const struct opt *o, const char *where, const char *text, s
     case OPT_FLAG:
     case OPT_ASK: buf_append_str(&allowed, "neither true nor false"); break;
     case OPT_STRING: buf_append_str(&allowed, "not text"); break;
+    case OPT_EACH: buf_printf(&allowed, "beyond the limit of %d values", OPT_LIST_ITEMS_MAX); break;
     case OPT_UINT:
         buf_append_str(&allowed, "not a whole number");
         put_range(&allowed, o);
@@ -279,6 +280,14 @@ static int parse_word(const struct opt *o, const char *text, int *value)
     return ERR_BAD_REQUEST;
 }
 
+static int add_value(struct opt_each *each, const char *text)
+{
+    if (each->count == OPT_LIST_ITEMS_MAX)
+        return ERR_BAD_REQUEST;
+    each->values[each->count++] = text;
+    return 0;
+}
+
 /* Sets the option's variable. `lasts` says that `text` lives as long as the process. */
 static int assign(const struct opt *o, const char *text, bool lasts, const char *where,
                   struct err *err)
@@ -294,6 +303,7 @@ static int assign(const struct opt *o, const char *text, bool lasts, const char 
     case OPT_DURATION:
     case OPT_BYTES: code = parse_number(o, text, o->value); break;
     case OPT_WORD: code = parse_word(o, text, o->value); break;
+    case OPT_EACH: code = add_value(o->value, lasts ? text : keep(text)); break;
     }
     return code < 0 ? bad_value(o, where, text, err) : 0;
 }

@@ -4,7 +4,7 @@
  * overrides the environment, which overrides the file.
  *
  * If a list option is repeated on the command line, its items are combined; for any other
- * repeated option, the last value is used. Lists from different sources are not combined: the
+ * repeated option but OPT_EACH, the last value is used. Lists from different sources are not combined: the
  * source with the higher precedence replaces the list.
  */
 #ifndef RAFTKV_BASE_OPT_H
@@ -29,6 +29,12 @@ enum opt_type {
     OPT_DURATION, /* uint64_t milliseconds: "500ms", "5s", "2m", "1h"; within min … max */
     OPT_BYTES,    /* uint64_t: "64", "10KiB", "1MiB", "2GiB"; within min … max */
     OPT_WORD,     /* int: index into `words` */
+    OPT_EACH,     /* struct opt_each: the value of each repetition, which may contain commas */
+};
+
+struct opt_each {
+    const char *values[OPT_LIST_ITEMS_MAX];
+    size_t count;
 };
 
 struct opt {

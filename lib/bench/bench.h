@@ -83,6 +83,7 @@ struct bench_report {
     bool interrupted;
     char why[BENCH_TEXT_BYTES];      /* why the load ended early, or "" */
     char keys_note[KEYS_NOTE_BYTES]; /* a warning about the key file; see keys.h */
+    char tls_note[ERR_TEXT_BYTES];   /* why the first TLS handshake that failed did so, or "" */
 };
 
 /* An error, such as ERR_UNREACHABLE or ERR_NO_LEADER, means that there is no result. The report

@@ -24,6 +24,8 @@ struct targets {
     char cluster[HEX128_BYTES];
     bool leader_only;
     _Atomic unsigned leader; /* index of the last known leader, for leader_only */
+    atomic_bool tls_failed;  /* the thread that sets it writes `tls_note` */
+    char tls_note[ERR_TEXT_BYTES];
 };
 
 /* Fills `t` from the cluster's status. Returns ERR_UNREACHABLE or ERR_NO_LEADER if no node is
@@ -31,6 +33,8 @@ struct targets {
 int targets_find(struct targets *t, const char *endpoints, bool leader_only, struct fleet *fleet,
                  struct err *err);
 void targets_follow(struct targets *t, const char *leader); /* `leader` comes from a response */
+/* Keeps the reason why a TLS handshake with a target failed, unless one is known already. */
+void targets_note_tls(struct targets *t, unsigned target, const char *why);
 unsigned targets_first(const struct targets *t, uint32_t client);
 /* Returns the target to use after a request to `failed` has failed. */
 unsigned targets_next(struct targets *t, unsigned failed);

@@ -22,6 +22,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
+#include "lib/net/curl_tls.h"
 #include "lib/net/curl_usual.h"
 
 enum {
@@ -41,6 +42,7 @@ struct channel_call {
     struct curl_slist *headers; /* headers including a condition; NULL: the shared ones */
     CURLU *url;                 /* parsed form of `node`, the handle's current URL */
     char node[LIMIT_URL_BYTES + 1];
+    char detail[CURL_ERROR_SIZE];
     unsigned sendings;
     bool first; /* no request has been sent yet */
     bool fresh; /* the handle is set to open a new connection */
@@ -141,6 +143,7 @@ static void act_on(struct channel *c, const struct epoll_event *e)
     int fd = e->data.fd, running;
     if (!watch_of(c, fd)->wanted) {
         /* An idle connection was closed or has failed. libcurl checks it before reusing it. */
+        curl_tls_check_idle(fd);
         set_events(c, fd, 0);
         return;
     }
@@ -230,8 +233,11 @@ struct channel_call *channel_call_new(struct channel *c, void *owner)
     call->channel = c;
     call->owner = owner;
     call->first = true;
-    call->easy = curl_usual_easy(&(struct curl_usual_receiver){
-        .self = call, .sending = on_sending, .header = on_header, .body = on_body});
+    call->easy = curl_usual_easy(&(struct curl_usual_receiver){.self = call,
+                                                               .sending = on_sending,
+                                                               .header = on_header,
+                                                               .body = on_body,
+                                                               .detail = call->detail});
     call->url = curl_url();
     ASSERT(call->url);
     buf_init(&call->body, REPLY_BYTES_MAX);
@@ -337,7 +343,9 @@ static void finish(struct channel_call *call, CURLcode code)
     struct channel *c = call->channel;
     struct channel_reply *r = &call->reply;
     long status = 0;
-    r->sent = call->sendings > 0;
+    enum curl_tls_failure tls = curl_tls_explain(call->easy, code, call->detail);
+    r->tls_failure = tls == CURL_TLS_NONE ? NULL : call->detail;
+    r->sent = call->sendings > 0 && tls != CURL_TLS_REFUSED;
     if (code == CURLE_OK) {
         curl_easy_getinfo(call->easy, CURLINFO_RESPONSE_CODE, &status);
         r->status = (int)status;

@@ -28,7 +28,7 @@ enum channel_method { CHANNEL_GET, CHANNEL_PUT, CHANNEL_DELETE };
 
 struct channel_request {
     enum channel_method method;
-    const char *node;      /* http://HOST:PORT; copied */
+    const char *node;      /* SCHEME://HOST:PORT; copied */
     const char *target;    /* path and query; copied */
     struct slice body;     /* body of a PUT; borrowed until the response */
     const char *condition; /* a header such as "If-Match: \"7\"", or NULL; copied */
@@ -38,7 +38,8 @@ struct channel_reply {
     /* 0 if a response arrived; otherwise ERR_UNREACHABLE, ERR_TIMEOUT, or ERR_UNKNOWN if the
      * connection was closed or reset. */
     int code;
-    bool sent; /* false only if no byte of the request was sent */
+    bool sent;               /* false only if no byte of the request was sent */
+    const char *tls_failure; /* the cause and cure of a failed TLS handshake, or NULL */
     int status;
     struct slice body;
     bool from_node; /* the response has a RaftKV-Node header */

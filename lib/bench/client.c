@@ -247,6 +247,8 @@ void bench_client_reply(void *client, const struct channel_reply *reply)
     bool writing = bench_op_writes(c->op) && (c->op != BENCH_CONDITIONAL || c->writing);
     struct bench_stats_end end = {.op = c->op, .begun = true};
     outcome_of(c->op, writing, reply, &end);
+    if (reply->tls_failure)
+        targets_note_tls(c->worker->phase->targets, c->target, reply->tls_failure);
     if (c->worker->phase->targets->leader_only && reply->leader[0])
         targets_follow(c->worker->phase->targets, reply->leader);
     if (c->worker->phase->recorder && !writing) {

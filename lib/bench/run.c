@@ -301,6 +301,7 @@ int bench_execute(const struct bench_options *options, struct bench_report *repo
     if (code == 0 && !b->fleet.interrupted && !b->fleet.failed)
         code = measure(b, err);
     report->interrupted = b->fleet.interrupted;
+    memcpy(report->tls_note, b->targets.tls_note, sizeof(report->tls_note));
     snprintf(report->why, sizeof(report->why), "%s",
              b->fleet.interrupted ? "interrupted" : b->fleet.why);
     if (b->recording && recorder_close(&b->recorder, begun && code == 0 ? err : NULL) != 0 &&

@@ -78,6 +78,15 @@ void targets_follow(struct targets *t, const char *leader)
             atomic_store(&t->leader, i);
 }
 
+void targets_note_tls(struct targets *t, unsigned target, const char *why)
+{
+    struct err note;
+    if (atomic_exchange(&t->tls_failed, true))
+        return;
+    err_set(&note, ERR_UNREACHABLE, "%s (%s)", why, t->list[target].url);
+    memcpy(t->tls_note, note.text, sizeof(t->tls_note));
+}
+
 unsigned targets_first(const struct targets *t, uint32_t client)
 {
     return t->leader_only ? t->leader : client % t->count;

@@ -208,6 +208,7 @@ struct trial {
     struct failure telling;  /* the latest of the most informative failures */
     unsigned telling_weight; /* its failure_weight */
     size_t silent;           /* consecutive attempts that no member of the cluster answered */
+    size_t tls_failures;     /* consecutive attempts whose handshake cannot succeed */
     size_t turns;            /* number of moves to another endpoint */
     uint32_t backoff_ms;
     uint32_t silence_ms; /* longest wait for a silent node, if there are others to try */
@@ -400,12 +401,18 @@ static void exchange(struct trial *t, struct wire_reply *wire)
 }
 
 /* A node's answer says more about why a call fails than an endpoint that is down, and the answer of
- * a node that knows a leader says most. */
+ * a node that knows a leader says most. A failed handshake counts as a node's answer. */
 static unsigned failure_weight(const struct trial *t)
 {
     if (!t->verdict.answered)
-        return 0;
+        return t->tls_failures > 0;
     return t->reply->leader[0] ? 3 : t->reply->cluster[0] ? 2 : 1;
+}
+
+/* Whether a node has answered the request, rather than refused the client. */
+static bool is_served(const struct exchange *x)
+{
+    return x->end == EXCHANGE_REPLIED && x->from_node && x->status != 401 && x->status != 403;
 }
 
 static void try_once(struct trial *t)
@@ -415,7 +422,8 @@ static void try_once(struct trial *t)
     struct failure before = {t->verdict, t->reply->endpoint};
     exchange(t, &wire);
     take_reply(t, &wire);
-    if (t->call->any_status && wire.exchange.end == EXCHANGE_REPLIED && wire.exchange.from_node) {
+    t->tls_failures = wire.exchange.tls_failed ? t->tls_failures + 1 : 0;
+    if (t->call->any_status && is_served(&wire.exchange)) {
         memset(&t->verdict, 0, sizeof(t->verdict));
         t->verdict.kind = VERDICT_DONE;
     } else {
@@ -477,7 +485,7 @@ static bool settled(struct trial *t)
                            : t->call->pinned || t->silent >= t->c->endpoint_count;
     case VERDICT_RETRY: return t->call->pinned;
     case VERDICT_LOST: return t->call->kind == CALL_CHANGE || t->call->pinned;
-    case VERDICT_UNREACHABLE: return t->call->pinned;
+    case VERDICT_UNREACHABLE: return t->call->pinned || t->tls_failures >= node_count(t->c);
     }
     return true;
 }

@@ -9,6 +9,9 @@
  * have no session: if one was sent and no reply came, its outcome is unknown and it is not sent
  * again. libcurl's own automatic resending is allowed only for reads.
  *
+ * A TLS handshake that fails because of a certificate or a setting would fail again, so a call
+ * ends as soon as that has happened at every endpoint.
+ *
  * With several endpoints, the client moves on from one that is silent, meaning that no byte has
  * been transferred in either direction for some time. A host name with several addresses counts
  * as several endpoints.
@@ -41,7 +44,7 @@
 struct client;
 
 struct client_options {
-    const char *endpoints;   /* comma-separated URLs; "http://" may be omitted */
+    const char *endpoints;   /* comma-separated URLs; the scheme may be omitted (url.h) */
     uint32_t timeout_ms;     /* limit for each call, including retries; must be > 0 */
     const char *consistency; /* for gets and scans; NULL uses the node's default */
     const char *cluster;     /* id of the required cluster; NULL learns it from the first success */
@@ -117,7 +120,8 @@ enum client_wanted { CLIENT_CLUSTER, CLIENT_LEADER };
 int client_status(struct client *c, const char *path, enum client_wanted wanted,
                   struct client_reply *reply, struct api_status *status, struct err *err);
 /* Sends one GET to the given endpoint, without retries. Any JSON reply from a node is a success,
- * whatever its HTTP status, because /readyz and /health report problems with 503. */
+ * whatever its HTTP status, because /readyz and /health report problems with 503. Only 401 and 403,
+ * which refuse the client itself, are failures. */
 int client_read_from(struct client *c, size_t endpoint, const char *path,
                      struct client_reply *reply, struct err *err);
 

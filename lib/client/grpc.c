@@ -13,8 +13,10 @@ enum { FRAME_BYTES = 5 }; /* message prefix: compression flag and length */
 enum {
     STATUS_OK = 0,
     STATUS_INVALID_ARGUMENT = 3,
+    STATUS_PERMISSION_DENIED = 7,
     STATUS_RESOURCE_EXHAUSTED = 8,
-    STATUS_UNAVAILABLE = 14
+    STATUS_UNAVAILABLE = 14,
+    STATUS_UNAUTHENTICATED = 16,
 };
 
 /* ---- requests ---- */
@@ -200,6 +202,8 @@ static int error_code(const struct wire_grpc *g)
         return code;
     switch (g->status) {
     case STATUS_INVALID_ARGUMENT: return ERR_BAD_REQUEST;
+    case STATUS_UNAUTHENTICATED: return ERR_UNAUTHENTICATED;
+    case STATUS_PERMISSION_DENIED: return ERR_FORBIDDEN;
     case STATUS_RESOURCE_EXHAUSTED: return ERR_TOO_LARGE;
     case STATUS_UNAVAILABLE: return ERR_NO_LEADER;
     default: return ERR_INTERNAL;
@@ -210,7 +214,8 @@ static void tell_error(const struct call *call, struct wire_reply *reply, struct
 {
     const struct wire_grpc *g = &reply->grpc;
     bool repeated = g->status == STATUS_UNAVAILABLE;
-    bool refused = (repeated && g->error[0]) || strcmp(g->outcome, "not_applied") == 0;
+    bool denied = g->status == STATUS_UNAUTHENTICATED || g->status == STATUS_PERMISSION_DENIED;
+    bool refused = denied || (repeated && g->error[0]) || strcmp(g->outcome, "not_applied") == 0;
     struct api_error e = {
         .code = error_code(g), .has_version = g->has_version, .version = g->version};
     e.retryable = repeated || e.code == ERR_TIMEOUT || e.code == ERR_DISK_FULL;

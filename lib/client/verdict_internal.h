@@ -23,6 +23,7 @@ enum exchange_end {
 struct exchange {
     enum exchange_end end;
     const char *detail; /* description of the failure, unless a reply arrived */
+    bool tls_failed;    /* the handshake failed, as it will until a setting is changed */
     int status;
     bool from_node; /* the reply has RaftKV-Node, as every success from a node does */
     struct slice body;

@@ -15,7 +15,9 @@
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/base/version.h"
+#include "lib/net/curl_tls.h"
 #include "lib/net/curl_usual.h"
+#include "lib/net/url.h"
 
 /* Interval for polling the socket's send queue, because no event signals that it has shrunk. */
 enum { LOOK_MS = 50 };
@@ -28,8 +30,11 @@ struct wire {
     const struct wire_request *request; /* set while an exchange is in progress */
     struct wire_reply *reply;
     bool over_limit, silent;
-    bool passed_over;                 /* an address was skipped in the last libcurl call */
-    char address[WIRE_ADDRESS_BYTES]; /* the address that the request was sent to */
+    bool passed_over;                    /* an address was skipped in the last libcurl call */
+    char address[WIRE_ADDRESS_BYTES];    /* the address that the request was sent to */
+    char opened[WIRE_ADDRESS_BYTES];     /* the address for which the last socket was opened */
+    curl_socket_t kept[LIMIT_ENDPOINTS]; /* the TLS connections that libcurl keeps for reuse */
+    size_t kept_count;
     char detail[CURL_ERROR_SIZE + 64];
 };
 
@@ -213,6 +218,7 @@ static curl_socket_t open_socket(void *argument, curlsocktype purpose,
             w->passed_over = true;
             return CURL_SOCKET_BAD;
         }
+    memcpy(w->opened, text, sizeof(text));
     return socket(address->family, address->socktype | SOCK_CLOEXEC, address->protocol);
 }
 
@@ -232,6 +238,34 @@ void wire_pass_over(const struct wire *w, struct wire_name *name)
         memcpy(name->passed[name->passed_count++], w->address, sizeof(w->address));
 }
 
+/* ---- idle TLS connections, which need curl_tls_check_idle ---- */
+
+static size_t kept_place(const struct wire *w, curl_socket_t fd)
+{
+    size_t at = 0;
+    while (at < w->kept_count && w->kept[at] != fd)
+        at++;
+    return at;
+}
+
+static void note_kept(struct wire *w)
+{
+    curl_socket_t fd = CURL_SOCKET_BAD;
+    curl_easy_getinfo(w->curl, CURLINFO_ACTIVESOCKET, &fd);
+    if (fd != CURL_SOCKET_BAD && kept_place(w, fd) == w->kept_count &&
+        w->kept_count < LIMIT_ENDPOINTS)
+        w->kept[w->kept_count++] = fd;
+}
+
+static int close_socket(void *argument, curl_socket_t fd)
+{
+    struct wire *w = argument;
+    size_t at = kept_place(w, fd);
+    if (at < w->kept_count)
+        w->kept[at] = w->kept[--w->kept_count];
+    return close(fd);
+}
+
 /* ---- an exchange ---- */
 
 static void set_up(struct wire *w, const struct wire_request *request, struct curl_slist *headers)
@@ -242,6 +276,8 @@ static void set_up(struct wire *w, const struct wire_request *request, struct cu
     SET(CURLOPT_CONNECTTIMEOUT_MS, (long)request->connect_timeout_ms);
     SET(CURLOPT_HTTPHEADER, headers);
     SET(CURLOPT_URL, request->url);
+    SET(CURLOPT_CLOSESOCKETFUNCTION, close_socket);
+    SET(CURLOPT_CLOSESOCKETDATA, w);
     if (request->body.data) {
         SET(CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)request->body.len);
         SET(CURLOPT_POSTFIELDS, (const char *)request->body.data);
@@ -363,13 +399,17 @@ static void begin(struct wire *w, const struct wire_request *request, struct wir
     w->request = request;
     w->reply = reply;
     w->over_limit = w->silent = false;
-    w->address[0] = '\0';
+    w->address[0] = w->opened[0] = '\0';
     buf_clear(&w->body);
 }
 
 static void end(struct wire *w, CURLcode code)
 {
     struct wire_reply *reply = w->reply;
+    enum curl_tls_failure tls = curl_tls_explain(w->curl, code, w->detail);
+    if (tls == CURL_TLS_REFUSED && reply->sends > 0)
+        reply->sends--;
+    reply->exchange.tls_failed = tls != CURL_TLS_NONE;
     reply->exchange.end = end_of(w, code);
     if (code != CURLE_OK)
         describe(w, code);
@@ -401,6 +441,16 @@ bool wire_look_up(struct wire *w, const struct wire_request *request, struct wir
     return found;
 }
 
+/* If a TLS handshake has failed or stalled, libcurl would choose the same address again, so that
+ * address must be passed over. After any other failure, the name is resolved again. */
+static void note_not_sent(struct wire *w, CURLcode code)
+{
+    if (url_is_tls(w->request->url) && w->opened[0] && code != CURLE_COULDNT_CONNECT)
+        memcpy(w->address, w->opened, sizeof(w->address));
+    else
+        memset(w->request->name, 0, sizeof(*w->request->name));
+}
+
 void wire_exchange(struct wire *w, const struct wire_request *request, struct wire_reply *reply)
 {
     struct curl_slist *headers = curl_usual_append(NULL, "Expect:");
@@ -408,6 +458,8 @@ void wire_exchange(struct wire *w, const struct wire_request *request, struct wi
         headers = curl_usual_append(headers, request->headers[i]);
     begin(w, request, reply);
     set_up(w, request, headers);
+    for (size_t i = 0; i < w->kept_count; i++)
+        curl_tls_check_idle(w->kept[i]);
 
     CURLcode code = run(w);
     long status = 0;
@@ -417,8 +469,10 @@ void wire_exchange(struct wire *w, const struct wire_request *request, struct wi
     if (code == CURLE_OK)
         reply->exchange.body = slice_of(w->body.data, w->body.len);
     end(w, code);
+    if (code == CURLE_OK && url_is_tls(request->url))
+        note_kept(w);
     if (request->name && reply->exchange.end == EXCHANGE_NOT_SENT)
-        memset(request->name, 0, sizeof(*request->name)); /* resolve the name again next time */
+        note_not_sent(w, code);
     curl_slist_free_all(headers);
     w->request = NULL;
     w->reply = NULL;

@@ -47,7 +47,7 @@ struct wire_request {
     char headers[WIRE_HEADERS_MAX][WIRE_HEADER_BYTES]; /* "Name: value" */
     unsigned header_count;
     struct slice body; /* sent if data is not NULL */
-    bool grpc;         /* use HTTP/2 with prior knowledge */
+    bool grpc;         /* use HTTP/2 */
     bool send_again;   /* libcurl may resend the request */
     uint32_t timeout_ms, connect_timeout_ms, silence_ms;
     bool (*stop)(void *argument); /* optional; returning true ends the exchange as a timeout */

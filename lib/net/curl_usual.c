@@ -2,9 +2,11 @@
 #include "lib/net/curl_usual.h"
 
 #include <pthread.h>
+#include <string.h>
 
 #include "lib/base/check.h"
 #include "lib/net/curl_tls.h"
+#include "lib/net/tls.h"
 #include "lib/net/url.h"
 
 enum {
@@ -39,6 +41,11 @@ int curl_usual_multi(const struct curl_usual_pool *pool, CURLM **out, struct err
     if (global_code != CURLE_OK)
         return err_set(err, ERR_IO, "cannot initialise libcurl: %s",
                        curl_easy_strerror(global_code));
+    const char *library = curl_version_info(CURLVERSION_NOW)->ssl_version;
+    if (!library || strncmp(library, "OpenSSL/", strlen("OpenSSL/")) != 0)
+        return err_set(err, ERR_IO,
+                       "RaftKV needs a libcurl that uses OpenSSL, but this one uses %s",
+                       library ? library : "no TLS library");
     CURLM *multi = curl_multi_init();
     if (!multi)
         return err_set(err, ERR_IO, "cannot create a libcurl handle");
@@ -56,10 +63,15 @@ int curl_usual_multi(const struct curl_usual_pool *pool, CURLM **out, struct err
 #define SET(option, value) ASSERT(curl_easy_setopt(easy, option, value) == CURLE_OK)
 
 static struct tls *process_tls;
+static bool own_authorities; /* they replace the system's */
 
 void curl_usual_tls(struct tls *tls)
 {
+    struct tls_status status = {0};
+    if (tls)
+        tls_status(tls, &status);
     process_tls = tls;
+    own_authorities = status.validity[TLS_CA].until_s != 0;
 }
 
 static void configure_tls(CURL *easy)
@@ -70,10 +82,9 @@ static void configure_tls(CURL *easy)
     SET(CURLOPT_SSL_SESSIONID_CACHE, 0L); /* a resumed session checks no certificate */
     SET(CURLOPT_SSL_CTX_FUNCTION, curl_tls_prepare);
     SET(CURLOPT_SSL_CTX_DATA, process_tls);
-    if (!process_tls)
+    if (!own_authorities)
         return;
-    /* tls_connect supplies the authorities. libcurl 7.88 would afterwards add the system's to them,
-     * or replace them with those of an earlier connection. */
+    /* tls_connect supplies the authorities, so libcurl must neither load nor keep the system's. */
     SET(CURLOPT_CAINFO, NULL);
     SET(CURLOPT_CAPATH, NULL);
     SET(CURLOPT_CA_CACHE_TIMEOUT, 0L);

@@ -162,6 +162,18 @@ static void make_arguments(const struct fleet *c, const struct fleet_member *m, 
     buf_release(&list);
 }
 
+/* The variables RAFTKV_TLS_* are meant for this program. A node would take them for its own
+ * options, but the nodes of a fleet use plain HTTP. */
+static void drop_tls_variables(void)
+{
+    static const char prefix[] = "RAFTKV_TLS_";
+    char **kept = environ;
+    for (char **variable = environ; *variable; variable++)
+        if (strncmp(*variable, prefix, sizeof(prefix) - 1) != 0)
+            *kept++ = *variable;
+    *kept = NULL;
+}
+
 /* Runs in the child after a fork from a multithreaded process, so it may call only
  * async-signal-safe functions. */
 _Noreturn static void become(const struct arguments *a, pid_t parent, int in, int out)
@@ -173,6 +185,7 @@ _Noreturn static void become(const struct arguments *a, pid_t parent, int in, in
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != parent)
         _exit(126);
+    drop_tls_variables();
     if (dup2(in, 0) == 0 && dup2(out, 1) == 1 && dup2(out, 2) == 2)
         execv(a->list[0], a->list);
     _exit(127);

@@ -1,0 +1,171 @@
+/* raftkv-ctl certs: issues certificates (see lib/net/certs.h), and says how to use them. */
+#include "lib/net/certs.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cmd/raftkv-ctl/ctl.h"
+#include "lib/base/mem.h"
+#include "lib/net/tls.h"
+
+static const char *dir;
+static struct opt_each nodes, clients;
+static uint64_t days = 365;
+static bool replace;
+
+static const struct opt options[] = {
+    {
+        .name = "dir",
+        .type = OPT_STRING,
+        .value = &dir,
+        .argument = "DIR",
+        .help = "directory of the authority and the new files",
+    },
+    {
+        .name = "node",
+        .type = OPT_EACH,
+        .value = &nodes,
+        .argument = "NAME[=HOST,…]",
+        .help = "issue a node's certificate for these hosts; may be repeated",
+    },
+    {
+        .name = "client",
+        .type = OPT_EACH,
+        .value = &clients,
+        .argument = "NAME",
+        .help = "issue a client's certificate; may be repeated",
+    },
+    {
+        .name = "days",
+        .type = OPT_UINT,
+        .value = &days,
+        .argument = "N",
+        .help = "number of days for which the certificates are valid",
+        .min = 1,
+        .max = CERTS_DAYS_MAX,
+        .fallback = "365",
+    },
+    {
+        .name = "replace",
+        .type = OPT_FLAG,
+        .value = &replace,
+        .help = "replace existing keys and certificates of these names",
+    },
+};
+
+/* ---- output ---- */
+
+/* Prints an option and its file as words for a shell. */
+static void print_option(const char *option, const char *name, const char *suffix)
+{
+    bool plain = true;
+    for (const char *at = dir; *at; at++)
+        plain = plain && (isalnum((unsigned char)*at) || strchr("/._-+", *at));
+    printf(" %s %s", option, plain ? "" : "'");
+    for (const char *at = dir; *at; at++) {
+        if (*at == '\'')
+            fputs("'\\'", stdout);
+        putchar(*at);
+    }
+    printf("%s%s%s%s", plain ? "" : "'", dir[strlen(dir) - 1] == '/' ? "" : "/", name, suffix);
+}
+
+static void print_subject(const struct certs_subject *s)
+{
+    if (s->hosts)
+        printf("\nnode %s, at %s:\n  raftkv-node", s->name, s->hosts);
+    else
+        printf("\nclient %s:\n  raftkv-ctl", s->name);
+    print_option("--tls-ca", CERTS_AUTHORITY, ".crt");
+    print_option("--tls-cert", s->name, ".crt");
+    print_option("--tls-key", s->name, ".key");
+    if (s->hosts && clients.count > 0)
+        print_option("--tls-client-ca", CERTS_AUTHORITY, ".crt");
+    putchar('\n');
+}
+
+static void print_text(const struct certs_options *o, const struct certs_result *r)
+{
+    char until[TLS_TIME_BYTES];
+    if (r->new_authority)
+        printf("Created an authority in %s. Keep ca.key secret; no node or client needs it.\n",
+               dir);
+    printf("Issued %zu certificate%s, valid until %s. Use these options:\n", o->subject_count,
+           o->subject_count == 1 ? "" : "s", tls_time(r->until_s, until));
+    for (size_t i = 0; i < o->subject_count; i++)
+        print_subject(&o->subjects[i]);
+}
+
+/* Valid names need no escapes. */
+static void print_json(const struct certs_options *o, const struct certs_result *r)
+{
+    char until[TLS_TIME_BYTES];
+    printf("{\"new_authority\":%s,\"valid_until\":\"%s\",\"certificates\":[",
+           r->new_authority ? "true" : "false", tls_time(r->until_s, until));
+    for (size_t i = 0; i < o->subject_count; i++)
+        printf("%s{\"name\":\"%s\",\"role\":\"%s\"}", i ? "," : "", o->subjects[i].name,
+               o->subjects[i].hosts ? "node" : "client");
+    puts("]}");
+}
+
+/* ---- the command ---- */
+
+static int issue(const struct ctl *c, const struct certs_subject *subjects, size_t count)
+{
+    const struct certs_options o = {.dir = dir,
+                                    .subjects = subjects,
+                                    .subject_count = count,
+                                    .days = (unsigned)days,
+                                    .replace = replace};
+    struct certs_result result;
+    struct err err;
+    if (certs_write(&o, &result, &err) != 0)
+        return command_failed(c->command, &err);
+    if (c->output == OUTPUT_JSON)
+        print_json(&o, &result);
+    else
+        print_text(&o, &result);
+    return EXIT_DONE;
+}
+
+static int run(struct ctl *c, int argc, const char *const *argv)
+{
+    struct certs_subject subjects[2 * OPT_LIST_ITEMS_MAX];
+    char *copies[OPT_LIST_ITEMS_MAX];
+    size_t count = 0;
+    (void)argc;
+    (void)argv;
+    if (!dir || !*dir)
+        return command_usage(c->command, "--dir DIR is missing");
+    if (nodes.count + clients.count == 0)
+        return command_usage(c->command, "name at least one --node or --client");
+    for (; count < nodes.count; count++) {
+        char *hosts = copies[count] = mem_strdup(nodes.values[count]);
+        subjects[count].name = strsep(&hosts, "=");
+        subjects[count].hosts = hosts ? hosts : CERTS_LOCAL_HOSTS;
+    }
+    size_t copied = count;
+    for (size_t i = 0; i < clients.count; i++)
+        subjects[count++] = (struct certs_subject){.name = clients.values[i]};
+    int status = issue(c, subjects, count);
+    for (size_t i = 0; i < copied; i++)
+        mem_free(copies[i]);
+    return status;
+}
+
+const struct ctl_command certs_command = {
+    .command =
+        {
+            .name = "certs",
+            .usage = "[options]",
+            .summary = "issue TLS certificates for nodes and clients",
+            .footer = "Writes NAME.crt and NAME.key, and creates the authority ca.crt and ca.key "
+                      "unless DIR has one.\nA node without hosts gets " CERTS_LOCAL_HOSTS ".\n",
+            .options = options,
+            .option_count = sizeof(options) / sizeof(options[0]),
+            .operands_max = 0,
+        },
+    .run = run,
+    .offline = true,
+};

@@ -1,0 +1,49 @@
+/*
+ * A small certificate authority in a directory, for `raftkv-ctl certs`. The directory holds the
+ * authority as ca.crt and ca.key, and each certificate that it has issued as NAME.crt and NAME.key.
+ * All files are in PEM format, and only their owner can read the keys.
+ *
+ * A node's certificate is valid for server and client authentication. A client's is valid for
+ * client authentication only and has no alternative names, so it never passes for a member's.
+ */
+#ifndef RAFTKV_NET_CERTS_H
+#define RAFTKV_NET_CERTS_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "lib/base/err.h"
+
+#define CERTS_AUTHORITY   "ca"
+#define CERTS_LOCAL_HOSTS "localhost,127.0.0.1,::1"
+
+enum {
+    CERTS_NAME_BYTES = 64, /* the longest common name that X.509 allows */
+    CERTS_DAYS_MAX = 3650, /* also the lifetime of a new authority */
+};
+
+struct certs_subject {
+    const char *name; /* the common name, and the name of the files */
+    const char
+        *hosts; /* a node's host names and IP addresses, separated by commas; NULL: a client */
+};
+
+struct certs_options {
+    const char *dir; /* created if it is missing, but its parent is not */
+    const struct certs_subject *subjects;
+    size_t subject_count;
+    unsigned days;
+    bool replace; /* the subjects' existing files are replaced; the authority's never are */
+};
+
+struct certs_result {
+    bool new_authority;
+    int64_t until_s; /* when the certificates expire, which is never later than their authority */
+};
+
+/* Issues the certificates. Invalid names and existing files are refused with ERR_USAGE before any
+ * file is written. Each file appears complete or not at all. */
+int certs_write(const struct certs_options *options, struct certs_result *result, struct err *err);
+
+#endif
