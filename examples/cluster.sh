@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs a three-node cluster on this machine, on free ports.
 #
-# usage: cluster.sh start [DIR]          start the nodes, and wait until all are ready
+# usage: cluster.sh start [--tls] [DIR]  start the nodes, and wait until all are ready
 #        cluster.sh status [DIR]         show which nodes are running, and the cluster's status
 #        cluster.sh kill NODE [DIR]      kill node1, node2 or node3 with SIGKILL
 #        cluster.sh restart NODE [DIR]   start that node again with its data and settings
@@ -12,12 +12,17 @@
 # port and process id. start prints a shell command that sets RAFTKV_ENDPOINTS, so you can run
 # eval "$(cluster.sh start)". It prints the address of the live page on standard error.
 #
+# With --tls, a new cluster uses TLS and serves only clients that have a certificate. The certificates
+# are in DIR/tls, and start also prints commands that set RAFTKV_TLS_CA, RAFTKV_TLS_CERT and
+# RAFTKV_TLS_KEY. These three variables are for clients, so the nodes do not get them.
+#
 # Give the nodes options through RAFTKV_* variables, such as RAFTKV_ENABLE_FAULTS=true; see
 # raftkv-node(1). Each start saves these variables in DIR, and restart uses them again, except those
 # that are set in its own environment. RAFTKV_BIN names the directory of the programs.
 set -eu
 
 nodes=(node1 node2 node3)
+unset RAFTKV_TLS_CA RAFTKV_TLS_CERT RAFTKV_TLS_KEY
 
 help() { sed -n '2,/^[^#]/s/^# \?//p' "$0"; }
 
@@ -69,7 +74,24 @@ load_settings() {
     done <"$dir/settings"
 }
 
-url() { echo "http://127.0.0.1:$(<"$dir/$1.port")"; }
+uses_tls() { [ -e "$dir/tls/client.crt" ]; }
+
+# tls_options NAME: sets `options` to the options with which a program uses that certificate, if there is one.
+tls_options() {
+    options=()
+    ! uses_tls || options=(--tls-ca "$dir/tls/ca.crt" --tls-cert "$dir/tls/$1.crt" --tls-key "$dir/tls/$1.key")
+}
+
+make_certificates() {
+    [ ! -e "$dir/node1.port" ] || die "the cluster in $dir was created without --tls; use another directory"
+    "$bin/raftkv-ctl" certs --dir "$dir/tls" --replace "${nodes[@]/#/--node=}" --client client >/dev/null
+}
+
+url() {
+    local scheme=http
+    ! uses_tls || scheme=https
+    echo "$scheme://127.0.0.1:$(<"$dir/$1.port")"
+}
 
 endpoints() {
     local node list=
@@ -86,7 +108,11 @@ runs() {
         tr '\0' '\n' 2>/dev/null <"/proc/$pid/cmdline" | grep -qxF "$dir/$1.raftkv"
 }
 
-ready() { curl -sf --noproxy '*' --max-time 2 -o /dev/null "$(url "$1")/readyz"; }
+ready() {
+    local options=()
+    ! uses_tls || options=(--cacert tls/ca.crt --cert tls/client.crt --key tls/client.key)
+    (cd "$dir" && curl -sf --noproxy '*' --max-time 2 -o /dev/null "${options[@]}" "$(url "$1")/readyz")
+}
 
 pick_ports() {
     local node port taken=' '
@@ -101,12 +127,14 @@ pick_ports() {
 }
 
 launch() {
-    local node list=
+    local node options list=
     for node in "${nodes[@]}"; do
         list=$list,$node=$(url "$node")
     done
+    tls_options "$1"
+    ! uses_tls || options+=(--tls-client-ca "$dir/tls/ca.crt")
     "$bin/raftkv-node" --node-id "$1" --port "$(<"$dir/$1.port")" --data-dir "$dir/$1.raftkv" \
-        --cluster "${list#,}" >>"$dir/$1.log" 2>&1 </dev/null &
+        --cluster "${list#,}" "${options[@]}" >>"$dir/$1.log" 2>&1 </dev/null &
     echo $! >"$dir/$1.pid"
 }
 
@@ -160,6 +188,7 @@ start() {
     for node in "${nodes[@]}"; do
         ! runs "$node" || die "$node in $dir is already running"
     done
+    [ -z "$tls" ] || uses_tls || make_certificates
     save_settings
     [ -e "$dir/node1.port" ] || new=1
     for try in 1 2 3 4 5; do
@@ -182,8 +211,18 @@ start() {
     die "the cluster did not start; its logs are in $dir"
 }
 
+announce() {
+    echo "export RAFTKV_ENDPOINTS=$(endpoints)"
+    if uses_tls; then
+        printf 'export RAFTKV_TLS_%s=%q\n' CA "$dir/tls/ca.crt" CERT "$dir/tls/client.crt" KEY "$dir/tls/client.key"
+        echo "The cluster is ready at $(url node1)/. Its clients need the certificate $dir/tls/client.crt." >&2
+    else
+        echo "The cluster is ready. Open $(url node1)/ in a browser to see its live page." >&2
+    fi
+}
+
 status() {
-    local node
+    local node options
     for node in "${nodes[@]}"; do
         if runs "$node"; then
             echo "$node runs: pid $(<"$dir/$node.pid"), $(url "$node")"
@@ -191,7 +230,8 @@ status() {
             echo "$node does not run"
         fi
     done
-    "$bin/raftkv-ctl" --endpoints "$(endpoints)" status
+    tls_options client
+    "$bin/raftkv-ctl" --endpoints "$(endpoints)" "${options[@]}" status
 }
 
 need_node() {
@@ -201,13 +241,14 @@ need_node() {
     esac
 }
 
-operands=()
+operands=() tls=
 while [ $# -gt 0 ]; do
     case $1 in
     -h | --help)
         help
         exit 0
         ;;
+    --tls) tls=1 ;;
     --)
         shift
         break
@@ -233,14 +274,14 @@ kill | restart)
 *) usage_error "unknown command '$command'" ;;
 esac
 [ $# -le 1 ] || usage_error "unexpected argument '$2'"
+[ -z "$tls" ] || [ "$command" = start ] || usage_error "--tls applies only to start; the cluster remembers it"
 dir=$(realpath -m -- "${1:-raftkv-cluster}")
 [ "$command" = start ] || [ -e "$dir/node3.port" ] || die "there is no cluster in $dir"
 case $command in
 start)
     find_programs
     start
-    echo "export RAFTKV_ENDPOINTS=$(endpoints)"
-    echo "The cluster is ready. Open $(url node1)/ in a browser to see its live page." >&2
+    announce
     ;;
 status)
     find_programs

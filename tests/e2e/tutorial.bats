@@ -21,7 +21,7 @@ normalized() {
 @test "every command of the tutorial prints what the tutorial shows" {
     local port free ports=() count i pattern
     cd "$BATS_TEST_TMPDIR"
-    for port in 5001 5002 5003 5004 5005; do
+    for port in 5001 5002 5003 5004 5005 5006; do
         free_port free
         ports+=(-e "s/\b$port\b/$free/g")
     done
