@@ -9,9 +9,9 @@ static const struct program_command *const commands[] = {&compare_command, NULL}
 static const char footer[] =
     "Workloads: put, get, delete, scan, conditional, mixed, and YCSB's workloads a to f.\n"
     "Exit codes: 0 the measurement finished and every objective was met; 2 usage; 4 the\n"
-    "cluster is unavailable, or no request was answered; 9 an objective of --slo was\n"
-    "violated; 10 an objective was inconclusive, or the load ended early; 70 internal\n"
-    "error.\n";
+    "cluster is unavailable, or no request was answered; 6 not authorised; 9 an objective\n"
+    "of --slo was violated; 10 an objective was inconclusive, or the load ended early; 70\n"
+    "internal error.\n";
 
 int main(int argc, char **argv)
 {

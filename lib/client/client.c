@@ -409,10 +409,10 @@ static unsigned failure_weight(const struct trial *t)
     return t->reply->leader[0] ? 3 : t->reply->cluster[0] ? 2 : 1;
 }
 
-/* Whether a node has answered the request, rather than refused the client. */
+/* Whether a node has answered the request, rather than refused to look at it. */
 static bool is_served(const struct exchange *x)
 {
-    return x->end == EXCHANGE_REPLIED && x->from_node && x->status != 401 && x->status != 403;
+    return x->end == EXCHANGE_REPLIED && x->from_node && (x->status < 400 || x->status > 403);
 }
 
 static void try_once(struct trial *t)

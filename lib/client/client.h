@@ -120,8 +120,8 @@ enum client_wanted { CLIENT_CLUSTER, CLIENT_LEADER };
 int client_status(struct client *c, const char *path, enum client_wanted wanted,
                   struct client_reply *reply, struct api_status *status, struct err *err);
 /* Sends one GET to the given endpoint, without retries. Any JSON reply from a node is a success,
- * whatever its HTTP status, because /readyz and /health report problems with 503. Only 401 and 403,
- * which refuse the client itself, are failures. */
+ * whatever its HTTP status, because /readyz and /health report problems with 503. Only 400 to 403,
+ * with which a node refuses a client, are failures. */
 int client_read_from(struct client *c, size_t endpoint, const char *path,
                      struct client_reply *reply, struct err *err);
 
