@@ -144,6 +144,7 @@ extension() { # FILE NAME
 --node a=b,,c|'' is not a host name
 --node a=b:5001|without a scheme or a port
 --node a=10.0.0.256|is not a host name
+$(echo --client=c{0..256})|beyond the limit of 256 values
 --node a --days 0|from 1 to 3650
 --node a --tls-ca x|--tls-ca has no effect
 --node a --dir d/e|cannot create the directory d/e
