@@ -83,9 +83,9 @@ static void handle(struct proxy *p, const struct epoll_event *event)
         while (read(p->wake, &count, sizeof(count)) > 0)
             continue;
     else if (w->connection)
-        connection_event(p, w->connection, w->side, event->events);
+        flow_event(p, w->connection, w->side, event->events);
     else if (w->fd >= 0)
-        connection_accept(p, w->side);
+        flow_accept(p, w->side);
 }
 
 /* Visits every connection. There are only a few hundred, and a change to a link can affect any
@@ -95,8 +95,8 @@ static uint64_t pump_all(struct proxy *p)
     uint64_t next = UINT64_MAX;
     for (struct connection *c = p->connections; c; c = c->next) {
         if (p->healed && !c->closed)
-            connection_healed(p, c);
-        uint64_t due = c->closed ? UINT64_MAX : connection_pump(p, c);
+            flow_healed(p, c);
+        uint64_t due = c->closed ? UINT64_MAX : flow_pump(p, c);
         next = due < next ? due : next;
     }
     p->healed = false;
@@ -174,7 +174,7 @@ void proxy_free(struct proxy *p)
     wake(p);
     pthread_join(p->thread, NULL);
     for (struct connection *c = p->connections; c; c = c->next)
-        connection_close(p, c, false);
+        flow_close(p, c, false);
     connections_sweep(p);
     for (unsigned i = 0; i < p->node_count; i++)
         if (p->nodes[i].listening.fd >= 0)

@@ -111,7 +111,7 @@ static void take_piece(struct proxy *p, struct connection *c, unsigned way, cons
         identify(p, c);
     }
     if (!schedule(p, c, way, piece))
-        connection_close(p, c, true);
+        flow_close(p, c, true);
 }
 
 static void drop_first(struct flow *f)
@@ -142,7 +142,7 @@ static void read_side(struct proxy *p, struct connection *c, unsigned side)
     else if (got == 0)
         c->flows[side].in_ended = true;
     else if (errno != EAGAIN && errno != EINTR)
-        connection_close(p, c, true);
+        flow_close(p, c, true);
 }
 
 /* Returns true if queued data may be sent. Cutting a link also holds back data that is already
@@ -164,7 +164,7 @@ static void write_flow(struct proxy *p, struct connection *c, unsigned way, uint
             if (errno == EAGAIN || errno == EINTR)
                 f->out_full = true;
             else
-                connection_close(p, c, true);
+                flow_close(p, c, true);
             return;
         }
         piece->at += (size_t)sent;
@@ -186,7 +186,7 @@ static void want(struct proxy *p, struct watch *w, uint32_t events)
     w->events = events;
 }
 
-uint64_t connection_pump(struct proxy *p, struct connection *c)
+uint64_t flow_pump(struct proxy *p, struct connection *c)
 {
     uint64_t next = UINT64_MAX, now = clock_now_us();
     c->was_cut = c->was_cut || is_cut(p, c, 0) || is_cut(p, c, 1);
@@ -194,7 +194,7 @@ uint64_t connection_pump(struct proxy *p, struct connection *c)
         if (may_send(p, c, way))
             write_flow(p, c, way, now);
     if (!c->closed && c->flows[0].out_shut && c->flows[1].out_shut)
-        connection_close(p, c, false);
+        flow_close(p, c, false);
     if (c->closed || c->gone)
         return UINT64_MAX;
     for (unsigned way = 0; way < 2; way++) {
@@ -234,7 +234,7 @@ static int dial(uint16_t port)
     return fd;
 }
 
-void connection_accept(struct proxy *p, unsigned place)
+void flow_accept(struct proxy *p, unsigned place)
 {
     int in = accept4(p->nodes[place].listening.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (in < 0)
@@ -277,10 +277,10 @@ static void side_failed(struct proxy *p, struct connection *c)
         c->gone = true;
         return;
     }
-    connection_close(p, c, true);
+    flow_close(p, c, true);
 }
 
-void connection_event(struct proxy *p, struct connection *c, unsigned side, uint32_t events)
+void flow_event(struct proxy *p, struct connection *c, unsigned side, uint32_t events)
 {
     if (c->closed || c->gone)
         return;
@@ -295,17 +295,17 @@ void connection_event(struct proxy *p, struct connection *c, unsigned side, uint
         side_failed(p, c);
 }
 
-void connection_healed(struct proxy *p, struct connection *c)
+void flow_healed(struct proxy *p, struct connection *c)
 {
     if (is_cut(p, c, 0) || is_cut(p, c, 1))
         return;
     bool reset = c->was_cut && prng_chance(&p->prng, 1, 2);
     c->was_cut = false;
     if (c->gone || reset)
-        connection_close(p, c, true);
+        flow_close(p, c, true);
 }
 
-void connection_close(struct proxy *p, struct connection *c, bool reset)
+void flow_close(struct proxy *p, struct connection *c, bool reset)
 {
     struct linger at_once = {.l_onoff = 1, .l_linger = 0};
     if (c->closed)

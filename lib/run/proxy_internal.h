@@ -84,14 +84,14 @@ struct proxy {
 };
 
 /* Accepts one connection on a node's port. */
-void connection_accept(struct proxy *p, unsigned place);
-void connection_event(struct proxy *p, struct connection *c, unsigned side, uint32_t events);
+void flow_accept(struct proxy *p, unsigned place);
+void flow_event(struct proxy *p, struct connection *c, unsigned side, uint32_t events);
 /* Sends the pieces that are due and updates the epoll events. Returns the time at which the next
  * piece is due, or UINT64_MAX. */
-uint64_t connection_pump(struct proxy *p, struct connection *c);
+uint64_t flow_pump(struct proxy *p, struct connection *c);
 /* Called after a link has healed. If the connection was cut, it either resumes or is reset. */
-void connection_healed(struct proxy *p, struct connection *c);
-void connection_close(struct proxy *p, struct connection *c, bool reset);
+void flow_healed(struct proxy *p, struct connection *c);
+void flow_close(struct proxy *p, struct connection *c, bool reset);
 void connections_sweep(struct proxy *p); /* frees the closed connections */
 
 /* Extracts the node name from the User-Agent in a request's headers; the name is empty if there
