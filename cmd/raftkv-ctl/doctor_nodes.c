@@ -470,7 +470,8 @@ static void report_outsider(struct doctor *d, const struct sighting *s)
         "start the nodes that it is waiting for; to add it to an existing cluster, run: "
         "raftkv-ctl --endpoints URL-OF-A-MEMBER member add NAME @";
     if (checks)
-        why = next_failure(&checks, &line) ? detail_of(line.text) : "the leader does not list it";
+        why =
+            next_line(&checks, "[-]", &line) ? detail_of(line.text) : "the leader does not list it";
     if (strstr(why, "raftkv-ctl "))
         advice = "run that command if this node should replace the member";
     else if (strcmp(s->node.state, "removed") == 0)
