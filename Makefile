@@ -175,6 +175,13 @@ $(units) $(tools): $(OUT)/%: $(OUT)/obj/%.o $(support) $(archive) $(OUT)/flags
 	$(link)
 	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -o $@ $(filter %.o %.a,$^) $(LIBS)
 
+# The HTTP server's test with only the layers that it needs, for a short run under ThreadSanitizer.
+$(OUT)/races: $(call objects,tests/unit/net_server.c tests/support/http.c tests/support/tap.c \
+		$(wildcard lib/base/*.c lib/net/connection*.c lib/net/tls*.c) \
+		$(patsubst %,lib/net/%.c,io_threads listener loop http_connection http_parse http_request http_response http_server))
+	$(link)
+	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -o $@ $^ $(LIBS)
+
 -include $(patsubst %.c,$(OUT)/obj/%.d,$(sources))
 
 # --- dependencies, demo
@@ -219,6 +226,7 @@ test: $(OUT)/flags
 		build '$(submake) all && $(submake) VARIANT=san all units tools' \
 		lint '$(submake) lint-rules' \
 		unit '$(MAKE) --no-print-directory unit' \
+		races '$(submake) VARIANT=tsan $(BUILD)/tsan/races && $(BUILD)/tsan/races 3 >/dev/null' \
 		sim '$(BUILD)/bin/raftkv-check sim --seeds 1..500 --jobs $(JOBS)' \
 		explore 'tests/sim/explore.sh 100000 $(BUILD)/bin/raftkv-check --jobs $(JOBS)' \
 		e2e '$(MAKE) --no-print-directory e2e'
@@ -234,7 +242,9 @@ test-all:
 		explore 'tests/sim/explore.sh 10000000 $(BUILD)/bin/raftkv-check --jobs $(JOBS)' \
 		histories 'RAFTKV_HISTORIES=1000000 $(BUILD)/san/tests/unit/history_model' \
 		same 'tests/sim/same.sh 20 $(BUILD)/bin/raftkv-check $(BUILD)/clang/bin/raftkv-check' \
-		e2e '$(MAKE) --no-print-directory e2e' \
+		e2e-0 'E2E_IO_THREADS=0 $(MAKE) --no-print-directory e2e' \
+		e2e-1 'E2E_IO_THREADS=1 $(MAKE) --no-print-directory e2e' \
+		e2e-3 'E2E_IO_THREADS=3 $(MAKE) --no-print-directory e2e' \
 		long 'RAFTKV_BIN=$(abspath $(BUILD))/bin RAFTKV_TEST_BIN=$(abspath $(BUILD))/san/bin bats --filter-tags long tests/e2e' \
 		kills 'RAFTKV_POINTS=10000 RAFTKV_BIN=$(abspath $(BUILD))/bin bats -f every.step tests/e2e/backup.bats' \
 		memory 'RAFTKV_BIN=$(BUILD)/bin tests/measure/catch_up.sh' \

@@ -21,6 +21,7 @@
 #include "lib/base/text_file.h"
 #include "lib/base/version.h"
 #include "lib/json/api.h"
+#include "lib/net/io_threads.h"
 #include "lib/net/url.h"
 #include "lib/node/node.h"
 
@@ -43,7 +44,8 @@ static struct settings {
      * environment variable without the user knowing. */
     const char *advertise_source;
     uint64_t port, grpc_port, election_timeout_ms, heartbeat_interval_ms, stop_timeout_ms,
-        value_bytes_max, trailing_entries, connections_max, read_cache_bytes, write_buffer_bytes;
+        value_bytes_max, trailing_entries, connections_max, io_threads, read_cache_bytes,
+        write_buffer_bytes;
     struct tls_files tls;
     const char *tls_member_names;
     bool standby, enable_faults, version, tls_transition, open_health;
@@ -59,6 +61,7 @@ static struct settings {
     .value_bytes_max = LIMIT_VALUE_BYTES_DEFAULT,
     .trailing_entries = 10000,
     .connections_max = 12000,
+    .io_threads = UINT64_MAX,
     .read_cache_bytes = 32 << 20,
     .write_buffer_bytes = 192 << 20,
     .log_level = LOG_INFO,
@@ -170,6 +173,13 @@ static const struct opt options[] = {
      .min = 16,
      .max = 100000,
      .fallback = "12000"},
+    {.name = "io-threads",
+     .type = OPT_UINT,
+     .value = &set.io_threads,
+     .argument = "N",
+     .help = "number of threads that read, write and encrypt the traffic of clients",
+     .max = IO_THREADS_MAX,
+     .fallback = "0 on up to two cores, otherwise half of the cores, at most 4"},
     {.name = "trailing-entries",
      .type = OPT_UINT,
      .value = &set.trailing_entries,
@@ -530,6 +540,8 @@ static int make_options(struct node_options *o, struct err *err)
     o->server.read_cache_bytes = set.read_cache_bytes;
     o->member.write_buffer_bytes = set.write_buffer_bytes;
     o->server.connections_max = set.connections_max;
+    o->io_threads =
+        set.io_threads <= IO_THREADS_MAX ? (unsigned)set.io_threads : io_threads_usual();
     o->grpc_port = (uint16_t)set.grpc_port;
     o->member.faults = set.enable_faults;
     code = code ? code : parse_cluster(o, err);

@@ -181,6 +181,7 @@ int grpc_api_listen(struct loop *loop, struct server *server,
                     struct err *err)
 {
     const struct grpc_server_options listener = {.tls = options->tls,
+                                                 .threads = options->threads,
                                                  .host = options->host,
                                                  .port = options->port,
                                                  .connections_max = options->connections_max,

@@ -7,6 +7,7 @@
 
 struct grpc_api_options {
     struct tls *tls; /* NULL: none */
+    struct io_threads *threads;
     const char *host;
     uint16_t port;
     unsigned connections_max;

@@ -12,6 +12,7 @@ enum { HTTP_API_HOSTS_MAX = 32 };
 
 struct http_api_options {
     struct tls *tls; /* NULL: none */
+    struct io_threads *threads;
     const char *host;
     uint16_t port;
     unsigned connections_max;

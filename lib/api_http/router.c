@@ -415,6 +415,7 @@ int http_api_listen(struct http_api *api, struct err *err)
 {
     const struct http_server_options options = {
         .tls = api->options.tls,
+        .threads = api->options.threads,
         .host = api->options.host,
         .port = api->options.port,
         .connections_max = api->options.connections_max,

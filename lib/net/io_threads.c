@@ -1,4 +1,5 @@
 /* The loops that serve sockets, and their mailboxes; see connection_internal.h. */
+#include <sched.h>
 #include <signal.h>
 
 #include "lib/base/check.h"
@@ -144,6 +145,15 @@ static int start_thread(struct io_threads *t, struct io_loop *io, struct err *er
     }
     pthread_setname_np(io->thread, "raftkv-io");
     return 0;
+}
+
+/* With two cores, a thread of its own would only compete with the disk and state machine threads. Four
+ * threads move more than the home loop can parse and execute. */
+unsigned io_threads_usual(void)
+{
+    cpu_set_t set;
+    int cores = sched_getaffinity(0, sizeof(set), &set) == 0 ? CPU_COUNT(&set) : CPU_SETSIZE;
+    return cores <= 2 ? 0 : cores < 8 ? (unsigned)cores / 2 : 4;
 }
 
 int io_threads_new(struct loop *home, unsigned count, struct io_threads **out, struct err *err)

@@ -10,6 +10,9 @@
 
 enum { IO_THREADS_MAX = 64 };
 
+/* Returns a suitable number of threads for the cores that this process may use. */
+unsigned io_threads_usual(void);
+
 struct io_threads;
 int io_threads_new(struct loop *home, unsigned count, struct io_threads **out, struct err *err);
 /* Sends what the sockets accept without blocking, and ends the threads. The servers that use them

@@ -10,6 +10,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/version.h"
+#include "lib/net/io_threads.h"
 #include "lib/node/certificates.h"
 #include "lib/node/systemd.h"
 #include "lib/page/page.h"
@@ -27,6 +28,7 @@ struct node {
     struct node_options options;
     struct certificates certificates;
     struct loop *loop;
+    struct io_threads *threads;
     struct member *member;
     struct server *server;
     struct live_page *page;
@@ -132,6 +134,7 @@ static void node_stop(struct node *n)
     server_stop(n->server);
     http_api_free(n->http);
     grpc_server_stop(n->grpc);
+    io_threads_free(n->threads);
     page_free(n->page);
     struct worker *limit = limit_stop(n);
     member_close(n->member);
@@ -215,6 +218,7 @@ static void assemble(struct node *n)
 {
     const struct node_options *o = &n->options;
     const struct http_api_options http = {.tls = n->certificates.tls,
+                                          .threads = n->threads,
                                           .host = o->host,
                                           .port = o->port,
                                           .connections_max = (unsigned)o->server.connections_max,
@@ -241,6 +245,7 @@ static int start_listeners(struct node *n, struct err *err)
                                      .listener_stats = listener_stats,
                                      .self = n};
     const struct grpc_api_options grpc = {.tls = n->certificates.tls,
+                                          .threads = n->threads,
                                           .host = n->options.host,
                                           .port = n->options.grpc_port,
                                           .connections_max =
@@ -282,7 +287,9 @@ int node_run(const struct node_options *options, struct err *err)
     raise_descriptors(&n);
     int code = certificates_start(&n.certificates, options, err);
     code = code ? code : loop_new(&n.loop, err);
+    code = code ? code : io_threads_new(n.loop, options->io_threads, &n.threads, err);
     if (code != 0) {
+        loop_free(n.loop);
         certificates_stop(&n.certificates);
         return code;
     }

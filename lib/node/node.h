@@ -20,6 +20,7 @@ struct node_options {
     const char *allowed_hosts[HTTP_API_HOSTS_MAX]; /* further names accepted in a Host header */
     uint32_t allowed_host_count;
     uint64_t stop_timeout_ms;
+    unsigned io_threads;
 };
 
 /* Runs the node until SIGTERM or SIGINT stops it. Returns 0, or the error that kept it from

@@ -166,6 +166,17 @@ static void target_seeds(void)
     seed_text('u', "http://[::1]:65535");
 }
 
+/* The first byte is the size of the pieces in which the rest arrives. */
+static void http_seeds(void)
+{
+    begin("fuzz_http");
+    seed_text(1, "\r\nGET http://a/kv/a?raw HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
+    seed_text(7,
+              "PUT /a HTTP/1.0\nHost:a\nContent-Length: 2\nConnection: keep-alive\n\nabGET / HT");
+    seed_text(3, "POST / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nTransfer-Encoding: chunked"
+                 "\r\n\r\n3;x=1\r\nabc\r\n0\r\nT: 1\r\n\r\n");
+}
+
 static void command_seed(const struct command *c)
 {
     uint8_t bytes[512];
@@ -293,6 +304,7 @@ int main(int argc, char **argv)
     peer_seeds(&b);
     api_seeds(&b);
     target_seeds();
+    http_seeds();
     command_seeds(&b);
     wal_seeds();
     file_seeds();

@@ -1414,13 +1414,15 @@ static void test_with_threads(unsigned count, rlim_t descriptors)
         skip("many connections", "too few descriptors");
 }
 
-int main(void)
+/* An argument chooses one number of I/O threads. */
+int main(int argc, char **argv)
 {
     struct rlimit files;
     must(getrlimit(RLIMIT_NOFILE, &files) == 0);
     files.rlim_cur = files.rlim_max;
     setrlimit(RLIMIT_NOFILE, &files);
-    test_with_threads(0, files.rlim_max);
-    test_with_threads(3, files.rlim_max);
+    if (argc == 1)
+        test_with_threads(0, files.rlim_max);
+    test_with_threads(argc > 1 ? (unsigned)strtoul(argv[1], NULL, 10) : 1, files.rlim_max);
     return done();
 }
