@@ -106,7 +106,7 @@ static char *put_head(char *at, const struct request *r, const struct http_reply
         at = put_header(at, "Content-Type", type_of(reply));
     for (size_t i = 0; i < reply->header_count; i++)
         at = put_header(at, reply->headers[i].name, reply->headers[i].value);
-    if (r->state != REQUEST_STREAMED && status_has_body(reply->status))
+    if (r->state != REQUEST_STREAMED && reply->status != 204)
         at = stpcpy(put_number(stpcpy(at, "Content-Length: "), reply->body_len), "\r\n");
     else if (r->state == REQUEST_STREAMED && !r->head.old)
         at = put_header(at, "Transfer-Encoding", "chunked");
