@@ -225,7 +225,7 @@ static void put_waits(const struct live_page *page, bool reads, struct buf *out)
     buf_printf(out, ",\"%s\":[", reads ? "reads" : "writes");
     for (unsigned first = 0; first < HIST_BUCKETS; first += DEBUG_BUCKETS_MERGED) {
         uint64_t count = 0;
-        for (int op = 0; op < API_OPS; op++) {
+        for (enum api_op op = 0; op < API_OPS; op++) {
             const struct hist *waits = server_client_waits(page->server, op);
             if (!waits || !(server_access(op) & API_WRITES) != reads)
                 continue;
