@@ -38,6 +38,11 @@ static bool is_tls(const char *url)
     return strncmp(url, "https:", 6) == 0;
 }
 
+static bool adds_tls(const char *url, const char *former)
+{
+    return is_tls(url) && !is_tls(former);
+}
+
 /* Copies the URL at which this node tries to reach a node that is said to be at `url`. */
 static void usable_url(const struct discovery *d, const char *url, char out[LIMIT_URL_BYTES + 1])
 {
@@ -50,7 +55,7 @@ static bool is_better(const char *claimed, const char *known)
 {
     if (is_loopback(claimed) != is_loopback(known))
         return is_loopback(known); /* others can reach it too */
-    return is_tls(claimed) && !is_tls(known);
+    return adds_tls(claimed, known);
 }
 
 static const struct raft_configuration *latest(const struct discovery *d)
@@ -224,7 +229,9 @@ static void hello_answered(struct discovery *d, const struct discovery_question 
     }
     if (h && is_other_member(d, h->id)) {
         struct whereabouts *w = whereabouts(d, h->id);
-        if (w->silent || h->id == q->to)
+        /* The member's https address may have been found while this hello was in flight. */
+        bool outdated = adds_tls(discovery_address(d, h->id)->url, q->url);
+        if (w->silent || (h->id == q->to && !outdated))
             found(d, h->id, q->url, strcmp(h->url, q->url) == 0);
         note_reached(d, w, h->reach, now_us);
         try_list(d, h);
@@ -372,7 +379,7 @@ static const char *to_be_written(struct discovery *d, const struct member_addres
     const char *url = is_self ? d->options.advertise : discovery_address(d, logged->id)->url;
     if (strcmp(url, logged->url) == 0 || !(is_self ? majority_reaches(d) : w->own_word))
         return NULL;
-    return is_tls(url) && !is_tls(logged->url) && !all_have_tls(d) ? NULL : url;
+    return adds_tls(url, logged->url) && !all_have_tls(d) ? NULL : url;
 }
 
 /* Writes at most one address, because only one membership change can run at a time. Returns true
@@ -455,8 +462,11 @@ void discovery_poll(struct discovery *d, uint64_t now_us)
         raft_id id = latest(d)->members[i].id;
         const struct whereabouts *w = whereabouts(d, id);
         misses |= leads && w->silent;
+        /* A leader that reaches this node without TLS must still learn its https address. */
+        bool untold =
+            adds_tls(d->options.advertise, self->url) ? reach_doubted(w, now_us) : !w->reached;
         if (leader == 0 || (leads && reach_doubted(w, now_us)) ||
-            (id == leader && !w->reached && has_moved))
+            (id == leader && untold && has_moved))
             ask_member(d, id);
     }
     for (uint32_t i = 0; misses && i < d->options.seed_count; i++)

@@ -125,11 +125,11 @@ again() { # WHO
     expect 'blue.*200$' - node1 /kv/color --http1.0
     expect "\"url\":\"$(https_of node1)\"" - node1 /members
     expect '200$' - node1 /status -H "Origin: $(https_of node1)"
-    run -0 handshake "$port" -alpn h2,http/1.1
+    run -0 handshake "$port" -alpn h2,http/1.1 -groups X25519
     assert_output --regexp 'X25519.*TLSv1\.3.*ALPN protocol: http/1\.1'
     refute_output --partial 'Requested Signature Algorithms' # no certificate is asked for
-    run -0 handshake "$port" -tls1_2 -reconnect
-    assert_output --regexp 'Cipher is ECDHE-ECDSA-AES...-GCM'
+    run -0 handshake "$port" -tls1_2 -reconnect -groups P-384:P-256:X25519
+    assert_output --regexp 'X25519.*Cipher is ECDHE-ECDSA-AES...-GCM'
     refute_output --regexp 'Reused|session ticket'
     run ! handshake "$port" -tls1_1 -cipher 'ALL:@SECLEVEL=0'
     logs node1 'tls.handshake.failed.*neither TLS 1.2 nor TLS 1.3'
