@@ -312,8 +312,7 @@ static int check_health(struct ctl *c, size_t endpoint, struct table *t)
     if (code == 0 && json_walk(body_of(c), take_health, &h, &err) != 0)
         code = ERR_INTERNAL;
     table_cell(t, "%s", client_endpoint(c->client, endpoint));
-    bool refused = c->reply.node[0] && c->reply.status / 100 == 4;
-    table_cell(t, "%s", code == 0 ? h.status : refused ? "refused" : "no answer");
+    table_cell(t, "%s", code == 0 ? h.status : c->reply.shut_out ? "refused" : "no answer");
     table_cell(t, "%s", strcmp(h.leader, "null") == 0 ? "none" : h.leader);
     table_cell(t, "%s", h.fault_tolerance);
     if (code != 0)

@@ -141,9 +141,12 @@ static int on_timeout(CURLM *multi, long timeout_ms, void *channel)
 static void act_on(struct channel *c, const struct epoll_event *e)
 {
     int fd = e->data.fd, running;
-    if (!watch_of(c, fd)->wanted) {
-        /* An idle connection was closed or has failed. libcurl checks it before reusing it. */
-        curl_tls_check_idle(fd);
+    const struct watch *w = watch_of(c, fd);
+    if (!w->wanted) {
+        /* An idle connection was closed or has failed. libcurl checks it before reusing it. Any
+         * other descriptor may have been closed since the event, and belong to another thread. */
+        if (w->ours && w->events == EPOLLIN)
+            curl_tls_check_idle(fd);
         set_events(c, fd, 0);
         return;
     }

@@ -355,10 +355,12 @@ static void take_reply(struct trial *t, const struct wire_reply *wire)
     reply->status = 0;
     reply->node[0] = reply->leader[0] = reply->cluster[0] = '\0';
     reply->has_version = reply->has_index = false;
+    reply->shut_out = wire->exchange.tls_failed;
     buf_clear(&reply->body);
     if (wire->exchange.end != EXCHANGE_REPLIED)
         return;
     reply->status = wire->exchange.status;
+    reply->shut_out = wire->exchange.from_node && reply->status >= 400 && reply->status <= 403;
     ASSERT(buf_append(&reply->body, wire->exchange.body.data, wire->exchange.body.len) == 0);
     reply->has_version = wire->has_version;
     reply->version = wire->version;
@@ -409,12 +411,6 @@ static unsigned failure_weight(const struct trial *t)
     return t->reply->leader[0] ? 3 : t->reply->cluster[0] ? 2 : 1;
 }
 
-/* Whether a node has answered the request, rather than refused to look at it. */
-static bool is_served(const struct exchange *x)
-{
-    return x->end == EXCHANGE_REPLIED && x->from_node && (x->status < 400 || x->status > 403);
-}
-
 static void try_once(struct trial *t)
 {
     struct wire_reply wire;
@@ -423,7 +419,8 @@ static void try_once(struct trial *t)
     exchange(t, &wire);
     take_reply(t, &wire);
     t->tls_failures = wire.exchange.tls_failed ? t->tls_failures + 1 : 0;
-    if (t->call->any_status && is_served(&wire.exchange)) {
+    if (t->call->any_status && wire.exchange.end == EXCHANGE_REPLIED && wire.exchange.from_node &&
+        !t->reply->shut_out) {
         memset(&t->verdict, 0, sizeof(t->verdict));
         t->verdict.kind = VERDICT_DONE;
     } else {

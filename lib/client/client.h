@@ -72,6 +72,8 @@ struct client_reply {
     char cluster[HEX128_BYTES];        /* that node's cluster id, or "" */
     const char *endpoint; /* the last endpoint tried, or NULL; valid as long as the client */
     unsigned sends;       /* number of requests actually sent */
+    /* TLS failed, or the node refused with 400 to 403. A retry at that endpoint cannot succeed. */
+    bool shut_out;
 };
 void client_reply_init(struct client_reply *r);
 void client_reply_release(struct client_reply *r);

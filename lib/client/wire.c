@@ -422,6 +422,8 @@ static CURLcode run(struct wire *w)
     if (curl_multi_add_handle(w->multi, w->curl) != CURLM_OK)
         return CURLE_FAILED_INIT;
     CURLcode code = perform(w);
+    if (code == CURLE_OK && url_is_tls(w->request->url))
+        note_kept(w); /* the socket is known only until the handle is removed */
     curl_multi_remove_handle(w->multi, w->curl);
     return code;
 }
@@ -469,8 +471,6 @@ void wire_exchange(struct wire *w, const struct wire_request *request, struct wi
     if (code == CURLE_OK)
         reply->exchange.body = slice_of(w->body.data, w->body.len);
     end(w, code);
-    if (code == CURLE_OK && url_is_tls(request->url))
-        note_kept(w);
     if (request->name && reply->exchange.end == EXCHANGE_NOT_SENT)
         note_not_sent(w, code);
     curl_slist_free_all(headers);

@@ -64,7 +64,7 @@ static bool identify_all(struct replicas *r)
 {
     for (size_t i = 0; i < r->count; i++) {
         while (identify(r, &r->all[i]) != 0) {
-            if (!replicas_time_left(r)) {
+            if (r->reply.shut_out || !replicas_time_left(r)) {
                 replicas_tell(r, FINDING_UNKNOWN, "%s", r->why.text);
                 return false;
             }

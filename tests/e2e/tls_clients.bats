@@ -7,9 +7,6 @@ load helper
 setup_file() {
     export CLUSTER=$BATS_FILE_TMPDIR/a\ cluster TLS=$BATS_FILE_TMPDIR/a\ cluster/tls PATH=$RAFTKV_BIN:$PATH
     "$REPO/examples/cluster.sh" start --tls "$CLUSTER" >"$BATS_FILE_TMPDIR/exports" 3>&- 4>&-
-    # shellcheck disable=SC1091
-    . "$BATS_FILE_TMPDIR/exports"
-    export FIRST=${RAFTKV_ENDPOINTS%%,*}
 }
 
 teardown_file() {
@@ -17,6 +14,10 @@ teardown_file() {
 }
 
 setup() {
+    # shellcheck disable=SC1091
+    . "$BATS_FILE_TMPDIR/exports"
+    FIRST=${RAFTKV_ENDPOINTS:?}
+    FIRST=${FIRST%%,*}
     cd "$BATS_TEST_TMPDIR" || return
 }
 
@@ -39,6 +40,14 @@ start_alone() { # NAME CERTIFICATE [FLAG…]
     start_node "$1" --tls-ca "$TLS/ca.crt" --tls-cert "$2.crt" --tls-key "$2.key" "${@:3}"
     wait_until "$E2E_WAIT_SECONDS" listens "$1"
     url=https://127.0.0.1:$(port_of "$1")
+}
+
+# Starts tls_proxy.py with the files of the current directory, and sets `port`.
+start_proxy() {
+    free_port port
+    python3 "$REPO/tests/e2e/tls_proxy.py" "$port" . >proxy.out 3>&- 4>&- &
+    proxy_pid=$!
+    wait_until "$E2E_WAIT_SECONDS" grep -qs listening proxy.out
 }
 
 # Has the cluster's authority issue NAME.crt for 127.0.0.1, which is valid between two days.
@@ -206,7 +215,7 @@ EOT
     run -2 raftkv-check replicas --tls-key ''
     assert_output --partial '--tls-cert and --tls-key must be given together'
     run -2 raftkv-bench --tls-ca missing.crt
-    assert_output --regexp '--tls-ca missing.crt: .*No such file'
+    assert_output --partial '--tls-ca: cannot open missing.crt'
 }
 
 @test "cluster.sh restarts a node with TLS, and the example scripts work" {
@@ -234,7 +243,7 @@ EOT
     assert_output --partial "$message"
     run -4 raftkv-bench --count 1
     assert_output --partial "$message"
-    run -10 raftkv-check replicas
+    run -10 timeout "$E2E_WAIT_SECONDS" raftkv-check replicas --timeout 1h
     assert_output --partial "$message"
     run -10 raftkv-check run --endpoints "$FIRST" --time 1s
     assert_output --partial "$message"
@@ -278,18 +287,22 @@ EOT
     done
     run -6 raftkv-bench --count 1
     assert_output --partial 'certificate'
-    run -10 raftkv-check replicas
+    run -10 timeout "$E2E_WAIT_SECONDS" raftkv-check replicas --timeout 1h
     assert_output --partial 'certificate'
 }
 
+@test "the common name of a certificate does not identify a server" {
+    cp "$TLS"/ca.* .
+    openssl req -x509 -CA ca.crt -CAkey ca.key -newkey ed25519 -nodes -subj /CN=localhost -keyout node.key \
+        -out node.crt 2>/dev/null
+    start_proxy
+    assert_put_fails 4 'not valid for the name localhost' --endpoints "localhost:$port"
+}
+
 @test "a write is not applied if a proxy refuses the handshake, or has closed the idle connection" {
-    local port
-    free_port port
     cp "$TLS"/ca.* .
     raftkv-ctl certs --dir . --node node
-    python3 "$REPO/tests/e2e/tls_proxy.py" "$port" . >proxy.out 3>&- 4>&- &
-    proxy_pid=$!
-    wait_until "$E2E_WAIT_SECONDS" grep -q listening proxy.out
+    start_proxy
     assert_put_fails 4 'requires a client certificate' --endpoints "127.0.0.1:$port" --tls-cert '' --tls-key ''
     run -0 "$RAFTKV_TEST_TOOLS/client-calls" http "127.0.0.1:$port" < <(
         echo 'put k 1'

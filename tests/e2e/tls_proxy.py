@@ -25,7 +25,7 @@ def accept(listener):
         try:
             connection.do_handshake()
             return connection
-        except ssl.SSLError:
+        except OSError:
             refused.append(connection)
 
 

@@ -1,0 +1,139 @@
+/* The node's HTTP client over TLS: a failed handshake or a closed connection is never `sent`. */
+#include <netinet/in.h>
+#include <openssl/ssl.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "lib/net/certs.h"
+#include "lib/net/curl_usual.h"
+#include "lib/net/http_client.h"
+#include "lib/net/tls.h"
+#include "lib/run/directory.h"
+#include "tests/support/cases.h"
+
+enum { PATH_BYTES = 4096 };
+
+static struct {
+    char dir[PATH_BYTES / 2], url[64];
+    struct tls *tls;
+    int listening, go[2];
+    pthread_t server;
+    struct loop *loop;
+    struct http_client *client;
+    struct http_result result;
+    char detail[ERR_TEXT_BYTES];
+} f;
+
+static void make_tls(void)
+{
+    char cert[PATH_BYTES], key[PATH_BYTES], ca[PATH_BYTES];
+    const struct certs_subject node = {.name = "n", .hosts = "127.0.0.1"};
+    struct certs_result made;
+    CHECK_EQ(directory_make_temporary("raftkv-tls", f.dir, sizeof(f.dir), NULL), 0);
+    const struct certs_options options = {
+        .dir = f.dir, .subjects = &node, .subject_count = 1, .days = 1};
+    CHECK_EQ(certs_write(&options, &made, NULL), 0);
+    snprintf(cert, sizeof(cert), "%s/n.crt", f.dir);
+    snprintf(key, sizeof(key), "%s/n.key", f.dir);
+    snprintf(ca, sizeof(ca), "%s/ca.crt", f.dir);
+    CHECK_EQ(tls_new(&(struct tls_files){.cert = cert, .key = key, .ca = ca}, &f.tls, NULL), 0);
+}
+
+/* Answers one request. When `go` is closed, it ends the connection with TLS's own alert. */
+static void *serve(void *unused)
+{
+    static const char reply[] = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
+    char request[1024];
+    int fd = accept(f.listening, NULL, NULL);
+    SSL *ssl = tls_accept(f.tls, "http/1.1");
+    close(f.listening);
+    SSL_set_fd(ssl, fd);
+    if (SSL_accept(ssl) == 1 && SSL_read(ssl, request, sizeof(request)) > 0 &&
+        SSL_write(ssl, reply, sizeof(reply) - 1) > 0 && read(f.go[0], request, 1) == 0)
+        SSL_shutdown(ssl);
+    SSL_free(ssl);
+    close(fd);
+    return unused;
+}
+
+static void begin(bool trusting)
+{
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    socklen_t len = sizeof(address);
+    const struct http_client_options options = {.connections_per_host = 1,
+                                                .connect_timeout_ms = 30000};
+    signal(SIGPIPE, SIG_IGN);
+    make_tls();
+    curl_usual_tls(trusting ? f.tls : NULL);
+    f.listening = socket(AF_INET, SOCK_STREAM, 0);
+    CHECK(bind(f.listening, (struct sockaddr *)&address, len) == 0 && listen(f.listening, 1) == 0 &&
+          getsockname(f.listening, (struct sockaddr *)&address, &len) == 0 && pipe(f.go) == 0);
+    snprintf(f.url, sizeof(f.url), "https://127.0.0.1:%u/", (unsigned)ntohs(address.sin_port));
+    CHECK_EQ(pthread_create(&f.server, NULL, serve, NULL), 0);
+    CHECK_EQ(loop_new(&f.loop, NULL), 0);
+    CHECK_EQ(http_client_new(f.loop, &options, &f.client, NULL), 0);
+}
+
+static void stop_server(void)
+{
+    close(f.go[1]);
+    pthread_join(f.server, NULL);
+    close(f.go[0]);
+}
+
+static void end(void)
+{
+    http_client_free(f.client);
+    loop_free(f.loop);
+    curl_usual_tls(NULL);
+    tls_free(f.tls);
+    directory_erase(f.dir);
+}
+
+static void on_done(void *unused, const struct http_result *result)
+{
+    (void)unused;
+    f.result = *result;
+    snprintf(f.detail, sizeof(f.detail), "%s", result->detail);
+    loop_stop(f.loop);
+}
+
+static void post(void)
+{
+    const struct http_call call = {
+        .method = HTTP_POST, .url = f.url, .timeout_ms = 30000, .reply_max = 1};
+    http_client_call(f.client, &call, on_done, NULL);
+    loop_run(f.loop);
+}
+
+static void wrong_authority(void)
+{
+    begin(false);
+    post();
+    stop_server();
+    CHECK(f.result.code == ERR_UNREACHABLE && !f.result.sent && f.result.trouble == HTTP_TLS);
+    CHECK(strstr(f.detail, "not from a trusted authority") != NULL);
+    end();
+}
+
+static void closed_while_idle(void)
+{
+    begin(true);
+    post();
+    CHECK(f.result.code == 0 && f.result.status == 200);
+    stop_server();
+    post();
+    CHECK(f.result.code == ERR_UNREACHABLE && !f.result.sent && f.result.trouble == HTTP_CLOSED);
+    end();
+}
+
+static const struct test_case cases[] = {
+    {"wrong_authority", wrong_authority},
+    {"closed_while_idle", closed_while_idle},
+};
+CASES_MAIN(cases)
