@@ -123,7 +123,7 @@ struct member {
     uint32_t older_count;
     /* If this node's disk was rolled back, the last index it had acknowledged. */
     raft_index older_here;
-    struct discovery discovery; /* see addresses.c */
+    struct discovery discovery; /* where the members can be reached now; see addresses.c */
     /* Members that only other members' answers have named so far; see names.c. */
     struct member_address hearsay[RAFT_MEMBERS_MAX];
     uint32_t hearsay_count;
