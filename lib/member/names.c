@@ -4,7 +4,7 @@
 #include "lib/member/member_internal.h"
 #include "lib/net/tls.h"
 
-/* This node, --cluster, --join, the log's and the current address of each member, and the hearsay. */
+/* This node, --join, --cluster, two addresses of each member, and the hearsay. */
 enum { NAMES_MAX = 1 + MEMBER_JOIN_MAX + 4 * RAFT_MEMBERS_MAX };
 
 struct hosts {

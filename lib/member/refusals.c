@@ -1,7 +1,7 @@
 /*
  * Reports members that refuse the leader's appends, members that have lost acknowledged entries
- * because their disk was rolled back, failures of TLS, and messages from other clusters. The reports appear in
- * the logs of the leader and of the member, and in /health.
+ * because their disk was rolled back, failures of TLS, and messages from other clusters. The
+ * reports appear in the logs of the leader and of the member, and in /health.
  *
  * Members that do not answer, or refuse only temporarily, are not reported here; /members shows
  * them. A member that refuses appends may still answer heartbeats, so nothing else would reveal

@@ -28,7 +28,7 @@ struct tls_files {
     const char *cert, *key; /* this program's certificate chain and private key */
     const char *ca;         /* the authorities of servers and members */
     const char *client_ca;  /* the authorities of clients */
-    /* The program is a node. If `ca` is given, `cert` must then come from it, and otherwise no server
+    /* The program is a node. If `ca` is given, `cert` must then come from it; otherwise no server
      * is trusted. Other programs trust the system's authorities if `ca` is NULL. */
     bool serves;
 };

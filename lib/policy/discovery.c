@@ -46,8 +46,13 @@ static bool adds_tls(const char *url, const char *former)
 /* Copies the URL at which this node tries to reach a node that is said to be at `url`. */
 static void usable_url(const struct discovery *d, const char *url, char out[LIMIT_URL_BYTES + 1])
 {
-    bool upgraded = d->options.tls_only && strncmp(url, "http:", 5) == 0;
-    snprintf(out, LIMIT_URL_BYTES + 1, "%s%s", upgraded ? "https" : "", upgraded ? url + 4 : url);
+    size_t len = strlen(url);
+    memcpy(out, url, len + 1);
+    if (d->options.tls_only && strncmp(url, "http:", 5) == 0) {
+        out[4] = 's';
+        memcpy(out + 5, url + 4, len - 3 - (len == LIMIT_URL_BYTES));
+        out[LIMIT_URL_BYTES] = '\0';
+    }
 }
 
 /* Returns whether a claimed address is preferred even if the known one works. */
