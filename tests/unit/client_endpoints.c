@@ -143,6 +143,33 @@ static bool header_of(struct fake_node *n, unsigned request, const char *name, c
     return false;
 }
 
+/* A node that hangs accepts connections, and then leaves the handshake unanswered. */
+static void a_stalled_handshake_leads_to_the_next_address(void)
+{
+    struct sockaddr_in at = {.sin_family = AF_INET};
+    socklen_t len = sizeof(at);
+    char endpoint[64];
+    int listening[2];
+    memset(addresses, 0, sizeof(addresses));
+    for (unsigned i = 0; i < COUNT(listening); i++) {
+        addresses[i] = own_address(i);
+        listening[i] = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
+        must(inet_pton(AF_INET, addresses[i], &at.sin_addr) == 1 &&
+             bind(listening[i], (struct sockaddr *)&at, len) == 0 && listen(listening[i], 8) == 0 &&
+             getsockname(listening[i], (struct sockaddr *)&at, &len) == 0);
+    }
+    snprintf(endpoint, sizeof(endpoint), "https://nodes.test:%u", (unsigned)ntohs(at.sin_port));
+    begin(endpoint, 2000);
+    CHECK_EQ(put(slice_str("v")), ERR_UNREACHABLE);
+    CHECK_EQ(reply.outcome, OUTCOME_NOT_APPLIED);
+    for (unsigned i = 0; i < COUNT(listening); i++) {
+        int fd = accept(listening[i], NULL, NULL);
+        CHECK(fd >= 0 && close(fd) == 0);
+        close(listening[i]);
+    }
+    end();
+}
+
 static void the_next_address_is_asked(void)
 {
     char host[64], endpoint[128];
@@ -340,6 +367,8 @@ static void different_failures_are_both_told(void)
 }
 
 static const struct test_case cases[] = {
+    {"a_stalled_handshake_leads_to_the_next_address",
+     a_stalled_handshake_leads_to_the_next_address},
     {"a_refusal_does_not_name_the_cluster", a_refusal_does_not_name_the_cluster},
     {"a_cluster_without_a_leader_is_left", a_cluster_without_a_leader_is_left},
     {"a_web_server_is_left", a_web_server_is_left},
