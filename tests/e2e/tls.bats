@@ -97,11 +97,14 @@ handshake() { # PORT OPTION…
     openssl s_client -connect "127.0.0.1:$1" -CAfile ca.crt -verify_return_error "${@:2}" </dev/null 2>&1
 }
 
-# One connection that stays open. `again` sends a request on it, and prints the status line of the reply.
+# One connection that stays open. `again` sends a request on it, and prints the body of the reply.
 keep_connection() { # WHO NODE
+    local requests
     mkfifo "$1.requests"
+    touch "$1.replies"
+    exec {requests}<>"$1.requests" # opened here, so that no request is written before it has a reader
     openssl s_client -quiet -connect "127.0.0.1:$(port_of "$2")" -CAfile ca.crt -cert "$1.crt" -key "$1.key" \
-        <>"$1.requests" >"$1.replies" 2>/dev/null 3>&- 4>&- &
+        <&"$requests" >>"$1.replies" 2>/dev/null 3>&- 4>&- &
     echo $! >>scripted.pids
 }
 
