@@ -666,8 +666,7 @@ static void a_stranger_is_told_from_a_node(void)
 
 static void bad_endpoints_are_named(void)
 {
-    static const char *const bad[] = {"",           ",",         "http://a,",
-                                      "http://a,,", "ftp://a", "http://a/b"};
+    static const char *const bad[] = {"", ",", "http://a,", "http://a,,", "ftp://a", "http://a/b"};
     for (size_t i = 0; i < COUNT(bad); i++) {
         struct client_options options = {.endpoints = bad[i], .timeout_ms = 1};
         struct client *c;
