@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/base/clock.h"
 #include "lib/net/curl_tls.h"
 #include "lib/net/tls.h"
 #include "lib/net/url.h"
@@ -127,6 +128,16 @@ void curl_usual_reset(CURL *easy, const struct curl_usual_receiver *receiver)
 {
     curl_easy_reset(easy);
     configure(easy, receiver);
+}
+
+/* libcurl counts whole seconds, so the limit is rounded down. A limit of 0 would mean none. */
+void curl_usual_renew(CURL *easy)
+{
+    uint64_t reloaded_us = process_tls ? tls_reloaded_us(process_tls) : 0;
+    if (reloaded_us == 0)
+        return;
+    long age_s = (long)((clock_now_us() - reloaded_us) / 1000000);
+    SET(CURLOPT_MAXLIFETIME_CONN, age_s > 1 ? age_s - 1 : 1L);
 }
 
 void curl_usual_http2(CURL *easy, const char *url)

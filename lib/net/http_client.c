@@ -162,6 +162,7 @@ static void call_recycle(struct http_pending *call)
 void call_send(struct http_pending *call)
 {
     struct http_client *c = call->client;
+    curl_usual_renew(call->request.easy);
     CURLMcode code = curl_multi_add_handle(c->multi, call->request.easy);
     ASSERT(code == CURLM_OK);
     c->kick = true;

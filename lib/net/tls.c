@@ -193,6 +193,7 @@ static void install(struct tls *t, struct tls_set *fresh)
     if (differs(old, fresh, TLS_CA) || differs(old, fresh, TLS_CLIENT_CA))
         atomic_fetch_add(&t->authorities_version, 1);
     pthread_mutex_unlock(&t->mutex);
+    atomic_store(&t->reloaded_us, clock_now_us());
     tls_set_release(old);
     log_info("tls reloaded", "expires=%s", tls_time(fresh->validity[TLS_CERT].until_s, until));
 }
@@ -232,6 +233,11 @@ void tls_reload(struct tls *t, bool asked)
                  log_quote(failure.text, quoted, sizeof(quoted)));
     tls_set_release(fresh);
     tls_set_release(old);
+}
+
+uint64_t tls_reloaded_us(const struct tls *t)
+{
+    return atomic_load(&t->reloaded_us);
 }
 
 /* ---- as a server ---- */

@@ -105,6 +105,8 @@ bool tls_has_name(struct tls *t, const char *host);
  * its key are often replaced one after the other; it is then logged once.
  */
 void tls_reload(struct tls *t, bool asked);
+/* Returns when changed files were last put to use (CLOCK_BOOTTIME), or 0 if they never were. */
+uint64_t tls_reloaded_us(const struct tls *t);
 
 enum tls_file { TLS_CERT, TLS_CA, TLS_CLIENT_CA, TLS_KEY, TLS_FILES };
 enum { TLS_CERTIFICATE_FILES = TLS_KEY, TLS_TIME_BYTES = 32 };

@@ -38,6 +38,7 @@ struct tls {
     /* These count the changes of the authorities and of `names`. They are incremented with the
      * mutex held, and let a peer check its verdicts without it. */
     atomic_uint authorities_version, names_version;
+    _Atomic uint64_t reloaded_us;
     struct err suspected; /* the failure of the last reload; used only by tls_reload */
 
     pthread_mutex_t mutex; /* protects the remaining fields, and is never held during I/O */

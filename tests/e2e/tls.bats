@@ -385,6 +385,45 @@ lead() { # NAME
     grep -q 'tls-ca is required' "$(log_of node2)"
 }
 
+@test "the authority is replaced in three steps, and no forwarded write fails" {
+    local name cluster step=0 trusted=both.crt
+    everywhere_reloaded() {
+        step=$((step + 1))
+        for name in node1 node2 node3; do
+            wait_until "$E2E_WAIT_SECONDS" reloaded $name $step
+        done
+    }
+    reloaded() { [ "$(grep -c 'tls.reloaded' "$(log_of "$1")")" -ge "$2" ]; }
+    writes() {
+        for name in node1 node2 node3; do
+            expect '200$' - $name /kv/k -X PUT -d v
+        done
+    }
+    cat ca.crt other.crt >both.crt
+    cp ca.crt members.crt
+    cp node.key renewed.key
+    issue renewed other "$server" "$here"
+    plan_cluster https
+    for name in node1 node2 node3; do
+        start_node $name "${own[@]}" --tls-ca members.crt --cluster "$cluster"
+    done
+    for name in node1 node2 node3; do
+        ready $name
+    done
+    writes
+    cp both.crt next && mv next members.crt
+    everywhere_reloaded
+    cp renewed.crt next && mv next node.crt
+    everywhere_reloaded
+    # libcurl counts the age of a connection in whole seconds, so the old ones are reused for up to two more.
+    for ((renewed_at = SECONDS; SECONDS < renewed_at + 3; )); do
+        writes
+    done
+    cp other.crt next && mv next members.crt
+    everywhere_reloaded
+    writes
+}
+
 @test "a member that was away accepts a leader that has joined from another host" {
     issue second ca "$server,clientAuth" subjectAltName=IP:127.0.0.2
     local name cluster
