@@ -37,7 +37,9 @@ static const struct check_advice {
      "raftkv-ctl member add @ URL",
      TOPIC_ABSENT},
     {"leader", "does not reach it",
-     "restart the leader with an --advertise URL that all members can reach, or repair the network",
+     "restart the leader with an --advertise URL that all members can reach, or repair the "
+     "network; with TLS, first see whether the leader's log says that it refuses this member's "
+     "certificate",
      TOPIC_UNHEARD},
     {"leader", "", "start the members that do not answer, or repair the network between them",
      TOPIC_UNHEARD},
@@ -353,6 +355,14 @@ static void report_tls(struct doctor *d, const char *name, const char *checks)
 
 /* ---- members ---- */
 
+/* A node that has failed or refused the TLS handshake is running, and `why` names the cure. */
+static const char *unless_tls(const char *why, const char *advice)
+{
+    return strstr(why, "certificate") || strstr(why, "TLS")
+               ? "correct the certificates or the TLS options; see TLS in raftkv-node(1)"
+               : advice;
+}
+
 static void report_silent(struct doctor *d, uint32_t member, const char *why)
 {
     const struct api_member *m = &d->status.members[member];
@@ -366,7 +376,7 @@ static void report_silent(struct doctor *d, uint32_t member, const char *why)
         advice = "the cluster can reach this member, but this machine cannot; run doctor from a "
                  "machine that can reach its address";
     d->told[member] |= TOPIC_ABSENT;
-    doctor_find(d, m->name, why, advice);
+    doctor_find(d, m->name, why, unless_tls(why, advice));
 }
 
 static void report_foreign(struct doctor *d, const char *about, const struct sighting *s,
@@ -527,11 +537,13 @@ void doctor_examine_endpoints(struct doctor *d)
         if (endpoint_at(d, url_of(s)) != s || report_clone(d, s) || is_covered(d, s))
             continue;
         if (!s->answers)
-            doctor_find(d, url_of(s), s->trouble.text,
-                        d->status.member_count > 0
-                            ? "no member has this address: correct the list of endpoints, or "
-                              "start the node that should answer there"
-                            : "start it, or correct the list of endpoints");
+            doctor_find(
+                d, url_of(s), s->trouble.text,
+                unless_tls(s->trouble.text,
+                           d->status.member_count > 0
+                               ? "no member has this address: correct the list of endpoints, or "
+                                 "start the node that should answer there"
+                               : "start it, or correct the list of endpoints"));
         else if (membership_is_unknown(d, s))
             report_without_status(d, s);
         else if (is_foreign(d, s))

@@ -145,7 +145,8 @@ static void report(void *self, enum discovery_event event, const struct member_a
     case DISCOVERY_UNREACHABLE:
         log_warn("not reached",
                  "by=%s url=%s what=\"that member cannot reach this node at this URL; set "
-                 "--advertise to a URL that the other members can reach\"",
+                 "--advertise to a URL that the other members can reach, or with TLS, check the "
+                 "certificates of both\"",
                  member->name, url);
         break;
     case DISCOVERY_HANDED_OVER:

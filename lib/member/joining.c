@@ -63,7 +63,10 @@ static void answered(void *member, const struct http_result *result)
     j->asked = false;
     if (!me->replica && !forming_waits(me)) /* the node is entering a cluster, or stopping */
         return;
-    if (result->code != 0) {
+    bool tls_failed = result->code != 0 && result->trouble == HTTP_TLS;
+    if (tls_failed) {
+        snprintf(why, sizeof(why), "TLS failed: %.200s", result->detail);
+    } else if (result->code != 0) {
         snprintf(why, sizeof(why), "no answer (%.150s)", result->detail);
     } else if (result->status == 200) {
         j->added = true;
@@ -77,7 +80,7 @@ static void answered(void *member, const struct http_result *result)
                  result->status);
     }
     if (strcmp(why, j->why) != 0)
-        log_info("join", "what=\"%s\"", why);
+        log_write(tls_failed ? LOG_WARN : LOG_INFO, "join", "what=\"%s\"", why);
     snprintf(j->why, sizeof(j->why), "%s", why);
 }
 

@@ -36,7 +36,7 @@ void names_update(struct member *me, const struct membership *m)
     if (!o->tls)
         return;
     if (o->member_name_count > 0) {
-        tls_member_names(o->tls, o->member_names, o->member_name_count);
+        tls_member_names(o->tls, o->member_names, o->member_name_count, true);
         return;
     }
     struct hosts h = {.count = 0};
@@ -53,7 +53,7 @@ void names_update(struct member *me, const struct membership *m)
     }
     for (uint32_t i = 0; i < me->hearsay_count; i++)
         add_host(&h, me->hearsay[i].url);
-    tls_member_names(o->tls, h.list, h.count);
+    tls_member_names(o->tls, h.list, h.count, false);
 }
 
 /* A member that was away would otherwise refuse a leader that has joined in the meantime, and so

@@ -59,6 +59,7 @@ struct socket {
     struct io_loop *io;
     struct loop_poll *poll;
     struct ssl_st *ssl;
+    char *address; /* the client's, for the log; after a reset the socket would not tell it */
     TAILQ_ENTRY(connection) due_link, handshake_link;
     struct io_messages out;
     size_t out_at;     /* the bytes of the first message that were sent */

@@ -12,6 +12,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "lib/base/mem.h"
 #include "lib/net/connection_internal.h"
 #include "lib/net/tls.h"
 
@@ -91,6 +92,16 @@ static void queue_handshake(struct connection *c)
     TAILQ_INSERT_TAIL(&c->socket.io->handshakes, c, socket.handshake_link);
 }
 
+static char *address_of(int fd)
+{
+    struct sockaddr_storage address;
+    socklen_t len = sizeof(address);
+    char host[NI_MAXHOST] = "unknown";
+    if (getpeername(fd, (struct sockaddr *)&address, &len) == 0)
+        getnameinfo((struct sockaddr *)&address, len, host, sizeof(host), NULL, 0, NI_NUMERICHOST);
+    return mem_strdup(host);
+}
+
 static void decide_protocol(struct connection *c)
 {
     struct socket *s = &c->socket;
@@ -109,20 +120,10 @@ static void decide_protocol(struct connection *c)
         fail(c);
         return;
     }
-    SSL_set_accept_state(s->ssl);
+    s->address = address_of(c->fd);
     SSL_set_read_ahead(s->ssl, 1); /* one system call for a record, instead of two */
     s->state = SOCKET_HANDSHAKE;
     queue_handshake(c);
-}
-
-static void log_handshake(const struct connection *c)
-{
-    struct sockaddr_storage address;
-    socklen_t len = sizeof(address);
-    char host[NI_MAXHOST] = "unknown";
-    if (getpeername(c->fd, (struct sockaddr *)&address, &len) == 0)
-        getnameinfo((struct sockaddr *)&address, len, host, sizeof(host), NULL, 0, NI_NUMERICHOST);
-    tls_handshake_failed(c->tls, host);
 }
 
 static void step_handshake(struct connection *c)
@@ -137,7 +138,7 @@ static void step_handshake(struct connection *c)
         s->buffered = SSL_has_pending(s->ssl);
         make_due(c);
     } else if (error != SSL_ERROR_WANT_READ && !s->full) {
-        log_handshake(c);
+        tls_handshake_failed(c->tls, s->address);
         fail(c);
     }
     ERR_clear_error();
@@ -325,6 +326,7 @@ static void close_socket(struct connection *c)
     leave_loop(c);
     forget_sent(s, SIZE_MAX / 2);
     SSL_free(s->ssl);
+    mem_free(s->address);
     close(c->fd);
     report(c, IO_CLOSED, NULL, 0);
 }

@@ -62,13 +62,14 @@ static const struct {
     {X509_V_ERR_CERT_HAS_EXPIRED,
      "or its authority has expired; renew it, or correct this machine's clock"},
     {X509_V_ERR_CERT_NOT_YET_VALID, not_yet_valid},
+    {X509_V_ERR_APPLICATION_VERIFICATION, "has no name that matches --tls-member-names"},
     {X509_V_ERR_INVALID_PURPOSE,
      "is not valid for server authentication; give the server a node's certificate"},
 };
 
 static const char plain_port[] =
-    "the server does not use TLS on this port; use an http:// address, or start the node with "
-    "--tls-cert and --tls-key";
+    "the server does not use TLS on this port; start that node with --tls-cert and --tls-key, "
+    "or use an http:// address if its cluster has no TLS";
 static const char too_old[] = "the server supports neither TLS 1.2 nor TLS 1.3";
 
 /* Other failures are known only by OpenSSL's reason, which libcurl quotes. */

@@ -14,6 +14,8 @@ enum {
     /* libcurl allocates this buffer and one more byte for each request, and jemalloc's thread cache
      * holds blocks of up to 32 KiB. */
     RECEIVE_BYTES = (32 << 10) - 1,
+    /* A server's certificate is verified only for a new connection, and may expire later. */
+    TLS_CONNECTION_S = 600,
     LARGE_RECEIVE_BYTES = 256 << 10,
     /* Earlier versions cannot reuse a connection that is HTTP/2 by prior knowledge
      * (https://github.com/curl/curl/issues/10634). */
@@ -133,11 +135,13 @@ void curl_usual_reset(CURL *easy, const struct curl_usual_receiver *receiver)
 /* libcurl counts whole seconds, so the limit is rounded down. A limit of 0 would mean none. */
 void curl_usual_renew(CURL *easy)
 {
-    uint64_t reloaded_us = process_tls ? tls_reloaded_us(process_tls) : 0;
-    if (reloaded_us == 0)
+    if (!process_tls)
         return;
-    long age_s = (long)((clock_now_us() - reloaded_us) / 1000000);
-    SET(CURLOPT_MAXLIFETIME_CONN, age_s > 1 ? age_s - 1 : 1L);
+    uint64_t reloaded_us = tls_reloaded_us(process_tls);
+    uint64_t age_s = reloaded_us ? (clock_now_us() - reloaded_us) / 1000000 : UINT64_MAX;
+    SET(CURLOPT_MAXLIFETIME_CONN, age_s > TLS_CONNECTION_S ? (long)TLS_CONNECTION_S
+                                  : age_s > 1              ? (long)age_s - 1
+                                                           : 1L);
 }
 
 void curl_usual_http2(CURL *easy, const char *url)

@@ -51,7 +51,8 @@ CURL *curl_usual_easy(const struct curl_usual_receiver *receiver);
 /* Returns a handle to the state in which it was created. Its connections stay open. */
 void curl_usual_reset(CURL *easy, const struct curl_usual_receiver *receiver);
 /* Keeps the handle's next request from reusing a connection that was made before the TLS files were
- * reloaded, and so has the former certificate. Requests in flight are not affected. */
+ * reloaded, or over ten minutes ago, so that both ends verify current certificates.
+ * Requests in flight are not affected. */
 void curl_usual_renew(CURL *easy);
 /* Makes the handle use HTTP/2 for `url`, as gRPC requires, until it is reset. */
 void curl_usual_http2(CURL *easy, const char *url);

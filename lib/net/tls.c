@@ -126,11 +126,12 @@ void tls_free(struct tls *t)
 {
     if (!t)
         return;
-    tls_member_names(t, NULL, 0);
+    tls_member_names(t, NULL, 0, false);
     tls_set_release(t->set);
     for (int file = 0; file < TLS_FILES; file++)
         mem_free(t->paths[file]);
     pthread_mutex_destroy(&t->mutex);
+    mem_free(t->own_host);
     mem_free(t);
 }
 
@@ -181,6 +182,23 @@ static int check_dates(const struct tls *t, const struct tls_set *old, const str
                    tls_time(v->from_s, from), tls_time(v->until_s, until));
 }
 
+void tls_keep_name(struct tls *t, const char *host)
+{
+    t->own_host = mem_strdup(host);
+}
+
+static int check_name(const struct tls *t, const struct tls_set *old, const struct tls_set *fresh,
+                      struct err *err)
+{
+    if (!t->own_host || tls_certificate_has_name(fresh->certificate, t->own_host) ||
+        !tls_certificate_has_name(old->certificate, t->own_host))
+        return 0;
+    return err_set(err, ERR_USAGE,
+                   "--tls-cert %s: the advertised host %s is not a subject alternative name of the "
+                   "new certificate",
+                   t->paths[TLS_CERT], t->own_host);
+}
+
 static void install(struct tls *t, struct tls_set *fresh)
 {
     char until[TLS_TIME_BYTES];
@@ -221,6 +239,7 @@ void tls_reload(struct tls *t, bool asked)
     if (changed) {
         code = prepare(t, fresh, &failure);
         code = code ? code : check_dates(t, old, fresh, &failure);
+        code = code ? code : check_name(t, old, fresh, &failure);
     }
     bool confirmed = asked || strcmp(t->suspected.text, failure.text) == 0;
     t->suspected = failure;
@@ -322,6 +341,7 @@ bool tls_connect(struct tls *t, struct ssl_ctx_st *context)
     X509_STORE *authorities = set->authorities[TLS_CA];
     bool done = configure(context, set) &&
                 (!authorities || SSL_CTX_set1_verify_cert_store(context, authorities) == 1);
+    SSL_CTX_set_cert_verify_callback(context, tls_verify_server, t);
     tls_set_release(set);
     return done;
 }

@@ -71,8 +71,9 @@ enum tls_verdict {
 
 /* Sets the names of which a member's certificate must have one as a subject alternative name: host
  * names, IP addresses, and patterns in which a leading "*." stands for one label. They are copied.
- * Until the first call, no peer is a member. */
-void tls_member_names(struct tls *t, const char *const *names, size_t count);
+ * Until the first call, no peer is a member. With `bind_servers`, every server that this process
+ * connects to must have one of the names as well. */
+void tls_member_names(struct tls *t, const char *const *names, size_t count, bool bind_servers);
 
 /*
  * A member has a certificate from `ca` for server authentication, with one of the members' names.
@@ -105,6 +106,9 @@ bool tls_has_name(struct tls *t, const char *host);
  * its key are often replaced one after the other; it is then logged once.
  */
 void tls_reload(struct tls *t, bool asked);
+/* Makes later reloads refuse a certificate that lacks this name, if the former one has it. Call it once,
+ * before the first reload. */
+void tls_keep_name(struct tls *t, const char *host);
 /* Returns when changed files were last put to use (CLOCK_BOOTTIME), or 0 if they never were. */
 uint64_t tls_reloaded_us(const struct tls *t);
 

@@ -35,6 +35,7 @@ enum { TLS_CAUSES_KEPT = 8 };
 struct tls {
     char *paths[TLS_FILES];
     bool serves;
+    char *own_host; /* see tls_keep_name; may be NULL */
     /* These count the changes of the authorities and of `names`. They are incremented with the
      * mutex held, and let a peer check its verdicts without it. */
     atomic_uint authorities_version, names_version;
@@ -45,6 +46,7 @@ struct tls {
     struct tls_set *set;
     char **names;
     size_t name_count;
+    bool names_bind_servers; /* a server that we connect to must have one of the names */
     uint64_t reloads, reload_failures;
     struct err failure;
     struct {
@@ -52,6 +54,11 @@ struct tls {
         uint64_t said_us;
     } causes[TLS_CAUSES_KEPT]; /* the failures of handshakes that were logged last */
 };
+
+/* ---- tls_peer.c ---- */
+bool tls_certificate_has_name(X509 *certificate, const char *name);
+/* OpenSSL's callback for verifying a server's chain. Its argument is the struct tls. */
+int tls_verify_server(X509_STORE_CTX *context, void *tls);
 
 /* ---- tls_set.c ---- */
 /* Reads the files into a new set, which the caller releases even after an error. A pipe can be read

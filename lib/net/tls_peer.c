@@ -84,7 +84,7 @@ static void judge_chain(struct tls *t, struct tls_peer *p)
 
 /* ---- names ---- */
 
-static bool has_name(X509 *certificate, const char *name)
+bool tls_certificate_has_name(X509 *certificate, const char *name)
 {
     const unsigned flags = X509_CHECK_FLAG_NEVER_CHECK_SUBJECT |
                            X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS |
@@ -102,12 +102,12 @@ static bool has_name(X509 *certificate, const char *name)
 bool tls_has_name(struct tls *t, const char *host)
 {
     struct tls_set *set = tls_current(t);
-    bool has = set->certificate && has_name(set->certificate, host);
+    bool has = set->certificate && tls_certificate_has_name(set->certificate, host);
     tls_set_release(set);
     return has;
 }
 
-void tls_member_names(struct tls *t, const char *const *names, size_t count)
+void tls_member_names(struct tls *t, const char *const *names, size_t count, bool bind_servers)
 {
     pthread_mutex_lock(&t->mutex);
     for (size_t i = 0; i < t->name_count; i++)
@@ -117,6 +117,7 @@ void tls_member_names(struct tls *t, const char *const *names, size_t count)
     for (size_t i = 0; i < count; i++)
         t->names[i] = mem_strdup(names[i]);
     t->name_count = count;
+    t->names_bind_servers = bind_servers;
     atomic_fetch_add(&t->names_version, 1);
     pthread_mutex_unlock(&t->mutex);
 }
@@ -127,9 +128,25 @@ static void judge_name(struct tls *t, struct tls_peer *p)
     p->names_version = atomic_load(&t->names_version);
     p->named = false;
     for (size_t i = 0; !p->named && i < t->name_count; i++)
-        p->named = has_name(p->certificate, t->names[i]);
+        p->named = tls_certificate_has_name(p->certificate, t->names[i]);
     pthread_mutex_unlock(&t->mutex);
     ERR_clear_error();
+}
+
+int tls_verify_server(X509_STORE_CTX *context, void *tls)
+{
+    struct tls *t = tls;
+    struct tls_peer server = {.certificate = X509_STORE_CTX_get0_cert(context)};
+    if (X509_verify_cert(context) != 1)
+        return 0;
+    pthread_mutex_lock(&t->mutex);
+    bool bound = t->names_bind_servers;
+    pthread_mutex_unlock(&t->mutex);
+    if (bound)
+        judge_name(t, &server);
+    if (bound && !server.named)
+        X509_STORE_CTX_set_error(context, X509_V_ERR_APPLICATION_VERIFICATION);
+    return !bound || server.named;
 }
 
 /* ---- peers ---- */

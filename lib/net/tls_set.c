@@ -114,6 +114,19 @@ static BIO *reader_of(const struct tls_set *set, enum tls_file file)
     return BIO_new_mem_buf(set->text[file].data, (int)set->text[file].len);
 }
 
+/* OpenSSL skips an incomplete first line of a block like any other text, so a file that is being
+ * written could otherwise pass for a shorter one. */
+static bool ends_in_marker(const struct buf *text)
+{
+    size_t end = text->len, start;
+    while (end > 0 && text->data[end - 1] <= ' ')
+        end--;
+    for (start = end; start > 0 && text->data[start - 1] != '\n';)
+        start--;
+    size_t len = end - start < 10 ? end - start : 10;
+    return len > 0 && memcmp(text->data + start, "-----BEGIN", len) == 0;
+}
+
 /* The caller frees `out` even after an error. Blocks of other kinds, such as a key, are skipped. */
 static int parse_certificates(const struct tls *t, struct tls_set *set, enum tls_file file,
                               STACK_OF(X509) * *out, struct err *err)
@@ -126,7 +139,8 @@ static int parse_certificates(const struct tls *t, struct tls_set *set, enum tls
         if (sk_X509_push(*out, c) <= 0)
             X509_free(c);
     BIO_free(in);
-    if (ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE)
+    if (ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE ||
+        ends_in_marker(&set->text[file]))
         return refuse(t, file, "a certificate in the file is damaged or incomplete", err);
     if (sk_X509_num(*out) <= 0) {
         return refuse(t, file,
@@ -201,7 +215,8 @@ static int check_serves(const struct tls *t, const struct tls_set *set, struct e
         return 0;
     return err_set(err, ERR_USAGE,
                    "--tls-cert %s: the authorities in --tls-ca %s do not accept the certificate "
-                   "(%s); intermediate certificates must follow it in its file",
+                   "(%s); add its authority there first, and put any intermediate certificates "
+                   "after it in its own file",
                    t->paths[TLS_CERT], t->paths[TLS_CA], X509_verify_cert_error_string(result));
 }
 

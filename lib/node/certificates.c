@@ -29,6 +29,9 @@ int certificates_start(struct certificates *c, const struct node_options *option
         return code;
     const struct worker_options reloader = {
         .name = "raftkv-tls", .batch = reload, .self = c->tls, .idle_us = CERTIFICATES_POLL_US};
+    char host[LIMIT_URL_BYTES + 1];
+    if (url_host(options->member.advertise, host))
+        tls_keep_name(c->tls, host);
     curl_usual_tls(c->tls);
     return worker_start(&reloader, &c->reloader, err);
 }

@@ -215,6 +215,10 @@ again() { # WHO
     for who in deep node; do
         expect 'wrong name.*matches --tls-member-names.*403$' $who node1 /raft/hello
     done
+    start_node node2 "${member[@]}" --standby
+    soon '200$' - node2 /livez
+    expect 'no name that matches --tls-member-names.*4[0-9][0-9]$' - node1 /members \
+        --json "{\"name\":\"node2\",\"url\":\"$(https_of node2)\"}"
 }
 
 @test "without --tls-ca a node has no peers" {
@@ -320,6 +324,12 @@ presents() { handshake "$(port_of "$1")" | grep -qE "^subject=CN ?= ?$2$"; }
     cp expired.crt live/node.crt && cp expired.key live/node.key
     kill -HUP "$(pid_of node1)"
     logs node1 'tls.reload.failed.*has expired'
+    cp far.crt live/node.crt && cp far.key live/node.key
+    kill -HUP "$(pid_of node1)"
+    logs node1 'tls.reload.failed.*advertised host 127.0.0.1 is not'
+    { cat first/node.crt && printf -- '-----BEGIN CERT'; } >live/node.crt && cp first/node.key live
+    kill -HUP "$(pid_of node1)"
+    logs node1 'tls.reload.failed.*damaged or incomplete'
     cp first/* live
     kill -HUP "$(pid_of node1)"
     wait_until "$E2E_WAIT_SECONDS" presents node1 node
@@ -422,6 +432,22 @@ lead() { # NAME
     cp other.crt next && mv next members.crt
     everywhere_reloaded
     writes
+}
+
+@test "a member whose authority is withdrawn stops counting, although its connections were open" {
+    local cluster
+    cat ca.crt other.crt >both.crt
+    cp both.crt members.crt
+    plan_cluster https
+    start_node node1 "${own[@]}" --tls-ca members.crt --cluster "$cluster"
+    start_node node2 "${own[@]}" --tls-ca members.crt --cluster "$cluster"
+    start_node node3 --tls-cert stranger.crt --tls-key stranger.key --tls-ca both.crt --cluster "$cluster"
+    ready node1
+    lead node1
+    soon '"fault_tolerance":1' - node1 /health
+    cp ca.crt next && mv next members.crt
+    soon 'TLS with node3 fails: [^"]*trusted authority' - node1 /health
+    expect '"fault_tolerance":0' - node1 /health
 }
 
 @test "a member that was away accepts a leader that has joined from another host" {

@@ -269,7 +269,7 @@ EOT
 @test "https to a plain port, and plain HTTP to a TLS port, are named" {
     RAFTKV_TLS_CA='' RAFTKV_TLS_CERT='' RAFTKV_TLS_KEY='' start_node plain
     wait_ready plain
-    assert_put_fails 4 'does not use TLS on this port; use an http:// address' --endpoints "127.0.0.1:$(port_of plain)"
+    assert_put_fails 4 'does not use TLS on this port; start that node with --tls-cert' --endpoints "127.0.0.1:$(port_of plain)"
     assert_put_fails 2 'this port requires TLS' --endpoints "${FIRST/https/http}"
     run -2 raftkv-ctl --endpoints "${FIRST/https/http}" health
     assert_output --partial 'this port requires TLS'
