@@ -116,16 +116,26 @@ uint64_t http_server_refused(const struct http_server *s)
     return s->refused;
 }
 
+static const char shutting_down[] = "the server is shutting down";
+
+/* A request that the handler has not seen is refused, so that its client knows the outcome. */
+static void dismiss(struct http_connection *c)
+{
+    if (c->request && c->request->state != REQUEST_STREAMED)
+        request_refuse(c->request, 503, shutting_down, 0, 0);
+    http_connection_close(c, false);
+}
+
 void http_server_stop(struct http_server *s)
 {
     if (!s)
         return;
     http_server_quiesce(s);
     while (!LIST_EMPTY(&s->handed))
-        request_refuse(LIST_FIRST(&s->handed), 503, "the server is shutting down", 0, 0);
+        request_refuse(LIST_FIRST(&s->handed), 503, shutting_down, 0, 0);
     for (int phase = 0; s->connections > 0; phase = (phase + 1) % PHASES)
         if (!TAILQ_EMPTY(&s->phases[phase]))
-            http_connection_close(TAILQ_FIRST(&s->phases[phase]), false);
+            dismiss(TAILQ_FIRST(&s->phases[phase]));
     io_threads_free(s->own_threads);
     loop_hook_remove(s->loop, LOOP_FIRST, turn_begins, s);
     loop_hook_remove(s->loop, LOOP_LAST, turn_ends, s);

@@ -36,7 +36,8 @@ AMBIGUOUS = [PUT + headers + b"\r\n\r\n0\r\n\r\n" for headers in [
     b"Transfer-Encoding: identity, chunked", b"Transfer-Encoding:\x0bchunked", b"Transfer-Encoding: \"chunked\"",
     b"Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked", b"Transfer-Encoding\r\n : chunked",
 ]] + [CHUNKED + body for body in [
-    b"1\nx\r\n0\r\n\r\n", b"1\r\nx\n0\r\n\r\n", b"1\r\nxyz0\r\n\r\n", b"1;a\nx\r\n0\r\n\r\n", b"1;a\rb\r\nx\r\n0\r\n\r\n",
+    b"1\nx\r\n0\r\n\r\n", b"1\r\nx\n0\r\n\r\n", b"1\r\nxyz0\r\n\r\n", b"1;a\nx\r\n0\r\n\r\n",
+    b"1;a\rb\r\nx\r\n0\r\n\r\n",
     b"0x1\r\nx\r\n0\r\n\r\n", b"+1\r\nx\r\n0\r\n\r\n", b" 1\r\nx\r\n0\r\n\r\n", b"1_0\r\n", b"\r\n0\r\n\r\n",
     b"10000000000000001\r\nx\r\n0\r\n\r\n", b"0\r\n\n", b"0\r\nno colon\r\n\r\n", b"0\r\nT: 1\n\r\n",
 ]] + [b"PUT /a HTTP/1.0\r\nHost: a\r\nConnection: keep-alive\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"]
