@@ -19,26 +19,36 @@ function keyRoute() {
 /** @param {string} id */
 const typed = id => $('escapes').checked ? unescaped($(id).value) : utf8($(id).value);
 
-/** Puts an item into the editor. It uses hex escapes if a text field would hide or change any byte.
- * @param {Item} item */
-function openItem(item) {
-    const plain = item.key !== undefined && item.value !== undefined &&
+/** Puts a key and its value into the editor. It uses hex escapes if asked to, or if a text field would hide or change
+ * any byte.
+ * @param {Bytes} item */
+function fillEditor(item, escapes = false) {
+    const plain = !escapes && item.key !== undefined && item.value !== undefined &&
         !/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u.test(item.key + item.value.replace(/[\n\t]/g, ''));
     $('escapes').checked = !plain;
     $('key').value = plain ? String(item.key) : escaped(item, 'key');
     $('value').value = plain ? String(item.value) : escaped(item, 'value');
+}
+
+/** @param {Item} item */
+function openItem(item) {
+    fillEditor(item);
     return `${bytesOf(item, 'value').length.toLocaleString('en')} bytes, version ${item.version}.`;
+}
+
+/** @param {Uint8Array} key @returns {Promise<Item | undefined>} */
+async function fetchKey(key) {
+    const {items: [item]} = await call('GET', `${keyRoute()}kv?limit=1&prefix=${inQuery(key)}`);
+    return item && bytesOf(item, 'key').length === key.length ? item : undefined;
 }
 
 /** @param {Uint8Array} key */
 async function readKey(key) {
-    const edit = ++edits;
-    const {items: [item]} = await call('GET', `${keyRoute()}kv?limit=1&prefix=${inQuery(key)}`);
+    const edit = ++edits, item = await fetchKey(key);
     if (edit !== edits)
         return 'The answer is not shown, because you have typed since. Press Read to ask again.';
-    const found = item && bytesOf(item, 'key').length === key.length;
-    known = {key, version: found ? item.version : 0};
-    return found ? openItem(item) : 'There is no such key.';
+    known = {key, version: item ? item.version : 0};
+    return item ? openItem(item) : 'There is no such key.';
 }
 
 /** @param {string} verb @param {number} version */
@@ -49,23 +59,34 @@ const committed = (verb, version) => `${verb}: a majority has entry ${version} o
  * @param {Uint8Array} key @param {Uint8Array | undefined} value @param {number | undefined} expected
  * @returns {Promise<Child | Child[]>} */
 async function changeKey(key, value, expected) {
-    const condition = expected ? {'If-Match': `"${expected}"`} : value && {'If-None-Match': '*'};
+    if (!value && !expected) { // A delete cannot require that the key is absent, so an unseen key is read first.
+        const found = await fetchKey(key);
+        return found ? conflict(key, value, expected, found.version) : 'There is no such key.';
+    }
+    const condition = expected ? {'If-Match': `"${expected}"`} : {'If-None-Match': '*'};
     try {
         const answer = await call(value ? 'PUT' : 'DELETE', `${keyRoute()}debug/kv?key=${inQuery(key)}`, value, condition);
         known = {key, version: value ? answer.version : 0};
         listKeys();
-        return value || answer.deleted ? committed(value ? 'Written' : 'Deleted', answer.version) : 'There was no such key.';
+        return committed(value ? 'Written' : 'Deleted', answer.version);
     } catch (error) {
         if (!(error instanceof Failure) || error.code !== 'precondition_failed')
             throw error;
-        const now = error.version, why = !now ? 'the key was deleted after you read it'
-            : expected ? `the key has changed since you read it (version ${now}, expected ${expected})`
-                : `the key already exists (version ${now})`;
-        actions.force = () => report('outcome', () => changeKey(key, value, now));
-        return [el('span', {class: 'bad'}, `Conflict, not ${value ? 'written' : 'deleted'}: ${why}.`),
-            now > 0 && ' Read shows its current value. ',
-            (now > 0 || Boolean(value)) && button(value ? 'Write anyway' : 'Delete anyway', 'force', '')];
+        return conflict(key, value, expected, error.version);
     }
+}
+
+/** Explains a conflict, and offers to repeat the change against version `now`.
+ * @param {Uint8Array} key @param {Uint8Array | undefined} value @param {number | undefined} expected
+ * @param {number} now @returns {Child[]} */
+function conflict(key, value, expected, now) {
+    const why = !now ? 'the key was deleted after you read it'
+        : expected ? `the key has changed since you read it (version ${now}, expected ${expected})`
+            : `the key already exists (version ${now})`;
+    actions.force = () => report('outcome', () => changeKey(key, value, now));
+    return [el('span', {class: 'bad'}, `Conflict, not ${value ? 'written' : 'deleted'}: ${why}.`),
+        now > 0 && ' Read shows its current value. ',
+        (now > 0 || Boolean(value)) && button(value ? 'Write anyway' : 'Delete anyway', 'force', '')];
 }
 
 function showKeyRoutes() {
@@ -78,6 +99,13 @@ $('editor').oninput = ({target}) => {
     edits++;
     if (force && target !== $('via'))
         force.remove();
+};
+
+/* The fields keep their bytes when the notation changes. Escapes stay on if the text could not show them. */
+$('escapes').onchange = () => {
+    const read = $('escapes').checked ? utf8 : unescaped;
+    const key = asItem(read($('key').value)), value = asItem(read($('value').value));
+    fillEditor({...key, value: value.key, value_base64: value.key_base64}, $('escapes').checked);
 };
 
 $('editor').onsubmit = event => {

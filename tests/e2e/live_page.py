@@ -228,6 +228,12 @@ def conflicts():
     press("Write anyway")
     sees("#outcome", "Written")
     assert stored() == b"mine"
+    enter("#value", "a\\b")
+    find("#escapes").click()
+    assert texts("#value", "value") == [r"a\x5Cb"]
+    enter("#value", r"a\x0Db")
+    find("#escapes").click()
+    assert texts("#escapes", "checked") == [True] and texts("#value", "value") == [r"a\x0Db"]
     kv("DELETE", b"c")
     press("Write")
     sees("#outcome", "the key was deleted after you read it")
@@ -287,6 +293,8 @@ def operator():
     enter("#key", "..")
     press("Delete")
     browser.switch_to.alert.accept()
+    sees("#outcome", "Conflict, not deleted: the key already exists")
+    press("Delete anyway")
     sees("#outcome", "Deleted")
     conflicts()
     folders()
