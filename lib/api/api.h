@@ -18,6 +18,8 @@ enum api_op {
     API_DELETE,
     API_SCAN,
     API_BATCH,
+    API_WATCH,
+    API_UPGRADE,
     API_STATUS,
     API_MEMBERS,
     API_NODE,
@@ -89,6 +91,7 @@ struct api_change_request {
 };
 
 struct api_fault;
+struct api_watch;
 
 /* The memory that a write points to must stay valid until the write is answered, because it may
  * be forwarded. For any other request, it must stay valid until the request is answered or
@@ -113,6 +116,7 @@ struct api_request {
             uint32_t count;
         } batch;
         struct api_scan scan;
+        struct api_watch *watch;          /* see watch.h */
         struct api_change_request change; /* membership changes, leadership transfer */
         raft_index digest_at;             /* for API_NODE; 0: the last flush */
         struct {

@@ -68,6 +68,7 @@ struct api_status {
     struct api_member members[RAFT_MEMBERS_MAX];
     struct api_change change;
     uint64_t configuration_index;
+    uint64_t format; /* of the data; 0: a node of an earlier release */
 };
 
 struct api_node {

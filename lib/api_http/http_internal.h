@@ -97,7 +97,7 @@ bool client_has_version(const struct http_exchange *x, uint64_t version);
 
 /* ---- admin_decode.c, admin_encode.c, prometheus.c ---- */
 http_decoder decode_nothing, decode_node, decode_ready, decode_newcomer, decode_member_change,
-    decode_transfer, decode_backup, decode_fault, decode_fault_id;
+    decode_transfer, decode_upgrade, decode_backup, decode_fault, decode_fault_id;
 http_encoder encode_status, encode_members, encode_node, encode_leader, encode_ready, encode_health,
     encode_backup, encode_nothing, encode_faults, encode_fault, encode_metrics;
 /* Appends the buckets, sum and count of one series. `labels` has no braces, and may be empty. */

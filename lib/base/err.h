@@ -5,6 +5,8 @@
  * human-readable message into the `struct err` that the caller passes as the last argument. That
  * pointer may be NULL, and the struct is unchanged on success. The library never prints and
  * never exits.
+ *
+ * Sessions store the numbers of the API's codes, so a new one goes at the end of that group.
  */
 #ifndef RAFTKV_BASE_ERR_H
 #define RAFTKV_BASE_ERR_H
@@ -33,6 +35,11 @@
     X(REMOVED, "removed", 503, 4)                         /* this node has been removed */         \
     X(TIMEOUT, "timeout", 504, 5)                         /* a write may still be applied */       \
     X(DISK_FULL, "disk_full", 507, 7)                     /* free space below the reserve */       \
+    X(UPGRADE_PENDING, "upgrade_pending", 409, 4)         /* the cluster is still in format 2 */   \
+    X(COMPACTED, "compacted", 410, 9)         /* the version is older than the history */          \
+    X(LEASE_UNKNOWN, "lease_unknown", 404, 1) /* no such lease, or it has ended */                 \
+    X(NOT_A_NUMBER, "not_a_number", 409, 3)   /* an addition to a value that is no integer */      \
+    X(OVERFLOW, "overflow", 409, 3)           /* the sum does not fit into 64 bits */              \
     /* The remaining codes are internal, and never appear in the API. */                           \
     X(USAGE, "usage", 400, 2)             /* invalid command line */                               \
     X(IO, "io", 500, 70)                  /* a system call failed */                               \

@@ -1,7 +1,7 @@
 /*
  * The contents of log entries, and their binary encoding. The encoding is little endian,
  * versioned and strict: one byte too many or too few is ERR_CORRUPT. A normal entry holds a
- * command, which is either one client write (possibly a batch of puts and deletes) or
+ * command, which is either one client write (a put, a delete, a batch or a transaction) or
  * housekeeping by the leader. A configuration entry holds a membership.
  */
 #ifndef RAFTKV_KV_COMMAND_H
@@ -17,11 +17,34 @@
 #include "lib/kv/entry.h"
 #include "lib/raft/raft.h"
 
+/* A version identifies a state of the keys, and is what clients see of the log. It is the index of
+ * an entry plus the cluster's shift (state_header.shift). */
+typedef uint64_t kv_version;
+
 enum command_op {
     COMMAND_PUT = 1,
     COMMAND_DELETE = 2,
     COMMAND_EXPIRE_SESSIONS = 3,
-    COMMAND_BATCH = 4
+    COMMAND_BATCH = 4,
+    COMMAND_UPGRADE = 5, /* switches the state to format 3, which the following kinds require */
+    COMMAND_TXN = 6,     /* see txn.h */
+    /* Records the cluster time, ends the leases and waiters that are due by then, and trims the
+     * history. */
+    COMMAND_TICK = 7,
+};
+
+/*
+ * How a transaction waits for a lock. Its only condition must be that a key is absent, and its only
+ * operation a put of that key. The condition then also requires that no other waiter is ahead in
+ * the key's queue. If it holds, the waiter leaves the queue. This table says what happens if not.
+ */
+enum command_queue {
+    QUEUE_NONE,
+    /* The waiter joins the queue, or keeps its place there for another state_options.waiter_ms. The
+     * result is ERR_AGAIN, which the session does not record, so the command may be sent again. */
+    QUEUE_WAIT,
+    QUEUE_LAST,  /* the waiter leaves the queue, and the result is ERR_PRECONDITION_FAILED */
+    QUEUE_LEAVE, /* as QUEUE_LAST, even if the key is free */
 };
 
 enum command_condition {
@@ -46,22 +69,32 @@ struct command {
     uint64_t cluster_time_ms;
     struct slice client; /* the session id; empty if there is no session */
     uint64_t seq;        /* the sequence number, from 1; 0 if there is no session */
+    /* Format 3, with sequence number 1: a version that the client saw before its first attempt. No
+     * session is opened if one that was used after that version has been forgotten. */
+    bool has_since;
+    kv_version since;
     struct slice key;
     struct slice value; /* COMMAND_PUT */
     enum command_condition condition;
-    uint64_t expected;     /* CONDITION_VERSION */
-    uint32_t write_count;  /* COMMAND_BATCH: 1 to LIMIT_BATCH_WRITES */
-    struct slice writes;   /* COMMAND_BATCH: encoded; see command_write_next */
-    uint32_t expire_count; /* COMMAND_EXPIRE_SESSIONS: the number of ids in `expire` */
+    kv_version expected;      /* CONDITION_VERSION */
+    uint32_t write_count;     /* COMMAND_BATCH: 1 to LIMIT_BATCH_WRITES */
+    struct slice writes;      /* COMMAND_BATCH: encoded; see command_write_next */
+    struct slice steps;       /* COMMAND_TXN: encoded; must pass txn_check */
+    enum command_queue queue; /* COMMAND_TXN */
+    uint64_t waiter;          /* identifies the waiter, unless `queue` is QUEUE_NONE; 1 to 2^63-1 */
+    uint64_t keep_ms, keep_bytes; /* COMMAND_TICK: the history to keep */
+    uint32_t expire_count;        /* COMMAND_EXPIRE_SESSIONS: the number of ids in `expire` */
     struct slice expire[COMMAND_EXPIRE_MAX];
 };
 
+/* Returns NULL if the command may be encoded, and otherwise a description of the problem. */
+const char *command_flaw(const struct command *c);
 size_t command_encoded_bytes(const struct command *c);
 /* Writes exactly command_encoded_bytes(c) bytes. */
 void command_encode(const struct command *c, uint8_t *out);
 int command_decode(struct slice in, struct command *c, struct err *err);
-/* The weight of an entry is its size plus, for each write of a batch, the size of the row that
- * the write becomes in memory. A row can be twenty times as large as its encoded write. */
+/* The weight of an entry is its size plus, for each row that it may write besides a lone key,
+ * the size of that row in memory. A row can be twenty times as large as its encoded write. */
 enum { COMMAND_ROW_BYTES = 192 };
 uint32_t command_weight(const struct entry *e);
 /* The writes of a batch are encoded consecutively, in strictly ascending order of keys. Each key
@@ -75,8 +108,8 @@ int command_write_append(struct buf *out, const struct command_write *w);
 bool command_write_next(struct slice *rest, struct command_write *w);
 
 /* A part of the key space that an entry may change. Callers switch on `kind` without a default, so
- * that the compiler finds each of them when a kind, such as a range, is added. */
-enum command_change_kind { COMMAND_CHANGES_KEY };
+ * that the compiler finds each of them when a kind is added. */
+enum command_change_kind { COMMAND_CHANGES_KEY, COMMAND_CHANGES_ANY };
 
 struct command_change {
     enum command_change_kind kind;
@@ -85,15 +118,20 @@ struct command_change {
 
 typedef void command_change_visitor(void *argument, const struct command_change *change);
 
-/* Reports everything that applying the entry may change, whether or not its condition holds. An
- * entry that cannot be decoded changes nothing, because applying it stops the node. */
+/* Reports everything that applying the entry may change, whether or not its condition holds,
+ * except for the keys that end with their lease. An entry that cannot be decoded changes nothing, because applying it stops the node. */
 void command_changes(const struct entry *e, command_change_visitor *visit, void *argument);
 
-/* Returns true if the command only removes keys or sessions. */
-bool command_only_deletes(const struct command *c);
+/* What a command needs, which decides whether it is admitted while resources are short. */
+enum command_need {
+    COMMAND_ADDS,
+    COMMAND_FREES,  /* it only removes keys, leases, waiters or sessions */
+    COMMAND_RENEWS, /* it renews a lease; neither load nor a nearly full disk may hold it back */
+};
+enum command_need command_need(const struct command *c);
 
 /* Returns a hash that identifies a request, for exactly-once retries. It covers the operation,
- * key, value and condition, or all writes of a batch, but not the times or the sequence number. */
+ * key, value and condition, or all writes or steps, but not the times, the session or the queue. */
 uint64_t command_fingerprint(const struct command *c);
 
 /* Returns true if `id` is valid for `client` and `expire`: 1 to 64 printable ASCII characters.

@@ -32,9 +32,50 @@
 struct row {
     struct slice key;
     struct slice value;
-    uint64_t version;      /* the log index of the last write */
+    kv_version version;    /* that of the last write */
     uint64_t timestamp_ms; /* the wall clock of the leader that accepted that write */
+    /* The remaining fields are 0 in format 2. */
+    kv_version created; /* the version that created the key */
+    uint64_t writes;    /* the number of writes since then, including that one */
+    uint64_t lease;     /* 0: none */
 };
+
+/* The longest key in the system table, which holds rows that clients cannot see; see system.c. */
+enum { SYSTEM_KEY_BYTES = LIMIT_KEY_BYTES + 32 };
+
+enum { STATE_FORMAT_2 = 2, STATE_FORMAT_3 = 3 };
+
+/* The replicated numbers of a state in format 3. In format 2 they are all 0. */
+struct state_header {
+    uint64_t format;      /* STATE_FORMAT_3 */
+    uint64_t shift;       /* the difference between versions and log indexes */
+    kv_version floor;     /* the oldest version that can be read; all later events are kept */
+    kv_version forgotten; /* no session that was removed had been used after this version */
+    uint64_t last_lease;  /* the highest id that was given to a lease */
+    uint64_t leases, waiters;
+    uint64_t due_ms; /* while there are any, none of them ends before this cluster time */
+    /* The history is trimmed in groups of events. The newest group is open. */
+    uint64_t history_bytes, floor_bytes; /* the size of all events ever, and up to the floor */
+    kv_version open_version;             /* the last event of the open group; 0 if it is empty */
+    uint64_t open_ms, open_last_ms;      /* the cluster times of its first and its last event */
+    uint64_t open_bytes;                 /* history_bytes before it */
+    uint64_t oldest_ms; /* when the oldest closed group ended; only if open_bytes > floor_bytes */
+};
+
+enum { STATE_HEADER_BYTES = 15 * 8 };
+void state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES]);
+int state_header_decode(struct slice in, struct state_header *h, struct err *err);
+static inline bool state_upgraded(const struct state_header *h)
+{
+    return h->format >= STATE_FORMAT_3;
+}
+/* Returns the cluster time from which a tick that keeps this much history would trim some, or
+ * UINT64_MAX. `min_ms` is state_options.history_min_ms. */
+uint64_t state_trim_due_ms(const struct state_header *h, uint64_t keep_ms, uint64_t keep_bytes,
+                           uint64_t min_ms);
+/* Adjusts the header of a state that is restored at log index `begins`, without its sessions: the
+ * history then begins there. The caller may delete all events. */
+void state_header_restore(struct state_header *h, raft_index begins);
 
 enum { BATCH_EXISTED_BYTES = LIMIT_BATCH_WRITES / 8 };
 
@@ -44,9 +85,9 @@ struct session {
     char client[COMMAND_CLIENT_BYTES + 1];
     uint64_t seq;         /* the last sequence number applied */
     uint64_t fingerprint; /* the fingerprint of that request */
-    int32_t status;       /* its result: 0 or ERR_PRECONDITION_FAILED */
-    bool existed;         /* delete: the key existed */
-    uint64_t version;     /* its result's version */
+    int32_t status;       /* its result: 0, or a refusal such as ERR_PRECONDITION_FAILED */
+    bool existed;         /* as in apply_result */
+    kv_version version;   /* its result's version */
     uint64_t timestamp_ms;
     uint64_t used_ms;    /* the cluster time of its last use */
     uint64_t used_index; /* the log index of its last use, which orders eviction */
@@ -57,13 +98,20 @@ struct session {
  * like those of its rows. */
 struct digest session_digest(const struct session *s);
 
-typedef bool state_has_newer(const void *argument, struct slice key, uint64_t version);
+typedef bool state_has_newer(const void *argument, struct slice key, kv_version version);
+
+struct history_base;
 
 /* The base is the store below the memtables: kv.db in a node, and a map in the simulator. The
- * state machine thread calls all of its functions. The slices of a row are valid until the next
- * call of any of them. */
+ * state machine thread calls all of its functions. A row from `get` is valid until the next `get`,
+ * and a row from `next` until the next `seek` or `next`; `view` ends both. A `get` does not disturb
+ * the cursor. `created` and `writes` may be 0 in a row that was written in format 2. */
 struct state_base {
     void *self;
+    /* Begins an operation of the state, and returns the log index whose state the base shows until
+     * the next call, through all of its functions. That index may be ahead of state_flushed,
+     * because the flusher commits on another thread. */
+    int (*view)(void *self, raft_index *applied, struct err *err);
     /* Returns 0 and fills in *row, or returns ERR_NOT_FOUND or a disk error. */
     int (*get)(void *self, struct slice key, bool with_value, struct row *row, struct err *err);
     /* Positions the cursor at the first key >= `from`. If `reverse`, positions it at the last
@@ -74,6 +122,10 @@ struct state_base {
     /* May be NULL. It is called before a seek and affects only that seek. If `has` reports a
      * newer row or a delete for a key, `next` leaves a long value empty instead of reading it. */
     void (*hide)(void *self, state_has_newer *has, const void *argument);
+    /* The system table, which has its own `self`, `get`, `seek` and `next`, and the events. Both
+     * are empty while the base is in format 2. */
+    const struct state_base *system;
+    const struct history_base *history;
 };
 
 /* The initial contents of a state: what kv.db records as of its applied index. */
@@ -81,6 +133,7 @@ struct state_image {
     raft_index applied;
     raft_term applied_term;
     uint64_t cluster_time_ms;
+    struct state_header header;
     struct membership membership; /* as of `applied` */
     const struct session *sessions;
     size_t session_count;
@@ -94,28 +147,39 @@ struct state_options {
     uint32_t index_stride;
     uint32_t sessions_max;   /* default 100,000 */
     uint64_t session_ttl_ms; /* in cluster time; default 24 h */
+    uint32_t txn_rows_max;   /* the keys that a range delete or a revocation deletes at once */
+    uint64_t txn_bytes_max;  /* the values that a transaction reads; one is always allowed */
+    uint32_t tick_rows_max;  /* the leases, waiters and keys that one tick ends */
+    uint32_t leases_max, waiters_max;
+    uint64_t waiter_ms; /* a waiter that is not heard from for this long loses its place */
+    /* A group of events is closed after this time or at this size. */
+    uint64_t group_ms, group_bytes;
+    uint64_t history_min_ms; /* events are kept at least this long, whatever their size */
 };
 
-/* The options that nodes use. Sessions must end at the same entry on all nodes, so the session
- * limits are part of the meaning of the log. */
+/* The options that nodes use. All nodes must apply an entry in the same way, so the options from
+ * `sessions_max` on are part of the meaning of the log. */
 extern const struct state_options state_options_default;
 
 struct apply_result {
     raft_index index;
-    /* 0, ERR_PRECONDITION_FAILED, ERR_SEQ_OLD, ERR_SEQ_REUSED, ERR_SESSION_UNKNOWN, or an error
-     * from the base. */
+    /* 0, ERR_PRECONDITION_FAILED, ERR_SEQ_OLD, ERR_SEQ_REUSED, ERR_SESSION_UNKNOWN, a status
+     * of a transaction (txn.h), ERR_AGAIN (QUEUE_WAIT), ERR_UPGRADE_PENDING, or an error from the
+     * base. */
     int status;
     bool replayed; /* this is the stored answer to an earlier attempt */
-    bool existed;  /* delete: the key existed */
-    /* For a put, delete or batch, the version of this write, which is its log index even if it
-     * deletes a missing key. For a failed condition, the key's current version, or 0 if it does
-     * not exist. */
-    uint64_t version;
+    bool existed;  /* delete: the key existed; transaction: the conditions held */
+    /* The version of this write, even if it deletes a missing key. For the failed condition of a
+     * put or delete, the key's current version, or 0 if it does not exist. */
+    kv_version version;
     uint64_t timestamp_ms;
+    /* The waiter that may take its lock after this entry; 0: none; APPLY_TURN_MANY: several. */
+    uint64_t turn;
     /* Batch: bit i % 8 of byte i / 8 is set if write i, in key order, deleted a key that
-     * existed. */
+     * existed. Transaction: numbers that txn_results decodes. */
     uint8_t batch_existed[BATCH_EXISTED_BYTES];
 };
+#define APPLY_TURN_MANY UINT64_MAX
 
 static inline bool batch_existed(const uint8_t bits[BATCH_EXISTED_BYTES], uint32_t i)
 {
@@ -141,6 +205,8 @@ void state_memtable_rows(struct state *s, uint32_t max);
 int state_apply(struct state *s, struct entry *e, struct apply_result *result, struct err *err);
 
 raft_index state_applied(const struct state *s);
+kv_version state_version(const struct state *s); /* the version of the applied index */
+const struct state_header *state_header(const struct state *s);
 raft_term state_applied_term(const struct state *s);
 uint64_t state_cluster_time_ms(const struct state *s);
 const struct membership *state_membership(const struct state *s); /* as of the applied index */
@@ -166,8 +232,17 @@ struct state_scan {
     bool reverse, keys_only;
     uint32_t limit;     /* limit on rows; must be > 0 */
     uint64_t bytes_max; /* limit on keys and values; one row is always allowed */
+    /* If not 0, the state as of this version is scanned, with the errors of state_get_at. */
+    kv_version at;
+    /* May be NULL. Otherwise absent keys that the scan passes count against `limit` too, which
+     * bounds its time, and this receives the key after which the scan continues. */
+    struct buf *visited;
 };
-/* Calls `emit` for each row in order, and stops if it returns nonzero. Sets `*more` if the page
+/* Writes to `out`, which has prefix.len bytes, the first key after all keys that begin with
+ * `prefix`. Returns an empty slice if there is none. */
+struct slice prefix_end(struct slice prefix, uint8_t *out);
+/* Calls `emit`, which must not call the state, for each row in order, and stops if it returns
+ * nonzero. Sets `*more` if the page
  * ended before the range did. */
 int state_scan(struct state *s, const struct state_scan *scan,
                int (*emit)(void *, const struct row *), void *argument, bool *more,
@@ -201,9 +276,18 @@ void state_limits(const struct state *s, struct state_limits *out); /* safe on a
 /* ---- a frozen memtable, for the flusher ---- */
 
 struct memtable_change {
-    const struct row *row; /* belongs to the memtable */
-    bool deleted; /* if true, row->value is empty and row->version is the index of the delete */
+    /* It belongs to the memtable. Its `created` and `writes` are not set; see row_follow. */
+    const struct row *row;
+    bool deleted;      /* if true, row->value is empty and row->version is that of the delete */
+    bool expired;      /* as in struct event */
+    uint32_t position; /* if the memtable keeps history: its place in the order of events, from 0 */
 };
+/* Returns the state's header as of the memtable's last index. */
+const struct state_header *memtable_header(const struct memtable *m);
+/* Returns true if each change is an event, so that a key may have several. Otherwise each key has
+ * one change, and it is a row of format 2. COMMAND_UPGRADE ends a memtable: that one has the
+ * header of format 3 but keeps no history, and all later ones do. */
+bool memtable_keeps_history(const struct memtable *m);
 raft_index memtable_first_index(const struct memtable *m);
 raft_index memtable_last_index(const struct memtable *m);
 raft_term memtable_last_term(const struct memtable *m);
@@ -212,10 +296,14 @@ uint64_t memtable_cluster_time_ms(const struct memtable *m);
 struct digest memtable_sessions_digest(const struct memtable *m);
 const struct membership *memtable_membership(const struct memtable *m); /* as of its last index */
 uint32_t memtable_row_count(const struct memtable *m);
-/* Returns all memtable_row_count changes, sorted by key, in an array that the caller frees with
- * mem_free. Unless `rest` is NULL, it is called after about every millisecond of sorting. */
+/* Returns all memtable_row_count changes, sorted by key and then by version, in an array that
+ * the caller frees with mem_free. Unless `rest` is NULL, it is called after about every millisecond of sorting. */
 struct memtable_change *memtable_changes(const struct memtable *m, void (*rest)(void *),
                                          void *argument);
+/* The same for the system table, whose rows have only a key, a value and a version. Each key has
+ * one change, which may delete a row that the base does not have. */
+uint32_t memtable_system_count(const struct memtable *m);
+struct memtable_change *memtable_system_changes(const struct memtable *m);
 /* The sessions that changed in the memtable's range, as of its last index. `*gone` is set for a
  * session that must be deleted. */
 uint32_t memtable_session_count(const struct memtable *m);

@@ -39,8 +39,10 @@ struct member_options {
 
     uint64_t election_timeout_ms, heartbeat_interval_ms;
     uint64_t trailing_entries;
-    uint64_t write_buffer_bytes; /* limit on changes that are applied but not yet in kv.db */
-    bool faults;                 /* faults may be injected */
+    uint64_t write_buffer_bytes;        /* limit on changes that are applied but not yet in kv.db */
+    uint64_t history_ms, history_bytes; /* the history of keys that it keeps as leader */
+    uint64_t data_format;               /* the highest format that it agrees to */
+    bool faults;                        /* faults may be injected */
 
     struct tls *tls;     /* NULL: the node has no TLS */
     bool tls_members;    /* it has an authority for members; otherwise it cannot have peers */
@@ -57,6 +59,8 @@ struct member_clients {
     void (*answer)(void *self, struct replica_request *r, const struct replica_answer *a);
     /* Announces the entries that are about to be passed to the state machine. */
     void (*applying)(void *self, struct entry *const *entries, size_t count);
+    /* Reports entries that the state machine has applied, after the replica has seen them. */
+    void (*applied)(void *self, const struct replica_applied_entry *results, size_t count);
     /* The state machine restarts from the state at `index`, at startup or after a snapshot. */
     void (*state_replaced)(void *self, raft_index index);
     /* Takes back a call that must be forwarded to a new leader. */

@@ -42,7 +42,9 @@ static void applied(struct work *w)
     if (me->replica) {
         uint64_t now_us = clock_now_us();
         replica_overlay(me->replica, a->overlay_bytes, now_us);
+        replica_header_changed(me->replica, &a->header);
         replica_applied(me->replica, a->results, a->count, now_us);
+        me->clients.applied(me->clients.self, a->results, a->count);
     }
 }
 

@@ -373,8 +373,10 @@ static void opened(void *argument)
              (unsigned long long)s->install.cut.index, (unsigned long long)s->install.cut.term,
              s->install.kept_tail ? "yes" : "no");
     me->clients.state_replaced(me->clients.self, s->install.cut.index);
-    if (me->replica)
+    if (me->replica) {
+        replica_header_changed(me->replica, machine_start_header(me->machine));
         replica_installed(me->replica, s->install.kept_tail, clock_now_us());
+    }
     if (r->stage == RECEIVE_INSTALLING) {
         r->installed = true;
         received(s, "installed");

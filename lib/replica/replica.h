@@ -200,6 +200,8 @@ struct replica_options {
     /* The log is retained for a snapshot's receiver until this much has been written since
      * sending began. */
     uint64_t sending_bytes_max;
+    /* The history that this member keeps as leader, and state_options.history_min_ms. */
+    uint64_t history_ms, history_bytes, history_min_ms;
 };
 
 struct replica_start {
@@ -218,6 +220,7 @@ struct replica_start {
     uint32_t membership_count;
     raft_index applied; /* the state machine's applied index, which is durable in kv.db */
     uint64_t cluster_time_ms;
+    struct state_header header; /* as of `applied` */
 };
 
 struct replica;
@@ -243,11 +246,17 @@ void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms);
 /* How this node must handle a write. */
 enum replica_route { REPLICA_HERE, REPLICA_FORWARD, REPLICA_REFUSE };
 /* Decides how to handle a write of size `bytes`. REPLICA_REFUSE fills in `a`, always with the
- * outcome not_applied, and REPLICA_FORWARD sets *leader. `deletes` says that the write only
- * deletes. `forwarded` says that it came from a peer and must not be forwarded again. */
-enum replica_route replica_route_write(struct replica *replica, size_t bytes, bool deletes,
-                                       bool forwarded, raft_id *leader, struct replica_answer *a);
-/* Submits a write for which replica_route_write returned REPLICA_HERE in the same loop
+ * outcome not_applied, and REPLICA_FORWARD sets *leader. `need` is its command_need.
+ * `forwarded` says that it came from a peer and must not be forwarded again. */
+enum replica_route replica_route_write(struct replica *replica, size_t bytes,
+                                       enum command_need need, bool forwarded, raft_id *leader,
+                                       struct replica_answer *a);
+/* Checks a command for which replica_route_write returned REPLICA_HERE against the format of the
+ * state. In format 2 it clears `has_since`, and refuses a transaction with ERR_UPGRADE_PENDING.
+ * While the format is not settled, it refuses both with a retryable error. Returns false and fills
+ * in `a` if the command is refused. */
+bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a);
+/* Submits a write that these two functions have accepted in the same loop
  * iteration. The replica holds the request until io->answer. It fills in the times of `command`. */
 void replica_write_request(struct replica *replica, struct replica_request *r,
                            struct command *command, uint64_t now_us);
@@ -298,6 +307,9 @@ void replica_told_removed(struct replica *replica, raft_index configuration_inde
 void replica_persisted(struct replica *replica, uint64_t persist, uint64_t now_us);
 void replica_applied(struct replica *replica, const struct replica_applied_entry *results,
                      size_t count, uint64_t now_us);
+/* Reports the state's header: before each call of replica_applied, as of the last of its entries,
+ * and before replica_installed. A leader proposes ticks by it. */
+void replica_header_changed(struct replica *replica, const struct state_header *header);
 /* Takes ownership of the array `entries` (freed with mem_free) and of the entries' references.
  * `code` is ERR_NOT_FOUND if the entries were compacted in the meantime. */
 void replica_log_read(struct replica *replica, uint64_t id, int code, struct entry **entries,
@@ -427,6 +439,12 @@ bool replica_stalled(const struct replica *replica);
 const struct membership *replica_membership(const struct replica *replica);
 const struct member_address *replica_address(const struct replica *replica, raft_id id);
 raft_index replica_applied_index(const struct replica *replica);
+/* Returns the state's header as of the applied index. Its `shift` converts between log indexes and
+ * versions. */
+const struct state_header *replica_header(const struct replica *replica);
+/* Returns true if the state is in format 3, or if this node leads and no entry that it has yet to
+ * apply can be an upgrade. */
+bool replica_format_settled(const struct replica *replica);
 bool replica_single_voter(const struct replica *replica); /* this node is the only voter */
 /* Returns a borrowed entry from the log cache, or NULL if it is not cached. */
 const struct entry *replica_log_entry(const struct replica *replica, raft_index index);

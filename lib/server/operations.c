@@ -14,6 +14,8 @@ const struct operation operations[API_OPS] = {
     [API_DELETE] = {"delete", API_WRITES, ROUTE_HERE, LIMITS_KEY, true, kv_write, NULL},
     [API_SCAN] = {"scan", API_READS, ROUTE_HERE, 0, true, kv_scan, NULL},
     [API_BATCH] = {"batch", API_WRITES, ROUTE_HERE, 0, true, kv_write, NULL},
+    [API_WATCH] = {"watch", API_READS, ROUTE_HERE, .serve = watch_serve},
+    [API_UPGRADE] = {"upgrade", API_WRITES, ROUTE_LEADER, .serve = upgrade_serve},
     [API_STATUS] = {"status", REPORT, ROUTE_BEST, .serve_member = member_report_status},
     [API_MEMBERS] = {"members", REPORT, ROUTE_BEST, .serve_member = member_report_status},
     [API_NODE] = {"node", REPORT, ROUTE_HERE, .serve = report_node},

@@ -130,4 +130,5 @@ void server_quiesce(struct server *s)
         next = TAILQ_NEXT(w, link);
         end_watch(s, w);
     }
+    watches_stop(s->watches);
 }

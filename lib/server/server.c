@@ -277,10 +277,19 @@ static void applying(void *server, struct entry *const *entries, size_t count)
     read_cache_handed(s->cache, entries, count);
 }
 
+static void applied(void *server, const struct replica_applied_entry *results, size_t count)
+{
+    const struct server *s = server;
+    (void)results;
+    (void)count;
+    watches_applied(s->watches);
+}
+
 static void state_replaced(void *server, raft_index index)
 {
     const struct server *s = server;
     read_cache_reset(s->cache, index);
+    watches_applied(s->watches);
 }
 
 static void forward(void *server, struct api_call *call)
@@ -309,6 +318,7 @@ struct server *server_new(struct loop *loop, struct member *member,
                                            .read = kv_read_ready,
                                            .answer = answered,
                                            .applying = applying,
+                                           .applied = applied,
                                            .state_replaced = state_replaced,
                                            .forward = forward,
                                            .reads_hang = reads_hang,
@@ -322,6 +332,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     for (int op = 0; op < API_OPS; op++)
         s->meters[op] = operations[op].measured ? mem_zalloc(sizeof(*s->meters[op])) : NULL;
     watchdog_start(s);
+    s->watches = watches_new(s);
     forward_start(s);
     reports_start(s);
     member_attach(member, &clients);
@@ -336,6 +347,7 @@ void server_start(struct server *s, const struct server_host *host)
 void server_turn(struct server *s, uint64_t now_us)
 {
     kv_read_turn(s);
+    watches_turn(s->watches, now_us);
     forward_turn(s, now_us);
 }
 
@@ -352,6 +364,7 @@ void server_free(struct server *s)
     loop_timer_free(s->watchdog);
     loop_timer_free(s->forward_timer);
     loop_timer_free(s->ready_timer);
+    watches_free(s->watches);
     read_cache_free(s->cache);
     for (int op = 0; op < API_OPS; op++)
         mem_free(s->meters[op]);

@@ -8,6 +8,8 @@
  *   kv_read.c     get and scan; scan.c checks a scan's arguments
  *   read_state.c  the part of a read that runs on the state machine thread
  *   watchdog.c    reads that the state machine does not answer in time
+ *   watch*.c      watches; see watch_internal.h
+ *   upgrade.c     the switch to format 3
  *   forward.c     requests that are forwarded to the leader
  *   reports.c     node status, readiness and health
  *   metrics.c     all metrics
@@ -22,6 +24,7 @@
 #include "lib/policy/read_cache.h"
 #include "lib/server/server.h"
 #include "lib/server/stages_internal.h"
+#include "lib/server/watch_internal.h"
 #include "lib/threads/machine.h"
 
 /* ---- operations.c ---- */
@@ -111,6 +114,8 @@ struct server {
     struct loop_timer *watchdog;
     bool watchdog_set;
 
+    struct watches *watches;
+
     struct forwarder *forwarder;
     struct loop_timer *forward_timer;
 
@@ -167,6 +172,9 @@ void forward_start(struct server *s);
 void forward_call(struct server *s, struct api_call *call);
 void forward_turn(struct server *s, uint64_t now_us);
 void forward_stop(struct server *s); /* called after the link has ended all attempts */
+
+/* ---- upgrade.c ---- */
+void upgrade_serve(struct server *s, struct api_call *call);
 
 /* ---- gate.c ---- */
 struct tls_validity;

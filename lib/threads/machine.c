@@ -200,6 +200,11 @@ uint64_t machine_start_cluster_time_ms(const struct machine *m)
     return m->image.image.cluster_time_ms;
 }
 
+const struct state_header *machine_start_header(const struct machine *m)
+{
+    return &m->image.image.header;
+}
+
 struct kv_restored machine_restored(const struct machine *m)
 {
     return m->image.restored;

@@ -36,6 +36,7 @@ struct machine_apply {
     struct entry **entries; /* released before the work's `done` callback runs */
     size_t count;
     struct replica_applied_entry *results;
+    struct state_header header; /* after the last entry */
     uint64_t overlay_bytes;
     uint32_t frozen; /* memtables that wait for the flusher or are being flushed */
     uint64_t posted_us, took_us;
@@ -110,6 +111,8 @@ struct machine;
 int machine_start(const struct machine_options *options, struct machine **out, struct err *err);
 raft_index machine_start_applied(const struct machine *m);
 uint64_t machine_start_cluster_time_ms(const struct machine *m);
+const struct state_header *machine_start_header(
+    const struct machine *m);                                 /* and after machine_open */
 struct kv_restored machine_restored(const struct machine *m); /* also valid after machine_open */
 
 /* Sets the cluster id, which the flusher writes to kv.db. Call it once. */

@@ -117,6 +117,7 @@ static void run_apply(struct machine *m, struct machine_apply *a)
         entry_unref(e);
     }
     a->count = applied;
+    a->header = *state_header(m->state);
     fault_point(m->options.faults, API_FAULT_AFTER_APPLY);
     mem_free(a->entries);
     a->entries = NULL;

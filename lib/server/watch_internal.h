@@ -1,0 +1,27 @@
+/* The watches of a node, as the rest of the server sees them. */
+#ifndef RAFTKV_SERVER_WATCH_INTERNAL_H
+#define RAFTKV_SERVER_WATCH_INTERNAL_H
+
+#include <stdint.h>
+
+struct api_call;
+struct server;
+struct watches;
+
+struct watches *watches_new(struct server *s);
+void watches_free(struct watches *w);
+void watch_serve(struct server *s, struct api_call *call);
+/* Reports that the state has advanced, by entries or by a snapshot. */
+void watches_applied(struct watches *w);
+void watches_turn(struct watches *w, uint64_t now_us); /* at the end of each loop iteration */
+/* Ends all watches, and refuses new ones, because the node is stopping. May be called again. */
+void watches_stop(struct watches *w);
+
+struct watch_stats {
+    uint64_t open, behind; /* watches now, and those of them that are not up to date */
+    uint64_t events;       /* delivered since the start */
+    uint64_t compacted;    /* watches that ended because their position left the history */
+};
+struct watch_stats watches_stats(const struct watches *w);
+
+#endif
