@@ -1,4 +1,4 @@
-/* The in-memory base, which consists of a tree of rows and a tree of sessions. */
+/* The in-memory base, which has a tree for each table and one for the sessions. */
 #include "lib/kv/base_map.h"
 
 #include <bsd/sys/tree.h>
@@ -6,6 +6,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/map_history_internal.h"
 
 struct map_row {
     RB_ENTRY(map_row) node;
@@ -26,13 +27,23 @@ struct map_head {
     raft_index applied;
     raft_term applied_term;
     uint64_t cluster_time_ms;
+    struct state_header header;
     size_t row_count, session_count;
+};
+
+struct map_table {
+    struct state_base base;
+    struct base_map *map;
+    struct map_rows rows;
+    struct map_row *cursor;
+    bool reverse, with_value;
 };
 
 /* A change since the mark: the element that was added to a tree, and the one that it replaced.
  * Either may be NULL. If both are set for a session, it was updated in place, and `removed` is a
  * copy of its old contents. */
 struct row_change {
+    struct map_table *table;
     struct map_row *added, *removed;
 };
 
@@ -41,10 +52,10 @@ struct session_change {
 };
 
 struct base_map {
-    struct state_base base;
+    struct map_table keys, system;
+    struct map_history *history;
     struct map_head head;
     struct membership membership;
-    struct map_rows rows;
     struct map_sessions sessions;
     struct {
         bool set;
@@ -55,10 +66,6 @@ struct base_map {
         size_t row_count, row_space, session_count, session_space;
     } mark;
     struct session *image_sessions;
-    struct {
-        struct map_row *at;
-        bool reverse, with_value;
-    } cursor;
 };
 
 static int row_compare(const struct map_row *a, const struct map_row *b)
@@ -85,11 +92,23 @@ static struct row view(const struct map_row *r, bool with_value)
     return row;
 }
 
+static int map_view(void *self, raft_index *applied, struct err *err)
+{
+    const struct map_table *t = self;
+    (void)err;
+    *applied = t->map->head.applied;
+    return 0;
+}
+
+static struct map_row *find_row(struct map_table *t, struct slice key)
+{
+    struct map_row probe = {.row.key = key};
+    return RB_FIND(map_rows, &t->rows, &probe);
+}
+
 static int map_get(void *self, struct slice key, bool with_value, struct row *row, struct err *err)
 {
-    struct base_map *map = self;
-    struct map_row probe = {.row.key = key};
-    const struct map_row *found = RB_FIND(map_rows, &map->rows, &probe);
+    const struct map_row *found = find_row(self, key);
     if (!found)
         return err_set(err, ERR_NOT_FOUND, "no such key");
     *row = view(found, with_value);
@@ -99,39 +118,41 @@ static int map_get(void *self, struct slice key, bool with_value, struct row *ro
 static int map_seek(void *self, struct slice from, bool reverse, bool with_value, struct err *err)
 {
     (void)err;
-    struct base_map *map = self;
+    struct map_table *t = self;
     struct map_row probe = {.row.key = from};
-    struct map_row *at = from.len > 0 || !reverse ? RB_NFIND(map_rows, &map->rows, &probe) : NULL;
+    struct map_row *at = from.len > 0 || !reverse ? RB_NFIND(map_rows, &t->rows, &probe) : NULL;
     if (reverse)
-        at = at ? RB_PREV(map_rows, &map->rows, at) : RB_MAX(map_rows, &map->rows);
-    map->cursor.at = at;
-    map->cursor.reverse = reverse;
-    map->cursor.with_value = with_value;
+        at = at ? RB_PREV(map_rows, &t->rows, at) : RB_MAX(map_rows, &t->rows);
+    t->cursor = at;
+    t->reverse = reverse;
+    t->with_value = with_value;
     return 0;
 }
 
 static int map_next(void *self, struct row *row, struct err *err)
 {
-    struct base_map *map = self;
-    struct map_row *at = map->cursor.at;
+    struct map_table *t = self;
+    struct map_row *at = t->cursor;
     if (!at)
         return err_set(err, ERR_NOT_FOUND, "no more rows");
-    *row = view(at, map->cursor.with_value);
-    map->cursor.at =
-        map->cursor.reverse ? RB_PREV(map_rows, &map->rows, at) : RB_NEXT(map_rows, &map->rows, at);
+    *row = view(at, t->with_value);
+    t->cursor = t->reverse ? RB_PREV(map_rows, &t->rows, at) : RB_NEXT(map_rows, &t->rows, at);
     return 0;
 }
 
 const struct state_base *base_map_base(struct base_map *map)
 {
-    return &map->base;
+    return &map->keys.base;
 }
 
 /* ---- changes ---- */
 
 /* While a mark is set, a removed row is kept until the next mark. */
-static void note_row(struct base_map *map, struct map_row *added, struct map_row *removed)
+static void note_row(struct map_table *t, struct map_row *added, struct map_row *removed)
 {
+    struct base_map *map = t->map;
+    if (t == &map->keys)
+        map->head.row_count += (size_t)(added != NULL) - (removed != NULL);
     if (!map->mark.set) {
         mem_free(removed);
         return;
@@ -140,7 +161,7 @@ static void note_row(struct base_map *map, struct map_row *added, struct map_row
         map->mark.row_space = map->mark.row_space ? 2 * map->mark.row_space : 32;
         map->mark.rows = mem_realloc(map->mark.rows, map->mark.row_space * sizeof(*map->mark.rows));
     }
-    map->mark.rows[map->mark.row_count++] = (struct row_change){added, removed};
+    map->mark.rows[map->mark.row_count++] = (struct row_change){t, added, removed};
 }
 
 static void note_session(struct base_map *map, struct map_session *added,
@@ -175,7 +196,7 @@ static void replace_row(struct map_rows *rows, const struct map_row *old, struct
         RB_PARENT(RB_RIGHT(row, node), node) = row;
 }
 
-static void put_row(struct base_map *map, const struct row *row)
+static void put_row(struct map_table *t, const struct row *row)
 {
     struct map_row *r = mem_alloc(sizeof(*r) + row->key.len + row->value.len);
     memcpy(r->bytes, row->key.data, row->key.len);
@@ -184,22 +205,42 @@ static void put_row(struct base_map *map, const struct row *row)
     r->row = *row;
     r->row.key.data = r->bytes;
     r->row.value.data = r->bytes + row->key.len;
-    struct map_row *old = RB_INSERT(map_rows, &map->rows, r);
+    struct map_row *old = RB_INSERT(map_rows, &t->rows, r);
     if (old)
-        replace_row(&map->rows, old, r);
-    map->head.row_count += !old;
-    note_row(map, r, old);
+        replace_row(&t->rows, old, r);
+    note_row(t, r, old);
 }
 
-static void delete_row(struct base_map *map, struct slice key)
+static void delete_row(struct map_table *t, struct slice key)
 {
-    struct map_row probe = {.row.key = key};
-    struct map_row *old = RB_FIND(map_rows, &map->rows, &probe);
+    struct map_row *old = find_row(t, key);
     if (!old)
         return;
-    RB_REMOVE(map_rows, &map->rows, old);
-    map->head.row_count--;
-    note_row(map, NULL, old);
+    RB_REMOVE(map_rows, &t->rows, old);
+    note_row(t, NULL, old);
+}
+
+/* Writes the changes, and frees them. Unless `history` is NULL, each becomes an event there. */
+static void write_changes(struct map_table *t, struct memtable_change *changes, uint32_t count,
+                          struct map_history *history)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        struct event e = {*changes[i].row, changes[i].deleted, changes[i].expired, {.version = 0}};
+        if (history) {
+            const struct map_row *former = find_row(t, e.row.key);
+            if (former)
+                e.former = former->row;
+            if (!e.deleted)
+                row_follow(&e.row, former ? &e.former : NULL);
+            map_history_set(history, changes[i].position, &e);
+        }
+        if (e.deleted)
+            delete_row(t, e.row.key);
+        else
+            put_row(t, &e.row);
+    }
+    mem_free(changes);
+    t->cursor = NULL;
 }
 
 static void put_session(struct base_map *map, const struct session *session, bool gone)
@@ -232,14 +273,14 @@ static void set_membership(struct membership *to, const struct membership *from)
 void base_map_flush(struct base_map *map, const struct memtable *m)
 {
     ASSERT(memtable_first_index(m) == map->head.applied + 1);
-    struct memtable_change *changes = memtable_changes(m, NULL, NULL);
-    for (uint32_t i = 0; i < memtable_row_count(m); i++) {
-        if (changes[i].deleted)
-            delete_row(map, changes[i].row->key);
-        else
-            put_row(map, changes[i].row);
-    }
-    mem_free(changes);
+    struct map_history *history = memtable_keeps_history(m) ? map->history : NULL;
+    if (history)
+        map_history_extend(history, memtable_row_count(m));
+    write_changes(&map->keys, memtable_changes(m, NULL, NULL), memtable_row_count(m), history);
+    if (memtable_system_count(m) > 0)
+        write_changes(&map->system, memtable_system_changes(m), memtable_system_count(m), NULL);
+    map->head.header = *memtable_header(m);
+    map_history_trim(map->history, map->head.header.floor);
     for (uint32_t i = 0; i < memtable_session_count(m); i++) {
         bool gone;
         const struct session *session = memtable_session(m, i, &gone);
@@ -249,31 +290,59 @@ void base_map_flush(struct base_map *map, const struct memtable *m)
     map->head.applied_term = memtable_last_term(m);
     map->head.cluster_time_ms = memtable_cluster_time_ms(m);
     set_membership(&map->membership, memtable_membership(m));
-    map->cursor.at = NULL;
 }
 
 /* ---- creation, marks and inspection ---- */
 
-struct base_map *base_map_new(void)
+static void table_init(struct map_table *t, struct base_map *map)
+{
+    t->base = (struct state_base){
+        .self = t, .view = map_view, .get = map_get, .seek = map_seek, .next = map_next};
+    t->map = map;
+    RB_INIT(&t->rows);
+}
+
+static void table_copy(struct map_table *to, const struct map_table *from)
+{
+    struct map_rows rows = from->rows; /* the traversal macros do not accept const pointers */
+    struct map_row *row;
+    RB_FOREACH(row, map_rows, &rows)
+    put_row(to, &row->row);
+}
+
+static void table_release(struct map_table *t)
+{
+    struct map_row *row;
+    while ((row = RB_ROOT(&t->rows))) {
+        RB_REMOVE(map_rows, &t->rows, row);
+        mem_free(row);
+    }
+}
+
+static struct base_map *map_with(struct map_history *history)
 {
     struct base_map *map = mem_zalloc(sizeof(*map));
-    map->base =
-        (struct state_base){.self = map, .get = map_get, .seek = map_seek, .next = map_next};
-    RB_INIT(&map->rows);
+    table_init(&map->keys, map);
+    table_init(&map->system, map);
+    map->history = history;
+    map->keys.base.system = &map->system.base;
+    map->keys.base.history = map_history_base(history);
     RB_INIT(&map->sessions);
     return map;
 }
 
+struct base_map *base_map_new(void)
+{
+    return map_with(map_history_new());
+}
+
 struct base_map *base_map_clone(const struct base_map *map)
 {
-    struct base_map *clone = base_map_new();
-    /* Copy the tree heads, because the traversal macros do not accept const pointers. */
-    struct map_rows rows = map->rows;
+    struct base_map *clone = map_with(map_history_clone(map->history));
     struct map_sessions sessions = map->sessions;
-    struct map_row *row;
     struct map_session *session;
-    RB_FOREACH(row, map_rows, &rows)
-    put_row(clone, &row->row);
+    table_copy(&clone->keys, &map->keys);
+    table_copy(&clone->system, &map->system);
     RB_FOREACH(session, map_sessions, &sessions)
     put_session(clone, &session->session, false);
     clone->head = map->head;
@@ -290,6 +359,7 @@ void base_map_mark(struct base_map *map)
     map->mark.row_count = map->mark.session_count = 0;
     map->mark.head = map->head;
     set_membership(&map->mark.membership, &map->membership);
+    map_history_mark(map->history);
     map->mark.set = true;
 }
 
@@ -299,9 +369,9 @@ void base_map_return(struct base_map *map)
     for (size_t i = map->mark.row_count; i > 0; i--) { /* undo the newest change first */
         struct row_change *c = &map->mark.rows[i - 1];
         if (c->added)
-            RB_REMOVE(map_rows, &map->rows, c->added);
+            RB_REMOVE(map_rows, &c->table->rows, c->added);
         if (c->removed)
-            RB_INSERT(map_rows, &map->rows, c->removed);
+            RB_INSERT(map_rows, &c->table->rows, c->removed);
         mem_free(c->added);
     }
     for (size_t i = map->mark.session_count; i > 0; i--) {
@@ -319,7 +389,8 @@ void base_map_return(struct base_map *map)
     map->mark.row_count = map->mark.session_count = 0;
     map->head = map->mark.head;
     set_membership(&map->membership, &map->mark.membership);
-    map->cursor.at = NULL;
+    map_history_return(map->history);
+    map->keys.cursor = map->system.cursor = NULL;
 }
 
 void base_map_free(struct base_map *map)
@@ -327,11 +398,9 @@ void base_map_free(struct base_map *map)
     if (!map)
         return;
     base_map_mark(map); /* frees the removed elements that were kept */
-    struct map_row *row;
-    while ((row = RB_ROOT(&map->rows))) {
-        RB_REMOVE(map_rows, &map->rows, row);
-        mem_free(row);
-    }
+    table_release(&map->keys);
+    table_release(&map->system);
+    map_history_free(map->history);
     struct map_session *session;
     while ((session = RB_ROOT(&map->sessions))) {
         RB_REMOVE(map_sessions, &map->sessions, session);
@@ -356,6 +425,7 @@ void base_map_image(struct base_map *map, struct state_image *image)
         .applied = map->head.applied,
         .applied_term = map->head.applied_term,
         .cluster_time_ms = map->head.cluster_time_ms,
+        .header = map->head.header,
         .membership = map->membership,
         .sessions = map->image_sessions,
         .session_count = count,

@@ -1,5 +1,5 @@
 /*
- * Applies a batch. All of its writes get the index of its entry as their version. As with single
+ * Applies a batch. All of its writes get the version of its entry. As with single
  * writes, every step that can fail is done first, for all writes, and the steps that change the
  * state cannot fail.
  */
@@ -36,61 +36,49 @@ static uint32_t read_writes(const struct hash_index *overlay, struct slice write
     return count;
 }
 
-static int evaluate(struct state *s, struct place *places, uint32_t count,
-                    uint8_t existed[BATCH_EXISTED_BYTES], struct err *err)
+static void evaluate(struct draft *d, struct place *places, uint32_t count,
+                     uint8_t existed[BATCH_EXISTED_BYTES])
 {
     for (uint32_t i = 0; i < count; i++) {
         struct place *p = &places[i];
-        uint64_t version;
-        p->newest = overlay_find(&s->overlay, p->write.key, p->hash);
+        p->newest = overlay_find(&d->state->overlay[TABLE_KEYS], p->write.key, p->hash);
         if (p->write.op != COMMAND_DELETE)
             continue;
-        int code = state_key_version(s, p->write.key, p->newest, &version, err);
-        if (code != 0)
-            return code;
-        if (version > 0)
+        struct row row =
+            draft_lookup(d, &(struct lookup){.key = p->write.key, .newest = p->newest});
+        if (row.version > 0) {
             existed[i / 8] |= (uint8_t)(1u << i % 8);
+            draft_key_goes(d, p->write.key, row.lease);
+        }
     }
-    return 0;
 }
 
 /* Each row gets its own entry, which holds only its key and value. If rows pointed into the
  * batch's entry, one row could keep two megabytes alive, and that memory would be charged either
  * to no row or to each of a thousand. */
-static void write_row(struct state *s, const struct place *place, uint64_t version,
-                      uint64_t wall_ms)
+static void write_row(struct draft *d, const struct place *place)
 {
-    const struct command_write *w = &place->write;
-    struct entry *own = entry_alloc(RAFT_NORMAL, w->key.len + w->value.len);
-    uint8_t *value = own->data + w->key.len;
-    memcpy(own->data, w->key.data, w->key.len);
-    if (w->value.len > 0)
-        memcpy(value, w->value.data, w->value.len);
-    struct row row = {
-        .key = slice_of(own->data, w->key.len),
-        .value = slice_of(value, w->value.len),
-        .version = version,
-        .timestamp_ms = wall_ms,
-    };
-    memtable_write(state_active(s), &s->overlay, place->newest, place->hash, own, &row,
-                   w->op == COMMAND_DELETE);
-    entry_unref(own);
+    struct memwrite w = {.hash = place->hash,
+                         .newest = place->newest,
+                         .row = {.key = place->write.key, .value = place->write.value},
+                         .deleted = place->write.op == COMMAND_DELETE};
+    w.entry = row_copy(&w.row);
+    draft_write_through(d, &w);
+    entry_unref(w.entry);
 }
 
-int batch_apply(struct state *s, const struct entry *e, const struct command *c,
-                struct apply_result *result, struct err *err)
+void batch_apply(struct draft *d, const struct command *c, struct apply_result *result)
 {
     struct place places[LIMIT_BATCH_WRITES];
     ASSERT(c->write_count <= LIMIT_BATCH_WRITES);
     memset(result->batch_existed, 0, sizeof(result->batch_existed));
-    uint32_t count = read_writes(&s->overlay, c->writes, places);
-    int code = evaluate(s, places, count, result->batch_existed, err);
-    if (code != 0)
-        return code;
+    uint32_t count = read_writes(&d->state->overlay[TABLE_KEYS], c->writes, places);
+    evaluate(d, places, count, result->batch_existed);
+    if (d->code != 0)
+        return;
     for (uint32_t i = 0; i < count; i++)
         if (places[i].write.op == COMMAND_PUT || batch_existed(result->batch_existed, i))
-            write_row(s, &places[i], e->index, c->wall_ms);
-    result->version = e->index;
-    result->timestamp_ms = c->wall_ms;
-    return 0;
+            write_row(d, &places[i]);
+    result->version = d->version;
+    result->timestamp_ms = d->wall_ms;
 }

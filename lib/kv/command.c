@@ -8,6 +8,12 @@
  *     expire     = count u8, { len u8, client }…
  *     batch      = client_len u8, count u16, [seq u64] if client_len > 0, client,
  *                  { op u8, key_len u16, value_len u32, key, value }…  keys strictly ascending
+ *     txn        = client_len u8, queue u8, [waiter u64] if there is a queue,
+ *                  [seq u64] if client_len > 0, client, steps (see txn.c)
+ *     tick       = keep_ms u64, keep_bytes u64
+ *     upgrade    = nothing
+ *
+ * The format is 1, or 2 if `since u64` follows at the very end.
  *
  * Integers are little endian. Every command has exactly one encoding, so two commands are equal
  * if and only if their bytes are.
@@ -18,15 +24,18 @@
 #include <string.h>
 
 #include "lib/base/check.h"
-#include "lib/base/hash.h"
+#include "lib/kv/txn_internal.h"
 #include "lib/kv/wire_internal.h"
 
 enum {
     COMMAND_FORMAT = 1,
+    COMMAND_FORMAT_SINCE = 2,
     COMMON_BYTES = 1 + 1 + 8 + 8,
     WRITE_BYTES = 1 + 1 + 2 + 4,
     BATCH_BYTES = 1 + 2,
     BATCHED_BYTES = 1 + 2 + 4,
+    TXN_BYTES = 1 + 1,
+    TICK_BYTES = 8 + 8,
 };
 
 _Static_assert(LIMIT_KEY_BYTES <= UINT16_MAX, "key_len is a u16");
@@ -41,6 +50,9 @@ _Static_assert(COMMON_BYTES + BATCH_BYTES + 8 + COMMAND_CLIENT_BYTES +
                        LIMIT_BATCH_WRITES * BATCHED_BYTES + LIMIT_BATCH_BYTES <=
                    LIMIT_ENTRY_BYTES,
                "a batch fits into an entry");
+_Static_assert(COMMON_BYTES + TXN_BYTES + 3 * 8 + COMMAND_CLIENT_BYTES + TXN_BYTES_MAX <=
+                   LIMIT_ENTRY_BYTES,
+               "a transaction fits into an entry");
 
 bool client_id_valid(const void *id, size_t len)
 {
@@ -126,9 +138,26 @@ static const char *batch_flaw(const struct command *c)
     return r.left > 0 ? "extra bytes after the writes of a batch" : session_flaw(c);
 }
 
-static const char *command_flaw(const struct command *c)
+static const char *txn_flaw(const struct command *c)
 {
+    if (txn_check(c->steps, NULL) != 0)
+        return "invalid steps of a transaction";
+    if (c->queue > QUEUE_LEAVE || (c->queue != QUEUE_NONE) != (c->waiter > 0) ||
+        c->waiter > INT64_MAX)
+        return "invalid queue or waiter";
+    if (c->queue != QUEUE_NONE && !txn_is_lock(c->steps))
+        return "only a lock can wait in a queue";
+    return session_flaw(c);
+}
+
+const char *command_flaw(const struct command *c)
+{
+    if (c->has_since && c->seq != 1)
+        return "only the first write of a session has a starting version";
     switch (c->op) {
+    case COMMAND_UPGRADE:
+    case COMMAND_TICK: return NULL;
+    case COMMAND_TXN: return txn_flaw(c);
     case COMMAND_PUT:
     case COMMAND_DELETE: return write_flaw(c);
     case COMMAND_BATCH: return batch_flaw(c);
@@ -145,7 +174,9 @@ static const char *command_flaw(const struct command *c)
 
 size_t command_encoded_bytes(const struct command *c)
 {
-    size_t bytes = COMMON_BYTES;
+    size_t bytes = COMMON_BYTES + (c->has_since ? sizeof(c->since) : 0);
+    if (c->op == COMMAND_UPGRADE || c->op == COMMAND_TICK)
+        return bytes + (c->op == COMMAND_TICK ? TICK_BYTES : 0);
     if (c->op == COMMAND_EXPIRE_SESSIONS) {
         bytes += 1;
         for (uint32_t i = 0; i < c->expire_count; i++)
@@ -153,6 +184,8 @@ size_t command_encoded_bytes(const struct command *c)
         return bytes;
     }
     bytes += c->client.len > 0 ? 8 + c->client.len : 0;
+    if (c->op == COMMAND_TXN)
+        return bytes + TXN_BYTES + (c->queue != QUEUE_NONE ? sizeof(c->waiter) : 0) + c->steps.len;
     if (c->op == COMMAND_BATCH)
         return bytes + BATCH_BYTES + c->writes.len;
     bytes += WRITE_BYTES;
@@ -202,6 +235,15 @@ static uint8_t *put_batch(uint8_t *out, const struct command *c)
     return put_bytes(out, c->writes);
 }
 
+static uint8_t *put_txn(uint8_t *out, const struct command *c)
+{
+    *out++ = (uint8_t)c->client.len;
+    *out++ = (uint8_t)c->queue;
+    if (c->queue != QUEUE_NONE)
+        out = put_u64(out, c->waiter);
+    return put_bytes(put_session(out, c), c->steps);
+}
+
 static uint8_t *put_expire(uint8_t *out, const struct command *c)
 {
     *out++ = (uint8_t)c->expire_count;
@@ -216,7 +258,7 @@ void command_encode(const struct command *c, uint8_t *out)
 {
     ASSERT(command_flaw(c) == NULL);
     uint8_t *const begin = out;
-    *out++ = COMMAND_FORMAT;
+    *out++ = c->has_since ? COMMAND_FORMAT_SINCE : COMMAND_FORMAT;
     *out++ = (uint8_t)c->op;
     out = put_u64(out, c->wall_ms);
     out = put_u64(out, c->cluster_time_ms);
@@ -225,7 +267,12 @@ void command_encode(const struct command *c, uint8_t *out)
     case COMMAND_DELETE: out = put_write(out, c); break;
     case COMMAND_BATCH: out = put_batch(out, c); break;
     case COMMAND_EXPIRE_SESSIONS: out = put_expire(out, c); break;
+    case COMMAND_TXN: out = put_txn(out, c); break;
+    case COMMAND_TICK: out = put_u64(put_u64(out, c->keep_ms), c->keep_bytes); break;
+    case COMMAND_UPGRADE: break;
     }
+    if (c->has_since)
+        out = put_u64(out, c->since);
     ASSERT((size_t)(out - begin) == command_encoded_bytes(c));
 }
 
@@ -259,37 +306,6 @@ bool command_write_next(struct slice *rest, struct command_write *w)
     bool whole = read_write(&r, w);
     ASSERT(whole);
     *rest = slice_of(r.at, r.left);
-    return true;
-}
-
-void command_changes(const struct entry *e, command_change_visitor *visit, void *argument)
-{
-    struct command c;
-    struct command_write w;
-    if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &c, NULL) != 0)
-        return;
-    switch (c.op) {
-    case COMMAND_PUT:
-    case COMMAND_DELETE:
-        visit(argument, &(struct command_change){COMMAND_CHANGES_KEY, c.key});
-        break;
-    case COMMAND_BATCH:
-        while (command_write_next(&c.writes, &w))
-            visit(argument, &(struct command_change){COMMAND_CHANGES_KEY, w.key});
-        break;
-    case COMMAND_EXPIRE_SESSIONS: break;
-    }
-}
-
-bool command_only_deletes(const struct command *c)
-{
-    struct command_write w;
-    struct slice rest = c->writes;
-    if (c->op != COMMAND_BATCH)
-        return c->op == COMMAND_DELETE || c->op == COMMAND_EXPIRE_SESSIONS;
-    while (command_write_next(&rest, &w))
-        if (w.op != COMMAND_DELETE)
-            return false;
     return true;
 }
 
@@ -327,29 +343,51 @@ static void decode_expire(struct reader *r, struct command *c)
     }
 }
 
-int command_decode(struct slice in, struct command *c, struct err *err)
+static void decode_txn(struct reader *r, struct command *c)
+{
+    size_t client_len = reader_u8(r);
+    c->queue = (enum command_queue)reader_u8(r);
+    if (c->queue != QUEUE_NONE)
+        c->waiter = reader_u64(r);
+    if (client_len > 0)
+        c->seq = reader_u64(r);
+    c->client = reader_bytes(r, client_len);
+    c->steps = reader_bytes(r, r->left);
+}
+
+/* Decodes the fields without judging them. */
+static void decode_fields(struct reader *r, struct command *c)
 {
     /* Do not clear the whole struct: `expire` takes a kilobyte and writes do not use it. */
-    c->client = c->key = c->value = c->writes = (struct slice){NULL, 0};
-    c->write_count = 0;
-    c->seq = 0;
-    c->condition = CONDITION_NONE;
-    c->expected = 0;
-    c->expire_count = 0;
+    memset(c, 0, offsetof(struct command, expire));
+    c->has_since = reader_u8(r) == COMMAND_FORMAT_SINCE;
+    if (c->has_since && r->left >= sizeof(c->since)) {
+        r->left -= sizeof(c->since);
+        c->since = le64dec(r->at + r->left);
+    }
+    c->op = (enum command_op)reader_u8(r);
+    c->wall_ms = reader_u64(r);
+    c->cluster_time_ms = reader_u64(r);
+    switch (c->op) {
+    case COMMAND_EXPIRE_SESSIONS: decode_expire(r, c); break;
+    case COMMAND_BATCH: decode_batch(r, c); break;
+    case COMMAND_TXN: decode_txn(r, c); break;
+    case COMMAND_TICK:
+        c->keep_ms = reader_u64(r);
+        c->keep_bytes = reader_u64(r);
+        break;
+    case COMMAND_UPGRADE: break;
+    default: decode_write(r, c); break;
+    }
+}
 
+int command_decode(struct slice in, struct command *c, struct err *err)
+{
     struct reader r = reader_of(in);
-    uint8_t format = reader_u8(&r);
-    if (r.failed || format != COMMAND_FORMAT)
+    uint8_t format = in.len > 0 ? in.data[0] : 0;
+    decode_fields(&r, c);
+    if (format != COMMAND_FORMAT && format != COMMAND_FORMAT_SINCE)
         return err_set(err, ERR_CORRUPT, "command: unknown format %u", format);
-    c->op = (enum command_op)reader_u8(&r);
-    c->wall_ms = reader_u64(&r);
-    c->cluster_time_ms = reader_u64(&r);
-    if (c->op == COMMAND_EXPIRE_SESSIONS)
-        decode_expire(&r, c);
-    else if (c->op == COMMAND_BATCH)
-        decode_batch(&r, c);
-    else
-        decode_write(&r, c);
     if (r.failed)
         return err_set(err, ERR_CORRUPT, "command: truncated at %zu bytes", in.len);
     const char *flaw = command_flaw(c);
@@ -362,25 +400,13 @@ int command_decode(struct slice in, struct command *c, struct err *err)
 
 uint32_t command_weight(const struct entry *e)
 {
-    bool batch = e->kind == RAFT_NORMAL && e->size >= COMMON_BYTES + BATCH_BYTES &&
-                 e->data[1] == COMMAND_BATCH;
-    uint32_t writes = batch ? le16dec(e->data + COMMON_BYTES + 1) : 0;
-    return e->size + writes * COMMAND_ROW_BYTES;
-}
-
-/* Fingerprints are stored in sessions, on disk and in snapshots, so the value for a given
- * request must never change. */
-uint64_t command_fingerprint(const struct command *c)
-{
-    uint8_t head[1 + 1 + 8 + 8 + 8];
-    head[0] = (uint8_t)c->op;
-    head[1] = (uint8_t)c->condition;
-    le64enc(head + 2, c->expected);
-    le64enc(head + 10, c->op == COMMAND_BATCH ? c->writes.len : c->key.len);
-    le64enc(head + 18, c->value.len);
-    uint64_t h = hash64(head, sizeof(head), 0);
-    if (c->op == COMMAND_BATCH)
-        return hash64(c->writes.data, c->writes.len, h);
-    h = hash64(c->key.data, c->key.len, h);
-    return hash64(c->value.data, c->value.len, h);
+    enum { WAITER_ROWS = 5 };
+    struct reader r = reader_of(slice_of(e->data, e->size));
+    struct command c;
+    if (e->kind != RAFT_NORMAL || e->size < COMMON_BYTES || e->data[1] < COMMAND_BATCH)
+        return e->size;
+    decode_fields(&r, &c);
+    uint32_t rows = c.write_count + txn_rows(c.steps) + (c.queue != QUEUE_NONE ? WAITER_ROWS : 0) +
+                    (c.op == COMMAND_TICK ? COMMAND_TICK_ROWS : 0);
+    return e->size + rows * COMMAND_ROW_BYTES;
 }

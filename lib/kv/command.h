@@ -41,7 +41,8 @@ enum command_op {
 enum command_queue {
     QUEUE_NONE,
     /* The waiter joins the queue, or keeps its place there for another state_options.waiter_ms. The
-     * result is ERR_AGAIN, which the session does not record, so the command may be sent again. */
+     * result is ERR_AGAIN, and the same command may be sent again, because its session records only
+     * that it waits. Any other result of the transaction removes the waiter from the queue. */
     QUEUE_WAIT,
     QUEUE_LAST,  /* the waiter leaves the queue, and the result is ERR_PRECONDITION_FAILED */
     QUEUE_LEAVE, /* as QUEUE_LAST, even if the key is free */
@@ -95,7 +96,7 @@ void command_encode(const struct command *c, uint8_t *out);
 int command_decode(struct slice in, struct command *c, struct err *err);
 /* The weight of an entry is its size plus, for each row that it may write besides a lone key,
  * the size of that row in memory. A row can be twenty times as large as its encoded write. */
-enum { COMMAND_ROW_BYTES = 192 };
+enum { COMMAND_ROW_BYTES = 192, COMMAND_TICK_ROWS = 1024 };
 uint32_t command_weight(const struct entry *e);
 /* The writes of a batch are encoded consecutively, in strictly ascending order of keys. Each key
  * therefore appears once, and equal batches have equal bytes. */

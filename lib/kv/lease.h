@@ -19,6 +19,8 @@ struct lease {
     uint64_t deadline_ms; /* in cluster time; slightly more than a TTL after the last renewal */
 };
 
+/* These return ERR_UPGRADE_PENDING in format 2. An `emit` function must not call the state. */
+
 /* Returns ERR_LEASE_UNKNOWN if there is no such lease, or if it has ended. */
 int state_lease(struct state *s, uint64_t id, struct lease *out, struct err *err);
 /* Calls `emit` for up to `limit` leases with ids above `after`, in order. */

@@ -38,16 +38,20 @@ void shared_membership_unref(struct shared_membership *m)
         mem_free(m);
 }
 
-struct memtable *memtable_new(uint64_t number, raft_index first, bool in_order)
+struct memtable *memtable_new(uint64_t number, raft_index first, bool in_order, bool keeps_history)
 {
     ASSERT(first > 0);
     struct memtable *m = mem_zalloc(sizeof(*m));
     m->number = number;
     m->first = first;
     m->last = first - 1;
-    m->in_order = in_order;
-    RB_INIT(&m->rows);
-    SLIST_INIT(&m->chunks);
+    m->keeps_history = keeps_history;
+    for (int table = 0; table < TABLES; table++) {
+        RB_INIT(&m->rows[table].tree);
+        TAILQ_INIT(&m->rows[table].chunks);
+    }
+    m->rows[TABLE_KEYS].in_order = in_order;
+    m->rows[TABLE_SYSTEM].in_order = true; /* ticks scan it, and must not wait for a sort */
     return m;
 }
 
@@ -60,28 +64,31 @@ static void overlay_forget(struct hash_index *overlay, struct memrow *row)
         hash_index_remove(overlay, &row->link);
 }
 
-bool memtable_drop(struct memtable *m, struct hash_index *overlay, uint32_t rows)
+bool memtable_drop(struct memtable *m, struct hash_index overlays[TABLES], uint32_t rows)
 {
-    struct memrow_chunk *chunk;
-    while ((chunk = SLIST_FIRST(&m->chunks))) {
-        while (chunk->used > 0) {
-            if (rows == 0)
-                return true;
-            rows--;
-            struct memrow *row = &chunk->rows[--chunk->used];
-            if (overlay)
-                overlay_forget(overlay, row);
-            entry_unref(row->entry);
+    for (int table = 0; table < TABLES; table++) {
+        struct memrow_chunks *list = &m->rows[table].chunks;
+        for (struct memrow_chunk *chunk = TAILQ_FIRST(list), *next; chunk; chunk = next) {
+            while (chunk->dropped < chunk->used) {
+                if (rows == 0)
+                    return true;
+                rows--;
+                struct memrow *row = &chunk->rows[chunk->dropped++];
+                if (overlays)
+                    overlay_forget(&overlays[table], row);
+                entry_unref(row->entry);
+            }
+            next = TAILQ_NEXT(chunk, chunks);
+            TAILQ_REMOVE(list, chunk, chunks);
+            mem_free(chunk);
         }
-        SLIST_REMOVE_HEAD(&m->chunks, chunks);
-        mem_free(chunk);
     }
     return false;
 }
 
-void memtable_free(struct memtable *m, struct hash_index *overlay)
+void memtable_free(struct memtable *m, struct hash_index overlays[TABLES])
 {
-    while (memtable_drop(m, overlay, UINT32_MAX))
+    while (memtable_drop(m, overlays, UINT32_MAX))
         ;
     shared_membership_unref(m->membership);
     mem_free(m->sessions);
@@ -107,24 +114,27 @@ struct memrow *overlay_find(const struct hash_index *overlay, struct slice key, 
 
 /* Rows are never freed individually, so they are allocated in chunks. The first chunk is small,
  * for memtables with few rows. */
-static struct memrow *memrow_new(struct memtable *m)
+static struct memrow *memrow_new(struct memrows *rows)
 {
-    struct memrow_chunk *chunk = SLIST_FIRST(&m->chunks);
+    struct memrow_chunk *chunk = TAILQ_LAST(&rows->chunks, memrow_chunks);
     if (!chunk || chunk->used == chunk->space) {
         uint32_t space = chunk ? chunk->space * 2 : MEMROW_CHUNK_FIRST;
         if (space > MEMROW_CHUNK_MAX)
             space = MEMROW_CHUNK_MAX;
         chunk = mem_alloc(sizeof(*chunk) + space * sizeof(struct memrow));
-        chunk->used = 0;
+        chunk->dropped = chunk->used = 0;
         chunk->space = space;
-        SLIST_INSERT_HEAD(&m->chunks, chunk, chunks);
+        TAILQ_INSERT_TAIL(&rows->chunks, chunk, chunks);
     }
-    return &chunk->rows[chunk->used++];
+    struct memrow *row = &chunk->rows[chunk->used++];
+    memset(row, 0, sizeof(*row));
+    row->position = rows->count++;
+    return row;
 }
 
-static void insert(struct memtable *m, struct memrow *row)
+static void insert(struct memrows *rows, struct memrow *row)
 {
-    struct memrow *there = RB_INSERT(memrow_tree, &m->rows, row);
+    struct memrow *there = RB_INSERT(memrow_tree, &rows->tree, row);
     ASSERT(!there);
 }
 
@@ -137,37 +147,41 @@ static uint64_t memrow_bytes(const struct entry *e)
     return sizeof(struct memrow) + entry_footprint(e->size);
 }
 
-void memtable_write(struct memtable *m, struct hash_index *overlay, struct memrow *newest,
-                    uint64_t hash, struct entry *e, const struct row *row, bool deleted)
+void memtable_write(struct memtable *m, struct hash_index overlays[TABLES],
+                    const struct memwrite *w)
 {
-    struct memrow *to = newest;
-    if (newest && newest->table == m->number) {
+    struct memrows *rows = &m->rows[w->table];
+    struct memrow *newest = w->newest, *to = newest;
+    bool here = newest && newest->table == m->number;
+    entry_ref(w->entry);
+    if (here && !newest->event) {
         m->bytes -= memrow_bytes(to->entry);
-        entry_ref(e);
         entry_unref(to->entry);
-        to->row = *row; /* also replaces the key, which pointed into the old entry */
+        to->row = w->row; /* also replaces the key, which pointed into the old entry */
     } else {
-        to = memrow_new(m);
-        memset(to, 0, sizeof(*to));
-        to->link.hash = hash;
+        to = memrow_new(rows);
+        to->link.hash = w->hash;
         to->table = m->number;
-        to->row = *row;
-        entry_ref(e);
-        if (m->in_order)
-            insert(m, to);
+        to->row = w->row;
+        to->event = m->keeps_history && w->table == TABLE_KEYS;
+        if (rows->in_order && here)
+            RB_REMOVE(memrow_tree, &rows->tree, newest);
+        if (rows->in_order)
+            insert(rows, to);
         to->older = newest;
         if (newest) {
-            ASSERT(newest->table < m->number);
+            ASSERT(newest->table <= m->number);
             newest->newer = to;
-            hash_index_replace(overlay, &newest->link, &to->link);
+            hash_index_replace(&overlays[w->table], &newest->link, &to->link);
         } else {
-            hash_index_insert(overlay, &to->link);
+            hash_index_insert(&overlays[w->table], &to->link);
         }
         m->row_count++;
     }
-    to->entry = e;
-    to->deleted = deleted;
-    m->bytes += memrow_bytes(e);
+    to->entry = w->entry;
+    to->deleted = w->deleted;
+    to->expired = w->expired;
+    m->bytes += memrow_bytes(w->entry);
 }
 
 void memtable_note_session(struct memtable *m, const struct session *session, bool gone, bool fresh,
@@ -225,7 +239,8 @@ static int by_key(const void *one, const void *other, void *pause)
 {
     const struct place *a = one, *b = other;
     step(pause);
-    return memrow_compare(a->row, b->row);
+    int order = memrow_compare(a->row, b->row);
+    return order != 0 ? order : a->row->position < b->row->position ? -1 : 1;
 }
 
 static uint64_t key_bytes(struct slice key, size_t from)
@@ -258,50 +273,55 @@ static void sort(struct place *places, uint32_t count, size_t from, struct pause
     for (uint32_t i = 0, end; i < count; i = end) {
         for (end = i + 1; end < count && places[end].bytes == places[i].bytes;)
             end++;
-        if (end - i == count) /* all tie: one key ends where the others have zero bytes */
+        if (end - i == count) /* the keys are equal, or one ends where others have zero bytes */
             qsort_r(places, count, sizeof(*places), by_key, pause);
         else if (end - i > 1)
             sort(places + i, end - i, common + sizeof(places->bytes), pause);
     }
 }
 
-/* Returns all rows in key order, in an array that the caller frees with mem_free. */
-static struct place *sorted(const struct memtable *m, struct pause *pause)
+/* Returns all rows in the order of their keys, and then of writing, in an array that the caller
+ * frees with mem_free. */
+static struct place *sorted(const struct memrows *rows, struct pause *pause)
 {
-    struct place *places = mem_alloc(m->row_count * sizeof(*places));
+    struct place *places = mem_alloc(rows->count * sizeof(*places));
     struct memrow_chunk *chunk;
     uint32_t count = 0;
-    SLIST_FOREACH(chunk, &m->chunks, chunks)
+    TAILQ_FOREACH(chunk, &rows->chunks, chunks)
     for (uint32_t i = 0; i < chunk->used; i++)
         places[count++].row = &chunk->rows[i];
-    ASSERT(count == m->row_count);
+    ASSERT(count == rows->count);
     if (count > 1)
         sort(places, count, 0, pause);
     return places;
 }
 
-static void order(struct memtable *m)
+static void order(struct memrows *rows)
 {
-    if (m->in_order)
+    if (rows->in_order)
         return;
-    struct place *places = sorted(m, &(struct pause){0});
-    for (uint32_t i = 0; i < m->row_count; i++)
-        insert(m, places[i].row);
-    m->in_order = true;
+    struct place *places = sorted(rows, &(struct pause){0});
+    for (uint32_t i = 0; i < rows->count; i++) {
+        struct memrow *row = places[i].row;
+        if (!row->newer || row->newer->table != row->table)
+            insert(rows, row);
+    }
+    rows->in_order = true;
     mem_free(places);
 }
 
-struct memrow *memtable_seek(struct memtable *m, struct slice from, bool reverse)
+struct memrow *memtable_seek(struct memtable *m, enum table table, struct slice from, bool reverse)
 {
-    order(m);
-    m->scanned = true;
+    struct memrow_tree *tree = &m->rows[table].tree;
+    order(&m->rows[table]);
+    m->rows[table].scanned = true;
     if (from.len == 0)
-        return reverse ? RB_MAX(memrow_tree, &m->rows) : RB_MIN(memrow_tree, &m->rows);
+        return reverse ? RB_MAX(memrow_tree, tree) : RB_MIN(memrow_tree, tree);
     struct memrow probe = {.row.key = from};
-    struct memrow *at = RB_NFIND(memrow_tree, &m->rows, &probe);
+    struct memrow *at = RB_NFIND(memrow_tree, tree, &probe);
     if (!reverse)
         return at;
-    return at ? RB_PREV(memrow_tree, &m->rows, at) : RB_MAX(memrow_tree, &m->rows);
+    return at ? RB_PREV(memrow_tree, tree, at) : RB_MAX(memrow_tree, tree);
 }
 
 struct memrow *memtable_step(struct memrow *row, bool reverse)
@@ -309,7 +329,52 @@ struct memrow *memtable_step(struct memrow *row, bool reverse)
     return reverse ? RB_PREV(memrow_tree, NULL, row) : RB_NEXT(memrow_tree, NULL, row);
 }
 
+/* ---- events ---- */
+
+static bool event_before(const struct memrow *r, kv_version version, struct slice key)
+{
+    return r->row.version != version ? r->row.version < version
+                                     : slice_compare(r->row.key, key) < 0;
+}
+
+/* The search begins at the end, because most readers are up to date. */
+struct memevent memtable_event_seek(struct memtable *m, kv_version version, struct slice key)
+{
+    struct memrow_chunk *chunk = TAILQ_LAST(&m->rows[TABLE_KEYS].chunks, memrow_chunks), *earlier;
+    if (!m->keeps_history || !chunk)
+        return (struct memevent){NULL, 0};
+    while (!event_before(&chunk->rows[0], version, key) &&
+           (earlier = TAILQ_PREV(chunk, memrow_chunks, chunks)))
+        chunk = earlier;
+    uint32_t low = 0, high = chunk->used;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        if (event_before(&chunk->rows[middle], version, key))
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low < chunk->used ? (struct memevent){chunk, low}
+                             : (struct memevent){TAILQ_NEXT(chunk, chunks), 0};
+}
+
+struct memevent memtable_event_step(struct memevent e)
+{
+    return e.at + 1 < e.chunk->used ? (struct memevent){e.chunk, e.at + 1}
+                                    : (struct memevent){TAILQ_NEXT(e.chunk, chunks), 0};
+}
+
 /* ---- for the flusher ---- */
+
+const struct state_header *memtable_header(const struct memtable *m)
+{
+    return &m->header;
+}
+
+bool memtable_keeps_history(const struct memtable *m)
+{
+    return m->keeps_history;
+}
 
 raft_index memtable_first_index(const struct memtable *m)
 {
@@ -343,20 +408,44 @@ const struct membership *memtable_membership(const struct memtable *m)
 
 uint32_t memtable_row_count(const struct memtable *m)
 {
-    return m->row_count;
+    return m->rows[TABLE_KEYS].count;
+}
+
+/* The rows are copied to the end of the array, without the fields that the state machine thread
+ * may be writing. */
+static struct memtable_change *changes_of(const struct memrows *rows, struct pause *pause)
+{
+    struct place *places = sorted(rows, pause);
+    struct memtable_change *changes =
+        mem_alloc(rows->count * (sizeof(*changes) + sizeof(struct row)));
+    struct row *copies = (struct row *)(changes + rows->count);
+    for (uint32_t i = 0; i < rows->count; i++, step(pause)) {
+        const struct memrow *at = places[i].row;
+        copies[i] = (struct row){.key = at->row.key,
+                                 .value = at->row.value,
+                                 .version = at->row.version,
+                                 .timestamp_ms = at->row.timestamp_ms,
+                                 .lease = at->row.lease};
+        changes[i] = (struct memtable_change){&copies[i], at->deleted, at->expired, at->position};
+    }
+    mem_free(places);
+    return changes;
 }
 
 struct memtable_change *memtable_changes(const struct memtable *m, void (*rest)(void *),
                                          void *argument)
 {
-    struct place *places = sorted(m, &(struct pause){.rest = rest, .argument = argument});
-    struct memtable_change *changes = mem_alloc(m->row_count * sizeof(*changes));
-    for (uint32_t i = 0; i < m->row_count; i++) {
-        const struct memrow *at = places[i].row;
-        changes[i] = (struct memtable_change){.row = &at->row, .deleted = at->deleted};
-    }
-    mem_free(places);
-    return changes;
+    return changes_of(&m->rows[TABLE_KEYS], &(struct pause){.rest = rest, .argument = argument});
+}
+
+uint32_t memtable_system_count(const struct memtable *m)
+{
+    return m->rows[TABLE_SYSTEM].count;
+}
+
+struct memtable_change *memtable_system_changes(const struct memtable *m)
+{
+    return changes_of(&m->rows[TABLE_SYSTEM], &(struct pause){0});
 }
 
 uint32_t memtable_session_count(const struct memtable *m)

@@ -1,12 +1,13 @@
 /*
  * Memtables, and the overlay: a hash index over all memtables of a state. The overlay finds a
- * key's newest row in one lookup, however many memtables wait for the flusher. In names such as
+ * key's newest row in one lookup, however many memtables wait for the flusher. Keys and system
+ * rows have an overlay each. In names such as
  * `overlay_bytes`, and outside lib/kv, "overlay" means the whole write buffer.
  *
  * Two threads use a frozen memtable concurrently, but they use different fields. The flusher
  * reads those that no longer change, such as the key, value and version. The state machine
  * thread changes those that link a row into the overlay (`link`, `older`, `newer`) and into the
- * tree (`node`).
+ * tree (`node`), and it fills in `row.created` and `row.writes` when they are first needed.
  */
 #ifndef RAFTKV_KV_MEMTABLE_INTERNAL_H
 #define RAFTKV_KV_MEMTABLE_INTERNAL_H
@@ -20,6 +21,8 @@
 #include "lib/kv/hash_index_internal.h"
 #include "lib/kv/state.h"
 
+enum table { TABLE_KEYS, TABLE_SYSTEM, TABLES };
+
 struct memrow {
     struct hash_link link; /* only the newest row of a key is in the overlay */
     struct memrow *older;  /* the key's other rows are chained to it, newest first */
@@ -28,7 +31,9 @@ struct memrow {
     uint64_t table;      /* the number of its memtable */
     struct entry *entry; /* a reference to the entry that the key and value point into */
     struct row row;
-    bool deleted;
+    uint32_t position; /* among the rows of its table in its memtable */
+    bool deleted, expired;
+    bool event; /* it is part of the history, so a later write does not overwrite it */
 };
 
 RB_HEAD(memrow_tree, memrow);
@@ -53,46 +58,64 @@ struct session_record {
 enum { MEMROW_CHUNK_FIRST = 16, MEMROW_CHUNK_MAX = 512 };
 
 struct memrow_chunk {
-    SLIST_ENTRY(memrow_chunk) chunks;
-    uint32_t used, space;
+    TAILQ_ENTRY(memrow_chunk) chunks;
+    uint32_t dropped, used, space;
     struct memrow rows[];
 };
 
-SLIST_HEAD(memrow_chunks, memrow_chunk);
+TAILQ_HEAD(memrow_chunks, memrow_chunk);
+
+/* The rows of one table in a memtable. */
+struct memrows {
+    uint32_t count;
+    /* If true, the newest row of each key is in `tree`, and new rows are inserted immediately. If
+     * false, the tree is empty. */
+    bool in_order;
+    bool scanned;
+    struct memrow_tree tree;     /* for scans */
+    struct memrow_chunks chunks; /* in the order of writing */
+};
 
 struct memtable {
     TAILQ_ENTRY(memtable) tables;
     uint64_t number;
     raft_index first, last; /* its range of log indexes; last == first-1 if it is empty */
     raft_term last_term;
-    uint64_t cluster_time_ms; /* this field and the next two are set when it is frozen */
+    uint64_t cluster_time_ms; /* this field and the next three are set when it is frozen */
+    struct state_header header;
     struct digest sessions_digest;
     struct shared_membership *membership;
     uint64_t bytes;
-    uint32_t row_count;
-    /* If true, all rows are in the tree `rows`, and new rows are inserted immediately. If false,
-     * the tree is empty. */
-    bool in_order;
-    bool scanned;
-    struct memrow_tree rows; /* for scans */
-    struct memrow_chunks chunks;
+    uint32_t row_count; /* in both tables */
+    bool keeps_history;
+    struct memrows rows[TABLES];
     struct session_record *sessions;
     uint32_t session_count, session_space;
 };
 
-struct memtable *memtable_new(uint64_t number, raft_index first, bool in_order);
-/* Drops up to `rows` rows, and removes them from `overlay` unless that is NULL. Returns false
+struct memtable *memtable_new(uint64_t number, raft_index first, bool in_order, bool keeps_history);
+/* Drops up to `rows` rows, oldest first, and removes them from `overlays` unless that is NULL. Returns false
  * when no row is left. Only the oldest memtable of a state may be dropped, and afterwards it may
  * only be dropped further or freed. */
-bool memtable_drop(struct memtable *m, struct hash_index *overlay, uint32_t rows);
-void memtable_free(struct memtable *m, struct hash_index *overlay); /* drops the remaining rows */
+bool memtable_drop(struct memtable *m, struct hash_index overlays[TABLES], uint32_t rows);
+/* Drops the remaining rows first. */
+void memtable_free(struct memtable *m, struct hash_index overlays[TABLES]);
 bool memtable_empty(const struct memtable *m);
 
 struct memrow *overlay_find(const struct hash_index *overlay, struct slice key, uint64_t hash);
-/* Writes a row into the active memtable. `newest` is the result of overlay_find for its key. The
- * key and value point into `e`. */
-void memtable_write(struct memtable *m, struct hash_index *overlay, struct memrow *newest,
-                    uint64_t hash, struct entry *e, const struct row *row, bool deleted);
+
+/* A row that is about to be written. */
+struct memwrite {
+    enum table table;
+    uint64_t hash;         /* the key's hash in the table's overlay */
+    struct memrow *newest; /* the result of overlay_find */
+    struct entry *entry;   /* the key and value point into it */
+    struct row row;
+    bool deleted, expired;
+};
+/* Writes a row into the active memtable. */
+void memtable_write(struct memtable *m, struct hash_index overlays[TABLES],
+                    const struct memwrite *w);
 /* Records the current contents of a session. `*record` is its position in this memtable, and is
  * assigned here if `fresh` says that it has none yet. */
 void memtable_note_session(struct memtable *m, const struct session *session, bool gone, bool fresh,
@@ -100,7 +123,16 @@ void memtable_note_session(struct memtable *m, const struct session *session, bo
 
 /* Returns the first row with a key >= `from` or, if `reverse`, the last row with a key < `from`.
  * An empty `from` selects the first or the last row of all. */
-struct memrow *memtable_seek(struct memtable *m, struct slice from, bool reverse);
+struct memrow *memtable_seek(struct memtable *m, enum table table, struct slice from, bool reverse);
 struct memrow *memtable_step(struct memrow *row, bool reverse);
+
+/* A place among the events of a memtable. `chunk` is NULL at the end. */
+struct memevent {
+    struct memrow_chunk *chunk;
+    uint32_t at;
+};
+/* Finds the first event that is not before (version, key). */
+struct memevent memtable_event_seek(struct memtable *m, kv_version version, struct slice key);
+struct memevent memtable_event_step(struct memevent e);
 
 #endif

@@ -1,12 +1,16 @@
 /*
  * A scan merges all memtables and the base, in either direction. If several sources have the
  * same key, the newest wins, and a delete in it hides the older rows.
+ *
+ * A scan of the past also merges the keys that have landmarks, which include all keys that have
+ * been deleted since. It looks up the former row of each key that has changed.
  */
 #include <string.h>
 
 #include "lib/base/check.h"
 #include "lib/base/mark.h"
 #include "lib/base/mem.h"
+#include "lib/kv/history.h"
 #include "lib/kv/state_internal.h"
 
 /* The keys from `low` (inclusive) to `high` (exclusive; empty means unbounded). */
@@ -14,17 +18,24 @@ struct range {
     struct slice low, high;
 };
 
+#define AGE_LANDMARKS (UINT32_MAX - 1)
+#define AGE_BASE      UINT32_MAX /* its row is in merge.base_row */
+
 struct source {
     struct slice key;  /* the source's current key */
-    struct memrow *at; /* NULL for the base, whose row is in merge.base_row */
-    uint32_t age;      /* 0 is the active memtable; the base is the oldest */
+    struct memrow *at; /* NULL unless the source is a memtable */
+    uint32_t age;      /* 0 is the active memtable */
 };
 
 struct merge {
     struct state *state;
+    enum table table;
     struct range range;
-    bool reverse, with_value;
+    bool reverse;
+    unsigned parts;
+    kv_version at; /* 0: the present */
     struct row base_row;
+    uint8_t *landmark; /* in a scan of the past: a copy of the last key taken from the landmarks */
     /* The top is the source with the next key in scan order; among equal keys, the newest
      * source. */
     struct source *heap;
@@ -46,9 +57,7 @@ static struct slice tighter(struct slice a, struct slice b)
     return slice_compare(a, b) <= 0 ? a : b;
 }
 
-/* Writes to `out` the first key after all keys that begin with `prefix`. Returns an empty slice
- * if there is none, because the prefix consists only of 0xff bytes. */
-static struct slice prefix_end(struct slice prefix, uint8_t *out)
+struct slice prefix_end(struct slice prefix, uint8_t *out)
 {
     size_t len = prefix.len;
     while (len > 0 && prefix.data[len - 1] == 0xff)
@@ -117,57 +126,75 @@ static void sift_down(struct merge *m, uint32_t i)
 /* Reads the base's next row. Returns 0 and sets *found, or returns an error from the base. */
 static int base_next(struct merge *m, bool *found, struct err *err)
 {
-    const struct state_base *base = m->state->base;
-    struct err detail; /* reaching the end is not an error here, and must not change `err` */
+    const struct state_base *base = state_base_of(m->state, m->table);
+    struct err detail;
     int code = base->next(base->self, &m->base_row, &detail);
     *found = code == 0 && range_has(&m->range, m->base_row.key, m->reverse);
-    if (code == 0 || code == ERR_NOT_FOUND)
-        return 0;
-    if (err)
-        *err = detail;
-    return code;
+    return base_result(code, &detail, err);
+}
+
+/* The same for the next key that has a landmark. */
+static int landmark_next(struct merge *m, struct slice from, struct slice *key, bool *found,
+                         struct err *err)
+{
+    const struct history_base *history = m->state->base->history;
+    struct err detail;
+    int code = history->landmark_key(history->self, from, m->reverse, key, &detail);
+    *found = code == 0 && range_has(&m->range, *key, m->reverse);
+    return base_result(code, &detail, err);
 }
 
 /* The overlay may also hold a row of the retired memtable. That is the same row as the base's,
  * so the versions are compared. */
-static bool has_newer(const void *state, struct slice key, uint64_t version)
+static bool has_newer(const void *state, struct slice key, kv_version version)
 {
-    const struct state *s = state;
-    const struct memrow *newest = overlay_find(&s->overlay, key, hash_index_hash(&s->overlay, key));
+    const struct memrow *newest = state_newest(state, TABLE_KEYS, key);
     return newest && newest->row.version > version;
+}
+
+static int add_base(struct merge *m, struct slice from, struct err *err)
+{
+    const struct state_base *base = state_base_of(m->state, m->table);
+    bool with_value = m->parts & ROW_VALUE, found = false;
+    struct slice key;
+    int code = state_view(m->state, err);
+    /* Skip the values that the memtables hide: reading a million deleted ones would take
+     * seconds. */
+    if (code == 0 && with_value && m->table == TABLE_KEYS && base->hide)
+        base->hide(base->self, has_newer, m->state);
+    if (code == 0)
+        code = base->seek(base->self, from, m->reverse, with_value, err);
+    if (code == 0)
+        code = base_next(m, &found, err);
+    if (found)
+        m->heap[m->count++] = (struct source){.key = m->base_row.key, .age = AGE_BASE};
+    if (code != 0 || m->at == 0 || m->at >= m->state->base_version)
+        return code;
+    m->landmark = mem_alloc(LIMIT_KEY_BYTES + 1);
+    code = landmark_next(m, from, &key, &found, err);
+    if (found)
+        m->heap[m->count++] = (struct source){.key = key, .age = AGE_LANDMARKS};
+    return code;
 }
 
 static int merge_start(struct merge *m, struct err *err)
 {
-    const struct state_base *base = m->state->base;
     struct slice from = m->reverse ? m->range.high : m->range.low;
-    m->heap = mem_calloc((size_t)m->state->frozen + 2, sizeof(*m->heap));
+    m->heap = mem_calloc((size_t)m->state->frozen + 3, sizeof(*m->heap));
     m->count = 0;
     uint32_t age = 0;
     struct memtable *table;
     TAILQ_FOREACH(table, &m->state->tables, tables)
     {
-        struct memrow *at = memtable_seek(table, from, m->reverse);
+        struct memrow *at = memtable_seek(table, m->table, from, m->reverse);
         if (at && range_has(&m->range, at->row.key, m->reverse))
             m->heap[m->count++] = (struct source){.key = at->row.key, .at = at, .age = age};
         age++;
     }
-    /* Skip the values that the memtables hide: reading a million deleted ones would take
-     * seconds. */
-    if (m->with_value && base->hide)
-        base->hide(base->self, has_newer, m->state);
-    int code = base->seek(base->self, from, m->reverse, m->with_value, err);
-    if (code != 0)
-        return code;
-    bool found;
-    code = base_next(m, &found, err);
-    if (code != 0)
-        return code;
-    if (found)
-        m->heap[m->count++] = (struct source){.key = m->base_row.key, .at = NULL, .age = age};
+    int code = add_base(m, from, err);
     for (uint32_t i = m->count / 2; i-- > 0;)
         sift_down(m, i);
-    return 0;
+    return code;
 }
 
 /* Advances the source at the top of the heap to its next row. */
@@ -175,17 +202,24 @@ static int merge_step(struct merge *m, struct err *err)
 {
     struct source *top = &m->heap[0];
     bool found;
+    int code = 0;
     if (top->at) {
         top->at = memtable_step(top->at, m->reverse);
         found = top->at && range_has(&m->range, top->at->row.key, m->reverse);
         if (found)
             top->key = top->at->row.key;
-    } else {
-        int code = base_next(m, &found, err);
-        if (code != 0)
-            return code;
+    } else if (top->age == AGE_BASE) {
+        code = base_next(m, &found, err);
         top->key = m->base_row.key;
+    } else {
+        ASSERT(m->landmark && top->key.len <= LIMIT_KEY_BYTES);
+        memcpy(m->landmark, top->key.data, top->key.len);
+        m->landmark[top->key.len] = 0; /* with this byte it is the next possible key */
+        struct slice from = slice_of(m->landmark, top->key.len + !m->reverse);
+        code = landmark_next(m, from, &top->key, &found, err);
     }
+    if (code != 0)
+        return code;
     if (!found)
         *top = m->heap[--m->count];
     sift_down(m, 0);
@@ -197,24 +231,28 @@ static int merge_skip(struct merge *m, struct err *err)
 {
     /* The base is the oldest source, so if it is at the top, no other source has its key. That
      * key must not be compared, because the step invalidates it. */
-    bool alone = m->heap[0].at == NULL;
+    bool alone = m->heap[0].age == AGE_BASE;
     struct slice key = m->heap[0].key;
+    if (m->heap[0].age == AGE_LANDMARKS)
+        key.data = m->landmark; /* the step copies it there */
     int code = merge_step(m, err);
     while (code == 0 && !alone && m->count > 0 && slice_compare(m->heap[0].key, key) == 0)
         code = merge_step(m, err);
     return code;
 }
 
-/* Gets the row at the top of the heap. Returns false if it is a delete. */
-static bool merge_row(const struct merge *m, struct row *row)
+/* Gets the row of the key at the top of the heap, as state_lookup does. */
+static int merge_row(const struct merge *m, struct row *row, struct err *err)
 {
-    const struct memrow *at = m->heap[0].at;
-    if (at && at->deleted)
-        return false;
-    *row = at ? at->row : m->base_row;
-    if (!m->with_value)
-        row->value = (struct slice){NULL, 0};
-    return true;
+    const struct source *top = &m->heap[0];
+    if (top->age != AGE_BASE || (m->at > 0 && m->base_row.version > m->at)) {
+        const struct lookup l = {m->table, top->key, top->at, m->at, m->parts};
+        return state_lookup(m->state, &l, row, err);
+    }
+    *row = m->base_row;
+    if (state_upgraded(&m->state->header))
+        row_complete(row);
+    return 0;
 }
 
 static int merge_run(struct merge *m, const struct state_scan *scan,
@@ -225,14 +263,19 @@ static int merge_run(struct merge *m, const struct state_scan *scan,
     uint32_t rows = 0;
     while (m->count > 0) {
         struct row row;
-        if (merge_row(m, &row)) {
+        int code = merge_row(m, &row, err);
+        if (code != 0)
+            return code;
+        if (!(m->parts & ROW_VALUE))
+            row.value = (struct slice){NULL, 0};
+        if (row.version > 0 || scan->visited) {
             uint64_t size = row.key.len + row.value.len;
-            *more = rows == scan->limit || (rows > 0 && bytes + size > scan->bytes_max);
+            *more = rows == scan->limit || (bytes > 0 && bytes + size > scan->bytes_max);
             if (*more) {
                 MARK(PAGE_FULL);
                 return 0;
             }
-            int code = emit(argument, &row);
+            code = row.version > 0 ? emit(argument, &row) : 0;
             if (code != 0) {
                 *more = true;
                 return code;
@@ -240,14 +283,18 @@ static int merge_run(struct merge *m, const struct state_scan *scan,
             rows++;
             bytes += size;
         }
-        int code = merge_skip(m, err);
+        if (scan->visited) {
+            buf_clear(scan->visited);
+            buf_append(scan->visited, m->heap[0].key.data, m->heap[0].key.len);
+        }
+        code = merge_skip(m, err);
         if (code != 0)
             return code;
     }
     return 0;
 }
 
-int state_scan(struct state *s, const struct state_scan *scan,
+int table_scan(struct state *s, enum table table, unsigned parts, const struct state_scan *scan,
                int (*emit)(void *, const struct row *), void *argument, bool *more, struct err *err)
 {
     ASSERT(scan->limit > 0);
@@ -255,16 +302,29 @@ int state_scan(struct state *s, const struct state_scan *scan,
     uint8_t *space = mem_alloc(scan->prefix.len + scan->after.len + 1);
     struct merge m = {
         .state = s,
+        .table = table,
         .range = range_of(scan, space),
         .reverse = scan->reverse,
-        .with_value = !scan->keys_only,
+        .parts = parts,
+        .at = scan->at,
     };
     int code = 0;
     if (m.range.high.len == 0 || slice_compare(m.range.low, m.range.high) < 0)
         code = merge_start(&m, err);
     if (code == 0)
         code = merge_run(&m, scan, emit, argument, more, err);
+    mem_free(m.landmark);
     mem_free(m.heap);
     mem_free(space);
     return code;
+}
+
+int state_scan(struct state *s, const struct state_scan *scan,
+               int (*emit)(void *, const struct row *), void *argument, bool *more, struct err *err)
+{
+    unsigned parts = ROW_COUNTS | (scan->keys_only ? ROW_BARE : ROW_VALUE);
+    int code = scan->at > 0 ? state_check_past(s, scan->at, err) : 0;
+    *more = false;
+    state_begin(s);
+    return code != 0 ? code : table_scan(s, TABLE_KEYS, parts, scan, emit, argument, more, err);
 }

@@ -23,6 +23,7 @@ void sessions_init(struct session_table *t, size_t max, uint64_t ttl_ms)
     t->count = 0;
     t->max = max;
     t->ttl_ms = ttl_ms;
+    t->forgotten = 0;
     t->digest = (struct digest){0};
     t->digest_index = 0;
 }
@@ -74,7 +75,9 @@ int session_judge(const struct live_session *known, uint64_t seq, uint64_t finge
         MARK(SESSION_BEHIND);
         return ERR_SEQ_OLD;
     }
-    return fingerprint == known->session.fingerprint ? SESSION_REPLAY : ERR_SEQ_REUSED;
+    if (fingerprint != known->session.fingerprint)
+        return ERR_SEQ_REUSED;
+    return known->session.status == SESSION_WAITS ? SESSION_NEW_REQUEST : SESSION_REPLAY;
 }
 
 static void note(struct memtable *m, struct live_session *live)
@@ -90,6 +93,8 @@ static void remove_session(struct session_table *t, struct memtable *m, struct l
     TAILQ_INSERT_TAIL(&t->gone, live, uses);
     live->gone = true;
     t->count--;
+    if (t->forgotten < live->session.used_index)
+        t->forgotten = live->session.used_index;
     note(m, live);
 }
 

@@ -35,6 +35,7 @@ struct session_table {
     size_t count; /* the length of `used` */
     size_t max;
     uint64_t ttl_ms;
+    raft_index forgotten; /* the highest used_index of the sessions that this entry has removed */
     /* The digest of all sessions as of the last freeze of a memtable, or as loaded. */
     struct digest digest;
     uint64_t digest_index; /* the highest used_index that `digest` covers */
@@ -48,7 +49,7 @@ struct live_session *sessions_find(const struct session_table *t, struct slice c
 
 enum { SESSION_NEW_REQUEST = 0, SESSION_REPLAY = 1 };
 /* Returns one of the two values above, or ERR_SEQ_OLD, ERR_SEQ_REUSED or ERR_SESSION_UNKNOWN.
- * `known` is NULL for an unknown client. */
+ * `known` is NULL for an unknown client. A request that still waits for its lock counts as new. */
 int session_judge(const struct live_session *known, uint64_t seq, uint64_t fingerprint);
 
 /* Stores a session, makes it the most recently used, and records it in the memtable. If the

@@ -1,17 +1,11 @@
-/*
- * The state machine: applying entries, reading single keys, and the life cycle of memtables.
- * Batches are in batch.c, scans in scan.c, and sessions in session.c.
- *
- * An entry is applied in two phases. The first evaluates it, and may read the base and fail. The
- * second changes the state and cannot fail.
- */
+/* The life cycle of a state and of its memtables. state_internal.h lists the other files. */
 #include <inttypes.h>
 #include <string.h>
 
 #include "lib/base/check.h"
-#include "lib/base/mark.h"
 #include "lib/base/mem.h"
 #include "lib/kv/state_internal.h"
+#include "lib/kv/txn_internal.h"
 
 enum {
     /* The number of full memtables that the overlay's hash index holds without growing. */
@@ -26,6 +20,15 @@ const struct state_options state_options_default = {
     .index_stride = 65536,
     .sessions_max = 100000,
     .session_ttl_ms = UINT64_C(24) * 3600 * 1000,
+    .txn_rows_max = TXN_RANGE_ROWS,
+    .txn_bytes_max = 4 << 20,
+    .tick_rows_max = COMMAND_TICK_ROWS,
+    .leases_max = 10000000,
+    .waiters_max = 100000,
+    .waiter_ms = 5000,
+    .group_ms = 1000,
+    .group_bytes = 256 << 10,
+    .history_min_ms = 1000,
 };
 
 /* ---- creation and reset ---- */
@@ -51,15 +54,19 @@ static void load(struct state *s, const struct state_image *image)
     s->applied = image->applied;
     s->applied_term = image->applied_term;
     s->cluster_time_ms = image->cluster_time_ms;
+    s->header = image->header;
     s->membership = shared_membership_new(&image->membership);
     s->flushed = image->applied;
     s->frozen = 0;
     s->frozen_bytes = s->frozen_rows = s->frozen_rows_most = 0;
-    hash_index_init(&s->overlay, (size_t)s->options.memtable_rows_max * OVERLAY_TABLES_EXPECTED);
+    hash_index_init(&s->overlay[TABLE_KEYS],
+                    (size_t)s->options.memtable_rows_max * OVERLAY_TABLES_EXPECTED);
+    hash_index_init(&s->overlay[TABLE_SYSTEM], s->options.memtable_rows_max);
     sessions_init(&s->sessions, s->options.sessions_max, s->options.session_ttl_ms);
     sessions_load(&s->sessions, image->sessions, image->session_count);
     TAILQ_INIT(&s->tables);
-    struct memtable *active = memtable_new(++s->table_number, s->applied + 1, false);
+    struct memtable *active =
+        memtable_new(++s->table_number, s->applied + 1, false, state_upgraded(&s->header));
     TAILQ_INSERT_HEAD(&s->tables, active, tables);
     publish(s);
 }
@@ -75,7 +82,8 @@ static void unload(struct state *s)
         memtable_free(s->retired, NULL);
     s->retired = NULL;
     shared_membership_unref(s->membership);
-    hash_index_release(&s->overlay);
+    for (int table = 0; table < TABLES; table++)
+        hash_index_release(&s->overlay[table]);
     sessions_release(&s->sessions);
 }
 
@@ -87,6 +95,7 @@ struct state *state_new(const struct state_options *options, const struct state_
     struct state *s = mem_zalloc(sizeof(*s));
     s->options = *options;
     s->base = base;
+    draft_init(&s->draft, s);
     load(s, image);
     return s;
 }
@@ -96,6 +105,7 @@ void state_free(struct state *s)
     if (!s)
         return;
     unload(s);
+    draft_release(&s->draft);
     mem_free(s);
 }
 
@@ -113,9 +123,9 @@ void state_reset(struct state *s, const struct state_image *image)
  * is retired at a time. */
 static void drop_retired(struct state *s, uint32_t rows)
 {
-    if (!s->retired || memtable_drop(s->retired, &s->overlay, rows))
+    if (!s->retired || memtable_drop(s->retired, s->overlay, rows))
         return;
-    memtable_free(s->retired, &s->overlay);
+    memtable_free(s->retired, s->overlay);
     s->retired = NULL;
 }
 
@@ -124,6 +134,7 @@ static void freeze(struct state *s)
     struct memtable *m = state_active(s);
     m->membership = shared_membership_ref(s->membership);
     m->cluster_time_ms = s->cluster_time_ms;
+    m->header = s->header;
     s->frozen++;
     s->frozen_bytes += m->bytes;
     s->frozen_rows += m->row_count;
@@ -133,8 +144,9 @@ static void freeze(struct state *s)
     m->sessions_digest = s->sessions.digest;
     /* Keep the next memtable sorted if this one was scanned, or if several wait for the flusher,
      * because a scan would otherwise have to sort them all. */
-    bool in_order = m->scanned || s->frozen > 1;
-    struct memtable *active = memtable_new(++s->table_number, m->last + 1, in_order);
+    bool in_order = m->rows[TABLE_KEYS].scanned || s->frozen > 1;
+    struct memtable *active =
+        memtable_new(++s->table_number, m->last + 1, in_order, state_upgraded(&s->header));
     /* This macro evaluates its arguments repeatedly. */
     TAILQ_INSERT_HEAD(&s->tables, active, tables);
 }
@@ -151,7 +163,9 @@ static void freeze_if_full(struct state *s)
 {
     const struct memtable *m = state_active(s);
     const struct state_options *o = &s->options;
-    if (m->row_count >= o->memtable_rows_max || m->bytes >= o->memtable_bytes_max || ends_here(s))
+    bool switched = state_upgraded(&s->header) && !m->keeps_history;
+    if (m->row_count >= o->memtable_rows_max || m->bytes >= o->memtable_bytes_max || ends_here(s) ||
+        switched)
         freeze(s);
 }
 
@@ -211,200 +225,6 @@ void state_flushed(struct state *s, const struct memtable *m)
 
 /* ---- applying ---- */
 
-/* A write that is being evaluated. */
-struct write {
-    struct entry *entry;
-    const struct command *command;
-    uint64_t now_ms; /* cluster time at this entry */
-    uint64_t fingerprint;
-    struct live_session *session; /* NULL if the client is unknown or the write has no session */
-    uint64_t hash;                /* the key's hash in the overlay */
-    struct memrow *newest;        /* the key's row in the overlay */
-};
-
-int state_key_version(struct state *s, struct slice key, const struct memrow *newest,
-                      uint64_t *version, struct err *err)
-{
-    *version = 0;
-    if (newest) {
-        *version = newest->deleted ? 0 : newest->row.version;
-        return 0;
-    }
-    struct row row;
-    struct err detail; /* a missing key is not an error here, and must not change `err` */
-    int code = s->base->get(s->base->self, key, false, &row, &detail);
-    if (code == 0)
-        *version = row.version;
-    if (code == 0 || code == ERR_NOT_FOUND)
-        return 0;
-    if (err)
-        *err = detail;
-    return code;
-}
-
-static bool condition_holds(const struct command *c, uint64_t version)
-{
-    switch (c->condition) {
-    case CONDITION_NONE: return true;
-    case CONDITION_VERSION: return version == c->expected;
-    case CONDITION_ABSENT: return version == 0;
-    }
-    return false; /* unreachable for a decoded command */
-}
-
-/* Computes the result of a write without changing the state. */
-static int evaluate(struct state *s, struct write *w, struct apply_result *result, struct err *err)
-{
-    const struct command *c = w->command;
-    w->hash = hash_index_hash(&s->overlay, c->key);
-    w->newest = overlay_find(&s->overlay, c->key, w->hash);
-    uint64_t version = 0;
-    if (c->op == COMMAND_DELETE || c->condition != CONDITION_NONE) {
-        int code = state_key_version(s, c->key, w->newest, &version, err);
-        if (code != 0)
-            return code;
-    }
-    if (!condition_holds(c, version)) {
-        result->status = ERR_PRECONDITION_FAILED;
-        result->version = version;
-        return 0;
-    }
-    result->existed = c->op == COMMAND_DELETE && version > 0;
-    result->version = w->entry->index;
-    result->timestamp_ms = c->wall_ms;
-    return 0;
-}
-
-static void change(struct state *s, const struct write *w, const struct apply_result *result)
-{
-    const struct command *c = w->command;
-    /* Deleting a missing key writes no row. */
-    if (result->status != 0 || (c->op == COMMAND_DELETE && !result->existed))
-        return;
-    struct row row = {
-        .key = c->key,
-        .value = c->value,
-        .version = w->entry->index,
-        .timestamp_ms = c->wall_ms,
-    };
-    memtable_write(state_active(s), &s->overlay, w->newest, w->hash, w->entry, &row,
-                   c->op == COMMAND_DELETE);
-}
-
-static void remember(struct state *s, const struct write *w, const struct apply_result *result)
-{
-    const struct command *c = w->command;
-    struct session next = {
-        .seq = c->seq,
-        .fingerprint = w->fingerprint,
-        .status = result->status,
-        .existed = result->existed,
-        .version = result->version,
-        .timestamp_ms = result->timestamp_ms,
-        .used_ms = w->now_ms,
-        .used_index = w->entry->index,
-    };
-    memcpy(next.client, c->client.data, c->client.len);
-    memcpy(next.batch_existed, result->batch_existed, sizeof(next.batch_existed));
-    sessions_put(&s->sessions, state_active(s), w->session, &next);
-}
-
-/* Returns the stored answer to a retry. A replay counts as a use of the session, whereas a
- * refusal does not. */
-static void replay(struct state *s, const struct write *w, struct apply_result *result)
-{
-    struct session next = w->session->session;
-    MARK(SESSION_REPLAYS);
-    result->replayed = true;
-    result->status = next.status;
-    result->existed = next.existed;
-    result->version = next.version;
-    result->timestamp_ms = next.timestamp_ms;
-    memcpy(result->batch_existed, next.batch_existed, sizeof(next.batch_existed));
-    next.used_ms = w->now_ms;
-    next.used_index = w->entry->index;
-    sessions_put(&s->sessions, state_active(s), w->session, &next);
-}
-
-static int apply_write(struct state *s, struct write *w, struct apply_result *result,
-                       struct err *err)
-{
-    const struct command *c = w->command;
-    if (c->client.len > 0) {
-        w->fingerprint = command_fingerprint(c);
-        w->session = sessions_find(&s->sessions, c->client);
-        int verdict = session_judge(w->session, c->seq, w->fingerprint);
-        if (verdict == SESSION_REPLAY) {
-            replay(s, w, result);
-            return 0;
-        }
-        if (verdict != SESSION_NEW_REQUEST) {
-            result->status = verdict;
-            return 0;
-        }
-    }
-    int code = c->op == COMMAND_BATCH ? batch_apply(s, w->entry, c, result, err)
-                                      : evaluate(s, w, result, err);
-    if (code != 0)
-        return code;
-    if (c->op != COMMAND_BATCH)
-        change(s, w, result);
-    if (c->client.len > 0)
-        remember(s, w, result);
-    return 0;
-}
-
-static int apply_command(struct state *s, struct entry *e, struct apply_result *result,
-                         struct err *err)
-{
-    struct command c;
-    int code = command_decode(slice_of(e->data, e->size), &c, err);
-    if (code != 0)
-        return code;
-    uint64_t now_ms =
-        c.cluster_time_ms > s->cluster_time_ms ? c.cluster_time_ms : s->cluster_time_ms;
-    if (c.op == COMMAND_EXPIRE_SESSIONS) {
-        /* Expiry is checked again at the entry's own time, so a session that was used after the
-         * leader selected it survives. */
-        for (uint32_t i = 0; i < c.expire_count; i++)
-            sessions_expire(&s->sessions, state_active(s), c.expire[i], c.cluster_time_ms);
-    } else {
-        struct write w = {.entry = e, .command = &c, .now_ms = now_ms};
-        code = apply_write(s, &w, result, err);
-        if (code != 0)
-            return code;
-    }
-    s->cluster_time_ms = now_ms;
-    return 0;
-}
-
-static int apply_configuration(struct state *s, const struct entry *e, struct err *err)
-{
-    struct membership m;
-    int code = membership_decode(slice_of(e->data, e->size), e->index, &m, err);
-    if (code != 0)
-        return code;
-    if (m.configuration.count == 0)
-        return err_set(err, ERR_CORRUPT, "the membership has no members");
-    shared_membership_unref(s->membership);
-    s->membership = shared_membership_new(&m);
-    return 0;
-}
-
-static int apply_entry(struct state *s, struct entry *e, struct apply_result *result,
-                       struct err *err)
-{
-    if (!entry_intact(e))
-        return err_set(err, ERR_CORRUPT, "checksum mismatch");
-    switch (e->kind) {
-    case RAFT_NORMAL: return apply_command(s, e, result, err);
-    case RAFT_CONFIGURATION: return apply_configuration(s, e, err);
-    case RAFT_NOOP:
-        return e->size == 0 ? 0 : err_set(err, ERR_CORRUPT, "a no-op entry has a payload");
-    }
-    return err_set(err, ERR_CORRUPT, "unknown entry kind %d", (int)e->kind);
-}
-
 int state_apply(struct state *s, struct entry *e, struct apply_result *result, struct err *err)
 {
     ASSERT(e->index == s->applied + 1);
@@ -412,6 +232,7 @@ int state_apply(struct state *s, struct entry *e, struct apply_result *result, s
     *result = (struct apply_result){.index = e->index};
     struct memtable *active = state_active(s);
     uint32_t rows_before = active->row_count;
+    state_begin(s);
     int code = apply_entry(s, e, result, err);
     if (code != 0) {
         *result = (struct apply_result){.index = e->index, .status = code};
@@ -434,6 +255,16 @@ int state_apply(struct state *s, struct entry *e, struct apply_result *result, s
 raft_index state_applied(const struct state *s)
 {
     return s->applied;
+}
+
+kv_version state_version(const struct state *s)
+{
+    return s->applied + s->header.shift;
+}
+
+const struct state_header *state_header(const struct state *s)
+{
+    return &s->header;
 }
 
 raft_term state_applied_term(const struct state *s)
@@ -474,17 +305,6 @@ size_t state_sessions_expired(const struct state *s, uint64_t cluster_time_ms,
         memcpy(ids[count++], live->session.client, sizeof(live->session.client));
     }
     return count;
-}
-
-int state_get(struct state *s, struct slice key, struct row *row, struct err *err)
-{
-    const struct memrow *newest = overlay_find(&s->overlay, key, hash_index_hash(&s->overlay, key));
-    if (!newest)
-        return s->base->get(s->base->self, key, true, row, err);
-    if (newest->deleted)
-        return err_set(err, ERR_NOT_FOUND, "no such key");
-    *row = newest->row;
-    return 0;
 }
 
 void state_limits(const struct state *s, struct state_limits *out)

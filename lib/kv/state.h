@@ -40,10 +40,13 @@ struct row {
     uint64_t lease;     /* 0: none */
 };
 
-/* The longest key in the system table, which holds rows that clients cannot see; see system.c. */
+/* The longest key in the system table, which holds rows that clients cannot see; see draft_internal.h. */
 enum { SYSTEM_KEY_BYTES = LIMIT_KEY_BYTES + 32 };
 
 enum { STATE_FORMAT_2 = 2, STATE_FORMAT_3 = 3 };
+/* The message of ERR_UPGRADE_PENDING. */
+#define STATE_UPGRADE_ADVICE                                                                       \
+    "this needs data format 3, but the cluster still uses format 2; run 'raftkv-ctl upgrade'"
 
 /* The replicated numbers of a state in format 3. In format 2 they are all 0. */
 struct state_header {
@@ -78,6 +81,9 @@ uint64_t state_trim_due_ms(const struct state_header *h, uint64_t keep_ms, uint6
 void state_header_restore(struct state_header *h, raft_index begins);
 
 enum { BATCH_EXISTED_BYTES = LIMIT_BATCH_WRITES / 8 };
+
+/* The status of a session whose last request waits for a lock, and so has no result yet. */
+enum { SESSION_WAITS = ERR_CONFLICT };
 
 /* A client session, which holds what is needed to give a retry the same answer as the first
  * attempt. */

@@ -1,10 +1,20 @@
-/* The state that state.c, batch.c and scan.c share. */
+/*
+ * The private state of the state machine, shared by these files:
+ *
+ *   state.c    the life cycle of the state and of its memtables
+ *   apply.c    entries, sessions, and lone puts and deletes; batch.c has batches
+ *   txn_run.c  transactions, which work on a draft (draft.c); txn_result.c has their results
+ *   lease.c    leases, and the deadlines that they share with the waiters of lock.c
+ *   trim.c     the groups in which the history is trimmed
+ *   row.c      one key, now or in the past; scan.c reads ranges, and events.c the history
+ */
 #ifndef RAFTKV_KV_STATE_INTERNAL_H
 #define RAFTKV_KV_STATE_INTERNAL_H
 
 #include <bsd/sys/queue.h>
 #include <stdatomic.h>
 
+#include "lib/kv/draft_internal.h"
 #include "lib/kv/memtable_internal.h"
 #include "lib/kv/session_internal.h"
 #include "lib/kv/state.h"
@@ -18,6 +28,7 @@ struct state {
     raft_index applied;
     raft_term applied_term;
     uint64_t cluster_time_ms;
+    struct state_header header;
     struct shared_membership *membership;
 
     struct memtable_queue tables; /* newest first: the active one, then the frozen ones */
@@ -28,9 +39,13 @@ struct state {
     raft_index flushed;
     raft_index ends[STATE_ENDS_MAX]; /* see state_end_at; a ring */
     uint32_t ends_next;
-    struct memtable *retired;  /* a flushed memtable that each apply shrinks; may be NULL */
-    struct hash_index overlay; /* the newest row of each key in the memtables */
+    struct memtable *retired;          /* a flushed memtable that each apply shrinks; may be NULL */
+    struct hash_index overlay[TABLES]; /* the newest row of each key in the memtables */
     struct session_table sessions;
+    struct draft draft; /* the changes of the entry that is being applied */
+
+    bool viewed;             /* the present operation has called the base's `view` */
+    kv_version base_version; /* the version that the base then showed */
 
     struct { /* read by state_limits on other threads */
         _Atomic uint64_t bytes, rows, applied, flushed;
@@ -43,15 +58,69 @@ static inline struct memtable *state_active(const struct state *s)
     return TAILQ_FIRST(&s->tables);
 }
 
-/* Sets *version to the key's version, or to 0 if it does not exist. `newest` is the key's row in
- * the overlay, if it has one. */
-int state_key_version(struct state *s, struct slice key, const struct memrow *newest,
-                      uint64_t *version, struct err *err);
+/* ---- apply.c ---- */
 
-/* ---- batch.c ---- */
+/* Applies an entry, but does not advance the applied index. An error changes nothing. */
+int apply_entry(struct state *s, struct entry *e, struct apply_result *result, struct err *err);
 
-/* Applies all writes of a batch, or none of them if the base returns an error. */
-int batch_apply(struct state *s, const struct entry *e, const struct command *c,
-                struct apply_result *result, struct err *err);
+/* ---- batch.c, txn_run.c ---- */
+
+/* Applies all writes of a batch, or none of them if the draft fails. */
+void batch_apply(struct draft *d, const struct command *c, struct apply_result *result);
+/* Puts the changes of a transaction into the draft. */
+void txn_apply(struct draft *d, const struct command *c, struct apply_result *result);
+
+/* ---- row.c ---- */
+
+/* Every public function that may read the base begins with this. */
+static inline void state_begin(struct state *s)
+{
+    s->viewed = false;
+}
+/* Must precede the first use of the base after state_begin. It sets `base_version`. */
+int state_view(struct state *s, struct err *err);
+
+static inline const struct state_base *state_base_of(const struct state *s, enum table table)
+{
+    return table == TABLE_KEYS ? s->base : s->base->system;
+}
+
+static inline struct memrow *state_newest(const struct state *s, enum table table, struct slice key)
+{
+    return overlay_find(&s->overlay[table], key, hash_index_hash(&s->overlay[table], key));
+}
+
+/* How much of a row is needed. Its key, version, timestamp and lease are always set. */
+enum row_parts { ROW_BARE = 0, ROW_VALUE = 1 << 0, ROW_COUNTS = 1 << 1 /* created and writes */ };
+
+struct lookup {
+    enum table table;
+    struct slice key;
+    struct memrow *newest; /* the result of state_newest */
+    kv_version at;         /* 0: the present */
+    unsigned parts;        /* enum row_parts */
+};
+/* Finds a row, which is valid until the next lookup. If the key is absent, the row is all zeros. */
+int state_lookup(struct state *s, const struct lookup *l, struct row *row, struct err *err);
+/* Returns the errors of state_get_at for a version that cannot be read. */
+int state_check_past(const struct state *s, kv_version at, struct err *err);
+/* Turns the result of a call of the base, in which ERR_NOT_FOUND is no error, into 0 or an error. */
+int base_result(int code, const struct err *detail, struct err *err);
+
+/* ---- scan.c ---- */
+
+/* Like state_scan, for either table, and within an operation that has begun. */
+int table_scan(struct state *s, enum table table, unsigned parts, const struct state_scan *scan,
+               int (*emit)(void *, const struct row *), void *argument, bool *more,
+               struct err *err);
+
+/* ---- trim.c ---- */
+
+/* Returns the size that an event counts for. It estimates the space in kv.db. */
+uint64_t trim_event_bytes(const struct row *row);
+/* Adds the events of the draft's entry, which take `bytes`, to the open group. It cannot fail. */
+void trim_note(struct draft *d, uint64_t bytes);
+/* Raises the floor past the groups that are too old, or too many. */
+void trim_history(struct draft *d, uint64_t keep_ms, uint64_t keep_bytes);
 
 #endif

@@ -28,7 +28,8 @@ enum txn_kind {
     /* Operations. A branch may write each key only once. */
     TXN_GET, /* key; it sees the operations before it */
     /* key, value, and at most one of lease and ttl_ms. With ttl_ms the key gets a lease of its own,
-     * which also ends when the key is deleted or gets another lease. */
+     * which also ends when the key, while it has that lease, is deleted or gets another one. It stops
+     * being the key's own once a second key is attached to it. */
     TXN_PUT,
     TXN_DELETE, /* key */
     TXN_ADD,    /* key, number (an int64_t), and lease or ttl_ms as for a put */

@@ -89,6 +89,9 @@ static void replica_limits(const struct member *me, struct replica_options *o)
         .trailing_entries = me->options.trailing_entries,
         .trailing_bytes = MEMBER_TRAILING_BYTES,
         .sending_bytes_max = MEMBER_SENDING_BYTES,
+        .history_ms = me->options.history_ms,
+        .history_bytes = me->options.history_bytes,
+        .history_min_ms = state_options_default.history_min_ms,
     };
 }
 
@@ -129,6 +132,7 @@ void member_enter_cluster(struct member *me, struct digest cluster_id,
         .fresh = true,
         .applied = machine_start_applied(me->machine),
         .cluster_time_ms = machine_start_cluster_time_ms(me->machine),
+        .header = *machine_start_header(me->machine),
     };
     struct err err = {0};
     if (first) {
@@ -182,6 +186,7 @@ static int start_member(struct member *me, const struct log_store_state *s, stru
         .membership_count = s->membership_count,
         .applied = machine_start_applied(me->machine),
         .cluster_time_ms = machine_start_cluster_time_ms(me->machine),
+        .header = *machine_start_header(me->machine),
     };
     int code = check_stores(me, s, err);
     if (code == 0)

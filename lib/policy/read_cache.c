@@ -15,7 +15,8 @@ enum {
 };
 
 struct item {
-    uint64_t version, timestamp_ms;
+    uint64_t version, timestamp_ms, created, writes;
+    raft_index index; /* of the state that it was read from */
     uint32_t key_len, body_len;
     bool raw;
     uint8_t bytes[]; /* the key, followed by the body */
@@ -35,6 +36,8 @@ struct place {
 struct read_cache {
     size_t bytes_max;
     raft_index handed;
+    raft_index
+        cleared; /* the last entry that may write any key; older items are dropped when met */
     struct set *sets;
     uint64_t mask;
     uint64_t hand;         /* the set that evicts next when the cache is over its limit */
@@ -103,12 +106,12 @@ struct read_cache *read_cache_new(size_t bytes_max)
 
 void read_cache_reset(struct read_cache *c, raft_index index)
 {
-    c->handed = index;
+    c->handed = c->cleared = index;
     for (uint64_t i = 0; c->sets && i <= c->mask; i++) {
         struct set *s = &c->sets[i];
         while (s->items[0])
             drop(c, s, 0);
-        s->written = index; /* rejects late results of reads that were evaluated before the reset */
+        s->written = 0;
     }
 }
 
@@ -163,6 +166,7 @@ static void forget_change(void *argument, const struct command_change *change)
     struct writes *writes = argument;
     switch (change->kind) {
     case COMMAND_CHANGES_KEY: forget_soon(writes->cache, writes, change->key); break;
+    case COMMAND_CHANGES_ANY: writes->cache->cleared = writes->cache->handed; break;
     }
 }
 
@@ -197,18 +201,28 @@ void read_cache_expect(struct read_cache *c, struct slice key)
                 __builtin_prefetch((const void *)((uintptr_t)before.set->items[way] + at));
 }
 
+static void drop_cleared(struct read_cache *c, struct place p)
+{
+    for (int way = WAYS - 1; way >= 0; way--)
+        if (p.set->items[way] && p.set->tags[way] == p.tag && p.set->items[way]->index < c->cleared)
+            drop(c, p.set, way);
+}
+
 bool read_cache_find(struct read_cache *c, struct slice key, struct read_answer *a,
                      struct buf *body)
 {
     if (!c->sets)
         return false;
     struct place p = place_of(c, key);
+    drop_cleared(c, p);
     for (int way = 0; way < WAYS && p.set->items[way]; way++) {
         struct item *i = p.set->items[way];
         if (p.set->tags[way] == p.tag && i->raw == a->raw && is_of(i, key)) {
             put_first(p.set, i, p.tag, way);
             a->version = i->version;
             a->timestamp_ms = i->timestamp_ms;
+            a->created = i->created;
+            a->writes = i->writes;
             a->index = c->handed;
             c->stats.hits++;
             return buf_append(body, i->bytes + i->key_len, i->body_len) == 0;
@@ -222,11 +236,12 @@ void read_cache_keep(struct read_cache *c, struct slice key, const struct read_a
                      struct slice body)
 {
     struct item *i;
-    if (!c->sets || key.len + body.len > c->bytes_max / ITEM_SHARE)
+    if (!c->sets || a->leased || key.len + body.len > c->bytes_max / ITEM_SHARE)
         return;
     struct place p = place_of(c, key);
-    if (a->index < p.set->written)
+    if (a->index < p.set->written || a->index < c->cleared)
         return;
+    drop_cleared(c, p);
     for (int way = 0; way < WAYS && p.set->items[way]; way++)
         if (p.set->tags[way] == p.tag && p.set->items[way]->raw == a->raw &&
             is_of(p.set->items[way], key))
@@ -235,6 +250,9 @@ void read_cache_keep(struct read_cache *c, struct slice key, const struct read_a
     i = mem_alloc(sizeof(*i) + key.len + body.len);
     *i = (struct item){.version = a->version,
                        .timestamp_ms = a->timestamp_ms,
+                       .created = a->created,
+                       .writes = a->writes,
+                       .index = a->index,
                        .key_len = (uint32_t)key.len,
                        .body_len = (uint32_t)body.len,
                        .raw = a->raw};

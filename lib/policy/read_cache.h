@@ -6,6 +6,8 @@
  * them on, and the keys that they may write are invalidated, even if their condition later
  * fails. Any read that may be evaluated now may therefore be answered from the cache. A result
  * from the state machine is cached only if no entry announced since then writes its key.
+ * The entries that end leases do not name their keys, so a key with a lease is never cached. A range
+ * delete invalidates the whole cache.
  *
  * The cache is set-associative. Each 64-byte set has four items, most recently used first, and a
  * full set evicts its last item. Above `bytes_max`, the sets take turns to evict their last
@@ -36,7 +38,8 @@ void read_cache_reset(struct read_cache *c, raft_index index);
 /* A response has two forms. With `raw` it is the bare value, and otherwise an encoded item. */
 struct read_answer {
     bool raw;
-    uint64_t version, timestamp_ms;
+    bool leased; /* the key has a lease, so the response is not cached */
+    uint64_t version, timestamp_ms, created, writes;
     raft_index index; /* the log index of the state that the response reflects */
 };
 

@@ -35,7 +35,8 @@ static struct entry *entry_made(struct replica *replica, const struct raft_made_
 
 /* A leader may learn of a later cluster time after its election, from a part of its log that was
  * not applied yet or from a snapshot. It then continues from that time. Otherwise cluster time
- * would stand still until the leader's own count caught up. */
+ * would stand still until the leader's own count caught up. Only applied entries count: the time
+ * of an entry that is later truncated would make the clock leap, and leases end early. */
 static void note_cluster_time(struct replica *replica, uint64_t time_ms, uint64_t now_us)
 {
     if (time_ms > replica_cluster_time_ms(replica, now_us)) {
@@ -44,13 +45,6 @@ static void note_cluster_time(struct replica *replica, uint64_t time_ms, uint64_
     }
     if (time_ms > replica->cluster_time_ms)
         replica->cluster_time_ms = time_ms;
-}
-
-static void note_entry_time(struct replica *replica, const struct entry *e, uint64_t now_us)
-{
-    struct command command;
-    if (e->kind == RAFT_NORMAL && command_decode(slice_of(e->data, e->size), &command, NULL) == 0)
-        note_cluster_time(replica, command.cluster_time_ms, now_us);
 }
 
 /* Submits the update's disk write. Its entries enter the cache first, so that the appends of the
@@ -84,7 +78,6 @@ static void take_write(struct replica *replica, const struct raft_update *u,
             ASSERT(attached_first > 0 && index >= attached_first &&
                    index - attached_first < attached_count);
             w->entries[k] = entry_ref(attached[index - attached_first]);
-            note_entry_time(replica, w->entries[k], now_us);
         }
         log_marks_add(&replica->marks, index, w->entries[k]->size);
         log_cache_append(&replica->cache, w->entries[k]);
@@ -132,6 +125,7 @@ static void note_state(struct replica *replica, uint64_t now_us)
         replica->cluster_base_ms = replica->cluster_time_ms;
         replica->cluster_base_us = now_us;
         replica->expiring = 0;
+        replica_ticks_begin(replica);
         replica->answered_footprint = replica->commit_waits_us = 0;
         /* The conditions that the peers last reported may be long out of date. */
         for (uint32_t i = 0; i < replica->peer_count; i++)
@@ -274,10 +268,8 @@ void replica_log_read(struct replica *replica, uint64_t id, int code, struct ent
     replica->apply_read = 0;
     if (code == 0 && replica->install == INSTALL_NONE && count > 0 &&
         entries[0]->index == replica->handed + 1) {
-        for (size_t i = 0; i < count; i++) {
+        for (size_t i = 0; i < count; i++)
             replica->handed_bytes += command_weight(entries[i]);
-            note_entry_time(replica, entries[i], now_us);
-        }
         if (replica->handed == replica->applied)
             replica->apply_since_us = now_us;
         replica->handed += count;
@@ -391,6 +383,7 @@ uint64_t replica_wake_us(const struct replica *replica)
     uint64_t wake = replica->install == INSTALL_SWITCHING ? UINT64_MAX : replica->wake_us;
     wake = min_u64(wake, replica_requests_wake_us(replica));
     wake = min_u64(wake, replica_peers_wake_us(replica));
+    wake = min_u64(wake, replica_ticks_wake_us(replica));
     if (!replica->stalled && writes_hang(replica))
         wake = min_u64(wake, replica->persist_since_us + replica_write_limit_us(replica) + 1);
     if (!replica->stalled && replica->applied < replica->handed)
@@ -418,9 +411,10 @@ void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
     replica->now_us = now_us;
     replica->wall_ms = wall_ms;
     replica_requests_turn(replica, now_us);
+    replica_ticks_turn(replica, now_us); /* after the renewals that have arrived */
 }
 
-/* Cluster time is the value in the last entry plus the monotonic time since this leader was
+/* Cluster time is the value in the last applied entry plus the monotonic time since this leader was
  * elected. */
 uint64_t replica_cluster_time_ms(const struct replica *replica, uint64_t now_us)
 {
@@ -483,6 +477,7 @@ int replica_new(const struct replica_options *options, const struct replica_io *
     replica->space = replica->delete_space = UINT64_MAX;
     replica->handed = replica->applied = replica->checkpointed = start->applied;
     replica->cluster_time_ms = replica->cluster_base_ms = start->cluster_time_ms;
+    replica->header = start->header;
     replica->cluster_base_us = start->now_us;
     log_cache_init(&replica->cache, start->last_index + 1);
     log_marks_init(&replica->marks, start->marks, start->mark_count,

@@ -5,6 +5,7 @@
  * - members.c: members, their addresses, and membership changes
  * - writes.c, reads.c: client requests and their answers
  * - requests.c: batching and deadlines, which writes and reads share
+ * - ticks.c: the entries that a leader proposes because time has passed
  * - peers.c: splitting and numbering outgoing appends, and reordering incoming ones
  * - snapshot.c: log compaction, and sending and installing snapshots
  * - space.c: the disk space of this member and of its peers
@@ -163,8 +164,9 @@ struct replica {
     /* Client requests. */
     struct replica_list write_batch; /* writes in REPLICA_BATCHED */
     uint32_t write_batch_count;
-    uint64_t step_us;    /* under backpressure, when the next of them are proposed */
-    uint64_t release_us; /* when one has waited half its timeout, and all are proposed */
+    uint32_t urgent_count; /* those at its head that backpressure does not hold */
+    uint64_t step_us;      /* under backpressure, when the next of them are proposed */
+    uint64_t release_us;   /* when one has waited half its timeout, and all are proposed */
     struct replica_list read_lists[READ_LISTS]; /* reads in REPLICA_BATCHED */
     uint64_t later_us;                          /* when the reads in READS_LATER are retried */
     struct replica_read_batches read_batches;
@@ -182,12 +184,22 @@ struct replica {
     raft_index commit_seen;
     uint64_t commit_waits_us; /* 0 if no entry is waiting */
 
-    /* Cluster time, by which sessions expire (§6.3). It never depends on a wall clock. */
-    uint64_t cluster_time_ms; /* the highest value seen in the log */
+    /* Cluster time, by which sessions (§6.3) and leases expire. It never depends on a wall clock. */
+    uint64_t cluster_time_ms; /* the highest value in the applied entries */
     /* The cluster time and the local time at this leader's election. */
     uint64_t cluster_base_ms, cluster_base_us;
     /* The last proposed entry that expires sessions. No other is proposed until it is applied. */
     raft_index expiring;
+
+    struct state_header header; /* as of `applied` */
+    /* Leader: the last entry that may be an upgrade, and whether one waits in `write_batch`. */
+    raft_index may_upgrade;
+    bool upgrade_batched;
+    /* Leader: the last tick that it proposed, which must be applied before the next one, and the
+     * cluster time of that proposal. If that was refused, the next attempt waits a while. */
+    raft_index ticking;
+    uint64_t ticked_ms;
+    bool tick_refused;
 
     /* Freshness, for stale reads with a bound. fresh_us is when this node requested the latest
      * read index whose entries it has handed to the state machine. fresh_next is a later read
@@ -291,6 +303,8 @@ uint64_t replica_backlog(const struct replica *replica);
 uint64_t replica_writes_wake_us(const struct replica *replica);
 /* Proposes the batched writes, or as many as backpressure allows. */
 void replica_writes_propose(struct replica *replica, uint64_t now_us);
+/* Proposes a command that no client waits for. Returns its index, or 0 if it was refused. */
+raft_index replica_propose_own(struct replica *replica, struct command *command, uint64_t now_us);
 /* Refuses writes that were never proposed. */
 void replica_writes_refuse(struct replica *replica, struct replica_list *batch, int code);
 void replica_writes_committed(struct replica *replica, raft_index up_to);
@@ -345,5 +359,10 @@ void replica_note_commit(struct replica *replica, uint64_t now_us);
 void replica_digests_forget(struct replica *replica, uint64_t now_us);
 /* Quarantines this node, whose state differs from the cluster's and must no longer be read. */
 void replica_mark_diverged(struct replica *replica, uint64_t now_us);
+
+/* ticks.c */
+void replica_ticks_begin(struct replica *replica); /* this node has become the leader */
+uint64_t replica_ticks_wake_us(const struct replica *replica);
+void replica_ticks_turn(struct replica *replica, uint64_t now_us);
 
 #endif

@@ -97,7 +97,7 @@ static bool only_deletes(const struct entry *e)
 {
     struct command command;
     return command_decode(slice_of(e->data, e->size), &command, NULL) == 0 &&
-           command_only_deletes(&command);
+           command_need(&command) != COMMAND_ADDS;
 }
 
 /* Returns true if there is space for entry `e`. `ahead` is the size of the earlier entries that

@@ -45,9 +45,11 @@ uint64_t replica_backlog(const struct replica *replica)
     return replica->answered_footprint > allowed ? replica->answered_footprint - allowed : 0;
 }
 
-enum replica_route replica_route_write(struct replica *replica, size_t bytes, bool deletes,
-                                       bool forwarded, raft_id *leader, struct replica_answer *a)
+enum replica_route replica_route_write(struct replica *replica, size_t bytes,
+                                       enum command_need need, bool forwarded, raft_id *leader,
+                                       struct replica_answer *a)
 {
+    bool deletes = need != COMMAND_ADDS;
     if (raft_removed(replica->raft))
         return refuse(replica, a, ERR_REMOVED, "this node was removed from the cluster");
     if (replica->shutting_down)
@@ -69,6 +71,12 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes, bo
         return refuse(replica, a, ERR_DISK_FULL, "the disks of too many members are nearly full");
     if (replica->stalled)
         return refuse(replica, a, ERR_NO_LEADER, "the leader's disk is not responding");
+    /* Renewals have limits of their own above those of other writes, because load must not cost
+     * a holder its lease. */
+    if (need == COMMAND_RENEWS &&
+        replica->pending_writes / 2 < replica->options.pending_writes_max &&
+        (backlog + replica->pending_bytes + bytes) / 2 < replica->options.pending_bytes_max)
+        return REPLICA_HERE;
     if (replica->pending_writes >= replica->options.pending_writes_max ||
         replica->pending_bytes + bytes > replica->options.pending_bytes_max)
         return refuse(replica, a, ERR_OVERLOADED, "too many writes are pending");
@@ -84,6 +92,29 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes, bo
         return refuse(replica, a, ERR_OVERLOADED, "too many earlier writes are not applied yet");
     }
     return REPLICA_HERE;
+}
+
+bool replica_format_settled(const struct replica *replica)
+{
+    return state_upgraded(&replica->header) ||
+           (raft_state(replica->raft) == RAFT_LEADER && !replica->upgrade_batched &&
+            replica->applied >= replica->may_upgrade);
+}
+
+bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a)
+{
+    if (state_upgraded(&replica->header) || (command->op != COMMAND_TXN && !command->has_since))
+        return true;
+    if (!replica_format_settled(replica)) {
+        refuse(replica, a, ERR_NO_LEADER, "the leader has not applied its whole log yet");
+        return false;
+    }
+    command->has_since = false;
+    if (command->op != COMMAND_TXN)
+        return true;
+    refuse(replica, a, ERR_UPGRADE_PENDING, STATE_UPGRADE_ADVICE);
+    a->retryable = false;
+    return false;
 }
 
 /* If the sequence number is old or the session has been forgotten, the outcome is unknown,
@@ -119,7 +150,13 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
     r->halfway_us = now_us / 2 + r->deadline_us / 2;
     if (replica->write_batch_count == 0 || r->halfway_us < replica->release_us)
         replica->release_us = r->halfway_us;
-    TAILQ_INSERT_TAIL(&replica->write_batch, r, link);
+    replica->upgrade_batched |= command->op == COMMAND_UPGRADE;
+    if (command->op == COMMAND_UPGRADE || command_need(command) == COMMAND_RENEWS) {
+        TAILQ_INSERT_HEAD(&replica->write_batch, r, link);
+        replica->urgent_count++;
+    } else {
+        TAILQ_INSERT_TAIL(&replica->write_batch, r, link);
+    }
     replica->write_batch_count++;
 }
 
@@ -141,7 +178,7 @@ void replica_writes_refuse(struct replica *replica, struct replica_list *batch, 
 }
 
 /* Proposes writes from the head of the batch until they take more than `footprint_max` of the
- * write buffer. Returns the amount that they take. */
+ * write buffer, and at least the urgent ones. Returns the amount that they take. */
 static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_t now_us)
 {
     struct entry *entries[REPLICA_BATCH_MAX];
@@ -150,7 +187,7 @@ static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_
     struct replica_request *r;
     uint32_t n = 0;
     uint64_t footprint = 0;
-    while (n < REPLICA_BATCH_MAX && footprint <= footprint_max &&
+    while (n < REPLICA_BATCH_MAX && (footprint <= footprint_max || n < replica->urgent_count) &&
            (r = TAILQ_FIRST(&replica->write_batch)) != NULL) {
         TAILQ_REMOVE(&replica->write_batch, r, link);
         TAILQ_INSERT_TAIL(&batch, r, link);
@@ -158,9 +195,15 @@ static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_
         footprint += entry_footprint(command_weight(r->entry));
     }
     replica->write_batch_count -= n;
+    replica->urgent_count -= n < replica->urgent_count ? n : replica->urgent_count;
+    if (replica->upgrade_batched)
+        replica->may_upgrade = raft_last_index(replica->raft) + n;
+    replica->upgrade_batched &= replica->urgent_count > 0;
     event.propose.count = n;
     int code = replica_step(replica, &event, entries, n);
     if (code != 0) {
+        if (replica->may_upgrade > raft_last_index(replica->raft))
+            replica->may_upgrade = raft_last_index(replica->raft);
         replica_writes_refuse(replica, &batch, code);
         return 0;
     }
@@ -199,7 +242,7 @@ uint64_t replica_writes_wake_us(const struct replica *replica)
 {
     if (replica->write_batch_count == 0)
         return UINT64_MAX;
-    if (!brakes(replica))
+    if (!brakes(replica) || replica->urgent_count > 0)
         return 0;
     return replica->step_us < replica->release_us ? replica->step_us : replica->release_us;
 }
@@ -239,6 +282,8 @@ void replica_writes_propose(struct replica *replica, uint64_t now_us)
     } else if (replica->write_batch_count > 0 && now_us >= replica->step_us) {
         propose_step(replica, now_us);
     }
+    while (replica->urgent_count > 0)
+        propose(replica, 0, now_us);
 }
 
 /* Answers the plain puts up to `up_to`, which are committed: a majority has them on disk, though
@@ -262,8 +307,9 @@ void replica_writes_committed(struct replica *replica, raft_index up_to)
         }
     }
     while ((r = TAILQ_FIRST(&settled)) != NULL) {
-        struct replica_answer a = {
-            .result = {.index = r->index, .version = r->index, .timestamp_ms = r->wall_ms}};
+        struct replica_answer a = {.result = {.index = r->index,
+                                              .version = r->index + replica->header.shift,
+                                              .timestamp_ms = r->wall_ms}};
         TAILQ_REMOVE(&settled, r, link);
         replica_give_back(replica, r, &a);
     }
@@ -310,20 +356,13 @@ void replica_writes_superseded(struct replica *replica, raft_index up_to)
     }
 }
 
-void replica_sessions_expired(struct replica *replica, char (*ids)[COMMAND_CLIENT_BYTES + 1],
-                              size_t count, uint64_t now_us)
+raft_index replica_propose_own(struct replica *replica, struct command *command, uint64_t now_us)
 {
-    struct command command = {.op = COMMAND_EXPIRE_SESSIONS, .wall_ms = replica->wall_ms};
     struct raft_event event = {.type = RAFT_PROPOSE, .now_us = now_us, .propose.count = 1};
-    if (count == 0 || !raft_leader_ready(replica->raft) || raft_handing_over(replica->raft) ||
-        replica->install != INSTALL_NONE || replica->expiring > replica->applied)
-        return;
-    command.cluster_time_ms = replica_cluster_time_ms(replica, now_us);
-    command.expire_count = (uint32_t)(count < COMMAND_EXPIRE_MAX ? count : COMMAND_EXPIRE_MAX);
-    for (uint32_t i = 0; i < command.expire_count; i++)
-        command.expire[i] = slice_str(ids[i]);
-    struct entry *e = command_entry(&command);
-    if (replica_step(replica, &event, &e, 1) == 0) /* if refused, the next periodic check retries */
-        replica->expiring = e->index;
+    command->wall_ms = replica->wall_ms;
+    command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
+    struct entry *e = command_entry(command);
+    raft_index index = replica_step(replica, &event, &e, 1) == 0 ? e->index : 0;
     entry_unref(e);
+    return index;
 }

@@ -1,0 +1,219 @@
+/*
+ * Applies one entry: its session, a lone put or delete, and the leader's own commands.
+ *
+ * An entry is applied in two phases. The first evaluates it on a draft, and may read the base and
+ * fail. The second changes the state and cannot fail. Lone puts, deletes and batches write their
+ * keys in the second phase directly, which saves them the copy in the draft.
+ */
+#include <string.h>
+
+#include "lib/base/mark.h"
+#include "lib/kv/state_internal.h"
+
+static bool condition_holds(const struct command *c, kv_version version)
+{
+    switch (c->condition) {
+    case CONDITION_NONE: return true;
+    case CONDITION_VERSION: return version == c->expected;
+    case CONDITION_ABSENT: return version == 0;
+    }
+    return false; /* unreachable for a decoded command */
+}
+
+static void apply_lone(struct draft *d, struct entry *e, const struct command *c,
+                       struct apply_result *result)
+{
+    const struct hash_index *overlay = &d->state->overlay[TABLE_KEYS];
+    struct memwrite w = {.hash = hash_index_hash(overlay, c->key),
+                         .entry = e,
+                         .row = {.key = c->key, .value = c->value},
+                         .deleted = c->op == COMMAND_DELETE};
+    struct row row = {0};
+    w.newest = overlay_find(overlay, c->key, w.hash);
+    if (w.deleted || c->condition != CONDITION_NONE)
+        row = draft_lookup(d, &(struct lookup){.key = c->key, .newest = w.newest});
+    if (!condition_holds(c, row.version)) {
+        result->status = ERR_PRECONDITION_FAILED;
+        result->version = row.version;
+        return;
+    }
+    result->existed = w.deleted && row.version > 0;
+    result->version = d->version;
+    result->timestamp_ms = c->wall_ms;
+    if (result->existed)
+        draft_key_goes(d, c->key, row.lease);
+    /* Deleting a missing key writes no row. */
+    if (d->code == 0 && (!w.deleted || result->existed))
+        draft_write_through(d, &w);
+}
+
+/* ---- sessions ---- */
+
+static void remember(struct draft *d, const struct command *c, struct live_session *known,
+                     uint64_t fingerprint, const struct apply_result *result)
+{
+    struct session next = {
+        .seq = c->seq,
+        .fingerprint = fingerprint,
+        .status = result->status == ERR_AGAIN ? SESSION_WAITS : result->status,
+        .existed = result->existed,
+        .version = result->version,
+        .timestamp_ms = result->timestamp_ms,
+        .used_ms = d->now_ms,
+        .used_index = result->index,
+    };
+    memcpy(next.client, c->client.data, c->client.len);
+    memcpy(next.batch_existed, result->batch_existed, sizeof(next.batch_existed));
+    sessions_put(&d->state->sessions, state_active(d->state), known, &next);
+}
+
+/* Returns the stored answer to a retry. A replay counts as a use of the session, whereas a
+ * refusal does not. */
+static void replay(struct draft *d, struct live_session *known, struct apply_result *result)
+{
+    struct session next = known->session;
+    MARK(SESSION_REPLAYS);
+    result->replayed = true;
+    result->status = next.status;
+    result->existed = next.existed;
+    result->version = next.version;
+    result->timestamp_ms = next.timestamp_ms;
+    memcpy(result->batch_existed, next.batch_existed, sizeof(next.batch_existed));
+    next.used_ms = d->now_ms;
+    next.used_index = result->index;
+    sessions_put(&d->state->sessions, state_active(d->state), known, &next);
+}
+
+/* If an earlier attempt of a first write was applied, that happened after `since`. Its session is
+ * then either still known, or among those that were forgotten after being used after `since`. */
+static int judge(const struct draft *d, const struct command *c, const struct live_session *known,
+                 uint64_t fingerprint)
+{
+    if (!known && c->has_since && c->since < d->header.forgotten)
+        return ERR_SESSION_UNKNOWN;
+    return session_judge(known, c->seq, fingerprint);
+}
+
+static void apply_write(struct draft *d, struct entry *e, const struct command *c,
+                        struct apply_result *result)
+{
+    struct live_session *known = NULL;
+    uint64_t fingerprint = 0;
+    if (c->client.len > 0) {
+        fingerprint = command_fingerprint(c);
+        known = sessions_find(&d->state->sessions, c->client);
+        int verdict = judge(d, c, known, fingerprint);
+        if (verdict == SESSION_REPLAY)
+            replay(d, known, result);
+        else
+            result->status = verdict;
+        if (verdict != SESSION_NEW_REQUEST)
+            return;
+    }
+    if (c->op == COMMAND_TXN)
+        txn_apply(d, c, result);
+    else if (c->op == COMMAND_BATCH)
+        batch_apply(d, c, result);
+    else
+        apply_lone(d, e, c, result);
+    if (d->code == 0 && c->client.len > 0)
+        remember(d, c, known, fingerprint, result);
+}
+
+/* ---- commands ---- */
+
+/* Format 2 does not record which sessions it has forgotten. They are removed in the order of their
+ * last use, so none was used after the oldest one that is left. */
+static void upgrade(struct draft *d)
+{
+    const struct live_session *oldest = TAILQ_FIRST(&d->state->sessions.used);
+    if (state_upgraded(&d->header))
+        return;
+    d->header = (struct state_header){
+        .format = STATE_FORMAT_3,
+        .floor = d->version,
+        .forgotten = (oldest ? oldest->session.used_index : d->version) - 1,
+        .due_ms = UINT64_MAX,
+    };
+}
+
+static void run(struct draft *d, struct entry *e, const struct command *c,
+                struct apply_result *result)
+{
+    struct state *s = d->state;
+    if (c->op > COMMAND_UPGRADE && !state_upgraded(&d->header)) {
+        result->status = ERR_UPGRADE_PENDING;
+        return;
+    }
+    switch (c->op) {
+    case COMMAND_PUT:
+    case COMMAND_DELETE:
+    case COMMAND_BATCH:
+    case COMMAND_TXN: apply_write(d, e, c, result); break;
+    case COMMAND_EXPIRE_SESSIONS:
+        /* Expiry is checked again at the entry's own time, so a session that was used after the
+         * leader selected it survives. */
+        for (uint32_t i = 0; i < c->expire_count; i++)
+            sessions_expire(&s->sessions, state_active(s), c->expire[i], c->cluster_time_ms);
+        break;
+    case COMMAND_UPGRADE:
+        upgrade(d);
+        result->version = d->version;
+        break;
+    case COMMAND_TICK:
+        deadlines_expire(d);
+        trim_history(d, c->keep_ms, c->keep_bytes);
+        break;
+    }
+}
+
+static int apply_command(struct state *s, struct entry *e, struct apply_result *result,
+                         struct err *err)
+{
+    struct command c;
+    int code = command_decode(slice_of(e->data, e->size), &c, err);
+    if (code != 0)
+        return code;
+    struct draft *d = draft_begin(s, e->index + s->header.shift, err);
+    if (d->now_ms < c.cluster_time_ms)
+        d->now_ms = c.cluster_time_ms;
+    d->wall_ms = c.wall_ms;
+    s->sessions.forgotten = 0;
+    run(d, e, &c, result);
+    if (d->code != 0) {
+        draft_discard(d);
+        return d->code;
+    }
+    if (s->sessions.forgotten > 0 && state_upgraded(&d->header) &&
+        d->header.forgotten < s->sessions.forgotten + d->header.shift)
+        d->header.forgotten = s->sessions.forgotten + d->header.shift;
+    result->turn = d->turn;
+    draft_commit(d);
+    return 0;
+}
+
+static int apply_configuration(struct state *s, const struct entry *e, struct err *err)
+{
+    struct membership m;
+    int code = membership_decode(slice_of(e->data, e->size), e->index, &m, err);
+    if (code != 0)
+        return code;
+    if (m.configuration.count == 0)
+        return err_set(err, ERR_CORRUPT, "the membership has no members");
+    shared_membership_unref(s->membership);
+    s->membership = shared_membership_new(&m);
+    return 0;
+}
+
+int apply_entry(struct state *s, struct entry *e, struct apply_result *result, struct err *err)
+{
+    if (!entry_intact(e))
+        return err_set(err, ERR_CORRUPT, "checksum mismatch");
+    switch (e->kind) {
+    case RAFT_NORMAL: return apply_command(s, e, result, err);
+    case RAFT_CONFIGURATION: return apply_configuration(s, e, err);
+    case RAFT_NOOP:
+        return e->size == 0 ? 0 : err_set(err, ERR_CORRUPT, "a no-op entry has a payload");
+    }
+    return err_set(err, ERR_CORRUPT, "unknown entry kind %d", (int)e->kind);
+}

@@ -1,0 +1,74 @@
+/* What can be said about a command without applying it. */
+#include <bsd/sys/endian.h>
+
+#include "lib/base/hash.h"
+#include "lib/kv/txn_internal.h"
+
+void command_changes(const struct entry *e, command_change_visitor *visit, void *argument)
+{
+    const struct command_change any = {.kind = COMMAND_CHANGES_ANY};
+    struct command c;
+    struct command_write w;
+    struct txn_step step;
+    if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &c, NULL) != 0)
+        return;
+    switch (c.op) {
+    case COMMAND_PUT:
+    case COMMAND_DELETE:
+        visit(argument, &(struct command_change){COMMAND_CHANGES_KEY, c.key});
+        break;
+    case COMMAND_BATCH:
+        while (command_write_next(&c.writes, &w))
+            visit(argument, &(struct command_change){COMMAND_CHANGES_KEY, w.key});
+        break;
+    case COMMAND_TXN:
+        while (txn_step_next(&c.steps, &step)) {
+            if (txn_step_writes_key(&step))
+                visit(argument, &(struct command_change){COMMAND_CHANGES_KEY, step.key});
+            if (step.kind == TXN_DELETE_RANGE)
+                visit(argument, &any);
+        }
+        break;
+    case COMMAND_UPGRADE: visit(argument, &any); break; /* every row gains fields */
+    case COMMAND_EXPIRE_SESSIONS:
+    case COMMAND_TICK: break;
+    }
+}
+
+enum command_need command_need(const struct command *c)
+{
+    struct command_write w;
+    struct txn_step step;
+    struct slice writes = c->writes, steps = c->steps;
+    if (c->op == COMMAND_PUT || c->op == COMMAND_UPGRADE)
+        return COMMAND_ADDS;
+    while (c->op == COMMAND_BATCH && command_write_next(&writes, &w))
+        if (w.op != COMMAND_DELETE)
+            return COMMAND_ADDS;
+    while (c->op == COMMAND_TXN && c->queue != QUEUE_LEAVE && txn_step_next(&steps, &step)) {
+        if (step.kind == TXN_RENEW)
+            return COMMAND_RENEWS;
+        if (step.kind == TXN_PUT || step.kind == TXN_ADD || step.kind == TXN_GRANT)
+            return COMMAND_ADDS;
+    }
+    return COMMAND_FREES;
+}
+
+/* Fingerprints are stored in sessions, on disk and in snapshots, so the value for a given
+ * request must never change. */
+uint64_t command_fingerprint(const struct command *c)
+{
+    uint8_t head[1 + 1 + 8 + 8 + 8];
+    if (c->op == COMMAND_TXN)
+        return hash64(c->steps.data, c->steps.len, COMMAND_TXN);
+    head[0] = (uint8_t)c->op;
+    head[1] = (uint8_t)c->condition;
+    le64enc(head + 2, c->expected);
+    le64enc(head + 10, c->op == COMMAND_BATCH ? c->writes.len : c->key.len);
+    le64enc(head + 18, c->value.len);
+    uint64_t h = hash64(head, sizeof(head), 0);
+    if (c->op == COMMAND_BATCH)
+        return hash64(c->writes.data, c->writes.len, h);
+    h = hash64(c->key.data, c->key.len, h);
+    return hash64(c->value.data, c->value.len, h);
+}

@@ -1,0 +1,279 @@
+/* The draft of an entry's changes, and the form of system rows. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/base/mem.h"
+#include "lib/kv/state_internal.h"
+#include "lib/kv/wire_internal.h"
+
+enum { DRAFT_ROWS_EXPECTED = 16 };
+
+struct draft_row {
+    struct hash_link link; /* must be the first field */
+    struct memwrite write;
+};
+
+void draft_init(struct draft *d, struct state *s)
+{
+    *d = (struct draft){.state = s};
+    hash_index_init(&d->index, DRAFT_ROWS_EXPECTED);
+}
+
+void draft_release(struct draft *d)
+{
+    ASSERT(d->count == 0);
+    hash_index_release(&d->index);
+    mem_free(d->rows);
+}
+
+void draft_discard(struct draft *d)
+{
+    for (size_t i = 0; i < d->count; i++) {
+        hash_index_remove(&d->index, &d->rows[i]->link);
+        entry_unref(d->rows[i]->write.entry);
+        mem_free(d->rows[i]);
+    }
+    d->count = 0;
+    d->header = d->state->header;
+    d->turn = d->event_bytes = 0;
+}
+
+struct draft *draft_begin(struct state *s, kv_version version, struct err *err)
+{
+    struct draft *d = &s->draft;
+    draft_discard(d);
+    d->version = version;
+    d->now_ms = s->cluster_time_ms;
+    d->wall_ms = 0;
+    d->code = 0;
+    d->err = err;
+    return d;
+}
+
+struct draft *draft_for_reading(struct state *s, struct err *err)
+{
+    struct draft *d = draft_begin(s, state_version(s), err);
+    state_begin(s);
+    d->code = state_check_past(s, d->version, err);
+    return d;
+}
+
+/* ---- reading ---- */
+
+static struct draft_row *find(const struct draft *d, enum table table, struct slice key,
+                              uint64_t hash)
+{
+    for (struct hash_link *link = hash_index_chain(&d->index, hash); link; link = link->next) {
+        struct draft_row *r = (struct draft_row *)link;
+        if (link->hash == hash && r->write.table == table &&
+            slice_compare(r->write.row.key, key) == 0)
+            return r;
+    }
+    return NULL;
+}
+
+struct row draft_lookup(struct draft *d, const struct lookup *l)
+{
+    struct row row;
+    if (d->code == 0)
+        d->code = state_lookup(d->state, l, &row, d->err);
+    return d->code == 0 ? row : (struct row){0};
+}
+
+struct row draft_get(struct draft *d, enum table table, struct slice key, unsigned parts)
+{
+    const struct draft_row *own =
+        d->count > 0 && d->code == 0 ? find(d, table, key, hash_index_hash(&d->index, key)) : NULL;
+    if (own)
+        return own->write.deleted ? (struct row){0} : own->write.row;
+    return draft_lookup(d,
+                        &(struct lookup){table, key, state_newest(d->state, table, key), 0, parts});
+}
+
+struct entry *row_copy(struct row *row)
+{
+    struct entry *own = entry_alloc(RAFT_NORMAL, row->key.len + row->value.len);
+    memcpy(own->data, row->key.data, row->key.len);
+    if (row->value.len > 0)
+        memcpy(own->data + row->key.len, row->value.data, row->value.len);
+    row->key.data = own->data;
+    row->value.data = own->data + row->key.len;
+    return own;
+}
+
+static int collect(void *argument, const struct row *row)
+{
+    struct row_list *list = argument;
+    if (list->count == list->space) {
+        list->space = list->space ? 2 * list->space : 4;
+        list->rows = mem_realloc(list->rows, list->space * sizeof(*list->rows));
+        list->copies = mem_realloc(list->copies, list->space * sizeof(struct entry *));
+    }
+    list->rows[list->count] = *row;
+    list->copies[list->count] = row_copy(&list->rows[list->count]);
+    list->count++;
+    return 0;
+}
+
+struct row_list draft_scan(struct draft *d, enum table table, unsigned parts,
+                           const struct state_scan *scan)
+{
+    struct row_list list = {0};
+    struct state_scan unbounded = *scan;
+    unbounded.bytes_max = UINT64_MAX;
+    if (d->code == 0)
+        d->code =
+            table_scan(d->state, table, parts, &unbounded, collect, &list, &list.more, d->err);
+    return list;
+}
+
+void row_list_release(struct row_list *list)
+{
+    for (uint32_t i = 0; i < list->count; i++)
+        entry_unref(list->copies[i]);
+    mem_free(list->rows);
+    mem_free(list->copies);
+}
+
+/* ---- writing ---- */
+
+static void stage(struct draft *d, struct memwrite w)
+{
+    uint64_t hash = hash_index_hash(&d->index, w.row.key);
+    struct draft_row *r = find(d, w.table, w.row.key, hash);
+    w.row.version = d->version;
+    w.entry = row_copy(&w.row); /* first, because the row may point into the one that it replaces */
+    if (r) {
+        ASSERT(w.table == TABLE_SYSTEM); /* a version has one event for each key */
+        entry_unref(r->write.entry);
+        r->write = w;
+        return;
+    }
+    if (d->count == d->space) {
+        d->space = d->space ? 2 * d->space : DRAFT_ROWS_EXPECTED;
+        d->rows = mem_realloc(d->rows, d->space * sizeof(struct draft_row *));
+    }
+    r = d->rows[d->count++] = mem_alloc(sizeof(*r));
+    *r = (struct draft_row){.link.hash = hash, .write = w};
+    hash_index_insert(&d->index, &r->link);
+}
+
+void draft_put(struct draft *d, enum table table, struct slice key, struct slice value,
+               uint64_t lease)
+{
+    stage(d,
+          (struct memwrite){.table = table, .row = {.key = key, .value = value, .lease = lease}});
+}
+
+void draft_delete(struct draft *d, enum table table, struct slice key, bool expired)
+{
+    stage(d,
+          (struct memwrite){.table = table, .row.key = key, .deleted = true, .expired = expired});
+}
+
+void draft_key_goes(struct draft *d, struct slice key, uint64_t lease)
+{
+    if (lease != 0)
+        lease_detach(d, lease, key);
+    lock_freed(d, key);
+}
+
+void draft_write_through(struct draft *d, struct memwrite *w)
+{
+    w->row.version = d->version;
+    if (w->table == TABLE_KEYS) {
+        w->row.timestamp_ms = d->wall_ms;
+        d->event_bytes += trim_event_bytes(&w->row);
+    }
+    memtable_write(state_active(d->state), d->state->overlay, w);
+}
+
+static int by_key(const void *one, const void *other)
+{
+    const struct draft_row *const *a = one, *const *b = other;
+    return slice_compare((*a)->write.row.key, (*b)->write.row.key);
+}
+
+static void write_table(struct draft *d, enum table table)
+{
+    const struct hash_index *overlay = &d->state->overlay[table];
+    for (size_t i = 0; i < d->count; i++) {
+        struct memwrite *w = &d->rows[i]->write;
+        if (w->table == table) {
+            w->hash = hash_index_hash(overlay, w->row.key);
+            w->newest = overlay_find(overlay, w->row.key, w->hash);
+            draft_write_through(d, w);
+        }
+    }
+}
+
+void draft_commit(struct draft *d)
+{
+    ASSERT(d->code == 0);
+    if (d->count > 1) /* the events of one version are ordered by key */
+        qsort(d->rows, d->count, sizeof(struct draft_row *), by_key);
+    write_table(d, TABLE_KEYS);
+    if (d->event_bytes > 0 && state_upgraded(&d->header))
+        trim_note(d, d->event_bytes);
+    write_table(d, TABLE_SYSTEM);
+    d->state->header = d->header;
+    d->state->cluster_time_ms = d->now_ms;
+    draft_discard(d);
+}
+
+/* ---- system rows ---- */
+
+static struct slice with_tail(struct system_bytes *b, struct slice tail)
+{
+    ASSERT(b->len + tail.len <= sizeof(b->data));
+    if (tail.len > 0)
+        memcpy(b->data + b->len, tail.data, tail.len);
+    b->len += tail.len;
+    return slice_of(b->data, b->len);
+}
+
+struct slice system_name(struct system_bytes *b, enum system_kind kind, uint64_t number,
+                         struct slice tail)
+{
+    b->data[0] = (uint8_t)kind;
+    be64enc(b->data + 1, number);
+    b->len = kind == SYSTEM_QUEUE ? 1 : 1 + sizeof(number);
+    return with_tail(b, tail);
+}
+
+void system_put(struct draft *d, struct slice name, const uint64_t *numbers, size_t count,
+                struct slice tail)
+{
+    struct system_bytes value;
+    for (size_t i = 0; i < count; i++)
+        le64enc(value.data + i * sizeof(*numbers), numbers[i]);
+    value.len = count * sizeof(*numbers);
+    draft_put(d, TABLE_SYSTEM, name, with_tail(&value, tail), 0);
+}
+
+void system_broken(struct draft *d, const char *what)
+{
+    if (d->code == 0)
+        d->code = err_set(d->err, ERR_CORRUPT, "the system table is inconsistent: %s", what);
+}
+
+bool system_decode(struct draft *d, const struct row *row, uint64_t *numbers, size_t count,
+                   struct slice *tail)
+{
+    struct reader r = reader_of(row->value);
+    for (size_t i = 0; i < count; i++)
+        numbers[i] = reader_u64(&r);
+    if (tail)
+        *tail = reader_bytes(&r, r.left < LIMIT_KEY_BYTES ? r.left : LIMIT_KEY_BYTES);
+    if (row->version > 0 && (r.failed || r.left > 0))
+        system_broken(d, "a row has the wrong size");
+    return row->version > 0 && d->code == 0;
+}
+
+bool system_get(struct draft *d, struct slice name, uint64_t *numbers, size_t count,
+                struct slice *tail)
+{
+    struct row row = draft_get(d, TABLE_SYSTEM, name, ROW_VALUE);
+    return system_decode(d, &row, numbers, count, tail);
+}

@@ -1,0 +1,127 @@
+/*
+ * A draft collects the changes of one entry, so that an entry that is refused, or whose reading of
+ * the base fails, changes nothing. Its reads see its own writes.
+ *
+ * The first error of the base is kept in `code`. From then on every row reads as absent, and the
+ * draft will be discarded, so the code that works on it need not check each step.
+ *
+ * The system table has these rows. Numbers in keys are big endian, so that they sort.
+ *
+ *   key                     value
+ *   'l' lease               deadline, TTL, flags
+ *   'k' lease key           (empty) the key was attached to the lease; see lease.c
+ *   'w' waiter              deadline, previous waiter, next waiter, key
+ *   'q' key                 first waiter, last waiter, length
+ *   'd' deadline 'l'|'w' id (empty) the leases and waiters in the order of their deadlines
+ *   'g' version             the cluster time and history_bytes at the end of a group of events
+ */
+#ifndef RAFTKV_KV_DRAFT_INTERNAL_H
+#define RAFTKV_KV_DRAFT_INTERNAL_H
+
+#include "lib/kv/memtable_internal.h"
+
+enum system_kind {
+    SYSTEM_LEASE = 'l',
+    SYSTEM_LEASE_KEY = 'k',
+    SYSTEM_WAITER = 'w',
+    SYSTEM_QUEUE = 'q',
+    SYSTEM_DEADLINE = 'd',
+    SYSTEM_GROUP = 'g',
+};
+
+struct draft_row;
+struct lookup;
+
+struct draft {
+    struct state *state;
+    kv_version version; /* that of the entry */
+    uint64_t now_ms, wall_ms;
+    struct state_header header;
+    uint64_t turn; /* as in apply_result */
+    uint64_t event_bytes;
+    int code;
+    struct err *err;
+
+    struct hash_index index;
+    struct draft_row **rows;
+    size_t count, space;
+};
+
+/* ---- draft.c ---- */
+
+void draft_init(struct draft *d, struct state *s);
+void draft_release(struct draft *d);
+/* Returns the state's draft, empty. */
+struct draft *draft_begin(struct state *s, kv_version version, struct err *err);
+/* The same for a read, which commits nothing. In format 2 the draft has failed already. */
+struct draft *draft_for_reading(struct state *s, struct err *err);
+void draft_discard(struct draft *d); /* forgets the changes; the draft may be used further */
+void draft_commit(struct draft *d);
+
+/* Each returns a row that is valid until the next read, or a row of zeros. The first ignores the
+ * draft's own writes. */
+struct row draft_lookup(struct draft *d, const struct lookup *l);
+struct row draft_get(struct draft *d, enum table table, struct slice key, unsigned parts);
+
+/* Copies of the first rows of a range, which ignore the draft's own writes. */
+struct row_list {
+    struct row *rows;
+    struct entry **copies;
+    uint32_t count, space;
+    bool more;
+};
+struct row_list draft_scan(struct draft *d, enum table table, unsigned parts,
+                           const struct state_scan *scan);
+void row_list_release(struct row_list *list);
+/* Copies a row's key and value into a new entry, and makes the row point there. */
+struct entry *row_copy(struct row *row);
+
+/* These copy their arguments. */
+void draft_put(struct draft *d, enum table table, struct slice key, struct slice value,
+               uint64_t lease);
+void draft_delete(struct draft *d, enum table table, struct slice key, bool expired);
+/* Writes a key at once, after the last step that can fail. It sets the version and timestamp. */
+void draft_write_through(struct draft *d, struct memwrite *w);
+/* Does to leases and queues what follows from the deletion of a key that has `lease`. */
+void draft_key_goes(struct draft *d, struct slice key, uint64_t lease);
+
+/* The name or the value of a system row. */
+struct system_bytes {
+    size_t len;
+    uint8_t data[SYSTEM_KEY_BYTES];
+};
+/* Sets `b` to the kind, the number (except for a queue) and the tail, and returns it as a slice. */
+struct slice system_name(struct system_bytes *b, enum system_kind kind, uint64_t number,
+                         struct slice tail);
+/* A value is `count` numbers and a tail. Reading returns false if the row is absent. */
+void system_put(struct draft *d, struct slice name, const uint64_t *numbers, size_t count,
+                struct slice tail);
+bool system_decode(struct draft *d, const struct row *row, uint64_t *numbers, size_t count,
+                   struct slice *tail);
+bool system_get(struct draft *d, struct slice name, uint64_t *numbers, size_t count,
+                struct slice *tail);
+/* Fails the draft, because the system table contradicts itself. */
+void system_broken(struct draft *d, const char *what);
+
+/* ---- lease.c; the functions that return int return 0 or the status of a refusal ---- */
+
+/* Moves a lease or waiter in the order of deadlines. A deadline of 0 means that it has no place. */
+void deadline_move(struct draft *d, enum system_kind kind, uint64_t id, uint64_t from_ms,
+                   uint64_t to_ms);
+void deadlines_expire(struct draft *d); /* the work of a tick */
+
+/* With `owner` the lease is that key's own, and the key is attached to it. */
+int lease_grant(struct draft *d, uint64_t ttl_ms, struct slice owner, uint64_t *id);
+int lease_renew(struct draft *d, uint64_t id, uint64_t *ttl_ms);
+int lease_revoke(struct draft *d, uint64_t id, uint64_t *deleted, bool *more);
+int lease_attach(struct draft *d, uint64_t id, struct slice key);
+void lease_detach(struct draft *d, uint64_t id, struct slice key);
+
+/* ---- lock.c ---- */
+
+bool lock_is_next(struct draft *d, struct slice key, uint64_t waiter); /* or nobody waits */
+int lock_wait(struct draft *d, struct slice key, uint64_t waiter);
+void lock_leave(struct draft *d, uint64_t waiter);  /* does nothing if it does not wait */
+void lock_freed(struct draft *d, struct slice key); /* notes whose turn it is */
+
+#endif

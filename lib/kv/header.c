@@ -1,0 +1,54 @@
+/* The encoding of a state's header: its numbers in the order of this table, little endian. */
+#include <stddef.h>
+#include <string.h>
+
+#include "lib/kv/state.h"
+#include "lib/kv/wire_internal.h"
+
+#define FIELD(name) offsetof(struct state_header, name)
+static const size_t fields[] = {
+    FIELD(format),        FIELD(shift),       FIELD(floor),        FIELD(forgotten),
+    FIELD(last_lease),    FIELD(leases),      FIELD(waiters),      FIELD(due_ms),
+    FIELD(history_bytes), FIELD(floor_bytes), FIELD(open_version), FIELD(open_ms),
+    FIELD(open_last_ms),  FIELD(open_bytes),  FIELD(oldest_ms),
+};
+enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
+
+_Static_assert(FIELDS * sizeof(uint64_t) == STATE_HEADER_BYTES &&
+                   sizeof(struct state_header) == STATE_HEADER_BYTES,
+               "the table has every field");
+
+void state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES])
+{
+    for (size_t i = 0; i < FIELDS; i++) {
+        uint64_t number;
+        memcpy(&number, (const char *)h + fields[i], sizeof(number));
+        le64enc(out + i * sizeof(number), number);
+    }
+}
+
+int state_header_decode(struct slice in, struct state_header *h, struct err *err)
+{
+    struct reader r = reader_of(in);
+    for (size_t i = 0; i < FIELDS; i++) {
+        uint64_t number = reader_u64(&r);
+        memcpy((char *)h + fields[i], &number, sizeof(number));
+    }
+    if (r.failed || r.left > 0)
+        return err_set(err, ERR_CORRUPT, "the state's header has %zu bytes", in.len);
+    if (h->format != STATE_FORMAT_3)
+        return err_set(err, ERR_CORRUPT, "the state's header names an unknown format");
+    if (h->floor == 0 || h->floor_bytes > h->open_bytes || h->open_bytes > h->history_bytes ||
+        (h->open_version > 0) != (h->open_bytes < h->history_bytes))
+        return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about the history");
+    return 0;
+}
+
+void state_header_restore(struct state_header *h, raft_index begins)
+{
+    if (!state_upgraded(h))
+        return;
+    h->floor = h->forgotten = begins + h->shift;
+    h->floor_bytes = h->open_bytes = h->history_bytes;
+    h->open_version = 0;
+}

@@ -1,0 +1,328 @@
+/*
+ * Leases, and the order of deadlines in which a tick finds the leases and waiters that are due.
+ *
+ * The rows that list a lease's keys are only hints, because a plain put replaces a key without
+ * reading it. A key belongs to the lease only if its own row says so.
+ */
+#include "lib/kv/lease.h"
+
+#include <inttypes.h>
+
+#include "lib/kv/state_internal.h"
+#include "lib/kv/wire_internal.h"
+
+enum { LEASE_DEADLINE, LEASE_TTL, LEASE_FLAGS, LEASE_NUMBERS };
+enum {
+    LEASE_OWN = 1 << 0, /* it was made for its only key, and ends with it */
+    /* It has ended, but had too many keys for one entry. Ticks delete the rest. */
+    LEASE_REVOKED = 1 << 1,
+    LEASE_EXPIRED = 1 << 2,
+    LEASE_ENDED = LEASE_REVOKED | LEASE_EXPIRED,
+};
+enum {
+    NAME_BYTES = 1 + 8,
+    DEADLINE_BYTES = 2 * NAME_BYTES,
+    DRIFT_SHARE = 100,
+    DRIFT_MAX_MS = 1000
+};
+
+static const struct slice nothing = {NULL, 0};
+
+/* The margin covers a leader's clock that runs fast, and the rounding to milliseconds. */
+static uint64_t deadline_after(const struct draft *d, uint64_t ttl_ms)
+{
+    uint64_t drift_ms = ttl_ms / DRIFT_SHARE;
+    return d->now_ms + ttl_ms + (drift_ms < DRIFT_MAX_MS ? drift_ms : DRIFT_MAX_MS) + 2;
+}
+
+static struct slice deadline_name(struct system_bytes *b, uint64_t ms, enum system_kind kind,
+                                  uint64_t id)
+{
+    uint8_t holder[NAME_BYTES] = {(uint8_t)kind};
+    be64enc(holder + 1, id);
+    return system_name(b, SYSTEM_DEADLINE, ms, slice_of(holder, sizeof(holder)));
+}
+
+void deadline_move(struct draft *d, enum system_kind kind, uint64_t id, uint64_t from_ms,
+                   uint64_t to_ms)
+{
+    struct state_header *h = &d->header;
+    uint64_t *count = kind == SYSTEM_LEASE ? &h->leases : &h->waiters;
+    struct system_bytes name;
+    if (from_ms > 0) {
+        draft_delete(d, TABLE_SYSTEM, deadline_name(&name, from_ms, kind, id), false);
+        --*count;
+    }
+    if (h->leases + h->waiters == 0)
+        h->due_ms = UINT64_MAX;
+    if (to_ms > 0) {
+        draft_put(d, TABLE_SYSTEM, deadline_name(&name, to_ms, kind, id), nothing, 0);
+        ++*count;
+        if (h->due_ms > to_ms)
+            h->due_ms = to_ms;
+    }
+}
+
+/* ---- one lease ---- */
+
+static bool load(struct draft *d, uint64_t id, uint64_t lease[LEASE_NUMBERS])
+{
+    struct system_bytes name;
+    return system_get(d, system_name(&name, SYSTEM_LEASE, id, nothing), lease, LEASE_NUMBERS, NULL);
+}
+
+static bool load_live(struct draft *d, uint64_t id, uint64_t lease[LEASE_NUMBERS])
+{
+    return load(d, id, lease) && !(lease[LEASE_FLAGS] & LEASE_ENDED);
+}
+
+/* Stores the lease with a new deadline, or removes it if that is 0. */
+static void store(struct draft *d, uint64_t id, uint64_t lease[LEASE_NUMBERS], uint64_t deadline_ms)
+{
+    struct system_bytes bytes;
+    struct slice name = system_name(&bytes, SYSTEM_LEASE, id, nothing);
+    if (deadline_ms != lease[LEASE_DEADLINE])
+        deadline_move(d, SYSTEM_LEASE, id, lease[LEASE_DEADLINE], deadline_ms);
+    lease[LEASE_DEADLINE] = deadline_ms;
+    if (deadline_ms > 0)
+        system_put(d, name, lease, LEASE_NUMBERS, nothing);
+    else
+        draft_delete(d, TABLE_SYSTEM, name, false);
+}
+
+int lease_grant(struct draft *d, uint64_t ttl_ms, struct slice owner, uint64_t *id)
+{
+    struct state_header *h = &d->header;
+    uint64_t lease[LEASE_NUMBERS] = {0, ttl_ms, owner.len > 0 ? LEASE_OWN : 0};
+    struct system_bytes name;
+    if (h->leases >= d->state->options.leases_max)
+        return ERR_TOO_LARGE;
+    *id = h->last_lease = h->last_lease < d->version ? d->version : h->last_lease + 1;
+    store(d, *id, lease, deadline_after(d, ttl_ms));
+    if (owner.len > 0)
+        draft_put(d, TABLE_SYSTEM, system_name(&name, SYSTEM_LEASE_KEY, *id, owner), nothing, 0);
+    return 0;
+}
+
+int lease_renew(struct draft *d, uint64_t id, uint64_t *ttl_ms)
+{
+    uint64_t lease[LEASE_NUMBERS];
+    if (!load_live(d, id, lease))
+        return ERR_LEASE_UNKNOWN;
+    *ttl_ms = lease[LEASE_TTL];
+    store(d, id, lease, deadline_after(d, *ttl_ms));
+    return 0;
+}
+
+int lease_attach(struct draft *d, uint64_t id, struct slice key)
+{
+    uint64_t lease[LEASE_NUMBERS];
+    struct system_bytes bytes;
+    struct slice name = system_name(&bytes, SYSTEM_LEASE_KEY, id, key);
+    if (!load_live(d, id, lease))
+        return ERR_LEASE_UNKNOWN;
+    if ((lease[LEASE_FLAGS] & LEASE_OWN) &&
+        draft_get(d, TABLE_SYSTEM, name, ROW_BARE).version == 0) {
+        lease[LEASE_FLAGS] &= ~(uint64_t)LEASE_OWN;
+        store(d, id, lease, lease[LEASE_DEADLINE]);
+    }
+    draft_put(d, TABLE_SYSTEM, name, nothing, 0);
+    return 0;
+}
+
+void lease_detach(struct draft *d, uint64_t id, struct slice key)
+{
+    uint64_t lease[LEASE_NUMBERS];
+    struct system_bytes name;
+    draft_delete(d, TABLE_SYSTEM, system_name(&name, SYSTEM_LEASE_KEY, id, key), false);
+    if (load(d, id, lease) && (lease[LEASE_FLAGS] & LEASE_OWN))
+        store(d, id, lease, 0);
+}
+
+/* ---- the end of a lease ---- */
+
+static struct row_list hints(struct draft *d, uint64_t id, struct slice after, uint32_t limit)
+{
+    struct system_bytes prefix, last;
+    const struct state_scan scan = {
+        .prefix = system_name(&prefix, SYSTEM_LEASE_KEY, id, nothing),
+        .after = after.len > 0 ? system_name(&last, SYSTEM_LEASE_KEY, id, after) : nothing,
+        .limit = limit};
+    return draft_scan(d, TABLE_SYSTEM, ROW_BARE, &scan);
+}
+
+/* Returns the key that a hint names if it has that lease, and otherwise an empty slice. */
+static struct slice hinted_key(struct draft *d, uint64_t id, const struct row *hint)
+{
+    struct slice key = slice_of(hint->key.data + NAME_BYTES, hint->key.len - NAME_BYTES);
+    return key.len > 0 && draft_get(d, TABLE_KEYS, key, ROW_BARE).lease == id ? key : nothing;
+}
+
+/* Deletes the listed keys, and the lease too unless it has more. Returns the number of keys. */
+static uint64_t end(struct draft *d, uint64_t id, uint64_t lease[LEASE_NUMBERS],
+                    const struct row_list *keys)
+{
+    uint64_t deleted = 0;
+    for (uint32_t i = 0; i < keys->count; i++) {
+        struct slice key = hinted_key(d, id, &keys->rows[i]);
+        draft_delete(d, TABLE_SYSTEM, keys->rows[i].key, false);
+        if (key.len > 0) {
+            draft_delete(d, TABLE_KEYS, key, lease[LEASE_FLAGS] & LEASE_EXPIRED);
+            lock_freed(d, key);
+            deleted++;
+        }
+    }
+    /* The rest is due at once, but after the other leases that are. */
+    store(d, id, lease, !keys->more ? 0 : d->now_ms > 0 ? d->now_ms : 1);
+    return deleted;
+}
+
+int lease_revoke(struct draft *d, uint64_t id, uint64_t *deleted, bool *more)
+{
+    uint64_t lease[LEASE_NUMBERS];
+    if (!load_live(d, id, lease))
+        return ERR_LEASE_UNKNOWN;
+    struct row_list keys = hints(d, id, nothing, d->state->options.txn_rows_max);
+    lease[LEASE_FLAGS] |= LEASE_REVOKED;
+    *deleted = end(d, id, lease, &keys);
+    *more = keys.more;
+    row_list_release(&keys);
+    return 0;
+}
+
+/* Ends a lease that is due, and charges that to the tick's `*budget`. Returns false instead if the
+ * lease must wait for the next tick, which keeps its keys together where that is possible. */
+static bool expire(struct draft *d, uint64_t id, bool first, uint32_t *budget)
+{
+    uint64_t lease[LEASE_NUMBERS];
+    if (!load(d, id, lease)) {
+        system_broken(d, "a deadline belongs to no lease");
+        return false;
+    }
+    struct row_list keys = hints(d, id, nothing, *budget);
+    bool fits = first || !keys.more;
+    if (fits) {
+        if (!(lease[LEASE_FLAGS] & LEASE_ENDED))
+            lease[LEASE_FLAGS] |= LEASE_EXPIRED;
+        end(d, id, lease, &keys);
+        *budget -= keys.count > 0 ? keys.count : 1;
+    }
+    row_list_release(&keys);
+    return fits;
+}
+
+/* The scans begin at `due_ms`, because the rows before it are all deleted. */
+void deadlines_expire(struct draft *d)
+{
+    static const uint8_t kind = SYSTEM_DEADLINE;
+    struct system_bytes from, to;
+    uint32_t budget = d->state->options.tick_rows_max, done = 0;
+    if (d->header.due_ms > d->now_ms)
+        return;
+    struct state_scan scan = {.prefix = slice_of(&kind, 1),
+                              .start =
+                                  system_name(&from, SYSTEM_DEADLINE, d->header.due_ms, nothing),
+                              .end = system_name(&to, SYSTEM_DEADLINE, d->now_ms + 1, nothing),
+                              .limit = budget};
+    struct row_list due = draft_scan(d, TABLE_SYSTEM, ROW_BARE, &scan);
+    d->header.due_ms = UINT64_MAX;
+    for (; done < due.count && budget > 0; done++) {
+        struct slice name = due.rows[done].key;
+        if (name.len != DEADLINE_BYTES) {
+            system_broken(d, "a deadline has the wrong size");
+            break;
+        }
+        uint64_t id = be64dec(name.data + NAME_BYTES + 1);
+        if (name.data[NAME_BYTES] == SYSTEM_WAITER) {
+            lock_leave(d, id);
+            budget--;
+        } else if (!expire(d, id, done == 0, &budget)) {
+            break;
+        }
+    }
+    scan.after = done > 0 ? due.rows[done - 1].key : nothing;
+    scan.end = nothing;
+    scan.limit = 1;
+    struct row_list next = draft_scan(d, TABLE_SYSTEM, ROW_BARE, &scan);
+    if (next.count > 0 && next.rows[0].key.len == DEADLINE_BYTES &&
+        d->header.due_ms > be64dec(next.rows[0].key.data + 1))
+        d->header.due_ms = be64dec(next.rows[0].key.data + 1);
+    row_list_release(&next);
+    row_list_release(&due);
+}
+
+/* ---- reads ---- */
+
+static struct lease lease_of(uint64_t id, const uint64_t lease[LEASE_NUMBERS])
+{
+    return (struct lease){id, lease[LEASE_TTL], lease[LEASE_DEADLINE]};
+}
+
+int state_lease(struct state *s, uint64_t id, struct lease *out, struct err *err)
+{
+    struct draft *d = draft_for_reading(s, err);
+    uint64_t lease[LEASE_NUMBERS];
+    if (load_live(d, id, lease))
+        *out = lease_of(id, lease);
+    else if (d->code == 0)
+        return err_set(err, ERR_LEASE_UNKNOWN, "lease %" PRIu64 " does not exist, or has ended",
+                       id);
+    return d->code;
+}
+
+int state_leases(struct state *s, uint64_t after, uint32_t limit,
+                 void (*emit)(void *, const struct lease *), void *argument, bool *more,
+                 struct err *err)
+{
+    static const uint8_t kind = SYSTEM_LEASE;
+    struct draft *d = draft_for_reading(s, err);
+    struct system_bytes last;
+    uint32_t emitted = 0;
+    do { /* leases that have ended are left out, and do not count */
+        const struct state_scan scan = {.prefix = slice_of(&kind, 1),
+                                        .after = system_name(&last, SYSTEM_LEASE, after, nothing),
+                                        .limit = limit - emitted};
+        struct row_list list = draft_scan(d, TABLE_SYSTEM, ROW_VALUE, &scan);
+        for (uint32_t i = 0; i < list.count && d->code == 0; i++) {
+            uint64_t lease[LEASE_NUMBERS];
+            if (list.rows[i].key.len != NAME_BYTES)
+                system_broken(d, "a lease has the wrong name");
+            if (!system_decode(d, &list.rows[i], lease, LEASE_NUMBERS, NULL))
+                break;
+            after = be64dec(list.rows[i].key.data + 1);
+            if (!(lease[LEASE_FLAGS] & LEASE_ENDED)) {
+                struct lease live = lease_of(after, lease);
+                emit(argument, &live);
+                emitted++;
+            }
+        }
+        *more = list.more;
+        row_list_release(&list);
+    } while (*more && emitted < limit && d->code == 0);
+    return d->code;
+}
+
+int state_lease_keys(struct state *s, uint64_t id, struct slice after, uint32_t limit,
+                     void (*emit)(void *, struct slice key), void *argument, bool *more,
+                     struct err *err)
+{
+    struct draft *d = draft_for_reading(s, err);
+    struct row_list list = {0};
+    uint32_t emitted = 0;
+    do { /* stale hints are left out, and do not count */
+        struct row_list before = list;
+        list = hints(d, id, after, limit - emitted);
+        row_list_release(&before);
+        for (uint32_t i = 0; i < list.count; i++) {
+            const struct row *hint = &list.rows[i];
+            after = slice_of(hint->key.data + NAME_BYTES, hint->key.len - NAME_BYTES);
+            if (hinted_key(d, id, hint).len > 0) {
+                emit(argument, after);
+                emitted++;
+            }
+        }
+    } while (list.more && emitted < limit && d->code == 0);
+    *more = list.more;
+    row_list_release(&list);
+    return d->code;
+}

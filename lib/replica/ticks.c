@@ -1,0 +1,123 @@
+/*
+ * The entries that a leader proposes because time has passed: the removal of expired sessions, and
+ * ticks. A tick is due
+ *
+ *   - when a lease or a waiter may have reached its deadline;
+ *   - when the history has grown too old or too large, or disk space is short;
+ *   - when leases exist and the log has been idle for a tenth of the time to the next deadline. An
+ *     election loses the time since the last entry, and this bounds how much later leases then end.
+ *
+ * Only one tick is in the log unapplied, because the state that it leaves decides about the next.
+ */
+#include "lib/replica/replica_internal.h"
+
+enum {
+    IDLE_SHARE = 10,
+    /* Ticks for deadlines are this many times as frequent at most as the others, so that one of
+     * them ends many leases. */
+    DEADLINE_TICKS = 100,
+};
+
+static uint64_t later(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+static uint64_t sooner(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static bool may_propose(const struct replica *replica)
+{
+    return raft_leader_ready(replica->raft) && !raft_handing_over(replica->raft) &&
+           replica->install == INSTALL_NONE;
+}
+
+void replica_sessions_expired(struct replica *replica, char (*ids)[COMMAND_CLIENT_BYTES + 1],
+                              size_t count, uint64_t now_us)
+{
+    struct command command = {.op = COMMAND_EXPIRE_SESSIONS};
+    if (count == 0 || !may_propose(replica) || replica->expiring > replica->applied)
+        return;
+    command.expire_count = (uint32_t)(count < COMMAND_EXPIRE_MAX ? count : COMMAND_EXPIRE_MAX);
+    for (uint32_t i = 0; i < command.expire_count; i++)
+        command.expire[i] = slice_str(ids[i]);
+    /* If it is refused, the next periodic check retries. */
+    replica->expiring = replica_propose_own(replica, &command, now_us);
+}
+
+/* ---- ticks ---- */
+
+void replica_header_changed(struct replica *replica, const struct state_header *header)
+{
+    replica->header = *header;
+}
+
+const struct state_header *replica_header(const struct replica *replica)
+{
+    return &replica->header;
+}
+
+void replica_ticks_begin(struct replica *replica)
+{
+    replica->ticking = replica->ticked_ms = 0;
+    replica->tick_refused = false;
+    replica->may_upgrade = raft_last_index(replica->raft) - 1; /* the last one is its no-op */
+}
+
+/* A deleted value takes disk space until it leaves the history. */
+static uint64_t history_bytes(const struct replica *replica)
+{
+    bool short_of_space = replica_space(replica) != PEER_SPACE;
+    for (uint32_t i = 0; i < replica->peer_count; i++)
+        short_of_space |= replica->peers[i].space != PEER_SPACE &&
+                          replica_address(replica, replica->peers[i].id) != NULL;
+    return short_of_space ? 0 : replica->options.history_bytes;
+}
+
+/* Returns the cluster time at which the next tick is due, or UINT64_MAX. */
+static uint64_t due_ms(const struct replica *replica)
+{
+    const struct state_header *h = &replica->header;
+    const struct replica_options *o = &replica->options;
+    if (!state_upgraded(h) || !may_propose(replica) || replica->ticking > replica->applied ||
+        replica->stalled || replica->shutting_down)
+        return UINT64_MAX;
+    uint64_t pause_ms = later(o->history_min_ms, 1), short_ms = later(pause_ms / DEADLINE_TICKS, 1);
+    uint64_t due = state_trim_due_ms(h, o->history_ms, history_bytes(replica), o->history_min_ms);
+    due = later(due, replica->ticked_ms + pause_ms);
+    if (h->leases + h->waiters == 0)
+        return due;
+    if (h->due_ms <= replica->ticked_ms && !replica->tick_refused)
+        return 0; /* the last tick left work behind */
+    uint64_t last_ms = later(replica->cluster_time_ms, replica->ticked_ms);
+    if (h->due_ms > last_ms)
+        due = sooner(due, last_ms + later(pause_ms, (h->due_ms - last_ms) / IDLE_SHARE));
+    return sooner(due, later(h->due_ms, replica->ticked_ms + short_ms));
+}
+
+uint64_t replica_ticks_wake_us(const struct replica *replica)
+{
+    uint64_t due = due_ms(replica);
+    if (due <= replica->cluster_time_ms)
+        return 0;
+    uint64_t wait_ms = due - sooner(due, replica->cluster_base_ms);
+    return wait_ms < UINT64_MAX / 2000 ? replica->cluster_base_us + wait_ms * 1000 : UINT64_MAX;
+}
+
+void replica_ticks_turn(struct replica *replica, uint64_t now_us)
+{
+    uint64_t due = due_ms(replica);
+    if (due == UINT64_MAX || due > replica_cluster_time_ms(replica, now_us))
+        return;
+    struct command tick = {.op = COMMAND_TICK,
+                           .keep_ms = replica->options.history_ms,
+                           .keep_bytes = history_bytes(replica)};
+    replica->ticked_ms = replica_cluster_time_ms(replica, now_us);
+    replica->ticking = replica_has_space(replica, command_encoded_bytes(&tick), true) &&
+                               replica_others_have_space(replica, true)
+                           ? replica_propose_own(replica, &tick, now_us)
+                           : 0;
+    replica->tick_refused = replica->ticking == 0;
+}
