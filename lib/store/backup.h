@@ -22,8 +22,9 @@ struct backup_facts {
     raft_index index;
     raft_term term;
     struct membership membership;
-    struct digest digest; /* of all rows */
+    struct digest digest; /* of the state; see kv_store.h */
     uint64_t keys;
+    struct state_header header; /* all zero in format 2 */
     /* True if the file is a copy made by SQLite (.backup, VACUUM INTO). Such a copy has invalid
      * page checksums, so it is verified by its structure, digest and CRCs, as a node would
      * verify it. */

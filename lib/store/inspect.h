@@ -17,6 +17,7 @@
 #include "lib/base/err.h"
 #include "lib/base/hash.h"
 #include "lib/kv/entry.h"
+#include "lib/kv/history.h"
 #include "lib/kv/state.h"
 #include "lib/store/log_store.h"
 
@@ -108,6 +109,7 @@ enum kv_fact {
     KV_HAS_MEMBERSHIP = 1 << 3,
     KV_HAS_DIGEST = 1 << 4,
     KV_HAS_KEYS = 1 << 5,
+    KV_HAS_HEADER = 1 << 6, /* also set in format 2, where the header is all zero */
 };
 
 struct kv_facts {
@@ -119,21 +121,28 @@ struct kv_facts {
     struct digest cluster_id;
     struct digest digest; /* as stored in table meta */
     uint64_t keys;        /* as stored in table meta */
-    uint64_t rows, sessions;
-    bool whole; /* every row could be read */
+    uint64_t format;      /* STATE_FORMAT_2 or STATE_FORMAT_3 */
+    struct state_header header;
+    uint64_t rows, sessions, system_rows;
+    uint64_t events; /* those after the floor */
+    bool whole;      /* every row of every table could be read */
 };
 
 /* Callbacks that receive the contents of a state file: first the rows in key order, then the
- * sessions in no particular order. Their arguments are borrowed. */
+ * system rows in key order, the events after the floor in their order and with both values, and
+ * the sessions in no particular order. Their arguments are borrowed. In format 3, row_complete has
+ * been applied to all rows. */
 struct kv_eyes {
     void (*row)(void *self, const struct row *row);
     void (*session)(void *self, const struct session *session);
     void *self;
+    void (*system)(void *self, const struct row *row);    /* may be NULL */
+    void (*event)(void *self, const struct event *event); /* may be NULL */
 };
 
-/* Checks a state file: its pages, format, meta rows, rows and sessions. Keys must be in order
+/* Checks a state file: its pages, format, meta rows, and all other tables. Keys must be in order
  * and within the limits, versions and times must be possible, sessions must have correct CRCs,
- * and the digest of the rows must equal the stored digest. */
+ * and the digest of the contents must equal the stored digest. */
 void kv_inspect(const struct inspection *in, const char *name, const struct kv_eyes *eyes,
                 struct kv_facts *out);
 

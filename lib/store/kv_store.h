@@ -13,6 +13,26 @@
  * The database's user_version is the format version, and its application_id identifies the kind
  * of file.
  *
+ * A new file has format 2, which is shown above. The flush of the first memtable whose header has
+ * format 3 switches the file, by adding columns and empty tables; no row is rewritten.
+ *
+ *   kv gains created, writes, lease, value_id, value_hash. They are 0 or empty in older rows.
+ *   large(id INTEGER PRIMARY KEY, value BLOB): the values of more than KV_INLINE_BYTES. A row with
+ *            such a value has its id and hash, and an empty `value`. Events refer to it in the same
+ *            way, and it is deleted with the event that replaced or deleted the row.
+ *   system(key BLOB PRIMARY KEY, version, value BLOB) WITHOUT ROWID
+ *   history(id INTEGER PRIMARY KEY, events BLOB): the events in order, in blocks (kv_block.h)
+ *   history_starts(version, key, block, PRIMARY KEY(version, key)) WITHOUT ROWID: the first event
+ *            of each block
+ *   landmarks(key, version, PRIMARY KEY(key, version)) WITHOUT ROWID: see event_is_landmark
+ *   meta gains header (state_header_encode); events_ever and events_trimmed, the sums of the
+ *            digests of all events and of those that were removed; and unmoved, the key from which
+ *            rows of format 2 may still hold large values themselves, or empty if none does
+ *
+ * The digest of a file is the sum of the digests of its rows and, in format 3, of its system rows,
+ * its header and events_ever. Value ids, the borders of blocks, and the progress of trimming and
+ * moving differ between members, and are not part of it.
+ *
  * A flush changes rows, sessions, applied index and digest in one transaction. After a crash the
  * file may therefore be out of date but is always consistent, and the missing entries are
  * replayed from the log.
@@ -31,6 +51,7 @@
 
 #include "lib/base/err.h"
 #include "lib/base/hash.h"
+#include "lib/kv/history.h"
 #include "lib/kv/state.h"
 #include "lib/store/log_store.h"
 
@@ -40,8 +61,15 @@ struct kv_restored {
     raft_index after, begins;
 };
 
-/* Returns the digest of one row. The digest of a state is the sum (digest_add) over its rows. */
+enum { KV_INLINE_BYTES = 400 };
+
+/* These return the terms whose sum (digest_add) is the digest of a state. A row that has no lease
+ * and was created by its last write has the same digest in both formats, whether or not
+ * row_complete was applied to it. An event must have both of its values. */
 struct digest kv_row_digest(const struct row *row);
+struct digest kv_system_digest(const struct row *row);
+struct digest kv_event_digest(const struct event *event);
+struct digest kv_header_digest(const struct state_header *header); /* zero in format 2 */
 
 /* Ensures that the state file of `generation` exists. A missing file is created, and the
  * directory synced, if `may_create` is set; otherwise the result is ERR_CORRUPT. */
@@ -122,6 +150,15 @@ void kv_writer_calm(struct kv_writer *w, bool calm);
 int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest *digest,
                     uint64_t *keys, struct err *err);
 /*
+ * Returns true if the file needs work that changes neither the state nor its digest: events up to
+ * the floor remain to be removed, or large values of format 2 remain to be moved to their own
+ * table. Values are not moved while disk space is scarce. Any thread may call this.
+ */
+bool kv_writer_untidy(const struct kv_writer *w);
+/* Does a bounded part of that work in one transaction. It does nothing unless the WAL has been
+ * checkpointed completely, so that the WAL stays small. Errors are those of kv_writer_flush. */
+int kv_writer_tidy(struct kv_writer *w, struct err *err);
+/*
  * Copies WAL frames into the database file. If all frames were copied (nLog == nCkpt),
  * `*checkpointed` is set to the applied index that is now durable in the file itself, and the
  * log may be compacted up to that index. Otherwise it is left unchanged.
@@ -149,9 +186,10 @@ struct kv_reader;
 int kv_reader_open(struct data_dir *dir, uint64_t generation, struct kv_reader **out,
                    struct err *err);
 void kv_reader_close(struct kv_reader *r);
-/* Fills in the interface through which the state machine reads the file's rows. A seek or a get
- * closes the cursor of an earlier seek. The reader keeps one read transaction open between
- * reads, and renews it at the first read after a flush or a checkpoint. */
+/* Fills in the interface through which the state machine reads the file's rows, system rows and
+ * events, in either format. The reader keeps one read transaction open between reads, and renews
+ * it at the first `view` after a flush or a checkpoint. A read without a `view` begins a
+ * transaction only if none is open. */
 void kv_reader_base(struct kv_reader *r, struct state_base *base);
 /* Ends the read transaction until the next read. Call this after each flush and before the
  * following checkpoint. Otherwise an idle reader would keep that checkpoint from completing. */
@@ -218,7 +256,7 @@ int snapshot_receive_chunk(struct snapshot_receiver *r, uint64_t offset, const u
  * Verifies the received file, syncs it, renames it to kv.<generation>.db and syncs the
  * directory. The file becomes the current state only with log_store_install.
  *
- * The checks cover the CRC, format, integrity, cluster id, digest and number of the rows, index,
+ * The checks cover the CRC, format, integrity, cluster id, digest, number of rows, index,
  * term, and the membership if one was announced.
  *
  * Errors: ERR_BAD_REQUEST if bytes are missing; ERR_WRONG_CLUSTER or ERR_CORRUPT, which discard
