@@ -82,6 +82,7 @@ static int facts_take(const char *path, const struct kv_head *head, struct backu
     out->membership = head->membership;
     out->digest = head->digest;
     out->keys = head->keys;
+    out->header = head->header;
     return 0;
 }
 

@@ -18,8 +18,9 @@ enum {
     AT_PAGE_COUNT = 28,
     AT_SCHEMA_COOKIE = 40,
     AT_VALID_FOR = 92,
+    AT_CELL_COUNT = 103,  /* two bytes: the number of the schema's rows */
     AT_CELLS_START = 105, /* two bytes: where the schema's rows begin, after the unused space */
-    HEADERS_BYTES = 114,  /* file header, page header and pointers to the three schema rows */
+    HEADERS_BYTES = 108,  /* file header and page header; two bytes for each row follow */
     WRITE_VERSION_WAL = 2,
 };
 
@@ -60,8 +61,9 @@ static bool has_small_damage(const uint8_t found[PAGE_BYTES])
         if (is_right_with(page, at, 0))
             return true;
     size_t cells = field(page, AT_CELLS_START) >> 16;
+    size_t used = HEADERS_BYTES + 2 * (size_t)(field(page, AT_CELL_COUNT) >> 16);
     for (size_t at = 0; at < PAGE_BYTES; at++) {
-        bool unused = at >= HEADERS_BYTES && at < cells && page[at] == 0;
+        bool unused = at >= used && at < cells && page[at] == 0;
         for (unsigned bit = 0; bit < 8 && !unused && at / 4 != AT_SCHEMA_COOKIE / 4; bit++)
             if (is_right_with(page, at, (uint8_t)(page[at] ^ 1U << bit)))
                 return true;

@@ -125,7 +125,7 @@ struct kv_facts {
     struct state_header header;
     uint64_t rows, sessions, system_rows;
     uint64_t events; /* those after the floor */
-    bool whole;      /* every row of every table could be read */
+    bool whole;      /* every row could be read, and the tables of format 3 are intact */
 };
 
 /* Callbacks that receive the contents of a state file: first the rows in key order, then the

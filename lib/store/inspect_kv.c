@@ -6,7 +6,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/store/inspect_internal.h"
-#include "lib/store/kv_file_internal.h"
+#include "lib/store/kv_audit.h"
 #include "lib/store/wal_scan.h"
 
 enum { SHOWN_KEY_BYTES = 256 };
@@ -19,7 +19,14 @@ struct look {
     sqlite3 *db;
     unsigned told;
     unsigned wrong_pages;
+    struct kv_head head; /* only the applied index and the fields of format 3 */
+    struct kv_audit audit;
 };
+
+static bool has_all(const struct kv_facts *f, unsigned facts)
+{
+    return (f->has & facts) == facts;
+}
 
 /* ---- pages ---- */
 
@@ -57,17 +64,11 @@ static void read_failed(const struct look *l, const struct err *err)
 
 /* ---- rows of meta ---- */
 
-static const char *const meta_names[] = {"cluster_id",
-                                         "applied_index",
-                                         "applied_term",
-                                         "membership",
-                                         "membership_index",
-                                         "cluster_time_ms",
-                                         "digest",
-                                         "keys",
-                                         "restored_after",
-                                         "restored_begins",
-                                         NULL};
+enum { META_NAMES_ADDED = 4 }; /* the first names, which exist only in format 3 */
+static const char *const meta_names[] = {
+    "header",        "events_ever",  "events_trimmed", "unmoved",          "cluster_id",
+    "applied_index", "applied_term", "membership",     "membership_index", "cluster_time_ms",
+    "digest",        "keys",         "restored_after", "restored_begins",  NULL};
 
 static bool told_ok(struct look *l, int code, const struct err *err)
 {
@@ -110,9 +111,16 @@ static void meta_read(struct look *l)
     if (told_ok(l, sq_meta_u64(&meta, "keys", &f->keys, &err), &err))
         f->has |= KV_HAS_KEYS;
     meta_membership(l, &meta);
+    bool readable = f->has != 0;
+    if (told_ok(l, kv_head_read_format(&meta, &l->head, &err), &err)) {
+        f->header = l->head.header;
+        f->has |= readable ? KV_HAS_HEADER : 0;
+    }
+    l->head.applied = f->applied;
     sq_meta_close(&meta);
-    if (f->has)
-        inspect_meta_names(l->in, l->db, l->file, meta_names);
+    if (readable)
+        inspect_meta_names(l->in, l->db, l->file,
+                           meta_names + (f->format == STATE_FORMAT_3 ? 0 : META_NAMES_ADDED));
 }
 
 static void meta_judge(const struct look *l)
@@ -129,6 +137,11 @@ static void meta_judge(const struct look *l)
                      "table meta: the membership comes from entry %" PRIu64
                      ", which is after the applied index, %" PRIu64,
                      f->membership.configuration.index, f->applied);
+    if ((f->has & KV_HAS_APPLIED) && f->header.floor > f->applied + f->header.shift)
+        inspect_tell(l->in, FINDING_WRONG, l->file,
+                     "table meta: the history begins at version %" PRIu64
+                     ", which is after the applied index, %" PRIu64,
+                     f->header.floor, f->applied);
 }
 
 /* ---- rows ---- */
@@ -149,81 +162,135 @@ static void wrong_row(struct look *l, struct slice key, const char *what)
     buf_release(&shown);
 }
 
-static void row_check(struct look *l, sqlite3_stmt *st, const struct row *row,
-                      const struct buf *before)
+/* This must precede any other use of the columns, which could convert them. */
+static bool types_are_right(sqlite3_stmt *st)
+{
+    static const char types[] = "biibiiiib"; /* blobs and integers, as in KV_COLUMNS */
+    for (int i = 0; i < sqlite3_column_count(st); i++)
+        if (sqlite3_column_type(st, i) != (types[i] == 'b' ? SQLITE_BLOB : SQLITE_INTEGER))
+            return false;
+    return true;
+}
+
+static void row_check(struct look *l, const struct row *row, const struct buf *before)
 {
     const struct kv_facts *f = l->facts;
+    kv_version newest = f->applied + f->header.shift;
     struct err why;
-    if (sqlite3_column_type(st, 0) != SQLITE_BLOB || sqlite3_column_type(st, 1) != SQLITE_INTEGER ||
-        sqlite3_column_type(st, 2) != SQLITE_INTEGER || sqlite3_column_type(st, 3) != SQLITE_BLOB)
-        wrong_row(l, row->key, "a column has the wrong type");
     if (row->key.len < 1 || row->key.len > LIMIT_KEY_BYTES ||
         row->value.len > LIMIT_VALUE_BYTES_CEILING)
         wrong_row(l, row->key, "the length of the key or value is out of range");
     if (f->rows > 0 && slice_compare(slice_of(before->data, before->len), row->key) >= 0)
         wrong_row(l, row->key, "the key is out of order");
-    if (row->version == 0 || ((f->has & KV_HAS_APPLIED) && row->version > f->applied)) {
+    if (row->version == 0 ||
+        (has_all(f, KV_HAS_APPLIED | KV_HAS_HEADER) && row->version > newest)) {
         err_set(&why, ERR_CORRUPT,
                 "version %" PRIu64 " is not between 1 and the applied index, %" PRIu64,
-                row->version, f->applied);
+                row->version, newest);
         wrong_row(l, row->key, why.text);
     }
+    if (row->created > row->version || (row->created == 0) != (row->writes == 0))
+        wrong_row(l, row->key, "the version of its creation or its number of writes is impossible");
 }
 
-static void digest_check(const struct look *l, struct digest rows)
+/* Checks the statement's row, and returns it with its value, which `large` may hold. */
+static struct row row_read(struct look *l, sqlite3_stmt *st, sqlite3_stmt *large,
+                           const struct buf *before)
 {
-    const struct kv_facts *f = l->facts;
-    char found[HEX128_BYTES], stored[HEX128_BYTES];
-    if ((f->has & KV_HAS_KEYS) && f->keys != f->rows)
-        inspect_tell(l->in, FINDING_WRONG, l->file,
-                     "table kv has %" PRIu64 " rows, but row 'keys' of table meta says %" PRIu64,
-                     f->rows, f->keys);
-    if ((f->has & KV_HAS_DIGEST) && !digest_equal(f->digest, rows))
-        inspect_tell(
-            l->in, FINDING_WRONG, l->file,
-            "the digest of the rows of table kv is %s, but row 'digest' of table meta says %s",
-            hex128(rows, found), hex128(f->digest, stored));
+    struct kv_stored s;
+    struct err err = {0};
+    bool typed = types_are_right(st), formed = kv_stored_read(st, &s);
+    struct row row = s.row;
+    if (!typed || !formed)
+        wrong_row(l, row.key, typed ? KV_REFERENCE_WRONG : "a column has the wrong type");
+    kv_audit_row(&l->audit, &s);
+    int code = formed ? kv_audit_value(large, &s, &row.value, &err) : 0;
+    if (code == ERR_CORRUPT)
+        wrong_row(l, row.key, "its value in table large is missing or damaged");
+    else if (code)
+        read_failed(l, &err);
+    row_check(l, &row, before);
+    if (large)
+        row_complete(&row);
+    return row;
 }
 
 static void rows_read(struct look *l)
 {
-    const struct kv_eyes *eyes = l->eyes;
     struct kv_facts *f = l->facts;
-    sqlite3_stmt *st = NULL;
+    sqlite3_stmt *st = NULL, *large = NULL;
     struct err err = {0};
-    struct digest digest = {0};
     struct buf before;
     buf_init(&before, LIMIT_KEY_BYTES * 2);
-    int code =
-        sq_prepare(l->db, "SELECT key, version, timestamp, value FROM kv ORDER BY key", &st, &err);
+    int code = sq_prepare(l->db, kv_rows_select(f->format == STATE_FORMAT_3), &st, &err);
+    if (code == 0 && f->format == STATE_FORMAT_3)
+        code = sq_prepare(l->db, KV_LARGE_SELECT, &large, &err);
     while (code == 0 && (code = sq_row(st, &err)) == 0) {
-        struct row row = {.key = sq_column_bytes(st, 0),
-                          .version = sq_column_u64(st, 1),
-                          .timestamp_ms = sq_column_u64(st, 2),
-                          .value = sq_column_bytes(st, 3)};
-        row_check(l, st, &row, &before);
-        digest = digest_add(digest, kv_row_digest(&row));
+        struct row row = row_read(l, st, large, &before);
         f->rows++;
         buf_clear(&before);
         if (row.key.len <= LIMIT_KEY_BYTES)
             ASSERT(buf_append(&before, row.key.data, row.key.len) == 0);
-        eyes->row(eyes->self, &row);
+        l->eyes->row(l->eyes->self, &row);
     }
     sqlite3_finalize(st);
+    sqlite3_finalize(large);
     buf_release(&before);
     f->whole = code == ERR_NOT_FOUND;
-    if (f->whole)
-        digest_check(l, digest);
-    else
+    if (!f->whole)
         read_failed(l, &err);
+    else if ((f->has & KV_HAS_KEYS) && f->keys != f->rows)
+        inspect_tell(l->in, FINDING_WRONG, l->file,
+                     "table kv has %" PRIu64 " rows, but row 'keys' of table meta says %" PRIu64,
+                     f->rows, f->keys);
+}
+
+/* The tables of format 3 are judged by table meta, so they are skipped if that is damaged. */
+static void other_tables_read(struct look *l)
+{
+    struct kv_facts *f = l->facts;
+    bool known = has_all(f, KV_HAS_APPLIED | KV_HAS_HEADER);
+    l->audit.incomplete = !f->whole;
+    f->whole &= known;
+    for (size_t i = 0; i < KV_AUDIT_TABLES && known; i++) {
+        struct err err = {0};
+        f->whole &= told_ok(l, kv_audit_tables[i](&l->audit, &err), &err);
+    }
+    f->system_rows = l->audit.system_rows;
+    f->events = l->audit.events;
+}
+
+static void digest_check(const struct look *l)
+{
+    const struct kv_facts *f = l->facts;
+    char found[HEX128_BYTES], stored[HEX128_BYTES];
+    struct digest digest = kv_audit_digest(&l->audit);
+    if (f->whole && (f->has & KV_HAS_DIGEST) && !digest_equal(f->digest, digest))
+        inspect_tell(l->in, FINDING_WRONG, l->file,
+                     "the digest of the rows of %s is %s, but row 'digest' of table meta says %s",
+                     f->format == STATE_FORMAT_3 ? "tables kv and system" : "table kv",
+                     hex128(digest, found), hex128(f->digest, stored));
 }
 
 /* ---- sessions ---- */
 
+static bool status_is_possible(int status, uint64_t format)
+{
+    switch (status) {
+    case 0:
+    case ERR_PRECONDITION_FAILED: return true;
+    case ERR_LEASE_UNKNOWN:
+    case ERR_NOT_A_NUMBER:
+    case ERR_OVERFLOW:
+    case ERR_TOO_LARGE: return format == STATE_FORMAT_3;
+    default: return false;
+    }
+}
+
 static void session_check(struct look *l, const struct session *s)
 {
     const struct kv_facts *f = l->facts;
-    if (s->seq == 0 || (s->status != 0 && s->status != ERR_PRECONDITION_FAILED) ||
+    if (s->seq == 0 || !status_is_possible(s->status, f->format) ||
         !client_id_valid(s->client, strlen(s->client)) || s->used_index == 0 ||
         ((f->has & KV_HAS_APPLIED) && s->used_index > f->applied) ||
         ((f->has & KV_HAS_TIME) && s->used_ms > f->cluster_time_ms))
@@ -316,6 +383,8 @@ static bool file_open(struct look *l)
         code = sq_exec(l->db, "PRAGMA locking_mode=EXCLUSIVE", &err);
     if (code == 0)
         code = kv_file_check(l->db, &err);
+    if (code == 0)
+        code = kv_file_format(l->db, &l->facts->format, &err);
     mem_free(path);
     if (code)
         inspect_tell_failure(l->in, &err);
@@ -331,7 +400,11 @@ void kv_inspect(const struct inspection *in, const char *name, const struct kv_e
         pages_look(&l);
         meta_read(&l);
         meta_judge(&l);
+        l.audit = (struct kv_audit){.db = l.db, .head = &l.head, .eyes = eyes};
         rows_read(&l);
+        if (out->format == STATE_FORMAT_3)
+            other_tables_read(&l);
+        digest_check(&l);
         sessions_read(&l);
     }
     sq_close(l.db);

@@ -1,4 +1,4 @@
-/* State files: their format, creation and deletion, table meta, sessions, and the row digest. */
+/* State files: their creation and deletion, table meta, and sessions. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -13,40 +13,10 @@
 #include "lib/store/kv_file_internal.h"
 #include "lib/store/snapshot_internal.h"
 
-/* `value` is the last column, so that reading the others does not touch its overflow pages. */
-const struct sq_format kv_format = {
-    .application_id = 0x524b564b, /* "RKVK" */
-    .version = 2,                 /* version 1 had no page checksums */
-    .schema =
-        "CREATE TABLE kv(key BLOB PRIMARY KEY NOT NULL, version INTEGER NOT NULL, "
-        "timestamp INTEGER NOT NULL, value BLOB NOT NULL) WITHOUT ROWID;\n" SQ_META_SCHEMA ";\n"
-        "CREATE TABLE sessions(client TEXT PRIMARY KEY NOT NULL, seq INTEGER NOT NULL, "
-        "fingerprint INTEGER NOT NULL, status INTEGER NOT NULL, existed INTEGER NOT NULL, "
-        "batch_existed BLOB NOT NULL, version INTEGER NOT NULL, timestamp INTEGER NOT NULL, "
-        "used_ms INTEGER NOT NULL, "
-        "used_index INTEGER NOT NULL, crc INTEGER NOT NULL) WITHOUT ROWID;\n",
-};
-
 static void put64(uint8_t *out, uint64_t v)
 {
     for (int i = 0; i < 8; i++)
         out[i] = (uint8_t)(v >> (8 * i));
-}
-
-struct digest kv_row_digest(const struct row *row)
-{
-    /* Key and value are hashed separately, so that moving a byte between them changes the
-     * digest. */
-    struct digest key = digest_bytes(row->key.data, row->key.len, 0);
-    struct digest value = digest_bytes(row->value.data, row->value.len, 1);
-    uint8_t all[48];
-    put64(all, key.hi);
-    put64(all + 8, key.lo);
-    put64(all + 16, value.hi);
-    put64(all + 24, value.lo);
-    put64(all + 32, row->version);
-    put64(all + 40, row->timestamp_ms);
-    return digest_bytes(all, sizeof(all), 2);
 }
 
 /* Trailing zeros are dropped, so the column is empty except after a batch that deleted keys. */
@@ -148,6 +118,57 @@ int kv_file_check(sqlite3 *db, struct err *err)
     return code;
 }
 
+int kv_head_read_format(struct sq_meta *meta, struct kv_head *out, struct err *err)
+{
+    struct slice bytes = {0};
+    uint64_t format = 0;
+    out->header = (struct state_header){0};
+    out->events_ever = out->events_trimmed = (struct digest){0};
+    out->unmoved_len = 0;
+    int code = kv_file_format(meta->db, &format, err);
+    if (code || format == STATE_FORMAT_2)
+        return code;
+    code = sq_meta_bytes(meta, "header", &bytes, err);
+    if (code == 0 &&
+        (state_header_decode(bytes, &out->header, NULL) != 0 || out->header.format != format))
+        code = kv_damaged(meta->db, "meta", "row 'header' cannot be decoded", err);
+    if (code == 0)
+        code = sq_meta_digest(meta, "events_ever", &out->events_ever, err);
+    if (code == 0)
+        code = sq_meta_digest(meta, "events_trimmed", &out->events_trimmed, err);
+    if (code == 0)
+        code = sq_meta_bytes(meta, "unmoved", &bytes, err);
+    if (code == 0 && bytes.len > sizeof(out->unmoved))
+        code = kv_damaged(meta->db, "meta", "row 'unmoved' is longer than a key", err);
+    if (code == 0 && bytes.len > 0)
+        memcpy(out->unmoved, bytes.data, out->unmoved_len = bytes.len);
+    sqlite3_reset(meta->get);
+    return code;
+}
+
+void kv_head_set_header(struct kv_head *head, const struct state_header *header)
+{
+    head->digest = digest_sub(head->digest, kv_header_digest(&head->header));
+    head->header = *header;
+    head->digest = digest_add(head->digest, kv_header_digest(header));
+}
+
+int kv_head_write_format(struct sq_meta *meta, const struct kv_head *head, struct err *err)
+{
+    uint8_t header[STATE_HEADER_BYTES];
+    if (!state_upgraded(&head->header))
+        return 0;
+    state_header_encode(&head->header, header);
+    int code = sq_meta_set_bytes(meta, "header", slice_of(header, sizeof(header)), err);
+    if (code == 0)
+        code = sq_meta_set_digest(meta, "events_ever", head->events_ever, err);
+    if (code == 0)
+        code = sq_meta_set_digest(meta, "events_trimmed", head->events_trimmed, err);
+    if (code == 0)
+        code = sq_meta_set_bytes(meta, "unmoved", slice_of(head->unmoved, head->unmoved_len), err);
+    return code;
+}
+
 int kv_head_read(struct sq_meta *meta, struct kv_head *out, struct err *err)
 {
     struct slice encoded = {0};
@@ -174,7 +195,7 @@ int kv_head_read(struct sq_meta *meta, struct kv_head *out, struct err *err)
     if (code == 0)
         code = membership_decode(encoded, membership_index, &out->membership, err);
     sqlite3_reset(meta->get);
-    return code;
+    return code ? code : kv_head_read_format(meta, out, err);
 }
 
 /* ---- preparing the directory ---- */

@@ -2,6 +2,7 @@
 #ifndef RAFTKV_STORE_KV_FILE_INTERNAL_H
 #define RAFTKV_STORE_KV_FILE_INTERNAL_H
 
+#include "lib/store/kv_digest.h"
 #include "lib/store/kv_store.h"
 #include "lib/store/page_sum.h"
 #include "lib/store/sqlite_util.h"
@@ -21,15 +22,22 @@ struct kv_head {
     struct digest digest;
     uint64_t keys;
     struct kv_restored restored;
+    /* The remaining fields are zero in format 2. */
+    struct state_header header;
+    struct digest events_ever, events_trimmed;
+    size_t unmoved_len;
+    uint8_t unmoved[LIMIT_KEY_BYTES];
 };
 
 void kv_file_name(uint64_t generation, char out[KV_NAME_BYTES]);
 int kv_head_read(struct sq_meta *meta, struct kv_head *out, struct err *err);
-/* Checks that the rows are in key order and match the digest and key count in `head`. Returns
- * ERR_CORRUPT if they do not. */
-int kv_rows_verify(sqlite3 *db, const struct kv_head *head, struct err *err);
-/* Verifies the whole file: SQLite's structure, the order, number and digest of the rows, and the
- * sessions. Fills in `head`. Returns ERR_CORRUPT if a check fails. */
+/* These read and write only the fields that format 3 adds. */
+int kv_head_read_format(struct sq_meta *meta, struct kv_head *out, struct err *err);
+int kv_head_write_format(struct sq_meta *meta, const struct kv_head *head, struct err *err);
+/* Replaces the header, and its part of the digest. */
+void kv_head_set_header(struct kv_head *head, const struct state_header *header);
+/* Verifies the whole file: SQLite's structure, the order, number and digest of the rows, the other
+ * tables (kv_audit.h), and the sessions. Fills in `head`. Returns ERR_CORRUPT if a check fails. */
 int kv_file_prove(sqlite3 *db, struct kv_head *head, struct err *err);
 /* A faster, single-pass form of kv_file_prove (see kv_walk.h), for a file that has no WAL and
  * whose page checksums are known to be correct. If it returns false, kv_file_prove must decide. */
@@ -59,5 +67,33 @@ void kv_page_without_wal(uint8_t first[PAGE_BYTES]);
 
 /* Whether this is the name of a snapshot or a temporary file, which a node deletes at startup. */
 bool kv_file_is_left_over(const char *name);
+
+/* ---- kv_format.c ---- */
+
+int kv_file_format(sqlite3 *db, uint64_t *format, struct err *err);
+/* Adds the columns and tables of format 3, inside the caller's transaction. */
+int kv_file_switch(sqlite3 *db, struct err *err);
+/* These set and return ERR_CORRUPT. */
+int kv_damaged(sqlite3 *db, const char *table, const char *what, struct err *err);
+int kv_value_missing(sqlite3 *db, uint64_t id, struct err *err);
+
+#define KV_COLUMNS_2 "key, version, timestamp, value"
+#define KV_COLUMNS   KV_COLUMNS_2 ", created, writes, lease, value_id, value_hash"
+enum { KV_COLUMN_COUNT_2 = 4, KV_COLUMN_COUNT = 9 };
+/* Returns the query for all rows in key order, with the columns of the file's format. */
+const char *kv_rows_select(bool upgraded);
+#define KV_REFERENCE_WRONG "the reference to a large value is malformed"
+/* These decode either list of columns, from the arguments of an SQL function or from the current
+ * row of a statement. They return false if the reference to a large value is malformed. */
+bool kv_stored_from(sqlite3_value **columns, int count, struct kv_stored *s);
+bool kv_stored_read(sqlite3_stmt *st, struct kv_stored *s);
+/* The last step of both: checks and decodes column value_hash, once the other fields are set. */
+bool kv_stored_hash(struct kv_stored *s, struct slice hash);
+
+#define KV_LARGE_SELECT "SELECT value FROM large WHERE id=?1"
+/* Runs that statement. The value is valid until it is run again or reset. */
+int kv_value_read(sqlite3_stmt *st, uint64_t id, struct slice *value, struct err *err);
+/* Like kv_unpacker_next, with a message for ERR_CORRUPT. */
+int kv_block_next(sqlite3 *db, struct kv_unpacker *u, struct kv_event *e, struct err *err);
 
 #endif

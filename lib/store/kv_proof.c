@@ -2,45 +2,57 @@
  * Verifies that a state file is intact. Received snapshots, backups, and files that another
  * program has written to must pass these checks.
  */
+#include <stdio.h>
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/store/kv_file_internal.h"
+#include "lib/store/kv_audit.h"
 #include "lib/store/kv_walk.h"
 
 /* The order is checked because a lookup would not find a key that is out of order. */
-int kv_rows_verify(sqlite3 *db, const struct kv_head *head, struct err *err)
+static int rows_audit(struct kv_audit *a, struct err *err)
 {
-    const char *path = sqlite3_db_filename(db, "main");
     sqlite3_stmt *st = NULL;
-    struct digest digest = {0};
-    uint64_t keys = 0;
     struct buf before;
     bool ordered = true;
     buf_init(&before, LIMIT_KEY_BYTES);
-    int code =
-        sq_prepare(db, "SELECT key, version, timestamp, value FROM kv ORDER BY key", &st, err);
+    int code = sq_prepare(a->db, kv_rows_select(state_upgraded(&a->head->header)), &st, err);
     while (code == 0 && (code = sq_row(st, err)) == 0) {
-        struct row row = {.key = sq_column_bytes(st, 0),
-                          .version = sq_column_u64(st, 1),
-                          .timestamp_ms = sq_column_u64(st, 2),
-                          .value = sq_column_bytes(st, 3)};
-        digest = digest_add(digest, kv_row_digest(&row));
-        ordered = ordered && slice_compare(slice_of(before.data, before.len), row.key) < 0;
+        struct kv_stored s;
+        if (!kv_stored_read(st, &s))
+            code = kv_damaged(a->db, "kv", KV_REFERENCE_WRONG, err);
+        kv_audit_row(a, &s);
+        ordered = ordered && slice_compare(slice_of(before.data, before.len), s.row.key) < 0;
         buf_clear(&before);
-        ordered = ordered && buf_append(&before, row.key.data, row.key.len) == 0;
-        keys++;
+        ordered = ordered && buf_append(&before, s.row.key.data, s.row.key.len) == 0;
     }
     buf_release(&before);
     sqlite3_finalize(st);
     if (code != ERR_NOT_FOUND)
         return code;
-    if (!ordered)
-        return err_set(err, ERR_CORRUPT, "%s: its keys are not in order", path);
-    if (keys != head->keys || !digest_equal(digest, head->digest))
+    return ordered ? 0
+                   : err_set(err, ERR_CORRUPT, "%s: its keys are not in order",
+                             sqlite3_db_filename(a->db, "main"));
+}
+
+/* Completes an audit that has all rows of table kv. */
+static int audit_finish(struct kv_audit *a, struct err *err)
+{
+    int code = 0;
+    for (size_t i = 0; i < KV_AUDIT_TABLES && code == 0 && state_upgraded(&a->head->header); i++)
+        code = kv_audit_tables[i](a, err);
+    if (code == 0 &&
+        (a->keys != a->head->keys || !digest_equal(kv_audit_digest(a), a->head->digest)))
         return err_set(err, ERR_CORRUPT, "%s: its rows do not match its stored digest or key count",
-                       path);
-    return 0;
+                       sqlite3_db_filename(a->db, "main"));
+    return code;
+}
+
+static int kv_rows_verify(sqlite3 *db, const struct kv_head *head, struct err *err)
+{
+    struct kv_audit audit = {.db = db, .head = head};
+    int code = rows_audit(&audit, err);
+    return code ? code : audit_finish(&audit, err);
 }
 
 int kv_file_prove(sqlite3 *db, struct kv_head *head, struct err *err)
@@ -98,16 +110,32 @@ static bool small_tables_are_whole(sqlite3 *db)
     return whole;
 }
 
-#define ROOT_OF(table) "SELECT rootpage FROM sqlite_schema WHERE name = '" table "'"
-
 bool kv_file_is_whole(sqlite3 *db, const struct kv_head *head)
 {
+    static const char *const tables[KV_WALK_TREES] = {[KV_TREE_ROWS] = "kv",
+                                                      [KV_TREE_META] = "meta",
+                                                      [KV_TREE_SESSIONS] = "sessions",
+                                                      [KV_TREE_SYSTEM] = "system",
+                                                      [KV_TREE_STARTS] = "history_starts",
+                                                      [KV_TREE_LANDMARKS] = "landmarks",
+                                                      [KV_TREE_HISTORY] = "history",
+                                                      [KV_TREE_LARGE] = "large"};
     struct kv_walk file = {.read = read_pages,
                            .self = db,
                            .pages = number_or_0(db, "PRAGMA page_count"),
-                           .roots = {number_or_0(db, ROOT_OF("kv")),
-                                     number_or_0(db, ROOT_OF("meta")),
-                                     number_or_0(db, ROOT_OF("sessions"))}};
-    return kv_walk(&file) && file.keys == head->keys && digest_equal(file.digest, head->digest) &&
-           small_tables_are_whole(db);
+                           .upgraded = state_upgraded(&head->header)};
+    for (size_t i = 0; i < KV_WALK_TREES; i++) {
+        char sql[96];
+        snprintf(sql, sizeof(sql), "SELECT rootpage FROM sqlite_schema WHERE name='%s'", tables[i]);
+        file.roots[i] = number_or_0(db, sql);
+    }
+    if (!kv_walk(&file))
+        return false;
+    struct kv_audit audit = {.db = db,
+                             .head = head,
+                             .keys = file.keys,
+                             .rows = file.digest,
+                             .values = file.values,
+                             .values_counted = true};
+    return audit_finish(&audit, NULL) == 0 && small_tables_are_whole(db);
 }

@@ -141,7 +141,8 @@ void kv_writer_calm(struct kv_writer *w, bool calm);
 /*
  * Writes a frozen memtable in key order, in one transaction, and sets `digest` and `keys` to
  * their new values. A failed flush has no visible effect: the transaction is rolled back, unless
- * SQLite has done that already (sqlite3_get_autocommit).
+ * SQLite has done that already (sqlite3_get_autocommit). In format 3 the flush first removes a
+ * bounded number of the events up to the memtable's floor; kv_writer_tidy removes the rest.
  *
  * After ERR_DISK_FULL the caller retries the whole memtable. ERR_IO and ERR_CORRUPT are fatal,
  * as for raft.db: the writer refuses all further work, and the next startup rewrites the
@@ -149,6 +150,14 @@ void kv_writer_calm(struct kv_writer *w, bool calm);
  */
 int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest *digest,
                     uint64_t *keys, struct err *err);
+/*
+ * Call this before kv_writer_flush to bound the WAL that the flush needs. An event keeps the value
+ * that it replaces, so a flush must copy each such value that a row of format 2 still holds itself;
+ * a small memtable of deletes could thus write gigabytes. This moves a bounded part of those values
+ * beforehand. If it returns ERR_AGAIN, the caller checkpoints and calls it again. Other errors are
+ * those of kv_writer_flush.
+ */
+int kv_writer_make_way(struct kv_writer *w, const struct memtable *m, struct err *err);
 /*
  * Returns true if the file needs work that changes neither the state nor its digest: events up to
  * the floor remain to be removed, or large values of format 2 remain to be moved to their own

@@ -3,17 +3,20 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/store/kv_store.h"
+#include "lib/store/kv_file_internal.h"
 #include "lib/store/page_sum.h"
 
 enum {
     USABLE = PAGE_BYTES - PAGE_SUM_BYTES,
     LOCAL_MAX = (USABLE - 12) * 64 / 255 - 23, /* record bytes stored in the cell */
+    LOCAL_MAX_ROWID = USABLE - 35,             /* the same in a table with rowids */
     LOCAL_MIN = (USABLE - 12) * 32 / 255 - 23,
     LINK = 4,      /* size of a page number */
     BLOCK_MIN = 4, /* minimum size of a free block; smaller gaps are fragments */
     INNER = 2,
     LEAF = 10,
+    INNER_ROWID = 5,
+    LEAF_ROWID = 13,
     AT_RESERVED = 20,
     AT_FREE_LIST = 32,
     AT_VACUUM = 52,
@@ -29,7 +32,8 @@ struct walker {
     bool wrong;
     uint8_t *used; /* one bit per page */
     uint32_t used_count;
-    bool has_rows;       /* the current tree is table kv */
+    enum kv_tree tree;
+    uint64_t last_rowid;
     unsigned leaf_depth; /* 0 until the first leaf is seen */
     struct buf record, last_key;
     uint32_t first, count; /* the pages held in `window` */
@@ -62,15 +66,29 @@ static uint64_t take_number(struct walker *w, struct slice *from, uint64_t len)
     return number;
 }
 
-/* Reads a varint of at most four bytes, which is enough for every length and type in our files. */
-static uint64_t take_varint(struct walker *w, struct slice *from)
+static uint64_t take_varint_of(struct walker *w, struct slice *from, int bytes_max)
 {
     uint64_t number = 0, byte = 0x80;
-    for (int i = 0; byte & 0x80 && need(w, i < 4); i++) {
+    for (int i = 0; byte & 0x80 && need(w, i < bytes_max); i++) {
         byte = take_number(w, from, 1);
         number = number << 7 | (byte & 0x7f);
     }
     return number;
+}
+
+/* Four bytes are enough for every length and type in our files. */
+static uint64_t take_varint(struct walker *w, struct slice *from)
+{
+    return take_varint_of(w, from, 4);
+}
+
+/* Our rowids are positive, and need at most eight bytes. A rowid in a leaf must be above all before
+ * it, and one in an interior page may also equal the last of those. */
+static void take_rowid(struct walker *w, struct slice *from, bool inner)
+{
+    uint64_t rowid = take_varint_of(w, from, 8);
+    need(w, rowid > w->last_rowid || (inner && rowid == w->last_rowid));
+    w->last_rowid = rowid;
 }
 
 /* ---- records ---- */
@@ -92,22 +110,49 @@ static uint64_t take_integer(struct walker *w, struct slice *types, struct slice
     return take_number(w, from, len);
 }
 
+/* Takes the header of a record, and returns the types of its columns. */
+static struct slice take_types(struct walker *w, struct slice *record)
+{
+    struct slice types = take(w, record, record->len > 0 ? record->data[0] : 0);
+    take(w, &types, 1);
+    return types;
+}
+
 static void add_row(struct walker *w, struct slice record)
 {
-    struct slice types = take(w, &record, record.len > 0 ? record.data[0] : 0);
-    struct row row = {0};
-    take(w, &types, 1);
-    row.key = take_blob(w, &types, &record);
-    row.version = take_integer(w, &types, &record);
-    row.timestamp_ms = take_integer(w, &types, &record);
-    row.value = take_blob(w, &types, &record);
+    struct kv_walk *file = w->file;
+    struct slice types = take_types(w, &record);
+    struct kv_stored s = {0};
+    s.row.key = take_blob(w, &types, &record);
+    s.row.version = take_integer(w, &types, &record);
+    s.row.timestamp_ms = take_integer(w, &types, &record);
+    s.row.value = take_blob(w, &types, &record);
+    if (file->upgraded && types.len > 0) { /* a row from before the switch ends here */
+        s.row.created = take_integer(w, &types, &record);
+        s.row.writes = take_integer(w, &types, &record);
+        s.row.lease = take_integer(w, &types, &record);
+        s.value_id = take_integer(w, &types, &record);
+        need(w, kv_stored_hash(&s, take_blob(w, &types, &record)));
+    }
     if (!need(w, types.len == 0 && record.len == 0 &&
-                     slice_compare(slice_of(w->last_key.data, w->last_key.len), row.key) < 0))
+                     slice_compare(slice_of(w->last_key.data, w->last_key.len), s.row.key) < 0))
         return;
     buf_clear(&w->last_key);
-    need(w, buf_append(&w->last_key, row.key.data, row.key.len) == 0);
-    w->file->digest = digest_add(w->file->digest, kv_row_digest(&row));
-    w->file->keys++;
+    need(w, buf_append(&w->last_key, s.row.key.data, s.row.key.len) == 0);
+    file->digest = digest_add(file->digest, kv_stored_digest(&s));
+    file->keys++;
+    if (s.value_id)
+        file->values = digest_add(file->values, kv_large_digest(s.value_id, s.hash));
+}
+
+static void add_value(struct walker *w, struct slice record)
+{
+    struct slice types = take_types(w, &record);
+    need(w, take_varint(w, &types) == 0); /* the column of the rowid holds NULL */
+    struct slice value = take_blob(w, &types, &record);
+    if (need(w, types.len == 0 && record.len == 0))
+        w->file->values =
+            digest_sub(w->file->values, kv_large_digest(w->last_rowid, kv_value_hash(value)));
 }
 
 /* ---- pages ---- */
@@ -140,14 +185,22 @@ static void keep_part(struct walker *w, struct slice part)
     need(w, buf_append(&w->record, part.data, part.len) == 0);
 }
 
+static bool has_rowids(const struct walker *w)
+{
+    return w->tree >= KV_TREE_HISTORY;
+}
+
 static struct slice take_record(struct walker *w, struct slice *cell)
 {
-    uint64_t len = take_varint(w, cell);
-    if (len <= LOCAL_MAX)
+    bool rowids = has_rowids(w);
+    uint64_t len = take_varint(w, cell), local_max = rowids ? LOCAL_MAX_ROWID : LOCAL_MAX;
+    if (rowids)
+        take_rowid(w, cell, false);
+    if (len <= local_max)
         return take(w, cell, len);
     uint64_t local = LOCAL_MIN + (len - LOCAL_MIN) % (USABLE - LINK);
     buf_clear(&w->record);
-    keep_part(w, take(w, cell, local <= LOCAL_MAX ? local : LOCAL_MIN));
+    keep_part(w, take(w, cell, local <= local_max ? local : LOCAL_MIN));
     uint64_t next = take_number(w, cell, LINK);
     while (!w->wrong && w->record.len < len) {
         struct slice page = use_and_read(w, next);
@@ -194,7 +247,20 @@ static void claim_free_blocks(struct walker *w, struct space *s, uint64_t at)
     }
 }
 
-/* In a WITHOUT ROWID table, interior pages hold rows too. */
+/* Reads the rest of a cell. In a WITHOUT ROWID table, interior pages hold rows too. */
+static void take_cell(struct walker *w, struct slice *cell, bool inner)
+{
+    if (inner && has_rowids(w)) {
+        take_rowid(w, cell, true);
+        return;
+    }
+    struct slice record = take_record(w, cell);
+    if (w->tree == KV_TREE_ROWS && !w->wrong)
+        add_row(w, record);
+    else if (w->tree == KV_TREE_LARGE && !w->wrong)
+        add_value(w, record);
+}
+
 static void walk_tree(struct walker *w, uint64_t number, unsigned depth)
 {
     uint8_t page[USABLE];
@@ -208,23 +274,21 @@ static void walk_tree(struct walker *w, uint64_t number, unsigned depth)
     uint64_t cells = take_number(w, &head, 2);
     uint64_t content = take_number(w, &head, 2);
     uint64_t fragments = take_number(w, &head, 1);
-    bool inner = page[0] == INNER;
+    bool inner = page[0] == (has_rowids(w) ? INNER_ROWID : INNER);
     uint64_t rightmost = inner ? take_number(w, &head, LINK) : 0;
     need(w, USABLE - head.len + 2 * cells <= content);
     claim(w, &space, 0, content);
     if (!inner && w->leaf_depth == 0)
         w->leaf_depth = depth;
-    need(w, inner || (page[0] == LEAF && depth == w->leaf_depth));
+    need(w, inner || (page[0] == (has_rowids(w) ? LEAF_ROWID : LEAF) && depth == w->leaf_depth));
     need(w, cells > 0 || (!inner && depth == 1));
     for (uint64_t i = 0; i < cells && !w->wrong; i++) {
         uint64_t at = take_number(w, &head, 2);
         struct slice cell = from_offset(w, &space, at);
         if (inner)
             walk_tree(w, take_number(w, &cell, LINK), depth + 1);
-        struct slice record = take_record(w, &cell);
+        take_cell(w, &cell, inner);
         claim(w, &space, at, USABLE - cell.len - at);
-        if (w->has_rows && !w->wrong)
-            add_row(w, record);
     }
     need(w, space.left == fragments);
     if (inner)
@@ -263,13 +327,14 @@ bool kv_walk(struct kv_walk *file)
     w->used = mem_zalloc(file->pages / 8 + 1);
     buf_init(&w->record, RECORD_MAX);
     buf_init(&w->last_key, LIMIT_KEY_BYTES);
-    file->digest = (struct digest){0};
+    file->digest = file->values = (struct digest){0};
     file->keys = 0;
     if (file->pages >= LOCK_PAGE)
         use(w, LOCK_PAGE);
     walk_header(w);
-    for (size_t i = 0; i < KV_WALK_TREES; i++) {
-        w->has_rows = i == 0;
+    for (int i = 0; i < (file->upgraded ? KV_WALK_TREES : KV_TREE_SYSTEM); i++) {
+        w->tree = (enum kv_tree)i;
+        w->last_rowid = 0;
         w->leaf_depth = 0;
         walk_tree(w, file->roots[i], 1);
     }

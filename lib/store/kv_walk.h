@@ -5,7 +5,7 @@
  *
  * Page checksums show that SQLite wrote each page. This walk shows that the pages belong
  * together: every page, and every byte in it, has exactly one use, all leaves have the same
- * depth, and keys are in order. The walk does no I/O of its own, and is safe on arbitrary input.
+ * depth, and rowids and the keys of table kv are in order. The walk does no I/O of its own, and is safe on arbitrary input.
  */
 #ifndef RAFTKV_STORE_KV_WALK_H
 #define RAFTKV_STORE_KV_WALK_H
@@ -16,16 +16,28 @@
 
 #include "lib/base/hash.h"
 
-enum { KV_WALK_TREES = 3 };
+enum kv_tree {
+    KV_TREE_ROWS,
+    KV_TREE_META,
+    KV_TREE_SESSIONS,
+    KV_TREE_SYSTEM, /* this and the following ones exist only in format 3 */
+    KV_TREE_STARTS,
+    KV_TREE_LANDMARKS,
+    KV_TREE_HISTORY, /* this and the following one have rowids */
+    KV_TREE_LARGE,
+    KV_WALK_TREES
+};
 
 struct kv_walk {
     /* Reads whole pages of the file. */
     bool (*read)(void *self, uint64_t offset, void *out, size_t len);
     void *self;
     uint32_t pages;
-    uint32_t roots[KV_WALK_TREES]; /* root pages; that of table kv comes first */
+    bool upgraded;                 /* the file has format 3 */
+    uint32_t roots[KV_WALK_TREES]; /* root pages */
     struct digest digest;          /* results: the digest and number of the rows of table kv */
     uint64_t keys;
+    struct digest values; /* kv_large_digest: its sum over those rows minus that over table large */
 };
 
 /* Returns false if the file is damaged or merely unusual. SQLite's checks can tell which. */

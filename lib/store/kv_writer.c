@@ -1,10 +1,6 @@
 /*
  * The only connection that writes to kv.db. It flushes whole memtables, each in one transaction,
- * and runs checkpoints.
- *
- * The writer also maintains the digest of all rows, by subtracting the digest of each old row
- * and adding that of the new one. The result does not depend on the order of the writes, so it
- * is the same on every member at the same applied index.
+ * and runs checkpoints. kv_tables.c and kv_tidy.c change the rows and events for it.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,15 +11,19 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
-#include "lib/store/kv_file_internal.h"
+#include "lib/store/kv_tables_internal.h"
 #include "lib/store/write_pace.h"
 
 enum {
-    PACE_ROWS = 128,      /* rows between two pauses; well under a millisecond of work */
     PACE_RESTS = 2,       /* a pause lasts this many times as long as the work before it */
     PACE_SLICE_US = 1000, /* the pause after each slice that is written to disk */
     WAL_KEPT_BYTES = 64 << 20,
     WAL_STEP_BYTES = 8 << 20,
+    /* The budgets of kv_tidy.c: for one step, and in addition for each row of a flush. */
+    TIDY_BYTES = 16 << 20,
+    TIDY_SCARCE_BYTES = 1 << 20,
+    TRIM_ROW_BYTES = 2 * PAGE_BYTES,
+    TRIM_SCARCE_ROW_BYTES = 256,
 };
 
 struct kv_writer {
@@ -31,9 +31,9 @@ struct kv_writer {
     char name[KV_NAME_BYTES];
     sqlite3 *db;
     struct sq_meta meta;
-    sqlite3_stmt *put, *delete, *session_put, *session_delete;
-    bool replaced;       /* the last put or delete found an existing row */
-    struct digest old;   /* the digest of that row */
+    sqlite3_stmt *session_put, *session_delete;
+    struct kv_tables tables;
+    uint32_t way_made;   /* the changes of the next memtable that kv_writer_make_way has passed */
     struct kv_head head; /* table meta, as last committed */
     uint64_t rested_ns;  /* when the flush last resumed work */
     int wal_frames;      /* frames after the last commit that are not known to be checkpointed */
@@ -42,7 +42,8 @@ struct kv_writer {
     /* Any thread may read the sizes and set the flags. */
     atomic_uint_fast64_t file_bytes, wal_bytes, free_bytes, wal_space, owed_bytes;
     atomic_bool calm, scarce, given_up;
-    bool settled; /* the WAL is empty */
+    atomic_bool untrimmed, unmoved; /* the two kinds of work for kv_writer_tidy */
+    bool settled;                   /* the WAL is empty */
 };
 
 static int count_frames(void *argument, sqlite3 *db, const char *name, int frames)
@@ -55,29 +56,34 @@ static int count_frames(void *argument, sqlite3 *db, const char *name, int frame
     return SQLITE_OK;
 }
 
-/* An SQL function that records the digest of the old row, and always returns true. It lets the
- * statement that changes a row also report the previous contents; a separate SELECT would search
- * the tree a second time. */
-static void note_old(sqlite3_context *call, int count, sqlite3_value **columns)
+/* Pauses if the writer is throttled. A flush that kept a core busy throughout would delay
+ * clients. */
+static void rest(void *writer)
 {
-    struct kv_writer *w = sqlite3_user_data(call);
-    const struct row row = {.key = sq_value_bytes(columns[0]),
-                            .version = (uint64_t)sqlite3_value_int64(columns[1]),
-                            .timestamp_ms = (uint64_t)sqlite3_value_int64(columns[2]),
-                            .value = sq_value_bytes(columns[3])};
-    (void)count;
-    ASSERT(!w->replaced); /* a statement visits at most one row */
-    w->replaced = true;
-    w->old = kv_row_digest(&row);
-    sqlite3_result_int(call, 1);
+    struct kv_writer *w = writer;
+    if (!atomic_load(&w->calm))
+        return;
+    uint64_t ns = (clock_now_ns() - w->rested_ns) * PACE_RESTS;
+    const struct timespec pause = {.tv_sec = (time_t)(ns / 1000000000),
+                                   .tv_nsec = (long)(ns % 1000000000)};
+    nanosleep(&pause, NULL);
+    w->rested_ns = clock_now_ns();
+}
+
+static int usable(void *writer, struct err *err)
+{
+    const struct kv_writer *w = writer;
+    if (atomic_load(&w->given_up))
+        return err_set(err, ERR_AGAIN, "%s: writing was cancelled because the node is stopping",
+                       w->name);
+    if (w->failed)
+        return err_set(err, ERR_IO, "%s: an earlier write failed",
+                       sqlite3_db_filename(w->db, "main"));
+    return 0;
 }
 
 static int configure(struct kv_writer *w, struct err *err)
 {
-    int rc = sqlite3_create_function(w->db, "note_old", 4, SQLITE_UTF8 | SQLITE_DIRECTONLY, w,
-                                     note_old, NULL, NULL);
-    if (rc != SQLITE_OK)
-        return sq_fail(w->db, rc, err);
     int code = sq_exec(w->db, "PRAGMA synchronous=NORMAL; PRAGMA secure_delete=OFF", err);
     if (code == 0)
         code = kv_cache_set(w->db, LIMIT_WRITER_CACHE_KIB, err);
@@ -90,10 +96,6 @@ static int prepare_statements(struct kv_writer *w, struct err *err)
         sqlite3_stmt **st;
         const char *sql;
     } all[] = {
-        {&w->put, "INSERT INTO kv(key, version, timestamp, value) VALUES(?1, ?2, ?3, ?4) "
-                  "ON CONFLICT(key) DO UPDATE SET version=?2, timestamp=?3, value=?4 "
-                  "WHERE note_old(key, version, timestamp, value)"},
-        {&w->delete, "DELETE FROM kv WHERE key=?1 AND note_old(key, version, timestamp, value)"},
         {&w->session_put,
          "INSERT OR REPLACE INTO sessions(client, seq, fingerprint, status, existed, "
          "batch_existed, version, timestamp, used_ms, used_index, crc) "
@@ -103,6 +105,8 @@ static int prepare_statements(struct kv_writer *w, struct err *err)
     int code = sq_meta_open(&w->meta, w->db, err);
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]) && code == 0; i++)
         code = sq_prepare(w->db, all[i].sql, all[i].st, err);
+    if (code == 0)
+        code = kv_tables_open(&w->tables, w->db, (struct kv_pace){rest, usable, w}, err);
     return code;
 }
 
@@ -135,6 +139,11 @@ static void show(struct kv_writer *w)
     if (sq_integer(w->db, "PRAGMA freelist_count", &free_pages, NULL) == 0)
         atomic_store(&w->free_bytes, (uint64_t)free_pages * PAGE_BYTES);
     atomic_store(&w->wal_bytes, frames ? WAL_HEADER + frames * (FRAME_HEADER + PAGE_BYTES) : 0);
+    int64_t oldest = 0;
+    if (state_upgraded(&w->head.header) && !w->failed)
+        sq_integer(w->db, "SELECT min(version) FROM history_starts", &oldest, NULL);
+    atomic_store(&w->untrimmed, oldest > 0 && (kv_version)oldest <= w->head.header.floor);
+    atomic_store(&w->unmoved, w->head.unmoved_len > 0);
 }
 
 /* Checkpoints the WAL at startup. A checkpoint that lacks disk space is postponed, so that the
@@ -168,6 +177,8 @@ static int writer_open(struct kv_writer *w, const struct digest *cluster_id, str
         code = prepare_statements(w, err);
     if (code == 0)
         code = kv_head_read(&w->meta, &w->head, err);
+    if (code == 0 && state_upgraded(&w->head.header))
+        code = kv_tables_upgraded(&w->tables, err);
     if (code == 0)
         code = cluster_check(w, cluster_id, err);
     if (code == 0)
@@ -239,8 +250,7 @@ void kv_writer_close(struct kv_writer *w)
         return;
     kv_writer_settle(w);
     sq_meta_close(&w->meta);
-    sqlite3_finalize(w->put);
-    sqlite3_finalize(w->delete);
+    kv_tables_close(&w->tables);
     sqlite3_finalize(w->session_put);
     sqlite3_finalize(w->session_delete);
     if (w->db && !w->failed && !atomic_load(&w->given_up) && sq_drop_wal(w->db, &err) == ERR_IO)
@@ -300,17 +310,6 @@ static int failed(struct kv_writer *w, int code, struct err *err)
                    why.text);
 }
 
-static int usable(const struct kv_writer *w, struct err *err)
-{
-    if (atomic_load(&w->given_up))
-        return err_set(err, ERR_AGAIN, "%s: writing was cancelled because the node is stopping",
-                       w->name);
-    if (w->failed)
-        return err_set(err, ERR_IO, "%s: an earlier write failed",
-                       sqlite3_db_filename(w->db, "main"));
-    return 0;
-}
-
 /* ---- metadata ---- */
 
 int kv_writer_image(struct kv_writer *w, struct kv_image *out, struct err *err)
@@ -324,6 +323,7 @@ int kv_writer_image(struct kv_writer *w, struct kv_image *out, struct err *err)
         .image = {.applied = w->head.applied,
                   .applied_term = w->head.applied_term,
                   .cluster_time_ms = w->head.cluster_time_ms,
+                  .header = w->head.header,
                   .membership = w->head.membership,
                   .sessions = sessions,
                   .session_count = count},
@@ -366,28 +366,6 @@ int kv_writer_set_cluster(struct kv_writer *w, struct digest cluster_id, struct 
 }
 
 /* ---- flushing ---- */
-
-static int row_flush(struct kv_writer *w, struct kv_head *head,
-                     const struct memtable_change *change, struct err *err)
-{
-    const struct row *row = change->row;
-    sqlite3_stmt *st = change->deleted ? w->delete : w->put;
-    sq_bind_bytes(st, 1, row->key);
-    if (!change->deleted) {
-        sq_bind_u64(st, 2, row->version);
-        sq_bind_u64(st, 3, row->timestamp_ms);
-        sq_bind_bytes(st, 4, row->value);
-        head->digest = digest_add(head->digest, kv_row_digest(row));
-        head->keys++;
-    }
-    w->replaced = false;
-    int code = sq_done(st, err);
-    if (w->replaced) {
-        head->digest = digest_sub(head->digest, w->old);
-        head->keys--;
-    }
-    return code;
-}
 
 static int session_flush(struct kv_writer *w, const struct session *s, bool gone, struct err *err)
 {
@@ -436,49 +414,7 @@ static int head_flush(struct kv_writer *w, const struct kv_head *head, struct er
         code = sq_meta_set_u64(&w->meta, "keys", head->keys, err);
     if (code == 0 && head->membership.configuration.index != w->head.membership.configuration.index)
         code = membership_flush(w, &head->membership, err);
-    return code;
-}
-
-/* Pauses if the writer is throttled. A flush that kept a core busy throughout would delay
- * clients. */
-static void rest(void *writer)
-{
-    struct kv_writer *w = writer;
-    if (!atomic_load(&w->calm))
-        return;
-    uint64_t ns = (clock_now_ns() - w->rested_ns) * PACE_RESTS;
-    const struct timespec pause = {.tv_sec = (time_t)(ns / 1000000000),
-                                   .tv_nsec = (long)(ns % 1000000000)};
-    nanosleep(&pause, NULL);
-    w->rested_ns = clock_now_ns();
-}
-
-static int rows_flush(struct kv_writer *w, struct kv_head *head, const struct memtable *m,
-                      struct err *err)
-{
-    w->rested_ns = clock_now_ns();
-    struct memtable_change *changes = memtable_changes(m, rest, w);
-    uint32_t count = memtable_row_count(m);
-    int code = 0;
-    for (uint32_t i = 0; code == 0 && i < count; i++) {
-        /* In key order the rows are scattered in memory, so prefetch the next ones while this
-         * one is written. */
-        if (i + 2 < count) {
-            const struct row *next = changes[i + 1].row;
-            __builtin_prefetch(changes[i + 2].row);
-            __builtin_prefetch(&changes[i + 2].row->timestamp_ms);
-            __builtin_prefetch(next->key.data);
-            __builtin_prefetch(next->value.data + next->value.len / 2);
-            __builtin_prefetch(next->value.data + next->value.len);
-        }
-        if (i % PACE_ROWS == 0)
-            rest(w);
-        code = usable(w, err);
-        if (code == 0)
-            code = row_flush(w, head, &changes[i], err);
-    }
-    mem_free(changes);
-    return code;
+    return code ? code : kv_head_write_format(&w->meta, head, err);
 }
 
 /* Truncates a fully checkpointed WAL if disk space is scarce. The WAL may be large, especially
@@ -498,37 +434,19 @@ static void give_wal(struct kv_writer *w)
 static int begin_flush(struct kv_writer *w, struct err *err)
 {
     char sql[80];
+    give_wal(w);
     uint64_t bytes = atomic_load(&w->wal_space);
     uint64_t kept = 2 * w->wal_needed > WAL_KEPT_BYTES ? 2 * w->wal_needed : WAL_KEPT_BYTES;
     snprintf(sql, sizeof(sql), "PRAGMA journal_size_limit=%" PRIu64 "; BEGIN IMMEDIATE",
              bytes > kept + WAL_STEP_BYTES ? bytes - WAL_STEP_BYTES : kept);
+    write_pace_begin(atomic_load(&w->calm) ? PACE_SLICE_US : 0);
+    w->rested_ns = clock_now_ns();
     return sq_exec(w->db, sql, err);
 }
 
-int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest *digest,
-                    uint64_t *keys, struct err *err)
+/* Ends what begin_flush began, and frees `head`, which describes the file if the commit succeeds. */
+static int end_flush(struct kv_writer *w, struct kv_head *head, int code, struct err *err)
 {
-    ASSERT(memtable_first_index(m) == w->head.applied + 1);
-    int code = usable(w, err);
-    if (code)
-        return code;
-    give_wal(w);
-    struct kv_head *head = mem_dup(&w->head, sizeof(w->head));
-    head->applied = memtable_last_index(m);
-    head->applied_term = memtable_last_term(m);
-    head->cluster_time_ms = memtable_cluster_time_ms(m);
-    head->membership = *memtable_membership(m);
-    write_pace_begin(atomic_load(&w->calm) ? PACE_SLICE_US : 0);
-    code = begin_flush(w, err);
-    if (code == 0)
-        code = rows_flush(w, head, m, err);
-    for (uint32_t i = 0; code == 0 && i < memtable_session_count(m); i++) {
-        bool gone;
-        const struct session *s = memtable_session(m, i, &gone);
-        code = session_flush(w, s, gone, err);
-    }
-    if (code == 0)
-        code = head_flush(w, head, err);
     code = finish(w, code, err);
     if (code && atomic_load(&w->given_up)) /* SQLite reports the interrupt as an error */
         code = usable(w, err);
@@ -536,12 +454,109 @@ int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest
     if (code == 0) {
         w->head = *head;
         w->settled = false;
-        *digest = head->digest;
-        *keys = head->keys;
     }
     show(w); /* also after a failure, since a full disk leaves a large WAL */
     mem_free(head);
     return code;
+}
+
+static uint64_t tidy_budget(const struct kv_writer *w)
+{
+    return atomic_load(&w->scarce) ? TIDY_SCARCE_BYTES : TIDY_BYTES;
+}
+
+/* Takes the memtable's header, and switches the file if that is the first in format 3. Events are
+ * then trimmed before any are added, so that their pages are used again. The budget grows with the
+ * memtable, so that trimming keeps up. */
+static int header_flush(struct kv_writer *w, struct kv_head *head, const struct memtable *m,
+                        struct err *err)
+{
+    uint64_t each = atomic_load(&w->scarce) ? TRIM_SCARCE_ROW_BYTES : TRIM_ROW_BYTES;
+    int code = 0;
+    kv_head_set_header(head, memtable_header(m));
+    if (!state_upgraded(&head->header))
+        return 0;
+    if (!state_upgraded(&w->head.header)) {
+        code = kv_file_switch(w->db, err);
+        head->unmoved[0] = 0; /* the lowest key */
+        head->unmoved_len = head->keys > 0;
+    }
+    if (code == 0)
+        code = kv_tables_upgraded(&w->tables, err);
+    if (code == 0)
+        code = kv_tables_trim(&w->tables, head, tidy_budget(w) + memtable_row_count(m) * each, err);
+    return code;
+}
+
+int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest *digest,
+                    uint64_t *keys, struct err *err)
+{
+    ASSERT(memtable_first_index(m) == w->head.applied + 1);
+    ASSERT(memtable_keeps_history(m) == state_upgraded(&w->head.header));
+    int code = usable(w, err);
+    if (code)
+        return code;
+    struct kv_head *head = mem_dup(&w->head, sizeof(w->head));
+    head->applied = memtable_last_index(m);
+    head->applied_term = memtable_last_term(m);
+    head->cluster_time_ms = memtable_cluster_time_ms(m);
+    head->membership = *memtable_membership(m);
+    code = begin_flush(w, err);
+    if (code == 0)
+        code = header_flush(w, head, m, err);
+    if (code == 0)
+        code = kv_tables_flush(&w->tables, head, m, err);
+    for (uint32_t i = 0; code == 0 && i < memtable_session_count(m); i++) {
+        bool gone;
+        const struct session *s = memtable_session(m, i, &gone);
+        code = session_flush(w, s, gone, err);
+    }
+    if (code == 0)
+        code = head_flush(w, head, err);
+    code = end_flush(w, head, code, err);
+    if (code == 0) {
+        w->way_made = 0;
+        *digest = w->head.digest;
+        *keys = w->head.keys;
+    }
+    return code;
+}
+
+int kv_writer_make_way(struct kv_writer *w, const struct memtable *m, struct err *err)
+{
+    uint32_t done = w->way_made, count = memtable_row_count(m);
+    int code = usable(w, err);
+    if (code || w->head.unmoved_len == 0 || done == count)
+        return code;
+    code = begin_flush(w, err);
+    if (code == 0)
+        code = kv_tables_move_for(&w->tables, m, &done, tidy_budget(w), err);
+    code = end_flush(w, mem_dup(&w->head, sizeof(w->head)), code, err);
+    if (code)
+        return code;
+    w->way_made = done;
+    return done < count ? err_set(err, ERR_AGAIN, "%s: more values must be moved", w->name) : 0;
+}
+
+bool kv_writer_untidy(const struct kv_writer *w)
+{
+    return atomic_load(&w->untrimmed) || (atomic_load(&w->unmoved) && !atomic_load(&w->scarce));
+}
+
+int kv_writer_tidy(struct kv_writer *w, struct err *err)
+{
+    int code = usable(w, err);
+    if (code || w->wal_frames > 0 || !kv_writer_untidy(w))
+        return code;
+    struct kv_head *head = mem_dup(&w->head, sizeof(w->head));
+    code = begin_flush(w, err);
+    if (code == 0 && atomic_load(&w->untrimmed))
+        code = kv_tables_trim(&w->tables, head, tidy_budget(w), err);
+    else if (code == 0)
+        code = kv_tables_move(&w->tables, head, tidy_budget(w), err);
+    if (code == 0)
+        code = kv_head_write_format(&w->meta, head, err);
+    return end_flush(w, head, code, err);
 }
 
 int kv_writer_checkpoint(struct kv_writer *w, raft_index *checkpointed, struct err *err)

@@ -225,6 +225,20 @@ static int membership_store(struct sq_meta *meta, const struct membership *m, st
     return code;
 }
 
+static int header_store(struct sq_meta *meta, const struct state_header *header, struct err *err)
+{
+    struct kv_head *head = mem_zalloc(sizeof(*head));
+    int code = kv_head_read(meta, head, err);
+    if (code == 0) {
+        kv_head_set_header(head, header);
+        code = kv_head_write_format(meta, head, err);
+    }
+    if (code == 0)
+        code = sq_meta_set_digest(meta, "digest", head->digest, err);
+    mem_free(head);
+    return code;
+}
+
 /* Gives the state file its new identity. Sessions are deleted, because their sequence numbers
  * and saved responses belong to a history in which writes may have been lost. */
 static int identity_store(sqlite3 *db, struct sq_meta *meta, const struct restored *r,
@@ -241,6 +255,8 @@ static int identity_store(sqlite3 *db, struct sq_meta *meta, const struct restor
         code = sq_meta_set_u64(meta, "restored_after", r->after, err);
     if (code == 0)
         code = sq_meta_set_u64(meta, "restored_begins", r->begins, err);
+    if (code == 0 && state_upgraded(&r->header))
+        code = header_store(meta, &r->header, err);
     return code ? code : membership_store(meta, m, err);
 }
 
@@ -335,8 +351,11 @@ static int plan(const struct proved *file, struct restored *out, struct err *err
                              .after = file->facts.index,
                              .begins = begin_at(file->facts.index),
                              .keys = file->facts.keys,
-                             .generation = GENERATION};
-    if (out->begins >= INDEX_MAX)
+                             .generation = GENERATION,
+                             .header = file->facts.header};
+    if (state_upgraded(&out->header))
+        state_header_restore(&out->header, out->begins);
+    if (out->begins >= INDEX_MAX || out->header.shift >= INDEX_MAX - out->begins)
         return err_set(
             err, ERR_TOO_LARGE,
             "%s: its log index is too high to be restored: the new index would reach 2^53",

@@ -10,6 +10,9 @@
  * Until step 3 the directory belongs to no member: a node refuses to start there, and the
  * restore may be repeated. The caller must be the directory's only user, on one thread.
  *
+ * The state keeps its format and its leases. Its history begins anew at the new index, and the node
+ * removes the older events in the background.
+ *
  * The new log begins at an index that no other cluster has reached: the number of microseconds
  * since 1970, but at least RESTORE_STEP above the state's index in case the clock is wrong.
  * Indexes therefore keep growing across any number of restores, even of the same backup,
@@ -22,6 +25,7 @@
 
 #include "lib/base/err.h"
 #include "lib/base/hash.h"
+#include "lib/kv/state.h"
 #include "lib/store/log_store.h"
 
 #define RESTORE_STEP 1000000000000ULL
@@ -31,7 +35,8 @@ struct restored {
     raft_index after;  /* the state's index in the former cluster */
     raft_index begins; /* the state's index in the new cluster */
     uint64_t keys;
-    uint64_t generation; /* of its kv.N.db */
+    uint64_t generation;        /* of its kv.N.db */
+    struct state_header header; /* that of the new cluster; all zero in format 2 */
 };
 
 /*

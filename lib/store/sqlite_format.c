@@ -20,6 +20,14 @@ static uint32_t get_be32(const uint8_t *p)
     return (uint32_t)p[0] << 24 | (uint32_t)p[1] << 16 | (uint32_t)p[2] << 8 | p[3];
 }
 
+/* Returns the version that a file has, or else the nearest one. */
+static const struct sq_format *nearest(const struct sq_format *format, uint32_t version)
+{
+    while (format->newer && version > format->version)
+        format = format->newer;
+    return format;
+}
+
 static int identity_check(const char *path, const struct sq_format *format, uint32_t application_id,
                           uint32_t version, struct err *err)
 {
@@ -89,7 +97,7 @@ int sq_format_probe(const char *path, const struct sq_format *format, bool *empt
     /* Both are 0 if the file has no contents yet, or has them only in its WAL. */
     if (application_id == 0 && version == 0)
         return 0;
-    return identity_check(path, format, application_id, version, err);
+    return identity_check(path, nearest(format, version), application_id, version, err);
 }
 
 /* Compares the text of the schema, ordered by name. Any difference counts as corruption. */
@@ -128,6 +136,7 @@ int sq_format_check(sqlite3 *db, const struct sq_format *format, bool *empty, st
         if (*empty)
             return 0;
     }
+    format = nearest(format, (uint32_t)version);
     code = identity_check(sqlite3_db_filename(db, "main"), format, (uint32_t)application_id,
                           (uint32_t)version, err);
     if (code == 0)

@@ -77,6 +77,8 @@ struct sq_format {
     uint32_t application_id;
     uint32_t version;
     const char *schema; /* statements, in order of name, each ended by ";\n" */
+    /* The next version, or NULL. A file may have any of them, but is created with the first. */
+    const struct sq_format *newer;
 };
 
 #define SQ_META_SCHEMA                                                                             \

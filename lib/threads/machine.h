@@ -15,6 +15,14 @@
  *   FLUSHED     state machine: lets its reader see the new rows, then drops the memtable
  *   CHECKPOINT  flusher: moves the WAL into kv.db
  *   REFRESH     state machine: releases the old WAL, after which the log may be compacted
+ *
+ * While the file is untidy (kv_writer_untidy) and no memtable waits, these follow, and then
+ * CHECKPOINT and REFRESH again:
+ *
+ *   TIDY        flusher: does one bounded step
+ *   RELEASE     state machine: ends its reader's transaction, which would block the checkpoint
+ *
+ * If FLUSH only makes way for the memtable (kv_writer_make_way), RELEASE follows it too.
  */
 #ifndef RAFTKV_THREADS_MACHINE_H
 #define RAFTKV_THREADS_MACHINE_H

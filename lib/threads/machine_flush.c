@@ -183,6 +183,52 @@ static bool gives_wal(const struct machine *m)
     return m->rows_max < m->options.state.memtable_rows_max && kv_writer_wal_space(m->writer) > 0;
 }
 
+/* Continues after a checkpoint. Tidying takes turns with flushes, so that neither starves. */
+static void flush_continue(struct machine *m)
+{
+    uint64_t now_us = clock_now_us(), pace_us = (uint64_t)m->options.pace_ms * 1000;
+    bool tidies = kv_writer_untidy(m->writer) && kv_writer_wal_bytes(m->writer) == 0;
+    m->stage = FLUSH_IDLE;
+    if (m->tidy_until_us == 0)
+        m->tidy_until_us = now_us + pace_us;
+    if (m->closing || (!m->more_frozen && !tidies)) {
+        flush_end(m, m->tidy_until_us > now_us ? m->tidy_until_us - now_us : 0);
+    } else if (m->more_frozen || now_us > m->tidy_until_us) {
+        machine_flush_start(m);
+    } else {
+        kv_writer_calm(m->writer, true);
+        flush_send(m, m->flusher, FLUSHER_TIDY, FLUSH_TIDYING);
+    }
+}
+
+/* No write waits for tidying, so a step that lacks disk space is simply tried again later. */
+static void flush_tidied(struct machine *m)
+{
+    if (m->flush_code == 0)
+        flush_send(m, m->machine, MACHINE_REFRESH, FLUSH_RELEASING);
+    else if (m->flush_code == ERR_DISK_FULL)
+        flush_end(m, (uint64_t)m->options.pace_ms * 1000);
+    else
+        flush_failed(m);
+}
+
+static void flush_frozen(struct machine *m)
+{
+    m->tidy_until_us = 0;
+    if (m->memtable) {
+        m->memtable_last = memtable_last_index(m->memtable);
+        kv_writer_calm(m->writer, !m->more_frozen && !m->closing && m->memtable_last != m->awaited);
+        flush_send(m, m->flusher, FLUSHER_FLUSH, FLUSH_WRITING);
+    } else if (m->failures > 0 || m->checkpointed < m->stats.flushed || gives_wal(m) ||
+               kv_writer_untidy(m->writer)) {
+        /* Checkpoint without a flush: an earlier checkpoint failed or was blocked by a reader, the
+         * WAL's space should be returned, or tidying is to follow. */
+        flush_send(m, m->flusher, FLUSHER_CHECKPOINT, FLUSH_CHECKPOINTING);
+    } else {
+        flush_end(m, (uint64_t)m->options.pace_ms * 1000);
+    }
+}
+
 static void flush_next(struct work *w)
 {
     struct machine *m = (struct machine *)((char *)w - offsetof(struct machine, flush));
@@ -190,22 +236,11 @@ static void flush_next(struct work *w)
         return; /* machine_stop checks which stage was reached */
     switch (m->stage) {
     case FLUSH_IDLE: ASSERT(m->stage != FLUSH_IDLE); break;
-    case FLUSH_FREEZING:
-        if (m->memtable) {
-            m->memtable_last = memtable_last_index(m->memtable);
-            kv_writer_calm(m->writer,
-                           !m->more_frozen && !m->closing && m->memtable_last != m->awaited);
-            flush_send(m, m->flusher, FLUSHER_FLUSH, FLUSH_WRITING);
-        } else if (m->failures > 0 || m->checkpointed < m->stats.flushed || gives_wal(m)) {
-            /* Checkpoint without a flush: an earlier checkpoint failed or was blocked by a
-             * reader, or the WAL's space should be returned. */
-            flush_send(m, m->flusher, FLUSHER_CHECKPOINT, FLUSH_CHECKPOINTING);
-        } else {
-            flush_end(m, (uint64_t)m->options.pace_ms * 1000);
-        }
-        break;
+    case FLUSH_FREEZING: flush_frozen(m); break;
     case FLUSH_WRITING:
-        if (m->flush_code != 0) {
+        if (m->flush_code == ERR_AGAIN) { /* the memtable stays frozen, and is taken again */
+            flush_send(m, m->machine, MACHINE_REFRESH, FLUSH_RELEASING);
+        } else if (m->flush_code != 0) {
             flush_failed(m);
         } else {
             m->sessions_digest = memtable_sessions_digest(m->memtable);
@@ -233,12 +268,10 @@ static void flush_next(struct work *w)
     case FLUSH_REFRESHING:
         m->stats.checkpointed = m->checkpointed;
         m->options.checkpointed(m->options.argument, m->checkpointed);
-        m->stage = FLUSH_IDLE;
-        if (m->more_frozen && !m->closing)
-            machine_flush_start(m);
-        else
-            flush_end(m, (uint64_t)m->options.pace_ms * 1000);
+        flush_continue(m);
         break;
+    case FLUSH_TIDYING: flush_tidied(m); break;
+    case FLUSH_RELEASING: flush_send(m, m->flusher, FLUSHER_CHECKPOINT, FLUSH_CHECKPOINTING); break;
     }
 }
 

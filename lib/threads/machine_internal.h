@@ -26,6 +26,7 @@ enum machine_kind {
 
 enum flusher_kind {
     FLUSHER_FLUSH,
+    FLUSHER_TIDY,
     FLUSHER_CHECKPOINT,
     FLUSHER_SOURCE,
     FLUSHER_CLUSTER,
@@ -53,7 +54,9 @@ enum flush_stage {
     FLUSH_WRITING,
     FLUSH_DROPPING,
     FLUSH_CHECKPOINTING,
-    FLUSH_REFRESHING
+    FLUSH_REFRESHING,
+    FLUSH_TIDYING,
+    FLUSH_RELEASING
 };
 
 /* The most WAL pages that the flush at shutdown may need. Beyond that, the next start replays
@@ -94,11 +97,12 @@ struct machine {
     int flush_code;
     struct err flush_err;
     unsigned failures;
-    uint64_t said_us;      /* when a failed flush was last logged */
-    uint64_t overlay_left; /* the size of the write buffer after FLUSHED */
-    bool more_frozen;      /* another frozen memtable is waiting */
-    raft_index awaited;    /* a caller waits for the flush that ends at this index */
-    uint32_t rows_max;     /* the row limit of a memtable; atomic */
+    uint64_t said_us;       /* when a failed flush was last logged */
+    uint64_t overlay_left;  /* the size of the write buffer after FLUSHED */
+    uint64_t tidy_until_us; /* when the next flush is due; 0 until the first step of tidying */
+    bool more_frozen;       /* another frozen memtable is waiting */
+    raft_index awaited;     /* a caller waits for the flush that ends at this index */
+    uint32_t rows_max;      /* the row limit of a memtable; atomic */
     bool closing, open, stopped;
     uint64_t stopped_us;
     struct loop_timer *pace;

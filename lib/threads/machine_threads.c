@@ -264,6 +264,7 @@ static void run_last(struct machine *m)
                  "what=\"the flush would take too long, so kv.db lacks the latest writes; the next "
                  "start replays them from the Raft log\"");
     else if (t && (kv_writer_checkpoint(m->writer, &m->checkpointed, &err) != 0 ||
+                   kv_writer_make_way(m->writer, t, &err) != 0 ||
                    kv_writer_flush(m->writer, t, &m->digest, &m->keys, &err) != 0))
         log_warn("last flush failed",
                  "what=\"%s; the next start replays the unflushed writes from the Raft log\"",
@@ -279,9 +280,12 @@ bool machine_flusher_batch(void *self, struct work_list *list)
         STAILQ_REMOVE_HEAD(list, link);
         switch ((enum flusher_kind)w->kind) {
         case FLUSHER_FLUSH:
-            m->flush_code =
-                kv_writer_flush(m->writer, m->memtable, &m->digest, &m->keys, &m->flush_err);
+            m->flush_code = kv_writer_make_way(m->writer, m->memtable, &m->flush_err);
+            if (m->flush_code == 0)
+                m->flush_code =
+                    kv_writer_flush(m->writer, m->memtable, &m->digest, &m->keys, &m->flush_err);
             break;
+        case FLUSHER_TIDY: m->flush_code = kv_writer_tidy(m->writer, &m->flush_err); break;
         case FLUSHER_CHECKPOINT:
             m->flush_code = kv_writer_checkpoint(m->writer, &m->checkpointed, &m->flush_err);
             break;
