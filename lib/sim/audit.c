@@ -56,7 +56,7 @@ void audit_route(struct sim_node *n, size_t bytes, bool deletes, bool forwarded,
              "refuses a write with the wrong outcome or retryable flag");
 }
 
-/* Cluster time must continue from the value in the log, at the rate of the leader's clock. */
+/* Cluster time must continue from that of the applied entries, at the rate of the leader's clock. */
 void audit_command(struct sim_node *n, struct sim_op *op, const struct command *c)
 {
     struct ledger *l = &n->ledger;
@@ -77,10 +77,6 @@ void audit_command(struct sim_node *n, struct sim_op *op, const struct command *
 static void begins_to_lead(struct sim_node *n, uint64_t now_us)
 {
     struct ledger *l = &n->ledger;
-    const struct entry *e = sim_disk_entry(n, l->command);
-    struct command c;
-    if (e && e->kind == RAFT_NORMAL && command_decode(slice_of(e->data, e->size), &c, NULL) == 0)
-        l->time_ms = sim_max(l->time_ms, c.cluster_time_ms);
     l->led_us = now_us;
     l->own_bytes = l->own_footprint = 0;
     for (raft_id id = 1; id <= SIM_NODES_MAX; id++)

@@ -45,11 +45,10 @@ struct ledger {
     uint64_t write_bytes, write_footprint;
     bool stopping;
     uint64_t wall_ms;
-    uint64_t time_ms; /* the highest cluster time that the replica has seen */
+    uint64_t time_ms; /* the highest cluster time of the entries that it has applied */
     /* When it became leader, its cluster time then, and the highest cluster time of any node
      * then. */
     uint64_t led_us, led_ms, led_max_ms;
-    raft_index command; /* the last command entry that it wrote */
 
     raft_index applied, checkpointed;
     uint64_t handed_bytes, apply_us, overlay_bytes, written_bytes;

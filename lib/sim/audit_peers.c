@@ -191,8 +191,9 @@ static bool is_stranger(const struct sim_node *n, const struct raft_message *m)
 
 static bool only_deletes(const struct entry *e)
 {
-    struct command c; /* model.c checks command_only_deletes independently */
-    return command_decode(slice_of(e->data, e->size), &c, NULL) == 0 && command_only_deletes(&c);
+    struct command c; /* model.c checks command_need independently */
+    return command_decode(slice_of(e->data, e->size), &c, NULL) == 0 &&
+           command_need(&c) != COMMAND_ADDS;
 }
 
 static void check_refusal(const struct sim_node *n, const struct peer_message *m)
@@ -274,7 +275,6 @@ void audit_write(struct sim_node *n, const struct replica_write *w)
         l->members_changed |= e->kind == RAFT_CONFIGURATION;
         if (e->kind != RAFT_NORMAL)
             continue;
-        l->command = e->index;
         audit_own_written(n, e);
         SIM_MUST(n,
                  !l->at_once || l->space > 0 || l->delete_space == UINT64_MAX || l->truncated ||

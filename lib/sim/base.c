@@ -1,7 +1,9 @@
 /*
  * kv.db as the state machine reads it. Reads may fail, and values that the state machine asks to
- * hide are returned empty.
+ * hide, or does not ask for, are returned empty.
  */
+#include "lib/sim/base.h"
+
 #include "lib/sim/sim_internal.h"
 
 static bool fails(struct sim_base *b, struct err *err)
@@ -13,41 +15,119 @@ static bool fails(struct sim_base *b, struct err *err)
     return true;
 }
 
+/* ---- the two tables ---- */
+
+static int view(void *self, raft_index *applied, struct err *err)
+{
+    struct sim_table *t = self;
+    return fails(t->file, err) ? ERR_IO : t->map->view(t->map->self, applied, err);
+}
+
 static int get(void *self, struct slice key, bool with_value, struct row *row, struct err *err)
 {
-    struct sim_base *b = self;
-    return fails(b, err) ? ERR_IO : b->map->get(b->map->self, key, with_value, row, err);
+    struct sim_table *t = self;
+    return fails(t->file, err) ? ERR_IO : t->map->get(t->map->self, key, with_value, row, err);
 }
 
 static int seek(void *self, struct slice from, bool reverse, bool with_value, struct err *err)
 {
-    struct sim_base *b = self;
-    b->hides = b->to_hide;
-    b->to_hide = NULL;
-    return fails(b, err) ? ERR_IO : b->map->seek(b->map->self, from, reverse, with_value, err);
+    struct sim_table *t = self;
+    t->hides = t->to_hide;
+    t->to_hide = NULL;
+    return fails(t->file, err) ? ERR_IO
+                               : t->map->seek(t->map->self, from, reverse, with_value, err);
 }
 
 static int next(void *self, struct row *row, struct err *err)
 {
-    struct sim_base *b = self;
-    int code = fails(b, err) ? ERR_IO : b->map->next(b->map->self, row, err);
-    if (code == 0 && b->hides && b->hides(b->argument, row->key, row->version))
+    struct sim_table *t = self;
+    int code = fails(t->file, err) ? ERR_IO : t->map->next(t->map->self, row, err);
+    if (code == 0 && t->hides && t->hides(t->argument, row->key, row->version))
         row->value.len = 0;
     return code;
 }
 
 static void hide(void *self, state_has_newer *has, const void *argument)
 {
-    struct sim_base *b = self;
-    b->to_hide = has;
-    b->argument = argument;
+    struct sim_table *t = self;
+    t->to_hide = has;
+    t->argument = argument;
 }
+
+static void table_open(struct sim_table *t, struct sim_base *file, const struct state_base *map)
+{
+    *t = (struct sim_table){
+        .base = {.self = t, .get = get, .seek = seek, .next = next}, .file = file, .map = map};
+}
+
+/* ---- the events ---- */
+
+static const struct history_base *events_of(const struct sim_base *b)
+{
+    return b->keys.map->history;
+}
+
+static int event_seek(void *self, kv_version version, struct slice key, struct err *err)
+{
+    const struct history_base *h = events_of(self);
+    return fails(self, err) ? ERR_IO : h->seek(h->self, version, key, err);
+}
+
+static int event_next(void *self, struct event *event, struct err *err)
+{
+    struct sim_base *b = self;
+    const struct history_base *h = events_of(b);
+    int code = fails(b, err) ? ERR_IO : h->next(h->self, &b->event, err);
+    if (code == 0) {
+        *event = b->event;
+        event->row.value.len = event->former.value.len = 0;
+    }
+    return code;
+}
+
+static int event_values(void *self, unsigned parts, struct event *event, struct err *err)
+{
+    struct sim_base *b = self;
+    const struct history_base *h = events_of(b);
+    int code = fails(b, err) ? ERR_IO : h->values(h->self, parts, &b->event, err);
+    if (code == 0 && parts & EVENT_VALUE)
+        event->row.value = b->event.row.value;
+    if (code == 0 && parts & EVENT_FORMER)
+        event->former.value = b->event.former.value;
+    return code;
+}
+
+static int landmark(void *self, struct slice key, kv_version after, kv_version *version,
+                    struct err *err)
+{
+    const struct history_base *h = events_of(self);
+    return fails(self, err) ? ERR_IO : h->landmark(h->self, key, after, version, err);
+}
+
+static int landmark_key(void *self, struct slice from, bool reverse, struct slice *key,
+                        struct err *err)
+{
+    const struct history_base *h = events_of(self);
+    return fails(self, err) ? ERR_IO : h->landmark_key(h->self, from, reverse, key, err);
+}
+
+/* ---- the file ---- */
 
 void sim_base_open(struct sim_base *b, struct base_map *map)
 {
-    *b =
-        (struct sim_base){.base = {.self = b, .get = get, .seek = seek, .next = next, .hide = hide},
-                          .map = base_map_base(map)};
+    const struct state_base *base = base_map_base(map);
+    *b = (struct sim_base){.history = {.self = b,
+                                       .seek = event_seek,
+                                       .next = event_next,
+                                       .values = event_values,
+                                       .landmark = landmark,
+                                       .landmark_key = landmark_key}};
+    table_open(&b->keys, b, base);
+    table_open(&b->system, b, base->system);
+    b->keys.base.view = view;
+    b->keys.base.hide = hide;
+    b->keys.base.system = &b->system.base;
+    b->keys.base.history = &b->history;
 }
 
 void sim_base_risk(struct sim_node *n)

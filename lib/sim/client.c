@@ -143,9 +143,13 @@ static void write_here(struct sim_node *n, struct sim_op *op, const struct sim_r
 {
     struct sim_command made;
     sim_command_make(&made, r, op->record);
-    op->held = true;
-    replica_write_request(n->replica, &op->replica, &made.command, sim_clock(n));
-    audit_command(n, op, &made.command);
+    if (replica_admits(n->replica, &made.command, &op->answer)) {
+        op->held = true;
+        replica_write_request(n->replica, &op->replica, &made.command, sim_clock(n));
+        audit_command(n, op, &made.command);
+    } else {
+        respond(n->sim, op, false);
+    }
     buf_release(&made.writes);
 }
 
@@ -163,8 +167,8 @@ static void call_write(struct sim_node *n, struct sim_op *op, bool forwarded)
     }
     size_t bytes = sim_key(r->key).len + r->value_bytes;
     bool deletes = sim_only_deletes(r);
-    enum replica_route route =
-        replica_route_write(n->replica, bytes, deletes, forwarded, &leader, &op->answer);
+    enum replica_route route = replica_route_write(
+        n->replica, bytes, deletes ? COMMAND_FREES : COMMAND_ADDS, forwarded, &leader, &op->answer);
     audit_route(n, bytes, deletes, forwarded, route, &op->answer);
     switch (route) {
     case REPLICA_HERE: write_here(n, op, r); break;

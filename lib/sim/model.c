@@ -68,7 +68,7 @@ static uint64_t record_of(struct sim *s, const struct command *c, uint32_t sessi
     if (record == 0 || record > m->record_count)
         sim_violated(s, "an entry contains a value that no client wrote");
     const struct sim_record *r = &m->records[record];
-    if (session != r->session || command_only_deletes(c) != sim_only_deletes(r) ||
+    if (session != r->session || (command_need(c) == COMMAND_FREES) != sim_only_deletes(r) ||
         c->seq != r->seq || c->condition != r->condition || c->expected != r->expected ||
         (c->op != COMMAND_BATCH && !sim_key_is(c->key, r->key)))
         sim_violated(s, "an entry contains a different write than its client sent");

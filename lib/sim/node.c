@@ -313,6 +313,7 @@ void sim_node_start(struct sim_node *n)
         .last_index = sim_disk_last(n),
         .applied = state_applied(n->state),
         .cluster_time_ms = state_cluster_time_ms(n->state),
+        .header = *state_header(n->state),
     };
     read_log(n, runs, marks, memberships, &start);
     if (start.applied < start.snapshot.index)

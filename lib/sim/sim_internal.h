@@ -8,7 +8,7 @@
  * - disk.c: raft.db: writes, log reads, and what survives a crash
  * - state.c: the state machine thread and the flusher
  * - snapshot.c: sending and installing snapshots
- * - base.c: kv.db as the state machine reads it
+ * - base.h: kv.db as the state machine reads it
  * - net.c: messages between nodes
  * - hello.c: address discovery and its hello messages
  * - moves.c: members that restart at new addresses
@@ -56,6 +56,7 @@
 #include "lib/policy/read_cache.h"
 #include "lib/replica/replica.h"
 #include "lib/sim/audit.h"
+#include "lib/sim/base.h"
 #include "lib/sim/model.h"
 #include "lib/sim/plan.h"
 #include "lib/sim/sim.h"
@@ -286,22 +287,13 @@ struct sim_work { /* a job for the state machine thread */
     bool expired; /* a query for expired sessions */
     uint64_t expired_ms;
     struct replica_applied_entry *results;
+    struct state_header header; /* after the last of the results */
     char (*ids)[COMMAND_CLIENT_BYTES + 1];
 };
 
 struct sim_works {
     struct sim_work *items; /* ring buffer */
     size_t first, count, space;
-};
-
-struct sim_base {
-    struct state_base base;
-    const struct state_base *map;
-    uint32_t fails_in; /* reads until one fails; 0: none fails */
-    bool failed;
-    /* predicate for values to hide: for the next cursor, and for this one */
-    state_has_newer *to_hide, *hides;
-    const void *argument;
 };
 
 struct sim_node {
@@ -610,13 +602,6 @@ void sim_disk_free(struct sim_node *n);
 raft_index sim_disk_last(const struct sim_node *n);
 const struct entry *sim_disk_entry(const struct sim_node *n, raft_index index);
 void sim_disk_put(struct sim_node *n, struct entry *e);
-
-/* base.c */
-void sim_base_open(struct sim_base *b, struct base_map *map);
-/* arranges that one of the next reads may fail */
-void sim_base_risk(struct sim_node *n);
-/* Returns whether a read failed. If so, `code` must report the failure. */
-bool sim_base_failed(struct sim_node *n, int code);
 
 /* backup.c */
 void sim_backup_event(struct sim *s);

@@ -301,6 +301,7 @@ void sim_snapshot_installed(struct sim_node *n)
     sim_state_open(n);
     sim_node_due(n, SIM_DUE_FLUSH, s->now_us + s->plan.flush_us);
     sim_note(s, n->id, "has installed a snapshot at %" PRIu64, n->install_cut.index);
+    replica_header_changed(n->replica, state_header(n->state));
     replica_installed(n->replica, kept_tail, sim_clock(n));
 }
 

@@ -121,6 +121,7 @@ static void apply(struct sim_node *n, struct sim_work *w)
     }
     mem_free(w->entries);
     w->entries = NULL;
+    w->header = *state_header(n->state);
 }
 
 static void serve(struct sim_node *n, struct sim_op *op)
@@ -199,6 +200,7 @@ static void result(struct sim_node *n, struct sim_work *w)
     struct sim *s = n->sim;
     if (w->results) {
         audit_applied(n, w->results, w->count);
+        replica_header_changed(n->replica, &w->header);
         replica_applied(n->replica, w->results, w->count, sim_clock(n));
         mem_free(w->results);
     } else if (w->ids) {
@@ -230,13 +232,13 @@ void sim_state_results(struct sim_node *n)
 struct state_options sim_state_options(const struct sim *s)
 {
     const struct sim_plan *p = &s->plan;
-    return (struct state_options){
-        .memtable_rows_max = p->memtable_rows,
-        .memtable_bytes_max = p->overlay_bytes / 2,
-        .index_stride = p->index_stride,
-        .sessions_max = p->sessions_max,
-        .session_ttl_ms = p->session_ttl_ms,
-    };
+    struct state_options options = state_options_default;
+    options.memtable_rows_max = p->memtable_rows;
+    options.memtable_bytes_max = p->overlay_bytes / 2;
+    options.index_stride = p->index_stride;
+    options.sessions_max = p->sessions_max;
+    options.session_ttl_ms = p->session_ttl_ms;
+    return options;
 }
 
 /* Called at a start, and after a snapshot is installed. */
@@ -249,7 +251,7 @@ void sim_state_open(struct sim_node *n)
     if (n->state)
         state_reset(n->state, &image);
     else
-        n->state = state_new(&options, &n->base.base, &image);
+        n->state = state_new(&options, &n->base.keys.base, &image);
     n->handed = image.applied;
     sim_cache_open(n);
     n->flushing = NULL;

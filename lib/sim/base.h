@@ -1,0 +1,33 @@
+/* kv.db as a simulated node's state machine reads it. */
+#ifndef RAFTKV_SIM_BASE_H
+#define RAFTKV_SIM_BASE_H
+
+#include "lib/kv/base_map.h"
+#include "lib/kv/history.h"
+
+struct sim_node;
+
+struct sim_table {
+    struct state_base base;
+    struct sim_base *file;
+    const struct state_base *map;
+    /* predicate for values to hide: for the next cursor, and for this one */
+    state_has_newer *to_hide, *hides;
+    const void *argument;
+};
+
+struct sim_base {
+    struct sim_table keys, system;
+    struct history_base history;
+    struct event event; /* the event at the cursor, as the map returned it */
+    uint32_t fails_in;  /* reads until one fails; 0: none fails */
+    bool failed;
+};
+
+void sim_base_open(struct sim_base *b, struct base_map *map);
+/* Arranges that one of the next reads may fail. */
+void sim_base_risk(struct sim_node *n);
+/* Returns whether a read failed. If so, `code` must report the failure. */
+bool sim_base_failed(struct sim_node *n, int code);
+
+#endif
