@@ -6,9 +6,11 @@
 
 #include "lib/base/limits.h"
 
-enum { TLS_HANDSHAKE_BYTE = 0x16, CHUNK_DIGITS_MAX = 16 };
+enum { TLS_HANDSHAKE_BYTE = 0x16 };
 
 static const struct http_refusal accepted = {0, NULL};
+static const char bad_request_line[] =
+    "the request line must be METHOD TARGET HTTP/1.1; write a space in it as %20";
 
 static struct http_refusal bad(const char *why)
 {
@@ -60,6 +62,9 @@ struct http_refusal http_parse_search(struct http_search *search, struct slice i
     while (search->seen < len && !search->complete) {
         const uint8_t *end = memchr(text + search->seen, '\n', len - search->seen);
         search->seen = end ? (size_t)(end - text) + 1 : len;
+        /* A line without a version is a whole request in HTTP/0.9, so nothing may follow it. */
+        if (end && search->lines == 0 && !memmem(text, search->seen, "HTTP/", 5))
+            return bad(bad_request_line);
         if (end && search->lines++ > 0)
             search->complete = end[-1] == '\n' || (end[-1] == '\r' && end[-2] == '\n');
     }
@@ -114,11 +119,12 @@ static struct http_refusal take_request_line(char *line, size_t len, struct http
         if (is_control((uint8_t)line[i]))
             return bad(line[i] ? "control character in the request line"
                                : "NUL byte in the request line");
-    char *target = strchr(line, ' '), *version = target ? strchr(target + 1, ' ') : NULL;
+    char *gap = line + strcspn(line, " "), *target = gap + strspn(gap, " ");
+    char *version = strchr(target, ' ');
     if (!version || strlen(version) != 9 || strncmp(version, " HTTP/", 6) != 0 ||
         !is_digit(version[6]) || version[7] != '.' || !is_digit(version[8]))
-        return bad("the request line must be METHOD TARGET HTTP/1.1; write a space in it as %20");
-    *target++ = *version = '\0';
+        return bad(bad_request_line);
+    *gap = *version = '\0';
     out->method = method_of(line);
     take_target(target, version, out);
     if (version[6] != '1')
@@ -252,26 +258,36 @@ enum chunk_state {
     CHUNK_LAST_LF,
     CHUNK_COMPLETE,
     CHUNK_MALFORMED,
+    CHUNK_TOO_LONG,
 };
+
+/* Counts a byte that is not data. Each chunk may have as many as a head, and so may the trailers.
+ * Padding also has a limit for the whole body, because the limit on data does not bound it. */
+static bool within_limits(struct http_chunks *k, bool padding)
+{
+    k->padding += padding;
+    return ++k->line <= LIMIT_HTTP_HEAD_BYTES && k->padding <= LIMIT_HTTP_DRAIN_BYTES;
+}
 
 static enum chunk_state after_size_byte(struct http_chunks *k, uint8_t c)
 {
     int letter = c | 0x20;
     if (is_digit(c) || (letter >= 'a' && letter <= 'f')) {
+        if (k->left > UINT64_MAX / 16)
+            return CHUNK_MALFORMED;
         k->left = k->left * 16 + (uint64_t)(is_digit(c) ? c - '0' : letter - 'a' + 10);
-        return ++k->digits <= CHUNK_DIGITS_MAX ? CHUNK_SIZE : CHUNK_MALFORMED;
+        return within_limits(k, k->left == 0) ? CHUNK_SIZE : CHUNK_TOO_LONG;
     }
-    if (k->digits == 0)
+    if (k->line == 0)
         return CHUNK_MALFORMED;
-    k->digits = 0;
     return c == '\r' ? CHUNK_SIZE_LF : c == ';' ? CHUNK_EXTENSION : CHUNK_MALFORMED;
 }
 
-/* Extensions and trailers are skipped, up to a limit for the whole body. */
+/* Extensions and trailers are skipped. */
 static enum chunk_state skip_line(struct http_chunks *k, uint8_t c, enum chunk_state at_its_end)
 {
-    if (++k->ignored > LIMIT_HTTP_HEAD_BYTES)
-        return CHUNK_MALFORMED;
+    if (!within_limits(k, k->state == CHUNK_EXTENSION))
+        return CHUNK_TOO_LONG;
     if (c == '\r')
         return at_its_end;
     return is_control(c) && c != '\t' ? CHUNK_MALFORMED : (enum chunk_state)k->state;
@@ -287,7 +303,9 @@ static enum chunk_state after_byte(struct http_chunks *k, uint8_t c)
     switch ((enum chunk_state)k->state) {
     case CHUNK_SIZE: return after_size_byte(k, c);
     case CHUNK_EXTENSION: return skip_line(k, c, CHUNK_SIZE_LF);
-    case CHUNK_SIZE_LF: return expect(c, '\n', k->left > 0 ? CHUNK_DATA : CHUNK_TRAILER);
+    case CHUNK_SIZE_LF:
+        k->line = 0;
+        return expect(c, '\n', k->left > 0 ? CHUNK_DATA : CHUNK_TRAILER);
     case CHUNK_DATA_CR: return expect(c, '\r', CHUNK_DATA_LF);
     case CHUNK_DATA_LF: return expect(c, '\n', CHUNK_SIZE);
     case CHUNK_TRAILER: return in_name(c) ? CHUNK_TRAILER_NAME : expect(c, '\r', CHUNK_LAST_LF);
@@ -314,5 +332,7 @@ struct http_refusal http_parse_chunks(struct http_chunks *k, struct slice *input
     *data = slice_of(input->data + at, len);
     *input = slice_of(input->data + at + len, input->len - at - len);
     k->complete = k->state == CHUNK_COMPLETE;
+    if (k->state == CHUNK_TOO_LONG)
+        return bad("the sizes, extensions or trailers of the chunks are too long");
     return k->state == CHUNK_MALFORMED ? bad("the chunks of the body are malformed") : accepted;
 }

@@ -3,8 +3,8 @@
  *
  * It is strict wherever two programs could disagree about where a request ends, because a proxy in
  * front of the node could otherwise be used to smuggle requests. It tolerates what ordinary clients
- * send: a bare LF as the line end in the head, though never in chunks, and bytes over 127 in the
- * target and in header values.
+ * send: a bare LF as the line end in the head, though never in chunks, several spaces after the
+ * method, and bytes over 127 in the target and in header values.
  */
 #ifndef RAFTKV_NET_HTTP_PARSE_H
 #define RAFTKV_NET_HTTP_PARSE_H
@@ -55,9 +55,9 @@ struct http_refusal http_parse_head(char *text, size_t len, struct http_head *ou
 /* The state between two pieces of input. It starts as all zeros. */
 struct http_chunks {
     int state;
-    unsigned digits;
     uint64_t left;  /* of the current chunk */
-    size_t ignored; /* bytes of extensions and trailers so far */
+    size_t line;    /* bytes of the current chunk's size and extensions, or of all trailers */
+    size_t padding; /* bytes of leading zeros and extensions in the whole body */
     bool complete;
 };
 

@@ -20,6 +20,8 @@ NEXT = b"GET /next HTTP/1.1\r\nHost: a\r\n\r\n"
 ORDINARY = [
     b"GET /a?b=%2F&c HTTP/1.1\r\nHost: a\r\nX-Test:  one two\t \r\n\r\n",
     b"DELETE /a HTTP/1.1\nHost: a\nx-test: \xc3\xa4\n\n",
+    b"GET   /a HTTP/1.1\r\nHost: a\r\n\r\n",
+    CHUNKED + b"00000000000000001\r\nx\r\n0\r\n\r\n",
     PUT + b"Content-Length: 5\r\n\r\nva\r\nl",
     PUT + b"content-length: 007\r\n\r\n0\r\n\r\nab",
     CHUNKED + b"3\r\nabc\r\n0a;name=\"v\"\r\n0123456789\r\n0\r\n\r\n",
@@ -68,7 +70,8 @@ def theirs(text):
     """Returns the requests that h11 reads, and its complaint about the next one, if any."""
     requests = []
     try:
-        while text := re.sub(rb"^(\r?\n)*", b"", text):
+        # RFC 9112 lets a server skip empty lines before a request (§2.2) and spaces after its method (§3).
+        while text := re.sub(rb"^([A-Z]+) +", rb"\1 ", re.sub(rb"^(\r?\n)*", b"", text)):
             reader, body = h11.Connection(h11.SERVER), b""
             reader.receive_data(text)
             head = event = reader.next_event()
