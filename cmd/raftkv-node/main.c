@@ -179,7 +179,7 @@ static const struct opt options[] = {
      .argument = "N",
      .help = "number of threads that read, write and encrypt the traffic of clients",
      .max = IO_THREADS_MAX,
-     .fallback = "0 on up to two cores, otherwise half of the cores, at most 4"},
+     .fallback = "half of the cores, at most 4; on up to two cores, 1 with TLS and 0 without"},
     {.name = "trailing-entries",
      .type = OPT_UINT,
      .value = &set.trailing_entries,
@@ -540,8 +540,8 @@ static int make_options(struct node_options *o, struct err *err)
     o->server.read_cache_bytes = set.read_cache_bytes;
     o->member.write_buffer_bytes = set.write_buffer_bytes;
     o->server.connections_max = set.connections_max;
-    o->io_threads =
-        set.io_threads <= IO_THREADS_MAX ? (unsigned)set.io_threads : io_threads_usual();
+    o->io_threads = set.io_threads <= IO_THREADS_MAX ? (unsigned)set.io_threads
+                                                     : io_threads_usual(o->tls.cert != NULL);
     o->grpc_port = (uint16_t)set.grpc_port;
     o->member.faults = set.enable_faults;
     code = code ? code : parse_cluster(o, err);

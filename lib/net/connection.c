@@ -57,6 +57,7 @@ struct connection *connection_new(struct io_threads *threads, int fd, struct tls
 void connection_close(struct connection *c, bool reset)
 {
     c->closed = true;
+    atomic_fetch_add(&c->threads->closing, 1);
     command(c, IO_CLOSE, reset);
 }
 

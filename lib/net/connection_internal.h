@@ -12,9 +12,12 @@
 
 #include <bsd/sys/queue.h>
 #include <pthread.h>
+#include <stdatomic.h>
 
 #include "lib/net/connection.h"
 #include "lib/net/net_internal.h"
+#include "lib/net/tls_lane.h"
+#include "lib/net/tls_records.h"
 
 enum { IO_READ_BYTES = 256 << 10, TLS_HANDSHAKE_BYTE = 0x16 };
 
@@ -59,6 +62,7 @@ struct socket {
     struct io_loop *io;
     struct loop_poll *poll;
     struct ssl_st *ssl;
+    struct tls_records records;
     char *address; /* the client's, for the log; after a reset the socket would not tell it */
     TAILQ_ENTRY(connection) due_link, handshake_link;
     struct io_messages out;
@@ -66,6 +70,7 @@ struct socket {
     size_t unreported; /* bytes that were sent since the last report */
     size_t window;
     enum socket_state state;
+    enum tls_lane lane;
     bool due, queued;               /* it is in the loop's list of that name */
     bool ended;                     /* the client has ended its side */
     bool full;                      /* the socket accepts no output until it is writable */
@@ -106,13 +111,15 @@ struct io_loop {
     struct io_messages reports;  /* for the home loop; delivered at the end of the iteration */
     struct io_messages commands; /* the same for this loop, and used by the home loop's thread */
     struct connections due;      /* sockets with work for the end of the iteration */
-    struct connections handshakes;
+    struct connections handshakes[TLS_LANES];
+    unsigned lane;   /* the one that had the last turn */
     uint8_t *buffer; /* IO_READ_BYTES, shared by all reads */
 };
 
 struct io_threads {
     struct io_loop home;
-    uint64_t warned_us; /* when a TLS client on a plain port was last logged */
+    uint64_t warned_us;  /* when a TLS client on a plain port was last logged */
+    atomic_uint closing; /* see io_threads_closing */
     unsigned count, next;
     struct io_loop others[];
 };

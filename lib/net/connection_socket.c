@@ -20,6 +20,7 @@ enum {
     /* Steps of handshakes in one loop iteration. Each can take a millisecond, and a flood of new
      * connections must not hold up the open ones. */
     TURN_HANDSHAKES = 4,
+    TURN_RECORDS = 32,       /* TLS records in one read; each may carry as little as a byte */
     REPORT_BYTES = 16 << 10, /* progress that is reported before all output is sent */
     WRITE_PIECES = 16,
     CLOSE_READS = 4,
@@ -89,7 +90,7 @@ static ssize_t tls_result(struct socket *s, int n)
 static void queue_handshake(struct connection *c)
 {
     c->socket.queued = true;
-    TAILQ_INSERT_TAIL(&c->socket.io->handshakes, c, socket.handshake_link);
+    TAILQ_INSERT_TAIL(&c->socket.io->handshakes[c->socket.lane], c, socket.handshake_link);
 }
 
 static char *address_of(int fd)
@@ -105,11 +106,11 @@ static char *address_of(int fd)
 static void decide_protocol(struct connection *c)
 {
     struct socket *s = &c->socket;
-    uint8_t first = 0;
-    ssize_t n = plain_result(recv(c->fd, &first, 1, MSG_PEEK));
+    uint8_t *first = s->io->buffer;
+    ssize_t n = plain_result(recv(c->fd, first, TLS_LANE_BYTES, MSG_PEEK));
     if (n == TRANSFER_LATER)
         return;
-    if (first != TLS_HANDSHAKE_BYTE) {
+    if (n <= 0 || first[0] != TLS_HANDSHAKE_BYTE) {
         s->state = SOCKET_OPEN;
         make_due(c);
         return;
@@ -122,6 +123,8 @@ static void decide_protocol(struct connection *c)
     }
     s->address = address_of(c->fd);
     SSL_set_read_ahead(s->ssl, 1); /* one system call for a record, instead of two */
+    tls_records_watch(&s->records, s->ssl);
+    s->lane = tls_lane_of(slice_of(first, (size_t)n));
     s->state = SOCKET_HANDSHAKE;
     queue_handshake(c);
 }
@@ -131,7 +134,10 @@ static void step_handshake(struct connection *c)
     struct socket *s = &c->socket;
     int error = SSL_get_error(s->ssl, SSL_do_handshake(s->ssl));
     s->full = error == SSL_ERROR_WANT_WRITE;
-    if (error == SSL_ERROR_NONE) {
+    if (s->records.exceeded) {
+        tls_flooded(c->tls, s->address);
+        fail(c);
+    } else if (error == SSL_ERROR_NONE) {
         c->encrypted = true;
         c->peer = tls_peer_new(c->tls, s->ssl);
         s->state = SOCKET_OPEN;
@@ -145,34 +151,55 @@ static void step_handshake(struct connection *c)
     watch(s);
 }
 
+/* The lanes take turns, so that none can starve another. Returns NULL if all are empty. */
+static struct connection *take_handshake(struct io_loop *io)
+{
+    for (int i = 0; i < TLS_LANES; i++) {
+        io->lane = (io->lane + 1) % TLS_LANES;
+        struct connection *c = TAILQ_FIRST(&io->handshakes[io->lane]);
+        if (c) {
+            TAILQ_REMOVE(&io->handshakes[io->lane], c, socket.handshake_link);
+            c->socket.queued = false;
+            return c;
+        }
+    }
+    return NULL;
+}
+
 void socket_handshakes(struct io_loop *io)
 {
-    struct connection *c;
-    for (int i = 0; (c = TAILQ_FIRST(&io->handshakes)) != NULL; i++) {
-        if (i == TURN_HANDSHAKES) {
-            loop_again(io->loop);
+    for (int i = 0; i < TURN_HANDSHAKES; i++) {
+        struct connection *c = take_handshake(io);
+        if (!c)
             return;
-        }
-        TAILQ_REMOVE(&io->handshakes, c, socket.handshake_link);
-        c->socket.queued = false;
         if (!c->socket.close)
             step_handshake(c);
     }
+    loop_again(io->loop);
 }
 
 /* ---- input ---- */
 
 /* Reads records while OpenSSL holds more. An end or error after some data is left for the next
  * call, which meets it again. */
-static ssize_t read_tls(struct socket *s, uint8_t *to, size_t size)
+static ssize_t read_tls(struct connection *c, uint8_t *to, size_t size)
 {
-    size_t len = 0;
+    struct socket *s = &c->socket;
+    size_t len = 0, records = 0;
     ssize_t n;
+    tls_records_renew(&s->records, loop_now_us(s->io->loop));
     do {
         n = tls_result(s, SSL_read(s->ssl, to + len, (int)(size - len)));
-        len += n > 0 ? (size_t)n : 0;
+        if (s->records.exceeded) {
+            tls_flooded(c->tls, s->address);
+            return TRANSFER_FAILED;
+        }
+        if (n > 0) {
+            len += (size_t)n;
+            tls_records_credit(&s->records);
+        }
         s->buffered = n > 0 ? SSL_has_pending(s->ssl) : n != TRANSFER_LATER && len > 0;
-    } while (n > 0 && s->buffered && len < size);
+    } while (n > 0 && s->buffered && len < size && ++records < TURN_RECORDS);
     return len > 0 && n != TRANSFER_FAILED ? (ssize_t)len : n;
 }
 
@@ -183,7 +210,7 @@ static void read_input(struct connection *c)
     if (s->state != SOCKET_OPEN || s->ended || s->close || size == 0)
         return;
     uint8_t *to = s->io->buffer;
-    ssize_t n = s->ssl ? read_tls(s, to, size) : plain_result(recv(c->fd, to, size, 0));
+    ssize_t n = s->ssl ? read_tls(c, to, size) : plain_result(recv(c->fd, to, size, 0));
     if (n > 0) {
         s->window -= (size_t)n;
         if (s->buffered)
@@ -303,7 +330,7 @@ static void leave_loop(struct connection *c)
     if (s->due)
         TAILQ_REMOVE(&s->io->due, c, socket.due_link);
     if (s->queued)
-        TAILQ_REMOVE(&s->io->handshakes, c, socket.handshake_link);
+        TAILQ_REMOVE(&s->io->handshakes[s->lane], c, socket.handshake_link);
     s->due = s->queued = false;
     loop_poll_free(s->poll);
     s->poll = NULL;
@@ -328,6 +355,7 @@ static void close_socket(struct connection *c)
     SSL_free(s->ssl);
     mem_free(s->address);
     close(c->fd);
+    atomic_fetch_sub(&c->threads->closing, 1);
     report(c, IO_CLOSED, NULL, 0);
 }
 

@@ -132,6 +132,32 @@ void curl_usual_reset(CURL *easy, const struct curl_usual_receiver *receiver)
     configure(easy, receiver);
 }
 
+static CURLcode prepare_in_lane(CURL *easy, void *context, void *tls, enum tls_lane lane)
+{
+    bool announced = tls_lane_announce(context, lane);
+    CURLcode code = curl_tls_prepare(easy, context, tls);
+    return announced ? code : CURLE_OUT_OF_MEMORY;
+}
+
+static CURLcode prepare_member(CURL *easy, void *context, void *tls)
+{
+    return prepare_in_lane(easy, context, tls, TLS_LANE_MEMBER);
+}
+
+static CURLcode prepare_consensus(CURL *easy, void *context, void *tls)
+{
+    return prepare_in_lane(easy, context, tls, TLS_LANE_CONSENSUS);
+}
+
+void curl_usual_lane(CURL *easy, enum tls_lane lane)
+{
+    static const curl_ssl_ctx_callback prepare[TLS_LANES] = {[TLS_LANE_CLIENT] = curl_tls_prepare,
+                                                             [TLS_LANE_MEMBER] = prepare_member,
+                                                             [TLS_LANE_CONSENSUS] =
+                                                                 prepare_consensus};
+    SET(CURLOPT_SSL_CTX_FUNCTION, prepare[lane]);
+}
+
 /* libcurl counts whole seconds, so the limit is rounded down. A limit of 0 would mean none. */
 void curl_usual_renew(CURL *easy)
 {

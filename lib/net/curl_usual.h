@@ -14,6 +14,7 @@
 #include <stdbool.h>
 
 #include "lib/base/err.h"
+#include "lib/net/tls_lane.h"
 
 struct tls;
 
@@ -54,6 +55,9 @@ void curl_usual_reset(CURL *easy, const struct curl_usual_receiver *receiver);
  * reloaded, or over ten minutes ago, so that both ends verify current certificates.
  * Requests in flight are not affected. */
 void curl_usual_renew(CURL *easy);
+
+/* Chooses the lane in which a node performs the handshakes of the handle's new connections. */
+void curl_usual_lane(CURL *easy, enum tls_lane lane);
 /* Makes the handle use HTTP/2 for `url`, as gRPC requires, until it is reset. */
 void curl_usual_http2(CURL *easy, const char *url);
 

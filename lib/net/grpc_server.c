@@ -270,11 +270,12 @@ static void on_accepted(void *server, int fd)
 
 static int start_listening(struct grpc_server *s, struct err *err)
 {
-    const struct listener_options options = {
+    struct listener_options options = {
         .host = s->options.host, .port = s->options.port, .accepted = on_accepted, .self = s};
     int code = s->options.threads ? 0 : io_threads_new(s->loop, 0, &s->own_threads, err);
     if (s->own_threads)
         s->options.threads = s->own_threads;
+    options.threads = s->options.threads;
     code = code ? code : listener_new(s->loop, &options, &s->listener, err);
     if (code == 0)
         s->port = listener_port(s->listener);

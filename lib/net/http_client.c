@@ -86,6 +86,7 @@ static void set_constants(struct http_pending *call)
     struct http_client *c = call->client;
     curl_easy_setopt(e, CURLOPT_MAXAGE_CONN, (long)LIMIT_HTTP_CLIENT_IDLE_S);
     curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS, (long)c->options.connect_timeout_ms);
+    curl_usual_lane(e, c->options.lane);
     curl_sockets_use(c->sockets, e);
 }
 

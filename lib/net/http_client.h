@@ -23,6 +23,7 @@
 #include "lib/base/limits.h"
 #include "lib/net/http_server.h"
 #include "lib/net/loop.h"
+#include "lib/net/tls_lane.h"
 #include "lib/net/url.h"
 
 struct http_client;
@@ -31,6 +32,7 @@ struct http_pending; /* a call in flight */
 struct http_client_options {
     unsigned connections_per_host; /* the most that are open or kept for reuse */
     unsigned connect_timeout_ms;
+    enum tls_lane lane;
 };
 
 struct http_call {

@@ -55,11 +55,11 @@ int http_server_start(struct loop *l, const struct http_server_options *options,
 {
     ASSERT(options->handle && options->connections_max);
     struct http_server *s = mem_zalloc(sizeof(*s));
-    const struct listener_options listener = {.host = options->host,
-                                              .port = options->port,
-                                              .accepted = http_connection_accepted,
-                                              .refused = refuse_socket,
-                                              .self = s};
+    struct listener_options listener = {.host = options->host,
+                                        .port = options->port,
+                                        .accepted = http_connection_accepted,
+                                        .refused = refuse_socket,
+                                        .self = s};
     s->loop = l;
     s->options = *options;
     if (s->options.bodies_max == 0)
@@ -75,6 +75,7 @@ int http_server_start(struct loop *l, const struct http_server_options *options,
     int code = options->threads ? 0 : io_threads_new(l, 0, &s->own_threads, err);
     if (s->own_threads)
         s->options.threads = s->own_threads;
+    listener.threads = s->options.threads;
     code = code ? code : listener_new(l, &listener, &s->listener, err);
     if (code != 0) {
         http_server_stop(s);

@@ -105,14 +105,17 @@ static void io_loop_init(struct io_loop *io, struct io_threads *t, struct loop *
     STAILQ_INIT(&io->reports);
     STAILQ_INIT(&io->commands);
     TAILQ_INIT(&io->due);
-    TAILQ_INIT(&io->handshakes);
+    for (int lane = 0; lane < TLS_LANES; lane++)
+        TAILQ_INIT(&io->handshakes[lane]);
     loop_hook_add(loop, LOOP_FIRST, turn_begins, io);
     loop_hook_add(loop, LOOP_SEND, turn_ends, io);
 }
 
 static void io_loop_release(struct io_loop *io)
 {
-    ASSERT(TAILQ_EMPTY(&io->due) && TAILQ_EMPTY(&io->handshakes));
+    ASSERT(TAILQ_EMPTY(&io->due));
+    for (int lane = 0; lane < TLS_LANES; lane++)
+        ASSERT(TAILQ_EMPTY(&io->handshakes[lane]));
     loop_hook_remove(io->loop, LOOP_FIRST, turn_begins, io);
     loop_hook_remove(io->loop, LOOP_SEND, turn_ends, io);
     loop_wake_free(io->wake);
@@ -147,13 +150,14 @@ static int start_thread(struct io_threads *t, struct io_loop *io, struct err *er
     return 0;
 }
 
-/* With two cores, a thread of its own would only compete with the disk and state machine threads. Four
- * threads move more than the home loop can parse and execute. */
-unsigned io_threads_usual(void)
+/* With two cores, a thread competes with the disk and state machine threads, and is only worthwhile
+ * to keep handshakes away from consensus. Four threads move more than the home loop can parse and
+ * execute. */
+unsigned io_threads_usual(bool tls)
 {
     cpu_set_t set;
     int cores = sched_getaffinity(0, sizeof(set), &set) == 0 ? CPU_COUNT(&set) : CPU_SETSIZE;
-    return cores <= 2 ? 0 : cores < 8 ? (unsigned)cores / 2 : 4;
+    return cores <= 2 ? (tls ? 1 : 0) : cores < 8 ? (unsigned)cores / 2 : 4;
 }
 
 int io_threads_new(struct loop *home, unsigned count, struct io_threads **out, struct err *err)
@@ -170,6 +174,11 @@ int io_threads_new(struct loop *home, unsigned count, struct io_threads **out, s
     }
     *out = t;
     return 0;
+}
+
+unsigned io_threads_closing(const struct io_threads *t)
+{
+    return atomic_load(&t->closing);
 }
 
 void io_threads_free(struct io_threads *t)

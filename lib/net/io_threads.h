@@ -6,15 +6,19 @@
 #ifndef RAFTKV_NET_IO_THREADS_H
 #define RAFTKV_NET_IO_THREADS_H
 
+#include <stdbool.h>
+
 #include "lib/net/loop.h"
 
 enum { IO_THREADS_MAX = 64 };
 
 /* Returns a suitable number of threads for the cores that this process may use. */
-unsigned io_threads_usual(void);
+unsigned io_threads_usual(bool tls);
 
 struct io_threads;
 int io_threads_new(struct loop *home, unsigned count, struct io_threads **out, struct err *err);
+/* Returns the number of connections that were closed, but whose descriptors are still open. */
+unsigned io_threads_closing(const struct io_threads *t);
 /* Sends what the sockets accept without blocking, and ends the threads. The servers that use them
  * must have been stopped. `t` may be NULL. */
 void io_threads_free(struct io_threads *t);

@@ -13,7 +13,7 @@
 #include "lib/base/mem.h"
 #include "lib/net/net_internal.h"
 
-enum { PAUSE_US = 100000 };
+enum { ERROR_PAUSE_US = 100000, CLOSING_PAUSE_US = 1000 };
 
 struct listener {
     struct loop *loop;
@@ -39,6 +39,13 @@ static void resume(void *listener)
     loop_poll_set(l->poll, POLL_READ);
 }
 
+/* The socket stays readable, so the loop would spin if it were still watched. */
+static void pause_for(struct listener *l, uint64_t pause_us)
+{
+    loop_poll_set(l->poll, 0);
+    loop_timer_at(l->pause, loop_now_us(l->loop) + pause_us);
+}
+
 static void refuse_one(struct listener *l)
 {
     char waste[4096];
@@ -62,6 +69,10 @@ static void on_ready(void *listener, int events)
     struct listener *l = listener;
     (void)events;
     for (int i = 0; i < LIMIT_HTTP_ACCEPTS; i++) {
+        if (io_threads_closing(l->options.threads) >= LIMIT_HTTP_ACCEPTS) {
+            pause_for(l, CLOSING_PAUSE_US);
+            return;
+        }
         int fd = accept4(l->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd >= 0) {
             l->options.accepted(l->options.self, fd);
@@ -71,8 +82,7 @@ static void on_ready(void *listener, int events)
             refuse_one(l); /* only one, since Linux reports this even if no connection waits */
             return;
         } else if (errno != ECONNABORTED && errno != EINTR) {
-            loop_poll_set(l->poll, 0); /* the socket stays readable, and the loop would spin */
-            loop_timer_at(l->pause, loop_now_us(l->loop) + PAUSE_US);
+            pause_for(l, ERROR_PAUSE_US);
             return;
         }
     }

@@ -4,11 +4,14 @@
 
 #include <stdint.h>
 
-#include "lib/net/loop.h"
+#include "lib/net/io_threads.h"
 
 struct listener_options {
     const char *host; /* numeric address */
     uint16_t port;    /* 0: any free one */
+    /* The threads that close the accepted sockets. Accepting pauses while they have
+     * LIMIT_HTTP_ACCEPTS left to close, so that a limit on connections also bounds descriptors. */
+    const struct io_threads *threads;
     /* Takes over a new connection. Its socket is non-blocking, sends without delay, and uses TCP
      * keepalive to detect a client that has died. */
     void (*accepted)(void *self, int fd);

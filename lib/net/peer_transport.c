@@ -22,15 +22,17 @@ enum {
     /* Enough for the appends of one loop iteration, and those sent while their failures are
      * reported. */
     REFUSED_APPENDS = 2 * PEERS_MAX * LIMIT_PEER_APPENDS,
+    WARM_US = LIMIT_HTTP_CLIENT_IDLE_S * 1000000 / 3,
 };
 
-static const char message_path[] = "/raft/message";
+static const char message_path[] = "/raft/message", hello_path[] = "/raft/hello";
 
 struct peer {
     raft_id id; /* 0: the peer is forgotten, and is kept only for its messages in flight */
     unsigned appends, others;
-    uint64_t bytes; /* the size of all messages in flight */
-    uint64_t stamp; /* orders the peers by when their address was last set */
+    uint64_t bytes;   /* the size of all messages in flight */
+    uint64_t stamp;   /* orders the peers by when their address was last set */
+    uint64_t warm_us; /* until then, a connection is assumed to be open */
     enum http_trouble trouble;
     char url[LIMIT_URL_BYTES + sizeof(message_path)];
 };
@@ -130,6 +132,7 @@ static void on_done(void *argument, const struct http_result *result)
     --*inflight(s->peer, s->asked.type);
     s->peer->bytes -= s->bytes;
     s->peer->trouble = result->trouble;
+    s->peer->warm_us = loop_now_us(t->loop) + WARM_US;
     bool known = s->peer->id == s->asked.to && !t->finishing; /* otherwise it is not reported */
     if (known && result->code < 0)
         report(t, &s->asked, result->code, NULL);
@@ -246,6 +249,36 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
     http_client_call(t->messages, &call, on_done, s);
 }
 
+/* ---- warm connections ---- */
+
+static void on_warmed(void *peer, const struct http_result *result)
+{
+    struct peer *p = peer;
+    p->others--;
+    if (result->code != 0)
+        p->warm_us = 0;
+    drop_peer(p);
+}
+
+void peer_transport_keep_warm(struct peer_transport *t, raft_id peer)
+{
+    struct peer *p = find_peer(t, peer);
+    char url[LIMIT_URL_BYTES + sizeof(hello_path)];
+    if (!p || !url_is_tls(p->url) || p->appends + p->others > 0 ||
+        loop_now_us(t->loop) < p->warm_us)
+        return;
+    snprintf(url, sizeof(url), "%.*s%s", (int)(strlen(p->url) - strlen(message_path)), p->url,
+             hello_path);
+    const struct http_call call = {.method = HTTP_GET,
+                                   .url = url,
+                                   .timeout_ms = t->timeout_ms,
+                                   .reply_max = LIMIT_PEER_HELLO_BYTES,
+                                   .idempotent = true};
+    p->warm_us = loop_now_us(t->loop) + WARM_US;
+    p->others++;
+    http_client_call(t->messages, &call, on_warmed, p);
+}
+
 /* ---- life cycle ---- */
 
 int peer_transport_new(struct loop *l, const struct peer_transport_events *events,
@@ -256,10 +289,12 @@ int peer_transport_new(struct loop *l, const struct peer_transport_events *event
     t->events = *events;
     t->timeout_ms = timeout_ms;
     struct http_client_options options = {.connections_per_host = LIMIT_PEER_INFLIGHT,
-                                          .connect_timeout_ms = timeout_ms};
+                                          .connect_timeout_ms = timeout_ms,
+                                          .lane = TLS_LANE_CONSENSUS};
     loop_hook_add(l, LOOP_FIRST, report_refused, t);
     int code = http_client_new(l, &options, &t->messages, err);
     options.connections_per_host = LIMIT_PEER_CONNECTIONS;
+    options.lane = TLS_LANE_MEMBER;
     if (code == 0)
         code = http_client_new(l, &options, &t->client, err);
     if (code < 0) {

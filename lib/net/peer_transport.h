@@ -54,6 +54,9 @@ void peer_transport_address(struct peer_transport *t, raft_id peer, const char *
 /* Resolves the host names of all peers that have no known address. Call it once a second, so
  * that the addresses of peers which are contacted only after a failure are known in advance. */
 void peer_transport_look_up(struct peer_transport *t);
+/* Keeps a connection to an https peer open, by sending a hello if nothing else was sent for some
+ * seconds. An election then needs no handshake. Call it once a second. */
+void peer_transport_keep_warm(struct peer_transport *t, raft_id peer);
 /* Sets the value of the RaftKV-Troubles header of later heartbeats, or "" for none. It is
  * copied. */
 void peer_transport_troubles(struct peer_transport *t, const char *text);

@@ -11,6 +11,7 @@
 enum {
     TLS_CHAIN_BYTES_MAX = 32 << 10, /* of the certificates that a client sends */
     TLS_AGAIN_US = 10000000,        /* the interval between log lines with the same cause */
+    TLS_REASON_FLOODED = -1,        /* differs from all of OpenSSL's reasons */
 };
 
 /* ---- contexts ---- */
@@ -329,6 +330,16 @@ void tls_handshake_failed(struct tls *t, const char *address)
     if (error != 0 && due_to_be_said(t, reason))
         log_warn("tls handshake failed", "from=%s what=%s", address,
                  log_quote(cause ? cause : "unknown error", quoted, sizeof(quoted)));
+}
+
+void tls_flooded(struct tls *t, const char *address)
+{
+    ERR_clear_error();
+    if (due_to_be_said(t, TLS_REASON_FLOODED))
+        log_warn("tls connection closed",
+                 "from=%s what=\"the client sent too many records without data, such as key "
+                 "updates or fragments of a handshake\"",
+                 address);
 }
 
 /* ---- as a client ---- */

@@ -144,6 +144,13 @@ again() { # WHO
     logs node1 'wrong authority: the client does not trust'
 }
 
+@test "by default, handshakes stay off the event loop even on one core" {
+    unset RAFTKV_IO_THREADS
+    taskset -pc "$(awk -F '[\t,-]' '/^Cpus_allowed_list/ { print $2 }' /proc/self/status)" $BASHPID
+    start_tls node1 "${own[@]}"
+    [ "$(cat /proc/"$(pid_of node1)"/task/*/comm | grep -cx raftkv-io)" -eq 1 ]
+}
+
 @test "a request without TLS is told to use https, and is not applied" {
     start_tls node1 "${mutual[@]}" --open-health
     http PUT node1 /kv/color -d blue
@@ -393,6 +400,34 @@ lead() { # NAME
     start_node node2 "${own[@]}"
     wait_exit node2 || [ $? -eq 2 ]
     grep -q 'tls-ca is required' "$(log_of node2)"
+}
+
+# Succeeds if the first node has an established connection to the port of the second.
+is_connected() { # NAME NAME
+    local inode
+    while read -r inode; do
+        [ -z "$(find /proc/"$(pid_of "$1")"/fd -lname "socket:\[$inode\]" 2>/dev/null)" ] || return 0
+    done < <(awk -v to="$(printf '0100007F:%04X' "$(port_of "$2")")" '$3 == to && $4 == "01" { print $10 }' /proc/net/tcp)
+    return 1
+}
+
+@test "a follower keeps a connection to another follower, ready for an election" {
+    local name cluster
+    plan_cluster https
+    for name in node1 node2 node3; do
+        start_node $name "${member[@]}" --cluster "$cluster"
+    done
+    ready node2
+    lead node1
+    stop_node node3
+    restart_node node3
+    wait_until "$E2E_WAIT_SECONDS" is_connected node2 node3
+}
+
+# bats test_tags=long
+@test "thousands of handshakes cause no election, and do not delay a failover" {
+    unset RAFTKV_IO_THREADS
+    "$REPO/tests/measure/connections.py" flood failover
 }
 
 @test "the authority is replaced in three steps, and no forwarded write fails" {

@@ -1,0 +1,308 @@
+/* What a TLS client can make the server do: records without data, queued handshakes, and descriptors
+ * that wait to be closed. The test runs the loop one iteration at a time, so nothing depends on speed. */
+#include <dirent.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "lib/net/certs.h"
+#include "lib/net/curl_usual.h"
+#include "lib/net/io_threads.h"
+#include "lib/net/net_internal.h"
+#include "lib/net/peer_transport.h"
+#include "lib/net/tls_internal.h"
+#include "lib/net/tls_records.h"
+#include "lib/run/directory.h"
+#include "tests/support/cases.h"
+#include "tests/support/http.h"
+
+enum { PATH_BYTES = 4096, CROWD = 400 };
+
+static const char request[] = "GET /a HTTP/1.1\r\nHost: a\r\n\r\n";
+
+static struct {
+    char dir[PATH_BYTES / 2], path[64];
+    struct tls *tls;
+    SSL_CTX *clients;
+    struct loop *loop;
+    struct io_threads *threads;
+    struct http_server *server;
+    unsigned handled;
+} f;
+
+/* ---- the server ---- */
+
+static void handle(void *unused, struct http_request *r)
+{
+    (void)unused;
+    f.handled++;
+    snprintf(f.path, sizeof(f.path), "%.*s", (int)r->path.len, (const char *)r->path.data);
+    http_reply(r, &(struct http_reply){.status = 200});
+}
+
+static void turn_ends(void *unused)
+{
+    (void)unused;
+    loop_stop(f.loop);
+}
+
+static void turn(void)
+{
+    loop_again(f.loop);
+    loop_run(f.loop);
+}
+
+static void make_tls(void)
+{
+    char cert[PATH_BYTES], key[PATH_BYTES], ca[PATH_BYTES];
+    const struct certs_subject node = {.name = "n", .hosts = "127.0.0.1"};
+    const struct certs_options options = {
+        .dir = f.dir, .subjects = &node, .subject_count = 1, .days = 1};
+    struct certs_result made;
+    REQUIRE(directory_make_temporary("raftkv-tls", f.dir, sizeof(f.dir), NULL) == 0);
+    REQUIRE(certs_write(&options, &made, NULL) == 0);
+    snprintf(cert, sizeof(cert), "%s/n.crt", f.dir);
+    snprintf(key, sizeof(key), "%s/n.key", f.dir);
+    snprintf(ca, sizeof(ca), "%s/ca.crt", f.dir);
+    CHECK_EQ(tls_new(&(struct tls_files){.cert = cert, .key = key, .ca = ca}, &f.tls, NULL), 0);
+    directory_erase(f.dir);
+}
+
+static void begin(unsigned threads, unsigned connections_max)
+{
+    alarm(120); /* ends a wait for something that never happens */
+    signal(SIGPIPE, SIG_IGN);
+    make_tls();
+    f.handled = 0;
+    f.clients = SSL_CTX_new(TLS_client_method());
+    REQUIRE(loop_new(&f.loop, NULL) == 0 && io_threads_new(f.loop, threads, &f.threads, NULL) == 0);
+    const struct http_server_options options = {.host = "127.0.0.1",
+                                                .tls = f.tls,
+                                                .threads = f.threads,
+                                                .connections_max = connections_max,
+                                                .header_timeout_ms = 600000,
+                                                .body_timeout_ms = 600000,
+                                                .idle_timeout_ms = 600000,
+                                                .handle = handle};
+    REQUIRE(http_server_start(f.loop, &options, &f.server, NULL) == 0);
+    loop_hook_add(f.loop, LOOP_LAST, turn_ends, NULL);
+}
+
+static void end(void)
+{
+    http_server_stop(f.server);
+    io_threads_free(f.threads);
+    loop_free(f.loop);
+    SSL_CTX_free(f.clients);
+    tls_free(f.tls);
+}
+
+/* ---- clients, whose output leaves in one piece ---- */
+
+static SSL *client_new(void)
+{
+    SSL *ssl = SSL_new(f.clients);
+    SSL_set_bio(ssl, BIO_new(BIO_s_mem()), BIO_new(BIO_s_mem()));
+    SSL_set_connect_state(ssl);
+    SSL_do_handshake(ssl);
+    return ssl;
+}
+
+static struct slice output_of(SSL *ssl)
+{
+    char *bytes;
+    long len = BIO_get_mem_data(SSL_get_wbio(ssl), &bytes);
+    return slice_of(bytes, (size_t)len);
+}
+
+static int dial(struct slice first)
+{
+    int fd = http_dial(http_server_port(f.server));
+    REQUIRE(fd >= 0 && http_say_bytes(fd, first.data, first.len));
+    return fd;
+}
+
+static void flush(SSL *ssl, int fd)
+{
+    CHECK(http_say_bytes(fd, output_of(ssl).data, output_of(ssl).len));
+    CHECK_EQ(BIO_reset(SSL_get_wbio(ssl)), 1);
+}
+
+static int connect_client(SSL *ssl)
+{
+    int fd = dial(slice_str(""));
+    while (SSL_do_handshake(ssl) != 1) {
+        char input[4096];
+        flush(ssl, fd);
+        turn();
+        ssize_t n = recv(fd, input, sizeof(input), MSG_DONTWAIT);
+        if (n > 0)
+            BIO_write(SSL_get_rbio(ssl), input, (int)n);
+    }
+    return fd;
+}
+
+/* Runs the loop until a request is handled or the connection is closed. Returns the iterations. */
+static unsigned settle(void)
+{
+    unsigned turns = 0;
+    for (; f.handled == 0 && http_server_connections(f.server) > 0; turns++)
+        turn();
+    return turns;
+}
+
+static void update_keys(SSL *ssl, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++)
+        CHECK(SSL_key_update(ssl, SSL_KEY_UPDATE_REQUESTED) == 1 && SSL_do_handshake(ssl) == 1);
+}
+
+/* ---- records ---- */
+
+static void key_updates(void)
+{
+    static const struct {
+        unsigned first, between, handled; /* updates before the request, and before each byte */
+    } rows[] = {{TLS_RECORDS_A_SECOND, 0, 1}, {500, 0, 0}, {0, TLS_RECORDS_A_SECOND / 2, 0}};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        case_row("%u, then %u for each byte", rows[i].first, rows[i].between);
+        begin(0, 1);
+        SSL *ssl = client_new();
+        int fd = connect_client(ssl);
+        update_keys(ssl, rows[i].first);
+        for (const char *at = request; *at; at++) {
+            update_keys(ssl, rows[i].between);
+            CHECK_EQ(SSL_write(ssl, at, 1), 1);
+        }
+        flush(ssl, fd);
+        settle();
+        CHECK_EQ(f.handled, rows[i].handled);
+        SSL_free(ssl);
+        close(fd);
+        end();
+    }
+}
+
+static void tiny_records_take_turns(void)
+{
+    char text[2000];
+    int len = snprintf(text, sizeof(text), "GET /%01900d HTTP/1.1\r\nHost: a\r\n\r\n", 0);
+    begin(0, 1);
+    SSL *ssl = client_new();
+    int fd = connect_client(ssl);
+    for (int i = 0; i < len; i++)
+        CHECK_EQ(SSL_write(ssl, text + i, 1), 1);
+    flush(ssl, fd);
+    CHECK(settle() >= (unsigned)len / 100);
+    CHECK_EQ(f.handled, 1);
+    SSL_free(ssl);
+    close(fd);
+    end();
+}
+
+static void fragments_of_a_handshake(void)
+{
+    /* A ClientHello of 64 KiB begins, and continues in records of one byte. */
+    static const uint8_t first[] = {22, 3, 1, 0, 4, 1, 1, 0, 0}, next[] = {22, 3, 1, 0, 1, 0};
+    uint8_t rest[2 * TLS_HANDSHAKE_RECORDS][sizeof(next)];
+    begin(0, 1);
+    int fd = dial(slice_of(first, sizeof(first)));
+    for (size_t i = 0; i < sizeof(rest) / sizeof(rest[0]); i++)
+        memcpy(rest[i], next, sizeof(next));
+    while (http_server_connections(f.server) == 0)
+        turn();
+    CHECK(http_say_bytes(fd, rest, sizeof(rest)));
+    CHECK(settle() < 1000);
+    close(fd);
+    end();
+}
+
+/* ---- crowds ---- */
+
+static void gather(struct pollfd crowd[CROWD])
+{
+    SSL *ssl = client_new();
+    for (int i = 0; i < CROWD; i++)
+        crowd[i] = (struct pollfd){.fd = dial(output_of(ssl)), .events = POLLIN};
+    SSL_free(ssl);
+}
+
+static void disperse(const struct pollfd crowd[CROWD])
+{
+    for (int i = 0; i < CROWD; i++)
+        close(crowd[i].fd);
+}
+
+static void ignore(void *unused, const struct http_result *result)
+{
+    (void)unused;
+    (void)result;
+}
+
+static void members_pass_the_queue(void)
+{
+    struct pollfd crowd[CROWD];
+    struct peer_transport *transport;
+    char url[64];
+    begin(0, 2 * CROWD);
+    curl_usual_tls(f.tls);
+    REQUIRE(peer_transport_new(f.loop, &(struct peer_transport_events){0}, 60000, &transport,
+                               NULL) == 0);
+    gather(crowd);
+    url_format_tls("127.0.0.1", http_server_port(f.server), url, sizeof(url));
+    peer_transport_address(transport, 1, url);
+    peer_transport_keep_warm(transport, 1);
+    while (f.handled < 1)
+        turn();
+    CHECK(strcmp(f.path, "/raft/hello") == 0);
+    const struct http_call call = {.url = url, .timeout_ms = 60000, .reply_max = 1};
+    http_client_call(peer_transport_client(transport), &call, ignore, NULL);
+    while (f.handled < 2)
+        turn();
+    CHECK(poll(crowd, CROWD, 0) < CROWD / 2);
+    peer_transport_free(transport);
+    curl_usual_tls(NULL);
+    disperse(crowd);
+    end();
+}
+
+static int descriptors(void)
+{
+    int count = 0;
+    DIR *all = opendir("/proc/self/fd");
+    REQUIRE(all != NULL);
+    while (readdir(all))
+        count++;
+    closedir(all);
+    return count;
+}
+
+/* The mutex stops the I/O thread at its first handshake, so it closes nothing. */
+static void closing_descriptors_are_bounded(void)
+{
+    struct pollfd crowd[CROWD];
+    begin(1, 1);
+    gather(crowd);
+    int before = descriptors();
+    pthread_mutex_lock(&f.tls->mutex);
+    for (int i = 0; i < CROWD; i++)
+        turn();
+    CHECK(descriptors() - before <= 1 + LIMIT_HTTP_DOOR + LIMIT_HTTP_ACCEPTS);
+    pthread_mutex_unlock(&f.tls->mutex);
+    while (poll(&crowd[CROWD - 1], 1, 1) == 0) /* accepting resumes */
+        turn();
+    disperse(crowd);
+    end();
+}
+
+static const struct test_case cases[] = {
+    {"key_updates", key_updates},
+    {"tiny_records_take_turns", tiny_records_take_turns},
+    {"fragments_of_a_handshake", fragments_of_a_handshake},
+    {"members_pass_the_queue", members_pass_the_queue},
+    {"closing_descriptors_are_bounded", closing_descriptors_are_bounded},
+};
+CASES_MAIN(cases)
