@@ -412,15 +412,9 @@ is_connected() { # NAME NAME
 }
 
 @test "a follower keeps a connection to another follower, ready for an election" {
-    local name cluster
-    plan_cluster https
-    for name in node1 node2 node3; do
-        start_node $name "${member[@]}" --cluster "$cluster"
-    done
-    ready node2
-    lead node1
-    stop_node node3
-    restart_node node3
+    start_tls node1 "${member[@]}"
+    start_tls node2 "${member[@]}" --join "$(https_of node1)"
+    start_tls node3 "${member[@]}" --join "$(https_of node1)"
     wait_until "$E2E_WAIT_SECONDS" is_connected node2 node3
 }
 

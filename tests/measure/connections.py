@@ -128,16 +128,25 @@ def stall(stack, node, hello):
     return connection
 
 
+def sample(node, method):
+    metrics = ask(node.kept, "GET", "/metrics")[1].decode()
+    requests = int(re.search(f'request_seconds_count{{op="{method.lower()}"}} ([0-9]+)', metrics)[1])
+    return requests, time.monotonic(), *node.cpu_us()
+
+
 def load(node, method):
-    before = node.cpu_us()
+    """The first second of the load, which has the handshakes, is not counted."""
     url = f"{'https' if node.context else 'http'}://127.0.0.1:{node.port}"
-    command = ["wrk", "-t1", "-c64", f"-d{TIME}s", "-s", "load.lua", url, "--", method]
-    report = subprocess.check_output(command, text=True)
-    if "Non-2xx" in report:
+    command = ["wrk", "-t1", "-c64", f"-d{TIME + 1}s", "-s", "load.lua", url, "--", method]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as wrk:
+        time.sleep(1)
+        before = sample(node, method)
+        time.sleep(TIME)
+        requests, seconds, loop, total = (now - then for then, now in zip(before, sample(node, method)))
+        report = wrk.stdout.read()
+    if wrk.returncode != 0 or "Non-2xx" in report:
         sys.exit(report)
-    requests = int(re.search(r"(\d+) requests in", report)[1])
-    loop, total = ((after - first) / requests for first, after in zip(before, node.cpu_us()))
-    return loop, total, loop / total, requests / TIME
+    return loop / requests, total / requests, loop / total, requests / seconds
 
 
 def cpu(stack):
