@@ -103,7 +103,8 @@ TAILQ_HEAD(connections, connection);
 struct io_loop {
     struct io_threads *threads;
     struct loop *loop;
-    struct loop_wake *wake;
+    int bell; /* an eventfd that announces messages in the inbox */
+    struct loop_poll *bell_poll;
     pthread_t thread;
     pthread_mutex_t lock;
     struct io_messages inbox;    /* under `lock` */

@@ -1,6 +1,9 @@
 /* The loops that serve sockets, and their mailboxes; see connection_internal.h. */
+#include <errno.h>
 #include <sched.h>
 #include <signal.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
@@ -29,19 +32,25 @@ void io_message_free(struct io_message *m)
     mem_free(m);
 }
 
+/* This does not use loop_wake_send, because libuv makes the woken loop spin until the sender has
+ * returned from its system call. On a busy machine that costs a tenth of its time. */
 static void deliver(struct io_messages *messages, struct io_loop *to)
 {
     if (STAILQ_EMPTY(messages))
         return;
     pthread_mutex_lock(&to->lock);
+    bool announced = !STAILQ_EMPTY(&to->inbox);
     STAILQ_CONCAT(&to->inbox, messages);
     pthread_mutex_unlock(&to->lock);
-    loop_wake_send(to->wake);
+    if (!announced)
+        ASSERT(eventfd_write(to->bell, 1) == 0);
 }
 
-static void take_inbox(void *io_loop)
+static void take_inbox(void *io_loop, int events)
 {
     struct io_loop *io = io_loop;
+    (void)events;
+    eventfd_read(io->bell, &(eventfd_t){0}); /* first, so that no later announcement is lost */
     pthread_mutex_lock(&io->lock);
     STAILQ_CONCAT(&io->received, &io->inbox);
     pthread_mutex_unlock(&io->lock);
@@ -93,11 +102,20 @@ static void turn_ends(void *io_loop)
 
 /* ---- life cycle ---- */
 
-static void io_loop_init(struct io_loop *io, struct io_threads *t, struct loop *loop)
+static int io_loop_init(struct io_loop *io, struct io_threads *t, struct loop *loop,
+                        struct err *err)
 {
+    io->bell = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+    if (io->bell < 0)
+        return err_errno(err, ERR_IO, errno, "cannot create an event descriptor");
+    int code = loop_poll_new(loop, io->bell, take_inbox, io, &io->bell_poll, err);
+    if (code != 0) {
+        close(io->bell);
+        return code;
+    }
+    loop_poll_set(io->bell_poll, POLL_READ);
     io->threads = t;
     io->loop = loop;
-    io->wake = loop_wake_new(loop, take_inbox, io);
     io->buffer = mem_alloc(IO_READ_BYTES);
     pthread_mutex_init(&io->lock, NULL);
     STAILQ_INIT(&io->inbox);
@@ -109,6 +127,7 @@ static void io_loop_init(struct io_loop *io, struct io_threads *t, struct loop *
         TAILQ_INIT(&io->handshakes[lane]);
     loop_hook_add(loop, LOOP_FIRST, turn_begins, io);
     loop_hook_add(loop, LOOP_SEND, turn_ends, io);
+    return 0;
 }
 
 static void io_loop_release(struct io_loop *io)
@@ -118,7 +137,8 @@ static void io_loop_release(struct io_loop *io)
         ASSERT(TAILQ_EMPTY(&io->handshakes[lane]));
     loop_hook_remove(io->loop, LOOP_FIRST, turn_begins, io);
     loop_hook_remove(io->loop, LOOP_SEND, turn_ends, io);
-    loop_wake_free(io->wake);
+    loop_poll_free(io->bell_poll);
+    close(io->bell);
     pthread_mutex_destroy(&io->lock);
     mem_free(io->buffer);
 }
@@ -131,12 +151,14 @@ static void *thread_main(void *io_loop)
 
 static int start_thread(struct io_threads *t, struct io_loop *io, struct err *err)
 {
-    struct loop *loop;
+    struct loop *loop = NULL;
     sigset_t all, before;
     int code = loop_new(&loop, err);
-    if (code != 0)
+    code = code ? code : io_loop_init(io, t, loop, err);
+    if (code != 0) {
+        loop_free(loop);
         return code;
-    io_loop_init(io, t, loop);
+    }
     sigfillset(&all); /* only the home loop handles signals */
     pthread_sigmask(SIG_SETMASK, &all, &before);
     int failed = pthread_create(&io->thread, NULL, thread_main, io);
@@ -164,9 +186,13 @@ int io_threads_new(struct loop *home, unsigned count, struct io_threads **out, s
 {
     ASSERT(count <= IO_THREADS_MAX);
     struct io_threads *t = mem_zalloc(sizeof(*t) + count * sizeof(t->others[0]));
-    io_loop_init(&t->home, t, home);
+    int code = io_loop_init(&t->home, t, home, err);
+    if (code != 0) {
+        mem_free(t);
+        return code;
+    }
     for (; t->count < count; t->count++) {
-        int code = start_thread(t, &t->others[t->count], err);
+        code = start_thread(t, &t->others[t->count], err);
         if (code != 0) {
             io_threads_free(t);
             return code;
@@ -196,7 +222,7 @@ void io_threads_free(struct io_threads *t)
         loop_free(t->others[i].loop);
     }
     /* The last reports free the connections, or bring them home to be closed here. */
-    take_inbox(&t->home);
+    take_inbox(&t->home, POLL_READ);
     while (!STAILQ_EMPTY(&t->home.received))
         turn_begins(&t->home);
     socket_serve_due(&t->home);
