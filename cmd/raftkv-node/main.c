@@ -45,7 +45,7 @@ static struct settings {
     const char *advertise_source;
     uint64_t port, grpc_port, election_timeout_ms, heartbeat_interval_ms, stop_timeout_ms,
         value_bytes_max, trailing_entries, connections_max, io_threads, read_cache_bytes,
-        write_buffer_bytes;
+        write_buffer_bytes, history_ms, history_bytes, data_format;
     struct tls_files tls;
     const char *tls_member_names;
     bool standby, enable_faults, version, tls_transition, open_health;
@@ -64,6 +64,9 @@ static struct settings {
     .io_threads = UINT64_MAX,
     .read_cache_bytes = 32 << 20,
     .write_buffer_bytes = 192 << 20,
+    .history_ms = 15 * 60 * 1000,
+    .history_bytes = 256 << 20,
+    .data_format = STATE_FORMAT_3,
     .log_level = LOG_INFO,
 };
 
@@ -204,6 +207,30 @@ static const struct opt options[] = {
      .min = 8 << 20,
      .max = 1ULL << 40,
      .fallback = "192MiB"},
+    {.name = "history-time",
+     .type = OPT_DURATION,
+     .value = &set.history_ms,
+     .argument = "DUR",
+     .help = "how long changes are kept for watches and for reads of earlier versions",
+     .min = 1000,
+     .max = 30ULL * 24 * 3600 * 1000,
+     .fallback = "15m"},
+    {.name = "history-size",
+     .type = OPT_BYTES,
+     .value = &set.history_bytes,
+     .argument = "BYTES",
+     .help = "approximate limit on the size of those changes",
+     .min = 0,
+     .max = 1ULL << 40,
+     .fallback = "256MiB"},
+    {.name = "data-format",
+     .type = OPT_UINT,
+     .value = &set.data_format,
+     .argument = "N",
+     .help = "data format of a new cluster; version 0.1.0 can read only format 2",
+     .min = STATE_FORMAT_2,
+     .max = STATE_FORMAT_3,
+     .fallback = "3"},
     {.name = "allowed-hosts",
      .type = OPT_STRING,
      .value = &set.allowed_hosts,
@@ -539,6 +566,9 @@ static int make_options(struct node_options *o, struct err *err)
     o->member.trailing_entries = set.trailing_entries;
     o->server.read_cache_bytes = set.read_cache_bytes;
     o->member.write_buffer_bytes = set.write_buffer_bytes;
+    o->member.history_ms = set.history_ms;
+    o->member.history_bytes = set.history_bytes;
+    o->member.data_format = set.data_format;
     o->server.connections_max = set.connections_max;
     o->io_threads = set.io_threads <= IO_THREADS_MAX ? (unsigned)set.io_threads
                                                      : io_threads_usual(o->tls.cert != NULL);

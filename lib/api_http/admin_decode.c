@@ -49,7 +49,7 @@ static int decode_change(struct http_exchange *x, struct slice member, struct er
     struct query_parameter p[] = {{.name = "timeout"}, {.name = "redirect"}, {.name = "force"}};
     struct api_request *q = &x->call.request;
     struct change_arguments *a = mem_zalloc(sizeof(*a));
-    size_t count = q->op == API_LEADER_TRANSFER ? 2 : 3;
+    size_t count = q->op == API_LEADER_TRANSFER || q->op == API_UPGRADE ? 2 : 3;
     x->arguments = a;
     q->change.member = route_member(member, a->member);
     int code = query_parse(x->http->query, p, count, err);
@@ -73,6 +73,12 @@ int decode_member_change(struct http_exchange *x, struct slice argument, struct 
 {
     int code = decode_change(x, argument, err);
     return code ? code : api_empty_request_decode(x->http->body, err);
+}
+
+int decode_upgrade(struct http_exchange *x, struct slice argument, struct err *err)
+{
+    (void)argument;
+    return decode_member_change(x, slice_str(""), err);
 }
 
 int decode_transfer(struct http_exchange *x, struct slice argument, struct err *err)

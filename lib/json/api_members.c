@@ -88,6 +88,8 @@ int api_status_encode(const struct api_status *s, struct buf *out)
     if (code == 0)
         code = json_put_u64_after(out, "},\"fault_tolerance\":",
                                   s->fault_tolerance > 0 ? (uint64_t)s->fault_tolerance : 0);
+    if (code == 0 && s->format > 0)
+        code = json_put_u64_after(out, ",\"format\":", s->format);
     if (code == 0)
         code = buf_append_byte(out, ',');
     if (code == 0)
@@ -244,6 +246,7 @@ static void read_status(struct json_reader *r, struct api_status *s)
         else
             s->fault_tolerance = (int)tolerance;
     }
+    json_read_u64(r, "format", false, &s->format);
     read_members(r, s);
     json_read_u64(r, "configuration_index", false, &s->configuration_index);
     if (json_read_object(r, "change", false, &inner)) {

@@ -319,7 +319,8 @@ static void newcomer_answered(void *argument, const struct http_result *result)
         code = hello_decode(result->body, &h, &err);
         if (code == 0) {
             code = judge_newcomer(me, a, &h, &err);
-            for_good = code != 0;
+            code = code ? code : upgrade_judge_newcomer(me, result, a->node.url, &err);
+            for_good = code == ERR_CONFLICT;
         }
         moved = code == 0 && addresses_moved(me, &h, a->node.url) && a->replaced == 0;
         if (code == 0 && a->replaced == h.id) {

@@ -127,7 +127,10 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
     check_line(out, "running", first_failure(v, HEALTH_PAUSED, HEALTH_STOPPING));
     check_line(out, "member", first_failure(v, HEALTH_REMOVED, HEALTH_REMOVED));
     check_line(out, "leader", leader_missing(me, v, why, sizeof(why)));
-    check_line(out, "state", first_failure(v, HEALTH_NOTHING_APPLIED, HEALTH_NOTHING_APPLIED));
+    check_line(out, "state",
+               !v->fails[HEALTH_NOTHING_APPLIED] && upgrade_awaited(me)
+                   ? "the new cluster has not switched to data format 3 yet"
+                   : first_failure(v, HEALTH_NOTHING_APPLIED, HEALTH_NOTHING_APPLIED));
     check_line(out, "snapshot", first_failure(v, HEALTH_INSTALLING, HEALTH_LACKS_STATE));
     check_line(out, "digest", first_failure(v, HEALTH_DIVERGED, HEALTH_DIVERGED));
     check_line(out, "disk", first_failure(v, HEALTH_WRITE_HANGS, HEALTH_READ_HANGS));
@@ -140,7 +143,7 @@ bool member_ready(struct member *me, struct buf *out)
     struct health_verdict v = presence_judge(me, false);
     if (out)
         describe_checks(me, &v, out);
-    return v.ready;
+    return v.ready && !upgrade_awaited(me);
 }
 
 /* ---- health ---- */
@@ -159,7 +162,7 @@ void member_health(struct member *me, struct api_health *out, struct buf *proble
     struct health_verdict v = presence_judge(me, refusals_describe(me, add_problem, problems));
     *out = (struct api_health){.status = statuses[v.status],
                                .serves = v.status != HEALTH_UNAVAILABLE,
-                               .ready = v.ready,
+                               .ready = v.ready && !upgrade_awaited(me),
                                .writable = v.writable,
                                .fault_tolerance = v.fault_tolerance};
     if (me->replica) {

@@ -69,6 +69,7 @@ bool member_turn(struct member *me, uint64_t now_us)
     if (!me->replica || member_paused(me))
         return false;
     space_turn(me, now_us);
+    upgrade_turn(me, now_us);
     change_guard_turn(me, now_us);
     replica_turn(me->replica, now_us, clock_wall_ms());
     changes_turn(me, now_us);
@@ -125,11 +126,12 @@ static void second_passed(void *argument)
 
 /* ---- life cycle ---- */
 
-static raft_index site_applied(const struct api_site *site)
+static kv_version site_applied(const struct api_site *site)
 {
     const struct member *me =
         (const struct member *)((const char *)site - offsetof(struct member, site));
-    return me->replica ? replica_applied_index(me->replica) : 0;
+    return me->replica ? replica_applied_index(me->replica) + replica_header(me->replica)->shift
+                       : 0;
 }
 
 struct member *member_new(struct loop *loop, const struct member_options *options)

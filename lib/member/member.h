@@ -41,7 +41,7 @@ struct member_options {
     uint64_t trailing_entries;
     uint64_t write_buffer_bytes;        /* limit on changes that are applied but not yet in kv.db */
     uint64_t history_ms, history_bytes; /* the history of keys that it keeps as leader */
-    uint64_t data_format;               /* the highest format that it agrees to */
+    uint64_t data_format;               /* the format of a cluster that it founds */
     bool faults;                        /* faults may be injected */
 
     struct tls *tls;     /* NULL: the node has no TLS */
@@ -169,12 +169,13 @@ const struct member_stats *member_stats(struct member *me);
 
 /* ---- operations: each ends the call, now or later ---- */
 
-/* These five are called only on the leader. */
+/* These six are called only on the leader. */
 void member_add(struct member *me, struct api_call *call);
 void member_remove(struct member *me, struct api_call *call);
 void member_promote(struct member *me, struct api_call *call);
 void member_replace(struct member *me, struct api_call *call);
 void member_transfer(struct member *me, struct api_call *call);
+void member_upgrade(struct member *me, struct api_call *call);
 
 void member_report_status(struct member *me, struct api_call *call);
 void member_report_leader(struct member *me, struct api_call *call);

@@ -16,6 +16,7 @@
  *   health.c         admission, readiness and health
  *   changes.c        membership changes and leadership transfers
  *   change_guard.c   refusing changes that would leave no majority
+ *   upgrade.c        the switch to data format 3
  *   snapshots*.c     taking, sending, receiving and installing snapshots
  *   backup.c         holding the state for a backup
  *   space.c          disk space accounting
@@ -152,11 +153,15 @@ struct member {
 
     struct waiter *waiters;           /* see changes.c */
     struct held_change *held_changes; /* see change_guard.c */
+    struct upgrade *upgrade;          /* the one in progress; see upgrade.c */
+    /* Not 0 if this node has founded its cluster, and all founders have agreed to format 3. It is
+     * UINT64_MAX until the first leader is known. */
+    uint64_t founding_until_us;
     bool expired_asked;
 
     /* What has been logged already, so that it is not repeated. */
     raft_index configuration_said;
-    bool searching_said, diverged_said, removed_said;
+    bool searching_said, diverged_said, removed_said, format_said;
     struct machine_expired expired;
     struct member_stats stats;
 };
@@ -190,6 +195,18 @@ void member_peer_failed(void *member, const struct peer_asked *asked, int code,
 /* Answers the changes and transfers that have completed, failed or timed out. */
 void changes_turn(struct member *me, uint64_t now_us);
 void changes_stop(struct member *me); /* answers the requests that are still waiting */
+
+/* ---- upgrade.c ---- */
+void upgrade_hello_headers(const struct member *me, struct reply *reply);
+/* These two judge a node by its answer to a hello. The first says whether it would found a cluster
+ * in format 3, and the second refuses a node that could not read this cluster's log. */
+bool upgrade_founder_agrees(const struct http_result *hello);
+int upgrade_judge_newcomer(const struct member *me, const struct http_result *hello,
+                           const char *url, struct err *err);
+bool upgrade_awaited(const struct member *me);         /* a new cluster is about to switch */
+void upgrade_turn(struct member *me, uint64_t now_us); /* before replica_turn() */
+/* Takes the replica's answer, and returns true, if the request is the upgrade's. */
+bool upgrade_answered(struct member *me, struct replica_request *r, const struct replica_answer *a);
 
 /* ---- peers.c ---- */
 void peers_reply(void *member, uint64_t context,

@@ -64,7 +64,8 @@ static void io_read(void *self, struct replica_request *r)
 static void io_answer(void *self, struct replica_request *r, const struct replica_answer *a)
 {
     const struct member *me = self;
-    me->clients.answer(me->clients.self, r, a);
+    if (!upgrade_answered(me, r, a))
+        me->clients.answer(me->clients.self, r, a);
 }
 
 static void log_was_read(struct work *w)

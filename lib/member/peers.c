@@ -200,6 +200,7 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
     struct reply reply = {.status = 200, .body = &body};
     if (extra)
         reply.extra[reply.extra_count++] = *extra;
+    upgrade_hello_headers(me, &reply);
     member_hello(me, &h);
     buf_init(&body, PEER_REPLY_MAX);
     hello_encode(&h, &body);

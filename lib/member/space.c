@@ -15,6 +15,8 @@
 enum {
     SPACE_POLL_BYTES = 4 << 20, /* bytes written between two measurements */
     SPACE_PAGE = 4096,
+    SPACE_FORMER_BYTES = 450, /* the largest former row in an event */
+    SPACE_EVENT_BYTES = LIMIT_KEY_BYTES + SPACE_FORMER_BYTES, /* the rest of an event, at most */
     SPACE_FLUSH_ROWS = 65536,   /* most rows in a memtable; the WAL is reset after each flush */
     SPACE_FLUSH_SHARE = 4,      /* the WAL of one flush may take a quarter of the free space */
     SPACE_FLUSH_ROWS_MIN = 512, /* lower bound of the row limit on a small disk */
@@ -40,12 +42,20 @@ static uint64_t above(uint64_t a, uint64_t b)
 /* Returns the space that the next flush needs. Buffered rows need it twice, in the WAL and in
  * kv.db, but the WAL file keeps its allocation between flushes. Pages that a backup or a
  * snapshot copy keeps in the WAL use part of that allocation, and need space in kv.db as well.
- * Without that space the WAL could never be checkpointed, nor the log compacted. */
-static uint64_t flush_needs(const struct machine_stats *m)
+ * Without that space the WAL could never be checkpointed, nor the log compacted.
+ *
+ * With a history, each row also becomes an event, which repeats its key, a small value and the row
+ * that it replaces, and which may change a page of the landmarks. */
+static uint64_t flush_needs(const struct machine_stats *m, bool history)
 {
-    uint64_t pages = min_u64((uint64_t)m->memtable_rows * SPACE_PAGE, m->kv_bytes);
-    uint64_t wal = m->overlay_bytes + pages;
-    return m->kv_owed_bytes + m->overlay_bytes + above(m->wal_bytes + wal, m->kv_wal_space);
+    uint64_t grown = m->overlay_bytes, pages = (uint64_t)m->memtable_rows * SPACE_PAGE;
+    if (history) {
+        grown += min_u64(m->overlay_bytes, m->overlay_rows * SPACE_EVENT_BYTES) +
+                 m->overlay_rows * SPACE_FORMER_BYTES;
+        pages *= 2;
+    }
+    uint64_t wal = grown + min_u64(pages, m->kv_bytes);
+    return m->kv_owed_bytes + grown + above(m->wal_bytes + wal, m->kv_wal_space);
 }
 
 /* Requests an immediate flush up to the commit index. No further flush is requested until a
@@ -138,7 +148,7 @@ void space_poll(struct member *me, uint64_t now_us)
     disk_stats(me->disk, &d);
     enum peer_space before = replica_space(me->replica);
     me->space_polled = replica_written(me->replica);
-    needed = flush_needs(&m);
+    needed = flush_needs(&m, state_upgraded(replica_header(me->replica)));
     /* Free pages in the databases lower the reserve. The log has some if its file system cannot
      * punch holes. Only the log can reuse those, so they count only in part, and deletes keep their
      * share. */

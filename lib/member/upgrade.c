@@ -1,0 +1,246 @@
+/*
+ * Switches a cluster to data format 3. A member of an earlier release stops at the first entry of
+ * that format, so the leader asks every member first, and no such node may be added afterwards.
+ *
+ *   requested --> asking --all can--> proposed --applied--> answered
+ *                   '--one cannot, or the members have changed--> refused
+ *
+ * A new cluster skips the asking, because its founders have just told each other what they can do.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/mem.h"
+#include "lib/member/member_internal.h"
+
+#define FORMAT_HEADER     "RaftKV-Format"     /* the highest format that a node understands */
+#define NEW_FORMAT_HEADER "RaftKV-New-Format" /* the format in which it would found a cluster */
+
+enum {
+    UPGRADE_ASK_MS = 2000,
+    /* What the founders said is trusted for this many election timeouts from the first leader on. */
+    UPGRADE_FOUNDING_TIMEOUTS = 4,
+};
+
+struct upgrade_question {
+    struct upgrade *upgrade;
+    struct member_address member;
+};
+
+struct upgrade {
+    struct replica_request request; /* must be the first field */
+    struct member *member;
+    struct api_call *call; /* NULL in a new cluster */
+    uint64_t deadline_us;
+    raft_index configuration; /* the one whose members are asked */
+    uint32_t unanswered;
+    struct err obstacle; /* the first one found */
+    struct upgrade_question questions[RAFT_MEMBERS_MAX];
+};
+
+/* ---- what nodes tell each other ---- */
+
+void upgrade_hello_headers(const struct member *me, struct reply *reply)
+{
+    reply_header(reply, FORMAT_HEADER, "3");
+    reply_header(reply, NEW_FORMAT_HEADER, me->options.data_format >= STATE_FORMAT_3 ? "3" : "2");
+}
+
+static bool names_format_3(const struct http_result *hello, const char *header)
+{
+    const char *text = http_result_header(hello, header);
+    return text && strtoul(text, NULL, 10) >= STATE_FORMAT_3;
+}
+
+bool upgrade_founder_agrees(const struct http_result *hello)
+{
+    return names_format_3(hello, NEW_FORMAT_HEADER);
+}
+
+int upgrade_judge_newcomer(const struct member *me, const struct http_result *hello,
+                           const char *url, struct err *err)
+{
+    if (names_format_3(hello, FORMAT_HEADER))
+        return 0;
+    if (state_upgraded(replica_header(me->replica))) {
+        return err_set(err, ERR_CONFLICT,
+                       "the node at %s runs an earlier release, which cannot read this cluster's "
+                       "data format 3; install version 0.2.0 or later there",
+                       url);
+    }
+    if (!replica_format_settled(me->replica))
+        return err_set(err, ERR_NO_LEADER, "the leader has not applied its whole log yet");
+    return 0;
+}
+
+/* ---- the entry ---- */
+
+static void finish(struct upgrade *u, const struct api_error *e)
+{
+    struct member *me = u->member;
+    me->upgrade = NULL;
+    if (u->call && e)
+        api_finish_error(u->call, e);
+    else if (u->call)
+        member_report_status(me, u->call);
+    mem_free(u);
+}
+
+static void fail(struct upgrade *u, const struct replica_answer *a)
+{
+    struct api_error e = {.code = a->code, .outcome = a->outcome, .retryable = a->retryable};
+    snprintf(e.message, sizeof(e.message), "%s", a->message);
+    finish(u, &e);
+}
+
+static void propose(struct upgrade *u)
+{
+    struct replica *replica = u->member->replica;
+    struct command command = {.op = COMMAND_UPGRADE};
+    struct replica_answer refusal;
+    raft_id leader;
+    if (replica_route_write(replica, command_encoded_bytes(&command), command_need(&command), true,
+                            &leader, &refusal) != REPLICA_HERE) {
+        fail(u, &refusal);
+        return;
+    }
+    u->request.write = true;
+    u->request.received_us = clock_now_us();
+    u->request.deadline_us = u->deadline_us;
+    replica_write_request(replica, &u->request, &command, u->request.received_us);
+}
+
+bool upgrade_answered(struct member *me, struct replica_request *r, const struct replica_answer *a)
+{
+    if (!me->upgrade || r != &me->upgrade->request)
+        return false;
+    if (a->code != 0)
+        fail(me->upgrade, a);
+    else
+        finish(me->upgrade, NULL);
+    return true;
+}
+
+/* ---- asking the members ---- */
+
+static bool members_change(const struct member *me)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    const struct raft_configuration *latest = raft_configuration_latest(raft);
+    return me->held_changes || latest->joint ||
+           latest->index != raft_configuration_committed(raft)->index;
+}
+
+static void decide(struct upgrade *u)
+{
+    struct member *me = u->member;
+    struct api_error e;
+    if (!me->replica) {
+        err_set(&u->obstacle, ERR_SHUTTING_DOWN, "this node is shutting down");
+    } else if (u->obstacle.code == 0 &&
+               (members_change(me) ||
+                replica_membership(me->replica)->configuration.index != u->configuration)) {
+        err_set(&u->obstacle, ERR_CONFLICT,
+                "not upgraded: the members are being changed; try again when that has ended");
+    }
+    if (u->obstacle.code == 0) {
+        propose(u);
+    } else {
+        api_error_from(&e, &u->obstacle, OUTCOME_NOT_APPLIED);
+        finish(u, &e);
+    }
+}
+
+static void member_answered(void *argument, const struct http_result *result)
+{
+    const struct upgrade_question *q = argument;
+    struct upgrade *u = q->upgrade;
+    struct err *obstacle = u->obstacle.code == 0 ? &u->obstacle : NULL;
+    struct hello h;
+    if (result->code != 0 || result->status != 200 || hello_decode(result->body, &h, NULL) != 0 ||
+        h.id != q->member.id) {
+        err_set(obstacle, ERR_CONFLICT,
+                "not upgraded: %s does not answer at %s, so its release is unknown; start that "
+                "member, or remove it",
+                q->member.name, q->member.url);
+    } else if (!names_format_3(result, FORMAT_HEADER)) {
+        err_set(
+            obstacle, ERR_CONFLICT,
+            "not upgraded: %s runs an earlier release; install version 0.2.0 or later there and "
+            "restart it",
+            q->member.name);
+    }
+    if (--u->unanswered == 0)
+        decide(u);
+}
+
+static struct upgrade *begin(struct member *me, struct api_call *call, uint64_t timeout_ms)
+{
+    struct upgrade *u = me->upgrade = mem_zalloc(sizeof(*u));
+    u->member = me;
+    u->call = call;
+    u->deadline_us = clock_now_us() + timeout_ms * 1000;
+    return u;
+}
+
+void member_upgrade(struct member *me, struct api_call *call)
+{
+    const struct raft_configuration *c = &replica_membership(me->replica)->configuration;
+    uint64_t timeout_ms = call->request.timeout_ms;
+    char url[LIMIT_URL_BYTES + 16];
+    const struct http_call hello = {
+        .method = HTTP_GET,
+        .url = url,
+        .timeout_ms =
+            (uint32_t)(timeout_ms / 2 < UPGRADE_ASK_MS ? timeout_ms / 2 + 1 : UPGRADE_ASK_MS),
+        .reply_max = LIMIT_PEER_HELLO_BYTES,
+        .idempotent = true};
+    if (state_upgraded(replica_header(me->replica))) {
+        member_report_status(me, call);
+        return;
+    }
+    if (me->upgrade) {
+        api_refuse(call, ERR_OVERLOADED, "another request for the upgrade is in progress");
+        return;
+    }
+    struct upgrade *u = begin(me, call, timeout_ms);
+    u->configuration = c->index;
+    for (uint32_t i = 0; i < c->count; i++) {
+        if (c->members[i].id == me->id)
+            continue;
+        u->questions[i] = (struct upgrade_question){u, *member_address_of(me, c->members[i].id)};
+        u->unanswered++;
+        snprintf(url, sizeof(url), "%s/raft/hello", u->questions[i].member.url);
+        http_client_call(me->client, &hello, member_answered, &u->questions[i]);
+    }
+    if (u->unanswered == 0)
+        decide(u);
+}
+
+/* ---- a new cluster ---- */
+
+bool upgrade_awaited(const struct member *me)
+{
+    return me->founding_until_us > 0 && me->replica &&
+           !state_upgraded(replica_header(me->replica)) &&
+           replica_membership(me->replica)->configuration.index <= 1 &&
+           clock_now_us() < me->founding_until_us;
+}
+
+void upgrade_turn(struct member *me, uint64_t now_us)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    if (!me->format_said && state_upgraded(replica_header(me->replica))) {
+        me->format_said = true;
+        me->founding_until_us = 0;
+        log_info("data format", "format=3");
+    }
+    if (me->founding_until_us == UINT64_MAX && raft_leader(raft) != 0) {
+        me->founding_until_us =
+            now_us + UPGRADE_FOUNDING_TIMEOUTS * me->options.election_timeout_ms * 1000;
+    }
+    if (!me->upgrade && raft_state(raft) == RAFT_LEADER && upgrade_awaited(me))
+        propose(begin(me, NULL, API_TIMEOUT_MAX_MS));
+}
