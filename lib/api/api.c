@@ -27,6 +27,21 @@ int api_error_set(struct api_error *e, int code, enum outcome outcome, const cha
     return api_error_from(e, &err, outcome);
 }
 
+int api_error_too_large(struct api_error *e, enum outcome outcome, uint64_t limit, uint64_t actual,
+                        const char *fmt, ...)
+{
+    struct err err = {.code = ERR_TOO_LARGE};
+    va_list ap;
+    va_start(ap, fmt);
+    err_vset(&err, ERR_TOO_LARGE, fmt, ap);
+    va_end(ap);
+    api_error_from(e, &err, outcome);
+    e->has_limit = true;
+    e->limit = limit;
+    e->actual = actual;
+    return e->code;
+}
+
 /* Leading and trailing blanks would be lost in the header that carries the text to the leader. */
 bool api_client_valid(struct slice client)
 {

@@ -9,7 +9,7 @@
 #define RAFTKV_API_API_H
 
 #include "lib/api/types.h"
-#include "lib/kv/state.h"
+#include "lib/kv/txn.h"
 
 /* Each operation has a row in lib/server/operations.c. */
 enum api_op {
@@ -18,6 +18,18 @@ enum api_op {
     API_DELETE,
     API_SCAN,
     API_BATCH,
+    API_COUNT,        /* the arguments of a scan, without cursor, limits and digest */
+    API_TXN,          /* with `read`, if it only reads */
+    API_ADD,          /* key, addend, condition, and a lease or a TTL */
+    API_DELETE_RANGE, /* prefix, start and end of `scan` */
+    API_LOCK,         /* a put with CONDITION_ABSENT, a lease or a TTL, and wait_ms */
+    API_LEASE_GRANT,  /* ttl_ms */
+    API_LEASE_RENEW,  /* lease */
+    API_LEASE_REVOKE, /* lease */
+    API_LEASE_LIST,   /* `read`, and cursor and limit of `scan` */
+    API_LEASE_SHOW,   /* the same, and lease */
+    API_COMMAND,      /* between members: a transaction in the form of the log */
+    API_CLOCK,        /* between members: the leader's cluster time */
     API_WATCH,
     API_UPGRADE,
     API_STATUS,
@@ -50,6 +62,8 @@ enum api_access {
     API_WHILE_PAUSED = 1 << 2,   /* admitted while an injected fault pauses the node */
     API_NEEDS_FAULTS = 1 << 3,   /* admitted only with --enable-faults */
     API_OPEN_HEALTH = 1 << 4,    /* with --open-health, admitted without a client certificate */
+    API_FENCED = 1 << 5,         /* it may have fences */
+    API_MEMBERS_ONLY = 1 << 6,   /* admitted only from another member */
 };
 
 /* ---- requests ---- */
@@ -63,15 +77,26 @@ struct api_caller {
 struct api_session {
     char client[COMMAND_CLIENT_BYTES + 1];
     uint64_t seq;
+    bool has_since; /* as in struct command; it is ignored unless the sequence number is 1 */
+    kv_version since;
+};
+
+/* The write applies only while the key has this version. Version 0 means that it is absent. */
+struct api_fence {
+    struct slice key;
+    kv_version version;
 };
 
 enum api_consistency { API_CONSISTENCY_DEFAULT, API_LINEARIZABLE, API_READ_LEASE, API_STALE };
 
 struct api_read_options {
     enum api_consistency consistency;
-    raft_index min_index;
+    kv_version min_index;
     uint64_t max_stale_ms; /* 0: no bound */
+    bool has_at;           /* get, scan, count: read the state as of version `at` */
+    kv_version at;
 };
+#define API_AT_NOW UINT64_MAX /* as `at`: the present version, which a scan's cursor then keeps */
 
 enum api_choice { API_UNSET, API_NO, API_YES };
 
@@ -106,11 +131,27 @@ struct api_request {
     struct api_session session;
     struct api_read_options read;
     struct slice key, value;
+    /* The server checks the ranges of these arguments, and how they are combined. */
+    const struct api_fence *fences;
+    size_t fence_count;
+    uint64_t lease, ttl_ms; /* 0: none */
+    uint64_t wait_ms;       /* lock; 0: try once */
+    int64_t addend;
     union {
         struct {
             enum command_condition kind;
             uint64_t version;
-        } condition; /* put, delete */
+        } condition; /* put, delete, add, lock */
+        /* Conditions, and the operations get, put, delete and add. Only the order within each part
+         * matters. An else branch without operations is one step of the kind TXN_NOTHING. */
+        struct {
+            const struct txn_step *steps;
+            size_t count;
+        } txn;
+        struct {
+            const struct command *command;
+            enum api_op counted_as; /* in the metrics */
+        } command;
         struct {
             struct slice writes; /* as in struct command */
             uint32_t count;
@@ -139,17 +180,27 @@ bool api_client_valid(struct slice client);
 struct api_response {
     const struct api_error *error;     /* NULL: success or a redirect */
     const char *redirect;              /* the leader's URL, or NULL */
-    raft_index index;                  /* the log index that the response reflects */
+    kv_version index;                  /* the version that the response reflects */
     bool replayed;                     /* it is the stored result of an earlier attempt */
     const struct api_timings *timings; /* NULL unless they were requested and are known */
+    /* These accompany `written` if the write was a transaction, as is everything but a put, delete
+     * or batch without a lease or fence. For API_TXN, written->existed says whether the conditions
+     * held. For a delete or batch, `written` has the same meaning with and without a fence. */
+    struct slice results;           /* see txn_result_next */
+    const struct txn_result *first; /* the first of them, decoded; NULL if there is none */
+    bool results_gone;              /* only the outcome, version and timestamp are known */
     union {
         struct {
             uint64_t version, timestamp_ms;
-            struct buf *encoded;            /* encoded by the call's row encoder */
-        } item;                             /* get */
-        struct buf *page;                   /* scan; encoded by the call's row encoder */
-        const struct apply_result *written; /* put, delete, batch */
-        const struct api_status *status;    /* status, members, changes, leadership transfer */
+            uint64_t created, writes, lease; /* as in struct row */
+            struct buf *encoded;             /* encoded by the call's row encoder */
+        } item;                              /* get */
+        struct buf *page;                    /* scan; encoded by the call's row encoder */
+        const struct apply_result *written;  /* all writes of keys and leases */
+        uint64_t count;
+        const struct api_leases *leases; /* list, show */
+        uint64_t cluster_time_ms;        /* clock; 0: not known */
+        const struct api_status *status; /* status, members, changes, leadership transfer */
         const struct api_node *node;
         const struct api_leader *leader;
         const struct api_readiness *readiness;
@@ -173,7 +224,7 @@ struct api_response {
 
 struct api_page_end {
     const char *next; /* the cursor; NULL at the end of the range */
-    raft_index index;
+    kv_version index;
     struct digest digest; /* of the rows, if the scan asked for a digest */
     uint64_t rows;
 };

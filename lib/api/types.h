@@ -14,13 +14,22 @@
 enum {
     API_TIMEOUT_DEFAULT_MS = 5000,
     API_TIMEOUT_MAX_MS = 60000,
+    API_LOCK_WAIT_MAX_MS = 600000,
     API_PAGE_BYTES = 1 << 20,   /* of the keys and values in one page of a scan */
     API_REPORT_BYTES = 4 << 20, /* the largest status, health report or debug view */
 };
 /* The largest log index or sequence number: JSON represents integers exactly up to this. */
 #define API_NUMBER_MAX ((UINT64_C(1) << 53) - 1)
+#define API_LEASE_MAX  ((uint64_t)INT64_MAX) /* the largest id of a lease */
 
 /* ---- errors ---- */
+
+/* What a fence or a condition has found. */
+struct api_found {
+    struct slice key;
+    uint64_t version; /* 0: the key is absent */
+    bool held, fence;
+};
 
 struct api_error {
     int code;
@@ -34,12 +43,41 @@ struct api_error {
     uint64_t retry_after_ms;      /* 0: absent */
     bool has_configuration_index; /* only between members */
     uint64_t configuration_index;
+    bool has_oldest; /* set for compacted */
+    uint64_t oldest;
+    /* For precondition_failed of a transaction or a fence. It is borrowed, and is not decoded. */
+    const struct api_found *found;
+    size_t found_count;
+    bool results_gone; /* what was found is no longer known */
 };
 
 /* Fills `e` from `err`, marks it retryable if its code is a transient one, and returns the code. */
 int api_error_from(struct api_error *e, const struct err *err, enum outcome outcome);
 int api_error_set(struct api_error *e, int code, enum outcome outcome, const char *fmt, ...)
     __attribute__((format(printf, 4, 5)));
+/* Like api_error_set, for ERR_TOO_LARGE with its numbers. */
+int api_error_too_large(struct api_error *e, enum outcome outcome, uint64_t limit, uint64_t actual,
+                        const char *fmt, ...) __attribute__((format(printf, 5, 6)));
+
+/* ---- leases ---- */
+
+struct api_lease {
+    uint64_t id, ttl_ms, remaining_ms;
+};
+
+struct api_lease_key {
+    struct slice key;
+    uint64_t waiters; /* the length of the key's lock queue */
+};
+
+/* A page of the list of leases, or one lease with a page of its keys. */
+struct api_leases {
+    const struct api_lease *leases;
+    size_t count;
+    const struct api_lease_key *keys;
+    size_t key_count;
+    const char *next; /* the cursor; NULL at the end */
+};
 
 /* ---- the cluster ---- */
 

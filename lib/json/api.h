@@ -32,8 +32,8 @@ int api_error_decode(struct slice body, struct api_error *e, struct err *err);
 
 /* ---- items ---- */
 
-/* Encodes key, value, version and timestamp, as for a GET. The response to a PUT omits the
- * value. */
+/* Encodes a row, as for a GET. The response to a PUT omits the value. `created`, `writes` and `lease`
+ * are omitted if they are 0. */
 int api_item_encode(const struct row *row, bool with_value, struct buf *out);
 int api_deleted_encode(struct slice key, bool deleted, uint64_t version, struct buf *out);
 
@@ -47,6 +47,7 @@ struct api_item {
     struct buf key, value;
     bool has_value;
     uint64_t version, timestamp_ms;
+    uint64_t created, writes, lease; /* 0: absent */
     bool has_deleted, deleted;
 };
 void api_item_release(struct api_item *i);

@@ -28,6 +28,20 @@ static int public_code(int code)
     }
 }
 
+static int put_found(const struct api_error *e, struct buf *out)
+{
+    int code = buf_append_str(out, ",\"found\":[");
+    for (size_t i = 0; code == 0 && i < e->found_count; i++) {
+        const struct api_found *f = &e->found[i];
+        code = buf_append_str(out, i == 0 ? "{" : ",{");
+        code = code ? code : json_bytes_member("key", f->key, out);
+        code = code ? code : json_put_u64_after(out, ",\"version\":", f->version);
+        code = code ? code : json_put_bool_after(out, ",\"held\":", f->held);
+        code = code ? code : buf_append_str(out, f->fence ? ",\"fence\":true}" : "}");
+    }
+    return code < 0 ? code : buf_append_byte(out, ']');
+}
+
 int api_error_encode(const struct api_error *e, struct buf *out)
 {
     int code = json_put_text_after(out, "{\"error\":{\"code\":", err_name(public_code(e->code)));
@@ -48,6 +62,12 @@ int api_error_encode(const struct api_error *e, struct buf *out)
         code = json_put_u64_after(out, ",\"retry_after_ms\":", e->retry_after_ms);
     if (code == 0 && e->has_configuration_index)
         code = json_put_u64_after(out, ",\"configuration_index\":", e->configuration_index);
+    if (code == 0 && e->has_oldest)
+        code = json_put_u64_after(out, ",\"oldest\":", e->oldest);
+    if (code == 0 && e->found_count > 0)
+        code = put_found(e, out);
+    if (code == 0 && e->results_gone)
+        code = buf_append_str(out, ",\"results_gone\":true");
     return code < 0 ? code : buf_append_str(out, "}}");
 }
 
@@ -78,6 +98,8 @@ static void read_error(struct json_reader *r, struct api_error *e)
     json_read_u64(r, "retry_after_ms", false, &e->retry_after_ms);
     e->has_configuration_index =
         json_read_u64(r, "configuration_index", false, &e->configuration_index);
+    e->has_oldest = json_read_u64(r, "oldest", false, &e->oldest);
+    json_read_bool(r, "results_gone", false, &e->results_gone);
 }
 
 int api_error_decode(struct slice body, struct api_error *e, struct err *err)

@@ -1,15 +1,21 @@
 /* Items and scan pages: the responses to reads and writes of keys. */
 #include "lib/base/mem.h"
+#include "lib/base/opt.h"
 #include "lib/json/api.h"
 #include "lib/json/json_internal.h"
 
 /* ---- writing, without jansson because this is a hot path ---- */
 
-static int put_item(struct buf *out, const struct row *row, bool with_value)
+int json_put_lease_after(struct buf *out, const char *lead, uint64_t id)
 {
-    int code = buf_append_byte(out, '{');
-    if (code == 0)
-        code = json_bytes_member("key", row->key, out);
+    char digits[DECIMAL_BYTES];
+    decimal(id, digits);
+    return json_put_text_after(out, lead, digits);
+}
+
+int json_put_item_fields(struct buf *out, const struct row *row, bool with_value)
+{
+    int code = json_bytes_member("key", row->key, out);
     if (code == 0 && with_value) {
         code = buf_append_byte(out, ',');
         if (code == 0)
@@ -19,6 +25,20 @@ static int put_item(struct buf *out, const struct row *row, bool with_value)
         code = json_put_u64_after(out, ",\"version\":", row->version);
     if (code == 0)
         code = json_put_u64_after(out, ",\"timestamp\":", row->timestamp_ms);
+    if (code == 0 && row->created != 0)
+        code = json_put_u64_after(out, ",\"created\":", row->created);
+    if (code == 0 && row->writes != 0)
+        code = json_put_u64_after(out, ",\"writes\":", row->writes);
+    if (code == 0 && row->lease != 0)
+        code = json_put_lease_after(out, ",\"lease\":", row->lease);
+    return code;
+}
+
+static int put_item(struct buf *out, const struct row *row, bool with_value)
+{
+    int code = buf_append_byte(out, '{');
+    if (code == 0)
+        code = json_put_item_fields(out, row, with_value);
     return code < 0 ? code : buf_append_byte(out, '}');
 }
 
@@ -78,6 +98,19 @@ int api_page_sum_encode(const struct api_page_sum *p, struct buf *out)
 
 /* ---- reading ---- */
 
+bool json_read_lease(struct json_reader *r, const char *name, bool required, uint64_t *out)
+{
+    char digits[DECIMAL_BYTES];
+    *out = 0;
+    if (!json_read_text(r, name, required, digits, sizeof(digits)))
+        return false;
+    if (opt_parse_uint(digits, out) == 0)
+        return true;
+    *out = 0;
+    json_reader_fail(r, name, "must be the id of a lease");
+    return false;
+}
+
 static void item_init(struct api_item *i)
 {
     *i = (struct api_item){0};
@@ -99,6 +132,9 @@ static void read_item(struct json_reader *r, struct api_item *i)
     i->has_deleted = json_read_bool(r, "deleted", false, &i->deleted);
     json_read_u64(r, "version", true, &i->version);
     json_read_u64(r, "timestamp", false, &i->timestamp_ms);
+    json_read_u64(r, "created", false, &i->created);
+    json_read_u64(r, "writes", false, &i->writes);
+    json_read_lease(r, "lease", false, &i->lease);
 }
 
 int api_item_decode(struct slice body, struct api_item *i, struct err *err)

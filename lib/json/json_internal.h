@@ -37,6 +37,11 @@ int json_put_bool(struct buf *out, bool v);
 int json_put_u64_after(struct buf *out, const char *lead, uint64_t v);
 int json_put_text_after(struct buf *out, const char *lead, const char *text);
 int json_put_bool_after(struct buf *out, const char *lead, bool v);
+/* Appends the fields of an item, without braces. */
+struct row;
+int json_put_item_fields(struct buf *out, const struct row *row, bool with_value);
+/* Appends `lead` and then the id of a lease, which is a string. */
+int json_put_lease_after(struct buf *out, const char *lead, uint64_t id);
 
 /* ---- reading ---- */
 
@@ -81,6 +86,7 @@ bool json_text_is(struct slice text, const char *word);
  * than out_bytes - 1 is an error. */
 bool json_read_text(struct json_reader *r, const char *name, bool required, char *out,
                     size_t out_bytes);
+bool json_read_lease(struct json_reader *r, const char *name, bool required, uint64_t *out);
 bool json_read_hex64(struct json_reader *r, const char *name, bool required, uint64_t *out);
 bool json_read_hex128(struct json_reader *r, const char *name, bool required, struct digest *out);
 /* Like json_read_text, but the text must be a valid name or URL of a member (kv/command.h). */
