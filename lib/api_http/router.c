@@ -3,7 +3,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "lib/api_http/http_internal.h"
+#include "lib/api_http/watch_internal.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 
@@ -118,6 +118,7 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
     case BODY_BATCH: return ROUTER_BATCH_BODY;
     case BODY_PEER: return LIMIT_PEER_MESSAGE_BYTES;
     case BODY_CHUNK: return ROUTER_CHUNK_BODY;
+    case BODY_COMMAND: return LIMIT_ENTRY_BYTES;
     case BODY_SMALL: return ROUTER_SMALL_BODY;
     case BODY_NONE: break;
     }
@@ -388,10 +389,12 @@ void http_api_mount(struct http_api *api, const struct http_routes *routes)
 struct http_api *http_api_new(struct loop *loop, struct server *server,
                               const struct http_api_options *options)
 {
-    /* These concern the HTTP listener itself, so they are not operations. */
+    /* These concern the HTTP listener itself, so they are not operations. A watch is one, but
+     * has a responder of its own. */
     static const struct http_route own[] = {
         {HTTP_GET, "/livez", BODY_NONE, API_BEFORE_CLUSTER | API_WHILE_PAUSED | API_OPEN_HEALTH,
          serve_livez},
+        {HTTP_GET, "/watch", BODY_NONE, API_READS, serve_watch},
         {HTTP_GET, "/members/{id}/node", BODY_NONE, API_READS, relay_node},
         {HTTP_GET, "/members/{id}/backup", BODY_NONE, API_READS, relay_backup},
         {HTTP_DELETE, "/members/{id}/backup", BODY_NONE, API_WRITES, relay_backup},

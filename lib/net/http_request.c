@@ -278,6 +278,12 @@ bool http_request_gone(const struct http_request *request)
     return !((const struct request *)request)->connection;
 }
 
+bool http_request_ended(const struct http_request *request)
+{
+    const struct http_connection *c = ((const struct request *)request)->connection;
+    return !c || c->ended;
+}
+
 /* Compares the first letter first. Each request is searched for a dozen headers that it does not
  * have, and this rejects most of them cheaply. */
 static bool same_name(const char *a, const char *b)

@@ -249,15 +249,11 @@ bool http_stream_begin(struct http_request *request, const struct http_reply *re
     return true;
 }
 
-bool http_stream_write(struct http_request *request, struct slice data)
+static void queue_chunk(const struct request *r, struct slice data)
 {
-    const struct request *r = (const struct request *)request;
     struct connection *to = r->connection->connection;
-    ASSERT(r->state == REQUEST_STREAMED);
-    if (connection_unsent(to) >= LIMIT_HTTP_STREAM_BYTES)
-        return false;
     if (data.len == 0) /* an empty chunk would end the body */
-        return true;
+        return;
     char *text = (char *)connection_reserve(to, CHUNK_FRAME_BYTES + data.len), *end = text;
     if (!r->head.old)
         end += snprintf(end, CHUNK_FRAME_BYTES, "%zx\r\n", data.len);
@@ -266,14 +262,34 @@ bool http_stream_write(struct http_request *request, struct slice data)
         end = mempcpy(end, "\r\n", 2);
     connection_commit(to, (size_t)(end - text));
     http_connection_wrote(r->connection);
+}
+
+bool http_stream_write(struct http_request *request, struct slice data)
+{
+    const struct request *r = (const struct request *)request;
+    ASSERT(r->state == REQUEST_STREAMED);
+    if (connection_unsent(r->connection->connection) >= LIMIT_HTTP_STREAM_BYTES)
+        return false;
+    queue_chunk(r, data);
     return true;
+}
+
+bool http_stream_blocked(const struct http_request *request)
+{
+    return connection_blocked(((const struct request *)request)->connection->connection);
+}
+
+void http_stream_close(struct http_request *request, struct slice last, bool whole)
+{
+    struct request *r = (struct request *)request;
+    ASSERT(r->state == REQUEST_STREAMED);
+    queue_chunk(r, last);
+    if (whole && !r->head.old)
+        connection_write(r->connection->connection, "0\r\n\r\n", 5);
+    finish(r);
 }
 
 void http_stream_end(struct http_request *request)
 {
-    struct request *r = (struct request *)request;
-    ASSERT(r->state == REQUEST_STREAMED);
-    if (!r->head.old)
-        connection_write(r->connection->connection, "0\r\n\r\n", 5);
-    finish(r);
+    http_stream_close(request, slice_str(""), true);
 }

@@ -82,6 +82,18 @@ bool reply_send(struct api_site *site, struct http_request *r, struct reply *rep
     return true;
 }
 
+bool reply_stream_begin(const struct api_site *site, struct http_request *r,
+                        const struct reply *reply, const struct http_stream *stream)
+{
+    struct reply_texts texts = {.index = "", .etag = ""};
+    struct http_header headers[REPLY_HEADERS];
+    const struct http_reply out = {.status = reply->status,
+                                   .content_type = reply->content_type,
+                                   .headers = headers,
+                                   .header_count = put_headers(site, reply, &texts, headers)};
+    return http_stream_begin(r, &out, stream);
+}
+
 bool reply_send_error(struct api_site *site, struct http_request *r, struct reply *reply,
                       const struct api_error *e)
 {

@@ -12,7 +12,15 @@
 /* ---- routes ---- */
 
 /* The kind of body that a route takes, which determines its size limit. */
-enum route_body { BODY_NONE, BODY_VALUE, BODY_BATCH, BODY_SMALL, BODY_PEER, BODY_CHUNK };
+enum route_body {
+    BODY_NONE,
+    BODY_VALUE,
+    BODY_BATCH,
+    BODY_SMALL,
+    BODY_PEER,
+    BODY_CHUNK,
+    BODY_COMMAND
+};
 
 struct http_route {
     enum http_method method; /* GET includes HEAD */
@@ -58,6 +66,9 @@ static inline void reply_header(struct reply *reply, const char *name, const cha
 
 /* Returns false if a 429 was sent instead, because too many replies are waiting to be read. */
 bool reply_send(struct api_site *site, struct http_request *r, struct reply *reply);
+/* Like http_stream_begin, with the common headers. `reply` has a content type and no body. */
+bool reply_stream_begin(const struct api_site *site, struct http_request *r,
+                        const struct reply *reply, const struct http_stream *stream);
 /* Sends `e` as the body of `reply`. If the status is 0, that of the error is used. */
 bool reply_send_error(struct api_site *site, struct http_request *r, struct reply *reply,
                       const struct api_error *e);

@@ -52,6 +52,9 @@ static inline bool http_request_writes(const struct http_request *r)
 const char *http_request_header(const struct http_request *r, const char *name, unsigned *count);
 /* Returns whether the client has disconnected, so that a reply would be discarded. */
 bool http_request_gone(const struct http_request *r);
+/* Returns whether the client has disconnected or closed its side. A client that has merely exited looks
+ * like one that has closed its side and still awaits the reply, so a long wait should end on this. */
+bool http_request_ended(const struct http_request *r);
 /* Frees the body early, for a handler that has decoded it and may take long to reply. */
 void http_request_drop_body(struct http_request *r);
 /* For use in the `refusal` callback: returns whether the request had been passed to `handle`. */
@@ -96,7 +99,13 @@ bool http_stream_begin(struct http_request *r, const struct http_reply *reply,
 /* Queues a copy of `data`. Returns false, without queueing it, while LIMIT_HTTP_STREAM_BYTES are
  * waiting for the client. */
 bool http_stream_write(struct http_request *r, struct slice data);
+/* Returns whether more than a few KiB may be waiting. If so, `ready` or `gone` will follow. If not, a
+ * write is accepted. */
+bool http_stream_blocked(const struct http_request *r);
 void http_stream_end(struct http_request *r); /* frees the request */
+/* Like http_stream_end, but first queues `last`, however much is waiting. Unless `whole` is set, the
+ * final chunk is omitted, which tells the client that the body is incomplete. */
+void http_stream_close(struct http_request *r, struct slice last, bool whole);
 
 /* ---- the server ---- */
 

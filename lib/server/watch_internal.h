@@ -2,15 +2,22 @@
 #ifndef RAFTKV_SERVER_WATCH_INTERNAL_H
 #define RAFTKV_SERVER_WATCH_INTERNAL_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct api_call;
+struct replica_answer;
+struct replica_request;
 struct server;
 struct watches;
 
 struct watches *watches_new(struct server *s);
 void watches_free(struct watches *w);
 void watch_serve(struct server *s, struct api_call *call);
+/* The replica's `read` and `answer` callbacks. These return false if the request is not the watches'. */
+bool watches_read_ready(struct watches *w, const struct replica_request *r);
+bool watches_read_refused(struct watches *w, const struct replica_request *r,
+                          const struct replica_answer *a);
 /* Reports that the state has advanced, by entries or by a snapshot. */
 void watches_applied(struct watches *w);
 void watches_turn(struct watches *w, uint64_t now_us); /* at the end of each loop iteration */

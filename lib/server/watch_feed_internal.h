@@ -1,0 +1,210 @@
+/*
+ * The private state of the watches:
+ *
+ *   watch.c        their beginning and end, the read index, and the scheduling of passes
+ *   watch_feed.c   the delivery of events, and the memory that undelivered ones take
+ *   watch_pass.c   the reads on the state machine thread
+ *   watch_index.c  the tree that finds the feeds of a key
+ *
+ * A watcher is a position, and takes its events from a feed. Watchers that are up to date share one
+ * feed for each range and form. A watcher that is behind has a private feed, which is filled with one
+ * slice of the history at a time. Queued events can always be dropped, because they can be read again.
+ *
+ *                        it has reached the live position
+ *     starting -> private -------------------------------> shared
+ *                    ^------------------------------------------'
+ *                        it holds too much, or the live position has left the history
+ *
+ * All reading is done by one pass at a time. A pass reads on from the live position for all shared
+ * feeds, and then a slice for some private ones. While it is under way, the loop leaves the tree and
+ * the passes' fields of the feeds alone, so no lock is needed.
+ */
+#ifndef RAFTKV_SERVER_WATCH_FEED_INTERNAL_H
+#define RAFTKV_SERVER_WATCH_FEED_INTERNAL_H
+
+#include "lib/base/prng.h"
+#include "lib/server/server_internal.h"
+#include "lib/server/watch.h"
+
+enum {
+    WATCH_PASS_SLICES = 256,
+    WATCH_HELD_BYTES = 32 << 20,    /* all queued events, apart from the largest */
+    WATCH_PRIVATE_BYTES = 16 << 20, /* beyond this in private feeds, they read no large event */
+};
+
+/* An encoded event, which several feeds may have queued. */
+struct watch_note {
+    struct api_watch_event event;
+    struct slice key;
+    uint8_t *text; /* the key and the encoded event */
+    size_t bytes;
+    uint32_t links;
+    bool counted; /* in held_bytes */
+};
+
+struct watch_link {
+    struct watch_link *next;
+    struct watch_note *note;
+    uint64_t since_us;
+    uint64_t offset;  /* the feed's `appended` after this link */
+    uint32_t readers; /* the watchers that have yet to pass it */
+};
+
+/* Everything before `version` has been read, and its events up to `key` unless that is empty. With
+ * `initial`, the state before `version` has been read up to `key`. */
+struct watch_cursor {
+    kv_version version;
+    bool initial;
+    struct buf key;
+};
+
+struct watch_selection {
+    struct slice low, high; /* `high` is exclusive; empty: unbounded */
+    api_watch_encoder *encoder;
+    unsigned parts;
+};
+
+TAILQ_HEAD(watchers, watcher);
+
+struct watch_feed {
+    struct watch_selection selection;
+
+    /* The tree of shared feeds. */
+    struct watch_feed *left, *right;
+    struct slice reach; /* the highest `high` in this subtree */
+    uint64_t priority;
+
+    /* These belong to the pass while it is under way. */
+    struct watch_link *fresh, *fresh_last;
+    LIST_ENTRY(watch_feed) touched_link;
+    bool touched;
+    kv_version touched_version; /* that of its latest event */
+    struct watch_cursor end;    /* private: where its slice begins, and afterwards where it ends */
+    bool needs_space;           /* private: the slice has stopped before a large event */
+    int code;
+
+    /* These belong to the loop. */
+    bool shared;
+    bool reading, has_end; /* private: a pass has it; its watcher has yet to advance to `end` */
+    uint32_t members;
+    struct watcher *owner; /* private */
+    struct watchers idle;  /* shared: the members that have taken all events */
+    struct watch_link *last;
+    uint64_t appended;
+    SLIST_ENTRY(watch_feed) unused_link;
+
+    uint8_t bounds[];
+};
+
+struct watcher {
+    struct watches *watches;
+    struct api_call *call;
+    struct watch_feed *feed;
+    struct watch_link *head; /* the next event to offer; NULL: none is queued */
+    struct watch_cursor at;  /* the version is 0 while it is starting */
+    TAILQ_ENTRY(watcher) all_link, idle_link, link;
+    struct watchers *list; /* the list that `link` is in, or NULL */
+    uint64_t round;        /* the first read index that was requested after it arrived */
+    kv_version began;      /* the node's version when it was accepted */
+    uint64_t deadline_us, progress_us;
+    enum api_watch_flush why; /* for the next flush */
+    bool paused;
+    bool refused; /* the front end may have taken a part of the next event */
+};
+
+struct watch_pass {
+    struct replica_request handle; /* must be the first field; the replica never sees it */
+    struct machine_read work;
+    struct member *member;
+    uint64_t round; /* the read index that it follows */
+    struct watch_feed *tree;
+    struct event_position live;
+    struct watch_feed *slices[WATCH_PASS_SLICES];
+    uint32_t slice_count;
+    size_t slice_bytes;
+    bool has_space; /* for large events in slices */
+
+    /* The results. */
+    LIST_HEAD(, watch_feed) touched; /* shared feeds with new events, or an unfinished version */
+    uint32_t slices_read;
+    int live_code;
+    struct err err;
+    kv_version version, floor;
+    bool upgraded;
+};
+
+enum watch_probe { PROBE_IDLE, PROBE_ASKED, PROBE_READY };
+
+struct watches {
+    struct server *server;
+    struct loop_timer *sweep;
+    struct loop_wake *wake;
+    struct prng prng;
+    bool stopped;
+
+    struct watchers all;
+    struct watchers starting; /* waiting for a read index, in the order of arrival */
+    struct watchers ready;    /* due for a delivery */
+    struct watchers behind;   /* due for a slice, or to join a shared feed */
+    struct watchers large;    /* the same, once there is space for a large event */
+    uint64_t open, sharing, events, compacted;
+
+    struct watch_pass pass;
+    bool passing;
+    bool advanced;              /* the state has changed since the last pass was posted */
+    kv_version version;         /* the state's version in the last pass */
+    struct event_position live; /* the shared feeds have all events before it */
+    struct watch_feed *tree;
+    SLIST_HEAD(, watch_feed) unused; /* shared feeds without members, which are still in the tree */
+
+    size_t held_bytes, private_bytes;
+    const struct watch_note *largest;
+
+    /* Read indexes are numbered in rounds. */
+    struct replica_request request;
+    enum watch_probe probe;
+    bool probe_wanted;
+    uint64_t asked, indexed,
+        served; /* the last round that was requested, obtained, and read after */
+    uint64_t served_us;
+    uint64_t doubt_us; /* when a confirmation became due; 0: none is */
+};
+
+/* ---- watch.c ---- */
+void watcher_end(struct watcher *w, const struct api_error *e); /* `e` may be NULL; frees `w` */
+
+/* ---- watch_feed.c ---- */
+void watch_cursor_set(struct watch_cursor *c, kv_version version, struct slice key);
+void watcher_move(struct watcher *w, struct watchers *list); /* NULL: to no list */
+void watcher_attach(struct watcher *w, const struct watch_selection *selection); /* privately */
+/* Updates the position that the front end sees, and takes the watcher from its feed. */
+void watcher_detach(struct watcher *w);
+void watcher_wake(struct watcher *w); /* schedules a delivery, unless something else will */
+void watcher_deliver(struct watcher *w, uint64_t now_us); /* may end the watcher */
+/* Moves a watcher with an empty private feed to a shared one, if it has reached the live position.
+ * No pass may be under way. */
+bool watcher_share(struct watcher *w);
+/* Drops the queued events, and makes the feed private. */
+void watcher_fall_behind(struct watcher *w);
+bool watcher_holds_too_much(const struct watcher *w, uint64_t now_us);
+/* Queues the events that a pass has read, and wakes the watchers. If `keep` is false, or there are no
+ * watchers, it discards them. */
+void watch_feed_publish(struct watches *ws, struct watch_feed *f, bool keep, uint64_t now_us);
+void watch_feed_free(struct watch_feed *f);
+void watch_feeds_prune(struct watches *ws);                 /* no pass may be under way */
+void watch_feeds_shed(struct watches *ws, uint64_t now_us); /* enforces WATCH_HELD_BYTES */
+
+/* ---- watch_pass.c ---- */
+void watch_pass_evaluate(struct replica_request *handle, struct state *state);
+
+/* ---- watch_index.c ---- */
+bool watch_selects(const struct watch_selection *s, struct slice key);
+struct watch_feed *watch_index_find(struct watch_feed *tree, const struct watch_selection *s);
+/* These return the new root. A feed that is inserted must have a random priority. */
+struct watch_feed *watch_index_insert(struct watch_feed *tree, struct watch_feed *f);
+struct watch_feed *watch_index_remove(struct watch_feed *tree, const struct watch_feed *f);
+/* Calls `each` for the feeds that select the key. */
+void watch_index_visit(struct watch_feed *tree, struct slice key,
+                       void (*each)(void *, struct watch_feed *), void *argument);
+
+#endif
