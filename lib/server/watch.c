@@ -1,10 +1,4 @@
-/*
- * The beginning and the end of watches, and the scheduling of their work; see watch_feed_internal.h.
- *
- * A watch begins with the first pass after a read index. While any watch is open, the node also
- * requests one every election timeout. A pass after it proves that the node has contact with a leader
- * and applies entries, so that a silent stream really means that nothing has changed.
- */
+/* The beginning and the end of watches, and the scheduling of their work; see watch_feed_internal.h. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -14,8 +8,6 @@
 
 enum {
     SWEEP_US = 100000,
-    PATIENCE_TIMEOUTS = 4, /* election timeouts without a confirmation, after which watches end */
-    PATIENCE_MIN_US = 3000000,
     TURN_DELIVERIES = 128, /* in one loop iteration; each may cost a system call at its end */
     TURN_US = 1000,
     SHARES_BYTES = 8 << 20,
@@ -202,61 +194,6 @@ static void begin(struct watcher *w, uint64_t now_us)
         watcher_wake(w);
 }
 
-/* ---- the read index ---- */
-
-static uint64_t election_timeout_us(const struct watches *ws)
-{
-    return member_options(ws->server->member)->election_timeout_ms * 1000;
-}
-
-static uint64_t patience_us(const struct watches *ws)
-{
-    uint64_t us = PATIENCE_TIMEOUTS * election_timeout_us(ws);
-    return us > PATIENCE_MIN_US ? us : PATIENCE_MIN_US;
-}
-
-bool watches_read_ready(struct watches *ws, const struct replica_request *r)
-{
-    if (r != &ws->request)
-        return false;
-    ws->probe = PROBE_READY; /* the replica cannot be called from its own callback */
-    return true;
-}
-
-/* After a timeout, the next sweep asks again for the watchers that still have time. */
-bool watches_read_refused(struct watches *ws, const struct replica_request *r,
-                          const struct replica_answer *a)
-{
-    struct api_error e;
-    struct watcher *w;
-    if (r != &ws->request)
-        return false;
-    ws->probe = PROBE_IDLE;
-    error_from_answer(&e, a);
-    while (a->code != ERR_TIMEOUT && (w = TAILQ_FIRST(&ws->starting)) && w->round <= ws->asked)
-        watcher_end(w, &e);
-    return true;
-}
-
-static void probe(struct watches *ws, struct replica *replica, uint64_t now_us)
-{
-    if (ws->probe == PROBE_READY) {
-        ws->probe = replica_read_done(replica, &ws->request, now_us) ? PROBE_IDLE : PROBE_ASKED;
-        if (ws->probe == PROBE_IDLE)
-            ws->indexed = ws->asked;
-    }
-    if (ws->probe != PROBE_IDLE || !ws->probe_wanted)
-        return;
-    ws->probe = PROBE_ASKED;
-    ws->probe_wanted = false;
-    ws->asked++;
-    ws->request = (struct replica_request){.mode = REPLICA_LINEARIZABLE,
-                                           .received_us = now_us,
-                                           .deadline_us = now_us + patience_us(ws)};
-    replica_read_request(replica, &ws->request, now_us);
-    loop_wake_send(ws->wake); /* the replica has had its turn in this iteration */
-}
-
 /* ---- passes ---- */
 
 static void copy_position(struct event_position *to, const struct event_position *from)
@@ -406,7 +343,7 @@ void watches_turn(struct watches *ws, uint64_t now_us)
     struct watcher *w;
     if (ws->open == 0 && ws->probe == PROBE_IDLE && !ws->tree)
         return;
-    probe(ws, replica, now_us);
+    watch_probe_turn(ws, replica, now_us);
     for (int n = 0; (w = TAILQ_FIRST(&ws->ready)) != NULL; n++) {
         if (n == TURN_DELIVERIES || (n > 0 && clock_now_us() > now_us + TURN_US)) {
             loop_wake_send(ws->wake);
@@ -426,7 +363,7 @@ static void sweep_watcher(struct watcher *w, uint64_t now_us)
     if (w->list == &ws->starting) {
         if (now_us >= w->deadline_us)
             end_with(w, ERR_TIMEOUT, "this node could not confirm in time that it is up to date");
-    } else if (ws->doubt_us != 0 && now_us > ws->doubt_us + patience_us(ws)) {
+    } else if (watch_probe_overdue(ws, now_us)) {
         end_with(w, ERR_NO_LEADER,
                  "this node cannot confirm with a leader that it is up to date; use another node");
     } else if (w->why != API_WATCH_BEGIN && w->call->responder->gone(w->call)) {
@@ -453,9 +390,7 @@ static void sweep(void *watches)
     }
     if (ws->open == 0)
         return;
-    if (ws->doubt_us == 0 && now_us >= ws->served_us + election_timeout_us(ws))
-        ws->doubt_us = now_us;
-    ws->probe_wanted |= ws->doubt_us != 0 && ws->probe == PROBE_IDLE;
+    watch_probe_tick(ws, now_us);
     loop_timer_at(ws->sweep, now_us + SWEEP_US);
     loop_wake_send(ws->wake);
 }

@@ -1,7 +1,8 @@
 /*
  * The private state of the watches:
  *
- *   watch.c        their beginning and end, the read index, and the scheduling of passes
+ *   watch.c        their beginning and end, and the scheduling of passes
+ *   watch_probe.c  the read index that they share
  *   watch_feed.c   the delivery of events, and the memory that undelivered ones take
  *   watch_pass.c   the reads on the state machine thread
  *   watch_index.c  the tree that finds the feeds of a key
@@ -168,10 +169,18 @@ struct watches {
         served; /* the last round that was requested, obtained, and read after */
     uint64_t served_us;
     uint64_t doubt_us; /* when a confirmation became due; 0: none is */
+    raft_index stored; /* the durable index when the commit index was last asked for */
+    unsigned commit_probes;
 };
 
 /* ---- watch.c ---- */
 void watcher_end(struct watcher *w, const struct api_error *e); /* `e` may be NULL; frees `w` */
+
+/* ---- watch_probe.c ---- */
+void watch_probe_turn(struct watches *ws, struct replica *replica, uint64_t now_us);
+void watch_probe_tick(struct watches *ws, uint64_t now_us); /* regularly, while a watch is open */
+/* Returns whether the node has gone too long without a confirmation that it is up to date. */
+bool watch_probe_overdue(const struct watches *ws, uint64_t now_us);
 
 /* ---- watch_feed.c ---- */
 void watch_cursor_set(struct watch_cursor *c, kv_version version, struct slice key);

@@ -1,0 +1,97 @@
+/*
+ * The read index that all watches share. One is in flight at a time, and it has three uses:
+ *
+ * - A watch begins with the first pass after a read index that was requested after its arrival.
+ * - While any watch is open, one is requested every election timeout. A pass after it proves that the
+ *   node has contact with a leader and applies entries, so that a silent stream really means that
+ *   nothing has changed.
+ * - Its reply carries the commit index, which a follower would otherwise learn only from the next
+ *   append or heartbeat.
+ */
+#include "lib/server/watch_feed_internal.h"
+
+enum {
+    PATIENCE_TIMEOUTS = 4, /* election timeouts without a confirmation, after which watches end */
+    PATIENCE_MIN_US = 3000000,
+    COMMIT_PROBES = 8, /* for the same entries; after that, a heartbeat will tell */
+};
+
+static uint64_t election_timeout_us(const struct watches *ws)
+{
+    return member_options(ws->server->member)->election_timeout_ms * 1000;
+}
+
+static uint64_t patience_us(const struct watches *ws)
+{
+    uint64_t us = PATIENCE_TIMEOUTS * election_timeout_us(ws);
+    return us > PATIENCE_MIN_US ? us : PATIENCE_MIN_US;
+}
+
+bool watches_read_ready(struct watches *ws, const struct replica_request *r)
+{
+    if (r != &ws->request)
+        return false;
+    ws->probe = PROBE_READY; /* the replica cannot be called from its own callback */
+    return true;
+}
+
+/* After a timeout, the next sweep asks again for the watchers that still have time. */
+bool watches_read_refused(struct watches *ws, const struct replica_request *r,
+                          const struct replica_answer *a)
+{
+    struct api_error e;
+    struct watcher *w;
+    if (r != &ws->request)
+        return false;
+    ws->probe = PROBE_IDLE;
+    error_from_answer(&e, a);
+    while (a->code != ERR_TIMEOUT && (w = TAILQ_FIRST(&ws->starting)) && w->round <= ws->asked)
+        watcher_end(w, &e);
+    return true;
+}
+
+/* Returns whether a follower with watches should ask if the entries that it has stored are committed. */
+static bool awaits_commit(struct watches *ws, const struct raft *raft)
+{
+    raft_index stored = raft_durable_index(raft);
+    if (!ws->tree || raft_state(raft) != RAFT_FOLLOWER || stored <= raft_commit_index(raft))
+        return false;
+    if (stored != ws->stored)
+        ws->commit_probes = 0;
+    ws->stored = stored;
+    if (ws->commit_probes == COMMIT_PROBES)
+        return false;
+    ws->commit_probes++;
+    return true;
+}
+
+void watch_probe_turn(struct watches *ws, struct replica *replica, uint64_t now_us)
+{
+    if (ws->probe == PROBE_READY) {
+        ws->probe = replica_read_done(replica, &ws->request, now_us) ? PROBE_IDLE : PROBE_ASKED;
+        if (ws->probe == PROBE_IDLE)
+            ws->indexed = ws->asked;
+    }
+    if (ws->probe != PROBE_IDLE || !(ws->probe_wanted || awaits_commit(ws, replica_raft(replica))))
+        return;
+    ws->probe = PROBE_ASKED;
+    ws->probe_wanted = false;
+    ws->asked++;
+    ws->request = (struct replica_request){.mode = REPLICA_LINEARIZABLE,
+                                           .received_us = now_us,
+                                           .deadline_us = now_us + patience_us(ws)};
+    replica_read_request(replica, &ws->request, now_us);
+    loop_wake_send(ws->wake); /* the replica has had its turn in this iteration */
+}
+
+bool watch_probe_overdue(const struct watches *ws, uint64_t now_us)
+{
+    return ws->doubt_us != 0 && now_us > ws->doubt_us + patience_us(ws);
+}
+
+void watch_probe_tick(struct watches *ws, uint64_t now_us)
+{
+    if (ws->doubt_us == 0 && now_us >= ws->served_us + election_timeout_us(ws))
+        ws->doubt_us = now_us;
+    ws->probe_wanted |= ws->doubt_us != 0 && ws->probe == PROBE_IDLE;
+}
