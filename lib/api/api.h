@@ -149,8 +149,8 @@ struct api_request {
             size_t count;
         } txn;
         struct {
-            const struct command *command;
-            enum api_op counted_as; /* in the metrics */
+            const struct command *command; /* its session is replaced by `session` */
+            enum api_op counted_as;        /* in the metrics */
         } command;
         struct {
             struct slice writes; /* as in struct command */
@@ -252,6 +252,8 @@ struct api_responder {
     bool (*gone)(const struct api_call *call);
 };
 
+typedef void api_finisher(void *server, struct api_call *call, struct api_response *response);
+
 /* A front end embeds this in its own record of a request, which it frees in `done`. */
 struct api_call {
     struct api_request request;
@@ -260,7 +262,7 @@ struct api_call {
 
     /* Set by the server, which sees each response before the responder does. */
     enum outcome refused_outcome; /* the outcome to report if the call is refused without effect */
-    void (*finish)(void *server, struct api_call *call, struct api_response *response);
+    api_finisher *finish;
     void *server;
 };
 

@@ -2,7 +2,8 @@
  * The cursor of a scan is the unpadded base64url (RFC 4648, section 5) of these little-endian
  * fields, shown with their sizes in bytes:
  *
- *   version 1 | flags 1 | length of prefix, start, end, after 2 each | start | end | after | crc 4
+ *   version 1 | flags 1 | length of prefix, start, end, after 2 each | start | end | after |
+ *   at 8, only with CURSOR_AT | crc 4
  *
  * The prefix is not stored separately, because `after`, like every key of the scan, begins with
  * it.
@@ -17,6 +18,7 @@
 #include <endian.h>
 #include <string.h>
 
+#include "lib/api/types.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 
@@ -24,10 +26,12 @@ enum {
     CURSOR_VERSION = 1,
     CURSOR_REVERSE = 1,
     CURSOR_KEYS_ONLY = 2,
+    CURSOR_AT = 4,
+    CURSOR_AT_BYTES = 8,
     CURSOR_FIELDS = 4,
     CURSOR_HEAD_BYTES = 2 + 2 * CURSOR_FIELDS,
     CURSOR_CRC_BYTES = 4,
-    CURSOR_RAW_MAX = CURSOR_HEAD_BYTES + 3 * LIMIT_KEY_BYTES + CURSOR_CRC_BYTES,
+    CURSOR_RAW_MAX = CURSOR_HEAD_BYTES + 3 * LIMIT_KEY_BYTES + CURSOR_AT_BYTES + CURSOR_CRC_BYTES,
 };
 _Static_assert(LIMIT_KEY_BYTES <= UINT16_MAX, "lengths have two bytes");
 _Static_assert((CURSOR_RAW_MAX + 2) / 3 * 4 <= LIMIT_CURSOR_BYTES, "the longest cursor fits");
@@ -64,8 +68,8 @@ int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct 
         return ERR_TOO_LARGE;
     uint8_t raw[CURSOR_RAW_MAX];
     raw[0] = CURSOR_VERSION;
-    raw[1] =
-        (uint8_t)((scan->reverse ? CURSOR_REVERSE : 0) | (scan->keys_only ? CURSOR_KEYS_ONLY : 0));
+    raw[1] = (uint8_t)((scan->reverse ? CURSOR_REVERSE : 0) |
+                       (scan->keys_only ? CURSOR_KEYS_ONLY : 0) | (scan->at ? CURSOR_AT : 0));
     put16(raw + 2, scan->prefix.len);
     put16(raw + 4, scan->start.len);
     put16(raw + 6, scan->end.len);
@@ -76,6 +80,11 @@ int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct 
         if (parts[i].len > 0)
             memcpy(raw + len, parts[i].data, parts[i].len);
         len += parts[i].len;
+    }
+    if (scan->at) {
+        uint64_t at = htole64(scan->at);
+        memcpy(raw + len, &at, sizeof(at));
+        len += sizeof(at);
     }
     uint32_t crc = htole32(cursor_crc(restored, raw, len));
     memcpy(raw + len, &crc, sizeof(crc));
@@ -150,7 +159,15 @@ int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor 
 
     size_t prefix_len = get16(raw + 2), start_len = get16(raw + 4), end_len = get16(raw + 6),
            after_len = get16(raw + 8);
-    if (raw[1] & ~(CURSOR_REVERSE | CURSOR_KEYS_ONLY) || start_len > LIMIT_KEY_BYTES ||
+    uint64_t at = 0;
+    if (raw[1] & CURSOR_AT) {
+        len -= CURSOR_AT_BYTES; /* the head alone is longer */
+        memcpy(&at, raw + len, sizeof(at));
+        at = le64toh(at);
+        if (at == 0 || at > API_NUMBER_MAX)
+            return err_set(err, ERR_BAD_REQUEST, bad);
+    }
+    if (raw[1] & ~(CURSOR_REVERSE | CURSOR_KEYS_ONLY | CURSOR_AT) || start_len > LIMIT_KEY_BYTES ||
         end_len > LIMIT_KEY_BYTES || after_len == 0 || after_len > LIMIT_KEY_BYTES ||
         prefix_len > after_len || CURSOR_HEAD_BYTES + start_len + end_len + after_len != len)
         return err_set(err, ERR_BAD_REQUEST, bad);
@@ -171,5 +188,6 @@ int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor 
     ASSERT(code == 0);
     c->reverse = raw[1] & CURSOR_REVERSE;
     c->keys_only = raw[1] & CURSOR_KEYS_ONLY;
+    c->at = at;
     return 0;
 }

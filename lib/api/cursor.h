@@ -6,13 +6,14 @@
 #include "lib/base/err.h"
 #include "lib/kv/state.h"
 
-/* A cursor is opaque text (base64url) that holds the scan's bounds, its direction, keys_only and
- * the last key returned. `restored` is the index at which the log of a restored cluster begins,
+/* A cursor is opaque text (base64url) that holds the scan's bounds, its direction, keys_only, `at`
+ * and the last key returned. `restored` is the index at which the log of a restored cluster begins,
  * or 0 if the cluster was never restored. A cursor that was made with a different value is
  * rejected. */
 struct scan_cursor {
     struct buf prefix, start, end, after;
     bool reverse, keys_only;
+    kv_version at; /* 0: each page shows the present */
 };
 int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct slice last_key,
                        struct buf *out);

@@ -4,8 +4,12 @@
  *   router.c        matching a route, and the checks that every request passes
  *   origin.c        the checks of Host and Origin, against foreign web pages
  *   routes.c        the table of operations' routes, and the path of a call through it
- *   kv_decode.c     requests for keys: conditions, sessions and parameters
+ *   decode.c        the sessions, fences and parameters that requests share
+ *   kv_decode.c     requests for keys: conditions and parameters
  *   kv_encode.c     their responses
+ *   txn_decode.c    transactions, range deletes and the calls on leases
+ *   txn_encode.c    their responses
+ *   forwarded.c     the routes that only followers use
  *   admin_decode.c  requests about the cluster and the node
  *   admin_encode.c  their responses
  *   prometheus.c    the text of /metrics
@@ -17,6 +21,7 @@
 
 #include "lib/api_http/http_api.h"
 #include "lib/json/api.h"
+#include "lib/json/api_txn.h"
 
 /* One HTTP request and the call that it was decoded into. */
 struct http_exchange {
@@ -29,7 +34,7 @@ struct http_exchange {
     struct buf bytes; /* a decoded key, or the writes of a batch */
     struct query_parameter *parameters;
     size_t parameter_count;
-    void *arguments;
+    void *arguments, *fences;
 
     uint64_t limit, actual; /* set by a decoder that fails with ERR_TOO_LARGE */
     bool by_accept;         /* get: the Accept header has selected the form of the value */
@@ -59,7 +64,7 @@ struct router_entry {
     const struct http_routes *mount;
 };
 
-enum { ROUTER_ENTRIES_MAX = 64, ROUTER_MOUNTS_MAX = 4 };
+enum { ROUTER_ENTRIES_MAX = 80, ROUTER_MOUNTS_MAX = 4 };
 
 struct http_api {
     struct http_api_options options;
@@ -67,6 +72,7 @@ struct http_api {
     struct server *server;
     struct api_site *site;
     struct http_server *listener;
+    char lease_header[DECIMAL_BYTES]; /* for the reply that is being sent */
     struct router_entry entries[ROUTER_ENTRIES_MAX];
     struct http_routes mounts[ROUTER_MOUNTS_MAX];
     size_t entry_count, mount_count;
@@ -92,8 +98,21 @@ void exchange_begin(struct http_api *api, const struct operation_route *route,
 http_decoder decode_get, decode_put, decode_delete, decode_scan, decode_batch, decode_page_write;
 http_encoder encode_get, encode_put, encode_delete, encode_scan, encode_batch;
 extern const struct api_row_encoder rows_as_json, rows_as_bytes, rows_as_digest;
+#define KEY_METHODS "GET, HEAD, PUT, DELETE" /* POST is allowed only with ?add */
 /* Returns whether the request's If-None-Match lists this version. */
 bool client_has_version(const struct http_exchange *x, uint64_t version);
+
+/* ---- txn_decode.c, txn_encode.c ---- */
+http_decoder decode_txn, decode_delete_range, decode_lease_write, decode_lease_read;
+http_encoder encode_txn, encode_add, encode_result, encode_leases;
+
+/* ---- forwarded.c ---- */
+http_decoder decode_command;
+http_encoder encode_command, encode_clock;
+void forwarded_command_encode(const struct command *command, struct buf *body);
+/* Decodes the body of a reply with status 200 to API_COMMAND or API_CLOCK. */
+int forwarded_reply_decode(const struct api_request *q, struct slice body,
+                           struct apply_result *storage, struct api_response *response);
 
 /* ---- admin_decode.c, admin_encode.c, prometheus.c ---- */
 http_decoder decode_nothing, decode_node, decode_ready, decode_newcomer, decode_member_change,

@@ -1,10 +1,9 @@
-/* Decodes the requests for keys: their conditions, sessions and parameters. */
+/* Decodes the requests for keys: their conditions and parameters. */
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
-#include "lib/api_http/http_internal.h"
-#include "lib/base/mem.h"
+#include "lib/api_http/decode_internal.h"
 #include "lib/base/opt.h"
 
 /* ---- headers ---- */
@@ -72,29 +71,23 @@ bool client_has_version(const struct http_exchange *x, uint64_t version)
     return tags && tags_have(tags, version, &has) && has;
 }
 
-static int once(const struct http_request *r, const char *name, const char **value, struct err *err)
-{
-    unsigned count = 0;
-    *value = http_request_header(r, name, &count);
-    return count > 1 ? err_set(err, ERR_BAD_REQUEST, "%s is given %u times", name, count) : 0;
-}
-
-static int decode_conditions(struct http_exchange *x, struct err *err)
+int decode_conditions(struct http_exchange *x, struct err *err)
 {
     struct api_request *q = &x->call.request;
+    bool writes = q->op == API_PUT || q->op == API_LOCK || q->op == API_ADD;
     const char *match, *none_match;
-    int code = once(x->http, "If-Match", &match, err);
+    int code = header_once(x->http, "If-Match", &match, err);
     if (code == 0)
-        code = once(x->http, "If-None-Match", &none_match, err);
+        code = header_once(x->http, "If-None-Match", &none_match, err);
     if (code != 0)
         return code;
     if (match && none_match)
         return err_set(err, ERR_BAD_REQUEST, "If-Match and If-None-Match cannot be combined");
-    if (match && (q->op == API_PUT || q->op == API_DELETE)) {
+    if (match && (writes || q->op == API_DELETE)) {
         q->condition.kind = CONDITION_VERSION;
         return parse_etag("If-Match", match, &q->condition.version, err);
     }
-    if (none_match && q->op == API_PUT) {
+    if (none_match && writes) {
         if (strcmp(none_match, "*") != 0) {
             return err_set(err, ERR_BAD_REQUEST,
                            "If-None-Match: %.40s is not supported; a PUT accepts only *",
@@ -135,100 +128,58 @@ static int check_whole(const struct http_request *r, struct err *err)
                    "Content-Range: %.60s is not supported; send the whole value", range);
 }
 
-static int decode_session(const struct http_request *r, struct api_session *session,
-                          struct err *err)
-{
-    const char *client, *seq;
-    int code = once(r, "RaftKV-Client", &client, err);
-    if (code == 0)
-        code = once(r, "RaftKV-Seq", &seq, err);
-    if (code != 0 || (!client && !seq))
-        return code;
-    if (!client || !seq)
-        return err_set(err, ERR_BAD_REQUEST, "RaftKV-Client and RaftKV-Seq must be sent together");
-    if (!api_client_valid(slice_str(client))) {
-        return err_set(err, ERR_BAD_REQUEST, "RaftKV-Client must be 1 to %d printable characters",
-                       COMMAND_CLIENT_BYTES);
-    }
-    if (opt_parse_uint(seq, &session->seq) != 0 || session->seq == 0 ||
-        session->seq > API_NUMBER_MAX)
-        return err_set(err, ERR_BAD_REQUEST, "RaftKV-Seq: %.40s is not a positive number", seq);
-    memcpy(session->client, client, strlen(client) + 1);
-    return 0;
-}
-
 /* ---- parameters ---- */
 
-/* The parameters of writes come first, then those of all reads, and then the one that only a get
- * has. */
-enum {
-    P_TIMEOUT,
-    P_REDIRECT,
-    P_TIMINGS,
-    P_WRITE_COUNT,
-    P_CONSISTENCY = P_WRITE_COUNT,
-    P_MIN_INDEX,
-    P_MAX_STALE,
-    P_RAW,
-    P_GET_COUNT
-};
-#define WRITE_PARAMETERS                                                                           \
-    [P_TIMEOUT] = {.name = "timeout"}, [P_REDIRECT] = {.name = "redirect"},                        \
-    [P_TIMINGS] = {.name = "timings"}
-#define READ_PARAMETERS                                                                            \
-    WRITE_PARAMETERS, [P_CONSISTENCY] = {.name = "consistency"},                                   \
-                      [P_MIN_INDEX] = {.name = "min_index"},                                       \
-                      [P_MAX_STALE] = {.name = "max_stale_ms"}
-
-static int parse_consistency(const struct query_parameter *p, enum api_consistency *mode,
-                             struct err *err)
+static int decode_at(const struct query_parameter *p, struct api_read_options *read,
+                     struct err *err)
 {
-    static const char *const words[] = {"linearizable", "lease", "stale"};
-    if (!p->seen)
+    read->has_at = p->seen;
+    if (slice_compare(given_bytes(p), slice_str("now")) == 0) {
+        read->at = API_AT_NOW;
         return 0;
-    for (int i = 0; i < 3; i++) {
-        if (p->has_value && p->value.data && strcmp((const char *)p->value.data, words[i]) == 0 &&
-            strlen(words[i]) == p->value.len) {
-            *mode = (enum api_consistency)(API_LINEARIZABLE + i);
-            return 0;
-        }
     }
-    return err_set(err, ERR_BAD_REQUEST, "consistency=%.40s: must be linearizable, lease or stale",
-                   p->has_value && p->value.data ? (const char *)p->value.data : "");
+    bool good = query_number(p, API_NUMBER_MAX, &read->at, err) == 0;
+    return parameter_flaw(p, good ? NULL : "must be a version, or now", err);
 }
 
-static int decode_common(struct api_request *q, const struct query_parameter *p, struct err *err)
+enum { W_TTL = P_WRITE_COUNT, W_LEASE, W_OWN, W_COUNT };
+
+static int decode_wait(struct api_request *q, const struct query_parameter *p, struct err *err)
 {
-    int code = query_timeout(&p[P_TIMEOUT], &q->timeout_ms, err);
-    code = code ? code : query_flag(&p[P_REDIRECT], &q->redirect, err);
-    if (code == 0 && p[P_TIMINGS].seen && p[P_TIMINGS].has_value)
-        return err_set(err, ERR_BAD_REQUEST, "timings takes no value");
-    q->timings = p[P_TIMINGS].seen;
-    return code;
+    const struct slice text = given_bytes(p);
+    bool good = strlen((const char *)text.data) == text.len &&
+                opt_parse_duration((const char *)text.data, &q->wait_ms) == 0;
+    q->op = API_LOCK;
+    return parameter_flaw(p, good ? NULL : "must be a duration up to 10m, such as 30s", err);
 }
 
-static int decode_read_options(struct api_request *q, const struct query_parameter *p,
-                               struct err *err)
+/* Besides `ttl` and `lease`, a PUT has `wait`, and a POST has `add`. */
+static int decode_value_parameters(struct http_exchange *x, struct err *err)
 {
-    int code = decode_common(q, p, err);
-    code = code ? code : parse_consistency(&p[P_CONSISTENCY], &q->read.consistency, err);
-    code = code ? code : query_number(&p[P_MIN_INDEX], API_NUMBER_MAX, &q->read.min_index, err);
-    code = code ? code : query_number(&p[P_MAX_STALE], 1ULL << 40, &q->read.max_stale_ms, err);
-    if (code == 0 && p[P_MAX_STALE].seen && q->read.max_stale_ms == 0) {
-        return err_set(err, ERR_BAD_REQUEST,
-                       "max_stale_ms=0 can never be met; use consistency=linearizable instead");
-    }
-    return code;
-}
-
-static int decode_write_parameters(struct http_exchange *x, struct err *err)
-{
-    if (!x->http->query.data)
+    struct api_request *q = &x->call.request;
+    bool adds = q->op == API_ADD;
+    if (!x->http->query.data && !adds)
         return 0;
-    struct query_parameter p[P_WRITE_COUNT] = {WRITE_PARAMETERS};
-    int code = query_parse(x->http->query, p, P_WRITE_COUNT, err);
-    code = code ? code : decode_common(&x->call.request, p, err);
-    query_release(p, P_WRITE_COUNT);
+    struct query_parameter p[W_COUNT] = {
+        WRITE_PARAMETERS, [W_TTL] = {.name = "ttl"}, [W_LEASE] = {.name = "lease"},
+        [W_OWN] = {.name = adds ? "add" : "wait"}};
+    const struct query_parameter *ttl = &p[W_TTL], *lease = &p[W_LEASE], *own = &p[W_OWN];
+    int code = query_parse(x->http->query, p, W_COUNT, err);
+    if (code == 0 && adds && !own->seen) {
+        code = err_set(err, ERR_METHOD_NOT_ALLOWED,
+                       "POST is not allowed for a key without ?add=N; the allowed methods are %s",
+                       KEY_METHODS);
+    }
+    code = code ? code : decode_common(q, p, err);
+    if (code == 0 && ttl->seen)
+        code = parameter_flaw(ttl, api_ttl_parse(given_bytes(ttl), &q->ttl_ms), err);
+    if (code == 0 && lease->seen)
+        code = parameter_flaw(lease, api_lease_parse(given_bytes(lease), &q->lease), err);
+    if (code == 0 && own->seen) {
+        code = adds ? parameter_flaw(own, api_addend_parse(given_bytes(own), &q->addend), err)
+                    : decode_wait(q, own, err);
+    }
+    query_release(p, W_COUNT);
     return code;
 }
 
@@ -236,16 +187,19 @@ static int decode_get_parameters(struct http_exchange *x, bool *raw, struct err 
 {
     if (!x->http->query.data)
         return 0;
-    struct query_parameter p[P_GET_COUNT] = {READ_PARAMETERS, [P_RAW] = {.name = "raw"}};
+    enum { P_RAW = P_READ_COUNT, P_AT, P_GET_COUNT };
+    struct query_parameter p[P_GET_COUNT] = {
+        READ_PARAMETERS, [P_RAW] = {.name = "raw"}, [P_AT] = {.name = "at"}};
     int code = query_parse(x->http->query, p, P_GET_COUNT, err);
     code = code ? code : decode_read_options(&x->call.request, p, err);
     code = code ? code : query_flag(&p[P_RAW], raw, err);
+    code = code ? code : decode_at(&p[P_AT], &x->call.request.read, err);
     x->by_accept = !p[P_RAW].seen;
     query_release(p, P_GET_COUNT);
     return code;
 }
 
-/* ---- get, put, delete, batch ---- */
+/* ---- get, put, add, delete, batch ---- */
 
 /* Most keys have no escapes, and need no copy. */
 static int decode_key(struct http_exchange *x, struct slice raw, struct err *err)
@@ -282,12 +236,17 @@ int decode_delete(struct http_exchange *x, struct slice argument, struct err *er
     int code = decode_key(x, argument, err);
     code = code ? code : decode_write_parameters(x, err);
     code = code ? code : decode_conditions(x, err);
-    return code ? code : decode_session(x->http, &x->call.request.session, err);
+    return code ? code : decode_write_headers(x, err);
 }
 
 int decode_put(struct http_exchange *x, struct slice argument, struct err *err)
 {
-    int code = decode_delete(x, argument, err);
+    int code = decode_key(x, argument, err);
+    code = code ? code : decode_value_parameters(x, err);
+    code = code ? code : decode_conditions(x, err);
+    code = code ? code : decode_write_headers(x, err);
+    if (x->call.request.op == API_ADD)
+        return code ? code : api_empty_request_decode(x->http->body, err);
     x->call.request.value = x->http->body;
     return code ? code : check_whole(x->http, err);
 }
@@ -303,7 +262,7 @@ int decode_page_write(struct http_exchange *x, struct slice argument, struct err
     x->call.request.value = x->http->body;
     code = code ? code : check_whole(x->http, err);
     code = code ? code : decode_conditions(x, err);
-    return code ? code : decode_session(x->http, &x->call.request.session, err);
+    return code ? code : decode_write_headers(x, err);
 }
 
 int decode_batch(struct http_exchange *x, struct slice argument, struct err *err)
@@ -313,7 +272,7 @@ int decode_batch(struct http_exchange *x, struct slice argument, struct err *err
     struct buf writes;
     (void)argument;
     int code = decode_write_parameters(x, err);
-    code = code ? code : decode_session(x->http, &q->session, err);
+    code = code ? code : decode_write_headers(x, err);
     if (code != 0)
         return code;
     if (api_batch_decode(x->http->body, server_value_bytes_max(x->api->server), &writes,
@@ -331,7 +290,7 @@ int decode_batch(struct http_exchange *x, struct slice argument, struct err *err
 /* ---- scan ---- */
 
 enum {
-    S_PREFIX = P_RAW,
+    S_PREFIX = P_READ_COUNT,
     S_START,
     S_END,
     S_LIMIT,
@@ -341,15 +300,10 @@ enum {
     S_KEYS_ONLY,
     S_DIGEST,
     S_DIVERGED,
+    S_AT,
+    S_COUNTS,
     S_COUNT
 };
-
-static struct slice given_bytes(const struct query_parameter *p)
-{
-    if (!p->seen)
-        return (struct slice){0};
-    return p->value.data ? slice_of(p->value.data, p->value.len) : slice_str("");
-}
 
 static int decode_choice(const struct query_parameter *p, enum api_choice *out, struct err *err)
 {
@@ -390,14 +344,18 @@ int decode_scan(struct http_exchange *x, struct slice argument, struct err *err)
         [S_KEYS_ONLY] = {.name = "keys_only"},
         [S_DIGEST] = {.name = "digest"},
         [S_DIVERGED] = {.name = "fenced"},
+        [S_AT] = {.name = "at"},
+        [S_COUNTS] = {.name = "count"},
     };
     struct api_request *q = &x->call.request;
+    bool counts = false;
     (void)argument;
-    x->parameters = mem_dup(names, sizeof(names));
-    x->parameter_count = S_COUNT;
-    int code = query_parse(x->http->query, x->parameters, S_COUNT, err);
+    int code = keep_parameters(x, names, S_COUNT, err);
     code = code ? code : decode_read_options(q, x->parameters, err);
     code = code ? code : decode_range(&q->scan, x->parameters, err);
+    code = code ? code : decode_at(&x->parameters[S_AT], &q->read, err);
+    code = code ? code : query_flag(&x->parameters[S_COUNTS], &counts, err);
+    q->op = counts ? API_COUNT : API_SCAN;
     x->call.rows = q->scan.digest ? &rows_as_digest : &rows_as_json;
     return code ? code : decode_conditions(x, err);
 }

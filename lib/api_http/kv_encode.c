@@ -39,6 +39,10 @@ void encode_get(const struct http_exchange *x, const struct api_response *respon
     if (x->call.rows == &rows_as_bytes) {
         reply->content_type = "application/octet-stream";
         reply_header(reply, "Content-Security-Policy", "sandbox");
+        if (response->item.lease != 0) {
+            decimal(response->item.lease, x->api->lease_header);
+            reply_header(reply, "RaftKV-Lease", x->api->lease_header);
+        }
     }
     /* A 304 has the same headers, including the length, because a cache applies them to its copy.
      * The listener omits the body. */
@@ -49,8 +53,10 @@ void encode_get(const struct http_exchange *x, const struct api_response *respon
 void encode_scan(const struct http_exchange *x, const struct api_response *response,
                  struct reply *reply)
 {
-    (void)x;
-    reply->body = response->page;
+    if (x->call.request.op == API_COUNT)
+        api_count_encode(response->count, response->index, reply->body);
+    else
+        reply->body = response->page;
 }
 
 void encode_put(const struct http_exchange *x, const struct api_response *response,
@@ -58,7 +64,8 @@ void encode_put(const struct http_exchange *x, const struct api_response *respon
 {
     const struct row row = {.key = x->call.request.key,
                             .version = response->written->version,
-                            .timestamp_ms = response->written->timestamp_ms};
+                            .timestamp_ms = response->written->timestamp_ms,
+                            .lease = response->first ? response->first->row.lease : 0};
     reply->etag = row.version;
     api_item_encode(&row, false, reply->body);
 }

@@ -1,6 +1,7 @@
 /*
  * The link to the leader: it encodes a typed request as the HTTP request that a client would send,
  * and decodes the reply. Every release understands these requests, so clusters can mix versions.
+ * The exceptions are the routes of forwarded.c, which matter only once all members have them.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -13,7 +14,7 @@
 enum {
     LINK_BYTES_MAX = 64 << 20, /* for the body of a request or a reply */
     LINK_URL_BYTES = LIMIT_URL_BYTES + 3 * LIMIT_KEY_BYTES + LIMIT_QUERY_BYTES + 64,
-    LINK_HEADERS = 6,
+    LINK_HEADERS = 7,
 };
 
 /* ---- the reply ---- */
@@ -76,8 +77,16 @@ static int decode_response(const struct api_request *q, const struct http_result
     }
     if (result->status != 200) {
         d->response.error = &d->error;
-        return api_error_decode(result->body, &d->error, &err);
+        int code = api_error_decode(result->body, &d->error, &err);
+        /* A leader of an earlier release lacks the route, and cannot have been upgraded. */
+        if (code == 0 && q->op == API_COMMAND && d->error.code == ERR_NOT_FOUND) {
+            server_upgrade_pending(&err);
+            api_error_from(&d->error, &err, OUTCOME_NOT_APPLIED);
+        }
+        return code;
     }
+    if (q->op == API_COMMAND || q->op == API_CLOCK)
+        return forwarded_reply_decode(q, result->body, &d->written, &d->response);
     if (q->op == API_PUT || q->op == API_DELETE || q->op == API_BATCH) {
         d->response.written = &d->written;
         return decode_written(q, result->body, &d->written);
@@ -147,7 +156,8 @@ static void put_target(const struct server_attempt *attempt, const struct operat
 {
     const struct api_request *q = attempt->request;
     size_t fixed = strcspn(route->path, "*{");
-    bool for_keys = q->op == API_PUT || q->op == API_DELETE || q->op == API_BATCH;
+    bool for_keys =
+        q->op == API_PUT || q->op == API_DELETE || q->op == API_BATCH || q->op == API_COMMAND;
     buf_append(url, route->path, fixed);
     if (route->path[fixed] == '*') {
         target_encode(q->key, false, url);
@@ -167,6 +177,7 @@ static void put_body(const struct api_request *q, struct buf *body)
 {
     switch (q->op) {
     case API_BATCH: api_batch_encode(q->batch.writes, body); break;
+    case API_COMMAND: forwarded_command_encode(q->command.command, body); break;
     case API_MEMBER_ADD:
     case API_MEMBER_REPLACE:
         api_member_request_encode(q->change.node, q->op == API_MEMBER_ADD, body);
@@ -184,7 +195,7 @@ static void put_body(const struct api_request *q, struct buf *body)
 struct request_headers {
     struct http_header list[LINK_HEADERS];
     size_t count;
-    char sender[HEX64_BYTES], etag[DECIMAL_BYTES + 2], seq[DECIMAL_BYTES];
+    char sender[HEX64_BYTES], etag[DECIMAL_BYTES + 2], seq[DECIMAL_BYTES], since[DECIMAL_BYTES];
 };
 
 static void add_header(struct request_headers *h, const char *name, const char *value)
@@ -200,7 +211,8 @@ static void put_headers(const struct http_api *api, const struct server_attempt 
     add_header(h, "RaftKV-Forwarded", hex64(attempt->sender, h->sender));
     add_header(h, "RaftKV-Cluster", api->site->cluster);
     if (route->method == HTTP_POST)
-        add_header(h, "Content-Type", "application/json");
+        add_header(h, "Content-Type",
+                   q->op == API_COMMAND ? "application/octet-stream" : "application/json");
     if (conditional && q->condition.kind == CONDITION_ABSENT)
         add_header(h, "If-None-Match", "*");
     if (conditional && q->condition.kind == CONDITION_VERSION) {
@@ -211,6 +223,10 @@ static void put_headers(const struct http_api *api, const struct server_attempt 
         decimal(q->session.seq, h->seq);
         add_header(h, "RaftKV-Client", q->session.client);
         add_header(h, "RaftKV-Seq", h->seq);
+    }
+    if (q->session.seq == 1 && q->session.has_since) {
+        decimal(q->session.since, h->since);
+        add_header(h, "RaftKV-Since", h->since);
     }
 }
 

@@ -5,7 +5,10 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 
-enum { TIMING_BYTES = 512 };
+enum {
+    TIMING_BYTES = 512,
+    REPLY_BYTES = 6 * TXN_RESULTS_BYTES_MAX, /* the longest reply, with every byte escaped */
+};
 
 /* The router tries them in this order, so the frequent ones come first. */
 const struct operation_route operation_routes[] = {
@@ -14,6 +17,18 @@ const struct operation_route operation_routes[] = {
     {API_DELETE, HTTP_DELETE, "/kv/*", BODY_NONE, decode_delete, encode_delete},
     {API_SCAN, HTTP_GET, "/kv", BODY_NONE, decode_scan, encode_scan},
     {API_BATCH, HTTP_POST, "/batch", BODY_BATCH, decode_batch, encode_batch},
+    {API_COMMAND, HTTP_POST, "/forward/command", BODY_COMMAND, decode_command, encode_command},
+    {API_TXN, HTTP_POST, "/txn", BODY_BATCH, decode_txn, encode_txn},
+    /* These two take no document, so BODY_VALUE spares them a Content-Type. */
+    {API_ADD, HTTP_POST, "/kv/*", BODY_VALUE, decode_put, encode_add},
+    {API_LEASE_RENEW, HTTP_POST, "/leases/{id}/renew", BODY_VALUE, decode_lease_write,
+     encode_result},
+    {API_DELETE_RANGE, HTTP_DELETE, "/kv", BODY_NONE, decode_delete_range, encode_result},
+    {API_LEASE_GRANT, HTTP_POST, "/leases", BODY_SMALL, decode_lease_write, encode_result},
+    {API_LEASE_REVOKE, HTTP_DELETE, "/leases/{id}", BODY_NONE, decode_lease_write, encode_result},
+    {API_LEASE_LIST, HTTP_GET, "/leases", BODY_NONE, decode_lease_read, encode_leases},
+    {API_LEASE_SHOW, HTTP_GET, "/leases/{id}", BODY_NONE, decode_lease_read, encode_leases},
+    {API_CLOCK, HTTP_GET, "/forward/clock", BODY_NONE, decode_nothing, encode_clock},
     {API_STATUS, HTTP_GET, "/status", BODY_NONE, decode_nothing, encode_status},
     {API_NODE, HTTP_GET, "/node", BODY_NONE, decode_node, encode_node},
     {API_MEMBERS, HTTP_GET, "/members", BODY_NONE, decode_nothing, encode_members},
@@ -74,6 +89,16 @@ static const char *location(const struct http_request *r, const char *leader, st
     return (const char *)out->data;
 }
 
+static void encode_success(const struct http_exchange *x, const struct api_response *response,
+                           struct reply *reply)
+{
+    enum api_op op = x->call.request.op;
+    if (response->results_gone && op != API_TXN && op != API_COMMAND)
+        api_results_gone_encode(response->written, reply->body);
+    else
+        x->route->encode(x, response, reply);
+}
+
 static bool send_response(const struct http_exchange *x, const struct api_response *response)
 {
     struct reply reply = {.index = response->index, .replayed = response->replayed};
@@ -86,11 +111,13 @@ static bool send_response(const struct http_exchange *x, const struct api_respon
         reply_header(&reply, "Server-Timing", server_timing(response->timings, &header));
     }
     if (!response->redirect && !response->error) {
-        buf_init(&body, 8 * (size_t)API_REPORT_BYTES); /* also fits all keys of a batch, escaped */
+        buf_init(&body, REPLY_BYTES);
         reply.status = 200;
         reply.body = &body;
-        x->route->encode(x, response, &reply);
+        encode_success(x, response, &reply);
     }
+    if (response->error && response->error->code == ERR_METHOD_NOT_ALLOWED)
+        reply_header(&reply, "Allow", KEY_METHODS);
     if (response->error)
         delivered = reply_send_error(x->api->site, x->http, &reply, response->error);
     else
@@ -108,13 +135,17 @@ static bool done(struct api_call *call, const struct api_response *response)
     query_release(x->parameters, x->parameter_count);
     mem_free(x->parameters);
     mem_free(x->arguments);
+    mem_free(x->fences);
     mem_free(x);
     return delivered;
 }
 
+/* A client that has closed only its side of the connection may still read a reply. It cannot be told
+ * from one that has died, though, and that must not get a lock. */
 static bool gone(const struct api_call *call)
 {
-    return http_request_gone(((const struct http_exchange *)call)->http);
+    const struct http_request *r = ((const struct http_exchange *)call)->http;
+    return http_request_gone(r) || (call->request.op == API_LOCK && http_request_ended(r));
 }
 
 /* ---- the request ---- */
@@ -127,6 +158,15 @@ static void reject(struct http_exchange *x, const struct err *err)
     e.limit = x->limit;
     e.actual = x->actual;
     server_reject(x->api->server, &x->call, &e);
+}
+
+/* A fence is never ignored on a write. */
+static int check_unfenced(const struct http_exchange *x, struct err *err)
+{
+    unsigned access = server_access(x->route->op) & (API_WRITES | API_FENCED);
+    if (access == API_WRITES && http_request_header(x->http, "RaftKV-If", NULL))
+        return err_set(err, ERR_BAD_REQUEST, "RaftKV-If applies only to writes of keys and leases");
+    return 0;
 }
 
 void exchange_begin(struct http_api *api, const struct operation_route *route,
@@ -142,7 +182,7 @@ void exchange_begin(struct http_api *api, const struct operation_route *route,
     x->call.request.op = route->op;
     x->call.request.received_us = r->received_us;
     x->call.request.caller = *caller;
-    if (route->decode(x, argument, &err) != 0)
+    if (check_unfenced(x, &err) != 0 || route->decode(x, argument, &err) != 0)
         reject(x, &err);
     else
         server_submit(api->server, &x->call);

@@ -285,6 +285,16 @@ static bool same_name(const char *a, const char *b)
     return (a[0] | 0x20) == (b[0] | 0x20) && strcasecmp(a, b) == 0;
 }
 
+const char *http_request_nth_header(const struct http_request *request, const char *name,
+                                    unsigned n)
+{
+    const struct request *r = (const struct request *)request;
+    for (size_t i = 0; i < r->head.header_count; i++)
+        if (same_name(r->headers[i].name, name) && n-- == 0)
+            return r->headers[i].value;
+    return NULL;
+}
+
 const char *http_request_header(const struct http_request *request, const char *name,
                                 unsigned *count)
 {

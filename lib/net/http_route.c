@@ -23,7 +23,10 @@ struct slice route_member(struct slice argument, char decoded[LIMIT_NAME_BYTES +
 
 /* ---- replies ---- */
 
-enum { REPLY_HEADERS = 9 + 4, ERROR_BODY_BYTES = 4096 }; /* the common headers, and reply.extra */
+enum {
+    REPLY_HEADERS = 9 + 4,                    /* the common headers, and reply.extra */
+    ERROR_BODY_BYTES = 8 * LIMIT_BATCH_BYTES, /* it may list the keys of a transaction, escaped */
+};
 
 struct reply_texts {
     char index[DECIMAL_BYTES], etag[DECIMAL_BYTES + 2];

@@ -50,6 +50,8 @@ static inline bool http_request_writes(const struct http_request *r)
 /* Returns the first value of a header, or NULL if it is absent. The name is case-insensitive.
  * `count`, which may be NULL, receives the number of occurrences. */
 const char *http_request_header(const struct http_request *r, const char *name, unsigned *count);
+/* Returns occurrence `n` of a header, counted from 0, or NULL. */
+const char *http_request_nth_header(const struct http_request *r, const char *name, unsigned n);
 /* Returns whether the client has disconnected, so that a reply would be discarded. */
 bool http_request_gone(const struct http_request *r);
 /* Frees the body early, for a handler that has decoded it and may take long to reply. */

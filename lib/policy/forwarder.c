@@ -18,12 +18,21 @@ enum {
 
 TAILQ_HEAD(forward_list, forward_item);
 
+enum { LANE_RENEWALS, LANE_OTHERS, LANES };
+
+/* The items of one lane share a queue and limits. */
+struct lane {
+    struct forward_list waiting;
+    uint32_t count, in_flight_count;
+    uint64_t bytes;
+};
+
 struct forwarder {
     struct forwarder_options options;
     struct forwarder_io io;
-    struct forward_list waiting, in_flight;
-    uint32_t count, in_flight_count, query_count;
-    uint64_t bytes;
+    struct lane lanes[LANES];
+    struct forward_list in_flight;
+    uint32_t query_count;
     struct forward_window window;
     raft_id leader;   /* the leader at the last forwarder_poll() */
     uint64_t wake_us; /* UINT64_MAX if no wake-up is pending */
@@ -57,13 +66,19 @@ static bool is_idempotent(const struct forward_item *item)
     return item->kind != FORWARD_WRITE;
 }
 
+static struct lane *lane_of(struct forwarder *f, enum forward_kind kind)
+{
+    return &f->lanes[kind == FORWARD_RENEWAL ? LANE_RENEWALS : LANE_OTHERS];
+}
+
 /* ---- the end of an item ---- */
 
 static void release(struct forwarder *f, const struct forward_item *item)
 {
-    f->count--;
+    struct lane *lane = lane_of(f, item->kind);
+    lane->count--;
     f->query_count -= item->kind == FORWARD_QUERY;
-    f->bytes -= item->bytes;
+    lane->bytes -= item->bytes;
 }
 
 static void fail_unanswered(struct forwarder *f, struct forward_item *item, bool sent,
@@ -107,20 +122,22 @@ static void send_item(struct forwarder *f, struct forward_item *item,
     item->leader = view->leader;
     item->sent_us = view->now_us;
     TAILQ_INSERT_TAIL(&f->in_flight, item, link);
-    f->in_flight_count++;
+    lane_of(f, item->kind)->in_flight_count++;
     f->io.send(f->io.self, item, &attempt);
 }
 
 static void send_waiting(struct forwarder *f, const struct forward_view *view)
 {
     struct forward_item *item;
-    while (view->leader != 0 && (item = TAILQ_FIRST(&f->waiting)) != NULL &&
-           f->in_flight_count < in_flight_max(f, view->members)) {
-        TAILQ_REMOVE(&f->waiting, item, link);
-        if (f->io.abandoned(f->io.self, item) || view->now_us >= item->deadline_us)
-            fail_unanswered(f, item, false, view->now_us);
-        else
-            send_item(f, item, view);
+    for (struct lane *lane = f->lanes; lane < f->lanes + LANES; lane++) {
+        while (view->leader != 0 && (item = TAILQ_FIRST(&lane->waiting)) != NULL &&
+               lane->in_flight_count < in_flight_max(f, view->members)) {
+            TAILQ_REMOVE(&lane->waiting, item, link);
+            if (f->io.abandoned(f->io.self, item) || view->now_us >= item->deadline_us)
+                fail_unanswered(f, item, false, view->now_us);
+            else
+                send_item(f, item, view);
+        }
     }
 }
 
@@ -130,7 +147,8 @@ int forwarder_submit(struct forwarder *f, struct forward_item *item,
 {
     uint64_t timeout_us = (uint64_t)request->timeout_ms * 1000;
     uint64_t deadline_us = view->now_us + timeout_us - least(timeout_us / 20, FORWARD_ANSWER_US);
-    if (f->count >= f->options.items_max || f->bytes + request->bytes > f->options.bytes_max)
+    struct lane *lane = lane_of(f, request->kind);
+    if (lane->count >= f->options.items_max || lane->bytes + request->bytes > f->options.bytes_max)
         return err_set(err, ERR_OVERLOADED,
                        "too many requests are being forwarded to the leader; try again later");
     *item = (struct forward_item){
@@ -139,17 +157,17 @@ int forwarder_submit(struct forwarder *f, struct forward_item *item,
         .submitted_us = view->now_us,
         .deadline_us = deadline_us,
     };
-    f->count++;
+    lane->count++;
     f->query_count += item->kind == FORWARD_QUERY;
-    f->bytes += item->bytes;
+    lane->bytes += item->bytes;
     /* Queries overtake writes, so that an operator can inspect a cluster under load. Only a few
      * do, so that many queries cannot starve the writes. */
     if (item->kind == FORWARD_QUERY && f->query_count <= FORWARD_QUERIES_AHEAD)
-        TAILQ_INSERT_HEAD(&f->waiting, item, link);
+        TAILQ_INSERT_HEAD(&lane->waiting, item, link);
     else
-        TAILQ_INSERT_TAIL(&f->waiting, item, link);
+        TAILQ_INSERT_TAIL(&lane->waiting, item, link);
     send_waiting(f, view);
-    if (!TAILQ_EMPTY(&f->waiting))
+    if (!TAILQ_EMPTY(&lane->waiting))
         wake_by(f, deadline_us);
     return 0;
 }
@@ -159,13 +177,15 @@ void forwarder_expire(struct forwarder *f, uint64_t now_us)
     struct forward_list expired = TAILQ_HEAD_INITIALIZER(expired);
     struct forward_item *item, *next;
     uint64_t first_us = UINT64_MAX;
-    for (item = TAILQ_FIRST(&f->waiting); item; item = next) {
-        next = TAILQ_NEXT(item, link);
-        if (item->deadline_us <= now_us) {
-            TAILQ_REMOVE(&f->waiting, item, link);
-            TAILQ_INSERT_TAIL(&expired, item, link);
-        } else {
-            first_us = least(first_us, item->deadline_us);
+    for (struct lane *lane = f->lanes; lane < f->lanes + LANES; lane++) {
+        for (item = TAILQ_FIRST(&lane->waiting); item; item = next) {
+            next = TAILQ_NEXT(item, link);
+            if (item->deadline_us <= now_us) {
+                TAILQ_REMOVE(&lane->waiting, item, link);
+                TAILQ_INSERT_TAIL(&expired, item, link);
+            } else {
+                first_us = least(first_us, item->deadline_us);
+            }
         }
     }
     f->wake_us = UINT64_MAX;
@@ -202,7 +222,7 @@ void forwarder_done(struct forwarder *f, struct forward_item *item,
         result->responder == FORWARD_BY_EXPECTED || result->responder == FORWARD_BY_OTHER_MEMBER;
 
     TAILQ_REMOVE(&f->in_flight, item, link);
-    f->in_flight_count--;
+    lane_of(f, item->kind)->in_flight_count--;
     if (by_member)
         forward_window_answered(&f->window, view->now_us - item->sent_us);
     if (by_member && settles(item, result->code)) {
@@ -210,7 +230,7 @@ void forwarder_done(struct forwarder *f, struct forward_item *item,
         f->io.relay(f->io.self, item, result);
     } else if (!by_member && may_retry(item, result->sent, view)) {
         item->in_doubt |= result->sent;
-        TAILQ_INSERT_HEAD(&f->waiting, item, link);
+        TAILQ_INSERT_HEAD(&lane_of(f, item->kind)->waiting, item, link);
         wake_by(f, item->deadline_us);
     } else if (!item->in_doubt && result->refused_unread) {
         release(f, item);
@@ -248,7 +268,8 @@ struct forwarder *forwarder_new(const struct forwarder_options *options,
     struct forwarder *f = mem_zalloc(sizeof(*f));
     f->options = *options;
     f->io = *io;
-    TAILQ_INIT(&f->waiting);
+    for (int i = 0; i < LANES; i++)
+        TAILQ_INIT(&f->lanes[i].waiting);
     TAILQ_INIT(&f->in_flight);
     f->wake_us = UINT64_MAX;
     return f;
@@ -259,10 +280,12 @@ void forwarder_free(struct forwarder *f, uint64_t now_us)
     struct forward_item *item;
     if (!f)
         return;
-    ASSERT(f->in_flight_count == 0);
-    while ((item = TAILQ_FIRST(&f->waiting)) != NULL) {
-        TAILQ_REMOVE(&f->waiting, item, link);
-        fail_unanswered(f, item, false, now_us);
+    ASSERT(TAILQ_EMPTY(&f->in_flight));
+    for (struct lane *lane = f->lanes; lane < f->lanes + LANES; lane++) {
+        while ((item = TAILQ_FIRST(&lane->waiting)) != NULL) {
+            TAILQ_REMOVE(&lane->waiting, item, link);
+            fail_unanswered(f, item, false, now_us);
+        }
     }
     mem_free(f);
 }

@@ -29,6 +29,9 @@ enum forward_kind {
     FORWARD_WRITE,            /* must not be sent twice */
     FORWARD_IDEMPOTENT_WRITE, /* has a sequence number, so a second attempt has no further effect */
     FORWARD_QUERY,            /* changes nothing; a few of these may overtake the waiting writes */
+    /* Renews a lease, which may be repeated. Renewals have a queue, a window and limits of their own,
+     * so that other writes cannot cost a holder its lock. */
+    FORWARD_RENEWAL,
 };
 
 /* The owner embeds this in its own record of a request, and keeps it alive and in place from

@@ -89,6 +89,15 @@ static enum forward_responder responder_of(const struct server_attempt *attempt,
                                                            : FORWARD_BY_OTHER_MEMBER;
 }
 
+/* See forward_result.code. The state machine's refusal of a transaction is not an error yet. */
+static int code_of(const struct api_request *q, const struct api_response *response)
+{
+    if (!response || response->error)
+        return response ? response->error->code : 0;
+    int status = q->op == API_COMMAND ? response->written->status : 0;
+    return replica_refusal_outcome(status) == OUTCOME_UNKNOWN ? status : 0;
+}
+
 static void attempt_ended(struct server_attempt *attempt,
                           const struct server_attempt_result *result)
 {
@@ -98,7 +107,7 @@ static void attempt_ended(struct server_attempt *attempt,
     const struct forward_result ended = {
         .responder = responder_of(attempt, result),
         .sent = result->sent,
-        .code = response && response->error ? response->error->code : 0,
+        .code = code_of(attempt->request, response),
         .refused_unread = result->refused_unread,
         .reply = response,
     };
@@ -140,10 +149,16 @@ static struct forward_request describe(const struct server *s, const struct api_
         uint32_t ms = election_ms < FORWARD_QUERY_MS ? (uint32_t)election_ms : FORWARD_QUERY_MS;
         return (struct forward_request){.kind = FORWARD_QUERY, .timeout_ms = ms};
     }
-    return (struct forward_request){
+    struct forward_request request = {
         .kind = q->session.seq > 0 ? FORWARD_IDEMPOTENT_WRITE : FORWARD_WRITE,
         .bytes = q->op == API_BATCH ? q->batch.writes.len : q->value.len,
         .timeout_ms = (uint32_t)q->timeout_ms};
+    if (q->op == API_COMMAND) {
+        request.bytes = q->command.command->steps.len;
+        if (command_need(q->command.command) == COMMAND_RENEWS)
+            request.kind = FORWARD_RENEWAL;
+    }
+    return request;
 }
 
 void forward_call(struct server *s, struct api_call *call)

@@ -1,5 +1,5 @@
 /*
- * Get and scan. The replica decides when a read may be evaluated. The read cache or the state
+ * Reads. The replica decides when a read may be evaluated. The read cache or the state
  * machine then produces the result, which the replica may still reject if a read lease has expired.
  */
 #include <stddef.h>
@@ -20,10 +20,23 @@ static struct slice key_of(const struct kv_read *r)
     return slice_of(r->key, r->key_len);
 }
 
+static uint64_t shift_of(const struct server *s)
+{
+    const struct replica *replica = member_replica(s->member);
+    return replica ? replica_header(replica)->shift : 0;
+}
+
+static raft_index index_of(const struct server *s, kv_version version)
+{
+    uint64_t shift = shift_of(s);
+    return version > shift ? version - shift : 0;
+}
+
 static void read_free(struct kv_read *r)
 {
     buf_release(&r->body);
-    scan_free(r->scan);
+    if (r->query)
+        r->kind->release(r->query);
     mem_free(r->err);
     mem_free(r);
 }
@@ -32,7 +45,7 @@ static void read_free(struct kv_read *r)
 
 static bool cacheable(struct server *s, const struct kv_read *r)
 {
-    if (r->scan)
+    if (r->key_len == 0 || r->has_at)
         return false;
     if (!s->cached_form)
         s->cached_form = r->encoder->item;
@@ -44,28 +57,34 @@ static bool cacheable(struct server *s, const struct kv_read *r)
  * answers only a few at a time. */
 static bool cache_get(struct server *s, struct kv_read *r)
 {
-    struct read_answer a = {.raw = !r->encoder->item};
     if (!cacheable(s, r) || s->cache_hit_bytes >= READ_CACHE_TURN_BYTES)
         return false;
+    struct read_answer a = {.raw = !r->encoder->item};
     buf_clear(&r->body);
     if (!read_cache_find(s->cache, key_of(r), &a, &r->body))
         return false;
     s->cache_hit_bytes += r->body.len;
     r->code = 0;
-    r->version = a.version;
-    r->timestamp_ms = a.timestamp_ms;
-    r->index = a.index;
+    r->row = (struct row){.version = a.version,
+                          .timestamp_ms = a.timestamp_ms,
+                          .created = a.created,
+                          .writes = a.writes};
+    r->seen = a.index + shift_of(s);
     return true;
 }
 
 static void cache_put(struct server *s, const struct kv_read *r)
 {
+    if (r->code != 0 || r->cached || !cacheable(s, r))
+        return;
     const struct read_answer a = {.raw = !r->encoder->item,
-                                  .version = r->version,
-                                  .timestamp_ms = r->timestamp_ms,
+                                  .leased = r->row.lease != 0,
+                                  .version = r->row.version,
+                                  .timestamp_ms = r->row.timestamp_ms,
+                                  .created = r->row.created,
+                                  .writes = r->row.writes,
                                   .index = r->index};
-    if (r->code == 0 && !r->cached && cacheable(s, r))
-        read_cache_keep(s->cache, key_of(r), &a, slice_of(r->body.data, r->body.len));
+    read_cache_keep(s->cache, key_of(r), &a, slice_of(r->body.data, r->body.len));
 }
 
 /* ---- the result ---- */
@@ -75,7 +94,7 @@ static void respond(struct server *s, struct kv_read *r)
 {
     static const struct api_error absent = {.code = ERR_NOT_FOUND, .message = "no such key"};
     struct api_call *call = r->request.call;
-    struct api_response response = {.index = r->index};
+    struct api_response response = {.index = r->seen};
     struct api_timings timings = {0};
     struct api_error e;
     uint64_t now_us = clock_now_us();
@@ -88,15 +107,36 @@ static void respond(struct server *s, struct kv_read *r)
         response.error = &absent;
     } else if (r->code != 0) {
         api_error_set(&e, r->code, OUTCOME_NONE, "%s", r->err ? r->err->text : "");
+        e.has_oldest = r->code == ERR_COMPACTED;
+        e.oldest = r->oldest;
         response = (struct api_response){.error = &e};
-    } else if (r->scan) {
-        response.page = &r->body;
     } else {
-        response.item.version = r->version;
-        response.item.timestamp_ms = r->timestamp_ms;
-        response.item.encoded = &r->body;
+        r->kind->respond(r, &response);
     }
     server_finish_here(s, call, &response, now_us);
+}
+
+/* Submits the rest of a read, and returns false if the call has ended instead. The read's version is
+ * fixed by now, and every node has the same state at that version, so it needs no read index. */
+static bool resume(struct server *s, struct kv_read *r)
+{
+    struct replica_request *request = &r->request.replica;
+    uint64_t now_us = clock_now_us();
+    if (!member_replica(s->member)) {
+        kv_read_abandon(r, ERR_SHUTTING_DOWN, "this node is shutting down");
+        return false;
+    }
+    if (request->deadline_us <= now_us) {
+        s->timeouts++;
+        kv_read_abandon(r, ERR_TIMEOUT, READ_TOO_LONG);
+        return false;
+    }
+    r->continued |= r->rest == READ_CONTINUES;
+    request->mode = REPLICA_STALE;
+    request->max_stale_us = 0;
+    request->min_index = index_of(s, r->seen);
+    replica_read_request(member_replica(s->member), request, now_us);
+    return true;
 }
 
 static void evaluated(struct work *w)
@@ -109,6 +149,9 @@ static void evaluated(struct work *w)
         kv_read_abandon(r, ERR_SHUTTING_DOWN, "this node is shutting down");
     } else if (replica && !replica_read_done(replica, &r->request.replica, clock_now_us())) {
         return; /* the replica has taken the read back, and will have it evaluated again */
+    } else if (r->request.call && r->rest != READ_DONE) {
+        if (resume(s, r))
+            return;
     } else if (r->request.call) {
         cache_put(s, r);
         respond(s, r);
@@ -120,6 +163,8 @@ void kv_read_ready(void *server, struct replica_request *request)
 {
     struct server *s = server;
     struct kv_read *r = (struct kv_read *)request;
+    if (watches_read_ready(s->watches, request))
+        return;
     r->work.work.done = evaluated;
     r->handed_us = r->request.call && r->request.call->request.timings ? clock_now_us() : 0;
     r->cached = cache_get(s, r);
@@ -165,7 +210,7 @@ void kv_read_abandon(struct kv_read *r, int code, const char *why)
 
 /* ---- the request ---- */
 
-static enum replica_read_mode mode_of(const struct server *s, const struct api_request *q)
+enum replica_read_mode kv_read_mode(const struct server *s, const struct api_request *q)
 {
     static const enum replica_read_mode modes[] = {[API_LINEARIZABLE] = REPLICA_LINEARIZABLE,
                                                    [API_READ_LEASE] = REPLICA_READ_LEASE,
@@ -173,41 +218,65 @@ static enum replica_read_mode mode_of(const struct server *s, const struct api_r
     return modes[q->read.consistency ? q->read.consistency : s->options.read_mode];
 }
 
+static bool scans(const struct api_request *q)
+{
+    return q->op == API_SCAN || q->op == API_COUNT;
+}
+
 static int check_options(const struct server *s, const struct api_request *q, struct err *err)
 {
     const struct kv_restored *restored = member_restored(s->member);
-    bool stale = mode_of(s, q) == REPLICA_STALE;
+    bool stale = kv_read_mode(s, q) == REPLICA_STALE;
+    raft_index min_index = index_of(s, q->read.min_index);
     /* A restored cluster has higher indexes than the former one, but lacks the writes after the
      * backup, so it must not satisfy a min_index from that range. */
-    if (q->read.min_index > restored->after && q->read.min_index < restored->begins) {
+    if (min_index > restored->after && min_index < restored->begins) {
         return err_set(err, ERR_WRONG_CLUSTER,
                        "min_index=%llu: this cluster was restored from an earlier state, and lacks "
                        "the writes after index %llu",
-                       (unsigned long long)q->read.min_index, (unsigned long long)restored->after);
+                       (unsigned long long)q->read.min_index,
+                       (unsigned long long)(restored->after + shift_of(s)));
     }
     if (q->read.max_stale_ms > 0 && !stale)
         return err_set(err, ERR_BAD_REQUEST, "max_stale_ms requires consistency=stale");
-    if (q->op == API_SCAN && q->scan.diverged_too && !stale)
+    if (q->read.has_at && q->read.at > API_NUMBER_MAX && q->read.at != API_AT_NOW)
+        return err_set(err, ERR_BAD_REQUEST, "'at' must be below 2^53");
+    if (scans(q) && q->scan.diverged_too && !stale)
         return err_set(err, ERR_BAD_REQUEST, "the parameter 'fenced' requires consistency=stale");
     return 0;
 }
 
-static void refuse(struct server *s, struct api_call *call, const struct err *err)
+void kv_read_reject(struct server *s, struct api_call *call, const struct err *err)
 {
     struct api_error e;
     api_error_from(&e, err, OUTCOME_NONE);
     server_fail_here(s, call, &e);
 }
 
-/* Takes ownership of `scan`, which is NULL for a get. */
-static void submit(struct server *s, struct api_call *call, struct scan *scan)
+/* Refuses or redirects a read that this node will not serve. Returns whether the call has ended. */
+static bool turn_away(struct server *s, struct api_call *call)
 {
     const struct api_request *q = &call->request;
     const struct member_address *leader = q->redirect ? member_leader(s->member) : NULL;
-    enum replica_read_mode mode = mode_of(s, q);
-    if (leader && leader->id != member_id(s->member) && mode != REPLICA_STALE) {
-        scan_free(scan);
+    struct err err;
+    if (check_options(s, q, &err) != 0)
+        kv_read_reject(s, call, &err);
+    else if (!member_replica(s->member))
+        api_refuse(call, ERR_SHUTTING_DOWN, "this node is shutting down");
+    else if (leader && leader->id != member_id(s->member) && kv_read_mode(s, q) != REPLICA_STALE)
         server_redirect(s, call, leader);
+    else
+        return false;
+    return true;
+}
+
+void kv_read_submit(struct server *s, struct api_call *call, const struct read_kind *kind,
+                    void *query)
+{
+    const struct api_request *q = &call->request;
+    if (turn_away(s, call)) {
+        if (query)
+            kind->release(query);
         return;
     }
     struct kv_read *r = mem_zalloc(sizeof(*r) + q->key.len);
@@ -216,38 +285,61 @@ static void submit(struct server *s, struct api_call *call, struct scan *scan)
     r->request.server = s;
     r->request.call = call;
     r->encoder = call->rows;
-    r->scan = scan;
+    r->kind = kind;
+    r->query = query;
+    r->has_at = q->read.has_at;
+    r->at = q->read.at;
     buf_init(&r->body, READ_BODY_MAX);
-    if (!scan) {
+    if (q->op == API_GET) {
         r->key_len = q->key.len;
         memcpy(r->key, q->key.data, q->key.len);
         read_cache_expect(s->cache, q->key);
     }
-    request->mode = mode;
-    request->min_index = q->read.min_index;
+    request->mode = kv_read_mode(s, q);
+    request->min_index = index_of(s, q->read.min_index);
     request->max_stale_us = q->read.max_stale_ms * 1000;
-    request->diverged_too = scan && q->scan.diverged_too;
+    request->diverged_too = scans(q) && q->scan.diverged_too;
     request->received_us = q->received_us;
     request->deadline_us = now_us + q->timeout_ms * 1000;
     replica_read_request(member_replica(s->member), request, now_us);
 }
 
+/* ---- get, scan and count ---- */
+
+static void respond_item(struct kv_read *r, struct api_response *response)
+{
+    response->item.version = r->row.version;
+    response->item.timestamp_ms = r->row.timestamp_ms;
+    response->item.created = r->row.created;
+    response->item.writes = r->row.writes;
+    response->item.lease = r->row.lease;
+    response->item.encoded = &r->body;
+}
+
+static void respond_page(struct kv_read *r, struct api_response *response)
+{
+    response->page = &r->body;
+}
+
+static void respond_count(struct kv_read *r, struct api_response *response)
+{
+    response->count = ((const struct scan *)r->query)->end.rows;
+}
+
 void kv_get(struct server *s, struct api_call *call)
 {
-    struct err err;
-    if (check_options(s, &call->request, &err) != 0)
-        refuse(s, call, &err);
-    else
-        submit(s, call, NULL);
+    static const struct read_kind get = {read_get, respond_item, NULL, false};
+    kv_read_submit(s, call, &get, NULL);
 }
 
 void kv_scan(struct server *s, struct api_call *call)
 {
+    static const struct read_kind page = {read_page, respond_page, scan_free, false};
+    static const struct read_kind count = {read_count, respond_count, scan_free, true};
     struct scan *scan;
     struct err err;
-    if (check_options(s, &call->request, &err) != 0 ||
-        scan_new(&call->request.scan, member_restored(s->member)->begins, &scan, &err) != 0)
-        refuse(s, call, &err);
+    if (scan_new(&call->request, member_restored(s->member)->begins, &scan, &err) != 0)
+        kv_read_reject(s, call, &err);
     else
-        submit(s, call, scan);
+        kv_read_submit(s, call, call->request.op == API_COUNT ? &count : &page, scan);
 }

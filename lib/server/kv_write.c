@@ -1,14 +1,21 @@
-/* Put, delete and batch: a write is proposed here, sent to the leader, or refused. */
+/* The path of a write to the log: it is proposed here, sent to the leader, or refused. */
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "lib/api/steps.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/server/server_internal.h"
 
 static struct command command_of(const struct api_request *q)
 {
-    struct command c = {.client = slice_str(q->session.client), .seq = q->session.seq};
+    struct command c = q->op == API_COMMAND ? *q->command.command : (struct command){0};
+    c.client = slice_str(q->session.client);
+    c.seq = q->session.seq;
+    c.has_since = q->session.has_since && c.seq == 1;
+    c.since = c.has_since ? q->session.since : 0;
+    if (q->op == API_COMMAND)
+        return c;
     if (q->op == API_BATCH) {
         c.op = COMMAND_BATCH;
         c.write_count = q->batch.count;
@@ -52,13 +59,21 @@ static void send_to_leader(struct server *s, struct api_call *call, raft_id id)
 
 void kv_write(struct server *s, struct api_call *call)
 {
+    if (api_needs_steps(&call->request)) {
+        txn_serve(s, call);
+        return;
+    }
+    struct replica *replica = member_replica(s->member);
     struct command command = command_of(&call->request);
     struct replica_answer refusal;
     struct api_error e;
     raft_id leader = 0;
-    switch (replica_route_write(member_replica(s->member), command_encoded_bytes(&command),
-                                command_only_deletes(&command), call->request.caller.member,
-                                &leader, &refusal)) {
+    enum replica_route route =
+        replica_route_write(replica, command_encoded_bytes(&command), command_need(&command),
+                            call->request.caller.member, &leader, &refusal);
+    if (route == REPLICA_HERE && !replica_admits(replica, &command, &refusal))
+        route = REPLICA_REFUSE;
+    switch (route) {
     case REPLICA_HERE: propose(s, call, &command); break;
     case REPLICA_FORWARD: send_to_leader(s, call, leader); break;
     case REPLICA_REFUSE:
@@ -70,9 +85,7 @@ void kv_write(struct server *s, struct api_call *call)
 
 /* ---- the result ---- */
 
-/* `version` is the key's current version, or 0 if the key does not exist. */
-static void describe_failed_condition(const struct api_request *q, uint64_t version,
-                                      struct api_error *e)
+void describe_failed_condition(const struct api_request *q, uint64_t version, struct api_error *e)
 {
     const char *refusal = q->op == API_DELETE ? "not deleted" : "not written";
     if (q->condition.kind == CONDITION_ABSENT) {
@@ -89,10 +102,10 @@ static void describe_failed_condition(const struct api_request *q, uint64_t vers
     }
 }
 
-/* Describes why the state machine has refused a committed write. */
-static void describe_refusal(const struct api_request *q, const struct apply_result *result,
-                             struct api_error *e)
+void describe_refusal(const struct api_request *q, const struct apply_result *result,
+                      struct api_error *e)
 {
+    struct err err;
     *e = (struct api_error){.code = result->status,
                             .outcome = replica_refusal_outcome(result->status)};
     switch (result->status) {
@@ -110,7 +123,19 @@ static void describe_refusal(const struct api_request *q, const struct apply_res
                  "this client has already used a higher sequence number, so the outcome of this "
                  "one is no longer known");
         break;
+    case ERR_UPGRADE_PENDING:
+        server_upgrade_pending(&err);
+        api_error_from(e, &err, OUTCOME_NOT_APPLIED);
+        break;
     default:
+        if (q->session.has_since && q->session.seq == 1) {
+            snprintf(e->message, sizeof(e->message),
+                     "the cluster has forgotten a session that was used after version %" PRIu64
+                     ". If this write was sent before, its outcome is no longer known; otherwise "
+                     "send it again with the index of this reply",
+                     q->session.since);
+            break;
+        }
         snprintf(e->message, sizeof(e->message),
                  "this client has no session: a session begins with sequence number 1, and can "
                  "expire. If this number was sent before, its outcome is no longer known");
@@ -134,13 +159,18 @@ static void finish_committed(struct server *s, struct api_call *call,
                              const struct apply_result *result)
 {
     const struct api_request *q = &call->request;
+    uint64_t shift = replica_header(member_replica(s->member))->shift;
     struct api_response response = {
-        .index = result->index, .replayed = result->replayed, .written = result};
+        .index = result->index + shift, .replayed = result->replayed, .written = result};
     struct api_timings timings;
     struct api_error e;
     uint64_t now_us = clock_now_us();
     if (time_stages(s, q, result->index, now_us, &timings) && q->timings)
         response.timings = &timings;
+    if (q->op == API_COMMAND) {
+        txn_collect(s, call, &response, now_us);
+        return;
+    }
     if (result->status != 0) {
         describe_refusal(q, result, &e);
         response.error = &e;

@@ -10,20 +10,8 @@
 #include "lib/base/usage.h"
 #include "lib/base/version.h"
 #include "lib/net/tls.h"
-#include "lib/server/server_internal.h"
+#include "lib/server/metrics_internal.h"
 #include "lib/threads/disk.h"
-
-enum { SAMPLES_MAX = 170 + 3 * API_OPS + 2 * RAFT_MEMBERS_MAX };
-
-struct samples {
-    struct api_sample list[SAMPLES_MAX];
-    size_t count;
-};
-
-struct metric {
-    const char *name, *kind, *help;
-    double value; /* NAN if it is not known */
-};
 
 static struct api_sample *add(struct samples *out, const struct metric *m)
 {
@@ -51,8 +39,7 @@ static void label(struct api_sample *sample, const char *name, const char *value
     snprintf(sample->labels[i].value, sizeof(sample->labels[i].value), "%s", value);
 }
 
-/* Metrics whose value is not known are left out. */
-static void metrics(struct samples *out, const struct metric *table, size_t count)
+void metrics_add(struct samples *out, const struct metric *table, size_t count)
 {
     for (size_t i = 0; i < count; i++)
         if (!isnan(table[i].value))
@@ -216,7 +203,7 @@ static void consensus(const struct server *s, const struct replica *replica, str
          (double)f.cache_entries},
     };
 
-    metrics(out, table, sizeof(table) / sizeof(table[0]));
+    metrics_add(out, table, sizeof(table) / sizeof(table[0]));
     peers(s, raft, out);
 }
 
@@ -274,7 +261,7 @@ static void storage(const struct server *s, const struct member_stats *member, s
          (double)s->options.read_cache_bytes},
     };
 
-    metrics(out, table, sizeof(table) / sizeof(table[0]));
+    metrics_add(out, table, sizeof(table) / sizeof(table[0]));
 }
 
 static void network(const struct server *s, const struct member_stats *member, struct samples *out)
@@ -314,7 +301,7 @@ static void network(const struct server *s, const struct member_stats *member, s
         {"raftkv_uptime_seconds", "gauge", "time since the node started",
          (double)(clock_now_us() - member_started_us(s->member)) / 1e6},
     };
-    metrics(out, table, sizeof(table) / sizeof(table[0]));
+    metrics_add(out, table, sizeof(table) / sizeof(table[0]));
 }
 
 static void certificates(const struct server *s, struct samples *out)
@@ -349,7 +336,7 @@ static void certificates(const struct server *s, struct samples *out)
          "requests refused for lack of TLS or of an acceptable certificate",
          (double)s->gate_refusals},
     };
-    metrics(out, table, sizeof(table) / sizeof(table[0]));
+    metrics_add(out, table, sizeof(table) / sizeof(table[0]));
 }
 
 static void health(struct server *s, const struct member_stats *member, struct samples *out)
@@ -360,7 +347,7 @@ static void health(struct server *s, const struct member_stats *member, struct s
         {"raftkv_voters_up", "gauge", "voters that can confirm writes; 0 without a leader",
          member->voters_up},
     };
-    metrics(out, table, sizeof(table) / sizeof(table[0]));
+    metrics_add(out, table, sizeof(table) / sizeof(table[0]));
 }
 
 /* These metrics have the names that the Prometheus client libraries use. */
@@ -377,7 +364,7 @@ static void process(struct samples *out)
         {"process_start_time_seconds", "gauge",
          "start time of the process, in seconds since the Unix epoch", u.started_seconds},
     };
-    metrics(out, table, sizeof(table) / sizeof(table[0]));
+    metrics_add(out, table, sizeof(table) / sizeof(table[0]));
 }
 
 void report_metrics(struct server *s, struct api_call *call)
@@ -391,6 +378,7 @@ void report_metrics(struct server *s, struct api_call *call)
     writes(s, member, out);
     if (replica)
         consensus(s, replica, out);
+    metrics_coordination(s, out);
     storage(s, member, out);
     network(s, member, out);
     certificates(s, out);

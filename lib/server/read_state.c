@@ -2,86 +2,167 @@
  * The part of a read that runs on the state machine thread. It writes the result into the read,
  * and touches neither the server nor the call.
  */
+#include <inttypes.h>
+
 #include "lib/base/mem.h"
+#include "lib/kv/history.h"
 #include "lib/server/server_internal.h"
 #include "lib/store/kv_store.h"
 
-/* Few reads fail, so the message is allocated only when needed. A corrupt file ends the process;
- * the other members can still serve the data. */
-static void note_error(struct kv_read *r, const struct err *err)
-{
-    if (r->code == ERR_CORRUPT)
-        member_fatal(r->request.server->member, err);
-    mem_free(r->err);
-    r->err = r->code != 0 && r->code != ERR_NOT_FOUND ? mem_dup(err, sizeof(*err)) : NULL;
-}
-
-static void evaluate_get(struct kv_read *r, struct state *state)
-{
-    struct row row;
-    struct err err = {0};
-    r->code = state_get(state, slice_of(r->key, r->key_len), &row, &err);
-    if (r->code != 0) {
-        note_error(r, &err);
-        return;
-    }
-    r->version = row.version;
-    r->timestamp_ms = row.timestamp_ms;
-    r->code = r->encoder->item ? r->encoder->item(&row, &r->body)
-                               : buf_append(&r->body, row.value.data, row.value.len);
-}
-
-struct page {
-    struct kv_read *read;
-    struct buf last; /* the key of the last row */
-    struct api_page_end end;
+enum {
+    READ_SLICE_ROWS =
+        2048, /* a long read lets other work run after it has visited this many keys */
+    PAGE_IS_FULL = 1,
 };
 
-static int page_row(void *argument, const struct row *row)
+int read_get(struct kv_read *r, struct state *state, struct err *err)
 {
-    struct page *page = argument;
-    struct kv_read *r = page->read;
-    bool first = page->end.rows++ == 0;
-    buf_clear(&page->last);
-    buf_append(&page->last, row->key.data, row->key.len);
-    if (!r->scan->digest)
-        return r->encoder->page_row(&r->body, row, r->scan->range.keys_only, first);
-    page->end.digest = digest_add(page->end.digest, kv_row_digest(row));
+    const struct slice key = slice_of(r->key, r->key_len);
+    struct row row;
+    int code =
+        r->has_at ? state_get_at(state, key, r->seen, &row, err) : state_get(state, key, &row, err);
+    if (code != 0)
+        return code;
+    r->row = row;
+    r->row.key = r->row.value = (struct slice){0};
+    return r->encoder->item ? r->encoder->item(&row, &r->body)
+                            : buf_append(&r->body, row.value.data, row.value.len);
+}
+
+/* Scans the next slice of the range, as of the read's version. Sets r->rest if more slices follow. */
+static int scan_slice(struct kv_read *r, struct state *state,
+                      int (*emit)(void *, const struct row *), struct err *err)
+{
+    struct scan *scan = r->query;
+    struct state_scan range = scan->range;
+    struct buf visited;
+    bool more = false;
+    buf_init(&visited, LIMIT_KEY_BYTES);
+    range.at = r->seen;
+    range.limit = READ_SLICE_ROWS;
+    range.bytes_max = API_PAGE_BYTES;
+    range.visited = &visited;
+    if (r->continued)
+        range.after = slice_of(scan->visited.data, scan->visited.len);
+    int code = state_scan(state, &range, emit, r, &more, err);
+    buf_release(&scan->visited);
+    scan->visited = visited;
+    if (code == 0 && more)
+        r->rest = READ_CONTINUES;
+    return code;
+}
+
+/* ---- a page ---- */
+
+static int page_row(void *read, const struct row *row)
+{
+    struct kv_read *r = read;
+    struct scan *scan = r->query;
+    bool first = scan->end.rows == 0;
+    scan->bytes += row->key.len + row->value.len;
+    if (scan->end.rows == scan->range.limit || (!first && scan->bytes > scan->range.bytes_max))
+        return PAGE_IS_FULL;
+    scan->end.rows++;
+    buf_clear(&scan->last);
+    buf_append(&scan->last, row->key.data, row->key.len);
+    if (!scan->digest)
+        return r->encoder->page_row(&r->body, row, scan->range.keys_only, first);
+    scan->end.digest = digest_add(scan->end.digest, kv_row_digest(row));
     return 0;
 }
 
-static void evaluate_scan(struct kv_read *r, struct state *state)
+static int page_end(struct kv_read *r, bool more)
 {
-    const struct scan *scan = r->scan;
-    struct page page = {.read = r, .end.index = r->index};
+    struct scan *scan = r->query;
+    struct state_scan range = scan->range;
+    struct api_page_end end = scan->end;
     struct buf cursor;
-    struct err err = {0};
-    bool more = false;
-    buf_init(&page.last, LIMIT_KEY_BYTES);
+    int code = 0;
     buf_init(&cursor, LIMIT_CURSOR_BYTES);
-    r->code = r->encoder->page_begin ? r->encoder->page_begin(&r->body) : 0;
-    if (r->code == 0) {
-        r->code = state_scan(state, &scan->range, page_row, &page, &more, &err);
-        note_error(r, &err);
+    range.at = r->has_at ? r->seen : 0;
+    if (more) {
+        code = scan_cursor_encode(&range, scan->restored, slice_of(scan->last.data, scan->last.len),
+                                  &cursor);
+        end.next = (const char *)cursor.data;
     }
-    if (r->code == 0 && more) {
-        r->code = scan_cursor_encode(&scan->range, scan->restored,
-                                     slice_of(page.last.data, page.last.len), &cursor);
-        page.end.next = (const char *)cursor.data;
-    }
-    if (r->code == 0)
-        r->code = r->encoder->page_end(&page.end, &r->body);
-    buf_release(&page.last);
+    code = code ? code : r->encoder->page_end(&end, &r->body);
     buf_release(&cursor);
+    return code;
 }
 
+int read_page(struct kv_read *r, struct state *state, struct err *err)
+{
+    struct scan *scan = r->query;
+    bool more = false;
+    int code = 0;
+    if (!r->continued) {
+        scan->end = (struct api_page_end){.index = r->seen};
+        scan->bytes = 0;
+        code = r->encoder->page_begin ? r->encoder->page_begin(&r->body) : 0;
+    }
+    if (code == 0) {
+        code = r->has_at ? scan_slice(r, state, page_row, err)
+                         : state_scan(state, &scan->range, page_row, r, &more, err);
+    }
+    if (code < 0 || r->rest == READ_CONTINUES)
+        return code;
+    return page_end(r, more || code == PAGE_IS_FULL);
+}
+
+/* ---- a count ---- */
+
+static int count_row(void *read, const struct row *row)
+{
+    struct scan *scan = ((struct kv_read *)read)->query;
+    (void)row;
+    scan->end.rows++;
+    return 0;
+}
+
+int read_count(struct kv_read *r, struct state *state, struct err *err)
+{
+    struct scan *scan = r->query;
+    if (!r->continued)
+        scan->end.rows = 0;
+    return scan_slice(r, state, count_row, err);
+}
+
+/* ---- all reads ---- */
+
+static int evaluate(struct kv_read *r, struct state *state, struct err *err)
+{
+    const struct state_header *header = state_header(state);
+    if ((r->has_at || r->kind->needs_upgrade) && !state_upgraded(header))
+        return server_upgrade_pending(err);
+    if (!r->continued) {
+        buf_clear(&r->body);
+        r->seen = r->has_at && r->at != API_AT_NOW ? r->at : state_version(state);
+    }
+    if (r->seen > state_version(state)) {
+        r->rest = READ_WAITS;
+        return 0;
+    }
+    r->oldest = header->floor;
+    int code = r->seen < header->floor ? ERR_COMPACTED : r->kind->evaluate(r, state, err);
+    if (code != ERR_COMPACTED)
+        return code;
+    return err_set(err, code,
+                   "version %" PRIu64 " is no longer in the history, which begins at %" PRIu64,
+                   r->seen, header->floor);
+}
+
+/* Few reads fail, so the message is allocated only when needed. A corrupt file ends the process;
+ * the other members can still serve the data. */
 void read_evaluate(struct replica_request *request, struct state *state)
 {
     struct kv_read *r = (struct kv_read *)request;
-    buf_clear(&r->body);
+    struct err err;
+    err.text[0] = '\0';
     r->index = state_applied(state);
-    if (r->scan)
-        evaluate_scan(r, state);
-    else
-        evaluate_get(r, state);
+    r->rest = READ_DONE;
+    err.code = r->code = evaluate(r, state, &err);
+    if (r->code == ERR_CORRUPT)
+        member_fatal(r->request.server->member, &err);
+    mem_free(r->err);
+    r->err = r->code != 0 && r->code != ERR_NOT_FOUND ? mem_dup(&err, sizeof(err)) : NULL;
 }

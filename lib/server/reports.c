@@ -131,4 +131,5 @@ void server_quiesce(struct server *s)
         end_watch(s, w);
     }
     watches_stop(s->watches);
+    locks_stop(s->locks);
 }

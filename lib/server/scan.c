@@ -67,9 +67,36 @@ static int take_bounds(const struct api_scan *q, raft_index restored, struct sca
     return code;
 }
 
-int scan_new(const struct api_scan *arguments, raft_index restored, struct scan **out,
-             struct err *err)
+static int take_version(struct api_request *q, const struct scan_cursor *c, struct err *err)
 {
+    if (!q->scan.cursor.data)
+        return 0;
+    if (q->read.has_at && (c->at == 0 || (q->read.at != API_AT_NOW && q->read.at != c->at))) {
+        return err_set(err, ERR_BAD_REQUEST,
+                       "'at' differs from the scan that the cursor continues; repeat the original "
+                       "parameter, or leave it out");
+    }
+    q->read.has_at = c->at != 0;
+    q->read.at = c->at;
+    return 0;
+}
+
+static int check_count(const struct api_scan *q, struct err *err)
+{
+    const char *name = q->cursor.data ? "cursor"
+                       : q->limit     ? "limit"
+                       : q->max_bytes ? "max_bytes"
+                       : q->digest    ? "digest"
+                                      : NULL;
+    if (!name)
+        return 0;
+    return err_set(err, ERR_BAD_REQUEST,
+                   "count cannot be combined with %s, because it covers the whole range", name);
+}
+
+int scan_new(struct api_request *q, raft_index restored, struct scan **out, struct err *err)
+{
+    const struct api_scan *arguments = &q->scan;
     struct scan *scan = mem_zalloc(sizeof(*scan));
     const struct scan_cursor *c = &scan->bounds;
     int code = check_bound("prefix", arguments->prefix, err);
@@ -77,7 +104,10 @@ int scan_new(const struct api_scan *arguments, raft_index restored, struct scan 
     code = code ? code : check_bound("end", arguments->end, err);
     code = code ? code : check_number("limit", arguments->limit, LIMIT_PAGE_ITEMS, err);
     code = code ? code : check_number("max_bytes", arguments->max_bytes, API_PAGE_BYTES, err);
+    if (code == 0 && q->op == API_COUNT)
+        code = check_count(arguments, err);
     code = code ? code : take_bounds(arguments, restored, &scan->bounds, err);
+    code = code ? code : take_version(q, c, err);
     if (code == 0 && arguments->digest && c->keys_only)
         code = err_set(
             err, ERR_BAD_REQUEST,
@@ -86,6 +116,7 @@ int scan_new(const struct api_scan *arguments, raft_index restored, struct scan 
         scan_free(scan);
         return code;
     }
+    buf_init(&scan->last, LIMIT_KEY_BYTES);
     scan->restored = restored;
     scan->digest = arguments->digest;
     scan->range = (struct state_scan){
@@ -94,7 +125,7 @@ int scan_new(const struct api_scan *arguments, raft_index restored, struct scan 
         .end = bytes_of(&c->end),
         .after = bytes_of(&c->after),
         .reverse = c->reverse,
-        .keys_only = c->keys_only,
+        .keys_only = c->keys_only || q->op == API_COUNT,
         .limit = arguments->limit ? (uint32_t)arguments->limit : SCAN_DEFAULT_ROWS,
         .bytes_max = arguments->max_bytes ? arguments->max_bytes : API_PAGE_BYTES,
     };
@@ -102,9 +133,11 @@ int scan_new(const struct api_scan *arguments, raft_index restored, struct scan 
     return 0;
 }
 
-void scan_free(struct scan *scan)
+void scan_free(void *argument)
 {
-    if (scan)
-        scan_cursor_release(&scan->bounds);
+    struct scan *scan = argument;
+    scan_cursor_release(&scan->bounds);
+    buf_release(&scan->last);
+    buf_release(&scan->visited);
     mem_free(scan);
 }

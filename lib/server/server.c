@@ -38,10 +38,12 @@ static void finish(void *server, struct api_call *call, struct api_response *res
 void server_finish_here(struct server *s, struct api_call *call, struct api_response *response,
                         uint64_t now_us)
 {
-    struct operation_meters *meters = s->meters[call->request.op];
+    const struct api_request *q = &call->request;
+    struct operation_meters *meters =
+        s->meters[q->op == API_COMMAND ? q->command.counted_as : q->op];
     if (meters)
-        hist_record(&meters->served, now_us - call->request.received_us);
-    finish(s, call, response);
+        hist_record(&meters->served, now_us - q->received_us);
+    api_finish(call, response);
 }
 
 void server_fail_here(struct server *s, struct api_call *call, const struct api_error *e)
@@ -52,7 +54,7 @@ void server_fail_here(struct server *s, struct api_call *call, const struct api_
 void server_redirect(struct server *s, struct api_call *call, const struct member_address *leader)
 {
     s->redirected++;
-    finish(s, call, &(struct api_response){.redirect = leader->url});
+    api_finish(call, &(struct api_response){.redirect = leader->url});
 }
 
 void server_count_refusal(struct server *s, enum api_op op, uint64_t received_us)
@@ -71,6 +73,13 @@ void error_from_answer(struct api_error *e, const struct replica_answer *a)
         e->retry_after_ms = 1000;
 }
 
+int server_upgrade_pending(struct err *err)
+{
+    return err_set(err, ERR_UPGRADE_PENDING,
+                   "this request needs data format 3, but the cluster is still in format 2; once "
+                   "all members run this release, run 'raftkv-ctl upgrade'");
+}
+
 /* ---- admission ---- */
 
 static enum outcome refused_outcome(unsigned access)
@@ -87,6 +96,10 @@ int server_admit(struct server *s, unsigned access, const struct api_caller *cal
                  struct api_error *e)
 {
     struct err err;
+    if ((access & API_MEMBERS_ONLY) && !caller->member) {
+        return api_error_set(e, ERR_FORBIDDEN, refused_outcome(access),
+                             "only members may send this request");
+    }
     if (member_admit(s->member, access, caller, &err) == 0)
         return 0;
     return api_error_from(e, &err, refused_outcome(access));
@@ -106,12 +119,28 @@ static bool begin(struct server *s, struct api_call *call)
     return false;
 }
 
-static int too_large(struct api_error *e, uint64_t limit, uint64_t actual)
+static bool outer_gone(const struct api_call *call)
 {
-    e->has_limit = true;
-    e->limit = limit;
-    e->actual = actual;
-    return e->code;
+    const struct api_call *outer = ((const struct inner_call *)call)->outer;
+    return outer && outer->responder->gone(outer);
+}
+
+void inner_call_init(struct inner_call *inner, struct server *s, struct api_call *outer,
+                     enum api_op op, api_finisher *ended)
+{
+    static const struct api_responder responder = {.gone = outer_gone};
+    const struct api_request *q = &outer->request;
+    inner->outer = outer;
+    inner->call = (struct api_call){.request = {.op = op,
+                                                .received_us = q->received_us,
+                                                .timeout_ms = q->timeout_ms,
+                                                .caller.member = q->caller.member,
+                                                .redirect = q->redirect,
+                                                .timings = q->timings},
+                                    .responder = &responder,
+                                    .refused_outcome = outer->refused_outcome,
+                                    .finish = ended,
+                                    .server = s};
 }
 
 static int check_limits(const struct server *s, const struct api_call *call, struct api_error *e)
@@ -122,13 +151,12 @@ static int check_limits(const struct server *s, const struct api_call *call, str
     if ((limits & LIMITS_KEY) && q->key.len == 0)
         return api_error_set(e, ERR_BAD_REQUEST, outcome, "the key is empty");
     if ((limits & LIMITS_KEY) && q->key.len > LIMIT_KEY_BYTES) {
-        api_error_set(e, ERR_TOO_LARGE, outcome, "a key may have at most %d bytes",
-                      LIMIT_KEY_BYTES);
-        return too_large(e, LIMIT_KEY_BYTES, q->key.len);
+        return api_error_too_large(e, outcome, LIMIT_KEY_BYTES, q->key.len,
+                                   "a key may have at most %d bytes", LIMIT_KEY_BYTES);
     }
     if ((limits & LIMITS_VALUE) && q->value.len > s->options.value_bytes_max) {
-        api_error_set(e, ERR_TOO_LARGE, outcome, "the value is too large");
-        return too_large(e, s->options.value_bytes_max, q->value.len);
+        return api_error_too_large(e, outcome, s->options.value_bytes_max, q->value.len,
+                                   "the value is too large");
     }
     return 0;
 }
@@ -175,7 +203,7 @@ static void route_to_leader(struct server *s, struct api_call *call)
         forward_call(s, call);
 }
 
-static void route_to_best(struct server *s, struct api_call *call)
+void server_route_to_best(struct server *s, struct api_call *call)
 {
     const struct member_address *leader = member_leader(s->member);
     if (!leader || leader->id == member_id(s->member) || call->request.caller.member)
@@ -202,7 +230,7 @@ void server_submit(struct server *s, struct api_call *call)
     else if (route == ROUTE_LEADER)
         route_to_leader(s, call);
     else
-        route_to_best(s, call);
+        server_route_to_best(s, call);
 }
 
 /* Only the leader validates the arguments of leader-only operations, so a redirect or an
@@ -264,7 +292,9 @@ const struct hist *server_client_waits(const struct server *s, enum api_op op)
 
 static void answered(void *server, struct replica_request *r, const struct replica_answer *a)
 {
-    (void)server;
+    const struct server *s = server;
+    if (watches_read_refused(s->watches, r, a))
+        return;
     if (r->write)
         kv_write_answered((struct kv_request *)r, a);
     else
@@ -280,8 +310,7 @@ static void applying(void *server, struct entry *const *entries, size_t count)
 static void applied(void *server, const struct replica_applied_entry *results, size_t count)
 {
     const struct server *s = server;
-    (void)results;
-    (void)count;
+    locks_applied(s->locks, results, count);
     watches_applied(s->watches);
 }
 
@@ -289,6 +318,7 @@ static void state_replaced(void *server, raft_index index)
 {
     const struct server *s = server;
     read_cache_reset(s->cache, index);
+    locks_state_replaced(s->locks, index);
     watches_applied(s->watches);
 }
 
@@ -333,6 +363,7 @@ struct server *server_new(struct loop *loop, struct member *member,
         s->meters[op] = operations[op].measured ? mem_zalloc(sizeof(*s->meters[op])) : NULL;
     watchdog_start(s);
     s->watches = watches_new(s);
+    s->locks = locks_new(s);
     forward_start(s);
     reports_start(s);
     member_attach(member, &clients);
@@ -365,6 +396,7 @@ void server_free(struct server *s)
     loop_timer_free(s->forward_timer);
     loop_timer_free(s->ready_timer);
     watches_free(s->watches);
+    locks_free(s->locks);
     read_cache_free(s->cache);
     for (int op = 0; op < API_OPS; op++)
         mem_free(s->meters[op]);

@@ -46,6 +46,9 @@ unsigned server_access(enum api_op op); /* returns its enum api_access flags */
 int server_admit(struct server *s, unsigned access, const struct api_caller *caller,
                  struct api_error *e);
 
+/* Describes and returns ERR_UPGRADE_PENDING. Any thread may call it. */
+int server_upgrade_pending(struct err *err);
+
 /* ---- facts about the node ---- */
 
 struct api_site *server_site(struct server *s);

@@ -4,15 +4,19 @@
  *   operations.c  the table of operations
  *   server.c      admission, routing, the end of each call, and the life cycle
  *   gate.c        whom TLS lets in, and the state of this node's certificates
- *   kv_write.c    put, delete and batch
- *   kv_read.c     get and scan; scan.c checks a scan's arguments
+ *   kv_write.c    the path of a write to the log
+ *   txn_call.c    writes that are transactions; txn_reply.c translates their results
+ *   txn_read.c    transactions that only read, and the results of those that write
+ *   lock.c        requests that wait for a lock
+ *   lease_read.c  the list of leases, and the keys of one
+ *   kv_read.c     the path of a read; get, scan and count; scan.c checks a scan's arguments
  *   read_state.c  the part of a read that runs on the state machine thread
  *   watchdog.c    reads that the state machine does not answer in time
  *   watch*.c      watches; see watch_internal.h
  *   upgrade.c     the switch to format 3
  *   forward.c     requests that are forwarded to the leader
  *   reports.c     node status, readiness and health
- *   metrics.c     all metrics
+ *   metrics*.c    all metrics
  *   stages.c      the latency breakdown of writes
  */
 #ifndef RAFTKV_SERVER_SERVER_INTERNAL_H
@@ -72,6 +76,32 @@ struct scan {
     struct scan_cursor bounds;
     raft_index restored; /* kv_restored.begins when the request arrived */
     bool digest;
+
+    /* The progress, which is written on the state machine thread. */
+    struct api_page_end end;
+    uint64_t bytes;
+    struct buf last;    /* the key of the last row */
+    struct buf visited; /* the next slice begins after this key */
+};
+
+struct kv_read;
+
+/* What differs between the kinds of read. */
+struct read_kind {
+    /* Runs on the state machine thread. Unless r->continued is set, it must start from the
+     * beginning, because the replica may have discarded an earlier evaluation. */
+    int (*evaluate)(struct kv_read *r, struct state *state, struct err *err);
+    void (*respond)(struct kv_read *r, struct api_response *response);
+    void (*release)(void *query); /* may be NULL */
+    bool needs_upgrade;           /* it requires format 3 */
+};
+
+#define READ_TOO_LONG "the read timed out: its range is too large for this timeout"
+
+enum read_rest {
+    READ_DONE,
+    READ_WAITS,     /* its version has not been applied yet */
+    READ_CONTINUES, /* a slice is done, and more follow */
 };
 
 /* A read copies its arguments, because the state machine may keep it after its call has ended. */
@@ -81,19 +111,40 @@ struct kv_read {
     TAILQ_ENTRY(kv_read) with_state;
     bool watched;
     const struct api_row_encoder *encoder;
-    struct scan *scan;  /* NULL for a get */
+    const struct read_kind *kind;
+    void *query; /* the arguments and results of its kind */
+    bool has_at; /* as in struct api_read_options */
+    kv_version at;
+    bool continued;     /* earlier slices have been accepted */
     uint64_t handed_us; /* when it went to the state machine; set only if timings were requested */
     bool cached;        /* the result is from the read cache */
 
     /* The result, which is written on the state machine thread. */
     int code;
     struct err *err; /* NULL unless the error has a message */
-    raft_index index;
-    uint64_t version, timestamp_ms;
+    enum read_rest rest;
+    raft_index index;  /* the applied index at the evaluation */
+    kv_version seen;   /* the version that the result reflects */
+    kv_version oldest; /* the floor of the history */
+    struct row row;    /* get: without key and value */
     struct buf body;
 
     size_t key_len;
     uint8_t key[];
+};
+
+/* A call that the server makes itself in order to serve another. It passes no admission, and ends in
+ * its own `finish`. */
+struct inner_call {
+    struct api_call call;   /* must be the first field */
+    struct api_call *outer; /* NULL once that has ended */
+};
+
+/* A request that has been turned into a transaction. */
+struct txn_call {
+    struct inner_call inner; /* must be the first field; its operation is API_COMMAND */
+    struct command command;
+    struct buf steps;
 };
 
 struct server {
@@ -115,6 +166,7 @@ struct server {
     bool watchdog_set;
 
     struct watches *watches;
+    struct locks *locks;
 
     struct forwarder *forwarder;
     struct loop_timer *forward_timer;
@@ -137,14 +189,59 @@ void server_finish_here(struct server *s, struct api_call *call, struct api_resp
 void server_fail_here(struct server *s, struct api_call *call, const struct api_error *e);
 void server_redirect(struct server *s, struct api_call *call, const struct member_address *leader);
 void error_from_answer(struct api_error *e, const struct replica_answer *a);
+/* Serves the call on the leader if it answers in time, and otherwise here. */
+void server_route_to_best(struct server *s, struct api_call *call);
+/* The inner call inherits the timeout, and the wish for a redirect or timings. */
+void inner_call_init(struct inner_call *inner, struct server *s, struct api_call *outer,
+                     enum api_op op, api_finisher *ended);
 
 /* ---- kv_write.c ---- */
+/* Serves a put, delete or batch, or API_COMMAND. The response to the latter has no error once its entry
+ * is applied, whatever written->status says. */
 void kv_write(struct server *s, struct api_call *call);
 void kv_write_answered(struct kv_request *w, const struct replica_answer *a);
+/* Describes why the state machine has refused a committed write. */
+void describe_refusal(const struct api_request *q, const struct apply_result *result,
+                      struct api_error *e);
+/* `version` is the key's current version, or 0 if the key does not exist. */
+void describe_failed_condition(const struct api_request *q, uint64_t version, struct api_error *e);
+
+/* ---- txn_call.c, txn_reply.c, txn_read.c ---- */
+void txn_serve(struct server *s, struct api_call *call);
+void txn_serve_forwarded(struct server *s, struct api_call *call);
+/* On success the caller must release t->steps. Otherwise the call has ended. */
+int txn_call_init(struct txn_call *t, struct server *s, struct api_call *call, api_finisher *ended);
+/* Ends a call with the response to its API_COMMAND. */
+void txn_reply(struct api_call *call, struct slice steps, const struct api_response *applied);
+/* Serves an API_COMMAND that only reads. */
+void txn_read_submit(struct server *s, struct api_call *call);
+/* Adds the results to the response to an API_COMMAND, and ends the call, now or later. */
+void txn_collect(struct server *s, struct api_call *call, struct api_response *response,
+                 uint64_t now_us);
+
+/* ---- lock.c ---- */
+struct locks *locks_new(struct server *s);
+void locks_free(struct locks *l);
+void lock_serve(struct server *s, struct api_call *call);
+void locks_applied(struct locks *l, const struct replica_applied_entry *results, size_t count);
+void locks_state_replaced(struct locks *l, raft_index index);
+/* Ends the calls that wait, or lets them end with their attempt in flight. May be called again. */
+void locks_stop(struct locks *l);
+uint64_t locks_waiting(const struct locks *l);
+uint64_t locks_waiting_max(const struct locks *l);
+
+/* ---- lease_read.c ---- */
+void lease_read(struct server *s, struct api_call *call);
+void lease_clock(struct server *s, struct api_call *call);
 
 /* ---- kv_read.c ---- */
+/* Takes ownership of `query`. */
+void kv_read_submit(struct server *s, struct api_call *call, const struct read_kind *kind,
+                    void *query);
+void kv_read_reject(struct server *s, struct api_call *call, const struct err *err);
+enum replica_read_mode kv_read_mode(const struct server *s, const struct api_request *q);
 void kv_get(struct server *s, struct api_call *call);
-void kv_scan(struct server *s, struct api_call *call);
+void kv_scan(struct server *s, struct api_call *call);       /* also serves a count */
 void kv_read_ready(void *server, struct replica_request *r); /* member_clients.read */
 void kv_read_refused(struct kv_read *r, const struct replica_answer *a);
 /* Ends the call while the state machine still has the read. */
@@ -152,13 +249,16 @@ void kv_read_abandon(struct kv_read *r, int code, const char *why);
 void kv_read_turn(struct server *s); /* ends the reads that the cache has answered */
 
 /* ---- scan.c ---- */
-int scan_new(const struct api_scan *arguments, raft_index restored, struct scan **out,
-             struct err *err);
-void scan_free(struct scan *scan);
+/* If the cursor has a version, this sets `at` in the request. */
+int scan_new(struct api_request *q, raft_index restored, struct scan **out, struct err *err);
+void scan_free(void *scan);
 
 /* ---- read_state.c ---- */
 void read_evaluate(struct replica_request *request,
                    struct state *state); /* machine_read.evaluate */
+int read_get(struct kv_read *r, struct state *state, struct err *err);
+int read_page(struct kv_read *r, struct state *state, struct err *err);
+int read_count(struct kv_read *r, struct state *state, struct err *err);
 
 /* ---- watchdog.c ---- */
 void watchdog_start(struct server *s);

@@ -1,0 +1,16 @@
+/* The leader's reply to a transaction that a follower has forwarded, once it has been applied. */
+#ifndef RAFTKV_API_COMMAND_REPLY_H
+#define RAFTKV_API_COMMAND_REPLY_H
+
+#include "lib/api/api.h"
+
+enum { COMMAND_REPLY_BYTES_MAX = TXN_RESULTS_BYTES_MAX + 512 };
+
+/* Encodes `written`, `results` and `results_gone` of a response. */
+int command_reply_encode(const struct api_response *response, struct buf *out);
+/* Sets the same fields, of which `written` points to `storage`, and `results` into `in`. `steps` are
+ * those of the request. Returns 0 or ERR_CORRUPT. */
+int command_reply_decode(struct slice in, struct slice steps, struct apply_result *storage,
+                         struct api_response *response);
+
+#endif

@@ -1,0 +1,239 @@
+/* The steps of each kind of write; see steps.h. */
+#include "lib/api/steps.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "lib/kv/lease.h"
+
+enum { WHERE_BYTES = 32 };
+
+struct builder {
+    uint64_t value_bytes_max;
+    struct buf *out; /* NULL: the steps are only checked */
+    struct api_error *error;
+    bool named; /* the client wrote the steps itself, so errors name them */
+    uint32_t counts[TXN_PARTS];
+};
+
+static int bad(struct builder *b, const char *where, const char *what)
+{
+    return api_error_set(b->error, ERR_BAD_REQUEST, OUTCOME_NOT_APPLIED, "%s%s", where, what);
+}
+
+/* ---- one step ---- */
+
+static const char *const part_names[TXN_PARTS] = {"fence", "if", "then", "else"};
+
+/* Returns the beginning of a message about the next step of a part. */
+static const char *where_of(const struct builder *b, enum txn_part part, char out[WHERE_BYTES])
+{
+    if (!b->named && part != TXN_FENCE)
+        return "";
+    snprintf(out, WHERE_BYTES, "%s[%" PRIu32 "]: ", part_names[part], b->counts[part]);
+    return out;
+}
+
+static const char *flaw_of(const struct txn_step *step)
+{
+    bool has_key = step->kind != TXN_NOTHING && step->kind < TXN_DELETE_RANGE;
+    if (has_key && step->key.len == 0)
+        return "the key is empty";
+    if (step->lease != 0 && step->ttl_ms != 0)
+        return "'ttl' and 'lease' cannot be combined";
+    if (step->lease > API_LEASE_MAX ||
+        (step->lease == 0 && (step->kind == TXN_RENEW || step->kind == TXN_REVOKE)))
+        return "'lease' must be the id of a lease";
+    if ((step->ttl_ms != 0 || step->kind == TXN_GRANT) &&
+        (step->ttl_ms < LEASE_TTL_MIN_MS || step->ttl_ms > LEASE_TTL_MAX_MS))
+        return "'ttl' must be from 1s to 30 days (720h)";
+    if (step->kind == TXN_VERSION && step->number > API_NUMBER_MAX)
+        return "'version' must be below 2^53";
+    return NULL;
+}
+
+static int add(struct builder *b, const struct txn_step *step)
+{
+    const char *flaw = flaw_of(step);
+    char where[WHERE_BYTES];
+    if (flaw)
+        return bad(b, where_of(b, step->part, where), flaw);
+    if (step->key.len > LIMIT_KEY_BYTES) {
+        return api_error_too_large(b->error, OUTCOME_NOT_APPLIED, LIMIT_KEY_BYTES, step->key.len,
+                                   "%sa key may have at most %d bytes",
+                                   where_of(b, step->part, where), LIMIT_KEY_BYTES);
+    }
+    if (step->kind != TXN_DELETE_RANGE && step->value.len > b->value_bytes_max) {
+        return api_error_too_large(b->error, OUTCOME_NOT_APPLIED, b->value_bytes_max,
+                                   step->value.len, "%sthe value is too large",
+                                   where_of(b, step->part, where));
+    }
+    b->counts[step->part]++;
+    if (b->out && txn_step_append(b->out, step) != 0) {
+        return api_error_too_large(b->error, OUTCOME_NOT_APPLIED, TXN_BYTES_MAX,
+                                   b->out->len + step->key.len + step->value.len,
+                                   "the value and the keys of the fences are too large in total");
+    }
+    return 0;
+}
+
+/* ---- the kinds of request ---- */
+
+static int add_fences(struct builder *b, const struct api_request *q)
+{
+    int code = 0;
+    if (q->fence_count > TXN_FENCES_MAX) {
+        return api_error_too_large(b->error, OUTCOME_NOT_APPLIED, TXN_FENCES_MAX, q->fence_count,
+                                   "a write may have at most %d fences", TXN_FENCES_MAX);
+    }
+    for (size_t i = 0; code == 0 && i < q->fence_count; i++) {
+        code = add(b, &(struct txn_step){TXN_FENCE, TXN_VERSION, .key = q->fences[i].key,
+                                         .number = q->fences[i].version});
+    }
+    return code;
+}
+
+/* Adds the condition of a write of one key, and then the write. */
+static int add_write(struct builder *b, const struct api_request *q, enum txn_kind kind)
+{
+    struct txn_step write = {TXN_THEN, kind, .key = q->key};
+    int code = 0;
+    if (q->condition.kind != CONDITION_NONE) {
+        uint64_t version = q->condition.kind == CONDITION_VERSION ? q->condition.version : 0;
+        code = add(b, &(struct txn_step){TXN_IF, TXN_VERSION, .key = q->key, .number = version});
+    }
+    if (kind == TXN_PUT)
+        write.value = q->value;
+    if (kind == TXN_ADD)
+        write.number = (uint64_t)q->addend;
+    if (kind != TXN_DELETE) {
+        write.lease = q->lease;
+        write.ttl_ms = q->ttl_ms;
+    }
+    return code ? code : add(b, &write);
+}
+
+static int add_lock(struct builder *b, const struct api_request *q)
+{
+    if (q->condition.kind != CONDITION_ABSENT)
+        return bad(b, "", "'wait' needs the condition that the key is absent (If-None-Match: *)");
+    if (q->lease == 0 && q->ttl_ms == 0)
+        return bad(b, "", "'wait' needs 'ttl' or 'lease', so that the lock ends with its holder");
+    if (q->wait_ms > API_LOCK_WAIT_MAX_MS)
+        return bad(b, "", "'wait' must be at most 10m");
+    return add_write(b, q, TXN_PUT);
+}
+
+static int add_batch(struct builder *b, struct slice writes)
+{
+    struct command_write w;
+    int code = 0;
+    while (code == 0 && command_write_next(&writes, &w)) {
+        code = add(b, &(struct txn_step){TXN_THEN, w.op == COMMAND_PUT ? TXN_PUT : TXN_DELETE,
+                                         .key = w.key, .value = w.value});
+    }
+    return code;
+}
+
+/* The range is the intersection of the prefix and the bounds, as for a scan. An empty bound does not
+ * count as given, because an unset shell variable must not delete all keys. */
+static int add_range(struct builder *b, const struct api_scan *range)
+{
+    const struct slice bounds[] = {range->prefix, range->start, range->end};
+    static const char *const names[] = {"prefix", "start", "end"};
+    uint8_t space[LIMIT_KEY_BYTES];
+    for (int i = 0; i < 3; i++) {
+        if (bounds[i].len > LIMIT_KEY_BYTES) {
+            return api_error_set(b->error, ERR_BAD_REQUEST, OUTCOME_NOT_APPLIED,
+                                 "%s: a key may have at most %d bytes", names[i], LIMIT_KEY_BYTES);
+        }
+    }
+    if (!range->prefix.data && range->start.len == 0 && range->end.len == 0)
+        return bad(b, "", "give 'prefix', 'start' or 'end'; an empty prefix deletes all keys");
+    struct slice from = range->start, to = range->end, beyond = prefix_end(range->prefix, space);
+    if (slice_compare(range->prefix, from) > 0)
+        from = range->prefix;
+    if (beyond.len > 0 && (to.len == 0 || slice_compare(beyond, to) < 0))
+        to = beyond;
+    if (to.len > 0 && slice_compare(from, to) > 0)
+        from = to;
+    return add(b, &(struct txn_step){TXN_THEN, TXN_DELETE_RANGE, .key = from, .value = to});
+}
+
+static int check_totals(struct builder *b, const struct txn_step *steps, size_t count)
+{
+    uint64_t counts[TXN_PARTS] = {0}, bytes = 0;
+    for (size_t i = 0; i < count; i++) {
+        counts[steps[i].part]++;
+        bytes += steps[i].key.len + steps[i].value.len;
+    }
+    if (counts[TXN_IF] + counts[TXN_THEN] == 0)
+        return bad(b, "", "the transaction has nothing in 'if' or 'then'");
+    if (counts[TXN_IF] == 0 && counts[TXN_ELSE] > 0)
+        return bad(b, "", "'else' needs a condition in 'if'");
+    for (enum txn_part part = TXN_IF; part < TXN_PARTS; part++) {
+        if (counts[part] > TXN_STEPS_MAX) {
+            return api_error_too_large(b->error, OUTCOME_NOT_APPLIED, TXN_STEPS_MAX, counts[part],
+                                       "'%s' may have at most %d elements", part_names[part],
+                                       TXN_STEPS_MAX);
+        }
+    }
+    if (bytes > LIMIT_BATCH_BYTES) {
+        return api_error_too_large(b->error, OUTCOME_NOT_APPLIED, LIMIT_BATCH_BYTES, bytes,
+                                   "the keys and values in the transaction are too large in total");
+    }
+    return 0;
+}
+
+static int add_txn(struct builder *b, const struct txn_step *steps, size_t count)
+{
+    int code = check_totals(b, steps, count);
+    b->named = true;
+    for (enum txn_part part = TXN_IF; part < TXN_PARTS; part++)
+        for (size_t i = 0; code == 0 && i < count; i++)
+            if (steps[i].part == part)
+                code = add(b, &steps[i]);
+    return code;
+}
+
+static int add_request(struct builder *b, const struct api_request *q)
+{
+    switch (q->op) {
+    case API_PUT: return add_write(b, q, TXN_PUT);
+    case API_DELETE: return add_write(b, q, TXN_DELETE);
+    case API_ADD: return add_write(b, q, TXN_ADD);
+    case API_LOCK: return add_lock(b, q);
+    case API_BATCH: return add_batch(b, q->batch.writes);
+    case API_DELETE_RANGE: return add_range(b, &q->scan);
+    case API_TXN: return add_txn(b, q->txn.steps, q->txn.count);
+    case API_LEASE_GRANT:
+        return add(b, &(struct txn_step){TXN_THEN, TXN_GRANT, .ttl_ms = q->ttl_ms});
+    case API_LEASE_RENEW: return add(b, &(struct txn_step){TXN_THEN, TXN_RENEW, .lease = q->lease});
+    case API_LEASE_REVOKE:
+        return add(b, &(struct txn_step){TXN_THEN, TXN_REVOKE, .lease = q->lease});
+    default: return bad(b, "", "this request is not a transaction");
+    }
+}
+
+int api_steps_build(const struct api_request *q, uint64_t value_bytes_max, struct buf *steps,
+                    struct api_error *e)
+{
+    struct builder b = {.value_bytes_max = value_bytes_max, .out = steps, .error = e};
+    struct err err;
+    buf_init(steps, TXN_BYTES_MAX);
+    int code = add_fences(&b, q);
+    code = code ? code : add_request(&b, q);
+    if (code == 0 && txn_check(slice_of(steps->data, steps->len), &err) != 0)
+        code = api_error_from(e, &err, OUTCOME_NOT_APPLIED);
+    return code;
+}
+
+int api_steps_check(struct slice steps, uint64_t value_bytes_max, struct api_error *e)
+{
+    struct builder b = {.value_bytes_max = value_bytes_max, .error = e};
+    struct txn_step step;
+    int code = 0;
+    while (code == 0 && txn_step_next(&steps, &step))
+        code = add(&b, &step);
+    return code;
+}

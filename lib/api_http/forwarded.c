@@ -1,0 +1,74 @@
+/*
+ * The two routes that only followers use, in both directions:
+ *
+ *   POST /forward/command  a transaction as in the log; the reply is that of api/command_reply.h
+ *   GET /forward/clock     the leader's cluster time, as eight little-endian bytes
+ *
+ * They are not under /raft/, so that clients' load cannot take the connections that Raft needs.
+ */
+#include <bsd/sys/endian.h>
+
+#include "lib/api/command_reply.h"
+#include "lib/api_http/decode_internal.h"
+#include "lib/base/mem.h"
+
+static const char binary[] = "application/octet-stream";
+
+/* ---- on the leader ---- */
+
+int decode_command(struct http_exchange *x, struct slice argument, struct err *err)
+{
+    struct api_request *q = &x->call.request;
+    struct command *c = x->arguments = mem_zalloc(sizeof(*c));
+    (void)argument;
+    q->command.command = c;
+    q->command.counted_as = API_TXN;
+    if (command_decode(x->http->body, c, err) != 0)
+        return err->code = ERR_BAD_REQUEST;
+    if (c->op != COMMAND_TXN || c->seq > 0)
+        return err_set(err, ERR_BAD_REQUEST, "the command must be a transaction without a session");
+    if (command_need(c) == COMMAND_RENEWS)
+        q->command.counted_as = API_LEASE_RENEW;
+    int code = decode_write_parameters(x, err);
+    return code ? code : decode_write_headers(x, err);
+}
+
+void encode_command(const struct http_exchange *x, const struct api_response *response,
+                    struct reply *reply)
+{
+    (void)x;
+    reply->content_type = binary;
+    command_reply_encode(response, reply->body);
+}
+
+void encode_clock(const struct http_exchange *x, const struct api_response *response,
+                  struct reply *reply)
+{
+    uint8_t bytes[8];
+    (void)x;
+    le64enc(bytes, response->cluster_time_ms);
+    reply->content_type = binary;
+    buf_append(reply->body, bytes, sizeof(bytes));
+}
+
+/* ---- on the follower ---- */
+
+void forwarded_command_encode(const struct command *command, struct buf *body)
+{
+    size_t bytes = command_encoded_bytes(command);
+    if (buf_reserve(body, bytes) == 0) {
+        command_encode(command, body->data);
+        body->len = bytes;
+    }
+}
+
+int forwarded_reply_decode(const struct api_request *q, struct slice body,
+                           struct apply_result *storage, struct api_response *response)
+{
+    if (q->op == API_COMMAND)
+        return command_reply_decode(body, q->command.command->steps, storage, response);
+    if (body.len != 8)
+        return ERR_CORRUPT;
+    response->cluster_time_ms = le64dec(body.data);
+    return 0;
+}

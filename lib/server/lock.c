@@ -1,0 +1,451 @@
+/*
+ * Requests that wait for a lock. The queue is replicated (see enum command_queue), and the node that
+ * has the client's connection sends the same command again until it is decided:
+ *
+ *   QUEUE_WAIT --its turn has come, or its place must be kept, or the attempt failed--> QUEUE_WAIT
+ *       |------the wait has ended--> QUEUE_LAST --> the lock, or a failed condition
+ *       |------the client has gone--> QUEUE_LEAVE
+ *       '------granted--> the lock; if the result was replayed, its lease is renewed first
+ *
+ * The command always has a session, so at most one attempt takes the lock. A stopping node leaves its
+ * waiters in the queue, because their clients may come back through another node.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/base/prng.h"
+#include "lib/server/server_internal.h"
+
+enum {
+    LOCK_WAITERS_MAX = 4096,
+    LOCK_CONNECTIONS_SHARE = 2, /* waiters leave half of the connections to holders and others */
+    LOCK_BYTES_MAX = 64 << 20,
+    LOCK_KEEPS = 3, /* a waiter is heard from this often within state_options.waiter_ms */
+    LOCK_RETRY_US = 50000,
+    LOCK_SWEEP_MIN_US = 10000,
+    LOCK_SWEEP_MAX_US = 100000, /* a client that has gone is noticed within this time */
+};
+
+enum waiter_phase { WAITER_WAITS, WAITER_CONFIRMS, WAITER_LEAVES };
+
+struct waiter {
+    struct txn_call txn; /* must be the first field; it has no outer call while the waiter leaves */
+    TAILQ_ENTRY(waiter) link, ready_link;
+    enum waiter_phase phase;
+    bool in_flight;
+    bool own_session; /* the client has none, so the node made one up */
+    bool queued;      /* it may have a place in the queue */
+    bool in_doubt;    /* an attempt whose outcome is unknown may take the lock */
+    raft_index turn;  /* the last entry that has announced its turn */
+    uint64_t due_us;  /* when the next attempt starts */
+    uint64_t heard_us, wait_end_us, deadline_us;
+
+    /* WAITER_CONFIRMS: the replayed result, and the renewal that checks its lease. */
+    struct apply_result granted;
+    struct buf results, renewal_steps;
+    struct command renewal;
+};
+
+TAILQ_HEAD(waiter_list, waiter);
+
+struct locks {
+    struct server *server;
+    struct waiter_list all;
+    /* Waiters whose attempt starts now. Starting one may end the attempts of others, so `all` is not
+     * traversed meanwhile. */
+    struct waiter_list ready;
+    uint64_t count, bytes;
+    struct loop_timer *timer;
+    uint64_t timer_us;
+    bool stopped;
+};
+
+static uint64_t least(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static uint64_t place_kept_us(void)
+{
+    return state_options_default.waiter_ms * 1000;
+}
+
+static void sweep_by(struct locks *l, uint64_t at_us)
+{
+    if (at_us < l->timer_us) {
+        l->timer_us = at_us;
+        loop_timer_at(l->timer, at_us);
+    }
+}
+
+/* ---- the end of a waiter ---- */
+
+static void waiter_free(struct locks *l, struct waiter *w)
+{
+    TAILQ_REMOVE(&l->all, w, link);
+    l->count--;
+    l->bytes -= w->txn.steps.len;
+    buf_release(&w->txn.steps);
+    buf_release(&w->results);
+    buf_release(&w->renewal_steps);
+    mem_free(w);
+}
+
+static void answer(struct locks *l, struct waiter *w, const struct api_response *response)
+{
+    txn_reply(w->txn.inner.outer, w->txn.command.steps, response);
+    waiter_free(l, w);
+}
+
+/* An error describes only the last attempt. If an earlier one may have taken the lock, the client gets
+ * a timeout instead, which it cannot mistake for a reason to start again with a new session. */
+static void report_failure(struct waiter *w, const struct api_error *e)
+{
+    struct api_error unknown;
+    if (w->in_doubt) {
+        api_error_set(&unknown, ERR_TIMEOUT, OUTCOME_UNKNOWN,
+                      "whether the lock was taken is unknown: %.400s", e->message);
+        e = &unknown;
+    }
+    api_finish_error(w->txn.inner.outer, e);
+    w->txn.inner.outer = NULL;
+}
+
+static void fail(struct locks *l, struct waiter *w, int code, const char *why)
+{
+    struct api_error e;
+    api_error_set(&e, code, OUTCOME_NOT_APPLIED, "%s", why);
+    if (w->txn.inner.outer)
+        report_failure(w, &e);
+    waiter_free(l, w);
+}
+
+/* ---- attempts ---- */
+
+/* The id follows from the session, so that a retry through another node keeps its place. */
+static void take_session(struct waiter *w, kv_version seen)
+{
+    struct api_session *session = &w->txn.inner.call.request.session;
+    char id[HEX64_BYTES];
+    if (w->own_session) {
+        *session = (struct api_session){.seq = 1, .has_since = true, .since = seen};
+        snprintf(session->client, sizeof(session->client), "lock-%s", hex64(random_id(), id));
+    }
+    const struct slice client = slice_str(session->client);
+    w->txn.command.waiter = hash64(client.data, client.len, session->seq) % INT64_MAX + 1;
+}
+
+static bool has_twin(const struct locks *l, const struct waiter *w)
+{
+    const struct waiter *other;
+    TAILQ_FOREACH(other, &l->all, link)
+    {
+        if (other != w && other->txn.inner.outer &&
+            other->txn.command.waiter == w->txn.command.waiter)
+            return true;
+    }
+    return false;
+}
+
+static bool client_gone(const struct waiter *w)
+{
+    return w->txn.inner.call.responder->gone(&w->txn.inner.call);
+}
+
+/* Starts the next attempt, which may end, and free the waiter, before this returns. */
+static void attempt(struct locks *l, struct waiter *w)
+{
+    struct api_request *q = &w->txn.inner.call.request;
+    uint64_t now_us = clock_now_us();
+    if (client_gone(w)) {
+        api_refuse(w->txn.inner.outer, ERR_TIMEOUT, "the client has disconnected");
+        w->txn.inner.outer = NULL;
+        /* A twin is the same client's retry on a new connection, which needs the place. */
+        if (!w->queued || w->phase == WAITER_CONFIRMS || has_twin(l, w)) {
+            waiter_free(l, w);
+            return;
+        }
+        w->phase = WAITER_LEAVES;
+        q->timeout_ms = API_TIMEOUT_DEFAULT_MS;
+        q->session = (struct api_session){.seq = 0};
+        w->txn.command.queue = QUEUE_LEAVE;
+    } else {
+        uint64_t left_us = w->deadline_us > now_us ? w->deadline_us - now_us : 0;
+        q->timeout_ms = least(w->txn.inner.outer->request.timeout_ms, left_us / 1000 + 1);
+        w->txn.command.queue = now_us < w->wait_end_us ? QUEUE_WAIT : QUEUE_LAST;
+    }
+    q->received_us = now_us;
+    q->command.command = w->phase == WAITER_CONFIRMS ? &w->renewal : &w->txn.command;
+    w->in_flight = true;
+    kv_write(l->server, &w->txn.inner.call);
+}
+
+static void attempt_failed(struct locks *l, struct waiter *w, const struct api_error *e)
+{
+    uint64_t now_us = clock_now_us();
+    bool unknown = e->outcome == OUTCOME_UNKNOWN;
+    w->in_doubt |= unknown;
+    w->queued |= unknown;
+    /* Before it has a place, a waiter is refused like any other write, except during an election. */
+    bool transient = unknown || (e->retryable && (w->queued || e->code == ERR_NO_LEADER));
+    uint64_t until_us = least(w->deadline_us, w->heard_us + place_kept_us());
+    if (transient && !l->stopped && now_us + LOCK_RETRY_US < until_us) {
+        w->due_us = now_us + LOCK_RETRY_US;
+        sweep_by(l, w->due_us);
+    } else {
+        report_failure(w, e);
+        waiter_free(l, w);
+    }
+}
+
+static void keep_waiting(struct locks *l, struct waiter *w, const struct api_response *response)
+{
+    struct api_session *session = &w->txn.inner.call.request.session;
+    w->queued = true;
+    /* No attempt had been recorded at this version, so it serves as well as the earlier one. During a
+     * long wait, the cluster may forget sessions that were used after that one. */
+    session->since = response->index;
+    w->due_us = least(w->heard_us + place_kept_us() / LOCK_KEEPS, w->wait_end_us);
+    if (w->turn > response->written->index) /* the turn has overtaken the leader's reply */
+        attempt(l, w);
+    else
+        sweep_by(l, w->due_us);
+}
+
+/* ---- a replayed success ---- */
+
+/* The lock may have been granted long ago. Only a renewal shows that its lease still runs. */
+static void confirm(struct locks *l, struct waiter *w, const struct api_response *response)
+{
+    struct slice rest = response->results;
+    struct txn_result put;
+    if (!txn_result_next(&rest, &put) || put.row.lease == 0) {
+        w->in_doubt = true;
+        fail(l, w, ERR_TIMEOUT, "it was granted earlier, but its lease cannot be read");
+        return;
+    }
+    w->phase = WAITER_CONFIRMS;
+    w->in_doubt = true;
+    w->granted = *response->written;
+    buf_init(&w->results, response->results.len);
+    buf_append(&w->results, response->results.data, response->results.len);
+    buf_init(&w->renewal_steps, TXN_BYTES_MAX);
+    txn_step_append(&w->renewal_steps,
+                    &(struct txn_step){TXN_THEN, TXN_RENEW, .lease = put.row.lease});
+    w->renewal = (struct command){.op = COMMAND_TXN,
+                                  .steps = slice_of(w->renewal_steps.data, w->renewal_steps.len)};
+    w->txn.inner.call.request.session = (struct api_session){.seq = 0};
+    attempt(l, w);
+}
+
+static void start_again(struct locks *l, struct waiter *w, kv_version seen)
+{
+    buf_release(&w->results);
+    buf_release(&w->renewal_steps);
+    w->phase = WAITER_WAITS;
+    w->in_doubt = w->queued = false;
+    take_session(w, seen);
+    attempt(l, w);
+}
+
+static void confirmed(struct locks *l, struct waiter *w, const struct api_response *response)
+{
+    struct api_error e;
+    if (response->written->status == 0) {
+        answer(l, w,
+               &(struct api_response){.index = response->index,
+                                      .replayed = !w->own_session,
+                                      .written = &w->granted,
+                                      .results = slice_of(w->results.data, w->results.len)});
+    } else if (w->own_session) {
+        start_again(l, w, response->index);
+    } else {
+        api_error_set(&e, ERR_LEASE_UNKNOWN, OUTCOME_UNKNOWN,
+                      "an earlier attempt took the lock with version %" PRIu64
+                      ", but its lease has ended; try again with a new sequence number",
+                      w->granted.version);
+        answer(l, w, &(struct api_response){.error = &e, .index = response->index});
+    }
+}
+
+/* ---- the end of an attempt ---- */
+
+static void applied(struct locks *l, struct waiter *w, struct api_response *response)
+{
+    struct api_request *q = &w->txn.inner.call.request;
+    const struct apply_result *result = response->written;
+    bool forgotten = result->status == ERR_SESSION_UNKNOWN;
+    w->heard_us = clock_now_us();
+    if (w->phase == WAITER_CONFIRMS) {
+        confirmed(l, w, response);
+    } else if (result->status == 0 && result->replayed) {
+        confirm(l, w, response);
+    } else if (forgotten && w->in_doubt) {
+        fail(l, w, ERR_TIMEOUT, "the cluster has forgotten the session");
+    } else if (forgotten && w->own_session) { /* no attempt was recorded, so it keeps its place */
+        q->session.since = response->index;
+        attempt(l, w);
+    } else if (result->status != ERR_AGAIN) {
+        response->replayed &= !w->own_session;
+        answer(l, w, response);
+    } else if (l->stopped) {
+        fail(l, w, ERR_SHUTTING_DOWN, "this node is shutting down");
+    } else {
+        keep_waiting(l, w, response);
+    }
+}
+
+static void attempt_ended(void *server, struct api_call *inner, struct api_response *response)
+{
+    struct locks *l = ((struct server *)server)->locks;
+    struct waiter *w = (struct waiter *)inner;
+    w->in_flight = false;
+    inner->request.redirect = false;
+    if (w->phase == WAITER_LEAVES) /* if that has failed, the place expires */
+        waiter_free(l, w);
+    else if (response->redirect)
+        answer(l, w, response);
+    else if (response->error)
+        attempt_failed(l, w, response->error);
+    else
+        applied(l, w, response);
+}
+
+/* ---- what starts an attempt ---- */
+
+static void make_ready(struct locks *l, struct waiter *w)
+{
+    if (!w->in_flight) {
+        w->in_flight = true;
+        TAILQ_INSERT_TAIL(&l->ready, w, ready_link);
+    }
+}
+
+static void start_ready(struct locks *l)
+{
+    struct waiter *w;
+    while ((w = TAILQ_FIRST(&l->ready)) != NULL) {
+        TAILQ_REMOVE(&l->ready, w, ready_link);
+        attempt(l, w);
+    }
+}
+
+static void note_turn(struct locks *l, uint64_t id, raft_index index)
+{
+    struct waiter *w;
+    TAILQ_FOREACH(w, &l->all, link)
+    {
+        if (id == APPLY_TURN_MANY || id == w->txn.command.waiter) {
+            w->turn = index;
+            make_ready(l, w);
+        }
+    }
+}
+
+void locks_applied(struct locks *l, const struct replica_applied_entry *results, size_t count)
+{
+    if (l->count == 0)
+        return;
+    for (size_t i = 0; i < count; i++)
+        if (results[i].result.turn != 0)
+            note_turn(l, results[i].result.turn, results[i].result.index);
+    start_ready(l);
+}
+
+/* A snapshot hides the turns of the entries that it covers. The replica is still busy with it, so the
+ * attempts start from the timer. */
+void locks_state_replaced(struct locks *l, raft_index index)
+{
+    struct waiter *w;
+    TAILQ_FOREACH(w, &l->all, link)
+    {
+        w->turn = index;
+        w->due_us = 0;
+    }
+}
+
+static void sweep(void *locks)
+{
+    struct locks *l = locks;
+    struct waiter *w;
+    uint64_t now_us = clock_now_us(), next_us = now_us + LOCK_SWEEP_MAX_US;
+    TAILQ_FOREACH(w, &l->all, link)
+    {
+        if (w->due_us <= now_us || client_gone(w))
+            make_ready(l, w);
+        else
+            next_us = least(next_us, w->due_us);
+    }
+    l->timer_us = UINT64_MAX;
+    if (l->count > 0)
+        sweep_by(l, next_us > now_us + LOCK_SWEEP_MIN_US ? next_us : now_us + LOCK_SWEEP_MIN_US);
+    start_ready(l);
+}
+
+uint64_t locks_waiting_max(const struct locks *l)
+{
+    uint64_t share = l->server->options.connections_max / LOCK_CONNECTIONS_SHARE;
+    return least(LOCK_WAITERS_MAX, share > 0 ? share : 1);
+}
+
+void lock_serve(struct server *s, struct api_call *call)
+{
+    const struct api_request *q = &call->request;
+    struct locks *l = s->locks;
+    struct waiter *w = mem_zalloc(sizeof(*w));
+    if (txn_call_init(&w->txn, s, call, attempt_ended) != 0) {
+        mem_free(w);
+        return;
+    }
+    TAILQ_INSERT_TAIL(&l->all, w, link);
+    l->count++;
+    l->bytes += w->txn.steps.len;
+    if (l->count > locks_waiting_max(l) || l->bytes > LOCK_BYTES_MAX) {
+        fail(l, w, ERR_OVERLOADED, "too many requests are waiting for locks on this node");
+        return;
+    }
+    w->heard_us = clock_now_us();
+    w->wait_end_us = w->heard_us + q->wait_ms * 1000;
+    w->deadline_us = w->wait_end_us + q->timeout_ms * 1000;
+    w->own_session = q->session.seq == 0;
+    take_session(w, s->site->applied(s->site));
+    sweep_by(l, w->heard_us + LOCK_SWEEP_MAX_US);
+    attempt(l, w);
+}
+
+/* ---- life cycle ---- */
+
+struct locks *locks_new(struct server *s)
+{
+    struct locks *l = mem_zalloc(sizeof(*l));
+    l->server = s;
+    TAILQ_INIT(&l->all);
+    TAILQ_INIT(&l->ready);
+    l->timer = loop_timer_new(s->loop, sweep, l);
+    l->timer_us = UINT64_MAX;
+    return l;
+}
+
+uint64_t locks_waiting(const struct locks *l)
+{
+    return l->count;
+}
+
+void locks_stop(struct locks *l)
+{
+    struct waiter *next;
+    l->stopped = true;
+    for (struct waiter *w = TAILQ_FIRST(&l->all); w; w = next) {
+        next = TAILQ_NEXT(w, link);
+        if (!w->in_flight)
+            fail(l, w, ERR_SHUTTING_DOWN, "this node is shutting down");
+    }
+}
+
+void locks_free(struct locks *l)
+{
+    loop_timer_free(l->timer);
+    mem_free(l);
+}

@@ -1,0 +1,45 @@
+/* The metrics of the history, leases, locks and watches. */
+#include "lib/server/metrics_internal.h"
+
+static void replicated(const struct server *s, const struct state_header *h, struct samples *out)
+{
+    const struct metric table[] = {
+        {"raftkv_data_format", "gauge", "format of the replicated state",
+         state_upgraded(h) ? (double)h->format : STATE_FORMAT_2},
+        {"raftkv_history_oldest_version", "gauge",
+         "oldest version that can be read; 0 before the upgrade to format 3", (double)h->floor},
+        {"raftkv_history_bytes", "gauge", "size of the changes that are kept as history",
+         (double)(h->history_bytes - h->floor_bytes)},
+        {"raftkv_history_bytes_limit", "gauge",
+         "size above which this node, as leader, trims the history (--history-size)",
+         (double)member_options(s->member)->history_bytes},
+        {"raftkv_leases", "gauge", "leases in the cluster", (double)h->leases},
+        {"raftkv_lock_waiters", "gauge", "places in the queues of all locks in the cluster",
+         (double)h->waiters},
+    };
+    metrics_add(out, table, sizeof(table) / sizeof(table[0]));
+}
+
+void metrics_coordination(const struct server *s, struct samples *out)
+{
+    const struct replica *replica = member_replica(s->member);
+    const struct watch_stats watches = watches_stats(s->watches);
+    const struct metric table[] = {
+        {"raftkv_lock_requests", "gauge", "requests on this node that wait for a lock",
+         (double)locks_waiting(s->locks)},
+        {"raftkv_lock_requests_limit", "gauge",
+         "waiting requests above which new ones are refused with 429",
+         (double)locks_waiting_max(s->locks)},
+        {"raftkv_watches", "gauge", "watches that are open on this node", (double)watches.open},
+        {"raftkv_watches_behind", "gauge", "open watches that are not up to date",
+         (double)watches.behind},
+        {"raftkv_watch_events_total", "counter", "events delivered to watches",
+         (double)watches.events},
+        {"raftkv_watches_compacted_total", "counter",
+         "watches that ended because their position had left the history",
+         (double)watches.compacted},
+    };
+    if (replica)
+        replicated(s, replica_header(replica), out);
+    metrics_add(out, table, sizeof(table) / sizeof(table[0]));
+}

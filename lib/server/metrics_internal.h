@@ -1,0 +1,23 @@
+/* What the files that collect metrics share. */
+#ifndef RAFTKV_SERVER_METRICS_INTERNAL_H
+#define RAFTKV_SERVER_METRICS_INTERNAL_H
+
+#include "lib/server/server_internal.h"
+
+enum { SAMPLES_MAX = 190 + 3 * API_OPS + 2 * RAFT_MEMBERS_MAX };
+
+struct samples {
+    struct api_sample list[SAMPLES_MAX];
+    size_t count;
+};
+
+struct metric {
+    const char *name, *kind, *help;
+    double value; /* NAN if it is not known */
+};
+
+/* Metrics whose value is not known are left out. */
+void metrics_add(struct samples *out, const struct metric *table, size_t count);
+void metrics_coordination(const struct server *s, struct samples *out);
+
+#endif

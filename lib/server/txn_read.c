@@ -1,0 +1,117 @@
+/* The reads of transactions: one that does not write, and the results of one that was applied. */
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/server/server_internal.h"
+
+enum { RESULTS_TIMEOUT_MIN_MS = 50 };
+
+struct txn_query {
+    struct apply_result result;
+    struct buf steps;
+};
+
+static struct txn_query *query_new(struct slice steps)
+{
+    struct txn_query *query = mem_zalloc(sizeof(*query));
+    buf_init(&query->steps, steps.len);
+    buf_append(&query->steps, steps.data, steps.len);
+    return query;
+}
+
+static void query_free(void *argument)
+{
+    struct txn_query *query = argument;
+    buf_release(&query->steps);
+    mem_free(query);
+}
+
+static void respond(struct kv_read *r, struct api_response *response)
+{
+    const struct txn_query *query = r->query;
+    response->written = &query->result;
+    response->results = slice_of(r->body.data, r->body.len);
+}
+
+/* ---- a transaction that only reads ---- */
+
+static int evaluate_txn(struct kv_read *r, struct state *state, struct err *err)
+{
+    struct txn_query *query = r->query;
+    return txn_read(state, slice_of(query->steps.data, query->steps.len), &query->result, &r->body,
+                    err);
+}
+
+void txn_read_submit(struct server *s, struct api_call *call)
+{
+    static const struct read_kind kind = {evaluate_txn, respond, query_free, .needs_upgrade = true};
+    kv_read_submit(s, call, &kind, query_new(call->request.command.command->steps));
+}
+
+/* ---- the results of a transaction that was applied ---- */
+
+struct collection {
+    struct inner_call inner; /* must be the first field */
+    struct api_response response;
+    struct apply_result result;
+    struct api_timings timings;
+};
+
+static int evaluate_results(struct kv_read *r, struct state *state, struct err *err)
+{
+    const struct txn_query *query = r->query;
+    return txn_results(state, slice_of(query->steps.data, query->steps.len), &query->result,
+                       &r->body, err);
+}
+
+/* The transaction has been applied, so a failure of the read must not become its error. */
+static void collected(void *server, struct api_call *inner, struct api_response *read)
+{
+    struct collection *c = (struct collection *)inner;
+    c->response.results = read->results;
+    c->response.results_gone = read->error != NULL;
+    server_finish_here(server, c->inner.outer, &c->response, clock_now_us());
+    mem_free(c);
+}
+
+static void collect_from_state(struct server *s, struct api_call *call,
+                               const struct api_response *response, uint64_t now_us)
+{
+    static const struct read_kind kind = {evaluate_results, respond, query_free, false};
+    struct txn_query *query = query_new(call->request.command.command->steps);
+    struct collection *c = mem_alloc(sizeof(*c));
+    struct api_request *q = &c->inner.call.request;
+    uint64_t used_ms = (now_us - call->request.received_us) / 1000;
+    query->result = c->result = *response->written;
+    c->response = *response;
+    c->response.written = &c->result;
+    if (response->timings) {
+        c->timings = *response->timings;
+        c->response.timings = &c->timings;
+    }
+    inner_call_init(&c->inner, s, call, API_COMMAND, collected);
+    q->command.counted_as = API_COMMAND;
+    q->read.consistency = API_STALE; /* this node has applied the entry */
+    q->timeout_ms = q->timeout_ms > used_ms + RESULTS_TIMEOUT_MIN_MS ? q->timeout_ms - used_ms
+                                                                     : RESULTS_TIMEOUT_MIN_MS;
+    kv_read_submit(s, &c->inner.call, &kind, query);
+}
+
+void txn_collect(struct server *s, struct api_call *call, struct api_response *response,
+                 uint64_t now_us)
+{
+    const struct slice steps = call->request.command.command->steps;
+    const struct apply_result *result = response->written;
+    bool has_results = result->status == 0 || result->status == ERR_PRECONDITION_FAILED;
+    struct buf results;
+    if (has_results && txn_results_need_state(steps, result)) {
+        collect_from_state(s, call, response, now_us);
+        return;
+    }
+    buf_init(&results, TXN_RESULTS_BYTES_MAX);
+    if (has_results && txn_results(NULL, steps, result, &results, NULL) != 0)
+        response->results_gone = true;
+    else
+        response->results = slice_of(results.data, results.len);
+    server_finish_here(s, call, response, now_us);
+    buf_release(&results);
+}
