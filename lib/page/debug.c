@@ -7,6 +7,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/kv/txn.h"
 #include "lib/page/page_internal.h"
 #include "lib/raft/trace_table.h"
 #include "lib/threads/faults.h"
@@ -32,25 +33,81 @@ static void put_comma(struct buf *out)
 
 /* ---- the log ---- */
 
-/* Appends the entry's operation on its first key, and its number of keys. */
+/* What the log view says about a command. */
+struct summary {
+    const char *op; /* NULL if there is nothing to say */
+    uint32_t keys;  /* the number of operations that name a key */
+    struct slice key;
+    uint64_t lease;
+};
+
+/* A transaction with a single operation is named after that operation. */
+static struct summary txn_summary(const struct command *c)
+{
+    static const char *const names[TXN_KINDS] = {
+        [TXN_GET] = "get",
+        [TXN_PUT] = "put",
+        [TXN_DELETE] = "delete",
+        [TXN_ADD] = "add",
+        [TXN_DELETE_RANGE] = "delete_range",
+        [TXN_GRANT] = "grant",
+        [TXN_RENEW] = "renew",
+        [TXN_REVOKE] = "revoke",
+    };
+    struct summary s = {0};
+    struct txn_step step;
+    for (struct slice rest = c->steps; txn_step_next(&rest, &step);) {
+        if (!names[step.kind])
+            continue;
+        if (s.op)
+            s.op = "txn";
+        else
+            s = (struct summary){.op = names[step.kind], .key = step.key, .lease = step.lease};
+        s.keys += step.key.len > 0;
+    }
+    if (c->queue != QUEUE_NONE)
+        s.op = c->queue == QUEUE_LEAVE ? "leave_queue" : "lock";
+    return s;
+}
+
+static struct summary summary_of(const struct command *c)
+{
+    struct command_write first = {.op = c->op, .key = c->key};
+    struct slice writes = c->writes;
+    switch (c->op) {
+    case COMMAND_EXPIRE_SESSIONS: return (struct summary){0};
+    case COMMAND_UPGRADE: return (struct summary){.op = "upgrade"};
+    case COMMAND_TICK: return (struct summary){.op = "tick"};
+    case COMMAND_TXN: return txn_summary(c);
+    case COMMAND_BATCH: command_write_next(&writes, &first); break;
+    case COMMAND_PUT:
+    case COMMAND_DELETE: break;
+    }
+    return (struct summary){.op = first.op == COMMAND_PUT ? "put" : "delete",
+                            .keys = c->op == COMMAND_BATCH ? c->write_count : 1,
+                            .key = first.key};
+}
+
+/* Appends the entry's operation, its lease, its number of keys, and the first of them. */
 static void put_command(const struct entry *e, struct buf *out)
 {
     struct command c;
-    if (command_decode(slice_of(e->data, e->size), &c, NULL) != 0 ||
-        c.op == COMMAND_EXPIRE_SESSIONS)
+    if (command_decode(slice_of(e->data, e->size), &c, NULL) != 0)
         return;
-    struct command_write first = {.op = c.op, .key = c.key};
-    if (c.op == COMMAND_BATCH)
-        command_write_next(&c.writes, &first);
-    buf_printf(out, ",\"op\":\"%s\",\"keys\":%u,\"key_bytes\":%zu,",
-               first.op == COMMAND_PUT ? "put" : "delete",
-               c.op == COMMAND_BATCH ? c.write_count : 1, first.key.len);
-    if (first.key.len > DEBUG_KEY_BYTES) {
-        first.key.len = DEBUG_KEY_BYTES;
-        for (int i = 0; i < 3 && (first.key.data[first.key.len] & 0xC0) == 0x80; i++)
-            first.key.len--; /* Do not cut inside a UTF-8 character. */
+    struct summary s = summary_of(&c);
+    if (s.op)
+        buf_printf(out, ",\"op\":\"%s\"", s.op);
+    if (s.lease)
+        buf_printf(out, ",\"lease\":\"%" PRIu64 "\"", s.lease);
+    if (s.keys == 0)
+        return;
+    buf_printf(out, ",\"keys\":%u,\"key_bytes\":%zu,", s.keys, s.key.len);
+    if (s.key.len > DEBUG_KEY_BYTES) {
+        s.key.len = DEBUG_KEY_BYTES;
+        for (int i = 0; i < 3 && (s.key.data[s.key.len] & 0xC0) == 0x80; i++)
+            s.key.len--; /* Do not cut inside a UTF-8 character. */
     }
-    json_bytes_member("key", first.key, out);
+    json_bytes_member("key", s.key, out);
 }
 
 static void put_entries(const struct live_page *page, uint64_t count, bool commands,
@@ -157,6 +214,7 @@ static void put_decisions(struct live_page *page, bool recent, struct buf *out)
 
 static void put_core(const struct live_page *page, const struct raft *raft, struct buf *out)
 {
+    const struct state_header *header = replica_header(member_replica(page->member));
     const struct {
         const char *name;
         uint64_t value;
@@ -172,6 +230,9 @@ static void put_core(const struct live_page *page, const struct raft *raft, stru
         {"started_us", member_started_us(page->member)},
         {"election_us", raft_election_due_us(raft)},
         {"election_timeout_ms", member_options(page->member)->election_timeout_ms},
+        {"format", state_upgraded(header) ? header->format : STATE_FORMAT_2},
+        {"leases", header->leases},
+        {"waiters", header->waiters},
     };
     buf_printf(out, "\"state\":\"%s\",\"vote\":\"%s\",\"leader\":\"%s\",",
                raft_state_name(raft_state(raft)), member_name_of(page->member, raft_vote(raft)),

@@ -2,6 +2,7 @@
 
 const LOG_COLUMN_PX = 68, LOG_GAP_PX = 18, LOG_MARGIN_PX = 90, LOG_COLUMNS_MAX = 16;
 const INDEX_DIGITS_MAX = 7; // This many fit into a column, but a restored cluster has indexes of 16 digits.
+const OP_NAMES = new Map([['delete_range', 'delete range'], ['leave_queue', 'give up'], ['grant', 'new lease']]);
 
 /** The heading of a column shows the last digits of a long index, which are those that differ.
  * @param {number} index 0 for the entries that are left out */
@@ -41,8 +42,11 @@ function entryText(entry) {
         return '';
     if (!entry.op)
         return {noop: 'no-op', configuration: 'members'}[entry.kind] || 'sessions';
+    const op = OP_NAMES.get(entry.op) || entry.op;
+    if (!entry.keys)
+        return entry.lease ? `${op} ${entry.lease}` : op;
     const cut = entry.key_bytes > bytesOf(entry, 'key').length ? '…' : '';
-    return `${entry.op} ${escaped(entry, 'key')}${cut}${entry.keys > 1 ? ` and ${entry.keys - 1} more` : ''}`;
+    return `${op} ${escaped(entry, 'key')}${cut}${entry.keys > 1 ? ` and ${entry.keys - 1} more` : ''}`;
 }
 
 /**
