@@ -9,7 +9,7 @@ block_of_readme() { # LANGUAGE
 }
 
 @test "README: every command of its sh and console blocks does what README says" {
-    local port line
+    local port line replies
     free_port port
     block_of_readme console | sed -n 's/^\$ curl/curl -sS/p' >"$BATS_TEST_TMPDIR/requests"
     block_of_readme sh | sed "/get color/r $BATS_TEST_TMPDIR/requests" |
@@ -23,9 +23,12 @@ block_of_readme() { # LANGUAGE
     assert_success
     assert_output --partial blue
     output=$(sed -E 's/:[0-9]+/:0/g' <<<"$output")
-    while read -r line; do
+    mapfile -t replies < <(block_of_readme console | sed -E '/^\$ /d; /^$/d; s/:[0-9]+/:0/g')
+    [ "${#replies[@]}" -gt 0 ] || fail_with "README has no console block with replies"
+    assert_equal "${#replies[@]}" "$(wc -l <"$BATS_TEST_TMPDIR/requests")"
+    for line in "${replies[@]}"; do
         assert_output --partial "$line"
-    done < <(block_of_readme console | sed -E '/^\$ /d; s/:[0-9]+/:0/g')
+    done
 }
 
 @test "README: make deps demo and make deps test stand at its top" {
