@@ -58,6 +58,37 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     [ "$rounds" -le $((($(now_ms) - began) / 200 + 1)) ]
 }
 
+@test "/debug/kv writes a key that a path cannot name, with conditions, directly and through a relay" {
+    local route old
+    three_nodes --enable-faults --election-timeout 2s
+    for route in /debug/kv "/debug/members/$LEADER/debug/kv"; do
+        http PUT "$FOLLOWER" "$route?key=.." --data-binary one -H 'If-None-Match: *'
+        replied 200
+        holds '.key == ".."'
+        old=$(the .version)
+        http PUT "$FOLLOWER" "$route?key=.." --data-binary lost -H 'If-None-Match: *'
+        refused 412 precondition_failed not_applied
+        http PUT "$FOLLOWER" "$route?key=.." --data-binary two -H "If-Match: \"$old\""
+        replied 200
+        version=$(the .version)
+        http PUT "$FOLLOWER" "$route?key=.." --data-binary lost -H "If-Match: \"$old\""
+        refused 412 precondition_failed not_applied
+        http DELETE "$FOLLOWER" "$route?key=.." -H "If-Match: \"$old\""
+        refused 412 precondition_failed not_applied
+        holds ".error.version == $version"
+        http PUT "$FOLLOWER" "$route?key=..&timeout=1s" --data-binary lost
+        refused 400 bad_request not_applied
+        http PUT "$FOLLOWER" "$route" --data-binary lost
+        refused 400 bad_request not_applied
+        http GET "$FOLLOWER" /kv
+        holds "[.items[] | [.key, .value, .version]] == [[\"..\", \"two\", $version]]"
+        http DELETE "$FOLLOWER" "$route?key=.." -H "If-Match: \"$version\""
+        replied 200
+        http GET "$FOLLOWER" /kv
+        holds '.items == []'
+    done
+}
+
 @test "a node without a cluster has its page, too" {
     start_standby alone
     http GET alone /

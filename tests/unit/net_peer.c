@@ -436,6 +436,24 @@ static void test_large(void)
     end();
 }
 
+/* A voter syncs its vote before it replies, so a vote has more time than other messages. */
+static void test_vote_timeout(void)
+{
+    begin(200);
+    peer_transport_vote_timeout(f.transport, 60000);
+    f.manner = HOLDS;
+    send_type(RAFT_VOTE, PEER);
+    run(1); /* until the peer has it */
+    send_type(RAFT_HEARTBEAT, PEER);
+    run(1);
+    ok(f.failures == 1 && f.failure.type == RAFT_HEARTBEAT && f.failure.code == ERR_TIMEOUT,
+       "a heartbeat times out before a vote that was requested earlier");
+    answer(f.held[0], GOOD);
+    run(1);
+    ok(f.replies == 1 && f.reply.type == RAFT_VOTE_REPLY, "and the vote can still be answered");
+    end();
+}
+
 static void test_forget(void)
 {
     begin(10000);
@@ -487,6 +505,7 @@ int main(void)
     test_hung();
     test_refused_appends();
     test_large();
+    test_vote_timeout();
     test_forget();
     return done();
 }

@@ -313,6 +313,28 @@ static void slow_disks_elect(void)
     }
 }
 
+static void refusal_ends_wait_for_votes(void)
+{
+    struct rig *r = rig_new((struct rig_plan){.alone = true});
+    const struct raft *core = rig_core(r, 1);
+    rig_sleep(r, 2 * RIG_ELECTION);
+    rig_tick(r, 1);
+    rig_settle(r);
+    struct rig_packet *request = rig_find(r, RAFT_PRE_VOTE, 1, 2);
+    REQUIRE(request);
+    rig_reply(r, request, (struct raft_message){.granted = true});
+    rig_settle(r);
+    request = rig_find(r, RAFT_VOTE, 1, 2);
+    REQUIRE(request);
+    /* A randomized election timeout is at least RIG_ELECTION, and less than twice that. */
+    CHECK(raft_election_due_us(core) >= r->now_us + 4 * RIG_ELECTION);
+    rig_reply(r, request, (struct raft_message){.granted = false});
+    CHECK_EQ(raft_state(core), RAFT_CANDIDATE);
+    CHECK(raft_election_due_us(core) >= r->now_us + RIG_ELECTION);
+    CHECK(raft_election_due_us(core) < r->now_us + 2 * RIG_ELECTION);
+    rig_free(r);
+}
+
 /* Node 1 is elected again with a tail that the others lack. They have `space` bytes. */
 static struct rig *with_tail(uint64_t space)
 {
@@ -347,6 +369,28 @@ static void stuck_tail_is_given_up(void)
     REQUIRE(rig_leader(r) != 0); /* perhaps node 1 again, which alone has space */
     CHECK(raft_leader_ready(rig_core(r, rig_leader(r))));
     CHECK(raft_last_index(rig_core(r, 1)) < 25);
+    rig_free(r);
+}
+
+static void abstention_ends_with_later_commit(void)
+{
+    struct rig *r = with_tail(0);
+    uint64_t began_us = r->now_us;
+    for (int i = 0; i < 100 && rig_leader(r) == 1; i++)
+        run_and_tell_space(r, RIG_HEARTBEAT);
+    REQUIRE(rig_leader(r) != 1);
+    for (raft_id id = 2; id <= 3; id++)
+        replica_disk_space(rig_replica(r, id), PLENTY, PLENTY, r->now_us);
+    for (int i = 0; i < 100 && rig_leader(r) == 0; i++)
+        rig_run(r, RIG_HEARTBEAT);
+    raft_id successor = rig_leader(r);
+    REQUIRE(successor > 1);
+    rig_put_now(r, successor, "k", "later");
+    rig_run(r, 2 * RIG_HEARTBEAT);
+    CHECK_EQ(replica_transfer(rig_replica(r, successor), 1, r->now_us, NULL), 0);
+    rig_run(r, RIG_ELECTION);
+    CHECK_EQ(rig_leader(r), 1);
+    CHECK(r->now_us < began_us + 12 * RIG_ELECTION); /* so the abstention has not merely run out */
     rig_free(r);
 }
 
@@ -468,9 +512,11 @@ static const struct test_case cases[] = {
      no_transfer_to_unreported_disks},
     {"a disk whose writes end late is called slow, not dead", slow_disk_is_called_slow},
     {"members elect a leader although a majority needs slow disks", slow_disks_elect},
+    {"… but a refusal cuts the wait for their votes short", refusal_ends_wait_for_votes},
     {"a leader steps down if nobody has space for its inherited tail", stuck_tail_is_given_up},
     {"… or for applying it", tail_leaves_space_to_apply},
     {"… also if a second member holds that tail", tail_with_two_holders},
+    {"… and may lead again once a later leader has committed", abstention_ends_with_later_commit},
     {"a leader hands over if a snapshot waits for its hung flush", hung_flush_withholds_snapshot},
     {"a leader names what keeps writes from committing", obstacles_are_named},
     {"… which is forgotten when another member leads", former_leader_is_not_blocked},
