@@ -7,6 +7,7 @@
 #include "cmd/raftkv-check/check.h"
 #include "cmd/raftkv-check/findings.h"
 #include "lib/store/backup.h"
+#include "lib/verify/verify.h"
 
 static const char *temp_dir;
 
@@ -14,12 +15,12 @@ static const struct opt options[] = {ASIDE_OPTION(temp_dir)};
 
 static void tell_facts(const char *path, const struct backup_facts *f)
 {
-    char cluster[HEX128_BYTES], digest[HEX128_BYTES];
+    char cluster[HEX128_BYTES], digest[HEX128_BYTES], format[VERIFY_FORMAT_BYTES];
     printf("%s: the state of cluster %s at index %" PRIu64 ", %" PRIu64 " keys, digest %s, members",
            path, hex128(f->cluster_id, cluster), f->index, f->keys, hex128(f->digest, digest));
     for (uint32_t i = 0; i < f->membership.configuration.count; i++)
         printf("%s %s", i ? "," : "", f->membership.addresses[i].name);
-    printf("\n");
+    printf("; %s\n", verify_format(&f->header, format));
     if (f->sqlite_copy)
         printf("note: %s is a copy made by SQLite, so its contents were verified without the "
                "checksums of its pages\n",

@@ -25,12 +25,13 @@ struct fetch {
     struct backup_file file;
     struct replica *source;
     uint64_t patience_us, moved_us;
-    uint64_t index, bytes;
-    uint64_t asked; /* the index of the copy that was requested; 0 if none */
-    char state[16]; /* the status of that copy, as its member reports it */
+    raft_index index;
+    uint64_t bytes;
+    raft_index asked; /* the index of the copy that was requested; 0 if none */
+    char state[16];   /* the status of that copy, as its member reports it */
     struct digest agreed;
     size_t same;
-    uint64_t acknowledged; /* with `alone`, the index that a leader has confirmed; 0 if none */
+    kv_version acknowledged; /* the version that a leader has confirmed; 0 if none */
 };
 
 static void progress(const struct fetch *f, const char *what, uint64_t done, uint64_t bytes)
@@ -44,8 +45,24 @@ static bool stopped(const struct fetch *f)
     return f->options->stop && f->options->stop(f->options->self);
 }
 
+/* Returns the log index of a version. A member that lags may not know the present shift yet. */
+static raft_index index_of(const struct replicas *r, kv_version version)
+{
+    uint64_t shift = 0;
+    for (size_t i = 0; i < r->count; i++)
+        if (r->all[i].shift > shift)
+            shift = r->all[i].shift;
+    return version > shift ? version - shift : 0;
+}
+
+/* Whether the backup lacks writes that a leader has confirmed as acknowledged. */
+static bool is_behind(const struct fetch *f, const struct backup_facts *facts)
+{
+    return facts->index + facts->header.shift < f->acknowledged;
+}
+
 /* Finds the lowest acceptable index with a linearizable read. The members' applied indexes may
- * lag behind acknowledged writes, but the index of such a read does not. */
+ * lag behind acknowledged writes, but the version of such a read does not. */
 static int ask_acknowledged(struct fetch *f, struct err *err)
 {
     const struct client_scan any = {.limit = 1, .keys_only = true};
@@ -54,7 +71,8 @@ static int ask_acknowledged(struct fetch *f, struct err *err)
     if (code)
         return err_prefix(err, "no majority confirms which writes were acknowledged (use "
                                "--without-majority to back up anyway)");
-    r->least = r->reply.index;
+    f->acknowledged = r->reply.index;
+    r->least = index_of(r, f->acknowledged);
     return 0;
 }
 
@@ -240,6 +258,11 @@ static int prove(struct fetch *f, struct backup_facts *facts, struct err *err)
                        " differs from that of the majority: digest %s, expected %s",
                        f->source->node.name, f->source->url, f->index,
                        hex128(facts->digest, theirs), hex128(f->agreed, ours));
+    if (!f->options->alone && is_behind(f, facts))
+        return err_set(err, ERR_CONFLICT,
+                       "the backup at index %" PRIu64 " lacks version %" PRIu64
+                       ", which was acknowledged before it began",
+                       f->index, f->acknowledged);
     return 0;
 }
 
@@ -349,7 +372,7 @@ int backup_fetch(const struct backup_options *options, struct backup_result *out
         code = backup_file_finish(&f->file, &out->facts, err);
     if (code == 0) {
         out->path = mem_strdup(options->is_directory ? f->file.final : options->path);
-        out->confirmed = !options->alone || (f->acknowledged > 0 && f->index >= f->acknowledged);
+        out->confirmed = !options->alone || (f->acknowledged > 0 && !is_behind(f, &out->facts));
         out->same = f->same;
         out->voters = f->members.voters;
         snprintf(out->from, sizeof(out->from), "%s", f->source->node.name);

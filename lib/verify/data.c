@@ -14,113 +14,14 @@
 #include "lib/verify/data_internal.h"
 #include "lib/verify/scratch_internal.h"
 
-enum {
-    LINES_GAP_MAX = 1 << 20, /* the longest gap in the log after which entries are still recorded */
-    ROWS_TOLD_MAX = 20,
-};
+enum { ROWS_TOLD_MAX = 20 };
 
 /* ---- the log ---- */
-
-const struct data_line *data_line_at(const struct data_directory *d, raft_index index)
-{
-    if (index <= d->log.base || index - d->log.base > d->line_count)
-        return NULL;
-    const struct data_line *line = &d->lines[index - d->log.base - 1];
-    return line->term ? line : NULL;
-}
-
-raft_term data_term_at(const struct data_directory *d, raft_index index)
-{
-    const struct data_line *line = data_line_at(d, index);
-    if (line)
-        return line->term;
-    return index == d->log.base && (d->log.has & LOG_HAS_BASE) ? d->log.base_term : 0;
-}
 
 raft_index data_applied(const struct data_directory *d)
 {
     return d->has_state && (d->states[0].facts.has & KV_HAS_APPLIED) ? d->states[0].facts.applied
                                                                      : d->log.base;
-}
-
-uint64_t data_key_name(struct slice key)
-{
-    return hash64(key.data, key.len, 0);
-}
-
-uint64_t data_client_name(struct slice client)
-{
-    return hash64(client.data, client.len, 1);
-}
-
-/* Returns 64 bits of the row's digest, and never 0. */
-static uint64_t row_hash(const struct row *row)
-{
-    uint64_t hash = kv_row_digest(row).lo;
-    return hash ? hash : 1;
-}
-
-static void row_note(struct data_directory *d, struct data_line *line, const struct entry *e,
-                     const struct command *c, struct slice key, struct slice value)
-{
-    struct row row = {.key = key, .value = value, .version = e->index, .timestamp_ms = c->wall_ms};
-    if (d->row_count == d->row_space) {
-        d->row_space = d->row_space ? 2 * d->row_space : 1024;
-        d->rows = mem_realloc(d->rows, sizeof(d->rows[0]) * d->row_space);
-    }
-    d->rows[d->row_count++] = row_hash(&row);
-    line->row_count++;
-}
-
-static void name_note(struct data_directory *d, struct data_line *line, uint64_t name)
-{
-    if (d->name_count == d->name_space) {
-        d->name_space = d->name_space ? 2 * d->name_space : 1024;
-        d->names = mem_realloc(d->names, sizeof(d->names[0]) * d->name_space);
-    }
-    d->names[d->name_count++] = name;
-    line->name_count++;
-}
-
-/* Records the keys and sessions that the entry changes if it is applied and its condition holds. */
-static void names_note(struct data_directory *d, struct data_line *line, const struct command *c)
-{
-    struct command_write w;
-    if (c->op == COMMAND_PUT || c->op == COMMAND_DELETE)
-        name_note(d, line, data_key_name(c->key));
-    for (struct slice rest = c->writes; command_write_next(&rest, &w);)
-        name_note(d, line, data_key_name(w.key));
-    if (c->client.len > 0)
-        name_note(d, line, data_client_name(c->client));
-    for (uint32_t i = 0; i < c->expire_count; i++)
-        name_note(d, line, data_client_name(c->expire[i]));
-}
-
-/* Records the rows that the entry puts, and the names that it may change. */
-static void rows_note(struct data_directory *d, struct data_line *line, const struct entry *e)
-{
-    struct command c;
-    struct command_write w;
-    line->rows_at = d->row_count;
-    line->names_at = d->name_count;
-    if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &c, NULL) != 0)
-        return;
-    if (c.wall_ms > d->written_ms)
-        d->written_ms = c.wall_ms;
-    names_note(d, line, &c);
-    if (c.op == COMMAND_PUT)
-        row_note(d, line, e, &c, c.key, c.value);
-    for (struct slice rest = c.writes; command_write_next(&rest, &w);)
-        if (w.op == COMMAND_PUT)
-            row_note(d, line, e, &c, w.key, w.value);
-}
-
-static bool line_puts(const struct data_directory *d, const struct data_line *line, uint64_t hash)
-{
-    for (uint32_t i = 0; i < line->row_count; i++)
-        if (d->rows[line->rows_at + i] == hash)
-            return true;
-    return false;
 }
 
 static void membership_note(struct data_directory *d, raft_index index, const struct membership *m)
@@ -137,27 +38,11 @@ static void membership_note(struct data_directory *d, raft_index index, const st
     };
 }
 
-static void line_add(struct data_directory *d, const struct entry *e)
-{
-    size_t at = (size_t)(e->index - d->log.base - 1);
-    if (at < d->line_count || at - d->line_count > LINES_GAP_MAX)
-        return;
-    if (at >= d->line_space) {
-        d->line_space = at + 1 < 2 * d->line_space ? 2 * d->line_space : at + 1024;
-        d->lines = mem_realloc(d->lines, sizeof(d->lines[0]) * d->line_space);
-    }
-    memset(&d->lines[d->line_count], 0, sizeof(d->lines[0]) * (at - d->line_count));
-    struct data_line *line = &d->lines[at];
-    *line = (struct data_line){.term = e->term, .hash = hash64(e->data, e->size, e->kind)};
-    rows_note(d, line, e);
-    d->line_count = at + 1;
-}
-
 static void entry_seen(void *self, const struct entry *e)
 {
     struct data_directory *d = self;
     struct membership m;
-    line_add(d, e);
+    data_line_add(d, e);
     if (e->kind == RAFT_CONFIGURATION &&
         membership_decode(slice_of(e->data, e->size), e->index, &m, NULL) == 0) {
         membership_note(d, e->index, &m);
@@ -211,30 +96,34 @@ struct rows_look {
     unsigned told;
 };
 
-static void item_note(struct data_items *items, uint64_t name, struct digest content,
-                      raft_index index)
+static void item_note(struct data_items *items, struct data_item item)
 {
     if (items->count == items->space) {
         items->space = items->space ? 2 * items->space : 1024;
         items->list = mem_realloc(items->list, sizeof(items->list[0]) * items->space);
     }
-    items->list[items->count++] =
-        (struct data_item){.name = name, .content = content.lo, .index = index};
+    items->list[items->count++] = item;
 }
 
 static void session_seen(void *self, const struct session *s)
 {
     struct rows_look *l = self;
-    item_note(&l->state->sessions, data_client_name(slice_str(s->client)), session_digest(s),
-              s->used_index);
+    item_note(&l->state->sessions,
+              (struct data_item){.name = data_client_name(slice_str(s->client)),
+                                 .content = session_digest(s).lo,
+                                 .index = s->used_index});
 }
 
 static void row_seen(void *self, const struct row *row)
 {
     struct rows_look *l = self;
-    item_note(&l->state->rows, data_key_name(row->key), kv_row_digest(row), row->version);
-    const struct data_line *line = data_line_at(l->d, row->version);
-    if (!line || line_puts(l->d, line, row_hash(row)) || l->told++ >= ROWS_TOLD_MAX)
+    raft_index index = row->version - l->state->facts.header.shift;
+    item_note(&l->state->rows, (struct data_item){.name = data_key_name(row->key),
+                                                  .content = kv_row_digest(row).lo,
+                                                  .index = index,
+                                                  .leased = row->lease != 0});
+    const struct data_line *line = data_line_at(l->d, index);
+    if (!line || data_line_writes(l->d, line, row) || l->told++ >= ROWS_TOLD_MAX)
         return;
     struct buf key;
     buf_init(&key, 512);
@@ -400,7 +289,7 @@ static void states_look(struct data_directory *d)
 static void facts_tell(const struct data_directory *d)
 {
     const struct log_facts *f = &d->log;
-    char hex[HEX128_BYTES], id[HEX64_BYTES];
+    char hex[HEX128_BYTES], id[HEX64_BYTES], format[VERIFY_FORMAT_BYTES];
     if (!f->has)
         return;
     inspect_tell(&d->in, FINDING_FACT, "raft.db",
@@ -416,8 +305,9 @@ static void facts_tell(const struct data_directory *d)
         else if (k->has)
             inspect_tell(&d->in, FINDING_FACT, d->states[i].file,
                          "applied up to %" PRIu64 ", %" PRIu64 " keys, %" PRIu64
-                         " sessions, digest %s",
-                         k->applied, k->rows, k->sessions, hex128(k->digest, hex));
+                         " sessions, digest %s; %s",
+                         k->applied, k->rows, k->sessions, hex128(k->digest, hex),
+                         verify_format(&k->header, format));
     }
 }
 

@@ -1,12 +1,15 @@
 /*
  * The summary of a data directory that stays in memory while other directories are inspected.
- * data.c builds it, and data_pairs.c compares summaries. Keys, clients and contents are
+ * data.c and data_log.c build it, and data_pairs.c compares summaries. Keys, clients and contents are
  * represented by 64-bit hashes, and a "name" is the hash of a key or a client id.
  */
 #ifndef RAFTKV_VERIFY_DATA_INTERNAL_H
 #define RAFTKV_VERIFY_DATA_INTERNAL_H
 
 #include "lib/verify/verify.h"
+
+/* The keys that an entry may delete without naming them, from none to all. */
+enum data_deletes { DATA_DELETES_NAMED, DATA_DELETES_LEASED, DATA_DELETES_ANY };
 
 /* The summary of a log entry. */
 struct data_line {
@@ -16,6 +19,8 @@ struct data_line {
     uint32_t row_count; /* 0 if it puts none */
     uint32_t name_count;
     size_t names_at; /* where the names that it may change begin in data_directory.names */
+    enum data_deletes deletes;
+    bool is_command;
 };
 
 /* The summary of a row or session in a state. */
@@ -23,6 +28,7 @@ struct data_item {
     uint64_t name;    /* hash of the key or client id */
     uint64_t content; /* hash of the whole row or session */
     raft_index index; /* the entry that last wrote it */
+    bool leased;
 };
 
 struct data_items { /* sorted by name once the state has been read */
@@ -51,7 +57,7 @@ struct data_directory {
     struct log_facts log;
     struct data_line *lines; /* lines[i] is entry log.base + 1 + i */
     size_t line_count, line_space;
-    uint64_t *rows; /* hashes of the rows that entries put */
+    uint64_t *rows; /* hashes of the rows that entries may write */
     size_t row_count, row_space;
     uint64_t *names; /* data_key_name or data_client_name of everything that entries may change */
     size_t name_count, name_space;
@@ -70,6 +76,11 @@ void data_directory_look(struct data_directory *d, const char *path, const char 
                          const struct finding_sink *sink);
 void data_directory_release(struct data_directory *d);
 bool data_clusters_differ(const struct data_directory *a, const struct data_directory *b);
+/* Adds the summary of an entry. Entries must be passed in order. */
+void data_line_add(struct data_directory *d, const struct entry *e);
+/* Returns whether the entry may have written this row. */
+bool data_line_writes(const struct data_directory *d, const struct data_line *line,
+                      const struct row *row);
 /* Returns NULL if the entry is not in the log, or is damaged. */
 const struct data_line *data_line_at(const struct data_directory *d, raft_index index);
 /* Returns the term of the entry or log base at `index`, or 0 if it is unknown. */

@@ -1,7 +1,7 @@
 /*
  * Checks each state by replaying the log. Comparing two states cannot check the keys that the
  * entries between them touch, because a condition may have failed or a write may have been a
- * retry. Each state is therefore rebuilt from the nearest earlier one, and the earliest from an
+ * retry, nor the leases, lock queues and history. Each state is therefore rebuilt from the nearest earlier one, and the earliest from an
  * empty state, using any log that has the entries.
  */
 #include "lib/base/mem.h"
@@ -65,7 +65,7 @@ static bool changes_anything(const struct step *s, const struct data_directory *
 {
     for (raft_index at = begin_of(s) + 1; at <= data_applied(s->to); at++) {
         const struct data_line *line = data_line_at(log, at);
-        if (!line || line->name_count > 0)
+        if (!line || line->is_command)
             return true;
     }
     return false;

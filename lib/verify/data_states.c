@@ -10,6 +10,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/verify/data_internal.h"
+#include "lib/verify/header_internal.h"
 
 enum { ITEMS_TOLD_MAX = 10 };
 
@@ -20,6 +21,7 @@ struct state_pair {
     const struct finding_sink *sink;
     uint64_t *changed; /* sorted names of everything that the entries between them may change */
     size_t changed_count;
+    enum data_deletes deletes; /* the other keys that they may delete */
 };
 
 /* ---- the entries between the two states ---- */
@@ -56,12 +58,20 @@ static void changed_gather(struct state_pair *p, const struct data_directory *lo
     for (size_t i = 0; i < p->changed_count; i++)
         p->changed[i] = log->names[first->names_at + i];
     qsort(p->changed, p->changed_count, sizeof(p->changed[0]), by_value);
+    for (const struct data_line *line = first; line <= last; line++)
+        if (line->deletes > p->deletes)
+            p->deletes = line->deletes;
 }
 
 static bool is_changed(const struct state_pair *p, uint64_t name)
 {
     return p->changed_count > 0 &&
            bsearch(&name, p->changed, p->changed_count, sizeof(name), by_value) != NULL;
+}
+
+static bool may_be_deleted(enum data_deletes deletes, const struct data_item *row)
+{
+    return deletes == DATA_DELETES_ANY || (deletes == DATA_DELETES_LEASED && row->leased);
 }
 
 /* ---- rows and sessions ---- */
@@ -82,8 +92,10 @@ static void item_tell(const struct state_pair *p, const char *table, const struc
               p->s->facts.applied, theirs, p->t->facts.applied);
 }
 
-static void items_compare(const struct state_pair *p, const char *table, const struct data_items *s,
-                          const struct data_items *t)
+/* Returns the number of items that differ. */
+static uint64_t items_compare(const struct state_pair *p, const char *table,
+                              const struct data_items *s, const struct data_items *t,
+                              enum data_deletes deletes)
 {
     uint64_t differing = 0;
     for (size_t i = 0, j = 0; i < s->count || j < t->count;) {
@@ -94,7 +106,8 @@ static void items_compare(const struct state_pair *p, const char *table, const s
         ASSERT(x || y);
         i += x != NULL;
         j += y != NULL;
-        if ((x && y && x->content == y->content) || is_changed(p, x ? x->name : y->name))
+        if ((x && y && x->content == y->content) || is_changed(p, x ? x->name : y->name) ||
+            (!y && may_be_deleted(deletes, x)))
             continue;
         if (differing++ < ITEMS_TOLD_MAX)
             item_tell(p, table, x, y);
@@ -103,6 +116,7 @@ static void items_compare(const struct state_pair *p, const char *table, const s
         data_tell(p->sink, FINDING_WRONG,
                   "%s/%s and %s/%s: table %s: %" PRIu64 " rows differ in total", p->a->in.shown,
                   p->s->file, p->b->in.shown, p->t->file, table, differing);
+    return differing;
 }
 
 /* Whether no session can have been evicted between the states. Evictions are not recorded in any
@@ -121,11 +135,23 @@ static bool at_two_indexes(struct state_pair *p)
     if (!log || !p->s->facts.whole || !p->t->facts.whole)
         return false;
     changed_gather(p, log);
-    items_compare(p, "kv", &p->s->rows, &p->t->rows);
+    items_compare(p, "kv", &p->s->rows, &p->t->rows, p->deletes);
     if (sessions_stay(p))
-        items_compare(p, "sessions", &p->s->sessions, &p->t->sessions);
+        items_compare(p, "sessions", &p->s->sessions, &p->t->sessions, DATA_DELETES_NAMED);
     mem_free(p->changed);
     return true;
+}
+
+static void headers_compare(const struct state_pair *p)
+{
+    struct header_difference all[HEADER_FIELDS];
+    size_t count = header_compare(&p->s->facts.header, &p->t->facts.header, all);
+    for (size_t i = 0; i < count; i++)
+        data_tell(p->sink, FINDING_WRONG,
+                  "%s/%s and %s/%s: both have applied up to %" PRIu64
+                  ", but '%s' in their headers differs: %" PRIu64 " and %" PRIu64,
+                  p->a->in.shown, p->s->file, p->b->in.shown, p->t->file, p->s->facts.applied,
+                  all[i].field, all[i].first, all[i].second);
 }
 
 static bool at_one_index(const struct state_pair *p)
@@ -134,14 +160,25 @@ static bool at_one_index(const struct state_pair *p)
     char x[HEX128_BYTES], y[HEX128_BYTES];
     if (!(s->has & t->has & KV_HAS_DIGEST))
         return false;
-    if (!digest_equal(s->digest, t->digest))
+    bool same = digest_equal(s->digest, t->digest);
+    if (!same)
         data_tell(p->sink, FINDING_WRONG,
                   "%s/%s and %s/%s: both have applied up to %" PRIu64
                   ", but their digests differ: %s and %s",
                   p->a->in.shown, p->s->file, p->b->in.shown, p->t->file, s->applied,
                   hex128(s->digest, x), hex128(t->digest, y));
-    if (s->whole && t->whole)
-        items_compare(p, "sessions", &p->s->sessions, &p->t->sessions);
+    if (!s->whole || !t->whole)
+        return true;
+    if (!same && items_compare(p, "kv", &p->s->rows, &p->t->rows, DATA_DELETES_NAMED) == 0)
+        data_tell(p->sink, FINDING_NOTE, "%s/%s and %s/%s: the rows of table kv are equal%s",
+                  p->a->in.shown, p->s->file, p->b->in.shown, p->t->file,
+                  state_upgraded(&s->header)
+                      ? ", so the difference is in the leases, the lock queues or the history, "
+                        "unless a digest is reported as wrong above"
+                      : "");
+    items_compare(p, "sessions", &p->s->sessions, &p->t->sessions, DATA_DELETES_NAMED);
+    if (s->has & t->has & KV_HAS_HEADER)
+        headers_compare(p);
     return true;
 }
 

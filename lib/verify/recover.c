@@ -301,7 +301,7 @@ static void found(const struct recovery *r, const struct data_directory *newest,
 {
     struct restored restored;
     struct err err = {0};
-    char id[HEX128_BYTES];
+    char id[HEX128_BYTES], format[VERIFY_FORMAT_BYTES];
     if (r->flaws > 0) {
         tell(r, FINDING_UNKNOWN, "%s was not created because of the problems above", to);
     } else if (copy_and_found(newest->in.shown, to, scratch, &restored, &err) != 0) {
@@ -311,6 +311,7 @@ static void found(const struct recovery *r, const struct data_directory *newest,
              "%s: the first member of cluster %s, with %" PRIu64 " keys; its log begins at index "
              "%" PRIu64,
              to, hex128(restored.cluster_id, id), restored.keys, restored.begins);
+        tell(r, FINDING_FACT, "%s: %s", to, verify_format(&restored.header, format));
         tell(r, FINDING_FACT, "start it: raftkv-node --data-dir %s --node-id NAME …", to);
         tell(r, FINDING_FACT,
              "do not give it --cluster; start the other members with empty data directories and "

@@ -235,11 +235,13 @@ static int rebuild(struct replay *p, struct err *err)
 static void tell_extent(const struct replay *p, raft_index from)
 {
     raft_index to = p->found.image.image.applied;
+    char format[VERIFY_FORMAT_BYTES];
     const char *began = from == 0 ? "an empty state" : "a snapshot";
     inspect_tell(&p->in, FINDING_FACT, p->file,
                  "rebuilt from entry %" PRIu64 ", starting with %s, up to entry %" PRIu64
-                 "; %" PRIu64 " keys, %zu sessions",
-                 from + 1, began, to, p->built.image.keys, p->built.image.image.session_count);
+                 "; %" PRIu64 " keys, %zu sessions; %s",
+                 from + 1, began, to, p->built.image.keys, p->built.image.image.session_count,
+                 verify_format(&p->built.image.image.header, format));
     if (p->start.last_index > to)
         inspect_tell(&p->in, FINDING_NOTE, p->file,
                      "applied up to %" PRIu64 "; the later entries up to %" PRIu64

@@ -328,9 +328,12 @@ static void compare(struct replicas *r)
             continue;
         if (replicas_rows(r, agreed, x) == 0 && !same)
             replicas_tell(r, FINDING_NOTE,
-                          "%s, %s: its rows equal those of %s (%s), so only its stored digest "
+                          "%s, %s: its rows equal those of %s (%s), so %sonly its stored digest "
                           "differs (see raftkv-check data)",
-                          x->url, x->node.name, agreed->url, agreed->node.name);
+                          x->url, x->node.name, agreed->url, agreed->node.name,
+                          x->status.format >= STATE_FORMAT_3
+                              ? "either its leases, lock queues or history differ, or "
+                              : "");
     }
 }
 

@@ -130,7 +130,10 @@ int replicas_ask(struct replicas *r, struct replica *x, uint64_t digest_at)
     if (code)
         return code;
     x->node = node;
-    if (!x->relayed)
-        memcpy(x->sender, r->reply.node, sizeof(x->sender));
+    if (x->relayed)
+        return 0;
+    memcpy(x->sender, r->reply.node, sizeof(x->sender));
+    /* The header has the version of the applied index. */
+    x->shift = r->reply.index > node.applied ? r->reply.index - node.applied : 0;
     return 0;
 }

@@ -17,6 +17,7 @@ struct replica {
     bool detoured;                     /* do not look for another route */
     struct api_node node;              /* its last response; once set, the id never changes */
     char sender[LIMIT_NAME_BYTES + 1]; /* its RaftKV-Node header; "" until known */
+    uint64_t shift;                    /* its versions minus its log indexes; 0 if `relayed` */
     struct api_status status;
     bool known;           /* `node` and `status` have been fetched */
     struct digest digest; /* at the chosen index, as is `sessions` */
@@ -34,8 +35,8 @@ struct replicas {
     struct replica *all;
     size_t count;
     struct client_reply reply;
-    struct err why; /* the most recent error */
-    uint64_t least; /* the lowest index that may be chosen */
+    struct err why;   /* the most recent error */
+    raft_index least; /* the lowest log index that may be chosen */
     /* Returns whether the digests received so far are sufficient. If this is NULL, all digests
      * are required, and no node is marked as silent. */
     bool (*suffice)(void *self);
@@ -84,10 +85,9 @@ int replicas_rows(struct replicas *r, const struct replica *a, const struct repl
 /* ---- two views of one key ---- */
 
 struct replica_view {
-    uint64_t index; /* the index of the state that was read */
+    kv_version index; /* the version of the state that was read */
     bool there;
-    uint64_t version, timestamp_ms;
-    struct slice value;
+    struct row row; /* without its key */
 };
 
 enum replica_verdict {
@@ -97,7 +97,9 @@ enum replica_verdict {
     REPLICAS_ASK_B,
 };
 
+/* Names the first part in which two rows of one version differ, or returns NULL. */
+const char *replicas_difference(const struct row *a, const struct row *b);
 enum replica_verdict replicas_judge(const struct replica_view *a, const struct replica_view *b,
-                                    uint64_t *min_index);
+                                    kv_version *min_index);
 
 #endif

@@ -47,7 +47,7 @@ static int unreadable(struct replicas *r, const struct replica *node, const stru
     return err->code;
 }
 
-static void target_begin(struct buf *out, uint64_t limit, uint64_t min_index)
+static void target_begin(struct buf *out, uint64_t limit, kv_version min_index)
 {
     buf_init(out, TARGET_BYTES);
     ASSERT(buf_printf(
@@ -78,7 +78,7 @@ static void target_go_on(const struct walk *w, struct buf *target)
 }
 
 /* Reads the digest of the next `w->size` keys. */
-static int read_sum(struct walk *w, const struct replica *node, uint64_t min_index,
+static int read_sum(struct walk *w, const struct replica *node, kv_version min_index,
                     struct api_page_sum *sum)
 {
     struct buf target;
@@ -104,7 +104,7 @@ static int read_page(struct walk *w, const struct replica *node, struct buf *tar
     return code;
 }
 
-static int read_rows(struct walk *w, const struct replica *node, uint64_t min_index,
+static int read_rows(struct walk *w, const struct replica *node, kv_version min_index,
                      struct api_page *page)
 {
     struct buf target;
@@ -115,7 +115,7 @@ static int read_rows(struct walk *w, const struct replica *node, uint64_t min_in
 
 /* Reads one key by a prefix scan, in which that key comes first if it exists. */
 static int read_key(struct walk *w, const struct replica *node, struct slice key,
-                    uint64_t min_index, struct api_page *page)
+                    kv_version min_index, struct api_page *page)
 {
     struct buf target;
     target_begin(&target, 1, min_index);
@@ -135,9 +135,12 @@ static struct replica_view view_of(const struct api_page *page, const struct api
     struct replica_view v = {.index = page->index};
     if (item) {
         v.there = true;
-        v.version = item->version;
-        v.timestamp_ms = item->timestamp_ms;
-        v.value = slice_of(item->value.data, item->value.len);
+        v.row = (struct row){.value = slice_of(item->value.data, item->value.len),
+                             .version = item->version,
+                             .timestamp_ms = item->timestamp_ms,
+                             .created = item->created,
+                             .writes = item->writes,
+                             .lease = item->lease};
     }
     return v;
 }
@@ -146,7 +149,7 @@ static void describe(const struct replica_view *v, const struct replica *x, stru
 {
     if (v->there)
         (void)buf_printf(out, "%s has version %" PRIu64 " (%zu bytes) at index %" PRIu64,
-                         x->node.name, v->version, v->value.len, v->index);
+                         x->node.name, v->row.version, v->row.value.len, v->index);
     else
         (void)buf_printf(out, "%s does not have it at index %" PRIu64, x->node.name, v->index);
 }
@@ -164,10 +167,11 @@ static void differs(struct walk *w, struct slice key, const struct replica_view 
     describe(a, w->a, &text);
     (void)buf_append_str(&text, ", ");
     describe(b, w->b, &text);
-    if (a->there && b->there && a->version == b->version)
-        (void)buf_append_str(&text, slice_compare(a->value, b->value) != 0
-                                        ? ": the values differ"
-                                        : ": the timestamps differ");
+    const char *part = a->there && b->there && a->row.version == b->row.version
+                           ? replicas_difference(&a->row, &b->row)
+                           : NULL;
+    if (part)
+        (void)buf_printf(&text, ": %s differ", part);
     replicas_tell(w->r, FINDING_WRONG, "%s", (const char *)text.data);
     buf_release(&text);
 }
@@ -177,7 +181,7 @@ static int key_compare(struct walk *w, struct slice key, struct replica_view a,
                        struct replica_view b)
 {
     struct api_page again_a = {0}, again_b = {0};
-    uint64_t min_index;
+    kv_version min_index;
     int code = 0;
     enum replica_verdict v = replicas_judge(&a, &b, &min_index);
     for (unsigned asked = 0; code == 0 && v >= REPLICAS_ASK_A && asked < ASKED_MAX; asked++) {

@@ -35,7 +35,7 @@ int verify_data(const char *const *paths, size_t count, const char *scratch,
 /*
  * Rebuilds the state with lib/kv's state machine and lib/store's writer, and compares it with
  * kv.<generation>.db: rows, sessions, cluster time, membership, applied term, key count and
- * digest.
+ * digest, and in format 3 also the header, the system rows and the events after the floor.
  *
  * The replay starts from `from`, a snapshot or state file of this cluster, if that is not NULL.
  * Otherwise it starts from an empty state if the log has entry 1, or else from the directory's
@@ -47,6 +47,10 @@ int verify_data(const char *const *paths, size_t count, const char *scratch,
  */
 int verify_replay(const char *path, const char *from, const char *scratch,
                   const struct finding_sink *sink, struct err *err);
+
+/* Describes a state's format and, in format 3, its leases, waiters and history. Returns `out`. */
+enum { VERIFY_FORMAT_BYTES = 160 };
+const char *verify_format(const struct state_header *h, char out[VERIFY_FORMAT_BYTES]);
 
 /* Deletes a scratch directory, including anything that an interrupted check left in it. */
 int verify_scratch_erase(const char *scratch, struct err *err);

@@ -46,7 +46,8 @@ static struct entry *entry_at(struct maker *m, raft_index index)
         return make_configuration(&m->first, 1, 1);
     if (index == 2)
         return make_noop(2, term);
-    return store_random_entry(other ? &m->other : &m->prng, index, term);
+    struct entry *scripted = m->plan->script ? m->plan->script(index, term) : NULL;
+    return scripted ? scripted : store_random_entry(other ? &m->other : &m->prng, index, term);
 }
 
 static void begin(struct maker *m, const char *path, const struct dir_plan *plan)

@@ -16,6 +16,8 @@ struct dir_plan {
     raft_index other;     /* from here on the entries are others, of the same terms; 0: none */
     raft_term later;      /* added to the terms from `other` on */
     bool killed;          /* the stores were not closed: WALs are there */
+    /* Returns the entry at an index from 3 on, or NULL for a random one. It may be NULL. */
+    struct entry *(*script)(raft_index index, raft_term term);
 };
 /* Makes the directory, and returns its path; good until the end. */
 const char *verify_make_dir(const char *name, const struct dir_plan *plan);

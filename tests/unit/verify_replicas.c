@@ -20,7 +20,7 @@ static struct replica_view none(uint64_t index)
 static struct replica_view row(uint64_t index, uint64_t version, const char *value)
 {
     return (struct replica_view){
-        .index = index, .there = true, .version = version, .value = slice_str(value)};
+        .index = index, .there = true, .row = {.version = version, .value = slice_str(value)}};
 }
 
 static void test_judge(void)
@@ -52,10 +52,30 @@ static void test_judge(void)
         is_i64(v, cases[i].verdict, "%s", cases[i].name);
         is_u64(min_index, cases[i].min_index, "%s: from where on to ask", cases[i].name);
     }
-    struct replica_view early = row(5, 3, "x"), late = row(5, 3, "x");
-    uint64_t min_index;
-    late.timestamp_ms = 4;
-    is_i64(replicas_judge(&early, &late, &min_index), REPLICAS_DIFFER, "another timestamp");
+}
+
+/* Rows of version 3, against one that format 2 wrote. */
+static void test_difference(void)
+{
+    static const struct {
+        struct row row;
+        const char *part;
+    } cases[] = {
+        {{.version = 3, .created = 3, .writes = 1}, "nothing"},
+        {{.version = 3, .timestamp_ms = 4}, "the timestamps"},
+        {{.version = 3, .created = 2, .writes = 1}, "the versions that created it"},
+        {{.version = 3, .created = 3, .writes = 2}, "the numbers of writes"},
+        {{.version = 3, .created = 3, .writes = 1, .lease = 2}, "the leases"},
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        const struct replica_view a = row(5, 3, ""),
+                                  b = {.index = 9, .there = true, .row = cases[i].row};
+        const char *part = replicas_difference(&a.row, &b.row);
+        kv_version min_index;
+        is_str(part ? part : "nothing", cases[i].part, "the difference is named");
+        is_i64(replicas_judge(&a, &b, &min_index), i > 0 ? REPLICAS_DIFFER : REPLICAS_SAME,
+               "the verdict on %s", cases[i].part);
+    }
 }
 
 /* A key's life at random: two views of it never differ. One that is written again and again, and
@@ -266,6 +286,7 @@ static void test_sessions(void)
 int main(void)
 {
     test_judge();
+    test_difference();
     test_lives();
     test_usage();
     test_unreachable();

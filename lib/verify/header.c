@@ -1,0 +1,49 @@
+/* Describes and compares the headers of states. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "lib/verify/header_internal.h"
+#include "lib/verify/verify.h"
+
+const char *verify_format(const struct state_header *h, char out[VERIFY_FORMAT_BYTES])
+{
+    if (state_upgraded(h))
+        snprintf(out, VERIFY_FORMAT_BYTES,
+                 "format %" PRIu64 ", %" PRIu64 " leases, %" PRIu64
+                 " lock waiters, history from version %" PRIu64,
+                 h->format, h->leases, h->waiters, h->floor);
+    else
+        snprintf(out, VERIFY_FORMAT_BYTES, "format %d", STATE_FORMAT_2);
+    return out;
+}
+
+size_t header_compare(const struct state_header *first, const struct state_header *second,
+                      struct header_difference out[HEADER_FIELDS])
+{
+    const struct header_difference all[] = {
+        {"format", first->format ? first->format : STATE_FORMAT_2,
+         second->format ? second->format : STATE_FORMAT_2},
+#define FIELD(name) {#name, first->name, second->name}
+        FIELD(shift),
+        FIELD(floor),
+        FIELD(forgotten),
+        FIELD(last_lease),
+        FIELD(leases),
+        FIELD(waiters),
+        FIELD(due_ms),
+        FIELD(history_bytes),
+        FIELD(floor_bytes),
+        FIELD(open_version),
+        FIELD(open_ms),
+        FIELD(open_last_ms),
+        FIELD(open_bytes),
+        FIELD(oldest_ms),
+#undef FIELD
+    };
+    _Static_assert(sizeof(all) / sizeof(all[0]) == HEADER_FIELDS, "every field is compared");
+    size_t count = 0, fields = all[0].first == all[0].second ? HEADER_FIELDS : 1;
+    for (size_t i = 0; i < fields; i++)
+        if (all[i].first != all[i].second)
+            out[count++] = all[i];
+    return count;
+}
