@@ -2,7 +2,7 @@
 
 /**
  * @typedef {{key?: string, key_base64?: string, value?: string, value_base64?: string}} Bytes
- * @typedef {Bytes & {version: number}} Item
+ * @typedef {Bytes & {version: number, lease?: string}} Item
  * @typedef {Bytes & {index: number, term: number, kind?: string, op?: string, lease?: string,
  *     keys: number, key_bytes: number}} Entry
  * @typedef {{number: number, at_us: number, term: number, decision: string, kind: string,
@@ -21,7 +21,7 @@ const EMPTY_VIEW = {
     state: 'unknown', term: 0, vote: '', leader: '', checks: '',
     first: 1, last: 0, durable: 0, commit: 0, applied: 0,
     now_us: 0, started_us: 0, election_us: 0, election_timeout_ms: 500,
-    format: 2, leases: 0, waiters: 0,
+    format: 0, leases: 0, waiters: 0,
     progress: /** @type {Progress[]} */ ([]),
     terms: /** @type {{first: number, term: number}[]} */ ([]),
     entries: /** @type {Entry[]} */ ([]),

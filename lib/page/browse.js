@@ -9,6 +9,7 @@ const browser = {
     starts: [new Uint8Array()], // The first key of each page, up to the one that is shown.
     rows: /** @type {Row[]} */ ([]), // The rows that are shown, and the first row of the next page.
     requests: 0, // Only the answer to the latest request is shown.
+    pending: 0, // The number of requests that have not been answered.
 };
 
 /** Returns the row that stands for an item: the item itself, or the folder below `prefix` that holds it.
@@ -45,15 +46,23 @@ const drawRow = ({key, item}, i) => el('tr', {},
     item ? el('td', {}, escaped(item, 'value', KEY_SHOWN)) : el('td', {class: 'dim'}, 'folder'),
     el('td', {}, item && String(item.version)));
 
+/** @param {number[]} versions */
+const versionHeading = versions =>
+    el('th', {class: versions.some(v => String(v).length > INDEX_DIGITS_MAX) ? 'long' : ''}, 'Version');
+
+/** Returns false if the keys could not be read. */
 async function listKeys() {
     const request = ++browser.requests;
     let failure = '';
+    browser.pending++;
     const rows = await fetchRows(browser.prefix, lastOf(browser.starts)).catch(error => {
         failure = error.message;
         return /** @type {Row[]} */ ([]);
     });
+    browser.pending--;
     if (request === browser.requests)
         showKeys(rows, failure);
+    return !failure;
 }
 
 /** @param {Row[]} rows @param {string} failure */
@@ -63,10 +72,10 @@ function showKeys(rows, failure) {
     $('previous').disabled = browser.starts.length === 1;
     $('next').disabled = rows.length <= ROWS_A_PAGE;
     const when = new Date().toString().slice(4, 24);
-    const long = rows.some(({item}) => item && String(item.version).length > INDEX_DIGITS_MAX);
     show('keys', el('caption', {class: 'dim'}, failure || (rows.length === 0 && 'No keys were found.'),
         ` Page ${browser.starts.length}, as of ${when}.`),
-    rows.length > 0 && el('tr', {}, el('th', {}, 'Key'), el('th', {}, 'Value'), el('th', {class: long ? 'long' : ''}, 'Version')),
+    rows.length > 0 && el('tr', {}, el('th', {}, 'Key'), el('th', {}, 'Value'),
+        versionHeading(rows.map(({item}) => item ? item.version : 0))),
     rows.slice(0, ROWS_A_PAGE).map(drawRow));
 }
 

@@ -33,12 +33,13 @@ function fillEditor(item, escapes = false) {
 /** @param {Item} item */
 function openItem(item) {
     fillEditor(item);
-    return `${bytesOf(item, 'value').length.toLocaleString('en')} bytes, version ${item.version}.`;
+    return `${bytesOf(item, 'value').length.toLocaleString('en')} bytes, version ${item.version}.${
+        item.lease ? ` The key ends with lease ${item.lease}; if you write it here, it no longer does.` : ''}`;
 }
 
 /** @param {Uint8Array} key @returns {Promise<Item | undefined>} */
-async function fetchKey(key) {
-    const {items: [item]} = await call('GET', `${keyRoute()}kv?limit=1&prefix=${inQuery(key)}`);
+async function fetchKey(key, route = keyRoute()) {
+    const {items: [item]} = await call('GET', `${route}kv?limit=1&prefix=${inQuery(key)}`);
     return item && bytesOf(item, 'key').length === key.length ? item : undefined;
 }
 

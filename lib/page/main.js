@@ -90,6 +90,8 @@ function render(moved = false) {
     showLogs(members);
     showCurves(recording, at);
     showKeyRoutes();
+    showChanges();
+    showLeases();
 }
 
 /* ---- moving in time ---- */
@@ -200,6 +202,10 @@ async function watch() {
             render();
         } else {
             document.title = 'Not watching · RaftKV'; // Otherwise the lack of a warning would suggest that all is well.
+        }
+        if (recording.frames.length > 0) {
+            followKeys();
+            pollLeases();
         }
     } finally {
         setTimeout(watch, POLL_MS);

@@ -20,6 +20,17 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     refused 403 forbidden not_applied
 }
 
+@test "the page shows leases and locks, and follows keys, from the upgrade on" {
+    start_node node1 --data-format 2
+    wait_ready
+    put node1 old 'of format 2'
+    stop_node node1
+    sed -zi '/^--data-format$/,+1d' "$(node_dir node1)/command"
+    restart_node node1
+    wait_ready
+    visit coordination node1
+}
+
 @test "one call tells of all members, also of those that hang or are gone" {
     NODE_PROGRAM=$RAFTKV_TEST_BIN/raftkv-node start_cluster 3
     put node1 'a%FF' value

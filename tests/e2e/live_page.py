@@ -8,6 +8,7 @@ import os
 import re
 import signal
 import sys
+import threading
 import urllib.parse
 import urllib.request
 
@@ -304,6 +305,97 @@ def operator():
     sees("#headline", r"has not answered since .* Watch from node\d node\d")
     os.kill(int(sys.argv[3]), signal.SIGCONT)
     leader()
+
+
+def api(method, target, body=None, **headers):
+    request = urllib.request.Request(url + target, body, {"Content-Type": "application/json"} | headers, method=method)
+    with urllib.request.urlopen(request) as answer:
+        return json.load(answer)
+
+
+def js(expression):
+    return browser.execute_script(f"return {expression}")
+
+
+def locks():
+    markup = "<img src=x onerror=alert(1)>"
+    lock, absent = "/kv/locks%2Freport?ttl=10m", {"If-None-Match": "*"}
+    sees("#leases", "There are no leases")
+    held = api("PUT", lock, markup.encode(), **absent)
+    waiter = threading.Thread(target=api, args=("PUT", f"{lock}&wait=5m", b"worker 2"), kwargs=absent, daemon=True)
+    waiter.start()
+    shared = api("POST", "/leases", b'{"ttl":"48h"}')["lease"]
+    for key in "%FF", "service/a", "service/b", "service/c":
+        api("PUT", f"/kv/{key}?lease={shared}", b"10.0.0.7:80")
+    api("POST", "/leases", b'{"ttl":"90s"}')
+    sees("#leases td", f"^locks/report\n{re.escape(markup)}\n1\n\\d+ min of 10 min\n{held['lease']}\n"
+                       f"service/a\n10.0.0.7:80\n0\n2 d of 2 d\n{shared}\n(.*\n){{6}}and more keys\nno keys\n")
+    sees("#leases caption", "^3 leases, and 1 client waiting")
+    sees("#logs .entry", "lock locks/report(.*\n)*.*new lease", "title")
+    assert not texts("img")
+    picture("locks", height=1900)
+    picture("locks-phone", 360, "dark")
+    api("DELETE", "/kv/locks%2Freport")
+    waiter.join()
+    sees("#leases td", "locks/report\nworker 2\n0\n")
+    last = [api("POST", "/leases", b'{"ttl":"1h"}')["lease"] for _ in range(6)][-1]
+    sees("#leases caption", "^9 leases")
+    until(lambda: texts("#later-leases", "disabled") == [False])
+    press("Newer leases")
+    sees("#leases td", f"^no keys\n.*\n{last}$")
+    press("Older leases")
+    sees("#leases td", "^service/a")
+
+
+def following():
+    enter("#prefix", "f/" + Keys.ENTER)
+    until(lambda: js("follower.subject.endsWith(' f/') && follower.next"))
+    kv("PUT", "other", b"")
+    kv("PUT", "f/<b>", b"1")
+    sees("#keys td", "^f/<b>\n1\n")
+    kv("PUT", "f/<b>", b"2", "?ttl=1s")
+    sees("#changes td", r"^f/<b>\nexpired\n\d+\nf/<b>\nwritten\n\d+\nf/<b>\nwritten\n\d+$")
+    sees("#keys caption", "No keys were found")
+
+    find("#follow").click()  # The watch resumes at its position, so nothing is missed or repeated.
+    until(lambda: js("!follower.source"))
+    kv("PUT", "f/a", b"")
+    find("#follow").click()
+    sees("#changes td", r"^f/a\nwritten\n\d+\nf/<b>\nexpired")
+    js("follower.source.onerror()")
+    kv("DELETE", "f/a")
+    sees("#changes td", r"^f/a\ndeleted\n\d+\nf/a\nwritten\n\d+\nf/<b>\nexpired")
+
+    js("(closeWatch(), follower.next = 1)")  # This position is older than the history.
+    sees("#changes td", "^Some changes are left out here.\nf/a\n")
+    until(lambda: js("follower.next > 1"))
+
+    find("#follow").click()
+    until(lambda: js("!follower.source"))
+    for i in range(6):  # These are more than the page reads in a second.
+        ops = [{"op": "put", "key": f"f/many/{n:03}{'x' * 100}", "value": str(i)} for n in range(1000)]
+        api("POST", "/batch", json.dumps({"ops": ops}).encode())
+    kv("PUT", "f/last", b"after the flood")
+    find("#follow").click()
+    sees("#changes td", "^Some changes are left out here.\nf/many/999")
+    sees("#keys td", "^f/last\nafter the flood\n")
+    until(lambda: js("follower.next"))
+    kv("PUT", "f/later", b"")
+    sees("#changes td", r"^f/later\nwritten\n\d+\nSome changes")
+    picture("following", height=1900)
+
+
+def coordination():
+    """Of a node in format 2."""
+    sees("#headline", "leads term")
+    until(lambda: "raftkv-ctl upgrade" in find("#upgrade").text)
+    assert texts("#leased, #changes", "hidden") == [True, True] and js("!follower.source")
+    picture("format-2")
+    api("POST", "/upgrade", b"")
+    sees("#logs .entry", "applied, upgrade", "title")
+    until(lambda: texts("#upgrade", "hidden") == [True])
+    locks()
+    following()
 
 
 def upgrade():

@@ -1,0 +1,153 @@
+/*
+ * Follows the keys under the browser's prefix through one watch. It lists their latest changes, and refreshes the
+ * key browser if a change concerns the page that is shown.
+ *
+ * The work is bounded whatever the load. The watch omits values, and a refresh waits in proportion to the time that
+ * the previous one took. If changes come too fast, the watch is closed, and begins again later at the present.
+ */
+
+const CHANGES_SHOWN = 6, REFRESH_MS = 400, REOPEN_MS = 1000;
+const FLOOD_MS = 1000, FLOOD_MESSAGES = 200, FLOOD_CHARACTERS = 200000; // The limits for that time.
+const SILENCE_MS = 25000; // A node reports its progress every 10 s.
+
+/**
+ * @typedef {Bytes & {version: number, op: string, expired?: boolean}} Change
+ * @typedef {{next: number, events?: Change[], error?: {code: string, message: string}}} WatchLine
+ */
+
+const follower = {
+    source: /** @type {EventSource | undefined} */ (undefined),
+    subject: '', // The cluster and the prefix to which `next` and `changes` belong.
+    next: 0, // The first version that has not arrived, or 0 to begin at the present.
+    changes: /** @type {(Change | null)[]} */ ([]), // The newest comes first, and null stands for skipped ones.
+    trouble: '',
+    openAt: 0, heardAt: 0, refreshAt: 0,
+    flood: {since: 0, messages: 0, characters: 0},
+    stale: false, // The key browser may be out of date.
+};
+
+const upgraded = () => selfNow().view.format >= 3;
+
+/** @param {number} from */
+const watchPath = from => `watch?prefix=${inQuery(browser.prefix)}&values=0&from=${from || 'now'}`;
+
+function closeWatch(trouble = '', pauseMs = 0) {
+    if (follower.source)
+        follower.source.close();
+    Object.assign(follower, {source: undefined, trouble, openAt: performance.now() + pauseMs});
+}
+
+function skipChanges() {
+    follower.next = 0;
+    if (follower.changes[0] !== null)
+        follower.changes = [null, ...follower.changes].slice(0, CHANGES_SHOWN);
+}
+
+/** @param {{code?: string, message: string}} error */
+function watchFailed({code, message}) {
+    if (code === 'compacted' || code === 'wrong_cluster')
+        skipChanges();
+    closeWatch(message, REOPEN_MS);
+}
+
+/** An EventSource does not reveal why it was refused, so the same position is tried with a plain request. */
+async function explainRefusal() {
+    const {subject, next} = follower;
+    closeWatch(follower.trouble, Infinity);
+    const error = await call('GET', `${watchPath(next)}&wait=0s`)
+        .then(() => ({message: 'The stream could not be opened.'}), failure => failure);
+    if (!follower.source && follower.subject === subject && follower.next === next)
+        watchFailed(error);
+}
+
+/** Returns whether a change may alter the rows that the key browser shows.
+ * @param {Change} change */
+function concernsPage(change) {
+    const {key, item} = rowOf(change, browser.prefix), beyond = browser.rows[ROWS_A_PAGE];
+    if (!item && change.op === 'put' && browser.rows.some(row => !row.item && sameBytes(row.key, key)))
+        return false;
+    return latin1(key) >= latin1(lastOf(browser.starts)) && (!beyond || latin1(key) <= latin1(beyond.key));
+}
+
+/** @param {string} data */
+function floods(data) {
+    if (follower.heardAt - follower.flood.since > FLOOD_MS)
+        follower.flood = {since: follower.heardAt, messages: 0, characters: 0};
+    follower.flood.characters += data.length;
+    return ++follower.flood.messages > FLOOD_MESSAGES || follower.flood.characters > FLOOD_CHARACTERS;
+}
+
+/** @param {string} data */
+function takeLine(data) {
+    follower.heardAt = performance.now();
+    if (floods(data)) {
+        skipChanges();
+        follower.stale = true;
+        closeWatch('', REOPEN_MS);
+        return;
+    }
+    /** @type {WatchLine} */
+    const {next, events = [], error} = JSON.parse(data);
+    // A listing that is made after the watch has its position cannot miss a change, nor can one that overlaps it.
+    follower.stale = follower.stale || !follower.next || (events.length > 0 && browser.pending > 0) ||
+        events.some(concernsPage);
+    follower.changes = [...events.slice(-CHANGES_SHOWN).reverse(), ...follower.changes].slice(0, CHANGES_SHOWN);
+    follower.next = next || follower.next;
+    follower.trouble = '';
+    if (error)
+        watchFailed({...error, message: `The watch ended: ${error.message}.`});
+}
+
+/* The browser would reconnect by itself, but gives up for good at the first refusal, such as during an election. */
+function openWatch() {
+    const source = follower.source = new EventSource(API_ROOT + watchPath(follower.next));
+    follower.heardAt = performance.now();
+    source.onmessage = ({data}) => takeLine(data);
+    source.onerror = () => source.readyState === EventSource.CLOSED ? explainRefusal()
+        : watchFailed({message: 'The connection was lost.'});
+}
+
+async function refreshKeys() {
+    const began = performance.now();
+    follower.stale = false;
+    const listed = await listKeys();
+    follower.stale = follower.stale || !listed;
+    follower.refreshAt = performance.now() + Math.max(REFRESH_MS, 4 * (performance.now() - began));
+}
+
+/** @param {Change | null} change */
+const drawChange = change => !change
+    ? el('tr', {}, el('td', {colspan: 3, class: 'dim'}, 'Some changes are left out here.'))
+    : el('tr', {}, el('td', {}, escaped(change, 'key', KEY_SHOWN)),
+        el('td', {}, change.expired ? 'expired' : change.op === 'put' ? 'written' : 'deleted'),
+        el('td', {}, String(change.version)));
+
+function showChanges() {
+    const {trouble, changes} = follower;
+    $('following').hidden = $('changes').hidden = !upgraded();
+    show('changes', el('caption', {class: trouble ? 'warn' : 'dim'},
+        !$('follow').checked ? 'Changes are not followed.' : trouble ? `Changes are not followed at present. ${trouble}`
+            : changes.length > 0 ? 'The latest changes under this prefix:' : 'Waiting for changes under this prefix.'),
+    changes.length > 0 && el('tr', {}, el('th', {}, 'Key'), el('th', {}, 'Change'),
+        versionHeading(changes.map(change => change ? change.version : 0))),
+    changes.map(drawChange));
+}
+
+/** Opens or closes the watch as needed. A hidden page keeps none, because a browser has few connections. */
+function followKeys() {
+    const subject = `${recording.cluster} ${inQuery(browser.prefix)}`, now = performance.now();
+    if (subject !== follower.subject) {
+        closeWatch();
+        Object.assign(follower, {subject, next: 0, changes: []});
+    }
+    if (document.hidden || !upgraded() || !$('follow').checked) {
+        closeWatch();
+        return;
+    }
+    if (follower.source && now - follower.heardAt > SILENCE_MS)
+        closeWatch('The node has sent nothing for too long.');
+    if (!follower.source && now >= follower.openAt)
+        openWatch();
+    if (follower.stale && browser.pending === 0 && now >= follower.refreshAt)
+        refreshKeys();
+}
