@@ -9,7 +9,13 @@ setup() {
 
 check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
 backup_from() { "$RAFTKV_BIN/raftkv-ctl" --endpoints "$1" backup "${@:2}"; } # URL…
-rows() { sqlite3 -readonly "$1" 'SELECT hex(key), version, timestamp, hex(sha3(value)) FROM kv'; }
+
+rows() { # FILE
+    local rest='hex(sha3(value))'
+    [ "$(sqlite3 -readonly "$1" 'PRAGMA user_version')" -eq 2 ] ||
+        rest='hex(sha3(coalesce((SELECT value FROM large WHERE id = value_id), value))), created, writes, lease'
+    sqlite3 -readonly "$1" "SELECT hex(key), version, timestamp, $rest FROM kv"
+}
 
 one_node() { # [FLAG…]
     start_node node1 "$@"
