@@ -10,6 +10,7 @@
 enum call_kind {
     CALL_READ,   /* may be retried */
     CALL_WRITE,  /* has a session, so it may be retried */
+    CALL_RENEW,  /* a write that is harmless to repeat, so it is retried without a session */
     CALL_CHANGE, /* a write without a session; not retried if it may have been applied */
 };
 
@@ -21,6 +22,10 @@ struct call {
     bool raw;           /* request raw bytes rather than JSON */
     bool pinned;        /* one attempt at one endpoint */
     bool any_status;    /* a node's reply is a success whatever its HTTP status */
+    bool format3;       /* a node of an earlier release does not know this request */
+    bool stream;        /* the reply is a stream of JSON lines; see wire_stream */
+    bool waits;         /* it may wait for a lock; requires pass_timeout */
+    uint32_t wait_ms;   /* how long, in addition to the client's timeout */
     struct slice body;  /* data is NULL if there is no body */
     const char *content_type;
     enum command_condition condition;
@@ -32,10 +37,47 @@ struct call {
     /* Validates the body of a successful reply and fills in the fields of `reply`. May be NULL. */
     int (*accept)(const struct call *call, struct client_reply *reply, struct err *err);
     struct api_page *page; /* receives the decoded page of a scan */
+    void *result;          /* receives what `accept` decodes for any other call; may be NULL */
 };
 
+static inline bool call_is_fenced(const struct call *call)
+{
+    return call->kind == CALL_WRITE || call->kind == CALL_RENEW;
+}
+
+static inline struct slice reply_body(const struct client_reply *reply)
+{
+    return slice_of(reply->body.data, reply->body.len);
+}
+
+/* ---- calls.c ---- */
+
+/* Initialises `b` with a path, which the caller releases. */
+void target_init(struct buf *b, const char *path);
+/* Appends `name` as it is, and then `bytes` percent-encoded. */
+int target_add(struct buf *b, const char *name, struct slice bytes, struct err *err);
+/* Appends the parameter "name=value" to the query, or begins the query with it. */
+int target_parameter(struct buf *b, const char *name, struct slice value, struct err *err);
+void target_number(struct buf *b, const char *name, uint64_t value, const char *unit);
+/* Appends the parameters of a read: the client's consistency, and `at` unless it is 0. */
+int target_read(struct buf *b, const struct client *c, uint64_t at, struct err *err);
+/* Appends prefix, and start and end if they are set. */
+int target_range(struct buf *b, const struct client_range *range, struct err *err);
+/* Executes the call with this target, unless `code` already is an error. Releases the target. */
+int client_call_target(struct client *c, struct call *call, struct buf *target, int code,
+                       struct client_reply *reply, struct err *err);
+
+/* ---- format.c ---- */
+
+/* Executes a call, taking into account that a node may run an earlier release. */
 int client_call(struct client *c, const struct call *call, struct client_reply *reply,
                 struct err *err);
+
+/* ---- client.c ---- */
+
+/* The retry loop. The call's time limit counts from `start_us`. */
+int client_retry(struct client *c, const struct call *call, uint64_t start_us,
+                 struct client_reply *reply, struct err *err);
 int client_call_at(struct client *c, size_t endpoint, const struct call *call,
                    struct client_reply *reply, struct err *err);
 const char *client_consistency(const struct client *c);

@@ -6,42 +6,78 @@
 #include "lib/base/check.h"
 #include "lib/client/call_internal.h"
 #include "lib/client/client.h"
+#include "lib/json/client_replies.h"
 #include "lib/json/walk.h"
 #include "lib/net/http_server.h"
 
 /* generous, because the node enforces the limit on key length */
-enum { TARGET_BYTES_MAX = 1 << 20 };
+enum { TARGET_BYTES_MAX = 1 << 20, TARGET_SPARE_BYTES = 256 };
 
-static void add(struct buf *b, const char *text)
+void target_init(struct buf *b, const char *path)
 {
-    ASSERT(buf_append_str(b, text) == 0);
+    buf_init(b, TARGET_BYTES_MAX);
+    ASSERT(buf_append_str(b, path) == 0);
 }
 
-static int add_encoded(struct buf *b, const char *name, struct slice bytes, bool keep_slash,
-                       struct err *err)
+int target_add(struct buf *b, const char *name, struct slice bytes, struct err *err)
 {
-    add(b, name);
-    if (target_encode(bytes, keep_slash, b) != 0)
+    if (buf_append_str(b, name) != 0 || target_encode(bytes, true, b) != 0 ||
+        b->len > TARGET_BYTES_MAX - TARGET_SPARE_BYTES)
         return err_set(err, ERR_TOO_LARGE, "an argument of %zu bytes is too long for a request",
                        bytes.len);
     return 0;
 }
 
-static int key_target(struct buf *b, struct slice key, struct err *err)
+int target_parameter(struct buf *b, const char *name, struct slice value, struct err *err)
 {
-    buf_init(b, TARGET_BYTES_MAX);
-    return add_encoded(b, "/kv/", key, true, err);
+    char lead[LIMIT_QUERY_NAME_BYTES];
+    snprintf(lead, sizeof(lead), "%c%s=", memchr(b->data, '?', b->len) ? '&' : '?', name);
+    return target_add(b, lead, value, err);
 }
 
-static const char *text_of(const struct buf *b)
+/* It can fail only after target_add has failed, and the target is not used then. */
+void target_number(struct buf *b, const char *name, uint64_t value, const char *unit)
 {
-    return (const char *)b->data;
+    buf_printf(b, "%c%s=%" PRIu64 "%s", memchr(b->data, '?', b->len) ? '&' : '?', name, value,
+               unit);
+}
+
+int target_read(struct buf *b, const struct client *c, uint64_t at, struct err *err)
+{
+    const char *consistency = client_consistency(c);
+    int code = consistency ? target_parameter(b, "consistency", slice_str(consistency), err) : 0;
+    if (code == 0 && at == CLIENT_NOW)
+        return target_parameter(b, "at", slice_str("now"), err);
+    if (at > 0)
+        target_number(b, "at", at, "");
+    return code;
+}
+
+int target_range(struct buf *b, const struct client_range *range, struct err *err)
+{
+    int code = target_parameter(b, "prefix", range->prefix, err);
+    if (code == 0 && range->start.data)
+        code = target_parameter(b, "start", range->start, err);
+    if (code == 0 && range->end.data)
+        code = target_parameter(b, "end", range->end, err);
+    return code;
+}
+
+int client_call_target(struct client *c, struct call *call, struct buf *target, int code,
+                       struct client_reply *reply, struct err *err)
+{
+    call->target = (const char *)target->data;
+    call->pass_timeout = true;
+    if (code == 0)
+        code = client_call(c, call, reply, err);
+    buf_release(target);
+    return code;
 }
 
 static int accept_item(const struct call *call, struct client_reply *reply, struct err *err)
 {
     struct api_item item;
-    int code = api_item_decode(slice_of(reply->body.data, reply->body.len), &item, err);
+    int code = api_item_decode(reply_body(reply), &item, err);
     if (code != 0)
         return code;
     if (strcmp(call->method, "DELETE") == 0 && !item.has_deleted)
@@ -57,7 +93,7 @@ static int accept_batch(const struct call *call, struct client_reply *reply, str
 {
     struct api_batch_reply batch;
     (void)call;
-    int code = api_batch_reply_decode(slice_of(reply->body.data, reply->body.len), &batch, err);
+    int code = api_batch_reply_decode(reply_body(reply), &batch, err);
     if (code != 0)
         return code;
     reply->has_version = true;
@@ -77,12 +113,18 @@ static int accept_raw(const struct call *call, struct client_reply *reply, struc
 static int accept_object(const struct call *call, struct client_reply *reply, struct err *err)
 {
     (void)call;
-    return json_walk(slice_of(reply->body.data, reply->body.len), NULL, NULL, err);
+    return json_walk(reply_body(reply), NULL, NULL, err);
 }
 
 static int accept_page(const struct call *call, struct client_reply *reply, struct err *err)
 {
-    return api_page_decode(slice_of(reply->body.data, reply->body.len), call->page, err);
+    return api_page_decode(reply_body(reply), call->page, err);
+}
+
+static int accept_count(const struct call *call, struct client_reply *reply, struct err *err)
+{
+    (void)call;
+    return reply_count_decode(reply_body(reply), &reply->count, err);
 }
 
 int client_put(struct client *c, struct slice key, struct slice value,
@@ -90,42 +132,30 @@ int client_put(struct client *c, struct slice key, struct slice value,
                struct err *err)
 {
     struct buf target;
-    int code = key_target(&target, key, err);
-    if (code == 0) {
-        struct call call = {.kind = CALL_WRITE,
-                            .method = "PUT",
-                            .target = text_of(&target),
-                            .pass_timeout = true,
-                            .body = value.data ? value : slice_str(""),
-                            .content_type = "application/octet-stream",
-                            .condition = condition,
-                            .expected = expected,
-                            .key = key,
-                            .accept = accept_item};
-        code = client_call(c, &call, reply, err);
-    }
-    buf_release(&target);
-    return code;
+    struct call call = {.kind = CALL_WRITE,
+                        .method = "PUT",
+                        .body = value.data ? value : slice_str(""),
+                        .content_type = "application/octet-stream",
+                        .condition = condition,
+                        .expected = expected,
+                        .key = key,
+                        .accept = accept_item};
+    target_init(&target, "/kv/");
+    return client_call_target(c, &call, &target, target_add(&target, "", key, err), reply, err);
 }
 
 int client_delete(struct client *c, struct slice key, enum command_condition condition,
                   uint64_t expected, struct client_reply *reply, struct err *err)
 {
     struct buf target;
-    int code = key_target(&target, key, err);
-    if (code == 0) {
-        struct call call = {.kind = CALL_WRITE,
-                            .method = "DELETE",
-                            .target = text_of(&target),
-                            .pass_timeout = true,
-                            .condition = condition,
-                            .expected = expected,
-                            .key = key,
-                            .accept = accept_item};
-        code = client_call(c, &call, reply, err);
-    }
-    buf_release(&target);
-    return code;
+    struct call call = {.kind = CALL_WRITE,
+                        .method = "DELETE",
+                        .condition = condition,
+                        .expected = expected,
+                        .key = key,
+                        .accept = accept_item};
+    target_init(&target, "/kv/");
+    return client_call_target(c, &call, &target, target_add(&target, "", key, err), reply, err);
 }
 
 int client_batch(struct client *c, struct slice body, struct client_reply *reply, struct err *err)
@@ -140,75 +170,70 @@ int client_batch(struct client *c, struct slice body, struct client_reply *reply
     return client_call(c, &call, reply, err);
 }
 
+int client_get_at(struct client *c, struct slice key, uint64_t at, bool raw,
+                  struct client_reply *reply, struct err *err)
+{
+    struct buf target;
+    struct call call = {.kind = CALL_READ,
+                        .method = "GET",
+                        .format3 = at > 0,
+                        .raw = raw,
+                        .key = key,
+                        .accept = raw ? accept_raw : accept_item};
+    target_init(&target, "/kv/");
+    int code = target_add(&target, "", key, err);
+    code = code ? code : target_read(&target, c, at, err);
+    return client_call_target(c, &call, &target, code, reply, err);
+}
+
 int client_get(struct client *c, struct slice key, bool raw, struct client_reply *reply,
                struct err *err)
 {
+    return client_get_at(c, key, 0, raw, reply, err);
+}
+
+int client_count(struct client *c, const struct client_range *range, uint64_t at,
+                 struct client_reply *reply, struct err *err)
+{
     struct buf target;
-    int code = key_target(&target, key, err);
-    if (code == 0 && client_consistency(c))
-        code = add_encoded(&target, "?consistency=", slice_str(client_consistency(c)), true, err);
-    if (code == 0) {
-        struct call call = {.kind = CALL_READ,
-                            .method = "GET",
-                            .target = text_of(&target),
-                            .pass_timeout = true,
-                            .raw = raw,
-                            .key = key,
-                            .accept = raw ? accept_raw : accept_item};
-        code = client_call(c, &call, reply, err);
-    }
-    buf_release(&target);
-    return code;
+    struct call call = {
+        .kind = CALL_READ, .method = "GET", .format3 = true, .accept = accept_count};
+    target_init(&target, "/kv?count");
+    int code = target_range(&target, range, err);
+    code = code ? code : target_read(&target, c, at, err);
+    return client_call_target(c, &call, &target, code, reply, err);
 }
 
 /* Appends the query parameters of a scan's first page: bounds, direction and keys_only. */
 static int scan_bounds(const struct client_scan *scan, struct buf *b, struct err *err)
 {
-    int code = add_encoded(b, "/kv?prefix=", scan->prefix, true, err);
-    if (code == 0 && scan->start.data)
-        code = add_encoded(b, "&start=", scan->start, true, err);
-    if (code == 0 && scan->end.data)
-        code = add_encoded(b, "&end=", scan->end, true, err);
+    int code = target_range(b, &(struct client_range){scan->prefix, scan->start, scan->end}, err);
     if (code == 0 && scan->reverse)
-        add(b, "&reverse");
+        ASSERT(buf_append_str(b, "&reverse") == 0);
     if (code == 0 && scan->keys_only)
-        add(b, "&keys_only");
+        ASSERT(buf_append_str(b, "&keys_only") == 0);
     return code;
 }
 
-/* A cursor encodes those parameters, so it is sent without them. With the longest bounds, both
- * together would not fit into a request. */
-static int scan_target(const struct client *c, const struct client_scan *scan, struct buf *b,
-                       struct err *err)
-{
-    const char *consistency = client_consistency(c);
-    int code = scan->cursor ? add_encoded(b, "/kv?cursor=", slice_str(scan->cursor), true, err)
-                            : scan_bounds(scan, b, err);
-    if (code == 0 && consistency)
-        code = add_encoded(b, "&consistency=", slice_str(consistency), true, err);
-    if (code == 0 && scan->limit > 0)
-        ASSERT(buf_printf(b, "&limit=%" PRIu32, scan->limit) == 0);
-    return code;
-}
-
+/* A cursor encodes the bounds, so it is sent without them. With the longest bounds, both together
+ * would not fit into a request. */
 int client_scan(struct client *c, const struct client_scan *scan, struct client_reply *reply,
                 struct api_page *page, struct err *err)
 {
     struct buf target;
-    buf_init(&target, TARGET_BYTES_MAX);
-    int code = scan_target(c, scan, &target, err);
-    if (code == 0) {
-        struct call call = {.kind = CALL_READ,
-                            .method = "GET",
-                            .target = text_of(&target),
-                            .pass_timeout = true,
-                            .scan = scan,
-                            .accept = page ? accept_page : accept_object,
-                            .page = page};
-        code = client_call(c, &call, reply, err);
-    }
-    buf_release(&target);
-    return code;
+    struct call call = {.kind = CALL_READ,
+                        .method = "GET",
+                        .format3 = scan->at > 0,
+                        .scan = scan,
+                        .accept = page ? accept_page : accept_object,
+                        .page = page};
+    target_init(&target, "/kv");
+    int code = scan->cursor ? target_parameter(&target, "cursor", slice_str(scan->cursor), err)
+                            : scan_bounds(scan, &target, err);
+    code = code ? code : target_read(&target, c, scan->cursor ? 0 : scan->at, err);
+    if (scan->limit > 0)
+        target_number(&target, "limit", scan->limit, "");
+    return client_call_target(c, &call, &target, code, reply, err);
 }
 
 int client_read(struct client *c, const char *path, struct client_reply *reply, struct err *err)
@@ -223,7 +248,7 @@ static int ask_status(struct client *c, const char *path, struct client_reply *r
 {
     memset(s, 0, sizeof(*s));
     int code = client_read(c, path, reply, err);
-    if (code != 0 || api_status_decode(slice_of(reply->body.data, reply->body.len), s, err) == 0)
+    if (code != 0 || api_status_decode(reply_body(reply), s, err) == 0)
         return code;
     err_prefix(err, "invalid reply from %s", reply->endpoint);
     return err->code = ERR_INTERNAL;
@@ -307,6 +332,19 @@ int client_change(struct client *c, enum client_change change, const char *path,
                         .target = path,
                         .pass_timeout = true,
                         .body = body,
+                        .content_type = "application/json",
+                        .accept = accept_object};
+    return client_call(c, &call, reply, err);
+}
+
+int client_upgrade(struct client *c, struct client_reply *reply, struct err *err)
+{
+    struct call call = {.kind = CALL_CHANGE,
+                        .method = "POST",
+                        .target = "/upgrade",
+                        .pass_timeout = true,
+                        .format3 = true,
+                        .body = slice_str("{}"),
                         .content_type = "application/json",
                         .accept = accept_object};
     return client_call(c, &call, reply, err);

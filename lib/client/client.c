@@ -1,6 +1,6 @@
 /*
- * The client's retry loop, with its endpoints, deadlines and sessions. wire.c performs each
- * exchange, and verdict.c classifies its result.
+ * The client's retry loop, with its endpoints, deadlines and sessions. attempt.c builds and sends
+ * each request, and verdict.c classifies its result.
  */
 #include "lib/client/client.h"
 
@@ -14,48 +14,16 @@
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
-#include "lib/client/call_internal.h"
-#include "lib/client/grpc_internal.h"
-#include "lib/client/wire_internal.h"
+#include "lib/client/trial_internal.h"
+#include "lib/net/http_server.h"
 #include "lib/net/url.h"
 
 enum {
-    CONNECT_TIMEOUT_MS = 1000, /* applies only if there are other nodes to try */
-    /* If there are other nodes, a silent node is abandoned after half of the remaining time,
-     * provided that this half is at least SILENCE_MIN_MS. */
-    SILENCE_MIN_MS = 400,
-    SILENCE_MS = 2000, /* upper limit on that wait; it doubles after each timeout */
+    SILENCE_MS = 2000, /* the first value of trial.silence_ms, which doubles after each timeout */
     /* a backoff sleeps in steps this long, and polls `stop` between them */
     REST_MS = 50,
     /* minimum time left to retry a write, or a tenth of the timeout if less */
     TRY_NEEDS_MS = 200,
-    /* The node's timeout is shorter than ours by this much, or by a fifth if that is less, so
-     * that its "timeout" reply arrives in time. A node that forwards needs up to 250 ms extra. */
-    REPLY_MARGIN_MS = 400,
-};
-
-struct endpoint {
-    char *url;
-    struct wire_name name;
-};
-
-struct client {
-    struct wire *wire;
-    struct endpoint endpoints[LIMIT_ENDPOINTS];
-    size_t endpoint_count;
-    size_t at; /* the endpoint to try next: the last one that answered, if any did */
-    uint32_t timeout_ms;
-    char *consistency;
-    bool grpc;
-    bool (*stop)(void *argument);
-    void *argument;
-    char cluster[HEX128_BYTES]; /* "" until it is known */
-    /* the id is final: it was configured, or came from a cluster with a leader */
-    bool cluster_leads;
-    struct prng prng; /* jitter, which spreads the retries of many clients */
-    char session[HEX128_BYTES];
-    uint64_t seq;        /* sequence number of the last write; 0 in a new session */
-    bool session_broken; /* the last write got no result from the state machine */
 };
 
 /* ---- construction ---- */
@@ -114,6 +82,8 @@ int client_new(const struct client_options *options, struct client **out, struct
         memcpy(c->cluster, options->cluster, strlen(options->cluster));
         c->cluster_leads = true;
     }
+    c->seen = options->seen;
+    buf_init(&c->fences, LIMIT_HTTP_HEAD_BYTES);
     prng_seed(&c->prng, random_id());
     session_renew(c);
     int code = add_endpoints(c, options->endpoints, err);
@@ -132,6 +102,8 @@ void client_free(struct client *c)
     if (!c)
         return;
     wire_free(c->wire);
+    wire_free(c->side_wire);
+    buf_release(&c->fences);
     for (size_t i = 0; i < c->endpoint_count; i++)
         mem_free(c->endpoints[i].url);
     mem_free(c->consistency);
@@ -163,6 +135,37 @@ void client_turn(struct client *c)
     turn(c);
 }
 
+void client_set_timeout(struct client *c, uint32_t timeout_ms)
+{
+    ASSERT(timeout_ms > 0);
+    c->timeout_ms = timeout_ms;
+}
+
+void client_set_stop(struct client *c, bool (*stop)(void *argument), void *argument)
+{
+    c->stop = stop;
+    c->argument = argument;
+}
+
+int client_fence_add(struct client *c, struct slice key, uint64_t version, struct err *err)
+{
+    size_t before = c->fences.len;
+    ASSERT(!c->grpc);
+    int code = buf_append_str(&c->fences, "RaftKV-If: ");
+    code = code ? code : target_encode(key, true, &c->fences);
+    code = code ? code : buf_printf(&c->fences, "=%" PRIu64, version);
+    code = code ? code : buf_append_byte(&c->fences, '\0');
+    if (code == 0)
+        return 0;
+    c->fences.len = before;
+    return err_set(err, ERR_TOO_LARGE, "the fences are too long for a request");
+}
+
+void client_fences_clear(struct client *c)
+{
+    buf_clear(&c->fences);
+}
+
 const char *client_consistency(const struct client *c)
 {
     return c->consistency;
@@ -189,162 +192,9 @@ static void reply_clear(struct client_reply *r)
 
 /* ---- one call ---- */
 
-struct failure {
-    struct verdict verdict;
-    const char *endpoint; /* NULL if no such failure has occurred */
-};
-
-struct trial {
-    struct client *c;
-    const struct call *call;
-    struct client_reply *reply;
-    uint64_t deadline_us;
-    struct buf url, message; /* `message` holds the gRPC request, and then the converted reply */
-    struct verdict verdict;
-    struct failure unsettled; /* the first attempt that may have been applied */
-    bool maybe_applied;       /* whether `unsettled` is set */
-    /* the last failure whose error code differs from the next attempt's */
-    struct failure other;
-    struct failure telling;  /* the latest of the most informative failures */
-    unsigned telling_weight; /* its failure_weight */
-    size_t silent;           /* consecutive attempts that no member of the cluster answered */
-    size_t tls_failures;     /* consecutive attempts whose handshake cannot succeed */
-    size_t turns;            /* number of moves to another endpoint */
-    uint32_t backoff_ms;
-    uint32_t silence_ms; /* longest wait for a silent node, if there are others to try */
-};
-
-static bool is_stopped(const struct client *c)
-{
-    return c->stop && c->stop(c->argument);
-}
-
-static uint32_t left_ms(const struct trial *t)
-{
-    uint64_t now = clock_now_us();
-    return is_stopped(t->c) || now >= t->deadline_us
-               ? 0
-               : (uint32_t)((t->deadline_us - now + 999) / 1000);
-}
-
-static bool has_session(const struct call *call)
-{
-    return call->kind == CALL_WRITE;
-}
-
 static bool is_write(const struct call *call)
 {
     return call->kind != CALL_READ;
-}
-
-static void add_header(struct wire_request *request, const char *name, const char *value)
-{
-    ASSERT(request->header_count < WIRE_HEADERS_MAX);
-    int len = snprintf(request->headers[request->header_count++], WIRE_HEADER_BYTES, "%s: %s", name,
-                       value);
-    ASSERT(len > 0 && len < WIRE_HEADER_BYTES);
-}
-
-/* Counts the nodes that can be tried. An endpoint's host name may resolve to several. */
-static size_t node_count(const struct client *c)
-{
-    size_t count = 0;
-    for (size_t i = 0; i < c->endpoint_count; i++)
-        count += wire_name_nodes(&c->endpoints[i].name);
-    return count;
-}
-
-static void set_times(const struct trial *t, struct wire_request *request)
-{
-    const struct call *call = t->call;
-    bool others = node_count(t->c) > 1 && !call->pinned;
-    uint32_t left = left_ms(t);
-    request->timeout_ms = left > 0 ? left : 1;
-    request->silence_ms = request->timeout_ms;
-    /* A paused node accepts connections but never replies, so leave time to try another. */
-    if (others && call->kind != CALL_CHANGE && left / 2 >= SILENCE_MIN_MS)
-        request->silence_ms = left / 2 < t->silence_ms ? left / 2 : t->silence_ms;
-    request->stop = t->c->stop;
-    request->argument = t->c->argument;
-    request->connect_timeout_ms = request->silence_ms;
-    if (others && request->connect_timeout_ms > CONNECT_TIMEOUT_MS)
-        request->connect_timeout_ms = CONNECT_TIMEOUT_MS;
-}
-
-/* The timeout to send to the node. It is shorter than ours, so that the node's "timeout" reply
- * arrives while we are still waiting. */
-static uint32_t node_timeout_ms(const struct wire_request *request)
-{
-    uint32_t margin = request->silence_ms / 5;
-    return request->silence_ms - (margin < REPLY_MARGIN_MS ? margin : REPLY_MARGIN_MS);
-}
-
-static void add_condition(struct wire_request *request, const struct call *call)
-{
-    char etag[32];
-    if (call->condition == CONDITION_ABSENT)
-        add_header(request, "If-None-Match", "*");
-    if (call->condition != CONDITION_VERSION)
-        return;
-    snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", call->expected);
-    add_header(request, "If-Match", etag);
-}
-
-static void fill_http(struct trial *t, struct wire_request *request)
-{
-    struct client *c = t->c;
-    const struct call *call = t->call;
-    request->method = call->method;
-    request->body = call->body;
-    ASSERT(buf_printf(&t->url, "%s%s", c->endpoints[c->at].url, call->target) == 0);
-    if (call->pass_timeout)
-        ASSERT(buf_printf(&t->url, "%ctimeout=%" PRIu32 "ms", strchr(call->target, '?') ? '&' : '?',
-                          node_timeout_ms(request)) == 0);
-    add_header(request, "Accept", call->raw ? "application/octet-stream" : "application/json");
-    if (call->body.data)
-        add_header(request, "Content-Type", call->content_type);
-    if (c->cluster[0] && !call->pinned)
-        add_header(request, "RaftKV-Cluster", c->cluster);
-    add_condition(request, call);
-    if (has_session(call)) {
-        char seq[24];
-        snprintf(seq, sizeof(seq), "%" PRIu64, c->seq);
-        add_header(request, "RaftKV-Client", c->session);
-        add_header(request, "RaftKV-Seq", seq);
-    }
-}
-
-static void fill_grpc(struct trial *t, struct wire_request *request)
-{
-    struct client *c = t->c;
-    bool session = has_session(t->call);
-    char timeout[16];
-    const char *path = grpc_ask(t->call, c->consistency, session ? c->session : NULL,
-                                session ? c->seq : 0, &t->message);
-    request->method = "POST";
-    request->grpc = true;
-    request->body = slice_of(t->message.data, t->message.len);
-    ASSERT(buf_printf(&t->url, "%s%s", c->endpoints[c->at].url, path) == 0);
-    snprintf(timeout, sizeof(timeout), "%" PRIu32 "m", node_timeout_ms(request));
-    add_header(request, "Content-Type", "application/grpc");
-    add_header(request, "TE", "trailers");
-    add_header(request, "grpc-timeout", timeout);
-}
-
-static void fill_request(struct trial *t, struct wire_request *request)
-{
-    struct client *c = t->c;
-    memset(request, 0, sizeof(*request));
-    set_times(t, request);
-    request->name = t->call->pinned ? NULL : &c->endpoints[c->at].name;
-    /* If libcurl resent a write, we would not learn that the first copy may have been applied. */
-    request->send_again = t->call->kind == CALL_READ;
-    buf_clear(&t->url);
-    if (c->grpc)
-        fill_grpc(t, request);
-    else
-        fill_http(t, request);
-    request->url = (const char *)t->url.data;
 }
 
 static void take_reply(struct trial *t, const struct wire_reply *wire)
@@ -383,25 +233,6 @@ static void learn_cluster(struct trial *t, const struct wire_reply *wire)
     c->cluster_leads = wire->leader[0] || is_write(t->call);
 }
 
-/* Performs one exchange. The host name is resolved first, because the time allowed for each node
- * depends on how many nodes there are. */
-static void exchange(struct trial *t, struct wire_reply *wire)
-{
-    struct wire *w = t->c->wire;
-    struct wire_request request;
-    fill_request(t, &request);
-    if (request.name && request.name->ipv4 + request.name->ipv6 == 0) {
-        if (!wire_look_up(w, &request, wire))
-            return;
-        fill_request(t, &request);
-    }
-    wire_exchange(w, &request, wire);
-    if (request.grpc)
-        grpc_told(t->call, wire, &t->message);
-    if (request.grpc && wire->exchange.from_node) /* gRPC replies do not name the node */
-        snprintf(wire->node, sizeof(wire->node), "%s", t->c->endpoints[t->c->at].url);
-}
-
 /* A node's answer says more about why a call fails than an endpoint that is down, and the answer of
  * a node that knows a leader says most. A failed handshake counts as a node's answer. */
 static unsigned failure_weight(const struct trial *t)
@@ -416,7 +247,7 @@ static void try_once(struct trial *t)
     struct wire_reply wire;
     struct err why;
     struct failure before = {t->verdict, t->reply->endpoint};
-    exchange(t, &wire);
+    trial_attempt(t, &wire);
     take_reply(t, &wire);
     t->tls_failures = wire.exchange.tls_failed ? t->tls_failures + 1 : 0;
     if (t->call->any_status && wire.exchange.end == EXCHANGE_REPLIED && wire.exchange.from_node &&
@@ -431,6 +262,7 @@ static void try_once(struct trial *t)
         verdict_garbled(why.text, &t->verdict);
     if (t->verdict.kind == VERDICT_DONE && !t->call->pinned)
         learn_cluster(t, &wire);
+    t->reply->oldest = t->verdict.oldest;
     if (t->verdict.has_version) {
         t->reply->has_version = true;
         t->reply->version = t->verdict.version;
@@ -450,11 +282,11 @@ static void try_once(struct trial *t)
 static bool session_forgotten(struct trial *t)
 {
     struct client *c = t->c;
-    if (t->verdict.code != ERR_SESSION_UNKNOWN || !has_session(t->call) || t->maybe_applied ||
-        c->seq == 1)
+    if (t->verdict.code != ERR_SESSION_UNKNOWN || !call_has_session(t->call) || t->maybe_applied)
         return false;
     session_renew(c);
     c->seq = 1;
+    t->since = c->seen; /* the refusal's index, which is above that of every forgotten session */
     return true;
 }
 
@@ -482,7 +314,7 @@ static bool settled(struct trial *t)
                            : t->call->pinned || t->silent >= t->c->endpoint_count;
     case VERDICT_RETRY: return t->call->pinned;
     case VERDICT_LOST: return t->call->kind == CALL_CHANGE || t->call->pinned;
-    case VERDICT_UNREACHABLE: return t->call->pinned || t->tls_failures >= node_count(t->c);
+    case VERDICT_UNREACHABLE: return t->call->pinned || t->tls_failures >= client_node_count(t->c);
     }
     return true;
 }
@@ -497,9 +329,9 @@ static uint32_t needed_ms(const struct trial *t)
     return tenth < TRY_NEEDS_MS ? tenth : TRY_NEEDS_MS;
 }
 
-static void rest(const struct client *c, uint32_t ms)
+void client_rest(const struct client *c, uint32_t ms)
 {
-    while (ms > 0 && !is_stopped(c)) {
+    while (ms > 0 && !client_is_stopped(c)) {
         uint32_t part = ms < REST_MS ? ms : REST_MS;
         struct timespec pause = {0, (long)part * 1000000};
         while (nanosleep(&pause, &pause) != 0)
@@ -513,13 +345,13 @@ static void rest(const struct client *c, uint32_t ms)
 static bool turn_to_next(struct trial *t)
 {
     struct client *c = t->c;
-    size_t nodes = node_count(c);
+    size_t nodes = client_node_count(c);
     uint32_t wait = t->verdict.retry_after_ms;
     ASSERT(nodes > 0);
     turn(c);
     /* Within a round, the next node is tried without a pause, even if this one was overloaded. */
     if (++t->turns % nodes != 0)
-        return left_ms(t) > needed_ms(t);
+        return trial_left_ms(t) > needed_ms(t);
     /* Give up after several rounds without any answer, unless a write may have been applied:
      * then any answer before the deadline could settle it. */
     if (t->silent >= nodes * LIMIT_CLIENT_SILENT_ROUNDS && !t->maybe_applied)
@@ -530,10 +362,10 @@ static bool turn_to_next(struct trial *t)
                             ? t->backoff_ms * 2
                             : LIMIT_CLIENT_BACKOFF_MAX_MS;
     }
-    if ((uint64_t)wait + needed_ms(t) >= left_ms(t))
+    if ((uint64_t)wait + needed_ms(t) >= trial_left_ms(t))
         return false;
-    rest(c, wait);
-    return !is_stopped(c);
+    client_rest(c, wait);
+    return !client_is_stopped(c);
 }
 
 /* Builds the error message. If endpoints failed in different ways, either failure may be the
@@ -556,7 +388,7 @@ static int conclude(struct trial *t, struct err *err)
     const struct verdict *v = &t->verdict;
     if (v->kind == VERDICT_DONE)
         return 0;
-    if (t->maybe_applied && !(v->evaluated && has_session(t->call))) {
+    if (t->maybe_applied && !(v->evaluated && t->call->kind != CALL_CHANGE)) {
         t->reply->outcome = OUTCOME_UNKNOWN;
         return err_set(err, ERR_UNKNOWN, "outcome unknown, it may have been applied: %s (%s)",
                        t->unsettled.verdict.text, t->unsettled.endpoint);
@@ -566,19 +398,21 @@ static int conclude(struct trial *t, struct err *err)
     return tell(t, err);
 }
 
-int client_call(struct client *c, const struct call *call, struct client_reply *reply,
-                struct err *err)
+int client_retry(struct client *c, const struct call *call, uint64_t start_us,
+                 struct client_reply *reply, struct err *err)
 {
     struct trial t = {.c = c,
                       .call = call,
                       .reply = reply,
-                      .deadline_us = clock_now_us() + (uint64_t)c->timeout_ms * 1000,
+                      .start_us = start_us,
+                      .deadline_us = start_us + ((uint64_t)c->timeout_ms + call->wait_ms) * 1000,
+                      .since = c->seen,
                       .backoff_ms = LIMIT_CLIENT_BACKOFF_MIN_MS,
                       .silence_ms = SILENCE_MS};
     reply_clear(reply);
-    buf_init(&t.url, LIMIT_URL_BYTES + strlen(call->target) + 64);
+    buf_init(&t.url, LIMIT_URL_BYTES + strlen(call->target) + 96);
     buf_init(&t.message, LIMIT_CLIENT_REPLY_BYTES);
-    if (has_session(call)) {
+    if (call_has_session(call)) {
         /* A session's sequence numbers must have no gaps. If the last write got no result from
          * the state machine, its number may be unused, so start a new session. */
         if (c->session_broken)
@@ -588,7 +422,7 @@ int client_call(struct client *c, const struct call *call, struct client_reply *
     do
         try_once(&t);
     while (!settled(&t) && turn_to_next(&t));
-    if (has_session(call))
+    if (call_has_session(call))
         c->session_broken = !t.verdict.evaluated;
     int code = conclude(&t, err);
     buf_release(&t.url);

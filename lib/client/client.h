@@ -9,6 +9,10 @@
  * have no session: if one was sent and no reply came, its outcome is unknown and it is not sent
  * again. libcurl's own automatic resending is allowed only for reads.
  *
+ * The write that opens a session carries RaftKV-Since, so that it is not applied twice even if the
+ * cluster has forgotten the session by the time of a retry. A client that has not seen a version
+ * yet gets one from GET /livez, which costs one round trip.
+ *
  * A TLS handshake that fails because of a certificate or a setting would fail again, so a call
  * ends as soon as that has happened at every endpoint.
  *
@@ -24,6 +28,9 @@
  * A write that may have been applied is never reported as not applied. After an attempt with an
  * unknown outcome, only a result from the state machine (success or a failed condition) settles
  * the write.
+ *
+ * Transactions, leases and locks are declared in coordinate.h, and watches in watch.h. They need
+ * format 3, as do fences and reads at a version, and fail with ERR_UPGRADE_PENDING without it.
  *
  * A client must be used by one thread only. It prints nothing and generates no load; see cmd and
  * lib/bench for that.
@@ -48,6 +55,7 @@ struct client_options {
     uint32_t timeout_ms;     /* limit for each call, including retries; must be > 0 */
     const char *consistency; /* for gets and scans; NULL uses the node's default */
     const char *cluster;     /* id of the required cluster; NULL learns it from the first success */
+    uint64_t seen;           /* a version of that cluster that the caller has seen; 0: none */
     bool grpc; /* the endpoints are gRPC ports, which support only put, get, delete and scan */
     /* Optional. Polled while a call waits; returning true ends the call as if it had timed out. */
     bool (*stop)(void *argument);
@@ -64,9 +72,16 @@ struct client_reply {
      * absent). */
     uint64_t version;
     bool has_index;
-    uint64_t index;                    /* RaftKV-Index: the node's applied index */
-    bool deleted;                      /* for a delete: the key existed */
-    bool replayed;                     /* this is the stored result of an earlier attempt */
+    uint64_t index;         /* RaftKV-Index: the node's applied index */
+    bool deleted;           /* for a delete: the key existed */
+    bool replayed;          /* this is the stored result of an earlier attempt */
+    uint64_t lease, ttl_ms; /* the lease of a key that was written, or of a call on a lease */
+    uint64_t count;  /* the keys that were counted, or that a range delete or revocation deleted */
+    bool more;       /* a range delete or revocation left some keys */
+    uint64_t oldest; /* after ERR_COMPACTED: the lowest version that the call would accept */
+    /* A time (clock_now_us) before which the write cannot have been applied. A lease that it
+     * granted or renewed lasts at least its TTL from then. */
+    uint64_t sent_us;
     char node[LIMIT_NAME_BYTES + 1];   /* the node that answered, or "" */
     char leader[LIMIT_NAME_BYTES + 1]; /* the leader according to that node, or "" */
     char cluster[HEX128_BYTES];        /* that node's cluster id, or "" */
@@ -87,6 +102,13 @@ const char *client_endpoint(const struct client *c, size_t i);
  * If no node that knows a leader has answered yet, the client also forgets the cluster id, so
  * the next endpoint may belong to another cluster. */
 void client_turn(struct client *c);
+void client_set_timeout(struct client *c, uint32_t timeout_ms);
+void client_set_stop(struct client *c, bool (*stop)(void *argument), void *argument);
+
+/* From now on, each write of keys or leases applies only while `key` has this version, where 0
+ * means absent, and otherwise fails with ERR_PRECONDITION_FAILED. Not available with gRPC. */
+int client_fence_add(struct client *c, struct slice key, uint64_t version, struct err *err);
+void client_fences_clear(struct client *c);
 
 /* All calls return 0 or an error code from lib/base/err.h. ERR_UNKNOWN means that a write may
  * have been applied, and ERR_UNREACHABLE that no node answered. `err` describes the failure and
@@ -102,8 +124,23 @@ int client_batch(struct client *c, struct slice body, struct client_reply *reply
 int client_get(struct client *c, struct slice key, bool raw, struct client_reply *reply,
                struct err *err);
 
+/* Where a version is expected, this asks the node for the present one. */
+#define CLIENT_NOW UINT64_MAX
+/* Like client_get, for the state as of version `at`; 0 is an ordinary read. Fails with
+ * ERR_COMPACTED if the history does not reach back that far. */
+int client_get_at(struct client *c, struct slice key, uint64_t at, bool raw,
+                  struct client_reply *reply, struct err *err);
+
+struct client_range { /* a slice whose data is NULL is not set */
+    struct slice prefix, start, end;
+};
+/* Sets reply->count. `at` is as for client_get_at. */
+int client_count(struct client *c, const struct client_range *range, uint64_t at,
+                 struct client_reply *reply, struct err *err);
+
 struct client_scan { /* a slice whose data is NULL is not set */
     struct slice prefix, start, end;
+    uint64_t at; /* as for client_get_at; the cursor keeps it, so all pages show one moment */
     const char *cursor; /* NULL for the first page; otherwise it overrides all fields but `limit` */
     uint32_t limit;     /* 0 uses the node's default */
     bool reverse, keys_only;
@@ -144,6 +181,8 @@ enum client_change { CLIENT_POST, CLIENT_DELETE };
  * this file. `body` is JSON, or empty for a DELETE. */
 int client_change(struct client *c, enum client_change change, const char *path, struct slice body,
                   struct client_reply *reply, struct err *err);
+/* Switches the cluster to format 3. The reply's body is the status. */
+int client_upgrade(struct client *c, struct client_reply *reply, struct err *err);
 /* Sends a change that affects only one node to the given endpoint, without retries. */
 int client_change_at(struct client *c, size_t endpoint, enum client_change change, const char *path,
                      struct slice body, struct client_reply *reply, struct err *err);

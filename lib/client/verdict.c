@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/json/client_replies.h"
+
 enum { RETRY_AFTER_MAX_MS = 3600 * 1000 };
 
 static void set_text(struct verdict *v, const char *text)
@@ -84,7 +86,10 @@ static void of_error(const struct exchange *x, const struct api_error *e, bool w
 {
     v->answered = true;
     v->code = e->code;
-    v->evaluated = e->code == ERR_PRECONDITION_FAILED;
+    v->evaluated = e->code == ERR_PRECONDITION_FAILED || e->code == ERR_LEASE_UNKNOWN ||
+                   e->code == ERR_NOT_A_NUMBER || e->code == ERR_OVERFLOW;
+    if (e->code == ERR_COMPACTED)
+        v->oldest = reply_oldest(x->body);
     v->has_version = e->has_version;
     v->version = e->version;
     set_text(v, e->message[0] ? e->message : err_name(e->code));

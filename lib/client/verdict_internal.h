@@ -48,6 +48,7 @@ struct verdict {
     uint32_t retry_after_ms;
     bool has_version;
     uint64_t version; /* the key's version after a failed condition */
+    uint64_t oldest;  /* for ERR_COMPACTED */
     char text[ERR_TEXT_BYTES];
 };
 

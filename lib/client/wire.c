@@ -22,6 +22,17 @@
 /* Interval for polling the socket's send queue, because no event signals that it has shrunk. */
 enum { LOOK_MS = 50 };
 
+/* A reply that is read line by line. Its unread bytes are in wire.body. */
+struct stream {
+    uint64_t id; /* 0 if none is open */
+    bool ended;  /* no more bytes will arrive */
+    size_t read; /* the bytes of wire.body that were returned */
+    size_t seen; /* the bytes that were searched for the end of the next line */
+    struct curl_slist *headers;
+    struct wire_request request;
+    struct wire_reply reply;
+};
+
 struct wire {
     CURLM *multi;
     CURL *curl;
@@ -35,6 +46,8 @@ struct wire {
     char opened[WIRE_ADDRESS_BYTES];     /* the address for which the last socket was opened */
     curl_socket_t kept[LIMIT_ENDPOINTS]; /* the TLS connections that libcurl keeps for reuse */
     size_t kept_count;
+    struct stream stream;
+    uint64_t streams; /* the number of streams so far */
     char detail[CURL_ERROR_SIZE + 64];
 };
 
@@ -172,6 +185,7 @@ void wire_free(struct wire *w)
 {
     if (!w)
         return;
+    wire_stream_close(w);
     curl_easy_cleanup(w->curl);
     curl_multi_cleanup(w->multi);
     buf_release(&w->body);
@@ -272,7 +286,7 @@ static void set_up(struct wire *w, const struct wire_request *request, struct cu
 {
     curl_usual_reset(w->curl, &w->receiver);
     SET(CURLOPT_USERAGENT, "raftkv/" RAFTKV_VERSION);
-    SET(CURLOPT_TIMEOUT_MS, (long)request->timeout_ms);
+    SET(CURLOPT_TIMEOUT_MS, request->stream ? 0L : (long)request->timeout_ms);
     SET(CURLOPT_CONNECTTIMEOUT_MS, (long)request->connect_timeout_ms);
     SET(CURLOPT_HTTPHEADER, headers);
     SET(CURLOPT_URL, request->url);
@@ -328,7 +342,21 @@ static CURLcode result_of(struct wire *w)
     return message ? message->data.result : CURLE_FAILED_INIT;
 }
 
-/* Like curl_easy_perform, but also times out after `silence_ms` without progress. */
+/* Returns whether the reply is a stream with a complete line, whose newline is then at `seen`. */
+static bool has_line(struct wire *w)
+{
+    struct stream *s = &w->stream;
+    long status = 0;
+    if (!w->request->stream || s->seen == w->body.len)
+        return false;
+    curl_easy_getinfo(w->curl, CURLINFO_RESPONSE_CODE, &status);
+    const uint8_t *end = memchr(w->body.data + s->seen, '\n', w->body.len - s->seen);
+    s->seen = end ? (size_t)(end - w->body.data) : w->body.len;
+    return end && status == 200;
+}
+
+/* Like curl_easy_perform, but also times out after `silence_ms` without progress, and returns as
+ * soon as a stream has a line. */
 static CURLcode perform(struct wire *w)
 {
     uint64_t limit_us = (uint64_t)w->request->silence_ms * 1000;
@@ -339,6 +367,9 @@ static CURLcode perform(struct wire *w)
         w->passed_over = false;
         if (curl_multi_perform(w->multi, &running) != CURLM_OK)
             return CURLE_FAILED_INIT;
+        w->stream.ended = running == 0;
+        if (has_line(w))
+            return CURLE_OK;
         if (running == 0)
             return result_of(w);
         if (w->passed_over) /* libcurl tries the next address only when it is called again */
@@ -394,6 +425,7 @@ static void describe(struct wire *w, CURLcode code)
 
 static void begin(struct wire *w, const struct wire_request *request, struct wire_reply *reply)
 {
+    wire_stream_close(w);
     memset(reply, 0, sizeof(*reply));
     reply->grpc.status = -1;
     w->request = request;
@@ -422,6 +454,10 @@ static CURLcode run(struct wire *w)
     if (curl_multi_add_handle(w->multi, w->curl) != CURLM_OK)
         return CURLE_FAILED_INIT;
     CURLcode code = perform(w);
+    if (code == CURLE_OK && has_line(w)) {
+        w->stream.id = ++w->streams;
+        return code;
+    }
     if (code == CURLE_OK && url_is_tls(w->request->url))
         note_kept(w); /* the socket is known only until the handle is removed */
     curl_multi_remove_handle(w->multi, w->curl);
@@ -458,6 +494,11 @@ void wire_exchange(struct wire *w, const struct wire_request *request, struct wi
     struct curl_slist *headers = curl_usual_append(NULL, "Expect:");
     for (unsigned i = 0; i < request->header_count; i++)
         headers = curl_usual_append(headers, request->headers[i]);
+    for (size_t at = 0; at < request->long_headers.len;) {
+        const char *header = (const char *)request->long_headers.data + at;
+        headers = curl_usual_append(headers, header);
+        at += strlen(header) + 1;
+    }
     begin(w, request, reply);
     set_up(w, request, headers);
     for (size_t i = 0; i < w->kept_count; i++)
@@ -473,7 +514,49 @@ void wire_exchange(struct wire *w, const struct wire_request *request, struct wi
     end(w, code);
     if (request->name && reply->exchange.end == EXCHANGE_NOT_SENT)
         note_not_sent(w, code);
-    curl_slist_free_all(headers);
+    w->stream.headers = headers;
+    if (w->stream.id == 0) {
+        wire_stream_close(w);
+        return;
+    }
+    w->stream.request = *request;
+    w->stream.reply = *reply;
+    w->request = &w->stream.request;
+    w->reply = &w->stream.reply;
+}
+
+/* ---- a stream ---- */
+
+uint64_t wire_stream(const struct wire *w)
+{
+    return w->stream.id;
+}
+
+int wire_stream_line(struct wire *w, uint32_t silence_ms, struct slice *line)
+{
+    struct stream *s = &w->stream;
+    ASSERT(s->id != 0);
+    if (!has_line(w)) {
+        buf_consume(&w->body, s->read);
+        s->seen -= s->read;
+        s->read = 0;
+        s->request.silence_ms = silence_ms;
+        if (s->ended || perform(w) != CURLE_OK || !has_line(w))
+            return w->over_limit ? ERR_TOO_LARGE : ERR_UNREACHABLE;
+    }
+    *line = slice_of(w->body.data + s->read, s->seen - s->read);
+    s->read = ++s->seen;
+    return 0;
+}
+
+void wire_stream_close(struct wire *w)
+{
+    if (w->stream.id != 0)
+        curl_multi_remove_handle(w->multi, w->curl);
+    curl_slist_free_all(w->stream.headers);
+    w->stream.headers = NULL;
+    w->stream.id = 0;
+    w->stream.read = w->stream.seen = 0;
     w->request = NULL;
     w->reply = NULL;
 }

@@ -28,7 +28,7 @@
 #include "lib/client/verdict_internal.h"
 
 enum {
-    WIRE_HEADERS_MAX = 8,
+    WIRE_HEADERS_MAX = 10,
     WIRE_HEADER_BYTES = 128,
     WIRE_PASSED_MAX = 16,    /* failed addresses remembered for each host name */
     WIRE_ADDRESS_BYTES = 46, /* an IPv6 address as text */
@@ -46,9 +46,11 @@ struct wire_request {
     const char *url;                                   /* complete and percent-encoded */
     char headers[WIRE_HEADERS_MAX][WIRE_HEADER_BYTES]; /* "Name: value" */
     unsigned header_count;
-    struct slice body; /* sent if data is not NULL */
-    bool grpc;         /* use HTTP/2 */
-    bool send_again;   /* libcurl may resend the request */
+    struct slice long_headers; /* further headers of any length, each terminated by a NUL */
+    struct slice body;         /* sent if data is not NULL */
+    bool grpc;                 /* use HTTP/2 */
+    bool stream;     /* a reply with status 200 stays open after its first line has arrived */
+    bool send_again; /* libcurl may resend the request */
     uint32_t timeout_ms, connect_timeout_ms, silence_ms;
     bool (*stop)(void *argument); /* optional; returning true ends the exchange as a timeout */
     void *argument;
@@ -89,5 +91,13 @@ void wire_pass_over(const struct wire *w, struct wire_name *name);
  * address or the lookup timed out; `reply` then describes an exchange that was not sent. */
 bool wire_look_up(struct wire *w, const struct wire_request *request, struct wire_reply *reply);
 void wire_exchange(struct wire *w, const struct wire_request *request, struct wire_reply *reply);
+
+/* Identifies the open stream, or returns 0. The next exchange closes it. */
+uint64_t wire_stream(const struct wire *w);
+/* Waits for the next line of the stream, which is valid until the next call. Returns ERR_TOO_LARGE
+ * if it exceeds the limit of a reply, and ERR_UNREACHABLE if the stream has ended, is silent for
+ * `silence_ms`, or is stopped. */
+int wire_stream_line(struct wire *w, uint32_t silence_ms, struct slice *line);
+void wire_stream_close(struct wire *w);
 
 #endif

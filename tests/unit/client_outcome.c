@@ -175,7 +175,7 @@ static const struct expected rows[] = {
 static struct client *connect_to(const char *endpoints, uint32_t timeout_ms)
 {
     struct client *c;
-    struct client_options options = {.endpoints = endpoints, .timeout_ms = timeout_ms};
+    struct client_options options = {.endpoints = endpoints, .timeout_ms = timeout_ms, .seen = 1};
     must(client_new(&options, &c, NULL) == 0);
     return c;
 }

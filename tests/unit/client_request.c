@@ -38,7 +38,7 @@ static struct err err;
 
 static void begin_with(const char *endpoints, uint32_t timeout_ms)
 {
-    struct client_options options = {.endpoints = endpoints, .timeout_ms = timeout_ms};
+    struct client_options options = {.endpoints = endpoints, .timeout_ms = timeout_ms, .seen = 1};
     must(client_new(&options, &client, NULL) == 0);
     client_reply_init(&reply);
     memset(&err, 0, sizeof(err));

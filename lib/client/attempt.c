@@ -1,0 +1,269 @@
+/* One attempt of a call: its time limits, its request and its exchange. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/base/clock.h"
+#include "lib/client/grpc_internal.h"
+#include "lib/client/trial_internal.h"
+
+enum {
+    CONNECT_TIMEOUT_MS = 1000, /* applies only if there are other nodes to try */
+    /* If there are other nodes, a silent node is abandoned after half of the remaining time,
+     * provided that this half is at least SILENCE_MIN_MS. */
+    SILENCE_MIN_MS = 400,
+    /* The node's timeout is shorter than ours by this much, or by a fifth if that is less, so
+     * that its "timeout" reply arrives in time. A node that forwards needs up to 250 ms extra. */
+    REPLY_MARGIN_MS = 400,
+    CHECK_EVERY_MS = 1000, /* how often a node is checked while a request waits there */
+};
+
+bool client_is_stopped(const struct client *c)
+{
+    return c->stop && c->stop(c->argument);
+}
+
+uint32_t trial_left_ms(const struct trial *t)
+{
+    uint64_t now = clock_now_us();
+    return client_is_stopped(t->c) || now >= t->deadline_us
+               ? 0
+               : (uint32_t)((t->deadline_us - now + 999) / 1000);
+}
+
+static void add_header(struct wire_request *request, const char *name, const char *value)
+{
+    ASSERT(request->header_count < WIRE_HEADERS_MAX);
+    int len = snprintf(request->headers[request->header_count++], WIRE_HEADER_BYTES, "%s: %s", name,
+                       value);
+    ASSERT(len > 0 && len < WIRE_HEADER_BYTES);
+}
+
+static void add_number(struct wire_request *request, const char *name, uint64_t value)
+{
+    char text[24];
+    snprintf(text, sizeof(text), "%" PRIu64, value);
+    add_header(request, name, text);
+}
+
+size_t client_node_count(const struct client *c)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < c->endpoint_count; i++)
+        count += wire_name_nodes(&c->endpoints[i].name);
+    return count;
+}
+
+static uint32_t wait_left_ms(const struct trial *t)
+{
+    uint64_t passed_ms = (clock_now_us() - t->start_us) / 1000;
+    return passed_ms < t->call->wait_ms ? (uint32_t)(t->call->wait_ms - passed_ms) : 0;
+}
+
+static void set_times(const struct trial *t, struct wire_request *request)
+{
+    const struct call *call = t->call;
+    bool others = client_node_count(t->c) > 1 && !call->pinned;
+    uint32_t left = trial_left_ms(t), wait = wait_left_ms(t);
+    left = left > wait ? left - wait : 0;
+    request->timeout_ms = left > 0 ? left : 1;
+    request->silence_ms = request->timeout_ms;
+    /* A paused node accepts connections but never replies, so leave time to try another. */
+    if (others && call->kind != CALL_CHANGE && left / 2 >= SILENCE_MIN_MS)
+        request->silence_ms = left / 2 < t->silence_ms ? left / 2 : t->silence_ms;
+    request->stop = t->c->stop;
+    request->argument = t->c->argument;
+    request->connect_timeout_ms = request->silence_ms;
+    if (others && request->connect_timeout_ms > CONNECT_TIMEOUT_MS)
+        request->connect_timeout_ms = CONNECT_TIMEOUT_MS;
+}
+
+/* The timeout to send to the node. It is shorter than ours, so that the node's "timeout" reply
+ * arrives while we are still waiting. */
+static uint32_t node_timeout_ms(const struct wire_request *request)
+{
+    uint32_t margin = request->silence_ms / 5;
+    return request->silence_ms - (margin < REPLY_MARGIN_MS ? margin : REPLY_MARGIN_MS);
+}
+
+static void add_condition(struct wire_request *request, const struct call *call)
+{
+    char etag[32];
+    if (call->condition == CONDITION_ABSENT)
+        add_header(request, "If-None-Match", "*");
+    if (call->condition != CONDITION_VERSION)
+        return;
+    snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", call->expected);
+    add_header(request, "If-Match", etag);
+}
+
+static void note_index(struct client *c, const struct wire_reply *wire)
+{
+    if (wire->has_index && (!c->cluster[0] || strcmp(c->cluster, wire->cluster) == 0))
+        c->seen = wire->index;
+}
+
+/* Sends GET /livez to the current endpoint, with the times and the address of `like`. A node
+ * answers it at once in any state, with its RaftKV-Index. */
+static bool ask_livez(const struct client *c, struct wire *w, const struct wire_request *like,
+                      struct wire_reply *wire)
+{
+    char url[LIMIT_URL_BYTES + sizeof("/livez")];
+    snprintf(url, sizeof(url), "%s/livez", c->endpoints[c->at].url);
+    struct wire_request request = {.method = "GET",
+                                   .url = url,
+                                   .send_again = true,
+                                   .timeout_ms = like->timeout_ms,
+                                   .connect_timeout_ms = like->connect_timeout_ms,
+                                   .silence_ms = like->silence_ms,
+                                   .stop = c->stop,
+                                   .argument = c->argument,
+                                   .name = like->name};
+    wire_exchange(w, &request, wire);
+    return wire->exchange.end == EXCHANGE_REPLIED;
+}
+
+/* A request that waits gets no bytes, whether its node is alive or hung, and sending it again could
+ * cost its place in the queue. The node is therefore checked over a second connection. */
+static bool waiting_ends(void *trial)
+{
+    struct trial *t = trial;
+    struct client *c = t->c;
+    struct wire_reply wire;
+    if (client_is_stopped(c))
+        return true;
+    if (clock_now_us() - t->checked_us < (uint64_t)CHECK_EVERY_MS * 1000 ||
+        (!c->side_wire && wire_new(&c->side_wire, NULL) != 0))
+        return false;
+    struct wire_name name = c->endpoints[c->at].name;
+    struct wire_request like = {.timeout_ms = t->silence_ms,
+                                .connect_timeout_ms = t->silence_ms,
+                                .silence_ms = t->silence_ms,
+                                .name = &name};
+    uint64_t asked_us = clock_now_us();
+    bool answered = ask_livez(c, c->side_wire, &like, &wire);
+    t->checked_us = clock_now_us();
+    /* A node that refuses the connection is not hung: it is stopping, or has too many clients. */
+    return !answered && t->checked_us - asked_us >= (uint64_t)t->silence_ms * 1000 * 9 / 10;
+}
+
+static void add_wait(struct trial *t, struct wire_request *request)
+{
+    uint32_t wait = wait_left_ms(t);
+    ASSERT(buf_printf(&t->url, "&wait=%" PRIu32 "ms", wait) == 0);
+    request->timeout_ms += wait;
+    request->silence_ms += wait;
+    if (client_node_count(t->c) > 1) {
+        t->checked_us = clock_now_us();
+        request->stop = waiting_ends;
+        request->argument = t;
+    }
+}
+
+static void fill_http(struct trial *t, struct wire_request *request)
+{
+    struct client *c = t->c;
+    const struct call *call = t->call;
+    request->method = call->method;
+    request->body = call->body;
+    ASSERT(buf_printf(&t->url, "%s%s", c->endpoints[c->at].url, call->target) == 0);
+    if (call->pass_timeout)
+        ASSERT(buf_printf(&t->url, "%ctimeout=%" PRIu32 "ms", strchr(call->target, '?') ? '&' : '?',
+                          node_timeout_ms(request)) == 0);
+    if (call->waits)
+        add_wait(t, request);
+    request->stream = call->stream;
+    add_header(request, "Accept",
+               call->stream ? "application/x-ndjson"
+               : call->raw  ? "application/octet-stream"
+                            : "application/json");
+    if (call->body.data)
+        add_header(request, "Content-Type", call->content_type);
+    if (c->cluster[0] && !call->pinned)
+        add_header(request, "RaftKV-Cluster", c->cluster);
+    add_condition(request, call);
+    if (call_is_fenced(call))
+        request->long_headers = slice_of(c->fences.data, c->fences.len);
+    if (call_has_session(call)) {
+        add_header(request, "RaftKV-Client", c->session);
+        add_number(request, "RaftKV-Seq", c->seq);
+        if (c->seq == 1)
+            add_number(request, "RaftKV-Since", t->since);
+    }
+}
+
+static void fill_grpc(struct trial *t, struct wire_request *request)
+{
+    struct client *c = t->c;
+    bool session = call_has_session(t->call);
+    char timeout[16];
+    const char *path = grpc_ask(t->call, c->consistency, session ? c->session : NULL,
+                                session ? c->seq : 0, &t->message);
+    request->method = "POST";
+    request->grpc = true;
+    request->body = slice_of(t->message.data, t->message.len);
+    ASSERT(buf_printf(&t->url, "%s%s", c->endpoints[c->at].url, path) == 0);
+    snprintf(timeout, sizeof(timeout), "%" PRIu32 "m", node_timeout_ms(request));
+    add_header(request, "Content-Type", "application/grpc");
+    add_header(request, "TE", "trailers");
+    add_header(request, "grpc-timeout", timeout);
+}
+
+static void fill_request(struct trial *t, struct wire_request *request)
+{
+    struct client *c = t->c;
+    memset(request, 0, sizeof(*request));
+    set_times(t, request);
+    request->name = t->call->pinned ? NULL : &c->endpoints[c->at].name;
+    /* If libcurl resent a write, we would not learn that the first copy may have been applied. */
+    request->send_again = t->call->kind == CALL_READ;
+    buf_clear(&t->url);
+    if (c->grpc)
+        fill_grpc(t, request);
+    else
+        fill_http(t, request);
+    request->url = (const char *)t->url.data;
+}
+
+/* Whether the request opens a session, and no version is known for its RaftKV-Since yet. */
+static bool needs_since(const struct trial *t)
+{
+    return call_has_session(t->call) && t->c->seq == 1 && t->since == 0 && !t->maybe_applied &&
+           !t->c->grpc;
+}
+
+/* The host name is resolved first, because the time allowed for each node depends on how many
+ * nodes there are. */
+void trial_attempt(struct trial *t, struct wire_reply *wire)
+{
+    struct wire *w = t->c->wire;
+    struct wire_request request;
+    fill_request(t, &request);
+    if (request.name && request.name->ipv4 + request.name->ipv6 == 0) {
+        if (!wire_look_up(w, &request, wire))
+            return;
+        fill_request(t, &request);
+    }
+    if (needs_since(t)) {
+        struct wire_request like = {.name = request.name};
+        set_times(t, &like);
+        if (!ask_livez(t->c, w, &like, wire)) {
+            wire->exchange.end = EXCHANGE_NOT_SENT; /* as far as the write is concerned */
+            wire->sends = 0;
+            return;
+        }
+        note_index(t->c, wire);
+        t->since = t->c->seen;
+        fill_request(t, &request);
+    }
+    /* With a session, the reply may be the stored result of the first attempt. */
+    t->reply->sent_us = call_has_session(t->call) ? t->start_us : clock_now_us();
+    wire_exchange(w, &request, wire);
+    if (!t->call->pinned)
+        note_index(t->c, wire);
+    if (request.grpc)
+        grpc_told(t->call, wire, &t->message);
+    if (request.grpc && wire->exchange.from_node) /* gRPC replies do not name the node */
+        snprintf(wire->node, sizeof(wire->node), "%s", t->c->endpoints[t->c->at].url);
+}

@@ -1,0 +1,219 @@
+/* The calls of coordinate.h. */
+#include "lib/client/coordinate.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "lib/base/check.h"
+#include "lib/base/clock.h"
+#include "lib/client/call_internal.h"
+
+enum { WAIT_MAX_MS = 10 * 60 * 1000, PATH_BYTES = 48 };
+
+static int accept_txn(const struct call *call, struct client_reply *reply, struct err *err)
+{
+    struct reply_txn txn;
+    int code = reply_txn_decode(reply_body(reply), &txn, err);
+    if (code != 0)
+        return code;
+    reply->has_version = true;
+    reply->version = txn.version;
+    if (call->result)
+        *(struct reply_txn *)call->result = txn;
+    else
+        reply_txn_release(&txn);
+    return 0;
+}
+
+/* A transaction that only reads does not reach the log, so it must not use a sequence number. */
+int client_txn(struct client *c, struct slice body, struct client_reply *reply,
+               struct reply_txn *txn, struct err *err)
+{
+    struct call call = {.kind = request_txn_writes(body) ? CALL_WRITE : CALL_READ,
+                        .method = "POST",
+                        .format3 = true,
+                        .body = body.data ? body : slice_str(""),
+                        .content_type = "application/json",
+                        .accept = accept_txn,
+                        .result = txn};
+    struct buf target;
+    target_init(&target, "/txn");
+    int code = call.kind == CALL_READ ? target_read(&target, c, 0, err) : 0;
+    return client_call_target(c, &call, &target, code, reply, err);
+}
+
+/* Accepts the reply to a put, or to an addition if the call wants the sum. */
+static int accept_written(const struct call *call, struct client_reply *reply, struct err *err)
+{
+    struct reply_item item;
+    int code = reply_item_decode(reply_body(reply), &item, err);
+    if (code != 0)
+        return code;
+    reply->has_version = true;
+    reply->version = item.version;
+    reply->lease = item.lease;
+    if (call->result && !reply_integer(slice_of(item.value.data, item.value.len), call->result))
+        code = err_set(err, ERR_BAD_REQUEST, "the value is not an integer");
+    reply_item_release(&item);
+    return code;
+}
+
+int client_add(struct client *c, struct slice key, int64_t amount, struct client_reply *reply,
+               int64_t *sum, struct err *err)
+{
+    char number[24];
+    struct buf target;
+    struct call call = {.kind = CALL_WRITE,
+                        .method = "POST",
+                        .format3 = true,
+                        .body = slice_str(""),
+                        .content_type = "application/octet-stream",
+                        .accept = accept_written,
+                        .result = sum};
+    snprintf(number, sizeof(number), "%" PRId64, amount);
+    target_init(&target, "/kv/");
+    int code = target_add(&target, "", key, err);
+    code = code ? code : target_parameter(&target, "add", slice_str(number), err);
+    return client_call_target(c, &call, &target, code, reply, err);
+}
+
+static int accept_deleted(const struct call *call, struct client_reply *reply, struct err *err)
+{
+    (void)call;
+    reply->has_version = true;
+    return reply_deleted_decode(reply_body(reply), &reply->count, &reply->more, &reply->version,
+                                err);
+}
+
+int client_delete_range(struct client *c, const struct client_range *range,
+                        struct client_reply *reply, struct err *err)
+{
+    struct buf target;
+    struct call call = {
+        .kind = CALL_WRITE, .method = "DELETE", .format3 = true, .accept = accept_deleted};
+    target_init(&target, "/kv");
+    return client_call_target(c, &call, &target, target_range(&target, range, err), reply, err);
+}
+
+static int put_leased(struct client *c, struct call *call, struct slice key, struct slice value,
+                      struct client_life life, struct client_reply *reply, struct err *err)
+{
+    struct buf target;
+    ASSERT((life.ttl_ms > 0) != (life.lease > 0));
+    call->kind = CALL_WRITE;
+    call->method = "PUT";
+    call->format3 = true;
+    call->body = value.data ? value : slice_str("");
+    call->content_type = "application/octet-stream";
+    call->accept = accept_written;
+    target_init(&target, "/kv/");
+    int code = target_add(&target, "", key, err);
+    if (life.ttl_ms > 0)
+        target_number(&target, "ttl", life.ttl_ms, "ms");
+    else
+        target_number(&target, "lease", life.lease, "");
+    return client_call_target(c, call, &target, code, reply, err);
+}
+
+int client_put_leased(struct client *c, struct slice key, struct slice value,
+                      struct client_life life, enum command_condition condition, uint64_t expected,
+                      struct client_reply *reply, struct err *err)
+{
+    struct call call = {.condition = condition, .expected = expected};
+    return put_leased(c, &call, key, value, life, reply, err);
+}
+
+/* A wait can end before the caller's does: at the limit of one request, or because a node that the
+ * client had abandoned withdrew it. */
+int client_lock(struct client *c, struct slice key, struct slice value, struct client_life life,
+                uint64_t wait_ms, struct client_reply *reply, struct err *err)
+{
+    uint64_t start_us = clock_now_us(), left_ms = wait_ms;
+    for (;;) {
+        struct call call = {.condition = CONDITION_ABSENT,
+                            .waits = true,
+                            .wait_ms = left_ms < WAIT_MAX_MS ? (uint32_t)left_ms : WAIT_MAX_MS};
+        struct err why;
+        int code = put_leased(c, &call, key, value, life, reply, &why);
+        uint64_t passed_ms = (clock_now_us() - start_us) / 1000;
+        if (code == 0)
+            return 0;
+        if (code != ERR_PRECONDITION_FAILED || passed_ms >= wait_ms ||
+            reply_fence_failed(reply_body(reply)))
+            return err_set(err, code, "%s", why.text);
+        left_ms = wait_ms - passed_ms;
+    }
+}
+
+/* ---- leases ---- */
+
+static int accept_lease(const struct call *call, struct client_reply *reply, struct err *err)
+{
+    (void)call;
+    return reply_lease_decode(reply_body(reply), &reply->lease, &reply->ttl_ms, err);
+}
+
+static int post_lease(struct client *c, enum call_kind kind, const char *path, const char *body,
+                      struct client_reply *reply, struct err *err)
+{
+    struct call call = {.kind = kind,
+                        .method = "POST",
+                        .target = path,
+                        .pass_timeout = true,
+                        .format3 = true,
+                        .body = slice_str(body),
+                        .content_type = "application/json",
+                        .accept = accept_lease};
+    return client_call(c, &call, reply, err);
+}
+
+int client_lease_grant(struct client *c, uint64_t ttl_ms, struct client_reply *reply,
+                       struct err *err)
+{
+    char body[PATH_BYTES];
+    snprintf(body, sizeof(body), "{\"ttl\":\"%" PRIu64 "ms\"}", ttl_ms);
+    return post_lease(c, CALL_WRITE, "/leases", body, reply, err);
+}
+
+int client_lease_renew(struct client *c, uint64_t lease, struct client_reply *reply,
+                       struct err *err)
+{
+    char path[PATH_BYTES];
+    snprintf(path, sizeof(path), "/leases/%" PRIu64 "/renew", lease);
+    return post_lease(c, CALL_RENEW, path, "", reply, err);
+}
+
+int client_lease_revoke(struct client *c, uint64_t lease, struct client_reply *reply,
+                        struct err *err)
+{
+    char path[PATH_BYTES];
+    snprintf(path, sizeof(path), "/leases/%" PRIu64, lease);
+    struct call call = {.kind = CALL_WRITE,
+                        .method = "DELETE",
+                        .target = path,
+                        .pass_timeout = true,
+                        .format3 = true,
+                        .accept = accept_deleted};
+    return client_call(c, &call, reply, err);
+}
+
+static int accept_leases(const struct call *call, struct client_reply *reply, struct err *err)
+{
+    return reply_leases_decode(reply_body(reply), call->result, err);
+}
+
+int client_leases(struct client *c, uint64_t lease, const char *cursor, struct client_reply *reply,
+                  struct reply_leases *page, struct err *err)
+{
+    struct buf target;
+    struct call call = {.kind = CALL_READ,
+                        .method = "GET",
+                        .format3 = true,
+                        .accept = accept_leases,
+                        .result = page};
+    target_init(&target, "/leases");
+    if (lease > 0)
+        ASSERT(buf_printf(&target, "/%" PRIu64, lease) == 0);
+    int code = cursor ? target_parameter(&target, "cursor", slice_str(cursor), err) : 0;
+    return client_call_target(c, &call, &target, code, reply, err);
+}

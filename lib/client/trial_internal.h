@@ -1,0 +1,81 @@
+/* The state of a client and of one call, which the files of the retry loop share. */
+#ifndef RAFTKV_CLIENT_TRIAL_INTERNAL_H
+#define RAFTKV_CLIENT_TRIAL_INTERNAL_H
+
+#include "lib/base/prng.h"
+#include "lib/client/call_internal.h"
+#include "lib/client/wire_internal.h"
+
+struct endpoint {
+    char *url;
+    struct wire_name name;
+};
+
+struct client {
+    struct wire *wire;
+    struct wire *side_wire; /* checks a node while a request waits there; NULL until needed */
+    struct endpoint endpoints[LIMIT_ENDPOINTS];
+    size_t endpoint_count;
+    size_t at; /* the endpoint to try next: the last one that answered, if any did */
+    uint32_t timeout_ms;
+    char *consistency;
+    bool grpc;
+    bool (*stop)(void *argument);
+    void *argument;
+    char cluster[HEX128_BYTES]; /* "" until it is known */
+    /* the id is final: it was configured, or came from a cluster with a leader */
+    bool cluster_leads;
+    struct prng prng; /* jitter, which spreads the retries of many clients */
+    char session[HEX128_BYTES];
+    uint64_t seq;        /* sequence number of the last write; 0 in a new session */
+    bool session_broken; /* the last write got no result from the state machine */
+    uint64_t seen;       /* the last RaftKV-Index of the cluster; 0 if there was none */
+    struct buf fences;   /* RaftKV-If headers, each terminated by a NUL */
+    bool format3;        /* the cluster is known to use format 3 */
+};
+
+struct failure {
+    struct verdict verdict;
+    const char *endpoint; /* NULL if no such failure has occurred */
+};
+
+struct trial {
+    struct client *c;
+    const struct call *call;
+    struct client_reply *reply;
+    uint64_t start_us, deadline_us;
+    uint64_t since;      /* RaftKV-Since; 0 until a version is known */
+    uint64_t checked_us; /* when the node at which the request waits last showed that it is alive */
+    struct buf url, message; /* `message` holds the gRPC request, and then the converted reply */
+    struct verdict verdict;
+    struct failure unsettled; /* the first attempt that may have been applied */
+    bool maybe_applied;       /* whether `unsettled` is set */
+    /* the last failure whose error code differs from the next attempt's */
+    struct failure other;
+    struct failure telling;  /* the latest of the most informative failures */
+    unsigned telling_weight; /* its failure_weight */
+    size_t silent;           /* consecutive attempts that no member of the cluster answered */
+    size_t tls_failures;     /* consecutive attempts whose handshake cannot succeed */
+    size_t turns;            /* number of moves to another endpoint */
+    uint32_t backoff_ms;
+    uint32_t silence_ms; /* longest wait for a silent node, if there are others to try */
+};
+
+static inline bool call_has_session(const struct call *call)
+{
+    return call->kind == CALL_WRITE;
+}
+
+/* Sleeps, unless the client is stopped. */
+void client_rest(const struct client *c, uint32_t ms);
+
+/* ---- attempt.c ---- */
+
+bool client_is_stopped(const struct client *c);
+/* Counts the nodes that can be tried. An endpoint's host name may resolve to several. */
+size_t client_node_count(const struct client *c);
+uint32_t trial_left_ms(const struct trial *t);
+/* Sends the call's request to the current endpoint once. */
+void trial_attempt(struct trial *t, struct wire_reply *wire);
+
+#endif

@@ -1,0 +1,186 @@
+/* A watch that resumes by itself; see watch.h. */
+#include "lib/client/watch.h"
+
+#include "lib/base/check.h"
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/client/trial_internal.h"
+
+enum {
+    SILENCE_MS = 15000, /* a node reports progress every 10 s */
+    REOPEN_MS = 100,    /* the least time between two streams */
+    INVALID_MAX = 8,
+    PAGE_ITEMS = 1000,
+};
+
+struct client_watch {
+    struct client *c;
+    struct client_watch_options options;
+    uint64_t next;   /* the position; 0 while the present state is being read */
+    char *cursor;    /* of the scan for the present state */
+    uint64_t stream; /* the open stream; 0 if there is none */
+    uint64_t opened_us;
+    unsigned invalid; /* lines that could not be decoded, since the position last advanced */
+};
+
+struct client_watch *client_watch_new(struct client *c, const struct client_watch_options *options)
+{
+    struct client_watch *w = mem_zalloc(sizeof(*w));
+    ASSERT(!c->grpc);
+    w->c = c;
+    w->options = *options;
+    w->next = options->from;
+    if (w->options.silence_ms == 0)
+        w->options.silence_ms = SILENCE_MS;
+    return w;
+}
+
+void client_watch_free(struct client_watch *w)
+{
+    if (!w)
+        return;
+    if (w->stream == wire_stream(w->c->wire))
+        wire_stream_close(w->c->wire);
+    mem_free(w->cursor);
+    mem_free(w);
+}
+
+/* ---- the present state ---- */
+
+static int invalid_reply(const struct client_reply *reply, const struct err *why, struct err *err)
+{
+    return err_set(err, ERR_INTERNAL, "invalid reply from %s: %s", reply->endpoint, why->text);
+}
+
+/* One key is read as the first key with that prefix, which gives a version even if it is absent. */
+static int read_state(struct client_watch *w, struct client_reply *reply,
+                      struct reply_events *events, struct err *err)
+{
+    const struct client_watch_options *o = &w->options;
+    struct client_range range = o->key.data ? (struct client_range){.prefix = o->key} : o->range;
+    struct client_scan scan = {.prefix = range.prefix,
+                               .start = range.start,
+                               .end = range.end,
+                               .at = CLIENT_NOW,
+                               .cursor = w->cursor,
+                               .limit = o->key.data ? 1 : PAGE_ITEMS,
+                               .keys_only = o->no_values};
+    struct err why;
+    char *cursor;
+    int code = client_scan(w->c, &scan, reply, NULL, err);
+    if (code != 0)
+        return code;
+    if (reply_page_decode(reply_body(reply), events, &cursor, &why) != 0)
+        return invalid_reply(reply, &why, err);
+    mem_free(w->cursor);
+    w->cursor = cursor;
+    uint64_t index = events->index;
+    if (o->key.data && events->count > 0 && events->events[0].item.key.len != o->key.len) {
+        reply_events_release(events);
+        *events = (struct reply_events){.initial = true, .index = index};
+    }
+    if (o->key.data || !cursor)
+        w->next = events->next = index + 1;
+    return 0;
+}
+
+/* ---- the stream ---- */
+
+static int accept_stream(const struct call *call, struct client_reply *reply, struct err *err)
+{
+    const struct client_watch *w = call->result;
+    (void)reply;
+    return wire_stream(w->c->wire) ? 0 : err_set(err, ERR_BAD_REQUEST, "it is not a stream");
+}
+
+static int open_stream(struct client_watch *w, struct client_reply *reply, struct err *err)
+{
+    const struct client_watch_options *o = &w->options;
+    struct call call = {.kind = CALL_READ,
+                        .method = "GET",
+                        .format3 = true,
+                        .stream = true,
+                        .accept = accept_stream,
+                        .result = w};
+    struct buf target;
+    uint64_t passed_ms = (clock_now_us() - w->opened_us) / 1000;
+    if (passed_ms < REOPEN_MS)
+        client_rest(w->c, REOPEN_MS - (uint32_t)passed_ms);
+    target_init(&target, "/watch");
+    int code = o->key.data ? target_parameter(&target, "key", o->key, err)
+                           : target_range(&target, &o->range, err);
+    if (w->next != CLIENT_NOW)
+        target_number(&target, "from", w->next, "");
+    else if (code == 0)
+        code = target_parameter(&target, "from", slice_str("now"), err);
+    if (o->no_values)
+        target_number(&target, "values", 0, "");
+    if (o->before)
+        target_number(&target, "before", 1, "");
+    code = client_call_target(w->c, &call, &target, code, reply, err);
+    w->opened_us = clock_now_us();
+    w->stream = code == 0 ? wire_stream(w->c->wire) : 0;
+    return code;
+}
+
+static void leave_stream(struct client_watch *w)
+{
+    wire_stream_close(w->c->wire);
+    w->stream = 0;
+    w->c->cluster_leads = w->c->cluster[0] != '\0'; /* the position belongs to this cluster */
+    client_turn(w->c);
+}
+
+/* Returns ERR_AGAIN if the stream is over and another node may continue it. */
+static int read_line(struct client_watch *w, struct client_reply *reply,
+                     struct reply_events *events, struct err *err)
+{
+    struct slice line;
+    struct err why;
+    int code = wire_stream_line(w->c->wire, w->options.silence_ms, &line);
+    if (code == ERR_TOO_LARGE)
+        return err_set(err, code, "the events of one version exceed the limit of %d bytes",
+                       LIMIT_CLIENT_REPLY_BYTES);
+    if (code != 0)
+        return ERR_AGAIN;
+    /* A node cuts the line that it is sending when it must end the stream. */
+    if (reply_events_decode(line, events, &why) != 0)
+        return ++w->invalid < INVALID_MAX ? ERR_AGAIN : invalid_reply(reply, &why, err);
+    if (!events->ended) {
+        w->invalid = events->next == w->next ? w->invalid : 0;
+        w->next = events->next;
+        return 0;
+    }
+    code = events->error.code;
+    reply->oldest = events->oldest;
+    if (events->error.retryable || code == ERR_TIMEOUT ||
+        err_http_status(code) == err_http_status(ERR_NO_LEADER))
+        code = ERR_AGAIN;
+    else
+        err_set(err, code, "%s (%s)", events->error.message, reply->endpoint);
+    reply_events_release(events);
+    return code;
+}
+
+int client_watch_next(struct client_watch *w, struct client_reply *reply,
+                      struct reply_events *events, struct err *err)
+{
+    if (w->next == 0)
+        return read_state(w, reply, events, err);
+    for (size_t opened = 0; !client_is_stopped(w->c);) {
+        if (w->stream == 0 || w->stream != wire_stream(w->c->wire)) {
+            if (opened++ == client_node_count(w->c) * LIMIT_CLIENT_SILENT_ROUNDS)
+                return err_set(err, ERR_UNREACHABLE, "each stream ended at once (%s)",
+                               reply->endpoint);
+            int code = open_stream(w, reply, err);
+            if (code != 0)
+                return code;
+        }
+        int code = read_line(w, reply, events, err);
+        if (code != 0)
+            leave_stream(w);
+        if (code != ERR_AGAIN)
+            return code;
+    }
+    return err_set(err, ERR_TIMEOUT, "the watch was stopped");
+}

@@ -1,0 +1,43 @@
+/*
+ * Follows the changes of a key or a range. If the stream ends, breaks or falls silent, the watch
+ * continues at another node from the same position, so no event is missed or repeated.
+ *
+ * A watch uses its client's connection. Other calls on that client are allowed, but each makes the
+ * watch reconnect, so a busy program gives the watch a client of its own.
+ */
+#ifndef RAFTKV_CLIENT_WATCH_H
+#define RAFTKV_CLIENT_WATCH_H
+
+#include "lib/client/client.h"
+#include "lib/json/client_replies.h"
+
+struct client_watch_options {
+    struct slice key; /* one key; if its data is NULL, `range` applies */
+    struct client_range range;
+    /* The first version wanted, or CLIENT_NOW. With 0 the present state comes first. It is read by
+     * a scan at one version, which, unlike a stream, can continue at another node. */
+    uint64_t from;
+    bool no_values, before;
+    uint32_t silence_ms; /* a stream is abandoned after this long without a byte; 0: 15 s */
+};
+
+struct client_watch;
+
+/* Contacts no node yet. The client and the slices of the options must outlive the watch. */
+struct client_watch *client_watch_new(struct client *c, const struct client_watch_options *options);
+void client_watch_free(struct client_watch *w);
+
+/*
+ * Waits for the events of the next version, a part of the present state, or a report of progress,
+ * which has no events. Each new stream begins with such a report. After a success, the caller
+ * releases `events`. `reply` describes the request that opened the stream, so pass the same one
+ * each time.
+ *
+ * Fails if no node opens a stream within the client's timeout, if the client's `stop` returns true,
+ * or with ERR_COMPACTED if the position has left the history. The position is kept, so the function
+ * may be called again after any failure.
+ */
+int client_watch_next(struct client_watch *w, struct client_reply *reply,
+                      struct reply_events *events, struct err *err);
+
+#endif
