@@ -63,7 +63,7 @@ static void io_read(void *self, struct replica_request *r)
 
 static void io_answer(void *self, struct replica_request *r, const struct replica_answer *a)
 {
-    const struct member *me = self;
+    struct member *me = self;
     if (!upgrade_answered(me, r, a))
         me->clients.answer(me->clients.self, r, a);
 }
