@@ -235,6 +235,16 @@ static void command_seeds(struct buf *b)
     seed('E', "\3abc\0\5defgh\21\7", 13);
 }
 
+/* A block has no choice; its first byte is the version of its first event. */
+static void block_seeds(void)
+{
+    static const char events[] = "\6\0\2ab\0\0\1\0\1v"
+                                 "\1\1\2\0\7\1\1\0\1\0\1v"
+                                 "\0\0\1\1c\0\2\3\11\x91\3\7hash of 16 bytes";
+    begin("fuzz_kv_block");
+    seed(5, events, sizeof(events) - 1);
+}
+
 static void wal_seeds(void)
 {
     begin("fuzz_wal");
@@ -306,6 +316,7 @@ int main(int argc, char **argv)
     target_seeds();
     http_seeds();
     command_seeds(&b);
+    block_seeds();
     wal_seeds();
     file_seeds();
     grpc_seeds();

@@ -60,12 +60,6 @@ void store_apply_random(struct kv_rig *rig, struct prng *p, unsigned count)
     }
 }
 
-static bool same_row(const struct row *a, const struct row *b)
-{
-    return slice_compare(a->key, b->key) == 0 && slice_compare(a->value, b->value) == 0 &&
-           a->version == b->version && a->timestamp_ms == b->timestamp_ms;
-}
-
 /* An error is told as such: it is no difference. */
 static const char *failed_or(int code, const char *difference)
 {
@@ -75,7 +69,7 @@ static const char *failed_or(int code, const char *difference)
 /* What begins at a key, and just behind it: a row, and those next to it, or none. */
 static const char *seeks_differ(const struct state_base *a, struct slice key, bool reverse)
 {
-    uint8_t space[64];
+    uint8_t space[SYSTEM_KEY_BYTES + 1];
     struct row x, after;
     struct err err = {0};
     must(key.len < sizeof(space));
@@ -120,17 +114,17 @@ static const char *rows_differ(const struct state_base *a, const struct state_ba
             break;
         if (left || right)
             return failed_or(left, "number of rows");
-        if (!same_row(&x, &y))
+        if (!store_same_row(&x, &y))
             return "a row";
         *digest = digest_add(*digest, kv_row_digest(&x));
         ++*keys;
     }
-    /* One by one, through the keys of `b`, since a get ends a's cursor. */
+    /* One by one, through the keys of `b`. */
     if (b->seek(b->self, all, reverse, true, &err))
         return "seeking";
     while (b->next(b->self, &y, &err) == 0) {
         int code = a->get(a->self, y.key, true, &found, &err);
-        if (code || !same_row(&found, &y))
+        if (code || !store_same_row(&found, &y))
             return failed_or(code, "a row by key");
         code = a->get(a->self, y.key, false, &found, &err);
         if (code || found.value.len || found.version != y.version)
@@ -154,6 +148,8 @@ static const char *images_differ(struct kv_image *file, const struct state_image
         return "applied index or term";
     if (got->cluster_time_ms != want->cluster_time_ms)
         return "cluster time";
+    if (!digest_equal(kv_header_digest(&got->header), kv_header_digest(&want->header)))
+        return "header";
     if (!membership_equal(&got->membership, &want->membership))
         return "membership";
     if (got->session_count != want->session_count)
@@ -170,6 +166,27 @@ static const char *images_differ(struct kv_image *file, const struct state_image
     return same ? NULL : "a session";
 }
 
+static struct digest table_digest(const struct state_base *b,
+                                  struct digest (*of)(const struct row *))
+{
+    struct digest sum = {0};
+    struct row row;
+    must(b->seek(b->self, (struct slice){0}, false, true, NULL) == 0);
+    while (b->next(b->self, &row, NULL) == 0)
+        sum = digest_add(sum, of(&row));
+    return sum;
+}
+
+struct digest store_state_digest(struct base_map *map)
+{
+    const struct state_base *b = base_map_base(map);
+    struct state_image image;
+    base_map_image(map, &image);
+    struct digest sum = table_digest(b, kv_row_digest);
+    sum = digest_add(sum, table_digest(b->system, kv_system_digest));
+    return digest_add(sum, kv_header_digest(&image.header));
+}
+
 const char *store_kv_differs_open(struct kv_writer *w, struct kv_reader *r, struct base_map *map)
 {
     struct kv_image file;
@@ -183,12 +200,20 @@ const char *store_kv_differs_open(struct kv_writer *w, struct kv_reader *r, stru
     const char *what = images_differ(&file, &want);
     mem_free(file.sessions);
     kv_reader_base(r, &base);
+    const struct state_base *model = base_map_base(map);
+    raft_index applied = 0;
+    if (!what && (base.view(base.self, &applied, NULL) != 0 || applied != want.applied))
+        what = "the index of the view";
     for (int reverse = 0; reverse < 2 && !what; reverse++) {
-        what = rows_differ(&base, base_map_base(map), reverse, &digest, &keys);
-        if (!what && (keys != file.keys || !digest_equal(digest, file.digest)))
+        what = rows_differ(&base, model, reverse, &digest, &keys);
+        if (!what && (keys != file.keys ||
+                      (!state_upgraded(&want.header) && !digest_equal(digest, file.digest))))
             what = "digest";
+        if (!what)
+            what = rows_differ(base.system, model->system, reverse, &digest, &keys);
     }
-    return what;
+    return what ? what
+                : store_history_differs(base.history, model->history, want.header.floor, applied);
 }
 
 const char *store_kv_differs(struct data_dir *dir, uint64_t generation, struct base_map *map)

@@ -45,7 +45,7 @@ static void know(struct world *w, raft_index until)
 {
     while (w->known < until && w->known < WORLD_ENTRIES) {
         w->rig.term += world_pick(w, 40) == 0;
-        struct entry *e = store_random_entry(&w->prng, w->known + 1, w->rig.term);
+        struct entry *e = store_history_entry(&w->prng, w->rig.state, w->upgrade_at, w->rig.term);
         w->known++;
         must(state_apply(w->rig.state, e, &w->answers[w->known], NULL) == 0);
         w->entries[w->known] = e;
@@ -70,12 +70,11 @@ static struct membership membership_at(const struct world *w, raft_index index)
  * one for all files. */
 static void settle(struct world *w)
 {
-    struct digest digest;
     uint64_t keys;
     raft_index checkpointed = 0;
     for (const struct memtable *m = state_freeze(w->rig.state); m;
          m = state_oldest_frozen(w->rig.state)) {
-        must(kv_writer_flush(w->source_writer, m, &digest, &keys, NULL) == 0);
+        must(kv_writer_flush(w->source_writer, m, &w->source_digest, &keys, NULL) == 0);
         kv_rig_flush_oldest(&w->rig);
     }
     must(kv_writer_checkpoint(w->source_writer, &checkpointed, NULL) == 0);
@@ -170,7 +169,7 @@ static int open_state(struct world *w, bool reset, struct err *err)
     if (code)
         return code;
     kv_reader_base(w->reader, &w->base);
-    struct state_options options = kv_rig_options();
+    struct state_options options = store_options();
     options.memtable_rows_max = 60;
     options.index_stride = 64;
     if (reset)
@@ -302,7 +301,9 @@ static int flush(struct world *w, struct err *err)
         m = state_freeze(w->state);
     if (!m)
         return 0;
-    int code = kv_writer_flush(w->writer, m, &digest, &keys, err);
+    int code = kv_writer_make_way(w->writer, m, err);
+    if (code == 0)
+        code = kv_writer_flush(w->writer, m, &digest, &keys, err);
     if (code) {
         note(w, "flush", err);
         return code == ERR_DISK_FULL ? 0 : code;
@@ -411,6 +412,8 @@ int world_step(struct world *w, struct err *err)
         code = kv_writer_checkpoint(w->writer, &w->checkpointed, err);
         if (code)
             note(w, "checkpoint", err);
+        else
+            code = kv_writer_tidy(w->writer, err);
         return code == ERR_DISK_FULL ? 0 : code;
     case 5:
     case 6: return flush(w, err);
@@ -420,6 +423,18 @@ int world_step(struct world *w, struct err *err)
     case 10: take(w, err); return 0;
     default: return append(w, err);
     }
+}
+
+int world_advance(struct world *w, struct err *err)
+{
+    int code = 0;
+    for (int i = 0; i < 6 && code == 0; i++)
+        code = append(w, err);
+    while (code == 0 && state_applied(w->state) < w->acked)
+        code = apply_some(w, err);
+    for (int i = 0; i < 2 && code == 0; i++)
+        code = flush(w, err);
+    return code;
 }
 
 void world_catch_up(struct world *w)
@@ -446,19 +461,25 @@ void world_catch_up(struct world *w)
     const char *what = store_kv_differs_open(w->writer, w->reader, w->rig.map);
     if (what)
         world_fail(w, what, NULL);
+    struct kv_image image;
+    must(kv_writer_image(w->writer, &image, NULL) == 0);
+    mem_free(image.sessions);
+    if (!digest_equal(image.digest, w->source_digest))
+        world_fail(w, "the digest differs from that of a member without faults", NULL);
 }
 
 /* ---- life ---- */
 
-struct world *world_new(uint64_t seed, struct totals *sum)
+struct world *world_new(uint64_t seed, raft_index upgrade_at, struct totals *sum)
 {
     struct world *w = mem_zalloc(sizeof(*w));
-    struct state_options options = kv_rig_options();
+    struct state_options options = store_options();
     struct err err = {0};
     const char *verbose = getenv("RAFTKV_VERBOSE");
     prng_seed(&w->prng, seed);
     w->verbose = verbose && *verbose == '1';
     w->sum = sum;
+    w->upgrade_at = upgrade_at;
     w->generation = 1;
     w->path = store_fresh_path("node");
     w->source_path = store_fresh_path("source");

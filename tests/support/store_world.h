@@ -29,11 +29,12 @@ struct world {
     struct kv_rig rig;
     struct entry *entries[WORLD_ENTRIES + 1];
     struct apply_result answers[WORLD_ENTRIES + 1];
-    raft_index known;
+    raft_index known, upgrade_at;
     /* A member that has it, and a snapshot that it sends. */
     const char *source_path;
     struct data_dir *source;
     struct kv_writer *source_writer;
+    struct digest source_digest;
     struct snapshot_info snapshot;
     uint8_t *snapshot_bytes; /* NULL: none */
 
@@ -52,7 +53,8 @@ struct world {
     bool installing; /* the next generation is about to be named */
 };
 
-struct world *world_new(uint64_t seed, struct totals *sum); /* not started yet */
+/* It is not started yet. See store_history_entry for `upgrade_at`. */
+struct world *world_new(uint64_t seed, raft_index upgrade_at, struct totals *sum);
 bool world_free(struct world *w);                           /* whether nothing failed */
 
 uint64_t world_pick(struct world *w, uint64_t below);
@@ -66,6 +68,8 @@ void world_stop(struct world *w);
 
 /* 0, or the code with which a process would end. */
 int world_step(struct world *w, struct err *err);
+/* Appends and applies a few dozen entries, and flushes twice. The result is that of world_step. */
+int world_advance(struct world *w, struct err *err);
 /* A snapshot that the member with the right state sends, in memory until it is dropped. */
 void world_make_snapshot(struct world *w);
 void world_drop_snapshot(struct world *w);

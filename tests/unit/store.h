@@ -30,11 +30,44 @@ struct membership store_membership(raft_index index, unsigned members);
 struct entry *store_random_entry(struct prng *p, raft_index index, raft_term term);
 /* Applies such entries. */
 void store_apply_random(struct kv_rig *rig, struct prng *p, unsigned count);
+/* The options of kv_rig_options, with small groups of events that may be trimmed at once. */
+struct state_options store_options(void);
+/* The next entry for `s`. That of index `upgrade_at` switches to format 3, and the later ones
+ * include transactions, leases and ticks. If `upgrade_at` is 0, this is store_random_entry. */
+struct entry *store_history_entry(struct prng *p, const struct state *s, raft_index upgrade_at,
+                                  raft_term term);
+bool store_same_row(const struct row *a, const struct row *b); /* after row_complete */
+/* Compares the events and landmarks after the floor. Returns NULL, or what differs. */
+const char *store_history_differs(const struct history_base *a, const struct history_base *b,
+                                  kv_version floor, kv_version newest);
+/* The digest that a file with these contents has, apart from the sum of its events. */
+struct digest store_state_digest(struct base_map *map);
 /* Opens kv.<generation>.db and compares all of it with `map`: rows in both directions and one by
- * one, sessions, membership, indexes, digest. NULL, or what differs. */
+ * one, sessions, membership, indexes, and the digest or, in format 3, system rows and history. NULL, or what differs. */
 const char *store_kv_differs(struct data_dir *dir, uint64_t generation, struct base_map *map);
 /* The same with connections that are open. */
 const char *store_kv_differs_open(struct kv_writer *w, struct kv_reader *r, struct base_map *map);
+
+/* Generation 1 in a directory of its own. Any error ends the test. */
+struct store_file {
+    const char *path;
+    struct data_dir *dir;
+    struct kv_writer *writer;
+    struct kv_reader *reader;
+    struct state_base base;
+    struct digest digest; /* after the last flush */
+    uint64_t wal_most;    /* the largest WAL so far, in bytes */
+};
+void store_file_open(struct store_file *f);
+void store_file_stop(struct store_file *f); /* closes only the writer and the reader */
+void store_file_reopen(struct store_file *f);
+void store_file_close(struct store_file *f); /* also removes the directory */
+void store_file_checkpoint(struct store_file *f);
+void store_file_flush(struct store_file *f, const struct memtable *m);
+bool store_file_tidy(struct store_file *f); /* takes one step; false if none was needed */
+/* Proves the file in both ways. Returns NULL, or what is wrong. */
+const char *store_file_unproved(struct store_file *f);
+int64_t store_file_number(struct store_file *f, const char *sql);
 
 /* Files of a stopped store. */
 uint64_t store_file_bytes(const char *dir, const char *name);

@@ -3,7 +3,7 @@
  * full disk at a random call. Behind each, a start must succeed and find what was acknowledged; log
  * and state must fit together, and entries that are applied again must give their first answers.
  * The state is compared with one that was never interrupted. store_points.c has every call of short
- * runs instead.
+ * runs instead. A quarter of the seeds switch to format 3.
  *
  *     RAFTKV_SEEDS=1..500     those seeds instead of the few from RAFTKV_SEED on
  *     RAFTKV_VERBOSE=1        the faults, and what did not succeed
@@ -18,7 +18,8 @@
 #include "tests/unit/tap.h"
 
 enum {
-    SEEDS = 24,
+    SEEDS = 32,
+    UPGRADING = 8, /* of them */
     ROUNDS = 30, /* per seed */
     STEPS = 14,  /* per round */
 };
@@ -81,7 +82,8 @@ static void run_round(struct world *w)
 
 static bool run_seed(uint64_t seed, struct totals *sum)
 {
-    struct world *w = world_new(seed, sum);
+    bool upgrades = (seed - 1) % SEEDS >= SEEDS - UPGRADING;
+    struct world *w = world_new(seed, upgrades ? 1 + seed % UPGRADING * 20 : 0, sum);
     world_start(w);
     for (unsigned i = 0; i < ROUNDS && !w->failure; i++)
         run_round(w);

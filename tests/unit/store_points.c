@@ -12,7 +12,7 @@
  *     read error   at every read
  *
  *     RAFTKV_POINTS=N       so many faults at least, of as many seeds from RAFTKV_SEED on as it
- *                           takes, each at every place; by default a few hundred, spread over one
+ *                           takes, each at every place; by default a few hundred, spread over four
  *     RAFTKV_SEEDS=7        that seed alone, at every place
  *     RAFTKV_POINT=KIND,N   that one of it, with what did not succeed
  */
@@ -47,15 +47,18 @@ static const struct {
 };
 enum { KINDS = sizeof(kinds) / sizeof(kinds[0]) };
 
-/* A member with some past, stopped; a snapshot for it is there with every other seed. */
+/* A member with some past, stopped; a snapshot for it is there with every other seed. Of four
+ * seeds, two stay in format 2, one has had format 3 from the start, and one is about to switch. */
 static struct world *prepare(uint64_t seed, struct totals *sum)
 {
-    struct world *w = world_new(seed, sum);
+    struct world *w = world_new(seed, seed % 4 == 3, sum);
     struct err err = {0};
     world_start(w);
     for (unsigned i = 0; i < BEFORE && !w->failure; i++)
         if (world_step(w, &err) != 0)
             world_fail(w, "an error without a fault", &err);
+    if (seed % 4 == 0)
+        w->upgrade_at = w->known + 1;
     if (seed % 2)
         world_make_snapshot(w);
     must(test_vfs_rules("* any crash", NULL) == 0);
@@ -70,6 +73,9 @@ static int live(struct world *w, struct err *err)
     int code = world_try_start(w, err);
     for (unsigned i = 0; i < STEPS && code == 0 && !w->failure && !test_vfs_dead(); i++)
         code = i == STEPS / 2 && w->snapshot_bytes ? world_install(w, err) : world_step(w, err);
+    /* Whatever the steps were, the run includes the switch, events and trimming. */
+    for (unsigned i = 0; i < 2 && w->upgrade_at && code == 0 && !w->failure && !test_vfs_dead(); i++)
+        code = world_advance(w, err);
     return code;
 }
 
@@ -178,8 +184,9 @@ int main(void)
     log_start(&(struct log_options){.level = LOG_ERROR, .fd = 2});
     if (seeds)
         run_seed(seed, UINT64_MAX, &sum);
-    else if (!points) /* one seed without a snapshot, one with */
-        all = run_seed(seed, wanted / 2, &sum) + run_seed(seed + 1, wanted / 2, &sum);
+    else if (!points) /* one seed of each kind */
+        for (uint64_t s = seed; s < seed + 4; s++)
+            all += run_seed(s, s % 4 == 1 || s % 4 == 2 ? wanted / 2 : wanted / 5, &sum);
     else
         for (; all < wanted; seed++)
             all += run_seed(seed, UINT64_MAX, &sum);

@@ -19,6 +19,7 @@ struct fixture {
     struct data_dir *dir;
     struct done_queue *done;
     struct machine *machine;
+    raft_index posted;
     raft_index applied; /* told of */
     raft_index awaited; /* with it the loop ends */
     struct loop_timer *look;
@@ -79,7 +80,8 @@ static void begin_with(uint32_t pace_ms, uint32_t rows_max, uint64_t file_bytes)
         .state = {.memtable_rows_max = rows_max,
                   .memtable_bytes_max = 32 << 20,
                   .sessions_max = 10,
-                  .session_ttl_ms = 1000},
+                  .session_ttl_ms = 1000,
+ .group_ms = 1000, .group_bytes = 1 << 20},
     };
 
     f = (struct fixture){0};
@@ -427,6 +429,68 @@ static void digest_asked_too_late(void)
     end(1, 2);
 }
 
+static void post(struct command c)
+{
+    c = with_time(c, 1, ++f.posted * 1000);
+    struct entry *e = make_entry(&c, f.posted, 1);
+    machine_post_apply(f.machine, &e, 1, NULL, applied);
+}
+
+static void post_keys(unsigned count, struct slice value)
+{
+    for (unsigned i = 0; i < count; i++) {
+        char key[32];
+        snprintf(key, sizeof key, "key%u", i);
+        struct command c = value.len ? make_put(key, "") : make_delete(key);
+        c.value = value;
+        post(c);
+    }
+}
+
+static void stop_when_tidy(void *argument)
+{
+    const struct machine *m = argument;
+    if (m->stats.checkpointed == f.posted && m->stage == FLUSH_IDLE &&
+        !kv_writer_untidy(m->writer))
+        loop_stop(f.loop);
+    else
+        loop_timer_at(f.look, clock_now_us() + 1000);
+}
+
+static int64_t number_when_tidy(const char *sql)
+{
+    machine_hand_over(f.machine);
+    f.look = loop_timer_new(f.loop, stop_when_tidy, f.machine);
+    loop_timer_at(f.look, clock_now_us() + 1000);
+    loop_run(f.loop);
+    loop_timer_free(f.look);
+    return store_file_number(&(struct store_file){.dir = f.dir}, sql);
+}
+
+/* Each kind of work takes several steps here, and no entry arrives to prompt them. */
+static void tidying_while_idle(void)
+{
+    static const uint8_t value[100000];
+    const char *count_large = "SELECT count(*) FROM large";
+
+    begin_with(5, 1000, 0);
+    machine_rows(f.machine, 999); /* disk space is scarce */
+    post_keys(40, slice_of(value, sizeof(value)));
+    post((struct command){.op = COMMAND_UPGRADE});
+    post_keys(30, (struct slice){0});
+    CHECK_EQ(number_when_tidy(count_large), 30);
+    machine_rows(f.machine, 1000);
+    CHECK_EQ(number_when_tidy(count_large), 40);
+    machine_rows(f.machine, 999);
+    post_keys(600, slice_str("value"));
+    post_keys(600, (struct slice){0});
+    for (int i = 0; i < 3; i++)
+        post((struct command){.op = COMMAND_TICK, .keep_ms = 1, .keep_bytes = 1});
+    CHECK_EQ(number_when_tidy("SELECT count(*) FROM history"), 0);
+    CHECK_EQ(number_when_tidy(count_large), 0);
+    end(1, f.posted);
+}
+
 #ifdef RAFTKV_TEST_VFS
 /* The flush makes five writes, to the WAL. That its checkpoint finds no room is an alarm by itself,
  * and it is tried again though nothing new is to be flushed. */
@@ -496,6 +560,7 @@ static const struct test_case cases[] = {
     {"stopped while that waits for room", stopped_without_room},
     {"checkpoints that fail", checkpoints_that_fail},
 #endif
+    {"old values move and old events go while the node is idle", tidying_while_idle},
     {"stopped while a memtable waits to be flushed", freeze_due_at_the_end},
     {"stopped while many memtables wait", many_wait_at_the_end},
     {"stopped with no time left to flush", no_time_for_the_last_flush},

@@ -1,0 +1,111 @@
+/* A state file with its writer and its reader; see tests/unit/store.h. */
+#include "lib/base/mem.h"
+#include "lib/store/kv_file_internal.h"
+#include "tests/unit/store.h"
+#include "tests/unit/tap.h"
+
+static void succeeds(int code, const struct err *err)
+{
+    if (code)
+        diag("%s", err->text);
+    must(code == 0);
+}
+
+void store_file_open(struct store_file *f)
+{
+    *f = (struct store_file){.path = store_fresh_path("state")};
+    must(data_dir_open(f->path, &f->dir, NULL) == 0);
+    must(kv_store_prepare(f->dir, 1, true, NULL) == 0);
+    store_file_reopen(f);
+}
+
+void store_file_stop(struct store_file *f)
+{
+    kv_reader_close(f->reader);
+    kv_writer_close(f->writer);
+    f->reader = NULL;
+    f->writer = NULL;
+}
+
+void store_file_reopen(struct store_file *f)
+{
+    struct err err = {0};
+    store_file_stop(f);
+    succeeds(kv_writer_open(f->dir, 1, &(struct digest){1, 2}, &f->writer, &err), &err);
+    succeeds(kv_reader_open(f->dir, 1, &f->reader, &err), &err);
+    kv_reader_base(f->reader, &f->base);
+}
+
+void store_file_close(struct store_file *f)
+{
+    store_file_stop(f);
+    data_dir_close(f->dir);
+    store_remove_dir(f->path);
+}
+
+static void note_wal(struct store_file *f)
+{
+    uint64_t bytes = kv_writer_wal_bytes(f->writer);
+    f->wal_most = bytes > f->wal_most ? bytes : f->wal_most;
+}
+
+void store_file_checkpoint(struct store_file *f)
+{
+    struct err err = {0};
+    raft_index index;
+    kv_reader_refresh(f->reader);
+    succeeds(kv_writer_checkpoint(f->writer, &index, &err), &err);
+    must(kv_writer_wal_bytes(f->writer) == 0);
+}
+
+void store_file_flush(struct store_file *f, const struct memtable *m)
+{
+    struct err err = {0};
+    uint64_t keys;
+    int code;
+    while ((code = kv_writer_make_way(f->writer, m, &err)) == ERR_AGAIN) {
+        note_wal(f);
+        store_file_checkpoint(f);
+    }
+    succeeds(code ? code : kv_writer_flush(f->writer, m, &f->digest, &keys, &err), &err);
+    note_wal(f);
+}
+
+bool store_file_tidy(struct store_file *f)
+{
+    struct err err = {0};
+    store_file_checkpoint(f);
+    if (!kv_writer_untidy(f->writer))
+        return false;
+    succeeds(kv_writer_tidy(f->writer, &err), &err);
+    note_wal(f);
+    return true;
+}
+
+const char *store_file_unproved(struct store_file *f)
+{
+    static struct err err;
+    struct kv_head *head = mem_zalloc(sizeof(*head));
+    sqlite3 *db = NULL;
+    store_file_checkpoint(f);
+    succeeds(kv_file_view(f->dir, 1, &db, &err), &err);
+    const char *what = NULL;
+    if (kv_file_prove(db, head, &err) != 0)
+        what = err.text;
+    else if (!kv_file_is_whole(db, head))
+        what = "the proof in one pass fails";
+    sq_close(db);
+    mem_free(head);
+    return what;
+}
+
+int64_t store_file_number(struct store_file *f, const char *sql)
+{
+    struct err err = {0};
+    sqlite3 *db = NULL;
+    int64_t number = 0;
+    succeeds(kv_file_view(f->dir, 1, &db, &err), &err);
+    succeeds(sq_integer(db, sql, &number, &err), &err);
+    sq_close(db);
+    return number;
+}
