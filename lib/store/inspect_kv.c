@@ -279,6 +279,7 @@ static bool status_is_possible(int status, uint64_t format)
     switch (status) {
     case 0:
     case ERR_PRECONDITION_FAILED: return true;
+    case SESSION_WAITS:
     case ERR_LEASE_UNKNOWN:
     case ERR_NOT_A_NUMBER:
     case ERR_OVERFLOW:

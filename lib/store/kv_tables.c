@@ -56,7 +56,9 @@ static const char *const statements[SQL_STATEMENTS] = {
 
 /* An event that waits for the second pass. */
 struct pending {
-    const struct row *row;
+    struct slice key;
+    kv_version version;
+    uint64_t timestamp_ms;
     size_t at, len; /* its body, in kv_flush.bodies */
 };
 
@@ -295,7 +297,8 @@ static int event_note(struct kv_flush *f, const struct memtable_change *c,
         .now = *now, .former = f->former, .deleted = c->deleted, .expired = c->expired};
     uint8_t body[KV_BODY_BYTES_MAX];
     size_t len = kv_body_encode(&e, body);
-    f->pending[c->position] = (struct pending){.row = c->row, .at = f->bodies.len, .len = len};
+    f->pending[c->position] =
+        (struct pending){c->row->key, c->row->version, c->row->timestamp_ms, f->bodies.len, len};
     int code = buf_append(&f->bodies, body, len);
     ASSERT(code == 0);
     struct digest term = kv_event_digest_of(&e, digest, f->former_digest);
@@ -368,7 +371,9 @@ static int events_flush(struct kv_flush *f, uint32_t count, struct err *err)
         if (i + AHEAD < count)
             for (size_t at = 0; at < p[AHEAD].len; at += CACHE_LINE_BYTES)
                 __builtin_prefetch(f->bodies.data + p[AHEAD].at + at);
-        bool added = kv_packer_add(&t->packer, p->row, slice_of(f->bodies.data + p->at, p->len));
+        const struct row row = {
+            .key = p->key, .version = p->version, .timestamp_ms = p->timestamp_ms};
+        bool added = kv_packer_add(&t->packer, &row, slice_of(f->bodies.data + p->at, p->len));
         i += added;
         if (added && i < count)
             continue;

@@ -71,12 +71,12 @@ static void test_digests(void)
         struct digest digest;
         const char *hex;
     } all[] = {
-        {"a row of format 2", kv_row_digest(&old), "@0"},
-        {"that row when completed", kv_row_digest(&completed), "@0"},
-        {"a row that was written twice", kv_row_digest(&rewritten), "@2"},
-        {"a row with a lease", kv_row_digest(&leased), "@3"},
-        {"a system row", kv_system_digest(&old), "@4"},
-        {"an event", kv_event_digest(&event), "@5"},
+        {"a row of format 2", kv_row_digest(&old), "8132d07f23457d2429e388e7455dcb93"},
+        {"that row when completed", kv_row_digest(&completed), "8132d07f23457d2429e388e7455dcb93"},
+        {"a row that was written twice", kv_row_digest(&rewritten), "310d23b718d9e4d56069344e1135b687"},
+        {"a row with a lease", kv_row_digest(&leased), "31a090d7d8bcde8eae7ae1c608aeab06"},
+        {"a system row", kv_system_digest(&old), "a2eb24508609c8fd8f9d7a46314a344d"},
+        {"an event", kv_event_digest(&event), "c263825c66d2c6a4663a2afa0752c061"},
     };
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
         is_str(hex128(all[i].digest, hex), all[i].hex, "the digest of %s", all[i].name);
