@@ -23,7 +23,10 @@ struct slice route_member(struct slice argument, char decoded[LIMIT_NAME_BYTES +
 
 /* ---- replies ---- */
 
-enum { REPLY_HEADERS = 9 + 4, ERROR_BODY_BYTES = 4096 }; /* the common headers, and reply.extra */
+enum {
+    REPLY_HEADERS = 9 + 4,                    /* the common headers, and reply.extra */
+    ERROR_BODY_BYTES = 8 * LIMIT_BATCH_BYTES, /* it may list the keys of a transaction, escaped */
+};
 
 struct reply_texts {
     char index[DECIMAL_BYTES], etag[DECIMAL_BYTES + 2];
@@ -80,6 +83,18 @@ bool reply_send(struct api_site *site, struct http_request *r, struct reply *rep
         return false;
     site->bytes_out += out.body_len;
     return true;
+}
+
+bool reply_stream_begin(const struct api_site *site, struct http_request *r,
+                        const struct reply *reply, const struct http_stream *stream)
+{
+    struct reply_texts texts = {.index = "", .etag = ""};
+    struct http_header headers[REPLY_HEADERS];
+    const struct http_reply out = {.status = reply->status,
+                                   .content_type = reply->content_type,
+                                   .headers = headers,
+                                   .header_count = put_headers(site, reply, &texts, headers)};
+    return http_stream_begin(r, &out, stream);
 }
 
 bool reply_send_error(struct api_site *site, struct http_request *r, struct reply *reply,

@@ -20,6 +20,17 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     refused 403 forbidden not_applied
 }
 
+@test "the page shows leases and locks, and follows keys, from the upgrade on" {
+    start_node node1 --data-format 2
+    wait_ready
+    put node1 old 'of format 2'
+    stop_node node1
+    sed -zi '/^--data-format$/,+1d' "$(node_dir node1)/command"
+    restart_node node1
+    wait_ready
+    visit coordination node1
+}
+
 @test "one call tells of all members, also of those that hang or are gone" {
     NODE_PROGRAM=$RAFTKV_TEST_BIN/raftkv-node start_cluster 3
     put node1 'a%FF' value
@@ -56,6 +67,37 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     rounds=$(curl -sf "$(url_of node1)/debug/cluster#[1-200]" | jq .now_us | sort -u | wc -l)
     [ "$rounds" -ge 1 ]
     [ "$rounds" -le $((($(now_ms) - began) / 200 + 1)) ]
+}
+
+@test "/debug/kv writes a key that a path cannot name, with conditions, directly and through a relay" {
+    local route old
+    three_nodes --enable-faults --election-timeout 2s
+    for route in /debug/kv "/debug/members/$LEADER/debug/kv"; do
+        http PUT "$FOLLOWER" "$route?key=.." --data-binary one -H 'If-None-Match: *'
+        replied 200
+        holds '.key == ".."'
+        old=$(the .version)
+        http PUT "$FOLLOWER" "$route?key=.." --data-binary lost -H 'If-None-Match: *'
+        refused 412 precondition_failed not_applied
+        http PUT "$FOLLOWER" "$route?key=.." --data-binary two -H "If-Match: \"$old\""
+        replied 200
+        version=$(the .version)
+        http PUT "$FOLLOWER" "$route?key=.." --data-binary lost -H "If-Match: \"$old\""
+        refused 412 precondition_failed not_applied
+        http DELETE "$FOLLOWER" "$route?key=.." -H "If-Match: \"$old\""
+        refused 412 precondition_failed not_applied
+        holds ".error.version == $version"
+        http PUT "$FOLLOWER" "$route?key=..&timeout=1s" --data-binary lost
+        refused 400 bad_request not_applied
+        http PUT "$FOLLOWER" "$route" --data-binary lost
+        refused 400 bad_request not_applied
+        http GET "$FOLLOWER" /kv
+        holds "[.items[] | [.key, .value, .version]] == [[\"..\", \"two\", $version]]"
+        http DELETE "$FOLLOWER" "$route?key=.." -H "If-Match: \"$version\""
+        replied 200
+        http GET "$FOLLOWER" /kv
+        holds '.items == []'
+    done
 }
 
 @test "a node without a cluster has its page, too" {
