@@ -202,11 +202,7 @@ static void attempt_failed(struct locks *l, struct waiter *w, const struct api_e
 
 static void keep_waiting(struct locks *l, struct waiter *w, const struct api_response *response)
 {
-    struct api_session *session = &w->txn.inner.call.request.session;
     w->queued = true;
-    /* No attempt had been recorded at this version, so it serves as well as the earlier one. During a
-     * long wait, the cluster may forget sessions that were used after that one. */
-    session->since = response->index;
     w->due_us = least(w->heard_us + place_kept_us() / LOCK_KEEPS, w->wait_end_us);
     if (w->turn > response->written->index) /* the turn has overtaken the leader's reply */
         attempt(l, w);

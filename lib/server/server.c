@@ -75,9 +75,7 @@ void error_from_answer(struct api_error *e, const struct replica_answer *a)
 
 int server_upgrade_pending(struct err *err)
 {
-    return err_set(err, ERR_UPGRADE_PENDING,
-                   "this request needs data format 3, but the cluster is still in format 2; once "
-                   "all members run this release, run 'raftkv-ctl upgrade'");
+    return err_set(err, ERR_UPGRADE_PENDING, STATE_UPGRADE_ADVICE);
 }
 
 /* ---- admission ---- */
