@@ -1,0 +1,190 @@
+# Leases and locks, as raftkv-txn(7) describes them. The tests share a cluster.
+# shellcheck disable=SC2016,SC2030,SC2031,SC2034,SC2154 # jq's variables; bats' subshells; shared with api.bash
+load helper
+load api
+load cluster
+
+setup_file() {
+    export E2E_DIR=$BATS_FILE_TMPDIR
+    three_nodes
+}
+
+teardown() {
+    local file
+    for file in "$BATS_TEST_TMPDIR"/*.pid; do
+        [ ! -e "$file" ] || kill "$(<"$file")" 2>/dev/null || true
+    done
+    end_test
+}
+
+lock() { # NODE KEY QUERY [CURL_ARGUMENT…]
+    http PUT "$1" "/kv/$2?$3" -H 'If-None-Match: *' -d holder "${@:4}"
+}
+
+take() { # NODE KEY: sets $version and $lease
+    lock "$1" "$2" 'ttl=1m&wait=0s'
+    replied 200
+    version=$(the .version) lease=$(the .lease)
+}
+
+queue_is() { # LENGTH: of the lock that has $lease
+    [ "$(ask "$LEADER" "/leases/$lease" | jq '.keys[0].waiters')" = "$1" ]
+}
+
+waiter() { # NAME NODE KEY PLACE [CURL_ARGUMENT…]: in the background; returns when it has that place
+    curl -sS -X PUT -H 'If-None-Match: *' -d holder "${@:5}" "$(url_of "$2")/kv/$3?ttl=1m&wait=1m" \
+        >"$BATS_TEST_TMPDIR/$1" 3>&- 4>&- &
+    echo $! >"$BATS_TEST_TMPDIR/$1.pid"
+    wait_until "$E2E_WAIT_SECONDS" queue_is "$4"
+}
+
+answer_of() { # NAME: sets $http_body
+    wait "$(<"$BATS_TEST_TMPDIR/$1.pid")"
+    rm "$BATS_TEST_TMPDIR/$1.pid"
+    http_body=$(<"$BATS_TEST_TMPDIR/$1")
+}
+
+hand_over() { # KEY NAME: releases the lock that has $version, and expects that waiter to get it
+    http DELETE "$LEADER" "/kv/$1" -H "If-Match: \"$version\""
+    replied 200
+    answer_of "$2"
+    holds '.version > $before' --argjson before "$version"
+    version=$(the .version) lease=$(the .lease)
+}
+
+is_absent() { # NODE KEY
+    ! says_ok "$1" "/kv/$2"
+}
+
+@test "a key with a TTL ends no sooner than that, also for the read cache, and its lease ends with it" {
+    local began
+    began=$(now_ms)
+    put "$FOLLOWER" 'brief?ttl=1s' x
+    lease=$(the .lease)
+    http GET "$FOLLOWER" '/kv/brief?raw'
+    [[ $http_status = 404 || $(http_header RaftKV-Lease) = "$lease" ]]
+    wait_until "$E2E_WAIT_SECONDS" is_absent "$FOLLOWER" brief
+    [ $(($(now_ms) - began)) -ge 1000 ]
+    http POST "$FOLLOWER" "/leases/$lease/renew"
+    refused 404 lease_unknown not_applied
+    http GET "$FOLLOWER" "/leases/$lease"
+    refused 404 lease_unknown none
+    http PUT "$FOLLOWER" "/kv/brief?lease=$lease" -d x
+    refused 404 lease_unknown not_applied
+}
+
+@test "a lease is granted, listed in pages with its keys, renewed and revoked" {
+    json_post "$FOLLOWER" /leases '{"ttl":"1h"}'
+    replied 201
+    holds '.ttl_ms == 3600000 and (.lease | type) == "string"'
+    lease=$(the .lease)
+    for key in a b c detached; do
+        put "$FOLLOWER" "l/$key?lease=$lease" x
+    done
+    put "$LEADER" l/detached y
+    put "$LEADER" 'l/own?ttl=1h' x
+    http GET "$FOLLOWER" "/leases/$lease?limit=2"
+    holds '.keys == [{key: "l/a", waiters: 0}, {key: "l/b", waiters: 0}]'
+    http GET "$FOLLOWER" "/leases/$lease?cursor=$(the .next)"
+    holds '(.keys | map(.key)) == ["l/c"] and .next == null'
+    http GET "$FOLLOWER" '/leases?limit=1'
+    holds '.leases | map(.lease) == [$lease]' --arg lease "$lease"
+    http GET "$FOLLOWER" "/leases?cursor=$(the .next)"
+    holds '(.leases | length) == 1 and .leases[0].lease != $lease and .next == null' --arg lease "$lease"
+    [ "$(metric_of "$FOLLOWER" raftkv_leases)" = 2 ]
+
+    # No entry is written meanwhile, so the follower can only know the time from the leader.
+    has_aged() { http GET "$FOLLOWER" "/leases/$lease" && [ "$(the .remaining_ms)" -lt 3599000 ]; }
+    wait_until "$E2E_WAIT_SECONDS" has_aged
+    http GET "$LEADER" /kv/l/a
+    holds '.lease == $lease' --arg lease "$lease"
+    local item=$http_body
+    http POST "$FOLLOWER" "/leases/$lease/renew"
+    holds '. == {lease: $lease, ttl_ms: 3600000}' --arg lease "$lease"
+    http GET "$LEADER" /kv/l/a
+    [ "$http_body" = "$item" ]
+
+    http DELETE "$FOLLOWER" "/leases/$lease"
+    holds '.lease == $lease and .deleted == 3 and .more == false' --arg lease "$lease"
+    http GET "$LEADER" '/kv?prefix=l/'
+    holds '.items | map(.key) == ["l/detached", "l/own"]'
+}
+
+@test "waiters get a lock in the order of their arrival at any node, and one that hangs up leaves" {
+    take "$FOLLOWER" fair
+    waiter first "$FOLLOWER" fair 1
+    waiter quitter "$FOLLOWER" fair 2
+    waiter second "$LEADER" fair 3
+    waiter third "$FOLLOWER" fair 4
+    [ "$(metric_of "$FOLLOWER" raftkv_lock_requests)" = 3 ]
+    kill "$(<"$BATS_TEST_TMPDIR/quitter.pid")"
+    wait_until "$E2E_WAIT_SECONDS" queue_is 3
+    local former=$version
+    hand_over fair first
+    hand_over fair second
+    hand_over fair third
+    http PUT "$FOLLOWER" /kv/guarded -d x -H "RaftKV-If: fair=$former"
+    refused 412 precondition_failed not_applied
+    put "$FOLLOWER" guarded x -H "RaftKV-If: fair=$version"
+}
+
+@test "a wait comes on top of the timeout, and ends with 412 and without a place in the queue" {
+    take "$LEADER" busy
+    lock "$FOLLOWER" busy 'ttl=1m&wait=0s'
+    refused 412 precondition_failed not_applied
+    lock "$FOLLOWER" busy 'ttl=1m&wait=1200ms&timeout=1s'
+    refused 412 precondition_failed not_applied
+    holds '.error.version == $v' --argjson v "$version"
+    [ "$http_ms" -ge 1200 ]
+    queue_is 0
+}
+
+@test "a lock passes on when its holder's lease ends" {
+    lock "$LEADER" orphan 'ttl=1s&wait=0s'
+    version=$(the .version)
+    lock "$FOLLOWER" orphan 'ttl=1m&wait=1m'
+    holds '.version > $v' --argjson v "$version"
+}
+
+@test "a retry gets the lock that its first attempt took, unless that lease has ended" {
+    local session=(-H 'RaftKV-Client: again' -H 'RaftKV-Seq: 1') first
+    lock "$LEADER" retried 'ttl=1m&wait=1m' "${session[@]}"
+    first=$http_body
+    lock "$FOLLOWER" retried 'ttl=1m&wait=1m' "${session[@]}"
+    [ "$http_body" = "$first" ]
+    [ "$(http_header RaftKV-Replayed)" = 1 ]
+    http DELETE "$LEADER" "/leases/$(the .lease)"
+    lock "$FOLLOWER" retried 'ttl=1m&wait=1m' "${session[@]}"
+    refused 404 lease_unknown unknown
+}
+
+@test "waiters keep their places when the leader stops, also its own client if that comes back elsewhere" {
+    local session=(-H 'RaftKV-Client: moves' -H 'RaftKV-Seq: 1') old=$LEADER
+    take "$LEADER" lasting
+    waiter first "$LEADER" lasting 1 "${session[@]}"
+    waiter second "$FOLLOWER" lasting 2
+    signal_node "$old" TERM
+    answer_of first
+    holds '.error | .code == "shutting_down" and .outcome == "not_applied" and .retryable'
+    LEADER=$FOLLOWER # any node serves the helpers
+    waiter first "$FOLLOWER" lasting 2 "${session[@]}"
+    wait_exit "$old"
+    hand_over lasting first
+    hand_over lasting second
+    restart_node "$old"
+    wait_ready
+}
+
+@test "waiters cannot take all connections of a node" {
+    unset E2E_DIR
+    start_cluster 1 --max-connections 16
+    LEADER=node1
+    take node1 crowded
+    for place in $(seq 8); do
+        waiter "w$place" node1 crowded "$place"
+    done
+    lock node1 crowded 'ttl=1m&wait=1m'
+    refused 429 overloaded not_applied
+    http POST node1 "/leases/$lease/renew"
+    replied 200
+}
