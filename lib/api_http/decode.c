@@ -65,9 +65,20 @@ static int bad_fence(struct slice text, struct err *err)
                    text.len < 80 ? (int)text.len : 80, (const char *)text.data);
 }
 
-/* Parses KEY=VERSION, and copies the key to `space`. */
-static int decode_fence(struct slice text, uint8_t *space, struct api_fence *fence, struct err *err)
+/* Returns the next element of a list without the blanks around it. `*at` is NULL after the last. */
+static struct slice next_element(const char **at)
 {
+    const char *from = *at + strspn(*at, " \t");
+    size_t len = strcspn(from, ",");
+    *at = from[len] ? from + len + 1 : NULL;
+    while (len > 0 && (from[len - 1] == ' ' || from[len - 1] == '\t'))
+        len--;
+    return slice_of(from, len);
+}
+
+int decode_fence(const char **list, uint8_t *space, struct api_fence *fence, struct err *err)
+{
+    const struct slice text = next_element(list);
     const uint8_t *equals = memrchr(text.data, '=', text.len);
     char digits[DECIMAL_BYTES] = "";
     struct buf key;
@@ -83,17 +94,6 @@ static int decode_fence(struct slice text, uint8_t *space, struct api_fence *fen
         fence->key = slice_of(memcpy(space, key.data, key.len), key.len);
     buf_release(&key);
     return good ? 0 : bad_fence(text, err);
-}
-
-/* Returns the next element of a list without the blanks around it. `*at` is NULL after the last. */
-static struct slice next_element(const char **at)
-{
-    const char *from = *at + strspn(*at, " \t");
-    size_t len = strcspn(from, ",");
-    *at = from[len] ? from + len + 1 : NULL;
-    while (len > 0 && (from[len - 1] == ' ' || from[len - 1] == '\t'))
-        len--;
-    return slice_of(from, len);
 }
 
 /* The header may be repeated, or be a list (RFC 9110 §5.3). Fences beyond the limit are only counted,
@@ -115,7 +115,7 @@ static int decode_fences(struct http_exchange *x, struct err *err)
     for (unsigned i = 0; i < count; i++) {
         for (list = http_request_nth_header(x->http, "RaftKV-If", i); list; q->fence_count++) {
             struct api_fence fence = {.version = 0};
-            int code = decode_fence(next_element(&list), fences->keys + used, &fence, err);
+            int code = decode_fence(&list, fences->keys + used, &fence, err);
             if (code != 0)
                 return code;
             used += fence.key.len;

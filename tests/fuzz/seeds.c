@@ -5,6 +5,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "lib/api/command_reply.h"
 #include "lib/base/buf.h"
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
@@ -156,6 +157,30 @@ static void api_seeds(struct buf *b)
                    "{\"op\":\"delete\",\"key_base64\":\"YQ==\"}]}");
 }
 
+static void txn_seeds(struct buf *b)
+{
+    const struct apply_result refused = {.status = ERR_PRECONDITION_FAILED, .version = 7};
+    struct buf condition, results;
+    begin("fuzz_txn");
+    seed_text('t',
+              "{\"if\":[{\"key\":\"a\",\"version\":7},{\"key_base64\":\"YQ==\",\"absent\":true},"
+              "{\"key\":\"c\",\"value\":\"\\n\"},{\"key\":\"d\",\"present\":true}],\"else\":[],"
+              "\"then\":[{\"op\":\"put\",\"key\":\"a\",\"value_base64\":\"\",\"ttl\":\"1s\"},"
+              "{\"op\":\"add\",\"key\":\"n\",\"by\":-1,\"lease\":\"9\"},"
+              "{\"op\":\"get\",\"key\":\"a\"},{\"op\":\"delete\",\"key\":\"b\"}]}");
+    seed_text('g', "{\"ttl\":\"15s\"}");
+    seed_text('f', "a%2Cb=c=7, d=0");
+    buf_init(&condition, TXN_BYTES_MAX);
+    buf_init(&results, TXN_RESULTS_BYTES_MAX);
+    txn_step_append(&condition, &(struct txn_step){TXN_IF, TXN_PRESENT, .key = slice_str("k")});
+    txn_results(NULL, slice_of(condition.data, condition.len), &refused, &results, NULL);
+    command_reply_encode(
+        &(struct api_response){.written = &refused, .results = {results.data, results.len}}, b);
+    seed_buf('r', b);
+    buf_release(&results);
+    buf_release(&condition);
+}
+
 static void target_seeds(void)
 {
     begin("fuzz_target");
@@ -303,6 +328,7 @@ int main(int argc, char **argv)
     buf_init(&b, 1 << 20);
     peer_seeds(&b);
     api_seeds(&b);
+    txn_seeds(&b);
     target_seeds();
     http_seeds();
     command_seeds(&b);
