@@ -166,9 +166,10 @@ static int decode_value_parameters(struct http_exchange *x, struct err *err)
     const struct query_parameter *ttl = &p[W_TTL], *lease = &p[W_LEASE], *own = &p[W_OWN];
     int code = query_parse(x->http->query, p, W_COUNT, err);
     if (code == 0 && adds && !own->seen) {
+        const struct slice path = x->http->path;
         code = err_set(err, ERR_METHOD_NOT_ALLOWED,
-                       "POST is not allowed for a key without ?add=N; the allowed methods are %s",
-                       KEY_METHODS);
+                       "POST is not allowed for %.*s; the allowed methods are %s",
+                       path.len < 100 ? (int)path.len : 100, (const char *)path.data, KEY_METHODS);
     }
     code = code ? code : decode_common(q, p, err);
     if (code == 0 && ttl->seen)

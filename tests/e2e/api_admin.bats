@@ -158,7 +158,7 @@ END
         printf '%s\n' /status /node /members /leader /livez /readyz /health /metrics /kv \
             /debug/raft | all_refused 405 method_not_allowed "$node" PUT
         printf '%s\n' /kv/a /kv /status /raft/hello | all_refused 405 method_not_allowed "$node" POST
-        printf '%s\n' /leader /members /kv | all_refused 405 method_not_allowed "$node" DELETE
+        printf '%s\n' /leader /members /leases | all_refused 405 method_not_allowed "$node" DELETE
         printf '%s\n' /members/x /members/x/promote /raft/message /raft/snapshot |
             all_refused 405 method_not_allowed "$node" GET
         for method in PATCH OPTIONS TRACE CONNECT FROB get; do
@@ -175,7 +175,7 @@ END
             [ "$(the .error.message)" = "$method is not allowed for $path; the allowed methods are $allow" ]
         done <<'END'
 POST /kv/a GET, HEAD, PUT, DELETE
-PUT /kv GET, HEAD
+PUT /kv GET, HEAD, DELETE
 DELETE /members GET, HEAD, POST
 GET /members/x DELETE
 GET /members/x/promote POST

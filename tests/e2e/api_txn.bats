@@ -213,7 +213,7 @@ END
 413 'then'	POST	/txn	$(jq -nc '{then: [range(1025) | {op: "get", key: "a"}]}')	$json
 400 add=x	POST	/kv/a?add=x
 400 add=9223372036854775808	POST	/kv/a?add=9223372036854775808
-405 add=N	POST	/kv/a
+405 POST is not allowed	POST	/kv/a
 400 'prefix'	DELETE	/kv
 400 'prefix'	DELETE	/kv?start=
 400 at=	GET	/kv/a?at=yesterday
