@@ -62,9 +62,24 @@ static int decode_written(const struct api_request *q, struct slice body, struct
     return 0;
 }
 
-static int decode_response(const struct api_request *q, const struct http_result *result,
+/* A leader of an earlier release lacks the newer routes. */
+static void explain_missing_route(const struct server_attempt *attempt, struct api_error *e)
+{
+    if (attempt->request->op == API_COMMAND)
+        api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NOT_APPLIED, STATE_UPGRADE_ADVICE);
+    if (attempt->request->op == API_UPGRADE) {
+        api_error_set(e, ERR_CONFLICT, OUTCOME_NOT_APPLIED,
+                      "not upgraded: %s runs an earlier release; install version 0.2.0 or later "
+                      "there and restart it",
+                      attempt->leader);
+        e->retryable = false;
+    }
+}
+
+static int decode_response(const struct server_attempt *attempt, const struct http_result *result,
                            struct decoded *d)
 {
+    const struct api_request *q = attempt->request;
     const char *index = http_result_header(result, "RaftKV-Index");
     const char *timings = q->timings ? http_result_header(result, "Server-Timing") : NULL;
     struct err err;
@@ -78,11 +93,8 @@ static int decode_response(const struct api_request *q, const struct http_result
     if (result->status != 200) {
         d->response.error = &d->error;
         int code = api_error_decode(result->body, &d->error, &err);
-        /* A leader of an earlier release lacks the route, and cannot have been upgraded. */
-        if (code == 0 && q->op == API_COMMAND && d->error.code == ERR_NOT_FOUND) {
-            server_upgrade_pending(&err);
-            api_error_from(&d->error, &err, OUTCOME_NOT_APPLIED);
-        }
+        if (code == 0 && d->error.code == ERR_NOT_FOUND)
+            explain_missing_route(attempt, &d->error);
         return code;
     }
     if (q->op == API_COMMAND || q->op == API_CLOCK)
@@ -100,7 +112,7 @@ static int decode_response(const struct api_request *q, const struct http_result
 static const struct api_response *response_of(const struct server_attempt *attempt,
                                               const struct http_result *result, struct decoded *d)
 {
-    if (decode_response(attempt->request, result, d) == 0)
+    if (decode_response(attempt, result, d) == 0)
         return &d->response;
     if (!(server_access(attempt->request->op) & API_WRITES))
         return NULL;

@@ -30,7 +30,7 @@ const struct operation operations[API_OPS] = {
                      .serve = txn_serve_forwarded},
     [API_CLOCK] = {"clock", API_READS | API_MEMBERS_ONLY, ROUTE_HERE, .serve = lease_clock},
     [API_WATCH] = {"watch", API_READS, ROUTE_HERE, .serve = watch_serve},
-    [API_UPGRADE] = {"upgrade", API_WRITES, ROUTE_LEADER, .serve = upgrade_serve},
+    [API_UPGRADE] = {"upgrade", API_WRITES, ROUTE_LEADER, .serve_member = member_upgrade},
     [API_STATUS] = {"status", REPORT, ROUTE_BEST, .serve_member = member_report_status},
     [API_MEMBERS] = {"members", REPORT, ROUTE_BEST, .serve_member = member_report_status},
     [API_NODE] = {"node", REPORT, ROUTE_HERE, .serve = report_node},
