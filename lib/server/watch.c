@@ -136,10 +136,10 @@ static int check_space(const struct watches *ws, struct err *err)
     uint64_t most = ws->server->options.connections_max * 7 / 8;
     if (ws->stopped)
         return err_set(err, ERR_SHUTTING_DOWN, "this node is shutting down");
-    if (ws->open < most)
+    if (ws->open + locks_waiting(ws->server->locks) < most)
         return 0;
     return err_set(err, ERR_OVERLOADED,
-                   "this node has %" PRIu64 " watches, which is the most that its "
+                   "this node has %" PRIu64 " watches and requests for locks, the most that its "
                    "--max-connections allows; try again later, or use another member",
                    most);
 }
