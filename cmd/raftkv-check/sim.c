@@ -204,6 +204,8 @@ static void print_stats(const struct sim_totals *t, double seconds)
     printf("%" PRIu64 " writes (%" PRIu64 " retries answered from the session), %" PRIu64
            " reads, %" PRIu64 " scans, %" PRIu64 " unknown, %" PRIu64 " refused\n",
            t->writes, t->replayed, t->reads, t->scans, t->unknown, t->refused);
+    printf("%" PRIu64 " transactions, %" PRIu64 " locks granted, %" PRIu64 " events watched\n",
+           t->transactions, t->locks, t->watched);
     printf("faults:");
     for (int i = 0; i < SIM_FAULT_KINDS; i++)
         printf("%s %s %" PRIu64, i ? "," : "", sim_fault_word((enum sim_fault_kind)i),

@@ -57,7 +57,10 @@ void sim_totals_add(struct sim_totals *t, const struct sim_result *r)
                              .scans = r->scans,
                              .unknown = r->unknown,
                              .refused = r->refused,
-                             .replayed = r->replayed};
+                             .replayed = r->replayed,
+                             .transactions = r->transactions,
+                             .locks = r->locks,
+                             .watched = r->watched};
     memcpy(one.faults, r->faults, sizeof(one.faults));
     for (int i = 0; i < MARKS; i++)
         one.marks[i] = r->marks[i] > 0;

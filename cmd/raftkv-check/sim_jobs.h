@@ -15,6 +15,7 @@ struct sim_totals {
     uint64_t seeds, steps, events, virtual_us;
     uint64_t elections, installs, changes, transfers;
     uint64_t writes, reads, scans, unknown, refused, replayed;
+    uint64_t transactions, locks, watched;
     uint64_t faults[SIM_FAULT_KINDS];
     uint64_t marks[MARKS]; /* number of seeds that reached each rare situation */
 };

@@ -57,6 +57,18 @@
     X(SESSION_EXPIRES, "a session expires")                                                        \
     X(SESSION_REPLAYS, "a retried write gets the stored result of its first attempt")              \
     X(SESSION_BEHIND, "a write arrives after a later write of the same client")                    \
+    X(SINCE_REFUSES, "a late retry is refused, because its session has been forgotten")            \
+    X(READ_COMPACTED, "a read asks for a version that is older than the history")                  \
+    X(WATCHER_COMPACTED, "a watcher has fallen behind the history")                                \
+    X(WATCHER_MOVES, "a watcher continues on another node within a version")                       \
+    X(RESULTS_FROM_HISTORY, "the results of a retried transaction are read from the history")      \
+    X(RESULTS_GONE, "the history no longer has those results")                                     \
+    X(LEASE_IN_STEPS, "a lease has more keys than one entry may delete")                           \
+    X(LEASE_DETACHED, "a lease ends after a plain put has taken a key from it")                    \
+    X(WAITER_EXPIRES, "a waiter that is not heard from loses its place")                           \
+    X(WAITER_BEHIND, "a request for a free lock must wait, because another waiter is ahead")       \
+    X(FENCED_OFF, "a client writes behind the fence of a lock that it has lost")                   \
+    X(RENEWAL_PASSES, "a renewal is accepted while other writes are refused")                      \
     X(RESTORED, "a backup is restored")                                                            \
     X(DIVERGED, "a node whose state has diverged is quarantined")                                  \
     X(HEALED, "a snapshot repairs a node that had diverged")                                       \

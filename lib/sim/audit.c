@@ -17,13 +17,27 @@ void audit_start(struct sim_node *n)
 
 /* ---- writes ---- */
 
-void audit_route(struct sim_node *n, size_t bytes, bool deletes, bool forwarded,
+/* Renewals may use twice as much as other writes, and ignore the write buffer. */
+static bool is_overloaded(const struct sim_node *n, enum command_need need, uint64_t backlog,
+                          size_t bytes)
+{
+    const struct ledger *l = &n->ledger;
+    const struct replica_options *o = &n->options;
+    if (need == COMMAND_RENEWS)
+        return l->writes >= 2 * o->pending_writes_max ||
+               backlog + l->write_bytes + bytes >= 2 * o->pending_bytes_max;
+    return l->writes >= o->pending_writes_max ||
+           backlog + l->write_bytes + bytes > o->pending_bytes_max ||
+           backlog + l->write_footprint + l->overlay_bytes > o->overlay_bytes_max;
+}
+
+void audit_route(struct sim_node *n, size_t bytes, enum command_need need, bool forwarded,
                  enum replica_route route, const struct replica_answer *a)
 {
     enum { COPIES = 3 }; /* copies of an entry on disk: log, WAL and kv.db */
-    const struct ledger *l = &n->ledger;
+    struct ledger *l = &n->ledger;
     const struct raft *r = replica_raft(n->replica);
-    bool leads = raft_state(r) == RAFT_LEADER;
+    bool leads = raft_state(r) == RAFT_LEADER, deletes = need != COMMAND_ADDS;
     uint64_t backlog = route == REPLICA_REFUSE ? audit_backlog(n) : 0;
     bool full =
         COPIES * (backlog + l->write_bytes + bytes) > (deletes ? l->delete_space : l->space);
@@ -37,12 +51,13 @@ void audit_route(struct sim_node *n, size_t bytes, bool deletes, bool forwarded,
          leads ? raft_handing_over(r) || n->witness.stalled : forwarded || raft_leader(r) == 0},
         {ERR_DISK_FULL,
          leads && (full || audit_others_lack_space(n, deletes, route != REPLICA_REFUSE))},
-        {ERR_OVERLOADED,
-         leads && (l->writes >= n->options.pending_writes_max ||
-                   backlog + l->write_bytes + bytes > n->options.pending_bytes_max ||
-                   backlog + l->write_footprint + l->overlay_bytes > n->options.overlay_bytes_max)},
+        {ERR_OVERLOADED, leads && is_overloaded(n, need, backlog, bytes)},
     };
-    sim_health_asked(n);
+    if (route == REPLICA_HERE && is_overloaded(n, COMMAND_ADDS, audit_backlog(n), bytes) &&
+        need == COMMAND_RENEWS) {
+        MARK(RENEWAL_PASSES);
+        l->overdrawn = true;
+    }
     bool founded = route == (leads ? REPLICA_HERE : REPLICA_FORWARD);
     for (size_t i = 0; i < sizeof(reasons) / sizeof(reasons[0]); i++) {
         SIM_MUST(n, route == REPLICA_REFUSE || !reasons[i].holds,
@@ -56,22 +71,48 @@ void audit_route(struct sim_node *n, size_t bytes, bool deletes, bool forwarded,
              "refuses a write with the wrong outcome or retryable flag");
 }
 
+/* In format 2, a leader may put off what depends on the format only while it has writes that are
+ * not applied, because one of them may be the upgrade. The model checks what it admits. */
+void audit_admission(const struct sim_node *n, const struct sim_record *r,
+                     const struct replica_answer *refusal)
+{
+    const struct ledger *l = &n->ledger;
+    if (!refusal)
+        return;
+    bool upgraded = n->sim->plan.shift > 0 ||
+                    (l->applied > 0 && state_upgraded(&n->sim->model.after[l->applied].header));
+    bool unsettled = l->writes > 0 || l->applied < raft_last_index(replica_raft(n->replica));
+    SIM_MUST(n,
+             !upgraded && refusal->outcome == OUTCOME_NOT_APPLIED &&
+                 (refusal->retryable ? unsettled && (r->kind == SIM_TXN || r->has_since)
+                                     : refusal->code == ERR_UPGRADE_PENDING && r->kind == SIM_TXN),
+             "refuses a write because of its format without a reason");
+}
+
 /* Cluster time must continue from that of the applied entries, at the rate of the leader's clock. */
+void audit_time(struct sim_node *n, const struct command *c)
+{
+    const struct ledger *l = &n->ledger;
+    uint64_t led_for_ms = (sim_clock(n) - l->led_us) / 1000;
+    SIM_MUST(n, c->cluster_time_ms >= sim_max(l->time_ms, l->led_ms + led_for_ms),
+             "lets cluster time stand still or go backwards");
+    SIM_MUST(n, c->cluster_time_ms <= l->led_max_ms + led_for_ms, "lets cluster time jump ahead");
+    n->sim->time_max_ms = sim_max(n->sim->time_max_ms, c->cluster_time_ms);
+}
+
 void audit_command(struct sim_node *n, struct sim_op *op, const struct command *c)
 {
     struct ledger *l = &n->ledger;
-    uint64_t led_for_ms = (sim_clock(n) - l->led_us) / 1000;
     op->bytes = command_encoded_bytes(c);
     op->weight = op->bytes + (c->op == COMMAND_BATCH ? c->write_count * COMMAND_ROW_BYTES : 0);
+    if (c->op == COMMAND_TXN)
+        op->weight = command_weight(op->replica.entry);
     l->writes++;
     l->write_bytes += op->bytes;
     l->write_footprint += entry_footprint(op->weight);
     SIM_MUST(n, c->wall_ms == l->wall_ms,
              "stamps a write with a time that differs from its wall clock");
-    SIM_MUST(n, c->cluster_time_ms >= sim_max(l->time_ms, l->led_ms + led_for_ms),
-             "lets cluster time stand still or go backwards");
-    SIM_MUST(n, c->cluster_time_ms <= l->led_max_ms + led_for_ms, "lets cluster time jump ahead");
-    n->sim->time_max_ms = sim_max(n->sim->time_max_ms, c->cluster_time_ms);
+    audit_time(n, c);
 }
 
 static void begins_to_lead(struct sim_node *n, uint64_t now_us)
@@ -286,6 +327,10 @@ static void check_requests(const struct sim_node *n, uint64_t wake_us)
                  "leaves a request waiting for an entry that is already applied");
         SIM_MUST(n, r->state != REPLICA_INDEXING || n->witness.reads > 0,
                  "leaves a read waiting for a read index that it has not requested");
+        SIM_MUST(n,
+                 r->state != REPLICA_BATCHED || wake_us <= sim_clock(n) ||
+                     sim_need(&s->model.records[op->record]) != COMMAND_RENEWS,
+                 "holds back the renewal of a lease");
         SIM_MUST(n, r->state != REPLICA_BATCHED || wake_us <= sim_clock(n) + s->plan.heartbeat_us,
                  "leaves a batched request waiting for longer than a heartbeat interval");
     }
@@ -312,7 +357,7 @@ static void check_memory(const struct sim_node *n, const struct raft *r)
              "keeps more of its log in memory than it may");
     SIM_MUST(n,
              f.cache_bytes <=
-                     n->options.cache_bytes_max + n->options.pending_bytes_max + l->largest_bytes ||
+                     n->options.cache_bytes_max + audit_pending_max(n) + l->largest_bytes ||
                  f.cache_entries == raft_last_index(r) - durable,
              "exceeds its memory bound with entries that are already on its disk");
     SIM_MUST(n,

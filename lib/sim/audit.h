@@ -17,6 +17,7 @@
 
 struct sim_node;
 struct sim_op;
+struct sim_record;
 struct sim_exchange;
 
 struct ledger_peer {
@@ -55,6 +56,7 @@ struct ledger {
     uint64_t overlay_us;               /* when the write buffer last shrank or was under 75% full */
     uint64_t own_bytes, own_footprint; /* size of the unapplied commands of its term as leader */
     uint64_t largest_bytes;            /* size of the largest entry that it wrote as leader */
+    bool overdrawn; /* it has accepted a renewal beyond the limits of other writes */
     bool truncated, members_changed;
 
     uint64_t space, delete_space, handed_over_us;
@@ -81,8 +83,12 @@ struct ledger {
 void audit_start(struct sim_node *n);
 void audit_step(struct sim_node *n, const struct raft_event *event, const struct raft_update *u);
 void audit_rest(struct sim_node *n); /* called between two calls into the replica */
-void audit_route(struct sim_node *n, size_t bytes, bool deletes, bool forwarded,
+void audit_route(struct sim_node *n, size_t bytes, enum command_need need, bool forwarded,
                  enum replica_route route, const struct replica_answer *a);
+/* `refusal` is NULL if replica_admits has admitted the write. */
+void audit_admission(const struct sim_node *n, const struct sim_record *r,
+                     const struct replica_answer *refusal);
+void audit_time(struct sim_node *n, const struct command *c); /* a leader has stamped a command */
 void audit_command(struct sim_node *n, struct sim_op *op, const struct command *c);
 void audit_answer(struct sim_node *n, const struct sim_op *op, const struct replica_answer *a);
 /* the read goes to the state machine */
@@ -127,6 +133,7 @@ bool audit_flush_hangs(const struct sim_node *n);
 void audit_condition(const struct sim_node *n, enum peer_condition told);
 void audit_own_written(struct sim_node *n, const struct entry *e);
 void audit_own_applied(struct sim_node *n, const struct replica_applied_entry *e);
+uint64_t audit_pending_max(const struct sim_node *n); /* the limit on pending bytes */
 /* An upper bound on the backlog of unapplied writes that a leader may count against its limits. */
 uint64_t audit_backlog(const struct sim_node *n);
 

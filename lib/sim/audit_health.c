@@ -50,20 +50,28 @@ void audit_condition(const struct sim_node *n, enum peer_condition told)
 
 /* ---- memory ---- */
 
+uint64_t audit_pending_max(const struct sim_node *n)
+{
+    return (n->ledger.overdrawn ? 2 : 1) * n->options.pending_bytes_max;
+}
+
 /* The memory bound applies whether or not clients are still waiting. It allows for two extra
  * entries: admission counts only a write's key and value, so the last write may exceed the
- * limit, and so may an entry that expires sessions. */
+ * limit, and so may an entry that expires sessions. In format 3 there may also be a tick. */
 void audit_own_written(struct sim_node *n, const struct entry *e)
 {
     struct ledger *l = &n->ledger;
+    struct command own;
     if (raft_state(replica_raft(n->replica)) != RAFT_LEADER)
         return;
+    if (!sim_check_proposed(n, e) && command_decode(slice_of(e->data, e->size), &own, NULL) == 0)
+        audit_time(n, &own);
     l->largest_bytes = sim_max(l->largest_bytes, e->size);
     l->own_bytes += e->size;
     l->own_footprint += entry_footprint(command_weight(e));
     SIM_MUST(n,
-             l->own_bytes <=
-                 n->options.pending_bytes_max + n->options.cache_bytes_max + 2 * l->largest_bytes,
+             l->own_bytes <= audit_pending_max(n) + n->options.cache_bytes_max +
+                                 (2 + sim_model_upgraded(n->sim)) * l->largest_bytes,
              "lets its unapplied log grow beyond the memory bound");
 }
 

@@ -9,6 +9,7 @@
  */
 
 #include "lib/base/check.h"
+#include "lib/base/mem.h"
 #include "lib/sim/sim_internal.h"
 #include "lib/store/restore.h"
 
@@ -34,7 +35,9 @@ static struct apply_result apply(struct sim_node *n, struct state *state,
 {
     struct sim_command made;
     struct apply_result result;
-    sim_command_make(&made, r, record);
+    sim_command_make(n->sim, &made, r, record);
+    made.command.has_since = false;
+    made.command.since = 0;
     struct entry *e = entry_for(state, &made.command);
     uint64_t at = prng_below(&n->sim->backups, e->size);
     e->data[at] ^= 1;
@@ -47,11 +50,29 @@ static struct apply_result apply(struct sim_node *n, struct state *state,
     return result;
 }
 
+/* Changes one property of a transaction's step, if it has one that can be changed freely. */
+static bool alter_step(struct sim_step *step)
+{
+    if (step->lease > 0)
+        step->lease++;
+    else if (step->ttl_ms > 0)
+        step->ttl_ms++;
+    else if (step->number > 0 || step->kind == TXN_ADD)
+        step->number++;
+    else
+        return false;
+    return true;
+}
+
 /* Changes one property of the write. */
 static void alter(struct prng *g, struct sim_record *r, uint64_t *record)
 {
     uint64_t how = prng_below(g, 3);
-    if (how == 0 && r->value_bytes > 0 && !sim_only_deletes(r))
+    if (r->kind == SIM_TXN) {
+        r->txn = mem_dup(r->txn, sizeof(*r->txn) + r->txn->count * sizeof(r->txn->steps[0]));
+        if (!alter_step(&r->txn->steps[prng_below(g, r->txn->count)]))
+            r->kind = SIM_PUT;
+    } else if (how == 0 && r->value_bytes > 0 && sim_need(r) == COMMAND_ADDS)
         ++*record;
     else if (how == 1 && r->condition == CONDITION_VERSION)
         r->expected++;
@@ -76,11 +97,14 @@ static void ask_again(struct sim_node *n, struct state *state, const struct sess
     alter(&s->backups, &altered, &other);
     SIM_MUST(n, apply(n, state, &altered, other).status == ERR_SEQ_REUSED,
              "treats a different write with the same sequence number as a retry");
+    mem_free(altered.txn);
     older.seq--;
     SIM_MUST(n, older.seq == 0 || apply(n, state, &older, record).status == ERR_SEQ_OLD,
              "accepts a write with a lower sequence number than its session has seen");
     SIM_MUST(n, digest_equal(before, sessions_now(state)),
              "changes a session through a write that it refuses");
+    if (session->status == SESSION_WAITS) /* it has no response yet */
+        return;
     struct apply_result again = apply(n, state, &same, record);
     SIM_MUST(n,
              again.replayed && again.status == session->status &&
@@ -138,7 +162,7 @@ static void crowd(struct sim_node *n, struct state *state, struct base_map *map)
     }
 }
 
-/* Restores as lib/store/restore.c does: the index jumps ahead, and all sessions end. */
+/* Restores as lib/store/restore.c does: the index jumps ahead, and the sessions and history end. */
 static void restore(struct sim *s)
 {
     struct sim_backup *b = &s->backup;
@@ -152,11 +176,18 @@ static void restore(struct sim *s)
         ask_again(n, state, &image.sessions[image.session_count - 1 - i]);
     image.applied += RESTORE_STEP;
     image.session_count = 0;
+    state_header_restore(&image.header, image.applied);
     state_reset(state, &image);
     SIM_MUST(n,
-             sim_model_scan(s, state, b->index, &sim_scan_all) == 0 &&
+             sim_model_scan(s, state, b->index, &sim_scan_all, 0) == 0 &&
                  state_session_count(state) == 0,
              "has made a backup that does not restore correctly");
+    SIM_MUST(n,
+             !state_upgraded(&image.header) ||
+                 (image.header.floor == state_version(state) &&
+                  image.header.forgotten >= b->index + s->plan.shift &&
+                  sim_model_read_leases(s, state, b->index) == 0),
+             "restores a backup with its former history or sessions, or without its leases");
     if (prng_chance(&s->backups, 1, 16)) {
         base_map_image(b->copy, &image);
         state_reset(state, &image);

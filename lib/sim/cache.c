@@ -17,7 +17,16 @@ static bool is_raw(const struct sim_op *op)
 
 static uint32_t body_of(const struct sim_op *op, struct sim_version version)
 {
-    return (uint32_t)(2 * version.record) + is_raw(op);
+    return (uint32_t)(2 * version.value.record) + is_raw(op);
+}
+
+/* The response changes with the upgrade, because rows gain fields. */
+static struct sim_version row_at(const struct sim *s, uint32_t key, raft_index index)
+{
+    struct sim_version row = sim_model_version(s, key, index + s->plan.shift);
+    if (row.version > 0 && !state_upgraded(&s->model.after[index].header))
+        row.created = row.writes = 0;
+    return row;
 }
 
 bool sim_cache_find(struct sim_node *n, struct sim_op *op)
@@ -25,7 +34,7 @@ bool sim_cache_find(struct sim_node *n, struct sim_op *op)
     struct sim *s = n->sim;
     const struct sim_record *r = &s->model.records[op->record];
     struct read_answer a = {.raw = is_raw(op)};
-    if (r->kind != SIM_GET)
+    if (r->kind != SIM_GET || r->at > 0)
         return false;
     buf_clear(&n->cached_body);
     read_cache_expect(n->cache, sim_key(r->key));
@@ -33,15 +42,16 @@ bool sim_cache_find(struct sim_node *n, struct sim_op *op)
         return false;
     MARK(CACHE_HIT);
     SIM_MUST(n, a.index == n->handed, "answers from its read cache with a wrong index");
-    struct sim_version want = sim_model_version(s, r->key, a.index);
+    struct sim_version want = row_at(s, r->key, a.index);
     uint32_t body = body_of(op, want);
-    if (want.record == 0 || a.version != want.index ||
-        a.timestamp_ms != s->model.results[want.index].timestamp_ms ||
-        n->cached_body.len != sizeof(body) || memcmp(n->cached_body.data, &body, sizeof(body)) != 0)
+    if (want.value.record == 0 || a.version != want.version ||
+        a.timestamp_ms != want.timestamp_ms || a.created != want.created ||
+        a.writes != want.writes || n->cached_body.len != sizeof(body) ||
+        memcmp(n->cached_body.data, &body, sizeof(body)) != 0)
         sim_violated(s,
                      "n%" PRIu64 " serves a wrong value from its read cache: k%02u at %" PRIu64
                      " has version %" PRIu64 ", and was last changed at %" PRIu64,
-                     n->id, r->key, a.index, a.version, want.index);
+                     n->id, r->key, a.index, a.version, want.version);
     op->evaluated_at = a.index;
     return true;
 }
@@ -51,16 +61,19 @@ void sim_cache_keep(struct sim_node *n, const struct sim_op *op)
 {
     const struct sim *s = n->sim;
     const struct sim_record *r = &s->model.records[op->record];
-    if (r->kind != SIM_GET)
+    if (r->kind != SIM_GET || r->at > 0)
         return;
-    struct sim_version found = sim_model_version(s, r->key, op->evaluated_at);
-    if (found.record == 0)
+    struct sim_version found = row_at(s, r->key, op->evaluated_at);
+    if (found.value.record == 0)
         return;
     uint32_t body = body_of(op, found);
     struct read_answer a = {
         .raw = is_raw(op),
-        .version = found.index,
-        .timestamp_ms = s->model.results[found.index].timestamp_ms,
+        .leased = found.lease > 0,
+        .created = found.created,
+        .writes = found.writes,
+        .version = found.version,
+        .timestamp_ms = found.timestamp_ms,
         .index = op->evaluated_at,
     };
     read_cache_keep(n->cache, sim_key(r->key), &a, slice_of(&body, sizeof(body)));

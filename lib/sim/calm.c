@@ -33,7 +33,9 @@ void sim_calm_answered(struct sim *s, const struct sim_op *op)
     if (!(s->prompt & witness_bit(n->id)))
         return;
     bool may_wait = !r->write && n != leader_of(s) && (r->min_index > 0 || r->index > op->last);
-    SIM_MUST(n, op->answer.code == 0 || op->answer.code == ERR_OVERLOADED,
+    SIM_MUST(n,
+             op->answer.code == 0 || op->answer.code == ERR_OVERLOADED ||
+                 op->answer.code == ERR_UPGRADE_PENDING,
              "refuses a request in the calm phase");
     SIM_MUST(n, s->now_us - op->called_us <= SIM_PROMPT_US + may_wait * 2 * s->plan.heartbeat_us,
              "lets a request wait for a timer in the calm phase");
@@ -164,6 +166,8 @@ void sim_calm(struct sim *s)
         wiped |= s->nodes[id].wiped ? witness_bit(id) : 0;
     sim_health_calm(s, sets, wiped);
     serve(s, sets.members & ~wiped);
+    sim_locks_calm(s);
+    sim_leftovers_end(s);
     if (s->plan.session_ttl_ms < SIM_SESSION_MS)
         sessions_end(s);
     s->prompt = 0;

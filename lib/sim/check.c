@@ -48,29 +48,53 @@ static void grow_known(struct sim_check *c)
     mem_free(old.known);
 }
 
-void sim_check_written(struct sim_node *n, const struct entry *e)
+static struct sim_known *note_known(struct sim_check *c, const struct entry *e)
 {
-    struct sim_check *c = &n->sim->check;
-    n->written_bytes += sim_entry_bytes(n->sim, e);
     if (2 * c->known_count >= c->known_space)
         grow_known(c);
     struct sim_known *k = find_known(c, e->index, e->term);
     if (k->index == 0) {
-        *k = (struct sim_known){
-            .index = e->index, .at_us = n->sim->now_us, .term = e->term, .crc = e->crc};
+        *k = (struct sim_known){.index = e->index, .term = e->term, .crc = e->crc};
         c->known_count++;
-    } else if (k->crc != e->crc) {
+    }
+    return k;
+}
+
+void sim_check_written(struct sim_node *n, const struct entry *e)
+{
+    struct sim_known *k = note_known(&n->sim->check, e);
+    n->written_bytes += sim_entry_bytes(n->sim, e);
+    k->at_us = k->at_us ? k->at_us : n->sim->now_us;
+    if (k->crc != e->crc)
         sim_violated(n->sim,
                      "Log Matching: n%" PRIu64 " writes a different entry at index %" PRIu64
                      " with the same term %" PRIu64,
                      n->id, e->index, e->term);
+}
+
+bool sim_check_proposed(struct sim_node *n, const struct entry *e)
+{
+    struct sim *s = n->sim;
+    for (const struct sim_op *op = s->ops; op < s->ops + s->op_made; op++) {
+        if (op->held && op->replica.entry == e && op->at == n->id) {
+            struct sim_known *k = note_known(&s->check, e);
+            k->record = op->record;
+            k->asked_us = op->called_us;
+            return true;
+        }
     }
+    return false;
+}
+
+const struct sim_known *sim_check_known(const struct sim *s, const struct entry *e)
+{
+    return find_known(&s->check, e->index, e->term);
 }
 
 uint64_t sim_check_age_us(const struct sim *s, raft_index index, raft_term term)
 {
     const struct sim_known *k = find_known(&s->check, index, term);
-    return k->index > 0 ? s->now_us - k->at_us : 0;
+    return k->at_us > 0 ? s->now_us - k->at_us : 0;
 }
 
 static bool on_disk(const struct sim_node *n, raft_index index, raft_term term)

@@ -142,8 +142,12 @@ void sim_client_lost(struct sim_node *n, struct sim_op *op)
 static void write_here(struct sim_node *n, struct sim_op *op, const struct sim_record *r)
 {
     struct sim_command made;
-    sim_command_make(&made, r, op->record);
-    if (replica_admits(n->replica, &made.command, &op->answer)) {
+    sim_command_make(n->sim, &made, r, op->record);
+    SIM_MUST(n, command_need(&made.command) == sim_need(r),
+             "misjudges whether a write adds, frees or renews");
+    bool admitted = replica_admits(n->replica, &made.command, &op->answer);
+    audit_admission(n, r, admitted ? NULL : &op->answer);
+    if (admitted) {
         op->held = true;
         replica_write_request(n->replica, &op->replica, &made.command, sim_clock(n));
         audit_command(n, op, &made.command);
@@ -166,10 +170,12 @@ static void call_write(struct sim_node *n, struct sim_op *op, bool forwarded)
         return;
     }
     size_t bytes = sim_key(r->key).len + r->value_bytes;
-    bool deletes = sim_only_deletes(r);
-    enum replica_route route = replica_route_write(
-        n->replica, bytes, deletes ? COMMAND_FREES : COMMAND_ADDS, forwarded, &leader, &op->answer);
-    audit_route(n, bytes, deletes, forwarded, route, &op->answer);
+    enum command_need need = sim_need(r);
+    enum replica_route route =
+        replica_route_write(n->replica, bytes, need, forwarded, &leader, &op->answer);
+    if (r->kind != SIM_TXN || sim_model_upgraded(n->sim))
+        sim_health_asked(n);
+    audit_route(n, bytes, need, forwarded, route, &op->answer);
     switch (route) {
     case REPLICA_HERE: write_here(n, op, r); break;
     case REPLICA_FORWARD: sim_forward_submit(n, op, bytes); break;
@@ -227,7 +233,7 @@ static struct sim_client *client_of(struct sim *s, const struct sim_record *r)
     return &s->clients[r->client];
 }
 
-static void wake(struct sim *s, struct sim_client *c, uint64_t at_us)
+void sim_client_wake(struct sim *s, struct sim_client *c, uint64_t at_us)
 {
     sim_push(s, at_us, SIM_CLIENT, c->number, ++c->turn);
 }
@@ -249,14 +255,16 @@ static void idle(struct sim *s, struct sim_client *c)
     c->turn++;
     if (c->number == SIM_PROBE && c->only == 0)
         return;
-    wake(s, c, s->now_us + rest_us(s, c) + sim_draw(&s->client, 0, 2 * s->plan.think_us));
+    uint64_t think_us = sim_is_locker(s, c->number) ? sim_locker_rest_us(s, c->number)
+                                                    : sim_draw(&s->client, 0, 2 * s->plan.think_us);
+    sim_client_wake(s, c, s->now_us + rest_us(s, c) + think_us);
 }
 
 static void try(struct sim *s, struct sim_client *c)
 {
     struct sim_op *op = sim_op_new(s);
     if (!op) {
-        wake(s, c, s->now_us + SIM_BACK_OFF_US);
+        sim_client_wake(s, c, s->now_us + SIM_BACK_OFF_US);
         c->op_generation = 0;
         return;
     }
@@ -273,7 +281,7 @@ static void try(struct sim *s, struct sim_client *c)
     op->at = c->node;
     op->timeout_us = s->plan.timeout_us;
     c->op_generation = op->generation;
-    wake(s, c, s->now_us + s->plan.timeout_us + SIM_MARGIN_US + 2 * s->plan.call_us);
+    sim_client_wake(s, c, s->now_us + s->plan.timeout_us + SIM_MARGIN_US + 2 * s->plan.call_us);
     if (sim_chance(&s->client, SIM_CALL_LOST) && !s->calm)
         sim_op_free(s, op);
     else
@@ -297,13 +305,13 @@ static void give_up(struct sim *s, struct sim_client *c, bool failed)
     idle(s, c);
 }
 
-/* Whether a client that got no answer goes away and retries after its session has expired. It
- * never does so with a session's first write, which would simply start a new session and be
- * applied. Client 1 always stays, so that some client keeps sending requests. */
+/* Whether a client that got no answer goes away and retries after its session has expired. In
+ * format 2 it never does so with a session's first write, which would simply start a new session
+ * and be applied. Client 1 always stays, so that some client keeps sending requests. */
 static bool goes_away(struct sim *s, const struct sim_client *c, const struct sim_record *r)
 {
-    return c->doubt && c->number > 1 && r->session > 0 && r->seq > 1 && !s->calm &&
-           sim_has(s, SIM_WITH_RETURNS) && prng_chance(&s->returns, 1, 8);
+    return c->doubt && c->number > 1 && r->session > 0 && (r->seq > 1 || sim_model_upgraded(s)) &&
+           !s->calm && sim_has(s, SIM_WITH_RETURNS) && prng_chance(&s->returns, 1, 8);
 }
 
 /* How long a client stays away: either until its session has certainly expired, or until about
@@ -341,112 +349,10 @@ static void again(struct sim *s, struct sim_client *c, bool may_be_applied)
     }
     if (goes_away(s, c, r)) {
         sim_note(s, 0, "client %u goes away", c->number);
-        wake(s, c, s->now_us + away_us(s));
+        sim_client_wake(s, c, s->now_us + away_us(s));
         return;
     }
-    wake(s, c, s->now_us + sim_draw(&s->client, 1000, SIM_BACK_OFF_US));
-}
-
-static void draw_condition(struct sim *s, struct sim_record *r)
-{
-    const struct sim_versions *v = &s->model.keys[r->key];
-    uint64_t version =
-        v->count > 0 && v->items[v->count - 1].record > 0 ? v->items[v->count - 1].index : 0;
-    bool right = prng_chance(&s->client, 2, 3);
-    if (!sim_has(s, SIM_WITH_CONDITIONS) || !sim_chance(&s->client, s->plan.condition_share))
-        return;
-    /* may be the index of a delete */
-    uint64_t last = v->count > 0 ? v->items[v->count - 1].index : 1;
-    const uint64_t near[] = {0, last - 1, last, last + 1, last + (UINT64_C(1) << 32)};
-    r->expected = right ? version : near[prng_below(&s->client, 5)];
-    r->expected += r->expected == 0 && r->kind == SIM_DELETE;
-    r->condition = r->expected == 0 ? CONDITION_ABSENT : CONDITION_VERSION;
-}
-
-/* May turn a put into a batch. It uses a separate generator. Batches cannot have conditions. */
-static void draw_batch(struct sim *s, struct sim_record *r)
-{
-    uint32_t space = s->plan.keys - r->key < SIM_SPAN_MAX ? s->plan.keys - r->key : SIM_SPAN_MAX;
-    if (r->kind != SIM_PUT || r->condition != CONDITION_NONE || !sim_has(s, SIM_WITH_BATCHES) ||
-        !prng_chance(&s->batches, 1, 4) ||
-        (r->value_bytes + 32) * s->plan.value_scale * SIM_SPAN_MAX > LIMIT_BATCH_BYTES)
-        return;
-    r->kind = SIM_BATCH;
-    r->span = 1 + (uint32_t)prng_below(&s->batches, space);
-    for (uint32_t i = 1; i < r->span; i++)
-        if (prng_chance(&s->batches, 1, 3))
-            r->deletes |= 1u << i;
-}
-
-static void draw_write(struct sim *s, struct sim_client *c, struct sim_record *r)
-{
-    bool session = sim_chance(&s->client, s->plan.session_share);
-    /* A delete needs a session: with neither a value nor a session, the model could not identify
-     * it. */
-    bool deletes = prng_chance(&s->client, 1, 6) && session && sim_has(s, SIM_WITH_SESSIONS);
-    uint32_t more = (uint32_t)prng_below(&s->client, s->plan.value_bytes + 1);
-    /* progress is guaranteed only for values that every member accepts */
-    if (s->only_writes && s->succeeded == 0)
-        more %= (uint32_t)(LIMIT_VALUE_BYTES_DEFAULT / s->plan.value_scale - sizeof(uint64_t));
-    r->kind = deletes ? SIM_DELETE : SIM_PUT;
-    r->value_bytes = deletes ? 0 : (uint32_t)sizeof(uint64_t) + more;
-    draw_condition(s, r);
-    draw_batch(s, r);
-    if (!sim_has(s, SIM_WITH_SESSIONS) || !session)
-        return;
-    if (c->session == 0) {
-        c->session = sim_model_session(s);
-        c->seq = 0;
-        c->known = false;
-    }
-    r->session = c->session;
-    c->seq += c->known && sim_chance(&s->client, 10) ? UINT64_C(1) << 32 : 1;
-    r->seq = c->seq;
-    /* The sequence number identifies this write, so it need not begin with a value. */
-    r->deletes |= r->kind == SIM_BATCH && prng_chance(&s->batches, 1, 3);
-    r->value_bytes = sim_chance(&s->client, 50) ? 0 : r->value_bytes;
-}
-
-static uint8_t draw_bound(struct sim *s)
-{
-    return prng_chance(&s->limits, 1, 3) ? (uint8_t)prng_below(&s->limits, s->plan.keys)
-                                         : SIM_NO_KEY;
-}
-
-static void draw_scan(struct sim *s, struct sim_scan *q)
-{
-    struct prng *g = &s->limits;
-    *q = sim_scan_all;
-    q->prefix = draw_bound(s);
-    q->start = draw_bound(s);
-    q->end = draw_bound(s);
-    q->after = draw_bound(s);
-    q->reverse = prng_chance(g, 1, 2);
-    q->keys_only = prng_chance(g, 1, 3);
-    if (prng_chance(g, 1, 2))
-        q->limit = 1 + (uint32_t)prng_below(g, 4);
-    if (prng_chance(g, 1, 3))
-        q->bytes_max = 1 + (uint32_t)prng_below(g, 40 + 2 * (uint64_t)s->plan.value_bytes);
-}
-
-static void draw_read(struct sim *s, struct sim_record *r)
-{
-    bool scans = sim_chance(&s->client, s->plan.scan_share);
-    bool bounded = prng_chance(&s->client, 1, 2), waits = prng_chance(&s->client, 1, 8);
-    r->kind = scans && sim_has(s, SIM_WITH_SCANS) ? SIM_SCAN : SIM_GET;
-    r->mode = (enum replica_read_mode)prng_below(&s->client, 3);
-    if (r->mode == REPLICA_STALE && bounded) /* from far below a round trip to a second */
-        r->max_stale_us = UINT64_C(1) << sim_draw(&s->client, 0, 20);
-    if (waits)
-        r->min_index = s->check.commit + (s->calm ? 0 : prng_below(&s->client, 8) / 7);
-    if (r->kind == SIM_SCAN)
-        draw_scan(s, &r->scan);
-}
-
-static void draw_probe(const struct sim_client *c, struct sim_record *r)
-{
-    r->kind = c->reads ? SIM_GET : SIM_PUT;
-    r->value_bytes = c->reads ? 0 : sizeof(uint64_t);
+    sim_client_wake(s, c, s->now_us + sim_draw(&s->client, 1000, SIM_BACK_OFF_US));
 }
 
 static void begin(struct sim *s, struct sim_client *c)
@@ -454,15 +360,10 @@ static void begin(struct sim *s, struct sim_client *c)
     struct sim_record r = {.client = c->number, .floor = s->model.floor, .asked_us = s->now_us};
     bool reads = sim_chance(&s->client, s->plan.read_share);
     bool enough = !s->calm && s->setup.requests > 0 && s->model.record_count >= s->setup.requests;
-    if (enough || (s->quiet && c->number != SIM_PROBE))
+    bool awake = c->number == SIM_PROBE || (s->locks.awake && sim_is_locker(s, c->number));
+    if (enough || (s->quiet && !awake))
         return;
-    r.key = (uint32_t)prng_below(&s->client, s->plan.keys);
-    if (c->number == SIM_PROBE)
-        draw_probe(c, &r);
-    else if (reads && sim_has(s, SIM_WITH_READS) && !s->only_writes)
-        draw_read(s, &r);
-    else
-        draw_write(s, c, &r);
+    sim_request_draw(s, c, &r, reads);
     c->record = sim_model_record(s, &r);
     s->result->requests++;
     c->tries = 0;
@@ -472,22 +373,38 @@ static void begin(struct sim *s, struct sim_client *c)
 
 /* ---- answers to clients ---- */
 
+/* The request waits for a lock, and is sent again with the same sequence number. */
+static void waits(struct sim *s, struct sim_client *c, const struct sim_record *r)
+{
+    c->op_generation = c->tries = 0;
+    sim_client_wake(s, c, s->now_us + sim_locker_waits(s, r));
+}
+
 static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
 {
-    int status = op->answer.result.status;
-    if (status != 0 && status != ERR_PRECONDITION_FAILED) { /* a session error */
-        if (status != ERR_SESSION_UNKNOWN || s->model.records[op->record].seq == 1)
+    const struct sim_record *r = &s->model.records[op->record];
+    const struct apply_result *result = &op->answer.result;
+    if (sim_is_session_error(result->status)) {
+        if (result->status != ERR_SESSION_UNKNOWN || (r->seq == 1 && !sim_model_upgraded(s)))
             sim_violated(s, "client c%u receives the error %s for sequence number %" PRIu64,
-                         c->session, err_name(status), s->model.records[op->record].seq);
-        bool failed = replica_refusal_outcome(status) == OUTCOME_NOT_APPLIED;
+                         c->session, err_name(result->status), r->seq);
+        bool failed = replica_refusal_outcome(result->status) == OUTCOME_NOT_APPLIED;
         give_up(s, c, failed); /* the client trusts the reported outcome */
         c->session = 0;
         return;
     }
-    sim_model_told(s, op, op->answer.result.replayed);
+    if (result->status == ERR_AGAIN) {
+        waits(s, c, r);
+        return;
+    }
+    sim_model_told(s, op, result->replayed);
+    if (sim_is_locker(s, c->number))
+        sim_locker_told(s, r, result);
     s->result->writes++;
-    s->result->replayed += op->answer.result.replayed;
-    s->succeeded += s->frozen_us > 0 && s->model.records[op->record].asked_us >= s->frozen_us;
+    s->result->transactions += r->kind == SIM_TXN;
+    s->result->replayed += result->replayed;
+    /* The requests of lockers are not progress, because some pass where other writes are refused. */
+    s->succeeded += s->frozen_us > 0 && r->asked_us >= s->frozen_us && !sim_is_locker(s, c->number);
     c->known = true;
     c->only = 0;
     idle(s, c);
@@ -495,7 +412,8 @@ static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
 
 static void note_answer(struct sim *s, const struct sim_op *op, const struct sim_record *r)
 {
-    static const char *const kinds[] = {"put", "delete", "batch", "get", "scan"};
+    static const char *const kinds[] = {"put", "delete", "batch", "txn",   "upgrade",
+                                        "get", "scan",   "look",  "leases"};
     int code = op->answer.code ? op->answer.code : op->answer.result.status;
     if (op->answer.code != 0)
         sim_note(s, op->at, "client %u, %s k%02u: %s", r->client, kinds[r->kind], r->key,
@@ -514,6 +432,9 @@ static void answered(struct sim *s, struct sim_op *op)
         return;
     if (s->setup.trace)
         note_answer(s, op, r);
+    if (op->answer.code == 0)
+        c->seen = sim_max(c->seen, s->plan.shift + (op->replica.write ? op->answer.result.index
+                                                                      : op->evaluated_at));
     if (op->answer.code != 0) {
         again(s, c, op->answer.outcome != OUTCOME_NOT_APPLIED);
     } else if (op->replica.write) {
@@ -569,8 +490,8 @@ void sim_clients_make(struct sim *s)
     s->op_free_count = SIM_OPS;
     for (uint32_t i = 1; i <= s->plan.clients; i++) {
         s->clients[i].number = i;
-        wake(s, &s->clients[i],
-             sim_draw(&s->client, s->now_us + s->setup.from_us, s->plan.think_us));
+        sim_client_wake(s, &s->clients[i],
+                        sim_draw(&s->client, s->now_us + s->setup.from_us, s->plan.think_us));
     }
 }
 

@@ -336,5 +336,6 @@ void sim_end(struct sim *s)
     for (uint32_t i = 0; i < c->count; i++)
         if (!s->nodes[c->members[i].id].wiped)
             sim_model_state(&s->nodes[c->members[i].id]);
+    sim_watchers_catch_up(s, sim_leader(s));
     sim_model_end(s);
 }

@@ -1,4 +1,6 @@
 /* The keys and values that clients write, and the command for a record. */
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "lib/base/check.h"
@@ -48,6 +50,14 @@ bool sim_key_is(struct slice text, uint32_t key)
     return text.len == keys[key].len && memcmp(text.data, keys[key].data, text.len) == 0;
 }
 
+uint32_t sim_key_number(struct slice text)
+{
+    uint32_t key = 0;
+    while (key < SIM_KEYS_MAX && !sim_key_is(text, key))
+        key++;
+    return key;
+}
+
 /* A value consists of its record's number, repeated. */
 static struct slice value_make(uint64_t record, uint32_t bytes, uint8_t out[SIM_VALUE_BYTES])
 {
@@ -57,18 +67,35 @@ static struct slice value_make(uint64_t record, uint32_t bytes, uint8_t out[SIM_
     return slice_of(out, bytes);
 }
 
-bool sim_value_is(const struct sim *s, struct slice value, uint64_t record)
+struct slice sim_value_text(const struct sim *s, struct sim_value value,
+                            uint8_t out[SIM_VALUE_BYTES])
 {
-    if (value.len != s->model.records[record].value_bytes)
-        return false;
-    return value.len == 0 ||
-           (memcmp(value.data, &record, sizeof(record)) == 0 &&
-            memcmp(value.data, value.data + sizeof(record), value.len - sizeof(record)) == 0);
+    if (value.numeric)
+        return slice_of(out,
+                        (size_t)snprintf((char *)out, SIM_VALUE_BYTES, "%" PRId64, value.number));
+    return value_make(value.record, value.record ? s->model.records[value.record].value_bytes : 0,
+                      out);
 }
 
-bool sim_only_deletes(const struct sim_record *r)
+bool sim_value_is(const struct sim *s, struct slice text, struct sim_value value)
 {
-    return r->kind == SIM_DELETE || (r->kind == SIM_BATCH && r->deletes + 1 == 1u << r->span);
+    uint8_t digits[SIM_VALUE_BYTES];
+    const size_t word = sizeof(value.record);
+    if (value.numeric)
+        return slice_compare(text, sim_value_text(s, value, digits)) == 0;
+    if (text.len != s->model.records[value.record].value_bytes)
+        return false;
+    return text.len == 0 || (memcmp(text.data, &value.record, word) == 0 &&
+                             memcmp(text.data, text.data + word, text.len - word) == 0);
+}
+
+enum command_need sim_need(const struct sim_record *r)
+{
+    if (r->kind == SIM_TXN)
+        return sim_txn_need(r->txn);
+    return r->kind == SIM_DELETE || (r->kind == SIM_BATCH && r->deletes + 1 == 1u << r->span)
+               ? COMMAND_FREES
+               : COMMAND_ADDS;
 }
 
 /* Formats a client id such as "c17", writing backwards from the end of `out`. */
@@ -81,14 +108,31 @@ static struct slice session_text(uint32_t session, char out[COMMAND_CLIENT_BYTES
     return slice_of(&out[at], COMMAND_CLIENT_BYTES - at);
 }
 
-void sim_command_make(struct sim_command *out, const struct sim_record *r, uint64_t record)
+void sim_command_make(const struct sim *s, struct sim_command *out, const struct sim_record *r,
+                      uint64_t record)
 {
     struct command *c = &out->command;
     struct slice value = value_make(record, r->value_bytes, out->value);
-    *c = (struct command){.condition = r->condition, .expected = r->expected, .seq = r->seq};
+    *c = (struct command){.condition = r->condition,
+                          .expected = r->expected,
+                          .seq = r->seq,
+                          .has_since = r->has_since,
+                          .since = r->since};
     if (r->session > 0)
         c->client = session_text(r->session, out->client);
     buf_init(&out->writes, LIMIT_BATCH_BYTES);
+    if (r->kind == SIM_UPGRADE) {
+        c->op = COMMAND_UPGRADE;
+        return;
+    }
+    if (r->kind == SIM_TXN) {
+        sim_txn_encode(s, r->txn, &out->writes);
+        c->op = COMMAND_TXN;
+        c->steps = slice_of(out->writes.data, out->writes.len);
+        c->queue = r->txn->queue;
+        c->waiter = r->txn->waiter;
+        return;
+    }
     if (r->kind != SIM_BATCH) {
         c->op = r->kind == SIM_PUT ? COMMAND_PUT : COMMAND_DELETE;
         c->key = keys[r->key];

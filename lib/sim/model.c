@@ -49,53 +49,75 @@ uint32_t sim_model_session_of(struct sim *s, struct slice client)
 }
 
 /* Finds the record from which a command was made. */
-static uint64_t record_of(struct sim *s, const struct command *c, uint32_t session)
+static uint64_t record_of(struct sim *s, const struct entry *e, const struct command *c,
+                          uint32_t session)
 {
     const struct sim_model *m = &s->model;
-    uint64_t record = 0;
-    struct command_write first = {.op = c->op, .value = c->value};
-    struct slice rest = c->writes;
-    if (c->op == COMMAND_BATCH)
-        command_write_next(&rest, &first);
-    if (first.value.len >= sizeof(record)) {
-        memcpy(&record, first.value.data, sizeof(record));
-    } else {
-        record = m->record_count;
-        while (record > 0 &&
-               (m->records[record].session != session || m->records[record].seq != c->seq))
-            record--;
-    }
-    if (record == 0 || record > m->record_count)
-        sim_violated(s, "an entry contains a value that no client wrote");
+    uint64_t record = sim_check_known(s, e)->record;
+    if (record == 0)
+        sim_violated(s, "entry %" PRIu64 " contains a write that no client sent", e->index);
     const struct sim_record *r = &m->records[record];
-    if (session != r->session || (command_need(c) == COMMAND_FREES) != sim_only_deletes(r) ||
-        c->seq != r->seq || c->condition != r->condition || c->expected != r->expected ||
-        (c->op != COMMAND_BATCH && !sim_key_is(c->key, r->key)))
+    bool lone = c->op == COMMAND_PUT || c->op == COMMAND_DELETE;
+    if (session != r->session || c->seq != r->seq || c->condition != r->condition ||
+        c->expected != r->expected || (lone && !sim_key_is(c->key, r->key)) ||
+        (c->op == COMMAND_PUT && !sim_value_is(s, c->value, (struct sim_value){.record = record})))
         sim_violated(s, "an entry contains a different write than its client sent");
+    bool since = r->has_since && sim_model_upgraded(s);
+    if (c->has_since != since || (since && c->since != r->since) ||
+        (c->op == COMMAND_TXN && !sim_model_upgraded(s)))
+        sim_violated(s, "entry %" PRIu64 " was written for another format than the state has",
+                     e->index);
     return record;
 }
 
 /* ---- versions of keys ---- */
 
-/* The version of the key at `index`. A result with index 0 means that the key was never written. */
-struct sim_version sim_model_version(const struct sim *s, uint32_t key, raft_index index)
+bool sim_model_upgraded(const struct sim *s)
+{
+    return state_upgraded(&s->model.now.header);
+}
+
+struct sim_version sim_model_version(const struct sim *s, uint32_t key, kv_version at)
 {
     const struct sim_versions *v = &s->model.keys[key];
     size_t i = v->count;
-    while (i > 0 && v->items[i - 1].index > index)
+    while (i > 0 && v->items[i - 1].version > at)
         i--;
     return i > 0 ? v->items[i - 1] : (struct sim_version){0};
 }
 
-static uint64_t current_version(const struct sim_versions *v)
+static struct sim_version version_add(struct sim *s, uint32_t key, struct sim_version next)
 {
-    return v->count > 0 && v->items[v->count - 1].record > 0 ? v->items[v->count - 1].index : 0;
+    struct sim_versions *v = &s->model.keys[key];
+    next.version = s->model.entry.version;
+    next.timestamp_ms = s->model.entry.wall_ms;
+    s->model.entry.changed |= 1u << key;
+    v->items = sim_space(v->items, &v->space, v->count + 1, sizeof(v->items[0]));
+    return v->items[v->count++] = next;
 }
 
-static void version_add(struct sim_versions *v, raft_index index, uint64_t record)
+/* A row that was written in format 2 counts as created by its last write. */
+struct sim_version sim_model_put(struct sim *s, uint32_t key, struct sim_value value,
+                                 uint64_t lease)
 {
-    v->items = sim_space(v->items, &v->space, v->count + 1, sizeof(v->items[0]));
-    v->items[v->count++] = (struct sim_version){.index = index, .record = record};
+    struct sim_version old = sim_model_version(s, key, UINT64_MAX);
+    bool follows = old.value.record > 0 && sim_model_upgraded(s);
+    return version_add(
+        s, key,
+        (struct sim_version){.value = value,
+                             .created = follows ? old.created : s->model.entry.version,
+                             .writes = follows ? old.writes + 1 : 1,
+                             .lease = lease});
+}
+
+bool sim_model_delete(struct sim *s, uint32_t key, bool expired)
+{
+    struct sim_version old = sim_model_version(s, key, UINT64_MAX);
+    if (old.value.record == 0)
+        return false;
+    version_add(s, key, (struct sim_version){.expired = expired});
+    sim_model_detach(s, old.lease, key);
+    return true;
 }
 
 /* ---- applying ---- */
@@ -119,43 +141,74 @@ static void apply_batch(struct sim *s, const struct command *c, raft_index index
         if (i >= r->span || !sim_key_is(w.key, r->key + i) || (w.op == COMMAND_DELETE) != deletes)
             sim_violated(s, "entry %" PRIu64 " contains a different batch than its client sent",
                          index);
-        struct sim_versions *v = &s->model.keys[r->key + i];
-        bool there = current_version(v) > 0;
-        if (deletes && there)
+        if (!deletes)
+            sim_model_put(s, r->key + i, (struct sim_value){.record = record}, 0);
+        else if (sim_model_delete(s, r->key + i, false))
             out->batch_existed |= 1u << i;
-        if (!deletes || there)
-            version_add(v, index, deletes ? 0 : record);
     }
     if (i != r->span)
         sim_violated(s, "entry %" PRIu64 " contains only part of a batch", index);
-    out->version = index;
-    out->timestamp_ms = c->wall_ms;
+}
+
+static void apply_lone(struct sim *s, const struct command *c, uint64_t record,
+                       struct sim_expected *out)
+{
+    uint32_t key = s->model.records[record].key;
+    struct sim_version old = sim_model_version(s, key, UINT64_MAX);
+    kv_version version = old.value.record > 0 ? old.version : 0;
+    if (!holds(c, version)) {
+        out->status = ERR_PRECONDITION_FAILED;
+        out->version = version;
+        out->timestamp_ms = 0;
+    } else if (c->op == COMMAND_PUT) {
+        sim_model_put(s, key, (struct sim_value){.record = record}, 0);
+    } else {
+        out->existed = sim_model_delete(s, key, false);
+    }
+}
+
+static struct sim_session *oldest_session(struct sim_model *m)
+{
+    struct sim_session *oldest = NULL;
+    for (uint32_t i = 1; i <= m->session_count; i++) {
+        struct sim_session *one = &m->sessions[i];
+        if (one->lives && (!oldest || one->used < oldest->used))
+            oldest = one;
+    }
+    return oldest;
+}
+
+/* Sessions that were removed in format 2 have left no trace, so each counts as used until just
+ * before the oldest one that is left. */
+static void upgrade(struct sim *s, struct sim_expected *out)
+{
+    const struct sim_session *oldest = oldest_session(&s->model);
+    out->timestamp_ms = 0;
+    if (!sim_model_upgraded(s))
+        s->model.now.header =
+            (struct state_header){.format = STATE_FORMAT_3,
+                                  .floor = out->version,
+                                  .forgotten = (oldest ? oldest->used : out->version) - 1};
 }
 
 static void apply_write(struct sim *s, const struct command *c, raft_index index, uint64_t record,
                         struct sim_expected *out)
 {
     struct sim_record *r = &s->model.records[record];
-    struct sim_versions *v = &s->model.keys[r->key];
-    uint64_t version = current_version(v);
     if (r->applied > 0 && c->client.len == 0 && r->kind != SIM_DELETE && !r->forgotten)
         sim_violated(s, "a write is applied twice, at %" PRIu64 " and %" PRIu64, r->applied, index);
-    if (r->applied == 0)
-        r->applied = index;
-    if (c->op == COMMAND_BATCH) {
-        apply_batch(s, c, index, record, out);
-        return;
-    }
-    if (!holds(c, version)) {
-        out->status = ERR_PRECONDITION_FAILED;
-        out->version = version;
-        return;
-    }
-    out->existed = c->op == COMMAND_DELETE && version > 0;
-    out->version = index;
+    out->version = s->model.entry.version;
     out->timestamp_ms = c->wall_ms;
-    if (c->op == COMMAND_PUT || version > 0)
-        version_add(v, index, c->op == COMMAND_PUT ? record : 0);
+    if (c->op == COMMAND_UPGRADE)
+        upgrade(s, out);
+    else if (c->op == COMMAND_TXN)
+        sim_model_txn(s, c, r->txn, out);
+    else if (c->op == COMMAND_BATCH)
+        apply_batch(s, c, index, record, out);
+    else
+        apply_lone(s, c, record, out);
+    if (r->applied == 0 && out->status != ERR_AGAIN)
+        r->applied = index;
 }
 
 static void session_ends(struct sim_model *m, struct sim_session *one, bool early)
@@ -163,64 +216,73 @@ static void session_ends(struct sim_model *m, struct sim_session *one, bool earl
     m->now.sessions_sum -= sim_session_sum((uint32_t)(one - m->sessions), one);
     m->now.sessions--;
     one->lives = false;
+    if (state_upgraded(&m->now.header))
+        m->now.header.forgotten = sim_max(m->now.header.forgotten, one->used + m->now.header.shift);
     one->pushed_out = early;
 }
 
 /* Makes space for a new session by evicting the least recently used one. If the evicted client's
- * first write arrives again, it counts as the write of a new client. */
+ * first write arrives again in format 2, it counts as the write of a new client. */
 static void make_space(struct sim *s)
 {
     struct sim_model *m = &s->model;
-    struct sim_session *oldest = NULL;
     if (m->now.sessions++ < s->plan.sessions_max)
         return;
-    for (uint32_t i = 1; i <= m->session_count; i++) {
-        struct sim_session *one = &m->sessions[i];
-        if (one->lives && (!oldest || one->used < oldest->used))
-            oldest = one;
-    }
+    struct sim_session *oldest = oldest_session(m);
     ASSERT(oldest);
     session_ends(m, oldest, true);
 }
 
-static void apply_in_session(struct sim *s, const struct command *c, raft_index index,
-                             uint64_t now_ms, struct sim_expected *out)
+static void apply_anew(struct sim *s, const struct command *c, struct sim_session *known,
+                       uint64_t record, struct sim_expected *out)
+{
+    const struct sim_moment *now = &s->model.entry;
+    struct sim_record *r = &s->model.records[record];
+    known->reopened |= known->pushed_out && !sim_model_upgraded(s);
+    r->forgotten |= known->reopened;
+    if (r->applied > 0 && !r->forgotten)
+        sim_violated(s,
+                     "sequence number %" PRIu64 " of client c%u is applied twice, at %" PRIu64
+                     " and %" PRIu64,
+                     c->seq, r->session, r->applied, now->index);
+    apply_write(s, c, now->index, record, out);
+    if (!known->lives)
+        make_space(s);
+    *known = (struct sim_session){.lives = true,
+                                  .reopened = known->reopened,
+                                  .seq = c->seq,
+                                  .record = record,
+                                  .used_ms = now->time_ms,
+                                  .used = now->index,
+                                  .result = *out};
+    if (out->status == ERR_AGAIN)
+        known->result.status = SESSION_WAITS;
+}
+
+static void apply_in_session(struct sim *s, const struct entry *e, const struct command *c,
+                             struct sim_expected *out)
 {
     uint32_t number = sim_model_session_of(s, c->client);
-    uint64_t record = record_of(s, c, number);
+    uint64_t record = record_of(s, e, c, number);
     struct sim_session *known = &s->model.sessions[number];
+    bool too_late = c->has_since && c->since < s->model.now.header.forgotten;
     s->model.now.record = record;
     s->model.now.sessions_sum -= sim_session_sum(number, known);
-    if (!known->lives && c->seq > 1) {
+    if (!known->lives && (c->seq > 1 || too_late)) {
         out->status = ERR_SESSION_UNKNOWN;
+        if (c->seq == 1 && s->model.records[record].applied > 0)
+            MARK(SINCE_REFUSES);
     } else if (known->lives && c->seq < known->seq) {
         out->status = ERR_SEQ_OLD;
-    } else if (known->lives && c->seq == known->seq) {
-        out->status = known->result.status;
-        out->existed = known->result.existed;
-        out->batch_existed = known->result.batch_existed;
-        out->version = known->result.version;
-        out->timestamp_ms = known->result.timestamp_ms;
+    } else if (known->lives && c->seq == known->seq && known->result.status != SESSION_WAITS) {
+        *out = known->result;
+        out->term = e->term;
+        out->crc = e->crc;
         out->replayed = true;
-        known->used_ms = now_ms;
-        known->used = index;
+        known->used_ms = s->model.entry.time_ms;
+        known->used = e->index;
     } else {
-        struct sim_record *r = &s->model.records[record];
-        r->forgotten |= known->pushed_out;
-        if (r->applied > 0 && !r->forgotten)
-            sim_violated(s,
-                         "sequence number %" PRIu64 " of client c%u is applied twice, at %" PRIu64
-                         " and %" PRIu64,
-                         c->seq, number, r->applied, index);
-        apply_write(s, c, index, record, out);
-        if (!known->lives)
-            make_space(s);
-        *known = (struct sim_session){.lives = true,
-                                      .seq = c->seq,
-                                      .record = record,
-                                      .used_ms = now_ms,
-                                      .used = index,
-                                      .result = *out};
+        apply_anew(s, c, known, record, out);
     }
     s->model.now.sessions_sum += sim_session_sum(number, known);
 }
@@ -249,12 +311,24 @@ static void apply_command(struct sim *s, const struct entry *e, struct sim_expec
                      "cluster time is %" PRIu64 " ms at entry %" PRIu64 ", but only %" PRIu64
                      " ms have passed",
                      c.cluster_time_ms, e->index, passed_ms);
-    if (c.op == COMMAND_EXPIRE_SESSIONS)
+    m->entry.time_ms = now_ms;
+    m->entry.wall_ms = c.wall_ms;
+    m->entry.asked_us = sim_check_known(s, e)->asked_us;
+    m->entry.written_us = sim_check_known(s, e)->at_us;
+    m->now.is_tick = c.op == COMMAND_TICK;
+    if (m->now.is_tick && (!sim_model_upgraded(s) || c.keep_ms != s->plan.history_ms ||
+                           c.keep_bytes > s->plan.history_bytes))
+        sim_violated(s, "entry %" PRIu64 " is a tick in format 2, or keeps the wrong history",
+                     e->index);
+    m->now.keep_bytes = c.keep_bytes;
+    if (c.op == COMMAND_TICK)
+        sim_model_tick(s);
+    else if (c.op == COMMAND_EXPIRE_SESSIONS)
         expire(s, &c);
     else if (c.client.len > 0)
-        apply_in_session(s, &c, e->index, now_ms, out);
+        apply_in_session(s, e, &c, out);
     else
-        apply_write(s, &c, e->index, record_of(s, &c, 0), out);
+        apply_write(s, &c, e->index, record_of(s, e, &c, 0), out);
     m->now.time_ms = now_ms;
 }
 
@@ -274,10 +348,16 @@ void sim_model_apply(struct sim *s, const struct entry *e)
     ASSERT(e->index == m->applied + 1);
     m->results = sim_space(m->results, &m->results_space, e->index + 1, sizeof(m->results[0]));
     struct sim_expected out = {.term = e->term, .crc = e->crc};
+    m->entry = (struct sim_moment){.index = e->index, .version = e->index + s->plan.shift};
+    m->now.is_tick = false;
     if (e->kind == RAFT_NORMAL)
         apply_command(s, e, &out);
     else if (e->kind == RAFT_CONFIGURATION)
         apply_members(s, e);
+    if (sim_model_upgraded(s)) {
+        out.turn = sim_model_leases_settle(s);
+        sim_model_history_settle(s);
+    }
     m->after = sim_space(m->after, &m->after_space, e->index + 1, sizeof(m->after[0]));
     m->after[e->index] = m->now;
     m->results[e->index] = out;
@@ -287,8 +367,8 @@ void sim_model_apply(struct sim *s, const struct entry *e)
 static bool result_is(const struct apply_result *r, const struct sim_expected *want)
 {
     return r->status == want->status && r->version == want->version &&
-           r->existed == want->existed && sim_batch_bits(r->batch_existed) == want->batch_existed &&
-           r->timestamp_ms == want->timestamp_ms;
+           r->existed == want->existed && r->timestamp_ms == want->timestamp_ms &&
+           (want->is_txn || sim_batch_bits(r->batch_existed) == want->batch_existed);
 }
 
 void sim_model_result(struct sim_node *n, const struct entry *e, const struct apply_result *r)
@@ -308,6 +388,9 @@ void sim_model_result(struct sim_node *n, const struct entry *e, const struct ap
              state_session_count(n->state) == after->sessions &&
                  state_cluster_time_ms(n->state) == after->time_ms,
              "has a session count or cluster time that does not follow from the log");
+    SIM_MUST(n, r->turn == want->turn || (r->turn == APPLY_TURN_MANY && after->is_tick),
+             "names the wrong waiter, or none, as the next for a lock");
+    sim_model_header(n, state_header(n->state), e->index);
 }
 
 /* ---- responses to clients ---- */
@@ -321,8 +404,7 @@ void sim_model_answered(const struct sim_node *n, const struct sim_op *op,
     const struct sim_expected *want = &s->model.results[r->index];
     SIM_MUST(n, result_is(r, want) && r->replayed == want->replayed,
              "answers a write with a result that differs from its entry's");
-    if (r->status != 0 && r->status != ERR_PRECONDITION_FAILED &&
-        s->model.records[op->record].applied > 0)
+    if (sim_is_session_error(r->status) && s->model.records[op->record].applied > 0)
         SIM_MUST(n, replica_refusal_outcome(r->status) == OUTCOME_UNKNOWN,
                  "reports not_applied for a write whose first attempt was applied");
 }
@@ -399,6 +481,10 @@ void sim_model_free(struct sim *s)
     struct sim_model *m = &s->model;
     for (uint32_t i = 0; i < SIM_KEYS_MAX; i++)
         mem_free(m->keys[i].items);
+    for (uint64_t i = 1; i <= m->record_count; i++)
+        mem_free(m->records[i].txn);
+    mem_free(m->outcomes.items);
+    mem_free(m->history.changes);
     mem_free(m->results);
     mem_free(m->sessions);
     mem_free(m->records);

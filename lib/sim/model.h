@@ -3,6 +3,7 @@
 #define RAFTKV_SIM_MODEL_H
 
 #include "lib/replica/replica.h"
+#include "lib/sim/model_txn.h"
 #include "lib/sim/sim.h"
 
 struct sim;
@@ -15,11 +16,26 @@ enum {
     SIM_VALUE_BYTES = 1024, /* maximum size of a value */
 };
 
-enum sim_op_kind { SIM_PUT, SIM_DELETE, SIM_BATCH, SIM_GET, SIM_SCAN };
+enum sim_op_kind {
+    SIM_PUT,
+    SIM_DELETE,
+    SIM_BATCH,
+    SIM_TXN,
+    SIM_UPGRADE,
+    SIM_GET,
+    SIM_SCAN,
+    SIM_LOOK,   /* a transaction that only reads */
+    SIM_LEASES, /* reads all leases and queues */
+};
 
 static inline bool sim_kind_writes(enum sim_op_kind kind)
 {
-    return kind == SIM_PUT || kind == SIM_DELETE || kind == SIM_BATCH;
+    return kind < SIM_GET;
+}
+
+static inline bool sim_is_session_error(int status)
+{
+    return status == ERR_SESSION_UNKNOWN || status == ERR_SEQ_OLD || status == ERR_SEQ_REUSED;
 }
 
 enum { SIM_SPAN_MAX = 12 }; /* maximum keys in a batch; their flags need more than one byte */
@@ -32,6 +48,7 @@ static inline uint32_t sim_batch_bits(const uint8_t existed[BATCH_EXISTED_BYTES]
 struct sim_scan {
     uint8_t prefix, start, end, after; /* key numbers, or SIM_NO_KEY */
     bool reverse, keys_only;
+    bool sliced; /* it reads the whole range, in slices of `limit` present or absent keys */
     uint32_t limit, bytes_max;
 };
 
@@ -50,17 +67,21 @@ struct sim_record {
     uint32_t deletes; /* SIM_BATCH: bit i means that key + i is deleted */
     uint32_t session; /* 0: none */
     uint64_t seq;
+    bool has_since;
+    kv_version since;
+    struct sim_txn *txn; /* SIM_TXN and SIM_LOOK */
     enum command_condition condition;
     uint64_t expected;
     enum replica_read_mode mode;
     uint64_t max_stale_us;
     raft_index min_index;
+    kv_version at; /* not 0: it reads the past */
     struct sim_scan scan;
     uint32_t value_bytes;
     raft_index floor; /* the model's floor when the request began */
     uint64_t asked_us;
     raft_index applied; /* the first entry that contains it; 0: none yet */
-    bool forgotten;     /* its session was evicted between attempts, so it may be applied again */
+    bool forgotten;     /* its session was reopened in format 2, so it may be applied again */
     bool told_failed;   /* the client was told that it was not applied */
 };
 
@@ -74,11 +95,10 @@ struct sim_expected { /* the expected result of an entry */
     bool replayed, existed;
     uint32_t batch_existed; /* bit i: write i is a delete, and the key existed */
     uint64_t version;
-};
-
-struct sim_version { /* a key's version, from `index` on */
-    raft_index index;
-    uint64_t record; /* the record that wrote the value; 0: deleted */
+    uint64_t turn;
+    bool is_txn;
+    uint32_t refused_step;
+    uint32_t first_outcome, outcome_count; /* in sim_model.outcomes */
 };
 
 struct sim_versions {
@@ -90,6 +110,7 @@ struct sim_session {
     bool lives;
     /* it was evicted or had a short TTL, so one of its requests may still be in flight */
     bool pushed_out;
+    bool reopened; /* such a request has opened it again, which only format 2 allows */
     uint64_t seq, record;
     uint64_t used_ms;
     raft_index used;            /* the last entry that used it */
@@ -100,6 +121,10 @@ struct sim_after { /* the state after an entry, except for the rows */
     uint64_t time_ms, sessions_sum, members_sum;
     uint64_t record; /* the last write that had a session */
     uint32_t sessions;
+    struct state_header header; /* the part that the model computes; see sim_model_header */
+    uint64_t header_sum, leases_sum;
+    bool is_tick;
+    uint64_t keep_bytes; /* those of that tick */
 };
 
 struct sim_model {
@@ -111,6 +136,10 @@ struct sim_model {
     struct sim_expected *results;      /* by index */
     size_t results_space;
     struct sim_versions keys[SIM_KEYS_MAX];
+    struct sim_moment entry;
+    struct sim_outcomes outcomes;
+    struct sim_leases leases;
+    struct sim_history history;
     struct sim_session *sessions; /* by number */
     uint32_t session_count, sessions_space;
     struct sim_record *records; /* by number */
@@ -121,9 +150,13 @@ struct sim_model {
 /* keys.c */
 struct slice sim_key(uint32_t key); /* empty for SIM_NO_KEY */
 bool sim_key_is(struct slice text, uint32_t key);
-bool sim_value_is(const struct sim *s, struct slice value, uint64_t record);
-bool sim_only_deletes(const struct sim_record *r);
-void sim_command_make(struct sim_command *out, const struct sim_record *r, uint64_t record);
+uint32_t sim_key_number(struct slice text); /* SIM_NO_KEY if no client uses that key */
+struct slice sim_value_text(const struct sim *s, struct sim_value value,
+                            uint8_t out[SIM_VALUE_BYTES]);
+bool sim_value_is(const struct sim *s, struct slice text, struct sim_value value);
+enum command_need sim_need(const struct sim_record *r);
+void sim_command_make(const struct sim *s, struct sim_command *out, const struct sim_record *r,
+                      uint64_t record);
 
 /* model.c */
 void sim_model_apply(struct sim *s, const struct entry *e);
@@ -135,7 +168,12 @@ void sim_model_told(struct sim *s, const struct sim_op *op, bool replayed);
 void sim_model_answered(const struct sim_node *n, const struct sim_op *op,
                         const struct apply_result *r);
 uint32_t sim_model_session_of(struct sim *s, struct slice client);
-struct sim_version sim_model_version(const struct sim *s, uint32_t key, raft_index index);
+struct sim_version sim_model_version(const struct sim *s, uint32_t key, kv_version at);
+/* These change a key in the entry that is being applied. The latter returns whether it existed. */
+struct sim_version sim_model_put(struct sim *s, uint32_t key, struct sim_value value,
+                                 uint64_t lease);
+bool sim_model_delete(struct sim *s, uint32_t key, bool expired);
+bool sim_model_upgraded(const struct sim *s);
 void sim_model_end(struct sim *s);
 void sim_model_free(struct sim *s);
 
@@ -143,9 +181,15 @@ void sim_model_free(struct sim *s);
 extern const struct sim_scan sim_scan_all;
 uint64_t sim_members_sum(const struct membership *m);
 uint64_t sim_session_sum(uint32_t number, const struct sim_session *one);
-/* These read from the state machine, check the result, and return the state machine's code. */
-int sim_model_get(struct sim_node *n, uint32_t key);
-int sim_model_scan(struct sim *s, struct state *state, raft_index index, const struct sim_scan *q);
+/* Compares a row's version and timestamp, and the given parts. */
+enum { SIM_ROW_VALUE = 1, SIM_ROW_COUNTS = 2 };
+bool sim_row_is(const struct sim *s, const struct row *row, const struct sim_version *want,
+                unsigned parts);
+/* These read from the state machine, check the result, and return its code. A refusal that the
+ * model expects is not an error. `at` is 0 for the present, which the model has at `index`. */
+int sim_model_get(struct sim_node *n, uint32_t key, kv_version at);
+int sim_model_scan(struct sim *s, struct state *state, raft_index index, const struct sim_scan *q,
+                   kv_version at);
 void sim_model_state(struct sim_node *n); /* checks all rows against the model */
 void sim_model_image(const struct sim_node *n, const struct state_image *image,
                      struct digest sessions);

@@ -237,6 +237,9 @@ static struct replica_options replica_limits(const struct sim_node *n)
         .trailing_entries = p->trailing,
         .trailing_bytes = p->trailing_bytes,
         .sending_bytes_max = p->sending_bytes,
+        .history_ms = p->history_ms,
+        .history_bytes = p->history_bytes,
+        .history_min_ms = p->bounds.history_min_ms,
     };
 }
 

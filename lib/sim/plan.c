@@ -159,7 +159,7 @@ static void draw_trait(struct sim_plan *p, struct prng *g, const struct sim_setu
               : often                    ? prng_chance(g, 1, 2)
                                          : prng_chance(g, 3, 4);
     if (on && !(setup->without >> trait & 1))
-        p->traits |= 1u << trait;
+        p->traits |= UINT64_C(1) << trait;
 }
 
 /* Picks limits that are far smaller than in production. */
@@ -244,6 +244,57 @@ static void draw_serving(struct sim_plan *p, struct prng *g)
     p->connections = ONE_OF(g, 8, 32, 4096, 4096);
 }
 
+static void draw_bounds(struct state_options *b, struct prng *g)
+{
+    b->txn_rows_max = (uint32_t)ONE_OF(g, 1, 3, 100);
+    b->txn_bytes_max = ONE_OF(g, 30, 700, 1 << 20);
+    b->tick_rows_max = (uint32_t)ONE_OF(g, 1, 2, 5, 100);
+    b->leases_max = (uint32_t)ONE_OF(g, 3, 10, SIM_LEASES_MAX);
+    b->waiters_max = (uint32_t)ONE_OF(g, 2, SIM_WAITERS_MAX, SIM_WAITERS_MAX);
+    b->waiter_ms = ONE_OF(g, 300, 1500);
+    b->group_ms = ONE_OF(g, 30, 300, 1000);
+    b->group_bytes = ONE_OF(g, 300, 3000, 1 << 20);
+    b->history_min_ms = ONE_OF(g, 100, 500);
+}
+
+static bool draw_later_trait(struct sim_plan *p, struct prng *g, const struct sim_setup *setup,
+                             enum sim_trait trait, uint32_t quarters)
+{
+    bool on = prng_chance(g, quarters, 4) && !(setup->without >> trait & 1) &&
+              (trait == SIM_WITH_UPGRADE || p->traits >> SIM_WITH_UPGRADE & 1);
+    p->traits |= (uint64_t)on << trait;
+    return on;
+}
+
+/* A run stays in format 2, is upgraded at once or during the faults, or begins in format 3. */
+static void draw_format(struct sim_plan *p, struct prng *g, const struct sim_setup *setup)
+{
+    uint64_t upgrade_us = SIM_START_US + prng_chance(g, 2, 3) * prng_below(g, p->chaos_us / 2);
+    uint64_t shift = ONE_OF(g, 5, 1000, UINT64_C(1) << 40);
+    uint32_t lockers = 2 + (uint32_t)prng_below(g, 3);
+    uint32_t watchers = 1 + (uint32_t)prng_below(g, SIM_WATCHERS_MAX);
+    p->upgrade_us = draw_later_trait(p, g, setup, SIM_WITH_UPGRADE, 3) ? upgrade_us : UINT64_MAX;
+    p->shift = draw_later_trait(p, g, setup, SIM_WITH_SHIFT, 1) ? shift : 0;
+    draw_later_trait(p, g, setup, SIM_WITH_TRANSACTIONS, 3);
+    draw_later_trait(p, g, setup, SIM_WITH_LEASES, 2);
+    if (draw_later_trait(p, g, setup, SIM_WITH_LOCKS, 2))
+        p->lockers = (uint32_t)sim_min(lockers, p->clients - 1);
+    p->watchers = draw_later_trait(p, g, setup, SIM_WITH_HISTORY, 3) ? watchers : 0;
+    p->txn_share = (uint32_t)ONE_OF(g, 200, 700);
+    p->ttl_ms = ONE_OF(g, 200, 1000, 3000);
+    p->history_ms = ONE_OF(g, 200, 1500, 3600000);
+    p->history_bytes = ONE_OF(g, 1000, 20000, 1 << 30);
+    draw_bounds(&p->bounds, g);
+}
+
+struct state_header sim_first_header(const struct sim_plan *p)
+{
+    return (struct state_header){.format = p->shift > 0 ? STATE_FORMAT_3 : 0,
+                                 .shift = p->shift,
+                                 .floor = p->shift,
+                                 .due_ms = p->shift > 0 ? UINT64_MAX : 0};
+}
+
 void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
 {
     struct prng g;
@@ -278,6 +329,7 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
     draw_trait(p, &g, setup, SIM_WITH_MOVES);
     if (setup->clients > 0 && setup->clients < p->clients)
         p->clients = (uint32_t)setup->clients;
+    draw_format(p, &g, setup);
 }
 
 /* ---- descriptions ---- */
@@ -330,6 +382,11 @@ size_t sim_describe(const struct sim_setup *setup, char *out, size_t bytes)
         LINE("links carry %" PRIu64 " bytes per ms; ", p.line_bytes_ms);
     if (p.value_scale > 1)
         LINE("each byte of a value represents %" PRIu64 " bytes\n", p.value_scale);
+    if (p.upgrade_us != UINT64_MAX)
+        LINE("format 3 from %" PRIu64 " ms on, with a shift of %" PRIu64 "; TTLs of up to %" PRIu64
+             " ms; a history of %" PRIu64 " ms or %" PRIu64 " bytes\n",
+             p.shift > 0 ? 0 : (p.upgrade_us - SIM_START_US) / 1000, p.shift, p.ttl_ms,
+             p.history_ms, p.history_bytes);
     for (uint32_t i = 0; i < SIM_TRAITS; i++)
         if (p.traits >> i & 1)
             LINE("%s%s", trait_sentences[i], p.traits >> i >> 1 ? ", " : "\n");

@@ -2,6 +2,7 @@
 #ifndef RAFTKV_SIM_PLAN_H
 #define RAFTKV_SIM_PLAN_H
 
+#include "lib/kv/state.h"
 #include "lib/sim/sim.h"
 
 struct sim_fault {
@@ -21,7 +22,7 @@ enum sim_file { SIM_LOG_FILE, SIM_STATE_FILE };
 /* Probabilities are in thousandths. */
 struct sim_plan {
     uint32_t voters, clients, keys;
-    uint32_t traits; /* bit mask of enum sim_trait */
+    uint64_t traits; /* bit mask of enum sim_trait */
     uint64_t election_us, heartbeat_us;
     uint64_t link_min_us, link_range_us, link_slow_us;
     uint32_t link_slow, loss, duplicate;
@@ -47,10 +48,18 @@ struct sim_plan {
     bool loses_unsynced;    /* some fault reverts kv.db to its last sync */
     uint64_t value_scale;   /* the number of bytes that each byte of a value represents */
     uint64_t line_bytes_ms; /* link bandwidth in bytes per millisecond; 0: unlimited */
+    uint64_t upgrade_us;    /* when clients begin to ask for the upgrade; UINT64_MAX: never */
+    uint64_t shift;
+    uint32_t txn_share, lockers, watchers;
+    uint64_t ttl_ms; /* the longest TTL */
+    uint64_t history_ms, history_bytes;
+    struct state_options bounds; /* only those from txn_rows_max on are set */
     uint32_t fault_count;
     struct sim_fault faults[SIM_FAULTS_MAX];
 };
 
 void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup);
+/* The header of an empty state. */
+struct state_header sim_first_header(const struct sim_plan *p);
 
 #endif

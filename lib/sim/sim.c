@@ -179,6 +179,7 @@ static void do_event(struct sim *s, const struct sim_event *e)
     case SIM_OLDER: sim_older_event(s); break;
     case SIM_BACKUP: sim_backup_event(s); break;
     case SIM_RIVAL: sim_fault_rival(s, e->index); break;
+    case SIM_WATCH: sim_watcher_event(s, e->index); break;
     case SIM_STRAY: sim_snapshot_stray(s); break;
     case SIM_RESTART:
         if (s->nodes[e->index].life == e->generation)
@@ -245,12 +246,14 @@ static struct sim *make(const struct sim_setup *setup, struct sim_result *result
     s->now_us = SIM_START_US;
     memset(s->turns, 0xff, sizeof(s->turns)); /* no node has a job yet */
     prng_seed(&g, setup->seed ^ 0x5eed);
-    struct prng *const streams[] = {&s->net,      &s->disk,   &s->state,   &s->client,  &s->fault,
-                                    &s->admin,    &s->clock,  &s->batches, &s->options, &s->returns,
-                                    &s->restarts, &s->copies, &s->limits,  &s->errors,  &s->backups,
-                                    &s->rivals,   &s->moves};
+    struct prng *const streams[] = {&s->net,     &s->disk,    &s->state,      &s->client,
+                                    &s->fault,   &s->admin,   &s->clock,      &s->batches,
+                                    &s->options, &s->returns, &s->restarts,   &s->copies,
+                                    &s->limits,  &s->errors,  &s->backups,    &s->rivals,
+                                    &s->moves,   &s->txns,    &s->locks.prng, &s->watchers.prng};
     for (size_t i = 0; i < sizeof(streams) / sizeof(streams[0]); i++)
         prng_seed(streams[i], prng_next(&g));
+    s->model.now.header = s->model.history.header = sim_first_header(&s->plan);
     return s;
 }
 
@@ -262,6 +265,7 @@ static void dispose(struct sim *s)
     sim_older_free(s);
     base_map_free(s->backup.copy);
     sim_check_free(s);
+    mem_free(s->locks.holdings);
     mem_free(s->queue.events);
     mem_free(s->timeouts);
     mem_free(s->lines);
@@ -274,6 +278,7 @@ static void whole_run(struct sim *s)
 {
     sim_nodes_make(s);
     sim_clients_make(s);
+    sim_watchers_make(s);
     sim_faults_make(s);
     sim_older_make(s);
     sim_snapshot_stray(s);

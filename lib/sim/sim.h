@@ -14,7 +14,7 @@
  * 4. Some runs then build a hardship, a lasting failure that must not stop progress (hardship.c).
  * 5. In the calm phase, links and disks are fast, and no operation may wait for a timer.
  *
- * The checks are listed in check.c, witness.h, audit.h, model.c and calm.c.
+ * The checks are listed in check.c, witness.h, audit.h, model.h and calm.c.
  *
  * Threads, sockets, files and HTTP are not simulated, and a snapshot is sent in one piece.
  *
@@ -118,7 +118,13 @@ enum sim_fault_kind {
     X(BURSTS, "bursts", "leaders pause between bursts of appends and proposals")                   \
     X(HARDSHIPS, "hardships",                                                                      \
       "a majority must commit despite full or dead disks and diverged members")                    \
-    X(MOVES, "moves", "members restart at new addresses")
+    X(MOVES, "moves", "members restart at new addresses")                                          \
+    X(UPGRADE, "upgrade", "the cluster is upgraded to format 3")                                   \
+    X(SHIFT, "shift", "it begins in format 3, and versions differ from log indexes")               \
+    X(TRANSACTIONS, "transactions", "clients send transactions, additions and range deletes")      \
+    X(LEASES, "leases", "clients use leases")                                                      \
+    X(LOCKS, "locks", "clients wait for locks")                                                    \
+    X(HISTORY, "history", "clients watch and read the past")
 
 enum sim_trait {
 #define SIM_TRAIT_ENUM_(id, word, sentence) SIM_WITH_##id,
@@ -165,7 +171,8 @@ struct sim_result {
     uint64_t writes, reads, scans, unknown, refused; /* outcomes as clients saw them */
     uint64_t faults[SIM_FAULT_KINDS];                /* faults that took effect, by kind */
     uint64_t replayed;                               /* retries answered with the stored response */
-    uint64_t marks[MARKS];                           /* how often each coverage mark was reached */
+    uint64_t transactions, locks, watched; /* transactions answered, locks granted, events read */
+    uint64_t marks[MARKS];                 /* how often each coverage mark was reached */
 };
 
 void sim_run(const struct sim_setup *setup, struct sim_result *result);

@@ -14,7 +14,9 @@
  * - moves.c: members that restart at new addresses
  * - health.c: compares the verdict of /health with what clients experience
  * - line.c: links with limited bandwidth
- * - client.c: clients, their requests and their retries
+ * - client.c: clients and their retries
+ * - requests.c: what clients ask for
+ * - txn.h, locks.h, watchers.h: the clients of format 3
  * - forward.c: the transport of the real forwarder
  * - cache.c: GETs through the real read cache
  * - keys.c: the keys, values and commands that clients write
@@ -23,6 +25,7 @@
  * - older.c: rolling a member's disk back to an older copy
  * - check.c: invariants of cores and logs
  * - model.c: the reference model of the state machine and of responses to clients
+ * - model_txn.h: its part for transactions, leases, locks and history
  * - model_state.c: compares states, reads and files with the model
  * - witness.h: checks that each decision of a core is justified
  * - audit.h: checks how a replica handles its inputs
@@ -57,9 +60,11 @@
 #include "lib/replica/replica.h"
 #include "lib/sim/audit.h"
 #include "lib/sim/base.h"
+#include "lib/sim/locks.h"
 #include "lib/sim/model.h"
 #include "lib/sim/plan.h"
 #include "lib/sim/sim.h"
+#include "lib/sim/watchers.h"
 #include "lib/sim/witness.h"
 
 enum {
@@ -105,6 +110,7 @@ enum sim_event_kind {
     SIM_OLDER, /* a member's disk is copied or rolled back */
     SIM_BACKUP,
     SIM_STRAY,
+    SIM_WATCH, /* a watcher reads; index names it */
     SIM_RIVAL, /* a new leader is cut off */
 };
 
@@ -228,6 +234,7 @@ struct sim_client {
     bool known;             /* a write of this session has been answered */
     uint64_t record;        /* the current request; 0: idle */
     uint64_t op_generation; /* generation of the op that it waits for; 0: none */
+    kv_version seen;        /* the highest version that it was told */
     uint32_t tries;
     bool doubt;          /* an earlier attempt may have been applied */
     raft_id node;        /* the node to ask; 0: the last one gave no answer */
@@ -389,6 +396,7 @@ struct sim_known {    /* an entry that some node has written to its log */
     uint64_t at_us;   /* when it was first written, or committed */
     raft_term term;
     uint32_t crc;
+    uint64_t record, asked_us; /* the request in it, if any, and when that reached the leader */
 };
 
 struct sim_check {
@@ -453,7 +461,7 @@ struct sim {
     struct sim_queue queue;
 
     struct prng net, disk, state, client, fault, admin, clock, batches, options, returns, restarts,
-        limits, copies, errors, backups, rivals, moves;
+        limits, copies, errors, backups, rivals, moves, txns;
     raft_id victim;       /* the node that the last fault hit */
     uint64_t faults_left; /* bit mask of the faults that have not begun yet */
 
@@ -506,6 +514,8 @@ struct sim {
     bool diverged;           /* some node has reported a diverged digest */
     uint64_t time_max_ms;    /* the highest cluster time that any leader has issued */
     struct sim_backup backup;
+    struct sim_locks locks;
+    struct sim_watchers watchers;
     struct sim_model model;
     struct sim_check check;
 };
@@ -693,6 +703,7 @@ void sim_client_event(struct sim *s, const struct sim_event *e);
 void sim_client_answer(void *self, struct replica_request *r, const struct replica_answer *a);
 void sim_client_read_done(struct sim_node *n, struct sim_op *op);
 void sim_client_lost(struct sim_node *n, struct sim_op *op); /* the op's node has died */
+void sim_client_wake(struct sim *s, struct sim_client *c, uint64_t at_us);
 bool sim_clients_idle(const struct sim *s);
 /* Starts an extra client that sends one request to this node only, and retries until it is
  * served. */
@@ -705,6 +716,9 @@ struct sim_op *sim_op_new(struct sim *s); /* NULL if all are in use */
 void sim_op_free(struct sim *s, struct sim_op *op);
 void sim_op_later(struct sim *s, const struct sim_op *op, enum sim_event_kind kind, uint64_t at_us);
 void sim_client_forwarded(struct sim_node *n, struct sim_op *op); /* the forwarder has answered */
+
+/* requests.c */
+void sim_request_draw(struct sim *s, struct sim_client *c, struct sim_record *r, bool reads);
 
 /* forward.c */
 void sim_forward_start(struct sim_node *n);
@@ -766,6 +780,9 @@ bool sim_check_is_held_without(const struct sim *s, const struct raft *leader,
 void sim_check_stepped(void *self, const struct raft_event *event, const struct raft_update *u,
                        int status);
 void sim_check_written(struct sim_node *n, const struct entry *e);
+/* A leader submits its entry to its disk. Returns false if that is not a client's write. */
+bool sim_check_proposed(struct sim_node *n, const struct entry *e);
+const struct sim_known *sim_check_known(const struct sim *s, const struct entry *e);
 void sim_check_started(struct sim_node *n);
 void sim_check_reply(struct sim_node *n, const struct raft_message *request,
                      const struct raft_message *m);

@@ -100,6 +100,20 @@ void sim_state_expired(struct sim_node *n)
 
 /* ---- evaluating ---- */
 
+/* A real node does this only for its own clients, after the whole batch. Here each follower does it
+ * for a share of the entries too. */
+static void compute_results(struct sim_node *n, const struct entry *e, const struct apply_result *r)
+{
+    int code;
+    if (raft_state(n->before) != RAFT_LEADER && (e->index + n->id) % 4 != 0)
+        return;
+    sim_base_risk(n);
+    do
+        code = sim_model_txn_results(n, e, r);
+    while (sim_base_failed(n, code));
+    SIM_MUST(n, code == 0, "cannot compute the results of a transaction");
+}
+
 static void apply(struct sim_node *n, struct sim_work *w)
 {
     w->results = mem_alloc(w->count * sizeof(*w->results));
@@ -117,11 +131,26 @@ static void apply(struct sim_node *n, struct sim_work *w)
         w->results[i].term = e->term;
         w->results[i].bytes = command_weight(e);
         w->results[i].cluster_time_ms = state_cluster_time_ms(n->state);
-        entry_unref(e);
+    }
+    for (size_t i = 0; i < w->count; i++) {
+        if (n->sim->model.results[w->entries[i]->index].is_txn)
+            compute_results(n, w->entries[i], &w->results[i].result);
+        entry_unref(w->entries[i]);
     }
     mem_free(w->entries);
     w->entries = NULL;
     w->header = *state_header(n->state);
+}
+
+static int read_state(struct sim_node *n, const struct sim_record *r, raft_index index)
+{
+    bool upgraded = state_upgraded(state_header(n->state)); /* if not, the server refuses these */
+    switch (r->kind) {
+    case SIM_SCAN: return sim_model_scan(n->sim, n->state, index, &r->scan, r->at);
+    case SIM_LOOK: return upgraded ? sim_model_look(n, r->txn) : 0;
+    case SIM_LEASES: return upgraded ? sim_model_read_leases(n->sim, n->state, index) : 0;
+    default: return sim_model_get(n, r->key, r->at);
+    }
 }
 
 static void serve(struct sim_node *n, struct sim_op *op)
@@ -131,11 +160,9 @@ static void serve(struct sim_node *n, struct sim_op *op)
     op->evaluated_at = state_applied(n->state);
     sim_base_risk(n);
     do
-        code = r->kind == SIM_SCAN ? sim_model_scan(n->sim, n->state, op->evaluated_at, &r->scan)
-                                   : sim_model_get(n, r->key);
+        code = read_state(n, r, op->evaluated_at);
     while (sim_base_failed(n, code));
-    SIM_MUST(n, code == 0 || (code == ERR_NOT_FOUND && r->kind == SIM_GET),
-             "cannot read its state");
+    SIM_MUST(n, code == 0, "cannot read its state");
 }
 
 static void tell_overlay(struct sim_node *n)
@@ -202,11 +229,10 @@ static void result(struct sim_node *n, struct sim_work *w)
         audit_applied(n, w->results, w->count);
         replica_header_changed(n->replica, &w->header);
         replica_applied(n->replica, w->results, w->count, sim_clock(n));
+        for (size_t i = 0; i < w->count; i++)
+            sim_locks_turn(n, w->results[i].result.turn);
         mem_free(w->results);
     } else if (w->ids) {
-        if (w->count > 0 && raft_state(n->before) == RAFT_LEADER)
-            s->time_max_ms =
-                sim_max(s->time_max_ms, replica_cluster_time_ms(n->replica, sim_clock(n)));
         replica_sessions_expired(n->replica, w->ids, w->count, sim_clock(n));
         mem_free(w->ids);
     } else if (w->op > 0) {
@@ -232,7 +258,7 @@ void sim_state_results(struct sim_node *n)
 struct state_options sim_state_options(const struct sim *s)
 {
     const struct sim_plan *p = &s->plan;
-    struct state_options options = state_options_default;
+    struct state_options options = p->bounds;
     options.memtable_rows_max = p->memtable_rows;
     options.memtable_bytes_max = p->overlay_bytes / 2;
     options.index_stride = p->index_stride;
@@ -247,6 +273,8 @@ void sim_state_open(struct sim_node *n)
     const struct state_options options = sim_state_options(n->sim);
     struct state_image image;
     base_map_image(n->map, &image);
+    if (image.applied == 0)
+        image.header = sim_first_header(&n->sim->plan);
     sim_base_open(&n->base, n->map);
     if (n->state)
         state_reset(n->state, &image);
@@ -292,9 +320,13 @@ static bool flush_one(struct sim_node *n)
              "does not end a memtable at the index where all nodes must");
     struct memtable_change *changes =
         memtable_last_index(m) % stride == 0 ? memtable_changes(m, NULL, NULL) : NULL;
-    for (uint32_t i = 1; changes && i < memtable_row_count(m); i++)
-        SIM_MUST(n, slice_compare(changes[i - 1].row->key, changes[i].row->key) < 0,
+    for (uint32_t i = 1; changes && i < memtable_row_count(m); i++) {
+        const struct row *a = changes[i - 1].row, *b = changes[i].row;
+        int order = slice_compare(a->key, b->key);
+        SIM_MUST(n,
+                 order < 0 || (order == 0 && memtable_keeps_history(m) && a->version < b->version),
                  "flushes rows out of order");
+    }
     mem_free(changes);
     base_map_flush(n->map, m);
     sim_backup_flushed(n, m);

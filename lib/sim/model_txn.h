@@ -1,0 +1,118 @@
+/*
+ * The model's part for format 3.
+ *
+ * - model_txn.c: transactions and their results
+ * - model_leases.c: leases, the queues of locks, and ticks
+ * - model_history.c: events, the state's header, and trimming
+ */
+#ifndef RAFTKV_SIM_MODEL_TXN_H
+#define RAFTKV_SIM_MODEL_TXN_H
+
+#include "lib/sim/txn.h"
+
+struct sim_node;
+struct sim_expected;
+
+/* A key as it is from `version` on. */
+struct sim_version {
+    kv_version version;     /* 0: it was never written */
+    struct sim_value value; /* none: it is absent */
+    uint64_t timestamp_ms;
+    kv_version created;
+    uint64_t writes, lease;
+    bool expired;
+};
+
+/* The entry that the model is applying. */
+struct sim_moment {
+    raft_index index;
+    kv_version version;
+    uint64_t time_ms, wall_ms;
+    uint64_t asked_us, written_us; /* when its request reached the leader, and it reached a disk */
+    uint32_t changed;              /* the set of keys that it has changed so far */
+};
+
+/* ---- transactions ---- */
+
+struct sim_outcome { /* the expected result of one step */
+    const struct sim_step *step;
+    bool flag;
+    uint64_t number;
+    struct sim_version row;
+};
+
+struct sim_outcomes {
+    struct sim_outcome *items;
+    size_t count, space;
+};
+
+void sim_model_txn(struct sim *s, const struct command *c, const struct sim_txn *t,
+                   struct sim_expected *out);
+/* These compute results with the state machine, check them, and return its code. */
+int sim_model_txn_results(struct sim_node *n, const struct entry *e, const struct apply_result *r);
+int sim_model_look(struct sim_node *n, const struct sim_txn *t);
+
+/* ---- leases and waiters ---- */
+
+struct sim_lease {
+    uint64_t id, ttl_ms, deadline_ms;
+    uint64_t safe_us;    /* in true time, it must not run out before this */
+    uint32_t keys;       /* the set of keys that were given it; a plain put may have taken some */
+    bool own;            /* it ends with its only key */
+    bool ended, expired; /* it has ended, but some of its keys are left */
+};
+
+struct sim_waiter {
+    uint64_t id, deadline_ms;
+    uint32_t key;
+    uint64_t turn_us; /* since when it is first and its key is free; 0: that is not so */
+};
+
+enum { SIM_LEASES_MAX = 32, SIM_WAITERS_MAX = 16 };
+
+struct sim_leases {
+    size_t count, waiter_count;
+    uint64_t last;
+    struct sim_lease items[SIM_LEASES_MAX];     /* by id */
+    struct sim_waiter waiters[SIM_WAITERS_MAX]; /* in order of arrival */
+};
+
+struct sim_lease *sim_model_lease(struct sim *s, uint64_t id);     /* NULL if it has ended */
+struct sim_lease *sim_model_grant(struct sim *s, uint64_t ttl_ms); /* NULL if there are too many */
+void sim_model_renew(struct sim *s, struct sim_lease *l);
+/* Returns the number of keys that it deleted, and sets *more if some are left for ticks. */
+uint32_t sim_model_revoke(struct sim *s, struct sim_lease *l, bool *more);
+void sim_model_attach(struct sim_lease *l, uint32_t key);
+/* Called when a key that has this lease, or 0, is deleted or gets another one. */
+void sim_model_detach(struct sim *s, uint64_t id, uint32_t key);
+bool sim_model_is_first(struct sim *s, uint32_t key, uint64_t waiter);
+bool sim_model_wait(struct sim *s, uint32_t key, uint64_t waiter); /* false: too many waiters */
+void sim_model_leave(struct sim *s, uint32_t key, uint64_t waiter);
+void sim_model_tick(struct sim *s);
+/* Ends an entry. Returns what apply_result.turn must be. */
+uint64_t sim_model_leases_settle(struct sim *s);
+uint64_t sim_model_turn_us(struct sim *s, uint32_t key, uint64_t waiter); /* or UINT64_MAX */
+/* Reads all leases, their keys and all queues, checks them, and returns the state machine's code. */
+int sim_model_read_leases(struct sim *s, struct state *state, raft_index index);
+
+/* ---- history ---- */
+
+struct sim_change { /* an event */
+    kv_version version;
+    uint32_t key;
+    uint64_t time_ms;
+};
+
+struct sim_history {
+    struct sim_change *changes;
+    size_t count, space;
+    raft_index checked;         /* the last entry that some node has applied */
+    struct state_header header; /* that node's header afterwards */
+};
+
+void sim_model_history_settle(struct sim *s); /* ends an entry */
+void sim_model_header(const struct sim_node *n, const struct state_header *h, raft_index index);
+/* In the calm phase, checks that leases and waiters end and the history is trimmed on time. */
+void sim_leftovers_end(struct sim *s);
+
+#endif

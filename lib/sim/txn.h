@@ -1,0 +1,50 @@
+/* The transactions that simulated clients send, in terms of key numbers. */
+#ifndef RAFTKV_SIM_TXN_H
+#define RAFTKV_SIM_TXN_H
+
+#include "lib/kv/txn.h"
+
+struct sim;
+struct sim_record;
+
+/* A value is either a decimal number or the value of the record that wrote it (keys.c). */
+struct sim_value {
+    uint64_t record; /* the record that wrote it; 0: there is no value */
+    bool numeric;
+    int64_t number;
+};
+
+struct sim_step {
+    enum txn_part part;
+    enum txn_kind kind;
+    uint32_t key, end; /* key numbers, or SIM_NO_KEY; `end` is that of a range */
+    struct sim_value value;
+    uint64_t number, lease, ttl_ms;
+};
+
+enum { SIM_STEPS_MAX = 56 };
+
+struct sim_txn {
+    enum command_queue queue; /* that of the next attempt */
+    uint64_t waiter;
+    uint32_t count;
+    struct sim_step steps[];
+};
+
+static inline struct sim_step sim_step_of(enum txn_part part, enum txn_kind kind, uint32_t key)
+{
+    return (struct sim_step){.part = part, .kind = kind, .key = key};
+}
+
+/* Gives the record, which must be the next one to be numbered, a copy of these steps. */
+void sim_txn_set(struct sim *s, struct sim_record *r, const struct sim_step *steps, uint32_t count);
+void sim_txn_encode(const struct sim *s, const struct sim_txn *t, struct buf *out);
+enum command_need sim_txn_need(const struct sim_txn *t);
+
+/* These turn a record that a client has drawn into one that needs format 3, or leave it alone. */
+void sim_draw_txn(struct sim *s, struct sim_record *r);
+void sim_draw_later_read(struct sim *s, struct sim_record *r);
+uint64_t sim_draw_ttl_ms(struct sim *s);
+uint64_t sim_draw_lease(struct sim *s); /* usually one that exists */
+
+#endif
