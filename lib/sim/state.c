@@ -10,7 +10,11 @@
 #include "lib/base/mem.h"
 #include "lib/sim/sim_internal.h"
 
-enum { SIM_FAILING_AFTER = 5, SIM_FLUSH_AGAIN_US = 200000 };
+enum {
+    SIM_FAILING_AFTER = 5,
+    SIM_FLUSH_AGAIN_US = 200000,
+    SIM_ENTRY_ROWS = 8 * SIM_KEYS_MAX, /* the most that an entry writes, with the system table */
+};
 
 /* ---- queues ---- */
 
@@ -174,8 +178,9 @@ static void tell_overlay(struct sim_node *n)
                  limits.overlay_bytes >= limits.overlay_rows &&
                  (limits.flushed < limits.applied || limits.overlay_bytes == 0),
              "miscounts the contents of its write buffer");
+    uint32_t entry_rows = state_upgraded(state_header(n->state)) ? SIM_ENTRY_ROWS : SIM_SPAN_MAX;
     SIM_MUST(n,
-             limits.memtable_rows < n->sim->plan.memtable_rows + SIM_SPAN_MAX &&
+             limits.memtable_rows < n->sim->plan.memtable_rows + entry_rows &&
                  (limits.frozen > 0 ||
                   limits.overlay_bytes < sim_state_options(n->sim).memtable_bytes_max),
              "does not freeze a memtable that is full");

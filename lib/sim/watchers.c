@@ -34,8 +34,7 @@ static _Noreturn void blame(const struct sim_watcher *w, const struct sim_change
 static void pass(struct sim_watcher *w)
 {
     const struct sim_history *h = &w->sim->model.history;
-    if (w->next > 0 && !is_before(&h->changes[w->next - 1], &w->at) &&
-        !w->sim->nodes[w->node].base.failed)
+    if (w->next > 0 && !is_before(&h->changes[w->next - 1], &w->at))
         blame(w, &h->changes[w->next - 1], "gives a watcher a position that repeats an event");
     for (; w->next < h->count && is_before(&h->changes[w->next], &w->at); w->next++)
         if (w->keys >> h->changes[w->next].key & 1)
@@ -90,11 +89,16 @@ static bool take(void *self, const struct event *e)
 
 /* ---- reading ---- */
 
+static void rewind_to_position(struct sim_watcher *w)
+{
+    while (w->next > 0 && !is_before(&w->sim->model.history.changes[w->next - 1], &w->at))
+        w->next--;
+}
+
 /* Begins with the oldest event that the node must have, at the present, or in the future. */
 static void begin(struct sim_watcher *w, const struct state *state)
 {
     struct prng *g = &w->sim->watchers.prng;
-    const struct sim_history *h = &w->sim->model.history;
     kv_version first = state_header(state)->floor + 1, now = state_version(state);
     const kv_version from[] = {first, first, sim_draw(g, first, now + 1 - first),
                                now + 1 + prng_below(g, 8)};
@@ -102,8 +106,8 @@ static void begin(struct sim_watcher *w, const struct state *state)
     w->at.key_len = 0;
     w->keys = (uint32_t)(prng_chance(g, 1, 2) ? UINT32_MAX : prng_next(g));
     w->parts = EVENT_KEY | (unsigned)prng_below(g, 8) * EVENT_ROW;
-    for (w->next = h->count; w->next > 0 && !is_before(&h->changes[w->next - 1], &w->at);)
-        w->next--;
+    w->next = w->sim->model.history.count;
+    rewind_to_position(w);
 }
 
 static void check_position(const struct sim_watcher *w, const struct sim_node *n, kv_version from,
@@ -141,11 +145,13 @@ static void read_events(struct sim_watcher *w, uint32_t takes, uint32_t visits)
     w->paused = false;
     sim_base_risk(n);
     int code = state_events(n->state, &w->at, &reader, NULL);
-    pass(w);
-    if (sim_base_failed(n, code)) {
-        w->at.version = 0; /* the node ends the stream */
+    if (sim_base_failed(n, code)) { /* the stream ends, and the watcher repeats its last version */
+        w->at.key_len = 0;
+        rewind_to_position(w);
+        pass(w);
         return;
     }
+    pass(w);
     SIM_MUST(n, code == want, "misjudges whether it has the events that a watcher asks for");
     if (code == ERR_COMPACTED) {
         MARK(WATCHER_COMPACTED);
