@@ -1,6 +1,6 @@
 /*
  * The leader, status, node and health commands, which show what the nodes report about the
- * cluster and about themselves.
+ * cluster and about themselves, and the upgrade command.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -24,11 +24,6 @@ bool poll_wait(uint64_t deadline_us)
         return false;
     nanosleep(&pause, NULL);
     return true;
-}
-
-static struct slice body_of(const struct ctl *c)
-{
-    return slice_of(c->reply.body.data, c->reply.body.len);
 }
 
 int read_status(struct ctl *c, const char *path, struct api_status *s)
@@ -87,6 +82,10 @@ static void print_status(struct api_status *s)
     table_cell(t, "%" PRIu64, s->applied);
     table_cell(t, "fault tolerance");
     table_cell(t, "%d", s->fault_tolerance);
+    if (s->has_cluster) { /* a node of an earlier release reports no format, and has format 2 */
+        table_cell(t, "format");
+        table_cell(t, "%" PRIu64, s->format > 0 ? s->format : 2);
+    }
     if (s->change.kind) {
         table_cell(t, "change");
         table_cell(t, "%s, %s", s->change.kind, s->change.phase);
@@ -122,6 +121,41 @@ const struct ctl_command status_command = {
             .operands_max = 0,
         },
     .run = run_status,
+};
+
+/* ---- upgrade ---- */
+
+static int run_upgrade(struct ctl *c, int argc, const char *const *argv)
+{
+    (void)argc;
+    (void)argv;
+    uint64_t format;
+    struct err err;
+    int code = client_upgrade(c->client, &c->reply, &err);
+    if (code == 0 && reply_format_decode(ctl_body(c), &format, &err) != 0)
+        code = ERR_INTERNAL;
+    if (code != 0)
+        return ctl_failed(c, code, &err, NULL);
+    if (c->output == OUTPUT_JSON)
+        ctl_print_body(c);
+    else
+        printf("the cluster uses data format %" PRIu64 "\n", format);
+    return EXIT_DONE;
+}
+
+const struct ctl_command upgrade_command = {
+    .command =
+        {
+            .name = "upgrade",
+            .usage = "[options]",
+            .summary = "switch the cluster to data format 3",
+            .footer = "Transactions, watches, leases and locks need format 3. Every member must "
+                      "run this release,\n"
+                      "and cannot return to an earlier one afterwards. Repeating the command is "
+                      "harmless.\n",
+            .operands_max = 0,
+        },
+    .run = run_upgrade,
 };
 
 /* ---- leader ---- */
@@ -265,7 +299,7 @@ static int run_node(struct ctl *c, int argc, const char *const *argv)
         struct table *t = table_new(2);
         table_cell(t, "endpoint");
         table_cell(t, "%s", c->reply.endpoint);
-        code = json_walk(body_of(c), put_pair, t, &err);
+        code = json_walk(ctl_body(c), put_pair, t, &err);
         if (i > 0)
             putchar('\n');
         table_print(t);
@@ -309,7 +343,7 @@ static int check_health(struct ctl *c, size_t endpoint, struct table *t)
     struct err err;
     struct health h = {.status = "-", .leader = "-", .fault_tolerance = "-"};
     int code = client_read_from(c->client, endpoint, "/health", &c->reply, &err);
-    if (code == 0 && json_walk(body_of(c), take_health, &h, &err) != 0)
+    if (code == 0 && json_walk(ctl_body(c), take_health, &h, &err) != 0)
         code = ERR_INTERNAL;
     table_cell(t, "%s", client_endpoint(c->client, endpoint));
     table_cell(t, "%s", code == 0 ? h.status : c->reply.shut_out ? "refused" : "no answer");

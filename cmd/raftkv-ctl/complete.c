@@ -1,5 +1,5 @@
 /*
- * Shell completions specific to raftkv-ctl: keys, members and faults. If a request fails,
+ * Shell completions specific to raftkv-ctl: keys, leases, members and faults. If a request fails,
  * nothing is offered and no error is printed.
  */
 #include "lib/base/complete.h"
@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "lib/client/coordinate.h"
 #include "lib/json/api_faults.h"
 
 enum { KEYS_OFFERED = 200, FAULTS_MAX = 256 };
@@ -36,6 +37,23 @@ static void offer_keys(struct ctl *c, struct completion *to)
     scan.reverse = offer_page(c, to, &scan);
     if (scan.reverse)
         offer_page(c, to, &scan);
+}
+
+static void offer_leases(struct ctl *c, struct completion *to)
+{
+    struct reply_leases page;
+    char id[DECIMAL_BYTES];
+    if (client_leases(c->client, 0, NULL, &c->reply, &page, NULL) != 0)
+        return;
+    for (size_t i = 0; i < page.count; i++)
+        complete_offer(to, slice_of(id, decimal(page.leases[i].id, id)), NULL);
+    reply_leases_release(&page);
+}
+
+static void offer_files(struct ctl *c, struct completion *to)
+{
+    (void)c;
+    to->kind = "files";
 }
 
 static void offer_members(struct ctl *c, struct completion *to)
@@ -106,6 +124,9 @@ static const struct {
     {"NAME=VALUE", &fault_command, offer_settings},
     {"ID", &fault_command, offer_faults},
     {"ID", NULL, offer_members},
+    {"NAME", &lock_command, offer_keys},
+    {"LEASE", NULL, offer_leases},
+    {"CMD", NULL, offer_files},
     {"KEY", NULL, offer_keys},
     {"PREFIX", NULL, offer_keys},
 };

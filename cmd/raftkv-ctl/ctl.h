@@ -14,6 +14,7 @@
 #include "lib/base/err.h"
 #include "lib/base/program.h"
 #include "lib/client/client.h"
+#include "lib/json/client_replies.h"
 
 enum ctl_output { OUTPUT_TEXT, OUTPUT_JSON };
 
@@ -24,6 +25,7 @@ struct ctl {
     const struct program_command *command;
     struct client *client;
     struct client_reply reply; /* the reply to the most recent client call */
+    struct buf fences;         /* those of the client, as the value of RAFTKV_IF */
 };
 
 struct ctl_command {
@@ -34,11 +36,23 @@ struct ctl_command {
 
 extern const struct ctl_command put_command, get_command, delete_command, batch_command,
     scan_command, member_command, leader_command, status_command, node_command, health_command,
-    doctor_command, fault_command, backup_command, certs_command;
+    doctor_command, fault_command, backup_command, certs_command, txn_command, add_command,
+    lease_command, lock_command, watch_command, dump_command, load_command, upgrade_command;
+
+static inline struct slice ctl_body(const struct ctl *c)
+{
+    return slice_of(c->reply.body.data, c->reply.body.len);
+}
 
 /* ---- complete.c ---- */
 
 void ctl_complete(struct ctl *c, struct completion *to, const char *what);
+
+/* ---- fences.c ---- */
+
+/* Gives the client the fences of RAFTKV_IF and of the option --if. */
+int ctl_fences_start(struct ctl *c, const struct opt_each *option, struct err *err);
+int ctl_fence_add(struct ctl *c, struct slice key, uint64_t version, struct err *err);
 
 /* ---- input.c ---- */
 
@@ -57,6 +71,14 @@ void ctl_print_body(const struct ctl *c);
 /* Formats a key for a message: in quotes, with unprintable bytes as \xNN, and truncated to fit. */
 enum { SHOWN_KEY_BYTES = 160 };
 const char *shown_key(const char *key, char out[SHOWN_KEY_BYTES]);
+const char *shown_bytes(struct slice key, char out[SHOWN_KEY_BYTES]);
+/* Prints bytes as a part of one line, with escapes that printf's %b understands. */
+void print_escaped(struct slice bytes);
+/* Prints the version, the operation, the key, and the value or `remark` if there is one. */
+void print_item_line(uint64_t version, const char *op, const struct reply_item *item,
+                     const char *remark);
+/* The longest item in JSON, in which a byte can take six. */
+enum { ITEM_JSON_BYTES = 6 * (LIMIT_VALUE_BYTES_CEILING + LIMIT_KEY_BYTES) + 1024 };
 
 /* A text table with aligned columns. Cells are added row by row. */
 struct table;

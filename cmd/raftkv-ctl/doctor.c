@@ -278,20 +278,32 @@ static void examine_setup(struct doctor *d)
 
 /* ---- the command ---- */
 
+/* A pending upgrade is not a finding, because a cluster may stay in format 2 on purpose. */
+static const char upgrade_note[] =
+    "the cluster uses data format 2, which has no transactions, watches, leases or locks; once "
+    "every member runs this release and none needs to go back, run: raftkv-ctl upgrade";
+
 static void examine(struct doctor *d)
 {
+    bool pending = d->status.member_count > 0 && d->status.format == 2;
     ask_leader(d);
     doctor_examine_members(d);
     doctor_examine_endpoints(d);
     examine_change(d, examine_writes(d));
     if (d->count == 0)
         examine_setup(d);
-    if (d->c->output == OUTPUT_JSON)
-        printf("{\"findings\":[%.*s]}\n", (int)d->found.len,
-               d->found.data ? (const char *)d->found.data : "");
-    else if (d->count == 0)
+    if (d->c->output == OUTPUT_JSON) {
+        printf("{\"findings\":[%s]", d->found.data ? (const char *)d->found.data : "");
+        if (pending)
+            printf(",\"notes\":[\"%s\"]", upgrade_note);
+        printf("}\n");
+        return;
+    }
+    if (d->count == 0)
         printf("nothing is wrong: leader %s, members %" PRIu32 ", of which %d may fail\n",
                d->status.leader, d->status.member_count, d->status.fault_tolerance);
+    if (pending)
+        printf("note: %s\n", upgrade_note);
 }
 
 static int run_doctor(struct ctl *c, int argc, const char *const *argv)

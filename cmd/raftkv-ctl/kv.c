@@ -6,10 +6,10 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "lib/base/check.h"
 #include "lib/base/limits.h"
-
-/* Versions are log indexes, and integers in JSON stay below 2^53. */
-#define VERSION_MAX ((UINT64_C(1) << 53) - 1)
+#include "lib/client/coordinate.h"
+#include "lib/kv/lease.h"
 
 static const char condition_help[] = "only if the key has version N";
 
@@ -21,7 +21,7 @@ static int write_failed(const struct ctl *c, int code, struct err *err, const ch
 {
     const struct client_reply *r = &c->reply;
     char shown[SHOWN_KEY_BYTES];
-    if (code != ERR_PRECONDITION_FAILED || !r->has_version)
+    if (code != ERR_PRECONDITION_FAILED || !r->has_version || reply_fence_failed(ctl_body(c)))
         return ctl_failed(c, code, err, shown_key(key, shown));
     if (expected == 0)
         err_set(err, code, "%s: key already exists (version %" PRIu64 ")", result, r->version);
@@ -38,6 +38,7 @@ static int write_failed(const struct ctl *c, int code, struct err *err, const ch
 static const char *put_file;
 static uint64_t put_version;
 static bool put_absent;
+static struct client_life put_life;
 
 static const struct opt put_options[] = {
     {
@@ -54,13 +55,30 @@ static const struct opt put_options[] = {
         .argument = "N",
         .help = condition_help,
         .min = 1,
-        .max = VERSION_MAX,
+        .max = API_NUMBER_MAX,
     },
     {
         .name = "if-absent",
         .type = OPT_FLAG,
         .value = &put_absent,
         .help = "only if the key does not exist",
+    },
+    {
+        .name = "ttl",
+        .type = OPT_DURATION,
+        .value = &put_life.ttl_ms,
+        .argument = "DUR",
+        .help = "delete the key after this long",
+        .min = LEASE_TTL_MIN_MS,
+        .max = LEASE_TTL_MAX_MS,
+    },
+    {
+        .name = "lease",
+        .type = OPT_UINT,
+        .value = &put_life.lease,
+        .argument = "LEASE",
+        .help = "delete the key when this lease ends",
+        .min = 1,
     },
 };
 
@@ -71,7 +89,10 @@ static int put(struct ctl *c, const char *key, struct slice value)
                                        : put_absent    ? CONDITION_ABSENT
                                                        : CONDITION_NONE;
     int code =
-        client_put(c->client, slice_str(key), value, condition, put_version, &c->reply, &err);
+        put_life.ttl_ms > 0 || put_life.lease > 0
+            ? client_put_leased(c->client, slice_str(key), value, put_life, condition, put_version,
+                                &c->reply, &err)
+            : client_put(c->client, slice_str(key), value, condition, put_version, &c->reply, &err);
     if (code != 0)
         return write_failed(c, code, &err, key, "not written", put_version);
     if (c->output == OUTPUT_JSON)
@@ -88,6 +109,8 @@ static int run_put(struct ctl *c, int argc, const char *const *argv)
         return command_usage(c->command, "VALUE and --file cannot be combined");
     if (put_absent && put_version > 0)
         return command_usage(c->command, "--if-absent and --if-version cannot be combined");
+    if (put_life.ttl_ms > 0 && put_life.lease > 0)
+        return command_usage(c->command, "--ttl and --lease cannot be combined");
     if (argc == 1 && !file)
         return command_usage(
             c->command, "the value is missing; give VALUE, - for standard input, or --file FILE");
@@ -134,14 +157,52 @@ const struct ctl_command put_command = {
 
 /* ---- get ---- */
 
+static uint64_t get_at;
+static const char *get_default;
+
+static const struct opt get_options[] = {
+    {
+        .name = "at",
+        .type = OPT_UINT,
+        .value = &get_at,
+        .argument = "VERSION",
+        .help = "read the value that the key had at this version",
+        .min = 1,
+        .max = API_NUMBER_MAX,
+    },
+    {
+        .name = "default",
+        .type = OPT_STRING,
+        .value = &get_default,
+        .argument = "VALUE",
+        .help = "print VALUE if the key does not exist",
+    },
+};
+
+/* Replaces the reply by one with the default value. Version 0 means that the key is absent. */
+static void use_default(struct buf *body, const char *key, bool raw)
+{
+    buf_clear(body);
+    if (raw)
+        ASSERT(buf_append_str(body, get_default) == 0);
+    else
+        ASSERT(buf_append_byte(body, '{') == 0 &&
+               json_bytes_member("key", slice_str(key), body) == 0 &&
+               buf_append_byte(body, ',') == 0 &&
+               json_bytes_member("value", slice_str(get_default), body) == 0 &&
+               buf_append_str(body, ",\"version\":0}") == 0);
+}
+
 static int run_get(struct ctl *c, int argc, const char *const *argv)
 {
     (void)argc;
     struct err err;
     char shown[SHOWN_KEY_BYTES];
     bool raw = c->output == OUTPUT_TEXT;
-    int code = client_get(c->client, slice_str(argv[0]), raw, &c->reply, &err);
-    if (code != 0)
+    int code = client_get_at(c->client, slice_str(argv[0]), get_at, raw, &c->reply, &err);
+    if (code == ERR_NOT_FOUND && get_default)
+        use_default(&c->reply.body, argv[0], raw);
+    else if (code != 0)
         return ctl_failed(c, code, &err, shown_key(argv[0], shown));
     if (!raw) {
         ctl_print_body(c);
@@ -163,6 +224,8 @@ const struct ctl_command get_command = {
             .footer = "A newline is added only on a terminal. The exit status is 1 if the key does "
                       "not exist.\n\n"
                       "  greeting=$(raftkv-ctl get greeting)\n",
+            .options = get_options,
+            .option_count = sizeof(get_options) / sizeof(get_options[0]),
             .operands_min = 1,
             .operands_max = 1,
         },
@@ -172,7 +235,8 @@ const struct ctl_command get_command = {
 /* ---- delete ---- */
 
 static uint64_t delete_version;
-static bool delete_must_exist;
+static bool delete_must_exist, delete_all;
+static const char *delete_prefix;
 
 static const struct opt delete_options[] = {
     {
@@ -182,7 +246,7 @@ static const struct opt delete_options[] = {
         .argument = "N",
         .help = condition_help,
         .min = 1,
-        .max = VERSION_MAX,
+        .max = API_NUMBER_MAX,
     },
     {
         .name = "must-exist",
@@ -190,10 +254,51 @@ static const struct opt delete_options[] = {
         .value = &delete_must_exist,
         .help = "exit with status 1 if a key did not exist",
     },
+    {
+        .name = "prefix",
+        .type = OPT_STRING,
+        .value = &delete_prefix,
+        .argument = "PREFIX",
+        .help = "delete all keys that begin with PREFIX, and print their number",
+    },
+    {
+        .name = "all",
+        .type = OPT_FLAG,
+        .value = &delete_all,
+        .help = "delete every key, and print their number",
+    },
 };
 
+/* One write deletes a limited number of keys, so a large range takes several. */
+static int delete_range(struct ctl *c, const char *prefix)
+{
+    struct client_range range = {.prefix = slice_str(prefix)};
+    char shown[SHOWN_KEY_BYTES];
+    uint64_t deleted = 0;
+    struct err err;
+    do {
+        int code = client_delete_range(c->client, &range, &c->reply, &err);
+        if (code != 0) {
+            int status = ctl_failed(c, code, &err, shown_key(prefix, shown));
+            if (deleted > 0)
+                ctl_note("delete: %" PRIu64 " keys were deleted before that", deleted);
+            return status;
+        }
+        deleted += c->reply.count;
+    } while (c->reply.more);
+    if (c->output == OUTPUT_JSON)
+        printf("{\"deleted\":%" PRIu64 ",\"more\":false,\"version\":%" PRIu64 "}\n", deleted,
+               c->reply.version);
+    else
+        printf("%" PRIu64 "\n", deleted);
+    if (deleted > 0 || !delete_must_exist)
+        return EXIT_DONE;
+    ctl_note("delete %s: no key has this prefix", shown_key(prefix, shown));
+    return EXIT_NOT_FOUND;
+}
+
 /* Stops at the first key that cannot be deleted, without trying the remaining keys. */
-static int run_delete(struct ctl *c, int argc, const char *const *argv)
+static int delete_keys(struct ctl *c, int argc, const char *const *argv)
 {
     enum command_condition condition = delete_version > 0 ? CONDITION_VERSION : CONDITION_NONE;
     char shown[SHOWN_KEY_BYTES];
@@ -218,18 +323,34 @@ static int run_delete(struct ctl *c, int argc, const char *const *argv)
     return status;
 }
 
+static int run_delete(struct ctl *c, int argc, const char *const *argv)
+{
+    int ways = (argc > 0) + (delete_prefix != NULL) + delete_all;
+    if (ways == 0)
+        return command_usage(c->command, "too few arguments; expected %s", c->command->usage);
+    if (ways > 1)
+        return command_usage(c->command, "KEY, --prefix and --all cannot be combined");
+    if (argc > 0)
+        return delete_keys(c, argc, argv);
+    if (delete_version > 0)
+        return command_usage(c->command, "--if-version can be used with only one key");
+    /* An empty prefix usually comes from a variable that is not set. */
+    if (delete_prefix && !delete_prefix[0])
+        return command_usage(c->command, "the prefix is empty; to delete every key, use --all");
+    return delete_range(c, delete_all ? "" : delete_prefix);
+}
+
 const struct ctl_command delete_command = {
     .command =
         {
             .name = "delete",
-            .usage = "[options] KEY…",
-            .summary = "delete keys, each in a separate write",
+            .usage = "[options] KEY… | --prefix PREFIX | --all",
+            .summary = "delete keys, or all keys with a prefix",
             .footer = "Deleting a missing key is not an error. The command stops at the first "
                       "failure.\n\n"
                       "  raftkv-ctl delete greeting page\n",
             .options = delete_options,
             .option_count = sizeof(delete_options) / sizeof(delete_options[0]),
-            .operands_min = 1,
             .operands_max = -1,
         },
     .run = run_delete,

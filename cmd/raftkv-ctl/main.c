@@ -11,11 +11,29 @@
 enum { TIMEOUT_DEFAULT_MS = 5000, TIMEOUT_COMPLETE_MS = 500, TIMEOUT_MAX_MS = 60000 };
 
 static const struct program_command *const commands[] = {
-    &put_command.command,    &get_command.command,    &delete_command.command,
-    &batch_command.command,  &scan_command.command,   &member_command.command,
-    &leader_command.command, &status_command.command, &node_command.command,
-    &health_command.command, &doctor_command.command, &backup_command.command,
-    &certs_command.command,  &fault_command.command,  NULL,
+    &put_command.command,
+    &get_command.command,
+    &delete_command.command,
+    &batch_command.command,
+    &scan_command.command,
+    &txn_command.command,
+    &add_command.command,
+    &watch_command.command,
+    &lock_command.command,
+    &lease_command.command,
+    &dump_command.command,
+    &load_command.command,
+    &member_command.command,
+    &leader_command.command,
+    &status_command.command,
+    &node_command.command,
+    &health_command.command,
+    &doctor_command.command,
+    &backup_command.command,
+    &upgrade_command.command,
+    &certs_command.command,
+    &fault_command.command,
+    NULL,
 };
 
 static const char *const outputs[] = {"text", "json", NULL};
@@ -25,6 +43,7 @@ static const char *endpoints = URL_LOCAL;
 static int output = OUTPUT_TEXT;
 static uint64_t timeout_ms = TIMEOUT_DEFAULT_MS;
 static int consistency = -1;
+static struct opt_each fences;
 
 static const struct opt globals[] = {
     {
@@ -61,6 +80,13 @@ static const struct opt globals[] = {
         .help = "read consistency of get and scan (default: the node's)",
         .words = modes,
     },
+    {
+        .name = "if",
+        .type = OPT_EACH,
+        .value = &fences,
+        .argument = "KEY=VERSION",
+        .help = "write only while KEY has this version (0: is absent); repeatable",
+    },
     TLS_OPTIONS,
 };
 
@@ -68,12 +94,13 @@ static const char footer[] =
     "The environment variable RAFTKV_ENDPOINTS is the default for --endpoints, RAFTKV_TLS_CA for\n"
     "--tls-ca, and so on.\n\n"
     "Exit codes: 0 success, 1 not found, 2 usage error, 3 condition failed, 4 unavailable and not\n"
-    "applied, 5 outcome unknown, 6 not authorised, 7 limit exceeded, 8 too stale, 70 internal "
-    "error.\n";
+    "applied, 5 outcome unknown, 6 not authorised, 7 limit exceeded, 8 too stale,\n"
+    "9 no longer in the history, 70 internal error.\n";
 
-static const char *const meant[] = {"set",    "put",    "del",     "delete",      "rm",   "delete",
-                                    "remove", "delete", "ls",      "scan",        "list", "scan",
-                                    "keys",   "scan",   "members", "member list", NULL};
+static const char *const meant[] = {
+    "set",   "put",  "del",    "delete", "rm",     "delete",  "remove",      "delete", "ls",
+    "scan",  "list", "scan",   "keys",   "scan",   "members", "member list", "incr",   "add",
+    "elect", "lock", "export", "dump",   "import", "load",    NULL};
 
 static int run(const struct program_command *command, int argc, const char *const *argv)
 {
@@ -90,12 +117,14 @@ static int run(const struct program_command *command, int argc, const char *cons
                                : tls_options_start(endpoints, &err);
     if (code == 0 && !of_ctl->offline)
         code = client_new(&options, &c.client, &err);
-    if (code != 0) {
-        fprintf(stderr, "raftkv-ctl: %s\n", err.text);
-        return err_exit_status(code);
-    }
+    buf_init(&c.fences, LIMIT_HTTP_HEAD_BYTES);
+    if (code == 0 && !of_ctl->offline)
+        code = ctl_fences_start(&c, &fences, &err);
+    if (code != 0)
+        ctl_note("%s", err.text);
     client_reply_init(&c.reply);
-    int status = of_ctl->run(&c, argc, argv);
+    int status = code == 0 ? of_ctl->run(&c, argc, argv) : err_exit_status(code);
+    buf_release(&c.fences);
     client_reply_release(&c.reply);
     client_free(c.client);
     return status;

@@ -1,5 +1,6 @@
 /* Output helpers of the commands: error messages, notes, keys and tables. */
 #include <ctype.h>
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -9,11 +10,39 @@
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
 
+/* Names the first fence or condition that did not hold, if the node has listed them. */
+static void describe_failed_condition(const struct ctl *c, struct err *err)
+{
+    struct reply_found found;
+    char key[SHOWN_KEY_BYTES];
+    if (reply_found_decode(ctl_body(c), &found, NULL) != 0)
+        return;
+    for (size_t i = 0; i < found.count; i++) {
+        const struct reply_condition *f = &found.conditions[i];
+        const char *what = f->fence ? "fence" : "condition";
+        if (f->held)
+            continue;
+        shown_bytes(slice_of(f->key.data, f->key.len), key);
+        if (f->version == 0)
+            err_set(err, err->code,
+                    "not applied: the %s on %s does not hold; that key does not exist", what, key);
+        else
+            err_set(err, err->code,
+                    "not applied: the %s on %s does not hold; that key has version %" PRIu64, what,
+                    key, f->version);
+        break;
+    }
+    reply_found_release(&found);
+}
+
 int ctl_failed(const struct ctl *c, int code, const struct err *err, const char *about)
 {
+    struct err told = *err;
+    if (code == ERR_PRECONDITION_FAILED)
+        describe_failed_condition(c, &told);
     fflush(stdout);
     fprintf(stderr, "raftkv-ctl: %s%s%s: %s\n", c->command->name, about ? " " : "",
-            about ? about : "", err->text);
+            about ? about : "", told.text);
     return client_exit_status(code, &c->reply);
 }
 
@@ -37,20 +66,52 @@ void ctl_print_body(const struct ctl *c)
 
 /* Whether the key is valid UTF-8 and has none of the control characters U+0080 to U+009F, which
  * terminals interpret. */
-static bool is_text(const char *key)
+static bool is_text(struct slice key)
 {
-    for (const char *p = key; (p = strchr(p, 0xc2)) != NULL; p++)
-        if ((unsigned char)p[1] < 0xa0)
+    for (size_t i = 1; i < key.len; i++)
+        if (key.data[i - 1] == 0xc2 && key.data[i] < 0xa0)
             return false;
-    return utf8_valid(key, strlen(key));
+    return utf8_valid(key.data, key.len);
+}
+
+void print_escaped(struct slice bytes)
+{
+    bool text = is_text(bytes);
+    for (size_t i = 0; i < bytes.len; i++) {
+        uint8_t byte = bytes.data[i];
+        if (byte == '\\' || byte == '\n' || byte == '\t')
+            printf("\\%c", byte == '\n' ? 'n' : byte == '\t' ? 't' : '\\');
+        else if (byte < 0x80 ? isprint(byte) : text)
+            putchar(byte);
+        else
+            printf("\\x%02x", byte);
+    }
+}
+
+void print_item_line(uint64_t version, const char *op, const struct reply_item *item,
+                     const char *remark)
+{
+    printf("%" PRIu64 "\t%s\t", version, op);
+    print_escaped(slice_of(item->key.data, item->key.len));
+    if (item->has_value || remark) {
+        putchar('\t');
+        print_escaped(remark ? slice_str(remark) : slice_of(item->value.data, item->value.len));
+    }
+    putchar('\n');
 }
 
 const char *shown_key(const char *key, char out[SHOWN_KEY_BYTES])
 {
+    return shown_bytes(slice_str(key), out);
+}
+
+const char *shown_bytes(struct slice key, char out[SHOWN_KEY_BYTES])
+{
     size_t at = 0;
     bool text = is_text(key);
     out[at++] = '"';
-    for (const char *p = key; *p; p++) {
+    for (size_t i = 0; i < key.len; i++) {
+        uint8_t byte = key.data[i];
         if (at + 12 > SHOWN_KEY_BYTES) {
             while (text && (out[at - 1] & 0xc0) == 0x80)
                 at--; /* do not split a UTF-8 sequence */
@@ -58,10 +119,8 @@ const char *shown_key(const char *key, char out[SHOWN_KEY_BYTES])
             at += (size_t)snprintf(out + at, SHOWN_KEY_BYTES - at, "…");
             break;
         }
-        bool plain = (isprint((unsigned char)*p) || (text && (unsigned char)*p >= 0x80)) &&
-                     *p != '"' && *p != '\\';
-        at += (size_t)snprintf(out + at, SHOWN_KEY_BYTES - at, plain ? "%c" : "\\x%02x",
-                               (unsigned char)*p);
+        bool plain = (isprint(byte) || (text && byte >= 0x80)) && byte != '"' && byte != '\\';
+        at += (size_t)snprintf(out + at, SHOWN_KEY_BYTES - at, plain ? "%c" : "\\x%02x", byte);
     }
     snprintf(out + at, SHOWN_KEY_BYTES - at, "\"");
     return out;

@@ -1,4 +1,5 @@
 /* The scan command, which prints keys in order and fetches them one page at a time. */
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
@@ -8,8 +9,8 @@
 enum { PAGE_ITEMS = 1000 };
 
 static const char *scan_start, *scan_end;
-static uint64_t scan_limit;
-static bool scan_reverse, scan_keys_only, scan_null;
+static uint64_t scan_limit, scan_at;
+static bool scan_reverse, scan_keys_only, scan_null, scan_count;
 
 static const struct opt scan_options[] = {
     {
@@ -54,6 +55,21 @@ static const struct opt scan_options[] = {
         .value = &scan_null,
         .help = "end each key and value with a NUL",
     },
+    {
+        .name = "count",
+        .type = OPT_FLAG,
+        .value = &scan_count,
+        .help = "print only the number of keys",
+    },
+    {
+        .name = "at",
+        .type = OPT_UINT,
+        .value = &scan_at,
+        .argument = "VERSION",
+        .help = "read the keys as they were at this version",
+        .min = 1,
+        .max = API_NUMBER_MAX,
+    },
 };
 
 static void print_bytes(const struct buf *b, char behind)
@@ -73,16 +89,35 @@ static void print_page(const struct api_page *page)
     }
 }
 
+static int count_keys(struct ctl *c, const struct client_scan *scan)
+{
+    struct client_range range = {scan->prefix, scan->start, scan->end};
+    struct err err;
+    if (scan_limit > 0 || scan_null)
+        return command_usage(c->command, "--count cannot be combined with --limit or -0");
+    int code = client_count(c->client, &range, scan->at, &c->reply, &err);
+    if (code != 0)
+        return ctl_failed(c, code, &err, NULL);
+    if (c->output == OUTPUT_JSON)
+        ctl_print_body(c);
+    else
+        printf("%" PRIu64 "\n", c->reply.count);
+    return EXIT_DONE;
+}
+
 static int run_scan(struct ctl *c, int argc, const char *const *argv)
 {
     struct err err;
     struct client_scan scan = {.prefix = slice_str(argc > 0 ? argv[0] : ""),
                                .start = scan_start ? slice_str(scan_start) : slice_of(NULL, 0),
                                .end = scan_end ? slice_str(scan_end) : slice_of(NULL, 0),
+                               .at = scan_at,
                                .reverse = scan_reverse,
                                .keys_only = scan_keys_only};
     uint64_t left = scan_limit;
     char *cursor = NULL;
+    if (scan_count)
+        return count_keys(c, &scan);
     if (scan_null && c->output == OUTPUT_JSON)
         return command_usage(c->command, "-0 and -o json cannot be combined");
     for (;;) {

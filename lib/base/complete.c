@@ -127,7 +127,7 @@ static const char *next_in_form(const struct completion *c, char *form)
     int at = 0;
     for (char *what; (what = strtok_r(form, " []", &form)) != NULL;) {
         char *repeats = strstr(what, "…");
-        if (strncmp(what, "--", 2) == 0)
+        if (strncmp(what, "--", 2) == 0 && what[2])
             strtok_r(form, " []", &form);
         if (strncmp(what, "--", 2) == 0 || strcmp(what, "options") == 0)
             continue;

@@ -495,7 +495,8 @@ int opt_parse(const struct opt_set *set, int argc, char **argv, bool stop_at_ope
     while (p.next < argc) {
         const char *arg = argv[p.next++];
         int code = 0;
-        if (ended || arg[0] != '-' || arg[1] == '\0') {
+        if (ended || arg[0] != '-' || arg[1] == '\0' ||
+            (set->negative_operands && isdigit((unsigned char)arg[1]))) {
             ended = ended || stop_at_operand;
             operands[count++] = arg;
         } else if (strcmp(arg, "--") == 0) {

@@ -58,7 +58,8 @@ struct opt_set {
     const char *env_prefix; /* "RAFTKV_" or NULL: --read-mode is RAFTKV_READ_MODE */
     const struct opt *options;
     size_t option_count;
-    const char *footer; /* printed after the options; NULL: none */
+    const char *footer;     /* printed after the options; NULL: none */
+    bool negative_operands; /* an argument such as -5 is an operand */
 };
 
 /*

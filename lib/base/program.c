@@ -172,7 +172,8 @@ static int parse_and_run(const struct program_command *command, int argc, char *
                           .usage = command->usage,
                           .summary = about,
                           .options = options,
-                          .footer = command->footer};
+                          .footer = command->footer,
+                          .negative_operands = command->negative_operands};
     set.option_count = join_options(options, command->options, command->option_count,
                                     running->options, running->option_count);
     memcpy(seen + command->option_count, given_before, running->option_count * sizeof(*seen));

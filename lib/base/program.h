@@ -35,6 +35,7 @@ struct program_command {
     const struct opt *options;
     size_t option_count;
     int operands_min, operands_max; /* operands_max < 0: no bound */
+    bool negative_operands;         /* an argument such as -5 is an operand */
     /* Returns the exit status. May be NULL if the program has its own `run`. */
     int (*run)(int operand_count, const char *const *operands);
 };

@@ -109,6 +109,25 @@ int reply_item_decode(struct slice body, struct reply_item *item, struct err *er
     return code;
 }
 
+static void read_dump_line(struct json_reader *r, void *out)
+{
+    struct reply_item *item = out;
+    read_item(r, item);
+    if (item->key.len == 0)
+        json_reader_fail(r, "key", "must not be empty");
+    if (!item->has_value)
+        json_reader_fail(r, "value", "is missing");
+}
+
+int dump_line_decode(struct slice line, struct reply_item *item, struct err *err)
+{
+    *item = (struct reply_item){0};
+    int code = decode(line, read_dump_line, item, err);
+    if (code != 0)
+        reply_item_release(item);
+    return code;
+}
+
 int reply_item_encode(const struct reply_item *item, struct buf *out)
 {
     const struct {

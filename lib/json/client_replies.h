@@ -23,6 +23,8 @@ int reply_item_decode(struct slice body, struct reply_item *item, struct err *er
 void reply_item_release(struct reply_item *item);
 /* Appends the fields of the item, without braces. */
 int reply_item_encode(const struct reply_item *item, struct buf *out);
+/* Reads an item that must have a key and a value, but need not have a version. */
+int dump_line_decode(struct slice line, struct reply_item *item, struct err *err);
 /* Parses an optional minus sign and decimal digits. */
 bool reply_integer(struct slice text, int64_t *out);
 

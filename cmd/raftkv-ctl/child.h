@@ -1,0 +1,56 @@
+/* Starts the CMD of the lock and watch commands, and supervises that of a lock. */
+#ifndef RAFTKV_CMD_CTL_CHILD_H
+#define RAFTKV_CMD_CTL_CHILD_H
+
+#include <signal.h>
+#include <sys/types.h>
+
+#include "cmd/raftkv-ctl/ctl.h"
+
+/* ---- child.c ---- */
+
+/* Returns the number of operands before "--". The others are CMD and its arguments. */
+int child_own_operands(int argc, const char *const *argv);
+/* Makes a raftkv-ctl in CMD use the same endpoints, TLS files and fences as this one. */
+void child_export(const struct ctl *c);
+void child_export_number(const char *name, uint64_t value);
+/* Call it after fork. Runs CMD, which gets `death_signal` when `parent` ends. If CMD cannot be run,
+ * exits with 126 or 127, as a shell does. */
+_Noreturn void child_exec(const char *const *argv, pid_t parent, int death_signal);
+/* Converts the status from waitpid as a shell does. */
+int child_exit_status(int wait_status);
+
+/* ---- job.c ---- */
+
+/*
+ * A job is CMD in a process group of its own, so that signals reach everything that it starts. A
+ * second process, the guard, kills that group at a deadline or when this process dies, so even
+ * SIGKILL or SIGSTOP to raftkv-ctl cannot leave CMD running without its lock.
+ */
+struct job {
+    pid_t pid; /* of CMD, and of its group */
+    pid_t guard;
+    int guard_fd;
+    int terminal;        /* the controlling terminal; -1 if there is none */
+    bool wants_terminal; /* CMD should be the terminal's foreground job whenever this process is */
+    bool signalled;      /* a signal that asks CMD to end was sent to it */
+    bool ended;          /* CMD has ended, although others of its group may remain */
+    int wait_status;
+    sigset_t signals, signals_before;
+};
+
+/* Call it before any thread is created. Times are those of clock_now_us. */
+int job_start(struct job *j, const char *const *argv, uint64_t kill_us, struct err *err);
+/* Moves the guard's deadline. */
+void job_kill_at(struct job *j, uint64_t kill_us);
+void job_signal(struct job *j, int signal_number);
+/* Passes signals on and tends the terminal. Returns when something has happened, and at the latest
+ * at `until_us`. */
+void job_wait(struct job *j, uint64_t until_us);
+/* Makes job_wait return. Any thread may call it. */
+void job_wake(void);
+bool job_has_processes(const struct job *j);
+/* Dismisses the guard and takes the terminal back. Returns true if CMD had the terminal. */
+bool job_end(struct job *j);
+
+#endif

@@ -1,0 +1,81 @@
+/* Fences: the option --if and the variable RAFTKV_IF. Both are lists of KEY=VERSION. */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/raftkv-ctl/ctl.h"
+#include "lib/base/mem.h"
+#include "lib/kv/txn.h"
+#include "lib/net/http_server.h"
+
+static bool is_listed(const struct ctl *c, struct slice text, unsigned *count)
+{
+    const char *at = c->fences.len > 0 ? (const char *)c->fences.data : "";
+    for (*count = 0; *at; (*count)++) {
+        size_t len = strcspn(at, ",");
+        if (slice_compare(slice_of(at, len), text) == 0)
+            return true;
+        at += len + (at[len] == ',');
+    }
+    return false;
+}
+
+int ctl_fence_add(struct ctl *c, struct slice key, uint64_t version, struct err *err)
+{
+    struct buf text;
+    unsigned count;
+    buf_init(&text, 3 * key.len + DECIMAL_BYTES + 1);
+    target_encode(key, true, &text);
+    buf_printf(&text, "=%" PRIu64, version);
+    int code = 0;
+    if (!is_listed(c, slice_of(text.data, text.len), &count)) {
+        code = count < TXN_FENCES_MAX
+                   ? client_fence_add(c->client, key, version, err)
+                   : err_set(err, ERR_USAGE, "too many fences: the limit is %d", TXN_FENCES_MAX);
+        if (code == 0)
+            buf_printf(&c->fences, "%s%s", count > 0 ? "," : "", (const char *)text.data);
+    }
+    buf_release(&text);
+    return code;
+}
+
+static int add_item(struct ctl *c, const char *item, const char *source, struct err *err)
+{
+    const char *equals = strrchr(item, '=');
+    uint64_t version;
+    struct buf key;
+    int code;
+    buf_init(&key, LIMIT_KEY_BYTES);
+    if (!equals || opt_parse_uint(equals + 1, &version) != 0 || version > API_NUMBER_MAX ||
+        target_decode(slice_of(item, (size_t)(equals - item)), false, &key, NULL) != 0 ||
+        key.len == 0)
+        code =
+            err_set(err, ERR_USAGE,
+                    "%s: '%.64s' is not KEY=VERSION; in the key, write %%2C for a comma and %%25 "
+                    "for a percent sign",
+                    source, item);
+    else
+        code = ctl_fence_add(c, slice_of(key.data, key.len), version, err);
+    buf_release(&key);
+    return code;
+}
+
+static int add_list(struct ctl *c, const char *list, const char *source, struct err *err)
+{
+    char *copy = mem_strdup(list), *rest = copy;
+    int code = 0;
+    for (const char *item; code == 0 && (item = strsep(&rest, ",")) != NULL;)
+        code = add_item(c, item, source, err);
+    mem_free(copy);
+    return code;
+}
+
+/* The option adds to the variable, so that a command cannot leave its lock's fence by mistake. */
+int ctl_fences_start(struct ctl *c, const struct opt_each *option, struct err *err)
+{
+    const char *variable = getenv("RAFTKV_IF");
+    int code = variable && *variable ? add_list(c, variable, "RAFTKV_IF", err) : 0;
+    for (size_t i = 0; code == 0 && i < option->count; i++)
+        code = add_list(c, option->values[i], "--if", err);
+    return code;
+}

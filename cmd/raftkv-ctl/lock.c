@@ -1,0 +1,371 @@
+/*
+ * The lock command, which runs CMD while it holds a key with a lease.
+ *
+ * The main thread supervises CMD and never waits for the network, so it can always stop CMD in
+ * time. One thread renews the lease, and another watches the key. All times count from when the
+ * last successful renewal was sent, because the cluster cannot have started the TTL earlier.
+ */
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "cmd/raftkv-ctl/child.h"
+#include "lib/base/check.h"
+#include "lib/base/clock.h"
+#include "lib/client/coordinate.h"
+#include "lib/client/watch.h"
+#include "lib/kv/lease.h"
+
+enum {
+    GRACE_MAX_US = 10 * 1000 * 1000, /* between SIGTERM and SIGKILL */
+    RETRY_US = 50 * 1000,
+    WATCH_AFTER_US = 200 * 1000, /* a short command ends before its key is watched */
+    WATCH_RETRY_US = 1000 * 1000,
+    RELEASE_LOST_MS = 1000,
+    HOLDER_BYTES = 320,
+};
+
+static uint64_t lock_ttl_ms = 15000, lock_wait_ms = CLIENT_WAIT_FOREVER;
+static const char *lock_value;
+
+static const struct opt lock_options[] = {
+    {
+        .name = "ttl",
+        .type = OPT_DURATION,
+        .value = &lock_ttl_ms,
+        .argument = "DUR",
+        .help = "how long the lock outlives a holder that has died",
+        .min = LEASE_TTL_MIN_MS,
+        .max = LEASE_TTL_MAX_MS,
+        .fallback = "15s",
+    },
+    {
+        .name = "wait",
+        .type = OPT_DURATION,
+        .value = &lock_wait_ms,
+        .argument = "DUR",
+        .help = "give up after this long; 0 tries once (default: no limit)",
+    },
+    {
+        .name = "value",
+        .type = OPT_STRING,
+        .value = &lock_value,
+        .argument = "VALUE",
+        .help = "value of the key (default: host name and process id)",
+    },
+};
+
+struct hold {
+    struct ctl *c; /* its client belongs to the renewing thread while that runs */
+    struct slice key;
+    uint64_t version, lease;
+    char cluster[HEX128_BYTES];
+    _Atomic uint64_t renewed_us;
+    atomic_bool taken; /* the key is no longer ours */
+    atomic_bool over;  /* the threads must end */
+    pthread_mutex_t mutex;
+    pthread_cond_t ended;
+    struct err trouble; /* why the last renewal failed; read it after the threads have ended */
+};
+
+static uint64_t ttl_us(void)
+{
+    return lock_ttl_ms * 1000;
+}
+
+static uint64_t grace_us(void)
+{
+    return ttl_us() / 8 < GRACE_MAX_US ? ttl_us() / 8 : GRACE_MAX_US;
+}
+
+/* The margin allows for clocks that run at different rates, and for the delivery of the signal. */
+static uint64_t kill_time_us(uint64_t renewed_us)
+{
+    return renewed_us + ttl_us() - ttl_us() / 25;
+}
+
+/* ---- the threads ---- */
+
+static bool is_over(void *hold)
+{
+    return ((struct hold *)hold)->over;
+}
+
+/* Returns false if the thread must end. It sleeps in steps, because the timeout does not count the
+ * time in which the machine is suspended. */
+static bool sleep_until(struct hold *h, uint64_t until_us)
+{
+    pthread_mutex_lock(&h->mutex);
+    for (uint64_t now_us; !h->over && (now_us = clock_now_us()) < until_us;) {
+        struct timespec at;
+        clock_gettime(CLOCK_MONOTONIC, &at);
+        uint64_t us = until_us - now_us < 1000000 ? until_us - now_us : 1000000;
+        uint64_t ns = (uint64_t)at.tv_nsec + us * 1000;
+        at.tv_sec += (time_t)(ns / 1000000000);
+        at.tv_nsec = (long)(ns % 1000000000);
+        pthread_cond_clockwait(&h->ended, &h->mutex, CLOCK_MONOTONIC, &at);
+    }
+    pthread_mutex_unlock(&h->mutex);
+    return !h->over;
+}
+
+/* The renewal is behind the lock's own fence, so it also shows whether the key is still ours. */
+static int renew(struct hold *h, struct err *err)
+{
+    int code = client_lease_renew(h->c->client, h->lease, &h->c->reply, err);
+    if (code == 0)
+        h->renewed_us = h->c->reply.sent_us;
+    if (code == ERR_LEASE_UNKNOWN || code == ERR_PRECONDITION_FAILED)
+        h->taken = true;
+    return code;
+}
+
+static void *keep_renewing(void *hold)
+{
+    struct hold *h = hold;
+    uint64_t third_ms = lock_ttl_ms / 3, at_us = h->renewed_us + third_ms * 1000;
+    struct err err;
+    client_set_timeout(h->c->client,
+                       (uint32_t)(third_ms < h->c->timeout_ms ? third_ms : h->c->timeout_ms));
+    while (!h->taken && sleep_until(h, at_us)) {
+        int code = renew(h, &err);
+        if (code == 0 || !h->over)
+            err_set(&h->trouble, code, "%s", code == 0 ? "" : err.text);
+        at_us = code == 0 ? h->renewed_us + third_ms * 1000 : clock_now_us() + RETRY_US;
+        job_wake();
+    }
+    return NULL;
+}
+
+/* Notices a deleted or overwritten key at once, and not only at the next renewal. */
+static void *keep_watching(void *hold)
+{
+    struct hold *h = hold;
+    struct client_options options = {.endpoints = h->c->endpoints,
+                                     .timeout_ms = (uint32_t)h->c->timeout_ms,
+                                     .cluster = h->cluster[0] ? h->cluster : NULL,
+                                     .stop = is_over,
+                                     .argument = h};
+    struct client_watch_options wanted = {.key = h->key, .from = h->version + 1, .no_values = true};
+    struct client_reply reply;
+    struct client *client;
+    if (!sleep_until(h, clock_now_us() + WATCH_AFTER_US) ||
+        client_new(&options, &client, NULL) != 0)
+        return NULL;
+    struct client_watch *watch = client_watch_new(client, &wanted);
+    client_reply_init(&reply);
+    for (uint64_t at_us = 0; !h->taken && sleep_until(h, at_us);) {
+        struct reply_events events;
+        int code = client_watch_next(watch, &reply, &events, NULL);
+        if (code == 0 && events.count > 0) {
+            h->taken = true;
+            job_wake();
+        }
+        if (code == 0)
+            reply_events_release(&events);
+        else
+            at_us = clock_now_us() + WATCH_RETRY_US;
+        if (code == ERR_COMPACTED) { /* the renewals cover the gap */
+            client_watch_free(watch);
+            wanted.from = CLIENT_NOW;
+            watch = client_watch_new(client, &wanted);
+        }
+    }
+    client_watch_free(watch);
+    client_reply_release(&reply);
+    client_free(client);
+    return NULL;
+}
+
+/* ---- taking and releasing ---- */
+
+static int not_acquired(struct hold *h, int code, struct err *err, const char *shown)
+{
+    struct ctl *c = h->c;
+    char holder[SHOWN_KEY_BYTES];
+    if (code != ERR_PRECONDITION_FAILED || reply_fence_failed(ctl_body(c)))
+        return ctl_failed(c, code, err, shown);
+    if (client_get(c->client, h->key, true, &c->reply, NULL) == 0)
+        ctl_note("lock %s: not acquired: it is held by %s", shown,
+                 shown_bytes(ctl_body(c), holder));
+    else
+        ctl_note("lock %s: not acquired: it was held, or others were waiting for it", shown);
+    return err_exit_status(code);
+}
+
+static int acquire(struct hold *h, struct err *err)
+{
+    struct ctl *c = h->c;
+    char host[256] = "", holder[HOLDER_BYTES];
+    gethostname(host, sizeof(host) - 1);
+    snprintf(holder, sizeof(holder), "%s:%d", host, (int)getpid());
+    int code =
+        client_lock(c->client, h->key, slice_str(lock_value ? lock_value : holder),
+                    (struct client_life){.ttl_ms = lock_ttl_ms}, lock_wait_ms, &c->reply, err);
+    if (code != 0)
+        return code;
+    h->version = c->reply.version;
+    h->lease = c->reply.lease;
+    h->renewed_us = c->reply.sent_us;
+    snprintf(h->cluster, sizeof(h->cluster), "%s", c->reply.cluster);
+    return 0;
+}
+
+/* Prepares CMD's environment, and makes sure that the lease has time left. */
+static int prepare(struct hold *h, struct err *err)
+{
+    struct ctl *c = h->c;
+    int code = ctl_fence_add(c, h->key, h->version, err);
+    child_export(c);
+    child_export_number("RAFTKV_LOCK_VERSION", h->version);
+    child_export_number("RAFTKV_LOCK_LEASE", h->lease);
+    client_fences_clear(c->client);
+    code = code ? code : client_fence_add(c->client, h->key, h->version, err);
+    if (code != 0 || clock_now_us() - h->renewed_us < ttl_us() / 3)
+        return code;
+    struct err why;
+    if (renew(h, &why) == 0 && clock_now_us() < kill_time_us(h->renewed_us) - grace_us())
+        return 0;
+    c->reply.outcome = OUTCOME_NOT_APPLIED;
+    return err_set(
+        err, ERR_UNREACHABLE,
+        "the lock was acquired, but could not be renewed in time, so the command was not "
+        "started");
+}
+
+static int release(struct hold *h, uint32_t timeout_ms, struct err *err)
+{
+    struct ctl *c = h->c;
+    client_fences_clear(c->client);
+    client_set_stop(c->client, NULL, NULL);
+    client_set_timeout(c->client, timeout_ms);
+    return client_delete(c->client, h->key, CONDITION_VERSION, h->version, &c->reply, err);
+}
+
+/* ---- running CMD ---- */
+
+/* Returns when CMD has ended. After a signal, the rest of its group must end too, because it may be
+ * doing CMD's work. Returns false if the lock was lost meanwhile. */
+static bool supervise(struct hold *h, struct job *job, const char *shown)
+{
+    uint64_t kill_us = kill_time_us(h->renewed_us);
+    bool held = true;
+    while (!job->ended) {
+        if (kill_us != kill_time_us(h->renewed_us) && clock_now_us() < kill_us - grace_us()) {
+            kill_us = kill_time_us(h->renewed_us);
+            job_kill_at(job, kill_us);
+        }
+        held = !h->taken && clock_now_us() < kill_us - grace_us();
+        if (!held)
+            break;
+        job_wait(job, kill_us - grace_us());
+    }
+    held = held && clock_now_us() < kill_us;
+    if (held && !job->signalled)
+        return true;
+    if (clock_now_us() + grace_us() < kill_us) {
+        kill_us = clock_now_us() + grace_us();
+        job_kill_at(job, kill_us);
+    }
+    if (!held) {
+        job_signal(job, SIGTERM);
+        ctl_note("lock %s: lost, because %s; stopping the command", shown,
+                 h->taken ? "the key was deleted or overwritten"
+                          : "it could not be renewed in time");
+    }
+    while (job_has_processes(job) && clock_now_us() < kill_us)
+        job_wait(job, kill_us);
+    if (job_has_processes(job))
+        job_signal(job, SIGKILL);
+    while (!job->ended)
+        job_wait(job, UINT64_MAX);
+    return held;
+}
+
+/* Ctrl-C reached only CMD's group, but a script that runs this command must be interrupted too. */
+static void pass_interrupt_back(const struct job *job)
+{
+    if (!job->signalled && WIFSIGNALED(job->wait_status) && WTERMSIG(job->wait_status) == SIGINT) {
+        kill(0, SIGINT);
+        sigprocmask(SIG_SETMASK, &job->signals_before, NULL);
+    }
+}
+
+static int run_held(struct hold *h, struct job *job, const char *shown)
+{
+    pthread_t renewer, watcher;
+    struct err err;
+    client_set_stop(h->c->client, is_over, h);
+    ASSERT(pthread_create(&renewer, NULL, keep_renewing, h) == 0);
+    ASSERT(pthread_create(&watcher, NULL, keep_watching, h) == 0);
+    bool held = supervise(h, job, shown), had_terminal = job_end(job);
+    pthread_mutex_lock(&h->mutex);
+    h->over = true;
+    pthread_cond_broadcast(&h->ended);
+    pthread_mutex_unlock(&h->mutex);
+    pthread_join(renewer, NULL);
+    if (!held && !h->taken && h->trouble.code != 0)
+        ctl_note("lock %s: the last renewal failed: %s", shown, h->trouble.text);
+    int code = release(h, held ? (uint32_t)h->c->timeout_ms : RELEASE_LOST_MS, &err);
+    pthread_join(watcher, NULL);
+    if (held && code == ERR_PRECONDITION_FAILED) {
+        ctl_note("lock %s: lost, because the key was deleted or overwritten", shown);
+        held = false;
+    } else if (held && code != 0) {
+        ctl_note("lock %s: not released, so it ends with its TTL: %s", shown, err.text);
+    }
+    if (had_terminal)
+        pass_interrupt_back(job);
+    return held ? child_exit_status(job->wait_status) : err_exit_status(ERR_UNKNOWN);
+}
+
+static int run_lock(struct ctl *c, int argc, const char *const *argv)
+{
+    struct hold h = {.c = c,
+                     .key = slice_str(argv[0]),
+                     .mutex = PTHREAD_MUTEX_INITIALIZER,
+                     .ended = PTHREAD_COND_INITIALIZER};
+    char shown[SHOWN_KEY_BYTES];
+    struct job job;
+    struct err err;
+    if (argc < 2 || child_own_operands(argc, argv) != 1)
+        return command_usage(c->command, "expected NAME, then --, and then the command to run");
+    shown_key(argv[0], shown);
+    int code = acquire(&h, &err);
+    if (code != 0)
+        return not_acquired(&h, code, &err, shown);
+    code = prepare(&h, &err);
+    code = code ? code : job_start(&job, argv + 1, kill_time_us(h.renewed_us), &err);
+    if (code == 0)
+        return run_held(&h, &job, shown);
+    int status = ctl_failed(c, code, &err, shown);
+    release(&h, RELEASE_LOST_MS, NULL);
+    return status;
+}
+
+const struct ctl_command lock_command = {
+    .command =
+        {
+            .name = "lock",
+            .usage = "[options] NAME -- CMD…",
+            .summary = "run a command while holding a lock",
+            .footer = "Waits until the key NAME is free, creates it with a lease, and deletes it "
+                      "when CMD ends.\n"
+                      "CMD is stopped if the lock is lost. It inherits RAFTKV_IF, so each "
+                      "raftkv-ctl in it writes\n"
+                      "only while the lock is held. The exit status is that of CMD, 3 if --wait "
+                      "ends first, and 5\n"
+                      "if the lock was lost.\n\n"
+                      "  raftkv-ctl lock locks/migrate -- ./migrate.sh\n",
+            .options = lock_options,
+            .option_count = sizeof(lock_options) / sizeof(lock_options[0]),
+            .operands_min = 1,
+            .operands_max = -1,
+        },
+    .run = run_lock,
+};

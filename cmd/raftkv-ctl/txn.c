@@ -1,0 +1,97 @@
+/* The txn and add commands. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cmd/raftkv-ctl/ctl.h"
+#include "lib/base/text_file.h"
+#include "lib/client/coordinate.h"
+
+/* The node applies the exact limits. This is enough even if every byte is escaped as six. */
+enum { FILE_BYTES = 6 * LIMIT_BATCH_BYTES + 3 * LIMIT_BATCH_WRITES * 1024 };
+
+static void print_results(const struct reply_txn *txn)
+{
+    printf("%" PRIu64 "\t%s\n", txn->version, txn->succeeded ? "then" : "else");
+    for (size_t i = 0; i < txn->count; i++) {
+        const struct reply_result *r = &txn->results[i];
+        bool absent = (r->op == REPLY_GET || r->op == REPLY_DELETE) && !r->existed;
+        uint64_t version = absent ? 0 : r->op == REPLY_GET ? r->item.version : txn->version;
+        print_item_line(version, reply_op_names[r->op], &r->item, NULL);
+    }
+}
+
+static int run_txn(struct ctl *c, int argc, const char *const *argv)
+{
+    (void)argc;
+    struct reply_txn txn;
+    struct buf text;
+    struct err err;
+    int code = text_file_whole(argv[0], FILE_BYTES, &text, &err);
+    if (code == 0)
+        code = client_txn(c->client, slice_of(text.data, text.len), &c->reply, &txn, &err);
+    buf_release(&text);
+    if (code != 0)
+        return ctl_failed(c, code, &err, NULL);
+    if (c->output == OUTPUT_JSON)
+        ctl_print_body(c);
+    else
+        print_results(&txn);
+    if (txn.results_gone)
+        ctl_note("txn: the transaction was applied, but its results are no longer in the history");
+    reply_txn_release(&txn);
+    return EXIT_DONE;
+}
+
+const struct ctl_command txn_command = {
+    .command =
+        {
+            .name = "txn",
+            .usage = "[options] FILE",
+            .summary = "apply operations atomically if conditions hold",
+            .footer =
+                "FILE (- for standard input) contains the body of POST /txn:\n"
+                "  {\"if\":   [{\"key\":\"a\",\"version\":7}, {\"key\":\"b\",\"absent\":true}],\n"
+                "   \"then\": [{\"op\":\"put\",\"key\":\"b\",\"value\":\"1\"}, "
+                "{\"op\":\"delete\",\"key\":\"a\"}],\n"
+                "   \"else\": [{\"op\":\"get\",\"key\":\"a\"}]}\n"
+                "The exit status is 3 if a condition fails and there is no \"else\".\n",
+            .operands_min = 1,
+            .operands_max = 1,
+        },
+    .run = run_txn,
+};
+
+static int run_add(struct ctl *c, int argc, const char *const *argv)
+{
+    (void)argc;
+    char shown[SHOWN_KEY_BYTES];
+    const char *number = argv[1] + (argv[1][0] == '+' && argv[1][1] != '-');
+    int64_t amount, sum;
+    struct err err;
+    if (!reply_integer(slice_str(number), &amount))
+        return command_usage(c->command, "'%.64s' is not a decimal integer of 64 bits", argv[1]);
+    int code = client_add(c->client, slice_str(argv[0]), amount, &c->reply, &sum, &err);
+    if (code != 0)
+        return ctl_failed(c, code, &err, shown_key(argv[0], shown));
+    if (c->output == OUTPUT_JSON)
+        ctl_print_body(c);
+    else
+        printf("%" PRId64 "\n", sum);
+    return EXIT_DONE;
+}
+
+const struct ctl_command add_command = {
+    .command =
+        {
+            .name = "add",
+            .usage = "[options] KEY N",
+            .summary = "add to a counter, and print its new value",
+            .footer = "N may be negative. A missing key counts as 0.\n\n"
+                      "  id=$(raftkv-ctl add next-id 1)\n",
+            .operands_min = 2,
+            .operands_max = 2,
+            .negative_operands = true,
+        },
+    .run = run_add,
+};
