@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # A tour of RaftKV: starts three nodes in a temporary directory, stores a few thousand keys, kills the
-# leader, and verifies that the data is still there.
+# leader, and verifies that the data, a watch and a lock have all survived.
 #
 # usage: demo.sh
 #
@@ -50,6 +50,9 @@ finish() {
     local status=$?
     trap '' INT TERM HUP PIPE
     set +e
+    # shellcheck disable=SC2046 # process ids
+    kill $(jobs -pr) 2>/dev/null
+    wait
     [ ! -e "$cluster/node3.port" ] || nodes stop
     if [ -n "$interrupted" ]; then
         say "interrupted: stopped the nodes, and cleaned up" >&2
@@ -166,6 +169,24 @@ say "put greeting: version $version; --if-absent now fails with exit status 3," 
     "and --if-version $version succeeds"
 
 leader=$(ctl leader)
+
+# The watch and the holder of the lock connect to the leader, which is about to die.
+leader_first=$(ctl -o json status | jq -r '.leader as $l | .members | sort_by(.name != $l) | map(.url) | join(",")')
+"$RAFTKV_BIN/raftkv-ctl" --endpoints "$leader_first" watch job/ --from 0 --limit 3 >"$work/events" &
+watcher=$!
+mkfifo "$work/proceed"
+exec 5<>"$work/proceed"
+# shellcheck disable=SC2016 # the inner shell expands it
+"$RAFTKV_BIN/raftkv-ctl" --endpoints "$leader_first" lock lock/job --value worker-1 -- bash -ec '
+    "$0" put job/step "begun by worker-1"
+    read -r
+    "$0" put job/step "finished by worker-1"' "$RAFTKV_BIN/raftkv-ctl" <&5 >/dev/null &
+holder=$!
+await "the watch did not report the holder's first write" test -s "$work/events"
+token=$(ctl -o json get lock/job | jq .version)
+say "worker-1 runs under raftkv-ctl lock lock/job, with the fencing token $token;" \
+    "raftkv-ctl watch job/ follows its work"
+
 killed=$EPOCHREALTIME
 nodes kill "$leader"
 say "kill -9 of the leader, $leader"
@@ -175,6 +196,25 @@ say "the next write was committed $(since "$killed" 2) s after the kill, as vers
 [ "$(ctl get greeting)" = 'hello again' ] || die "greeting is lost"
 check_everything
 say "all $count keys are still there and match the source tree"
+
+status=0
+ctl lock lock/job --wait 0 -- true 2>"$work/refused" || status=$?
+[ $status -eq 3 ] || die "the lock did not survive the leader"
+say "the lock has survived, so a second worker is refused:"
+show <"$work/refused"
+echo >&5
+wait $holder || die "worker-1 lost its lock"
+status=0
+ctl --if "lock/job=$token" put job/step "too late" 2>"$work/refused" || status=$?
+[ $status -eq 3 ] || die "a write with an old fencing token was applied"
+say "worker-1 has finished and released the lock, so a late write with its token is refused:"
+show <"$work/refused"
+ctl delete job/step >/dev/null
+wait $watcher || die "the watch failed"
+[ "$(cut -f 2,4 "$work/events")" = $'put\tbegun by worker-1\nput\tfinished by worker-1\ndelete' ] ||
+    die "the watch reported other events: $(<"$work/events")"
+say "the watch has moved to another node, and reported each change exactly once:"
+show <"$work/events"
 
 nodes restart "$leader"
 caught_up() {

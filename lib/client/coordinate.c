@@ -123,6 +123,14 @@ int client_put_leased(struct client *c, struct slice key, struct slice value,
     return put_leased(c, &call, key, value, life, reply, err);
 }
 
+/* Whether the lock was taken, but its own lease ended before a reply arrived. */
+static bool came_and_went(struct client_life life, const struct client_reply *reply)
+{
+    struct api_error e;
+    return life.ttl_ms > 0 && api_error_decode(reply_body(reply), &e, NULL) == 0 &&
+           e.code == ERR_LEASE_UNKNOWN;
+}
+
 /* A wait can end before the caller's does: at the limit of one request, or because a node that the
  * client had abandoned withdrew it. */
 int client_lock(struct client *c, struct slice key, struct slice value, struct client_life life,
@@ -138,8 +146,9 @@ int client_lock(struct client *c, struct slice key, struct slice value, struct c
         uint64_t passed_ms = (clock_now_us() - start_us) / 1000;
         if (code == 0)
             return 0;
-        if (code != ERR_PRECONDITION_FAILED || passed_ms >= wait_ms ||
-            reply_fence_failed(reply_body(reply)))
+        bool again = code == ERR_PRECONDITION_FAILED ? !reply_fence_failed(reply_body(reply))
+                                                     : came_and_went(life, reply);
+        if (!again || passed_ms >= wait_ms)
             return err_set(err, code, "%s", why.text);
         left_ms = wait_ms - passed_ms;
     }

@@ -5,8 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/json/client_replies.h"
-
 enum { RETRY_AFTER_MAX_MS = 3600 * 1000 };
 
 static void set_text(struct verdict *v, const char *text)
@@ -71,7 +69,7 @@ static bool maybe_applied(const struct api_error *e, int status)
 {
     /* For these errors, "unknown" refers to earlier uses of the sequence number. This attempt
      * was refused. */
-    if (e->code == ERR_SESSION_UNKNOWN || e->code == ERR_SEQ_OLD)
+    if (e->code == ERR_SESSION_UNKNOWN || e->code == ERR_SEQ_OLD || e->code == ERR_LEASE_UNKNOWN)
         return false;
     switch (e->outcome) {
     case OUTCOME_NOT_APPLIED: return false;
@@ -81,15 +79,22 @@ static bool maybe_applied(const struct api_error *e, int status)
     return true;
 }
 
+/* Whether the error is a result of the state machine. With an unknown outcome, lease_unknown means
+ * that an earlier attempt took a lock, which has ended since. */
+static bool is_evaluated(const struct api_error *e)
+{
+    return e->code == ERR_PRECONDITION_FAILED || e->code == ERR_NOT_A_NUMBER ||
+           e->code == ERR_OVERFLOW ||
+           (e->code == ERR_LEASE_UNKNOWN && e->outcome != OUTCOME_UNKNOWN);
+}
+
 static void of_error(const struct exchange *x, const struct api_error *e, bool write,
                      struct verdict *v)
 {
     v->answered = true;
     v->code = e->code;
-    v->evaluated = e->code == ERR_PRECONDITION_FAILED || e->code == ERR_LEASE_UNKNOWN ||
-                   e->code == ERR_NOT_A_NUMBER || e->code == ERR_OVERFLOW;
-    if (e->code == ERR_COMPACTED)
-        v->oldest = reply_oldest(x->body);
+    v->evaluated = is_evaluated(e);
+    v->oldest = e->oldest;
     v->has_version = e->has_version;
     v->version = e->version;
     set_text(v, e->message[0] ? e->message : err_name(e->code));

@@ -152,7 +152,7 @@ static int read_line(struct client_watch *w, struct client_reply *reply,
         return 0;
     }
     code = events->error.code;
-    reply->oldest = events->oldest;
+    reply->oldest = events->error.oldest;
     if (events->error.retryable || code == ERR_TIMEOUT ||
         err_http_status(code) == err_http_status(ERR_NO_LEADER))
         code = ERR_AGAIN;

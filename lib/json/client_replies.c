@@ -210,22 +210,6 @@ int reply_format_decode(struct slice body, uint64_t *format, struct err *err)
     return decode(body, read_format, format, err);
 }
 
-static void read_oldest(struct json_reader *r, void *out)
-{
-    json_read_u64(r, "oldest", false, out);
-}
-
-static void read_error_oldest(struct json_reader *r, void *out)
-{
-    read_inner(r, "error", read_oldest, out);
-}
-
-uint64_t reply_oldest(struct slice body)
-{
-    uint64_t oldest = 0;
-    return decode(body, read_error_oldest, &oldest, NULL) == 0 ? oldest : 0;
-}
-
 /* ---- transactions ---- */
 
 /* Accepts the operations up to `last`. */
@@ -421,7 +405,7 @@ static void read_events(struct json_reader *r, void *out)
 {
     struct reply_events *line = out;
     uint64_t version, timestamp_ms;
-    line->ended = read_inner(r, "error", read_oldest, &line->oldest);
+    line->ended = json_read(r, "error", false) != NULL;
     line->events = read_list(r, "events", false, read_event, sizeof(*line->events), &line->count);
     json_read_u64(r, "version", line->count > 0, &version);
     json_read_u64(r, "timestamp", false, &timestamp_ms);

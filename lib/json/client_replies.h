@@ -34,8 +34,6 @@ int reply_deleted_decode(struct slice body, uint64_t *count, bool *more, uint64_
                          struct err *err);
 /* Reads /status. The format is 0 for a node of an earlier release. */
 int reply_format_decode(struct slice body, uint64_t *format, struct err *err);
-/* Returns `oldest` of a compacted error, or 0. */
-uint64_t reply_oldest(struct slice body);
 
 /* ---- transactions ---- */
 
@@ -112,7 +110,6 @@ struct reply_events {
     uint64_t index;
     bool ended; /* it is the last line, and `error` says why */
     struct api_error error;
-    uint64_t oldest;
 };
 int reply_events_decode(struct slice line, struct reply_events *events, struct err *err);
 /* Reads a page of a scan as initial events. The caller frees `*cursor`, which is NULL on the last

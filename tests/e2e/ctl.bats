@@ -426,26 +426,30 @@ NO_LEADER='{"error":{"code":"no_leader","message":"m","outcome":"not_applied","r
 }
 
 @test "an unknown outcome of a write is exit status 5, never less; of a read 4" {
+    # A node that is silent from the start never gets the write, because it is first asked for its version.
     pause_node node1
-    run --separate-stderr ctl --timeout 1s put unknown v
-    put_status=$status put_stderr=$stderr
+    run ctl --timeout 1s put unknown v
+    put_status=$status
     run ctl --timeout 1s get unknown
     get_status=$status
     resume_node node1
-    assert_equal "$put_status" 5
-    [[ $put_stderr == *"may have been applied"* ]]
+    assert_equal "$put_status" 4
     assert_equal "$get_status" 4
-    scripted_server reset 0 ''
+    run -1 ctl get unknown
+    scripted_server reply 200 ok silent 0 ''
+    run -5 "$RAFTKV_BIN/raftkv-ctl" --timeout 1s --endpoints "$scripted_url" put a b
+    assert_output --partial 'may have been applied'
+    scripted_server reply 200 ok reset 0 ''
     run "$RAFTKV_BIN/raftkv-ctl" --timeout 1s --endpoints "$scripted_url" delete a
     assert_equal "$status" 5
     # Lost once, then refused by a node that knows nothing of the first try.
-    scripted_server reset 0 '' reply 503 "$NO_LEADER"
+    scripted_server reply 200 ok reset 0 '' reply 503 "$NO_LEADER"
     run "$RAFTKV_BIN/raftkv-ctl" --timeout 60s --endpoints "$scripted_url" put a b
     assert_equal "$status" 5
 }
 
 @test "a write that is sent twice is applied once" {
-    scripted_server reset 0 '' reset 0 ''
+    scripted_server reply 200 ok reset 0 ''
     before=$(ctl -o json status | jq .index.commit)
     run ctl --endpoints "$scripted_url,$(url_of node1)" put twice v
     assert_success

@@ -15,7 +15,7 @@ SHELLS = {
 ODD = "a $(touch ran) `touch ran`;|&>ran *?[x]{1,2} !! #\\ \\n ü=:'\""
 KEYS = [ODD, "b:c=d@e", "c'", "d e/f", "$HOME", "'quoted'", "folder", "e\\x"]
 CASES = [  # typed before Tab, and the last argument then
-    ("ctl le", "leader"),
+    ("ctl lead", "leader"),
     ("ctl --consistency=st", "--consistency=stale"),
     ("ctl --consistency st", "stale"),
     (f"ctl --endpoints {url} leader transfer ", "node1"),

@@ -218,13 +218,13 @@ EOT
     assert_output --partial '--tls-ca: cannot open missing.crt'
 }
 
-@test "cluster.sh restarts a node with TLS, and the example scripts work" {
+@test "cluster.sh restarts a node with TLS, and the command of a lock uses TLS too" {
     local cluster=$REPO/examples/cluster.sh
     "$cluster" kill node3 "$CLUSTER"
     without_tls "$cluster" restart node3 "$CLUSTER" 3>&- 4>&-
     run -0 without_tls "$cluster" status "$CLUSTER"
     assert_line --regexp '^node3 runs: pid [0-9]+, https://'
-    run -0 "$REPO/examples/lock.sh" job "$REPO/examples/counter.sh" visits
+    run -0 "$RAFTKV_BIN/raftkv-ctl" lock job -- "$RAFTKV_BIN/raftkv-ctl" add visits 1
     assert_line 1
     run -2 "$cluster" status --tls "$CLUSTER"
 }

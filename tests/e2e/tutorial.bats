@@ -16,7 +16,7 @@ split_tutorial() {
 # change (terms, versions and log indexes), and the shell's job reports.
 normalized() {
     sed -E -e '/Killed|Terminated/d; s/\b[0-9a-f]{32}\b/CLUSTER/g; s/\b[0-9a-f]{16}\b/ID/g' \
-        -e 's/"timestamp":[0-9]{13}\b/"timestamp":TIME/; s/^[1-9][0-9]?$/N/; /^history.jsonl/s/[1-9][0-9]*/N/g' \
+        -e 's/"timestamp":[0-9]{13}\b/"timestamp":TIME/; s/^[1-9][0-9]?($|\s+(then|put|delete|add))/N\1/; /^history.jsonl/s/[1-9][0-9]*/N/g' \
         -e 's/(^term|^commit|^applied|"version":|version is|, expected|at index|voter +(leader|follower)) *[0-9]+/\1 N/g' "$1" |
         tr -s ' \t\n' ' ' | sed 's/^ //; s/ $//'
 }

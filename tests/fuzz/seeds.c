@@ -167,6 +167,24 @@ static void target_seeds(void)
 }
 
 /* The first byte is the size of the pieces in which the rest arrives. */
+static void reply_seeds(void)
+{
+    static const char *const texts[] = {
+        "{\"key\":\"k\",\"value_base64\":\"AP8=\",\"version\":7,\"lease\":\"9\"}",
+        "{\"succeeded\":true,\"version\":7,\"results\":[{\"op\":\"get\",\"key\":\"k\",\"found\":"
+        "false}]}",
+        "{\"error\":{\"code\":\"compacted\",\"message\":\"m\",\"found\":[{\"key\":\"k\","
+        "\"version\":0,\"held\":false}]}}",
+        "{\"lease\":\"9\",\"ttl_ms\":1,\"keys\":[{\"key\":\"k\",\"waiters\":1}],\"next\":\"AQ\"}",
+        "{\"version\":7,\"events\":[{\"op\":\"delete\",\"key\":\"k\",\"before\":{\"key\":\"k\"}}],"
+        "\"next\":8}",
+        "{\"items\":[{\"key\":\"k\",\"value\":\"v\"}],\"next\":null,\"index\":7}",
+    };
+    begin("fuzz_replies");
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++)
+        seed_text(0, texts[i]);
+}
+
 static void http_seeds(void)
 {
     begin("fuzz_http");
@@ -314,6 +332,7 @@ int main(int argc, char **argv)
     peer_seeds(&b);
     api_seeds(&b);
     target_seeds();
+    reply_seeds();
     http_seeds();
     command_seeds(&b);
     block_seeds();

@@ -1,0 +1,59 @@
+/* What clients read in format 3: replies, lines of a watch, and lines of a dump. Every decoder gets
+ * every input. */
+#include "lib/base/mem.h"
+#include "lib/json/client_replies.h"
+#include "tests/fuzz/fuzz.h"
+
+static struct err err;
+
+static bool accepted(int code)
+{
+    if (code != 0)
+        fuzz_check_error(code, ERR_BAD_REQUEST, &err);
+    return code == 0;
+}
+
+static void check_round_trip(struct reply_item *item)
+{
+    struct reply_item again;
+    struct buf text;
+    buf_init(&text, 8 << 20);
+    FUZZ_CHECK(buf_append_byte(&text, '{') == 0 && reply_item_encode(item, &text) == 0 &&
+               buf_append_byte(&text, '}') == 0);
+    FUZZ_CHECK(dump_line_decode(slice_of(text.data, text.len), &again, NULL) == 0);
+    fuzz_check_same(&item->key, &again.key);
+    fuzz_check_same(&item->value, &again.value);
+    FUZZ_CHECK(item->version == again.version && item->lease == again.lease);
+    reply_item_release(&again);
+    reply_item_release(item);
+    buf_release(&text);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct slice text = slice_of(data, size);
+    struct reply_item item;
+    struct reply_txn txn;
+    struct reply_found found;
+    struct reply_leases leases;
+    struct reply_events events;
+    char *cursor;
+    int64_t number;
+    if (accepted(dump_line_decode(text, &item, &err)))
+        check_round_trip(&item);
+    if (accepted(reply_txn_decode(text, &txn, &err)))
+        reply_txn_release(&txn);
+    if (accepted(reply_found_decode(text, &found, &err)))
+        reply_found_release(&found);
+    if (accepted(reply_leases_decode(text, &leases, &err)))
+        reply_leases_release(&leases);
+    if (accepted(reply_events_decode(text, &events, &err)))
+        reply_events_release(&events);
+    if (accepted(reply_page_decode(text, &events, &cursor, &err))) {
+        reply_events_release(&events);
+        mem_free(cursor);
+    }
+    request_txn_writes(text);
+    reply_integer(text, &number);
+    return 0;
+}
