@@ -173,6 +173,7 @@ static void outcomes(void)
         {REPLY(ERR_PRECONDITION_FAILED), 0, 0},
         {REPLY(ERR_NO_LEADER), 0, ERR_TIMEOUT},
         {REPLY(ERR_WRONG_CLUSTER), 0, ERR_TIMEOUT},
+        {REPLY(ERR_SESSION_UNKNOWN), 0, ERR_TIMEOUT},
         {{.responder = FORWARD_BY_OTHER_MEMBER, .sent = true}, 0, 0},
         {UNSENT, ERR_NO_LEADER, ERR_TIMEOUT},
         {SILENCE, ERR_TIMEOUT, ERR_TIMEOUT},
@@ -284,6 +285,23 @@ static void limits(void)
     check_end(&rig.requests[4], ERR_NO_LEADER);
 }
 
+static void renewals(void)
+{
+    struct forward_request filler = {.kind = FORWARD_WRITE, .bytes = 990, .timeout_ms = TIMEOUT_MS};
+    begin(ONE_SLOT);
+    submit(FORWARD_WRITE);
+    struct request *waiting = &rig.requests[rig.count++];
+    REQUIRE(forwarder_submit(rig.forwarder, &waiting->item, &filler, &rig.view, NULL) == 0);
+    struct request *renewal = submit(FORWARD_RENEWAL);
+    CHECK(renewal->attempts == 1 && waiting->attempts == 0);
+    elect(2);
+    finish(renewal, silence);
+    CHECK_EQ(renewal->attempts, 2);
+    finish(renewal, success);
+    check_end(renewal, 0);
+    end();
+}
+
 static void no_leader(void)
 {
     begin(MANY_SLOTS);
@@ -301,6 +319,7 @@ static const struct test_case cases[] = {
     {"the client's deadline bounds waiting and attempts", deadlines},
     {"a few queries overtake writes, and abandoned requests are not sent", order},
     {"limits on requests, bytes and the share of connections", limits},
+    {"a renewal passes a full queue and a full window, and is sent to a new leader", renewals},
     {"requests wait for a leader", no_leader},
 };
 CASES_MAIN(cases)
