@@ -207,7 +207,7 @@ static void reply_seeds(void)
     };
     begin("fuzz_replies");
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++)
-        seed_text(0, texts[i]);
+        seed_text(texts[i][0], texts[i] + 1);
 }
 
 static void http_seeds(void)
