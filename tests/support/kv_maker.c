@@ -250,11 +250,42 @@ static void trap_hide(void *self, state_has_newer *has, const void *argument)
     t->argument = argument;
 }
 
+static int trap_view(void *self, raft_index *applied, struct err *err)
+{
+    const struct base_trap *t = self;
+    return t->real->view(t->real->self, applied, err);
+}
+
+/* Calls of the system table count towards the same `fail_at`. */
+static int trap_system_get(void *self, struct slice key, bool with_value, struct row *row,
+                           struct err *err)
+{
+    struct base_trap *t = self;
+    const struct state_base *real = t->real->system;
+    return trap_fails(t, err) ? ERR_IO : real->get(real->self, key, with_value, row, err);
+}
+
+static int trap_system_seek(void *self, struct slice from, bool reverse, bool with_value,
+                            struct err *err)
+{
+    struct base_trap *t = self;
+    const struct state_base *real = t->real->system;
+    return trap_fails(t, err) ? ERR_IO : real->seek(real->self, from, reverse, with_value, err);
+}
+
+static int trap_system_next(void *self, struct row *row, struct err *err)
+{
+    struct base_trap *t = self;
+    const struct state_base *real = t->real->system;
+    return trap_fails(t, err) ? ERR_IO : real->next(real->self, row, err);
+}
+
 void base_trap_init(struct base_trap *t, const struct state_base *real)
 {
     *t = (struct base_trap){
         .base =
-            {.self = t, .get = trap_get, .seek = trap_seek, .next = trap_next, .hide = trap_hide},
+            {.self = t, .view = trap_view, .get = trap_get, .seek = trap_seek, .next = trap_next, .hide = trap_hide, .system = &t->system, .history = real->history},
+        .system = {.self = t, .get = trap_system_get, .seek = trap_system_seek, .next = trap_system_next},
         .real = real,
     };
 }
@@ -263,13 +294,13 @@ void base_trap_init(struct base_trap *t, const struct state_base *real)
 
 struct state_options kv_rig_options(void)
 {
-    return (struct state_options){
-        .memtable_rows_max = 1000000,
-        .memtable_bytes_max = UINT64_MAX,
-        .index_stride = 0,
-        .sessions_max = 1000,
-        .session_ttl_ms = 1000,
-    };
+    struct state_options options = state_options_default;
+    options.memtable_rows_max = 1000000;
+    options.memtable_bytes_max = UINT64_MAX;
+    options.index_stride = 0;
+    options.sessions_max = 1000;
+    options.session_ttl_ms = 1000;
+    return options;
 }
 
 static void rig_open(struct kv_rig *rig)

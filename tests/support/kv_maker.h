@@ -32,7 +32,7 @@ bool membership_equal(const struct membership *a, const struct membership *b);
 
 /* A base that passes on to another one and can be told to fail. It hides each value that it may. */
 struct base_trap {
-    struct state_base base;
+    struct state_base base, system;
     state_has_newer *has, *has_next; /* as of the cursor, and of the seek to come */
     const void *argument;
     uint64_t hidden;

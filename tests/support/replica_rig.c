@@ -259,12 +259,15 @@ struct rig_request *rig_write(struct rig *r, raft_id id, struct rig_write w)
     if (w.value_bytes > 0) {
         command.value = slice_of(bytes, w.value_bytes);
     }
+    if (w.command) {
+        command = *w.command;
+    }
     q->replica.write = true;
     q->replica.deadline_us = r->now_us + (w.timeout_us ? w.timeout_us : RIG_TIMEOUT);
     q->route =
         replica_route_write(n->replica, command.key.len + command.value.len,
-                            command.op == COMMAND_DELETE, w.forwarded, &q->leader, &q->answer);
-    if (q->route == REPLICA_HERE) {
+                            command_need(&command), w.forwarded, &q->leader, &q->answer);
+    if (q->route == REPLICA_HERE && replica_admits(n->replica, &command, &q->answer)) {
         replica_write_request(n->replica, &q->replica, &command, r->now_us);
     } else {
         q->answers++;
@@ -333,6 +336,9 @@ struct replica_options rig_options(void)
         .trailing_entries = 0,
         .trailing_bytes = 1 << 30,
         .sending_bytes_max = 1 << 20,
+        .history_ms = 60000,
+        .history_bytes = 1 << 20,
+        .history_min_ms = state_options_default.history_min_ms,
     };
 }
 
@@ -398,6 +404,7 @@ void rig_start(struct rig *r, raft_id id)
     rig_state_open(n);
     start.applied = state_applied(n->state);
     start.cluster_time_ms = state_cluster_time_ms(n->state);
+    start.header = *state_header(n->state);
     read_log(n, runs, memberships, marks, &start);
     options.raft.id = id;
     options.raft.seed = 1000 + id + r->now_us;

@@ -56,6 +56,7 @@ struct rig_request {
 };
 
 struct rig_write {
+    const struct command *command; /* if set, it replaces all that describes the write below */
     const char *key, *value; /* value NULL: delete */
     size_t value_bytes;      /* so many bytes instead of `value` */
     uint16_t batch;          /* so many puts of two bytes instead */
@@ -102,6 +103,7 @@ struct rig_work { /* of the state machine */
     size_t count;
     struct rig_request *read;
     struct replica_applied_entry *results;
+    struct state_header header;
 };
 
 struct rig_log_read {

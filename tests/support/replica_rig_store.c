@@ -260,6 +260,7 @@ bool rig_evaluate_one(struct rig *r, raft_id id)
         evaluate_read(n, w.read);
     } else {
         evaluate_apply(n, &w);
+        w.header = *state_header(n->state);
     }
     n->done[n->done_count++] = w;
     return true;
@@ -276,6 +277,7 @@ bool rig_result_one(struct rig *r, raft_id id)
     w = n->done[0];
     memmove(&n->done[0], &n->done[1], --n->done_count * sizeof n->done[0]);
     if (!w.read) {
+        replica_header_changed(n->replica, &w.header);
         replica_applied(n->replica, w.results, w.count, r->now_us);
         mem_free(w.results);
     } else if (replica_read_done(n->replica, &w.read->replica, r->now_us)) {
@@ -383,14 +385,13 @@ static void io_install(void *self, uint64_t generation, const struct snapshot_cu
 
 void rig_state_open(struct rig_node *n)
 {
-    struct state_options options = {
-        .memtable_rows_max = 1000,
-        .memtable_bytes_max = 64 << 20,
-        .sessions_max = 1000,
-        .session_ttl_ms = 3600000,
-    };
+    struct state_options options = state_options_default;
     struct state_image image;
 
+    options.memtable_rows_max = options.sessions_max = 1000;
+    options.memtable_bytes_max = 64 << 20;
+    options.index_stride = 0;
+    options.session_ttl_ms = 3600000;
     state_free(n->state);
     base_map_image(n->map, &image);
     n->state = state_new(&options, base_map_base(n->map), &image);
@@ -415,6 +416,7 @@ void rig_install_done(struct rig *r, raft_id id)
     rig_state_open(n);
     disk_cut(n, kept ? index : rig_disk_last(n));
     n->disk.base = n->install_cut;
+    replica_header_changed(n->replica, state_header(n->state));
     replica_installed(n->replica, kept, r->now_us);
     rig_check(n);
 }
