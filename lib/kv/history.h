@@ -93,7 +93,7 @@ struct event_reader {
 /* Reads the events from `*at` on, and advances `*at`. After a pause, at->key_len is 0 exactly if
  * the last event read was the last of its version. Once all events have been read, at->version is
  * above state_version. Returns ERR_COMPACTED unless at->version is above the floor,
- * ERR_UPGRADE_PENDING in format 2, or an error from the base. */
+ * ERR_UPGRADE_PENDING in format 2, or an error from the base, after which `*at` is undefined. */
 int state_events(struct state *s, struct event_position *at, const struct event_reader *reader,
                  struct err *err);
 

@@ -205,6 +205,8 @@ static bool expire(struct draft *d, uint64_t id, bool first, uint32_t *budget)
         if (!(lease[LEASE_FLAGS] & LEASE_ENDED))
             lease[LEASE_FLAGS] |= LEASE_EXPIRED;
         end(d, id, lease, &keys);
+        if (keys.more) /* its deadline may not have moved, and the tick is past that */
+            d->header.due_ms = lease[LEASE_DEADLINE];
         *budget -= keys.count > 0 ? keys.count : 1;
     }
     row_list_release(&keys);

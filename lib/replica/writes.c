@@ -151,7 +151,8 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
     if (replica->write_batch_count == 0 || r->halfway_us < replica->release_us)
         replica->release_us = r->halfway_us;
     replica->upgrade_batched |= command->op == COMMAND_UPGRADE;
-    if (command->op == COMMAND_UPGRADE || command_need(command) == COMMAND_RENEWS) {
+    /* An upgrade must not overtake the writes whose `since` has been cleared. */
+    if (command_need(command) == COMMAND_RENEWS) {
         TAILQ_INSERT_HEAD(&replica->write_batch, r, link);
         replica->urgent_count++;
     } else {
@@ -198,7 +199,7 @@ static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_
     replica->urgent_count -= n < replica->urgent_count ? n : replica->urgent_count;
     if (replica->upgrade_batched)
         replica->may_upgrade = raft_last_index(replica->raft) + n;
-    replica->upgrade_batched &= replica->urgent_count > 0;
+    replica->upgrade_batched &= replica->write_batch_count > 0;
     event.propose.count = n;
     int code = replica_step(replica, &event, entries, n);
     if (code != 0) {

@@ -1,9 +1,45 @@
 /* Log entries: commands, memberships, runs of entries. Their codecs are strict, so there is one run
  * of bytes for one meaning. The first byte chooses. */
 #include "lib/base/mem.h"
-#include "lib/kv/command.h"
-#include "lib/kv/entry.h"
+#include "lib/kv/base_map.h"
+#include "lib/kv/txn.h"
 #include "tests/fuzz/fuzz.h"
+
+static void apply(struct state *s, const struct command *c, struct apply_result *result)
+{
+    struct entry *e = entry_alloc(RAFT_NORMAL, command_encoded_bytes(c));
+    command_encode(c, e->data);
+    entry_seal(e);
+    entry_place(e, state_applied(s) + 1, 1);
+    FUZZ_CHECK(command_weight(e) >= e->size && state_apply(s, e, result, NULL) == 0);
+    entry_unref(e);
+}
+
+/* Any transaction that can be decoded can be applied, here twice, and has well-formed results. */
+static void fuzz_txn(const struct command *c)
+{
+    struct state_options options = state_options_default;
+    struct base_map *map = base_map_new();
+    struct state_image image;
+    struct apply_result result;
+    struct txn_result one;
+    struct buf results;
+    options.memtable_rows_max = 16;
+    base_map_image(map, &image);
+    struct state *s = state_new(&options, base_map_base(map), &image);
+    apply(s, &(struct command){.op = COMMAND_UPGRADE}, &result);
+    apply(s, c, &result);
+    apply(s, c, &result);
+    buf_init(&results, TXN_RESULTS_BYTES_MAX);
+    FUZZ_CHECK(txn_results(s, c->steps, &result, &results, NULL) == 0);
+    struct slice rest = slice_of(results.data, results.len);
+    while (txn_result_next(&rest, &one))
+        ;
+    FUZZ_CHECK(rest.len == 0);
+    buf_release(&results);
+    state_free(s);
+    base_map_free(map);
+}
 
 static void fuzz_one_command(struct slice in)
 {
@@ -19,6 +55,8 @@ static void fuzz_one_command(struct slice in)
     command_encode(&c, again);
     FUZZ_CHECK(memcmp(again, in.data, in.len) == 0);
     mem_free(again);
+    if (c.op == COMMAND_TXN)
+        fuzz_txn(&c);
 }
 
 static void fuzz_membership(struct slice in)

@@ -13,6 +13,7 @@
 #include "lib/kv/command.h"
 #include "lib/kv/entry.h"
 #include "tests/fuzz/grpc_call.h"
+#include "tests/support/command_text.h"
 
 static const char *directory;
 static const char *target;
@@ -242,6 +243,17 @@ static void command_seeds(struct buf *b)
     command_seed(&c);
     c = (struct command){.op = COMMAND_DELETE, .key = slice_str("k")};
     command_seed(&c);
+    static const char *const texts[] = {
+        "tick 1000 1000",
+        "client=c seq=1 since=1 if value a 1; add n 1; get n; else put a 1 ttl=5; else delete b",
+        "wait=1 fence version f 0; if version k 0; put k v ttl=1000", "range a b",
+        "revoke lease=2"};
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
+        struct command_text t;
+        command_text_parse(&t, texts[i]);
+        command_seed(&t.command);
+        command_text_release(&t);
+    }
     c = (struct command){.op = COMMAND_EXPIRE_SESSIONS, .expire_count = 2};
     c.expire[0] = slice_str("one");
     c.expire[1] = slice_str("two");

@@ -1,0 +1,305 @@
+/*
+ * Transactions, leases, locks and ticks, as scripts. Each line of a script is one entry, and has the
+ * expected outcome, results, events and turn. Every script begins at version 2, after the upgrade,
+ * and runs wherever the rows may lie, and again with an error at each read of the base.
+ */
+#include <inttypes.h>
+#include <string.h>
+
+#include "lib/kv/lease.h"
+#include "tests/support/command_text.h"
+#include "tests/support/kv_maker.h"
+#include "tests/unit/tap.h"
+
+struct line {
+    const char *command, *expected;
+};
+
+static const struct line conditions[] = {
+    {"set a 1", "ok | +a=1@2/2#1"},
+    {"if version a 2; if version b 0; if value a 1; if present a; put b x; get b; get a; delete a; "
+     "get a",
+     "then put(b@3) get(b=x@3/3#1 yes) get(a=1@2/2#1 yes) delete(a@3 yes) get(a) | -a +b=x@3/3#1"},
+    {"if present a; if version b 3; put c 1", "precondition_failed present(a) version(b@3 yes)"},
+    {"if value b y; put c 1; else get b; else put d 1",
+     "else get(b=x@3/3#1 yes) put(d@5) | +d=1@5/5#1"},
+    {"if present a; put c 1; else nothing", "else"},
+    {"fence version b 2; if present b; put c 1; else put e 1",
+     "precondition_failed version(b@3) present(b@3 yes)"},
+    {"fence version b 3; get b; put b y; delete none",
+     "then get(b=x@3/3#1 yes) put(b@8) delete(none@8) | +b=y@8/3#2"},
+    {"put c 12345678; put e 1", "then put(c@9) put(e@9) | +c=12345678@9/9#1 +e=1@9/9#1"},
+    {"put f 1; get c; get e", "too_large then[2]"},
+    {"range b e", "then range(b 2 yes) | -b -c"},
+    {"range - -", "then range( 2) | -d -e"},
+    {0},
+};
+
+static const struct line counters[] = {
+    {"add n 5", "then add(n=5@2/2#1) | +n=5@2/2#1"},
+    {"add n -7; get n", "then add(n=-2@3/2#2) get(n=-2@3/2#2 yes) | +n=-2@3/2#2"},
+    {"set n +9223372036854775806\r\n", "ok | +n=+9223372036854775806\r\n@4/2#3"},
+    {"put a 1; add n 2", "overflow then[1]"},
+    {"set n -9223372036854775808", "ok | +n=-9223372036854775808@6/2#4"},
+    {"add n -1", "overflow then[0]"},
+    {"set n 9223372036854775808", "ok | +n=9223372036854775808@8/2#5"},
+    {"add n -1", "not_a_number then[0]"},
+    {"set n 1.5", "ok | +n=1.5@10/2#6"},
+    {"if present a; put a 1; else add n 1", "not_a_number else[0]"},
+    {0},
+};
+
+static const struct line sessions[] = {
+    {"client=a seq=1 since=1 add n 1; get n",
+     "then add(n=1@2/2#1) get(n=1@2/2#1 yes) | +n=1@2/2#1"},
+    {"set n 7", "ok | +n=7@3/2#2"},
+    {"client=a seq=1 since=1 add n 1; get n", "then add(n=1@2/2#1) get(n=1@2/2#1 yes)"},
+    {"client=a seq=1 since=1 add n 2; get n", "seq_reused"},
+    {"at=5000 tick 1000 1000", "ok"},
+    {"client=a seq=1 since=1 add n 1; get n", "then compacted"},
+    {"client=b seq=1 since=1 set x 1", "ok | +x=1@8/8#1"},
+    {"client=c seq=1 since=1 set x 2", "ok | +x=2@9/8#2"},
+    {"client=d seq=1 since=1 set x 3", "ok | +x=3@10/8#3"}, /* pushes out a, last used by 7 */
+    {"client=a seq=1 since=1 add n 1; get n", "session_unknown"},
+    {"client=e seq=1 since=6 set x 4", "session_unknown"},
+    {"client=e seq=1 since=7 set x 4", "ok | +x=4@13/8#4"},
+    {0},
+};
+
+static const struct line leases[] = {
+    {"grant ttl=1000", "then grant(~2 1000)"},
+    {"put a 1 lease=2; put b 1 lease=2", "then put(a@3~2) put(b@3~2) | +a=1@3/3#1~2 +b=1@3/3#1~2"},
+    {"put c 1; put d 1 lease=9", "lease_unknown then[1]"},
+    {"set b 2", "ok | +b=2@5/3#2"},
+    {"at=1011 tick", "ok"},
+    {"at=1500 renew lease=2", "then renew(~2 1000)"}, /* it lives until a tick ends it */
+    {"at=2511 tick", "ok"},
+    {"at=2512 tick", "ok | !a"},
+    {"renew lease=2", "lease_unknown then[0]"},
+    {"put c 1 ttl=1000; put d 1 ttl=1000",
+     "then put(c@11~11) put(d@11~12) | +c=1@11/11#1~11 +d=1@11/11#1~12"},
+    {"put c 2 ttl=1000", "then put(c@12~13) | +c=2@12/11#2~13"},
+    {"renew lease=11", "lease_unknown then[0]"}, /* a key's own lease ends with it */
+    {"unset c", "ok | -c"},
+    {"revoke lease=13", "lease_unknown then[0]"},
+    {"put e 1 lease=12; delete d", "then put(e@16~12) delete(d@16 yes) | -d +e=1@16/16#1~12"},
+    {"revoke lease=12", "then revoke(~12 1) | -e"},
+    {0},
+};
+
+static const struct line large_leases[] = {
+    {"put a 1 ttl=1000", "then put(a@2~2) | +a=1@2/2#1~2"},
+    {"grant ttl=1000", "then grant(~3 1000)"},
+    {"put b 1 lease=3; put c 1 lease=3", "then put(b@4~3) put(c@4~3) | +b=1@4/4#1~3 +c=1@4/4#1~3"},
+    {"grant ttl=9000", "then grant(~5 9000)"},
+    {"grant ttl=9000", "too_large then[0]"},
+    {"put d 1 lease=5; put e 1 lease=5; put f 1 lease=5",
+     "then put(d@7~5) put(e@7~5) put(f@7~5) | +d=1@7/7#1~5 +e=1@7/7#1~5 +f=1@7/7#1~5"},
+    {"at=2000 tick", "ok | !a"}, /* the next lease does not fit, and is not split */
+    {"tick", "ok | !b !c"},
+    {"revoke lease=5", "then revoke(~5 2 yes) | -d -e"},
+    {"renew lease=5", "lease_unknown then[0]"},
+    {"tick", "ok | -f"},
+    {"grant ttl=1000", "then grant(~13 1000)"},
+    {"put g 1 lease=13; put h 1 lease=13; put i 1 lease=13",
+     "then put(g@14~13) put(h@14~13) put(i@14~13) | +g=1@14/14#1~13 +h=1@14/14#1~13 "
+     "+i=1@14/14#1~13"},
+    {"at=3012 tick", "ok | !g !h"}, /* exactly at its deadline */
+    {"tick", "ok | !i"},
+    {0},
+};
+
+#define LOCK(waiter) waiter " if version k 0; put k v ttl=60000"
+static const struct line locks[] = {
+    {LOCK("wait=1"), "then put(k@2~2) | +k=v@2/2#1~2"},
+    {LOCK("client=b seq=1 wait=2"), "again"},
+    {LOCK("wait=3"), "again"},
+    {LOCK("wait=4"), "again"},
+    {LOCK("wait=5"), "too_large if[0]"},
+    {"unset k", "ok | -k, turn 2"},
+    {LOCK("wait=3"), "again"},
+    {LOCK("last=5"), "precondition_failed version(k)"},
+    {LOCK("client=b seq=1 wait=2"), "then put(k@10~10) | +k=v@10/10#1~10"},
+    {LOCK("client=b seq=1 last=2"), "then put(k@10~10)"},
+    {"revoke lease=10", "then revoke(~10 1) | -k, turn 3"},
+    {LOCK("leave=3"), "precondition_failed version(k), turn 4"},
+    {LOCK("at=4000 wait=6"), "again"},
+    {"at=5000 tick", "ok, turn 6"}, /* 4 has not been heard from */
+    {LOCK("wait=7"), "again"},
+    {"fence version f 1;" LOCK("wait=6"), "precondition_failed version(f) version(k yes), turn 7"},
+    {LOCK("wait=7"), "then put(k@18~18) | +k=v@18/18#1~18"},
+    {LOCK("wait=8"), "again"},
+    {LOCK("at=70000 wait=8"), "again"},
+    {"tick", "ok | !k, turn 8"},
+    {LOCK("leave=8"), "precondition_failed version(k)"},
+    {0},
+};
+
+static unsigned wants_all(void *self, struct slice key)
+{
+    (void)self;
+    (void)key;
+    return EVENT_ROW | EVENT_VALUE;
+}
+
+static bool take(void *out, const struct event *event)
+{
+    buf_append_str(out, strchr((const char *)((struct buf *)out)->data, '|') ? " " : " | ");
+    describe_event(out, event);
+    return true;
+}
+
+static void describe(struct state *s, const struct command *c, const struct apply_result *r,
+                     struct buf *out)
+{
+    static struct event_position at;
+    bool by_session = r->status == ERR_SEQ_REUSED || r->status == ERR_SESSION_UNKNOWN;
+    bool is_txn = c->op == COMMAND_TXN && !by_session && r->status != ERR_AGAIN;
+    char name[TXN_NAME_BYTES];
+    struct buf results;
+    buf_init(&results, TXN_RESULTS_BYTES_MAX);
+    buf_append_str(out, !is_txn || r->status ? err_name(r->status) : r->existed ? "then" : "else");
+    if (is_txn && r->status != 0 && r->status != ERR_PRECONDITION_FAILED) {
+        txn_step_at(c->steps, txn_refused_step(r), name);
+        buf_printf(out, " %s", name);
+    } else if (is_txn) {
+        int code = txn_results(txn_results_need_state(c->steps, r) ? s : NULL, c->steps, r,
+                               &results, NULL);
+        buf_printf(out, "%s%s", code ? " " : "", code ? err_name(code) : "");
+        describe_results(out, slice_of(results.data, results.len));
+    }
+    at = (struct event_position){.version = r->index};
+    must(state_events(s, &at, &(struct event_reader){out, wants_all, take, 100}, NULL) == 0);
+    if (r->turn != 0)
+        buf_printf(out, ", turn %" PRIu64, r->turn);
+    buf_release(&results);
+}
+
+/* With `failing`, the first read of the base fails, then in a new attempt the second, and so on. */
+static struct apply_result apply(struct kv_rig *rig, const struct command *c, bool failing)
+{
+    struct apply_result result;
+    struct err err;
+    struct entry *e = make_entry(c, ++rig->index, rig->term);
+    int code = ERR_IO;
+    for (uint64_t n = 1; code == ERR_IO; n++) {
+        rig->trap.fail_at = failing ? rig->trap.calls + n : 0;
+        code = state_apply(rig->state, e, &result, &err);
+    }
+    rig->trap.fail_at = 0;
+    must(code == 0);
+    entry_unref(e);
+    return result;
+}
+
+static void run_script(const char *name, const struct line *script, int mode, bool failing)
+{
+    struct state_options options = kv_rig_options();
+    struct command_text t;
+    struct kv_rig rig;
+    struct buf got;
+    bool same = true;
+    options.memtable_rows_max = 1000;
+    options.sessions_max = options.leases_max = options.waiters_max = 3;
+    options.txn_rows_max = options.tick_rows_max = 2;
+    options.txn_bytes_max = 8;
+    kv_rig_init(&rig, &options);
+    kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE});
+    buf_init(&got, 1000);
+    for (; script->command && same; script++) {
+        command_text_parse(&t, script->command);
+        struct apply_result result = apply(&rig, &t.command, failing);
+        kv_rig_settle(&rig, mode);
+        buf_clear(&got);
+        describe(rig.state, &t.command, &result, &got);
+        same = strcmp((const char *)got.data, script->expected) == 0;
+        if (!same)
+            diag("%s\n#      got %s\n#   wanted %s", script->command, got.data, script->expected);
+        command_text_release(&t);
+    }
+    const struct state_header *h = state_header(rig.state);
+    ok(same && h->waiters == 0 && (h->leases == 0) == (h->due_ms == UINT64_MAX), "%s, %s%s", name,
+       kv_modes[mode], failing ? ", with errors" : "");
+    buf_release(&got);
+    kv_rig_release(&rig);
+}
+
+static void malformed_transactions(void)
+{
+    static const struct line cases[] = {
+        {"put a 1; get a; add a 1", "then[2]: the key is also written by then[0]"},
+        {"if present a; else delete b; else put b 1",
+         "else[1]: the key is also written by else[0]"},
+        {"if put a 1", "if[0]: a condition is expected"},
+        {"get a; present a", "then[1]: an operation is expected"},
+        {"get -", "then[0]: the key is empty"},
+        {"get a 1", "does not belong to its kind"},
+        {"put a 1 ttl=5 lease=5", "not both"},
+        {"grant ttl=2592000001", "the ttl is out of range"},
+        {"grant", "the ttl is out of range"},
+        {"get a; if present a", "misplaced"},
+        {"else nothing; else get a", "else[1]"},
+        {"range a b; get a", "cannot be combined"},
+        {"if present a; renew lease=1", "cannot be combined"},
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        struct command_text t;
+        struct err err = {0};
+        command_text_parse(&t, cases[i].command);
+        txn_check(t.command.steps, &err);
+        has_str(err.text, cases[i].expected, "refused: %s", cases[i].command);
+        command_text_release(&t);
+    }
+}
+
+/* More numbers than a session holds are read from the history instead. */
+static void many_results(void)
+{
+    enum { KEYS = 300 };
+    struct state_options options = kv_rig_options();
+    struct buf steps, results;
+    struct txn_result r;
+    struct kv_rig rig;
+    int right = 0;
+    kv_rig_init(&rig, &options);
+    buf_init(&steps, TXN_BYTES_MAX);
+    buf_init(&results, TXN_RESULTS_BYTES_MAX);
+    for (int i = 0; i < KEYS; i++) {
+        const struct txn_step add = {TXN_THEN, TXN_ADD, slice_of(&i, sizeof(i)), .number = 7};
+        txn_step_append(&steps, &add);
+    }
+    const struct command c = {.op = COMMAND_TXN, .steps = slice_of(steps.data, steps.len)};
+    is_i64(kv_rig_apply(&rig, c).status, ERR_UPGRADE_PENDING, "format 2 refuses a transaction");
+    kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE});
+    kv_rig_apply(&rig, c);
+    struct apply_result second = kv_rig_apply(&rig, c);
+    kv_rig_apply(&rig, c);
+    must(txn_results(rig.state, c.steps, &second, &results, NULL) == 0);
+    for (struct slice rest = slice_of(results.data, results.len); txn_result_next(&rest, &r);)
+        right += slice_compare(r.row.value, slice_str("14")) == 0 && r.row.writes == 2;
+    is_i64(right, KEYS, "all sums of a large transaction are reported after later writes");
+    buf_release(&steps);
+    buf_release(&results);
+    kv_rig_release(&rig);
+}
+
+int main(void)
+{
+    static const struct {
+        const char *name;
+        const struct line *lines;
+    } scripts[] = {{"conditions and branches", conditions},
+                   {"counters", counters},
+                   {"retries", sessions},
+                   {"leases", leases},
+                   {"large leases", large_leases},
+                   {"locks", locks}};
+    for (size_t i = 0; i < sizeof(scripts) / sizeof(scripts[0]); i++) {
+        for (int mode = 0; mode < KV_MODES; mode++)
+            run_script(scripts[i].name, scripts[i].lines, mode, false);
+        run_script(scripts[i].name, scripts[i].lines, KV_FLUSHED, true);
+    }
+    malformed_transactions();
+    many_results();
+    return done();
+}

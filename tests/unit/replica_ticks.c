@@ -1,0 +1,128 @@
+/* When a leader proposes ticks, what it admits in each format, and how renewals pass overload. */
+#include "tests/support/command_text.h"
+#include "tests/support/replica_rig.h"
+
+enum { SECOND = 1000000 };
+
+static struct rig_request *submit(struct rig *r, raft_id id, const char *text)
+{
+    struct command_text t;
+    command_text_parse(&t, text);
+    struct rig_request *q = rig_write(r, id, (struct rig_write){.command = &t.command});
+    command_text_release(&t);
+    return q;
+}
+
+static struct apply_result run(struct rig *r, raft_id id, const char *text)
+{
+    struct rig_request *q = submit(r, id, text);
+    rig_settle(r);
+    REQUIRE(q->answers == 1 && q->answer.code == 0);
+    return q->answer.result;
+}
+
+/* The upgrade is entry 3. */
+static struct rig *upgraded(struct replica_options options)
+{
+    struct rig *r = rig_new((struct rig_plan){.options = &options});
+    rig_elect(r, 1);
+    run(r, 1, "upgrade");
+    return r;
+}
+
+static const struct state_header *header_of(struct rig *r, raft_id id)
+{
+    return replica_header(rig_replica(r, id));
+}
+
+static void formats(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    rig_elect(r, 1);
+    const struct rig_request *early = submit(r, 1, "put a 1");
+    CHECK(early->answer.code == ERR_UPGRADE_PENDING && !early->answer.retryable);
+    raft_index plain = run(r, 1, "client=c seq=1 since=1 set a 1").index;
+    CHECK_EQ(rig_disk_entry(&r->nodes[1], plain)->data[0], 1); /* the last release can read it */
+    r->nodes[1].hold.machine = true;
+    submit(r, 1, "upgrade");
+    for (int i = 0; i < 2; i++) { /* before it is proposed, and before it is applied */
+        const struct rig_request *q = submit(r, 1, "put a 1");
+        CHECK(q->answer.code == ERR_NO_LEADER && q->answer.retryable);
+        CHECK(!replica_format_settled(rig_replica(r, 1)));
+        rig_settle(r);
+    }
+    r->nodes[1].hold.machine = false;
+    rig_settle(r);
+    CHECK(run(r, 1, "client=c seq=1 since=1 set a 1").replayed);
+    CHECK_EQ(run(r, 1, "put a 2").status, 0);
+    rig_free(r);
+}
+
+static void lease_ends_on_time(void)
+{
+    struct rig *r = upgraded(rig_options());
+    run(r, 1, "grant ttl=20000");
+    rig_run(r, 20 * SECOND);
+    CHECK_EQ(header_of(r, 1)->leases, 1);
+    rig_run(r, SECOND / 4);
+    CHECK_EQ(header_of(r, 1)->leases, 0);
+    raft_index last = raft_last_index(rig_core(r, 1));
+    CHECK(last < 4 + 20);
+    rig_run(r, 20 * SECOND);
+    CHECK_EQ(raft_last_index(rig_core(r, 1)), last); /* without leases the log is idle */
+    rig_free(r);
+}
+
+static void election_keeps_the_time(void)
+{
+    struct rig *r = upgraded(rig_options());
+    uint64_t granted_us = r->now_us;
+    run(r, 1, "grant ttl=10000");
+    rig_run(r, 8 * SECOND);
+    rig_stop(r, 1);
+    while (header_of(r, 2)->leases > 0 && r->now_us < granted_us + 20 * SECOND)
+        rig_run(r, SECOND / 10);
+    CHECK(r->now_us >= granted_us + 10 * SECOND && r->now_us < granted_us + 13 * SECOND);
+    rig_free(r);
+}
+
+static void history_is_trimmed(void)
+{
+    struct rig *r = upgraded(rig_options());
+    kv_version first = run(r, 1, "set a 1").version;
+    rig_run(r, 59 * SECOND);
+    CHECK(header_of(r, 1)->floor < first);
+    kv_version second = run(r, 1, "set a 2").version;
+    rig_run(r, 2 * SECOND);
+    CHECK_EQ(header_of(r, 1)->floor, first);
+    replica_peer_space(rig_replica(r, 1), 3, PEER_SPACE_DELETES);
+    rig_run(r, 2 * SECOND);
+    CHECK_EQ(header_of(r, 1)->floor, second);
+    rig_free(r);
+}
+
+static void renewal_passes_overload(void)
+{
+    struct replica_options options = rig_options();
+    options.brake_us = 4 * SECOND;
+    options.pending_writes_max = 10;
+    struct rig *r = upgraded(options);
+    const struct rig_request *held = NULL, *q;
+    run(r, 1, "grant ttl=1000");
+    replica_overlay(rig_replica(r, 1), options.overlay_bytes_max - 10000, r->now_us);
+    while ((q = rig_put(r, 1, "k", "v"))->answers == 0)
+        held = q;
+    CHECK_EQ(q->answer.code, ERR_OVERLOADED);
+    CHECK_EQ(run(r, 1, "renew lease=4").status, 0);
+    CHECK(held && held->answers == 0);
+    rig_free(r);
+}
+
+static const struct test_case cases[] = {
+    {"format 2 admits only what the last release can read", formats},
+    {"a lease ends just after its TTL, with few ticks", lease_ends_on_time},
+    {"an election neither resets nor ends a lease", election_keeps_the_time},
+    {"the history is trimmed by age, and when disk space is short", history_is_trimmed},
+    {"a renewal passes backpressure and the limit on pending writes", renewal_passes_overload},
+};
+CASES_MAIN(cases)
