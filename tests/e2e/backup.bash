@@ -29,7 +29,7 @@ start_proxy() { # between.py|balancer.py HOW PORT…
     local port
     free_port port
     via=http://127.0.0.1:$port heard=$BATS_TEST_TMPDIR/between.$port
-    python3 "$REPO/tests/e2e/$1" "$2" "$port" "${@:3}" >"$heard" 3>&- 4>&- &
+    /usr/bin/python3 "$REPO/tests/e2e/$1" "$2" "$port" "${@:3}" >"$heard" 3>&- 4>&- &
     echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
     wait_until "$E2E_WAIT_SECONDS" grep -q ready "$heard"
 }

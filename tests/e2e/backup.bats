@@ -201,7 +201,7 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
 @test "backup: progress on a terminal, and nowhere else" {
     one_node
     three_pieces
-    run -0 python3 -c 'import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) != 0)' \
+    run -0 /usr/bin/python3 -c 'import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) != 0)' \
         "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup b.db </dev/null
     assert_output --regexp $'fetching: 0 of 3 MiB.*verifying: 3 of 3 MiB\r\e\\[Kb.db: 23 keys'
     run -0 --separate-stderr ctl backup b.db
@@ -452,7 +452,7 @@ CASES
     local file
     one_node
     ctl backup b.db
-    python3 "$REPO/tests/e2e/flipped.py" "$RAFTKV_BIN/raftkv-check" b.db
+    /usr/bin/python3 "$REPO/tests/e2e/flipped.py" "$RAFTKV_BIN/raftkv-check" b.db
     head -c -4096 b.db >short
     cat b.db b.db >long
     cp "$(data_dir_of node1)/kv.1.db" running

@@ -108,7 +108,7 @@ load backup
     assert_output --partial 'not a usable backup'
     run -2 ctl backup --temp-dir nowhere -
     run -2 ctl backup --keep 1 -
-    run python3 -c 'import pty, sys; pty.spawn(sys.argv[1:])' "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup - </dev/null
+    run /usr/bin/python3 -c 'import pty, sys; pty.spawn(sys.argv[1:])' "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup - </dev/null
     assert_output --partial 'standard output is a terminal'
     between "hold:offset=1048576:$BATS_TEST_TMPDIR/go" node1
     "$RAFTKV_BIN/raftkv-ctl" --endpoints "$via" backup --temp-dir . - >../out.db 3>&- &

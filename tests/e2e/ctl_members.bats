@@ -36,7 +36,7 @@ member_names() {
     local adding port
     start_node node4 --standby
     free_port port
-    python3 "$REPO/tests/e2e/between.py" "hold:/raft/message:$BATS_TEST_TMPDIR/never" "$port" "$(port_of node4)" >"$BATS_TEST_TMPDIR/heard" 3>&- 4>&- &
+    /usr/bin/python3 "$REPO/tests/e2e/between.py" "hold:/raft/message:$BATS_TEST_TMPDIR/never" "$port" "$(port_of node4)" >"$BATS_TEST_TMPDIR/heard" 3>&- 4>&- &
     echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
     wait_until "$E2E_WAIT_SECONDS" grep -q ready "$BATS_TEST_TMPDIR/heard"
     ctl member add --wait 1s node4 "http://127.0.0.1:$port" 2>"$BATS_TEST_TMPDIR/said" 3>&- &

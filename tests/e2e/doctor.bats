@@ -78,7 +78,7 @@ play_cluster() {
         1 "${members#,}" >"$play/node1/status"
     echo '{"status":"degraded","writable":true,"problems":[]}' >"$play/node1/health"
     echo '{"items":[]}' >"$play/node1/kv"
-    python3 -B "$REPO/tests/e2e/played_nodes.py" "$play"/node? >"$play/out" 3>&- 4>&- &
+    /usr/bin/python3 -B "$REPO/tests/e2e/played_nodes.py" "$play"/node? >"$play/out" 3>&- 4>&- &
     echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
     wait_until "$E2E_WAIT_SECONDS" test -s "$play/out"
 }
@@ -138,7 +138,7 @@ played_doctor() {
     wait_ready
     local port
     free_port port
-    python3 -B "$REPO/tests/e2e/between.py" silent:/status "$port" "$(port_of node1)" >"$BATS_TEST_TMPDIR/out" 3>&- 4>&- &
+    /usr/bin/python3 -B "$REPO/tests/e2e/between.py" silent:/status "$port" "$(port_of node1)" >"$BATS_TEST_TMPDIR/out" 3>&- 4>&- &
     echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
     wait_until "$E2E_WAIT_SECONDS" grep -q ready "$BATS_TEST_TMPDIR/out"
     run -4 ctl --endpoints "127.0.0.1:$port" --timeout 1s doctor

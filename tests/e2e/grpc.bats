@@ -16,7 +16,7 @@ start_speaking() { # NAME…: a cluster of them with $options, and $between betw
         port=$(port_of "$name")
         if [ -n "${between:-}" ]; then
             free_port port
-            python3 -B "$REPO/tests/e2e/between.py" "$between" "$port" "$(port_of "$name")" 3>&- 4>&- &
+            /usr/bin/python3 -B "$REPO/tests/e2e/between.py" "$between" "$port" "$(port_of "$name")" 3>&- 4>&- &
             echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
         fi
         url[$name]=http://127.0.0.1:$port

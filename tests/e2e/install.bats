@@ -138,7 +138,7 @@ unix='from socket import *; s = socket(AF_UNIX, SOCK_DGRAM)'
 
 listen_like_systemd() {
     cd "$BATS_TEST_TMPDIR" || return
-    python3 -uc "$unix; s.bind('notify')
+    /usr/bin/python3 -uc "$unix; s.bind('notify')
 while True: print(s.recv(4096).decode())" >told 3>&- &
     helper_pid=$!
     wait_until "$E2E_WAIT_SECONDS" test -S notify
@@ -178,7 +178,7 @@ while True: print(s.recv(4096).decode())" >told 3>&- &
 
     kill -STOP "$helper_pid"
     wait_until "$E2E_WAIT_SECONDS" process_stopped "$helper_pid"
-    run python3 -c "while True: $unix; s.sendto(b'', MSG_DONTWAIT, 'notify')"
+    run /usr/bin/python3 -c "while True: $unix; s.sendto(b'', MSG_DONTWAIT, 'notify')"
     assert_output --partial BlockingIOError
     local end=$((SECONDS + 2)) # over a second: it has had something to tell
     while [ $SECONDS -le $end ]; do

@@ -19,7 +19,7 @@ restored_rightly() { # DIR
 
 # Prints the first page of FILE as SQLite would have copied it, but with another number of pages.
 header_claiming() { # PAGES FILE
-    python3 -c 'import sys
+    /usr/bin/python3 -c 'import sys
 page = bytearray(open(sys.argv[2], "rb").read(4096))
 page[28:32] = int(sys.argv[1]).to_bytes(4, "big")
 page[24:28] = page[40:44] = page[92:96] = (77).to_bytes(4, "big")
