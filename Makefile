@@ -79,8 +79,10 @@ PKG_CFLAGS := $(shell pkg-config --cflags $(modules) 2>/dev/null)
 PKG_LIBS := $(shell pkg-config --libs $(modules) 2>/dev/null)
 ALL_CFLAGS = -std=c11 $(DEFINES) $(WARNINGS) -fPIE -fstack-protector-strong $(PKG_CFLAGS) \
 	$(CFLAGS) $(cflags_variant) $(EXTRA_CFLAGS)
+# gold links the many test programs in half the time. Not every binutils has it, and clang keeps its default.
+fast_linker := $(if $(filter gcc,$(notdir $(CC))),$(if $(shell command -v ld.gold),-fuse-ld=gold))
 ALL_LDFLAGS = -pie -Wl,-z,relro,-z,now,-z,noexecstack -Wl,--as-needed $(LDFLAGS) \
-	$(if $(sanitizer),-fsanitize=$(sanitizer)) $(if $(filter cov,$(VARIANT)),--coverage)
+	$(if $(sanitizer),-fsanitize=$(sanitizer) $(fast_linker)) $(if $(filter cov,$(VARIANT)),--coverage)
 # jemalloc, except under sanitizers that have an allocator of their own. One loop iteration allocates and frees
 # more requests than glibc's caches hold.
 LIBS := $(if $(filter release ubsan cov,$(VARIANT)),-ljemalloc) $(PKG_LIBS) -lisal -lpthread -lm
@@ -231,6 +233,7 @@ test: $(OUT)/flags
 		explore 'tests/sim/explore.sh 100000 $(BUILD)/bin/raftkv-check --jobs $(JOBS)' \
 		e2e '$(MAKE) --no-print-directory e2e'
 
+test-all: export E2E_FULL_LOAD = 1
 test-all:
 	+@tests/parts.sh \
 		build '$(submake) all && $(submake) VARIANT=san all units tools' \
@@ -241,6 +244,7 @@ test-all:
 		sim '$(BUILD)/bin/raftkv-check sim --seeds 1..10000 --coverage --jobs $(JOBS)' \
 		explore 'tests/sim/explore.sh 10000000 $(BUILD)/bin/raftkv-check --jobs $(JOBS)' \
 		histories 'RAFTKV_HISTORIES=1000000 $(BUILD)/san/tests/unit/history_model' \
+		odd 'RAFTKV_HISTORIES=100000 $(BUILD)/san/tests/unit/history_odd' \
 		same 'tests/sim/same.sh 20 $(BUILD)/bin/raftkv-check $(BUILD)/clang/bin/raftkv-check' \
 		e2e-0 'E2E_IO_THREADS=0 $(MAKE) --no-print-directory e2e' \
 		e2e-1 'E2E_IO_THREADS=1 $(MAKE) --no-print-directory e2e' \

@@ -12,6 +12,11 @@ check() {
     "$RAFTKV_BIN/raftkv-check" "$@"
 }
 
+# For runs that must find nothing. Those that must find a violation keep the default rate.
+paced_run() {
+    check run --rate "$run_rate" "$@"
+}
+
 # Nodes of this test's runs that are alive: their data lies in $TMPDIR or in the report.
 nodes_left() {
     pgrep -fc "raftkv-node .*$BATS_TEST_TMPDIR" || true
@@ -33,7 +38,7 @@ nothing_left() {
 }
 
 @test "run: kill and pause, a register; the report is kept" {
-    run check run --time 6s --seed 11 --faults kill,pause --report "$PWD/report" --json figures.json
+    run paced_run --time 6s --seed 11 --faults kill,pause --report "$PWD/report" --json figures.json
     assert_success
     assert_line --regexp '^seed 11: workload register, 3 nodes, 10 clients, 10 keys, faults: kill pause'
     assert_line --regexp '^operations +[0-9]+ succeeded, '
@@ -64,7 +69,7 @@ nothing_left() {
 }
 
 @test "run: partitions and a lossy network, appends" {
-    run check run --time 6s --seed 12 --faults partition+lossy,transfer --workload append
+    run paced_run --time 6s --seed 12 --faults partition+lossy,transfer --workload append
     assert_success
     assert_line --regexp '^end check +[0-9]+ acknowledged, 0 lost or duplicated'
     assert_line --regexp '^links +[0-9]+ connections'
@@ -73,7 +78,7 @@ nothing_left() {
 }
 
 @test "run: a way to cut the links can be asked for by name; on a terminal a line tells how it goes" {
-    run script -qec "$RAFTKV_BIN/raftkv-check run --time 7s --seed 16 --faults partition-leader,partition-ring --workload set" /dev/null
+    run script -qec "$RAFTKV_BIN/raftkv-check run --rate $run_rate --time 7s --seed 16 --faults partition-leader,partition-ring --workload set" /dev/null
     assert_success
     output=$(tr -s '\r' '\n' <<<"$output")
     mapfile -t lines <<<"$output"
@@ -85,7 +90,7 @@ nothing_left() {
 }
 
 @test "run: members change and all nodes are killed, a set" {
-    run check run --time 8s --seed 13 --faults membership,kill-all --workload set --clients 5
+    run paced_run --time 8s --seed 13 --faults membership,kill-all --workload set --clients 5
     assert_success
     assert_line --regexp '^ .* membership .*(add|remove) node'
     assert_line --regexp '^end check +[0-9]+ acknowledged, 0 lost or duplicated'
@@ -93,7 +98,7 @@ nothing_left() {
 }
 
 @test "run: leaders are killed and handed over, batches" {
-    run check run --time 6s --seed 15 --faults kill,partition,transfer --workload batch --report "$PWD/report"
+    run paced_run --time 6s --seed 15 --faults kill,partition,transfer --workload batch --report "$PWD/report"
     assert_success
     assert_line --regexp '^history +linearizable: [0-9]+ operations; [0-9]+ key groups? checked against the log order'
     assert_line --regexp '^result +ok$'
@@ -105,7 +110,7 @@ nothing_left() {
 }
 
 @test "run: disks and clocks fail where nodes make it so, banks" {
-    run check run --time 6s --seed 14 --faults disk-stall,disk-error,clock-jump --workload bank
+    run paced_run --time 6s --seed 14 --faults disk-stall,disk-error,clock-jump --workload bank
     assert_success
     assert_line --regexp '"kind":"'
     refute_line --partial 'enable-faults'
@@ -153,13 +158,13 @@ END
 
 @test "run: a cluster that runs already" {
     start_cluster 3
-    run check run --endpoints "$(endpoints)" --time 5s --seed 3 --workload scan --faults transfer
+    run paced_run --endpoints "$(endpoints)" --time 5s --seed 3 --workload scan --faults transfer
     assert_success
     assert_line --regexp '^seed 3: workload scan, nodes at http://127.0.0.1:'
     assert_line --regexp '^ .* transfer .*to any member'
     assert_line --regexp '^replicas +3 have identical data'
     # Again, in the same cluster: other keys.
-    run check run --endpoints "$(endpoints)" --time 2s --workload bank
+    run paced_run --endpoints "$(endpoints)" --time 2s --workload bank
     assert_success
     run check run --endpoints "$(endpoints)" --faults kill
     assert_failure 2
@@ -227,7 +232,7 @@ between() {
 @test "run: an outage of writes is a gap though reads are answered" {
     start_cluster 1
     between refuse-writes:0.5:2.5
-    run check run --endpoints "$between_url" --time 4s --json figures.json
+    run paced_run --endpoints "$between_url" --time 4s --json figures.json
     assert_success
     jq -e '.longest_gap_ms >= 1900' figures.json
 }
@@ -244,7 +249,7 @@ between() {
 @test "run: by gRPC, judged like HTTP" {
     local workload
     for workload in append scan; do
-        run check run --protocol grpc --workload $workload --time 5s --seed 6 --faults kill,pause
+        run paced_run --protocol grpc --workload $workload --time 5s --seed 6 --faults kill,pause
         assert_success
         assert_line --regexp "^seed 6: workload $workload, 3 nodes by gRPC, "
         assert_line --regexp '^history +linearizable: [0-9]{3,} operations'
@@ -256,7 +261,7 @@ between() {
 @test "run: an interrupted run leaves nothing behind" {
     local signal pid status
     for signal in INT TERM; do
-        "$RAFTKV_BIN/raftkv-check" run --time 60s --seed 4 --faults kill,partition >out 2>&1 3>&- 4>&- &
+        "$RAFTKV_BIN/raftkv-check" run --rate "$run_rate" --time 60s --seed 4 --faults kill,partition >out 2>&1 3>&- 4>&- &
         pid=$!
         wait_until "$E2E_WAIT_SECONDS" nodes_run
         sleep 2

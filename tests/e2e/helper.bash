@@ -75,6 +75,14 @@ export RAFTKV_TEST_TOOLS=${RAFTKV_TEST_TOOLS:-$REPO/build/san/tests/tools}
 export NODE_PROGRAM=${NODE_PROGRAM:-$RAFTKV_BIN/raftkv-node}
 # One deadline for what must happen; far above what it takes, a slow machine is no failure.
 export E2E_WAIT_SECONDS=${E2E_WAIT_SECONDS:-30}
+# Operations a second of the clients that run in the background. Most of their time passes while a test waits for a
+# timeout, so only `make test-all` asks for the full load.
+# shellcheck disable=SC2034 # read by cluster.bash and check_run.bats
+if [ -n "${E2E_FULL_LOAD:-}" ]; then
+    write_rate=500 register_rate=0 run_rate=2000
+else
+    write_rate=200 register_rate=600 run_rate=400
+fi
 # Or a node that hangs as it stops would end well after five seconds.
 export RAFTKV_STOP_TIMEOUT=1h
 # The tests of a file take turns at 0, 1 and 3 I/O threads, unless E2E_IO_THREADS names one number for all.

@@ -44,6 +44,7 @@ behind_a_slow_disk() { # FILE DELAY_MS
     behind_a_slow_disk kv.db 3000
 }
 
+# bats test_tags=long
 @test "nor does one whose log is slow" {
     behind_a_slow_disk raft.db 3000
 }
@@ -151,7 +152,7 @@ put_done() { # NODE
 }
 
 @test "a node that clients fill keeps its reserve, and can be read, emptied and started again" {
-    local keys i tries=0
+    local keys tries=0 answers=$BATS_TEST_TMPDIR/answers
     small_disk 300
     start_node node1 --data-dir "$small/data"
     wait_ready
@@ -170,10 +171,9 @@ put_done() { # NODE
     wait_until "$E2E_WAIT_SECONDS" http_until_served
     mapfile -t keys < <(jq -r '.items[].key' <<<"$http_body")
     [ "${#keys[@]}" -gt 500 ]
-    for i in "${keys[@]:0:400}"; do
-        http DELETE node1 "/kv/$i"
-        replied 200
-    done
+    printf 'DELETE\t/kv/%s\n' "${keys[@]:0:400}" | requests node1
+    assert_equal "$(jq -c 'select(.status != 200)' "$answers")" ''
+    assert_equal "$(wc -l <"$answers")" 400
     wait_until "$E2E_WAIT_SECONDS" large_put_answers 200
     wait_ready node1
 }

@@ -6,11 +6,11 @@ load cluster
 compat=$BATS_TEST_DIRNAME/../compat
 
 @test "data directories of earlier releases open whole" {
-    python3 "$compat/check_data.py" "$RAFTKV_BIN"
+    /usr/bin/python3 "$compat/check_data.py" "$RAFTKV_BIN"
 }
 
 @test "commands, options, routes, fields, metrics and exit codes of earlier releases are there" {
-    python3 "$compat/surface.py" "$RAFTKV_BIN"
+    /usr/bin/python3 "$compat/surface.py" "$RAFTKV_BIN"
 }
 
 start_release() { # COMMIT
@@ -52,6 +52,7 @@ upgrade_from() { # COMMIT
     upgrade_from 727ee6e
 }
 
+# bats test_tags=long
 @test "a rolling upgrade from c87eca1 under load" {
     upgrade_from c87eca1
 }

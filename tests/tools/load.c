@@ -12,10 +12,10 @@
  *     load verify [-p PREFIX] LOG URL
  *         scans: all that was acknowledged is there, once, with the version acknowledged and its
  *         value; what failed is not. Prints each violation; exit status 9 if there is one.
- *     load register [-c READERS] [-t SECONDS] [-m MODE] LOG KEY URL...
+ *     load register [-c READERS] [-r RATE] [-t SECONDS] [-m MODE] LOG KEY URL...
  *         one writer counts KEY up, readers at every URL in turn: no read may return less than what
  *         was acknowledged, or read by anybody, before it began. Exit status 9 if one does.
- *         LOG gets a line for each acknowledged write.
+ *         LOG gets a line for each acknowledged write. RATE counts the reads and the writes.
  *
  * A write's value is made of its key. A connection refused, or an error that says not_applied, is a
  * failure; everything else without an answer is unknown.
@@ -530,12 +530,13 @@ static bool read_number(struct connection *c, const char *mode, uint64_t *number
  * can no longer be applied once a later one was. */
 static void count_up(struct connection *c)
 {
-    uint64_t number = 0, version = 0;
+    uint64_t number = 0, version = 0, due_us = began_us;
     bool known = false;
 
     while (!atomic_load(&stop)) {
         char path[512], value[32], line[64];
 
+        await_turn(&due_us);
         if (!known && !(known = read_number(c, "linearizable", &number, &version))) {
             c->url = (c->url + 1) % set.url_count;
             rest(LOAD_BACKOFF_MS);
@@ -561,12 +562,14 @@ static void count_up(struct connection *c)
 static void *count_or_read(void *argument)
 {
     struct connection *c = argument;
+    uint64_t due_us = began_us;
 
     if (c->number == 0) {
         count_up(c);
         return NULL;
     }
     while (!atomic_load(&stop)) {
+        await_turn(&due_us);
         uint64_t before = atomic_load(&floor_of_reads), number, version;
 
         if (read_number(c, set.mode, &number, &version)) {

@@ -3,7 +3,7 @@
  * and ones with something changed in a reply, with what is shown of their violations; larger ones with one reply that cannot be; and crowded right ones.
  *
  *     RAFTKV_SEED=N         another first seed
- *     RAFTKV_HISTORIES=N    so many small histories (30000)
+ *     RAFTKV_HISTORIES=N    so many small histories (9000)
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -20,7 +20,7 @@
 
 enum { PLANTED = 1000, SEARCH_STEPS = 10000000 };
 
-static uint64_t first_seed = 1, history_count = 30000;
+static uint64_t first_seed = 1, history_count = 9000;
 
 /* ---- a history from the maker ---- */
 

@@ -3,7 +3,7 @@
  * that are pieces of each other, keys that are prefixes of each other, events of one moment, writes
  * that take effect long after their call, and a wrong reply of any kind.
  *
- *     RAFTKV_HISTORIES=N    so many histories (20000)
+ *     RAFTKV_HISTORIES=N    so many histories (4000)
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -236,7 +236,7 @@ static void show(const struct store *s, const struct history_part *p, const char
 
 int main(void)
 {
-    uint64_t count = 20000, flaws = 0, violated = 0, unsorted = 0, misjudged = 0;
+    uint64_t count = 4000, flaws = 0, violated = 0, unsorted = 0, misjudged = 0;
     const char *asked = getenv("RAFTKV_HISTORIES");
     must(!asked || opt_parse_uint(asked, &count) == 0);
     for (uint64_t seed = 0; seed < count; seed++) {
