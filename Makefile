@@ -224,7 +224,7 @@ e2e:
 
 test: $(OUT)/flags
 	+@tests/parts.sh \
-		'analysers&' '$(submake) lint-analysers' \
+		'analysers&' '$(submake) lint-changed' \
 		build '$(submake) all && $(submake) VARIANT=san all units tools' \
 		lint '$(submake) lint-rules' \
 		unit '$(MAKE) --no-print-directory unit' \

@@ -4,11 +4,13 @@ lint_out := $(BUILD)/lint
 lint_cflags = -std=c11 $(DEFINES) -DRAFTKV_TEST_VFS $(WARNINGS) $(PKG_CFLAGS)
 
 .PHONY: lint lint-layers lint-pure lint-words lint-format lint-shell lint-cppcheck \
-	lint-tidy lint-conformance lint-man lint-museum lint-scripts lint-python lint-rules lint-analysers
-lint: lint-rules lint-analysers
+	lint-tidy lint-conformance lint-man lint-museum lint-scripts lint-python lint-rules lint-analysers \
+	lint-changed lint-tidy-changed
+lint: lint-rules lint-analysers lint-tidy
 lint-rules: lint-layers lint-pure lint-words lint-format lint-conformance lint-man lint-museum
 # These take long, and neither build nor run anything: `make test` has them beside the tests.
-lint-analysers: lint-shell lint-scripts lint-python lint-cppcheck lint-tidy
+lint-changed: lint-analysers lint-tidy-changed
+lint-analysers: lint-shell lint-scripts lint-python lint-cppcheck
 
 lint-layers:
 	@tests/lint/layers.sh
@@ -46,11 +48,24 @@ lint-cppcheck:
 		-DRAFTKV_TEST_VFS -I. $(addprefix --include=,$(bsd_macros)) --suppressions-list=tests/lint/cppcheck.txt $(sources)
 
 # It tells clang's own warnings too. Huge pages save it a fifth of its time.
+define tidy
+@mkdir -p $(@D)
+$(if $(V),,@echo "  TIDY  $<")
+$(Q)GLIBC_TUNABLES=glibc.malloc.hugetlb=1 clang-tidy --quiet $(1) $< -- $(lint_cflags) \
+	-Wp,-dependency-file,$@.d,-MT,$@,-MP 2>$@.err || { cat $@.err; false; }
+@touch $@
+endef
 lint-tidy: $(sources:%.c=$(lint_out)/tidy/%.ok)
 $(lint_out)/tidy/%.ok: %.c .clang-tidy $(OUT)/flags
-	@mkdir -p $(@D)
-	$(if $(V),,@echo "  TIDY  $<")
-	$(Q)GLIBC_TUNABLES=glibc.malloc.hugetlb=1 clang-tidy --quiet $< -- $(lint_cflags) \
-		-Wp,-dependency-file,$@.d,-MT,$@,-MP 2>$@.err || { cat $@.err; false; }
-	@touch $@
--include $(sources:%.c=$(lint_out)/tidy/%.ok.d)
+	$(call tidy)
+
+# The path analysis of all files takes ten minutes on two cores. `make test` therefore repeats it only
+# for the files that differ from the commit below, at which all of them passed it, and gives the others
+# the remaining checks. After `make lint` has passed on a later commit, name that one here.
+analysed_commit := 9798685
+unchanged := $(filter $(shell tests/lint/unchanged.sh $(analysed_commit)),$(sources))
+lint-tidy-changed: $(patsubst %.c,$(lint_out)/tidy/%.ok,$(filter-out $(unchanged),$(sources))) \
+	$(unchanged:%.c=$(lint_out)/tidy-quick/%.ok)
+$(lint_out)/tidy-quick/%.ok: %.c .clang-tidy $(OUT)/flags
+	$(call tidy,'--checks=-clang-analyzer-*')
+-include $(sources:%.c=$(lint_out)/tidy/%.ok.d) $(sources:%.c=$(lint_out)/tidy-quick/%.ok.d)
