@@ -338,12 +338,10 @@ static int rows_flush(struct kv_flush *f, const struct memtable *m, struct err *
     uint32_t count = memtable_row_count(m);
     int code = 0;
     for (uint32_t i = 0; code == 0 && i < count; i++) {
-        /* In key order the rows are scattered in memory, so prefetch the next ones while this
-         * one is written. */
-        if (i + 3 < count) {
+        /* In key order the keys and values are scattered in memory, so prefetch later ones while
+         * this one is written. */
+        if (i + 2 < count) {
             const struct row *next = changes[i + 2].row;
-            __builtin_prefetch(changes[i + 3].row);
-            __builtin_prefetch(&changes[i + 3].row->lease);
             __builtin_prefetch(next->key.data);
             __builtin_prefetch(next->value.data + next->value.len / 2);
             __builtin_prefetch(next->value.data + next->value.len);

@@ -43,7 +43,11 @@ static bool read_pages(void *bytes, uint64_t offset, void *out, size_t len)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static uint8_t bytes[sizeof(whole)];
-    struct kv_walk file = {.read = read_pages, .self = bytes, .pages = PAGES, .upgraded = true, .roots = {2, 3, 4, 10, 11, 12, 13, 14}};
+    struct kv_walk file = {.read = read_pages,
+                           .self = bytes,
+                           .pages = PAGES,
+                           .upgraded = true,
+                           .roots = {2, 3, 4, 10, 11, 12, 13, 14}};
     memcpy(bytes, whole, sizeof(whole));
     for (size_t at = 0; at + 3 <= size; at += 3)
         bytes[((size_t)data[at] << 8 | data[at + 1]) % sizeof(bytes)] = data[at + 2];

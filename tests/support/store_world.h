@@ -55,7 +55,7 @@ struct world {
 
 /* It is not started yet. See store_history_entry for `upgrade_at`. */
 struct world *world_new(uint64_t seed, raft_index upgrade_at, struct totals *sum);
-bool world_free(struct world *w);                           /* whether nothing failed */
+bool world_free(struct world *w); /* whether nothing failed */
 
 uint64_t world_pick(struct world *w, uint64_t below);
 void world_fail(struct world *w, const char *what, const struct err *err);

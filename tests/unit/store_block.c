@@ -4,8 +4,11 @@
 #include "lib/store/kv_digest.h"
 #include "tests/unit/tap.h"
 
-#define BYTES(text) {(const uint8_t *)(text), sizeof(text) - 1}
-#define HASH        "0123456789abcdef"
+#define BYTES(text)                                                                                \
+    {                                                                                              \
+        (const uint8_t *)(text), sizeof(text) - 1                                                  \
+    }
+#define HASH "0123456789abcdef"
 /* At version 5 and time 3, "ab" is created with the value "v". */
 #define CREATE "\5\6\0\2ab\0\0\1\0\1v"
 
@@ -58,7 +61,8 @@ static int repack(struct slice block)
 
 static void test_digests(void)
 {
-    const struct row old = {.key = BYTES("k"), .value = BYTES("v"), .version = 5, .timestamp_ms = 3};
+    const struct row old = {
+        .key = BYTES("k"), .value = BYTES("v"), .version = 5, .timestamp_ms = 3};
     struct row completed = old, rewritten = old, leased = old;
     char hex[HEX128_BYTES];
     row_complete(&completed);
@@ -73,7 +77,8 @@ static void test_digests(void)
     } all[] = {
         {"a row of format 2", kv_row_digest(&old), "8132d07f23457d2429e388e7455dcb93"},
         {"that row when completed", kv_row_digest(&completed), "8132d07f23457d2429e388e7455dcb93"},
-        {"a row that was written twice", kv_row_digest(&rewritten), "310d23b718d9e4d56069344e1135b687"},
+        {"a row that was written twice", kv_row_digest(&rewritten),
+         "310d23b718d9e4d56069344e1135b687"},
         {"a row with a lease", kv_row_digest(&leased), "31a090d7d8bcde8eae7ae1c608aeab06"},
         {"a system row", kv_system_digest(&old), "a2eb24508609c8fd8f9d7a46314a344d"},
         {"an event", kv_event_digest(&event), "c263825c66d2c6a4663a2afa0752c061"},

@@ -20,8 +20,8 @@
 enum {
     SEEDS = 32,
     UPGRADING = 8, /* of them */
-    ROUNDS = 30, /* per seed */
-    STEPS = 14,  /* per round */
+    ROUNDS = 30,   /* per seed */
+    STEPS = 14,    /* per round */
 };
 
 static void set_fault(struct world *w)

@@ -71,8 +71,9 @@ static void upgrade(void)
 static void forget_history(void)
 {
     kv_version newest = state_version(rig.state);
-    for (int i = 0; i < 1000 && state_header(rig.state)->history_bytes >
-                                    state_header(rig.state)->floor_bytes; i++) {
+    for (int i = 0;
+         i < 1000 && state_header(rig.state)->history_bytes > state_header(rig.state)->floor_bytes;
+         i++) {
         now_ms += 1000;
         apply((struct command){.op = COMMAND_TICK, .keep_ms = 1, .keep_bytes = 1});
     }
@@ -109,7 +110,8 @@ static void test_switch(void)
     flush();
     is_i64(store_file_number(&file, "PRAGMA user_version"), 2, "a new file has format 2");
     store_file_checkpoint(&file);
-    must(b->view(b->self, &before, NULL) == 0 && b->seek(b->self, slice_str("key"), false, true, NULL) == 0);
+    must(b->view(b->self, &before, NULL) == 0 &&
+         b->seek(b->self, slice_str("key"), false, true, NULL) == 0);
     upgrade();
     ok(kv_writer_wal_bytes(file.writer) < 12 * PAGE_BYTES, "the switch rewrites no rows");
     write_keys(1, 1000);

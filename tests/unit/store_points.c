@@ -74,7 +74,8 @@ static int live(struct world *w, struct err *err)
     for (unsigned i = 0; i < STEPS && code == 0 && !w->failure && !test_vfs_dead(); i++)
         code = i == STEPS / 2 && w->snapshot_bytes ? world_install(w, err) : world_step(w, err);
     /* Whatever the steps were, the run includes the switch, events and trimming. */
-    for (unsigned i = 0; i < 2 && w->upgrade_at && code == 0 && !w->failure && !test_vfs_dead(); i++)
+    for (unsigned i = 0; i < 2 && w->upgrade_at && code == 0 && !w->failure && !test_vfs_dead();
+         i++)
         code = world_advance(w, err);
     return code;
 }

@@ -81,7 +81,9 @@ static void begin_with(uint32_t pace_ms, uint32_t rows_max, uint64_t file_bytes)
                   .memtable_bytes_max = 32 << 20,
                   .sessions_max = 10,
                   .session_ttl_ms = 1000,
- .group_ms = 1000, .group_bytes = 1 << 20},
+                  .tick_rows_max = 1000,
+                  .group_ms = 1000,
+                  .group_bytes = 1 << 20},
     };
 
     f = (struct fixture){0};
@@ -450,8 +452,7 @@ static void post_keys(unsigned count, struct slice value)
 static void stop_when_tidy(void *argument)
 {
     const struct machine *m = argument;
-    if (m->stats.checkpointed == f.posted && m->stage == FLUSH_IDLE &&
-        !kv_writer_untidy(m->writer))
+    if (m->stats.checkpointed == f.posted && m->stage == FLUSH_IDLE && !kv_writer_untidy(m->writer))
         loop_stop(f.loop);
     else
         loop_timer_at(f.look, clock_now_us() + 1000);
@@ -476,6 +477,7 @@ static void tidying_while_idle(void)
     begin_with(5, 1000, 0);
     machine_rows(f.machine, 999); /* disk space is scarce */
     post_keys(40, slice_of(value, sizeof(value)));
+    CHECK_EQ(number_when_tidy("PRAGMA user_version"), 2);
     post((struct command){.op = COMMAND_UPGRADE});
     post_keys(30, (struct slice){0});
     CHECK_EQ(number_when_tidy(count_large), 30);
