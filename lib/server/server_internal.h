@@ -13,7 +13,6 @@
  *   read_state.c  the part of a read that runs on the state machine thread
  *   watchdog.c    reads that the state machine does not answer in time
  *   watch*.c      watches; see watch_internal.h
- *   upgrade.c     the switch to format 3
  *   forward.c     requests that are forwarded to the leader
  *   reports.c     node status, readiness and health
  *   metrics*.c    all metrics
@@ -272,9 +271,6 @@ void forward_start(struct server *s);
 void forward_call(struct server *s, struct api_call *call);
 void forward_turn(struct server *s, uint64_t now_us);
 void forward_stop(struct server *s); /* called after the link has ended all attempts */
-
-/* ---- upgrade.c ---- */
-void upgrade_serve(struct server *s, struct api_call *call);
 
 /* ---- gate.c ---- */
 struct tls_validity;
