@@ -13,6 +13,7 @@ enum {
     PASS_US = 2000,
     PASS_BYTES = 1 << 20,
     PASS_VISITS = 512, /* events or keys between looks at the clock, if none of them is wanted */
+    PASS_TAKES = 32,   /* the same for events that are wanted */
     PASS_FORMS = 16,   /* the forms of one event that are remembered, to be shared */
     LARGE_BYTES = 16 << 10,
     NOTE_BYTES_MAX = 13 * LIMIT_VALUE_BYTES_CEILING, /* two values, with every byte escaped */
@@ -23,6 +24,7 @@ struct reading {
     struct state *state;
     uint64_t until_us;
     size_t bytes, bytes_max;
+    unsigned taken;
     int code; /* of an encoder */
 
     struct watch_feed *feed; /* that of a slice */
@@ -38,6 +40,11 @@ struct reading {
 static bool goes_on(const struct reading *r)
 {
     return r->code == 0 && r->bytes < r->bytes_max && clock_now_us() < r->until_us;
+}
+
+static bool takes_more(struct reading *r)
+{
+    return ++r->taken % PASS_TAKES == 0 ? goes_on(r) : r->code == 0 && r->bytes < r->bytes_max;
 }
 
 /* Returns NULL if the encoder has failed. */
@@ -126,7 +133,7 @@ static bool live_take(void *reading, const struct event *e)
     r->event = e;
     r->form_count = 0;
     watch_index_visit(r->pass->tree, e->row.key, give_event, r);
-    return goes_on(r);
+    return takes_more(r);
 }
 
 static int read_live(struct reading *r)
@@ -167,7 +174,7 @@ static unsigned slice_wants(void *reading, struct slice key)
 
 static bool slice_take(void *reading, const struct event *e)
 {
-    return slice_add(reading, e) && goes_on(reading);
+    return slice_add(reading, e) && takes_more(reading);
 }
 
 static int read_history(struct reading *r)
@@ -247,6 +254,7 @@ static void read_slices(struct reading *r)
         struct watch_feed *f = p->slices[p->slices_read++];
         r->feed = f;
         r->code = 0;
+        r->taken = 0;
         r->bytes_max = r->bytes + p->slice_bytes;
         int code = f->end.initial ? read_state(r) : read_history(r);
         f->code = r->code ? r->code : code;

@@ -6,7 +6,7 @@ load cluster
 
 setup_file() {
     export E2E_DIR=$BATS_FILE_TMPDIR
-    three_nodes --enable-faults --max-value-size 16MiB --election-timeout 1s
+    three_nodes --enable-faults --max-value-size 2MiB --election-timeout 1s
 }
 
 teardown() {
@@ -57,6 +57,13 @@ has_watches() { # NODE COUNT
 
 poll_answers() { # NODE QUERY STATUS
     poll "$1" "$2" && [ "$http_status" = "$3" ]
+}
+
+stalled_readers() { # MIB: the size of the large values
+    own_nodes
+    start_node node1 --max-value-size 16MiB --election-timeout 5s
+    wait_ready
+    clients stalled "$(url_of node1)" "$1"
 }
 
 @test "a long poll answers at the first event, or when the wait is over" {
@@ -168,7 +175,12 @@ poll_answers() { # NODE QUERY STATUS
 }
 
 @test "readers that stall delay nobody and miss nothing, however large a version is" {
-    clients stalled "$(url_of "$FOLLOWER")"
+    stalled_readers 2
+}
+
+# bats test_tags=long
+@test "readers that stall miss nothing if their events exceed the memory of all watches" {
+    stalled_readers 16
 }
 
 @test "an isolated leader ends its streams, even within a line, and the others' outlast the election" {

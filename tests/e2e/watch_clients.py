@@ -55,16 +55,17 @@ def lines_until(response, version):
     raise AssertionError("the stream was cut")
 
 
-def stalled(url):
+def stalled(url, mib):
     """Readers that stall delay nobody, and later get what a fast one got."""
+    size = int(mib) << 20
     slow = [stalled_stream(url, "prefix=slow/" + extra) for extra in ("", "", "&before=1")]
     fast = send(url, "GET", "/watch?prefix=slow/", accept=LINES)
     first = json.loads(fast.readline())["next"]
     expected = []
-    for letter in "abc":  # More than all watches together may hold.
-        version = call(url, "PUT", "/kv/slow/large?timeout=30s", letter * (16 << 20))["version"]
+    for letter in "abc":
+        version = call(url, "PUT", "/kv/slow/large?timeout=30s", letter * size)["version"]
         expected += lines_until(fast, version)
-        assert expected[-1]["events"][0]["value"] == letter * (16 << 20)
+        assert expected[-1]["events"][0]["value"] == letter * size
     keys = ["slow/k/%05d" % i for i in range(10000)]
     for i in range(0, len(keys), 1000):
         version = batch(url, keys[i:i + 1000], "x")
@@ -77,7 +78,7 @@ def stalled(url):
     for response in slow[:2]:
         assert lines_until(response, version) == expected
     with_former = lines_until(slow[2], version)
-    assert with_former[2]["events"][0]["before"]["value"] == "b" * (16 << 20)
+    assert with_former[2]["events"][0]["before"]["value"] == "b" * size
     for line in with_former:
         for event in line["events"]:
             event.pop("before", None)
@@ -94,7 +95,7 @@ def stalled(url):
 
 def cut(url):
     """The node is isolated while it is within a line."""
-    version = call(url, "PUT", "/kv/cut?timeout=30s", "x" * (16 << 20))["version"]
+    version = call(url, "PUT", "/kv/cut?timeout=30s", "\1" * (2 << 20))["version"]  # 12 MiB in JSON
     query = "key=cut&from=%d" % version
     lines, events, poll = (stalled_stream(url, query, accept) for accept in (LINES, EVENTS, POLL))
     heads = [response.read(1000) for response in (lines, events)]
@@ -103,10 +104,10 @@ def cut(url):
     assert json.loads(idle.readlines()[-1])["error"]["code"] == "no_leader"
 
     _, part, last, rest = (heads[0] + lines.read()).split(b"\n")
-    assert part.startswith(b'{"version":%d,' % version) and part.endswith(b"xxx") and rest == b""
+    assert part.startswith(b'{"version":%d,' % version) and not part.endswith(b"}") and rest == b""
     assert json.loads(last)["error"]["code"] == "no_leader" and json.loads(last)["next"] == version
     _, part, message, rest = (heads[1] + events.read()).split(b"\n\n")
-    assert part.endswith(b"xxx\nevent: cut") and message == b"data: %s\nid: %d" % (last, version)
+    assert part.endswith(b"\nevent: cut") and message == b"data: %s\nid: %d" % (last, version)
     try:
         poll.read()
     except http.client.IncompleteRead:
