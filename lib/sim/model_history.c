@@ -13,6 +13,7 @@
 enum {
     SIM_LATE_MS = 20, /* the time for a tick to be noticed, proposed and applied */
     SIM_LEFTOVERS_US = 20000000,
+    SIM_TRIMS = 6,
 };
 
 void sim_model_history_settle(struct sim *s)
@@ -112,22 +113,31 @@ static bool has_no_leases(struct sim *s)
     return false;
 }
 
-static bool is_trimmed(struct sim *s)
+static bool has_trimmed(struct sim *s)
 {
-    return !has_too_much_history(s);
+    return s->model.history.header.floor > s->model.history.floor_before;
+}
+
+/* One tick trims only a few groups, so a long history is followed for a few ticks only. */
+static void history_ends(struct sim *s)
+{
+    const struct sim_plan *p = &s->plan;
+    struct sim_history *h = &s->model.history;
+    uint64_t keep_ms = p->history_ms < SIM_LEFTOVERS_US / 1000 ? p->history_ms : 0;
+    uint64_t for_ms = keep_ms + p->bounds.group_ms + 2 * p->bounds.history_min_ms + SIM_LATE_MS;
+    for (uint32_t i = 0; i < SIM_TRIMS && has_too_much_history(s); i++) {
+        h->floor_before = h->header.floor;
+        sim_run_until(s, s->now_us + 1000 * for_ms, has_trimmed);
+        SIM_MUST(&s->nodes[sim_leader(s)], has_trimmed(s), "does not trim its history on time");
+    }
 }
 
 void sim_leftovers_end(struct sim *s)
 {
-    const struct sim_plan *p = &s->plan;
     if (!sim_model_upgraded(s))
         return;
     sim_run_until(s, s->now_us + SIM_LEFTOVERS_US, has_no_leases);
     SIM_MUST(&s->nodes[sim_leader(s)], has_no_leases(s), "does not end all leases and waiters");
-    uint64_t keep_ms = p->history_ms < SIM_LEFTOVERS_US / 1000 ? p->history_ms : 0;
-    uint64_t for_ms = sim_max(keep_ms, p->bounds.history_min_ms) + p->bounds.group_ms;
-    sim_run_until(s, s->now_us + 1000 * (for_ms + 2 * p->bounds.history_min_ms + SIM_LATE_MS),
-                  is_trimmed);
-    SIM_MUST(&s->nodes[sim_leader(s)], is_trimmed(s), "does not trim its history on time");
+    history_ends(s);
     sim_everybody_agrees(s);
 }

@@ -108,6 +108,7 @@ struct sim_history {
     size_t count, space;
     raft_index checked;         /* the last entry that some node has applied */
     struct state_header header; /* that node's header afterwards */
+    kv_version floor_before;    /* the floor when the wait for the next trimming began */
 };
 
 void sim_model_history_settle(struct sim *s); /* ends an entry */

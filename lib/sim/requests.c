@@ -111,7 +111,7 @@ static void draw_probe(const struct sim_client *c, struct sim_record *r)
 /* The upgrade is also requested once in a while after it is done, which must change nothing. */
 static bool asks_for_upgrade(struct sim *s)
 {
-    return s->now_us >= s->plan.upgrade_us && !s->only_writes &&
+    return s->now_us >= s->plan.upgrade_us && !s->calm &&
            sim_chance(&s->txns, sim_model_upgraded(s) ? 2 : 500);
 }
 
