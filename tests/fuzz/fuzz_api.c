@@ -194,7 +194,8 @@ static void fuzz_cursor(struct slice text)
                               .start = slice_of_buf(&c.start),
                               .end = slice_of_buf(&c.end),
                               .reverse = c.reverse,
-                              .keys_only = c.keys_only};
+                              .keys_only = c.keys_only,
+                              .at = c.at};
     struct buf again;
     buf_init(&again, LIMIT_CURSOR_BYTES);
     FUZZ_CHECK(scan_cursor_encode(&scan, 0, slice_of_buf(&c.after), &again) == 0);

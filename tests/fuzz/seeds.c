@@ -5,6 +5,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "lib/api/command_reply.h"
 #include "lib/base/buf.h"
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
@@ -156,6 +157,30 @@ static void api_seeds(struct buf *b)
                    "{\"op\":\"delete\",\"key_base64\":\"YQ==\"}]}");
 }
 
+static void txn_seeds(struct buf *b)
+{
+    const struct apply_result refused = {.status = ERR_PRECONDITION_FAILED, .version = 7};
+    struct buf condition, results;
+    begin("fuzz_txn");
+    seed_text('t',
+              "{\"if\":[{\"key\":\"a\",\"version\":7},{\"key_base64\":\"YQ==\",\"absent\":true},"
+              "{\"key\":\"c\",\"value\":\"\\n\"},{\"key\":\"d\",\"present\":true}],\"else\":[],"
+              "\"then\":[{\"op\":\"put\",\"key\":\"a\",\"value_base64\":\"\",\"ttl\":\"1s\"},"
+              "{\"op\":\"add\",\"key\":\"n\",\"by\":-1,\"lease\":\"9\"},"
+              "{\"op\":\"get\",\"key\":\"a\"},{\"op\":\"delete\",\"key\":\"b\"}]}");
+    seed_text('g', "{\"ttl\":\"15s\"}");
+    seed_text('f', "a%2Cb=c=7, d=0");
+    buf_init(&condition, TXN_BYTES_MAX);
+    buf_init(&results, TXN_RESULTS_BYTES_MAX);
+    txn_step_append(&condition, &(struct txn_step){TXN_IF, TXN_PRESENT, .key = slice_str("k")});
+    txn_results(NULL, slice_of(condition.data, condition.len), &refused, &results, NULL);
+    command_reply_encode(
+        &(struct api_response){.written = &refused, .results = {results.data, results.len}}, b);
+    seed_buf('r', b);
+    buf_release(&results);
+    buf_release(&condition);
+}
+
 static void target_seeds(void)
 {
     begin("fuzz_target");
@@ -167,6 +192,24 @@ static void target_seeds(void)
 }
 
 /* The first byte is the size of the pieces in which the rest arrives. */
+static void reply_seeds(void)
+{
+    static const char *const texts[] = {
+        "{\"key\":\"k\",\"value_base64\":\"AP8=\",\"version\":7,\"lease\":\"9\"}",
+        "{\"succeeded\":true,\"version\":7,\"results\":[{\"op\":\"get\",\"key\":\"k\",\"found\":"
+        "false}]}",
+        "{\"error\":{\"code\":\"compacted\",\"message\":\"m\",\"found\":[{\"key\":\"k\","
+        "\"version\":0,\"held\":false}]}}",
+        "{\"lease\":\"9\",\"ttl_ms\":1,\"keys\":[{\"key\":\"k\",\"waiters\":1}],\"next\":\"AQ\"}",
+        "{\"version\":7,\"events\":[{\"op\":\"delete\",\"key\":\"k\",\"before\":{\"key\":\"k\"}}],"
+        "\"next\":8}",
+        "{\"items\":[{\"key\":\"k\",\"value\":\"v\"}],\"next\":null,\"index\":7}",
+    };
+    begin("fuzz_replies");
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++)
+        seed_text(texts[i][0], texts[i] + 1);
+}
+
 static void http_seeds(void)
 {
     begin("fuzz_http");
@@ -233,6 +276,16 @@ static void command_seeds(struct buf *b)
     entry_unref(entries[0]);
     entry_unref(entries[1]);
     seed('E', "\3abc\0\5defgh\21\7", 13);
+}
+
+/* A block has no choice; its first byte is the version of its first event. */
+static void block_seeds(void)
+{
+    static const char events[] = "\6\0\2ab\0\0\1\0\1v"
+                                 "\1\1\2\0\7\1\1\0\1\0\1v"
+                                 "\0\0\1\1c\0\2\3\11\x91\3\7hash of 16 bytes";
+    begin("fuzz_kv_block");
+    seed(5, events, sizeof(events) - 1);
 }
 
 static void wal_seeds(void)
@@ -303,9 +356,12 @@ int main(int argc, char **argv)
     buf_init(&b, 1 << 20);
     peer_seeds(&b);
     api_seeds(&b);
+    txn_seeds(&b);
     target_seeds();
+    reply_seeds();
     http_seeds();
     command_seeds(&b);
+    block_seeds();
     wal_seeds();
     file_seeds();
     grpc_seeds();
