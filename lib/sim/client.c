@@ -388,8 +388,9 @@ static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
         if (result->status != ERR_SESSION_UNKNOWN || (r->seq == 1 && !sim_model_upgraded(s)))
             sim_violated(s, "client c%u receives the error %s for sequence number %" PRIu64,
                          c->session, err_name(result->status), r->seq);
-        bool failed = replica_refusal_outcome(result->status) == OUTCOME_NOT_APPLIED;
-        give_up(s, c, failed); /* the client trusts the reported outcome */
+        /* The client trusts the reported outcome. If all its earlier attempts were refused, it also
+         * counts this write as not applied, because lib/client then sends it in a new session. */
+        give_up(s, c, replica_refusal_outcome(result->status) == OUTCOME_NOT_APPLIED || !c->doubt);
         c->session = 0;
         return;
     }

@@ -152,6 +152,8 @@ void sim_locker_told(struct sim *s, const struct sim_record *r, const struct app
         l->token = result->version;
         l->lease = sim_model_version(s, l->key, l->token).lease;
         s->result->locks++;
+        sim_note(s, 0, "client %u holds the lock k%02u with token %" PRIu64, r->client, l->key,
+                 l->token);
     }
     if (l->token > 0 && (fenced || r->txn->waiter > 0))
         note_holding(s, (struct sim_holding){l->key, l->token, result->version});

@@ -238,8 +238,9 @@ static void apply_anew(struct sim *s, const struct command *c, struct sim_sessio
 {
     const struct sim_moment *now = &s->model.entry;
     struct sim_record *r = &s->model.records[record];
-    known->reopened |= known->pushed_out && !sim_model_upgraded(s);
-    r->forgotten |= known->reopened;
+    if (known->pushed_out && !sim_model_upgraded(s))
+        known->reopened = now->index;
+    r->forgotten |= r->applied > 0 && r->applied < known->reopened;
     if (r->applied > 0 && !r->forgotten)
         sim_violated(s,
                      "sequence number %" PRIu64 " of client c%u is applied twice, at %" PRIu64

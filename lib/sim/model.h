@@ -1,4 +1,10 @@
-/* The clients' requests, and the reference model of the state that the committed log produces. */
+/*
+ * The clients' requests, and the reference model of the state that the committed log produces.
+ *
+ * - model.c: applies the log, and checks results and responses
+ * - model_state.c: compares states, reads and files with the model
+ * - model_txn.h: transactions, leases, locks and history
+ */
 #ifndef RAFTKV_SIM_MODEL_H
 #define RAFTKV_SIM_MODEL_H
 
@@ -81,7 +87,7 @@ struct sim_record {
     raft_index floor; /* the model's floor when the request began */
     uint64_t asked_us;
     raft_index applied; /* the first entry that contains it; 0: none yet */
-    bool forgotten;     /* its session was reopened in format 2, so it may be applied again */
+    bool forgotten;     /* it was applied, and then its session was reopened in format 2 */
     bool told_failed;   /* the client was told that it was not applied */
 };
 
@@ -110,7 +116,7 @@ struct sim_session {
     bool lives;
     /* it was evicted or had a short TTL, so one of its requests may still be in flight */
     bool pushed_out;
-    bool reopened; /* such a request has opened it again, which only format 2 allows */
+    raft_index reopened; /* where such a request opened it again, which only format 2 allows */
     uint64_t seq, record;
     uint64_t used_ms;
     raft_index used;            /* the last entry that used it */

@@ -165,6 +165,7 @@ static uint64_t next_due(struct sim_leases *all, struct sim_lease **lease,
 static void run_out(struct sim *s, struct sim_lease *l)
 {
     uint64_t at_us = s->model.entry.written_us;
+    sim_note(s, 0, "entry %" PRIu64 " ends lease %" PRIu64, s->model.entry.index, l->id);
     l->expired = true;
     if (at_us < l->safe_us)
         sim_violated(s,

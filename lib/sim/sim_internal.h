@@ -24,9 +24,7 @@
  * - admin.c: membership changes and leadership transfers
  * - older.c: rolling a member's disk back to an older copy
  * - check.c: invariants of cores and logs
- * - model.c: the reference model of the state machine and of responses to clients
- * - model_txn.h: its part for transactions, leases, locks and history
- * - model_state.c: compares states, reads and files with the model
+ * - model.h: the reference model of the state machine and of responses to clients
  * - witness.h: checks that each decision of a core is justified
  * - audit.h: checks how a replica handles its inputs
  * - end.c: checks that a majority makes progress and that all nodes converge

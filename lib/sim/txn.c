@@ -96,12 +96,13 @@ uint64_t sim_draw_ttl_ms(struct sim *s)
     return sim_draw(&s->txns, s->plan.ttl_ms / 4, s->plan.ttl_ms - s->plan.ttl_ms / 4);
 }
 
+/* Clients often name the same lease in turn, so that it gets many keys and their calls race. */
 uint64_t sim_draw_lease(struct sim *s)
 {
     const struct sim_leases *l = &s->model.leases;
-    if (l->count == 0 || prng_chance(&s->txns, 1, 8))
+    if (l->count == 0 || prng_chance(&s->txns, 1, 16))
         return sim_max(1, l->last + prng_below(&s->txns, 2));
-    return l->items[prng_below(&s->txns, l->count)].id;
+    return l->items[prng_chance(&s->txns, 1, 2) ? 0 : prng_below(&s->txns, l->count)].id;
 }
 
 /* Adds a condition that holds at present, unless `wrong`. */

@@ -12,6 +12,7 @@ check() {
     assert_line --regexp '^20 seeds, [0-9]+ Raft steps, [0-9]+ events, [0-9.]+ virtual hours in [0-9.]+ s'
     assert_line --regexp '^[0-9]+ elections, [0-9]+ snapshots installed'
     assert_line --regexp '^[0-9]+ writes \([0-9]+ retries answered from the session\), [0-9]+ reads'
+    assert_line --regexp '^[1-9][0-9]* transactions, [1-9][0-9]* locks granted, [1-9][0-9]* events watched$'
     assert_line --regexp '^faults: kill [0-9]+, kill-all '
     assert_line 'no violation'
 }

@@ -62,6 +62,28 @@ static void promises_are_kept(void)
     CHECK(writes > 0);
 }
 
+/* The first seed with all conditions of format 3 uses them all, unless it is never upgraded. */
+static void format_3(void)
+{
+    static struct sim_result result;
+    struct sim_plan p;
+    for (uint64_t shifted = 0; shifted <= 1; shifted++) {
+        struct sim_setup setup = {.voters = 3, .fewer_faults = true};
+        do {
+            setup.seed++;
+            sim_plan_make(&p, &setup);
+        } while (p.lockers == 0 || p.watchers == 0 || (p.shift > 0) != shifted);
+        case_row("seed %" PRIu64, setup.seed);
+        sim_run(&setup, &result);
+        CHECK(!result.violated && result.transactions > 0 && result.locks > 0 &&
+              result.watched > 0);
+        setup.without = UINT64_C(1) << SIM_WITH_UPGRADE;
+        sim_run(&setup, &result);
+        CHECK(!result.violated && result.writes > 0);
+        CHECK_EQ(result.transactions + result.locks + result.watched, 0);
+    }
+}
+
 /* A part of a run is that run, as far as it goes. */
 static void until_a_time(void)
 {
@@ -247,6 +269,7 @@ static const struct test_case cases[] = {
     {"the same seed is the same run", same_seed_same_run},
     {"a setup is read as it was written", setup_as_options},
     {"promises are kept", promises_are_kept},
+    {"format 3, after an upgrade or with a shift", format_3},
     {"a run until a time", until_a_time},
     {"1 to 7 voters", number_of_voters},
     {"a disk that stays slow", disk_that_stays_slow},
