@@ -27,6 +27,12 @@ bool sim_is_locker(const struct sim *s, uint32_t client)
            sim_model_upgraded(s);
 }
 
+/* While progress is checked, lockers must not push the others out of a small session table. */
+bool sim_locker_has_session(const struct sim *s)
+{
+    return sim_has(s, SIM_WITH_SESSIONS) && !s->only_writes;
+}
+
 /* ---- requests ---- */
 
 /* The locks are keys that other clients do not write, if there are any such keys. */
@@ -70,7 +76,7 @@ static void release(struct sim *s, struct sim_locker *l, struct sim_record *r)
     struct sim_step steps[] = {sim_step_of(TXN_IF, TXN_VERSION, l->key),
                                sim_step_of(TXN_THEN, TXN_DELETE, l->key)};
     steps[0].number = l->token;
-    if (sim_has(s, SIM_WITH_SESSIONS) && prng_chance(&s->locks.prng, 2, 3)) {
+    if (sim_locker_has_session(s) && prng_chance(&s->locks.prng, 2, 3)) {
         r->kind = SIM_DELETE;
         r->condition = CONDITION_VERSION;
         r->expected = l->token;

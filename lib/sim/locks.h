@@ -35,6 +35,7 @@ struct sim_locks {
 };
 
 bool sim_is_locker(const struct sim *s, uint32_t client);
+bool sim_locker_has_session(const struct sim *s); /* whether its next request may use one */
 void sim_locker_draw(struct sim *s, struct sim_record *r);
 /* Returns the time for which a locker rests between two requests. */
 uint64_t sim_locker_rest_us(struct sim *s, uint32_t client);

@@ -122,7 +122,7 @@ void sim_request_draw(struct sim *s, struct sim_client *c, struct sim_record *r,
         draw_probe(c, r);
     } else if (sim_is_locker(s, c->number)) {
         sim_locker_draw(s, r);
-        if (sim_has(s, SIM_WITH_SESSIONS) &&
+        if (sim_locker_has_session(s) &&
             (r->kind == SIM_DELETE ||
              (sim_need(r) != COMMAND_RENEWS && sim_chance(&s->client, s->plan.session_share))))
             join_session(s, c, r);
