@@ -188,6 +188,11 @@ static int not_acquired(struct hold *h, int code, struct err *err, const char *s
 {
     struct ctl *c = h->c;
     char holder[SHOWN_KEY_BYTES];
+    if (code == ERR_UNKNOWN) { /* its status would say that CMD was started and lost the lock */
+        ctl_note("lock %s: not acquired; if the key was written, it ends with its TTL: %s", shown,
+                 err->text);
+        return EXIT_UNAVAILABLE;
+    }
     if (code != ERR_PRECONDITION_FAILED || reply_fence_failed(ctl_body(c)))
         return ctl_failed(c, code, err, shown);
     if (client_get(c->client, h->key, true, &c->reply, NULL) == 0)

@@ -103,16 +103,16 @@ setup_file() {
         head -c 1
         raftkv-ctl put d/10500 changed >/dev/null
         cat
-    } >dump
-    grep -q '^{"key":"d/10500","value":"v",' dump
+    } >copy
+    grep -q '^{"key":"d/10500","value":"v",' copy
     run -2 raftkv-ctl delete --prefix ''
     run -0 raftkv-ctl delete --prefix d/
     assert_output 10504
-    sed 's/$/\r/' dump | iconv -t UTF-16 >saved
+    sed 's/$/\r/' copy | iconv -t UTF-16 >saved
     run -0 --separate-stderr raftkv-ctl load saved
     assert_output 10503
     [[ $stderr == *'1 keys with a lease were skipped'* ]]
-    cmp <(raftkv-ctl dump d/ | sed 's/,"version".*//') <(sed '/"lease"/d; s/,"version".*//' dump)
+    cmp <(raftkv-ctl dump d/ | sed 's/,"version".*//') <(sed '/"lease"/d; s/,"version".*//' copy)
 }
 
 @test "load says how far it got" {
