@@ -206,7 +206,7 @@ one_stopped() {
     run check data "$dir"
     assert_failure 9
     assert_line --regexp "^WRONG: $dir/kv\.1\.db: table kv, key 'k000023': its version is [0-9]+, but that log entry puts a different key, value or timestamp$"
-    assert_line --regexp "^WRONG: $dir/kv\.1\.db: the digest of the rows of table kv is [0-9a-f]{32}, but row 'digest' of table meta says [0-9a-f]{32}$"
+    assert_line --regexp "^WRONG: $dir/kv\.1\.db: the digest of the rows of tables kv and system is [0-9a-f]{32}, but row 'digest' of table meta says [0-9a-f]{32}$"
     run check replay "$dir"
     assert_failure 9
     assert_line --regexp "^WRONG: $dir/kv\.1\.db: table kv, key 'k000023': the value \(1 bytes\) differs from the value \(8 bytes\) that entry [0-9]+ put$"
