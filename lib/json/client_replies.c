@@ -109,6 +109,25 @@ int reply_item_decode(struct slice body, struct reply_item *item, struct err *er
     return code;
 }
 
+static void read_dump_line(struct json_reader *r, void *out)
+{
+    struct reply_item *item = out;
+    read_item(r, item);
+    if (item->key.len == 0)
+        json_reader_fail(r, "key", "must not be empty");
+    if (!item->has_value)
+        json_reader_fail(r, "value", "is missing");
+}
+
+int dump_line_decode(struct slice line, struct reply_item *item, struct err *err)
+{
+    *item = (struct reply_item){0};
+    int code = decode(line, read_dump_line, item, err);
+    if (code != 0)
+        reply_item_release(item);
+    return code;
+}
+
 int reply_item_encode(const struct reply_item *item, struct buf *out)
 {
     const struct {
@@ -189,22 +208,6 @@ static void read_format(struct json_reader *r, void *out)
 int reply_format_decode(struct slice body, uint64_t *format, struct err *err)
 {
     return decode(body, read_format, format, err);
-}
-
-static void read_oldest(struct json_reader *r, void *out)
-{
-    json_read_u64(r, "oldest", false, out);
-}
-
-static void read_error_oldest(struct json_reader *r, void *out)
-{
-    read_inner(r, "error", read_oldest, out);
-}
-
-uint64_t reply_oldest(struct slice body)
-{
-    uint64_t oldest = 0;
-    return decode(body, read_error_oldest, &oldest, NULL) == 0 ? oldest : 0;
 }
 
 /* ---- transactions ---- */
@@ -402,7 +405,7 @@ static void read_events(struct json_reader *r, void *out)
 {
     struct reply_events *line = out;
     uint64_t version, timestamp_ms;
-    line->ended = read_inner(r, "error", read_oldest, &line->oldest);
+    line->ended = json_read(r, "error", false) != NULL;
     line->events = read_list(r, "events", false, read_event, sizeof(*line->events), &line->count);
     json_read_u64(r, "version", line->count > 0, &version);
     json_read_u64(r, "timestamp", false, &timestamp_ms);
