@@ -183,7 +183,7 @@ static void test_damage(const char *honest)
         "UPDATE kv SET writes = 9 WHERE key = CAST('count' AS BLOB)",
         "UPDATE kv SET lease = 0",
         "UPDATE large SET value = zeroblob(500) WHERE id = (SELECT max(value_id) FROM kv)",
-        "UPDATE large SET value = zeroblob(500) WHERE value LIKE 'first%'",
+        "UPDATE large SET value = zeroblob(500) WHERE instr(value, 'first')",
         "DELETE FROM system WHERE key = (SELECT min(key) FROM system)",
         "UPDATE history SET events = CAST(replace(events, 'gone', 'gona') AS BLOB)",
         "DELETE FROM landmarks",
