@@ -1,7 +1,7 @@
 /* The terms of a state's digest. Members compare digests, so these are part of the format. */
 #include "lib/store/kv_digest.h"
 
-#include <bsd/sys/endian.h>
+#include <endian.h>
 
 enum { SEED_KEY, SEED_VALUE, SEED_ROW, SEED_SYSTEM, SEED_EVENT, SEED_HEADER, SEED_LARGE };
 
@@ -10,22 +10,25 @@ struct digest kv_value_hash(struct slice value)
     return digest_bytes(value.data, value.len, SEED_VALUE);
 }
 
+/* Hashes numbers in little-endian order, to which it converts them in place. */
+static struct digest words_digest(uint64_t *words, size_t count, uint64_t seed)
+{
+    for (size_t i = 0; i < count; i++)
+        words[i] = htole64(words[i]);
+    return digest_bytes(words, count * sizeof(*words), seed);
+}
+
 /* Key and value are hashed separately, so that moving a byte between them changes the digest. */
 static struct digest row_digest(const struct row *row, struct digest value, uint64_t seed)
 {
-    enum { FORMAT_2_BYTES = 48 };
-    uint8_t all[72];
+    enum { WORDS_2 = 6, WORDS = 9 };
+    struct digest key = digest_bytes(row->key.data, row->key.len, SEED_KEY);
     kv_version created = row->created ? row->created : row->version;
-    kv_hash_encode(digest_bytes(row->key.data, row->key.len, SEED_KEY), all);
-    kv_hash_encode(value, all + 16);
-    le64enc(all + 32, row->version);
-    le64enc(all + 40, row->timestamp_ms);
-    if (created == row->version && row->writes <= 1 && row->lease == 0)
-        return digest_bytes(all, FORMAT_2_BYTES, seed);
-    le64enc(all + 48, created);
-    le64enc(all + 56, row->writes ? row->writes : 1);
-    le64enc(all + 64, row->lease);
-    return digest_bytes(all, sizeof(all), seed);
+    uint64_t writes = row->writes ? row->writes : 1;
+    uint64_t words[WORDS] = {key.hi,  key.lo, value.hi,  value.lo, row->version, row->timestamp_ms,
+                             created, writes, row->lease};
+    bool as_format_2 = created == row->version && writes == 1 && row->lease == 0;
+    return words_digest(words, as_format_2 ? WORDS_2 : WORDS, seed);
 }
 
 struct digest kv_row_digest(const struct row *row)
@@ -46,10 +49,8 @@ struct digest kv_system_digest(const struct row *row)
 
 struct digest kv_event_digest_of(const struct kv_event *e, struct digest now, struct digest former)
 {
-    uint8_t all[2 * KV_HASH_BYTES + 2] = {e->deleted, e->expired};
-    kv_hash_encode(now, all + 2);
-    kv_hash_encode(former, all + 2 + KV_HASH_BYTES);
-    return digest_bytes(all, sizeof(all), SEED_EVENT);
+    uint64_t words[] = {now.hi, now.lo, former.hi, former.lo, e->deleted + 2U * e->expired};
+    return words_digest(words, sizeof(words) / sizeof(words[0]), SEED_EVENT);
 }
 
 struct digest kv_stored_event_digest(const struct kv_event *e)
@@ -80,8 +81,6 @@ struct digest kv_header_digest(const struct state_header *header)
 
 struct digest kv_large_digest(uint64_t value_id, struct digest hash)
 {
-    uint8_t all[8 + KV_HASH_BYTES];
-    le64enc(all, value_id);
-    kv_hash_encode(hash, all + 8);
-    return digest_bytes(all, sizeof(all), SEED_LARGE);
+    uint64_t words[] = {value_id, hash.hi, hash.lo};
+    return words_digest(words, sizeof(words) / sizeof(words[0]), SEED_LARGE);
 }

@@ -74,7 +74,8 @@ struct kv_flush {
     struct buf former_value;
     bool damaged; /* the row in the file cannot be used */
     struct pending *pending;
-    struct buf bodies;
+    uint8_t *bodies; /* has room for the worst case, but only the part in use is ever touched */
+    size_t bodies_len;
 };
 
 /* ---- SQL functions ---- */
@@ -295,12 +296,10 @@ static int event_note(struct kv_flush *f, const struct memtable_change *c,
 {
     const struct kv_event e = {
         .now = *now, .former = f->former, .deleted = c->deleted, .expired = c->expired};
-    uint8_t body[KV_BODY_BYTES_MAX];
-    size_t len = kv_body_encode(&e, body);
+    size_t len = kv_body_encode(&e, f->bodies + f->bodies_len);
     f->pending[c->position] =
-        (struct pending){c->row->key, c->row->version, c->row->timestamp_ms, f->bodies.len, len};
-    int code = buf_append(&f->bodies, body, len);
-    ASSERT(code == 0);
+        (struct pending){c->row->key, c->row->version, c->row->timestamp_ms, f->bodies_len, len};
+    f->bodies_len += len;
     struct digest term = kv_event_digest_of(&e, digest, f->former_digest);
     f->head->events_ever = digest_add(f->head->events_ever, term);
     f->head->digest = digest_add(f->head->digest, term);
@@ -342,6 +341,8 @@ static int rows_flush(struct kv_flush *f, const struct memtable *m, struct err *
          * this one is written. */
         if (i + 2 < count) {
             const struct row *next = changes[i + 2].row;
+            if (f->keeps_history)
+                __builtin_prefetch(&f->pending[changes[i + 2].position], 1);
             __builtin_prefetch(next->key.data);
             __builtin_prefetch(next->value.data + next->value.len / 2);
             __builtin_prefetch(next->value.data + next->value.len);
@@ -368,10 +369,10 @@ static int events_flush(struct kv_flush *f, uint32_t count, struct err *err)
         const struct pending *p = &f->pending[i];
         if (i + AHEAD < count)
             for (size_t at = 0; at < p[AHEAD].len; at += CACHE_LINE_BYTES)
-                __builtin_prefetch(f->bodies.data + p[AHEAD].at + at);
+                __builtin_prefetch(f->bodies + p[AHEAD].at + at);
         const struct row row = {
             .key = p->key, .version = p->version, .timestamp_ms = p->timestamp_ms};
-        bool added = kv_packer_add(&t->packer, &row, slice_of(f->bodies.data + p->at, p->len));
+        bool added = kv_packer_add(&t->packer, &row, slice_of(f->bodies + p->at, p->len));
         i += added;
         if (added && i < count)
             continue;
@@ -413,7 +414,7 @@ int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memt
                          .keeps_history = memtable_keeps_history(m)};
     uint32_t events = f.keeps_history ? memtable_row_count(m) : 0;
     f.pending = mem_calloc((size_t)events + 1, sizeof(*f.pending));
-    buf_init(&f.bodies, (size_t)events * KV_BODY_BYTES_MAX + 1);
+    f.bodies = mem_alloc((size_t)events * KV_BODY_BYTES_MAX);
     buf_init(&f.former_value, LIMIT_VALUE_BYTES_CEILING);
     t->flush = &f;
     int code = rows_flush(&f, m, err);
@@ -423,7 +424,7 @@ int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memt
         code = system_flush(&f, m, err);
     t->flush = NULL;
     buf_release(&f.former_value);
-    buf_release(&f.bodies);
+    mem_free(f.bodies);
     mem_free(f.pending);
     return code;
 }

@@ -29,7 +29,8 @@ static void flush_some(struct world *w, unsigned deletes_of_4)
     static char value[9000];
     raft_index moved;
     uint64_t keys;
-    for (unsigned i = 0; i < 150; i++) {
+    bool upgraded = state_upgraded(state_header(w->rig.state)); /* old values then take space too */
+    for (unsigned i = 0; i < (upgraded ? 50 : 150); i++) {
         char key[16];
         size_t len = i % 2 ? 975 + prng_below(&w->prng, 25) : prng_below(&w->prng, sizeof(value));
         snprintf(key, sizeof(key), "key %u", (unsigned)prng_below(&w->prng, 120));
@@ -129,9 +130,9 @@ static void test_wrong_heads(const struct world *w, struct image image)
        passed);
 }
 
-int main(void)
+static void test_format(uint64_t format, unsigned rounds)
 {
-    struct state_options options = kv_rig_options();
+    struct state_options options = store_options();
     struct world w;
     prng_seed(&w.prng, 1);
     kv_rig_init(&w.rig, &options);
@@ -139,10 +140,16 @@ int main(void)
     snprintf(w.path, sizeof(w.path), "%s/backup", data_dir_path(w.dir));
     must(kv_store_prepare(w.dir, 1, true, NULL) == 0);
     must(kv_writer_open(w.dir, 1, &(struct digest){.lo = 1}, &w.writer, NULL) == 0);
+    if (format == STATE_FORMAT_3) {
+        uint64_t keys;
+        kv_rig_apply(&w.rig, (struct command){.op = COMMAND_UPGRADE});
+        must(kv_writer_flush(w.writer, state_freeze(w.rig.state), &w.digest, &keys, NULL) == 0);
+        kv_rig_flush(&w.rig);
+    }
     flush_some(&w, 0);
     struct image old = test_held(&w, 3);
     test_wrong_heads(&w, old);
-    for (unsigned deletes_of_4 = 0; deletes_of_4 < 3; deletes_of_4++) {
+    for (unsigned deletes_of_4 = 0; deletes_of_4 < rounds; deletes_of_4++) {
         struct image now = test_held(&w, deletes_of_4);
         test_old_pages(&w, old, now);
         mem_free(old.bytes);
@@ -152,5 +159,11 @@ int main(void)
     kv_writer_close(w.writer);
     data_dir_close(w.dir);
     kv_rig_release(&w.rig);
+}
+
+int main(void)
+{
+    test_format(STATE_FORMAT_2, 3);
+    test_format(STATE_FORMAT_3, 1);
     return done();
 }

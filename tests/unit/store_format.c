@@ -194,6 +194,16 @@ static void test_trimming(void)
            0, "nothing is left of the events");
     is_i64(store_file_number(&file, LARGE_VALUES), 2, "only the values of rows are left");
     is_whole("the trimmed file is whole");
+    write_keys(1, LARGE);
+    flush();
+    struct snapshot_info info;
+    struct backup_facts facts;
+    char path[4096];
+    must(snapshot_take(file.dir, 1, NULL, NULL, &info, NULL) == 0);
+    snprintf(path, sizeof(path), "%s/snapshot.%" PRIu64 ".db", file.path, info.index);
+    ok(info.bytes < 5 * LARGE && backup_prove(path, &facts, NULL) == 0 &&
+           digest_equal(facts.digest, file.digest),
+       "a snapshot omits its free pages, and is whole");
     end();
 }
 

@@ -500,6 +500,14 @@ static void test_given_up(void)
 
 /* ---- readers ---- */
 
+static void read_a_key(const struct state_base *base)
+{
+    raft_index applied;
+    struct row row;
+    must(base->view(base->self, &applied, NULL) == 0);
+    must(base->get(base->self, slice_str("key"), true, &row, NULL) == ERR_NOT_FOUND);
+}
+
 /* Under reads and flushes the WAL begins anew each time, so it stays small. */
 static void test_wal_stays_small(void)
 {
@@ -521,11 +529,11 @@ static void test_wal_stays_small(void)
         raft_index checkpointed = 0;
         store_apply_random(&rig, &prng, 200);
         const struct memtable *m = state_freeze(rig.state);
-        base.get(base.self, slice_str("key"), true, &row, &err);
+        read_a_key(&base);
         must(flush(&k, m, &err) == 0);
-        base.get(base.self, slice_str("key"), true, &row, &err); /* before the checkpoint … */
+        read_a_key(&base); /* before the checkpoint … */
         must(kv_writer_checkpoint(k.writer, &checkpointed, &err) == 0);
-        base.get(base.self, slice_str("key"), true, &row, &err); /* … and behind it */
+        read_a_key(&base); /* … and behind it */
         complete = complete && checkpointed == rig.index;
         kv_rig_flush(&rig);
         uint64_t bytes = store_file_bytes(path, "kv.1.db-wal");
