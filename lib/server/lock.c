@@ -21,6 +21,7 @@
 enum {
     LOCK_WAITERS_MAX = 4096,
     LOCK_CONNECTIONS_SHARE = 2, /* waiters leave half of the connections to holders and others */
+    LOCK_SPARE_SHARE = 16,      /* together with the watches, they leave this part free */
     LOCK_BYTES_MAX = 64 << 20,
     LOCK_KEEPS = 3, /* a waiter is heard from this often within state_options.waiter_ms */
     LOCK_RETRY_US = 50000,
@@ -388,6 +389,14 @@ uint64_t locks_waiting_max(const struct locks *l)
     return least(LOCK_WAITERS_MAX, share > 0 ? share : 1);
 }
 
+static bool too_many(const struct locks *l)
+{
+    const struct server *s = l->server;
+    uint64_t connections = s->options.connections_max;
+    return l->count > locks_waiting_max(l) || l->bytes > LOCK_BYTES_MAX ||
+           l->count + watches_stats(s->watches).open > connections - connections / LOCK_SPARE_SHARE;
+}
+
 void lock_serve(struct server *s, struct api_call *call)
 {
     const struct api_request *q = &call->request;
@@ -400,8 +409,9 @@ void lock_serve(struct server *s, struct api_call *call)
     TAILQ_INSERT_TAIL(&l->all, w, link);
     l->count++;
     l->bytes += w->txn.steps.len;
-    if (l->count > locks_waiting_max(l) || l->bytes > LOCK_BYTES_MAX) {
-        fail(l, w, ERR_OVERLOADED, "too many requests are waiting for locks on this node");
+    if (too_many(l)) {
+        fail(l, w, ERR_OVERLOADED,
+             "this node has too many requests that wait for locks or changes");
         return;
     }
     w->heard_us = clock_now_us();

@@ -213,7 +213,7 @@ END
     for node in node1 node2 node3; do
         http GET "$node" /status
         replied 200
-        holds 'keys == ["change","cluster","fault_tolerance","index","leader","members","term"]'
+        holds 'keys == ["change","cluster","fault_tolerance","format","index","leader","members","term"]'
         holds '.leader == $l and .cluster == $c and .fault_tolerance == 1 and .change == null' \
             --arg l "$LEADER" --arg c "$CLUSTER"
         holds '.cluster | test("^[0-9a-f]{32}$")'

@@ -26,8 +26,8 @@ setup_file() {
         replied 200
         [ "$(http_header Content-Type)" = application/json ]
         [ "$(http_header ETag)" = "\"$(the .version)\"" ]
-        [ "$(jq -c 'del(.value)' <<<"$http_body")" = "$(jq -c . <<<"$put")" ]
-        holds '(keys == ["key","timestamp","value","version"]) and .value == "some value"'
+        [ "$(jq -c 'del(.value, .created, .writes)' <<<"$http_body")" = "$(jq -c . <<<"$put")" ]
+        holds '(keys == ["created","key","timestamp","value","version","writes"]) and .value == "some value"'
     done
 }
 

@@ -32,7 +32,7 @@ scan() { # NODE QUERY
         holds '[.items[] | .key // .key_base64] ==
             ["p/\u0000", "p/a", "p/b", "p/b/c", "p/c", "p/d", "cC//"]'
         holds '.next == null and .index > 0'
-        holds '.items[1] | keys == ["key","timestamp","value","version"]'
+        holds '.items[1] | keys == ["created","key","timestamp","value","version","writes"]'
         holds '.items[1].value == "value of p/a"'
         holds '.items[-1] | .key_base64 == "cC//" and (has("key") | not)'
         holds '[.items[] | .version > 0 and .version < 20] | all'
@@ -223,8 +223,8 @@ pages() { # QUERY
         all_refused 400 bad_request "$FOLLOWER" GET
     http PUT "$LEADER" /kv --data-binary x
     refused 405 method_not_allowed not_applied
-    http DELETE "$LEADER" '/kv?prefix=a'
-    refused 405 method_not_allowed not_applied
+    http DELETE "$LEADER" '/kv?prefix=a&limit=1'
+    refused 400 bad_request not_applied
 }
 
 @test "a page shows what was written before it, on every node" {
