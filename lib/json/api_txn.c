@@ -128,7 +128,7 @@ static bool field_fails(struct parser *p, const char *name, const char *what)
 static uint8_t *space(struct parser *p)
 {
     struct buf *bytes = &p->txn->bytes;
-    if (!bytes->data)
+    if (bytes->cap == 0)
         ASSERT(buf_reserve(bytes, bytes->max) == 0);
     return bytes->data + bytes->len;
 }
