@@ -130,6 +130,12 @@ static bool send_response(const struct http_exchange *x, const struct api_respon
 static bool done(struct api_call *call, const struct api_response *response)
 {
     struct http_exchange *x = (struct http_exchange *)call;
+    struct api_response shortened;
+    struct api_error e;
+    if (!response->error && !http_reply_fits(x->http, response->results.len)) {
+        shortened = txn_without_results(&call->request, response, &e);
+        response = &shortened;
+    }
     bool delivered = send_response(x, response);
     buf_release(&x->bytes);
     query_release(x->parameters, x->parameter_count);

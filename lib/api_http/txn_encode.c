@@ -8,6 +8,30 @@ void encode_txn(const struct http_exchange *x, const struct api_response *respon
     api_txn_reply_encode(response, reply->body);
 }
 
+static bool only_reads(const struct api_request *q)
+{
+    for (size_t i = 0; q->op == API_TXN && i < q->txn.count; i++)
+        if (q->txn.steps[i].kind > TXN_GET)
+            return false;
+    return q->op == API_TXN;
+}
+
+/* Only gets make a reply much larger than its request. A write that was applied cannot be refused. */
+struct api_response txn_without_results(const struct api_request *q,
+                                        const struct api_response *response, struct api_error *e)
+{
+    struct api_response out = *response;
+    if (only_reads(q)) {
+        api_error_set(e, ERR_OVERLOADED, OUTCOME_NOT_APPLIED,
+                      "too many large replies are waiting to be read by their clients");
+        out.error = e;
+    } else if (q->op == API_TXN || q->op == API_COMMAND) {
+        out.results = (struct slice){0};
+        out.results_gone = true;
+    }
+    return out;
+}
+
 void encode_add(const struct http_exchange *x, const struct api_response *response,
                 struct reply *reply)
 {

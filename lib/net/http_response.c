@@ -158,6 +158,13 @@ static void queue_reply(const struct request *r, const struct http_reply *reply)
         http_reply_drop(reply);
 }
 
+bool http_reply_fits(const struct http_request *request, size_t bytes)
+{
+    const struct http_server *s = ((const struct request *)request)->server;
+    return bytes < LIMIT_HTTP_PACE_BYTES || s->reply_bytes == 0 ||
+           s->reply_bytes + bytes <= LIMIT_HTTP_REPLIES_BYTES;
+}
+
 /* Accounts for a large reply, which stays in memory until the client has read it. Over the limit
  * only a GET is refused, because a refusal would misreport a write that has been applied. */
 static bool has_space_for(const struct request *r, const struct http_reply *reply)
@@ -166,8 +173,7 @@ static bool has_space_for(const struct request *r, const struct http_reply *repl
     struct http_connection *c = r->connection;
     if (reply->body_len < LIMIT_HTTP_PACE_BYTES || r->member)
         return true;
-    if (r->pub.method == HTTP_GET && s->reply_bytes > 0 &&
-        s->reply_bytes + reply->body_len > LIMIT_HTTP_REPLIES_BYTES)
+    if (r->pub.method == HTTP_GET && !http_reply_fits(&r->pub, reply->body_len))
         return false;
     c->reply_counted += reply->body_len;
     s->reply_bytes += reply->body_len;

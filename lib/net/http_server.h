@@ -79,7 +79,9 @@ struct http_reply {
 
 /* frees the body of a reply that is not sent */
 void http_reply_drop(const struct http_reply *reply);
-/* Returns false if a 429 was sent instead, because too many replies are waiting to be read. */
+/* Returns whether a reply of this size is within the limit on those that wait to be read. */
+bool http_reply_fits(const struct http_request *r, size_t bytes);
+/* Returns false if a 429 was sent instead, because the reply to a GET does not fit. */
 bool http_reply(struct http_request *r, const struct http_reply *reply);
 
 /* ---- streams: responses of unknown length ---- */

@@ -112,6 +112,25 @@ fill() { # PREFIX COUNT: in batches of 1,024
     holds '. == {succeeded: true, version: $v, results_gone: true}' --argjson v "$applied"
 }
 
+# bats test_tags=long
+@test "clients that do not read their results cannot fill a node's memory" {
+    unset E2E_DIR
+    start_cluster 1 --max-value-size 16MiB
+    head -c 16777216 /dev/zero | tr '\0' x >"$BATS_TEST_TMPDIR/value"
+    put node1 big "@$BATS_TEST_TMPDIR/value"
+    local request='{"then":[{"op":"get","key":"big"}]}' fd status=200
+    for _ in $(seq 30); do
+        exec {fd}<>"/dev/tcp/127.0.0.1/$(port_of node1)"
+        printf 'POST /txn HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s' \
+            "${#request}" "$request" >&"$fd"
+        read -r _ status _ <&"$fd"
+        [ "$status" = 200 ] || break
+    done
+    [ "$status" = 429 ]
+    txn node1 '{"then":[{"op":"get","key":"big"},{"op":"add","key":"n","by":1}]}'
+    holds '.succeeded and .results_gone'
+}
+
 @test "a counter adds, and refuses what is not a number or does not fit" {
     put "$LEADER" text abc
     requests "$FOLLOWER" <<END

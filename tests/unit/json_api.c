@@ -170,14 +170,14 @@ static void test_error_codes(void)
 
 static void test_item(void)
 {
-    struct row row = {slice_str("a"), slice_str("1"), 42, 1790000000123};
+    struct row row = {slice_str("a"), slice_str("1"), .version = 42, .timestamp_ms = 1790000000123};
     must(api_item_encode(&row, true, fresh()) == 0);
     is_text("{\"key\":\"a\",\"value\":\"1\",\"version\":42,\"timestamp\":1790000000123}", "GET");
     must(api_item_encode(&row, false, fresh()) == 0);
     is_text("{\"key\":\"a\",\"version\":42,\"timestamp\":1790000000123}", "PUT");
     must(api_deleted_encode(row.key, true, 43, fresh()) == 0);
     is_text("{\"key\":\"a\",\"deleted\":true,\"version\":43}", "DELETE");
-    row = (struct row){slice_of("a\0b", 3), slice_of("\x80", 1), 0, 0};
+    row = (struct row){slice_of("a\0b", 3), slice_of("\x80", 1), .version = 0};
     must(api_item_encode(&row, true, fresh()) == 0);
     is_text("{\"key\":\"a\\u0000b\",\"value_base64\":\"gA==\",\"version\":0,\"timestamp\":0}",
             "a NUL is text, 0x80 is not");
@@ -201,7 +201,11 @@ static void test_item_round_trip(struct prng *p)
         for (size_t i = 0; i < value_len && round % 3; i++)
             value[i] &= 0x7f;
         struct row row = {slice_of(key, key_len), slice_of(value, value_len),
-                          prng_next(p) & integer_max, prng_next(p) & integer_max};
+                          .version = prng_next(p) & integer_max};
+        row.timestamp_ms = prng_next(p) & integer_max;
+        row.created = prng_next(p) & integer_max;
+        row.writes = round % 2 ? prng_next(p) & integer_max : 0;
+        row.lease = round % 2 ? prng_next(p) >> 1 : 0;
         must(api_item_encode(&row, true, fresh()) == 0);
         struct api_item item;
         struct err err = {0};
@@ -211,7 +215,8 @@ static void test_item_round_trip(struct prng *p)
             break;
         }
         held = item.has_value && !item.has_deleted && item.version == row.version &&
-               item.timestamp_ms == row.timestamp_ms &&
+               item.timestamp_ms == row.timestamp_ms && item.created == row.created &&
+               item.writes == row.writes && item.lease == row.lease &&
                slice_compare(slice_of(item.key.data, item.key.len), row.key) == 0 &&
                slice_compare(slice_of(item.value.data, item.value.len), row.value) == 0;
         api_item_release(&item);
@@ -311,8 +316,8 @@ static void test_depth(void)
 
 static void test_page(void)
 {
-    struct row a = {slice_str("a"), slice_str("1"), 1, 2};
-    struct row b = {slice_of("\xff", 1), slice_of(NULL, 0), 3, 4};
+    struct row a = {slice_str("a"), slice_str("1"), .version = 1, .timestamp_ms = 2};
+    struct row b = {slice_of("\xff", 1), slice_of(NULL, 0), .version = 3, .timestamp_ms = 4};
     must(api_page_begin(fresh()) == 0 && api_page_end(&text, NULL, 9) == 0);
     is_text("{\"items\":[],\"next\":null,\"index\":9}", "an empty page");
     must(api_page_begin(fresh()) == 0 && api_page_row(&text, &a, false, true) == 0 &&
