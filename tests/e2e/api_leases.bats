@@ -175,6 +175,22 @@ is_absent() { # NODE KEY
     wait_ready
 }
 
+# Otherwise the follower would find the lock free only when it next keeps its place, after 1.7 s.
+# bats test_tags=long
+@test "a follower learns of its waiter's turn without a heartbeat" {
+    unset E2E_DIR
+    three_nodes --election-timeout 30s --heartbeat-interval 10s
+    take "$LEADER" quick
+    passes_at_once() {
+        local began
+        waiter next "$FOLLOWER" quick 1
+        began=$(now_ms)
+        hand_over quick next
+        [ $(($(now_ms) - began)) -lt 500 ]
+    }
+    passes_at_once || passes_at_once || passes_at_once
+}
+
 @test "waiters cannot take all connections of a node" {
     unset E2E_DIR
     start_cluster 1 --max-connections 16
