@@ -284,6 +284,8 @@ static bool session_forgotten(struct trial *t)
     struct client *c = t->c;
     if (t->verdict.code != ERR_SESSION_UNKNOWN || !call_has_session(t->call) || t->maybe_applied)
         return false;
+    if (c->seq == 1 && c->seen <= t->since) /* the same request would be refused again */
+        return false;
     session_renew(c);
     c->seq = 1;
     t->since = c->seen; /* the refusal's index, which is above that of every forgotten session */

@@ -41,7 +41,7 @@ int main(int argc, char **argv)
         char **from = argv + 1 + (i < count ? i : count - 1) * 3;
         steps[i].act = act_of(from[0]);
         steps[i].status = (int)strtol(from[1], NULL, 10);
-        steps[i].headers = "ETag: \"42\"\r\nRaftKV-Index: 1\r\n";
+        steps[i].headers = "ETag: \"42\"\r\nRaftKV-Index: 10\r\n";
         steps[i].body = from[2];
     }
     sigemptyset(&signals);

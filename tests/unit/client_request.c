@@ -175,9 +175,8 @@ static void a_session_forgotten_behind_a_lost_write_stays_unknown(void)
     end();
 }
 
-/* Number 1 needs no session to be known: who says so does not keep the protocol, and is not asked
- * again and again. */
-static void a_first_number_is_never_unknown(void)
+/* Without a later index for RaftKV-Since, a new session would be refused again. */
+static void a_first_number_refused_without_an_index_is_not_repeated(void)
 {
     static const struct fake_step steps[] = {{FAKE_REPLY, 409, NULL, SESSION_UNKNOWN}, DONE};
     begin(steps, COUNT(steps));
@@ -441,7 +440,7 @@ static void another_cluster_is_left(void)
     fake_node_stop(other);
     node = fake_node_start(steps, 1);
     const struct client_options named = {
-        .endpoints = fake_node_url(node), .timeout_ms = 3000, .cluster = id};
+        .endpoints = fake_node_url(node), .timeout_ms = 3000, .cluster = id, .seen = 1};
     REQUIRE(client_new(&named, &client, &err) == 0);
     client_reply_init(&reply);
     CHECK_EQ(put("k"), 0);
@@ -684,7 +683,8 @@ static const struct test_case cases[] = {
     {"a_forgotten_session_begins_anew", a_forgotten_session_begins_anew},
     {"a_session_forgotten_behind_a_lost_write_stays_unknown",
      a_session_forgotten_behind_a_lost_write_stays_unknown},
-    {"a_first_number_is_never_unknown", a_first_number_is_never_unknown},
+    {"a_first_number_refused_without_an_index_is_not_repeated",
+     a_first_number_refused_without_an_index_is_not_repeated},
     {"reads_and_changes_have_no_session", reads_and_changes_have_no_session},
     {"a_replayed_answer_is_told", a_replayed_answer_is_told},
     {"a_kept_connection_dies_under_a_change", a_kept_connection_dies_under_a_change},
