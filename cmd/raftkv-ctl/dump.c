@@ -203,8 +203,9 @@ static int report(const struct load *l, const char *name, int code, const struct
     progress_end(&l->progress);
     if (code != 0) {
         status = ctl_failed(l->c, code, err, name);
-        ctl_note("load: the first %" PRIu64 " lines, with %" PRIu64 " keys, were written",
-                 l->written, l->progress.keys);
+        if (l->written > 0)
+            ctl_note("load: the first %" PRIu64 " lines, with %" PRIu64 " keys, were written",
+                     l->written, l->progress.keys);
     } else if (l->c->output == OUTPUT_JSON) {
         printf("{\"keys\":%" PRIu64 ",\"skipped\":%" PRIu64 "}\n", l->progress.keys, l->leased);
     } else {

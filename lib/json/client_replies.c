@@ -46,6 +46,7 @@ static void *read_list(struct json_reader *r, const char *name, bool required, o
     size_t total = array ? json_array_size(array) : 0;
     char *list = NULL;
     struct json_reader inner;
+    *count = 0;
     /* The memory grows with the valid elements, which are far longer in JSON than invalid ones. */
     for (size_t space = 0; *count < total && json_read_element(r, name, array, *count, &inner);) {
         if (*count == space) {
