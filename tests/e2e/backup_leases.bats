@@ -2,6 +2,7 @@
 # shellcheck disable=SC2016,SC2030,SC2031,SC2154,SC2317
 load helper
 load api
+load cluster
 load backup
 
 # Sets $lease, which holds the key "leased", and $past, a version at which "large" had its first value.

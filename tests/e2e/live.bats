@@ -31,6 +31,24 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     visit coordination node1
 }
 
+@test "the log view names transactions, counters, ranges and calls on leases" {
+    local lease
+    start_node node1
+    wait_ready
+    post node1 /leases '{"ttl":"1h"}'
+    lease=$(the .lease)
+    put node1 "a?lease=$lease" 1
+    http POST node1 '/kv/n?add=1'
+    post node1 /txn '{"if":[{"key":"c","absent":true}],"then":[{"op":"delete","key":"b"}],"else":[{"op":"get","key":"c"}]}'
+    http DELETE node1 '/kv?prefix=z'
+    post node1 "/leases/$lease/renew" ''
+    http DELETE node1 "/leases/$lease"
+    http GET node1 /debug/raft
+    holds '.format == 3 and [.entries[] | select(.op and .op != "tick") | [.op, .key, .keys, .lease] | map(values)] ==
+        [["upgrade"], ["grant"], ["put", "a", 1, $id], ["add", "n", 1], ["txn", "b", 2], ["delete_range", "z", 1],
+         ["renew", $id], ["revoke", $id]]' --arg id "$lease"
+}
+
 @test "one call tells of all members, also of those that hang or are gone" {
     NODE_PROGRAM=$RAFTKV_TEST_BIN/raftkv-node start_cluster 3
     put node1 'a%FF' value

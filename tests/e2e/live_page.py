@@ -324,14 +324,14 @@ def locks():
     held = api("PUT", lock, markup.encode(), **absent)
     waiter = threading.Thread(target=api, args=("PUT", f"{lock}&wait=5m", b"worker 2"), kwargs=absent, daemon=True)
     waiter.start()
-    shared = api("POST", "/leases", b'{"ttl":"48h"}')["lease"]
+    shared = api("POST", "/leases", b'{"ttl":"72h"}')["lease"]
     for key in "%FF", "service/a", "service/b", "service/c":
         api("PUT", f"/kv/{key}?lease={shared}", b"10.0.0.7:80")
-    api("POST", "/leases", b'{"ttl":"90s"}')
+    api("POST", "/leases", b'{"ttl":"10m"}')
     sees("#leases td", f"^locks/report\n{re.escape(markup)}\n1\n\\d+ min of 10 min\n{held['lease']}\n"
-                       f"service/a\n10.0.0.7:80\n0\n2 d of 2 d\n{shared}\n(.*\n){{6}}and more keys\nno keys\n")
+                       f"service/a\n10.0.0.7:80\n0\n3 d of 3 d\n{shared}\n(.*\n){{6}}and more keys\nno keys\n")
     sees("#leases caption", "^3 leases, and 1 client waiting")
-    sees("#logs .entry", "lock locks/report(.*\n)*.*new lease", "title")
+    sees("#logs .entry", "applied, lock locks/report", "title")
     assert not texts("img")
     picture("locks", height=1900)
     picture("locks-phone", 360, "dark")
