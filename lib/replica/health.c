@@ -75,8 +75,7 @@ bool replica_flush_hangs(const struct replica *replica, uint64_t now_us)
 
 bool replica_apply_blocked(const struct replica *replica, uint64_t now_us)
 {
-    return replica_flush_hangs(replica, now_us) &&
-           replica->overlay_bytes > replica->options.overlay_bytes_max &&
+    return replica_flush_hangs(replica, now_us) && replica_overlay_full(replica) &&
            replica->handed < raft_commit_index(replica->raft);
 }
 

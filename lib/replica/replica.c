@@ -192,12 +192,16 @@ static bool keeps_up(const struct replica *replica)
            replica->persist_issued - replica->persist_done <= RAFT_WRITES_MAX;
 }
 
-/* Returns true if the write buffer is over its limit. A leader's own admission control prevents
- * that (replica_route_write). This check is for members that receive or replay entries faster
- * than their disk can flush them. */
-static bool overlay_full(const struct replica *replica)
+/* Returns true if the write buffer is over its limit. This check is for members that receive or
+ * replay entries faster than their disk can flush them. A leader's admission control
+ * (replica_route_write) lets it pass the limit only by one write and by renewals of leases. Those
+ * must not wait for a flush, so while there are leases, a leader has a margin for them. */
+bool replica_overlay_full(const struct replica *replica)
 {
-    return replica->overlay_bytes > replica->options.overlay_bytes_max;
+    uint64_t max = replica->options.overlay_bytes_max;
+    if (replica->seen_state == RAFT_LEADER && replica->header.leases > 0)
+        max += max / REPLICA_RENEWAL_SHARE + LIMIT_ENTRY_BYTES;
+    return replica->overlay_bytes > max;
 }
 
 /* Entries that are not durable must stay in the cache. Durable entries that wait for the state
@@ -206,8 +210,8 @@ static bool overlay_full(const struct replica *replica)
  * keeps no more for that purpose than the size of its pending writes. */
 static void trim_cache(struct replica *replica, raft_index durable)
 {
-    bool waits =
-        replica->handed < durable && replica->seen_state == RAFT_LEADER && !overlay_full(replica);
+    bool waits = replica->handed < durable && replica->seen_state == RAFT_LEADER &&
+                 !replica_overlay_full(replica);
     log_cache_trim(&replica->cache, (waits ? replica->handed : durable) + 1,
                    replica->options.cache_bytes_max);
     if (waits)
@@ -225,7 +229,8 @@ void replica_hand_out(struct replica *replica, uint64_t now_us)
     struct entry *batch[REPLICA_APPLY_BATCH];
     if (limit > replica->applied + REPLICA_AHEAD_ENTRIES)
         limit = replica->applied + REPLICA_AHEAD_ENTRIES;
-    while (replica->handed < limit && replica->install == INSTALL_NONE && !overlay_full(replica) &&
+    while (replica->handed < limit && replica->install == INSTALL_NONE &&
+           !replica_overlay_full(replica) &&
            replica->handed_bytes < replica->options.apply_ahead_bytes) {
         size_t n = 0;
         while (n < REPLICA_APPLY_BATCH && replica->handed + n < limit &&
@@ -360,13 +365,13 @@ void replica_check_stall(struct replica *replica, uint64_t now_us)
 
 void replica_overlay(struct replica *replica, uint64_t bytes, uint64_t now_us)
 {
-    bool was_full = overlay_full(replica);
+    bool was_full = replica_overlay_full(replica);
     if (bytes < replica->overlay_bytes || !replica_overlay_nearly_full(replica))
         replica->overlay_since_us = now_us;
     if (bytes < replica->overlay_bytes)
         replica->flush_since_us = 0;
     replica->overlay_bytes = bytes;
-    if (was_full && !overlay_full(replica) && replica->install == INSTALL_NONE)
+    if (was_full && !replica_overlay_full(replica) && replica->install == INSTALL_NONE)
         replica_hand_out(replica, now_us);
 }
 

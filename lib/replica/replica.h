@@ -108,7 +108,8 @@ struct replica_write {
 /* The limit on entries that are handed to the state machine but not yet applied. It is needed
  * because even the smallest entry can take a kilobyte for its result, row and session. */
 enum { REPLICA_AHEAD_ENTRIES = 8192 };
-enum { REPLICA_RUNS = 256 }; /* see replica_options.append_runs_max */
+enum { REPLICA_RENEWAL_SHARE = 8 }; /* see replica_options.overlay_bytes_max */
+enum { REPLICA_RUNS = 256 };        /* see replica_options.append_runs_max */
 
 struct replica_applied_entry {
     raft_term term;
@@ -186,7 +187,8 @@ struct replica_options {
     /* Limit on the bytes that are handed to the state machine but not yet applied. */
     uint64_t apply_ahead_bytes;
     /* The size of the write buffer. A write is refused with ERR_OVERLOADED if the pending writes
-     * would exceed it. While it is exceeded, no entries are applied. */
+     * would exceed it. While it is exceeded, no entries are applied, except by a leader whose state
+     * has leases: that one goes on up to 1/REPLICA_RENEWAL_SHARE more plus LIMIT_ENTRY_BYTES. */
     uint64_t overlay_bytes_max;
     /* Backpressure: once the last quarter of the write buffer is in use, writes are proposed at
      * a rate at which the remaining space would last this long. 0 disables it. */

@@ -297,6 +297,7 @@ void replica_reads_ready(struct replica *replica, uint64_t now_us);
 /* writes.c */
 /* Returns true if the last quarter of the write buffer is in use. */
 bool replica_overlay_nearly_full(const struct replica *replica);
+bool replica_overlay_full(const struct replica *replica); /* no entries are applied */
 /* Returns the memory taken by unapplied entries that no client waits for, beyond what the log
  * cache may hold anyway. */
 uint64_t replica_backlog(const struct replica *replica);

@@ -2,6 +2,8 @@
 # shellcheck disable=SC2016,SC2030,SC2031,SC2154,SC2317
 load helper
 load cluster
+load api
+load disk
 
 compat=$BATS_TEST_DIRNAME/../compat
 
@@ -28,19 +30,36 @@ upgrade_node() { # NAME
     wait_ready "$1"
 }
 
+upgrade_is_refused_for() { # NAME
+    post node1 /upgrade '{}'
+    refused 409 conflict not_applied
+    holds '.error.message | contains($name + " runs an earlier release")' --arg name "$1"
+    http POST node1 '/kv/old?add=1'
+    refused 409 upgrade_pending not_applied
+}
+
 # Replaced one by one under load: no write fails, and what clients saw was linearizable.
+# Then the cluster is switched to format 3, still under load.
 upgrade_from() { # COMMIT
     local name check
     start_release "$1"
+    ctl put old 1
     begin_load -s
     "$RAFTKV_BIN/raftkv-check" run --endpoints "$(endpoints)" --faults none --rate 300 --clients 4 --time 12s \
         >"$BATS_TEST_TMPDIR/verdict" 2>&1 3>&- &
     check=$!
     for name in node1 node2 node3; do
         await_acks 300
+        [ $name != node3 ] || upgrade_is_refused_for node3
         upgrade_node "$name"
         await_acks 300
     done
+    http GET node1 /status
+    holds '.format == 2'
+    ctl upgrade
+    await_acks 300
+    http POST node2 '/kv/old?add=1'
+    holds '.value == "2" and .writes == 2 and .created < .version'
     wait "$check" || fail_with "$(<"$BATS_TEST_TMPDIR/verdict")"
     end_load
     [[ $load_line == *" unknown=0 failed=0 "* ]] || fail_with "$load_line"
@@ -55,6 +74,52 @@ upgrade_from() { # COMMIT
 # bats test_tags=long
 @test "a rolling upgrade from c87eca1 under load" {
     upgrade_from c87eca1
+}
+
+@test "a cluster with a founder of the last release stays in format 2, and one in format 3 refuses such a node" {
+    local old list
+    old=$("$compat/release.sh" 727ee6e "$BATS_TEST_DIRNAME/../../build/releases") || skip "this clone does not have 727ee6e"
+    prepare_node node1
+    prepare_node node2
+    list=node1=$(url_of node1),node2=$(url_of node2)
+    start_node node1 --cluster "$list"
+    NODE_PROGRAM=$old/raftkv-node start_node node2 --cluster "$list"
+    wait_ready node1 node2
+    ctl put a 1
+    http GET node1 '/kv/a?at=now'
+    refused 409 upgrade_pending
+
+    start_node alone
+    wait_ready alone
+    NODE_PROGRAM=$old/raftkv-node start_standby late
+    http POST alone /members -H 'Content-Type: application/json' -d "{\"name\":\"late\",\"url\":\"$(url_of late)\"}"
+    refused 409 conflict not_applied
+    holds '.error.message | contains("runs an earlier release")'
+}
+
+@test "the switch to format 3 needs every member, and a snapshot then carries leases and history" {
+    local away lease version
+    start_cluster 3 --data-format 2 --trailing-entries 0
+    away=$(followers | head -n 1)
+    stop_node "$away"
+    post "$(leader)" /upgrade '{}'
+    refused 409 conflict not_applied
+    holds '.error.message | contains($name + " does not answer")' --arg name "$away"
+    restart_node "$away"
+    wait_ready "$away"
+    ctl upgrade
+    stop_node "$away"
+    http PUT "$(leader)" '/kv/leased?ttl=1h' -d 1
+    lease=$(the .lease) version=$(the .version)
+    http PUT "$(leader)" "/kv/leased?lease=$lease" -d 2
+    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$(leader)" "$version"
+    restart_node "$away"
+    same_everywhere
+    grep -q 'snapshot installed' "$(log_of "$away")"
+    http GET "$away" "/kv/leased?at=$version&consistency=stale"
+    holds '.value == "1" and .lease == $lease' --arg lease "$lease"
+    post "$away" /upgrade '{}'
+    holds '.format == 3'
 }
 
 @test "the live page shows members of c87eca1" {

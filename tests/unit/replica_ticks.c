@@ -115,6 +115,8 @@ static void renewal_passes_overload(void)
     CHECK_EQ(q->answer.code, ERR_OVERLOADED);
     CHECK_EQ(run(r, 1, "renew lease=4").status, 0);
     CHECK(held && held->answers == 0);
+    replica_overlay(rig_replica(r, 1), options.overlay_bytes_max + 1, r->now_us);
+    CHECK_EQ(run(r, 1, "renew lease=4").status, 0);
     rig_free(r);
 }
 
@@ -123,6 +125,7 @@ static const struct test_case cases[] = {
     {"a lease ends just after its TTL, with few ticks", lease_ends_on_time},
     {"an election neither resets nor ends a lease", election_keeps_the_time},
     {"the history is trimmed by age, and when disk space is short", history_is_trimmed},
-    {"a renewal passes backpressure and the limit on pending writes", renewal_passes_overload},
+    {"a renewal passes backpressure, the limit on pending writes and a full buffer",
+     renewal_passes_overload},
 };
 CASES_MAIN(cases)
