@@ -37,6 +37,15 @@ one_disk() {
     wait_ready
 }
 
+# Now, not in four seconds: the log is cut as far as it may be.
+checkpoint() { # NODE
+    local index
+    index=$(last_index "$1")
+    curl -sf -o /dev/null "$(url_of "$1")/node?digest_at=$index"
+    has_checkpoint() { [ "$(metric_of "$1" raftkv_checkpointed_index)" -ge "$2" ]; }
+    wait_until "$E2E_WAIT_SECONDS" has_checkpoint "$1" "$index"
+}
+
 log_begins_behind() { # NODE INDEX
     [ "$(ask "$1" /node 2 | jq .index.first)" -gt "$2" ]
 }

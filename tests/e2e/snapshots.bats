@@ -10,15 +10,6 @@ setup() {
     export NODE_PROGRAM=$RAFTKV_TEST_BIN/raftkv-node
 }
 
-# Now, not in four seconds: the log is cut as far as it may be.
-checkpoint() { # NODE
-    local index
-    index=$(last_index "$1")
-    curl -sf -o /dev/null "$(url_of "$1")/node?digest_at=$index"
-    has_checkpoint() { [ "$(metric_of "$1" raftkv_checkpointed_index)" -ge "$2" ]; }
-    wait_until "$E2E_WAIT_SECONDS" has_checkpoint "$1" "$index"
-}
-
 # So many megabytes, and the beginning of the log is gone.
 fill() { # NODE MEGABYTES
     head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/large"

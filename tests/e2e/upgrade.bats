@@ -112,7 +112,9 @@ upgrade_from() { # COMMIT
     http PUT "$(leader)" '/kv/leased?ttl=1h' -d 1
     lease=$(the .lease) version=$(the .version)
     http PUT "$(leader)" "/kv/leased?lease=$lease" -d 2
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$(leader)" "$version"
+    put_many "$(leader)" a/ 1 300
+    checkpoint "$(leader)"
+    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$(leader)" 100
     restart_node "$away"
     same_everywhere
     grep -q 'snapshot installed' "$(log_of "$away")"
