@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "lib/api_http/decode_internal.h"
+#include "lib/api_http/fence.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 
@@ -58,44 +59,6 @@ struct fences {
     uint8_t keys[];
 };
 
-static int bad_fence(struct slice text, struct err *err)
-{
-    return err_set(err, ERR_BAD_REQUEST,
-                   "RaftKV-If: '%.*s' must be KEY=VERSION, with the key percent-encoded",
-                   text.len < 80 ? (int)text.len : 80, (const char *)text.data);
-}
-
-/* Returns the next element of a list without the blanks around it. `*at` is NULL after the last. */
-static struct slice next_element(const char **at)
-{
-    const char *from = *at + strspn(*at, " \t");
-    size_t len = strcspn(from, ",");
-    *at = from[len] ? from + len + 1 : NULL;
-    while (len > 0 && (from[len - 1] == ' ' || from[len - 1] == '\t'))
-        len--;
-    return slice_of(from, len);
-}
-
-int decode_fence(const char **list, uint8_t *space, struct api_fence *fence, struct err *err)
-{
-    const struct slice text = next_element(list);
-    const uint8_t *equals = memrchr(text.data, '=', text.len);
-    char digits[DECIMAL_BYTES] = "";
-    struct buf key;
-    if (!equals || equals == text.data)
-        return bad_fence(text, err);
-    size_t key_len = (size_t)(equals - text.data), digits_len = text.len - key_len - 1;
-    if (digits_len < sizeof(digits))
-        memcpy(digits, equals + 1, digits_len);
-    buf_init(&key, key_len);
-    bool good = opt_parse_uint(digits, &fence->version) == 0 &&
-                target_decode(slice_of(text.data, key_len), false, &key, err) == 0;
-    if (good)
-        fence->key = slice_of(memcpy(space, key.data, key.len), key.len);
-    buf_release(&key);
-    return good ? 0 : bad_fence(text, err);
-}
-
 /* The header may be repeated, or be a list (RFC 9110 §5.3). Fences beyond the limit are only counted,
  * and the server refuses them. */
 static int decode_fences(struct http_exchange *x, struct err *err)
@@ -115,7 +78,7 @@ static int decode_fences(struct http_exchange *x, struct err *err)
     for (unsigned i = 0; i < count; i++) {
         for (list = http_request_nth_header(x->http, "RaftKV-If", i); list; q->fence_count++) {
             struct api_fence fence = {.version = 0};
-            int code = decode_fence(&list, fences->keys + used, &fence, err);
+            int code = fence_parse(&list, fences->keys + used, &fence, err);
             if (code != 0)
                 return code;
             used += fence.key.len;

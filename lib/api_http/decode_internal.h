@@ -35,9 +35,6 @@ int keep_parameters(struct http_exchange *x, const struct query_parameter *names
 struct slice given_bytes(const struct query_parameter *p); /* data is NULL if it is not given */
 /* Returns 0 if `flaw` is NULL, and otherwise an error that quotes the parameter. */
 int parameter_flaw(const struct query_parameter *p, const char *flaw, struct err *err);
-/* Parses the next KEY=VERSION of a RaftKV-If header, and copies the key to `space`. `*list` is NULL
- * after the last. */
-int decode_fence(const char **list, uint8_t *space, struct api_fence *fence, struct err *err);
 /* Decodes the session and the fences. */
 int decode_write_headers(struct http_exchange *x, struct err *err);
 int header_once(const struct http_request *r, const char *name, const char **value,

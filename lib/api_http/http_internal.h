@@ -4,7 +4,7 @@
  *   router.c        matching a route, and the checks that every request passes
  *   origin.c        the checks of Host and Origin, against foreign web pages
  *   routes.c        the table of operations' routes, and the path of a call through it
- *   decode.c        the sessions, fences and parameters that requests share
+ *   decode.c        the sessions, fences and parameters that requests share; see also fence.h
  *   kv_decode.c     requests for keys: conditions and parameters
  *   kv_encode.c     their responses
  *   txn_decode.c    transactions, range deletes and the calls on leases

@@ -268,12 +268,12 @@ END
 @test "in format 2 the new requests ask for the upgrade, on a follower too, and the others are unchanged" {
     unset E2E_DIR
     start_cluster 2 --data-format 2
-    local follower json='Content-Type: application/json'
-    follower=$(followers)
-    put "$follower" a 1 -H 'RaftKV-Client: c' -H 'RaftKV-Seq: 1' -H 'RaftKV-Since: 0'
-    http GET "$follower" /kv/a
+    local node json='Content-Type: application/json'
+    node=$(followers)
+    put "$node" a 1 -H 'RaftKV-Client: c' -H 'RaftKV-Seq: 1' -H 'RaftKV-Since: 0'
+    http GET "$node" /kv/a
     holds 'keys == ["key", "timestamp", "value", "version"]'
-    requests "$follower" <<END
+    requests "$node" <<END
 GET	/kv/a?at=99999
 GET	/kv?at=now
 GET	/kv?count

@@ -2,8 +2,9 @@
  * follower. The first byte chooses. */
 #include "lib/api/command_reply.h"
 #include "lib/api/steps.h"
-#include "lib/api_http/decode_internal.h"
+#include "lib/api_http/fence.h"
 #include "lib/base/mem.h"
+#include "lib/json/api_txn.h"
 #include "tests/fuzz/fuzz.h"
 
 enum { TEXT_MAX = 8 << 20 };
@@ -49,7 +50,7 @@ static void fuzz_fences(struct slice header)
     uint8_t *space = mem_alloc(strlen(text) + 1);
     struct api_fence fence;
     struct err err;
-    while (at && decode_fence(&at, space, &fence, &err) == 0) {
+    while (at && fence_parse(&at, space, &fence, &err) == 0) {
         FUZZ_CHECK(fence.key.data == space && fence.key.len > 0);
         build(&(struct api_request){
             .op = API_DELETE, .key = fence.key, .fences = &fence, .fence_count = 1});

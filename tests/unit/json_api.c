@@ -135,7 +135,7 @@ static void test_error_codes(void)
         must(api_error_encode(&e, fresh()) == 0);
         must(api_error_decode(written(), &back, NULL) == 0);
         status = status && err_http_status(back.code) == err_http_status(code);
-        round = round && (back.code == code || code > ERR_DISK_FULL) && back.code <= ERR_DISK_FULL;
+        round = round && (back.code == code || code >= ERR_USAGE) && back.code < ERR_USAGE;
     }
     ok(round, "each code is read back; those that are ours alone stand for a public one");
     ok(status, "… of the same HTTP status");
