@@ -193,7 +193,8 @@ static void refuse_unrouted(struct http_api *api, struct http_request *r)
     struct buf allow;
     buf_init(&allow, 64);
     for (const struct router_entry *e = api->entries; e < api->entries + api->entry_count; e++)
-        if (path_matches(e->route.path, r->path, &argument))
+        if (path_matches(e->route.path, r->path, &argument) &&
+            !(e->operation && e->operation->op == API_ADD))
             buf_printf(&allow, "%s%s", allow.len > 0 ? ", " : "", names[e->route.method]);
     if (allow.len > 0) {
         api_error_set(&error, ERR_METHOD_NOT_ALLOWED, refused_outcome(r),

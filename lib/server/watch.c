@@ -341,7 +341,8 @@ void watches_turn(struct watches *ws, uint64_t now_us)
 {
     struct replica *replica = member_replica(ws->server->member);
     struct watcher *w;
-    if (ws->open == 0 && ws->probe == PROBE_IDLE && !ws->tree)
+    if (ws->open == 0 && ws->probe == PROBE_IDLE && !ws->tree &&
+        locks_waiting(ws->server->locks) == 0)
         return;
     watch_probe_turn(ws, replica, now_us);
     for (int n = 0; (w = TAILQ_FIRST(&ws->ready)) != NULL; n++) {

@@ -50,11 +50,13 @@ bool watches_read_refused(struct watches *ws, const struct replica_request *r,
     return true;
 }
 
-/* Returns whether a follower with watches should ask if the entries that it has stored are committed. */
+/* Returns whether a follower with watches, or with waiters for locks, should ask if the entries that it
+ * has stored are committed. */
 static bool awaits_commit(struct watches *ws, const struct raft *raft)
 {
     raft_index stored = raft_durable_index(raft);
-    if (!ws->tree || raft_state(raft) != RAFT_FOLLOWER || stored <= raft_commit_index(raft))
+    bool awaited = ws->tree || locks_waiting(ws->server->locks) > 0;
+    if (!awaited || raft_state(raft) != RAFT_FOLLOWER || stored <= raft_commit_index(raft))
         return false;
     if (stored != ws->stored)
         ws->commit_probes = 0;
