@@ -53,11 +53,11 @@ offers() { # EXPECTED PROGRAM WORD…
 }
 
 @test "completion: commands, what follows them, options, their values; files only where they fit" {
-    offers leader ctl le
+    offers 'leader lease' ctl le
     offers 'scan status' ctl s
     offers --output ctl --out
-    offers '' ctl --if
-    offers '--if-absent --if-version' ctl put --if
+    offers '' ctl --if-
+    offers '--if-absent --if-version' ctl put --if-
     offers --keys-only ctl --timeout 1s scan --k
     offers --endpoints ctl put k --end
     offers 'add list promote remove replace' ctl member ''
@@ -68,7 +68,10 @@ offers() { # EXPECTED PROGRAM WORD…
     offers '' ctl get k --timeout ''
     offers '' ctl nonsense ''
     offers 'json text' ctl -o ''
-    offers leader ctl -ojson le
+    offers leader ctl -ojson lead
+    offers 'grant list renew revoke show' ctl lease ''
+    offers files ctl lock name -- ''
+    offers files ctl load ''
     offers --consistency=stale ctl --consistency=st
     offers 'disk-error disk-full disk-stall' ctl fault add disk
     offers 'delay_ms= file=' ctl fault add fsync-delay ''

@@ -35,6 +35,9 @@ with socket.create_server(("127.0.0.1", port)) as listener:
 request = b""
 while not request.partition(b"\r\n\r\n")[2]:
     request += client.recv(4096) or sys.exit("the request is incomplete")
+    if request.startswith(b"GET /livez ") and request.endswith(b"\r\n\r\n"):  # it precedes a client's first write
+        client.sendall(HEAD + BODY)
+        request = b""
 client.sendall(HEAD + BODY)
 client.setblocking(False)
 try:
