@@ -57,7 +57,7 @@ static int read_state(struct client_watch *w, struct client_reply *reply,
                       struct reply_events *events, struct err *err)
 {
     const struct client_watch_options *o = &w->options;
-    struct client_range range = o->key.data ? (struct client_range){.prefix = o->key} : o->range;
+    struct client_range one_key = {.prefix = o->key}, range = o->key.data ? one_key : o->range;
     struct client_scan scan = {.prefix = range.prefix,
                                .start = range.start,
                                .end = range.end,

@@ -461,8 +461,8 @@ static void read_page(struct json_reader *r, void *out)
 int reply_page_decode(struct slice body, struct reply_events *events, char **cursor,
                       struct err *err)
 {
-    struct page page = {events, NULL};
     *events = (struct reply_events){.initial = true};
+    struct page page = {events, NULL};
     int code = decode(body, read_page, &page, err);
     if (code != 0) {
         reply_events_release(events);

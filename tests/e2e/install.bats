@@ -76,7 +76,7 @@ offers() { # EXPECTED PROGRAM WORD…
     offers 'disk-error disk-full disk-stall' ctl fault add disk
     offers 'delay_ms= file=' ctl fault add fsync-delay ''
     offers point=before-apply ctl fault add crash after=2 point=before-a
-    offers --data-dir node --data
+    offers '--data-dir --data-format' node --data
     offers --standby node --port 1 --sta
     offers --version node --v
     offers 'lease linearizable' node --read-mode l
