@@ -30,6 +30,9 @@ static void flush_some(struct world *w, unsigned deletes_of_4)
     raft_index moved;
     uint64_t keys;
     bool upgraded = state_upgraded(state_header(w->rig.state)); /* old values then take space too */
+    const struct command trim = {.op = COMMAND_TICK, .keep_ms = 1, .keep_bytes = 1};
+    for (unsigned i = 0; i < 2 && upgraded; i++)
+        kv_rig_apply(&w->rig, with_time(trim, 1, state_cluster_time_ms(w->rig.state) + 1000));
     for (unsigned i = 0; i < (upgraded ? 50 : 150); i++) {
         char key[16];
         size_t len = i % 2 ? 975 + prng_below(&w->prng, 25) : prng_below(&w->prng, sizeof(value));

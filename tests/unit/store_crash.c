@@ -82,7 +82,7 @@ static void run_round(struct world *w)
 
 static bool run_seed(uint64_t seed, struct totals *sum)
 {
-    bool upgrades = seed % SEEDS < UPGRADING;
+    bool upgrades = seed % SEEDS >= SEEDS - UPGRADING;
     struct world *w = world_new(seed, upgrades ? 1 + seed % UPGRADING * 20 : 0, sum);
     world_start(w);
     for (unsigned i = 0; i < ROUNDS && !w->failure; i++)
