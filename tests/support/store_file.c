@@ -1,6 +1,7 @@
 /* A state file with its writer and its reader; see tests/unit/store.h. */
-#include "lib/base/mem.h"
-#include "lib/store/kv_file_internal.h"
+#include <stdio.h>
+
+#include "lib/store/sqlite_util.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 
@@ -82,29 +83,14 @@ bool store_file_tidy(struct store_file *f)
     return true;
 }
 
-const char *store_file_unproved(struct store_file *f)
-{
-    static struct err err;
-    struct kv_head *head = mem_zalloc(sizeof(*head));
-    sqlite3 *db = NULL;
-    store_file_checkpoint(f);
-    succeeds(kv_file_view(f->dir, 1, &db, &err), &err);
-    const char *what = NULL;
-    if (kv_file_prove(db, head, &err) != 0)
-        what = err.text;
-    else if (!kv_file_is_whole(db, head))
-        what = "the proof in one pass fails";
-    sq_close(db);
-    mem_free(head);
-    return what;
-}
-
 int64_t store_file_number(struct store_file *f, const char *sql)
 {
     struct err err = {0};
     sqlite3 *db = NULL;
     int64_t number = 0;
-    succeeds(kv_file_view(f->dir, 1, &db, &err), &err);
+    char path[4096];
+    snprintf(path, sizeof(path), "%s/kv.1.db", data_dir_path(f->dir));
+    succeeds(sq_open(path, SQ_READ | SQ_SHARED | SQ_SUMS, &db, &err), &err);
     succeeds(sq_integer(db, sql, &number, &err), &err);
     sq_close(db);
     return number;

@@ -65,8 +65,6 @@ void store_file_close(struct store_file *f); /* also removes the directory */
 void store_file_checkpoint(struct store_file *f);
 void store_file_flush(struct store_file *f, const struct memtable *m);
 bool store_file_tidy(struct store_file *f); /* takes one step; false if none was needed */
-/* Proves the file in both ways. Returns NULL, or what is wrong. */
-const char *store_file_unproved(struct store_file *f);
 int64_t store_file_number(struct store_file *f, const char *sql);
 
 /* Files of a stopped store. */

@@ -10,7 +10,7 @@
 #include "lib/store/kv_file_internal.h"
 #include "lib/store/restore.h"
 #include "lib/store/test_vfs.h"
-#include "tests/unit/store.h"
+#include "tests/unit/store_proof.h"
 #include "tests/unit/tap.h"
 
 enum { LARGE = 100000, KEYS = 60, WAL_SCARCE = 2 << 20 };

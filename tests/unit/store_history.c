@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "tests/unit/store.h"
+#include "tests/unit/store_proof.h"
 #include "tests/unit/tap.h"
 
 enum { SEEDS = 4, ENTRIES = 1500 };
