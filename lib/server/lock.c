@@ -161,8 +161,9 @@ static void attempt(struct locks *l, struct waiter *w)
     struct api_request *q = &w->txn.inner.call.request;
     uint64_t now_us = clock_now_us();
     if (client_gone(w)) {
-        api_refuse(w->txn.inner.outer, ERR_TIMEOUT, "the client has disconnected");
-        w->txn.inner.outer = NULL;
+        struct api_error e;
+        api_error_set(&e, ERR_TIMEOUT, OUTCOME_NOT_APPLIED, "the client has closed the connection");
+        report_failure(w, &e);
         /* A twin is the same client's retry on a new connection, which needs the place. */
         if (!w->queued || w->phase == WAITER_CONFIRMS || has_twin(l, w)) {
             waiter_free(l, w);

@@ -117,7 +117,7 @@ static void api_seeds(struct buf *b)
                           .has_configuration_index = true};
     api_error_encode(&e, b);
     seed_buf('e', b);
-    struct row row = {slice_of("k\0", 2), slice_of("\xff", 1), 1, 2};
+    struct row row = {slice_of("k\0", 2), slice_of("\xff", 1), 1, 2, 1, 1, 9};
     api_item_encode(&row, true, b);
     seed_buf('i', b);
     api_deleted_encode(slice_str("k"), true, 9, b);
