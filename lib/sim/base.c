@@ -1,9 +1,13 @@
 /*
  * kv.db as the state machine reads it. Reads may fail, and values that the state machine asks to
- * hide, or does not ask for, are returned empty.
+ * hide, or does not ask for, are returned empty. As in SQLite, a row is valid only for as long as
+ * struct state_base promises: it is a copy, which later reads overwrite.
  */
 #include "lib/sim/base.h"
 
+#include <string.h>
+
+#include "lib/base/check.h"
 #include "lib/sim/sim_internal.h"
 
 static bool fails(struct sim_base *b, struct err *err)
@@ -15,18 +19,49 @@ static bool fails(struct sim_base *b, struct err *err)
     return true;
 }
 
+_Static_assert((int)SIM_VALUE_BYTES <= (int)SYSTEM_KEY_BYTES, "a copy has space for any value");
+
+static struct slice copy(struct slice from, uint8_t to[SYSTEM_KEY_BYTES])
+{
+    ASSERT(from.len <= SYSTEM_KEY_BYTES);
+    if (from.len > 0)
+        memcpy(to, from.data, from.len);
+    return slice_of(to, from.len);
+}
+
+static void spoil(struct sim_row_space *space)
+{
+    space->key[0] = space->value[0] = '?';
+}
+
+/* Replaces the row in `space` if `code` is 0, and otherwise only spoils it. */
+static int lend(int code, struct row *row, struct sim_row_space *space)
+{
+    spoil(space);
+    if (code == 0) {
+        row->key = copy(row->key, space->key);
+        row->value = copy(row->value, space->value);
+    }
+    return code;
+}
+
 /* ---- the two tables ---- */
 
 static int view(void *self, raft_index *applied, struct err *err)
 {
     struct sim_table *t = self;
+    spoil(&t->got);
+    spoil(&t->cursor);
+    spoil(&t->file->system.got);
+    spoil(&t->file->system.cursor);
     return fails(t->file, err) ? ERR_IO : t->map->view(t->map->self, applied, err);
 }
 
 static int get(void *self, struct slice key, bool with_value, struct row *row, struct err *err)
 {
     struct sim_table *t = self;
-    return fails(t->file, err) ? ERR_IO : t->map->get(t->map->self, key, with_value, row, err);
+    int code = fails(t->file, err) ? ERR_IO : t->map->get(t->map->self, key, with_value, row, err);
+    return lend(code, row, &t->got);
 }
 
 static int seek(void *self, struct slice from, bool reverse, bool with_value, struct err *err)
@@ -44,7 +79,7 @@ static int next(void *self, struct row *row, struct err *err)
     int code = fails(t->file, err) ? ERR_IO : t->map->next(t->map->self, row, err);
     if (code == 0 && t->hides && t->hides(t->argument, row->key, row->version))
         row->value.len = 0;
-    return code;
+    return lend(code, row, &t->cursor);
 }
 
 static void hide(void *self, state_has_newer *has, const void *argument)
@@ -82,7 +117,7 @@ static int event_next(void *self, struct event *event, struct err *err)
         *event = b->event;
         event->row.value.len = event->former.value.len = 0;
     }
-    return code;
+    return lend(lend(code, &event->row, &b->event_row), &event->former, &b->event_former);
 }
 
 static int event_values(void *self, unsigned parts, struct event *event, struct err *err)
@@ -91,9 +126,9 @@ static int event_values(void *self, unsigned parts, struct event *event, struct 
     const struct history_base *h = events_of(b);
     int code = fails(b, err) ? ERR_IO : h->values(h->self, parts, &b->event, err);
     if (code == 0 && parts & EVENT_VALUE)
-        event->row.value = b->event.row.value;
+        event->row.value = copy(b->event.row.value, b->event_row.value);
     if (code == 0 && parts & EVENT_FORMER)
-        event->former.value = b->event.former.value;
+        event->former.value = copy(b->event.former.value, b->event_former.value);
     return code;
 }
 
@@ -107,8 +142,12 @@ static int landmark(void *self, struct slice key, kv_version after, kv_version *
 static int landmark_key(void *self, struct slice from, bool reverse, struct slice *key,
                         struct err *err)
 {
-    const struct history_base *h = events_of(self);
-    return fails(self, err) ? ERR_IO : h->landmark_key(h->self, from, reverse, key, err);
+    struct sim_base *b = self;
+    const struct history_base *h = events_of(b);
+    int code = fails(b, err) ? ERR_IO : h->landmark_key(h->self, from, reverse, key, err);
+    if (code == 0)
+        *key = copy(*key, b->landmark);
+    return code;
 }
 
 /* ---- the file ---- */

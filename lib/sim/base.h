@@ -7,6 +7,11 @@
 
 struct sim_node;
 
+/* Holds a copy of a row, which the next one overwrites. */
+struct sim_row_space {
+    uint8_t key[SYSTEM_KEY_BYTES], value[SYSTEM_KEY_BYTES];
+};
+
 struct sim_table {
     struct state_base base;
     struct sim_base *file;
@@ -14,13 +19,16 @@ struct sim_table {
     /* predicate for values to hide: for the next cursor, and for this one */
     state_has_newer *to_hide, *hides;
     const void *argument;
+    struct sim_row_space got, cursor;
 };
 
 struct sim_base {
     struct sim_table keys, system;
     struct history_base history;
     struct event event; /* the event at the cursor, as the map returned it */
-    uint32_t fails_in;  /* reads until one fails; 0: none fails */
+    struct sim_row_space event_row, event_former;
+    uint8_t landmark[SYSTEM_KEY_BYTES];
+    uint32_t fails_in; /* reads until one fails; 0: none fails */
     bool failed;
 };
 
