@@ -9,6 +9,7 @@ void audit_start(struct sim_node *n)
     n->ledger = (struct ledger){.wall_ms = sim_wall_ms(n),
                                 .time_ms = state_cluster_time_ms(n->state),
                                 .applied = n->handed,
+                                .has_leases = state_header(n->state)->leases > 0,
                                 .checkpointed = n->handed,
                                 .members_changed = true,
                                 .space = UINT64_MAX,
@@ -229,8 +230,8 @@ void audit_handed(struct sim_node *n, struct entry **entries, size_t count)
         l->apply_us = sim_clock(n);
     for (size_t i = 0; i < count; i++) {
         SIM_MUST(n,
-                 from_disk || (l->handed_bytes < n->options.apply_ahead_bytes &&
-                               l->overlay_bytes <= n->options.overlay_bytes_max),
+                 from_disk ||
+                     (l->handed_bytes < n->options.apply_ahead_bytes && !audit_buffer_full(n)),
                  "gives the state machine more entries than its limits allow");
         l->handed_bytes += command_weight(entries[i]);
     }
@@ -244,6 +245,7 @@ void audit_applied(struct sim_node *n, const struct replica_applied_entry *resul
         audit_own_applied(n, &results[i]);
     }
     l->applied += count;
+    l->has_leases = n->sim->model.after[l->applied].header.leases > 0;
     l->apply_us = sim_clock(n);
     l->time_ms = sim_max(l->time_ms, results[count - 1].cluster_time_ms);
 }
@@ -312,6 +314,21 @@ void audit_step(struct sim_node *n, const struct raft_event *event, const struct
 
 /* ---- between calls into the replica ---- */
 
+/* A renewal may wait for the log and for the state machine, but never for the brake or a flush. */
+static void check_renewal(const struct sim_node *n, const struct replica_request *r,
+                          uint64_t wake_us)
+{
+    const struct raft *core = replica_raft(n->replica);
+    bool may_apply = r->state == REPLICA_APPLYING && raft_state(core) == RAFT_LEADER &&
+                     r->index <= sim_min(raft_commit_index(core), raft_durable_index(core));
+    SIM_MUST(n, r->state != REPLICA_BATCHED || wake_us <= sim_clock(n),
+             "holds back the renewal of a lease");
+    SIM_MUST(n,
+             !may_apply || !n->ledger.has_leases || n->ledger.applied < n->handed ||
+                 n->disk.read_count > 0,
+             "leaves a committed renewal unanswered while its state machine is idle");
+}
+
 static void check_requests(const struct sim_node *n, uint64_t wake_us)
 {
     const struct sim *s = n->sim;
@@ -327,10 +344,8 @@ static void check_requests(const struct sim_node *n, uint64_t wake_us)
                  "leaves a request waiting for an entry that is already applied");
         SIM_MUST(n, r->state != REPLICA_INDEXING || n->witness.reads > 0,
                  "leaves a read waiting for a read index that it has not requested");
-        SIM_MUST(n,
-                 r->state != REPLICA_BATCHED || wake_us <= sim_clock(n) ||
-                     sim_need(&s->model.records[op->record]) != COMMAND_RENEWS,
-                 "holds back the renewal of a lease");
+        if (r->write && sim_need(&s->model.records[op->record]) == COMMAND_RENEWS)
+            check_renewal(n, r, wake_us);
         SIM_MUST(n, r->state != REPLICA_BATCHED || wake_us <= sim_clock(n) + s->plan.heartbeat_us,
                  "leaves a batched request waiting for longer than a heartbeat interval");
     }
@@ -340,7 +355,7 @@ static void check_memory(const struct sim_node *n, const struct raft *r)
 {
     const struct ledger *l = &n->ledger;
     struct replica_stats f;
-    bool full = l->overlay_bytes > n->options.overlay_bytes_max;
+    bool full = audit_buffer_full(n);
     raft_index durable = raft_durable_index(r);
     raft_index spare = raft_state(r) == RAFT_LEADER ? n->handed : durable;
     replica_stats(n->replica, &f);

@@ -56,6 +56,7 @@ struct ledger {
     uint64_t overlay_us;               /* when the write buffer last shrank or was under 75% full */
     uint64_t own_bytes, own_footprint; /* size of the unapplied commands of its term as leader */
     uint64_t largest_bytes;            /* size of the largest entry that it wrote as leader */
+    bool has_leases;                   /* as of `applied` */
     bool overdrawn; /* it has accepted a renewal beyond the limits of other writes */
     bool truncated, members_changed;
 
@@ -133,6 +134,8 @@ bool audit_flush_hangs(const struct sim_node *n);
 void audit_condition(const struct sim_node *n, enum peer_condition told);
 void audit_own_written(struct sim_node *n, const struct entry *e);
 void audit_own_applied(struct sim_node *n, const struct replica_applied_entry *e);
+/* Whether the write buffer is so full that no entry may be applied. */
+bool audit_buffer_full(const struct sim_node *n);
 uint64_t audit_pending_max(const struct sim_node *n); /* the limit on pending bytes */
 /* An upper bound on the backlog of unapplied writes that a leader may count against its limits. */
 uint64_t audit_backlog(const struct sim_node *n);

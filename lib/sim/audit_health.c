@@ -50,6 +50,14 @@ void audit_condition(const struct sim_node *n, enum peer_condition told)
 
 /* ---- memory ---- */
 
+/* A renewal must be answered without waiting for a flush, so a leader with leases has a margin. */
+bool audit_buffer_full(const struct sim_node *n)
+{
+    uint64_t max = n->options.overlay_bytes_max;
+    bool margin = n->ledger.has_leases && raft_state(replica_raft(n->replica)) == RAFT_LEADER;
+    return n->ledger.overlay_bytes > max + (margin ? max / 8 + LIMIT_ENTRY_BYTES : 0);
+}
+
 uint64_t audit_pending_max(const struct sim_node *n)
 {
     return (n->ledger.overdrawn ? 2 : 1) * n->options.pending_bytes_max;

@@ -124,6 +124,7 @@ void audit_install(struct sim_node *n, raft_index index)
     SIM_MUST(n, l->applied == n->handed && l->held == 0,
              "installs a snapshot while entries are still being appended or applied");
     l->applied = l->checkpointed = index;
+    l->has_leases = n->sim->model.after[index].header.leases > 0;
     l->members_changed = l->truncated = true;
     l->diverged = false;
     l->wrong_since = l->digest.index = 0;
