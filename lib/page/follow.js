@@ -124,7 +124,7 @@ const drawChange = change => !change
 
 function showChanges() {
     const {trouble, changes} = follower;
-    $('following').hidden = $('changes').hidden = !upgraded();
+    $('following').hidden = !upgraded();
     show('changes', el('caption', {class: trouble ? 'warn' : 'dim'},
         !$('follow').checked ? 'Changes are not followed.' : trouble ? `Changes are not followed at present. ${trouble}`
             : changes.length > 0 ? 'The latest changes under this prefix:' : 'Waiting for changes under this prefix.'),

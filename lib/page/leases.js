@@ -61,7 +61,7 @@ function pollLeases() {
         listLeases();
 }
 
-/** Rounds to the nearest unit of which there are at least two.
+/** Uses the largest unit of which there are at least two.
  * @param {number} ms */
 function roughly(ms) {
     const [unit, size] = Object.entries({d: 86400000, h: 3600000, min: 60000}).find(([, n]) => ms >= 2 * n) || ['s', 1000];
@@ -81,7 +81,7 @@ function drawLease(lease) {
         el('td', {class: 'bytes'}, escaped(item, 'value', KEY_SHOWN)), el('td', {}, String(item.waiters))]);
     if (lease.more || rows.length === 0)
         rows.push(remark(lease.more ? 'and more keys' : 'no keys'));
-    return rows.map((cells, i) => el('tr', {}, cells, i === 0 && [
+    return rows.map((cells, i) => el('tr', {class: i === 0 ? 'first' : ''}, cells, i === 0 && [
         el('td', {rowspan: rows.length}, el('meter', {max: lease.ttl_ms, value: Math.round(remaining(lease)), 'aria-hidden': 'true'}),
             `${roughly(remaining(lease))} of ${roughly(lease.ttl_ms)}`),
         el('td', {rowspan: rows.length}, lease.lease)]));

@@ -372,8 +372,8 @@ def following():
 
     find("#follow").click()
     until(lambda: js("!follower.source"))
-    for i in range(6):  # These are more than the page reads in a second.
-        ops = [{"op": "put", "key": f"f/many/{n:03}{'x' * 100}", "value": str(i)} for n in range(1000)]
+    for length in 1, 250:  # The second batch is more than the page reads in a second.
+        ops = [{"op": "put", "key": f"f/many/{n:03}{'x' * length}", "value": ""} for n in range(1000)]
         api("POST", "/batch", json.dumps({"ops": ops}).encode())
     kv("PUT", "f/last", b"after the flood")
     find("#follow").click()
@@ -389,7 +389,7 @@ def coordination():
     """Of a node in format 2."""
     sees("#headline", "leads term")
     until(lambda: "raftkv-ctl upgrade" in find("#upgrade").text)
-    assert texts("#leased, #changes", "hidden") == [True, True] and js("!follower.source")
+    assert texts("#leased, #following", "hidden") == [True, True] and js("!follower.source")
     picture("format-2")
     api("POST", "/upgrade", b"")
     sees("#logs .entry", "applied, upgrade", "title")
