@@ -246,14 +246,19 @@ static bool over_limit(const struct watches *ws)
     return ws->held_bytes > WATCH_HELD_BYTES + (ws->largest ? ws->largest->bytes : 0);
 }
 
+static bool holds_largest_only(const struct watcher *w)
+{
+    const struct watch_note *largest = w->watches->largest;
+    return largest && w->head->note == largest && !w->head->next;
+}
+
 /* The watchers whose events have waited longest go first. */
 void watch_feeds_shed(struct watches *ws, uint64_t now_us)
 {
     for (uint64_t age_us = HOLD_US; over_limit(ws); age_us /= 4) {
         for (struct watcher *w = TAILQ_FIRST(&ws->all); w && over_limit(ws);
              w = TAILQ_NEXT(w, all_link)) {
-            if (w->head && w->head->since_us + age_us <= now_us &&
-                (w->head->note != ws->largest || w->head->next))
+            if (w->head && w->head->since_us + age_us <= now_us && !holds_largest_only(w))
                 watcher_fall_behind(w);
         }
         if (age_us == 0)

@@ -1,5 +1,7 @@
 """Clients of GET /watch that a shell cannot play. Usage: watch_clients.py SCENE ARGUMENT..."""
+import concurrent.futures
 import http.client
+import itertools
 import json
 import random
 import socket
@@ -55,10 +57,19 @@ def lines_until(response, version):
     raise AssertionError("the stream was cut")
 
 
+def read_late(response, goal):
+    """Reads just enough to keep the connection until the future `goal` has a version, and then up to that."""
+    head = b""
+    while not concurrent.futures.wait([goal], 10).done and threading.main_thread().is_alive():
+        head += response.read(256 << 10)
+    return lines_until(itertools.chain((head + response.readline()).splitlines(), response), goal.result(0))
+
+
 def stalled(url, mib):
     """Readers that stall delay nobody, and later get what a fast one got."""
     size = int(mib) << 20
-    slow = [stalled_stream(url, "prefix=slow/" + extra) for extra in ("", "", "&before=1")]
+    pool, goal = concurrent.futures.ThreadPoolExecutor(3), concurrent.futures.Future()
+    slow = [pool.submit(read_late, stalled_stream(url, "prefix=slow/" + q), goal) for q in ("", "", "&before=1")]
     fast = send(url, "GET", "/watch?prefix=slow/", accept=LINES)
     first = json.loads(fast.readline())["next"]
     expected = []
@@ -75,9 +86,9 @@ def stalled(url, mib):
     expected += lines_until(fast, version)
     assert [e["key"] for e in expected[-1]["events"]] == keys and len(expected) == 14
 
-    for response in slow[:2]:
-        assert lines_until(response, version) == expected
-    with_former = lines_until(slow[2], version)
+    goal.set_result(version)
+    assert slow[0].result() == expected and slow[1].result() == expected
+    with_former = slow[2].result()
     assert with_former[2]["events"][0]["before"]["value"] == "b" * size
     for line in with_former:
         for event in line["events"]:
