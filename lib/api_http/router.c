@@ -43,13 +43,23 @@ static bool path_matches(const char *pattern, struct slice path, struct slice *a
     return i == path.len;
 }
 
+/* A POST to a key has a route only if its query mentions `add`; the decoder checks the rest. */
+static bool entry_matches(const struct router_entry *e, const struct http_request *r,
+                          struct slice *argument)
+{
+    if (!path_matches(e->route.path, r->path, argument))
+        return false;
+    return !e->operation || e->operation->op != API_ADD ||
+           (r->query.len > 0 && memmem(r->query.data, r->query.len, "add", 3));
+}
+
 static const struct router_entry *find(const struct http_api *api, const struct http_request *r,
                                        struct slice *argument)
 {
     enum http_method method = r->method == HTTP_HEAD ? HTTP_GET : r->method;
     for (const struct router_entry *e = api->entries; e < api->entries + api->entry_count; e++) {
         *argument = slice_str("");
-        if (e->route.method == method && path_matches(e->route.path, r->path, argument))
+        if (e->route.method == method && entry_matches(e, r, argument))
             return e;
     }
     return NULL;
@@ -193,8 +203,7 @@ static void refuse_unrouted(struct http_api *api, struct http_request *r)
     struct buf allow;
     buf_init(&allow, 64);
     for (const struct router_entry *e = api->entries; e < api->entries + api->entry_count; e++)
-        if (path_matches(e->route.path, r->path, &argument) &&
-            !(e->operation && e->operation->op == API_ADD))
+        if (entry_matches(e, r, &argument))
             buf_printf(&allow, "%s%s", allow.len > 0 ? ", " : "", names[e->route.method]);
     if (allow.len > 0) {
         api_error_set(&error, ERR_METHOD_NOT_ALLOWED, refused_outcome(r),
