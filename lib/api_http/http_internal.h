@@ -98,7 +98,6 @@ void exchange_begin(struct http_api *api, const struct operation_route *route,
 http_decoder decode_get, decode_put, decode_delete, decode_scan, decode_batch, decode_page_write;
 http_encoder encode_get, encode_put, encode_delete, encode_scan, encode_batch;
 extern const struct api_row_encoder rows_as_json, rows_as_bytes, rows_as_digest;
-#define KEY_METHODS "GET, HEAD, PUT, DELETE" /* POST is allowed only with ?add */
 /* Returns whether the request's If-None-Match lists this version. */
 bool client_has_version(const struct http_exchange *x, uint64_t version);
 

@@ -165,18 +165,12 @@ static int decode_value_parameters(struct http_exchange *x, struct err *err)
         [W_OWN] = {.name = adds ? "add" : "wait"}};
     const struct query_parameter *ttl = &p[W_TTL], *lease = &p[W_LEASE], *own = &p[W_OWN];
     int code = query_parse(x->http->query, p, W_COUNT, err);
-    if (code == 0 && adds && !own->seen) {
-        const struct slice path = x->http->path;
-        code = err_set(err, ERR_METHOD_NOT_ALLOWED,
-                       "POST is not allowed for %.*s; the allowed methods are %s",
-                       path.len < 100 ? (int)path.len : 100, (const char *)path.data, KEY_METHODS);
-    }
     code = code ? code : decode_common(q, p, err);
     if (code == 0 && ttl->seen)
         code = parameter_flaw(ttl, api_ttl_parse(given_bytes(ttl), &q->ttl_ms), err);
     if (code == 0 && lease->seen)
         code = parameter_flaw(lease, api_lease_parse(given_bytes(lease), &q->lease), err);
-    if (code == 0 && own->seen) {
+    if (code == 0 && (own->seen || adds)) {
         code = adds ? parameter_flaw(own, api_addend_parse(given_bytes(own), &q->addend), err)
                     : decode_wait(q, own, err);
     }

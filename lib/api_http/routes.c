@@ -116,8 +116,6 @@ static bool send_response(const struct http_exchange *x, const struct api_respon
         reply.body = &body;
         encode_success(x, response, &reply);
     }
-    if (response->error && response->error->code == ERR_METHOD_NOT_ALLOWED)
-        reply_header(&reply, "Allow", KEY_METHODS);
     if (response->error)
         delivered = reply_send_error(x->api->site, x->http, &reply, response->error);
     else
