@@ -133,7 +133,8 @@ int replicas_ask(struct replicas *r, struct replica *x, uint64_t digest_at)
     if (x->relayed)
         return 0;
     memcpy(x->sender, r->reply.node, sizeof(x->sender));
-    /* The header has the version of the applied index. */
-    x->shift = r->reply.index > node.applied ? r->reply.index - node.applied : 0;
+    /* The header has the version of the applied index. Only a shift can put it above the commit
+     * index. */
+    x->shift = r->reply.index > node.commit ? r->reply.index - node.applied : 0;
     return 0;
 }
