@@ -450,7 +450,7 @@ CASES
 
 @test "check backup: every flipped byte is refused, and what restore refuses" {
     local file
-    one_node
+    one_node --data-format 2 # The work grows with the square of the size; backup_leases.bats samples format 3.
     ctl backup b.db
     /usr/bin/python3 "$REPO/tests/e2e/flipped.py" "$RAFTKV_BIN/raftkv-check" b.db
     head -c -4096 b.db >short

@@ -55,6 +55,7 @@ continues() { # NODE
     kill_node node1
     run -0 check backup b.db
     assert_output --partial '; format 3, 2 leases, 0 lock waiters, history from version '
+    /usr/bin/python3 "$REPO/tests/e2e/flipped.py" "$RAFTKV_BIN/raftkv-check" b.db 61
     for sql in 'UPDATE kv SET writes = 7' 'UPDATE kv SET lease = 0' 'UPDATE system SET version = version + 1' \
         'UPDATE large SET value = zeroblob(500) WHERE id = (SELECT min(id) FROM large)' \
         'UPDATE large SET value = zeroblob(500) WHERE id = (SELECT max(id) FROM large)' \
