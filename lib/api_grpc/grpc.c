@@ -1,12 +1,18 @@
 /* The path of a gRPC call to the server and back; see grpc_internal.h. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "lib/api_grpc/grpc_internal.h"
 #include "lib/base/mem.h"
 
 enum {
-    GRPC_PREFIX_BYTES = 16 << 10, /* allowed in a request message in addition to the value */
+    /* This is allowed in a request in addition to the value, or to the keys and values of a
+     * transaction. It has space for the key, the fences, and the other fields of each step. */
+    GRPC_OVERHEAD_BYTES = 256 << 10,
+    GRPC_MISSES_SHOWN = 32, /* in raftkv-found, because clients accept only 8 KiB of trailers */
+    GRPC_MISS_BYTES = 32,
+    GRPC_LOCK_RESERVE_MS = 1000, /* of a deadline, for the attempt that ends the wait for a lock */
     GRPC_ANSWER_BYTES = 160 << 20,
     GRPC_ANSWER_US =
         100000, /* at most this much of a deadline is reserved for delivering the response */
@@ -36,6 +42,11 @@ static const struct {
     {ERR_SHUTTING_DOWN, GRPC_UNAVAILABLE},
     {ERR_REMOVED, GRPC_UNAVAILABLE},
     {ERR_TIMEOUT, GRPC_DEADLINE_EXCEEDED},
+    {ERR_UPGRADE_PENDING, GRPC_FAILED_PRECONDITION},
+    {ERR_COMPACTED, GRPC_OUT_OF_RANGE},
+    {ERR_LEASE_UNKNOWN, GRPC_NOT_FOUND},
+    {ERR_NOT_A_NUMBER, GRPC_FAILED_PRECONDITION},
+    {ERR_OVERFLOW, GRPC_OUT_OF_RANGE},
 };
 
 static enum grpc_status status_of(const struct api_error *e)
@@ -48,21 +59,50 @@ static enum grpc_status status_of(const struct api_error *e)
     return e->outcome == OUTCOME_UNKNOWN && misleads ? GRPC_UNKNOWN : status;
 }
 
-static void answer_error(struct grpc_call *call, const struct api_error *e)
+/* Lists the fences and conditions that did not hold, with the versions of their keys. The condition of
+ * a write of one key is reported in raftkv-version instead. */
+static void list_misses(const struct api_error *e, enum api_op op, char *out)
+{
+    unsigned positions[2] = {0}, shown = 0;
+    out[0] = '\0';
+    for (size_t i = 0; i < e->found_count && shown < GRPC_MISSES_SHOWN; i++) {
+        const struct api_found *f = &e->found[i];
+        unsigned position = positions[f->fence]++;
+        if (f->held || (!f->fence && op != API_TXN))
+            continue;
+        out += strlen(out);
+        snprintf(out, GRPC_MISS_BYTES, "%s%s[%u]=%" PRIu64, shown++ > 0 ? "," : "",
+                 f->fence ? "fence" : "if", position, f->version);
+    }
+}
+
+static void answer_error(struct grpc_call *call, enum api_op op, const struct api_error *e)
 {
     static const char *const outcomes[] = {
         [OUTCOME_NOT_APPLIED] = "not_applied", [OUTCOME_UNKNOWN] = "unknown"};
-    struct grpc_trailer trailers[3] = {{"raftkv-error", err_name(e->code)}};
+    struct grpc_trailer trailers[5] = {{"raftkv-error", err_name(e->code)}};
     struct grpc_answer a = {
         .status = status_of(e), .message = e->message, .trailers = trailers, .trailer_count = 1};
-    char version[24];
+    char version[24], oldest[24], found[GRPC_MISSES_SHOWN * GRPC_MISS_BYTES];
     if (e->outcome != OUTCOME_NONE)
         trailers[a.trailer_count++] = (struct grpc_trailer){"raftkv-outcome", outcomes[e->outcome]};
     if (e->has_version) {
         snprintf(version, sizeof(version), "%" PRIu64, e->version);
         trailers[a.trailer_count++] = (struct grpc_trailer){"raftkv-version", version};
     }
+    if (e->has_oldest) {
+        snprintf(oldest, sizeof(oldest), "%" PRIu64, e->oldest);
+        trailers[a.trailer_count++] = (struct grpc_trailer){"raftkv-oldest", oldest};
+    }
+    list_misses(e, op, found);
+    if (found[0])
+        trailers[a.trailer_count++] = (struct grpc_trailer){"raftkv-found", found};
     grpc_reply(call, &a);
+}
+
+void grpc_answer_error(const struct grpc_exchange *x, const struct api_error *e)
+{
+    answer_error(x->grpc, x->method->op, e);
 }
 
 /* ---- the responder ---- */
@@ -72,6 +112,13 @@ static int encode(const struct grpc_exchange *x, const struct api_response *resp
 {
     buf_init(out, GRPC_ANSWER_BYTES);
     int code = x->method->encode(x, response, out);
+    /* The listener would repeat or refuse the call, but the write has been applied. */
+    if (code == 0 && x->method->op == API_TXN && !x->only_reads && !grpc_fits(x->grpc, out->len)) {
+        struct api_response brief = *response;
+        brief.results_gone = true;
+        buf_release(out);
+        code = x->method->encode(x, &brief, out);
+    }
     if (code != 0)
         buf_release(out);
     server_site(x->server)->bytes_out += out->len;
@@ -87,15 +134,15 @@ static bool done(struct api_call *call, const struct api_response *response)
         e = *response->error;
         if (call->refused_outcome != OUTCOME_NONE && e.outcome == OUTCOME_NONE)
             e.outcome = OUTCOME_UNKNOWN; /* there is no evidence that the write was not applied */
-        answer_error(x->grpc, &e);
+        grpc_answer_error(x, &e);
     } else if (encode(x, response, &out) == 0) {
         grpc_reply(x->grpc, &(struct grpc_answer){.status = GRPC_OK, .body = &out});
     } else {
         api_error_set(&e, ERR_INTERNAL, call->refused_outcome ? OUTCOME_UNKNOWN : OUTCOME_NONE,
                       "the response is too large to be encoded");
-        answer_error(x->grpc, &e);
+        grpc_answer_error(x, &e);
     }
-    mem_free(x);
+    grpc_exchange_free(x);
     return true;
 }
 
@@ -117,13 +164,47 @@ static bool gone(const struct api_call *call)
 /* ---- the request ---- */
 
 /* The server's deadline is slightly earlier than the client's, so that the client learns the outcome. */
-static uint64_t timeout_ms_of(const struct grpc_call *call)
+static uint64_t deadline_ms_of(const struct grpc_call *call)
 {
     uint64_t us = call->timeout_us;
     uint64_t ms = (us - (us / 20 < GRPC_ANSWER_US ? us / 20 : GRPC_ANSWER_US)) / 1000;
     if (us == 0)
         return 0;
-    return ms < 1 ? 1 : ms > API_TIMEOUT_MAX_MS ? API_TIMEOUT_MAX_MS : ms;
+    return ms < 1 ? 1 : ms;
+}
+
+static uint64_t least(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* The wait for a lock comes on top of the timeout, so both must fit into the deadline. */
+static void fit_wait(struct api_request *q, uint64_t deadline_ms)
+{
+    if (q->op != API_LOCK || deadline_ms == 0 || q->wait_ms > API_LOCK_WAIT_MAX_MS)
+        return;
+    q->wait_ms = least(q->wait_ms, deadline_ms - least(deadline_ms / 4 + 1, GRPC_LOCK_RESERVE_MS));
+    q->timeout_ms = least(deadline_ms - q->wait_ms, API_TIMEOUT_MAX_MS);
+}
+
+void grpc_exchange_init(struct grpc_exchange *x, struct server *server, struct grpc_call *call,
+                        const struct grpc_method *method)
+{
+    struct api_request *q = &x->call.request;
+    x->server = server;
+    x->grpc = call;
+    x->method = method;
+    q->op = method->op;
+    q->received_us = call->received_us;
+    q->timeout_ms = least(deadline_ms_of(call), API_TIMEOUT_MAX_MS);
+    q->caller.cluster = call->cluster;
+}
+
+void grpc_exchange_free(struct grpc_exchange *x)
+{
+    mem_free(x->fences);
+    mem_free(x->steps);
+    mem_free(x);
 }
 
 /* Refuses a call that the node's TLS settings do not let in, and then returns true. */
@@ -137,7 +218,7 @@ static bool turned_away(struct server *server, struct grpc_call *call, enum api_
         return false;
     server_gate_refused(server, &visitor, &err);
     api_error_from(&e, &err, visitor.access & API_WRITES ? OUTCOME_NOT_APPLIED : OUTCOME_NONE);
-    answer_error(call, &e);
+    answer_error(call, op, &e);
     return true;
 }
 
@@ -147,26 +228,25 @@ static void handle(void *server, struct grpc_call *call)
     const struct grpc_method *method = grpc_method_find(call->method);
     if (turned_away(server, call, method->op))
         return;
+    if (method->op == API_WATCH) {
+        grpc_serve_watch(server, call, method);
+        return;
+    }
     struct grpc_exchange *x = mem_zalloc(sizeof(*x));
     struct api_request *q = &x->call.request;
     struct api_error e;
     struct err err;
-    x->server = server;
-    x->grpc = call;
-    x->method = method;
+    grpc_exchange_init(x, server, call, method);
     x->call.responder = &responder;
-    q->op = x->method->op;
-    q->received_us = call->received_us;
-    q->timeout_ms = timeout_ms_of(call);
-    q->caller.cluster = call->cluster;
     if (x->method->decode(x, call->message, &err) != 0) {
         api_error_from(&e, &err, OUTCOME_NONE);
         x->rejected = true;
         server_reject(server, &x->call, &e);
     } else if (x->method->streams && !grpc_keep(call)) {
-        mem_free(x);
+        grpc_exchange_free(x);
     } else {
-        server_site(server)->bytes_in += q->value.len;
+        server_site(server)->bytes_in += q->op == API_TXN ? call->message.len : q->value.len;
+        fit_wait(q, deadline_ms_of(call));
         server_submit(server, &x->call);
     }
 }
@@ -180,13 +260,14 @@ int grpc_api_listen(struct loop *loop, struct server *server,
                     const struct grpc_api_options *options, struct grpc_server **out,
                     struct err *err)
 {
+    uint64_t value_bytes = server_value_bytes_max(server);
+    uint64_t data_bytes = value_bytes > LIMIT_BATCH_BYTES ? value_bytes : LIMIT_BATCH_BYTES;
     const struct grpc_server_options listener = {.tls = options->tls,
                                                  .threads = options->threads,
                                                  .host = options->host,
                                                  .port = options->port,
                                                  .connections_max = options->connections_max,
-                                                 .message_max = server_value_bytes_max(server) +
-                                                                GRPC_PREFIX_BYTES,
+                                                 .message_max = data_bytes + GRPC_OVERHEAD_BYTES,
                                                  .has = has,
                                                  .handle = handle,
                                                  .self = server};

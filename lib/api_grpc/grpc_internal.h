@@ -2,7 +2,9 @@
  * The private declarations of the gRPC front end.
  *
  *   grpc.c      the path of a call, and errors
- *   messages.c  the table of methods, and the messages of raftkv.proto
+ *   messages.c  the table of methods, and the responses of raftkv.proto
+ *   requests.c  the requests of raftkv.proto
+ *   watch.c     the stream of a watch
  *   health.c    the messages of grpc.health.v1
  *
  * UNAVAILABLE is used only for calls that had no effect, because client libraries retry such
@@ -12,6 +14,7 @@
 #ifndef RAFTKV_API_GRPC_GRPC_INTERNAL_H
 #define RAFTKV_API_GRPC_GRPC_INTERNAL_H
 
+#include "lib/api/watch.h"
 #include "lib/api_grpc/grpc_api.h"
 #include "lib/net/protobuf.h"
 
@@ -21,12 +24,17 @@ struct grpc_exchange {
     struct server *server;
     struct grpc_call *grpc;
     const struct grpc_method *method;
+    struct api_fence *fences; /* the request points to these two */
+    struct txn_step *steps;
+    bool only_reads;      /* a transaction that may be evaluated again */
     bool unknown_service; /* health: the call asks about a service that this node does not have */
     bool event_sent;
     bool rejected; /* the request could not be decoded, so the answer is always an error */
 };
 
-/* Fills x->call from the message. */
+void grpc_exchange_free(struct grpc_exchange *x);
+
+/* Fills x->call from the message. That of a watch fills the struct that the request points to. */
 typedef int grpc_decoder(struct grpc_exchange *x, struct slice message, struct err *err);
 /* Appends the message for a response or an event. */
 typedef int grpc_encoder(const struct grpc_exchange *x, const struct api_response *response,
@@ -42,6 +50,17 @@ struct grpc_method {
 };
 
 const struct grpc_method *grpc_method_find(const char *name);
+
+grpc_decoder grpc_decode_put, grpc_decode_delete, grpc_decode_get, grpc_decode_scan,
+    grpc_decode_txn, grpc_decode_range, grpc_decode_lease, grpc_decode_watch;
+api_watch_encoder grpc_encode_event;
+extern const struct api_row_encoder grpc_rows;
+
+void grpc_exchange_init(struct grpc_exchange *x, struct server *server, struct grpc_call *call,
+                        const struct grpc_method *method);
+void grpc_answer_error(const struct grpc_exchange *x, const struct api_error *e);
+void grpc_serve_watch(struct server *server, struct grpc_call *call,
+                      const struct grpc_method *method);
 
 grpc_decoder grpc_decode_health_check, grpc_decode_health_watch;
 grpc_encoder grpc_encode_health;

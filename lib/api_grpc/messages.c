@@ -1,11 +1,11 @@
-/* The table of gRPC methods, and the decoders and encoders for the messages of raftkv.proto. */
-#include <inttypes.h>
+/* The table of gRPC methods, and the encoders for the responses of raftkv.proto. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "lib/api_grpc/grpc_internal.h"
 #include "lib/net/raftkv_proto.h"
 
-enum { GET_OVERHEAD_BYTES = 64 }; /* the size of a GetResponse without its value */
+enum { GET_OVERHEAD_BYTES = 96 }; /* the size of a GetResponse without its value */
 
 static int nest(uint32_t number, const struct protobuf_message *m, const void *in, struct buf *out)
 {
@@ -20,13 +20,20 @@ static int nest(uint32_t number, const struct protobuf_message *m, const void *i
 
 /* ---- rows, on the state machine's thread ---- */
 
+static struct proto_item item_of(const struct row *row, bool with_value)
+{
+    return (struct proto_item){.key = row->key,
+                               .value = with_value ? row->value : slice_str(""),
+                               .version = row->version,
+                               .timestamp = row->timestamp_ms,
+                               .created = row->created,
+                               .writes = row->writes,
+                               .lease = row->lease};
+}
+
 static int page_row(struct buf *out, const struct row *row, bool keys_only, bool first)
 {
-    const struct proto_item item = {.key = row->key,
-                                    .value = row->value,
-                                    .version = row->version,
-                                    .timestamp = row->timestamp_ms};
-    (void)keys_only; /* with keys_only, the row's value is already empty */
+    const struct proto_item item = item_of(row, !keys_only);
     (void)first;
     return nest(PROTO_PAGE_ITEMS, &proto_item, &item, out);
 }
@@ -38,113 +45,23 @@ static int page_end(const struct api_page_end *end, struct buf *out)
     return protobuf_encode(&proto_page_end, &message, out);
 }
 
-static const struct api_row_encoder rows_as_protobuf = {.page_row = page_row, .page_end = page_end};
+const struct api_row_encoder grpc_rows = {.page_row = page_row, .page_end = page_end};
 
-/* ---- requests ---- */
-
-static int take_read_options(struct grpc_exchange *x, uint64_t consistency, uint64_t min_index,
-                             struct err *err)
+int grpc_encode_event(const struct event *event, unsigned parts, struct buf *out)
 {
-    static const enum api_consistency modes[] = {API_CONSISTENCY_DEFAULT, API_LINEARIZABLE,
-                                                 API_READ_LEASE, API_STALE};
-    if (consistency >= sizeof(modes) / sizeof(modes[0]))
-        return err_set(err, ERR_BAD_REQUEST, "consistency %" PRIu64 " is not known", consistency);
-    if (min_index > API_NUMBER_MAX)
-        return err_set(err, ERR_BAD_REQUEST,
-                       "min_index=%" PRIu64 ": must be a number up to %" PRIu64, min_index,
-                       API_NUMBER_MAX);
-    x->call.request.read =
-        (struct api_read_options){.consistency = modes[consistency], .min_index = min_index};
-    x->call.rows = &rows_as_protobuf;
-    return 0;
-}
-
-static int take_session(struct api_session *session, struct slice client, uint64_t seq,
-                        struct err *err)
-{
-    if (client.len == 0 && seq == 0)
-        return 0;
-    if (!api_client_valid(client))
-        return err_set(err, ERR_BAD_REQUEST, "client must be 1 to %d printable characters",
-                       COMMAND_CLIENT_BYTES);
-    if (seq == 0 || seq > API_NUMBER_MAX)
-        return err_set(err, ERR_BAD_REQUEST, "seq must be a number from 1 to %" PRIu64,
-                       API_NUMBER_MAX);
-    memcpy(session->client, client.data, client.len);
-    session->seq = seq;
-    return 0;
-}
-
-/* A version of 0 means that the key must not exist. */
-static int take_condition(struct api_request *q, const struct protobuf_optional *version,
-                          bool absent, struct err *err)
-{
-    bool by_version = version->has && version->value > 0;
-    if (by_version && absent)
-        return err_set(err, ERR_BAD_REQUEST, "if_version and if_absent cannot be combined");
-    if (by_version) {
-        q->condition.kind = CONDITION_VERSION;
-        q->condition.version = version->value;
-    } else if (absent || version->has) {
-        q->condition.kind = CONDITION_ABSENT;
+    struct proto_item item = item_of(&event->row, parts & EVENT_VALUE);
+    struct buf one;
+    item.op = event->deleted ? PROTO_DELETE : PROTO_PUT;
+    item.expired = event->expired;
+    buf_init(&one, out->max);
+    int code = protobuf_encode(&proto_event, &item, &one);
+    if (code == 0 && (parts & EVENT_FORMER) && event->former.version != 0) {
+        item = item_of(&event->former, parts & EVENT_VALUE);
+        code = nest(PROTO_EVENT_BEFORE, &proto_item, &item, &one);
     }
-    return 0;
-}
-
-static int decode_put(struct grpc_exchange *x, struct slice message, struct err *err)
-{
-    struct api_request *q = &x->call.request;
-    struct proto_put_request m = {.seq = 0};
-    int code = protobuf_decode(message, &proto_put_request, &m, err);
-    q->key = m.key;
-    q->value = m.value;
-    code = code ? code : take_session(&q->session, m.client, m.seq, err);
-    return code ? code : take_condition(q, &m.if_version, m.if_absent, err);
-}
-
-static int decode_delete(struct grpc_exchange *x, struct slice message, struct err *err)
-{
-    struct api_request *q = &x->call.request;
-    struct proto_delete_request m = {.seq = 0};
-    int code = protobuf_decode(message, &proto_delete_request, &m, err);
-    q->key = m.key;
-    code = code ? code : take_session(&q->session, m.client, m.seq, err);
-    if (code == 0 && m.if_version.has && m.if_version.value == 0)
-        return err_set(
-            err, ERR_BAD_REQUEST,
-            "if_version must not be 0 in a Delete, because an absent key cannot be deleted");
-    return code ? code : take_condition(q, &m.if_version, false, err);
-}
-
-static int decode_get(struct grpc_exchange *x, struct slice message, struct err *err)
-{
-    struct proto_get_request m = {.min_index = 0};
-    int code = protobuf_decode(message, &proto_get_request, &m, err);
-    x->call.request.key = m.key;
-    return code ? code : take_read_options(x, m.consistency, m.min_index, err);
-}
-
-/* In proto3, a field with its default value is the same as an absent one. */
-static struct slice if_given(struct slice bytes)
-{
-    return bytes.len > 0 ? bytes : (struct slice){0};
-}
-
-static int decode_scan(struct grpc_exchange *x, struct slice message, struct err *err)
-{
-    struct proto_scan_request m = {.limit = 0};
-    if (message.len > LIMIT_QUERY_BYTES)
-        return err_set(err, ERR_TOO_LARGE, "the Scan request is too large; the limit is %d bytes",
-                       LIMIT_QUERY_BYTES);
-    int code = protobuf_decode(message, &proto_scan_request, &m, err);
-    x->call.request.scan = (struct api_scan){.prefix = if_given(m.prefix),
-                                             .start = if_given(m.start),
-                                             .end = if_given(m.end),
-                                             .cursor = if_given(m.cursor),
-                                             .reverse = m.reverse ? API_YES : API_UNSET,
-                                             .keys_only = m.keys_only ? API_YES : API_UNSET,
-                                             .limit = m.limit};
-    return code ? code : take_read_options(x, m.consistency, m.min_index, err);
+    code = code ? code : protobuf_nest(PROTO_WATCH_EVENTS, slice_of(one.data, one.len), out);
+    buf_release(&one);
+    return code;
 }
 
 static int decode_nothing(struct grpc_exchange *x, struct slice message, struct err *err)
@@ -157,15 +74,81 @@ static int decode_nothing(struct grpc_exchange *x, struct slice message, struct 
 
 /* ---- responses ---- */
 
+/* The value of a key to which a number has been added. */
+static uint64_t sum_of(struct slice value)
+{
+    char digits[24] = "";
+    if (value.len > 0 && value.len < sizeof(digits))
+        memcpy(digits, value.data, value.len);
+    return (uint64_t)strtoll(digits, NULL, 10);
+}
+
 static int encode_written(const struct grpc_exchange *x, const struct api_response *response,
                           struct buf *out)
 {
-    const struct proto_written w = {.version = response->written->version,
-                                    .timestamp = response->written->timestamp_ms,
-                                    .deleted = response->written->existed,
-                                    .replayed = response->replayed};
-    return protobuf_encode(x->method->op == API_PUT ? &proto_put_response : &proto_delete_response,
-                           &w, out);
+    static const struct protobuf_message *const messages[API_OPS] = {
+        [API_PUT] = &proto_put_response,
+        [API_DELETE] = &proto_delete_response,
+        [API_TXN] = &proto_txn_response,
+        [API_ADD] = &proto_add_response,
+        [API_DELETE_RANGE] = &proto_range_response,
+        [API_LEASE_GRANT] = &proto_lease_response,
+        [API_LEASE_RENEW] = &proto_lease_response,
+        [API_LEASE_REVOKE] = &proto_range_response};
+    const struct txn_result *first = response->first;
+    struct proto_written w = {.version = response->written->version,
+                              .timestamp = response->written->timestamp_ms,
+                              .deleted = response->written->existed && !response->results_gone,
+                              .succeeded = response->written->existed,
+                              .replayed = response->replayed,
+                              .results_gone = response->results_gone};
+    if (first) {
+        w.created = first->row.created;
+        w.writes = first->row.writes;
+        w.lease = first->row.lease;
+        w.number = first->kind == TXN_ADD ? sum_of(first->row.value) : first->number;
+        w.more = first->flag;
+    }
+    return protobuf_encode(messages[x->method->op], &w, out);
+}
+
+static int encode_txn(const struct grpc_exchange *x, const struct api_response *response,
+                      struct buf *out)
+{
+    static const enum proto_op ops[TXN_KINDS] = {[TXN_PUT] = PROTO_PUT,
+                                                 [TXN_DELETE] = PROTO_DELETE,
+                                                 [TXN_ADD] = PROTO_ADD,
+                                                 [TXN_GET] = PROTO_GET};
+    struct slice rest = response->results;
+    struct txn_result result;
+    int code = encode_written(x, response, out);
+    while (code == 0 && !response->results_gone && txn_result_next(&rest, &result)) {
+        struct proto_item item = item_of(&result.row, true);
+        item.op = ops[result.kind];
+        item.found = result.kind == TXN_GET && result.flag;
+        item.deleted = result.kind == TXN_DELETE && result.flag;
+        code = nest(PROTO_TXN_RESULTS, &proto_result, &item, out);
+    }
+    return code;
+}
+
+/* LeaseShow has one lease in the field in which LeaseList has a page of them. */
+static int encode_leases(const struct grpc_exchange *x, const struct api_response *response,
+                         struct buf *out)
+{
+    const struct api_leases *page = response->leases;
+    int code = page_end(&(struct api_page_end){.next = page->next, .index = response->index}, out);
+    (void)x;
+    for (size_t i = 0; code == 0 && i < page->count; i++) {
+        const struct api_lease *l = &page->leases[i];
+        code = nest(PROTO_PAGE_ITEMS, &proto_lease,
+                    &(struct proto_lease){l->id, l->ttl_ms, l->remaining_ms}, out);
+    }
+    for (size_t i = 0; code == 0 && i < page->key_count; i++) {
+        const struct proto_lease_key key = {page->keys[i].key, page->keys[i].waiters};
+        code = nest(PROTO_LEASE_KEYS, &proto_lease_key, &key, out);
+    }
+    return code;
 }
 
 static int encode_get(const struct grpc_exchange *x, const struct api_response *response,
@@ -177,6 +160,9 @@ static int encode_get(const struct grpc_exchange *x, const struct api_response *
         item.value = slice_of(response->item.encoded->data, response->item.encoded->len);
         item.version = response->item.version;
         item.timestamp = response->item.timestamp_ms;
+        item.created = response->item.created;
+        item.writes = response->item.writes;
+        item.lease = response->item.lease;
         buf_reserve(out, item.value.len + GET_OVERHEAD_BYTES);
     }
     return protobuf_encode(&proto_get_response, &item, out);
@@ -185,7 +171,10 @@ static int encode_get(const struct grpc_exchange *x, const struct api_response *
 static int encode_scan(const struct grpc_exchange *x, const struct api_response *response,
                        struct buf *out)
 {
-    (void)x;
+    if (x->call.request.op == API_COUNT) {
+        const struct proto_page_end end = {.index = response->index, .count = response->count};
+        return protobuf_encode(&proto_page_end, &end, out);
+    }
     *out = *response->page;
     buf_init(response->page, 0);
     return 0;
@@ -201,7 +190,8 @@ static int encode_cluster(const struct grpc_exchange *x, const struct api_respon
                                     .term = s->term,
                                     .commit = s->commit,
                                     .applied = s->applied,
-                                    .fault_tolerance = (uint64_t)s->fault_tolerance};
+                                    .fault_tolerance = (uint64_t)s->fault_tolerance,
+                                    .format = s->format};
     (void)x;
     int code = protobuf_encode(&proto_cluster, &c, out);
     for (uint32_t i = 0; i < s->member_count && code == 0; i++) {
@@ -243,10 +233,19 @@ static int encode_node(const struct grpc_exchange *x, const struct api_response 
 #define HEALTH "/grpc.health.v1.Health/"
 
 static const struct grpc_method methods[] = {
-    {RAFTKV "Put", API_PUT, decode_put, encode_written, 0, false},
-    {RAFTKV "Get", API_GET, decode_get, encode_get, ERR_NOT_FOUND, false},
-    {RAFTKV "Delete", API_DELETE, decode_delete, encode_written, 0, false},
-    {RAFTKV "Scan", API_SCAN, decode_scan, encode_scan, 0, false},
+    {RAFTKV "Put", API_PUT, grpc_decode_put, encode_written, 0, false},
+    {RAFTKV "Get", API_GET, grpc_decode_get, encode_get, ERR_NOT_FOUND, false},
+    {RAFTKV "Delete", API_DELETE, grpc_decode_delete, encode_written, 0, false},
+    {RAFTKV "Scan", API_SCAN, grpc_decode_scan, encode_scan, 0, false},
+    {RAFTKV "Txn", API_TXN, grpc_decode_txn, encode_txn, 0, false},
+    {RAFTKV "Add", API_ADD, grpc_decode_put, encode_written, 0, false},
+    {RAFTKV "DeleteRange", API_DELETE_RANGE, grpc_decode_range, encode_written, 0, false},
+    {RAFTKV "Watch", API_WATCH, grpc_decode_watch, NULL, 0, true},
+    {RAFTKV "LeaseGrant", API_LEASE_GRANT, grpc_decode_lease, encode_written, 0, false},
+    {RAFTKV "LeaseRenew", API_LEASE_RENEW, grpc_decode_lease, encode_written, 0, false},
+    {RAFTKV "LeaseRevoke", API_LEASE_REVOKE, grpc_decode_lease, encode_written, 0, false},
+    {RAFTKV "LeaseList", API_LEASE_LIST, grpc_decode_lease, encode_leases, 0, false},
+    {RAFTKV "LeaseShow", API_LEASE_SHOW, grpc_decode_lease, encode_leases, 0, false},
     {RAFTKV "GetClusterStatus", API_STATUS, decode_nothing, encode_cluster, 0, false},
     {RAFTKV "GetNodeInfo", API_NODE, decode_nothing, encode_node, 0, false},
     {HEALTH "Check", API_READY, grpc_decode_health_check, grpc_encode_health, ERR_SHUTTING_DOWN,

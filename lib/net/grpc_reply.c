@@ -52,6 +52,8 @@ void grpc_stream_leave(struct grpc_stream *s)
     s->call.peer = NULL;
     if (!s->handed || s->answered)
         stream_free(s);
+    else if (s->flow)
+        s->flow->gone(&s->call);
 }
 
 static nghttp2_nv header(const char *name, const char *value)
@@ -115,6 +117,10 @@ static ssize_t on_out(nghttp2_session *session, int32_t id, uint8_t *to, size_t 
         *flags |= NGHTTP2_DATA_FLAG_EOF | NGHTTP2_DATA_FLAG_NO_END_STREAM;
         if (nghttp2_submit_trailer(session, id, trailers, trailers_of(s->end, trailers)) != 0)
             return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+    } else if (s->flow && len == left) {
+        buf_release(&s->out); /* an idle stream keeps no buffer */
+        s->out_at = 0;
+        s->flow->drained(&s->call);
     }
     return (ssize_t)len;
 }
@@ -144,18 +150,26 @@ static void go_on(struct grpc_stream *s)
     grpc_mark(s->connection);
 }
 
-static void put_message(struct grpc_stream *s, const struct buf *body)
+/* `reserved` is the part of the message for which space is made at once. */
+static void put_prefix(struct grpc_stream *s, size_t bytes, size_t reserved)
 {
-    uint32_t len = htonl((uint32_t)body->len);
+    uint32_t len = htonl((uint32_t)bytes);
     uint8_t prefix[PREFIX_BYTES] = {0};
     memcpy(prefix + 1, &len, sizeof(len));
     if (s->out_at == s->out.len) {
         buf_clear(&s->out);
         s->out_at = 0;
     }
-    s->out.max = s->out.len + PREFIX_BYTES + body->len;
-    buf_reserve(&s->out, PREFIX_BYTES + body->len);
+    s->out.max = s->out.len + PREFIX_BYTES + bytes;
+    if (s->flow) /* a tight limit would make the buffer grow by single messages */
+        s->out.max = FLOW_BYTES;
+    ASSERT(buf_reserve(&s->out, PREFIX_BYTES + reserved) == 0);
     buf_append(&s->out, prefix, sizeof(prefix));
+}
+
+static void put_message(struct grpc_stream *s, const struct buf *body)
+{
+    put_prefix(s, body->len, body->len);
     buf_append(&s->out, body->data, body->len);
     count_out(s);
 }
@@ -191,15 +205,17 @@ static struct grpc_end *end_of(const struct grpc_answer *answer)
     shown(answer->message, end->message);
     size_t count = answer->trailer_count < TRAILERS_MAX ? answer->trailer_count : TRAILERS_MAX;
     end->trailer_count = count;
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0, used = 0; i < count; i++) {
+        char *value = end->values + used + i;
         plain(answer->trailers[i].name, end->trailers[i].name, sizeof(end->trailers[i].name));
-        plain(answer->trailers[i].value, end->trailers[i].value, sizeof(end->trailers[i].value));
+        plain(answer->trailers[i].value, value, GRPC_TRAILER_BYTES - used + 1);
+        end->trailers[i].value = value;
+        used += strlen(value);
     }
     return end;
 }
 
-/* Returns whether a response of this size may be buffered. Responses to writes are small and
- * always fit, so only reads, which can be repeated, are affected. Large responses leave memory
+/* Returns whether a response of this size may be buffered. Small ones always fit. Large responses leave memory
  * for smaller ones. A connection that already has responses buffered must leave at least as much
  * memory free as it uses. */
 static bool has_space_for(const struct grpc_connection *c, size_t bytes)
@@ -209,6 +225,12 @@ static bool has_space_for(const struct grpc_connection *c, size_t bytes)
         return true;
     uint64_t max = bytes < LIMIT_HTTP_PACE_BYTES ? 2 * (uint64_t)ANSWERS_BYTES : ANSWERS_BYTES;
     return all + bytes <= max && (own == 0 || own + bytes <= max - all);
+}
+
+bool grpc_fits(const struct grpc_call *call, size_t bytes)
+{
+    const struct grpc_connection *c = ((const struct grpc_stream *)call)->connection;
+    return !c || has_space_for(c, bytes);
 }
 
 static const struct grpc_trailer overloaded = {"raftkv-error", "overloaded"};
@@ -304,6 +326,32 @@ bool grpc_send(struct grpc_call *call, struct buf *body)
 bool grpc_gone(const struct grpc_call *call)
 {
     return !((const struct grpc_stream *)call)->connection;
+}
+
+void grpc_follow(struct grpc_call *call, const struct grpc_flow *flow)
+{
+    ((struct grpc_stream *)call)->flow = flow;
+}
+
+void grpc_write_begin(struct grpc_call *call, size_t bytes)
+{
+    if (!grpc_gone(call))
+        put_prefix((struct grpc_stream *)call, bytes, 0);
+}
+
+void grpc_write(struct grpc_call *call, struct slice bytes)
+{
+    struct grpc_stream *s = (struct grpc_stream *)call;
+    if (!s->connection)
+        return;
+    ASSERT(buf_append(&s->out, bytes.data, bytes.len) == 0);
+    count_out(s);
+    go_on(s);
+}
+
+size_t grpc_buffered(const struct grpc_call *call)
+{
+    return ((const struct grpc_stream *)call)->out.len;
 }
 
 static void drop_request(struct grpc_stream *s)

@@ -127,6 +127,10 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
         grpc_refuse(
             s, GRPC_INVALID_ARGUMENT,
             "a session is not read from metadata: set the fields client and seq of the message");
+    } else if (is_name(name, name_len, "raftkv-if") || is_name(name, name_len, "raftkv-since")) {
+        grpc_refuse(s, GRPC_INVALID_ARGUMENT,
+                    "raftkv-if and raftkv-since are not read: set the fields fences and since of "
+                    "the message");
     } else if (is_name(name, name_len, "grpc-timeout")) {
         s->call.timeout_us = timeout_of((const char *)value, value_len);
         if (s->call.timeout_us == 0)

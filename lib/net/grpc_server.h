@@ -7,7 +7,7 @@
  * and then sends messages with grpc_send. grpc_gone reports that the client has disconnected or
  * cancelled the call; replies to such a call are discarded.
  *
- * Only reads may have large responses. If there is no memory for one while the client is still
+ * A handler must check with grpc_fits before it gives a write a large response. If there is no memory for one while the client is still
  * reading earlier responses, the response is discarded, and the call is passed to the handler
  * again when memory is available.
  *
@@ -41,6 +41,7 @@ enum grpc_status {
     GRPC_RESOURCE_EXHAUSTED = 8,
     GRPC_FAILED_PRECONDITION = 9,
     GRPC_ABORTED = 10,
+    GRPC_OUT_OF_RANGE = 11,
     GRPC_UNIMPLEMENTED = 12,
     GRPC_INTERNAL = 13,
     GRPC_UNAVAILABLE = 14,
@@ -58,7 +59,9 @@ struct grpc_call {
     void *user;            /* for the handler's use */
 };
 
-/* A trailer that accompanies the status. Characters other than printable ASCII become '?'. */
+/* A trailer that accompanies the status. Characters other than printable ASCII become '?'.
+ * The values of all trailers together are truncated to GRPC_TRAILER_BYTES. */
+enum { GRPC_TRAILER_BYTES = 1280 };
 struct grpc_trailer {
     const char *name, *value;
 };
@@ -73,6 +76,8 @@ struct grpc_answer {
 };
 
 void grpc_reply(struct grpc_call *call, const struct grpc_answer *answer);
+/* Returns whether grpc_reply would accept a response of this size now. */
+bool grpc_fits(const struct grpc_call *call, size_t bytes);
 /* Keeps a streaming call open for as long as its client wants. If too many are open, refuses the
  * call and returns false. */
 bool grpc_keep(struct grpc_call *call);
@@ -80,6 +85,20 @@ bool grpc_keep(struct grpc_call *call);
  * previous message is still waiting for the client. */
 bool grpc_send(struct grpc_call *call, struct buf *body);
 bool grpc_gone(const struct grpc_call *call);
+
+/* For a kept call whose handler limits the output by itself. Neither function is called after
+ * grpc_reply. */
+struct grpc_flow {
+    /* All output has been passed to the connection. This must not write or reply. */
+    void (*drained)(struct grpc_call *call);
+    void (*gone)(struct grpc_call *call); /* grpc_gone has become true; this may reply */
+};
+void grpc_follow(struct grpc_call *call, const struct grpc_flow *flow);
+/* Begins a message of a stream, whose bytes then follow in any number of writes. */
+void grpc_write_begin(struct grpc_call *call, size_t bytes);
+void grpc_write(struct grpc_call *call, struct slice bytes);
+/* Returns the number of bytes that have been written since the output was last drained. */
+size_t grpc_buffered(const struct grpc_call *call);
 
 struct grpc_server_options {
     struct io_threads *threads; /* as in struct http_server_options */

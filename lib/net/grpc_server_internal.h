@@ -29,6 +29,7 @@ enum {
      * limits */
     SMALL_BYTES = 1024,
     OUT_BYTES = 256 << 10,       /* frames that are queued for a socket at a time */
+    FLOW_BYTES = 1 << 20,        /* output that a handler may write before it waits for `drained` */
     FRAMES_MAX = 2000,           /* frames other than DATA that may be queued for a full socket */
     IN_BYTES = 128 << 10,        /* read ahead of the parser, at most */
     CALLS_MAX = 100000,          /* concurrent calls on all connections */
@@ -119,14 +120,17 @@ struct grpc_stream {
     struct buf in, out; /* the request so far, and the messages to send */
     size_t out_at;      /* the offset of the first unsent byte in `out` */
     size_t out_counted, in_counted;
-    struct grpc_end *end; /* set by the reply; NULL: status 0 without other trailers */
+    const struct grpc_flow *flow; /* may be NULL */
+    struct grpc_end *end;         /* set by the reply; NULL: status 0 without other trailers */
 };
 
 struct grpc_end {
     char status[8], message[3 * MESSAGE_SHOWN + 1];
     struct {
-        char name[32], value[128];
+        char name[32];
+        const char *value; /* points into `values` */
     } trailers[TRAILERS_MAX];
+    char values[GRPC_TRAILER_BYTES + TRAILERS_MAX];
     size_t trailer_count;
 };
 

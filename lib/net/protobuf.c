@@ -84,6 +84,7 @@ static void assign(const struct protobuf_field *f, void *out, uint64_t number, s
     case PROTOBUF_BOOL: *(bool *)(void *)at = number != 0; break;
     case PROTOBUF_BYTES:
     case PROTOBUF_STRING: memcpy(at, &bytes, sizeof(bytes)); break;
+    case PROTOBUF_REPEATED: ++*(uint64_t *)(void *)at; break;
     }
 }
 
@@ -104,7 +105,8 @@ int protobuf_decode(struct slice in, const struct protobuf_message *m, void *out
             if (f->number != tag >> 3)
                 continue;
             if (!is_of(f->kind, wire))
-                return err_set(err, ERR_BAD_REQUEST, "field %u has the wrong wire type", f->number);
+                return err_set(err, ERR_BAD_REQUEST, "field %u (%s) has the wrong wire type",
+                               f->number, f->name);
             assign(f, out, number, bytes);
         }
     }
@@ -157,6 +159,14 @@ int protobuf_nest(uint32_t number, struct slice message, struct buf *out)
     return code ? code : buf_append(out, message.data, message.len);
 }
 
+int protobuf_put_padded(uint32_t number, uint64_t value, struct buf *out)
+{
+    uint8_t bytes[PROTOBUF_PADDED_BYTES] = {(uint8_t)(number << 3 | WIRE_VARINT)};
+    for (unsigned i = 1; i <= VARINT_BYTES; i++, value >>= 7)
+        bytes[i] = (uint8_t)(i < VARINT_BYTES ? value | 0x80 : value);
+    return buf_append(out, bytes, sizeof(bytes));
+}
+
 static int put_field(const struct protobuf_field *f, const void *in, struct buf *out)
 {
     const char *at = (const char *)in + f->offset;
@@ -175,6 +185,7 @@ static int put_field(const struct protobuf_field *f, const void *in, struct buf 
     case PROTOBUF_STRING:
         memcpy(&bytes, at, sizeof(bytes));
         return bytes.len ? protobuf_nest(f->number, bytes, out) : 0;
+    case PROTOBUF_REPEATED: break;
     }
     return 0;
 }

@@ -18,11 +18,12 @@
 #include "lib/base/err.h"
 
 enum protobuf_kind {
-    PROTOBUF_UINT,     /* uint64_t; on the wire uint32, uint64 and enums */
+    PROTOBUF_UINT,     /* uint64_t; on the wire uint32, uint64, int64 and enums */
     PROTOBUF_OPTIONAL, /* struct protobuf_optional: `optional uint64`, written also when it is 0 */
     PROTOBUF_BOOL,     /* bool */
-    PROTOBUF_BYTES,    /* struct slice */
+    PROTOBUF_BYTES,    /* struct slice; its data is not NULL if the field is present */
     PROTOBUF_STRING,   /* struct slice: UTF-8 */
+    PROTOBUF_REPEATED, /* uint64_t: the number of messages, for protobuf_next; it is not written */
 };
 
 struct protobuf_optional {
@@ -34,6 +35,7 @@ struct protobuf_field {
     uint32_t number;
     enum protobuf_kind kind;
     size_t offset;
+    const char *name;
 };
 
 /* Describes a message. `fields` must be sorted by field number. */
@@ -45,7 +47,7 @@ struct protobuf_message {
 /* Examples: PROTOBUF_FIELD(1, BYTES, put_request, key) and PROTOBUF_MESSAGE(put_request_fields). */
 #define PROTOBUF_FIELD(number, kind, type, member)                                                 \
     {                                                                                              \
-        number, PROTOBUF_##kind, offsetof(struct type, member)                                     \
+        number, PROTOBUF_##kind, offsetof(struct type, member), #member                            \
     }
 #define PROTOBUF_MESSAGE(fields)                                                                   \
     {                                                                                              \
@@ -60,5 +62,9 @@ bool protobuf_next(struct slice *rest, uint32_t number, struct slice *message);
 int protobuf_encode(const struct protobuf_message *m, const void *in, struct buf *out);
 /* Appends an already encoded message as field `number`. */
 int protobuf_nest(uint32_t number, struct slice message, struct buf *out);
+/* Appends a number in a form whose length does not depend on its value, so that the length of a
+ * message can be announced before its last fields are known. The field number must be below 16. */
+enum { PROTOBUF_PADDED_BYTES = 11 };
+int protobuf_put_padded(uint32_t number, uint64_t value, struct buf *out);
 
 #endif
