@@ -71,8 +71,9 @@ static void upgrade(void)
 static void forget_history(void)
 {
     kv_version newest = state_version(rig.state);
-    for (int i = 0; i < 1000 && state_header(rig.state)->history_bytes >
-                                    state_header(rig.state)->floor_bytes; i++) {
+    for (int i = 0;
+         i < 1000 && state_header(rig.state)->history_bytes > state_header(rig.state)->floor_bytes;
+         i++) {
         now_ms += 1000;
         apply((struct command){.op = COMMAND_TICK, .keep_ms = 1, .keep_bytes = 1});
     }
@@ -109,7 +110,8 @@ static void test_switch(void)
     flush();
     is_i64(store_file_number(&file, "PRAGMA user_version"), 2, "a new file has format 2");
     store_file_checkpoint(&file);
-    must(b->view(b->self, &before, NULL) == 0 && b->seek(b->self, slice_str("key"), false, true, NULL) == 0);
+    must(b->view(b->self, &before, NULL) == 0 &&
+         b->seek(b->self, slice_str("key"), false, true, NULL) == 0);
     upgrade();
     ok(kv_writer_wal_bytes(file.writer) < 12 * PAGE_BYTES, "the switch rewrites no rows");
     write_keys(1, 1000);
@@ -192,6 +194,16 @@ static void test_trimming(void)
            0, "nothing is left of the events");
     is_i64(store_file_number(&file, LARGE_VALUES), 2, "only the values of rows are left");
     is_whole("the trimmed file is whole");
+    write_keys(1, LARGE);
+    flush();
+    struct snapshot_info info;
+    struct backup_facts facts;
+    char path[4096];
+    must(snapshot_take(file.dir, 1, NULL, NULL, &info, NULL) == 0);
+    snprintf(path, sizeof(path), "%s/snapshot.%" PRIu64 ".db", file.path, info.index);
+    ok(info.bytes < 5 * LARGE && backup_prove(path, &facts, NULL) == 0 &&
+           digest_equal(facts.digest, file.digest),
+       "a snapshot omits its free pages, and is whole");
     end();
 }
 
