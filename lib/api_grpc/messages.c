@@ -224,7 +224,8 @@ static int encode_node(const struct grpc_exchange *x, const struct api_response 
                                          .last = n->last,
                                          .commit = n->commit,
                                          .applied = n->applied,
-                                         .keys = n->keys};
+                                         .keys = n->keys,
+                                         .index = response->index};
     (void)x;
     return protobuf_encode(&proto_node_info, &info, out);
 }

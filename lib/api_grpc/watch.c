@@ -119,7 +119,7 @@ static enum api_watch_demand flush(struct api_call *call, enum api_watch_flush w
     struct grpc_watch *g = (struct grpc_watch *)call;
     if (completed(g))
         end_events(g, false);
-    else if (why != API_WATCH_EVENTS && g->offset == 0)
+    else if (why != API_WATCH_EVENTS && g->offset == 0 && (g->initial || !g->open))
         send_progress(g);
     bool full = grpc_buffered(g->x.grpc) >= server_watch_share(&g->watch);
     return full ? API_WATCH_PAUSE : API_WATCH_MORE;

@@ -104,13 +104,23 @@ static void note_index(struct client *c, const struct wire_reply *wire)
         c->seen = wire->index;
 }
 
-/* Sends GET /livez to the current endpoint, with the times and the address of `like`. A node
+static void make_grpc(struct wire_request *request, struct slice message)
+{
+    request->method = "POST";
+    request->grpc = true;
+    request->body = message;
+    add_header(request, "Content-Type", "application/grpc");
+    add_header(request, "TE", "trailers");
+}
+
+/* Sends GET /livez, or GetNodeInfo, to the current endpoint, with the times and the address of `like`. A node
  * answers it at once in any state, with its RaftKV-Index. */
 static bool ask_livez(const struct client *c, struct wire *w, const struct wire_request *like,
                       struct wire_reply *wire)
 {
-    char url[LIMIT_URL_BYTES + sizeof("/livez")];
-    snprintf(url, sizeof(url), "%s/livez", c->endpoints[c->at].url);
+    static const char method[] = "/raftkv.v1.RaftKVService/GetNodeInfo", empty_message[5] = {0};
+    char url[LIMIT_URL_BYTES + sizeof(method)];
+    snprintf(url, sizeof(url), "%s%s", c->endpoints[c->at].url, c->grpc ? method : "/livez");
     struct wire_request request = {.method = "GET",
                                    .url = url,
                                    .send_again = true,
@@ -120,7 +130,11 @@ static bool ask_livez(const struct client *c, struct wire *w, const struct wire_
                                    .stop = c->stop,
                                    .argument = c->argument,
                                    .name = like->name};
+    if (c->grpc)
+        make_grpc(&request, slice_of(empty_message, sizeof(empty_message)));
     wire_exchange(w, &request, wire);
+    if (c->grpc)
+        grpc_told_index(wire);
     return wire->exchange.end == EXCHANGE_REPLIED;
 }
 
@@ -198,15 +212,12 @@ static void fill_grpc(struct trial *t, struct wire_request *request)
     struct client *c = t->c;
     bool session = call_has_session(t->call);
     char timeout[16];
-    const char *path = grpc_ask(t->call, c->consistency, session ? c->session : NULL,
-                                session ? c->seq : 0, &t->message);
-    request->method = "POST";
-    request->grpc = true;
-    request->body = slice_of(t->message.data, t->message.len);
+    const char *path =
+        grpc_ask(t->call, c->consistency, session ? c->session : NULL, session ? c->seq : 0,
+                 session && c->seq == 1 ? t->since : 0, &t->message);
+    make_grpc(request, slice_of(t->message.data, t->message.len));
     ASSERT(buf_printf(&t->url, "%s%s", c->endpoints[c->at].url, path) == 0);
     snprintf(timeout, sizeof(timeout), "%" PRIu32 "m", node_timeout_ms(request));
-    add_header(request, "Content-Type", "application/grpc");
-    add_header(request, "TE", "trailers");
     add_header(request, "grpc-timeout", timeout);
 }
 
@@ -229,8 +240,7 @@ static void fill_request(struct trial *t, struct wire_request *request)
 /* Whether the request opens a session, and no version is known for its RaftKV-Since yet. */
 static bool needs_since(const struct trial *t)
 {
-    return call_has_session(t->call) && t->c->seq == 1 && t->since == 0 && !t->maybe_applied &&
-           !t->c->grpc;
+    return call_has_session(t->call) && t->c->seq == 1 && t->since == 0 && !t->maybe_applied;
 }
 
 /* The host name is resolved first, because the time allowed for each node depends on how many

@@ -95,12 +95,14 @@ static const char *ask(const struct call *call, const char *consistency, struct 
 }
 
 const char *grpc_ask(const struct call *call, const char *consistency, const char *session,
-                     uint64_t seq, struct buf *body)
+                     uint64_t seq, uint64_t since, struct buf *body)
 {
     static const uint8_t frame[FRAME_BYTES];
     buf_clear(body);
     ASSERT(buf_append(body, frame, sizeof(frame)) == 0);
     const char *method = ask(call, consistency, slice_str(session ? session : ""), seq, body);
+    ASSERT(protobuf_encode(&proto_guards, &(struct proto_guards){.since = {since, since != 0}},
+                           body) == 0);
     size_t len = body->len - FRAME_BYTES;
     for (unsigned i = 0; i < 4; i++)
         body->data[1 + i] = (uint8_t)(len >> (24 - 8 * i));
@@ -225,6 +227,16 @@ static void tell_error(const struct call *call, struct wire_reply *reply, struct
     reply->exchange.status = err_http_status(e.code);
     buf_clear(json);
     ASSERT(api_error_encode(&e, json) == 0);
+}
+
+void grpc_told_index(struct wire_reply *reply)
+{
+    const struct slice body = reply->exchange.body;
+    struct proto_node_info info = {.index = 0};
+    reply->has_index = reply->grpc.status == STATUS_OK && body.len >= FRAME_BYTES &&
+                       protobuf_decode(slice_of(body.data + FRAME_BYTES, body.len - FRAME_BYTES),
+                                       &proto_node_info, &info, NULL) == 0;
+    reply->index = info.index;
 }
 
 void grpc_told(const struct call *call, struct wire_reply *reply, struct buf *json)

@@ -14,9 +14,11 @@
 #include "lib/client/wire_internal.h"
 
 /* Writes the framed request message into `body` and returns the method's path. `session` is the
- * client id for a write, and otherwise NULL. */
+ * client id for a write, and otherwise NULL. `since` is omitted if it is 0. */
 const char *grpc_ask(const struct call *call, const char *consistency, const char *session,
-                     uint64_t seq, struct buf *body);
+                     uint64_t seq, uint64_t since, struct buf *body);
+/* Takes the node's version from a reply to GetNodeInfo, if it has one. */
+void grpc_told_index(struct wire_reply *reply);
 /* Converts the status and body of `reply` to those of the HTTP API. The new body is stored in
  * `json`. */
 void grpc_told(const struct call *call, struct wire_reply *reply, struct buf *json);

@@ -80,7 +80,8 @@ static const struct protobuf_field node_info_fields[] = {
     PROTOBUF_FIELD(9, UINT, proto_node_info, last),
     PROTOBUF_FIELD(10, UINT, proto_node_info, commit),
     PROTOBUF_FIELD(11, UINT, proto_node_info, applied),
-    PROTOBUF_FIELD(12, UINT, proto_node_info, keys)};
+    PROTOBUF_FIELD(12, UINT, proto_node_info, keys),
+    PROTOBUF_FIELD(13, UINT, proto_node_info, index)};
 
 /* Item, Result and Event begin alike. */
 #define ITEM_FIELDS                                                                                \

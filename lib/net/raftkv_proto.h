@@ -144,7 +144,7 @@ struct proto_cluster {
 
 struct proto_node_info {
     struct slice name, id, version, state, leader;
-    uint64_t term, uptime_ms, last, commit, applied, keys;
+    uint64_t term, uptime_ms, last, commit, applied, keys, index;
     bool ready;
 };
 

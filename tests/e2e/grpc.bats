@@ -39,7 +39,33 @@ grpc_calls() { # WHAT ADDRESS…
     grpc_calls calls "${grpc[0]}"
 }
 
-@test "the example of README" {
+grpc_coordination() { # WHAT ARGUMENT…
+    PYTHONPATH=$BATS_TEST_TMPDIR /usr/bin/python3 -B "$REPO/tests/e2e/grpc_coordination.py" "$@"
+}
+
+@test "transactions, past versions, leases, locks, fences and watches, through every member" {
+    start_speaking node1 node2
+    grpc_coordination coordination "${grpc[@]}"
+}
+
+@test "bounds: a watch splits large versions, waits for its reader, and ends when it is cancelled" {
+    start_speaking node1
+    grpc_coordination flow "${grpc[0]}" "$(url_of node1)" "$(pid_of node1)"
+    wait_exit node1
+}
+
+@test "bounds: a transaction whose response finds no room is applied once" {
+    start_speaking node1
+    grpc_coordination no_room "${grpc[0]}"
+}
+
+@test "format 2 refuses the new calls, and an upgrade begins the history" {
+    options=(--data-format 2)
+    start_speaking node1
+    grpc_coordination upgrade "${grpc[0]}" "$(url_of node1)"
+}
+
+@test "the examples of README and raftkv-grpc(7)" {
     start_speaking node1
     cd "$BATS_TEST_TMPDIR"
     protoc --grpc_python_out=. --plugin=protoc-gen-grpc_python="$(command -v grpc_python_plugin)" -I "$REPO/lib/api_grpc" \
@@ -48,6 +74,9 @@ grpc_calls() { # WHAT ADDRESS…
     sed -n '/^```python$/,/^```$/p' "$REPO/README.md" | sed "/^\`\`\`/d; s/localhost:5051/${grpc[0]}/" >example.py
     run /usr/bin/python3 -B example.py
     assert_output "b'blue'"
+    sed -n '/^\.EX$/,/^\.EE$/p' "$REPO/man/raftkv-grpc.7" | sed "/^\.E/d; s/localhost:5051/${grpc[0]}/" >example.py
+    run /usr/bin/python3 -B example.py
+    assert_output $'PUT lock\nPUT runs\nDELETE lock'
 }
 
 @test "values up to the limit, and what is larger is refused" {

@@ -19,6 +19,15 @@ METHODS = {
     "Get": (pb.GetRequest, pb.GetResponse),
     "Delete": (pb.DeleteRequest, pb.DeleteResponse),
     "Scan": (pb.ScanRequest, pb.ScanResponse),
+    "Txn": (pb.TxnRequest, pb.TxnResponse),
+    "Add": (pb.AddRequest, pb.AddResponse),
+    "DeleteRange": (pb.DeleteRangeRequest, pb.DeleteRangeResponse),
+    "Watch": (pb.WatchRequest, pb.WatchResponse),
+    "LeaseGrant": (pb.LeaseGrantRequest, pb.LeaseResponse),
+    "LeaseRenew": (pb.LeaseRequest, pb.LeaseResponse),
+    "LeaseRevoke": (pb.LeaseRequest, pb.LeaseRevokeResponse),
+    "LeaseList": (pb.LeaseListRequest, pb.LeaseListResponse),
+    "LeaseShow": (pb.LeaseShowRequest, pb.LeaseShowResponse),
     "GetClusterStatus": (pb.Empty, pb.ClusterStatus),
     "GetNodeInfo": (pb.Empty, pb.NodeInfo),
 }
@@ -28,7 +37,7 @@ class Client:
     def __init__(self, address):
         self.channel = grpc.insecure_channel(address)
         self.stubs = {
-            name: self.channel.unary_unary(
+            name: (self.channel.unary_stream if name == "Watch" else self.channel.unary_unary)(
                 "/raftkv.v1.RaftKVService/" + name,
                 request_serializer=request.SerializeToString,
                 response_deserializer=response.FromString,
@@ -411,4 +420,5 @@ def once(killed, *addresses):
     assert failures
 
 
-globals()[sys.argv[1]](*sys.argv[2:])
+if __name__ == "__main__":
+    globals()[sys.argv[1]](*sys.argv[2:])

@@ -31,14 +31,17 @@ static void asks(void)
     struct call page = {.kind = CALL_READ, .scan = &scan};
     struct buf b;
     buf_init(&b, BYTES);
-    CHECK(strcmp(grpc_ask(&put, NULL, "me", 9, &b), "/raftkv.v1.RaftKVService/Put") == 0);
+    CHECK(strcmp(grpc_ask(&put, NULL, "me", 9, 41, &b), "/raftkv.v1.RaftKVService/Put") == 0);
+    struct proto_guards guards = {.fences = 0};
+    CHECK(protobuf_decode(framed(&b), &proto_guards, &guards, NULL) == 0 &&
+          guards.since.value == 41);
     REQUIRE(protobuf_decode(framed(&b), &proto_put_request, &q, NULL) == 0);
     CHECK(slice_compare(q.key, slice_str("k")) == 0 && slice_compare(q.value, slice_str("v")) == 0);
     CHECK(q.if_version.has && q.if_version.value == 7 && !q.if_absent && q.seq == 9);
     CHECK(slice_compare(q.client, slice_str("me")) == 0);
-    CHECK(strcmp(grpc_ask(&get, "stale", NULL, 0, &b), "/raftkv.v1.RaftKVService/Get") == 0);
-    CHECK(strcmp(grpc_ask(&delete, NULL, "me", 1, &b), "/raftkv.v1.RaftKVService/Delete") == 0);
-    CHECK(strcmp(grpc_ask(&page, "lease", NULL, 0, &b), "/raftkv.v1.RaftKVService/Scan") == 0);
+    CHECK(strcmp(grpc_ask(&get, "stale", NULL, 0, 0, &b), "/raftkv.v1.RaftKVService/Get") == 0);
+    CHECK(strcmp(grpc_ask(&delete, NULL, "me", 1, 0, &b), "/raftkv.v1.RaftKVService/Delete") == 0);
+    CHECK(strcmp(grpc_ask(&page, "lease", NULL, 0, 0, &b), "/raftkv.v1.RaftKVService/Scan") == 0);
     REQUIRE(protobuf_decode(framed(&b), &proto_scan_request, &scanned, NULL) == 0);
     CHECK(scanned.consistency == 2 && scanned.limit == 3 && scanned.prefix.len == 0);
     CHECK(slice_compare(scanned.cursor, slice_str("c")) == 0);
