@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "lib/api/steps.h"
-#include "lib/api_grpc/grpc_internal.h"
+#include "lib/api_grpc/methods.h"
 #include "lib/base/mem.h"
 #include "tests/fuzz/fuzz.h"
 
