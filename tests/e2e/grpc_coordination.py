@@ -262,7 +262,8 @@ def upgrade(address, url):
                          (kv.Put, dict(key=b"k", fences=[dict(key=b"f")])), (kv.Get, dict(key=b"k", at_now=True)),
                          (kv.LeaseList, {}), (kv.Scan, dict(count=True))):
         assert fails(Status.FAILED_PRECONDITION, call, **fields)["raftkv-error"] == "upgrade_pending"
-    urllib.request.urlopen(urllib.request.Request(url + "/upgrade", method="POST")).close()
+    request = urllib.request.Request(url + "/upgrade", b"{}", {"Content-Type": "application/json"})
+    urllib.request.urlopen(request).close()
     oldest = int(fails(Status.OUT_OF_RANGE, kv.Get, key=b"k", at=1)["raftkv-oldest"])
     assert kv.Get(key=b"k", at=oldest).version == old.version
     assert fails(Status.OUT_OF_RANGE, watch, from_version=1)["raftkv-oldest"] == str(oldest + 1)
