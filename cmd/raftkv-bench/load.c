@@ -25,7 +25,6 @@ enum {
     RATE_MAX = 10000000,
     LOCAL_MAX = 7,
     SCAN_DEFAULT = 100,
-    STAMP_BYTES = 24, /* leading bytes that make each value unique, as a history needs */
 };
 
 static const char *const consistency_words[] = {"linearizable", "lease", "stale", NULL};
@@ -34,14 +33,16 @@ static const char *const target_words[] = {"all", "leader", NULL};
 static const char *const arrivals_words[] = {"even", "poisson", NULL};
 static const char *const output_words[] = {"text", "json", NULL};
 static const char *const workload_words[] = {
-    "put", "get", "delete", "scan", "conditional", "mixed", "a", "b", "c", "d", "e", "f", NULL};
+    "put", "get", "delete", "scan", "conditional", "mixed", "a",    "b", "c",
+    "d",   "e",   "f",      "txn",  "counter",     "watch", "lock", NULL};
+static const char *const store_words[] = {"raftkv", "etcd", NULL};
 
 static const char *endpoints_text, *program_text, *ratio_text, *prefix_text, *keys_file;
 static const char *value_text = "100", *seed_text, *slo_text, *history_path;
 static const char *csv_path, *hdr_path, *html_path;
 static int consistency_word = -1, order_word = -1, target_word, arrivals_word, output_word;
-static int workload_word = 5;
-static uint64_t local, keys_count, preload, clients = 64, connections, threads = 1, rate;
+static int workload_word = 5, store_word;
+static uint64_t local, keys_count, preload, clients = 64, connections, threads = 1, rate, watchers;
 static uint64_t ramp_ms, warmup_ms, time_ms, count, timeout_ms = 5000, scan_max = SCAN_DEFAULT;
 
 static const struct opt options[] = {
@@ -78,6 +79,15 @@ static const struct opt options[] = {
         .fallback = "all",
     },
     {
+        .name = "store",
+        .type = OPT_WORD,
+        .value = &store_word,
+        .argument = "raftkv|etcd",
+        .help = "what the endpoints run; etcd takes the workloads put, txn, watch and lock",
+        .words = store_words,
+        .fallback = "raftkv",
+    },
+    {
         .name = "workload",
         .letter = 'w',
         .type = OPT_WORD,
@@ -96,6 +106,16 @@ static const struct opt options[] = {
         .fallback = "get=50,put=50",
     },
     {
+        .name = "watchers",
+        .type = OPT_UINT,
+        .value = &watchers,
+        .argument = "N",
+        .help = "number of watchers in the watch workload",
+        .min = 1,
+        .max = BENCH_CLIENTS_MAX,
+        .fallback = "1",
+    },
+    {
         .name = "keys",
         .type = OPT_UINT,
         .value = &keys_count,
@@ -103,7 +123,7 @@ static const struct opt options[] = {
         .help = "number of distinct keys",
         .min = 1,
         .max = KEYS_COUNT_MAX,
-        .fallback = "the value of --preload, or 10000",
+        .fallback = "the value of --preload, or 10000; 1 for lock",
     },
     {
         .name = "key-order",
@@ -336,11 +356,11 @@ static int parse_value(struct bench_options *o)
             &load_command,
             "--value-size: '%s' is neither a size N nor a range N..M of at most %d bytes",
             value_text, LIMIT_VALUE_BYTES_CEILING);
-    if (history_path && from < STAMP_BYTES)
+    if (history_path && from < BENCH_STAMP_BYTES)
         return command_usage(&load_command,
                              "--value-size: --history needs values of at least %d bytes, so that "
                              "each value is unique",
-                             STAMP_BYTES);
+                             BENCH_STAMP_BYTES);
     o->value_min = (uint32_t)from;
     o->value_max = (uint32_t)to;
     return 0;
@@ -365,11 +385,59 @@ static int parse_workload(struct bench_options *o)
     return 0;
 }
 
+static int parse_coordination(struct bench_options *o)
+{
+    const struct bench_workload *w = &o->workload;
+    bool locks = w->ratio[BENCH_LOCK] > 0, adds = w->ratio[BENCH_ADD] > 0;
+    const char *unfit = history_path                 ? "history"
+                        : keys_file                  ? "key-file"
+                        : preload && (locks || adds) ? "preload"
+                                                     : NULL;
+    o->watchers = !w->watched ? 0 : watchers ? (uint32_t)watchers : 1;
+    if (unfit && bench_workload_coordinates(w))
+        return command_usage(&load_command, "--%s cannot be used with workload %s", unfit, w->name);
+    if (watchers && !w->watched)
+        return command_usage(&load_command, "--watchers applies only to --workload watch");
+    if (w->watched && o->value_min < BENCH_STAMP_BYTES)
+        return command_usage(&load_command,
+                             "--value-size: workload watch needs values of at least %d bytes, "
+                             "which carry the time of the put",
+                             BENCH_STAMP_BYTES);
+    if (locks && keys_count > BENCH_LOCKS_MAX)
+        return command_usage(&load_command, "--keys: workload lock can use at most %d",
+                             BENCH_LOCKS_MAX);
+    return 0;
+}
+
+static int parse_store(struct bench_options *o)
+{
+    const struct bench_workload *w = &o->workload;
+    const char *unfit = history_path     ? "--history"
+                        : o->leader_only ? "--target leader"
+                        : connections    ? "--connections"
+                                         : NULL;
+    o->etcd = store_word == 1;
+    if (!o->etcd)
+        return 0;
+    if (!endpoints_text || strstr(endpoints_text, "https://"))
+        return command_usage(&load_command, "--store etcd needs --endpoints, without TLS");
+    if (unfit)
+        return command_usage(&load_command, "--store etcd cannot be used with %s", unfit);
+    if (strcmp(w->name, "put") == 0 || (bench_workload_coordinates(w) && w->ratio[BENCH_ADD] == 0))
+        return 0;
+    return command_usage(&load_command,
+                         "--store etcd takes the workloads put, txn, watch and lock, not %s",
+                         w->name);
+}
+
 static int parse_keys(struct bench_options *o)
 {
     o->preload = preload;
     o->keys = (struct keys_options){.order = o->workload.order, .file = keys_file};
-    o->keys.count = keys_count ? keys_count : preload ? preload : 10000;
+    o->keys.count = keys_count                      ? keys_count
+                    : preload                       ? preload
+                    : o->workload.ratio[BENCH_LOCK] ? 1
+                                                    : 10000;
     if (order_word >= 0)
         o->keys.order = (enum keys_order)order_word;
     if (keys_file && (keys_count || prefix_text))
@@ -385,7 +453,10 @@ static int parse_keys(struct bench_options *o)
     if (prefix_text && strlen(prefix_text) >= sizeof(prefix))
         return command_usage(&load_command, "--key-prefix must not be longer than %d bytes",
                              KEYS_PREFIX_BYTES - 1);
-    if (prefix_text || !history_path)
+    if (!prefix_text &&
+        bench_workload_coordinates(&o->workload)) /* a put must not overwrite a counter or a lock */
+        snprintf(prefix, sizeof(prefix), "bench-%s-", o->workload.name);
+    else if (prefix_text || !history_path)
         snprintf(prefix, sizeof(prefix), "%s", prefix_text ? prefix_text : "bench-");
     else /* a history assumes that its keys are absent at the start */
         snprintf(prefix, sizeof(prefix), "bench-%08x-", (unsigned)random_id());
@@ -491,8 +562,9 @@ static int parse_output(void)
 
 static int parse(struct bench_options *o)
 {
-    int (*const parts[])(struct bench_options *) = {parse_value, parse_workload, parse_keys,
-                                                    parse_load,  parse_cluster,  parse_tls};
+    int (*const parts[])(struct bench_options *) = {parse_value, parse_workload, parse_coordination,
+                                                    parse_keys,  parse_load,     parse_cluster,
+                                                    parse_store, parse_tls};
     int status = parse_output();
     memset(o, 0, sizeof(*o));
     o->history = history_path;

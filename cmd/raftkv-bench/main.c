@@ -7,7 +7,8 @@
 static const struct program_command *const commands[] = {&compare_command, NULL};
 
 static const char footer[] =
-    "Workloads: put, get, delete, scan, conditional, mixed, and YCSB's workloads a to f.\n"
+    "Workloads: put, get, delete, scan, conditional, mixed, YCSB's workloads a to f, txn,\n"
+    "counter, watch and lock.\n"
     "Exit codes: 0 the measurement finished and every objective was met; 2 usage; 4 the\n"
     "cluster is unavailable, or no request was answered; 6 not authorised; 9 an objective\n"
     "of --slo was violated; 10 an objective was inconclusive, or the load ended early; 70\n"

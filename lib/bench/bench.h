@@ -31,6 +31,8 @@
 enum {
     BENCH_THREADS_MAX = 64,
     BENCH_CLIENTS_MAX = 20000,
+    BENCH_LOCKS_MAX = 100000, /* keys of the workload lock */
+    BENCH_STAMP_BYTES = 24,   /* leading bytes that make each value unique */
     BENCH_TEXT_BYTES = 256,
 };
 
@@ -46,6 +48,7 @@ struct bench_options {
     const char *endpoints;    /* comma-separated URLs; NULL: start local nodes */
     uint32_t local;           /* number of local nodes */
     const char *node_program; /* path of raftkv-node, for local nodes */
+    bool etcd;                /* the endpoints are those of etcd */
     bool leader_only;         /* send all requests to the leader instead of spreading them */
     const char *consistency;  /* read consistency; NULL: the node's default */
     struct bench_workload workload;
@@ -54,7 +57,8 @@ struct bench_options {
     uint32_t value_min, value_max; /* bytes */
     uint32_t scan_max;             /* a scan requests between 1 and this many items */
     uint32_t clients, connections, threads;
-    double rate; /* total operations per second; 0: closed loop */
+    uint32_t watchers; /* streams that follow the key prefix; 0 unless the workload is watched */
+    double rate;       /* total operations per second; 0: closed loop */
     enum arrivals_kind arrivals;
     uint64_t ramp_ms, warmup_ms, time_ms; /* time_ms 0: run until `count` is reached */
     uint64_t count;                       /* operation limit, including the warm-up; 0: none */

@@ -29,15 +29,19 @@ struct targets {
 };
 
 /* Fills `t` from the cluster's status. Returns ERR_UNREACHABLE or ERR_NO_LEADER if no node is
- * serving, and ERR_UNREACHABLE if the fleet was interrupted. */
-int targets_find(struct targets *t, const char *endpoints, bool leader_only, struct fleet *fleet,
-                 struct err *err);
+ * serving, and ERR_UNREACHABLE if the fleet was interrupted. The endpoints of etcd are taken as they are. */
+int targets_find(struct targets *t, const char *endpoints, const struct bench_options *o,
+                 struct fleet *fleet, struct err *err);
 void targets_follow(struct targets *t, const char *leader); /* `leader` comes from a response */
 /* Keeps the reason why a TLS handshake with a target failed, unless one is known already. */
 void targets_note_tls(struct targets *t, unsigned target, const char *why);
 unsigned targets_first(const struct targets *t, uint32_t client);
 /* Returns the target to use after a request to `failed` has failed. */
 unsigned targets_next(struct targets *t, unsigned failed);
+
+struct bench_lock {
+    _Atomic uint64_t released_us; /* when its last release was sent */
+};
 
 /* One phase of the load with all its threads: either the preload or the measurement. */
 struct phase {
@@ -60,6 +64,13 @@ struct phase {
     _Atomic unsigned threads_running;
     atomic_bool stop; /* start no more requests, and abandon those in flight */
     struct worker *workers;
+    const struct dialect
+        *dialect; /* for the operations of coordination.c; NULL: client.c has them all */
+    struct bench_lock *locks; /* one for each key, in the workload lock */
+    bool watched;
+    uint32_t mark;                    /* in the stamps of this phase's values */
+    _Atomic uint64_t written;         /* puts of the measured period that were acknowledged */
+    _Atomic unsigned threads_writing; /* while this is not 0, `written` may grow */
 };
 
 /* Starts options->threads threads, which exit when their work is done. The phase's clock starts
@@ -92,6 +103,8 @@ struct worker {
     struct channel *channel;
     struct bench_client *clients;
     unsigned client_count;
+    struct bench_watcher *watchers;
+    unsigned watcher_count;
     struct bench_client **idle; /* ring of free clients, with capacity client_count */
     unsigned idle_first, idle_count;
     struct bench_client *paused, **paused_end; /* ordered by the end of their pauses */
@@ -108,6 +121,9 @@ struct worker {
     struct bench_stats_second second;
     struct bench_stats stats;
 };
+
+/* The requests of coordination.c and watchers.c. */
+enum step { STEP_PUT, STEP_TXN, STEP_ADD, STEP_GRANT, STEP_ACQUIRE, STEP_RELEASE };
 
 struct bench_client {
     struct worker *worker;
@@ -127,6 +143,11 @@ struct bench_client {
     uint64_t values;  /* values generated so far */
     uint32_t process; /* process number in the history */
     bool open;        /* the history has an invocation without a return */
+    /* For coordination.c. There, `version` is that of the client's own key, or of its lock. */
+    enum step step;
+    struct buf own_key; /* the key in a transaction's condition, or the key that etcd gave a lock */
+    struct buf body;
+    uint64_t lease, granted_us;
 };
 
 void bench_client_init(struct bench_client *c, struct worker *w, uint32_t number);
@@ -142,6 +163,38 @@ void bench_client_give_up(struct bench_client *c);
  * its next operation. */
 void worker_ended(struct worker *w, struct bench_client *c, struct bench_stats_end *end,
                   bool pause);
+
+/* Counts an operation that no client performs, and that ends now. */
+void worker_count(struct worker *w, uint64_t begun_us, struct bench_stats_end *end);
+void bench_client_make_value(struct bench_client *c);
+/* Ends the client's operation, and moves the client to another node if it has failed. */
+void bench_client_end(struct bench_client *c, struct bench_stats_end *end);
+
+/* ---- transactions, counters, watches and locks ---- */
+
+/* How a store is asked for each step (dialect_raftkv.c and dialect_etcd.c). */
+struct dialect {
+    bool locks_need_lease; /* STEP_GRANT precedes STEP_ACQUIRE */
+    /* Fills in the request for c->step, apart from its node. It may point to c->path and c->body. */
+    void (*ask)(struct bench_client *c, struct channel_request *request);
+    /* Classifies the response, and keeps in the client what later steps need. */
+    void (*read)(struct bench_client *c, const struct channel_reply *reply,
+                 struct bench_stats_end *end);
+    /* Fills in the request for a stream of the puts under the prefix. It may point to `space`. */
+    void (*ask_watch)(struct slice prefix, struct buf *space, struct channel_request *request);
+};
+extern const struct dialect dialect_raftkv, dialect_etcd;
+enum { LOCK_TTL_S = 15 };
+
+void coordination_begin(struct bench_client *c);
+void coordination_reply(struct bench_client *c, const struct channel_reply *reply);
+
+/* Returns when all of the thread's watches have begun, or one has failed to. */
+int watchers_start(struct worker *w, unsigned count, struct err *err);
+/* Writes the stamp by which watchers recognise the value, and know when its put began. */
+void watchers_stamp(struct bench_client *c);
+/* Waits for the events that are still due, and counts those that do not come as errors. */
+void watchers_finish(struct worker *w);
 
 /* Classifies a response as an answer, an error, or a write with an unknown outcome. */
 void outcome_of(enum bench_op op, bool writing, const struct channel_reply *reply,

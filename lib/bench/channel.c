@@ -36,6 +36,8 @@ struct channel_call {
     struct channel_call *next; /* list of all calls */
     CURL *easy;
     void *owner;
+    channel_done *done;
+    channel_bytes *bytes; /* NULL unless the call is a stream */
     struct buf body;
     struct channel_reply reply;
     enum channel_method method; /* the handle's current method */
@@ -161,6 +163,12 @@ static void act_on(struct channel *c, const struct epoll_event *e)
 static size_t on_body(char *data, size_t size, size_t count, void *argument)
 {
     struct channel_call *call = argument;
+    long status = 0;
+    if (call->bytes && curl_easy_getinfo(call->easy, CURLINFO_RESPONSE_CODE, &status) == CURLE_OK &&
+        status == 200) {
+        call->bytes(call->owner, slice_of(data, size * count));
+        return size * count;
+    }
     return buf_append(&call->body, data, size * count) == 0 ? size * count : 0;
 }
 
@@ -200,6 +208,8 @@ static size_t on_header(char *line, size_t size, size_t count, void *argument)
         } else if (len > 14 && strncasecmp(line + 7, "Leader:", 7) == 0) {
             take_leader(call, line + 14, len - 14);
         }
+    } else if (len > 12 && strncasecmp(line, "grpc-status:", 12) == 0) {
+        call->reply.grpc_ok = number_in(line + 12) == 0;
     }
     return len;
 }
@@ -235,6 +245,7 @@ struct channel_call *channel_call_new(struct channel *c, void *owner)
     struct channel_call *call = mem_zalloc(sizeof(*call));
     call->channel = c;
     call->owner = owner;
+    call->done = c->options.done;
     call->first = true;
     call->easy = curl_usual_easy(&(struct curl_usual_receiver){.self = call,
                                                                .sending = on_sending,
@@ -250,6 +261,21 @@ struct channel_call *channel_call_new(struct channel *c, void *owner)
     return call;
 }
 
+struct channel_call *channel_stream_new(struct channel *c, void *owner, channel_bytes *bytes,
+                                        channel_done *done)
+{
+    struct channel_call *call = channel_call_new(c, owner);
+    call->bytes = bytes;
+    call->done = done;
+    curl_easy_setopt(call->easy, CURLOPT_TIMEOUT_MS, 0L);
+    return call;
+}
+
+static bool has_body(enum channel_method method)
+{
+    return method == CHANNEL_PUT || method == CHANNEL_POST;
+}
+
 /* Returns as few headers as possible, because libcurl scans the list a dozen times per request
  * and formats it byte by byte. An entry "Name:" suppresses a header that libcurl would add. */
 static struct curl_slist *usual_headers(const struct channel *c, bool body)
@@ -259,8 +285,11 @@ static struct curl_slist *usual_headers(const struct channel *c, bool body)
         list = curl_usual_append(list, c->cluster_line);
     if (body) {
         list = curl_usual_append(list, "Expect:");
-        list = curl_usual_append(list, "Content-Type:");
+        list = curl_usual_append(list, c->options.grpc ? "Content-Type: application/grpc"
+                                                       : "Content-Type:");
     }
+    if (c->options.grpc)
+        list = curl_usual_append(list, "TE: trailers");
     return list;
 }
 
@@ -279,10 +308,10 @@ static void set_method(struct channel_call *call, enum channel_method method)
         return;
     CURL *e = call->easy;
     call->method = method;
-    curl_easy_setopt(e, CURLOPT_HTTPHEADER, call->channel->headers[method == CHANNEL_PUT]);
-    if (method == CHANNEL_PUT) {
+    curl_easy_setopt(e, CURLOPT_HTTPHEADER, call->channel->headers[has_body(method)]);
+    if (has_body(method)) {
         curl_easy_setopt(e, CURLOPT_POST, 1L); /* POST mode takes the body from memory */
-        curl_easy_setopt(e, CURLOPT_CUSTOMREQUEST, "PUT");
+        curl_easy_setopt(e, CURLOPT_CUSTOMREQUEST, method == CHANNEL_PUT ? "PUT" : NULL);
         return;
     }
     curl_easy_setopt(e, CURLOPT_HTTPGET, 1L);
@@ -294,7 +323,7 @@ static void set_condition(struct channel_call *call, const char *condition)
     if (!condition && !call->headers)
         return;
     struct curl_slist *old = call->headers;
-    bool body = call->method == CHANNEL_PUT;
+    bool body = has_body(call->method);
     call->headers =
         condition ? curl_usual_append(usual_headers(call->channel, body), condition) : NULL;
     curl_easy_setopt(call->easy, CURLOPT_HTTPHEADER,
@@ -316,15 +345,29 @@ static void set_fresh(struct channel_call *call)
     call->fresh = fresh;
 }
 
+/* libcurl before 8.0 cannot reuse a connection for a request that asks for HTTP/2 by prior knowledge
+ * (https://github.com/curl/curl/issues/10634). Only a request that opens its connection asks for that,
+ * and a call opens a new one after a failure. */
+static void set_http2(struct channel_call *call)
+{
+    call->fresh |= call->reply.code != 0 || call->reply.status != 200;
+    curl_easy_setopt(call->easy, CURLOPT_FRESH_CONNECT, call->fresh ? 1L : 0L);
+    curl_easy_setopt(call->easy, CURLOPT_HTTP_VERSION,
+                     call->fresh ? (long)CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE
+                                 : (long)CURL_HTTP_VERSION_2_0);
+}
+
 void channel_send(struct channel_call *call, const struct channel_request *request)
 {
     struct channel *c = call->channel;
     CURL *e = call->easy;
     set_fresh(call);
+    if (c->options.grpc)
+        set_http2(call);
     set_node(call, request->node);
     set_method(call, request->method);
     set_condition(call, request->condition);
-    if (request->method == CHANNEL_PUT) {
+    if (has_body(request->method)) {
         curl_easy_setopt(e, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)request->body.len);
         curl_easy_setopt(e, CURLOPT_POSTFIELDS,
                          request->body.len ? request->body.data : (const uint8_t *)"");
@@ -335,7 +378,7 @@ void channel_send(struct channel_call *call, const struct channel_request *reque
     call->sendings = 0;
     CURLMcode code = curl_multi_add_handle(c->multi, e);
     ASSERT(code == CURLM_OK);
-    c->pending++;
+    c->pending += !call->bytes;
     c->due_us = 0;
 }
 
@@ -359,8 +402,8 @@ static void finish(struct channel_call *call, CURLcode code)
     }
     r->body = slice_of(call->body.data, call->body.len);
     curl_multi_remove_handle(c->multi, call->easy);
-    c->pending--;
-    c->options.done(call->owner, r);
+    c->pending -= !call->bytes;
+    call->done(call->owner, r);
 }
 
 static void hand_out(struct channel *c)

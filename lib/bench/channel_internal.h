@@ -24,13 +24,13 @@
 struct channel;
 struct channel_call; /* belongs to one client, and has one request at a time */
 
-enum channel_method { CHANNEL_GET, CHANNEL_PUT, CHANNEL_DELETE };
+enum channel_method { CHANNEL_GET, CHANNEL_PUT, CHANNEL_DELETE, CHANNEL_POST };
 
 struct channel_request {
     enum channel_method method;
     const char *node;      /* SCHEME://HOST:PORT; copied */
     const char *target;    /* path and query; copied */
-    struct slice body;     /* body of a PUT; borrowed until the response */
+    struct slice body;     /* body of a PUT or POST; borrowed until the response */
     const char *condition; /* a header such as "If-Match: \"7\"", or NULL; copied */
 };
 
@@ -43,6 +43,7 @@ struct channel_reply {
     int status;
     struct slice body;
     bool from_node; /* the response has a RaftKV-Node header */
+    bool grpc_ok;   /* the response has grpc-status 0 */
     bool has_version, has_index;
     uint64_t version, index;
     char leader[LIMIT_NAME_BYTES + 1]; /* empty if the response names no leader */
@@ -53,6 +54,7 @@ typedef void channel_done(void *owner, const struct channel_reply *reply);
 struct channel_options {
     unsigned connections; /* maximum number of connections */
     uint32_t timeout_ms;
+    bool grpc; /* the requests are gRPC calls, whose bodies the caller frames */
     /* The cluster id to send with each request; copied. None is sent if this is NULL or empty. */
     const char *cluster;
     channel_done *done; /* called from channel_turn for every finished request */
@@ -61,6 +63,11 @@ struct channel_options {
 int channel_new(const struct channel_options *options, struct channel **out, struct err *err);
 void channel_free(struct channel *c); /* also frees its calls, and drops requests in flight */
 struct channel_call *channel_call_new(struct channel *c, void *owner);
+/* Makes a call whose response has no time limit, and is passed to `bytes` as it arrives. It ends with
+ * its own `done`, and does not count as pending. */
+typedef void channel_bytes(void *owner, struct slice bytes);
+struct channel_call *channel_stream_new(struct channel *c, void *owner, channel_bytes *bytes,
+                                        channel_done *done);
 void channel_send(struct channel_call *call, const struct channel_request *request);
 unsigned channel_pending(const struct channel *c);
 /* Sends pending requests, waits for events until `until_us` at the latest (CLOCK_BOOTTIME; 0

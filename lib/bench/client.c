@@ -19,7 +19,6 @@
 enum {
     PATH_BYTES_MAX = 6 * LIMIT_KEY_BYTES + 256,
     CONDITION_BYTES = 64,
-    STAMP_BYTES = 24, /* leading bytes that make each value unique */
     READ_BYTES_MAX = LIMIT_VALUE_BYTES_CEILING,
 };
 
@@ -36,6 +35,8 @@ void bench_client_init(struct bench_client *c, struct worker *w, uint32_t number
     buf_init(&c->key, LIMIT_KEY_BYTES + 16);
     buf_init(&c->path, PATH_BYTES_MAX);
     buf_init(&c->read, READ_BYTES_MAX);
+    buf_init(&c->own_key, 2 * LIMIT_KEY_BYTES);
+    buf_init(&c->body, o->value_max * 2 + 8 * PATH_BYTES_MAX);
     buf_init(&c->value, o->value_max);
     ASSERT(buf_reserve(&c->value, o->value_max) == 0);
     prng_fill(&w->prng, c->value.data, o->value_max);
@@ -51,6 +52,8 @@ void bench_client_release(struct bench_client *c)
     buf_release(&c->path);
     buf_release(&c->read);
     buf_release(&c->value);
+    buf_release(&c->own_key);
+    buf_release(&c->body);
 }
 
 /* ---- the history ---- */
@@ -163,14 +166,14 @@ static void make_key_path(struct bench_client *c, bool read)
 }
 
 /* Makes the value unique by overwriting its first bytes with the client's number and a counter. */
-static void make_value(struct bench_client *c)
+void bench_client_make_value(struct bench_client *c)
 {
     const struct bench_options *o = c->worker->phase->options;
-    char stamp[STAMP_BYTES + 1];
+    char stamp[BENCH_STAMP_BYTES + 1];
     size_t len = o->value_min + prng_below(&c->worker->prng, o->value_max - o->value_min + 1);
     snprintf(stamp, sizeof(stamp), "%07" PRIx32 "-%015" PRIx64 "-", c->number & 0xfffffff,
              c->values++ & 0xfffffffffffffff);
-    memcpy(c->value.data, stamp, len < STAMP_BYTES ? len : STAMP_BYTES);
+    memcpy(c->value.data, stamp, len < BENCH_STAMP_BYTES ? len : BENCH_STAMP_BYTES);
     c->value.len = len;
 }
 
@@ -190,12 +193,16 @@ static void begin_request(struct bench_client *c)
 {
     static const enum channel_method methods[BENCH_OPS] = {CHANNEL_PUT, CHANNEL_GET, CHANNEL_DELETE,
                                                            CHANNEL_GET, CHANNEL_GET};
+    if (c->worker->phase->dialect) {
+        coordination_begin(c);
+        return;
+    }
     if (c->op == BENCH_SCAN)
         make_scan_path(c);
     else
         make_key_path(c, methods[c->op] == CHANNEL_GET);
     if (c->op == BENCH_PUT)
-        make_value(c);
+        bench_client_make_value(c);
     send_request(c, methods[c->op], NULL);
 }
 
@@ -227,12 +234,12 @@ static void send_conditional(struct bench_client *c, const struct channel_reply 
     c->version = reply->version;
     if (c->found)
         snprintf(condition, sizeof(condition), "If-Match: \"%" PRIu64 "\"", c->version);
-    make_value(c);
+    bench_client_make_value(c);
     make_key_path(c, false);
     send_request(c, CHANNEL_PUT, condition);
 }
 
-static void end_operation(struct bench_client *c, struct bench_stats_end *end)
+void bench_client_end(struct bench_client *c, struct bench_stats_end *end)
 {
     bool failed = end->code != 0;
     end->latency_us = clock_now_us() - c->begun_us;
@@ -246,11 +253,15 @@ void bench_client_reply(void *client, const struct channel_reply *reply)
     struct bench_client *c = client;
     bool writing = bench_op_writes(c->op) && (c->op != BENCH_CONDITIONAL || c->writing);
     struct bench_stats_end end = {.op = c->op, .begun = true};
-    outcome_of(c->op, writing, reply, &end);
     if (reply->tls_failure)
         targets_note_tls(c->worker->phase->targets, c->target, reply->tls_failure);
     if (c->worker->phase->targets->leader_only && reply->leader[0])
         targets_follow(c->worker->phase->targets, reply->leader);
+    if (c->worker->phase->dialect) {
+        coordination_reply(c, reply);
+        return;
+    }
+    outcome_of(c->op, writing, reply, &end);
     if (c->worker->phase->recorder && !writing) {
         buf_clear(&c->read);
         if (buf_append(&c->read, reply->body.data, reply->body.len) != 0)
@@ -262,7 +273,7 @@ void bench_client_reply(void *client, const struct channel_reply *reply)
         send_conditional(c, reply);
         return;
     }
-    end_operation(c, &end);
+    bench_client_end(c, &end);
 }
 
 void bench_client_give_up(struct bench_client *c)
@@ -271,5 +282,5 @@ void bench_client_give_up(struct bench_client *c)
     struct bench_stats_end end = {
         .op = c->op, .begun = true, .code = ERR_UNKNOWN, .unknown = writing};
     record_return(c, &end, NULL);
-    end_operation(c, &end);
+    bench_client_end(c, &end);
 }

@@ -22,7 +22,7 @@ enum compare_figure {
     COMPARE_STATS
 };
 
-enum { COMPARE_SETTINGS = 11, COMPARE_SETTING_BYTES = 64 };
+enum { COMPARE_SETTINGS = 13, COMPARE_SETTING_BYTES = 64 };
 
 struct compare_side {
     bool is_result;

@@ -30,7 +30,8 @@ void outcome_of(enum bench_op op, bool writing, const struct channel_reply *repl
     end->code = error.code;
     end->unknown = writing && error.outcome != OUTCOME_NOT_APPLIED;
     end->absent = error.code == ERR_NOT_FOUND && (op == BENCH_GET || op == BENCH_CONDITIONAL);
-    end->unmet = error.code == ERR_PRECONDITION_FAILED && op == BENCH_CONDITIONAL;
+    end->unmet =
+        error.code == ERR_PRECONDITION_FAILED && (op == BENCH_CONDITIONAL || op == BENCH_LOCK);
     if (end->absent || end->unmet) {
         end->code = 0;
         end->unknown = false;

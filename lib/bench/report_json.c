@@ -26,7 +26,7 @@ static void put_options(FILE *out, const struct bench_options *o)
     static const char *const orders[] = {"uniform", "zipfian", "sequential", "latest"};
     put_text(out, "workload", o->workload.name);
     fputs(",\"ratio\":{", out);
-    for (unsigned op = 0; op < BENCH_OPS; op++)
+    for (unsigned op = 0; op < BENCH_MIXED_OPS; op++)
         fprintf(out, "\"%s\":%u,", bench_stats_op_name(op), o->workload.ratio[op]);
     fprintf(out, "\"insert\":%u},", o->workload.inserts);
     fprintf(out, "\"keys\":%" PRIu64 ",\"key_order\":\"%s\",", o->keys.count,
@@ -43,6 +43,8 @@ static void put_options(FILE *out, const struct bench_options *o)
             o->ramp_ms, o->warmup_ms, o->timeout_ms, o->seed);
     fprintf(out, "\"local\":%" PRIu32 ",\"target\":\"%s\",", o->local,
             o->leader_only ? "leader" : "all");
+    fprintf(out, "\"store\":\"%s\",\"watchers\":%" PRIu32 ",", o->etcd ? "etcd" : "raftkv",
+            o->watchers);
     put_text(out, "consistency", o->consistency ? o->consistency : "node");
 }
 

@@ -30,6 +30,10 @@ void report_load(FILE *out, const struct bench_options *o)
         fputs("closed loop", out);
     fprintf(out, ", %" PRIu32 " clients, %" PRIu32 " connections, %" PRIu32 " thread%s", o->clients,
             o->connections, o->threads, o->threads > 1 ? "s" : "");
+    if (o->watchers > 0)
+        fprintf(out, ", %" PRIu32 " watcher%s", o->watchers, o->watchers > 1 ? "s" : "");
+    if (o->etcd)
+        fputs("; etcd", out);
     if (o->local)
         fprintf(out, "; %" PRIu32 " local node%s", o->local, o->local > 1 ? "s" : "");
     fprintf(out, "; %s, read consistency %s; seed %" PRIu64,
@@ -110,10 +114,11 @@ static void print_answers(FILE *out, const struct bench_result *r, struct bench_
         fprintf(out, "absent         %" PRIu64 " reads found that the key does not exist\n",
                 f->absent);
     if (f->unmet > 0)
-        fprintf(out,
-                "unmet          %" PRIu64
-                " conditional writes were rejected because another client wrote the key first\n",
-                f->unmet);
+        fprintf(
+            out, "unmet          %" PRIu64 " %s\n", f->unmet,
+            r->options->workload.ratio[BENCH_LOCK] > 0
+                ? "locks were not granted in time"
+                : "conditional writes were rejected because another client wrote the key first");
 }
 
 static const char *limit_text(const struct bench_report *b)

@@ -68,9 +68,9 @@ static int find_targets(struct bench *b, struct err *err)
     struct buf urls;
     buf_init(&urls, (size_t)FLEET_NODES_MAX * (LIMIT_URL_BYTES + 1));
     if (o->endpoints)
-        return targets_find(&b->targets, o->endpoints, o->leader_only, &b->fleet, err);
+        return targets_find(&b->targets, o->endpoints, o, &b->fleet, err);
     fleet_urls(&b->fleet, 0, false, &urls);
-    int code = targets_find(&b->targets, (const char *)urls.data, o->leader_only, &b->fleet, err);
+    int code = targets_find(&b->targets, (const char *)urls.data, o, &b->fleet, err);
     buf_release(&urls);
     return code;
 }
@@ -186,6 +186,12 @@ static int run_phase(struct bench *b, struct phase *p, struct phase_sum *sum, st
     p->targets = &b->targets;
     p->keys = &b->keys;
     p->recorder = b->recording ? &b->recorder : NULL;
+    p->watched = p->workload->watched;
+    p->mark = (uint32_t)random_id();
+    if (b->options->etcd)
+        p->dialect = &dialect_etcd;
+    else if (bench_workload_coordinates(p->workload))
+        p->dialect = &dialect_raftkv;
     atomic_store(&b->keys.next, 0);
     int code = phase_start(p, err);
     if (code != 0)
@@ -280,9 +286,12 @@ static int measure(struct bench *b, struct err *err)
                       .warmup_us = o->warmup_ms * 1000,
                       .time_us = o->time_ms * 1000};
     struct phase_sum *sum = mem_alloc(sizeof(*sum));
+    if (o->workload.ratio[BENCH_LOCK] > 0)
+        p.locks = mem_calloc(b->keys.options.count, sizeof(*p.locks));
     int code = run_phase(b, &p, sum, err);
     if (code == 0)
         sum_up(b, &p, sum);
+    mem_free(p.locks);
     mem_free(sum);
     return code;
 }

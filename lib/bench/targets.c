@@ -49,18 +49,21 @@ static int ask(struct targets *t, struct client *c, struct err *err)
     return code;
 }
 
-int targets_find(struct targets *t, const char *endpoints, bool leader_only, struct fleet *fleet,
-                 struct err *err)
+int targets_find(struct targets *t, const char *endpoints, const struct bench_options *o,
+                 struct fleet *fleet, struct err *err)
 {
     struct client_options options = {
         .endpoints = endpoints, .timeout_ms = ASK_MS, .stop = fleet_interrupted, .argument = fleet};
     struct client *c;
     memset(t, 0, sizeof(*t));
-    t->leader_only = leader_only;
+    t->leader_only = o->leader_only;
     int code = client_new(&options, &c, err);
     if (code != 0)
         return code;
-    code = ask(t, c, err);
+    if (o->etcd)
+        take_endpoints(t, c);
+    else
+        code = ask(t, c, err);
     client_free(c);
     if (code != 0 && fleet_interrupted(fleet))
         code = err_set(err, ERR_UNREACHABLE, "interrupted");

@@ -61,6 +61,13 @@ static void count(struct worker *w, uint64_t begun_us, uint64_t ended_us,
         w->excluded++;
 }
 
+void worker_count(struct worker *w, uint64_t begun_us, struct bench_stats_end *end)
+{
+    uint64_t now_us = clock_now_us();
+    end->latency_us = now_us - begun_us;
+    count(w, begun_us, now_us, end);
+}
+
 /* Adds the part of a request's duration that lies within the measured period. */
 static void count_under_way(struct worker *w, uint64_t begun_us, uint64_t ended_us)
 {
@@ -116,6 +123,8 @@ void worker_ended(struct worker *w, struct bench_client *c, struct bench_stats_e
         w->answered_us = now_us;
     count(w, c->begun_us, now_us, end);
     count_under_way(w, c->begun_us, now_us);
+    if (w->phase->watched && end->code == 0 && !end->early)
+        atomic_fetch_add(&w->phase->written, 1);
     if (pause)
         rest(w, c, now_us + (w->phase->preload ? AGAIN_US : PAUSE_US));
     else
@@ -287,6 +296,8 @@ static void *run_worker(void *argument)
     struct phase *p = w->phase;
     run_load(w);
     give_up(w);
+    atomic_fetch_sub(&p->threads_writing, 1);
+    watchers_finish(w);
     uint64_t now_us = clock_now_us(), last_us = atomic_load(&p->last_us);
     while (last_us < now_us && !atomic_compare_exchange_weak(&p->last_us, &last_us, now_us))
         continue;
@@ -307,7 +318,9 @@ static int worker_start(struct worker *w, struct phase *p, unsigned number, uint
 {
     const struct bench_options *o = p->options;
     unsigned connections = share(o->connections, number, o->threads);
-    struct channel_options options = {.connections = connections ? connections : 1,
+    unsigned watchers = p->watched ? share(o->watchers, number, o->threads) : 0;
+    struct channel_options options = {.connections = (connections ? connections : 1) + watchers,
+                                      .grpc = o->etcd,
                                       .timeout_ms = o->timeout_ms,
                                       .cluster = p->targets->cluster,
                                       .done = bench_client_reply};
@@ -328,7 +341,7 @@ static int worker_start(struct worker *w, struct phase *p, unsigned number, uint
     w->idle = mem_calloc(w->client_count, sizeof(w->idle[0]));
     for (unsigned i = 0; i < w->client_count; i++)
         bench_client_init(&w->clients[i], w, (*client)++);
-    return 0;
+    return watchers_start(w, watchers, err);
 }
 
 static void worker_release(struct worker *w)
@@ -336,6 +349,7 @@ static void worker_release(struct worker *w)
     for (unsigned i = 0; i < w->client_count; i++)
         bench_client_release(&w->clients[i]);
     channel_free(w->channel);
+    mem_free(w->watchers);
     mem_free(w->clients);
     mem_free(w->idle);
     pthread_mutex_destroy(&w->lock);
@@ -353,6 +367,7 @@ int phase_start(struct phase *p, struct err *err)
     unsigned threads = p->options->threads, made = 0;
     uint32_t client = 0;
     int code = 0;
+    p->threads_writing = threads;
     p->workers = mem_calloc(threads, sizeof(p->workers[0]));
     for (; code == 0 && made < threads; made++)
         code = worker_start(&p->workers[made], p, made, &client, err);

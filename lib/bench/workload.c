@@ -8,34 +8,61 @@
 
 enum { PARTS_MAX = 1000000, WORD_BYTES = 64 };
 
-static const char *const op_names[BENCH_OPS] = {"put", "get", "delete", "scan", "conditional"};
+static const char *const op_names[BENCH_OPS] = {"put", "get", "delete", "scan", "conditional",
+                                                "txn", "add", "watch",  "lock", "handover"};
 
 static const struct bench_workload workloads[] = {
-    {"put", "puts", KEYS_UNIFORM, {[BENCH_PUT] = 1}, 0},
-    {"get", "gets", KEYS_UNIFORM, {[BENCH_GET] = 1}, 0},
-    {"delete", "deletes", KEYS_SEQUENTIAL, {[BENCH_DELETE] = 1}, 0},
-    {"scan", "range scans from a start key", KEYS_UNIFORM, {[BENCH_SCAN] = 1}, 0},
+    {"put", "puts", KEYS_UNIFORM, {[BENCH_PUT] = 1}, 0, false},
+    {"get", "gets", KEYS_UNIFORM, {[BENCH_GET] = 1}, 0, false},
+    {"delete", "deletes", KEYS_SEQUENTIAL, {[BENCH_DELETE] = 1}, 0, false},
+    {"scan", "range scans from a start key", KEYS_UNIFORM, {[BENCH_SCAN] = 1}, 0, false},
     {"conditional",
      "a get, then a put if the key is unchanged",
      KEYS_UNIFORM,
      {[BENCH_CONDITIONAL] = 1},
-     0},
-    {"mixed", "half gets, half puts", KEYS_UNIFORM, {[BENCH_PUT] = 1, [BENCH_GET] = 1}, 0},
-    {"a", "YCSB A: half gets, half puts", KEYS_ZIPFIAN, {[BENCH_PUT] = 50, [BENCH_GET] = 50}, 0},
-    {"b", "YCSB B: 95 % gets, 5 % puts", KEYS_ZIPFIAN, {[BENCH_PUT] = 5, [BENCH_GET] = 95}, 0},
-    {"c", "YCSB C: gets", KEYS_ZIPFIAN, {[BENCH_GET] = 1}, 0},
-    {"d", "YCSB D: 95 % gets of recent keys, 5 % new keys", KEYS_LATEST, {[BENCH_GET] = 95}, 5},
-    {"e", "YCSB E: 95 % scans, 5 % new keys", KEYS_ZIPFIAN, {[BENCH_SCAN] = 95}, 5},
+     0,
+     false},
+    {"mixed", "half gets, half puts", KEYS_UNIFORM, {[BENCH_PUT] = 1, [BENCH_GET] = 1}, 0, false},
+    {"a",
+     "YCSB A: half gets, half puts",
+     KEYS_ZIPFIAN,
+     {[BENCH_PUT] = 50, [BENCH_GET] = 50},
+     0,
+     false},
+    {"b",
+     "YCSB B: 95 % gets, 5 % puts",
+     KEYS_ZIPFIAN,
+     {[BENCH_PUT] = 5, [BENCH_GET] = 95},
+     0,
+     false},
+    {"c", "YCSB C: gets", KEYS_ZIPFIAN, {[BENCH_GET] = 1}, 0, false},
+    {"d",
+     "YCSB D: 95 % gets of recent keys, 5 % new keys",
+     KEYS_LATEST,
+     {[BENCH_GET] = 95},
+     5,
+     false},
+    {"e", "YCSB E: 95 % scans, 5 % new keys", KEYS_ZIPFIAN, {[BENCH_SCAN] = 95}, 5, false},
     {"f",
      "YCSB F: half gets, half read-modify-write",
      KEYS_ZIPFIAN,
      {[BENCH_GET] = 50, [BENCH_CONDITIONAL] = 50},
-     0},
+     0,
+     false},
+    {"txn", "conditional transactions of two puts", KEYS_UNIFORM, {[BENCH_TXN] = 1}, 0, false},
+    {"counter", "additions", KEYS_UNIFORM, {[BENCH_ADD] = 1}, 0, false},
+    {"watch", "puts, and their delivery to watchers", KEYS_UNIFORM, {[BENCH_PUT] = 1}, 0, true},
+    {"lock", "locks that are released at once", KEYS_UNIFORM, {[BENCH_LOCK] = 1}, 0, false},
 };
 
 const char *bench_op_name(enum bench_op op)
 {
     return op_names[op];
+}
+
+bool bench_workload_coordinates(const struct bench_workload *w)
+{
+    return w->watched || w->ratio[BENCH_TXN] + w->ratio[BENCH_ADD] + w->ratio[BENCH_LOCK] > 0;
 }
 
 bool bench_op_writes(enum bench_op op)
@@ -61,7 +88,7 @@ static unsigned *parts_of(struct bench_workload *w, const char *name)
 {
     if (strcmp(name, "insert") == 0)
         return &w->inserts;
-    for (int op = 0; op < BENCH_OPS; op++)
+    for (int op = 0; op < BENCH_MIXED_OPS; op++)
         if (strcmp(name, op_names[op]) == 0)
             return &w->ratio[op];
     return NULL;

@@ -17,7 +17,14 @@ enum bench_op {
     BENCH_DELETE,
     BENCH_SCAN,
     BENCH_CONDITIONAL, /* a get, then a put conditional on the version that was read */
-    BENCH_OPS
+    /* The remaining operations have workloads of their own, and cannot be mixed. */
+    BENCH_TXN, /* two puts, on the condition that the client's own key is unchanged */
+    BENCH_ADD,
+    BENCH_WATCH,    /* the delivery of one put to one watcher */
+    BENCH_LOCK,     /* taking a lock and releasing it */
+    BENCH_HANDOVER, /* from the release of a lock until a waiting client has it */
+    BENCH_OPS,
+    BENCH_MIXED_OPS = BENCH_TXN
 };
 
 enum { BENCH_WORKLOAD_NAME_BYTES = 16 };
@@ -28,6 +35,7 @@ struct bench_workload {
     enum keys_order order;     /* default for --key-order */
     unsigned ratio[BENCH_OPS]; /* relative weight of each operation */
     unsigned inserts;          /* weight of puts of a new key, in addition to `ratio` */
+    bool watched;              /* watchers follow the puts */
 };
 
 const struct bench_workload *bench_workload_at(unsigned i); /* NULL after the last one */
@@ -38,6 +46,8 @@ int bench_workload_parse_ratio(struct bench_workload *w, const char *text, struc
 enum bench_op bench_workload_draw(const struct bench_workload *w, struct prng *p, bool *insert);
 
 const char *bench_op_name(enum bench_op op);
+/* Returns whether this is one of the workloads txn, counter, watch and lock. */
+bool bench_workload_coordinates(const struct bench_workload *w);
 bool bench_op_writes(enum bench_op op);
 
 #endif

@@ -44,6 +44,75 @@ one_node() {
         <<<"$output" >/dev/null
 }
 
+@test "bench: the counts of txn, counter, watch and lock agree with the store" {
+    one_node
+    local from
+    run bench -w txn --keys 5 -n 200 -c 4 -o json
+    assert_success
+    jq -e '.operations.txn | .answered == 200 and .unmet == 0' <<<"$output"
+    run bench -w txn --keys 5 -n 100 -c 4 -o json # each client first learns the version of its key
+    jq -e '.operations.txn | .answered == 100 and .unmet == 4' <<<"$output"
+    assert_equal "$(sum_of 'bench-txn-client-' .writes) $(sum_of 'bench-txn-0' .writes)" '296 296'
+
+    run bench -w counter --keys 3 -n 200 -c 4 -t 2 -o json
+    jq -e '.operations.add.answered == 200' <<<"$output"
+    assert_equal "$(sum_of bench-counter- '.value | tonumber')" 200
+
+    run bench -w watch --watchers 5 --keys 3 -n 100 -c 4 -t 2 --value-size 24..40000 -o json
+    jq -e '.operations | .put.answered == 100 and .watch.answered == 500 and .all.errors == 0' <<<"$output"
+    assert_equal "$(sum_of bench-watch- .writes)" 100
+    curl -sf "$RAFTKV_ENDPOINTS/metrics" | grep -x 'raftkv_watch_events_total 500'
+
+    from=$(curl -sf "$RAFTKV_ENDPOINTS/kv?count" | jq .index+1)
+    run bench -w lock -n 60 -c 4 -t 2 -o json
+    jq -e '.operations | .lock.answered == 60 and .lock.unmet == 0 and .handover.answered > 30
+        and .handover.answered < 60' <<<"$output"
+    curl -sf -H 'Accept: application/x-ndjson' "$RAFTKV_ENDPOINTS/watch?prefix=bench-lock-&from=$from&wait=0s" |
+        jq -se '[.[].events[]?.op] == [range(60) | "put", "delete"]'
+}
+
+sum_of() { # PREFIX FILTER
+    curl -sf "$RAFTKV_ENDPOINTS/kv?prefix=$1&max_bytes=1048576" | jq "[.items[] | $2] | add"
+}
+
+@test "bench: the counts of txn, watch and lock agree with etcd's revision" {
+    command -v etcd >/dev/null || skip "etcd is not installed"
+    local port peer target
+    free_port port
+    free_port peer
+    etcd --data-dir etcd --{listen,advertise}-client-urls="http://127.0.0.1:$port" \
+        --{listen,initial-advertise}-peer-urls="http://127.0.0.1:$peer" \
+        --initial-cluster "default=http://127.0.0.1:$peer" 2>etcd.log 3>&- 4>&- &
+    echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
+    wait_until "$E2E_WAIT_SECONDS" curl -sf "http://127.0.0.1:$port/health"
+    target=(--store etcd --endpoints "127.0.0.1:$port" -n 50 -c 4 -o json)
+    bench "${target[@]}" -w txn | jq -e '.operations.txn | .answered == 50 and .unmet == 0'
+    bench "${target[@]}" -w txn | jq -e '.operations.txn | .answered == 50 and .unmet == 4'
+    bench "${target[@]}" -w watch --watchers 3 | jq -e '.operations | .put.answered == 50 and .watch.answered == 150'
+    bench "${target[@]}" -w lock | jq -e '.operations | .lock.answered == 50 and .handover.answered > 25'
+    curl -sf -d '{"key":"AA=="}' "http://127.0.0.1:$port/v3/kv/range" |
+        jq -e '.header.revision | tonumber == 1 + 50 + 46 + 50 + 2 * 50'
+}
+
+@test "bench: a workload that cannot run is refused with the reason" {
+    local row
+    for row in '-w put --watchers 2:--watchers applies' '-w watch --value-size 23:at least 24' \
+        '-w lock --preload 1:--preload cannot' '-w txn --history h:--history cannot' \
+        '-w counter --store etcd:not counter' '-w txn --store etcd --target leader:--target leader' \
+        '--ratio watch=1:not an operation'; do
+        free_port port
+        # shellcheck disable=SC2086 # several arguments
+        run bench --endpoints "127.0.0.1:$port" ${row%%:*}
+        assert_failure 2
+        assert_output --partial -- "${row#*:}"
+    done
+    start_node n1 --data-format 2
+    wait_ready
+    run bench --endpoints "$(url_of n1)" -w watch -n 1
+    assert_failure 4
+    assert_output --partial "run 'raftkv-ctl upgrade'"
+}
+
 @test "bench: the keys are there afterwards, with values of the size that was asked for" {
     one_node
     run bench -w put --preload 20 --keys 20 --key-prefix 'a/b ' --value-size 30..40 -n 50

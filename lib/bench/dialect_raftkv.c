@@ -1,0 +1,125 @@
+/* The steps of coordination.c as requests of raftkv-txn(7) and raftkv-watch(7). */
+#include <inttypes.h>
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/base/json_text.h"
+#include "lib/bench/bench_internal.h"
+#include "lib/json/api.h"
+#include "lib/net/http_server.h"
+
+#define JSON_TYPE "Content-Type: application/json"
+
+static void put_key_after(struct buf *out, const char *lead, const struct buf *key)
+{
+    ASSERT(buf_append_str(out, lead) == 0 &&
+           json_bytes_member("key", slice_of(key->data, key->len), out) == 0);
+}
+
+/* A value has no characters that JSON would escape. */
+static void put_value(struct buf *out, const struct buf *value)
+{
+    ASSERT(buf_append_str(out, ",\"value\":\"") == 0 &&
+           buf_append(out, value->data, value->len) == 0 && buf_append_str(out, "\"}") == 0);
+}
+
+static void ask_txn(struct bench_client *c, struct channel_request *request)
+{
+    put_key_after(&c->body, "{\"if\":[{", &c->own_key);
+    ASSERT(buf_printf(&c->body, ",\"version\":%" PRIu64 "}]", c->version) == 0);
+    put_key_after(&c->body, ",\"then\":[{\"op\":\"put\",", &c->own_key);
+    put_value(&c->body, &c->value);
+    put_key_after(&c->body, ",{\"op\":\"put\",", &c->key);
+    put_value(&c->body, &c->value);
+    put_key_after(&c->body, "],\"else\":[{\"op\":\"get\",", &c->own_key);
+    ASSERT(buf_append_str(&c->body, "}]}") == 0);
+    *request = (struct channel_request){.method = CHANNEL_POST,
+                                        .target = "/txn",
+                                        .condition = JSON_TYPE,
+                                        .body = slice_of(c->body.data, c->body.len)};
+}
+
+static void ask(struct bench_client *c, struct channel_request *request)
+{
+    if (c->step == STEP_TXN) {
+        ask_txn(c, request);
+        return;
+    }
+    *request = (struct channel_request){.method = CHANNEL_PUT,
+                                        .body = slice_of(c->value.data, c->value.len)};
+    ASSERT(buf_append_str(&c->path, "/kv/") == 0 &&
+           target_encode(slice_of(c->key.data, c->key.len), false, &c->path) == 0);
+    if (c->step == STEP_ADD) {
+        *request = (struct channel_request){.method = CHANNEL_POST, .condition = JSON_TYPE};
+        ASSERT(buf_append_str(&c->path, "?add=1") == 0);
+    } else if (c->step == STEP_ACQUIRE) {
+        uint32_t wait_ms = c->worker->phase->options->timeout_ms / 5 * 4;
+        ASSERT(buf_printf(&c->path, "?ttl=%ds&wait=%" PRIu32 "ms", LOCK_TTL_S, wait_ms) == 0);
+        request->condition = "If-None-Match: *";
+    } else if (c->step == STEP_RELEASE) {
+        ASSERT(buf_printf(&c->body, "If-Match: \"%" PRIu64 "\"", c->version) == 0);
+        *request = (struct channel_request){.method = CHANNEL_DELETE,
+                                            .condition = (const char *)c->body.data};
+    }
+    request->target = (const char *)c->path.data;
+}
+
+struct txn_reply {
+    bool succeeded;
+    uint64_t version, found; /* of the transaction, and of the key in its last result */
+};
+
+static bool result_member(void *reply, struct json_text *t, struct slice name)
+{
+    if (slice_compare(name, slice_str("version")) == 0)
+        return json_text_u64(t, UINT64_MAX, &((struct txn_reply *)reply)->found);
+    return json_text_skip(t);
+}
+
+static bool result(void *reply, struct json_text *t)
+{
+    return json_text_object(t, result_member, reply);
+}
+
+static bool txn_member(void *reply, struct json_text *t, struct slice name)
+{
+    struct txn_reply *r = reply;
+    if (slice_compare(name, slice_str("succeeded")) == 0)
+        return json_text_bool(t, &r->succeeded);
+    if (slice_compare(name, slice_str("version")) == 0)
+        return json_text_u64(t, UINT64_MAX, &r->version);
+    if (slice_compare(name, slice_str("results")) == 0)
+        return json_text_array(t, result, r);
+    return json_text_skip(t);
+}
+
+static void read_reply(struct bench_client *c, const struct channel_reply *reply,
+                       struct bench_stats_end *end)
+{
+    struct txn_reply txn = {.succeeded = false};
+    struct json_text t;
+    outcome_of(c->op, true, reply, end);
+    if (end->code == 0 && c->step == STEP_ACQUIRE)
+        c->version = reply->version;
+    if (end->code != 0 || c->step != STEP_TXN)
+        return;
+    json_text_init(&t, reply->body.data ? reply->body : slice_str(""), &c->read);
+    if (json_text_object(&t, txn_member, &txn)) {
+        c->version = txn.succeeded ? txn.version : txn.found;
+        end->unmet = !txn.succeeded;
+    } else {
+        end->code = ERR_CORRUPT;
+        end->unknown = true;
+    }
+}
+
+static void ask_watch(struct slice prefix, struct buf *space, struct channel_request *request)
+{
+    ASSERT(buf_append_str(space, "/watch?prefix=") == 0 &&
+           target_encode(prefix, false, space) == 0);
+    *request = (struct channel_request){.method = CHANNEL_GET,
+                                        .target = (const char *)space->data,
+                                        .condition = "Accept: application/x-ndjson"};
+}
+
+const struct dialect dialect_raftkv = {false, ask, read_reply, ask_watch};
