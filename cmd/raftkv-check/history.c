@@ -1,6 +1,6 @@
 /*
  * raftkv-check history: checks whether recorded histories are linearizable (see
- * lib/history/check.h).
+ * lib/history/check.h) or, if they have versioned records, consistent (lib/history/ledger.h).
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 
 #include "cmd/raftkv-check/check.h"
+#include "cmd/raftkv-check/history_versioned.h"
 #include "lib/base/buf.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
@@ -93,14 +94,15 @@ static int run_history(int count, const char *const *paths);
 const struct program_command history_command = {
     .name = "history",
     .usage = "[options] FILE…",
-    .summary = "check recorded histories for linearizability",
+    .summary = "check recorded operations, watch streams and locks",
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
     .operands_min = 1,
     .operands_max = -1,
     .footer =
-        "Exit codes: 0 linearizable, 2 a file is not a history, or --method cannot check it, 9\n"
-        "not linearizable, 10 inconclusive because --time or --memory was reached.\n",
+        "Exit codes: 0 linearizable or consistent, 2 a file is not a history, or --method cannot\n"
+        "check it, 9 a violation, 10 inconclusive because --time or --memory was reached, or\n"
+        "because versioned records do not show enough.\n",
     .run = run_history,
 };
 
@@ -340,25 +342,10 @@ static int write_page(const struct checked *c, struct err *err)
     return code;
 }
 
-static void write_json_string(const char *s)
-{
-    fputc('"', json_file);
-    for (; *s; s++) {
-        uint8_t c = (uint8_t)*s;
-        if (c == '"' || c == '\\')
-            fprintf(json_file, "\\%c", c);
-        else if (c < 0x20)
-            fprintf(json_file, "\\u%04x", c);
-        else
-            fputc(c, json_file);
-    }
-    fputc('"', json_file);
-}
-
 static void write_json_proof(const struct checked *c)
 {
     fprintf(json_file, ",\"method\":\"%s\",\"why\":", history_method_name(c->report.method));
-    write_json_string(c->report.why);
+    history_json_string(json_file, c->report.why);
     if (c->proof.breaks != HISTORY_NO_ID)
         fprintf(json_file, ",\"breaks_at_line\":%" PRIu32,
                 c->history.operations[c->proof.breaks].return_line);
@@ -374,7 +361,7 @@ static void write_json_proof(const struct checked *c)
 static void write_json(const struct checked *c)
 {
     fprintf(json_file, "{\"file\":");
-    write_json_string(c->path);
+    history_json_string(json_file, c->path);
     fprintf(json_file,
             ",\"format\":\"%s\",\"result\":\"%s\",\"operations\":%" PRIu32 ",\"processes\":%" PRIu32
             ",\"unknown\":%" PRIu32,
@@ -422,6 +409,15 @@ static void shorten(struct checked *c)
     fflush(stdout);
 }
 
+static int exit_status(enum history_verdict verdict)
+{
+    switch (verdict) {
+    case VERDICT_LINEARIZABLE: return EXIT_DONE;
+    case VERDICT_VIOLATED: return EXIT_VIOLATED;
+    default: return EXIT_INCONCLUSIVE;
+    }
+}
+
 static int say(struct checked *c)
 {
     struct err err;
@@ -442,11 +438,26 @@ static int say(struct checked *c)
         write_json(c);
     if (page_path && write_page(c, &err) != 0)
         return command_failed(&history_command, &err);
-    switch (c->report.verdict) {
-    case VERDICT_LINEARIZABLE: return EXIT_DONE;
-    case VERDICT_VIOLATED: return EXIT_VIOLATED;
-    default: return EXIT_INCONCLUSIVE;
+    return exit_status(c->report.verdict);
+}
+
+static int check_versioned(const struct checked *c)
+{
+    const struct history_limits limits = {.stop = time_is_up};
+    struct ledger_report report;
+    if (page_path || method_word > 0)
+        return command_usage(&history_command, "%s: %s does not apply to versioned records",
+                             c->path, page_path ? "--html" : "--method");
+    ledger_judge(&c->history, &limits, &report);
+    if (json_file != stdout)
+        versioned_print(c->path, &c->history, &report);
+    if (json_file) {
+        fprintf(json_file, "{\"file\":");
+        history_json_string(json_file, c->path);
+        versioned_write_json(json_file, &c->history, &report);
+        fprintf(json_file, "}\n");
     }
+    return exit_status(report.verdict);
 }
 
 static int check_file(const char *path)
@@ -459,6 +470,8 @@ static int check_file(const char *path)
     enum read_end end = read_history(path, false, &c.history, &c.format, &err);
     if (end == READ_FAILED) {
         status = command_failed(&history_command, &err);
+    } else if (end == READ_WHOLE && c.history.ledger) {
+        status = check_versioned(&c);
     } else {
         c.report.verdict = VERDICT_OPEN;
         c.ended_by = end == READ_TIME ? "--time" : "--memory";

@@ -15,8 +15,8 @@
 enum { PATH_BYTES = 4096, SEED_MAX = 1000000000 };
 
 static const char *const consistency_words[] = {"linearizable", "lease", "stale", NULL};
-static const char *const workload_words[] = {"register", "append", "set", "bank",
-                                             "scan",     "batch",  NULL};
+static const char *const workload_words[] = {"register", "append", "set",   "bank", "scan",
+                                             "batch",    "txn",    "watch", "lock", NULL};
 
 static const char *const protocol_words[] = {"http", "grpc", NULL};
 
@@ -24,6 +24,8 @@ static const char *program_text, *endpoints_text, *seed_text, *report_dir, *json
 static const char *faults_text; /* NULL: the default faults */
 static int workload_word, consistency_word, protocol_word;
 static uint64_t nodes = 3, time_ms = 30000, clients = 10, keys, rate = 2000;
+static uint64_t data_format;
+static bool upgrade;
 
 static const struct opt options[] = {
     {
@@ -55,7 +57,7 @@ static const struct opt options[] = {
         .type = OPT_WORD,
         .value = &workload_word,
         .argument = "NAME",
-        .help = "client workload: register, append, set, bank, scan or batch",
+        .help = "client workload: register, append, set, bank, scan, batch, txn, watch or lock",
         .words = workload_words,
         .fallback = "register",
     },
@@ -131,6 +133,22 @@ static const struct opt options[] = {
         .fallback = "http",
     },
     {
+        .name = "data-format",
+        .type = OPT_UINT,
+        .value = &data_format,
+        .argument = "N",
+        .help = "data format in which the nodes start",
+        .min = 2,
+        .max = 3,
+        .fallback = "3; 2 with --upgrade",
+    },
+    {
+        .name = "upgrade",
+        .type = OPT_FLAG,
+        .value = &upgrade,
+        .help = "start in data format 2, and upgrade after a third of the time",
+    },
+    {
         .name = "report",
         .type = OPT_STRING,
         .value = &report_dir,
@@ -202,6 +220,27 @@ static int check_protocol(const struct run_options *o)
     return 0;
 }
 
+static int check_format(const struct run_options *o)
+{
+    const char *option = upgrade ? "--upgrade" : "--data-format";
+    if (endpoints_text && (upgrade || data_format))
+        return command_usage(&run_command,
+                             "%s needs nodes that this command starts, so it cannot be "
+                             "used with --endpoints",
+                             option);
+    if (upgrade && data_format == 3)
+        return command_usage(&run_command, "--upgrade cannot be used with --data-format 3");
+    if (o->workload->watchers > 0 && o->format_2 && !upgrade)
+        return command_usage(&run_command, "the %s workload needs data format 3; add --upgrade",
+                             o->workload->name);
+    if (!endpoints_text && (upgrade || data_format || o->workload->watchers > 0) &&
+        !program_has_option(program_path, "--data-format"))
+        return command_usage(&run_command,
+                             "%s needs nodes that support data format 3, and %s does not",
+                             upgrade || data_format ? option : "this workload", program_path);
+    return 0;
+}
+
 static int start_tls(void)
 {
     struct err err;
@@ -246,6 +285,8 @@ static int parse(struct run_options *o)
                               .rate = (uint32_t)rate,
                               .consistency = consistency_words[consistency_word],
                               .grpc = protocol_word == 1,
+                              .format_2 = upgrade || data_format == 2,
+                              .upgrade = upgrade,
                               .report = report_dir};
     const char *usual = endpoints_text ? "none" : "kill,pause,partition,slow,transfer";
     uint64_t seed = 1 + random_id() % SEED_MAX;
@@ -254,9 +295,9 @@ static int parse(struct run_options *o)
     if (o->grpc && endpoints_text)
         return command_usage(&run_command, "--protocol grpc needs nodes that this command starts, "
                                            "so it cannot be used with --endpoints");
-    if (o->grpc && strcmp(workload->name, "batch") == 0)
-        return command_usage(&run_command,
-                             "the batch workload cannot be used with --protocol grpc");
+    if (o->grpc && (strcmp(workload->name, "batch") == 0 || workload->watchers > 0))
+        return command_usage(&run_command, "the %s workload cannot be used with --protocol grpc",
+                             workload->name);
     if (endpoints_text && program_text)
         return command_usage(&run_command, "use either --endpoints or --node-program, not both");
     if (fault_sets_parse(faults_text ? faults_text : usual, sets, &set_count, &err) != 0)
@@ -268,6 +309,8 @@ static int parse(struct run_options *o)
         status = start_tls();
     if (status == 0)
         status = check_protocol(o);
+    if (status == 0)
+        status = check_format(o);
     if (status == 0)
         status = check_faults();
     if (status == 0)

@@ -23,6 +23,8 @@ void keys_with_prefix(const struct history *h, const uint32_t *keys, uint32_t co
 void sort_numbers(uint64_t *numbers, uint64_t *spare, uint32_t count);
 /* Returns the part's returns as a sorted array of (return position << 32 | place in the part). */
 uint64_t *part_returns(const struct history_part *p, uint32_t *count); /* free with mem_free */
+/* Appends a key or value in quotes. A long one is abbreviated. */
+int show_bytes(struct buf *out, struct slice s);
 /* Writes `why` and returns the verdict. */
 enum history_verdict verdict_why(char *why, enum history_verdict verdict, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));

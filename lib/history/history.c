@@ -6,6 +6,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/history/ledger.h"
 
 enum { SPACE_AT_FIRST = 64, PROCESS_FREE = 0, PROCESS_IDLE = 1, PROCESS_ENDED = 2, PROCESS_BUSY };
 
@@ -89,6 +90,7 @@ void history_release(struct history *h)
     mem_free(h->operations);
     mem_free(h->returns);
     mem_free(h->items);
+    ledger_free(h->ledger);
     *h = (struct history){0};
 }
 
@@ -99,7 +101,8 @@ uint32_t history_process_count(const struct history *h)
 
 uint64_t history_bytes(const struct history *h)
 {
-    return h->keys.bytes + h->values.bytes + (uint64_t)h->space * sizeof(*h->operations) +
+    return ledger_bytes(h->ledger) + h->keys.bytes + h->values.bytes +
+           (uint64_t)h->space * sizeof(*h->operations) +
            (uint64_t)h->return_space * sizeof(*h->returns) +
            (uint64_t)h->item_space * sizeof(*h->items) +
            (uint64_t)h->processes->slot_count * sizeof(*h->processes->slots);

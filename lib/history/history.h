@@ -72,8 +72,9 @@ struct history {
     struct history_item *items;
     uint32_t item_count, item_space;
     struct history_processes *processes;
-    bool empty_is_absent; /* "" equals the absent value, as in Jepsen's formats */
-    uint32_t moment;      /* the moment of the last event */
+    struct ledger *ledger; /* versioned records, in place of operations; otherwise NULL */
+    bool empty_is_absent;  /* "" equals the absent value, as in Jepsen's formats */
+    uint32_t moment;       /* the moment of the last event */
     uint64_t last_ns;
     bool timed;
     uint64_t event_count;

@@ -5,7 +5,8 @@
  *
  *     json     One JSON object per line, as raftkv-bench and raftkv-check write it. Objects may
  *              also span lines or be elements of an array. If the first object has "f" instead
- *              of "op", the objects are Jepsen's operations.
+ *              of "op", the objects are Jepsen's operations. If it has "record", they are
+ *              versioned records (ledger.h).
  *     jepsen   Lines of a Jepsen log or of its history.txt, such as "3\t:invoke\t:write\t4".
  *     edn      Maps, in a vector, in a list, or one after the other.
  *

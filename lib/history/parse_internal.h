@@ -2,6 +2,7 @@
 #ifndef RAFTKV_HISTORY_PARSE_INTERNAL_H
 #define RAFTKV_HISTORY_PARSE_INTERNAL_H
 
+#include "lib/base/json_text.h"
 #include "lib/history/edn_internal.h"
 #include "lib/history/parse.h"
 
@@ -30,6 +31,14 @@ bool parse_is_jepsen_object(struct history_parser *p, struct slice text);
 /* Adds the event in such an object to the history. */
 int parse_jepsen_object(struct history_parser *p, struct slice text, uint32_t line,
                         struct err *err);
+
+/* Returns true if the JSON object is a versioned record, which has "record" and not "process". */
+bool parse_is_ledger_object(struct history_parser *p, struct slice text);
+/* Adds such a record to the history's ledger. `ends` says that the file ends in this line. */
+int parse_ledger_object(struct history_parser *p, struct slice text, uint32_t line, bool ends,
+                        struct err *err);
+/* Reads a string, optionally in base64, and interns it in `in`. */
+bool parse_json_bytes(struct json_text *t, struct intern *in, bool base64, uint32_t *id);
 
 /* Opens or closes the single vector, list or array that may enclose all maps or objects. */
 int parse_bracket(struct history_parser *p, uint8_t c, uint32_t line, struct err *err);

@@ -29,8 +29,7 @@ struct line {
 
 /* ---- values ---- */
 
-/* Reads a string, optionally in base64, and interns it in `in`. */
-static bool read_bytes(struct json_text *t, struct intern *in, bool base64, uint32_t *id)
+bool parse_json_bytes(struct json_text *t, struct intern *in, bool base64, uint32_t *id)
 {
     struct slice text;
     if (!json_text_string(t, &text))
@@ -56,12 +55,12 @@ static bool read_value(struct line *l, struct json_text *t, bool base64, uint32_
         *id = 0;
         return true;
     }
-    return read_bytes(t, &l->parser->history->values, base64, id);
+    return parse_json_bytes(t, &l->parser->history->values, base64, id);
 }
 
 static bool read_key(struct line *l, struct json_text *t, bool base64, uint32_t *id)
 {
-    return read_bytes(t, &l->parser->history->keys, base64, id);
+    return parse_json_bytes(t, &l->parser->history->keys, base64, id);
 }
 
 static bool read_kind(struct json_text *t, uint8_t *kind)
@@ -331,6 +330,9 @@ static int read_object(struct history_parser *p, struct slice text, uint32_t num
 {
     struct line line = {.parser = p, .prefix = HISTORY_NO_ID};
     struct json_text t;
+    if (p->history->ledger ||
+        (p->history->event_count == 0 && !p->jepsen_objects && parse_is_ledger_object(p, text)))
+        return parse_ledger_object(p, text, number, ends, err);
     if (p->history->event_count == 0 && !p->jepsen_objects)
         p->jepsen_objects = parse_is_jepsen_object(p, text);
     if (p->jepsen_objects)

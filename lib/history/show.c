@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "lib/base/hash.h"
+#include "lib/history/check_internal.h"
 #include "lib/history/proof.h"
 
 enum { SHOWN_BYTES = 48, SHOWN_ITEMS = 8 };
@@ -25,7 +26,7 @@ static int put_quoted(struct buf *out, struct slice s)
 
 /* Abbreviates a long string to its two ends, and adds a checksum to distinguish strings that
  * differ only in the middle. */
-static int put_bytes(struct buf *out, struct slice s)
+int show_bytes(struct buf *out, struct slice s)
 {
     const size_t half = SHOWN_BYTES / 2;
     if (s.len <= SHOWN_BYTES)
@@ -42,12 +43,12 @@ static int put_bytes(struct buf *out, struct slice s)
 
 static int put_value(const struct history *h, uint32_t value, struct buf *out)
 {
-    return value ? put_bytes(out, intern_get(&h->values, value)) : buf_append_str(out, "absent");
+    return value ? show_bytes(out, intern_get(&h->values, value)) : buf_append_str(out, "absent");
 }
 
 static int put_key(const struct history *h, uint32_t key, struct buf *out)
 {
-    return key ? put_bytes(out, intern_get(&h->keys, key)) : buf_append_str(out, "\"\"");
+    return key ? show_bytes(out, intern_get(&h->keys, key)) : buf_append_str(out, "\"\"");
 }
 
 static int put_items(const struct history *h, const struct history_operation *op, struct buf *out)

@@ -59,6 +59,11 @@ int admin_transfer(struct fleet *c, const char *to, struct err *err)
     return change(c, CLIENT_POST, "/leader", slice_str(body), err);
 }
 
+int admin_upgrade(struct fleet *c, struct err *err)
+{
+    return change(c, CLIENT_POST, "/upgrade", slice_str("{}"), err);
+}
+
 static int ask(struct fleet *c, const char *path, struct api_status *status, struct err *err)
 {
     struct client *client;

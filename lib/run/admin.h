@@ -10,6 +10,7 @@
 #include "lib/run/fleet.h"
 
 int admin_transfer(struct fleet *c, const char *to, struct err *err); /* `to` NULL: any member */
+int admin_upgrade(struct fleet *c, struct err *err);
 /* Reads the member list from the leader. */
 int admin_members(struct fleet *c, struct api_status *status, struct err *err);
 /* Reads the members and the cluster id from any node. */

@@ -156,6 +156,8 @@ static void make_arguments(const struct fleet *c, const struct fleet_member *m, 
         add_argument(a, "--standby");
         return;
     }
+    if (c->format_2)
+        add_argument(a, "--data-format=2");
     first_members(c, &list);
     add_argument(a, "--cluster");
     add_argument(a, "%s", (const char *)list.data);

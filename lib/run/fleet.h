@@ -56,6 +56,7 @@ struct fleet {
     uint32_t trailing_entries; /* --trailing-entries; 0: the node's default */
     uint32_t connections;      /* --max-connections; 0: the node's default */
     bool names;                /* nodes address each other by host name */
+    bool format_2;             /* start the founders with --data-format 2 */
     bool grpc;                 /* give each node a gRPC port */
     /* The cluster id, once it is known. Requests carry it, so that a node of another cluster
      * that later takes over one of the ports is not mistaken for a member. */

@@ -192,6 +192,10 @@ void run_print_page(FILE *out, const struct run_options *o, const struct run_rep
         html_between(out, "<section class=\"lead\">", r->why, "</section>\n");
     else if (r->history[0])
         html_between(out, "<section class=\"lead\">The history is ", r->history, ".</section>\n");
+    if (r->not_consistent)
+        fputs("<section>To see the records that prove it, run this in the directory of this page: "
+              "<code>raftkv-check history history.jsonl</code></section>\n",
+              out);
     if (r->not_linearizable)
         fputs("<section>To see the operations that are not linearizable, run this in the directory "
               "of this page: "

@@ -87,11 +87,11 @@ static void put_result(struct buf *line, const struct record_call *call,
 }
 
 /* Called with the lock held, so that the order of the timestamps is the order of the lines. */
-static uint64_t write_line(struct recorder *r, struct buf *line)
+static uint64_t write_line(struct recorder *r, struct buf *line, const char *time_name)
 {
     uint64_t now = recorder_now_us(r);
     fwrite(line->data, 1, line->len, r->file);
-    fprintf(r->file, ",\"time\":%" PRIu64 "}\n", now * 1000);
+    fprintf(r->file, ",\"%s\":%" PRIu64 "}\n", time_name, now * 1000);
     r->lines++;
     return now;
 }
@@ -108,16 +108,20 @@ void recorder_invoke(struct recorder *r, uint32_t process, const struct record_c
         ASSERT(buf_append_str(&line, ",\"ops\":") == 0 &&
                buf_append(&line, call->key.data, call->key.len) == 0);
     pthread_mutex_lock(&r->lock);
-    write_line(r, &line);
+    write_line(r, &line, "time");
     pthread_mutex_unlock(&r->lock);
     buf_release(&line);
+}
+
+static enum stats_kind kind_of(enum record_end end, bool unmet)
+{
+    static const enum stats_kind kinds[] = {STATS_OK, STATS_FAILED, STATS_UNKNOWN};
+    return end == RECORD_FAIL && unmet ? STATS_UNMET : kinds[end];
 }
 
 void recorder_return(struct recorder *r, uint32_t process, const struct record_call *call,
                      enum record_end end, const struct record_result *result)
 {
-    static const enum stats_kind kinds[] = {STATS_OK, STATS_FAILED, STATS_UNKNOWN};
-    enum stats_kind kind = end == RECORD_FAIL && result->unmet ? STATS_UNMET : kinds[end];
     struct buf line;
     put_start(&line, process, ends[end], call);
     if (end == RECORD_OK)
@@ -125,8 +129,41 @@ void recorder_return(struct recorder *r, uint32_t process, const struct record_c
     else if (result->unmet)
         put_place(&line, result);
     pthread_mutex_lock(&r->lock);
-    uint64_t now = write_line(r, &line);
-    stats_add(&r->stats, now, kind, record_op_writes(call->op));
+    uint64_t now = write_line(r, &line, "time");
+    stats_add(&r->stats, now, kind_of(end, result->unmet), record_op_writes(call->op));
+    pthread_mutex_unlock(&r->lock);
+    buf_release(&line);
+}
+
+/* ---- versioned records ---- */
+
+void recorder_about(struct recorder *r, unsigned drift_percent)
+{
+    ASSERT(r->lines++ == 0);
+    fprintf(r->file, "{\"record\":\"about\",\"complete\":true,\"drift_percent\":%u}\n",
+            drift_percent);
+}
+
+void recorder_versioned(struct recorder *r, const struct record_versioned *record)
+{
+    struct buf line;
+    buf_init(&line, LINE_BYTES_MAX + LIMIT_CLIENT_REPLY_BYTES);
+    ASSERT(buf_printf(&line, "{\"record\":\"%s\",\"%s\":\"%s\"", record->kind,
+                      record->watcher ? "watcher" : "outcome",
+                      record->watcher ? record->watcher : ends[record->end]) == 0);
+    if (record->request)
+        ASSERT(buf_printf(&line, ",\"request\":{%s}", record->request) == 0);
+    if (record->reply.len > 0)
+        ASSERT(buf_append_str(&line, ",\"reply\":") == 0 &&
+               buf_append(&line, record->reply.data, record->reply.len) == 0);
+    for (size_t i = 0; i < line.len; i++) /* in JSON, a line feed can only be white space */
+        line.data[i] = line.data[i] == '\n' ? ' ' : line.data[i];
+    if (record->sent_us > 0)
+        ASSERT(buf_printf(&line, ",\"sent\":%" PRIu64, record->sent_us * 1000) == 0);
+    pthread_mutex_lock(&r->lock);
+    uint64_t now = write_line(r, &line, "received");
+    if (!record->watcher)
+        stats_add(&r->stats, now, kind_of(record->end, record->unmet), record->writes);
     pthread_mutex_unlock(&r->lock);
     buf_release(&line);
 }

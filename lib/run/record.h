@@ -77,6 +77,20 @@ void recorder_invoke(struct recorder *r, uint32_t process, const struct record_c
 void recorder_return(struct recorder *r, uint32_t process, const struct record_call *call,
                      enum record_end end, const struct record_result *result);
 
+/* One line of a history of versioned records; see VERSIONED RECORDS in raftkv-check(1). */
+struct record_versioned {
+    const char *kind;
+    const char *watcher; /* NULL for a call, which has an outcome and counts in the statistics */
+    const char *request; /* the members of a JSON object, or NULL */
+    struct slice reply;  /* a JSON object, or empty */
+    uint64_t sent_us;    /* 0 if it does not apply */
+    enum record_end end;
+    bool unmet, writes;
+};
+/* Begins such a history, and declares that it will have every write. */
+void recorder_about(struct recorder *r, unsigned drift_percent);
+void recorder_versioned(struct recorder *r, const struct record_versioned *record);
+
 /* Classifies the result of a call to the client library by the rules above. */
 enum record_end record_end_of(bool write, int code, const struct client_reply *reply);
 bool record_op_writes(enum record_op op);

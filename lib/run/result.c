@@ -67,6 +67,9 @@ static void print_event(FILE *out, const struct run_event *e)
 
 static void print_found(FILE *out, const struct run_report *r)
 {
+    if (r->upgraded_us > 0)
+        fprintf(out, "upgrade        the cluster was in data format 3 from %.1f s\n",
+                (double)r->upgraded_us / 1e6);
     if (r->history[0])
         fprintf(out, "history        %s\n", r->history);
     if (r->workload[0])
@@ -106,6 +109,10 @@ void run_print_text(FILE *out, const struct run_options *o, const struct run_rep
             r->why);
     if (r->dir[0])
         fprintf(out, "kept in        %s\n", r->dir);
+    if (r->not_consistent)
+        fprintf(out,
+                "To see the records that prove it, run raftkv-check history %s/history.jsonl\n",
+                r->dir);
     if (r->verdict == RUN_VIOLATED)
         fprintf(out, "To repeat this schedule of faults, use --seed %" PRIu64 "\n", o->seed);
 }
@@ -171,6 +178,8 @@ void run_print_json(FILE *out, const struct run_options *o, const struct run_rep
             totals[STATS_OK], totals[STATS_UNMET], totals[STATS_FAILED], totals[STATS_UNKNOWN],
             stats_availability(&r->stats, r->measured_us),
             stats_longest_gap_us(&r->stats, 0, UINT64_MAX) / 1000, r->recovery_us / 1000);
+    if (r->upgraded_us > 0)
+        fprintf(out, "\"upgraded_ms\":%" PRIu64 ",", r->upgraded_us / 1000);
     put_text(out, "history", r->history);
     fputc(',', out);
     put_text(out, "end_check", r->workload);

@@ -74,6 +74,7 @@ static int start_nodes(struct run *r, struct err *err)
     c->faults = needs & FAULT_OF_NODE;
     c->names = needs & FAULT_OF_NAMES;
     c->grpc = r->options->grpc;
+    c->format_2 = r->options->format_2;
     /* a limit that the fault can fill, but that is enough for the clients */
     if (needs & FAULT_OF_CLIENTS)
         c->connections = 256 + 2 * r->options->clients;
@@ -123,13 +124,30 @@ static int begin(struct run *r, struct err *err)
 
 /* ---- load and faults ---- */
 
+/* A leader whose clock runs fast ends leases early by the same factor. */
+static unsigned drift_percent(const struct run_options *o)
+{
+    for (unsigned i = 0; i < o->set_count; i++)
+        for (unsigned n = 0; n < o->sets[i].count; n++)
+            if (o->sets[i].parts[n] == &fault_clock_drift)
+                return CLOCK_RATE_PPM_MAX / 10000;
+    return 0;
+}
+
 static bool load_and_faults(struct run *r, struct err *err)
 {
     if (!await_cluster(r))
         return false;
     recorder_begin(&r->recorder);
+    if (r->options->workload->watchers > 0)
+        recorder_about(&r->recorder, drift_percent(r->options));
     if (!load_prepare(&r->load, PREPARE_MS)) {
         run_judge(r->report, RUN_INCONCLUSIVE, "the workload's initial keys could not be written");
+        return false;
+    }
+    if (r->load.in_format_2 && !r->options->upgrade) {
+        run_judge(r->report, RUN_INCONCLUSIVE,
+                  "the workload needs data format 3, and the cluster is in format 2");
         return false;
     }
     schedule_draw(&r->schedule, r->options->seed, r->options->time_ms, r->options->set_count);
@@ -241,6 +259,8 @@ static void judge_all(struct run *r, bool whole)
     finish_events(r);
     r->report->stats = r->recorder.stats;
     stats_init(&r->recorder.stats);
+    if (r->options->workload->watchers > 0)
+        run_backups_judge(r, NULL);
     if (recorder_close(&r->recorder, &err) != 0)
         run_judge(r->report, RUN_INCONCLUSIVE, "%s", err.text);
     else if (!fleet_interrupted(&r->fleet))

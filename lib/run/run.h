@@ -43,6 +43,8 @@ struct run_options {
     uint32_t time_ms, clients, keys, rate;
     const char *consistency; /* read consistency, such as "linearizable" */
     bool grpc;               /* clients use gRPC; not with `endpoints` */
+    bool format_2;           /* the run's own nodes start in data format 2 */
+    bool upgrade;            /* and are switched to format 3 after a third of the time */
     const char *report;      /* an existing, empty directory; NULL: use a temporary one */
     /* Called five times per second; may be NULL. */
     void (*show)(void *argument, const struct run_progress *p);
@@ -81,6 +83,7 @@ struct run_report {
     enum run_verdict verdict;
     char why[RUN_WHY_BYTES]; /* the reason, unless the verdict is RUN_HOLDS */
     bool interrupted, not_linearizable;
+    bool not_consistent;      /* the same for versioned records */
     char dir[RUN_TEXT_BYTES]; /* where history, logs and data are kept; "" if deleted */
     struct stats stats;
     uint64_t measured_us; /* duration of load and faults, without healing and final checks */
@@ -93,6 +96,7 @@ struct run_report {
     char replicas[RUN_TEXT_BYTES]; /* result of comparing the replicas */
     char backups[RUN_TEXT_BYTES];  /* how many backups were taken and restored */
     uint64_t recovery_us;          /* time from removing all faults to the next answer */
+    uint64_t upgraded_us;          /* when the upgrade was acknowledged; 0 if there was none */
     bool proxied;
     struct proxy_stats proxy;
     uint64_t terms; /* the highest term in which a leader was seen */

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <time.h>
 
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/run/committed.h"
@@ -19,6 +20,7 @@ enum {
     APART_MS = 1000,
     REQUEST_MS = 1000,
     STEP_MS = 20,
+    STATE_BYTES_MAX = 32 << 20,
     PATH_BYTES = RUN_TEXT_BYTES + 32,
 };
 
@@ -121,8 +123,51 @@ void run_backups_stop(struct run *r)
 
 /* ---- checking backups ---- */
 
-static int restore_and_judge(const struct taken *t, const char *path, struct history *h,
-                             struct err *err)
+static int append_row(const struct row *row, bool first, struct buf *out)
+{
+    int code =
+        buf_printf(out, "%s{\"op\":\"put\",\"version\":%" PRIu64 ",\"lease\":\"%" PRIu64 "\",",
+                   first ? "" : ",", row->version, row->lease);
+    code = code ? code : json_bytes_member("key", row->key, out);
+    code = code ? code : buf_append_byte(out, ',');
+    code = code ? code : json_bytes_member("value", row->value, out);
+    return code ? code : buf_append_byte(out, '}');
+}
+
+/* A backup makes the same claims as the initial state of a watch, and is recorded as one. */
+static int record_rows(struct run *r, const struct taken *t, const struct state_base *rows,
+                       struct err *err)
+{
+    char name[32];
+    struct buf text;
+    struct row row;
+    snprintf(name, sizeof(name), "backup%td", t - r->backups->taken + 1);
+    buf_init(&text, STATE_BYTES_MAX);
+    ASSERT(buf_printf(&text,
+                      "{\"initial\":true,\"index\":%" PRIu64 ",\"next\":%" PRIu64 ",\"events\":[",
+                      t->index, t->index + 1) == 0);
+    int code = rows->seek(rows->self, slice_str(""), false, true, err);
+    for (bool first = true; code == 0 && (code = rows->next(rows->self, &row, err)) == 0;
+         first = false)
+        if (append_row(&row, first, &text) != 0 || buf_reserve(&text, 2) != 0)
+            code = err_set(err, ERR_TOO_LARGE, "it is too large for the history");
+    if (code == ERR_NOT_FOUND) {
+        ASSERT(buf_append_str(&text, "]}") == 0);
+        recorder_versioned(&r->recorder, &(struct record_versioned){.kind = "watch",
+                                                                    .watcher = name,
+                                                                    .request = "\"from\":0",
+                                                                    .sent_us = t->asked_us});
+        recorder_versioned(&r->recorder,
+                           &(struct record_versioned){.kind = "events",
+                                                      .watcher = name,
+                                                      .reply = slice_of(text.data, text.len)});
+    }
+    buf_release(&text);
+    return code == ERR_NOT_FOUND ? 0 : code;
+}
+
+static int restore_and_judge(struct run *r, const struct taken *t, const char *path,
+                             struct history *h, struct err *err)
 {
     struct restored restored;
     struct data_dir *dir = NULL;
@@ -138,7 +183,8 @@ static int restore_and_judge(const struct taken *t, const char *path, struct his
         code = kv_reader_open(dir, restored.generation, &reader, err);
     if (code == 0) {
         kv_reader_base(reader, &rows);
-        code = committed_judge(h, t->index, t->asked_us * 1000, &rows, err);
+        code = h ? committed_judge(h, t->index, t->asked_us * 1000, &rows, err)
+                 : record_rows(r, t, &rows, err);
         kv_reader_close(reader);
     }
     kv_writer_close(writer);
@@ -159,7 +205,7 @@ void run_backups_judge(struct run *r, struct history *h)
     snprintf(path, sizeof(path), "%s/restored.raftkv", r->dir);
     for (unsigned i = 0; i < b->count && !fleet_interrupted(&r->fleet); i++) {
         struct err err = {0};
-        int code = restore_and_judge(&b->taken[i], path, h, &err);
+        int code = restore_and_judge(r, &b->taken[i], path, h, &err);
         right += code == 0;
         if (code)
             run_judge(r->report, code == ERR_CORRUPT ? RUN_VIOLATED : RUN_INCONCLUSIVE,
@@ -167,6 +213,6 @@ void run_backups_judge(struct run *r, struct history *h)
                       b->taken[i].index, err.text);
     }
     snprintf(r->report->backups, sizeof(r->report->backups),
-             "%u taken in %u attempts; %u were restored and matched the committed writes", b->count,
-             b->tries, right);
+             "%u taken in %u attempts; %u were restored and %s", b->count, b->tries, right,
+             h ? "matched the committed writes" : "checked with the history");
 }

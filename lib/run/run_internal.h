@@ -19,7 +19,8 @@ struct run {
     char history_path[RUN_TEXT_BYTES + 16];
     uint64_t began_us; /* start of the load and of the schedule */
     uint64_t shown_us, shown_answered;
-    const char *fault; /* the active fault, for the progress line */
+    uint64_t upgrade_us; /* when the upgrade is tried next; 0: never */
+    const char *fault;   /* the active fault, for the progress line */
     bool temporary, recording;
 };
 
@@ -38,7 +39,8 @@ bool run_heal(struct run *r);
 /* run_compare.c: compares the state of all members at one index. */
 void run_compare(struct run *r);
 /* run_backups.c: backups are taken between the first two calls, and the third restores and
- * checks them. */
+ * checks them. If `h` is NULL, it adds their contents to the versioned records instead, and must
+ * be called while the recorder is open. */
 void run_backups_start(struct run *r);
 void run_backups_stop(struct run *r);
 void run_backups_judge(struct run *r, struct history *h);

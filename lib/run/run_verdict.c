@@ -5,11 +5,13 @@
 #include "lib/base/clock.h"
 #include "lib/base/text_file.h"
 #include "lib/history/check.h"
+#include "lib/history/ledger.h"
 #include "lib/history/parse.h"
 #include "lib/history/proof.h"
 #include "lib/run/run_internal.h"
 
 enum { READ_BYTES = 1 << 20, TIME_MS = 120000, MEMORY_MIB = 4096 };
+_Static_assert((int)RUN_TEXT_BYTES >= (int)LEDGER_TEXT_BYTES, "the report holds a summary");
 
 struct time_left {
     struct fleet *fleet; /* polled for an interruption */
@@ -40,6 +42,8 @@ static int read_file(struct run *r, struct history *h, struct err *err)
             code = history_parse(&parser, slice_of(bytes.data, bytes.len), file.ended, &used, err);
         if (code == 0)
             buf_consume(&bytes, used);
+        if (code == 0 && ledger_bytes(h->ledger) > (uint64_t)MEMORY_MIB << 20)
+            code = err_set(err, ERR_TOO_LARGE, "it needs more than %d MiB", MEMORY_MIB);
     }
     history_parser_release(&parser);
     buf_release(&bytes);
@@ -82,6 +86,20 @@ static void judge(struct run *r, struct history *h)
     run_backups_judge(r, h);
 }
 
+static void judge_versioned(struct run *r, const struct history *h)
+{
+    struct run_report *report = r->report;
+    struct time_left left = {&r->fleet, clock_now_us() + (uint64_t)TIME_MS * 1000};
+    const struct history_limits limits = {.stop = time_is_up, .argument = &left};
+    struct ledger_report found;
+    ledger_judge(h, &limits, &found);
+    ledger_summary(&found, report->history);
+    report->not_consistent = found.verdict == VERDICT_VIOLATED;
+    if (found.verdict != VERDICT_LINEARIZABLE)
+        run_judge(report, report->not_consistent ? RUN_VIOLATED : RUN_INCONCLUSIVE, "%s",
+                  found.why);
+}
+
 void run_judge_history(struct run *r)
 {
     struct history h;
@@ -89,6 +107,8 @@ void run_judge_history(struct run *r)
     history_init(&h);
     if (read_file(r, &h, &err) != 0)
         run_judge(r->report, RUN_INCONCLUSIVE, "the history cannot be read: %s", err.text);
+    else if (h.ledger)
+        judge_versioned(r, &h);
     else if (h.count > 0)
         judge(r, &h);
     history_release(&h);

@@ -9,7 +9,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/run/refusal.h"
-#include "lib/run/workload.h"
+#include "lib/run/versioned.h"
 
 enum {
     CALL_TIMEOUT_MS = 1000, /* short, so that unknown outcomes are frequent */
@@ -43,7 +43,7 @@ static void renew_client(struct worker *w)
     w->failures = 0;
 }
 
-static void rest(uint32_t ms)
+void worker_rest(uint32_t ms)
 {
     struct timespec pause = {ms / 1000, (long)(ms % 1000) * 1000000};
     nanosleep(&pause, NULL);
@@ -112,36 +112,42 @@ static void judge_page(struct worker *w, const struct api_page *before, const st
 
 /* ---- operations ---- */
 
-/* Records the invocation, and schedules the worker's next operation at an interval with random
- * jitter. */
-static void invoke(struct worker *w, const struct record_call *call)
+void worker_schedule(struct worker *w)
 {
     const struct load *l = w->load;
     uint64_t every = l->rate ? UINT64_C(1000000) * l->clients / l->rate : 0;
     w->due_us += every / 2 + prng_below(&w->prng, every + 1);
+}
+
+void worker_go_on(struct worker *w, enum record_end end, bool unmet)
+{
+    if (end == RECORD_INFO) {
+        w->process = recorder_process(w->load->recorder);
+        renew_client(w);
+    } else if (end == RECORD_FAIL && !unmet) {
+        if (++w->failures >= FAILURES_MAX)
+            renew_client(w);
+        worker_rest(PAUSE_MS);
+    } else {
+        w->failures = 0;
+        if (prng_chance(&w->prng, 1, 4))
+            client_turn(w->client);
+    }
+}
+
+static void invoke(struct worker *w, const struct record_call *call)
+{
+    worker_schedule(w);
     recorder_invoke(w->load->recorder, w->process, call);
 }
 
-/* Records the end of an operation. After an unknown outcome, the worker continues as a new
- * process. */
 static enum record_end end_call(struct worker *w, const struct record_call *call,
                                 enum record_end end, struct record_result *result)
 {
     result->has_index = w->reply.has_index;
     result->index = w->reply.index;
     recorder_return(w->load->recorder, w->process, call, end, result);
-    if (end == RECORD_INFO) {
-        w->process = recorder_process(w->load->recorder);
-        renew_client(w);
-    } else if (end == RECORD_FAIL && !result->unmet) {
-        if (++w->failures >= FAILURES_MAX)
-            renew_client(w);
-        rest(PAUSE_MS);
-    } else {
-        w->failures = 0;
-        if (prng_chance(&w->prng, 1, 4))
-            client_turn(w->client);
-    }
+    worker_go_on(w, end, result->unmet);
     return end;
 }
 
@@ -332,7 +338,7 @@ void load_init(struct load *l)
     pthread_mutex_init(&l->lock, NULL);
     tally_init(&l->tally);
     l->stamps = stamps_new();
-    l->workers = mem_calloc(l->clients, sizeof(l->workers[0]));
+    l->workers = mem_calloc(l->clients + l->workload->watchers, sizeof(l->workers[0]));
 }
 
 void load_release(struct load *l)
@@ -423,12 +429,27 @@ static void *run_worker(void *argument)
     return NULL;
 }
 
+/* The first watcher's number is a multiple of ONE_NODE_OF, so that it knows all nodes. */
+static uint32_t first_watcher(const struct load *l)
+{
+    return (l->clients + 1) * ONE_NODE_OF;
+}
+
+static void *run_watcher(void *argument)
+{
+    struct worker *w = argument;
+    watcher_run(w, w->number - first_watcher(w->load));
+    worker_release(w);
+    return NULL;
+}
+
 int load_start(struct load *l, struct err *err)
 {
-    for (uint32_t i = 0; i < l->clients; i++) {
+    for (uint32_t i = 0; i < l->clients + l->workload->watchers; i++) {
         struct worker *w = &l->workers[i];
-        worker_init(w, l, i);
-        int code = pthread_create(&w->thread, NULL, run_worker, w);
+        bool watches = i >= l->clients;
+        worker_init(w, l, watches ? first_watcher(l) + i - l->clients : i);
+        int code = pthread_create(&w->thread, NULL, watches ? run_watcher : run_worker, w);
         if (code != 0) {
             worker_release(w);
             return err_errno(err, ERR_IO, code, "cannot start a client");

@@ -7,6 +7,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/opt.h"
+#include "lib/run/versioned.h"
 
 enum {
     LIST_ELEMENTS = 50, /* approximate appends per key, after which new keys are used */
@@ -354,15 +355,21 @@ static bool register_finish(struct worker *w)
 /* ---- the table ---- */
 
 static const struct workload workloads[] = {
-    {"register", "put, get, compare-and-set, delete", 10, NULL, register_step, register_finish},
+    {"register", "put, get, compare-and-set, delete", 10, NULL, register_step, register_finish, 0},
     {"append", "append to lists; no element is lost or duplicated", 8, NULL, append_step,
-     append_finish},
-    {"set", "add keys; no key is lost", 100, NULL, set_step, set_finish},
+     append_finish, 0},
+    {"set", "add keys; no key is lost", 100, NULL, set_step, set_finish, 0},
     {"bank", "transfers by conditional writes; totals never change", 5, bank_prepare, bank_step,
-     scan_banks},
-    {"scan", "put, delete, get, and scans of all keys", 20, NULL, scan_step, scan_finish},
+     scan_banks, 0},
+    {"scan", "put, delete, get, and scans of all keys", 20, NULL, scan_step, scan_finish, 0},
     {"batch", "groups of keys that are written and read atomically", 5, NULL, batch_step,
-     batch_finish},
+     batch_finish, 0},
+    {"txn", "transactions with conditions, additions and fences", 8, versioned_prepare, txn_step,
+     versioned_finish, 1},
+    {"watch", "writes and expiries, followed by several watchers", 10, versioned_prepare,
+     watch_step, versioned_finish, 5},
+    {"lock", "locks, leases, and writes behind their fences", 4, versioned_prepare, lock_step,
+     versioned_finish, 2},
 };
 
 const struct workload *workload_at(unsigned i)

@@ -36,6 +36,9 @@ struct workload {
     /* Run by one worker after the load, when all faults are removed. Reads the final state and
      * checks it. Returns false if the state could not be read. May be NULL. */
     bool (*finish)(struct worker *w);
+    /* The number of threads that watch, in addition to the clients. A workload with watchers
+     * records versioned records, and needs format 3; see versioned.h. */
+    uint32_t watchers;
 };
 
 const struct workload *workload_find(const char *name); /* NULL if there is no such workload */
@@ -58,6 +61,10 @@ struct load {
     char why[LOAD_WHY_BYTES]; /* the first violation of the workload's invariant, or "" */
     /* the first invalid refusal, timestamp or scan order, or "" */
     char told_wrongly[LOAD_WHY_BYTES];
+    /* The first watcher's position, and the number of times that it had to begin anew. */
+    uint64_t audited;
+    uint32_t audits;
+    bool in_format_2; /* found by versioned_prepare */
     struct worker *workers;
     uint32_t started;
 };
@@ -92,6 +99,13 @@ struct worker {
     uint64_t version; /* 0 if the key does not exist */
     uint64_t values;  /* values generated so far */
 };
+
+/* Schedules the worker's next operation at an interval with random jitter. */
+void worker_schedule(struct worker *w);
+/* Follows each operation: pauses after a failure, and sometimes changes the node. After an unknown
+ * outcome, the worker continues with a new client, as a new process. */
+void worker_go_on(struct worker *w, enum record_end end, bool unmet);
+void worker_rest(uint32_t ms);
 
 /* Formats key number `group` of the workload in `out`. */
 struct slice worker_key(const struct worker *w, uint32_t group, char out[WORKLOAD_KEY_BYTES]);
