@@ -1,6 +1,6 @@
 /* The part of raftkv-check history that judges versioned records (see lib/history/ledger.h). */
-#ifndef RAFTKV_CHECK_HISTORY_VERSIONED_H
-#define RAFTKV_CHECK_HISTORY_VERSIONED_H
+#ifndef RAFTKV_CMD_CHECK_HISTORY_VERSIONED_H
+#define RAFTKV_CMD_CHECK_HISTORY_VERSIONED_H
 
 #include <stdio.h>
 

@@ -93,7 +93,7 @@ static bool results_fit(const struct ledger *l, const struct ledger_record *r,
     return fit;
 }
 
-void txn_collect(struct judge *j, uint32_t record)
+void claims_collect(struct judge *j, uint32_t record)
 {
     static const struct ledger_item none;
     const struct ledger_record *r = &j->l->records[record];

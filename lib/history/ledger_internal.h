@@ -255,7 +255,7 @@ void leases_check(struct judge *j);
 
 void claim_add(struct judge *j, struct claim c);
 /* Adds the changes and claims of a transaction that has been placed. */
-void txn_collect(struct judge *j, uint32_t record);
+void claims_collect(struct judge *j, uint32_t record);
 /* Returns false if the known changes speak against the branch having run as `version`. */
 bool branch_is_plausible(const struct judge *j, const struct ledger_record *r,
                          enum ledger_part branch, uint64_t version);

@@ -139,7 +139,7 @@ static void collect(struct judge *j)
         if (!record_is_txn(r) || r->outcome != HISTORY_OK)
             continue;
         j->placed[i] = (struct placement){r->version, r->succeeded ? PART_THEN : PART_ELSE};
-        txn_collect(j, i);
+        claims_collect(j, i);
     }
     changes_index(j);
 }

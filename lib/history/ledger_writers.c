@@ -185,7 +185,7 @@ bool writers_find(struct judge *j)
     }
     for (uint32_t i = 0; i < w.unknown_count; i++)
         if (j->placed[w.unknown[i]].version > 0)
-            txn_collect(j, w.unknown[i]);
+            claims_collect(j, w.unknown[i]);
     mem_free(w.owners);
     mem_free(w.unknown);
     return w.ambiguous;

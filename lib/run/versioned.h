@@ -13,9 +13,9 @@
 
 /* versioned_load.c */
 bool versioned_prepare(struct worker *w);
-void txn_step(struct worker *w);
-void watch_step(struct worker *w);
-void lock_step(struct worker *w);
+void txn_load_step(struct worker *w);
+void watch_load_step(struct worker *w);
+void lock_load_step(struct worker *w);
 bool versioned_finish(struct worker *w);
 
 /* versioned_watch.c */

@@ -273,7 +273,7 @@ static void write_on_conditions(struct worker *w, uint32_t first, const struct r
     call_txn(w, &q, what < 3 ? &fence : NULL, NULL);
 }
 
-void txn_step(struct worker *w)
+void txn_load_step(struct worker *w)
 {
     uint32_t first = draw(w, w->load->keys), count = 1 + draw(w, READ_KEYS), what = draw(w, 10);
     struct reply_txn read;
@@ -290,7 +290,7 @@ void txn_step(struct worker *w)
 
 /* ---- watch: every kind of event ---- */
 
-void watch_step(struct worker *w)
+void watch_load_step(struct worker *w)
 {
     struct name key = key_name(w, "k", draw(w, w->load->keys));
     struct request q = {0};
@@ -328,7 +328,7 @@ static void overstay(struct worker *w, uint32_t number, const struct fence *fenc
         worker_rest(STALL_STEP_MS);
 }
 
-void lock_step(struct worker *w)
+void lock_load_step(struct worker *w)
 {
     uint32_t number = draw(w, w->load->keys), ending = draw(w, 20);
     struct fence fence = {.key = key_name(w, "lock", number)};

@@ -364,11 +364,11 @@ static const struct workload workloads[] = {
     {"scan", "put, delete, get, and scans of all keys", 20, NULL, scan_step, scan_finish, 0},
     {"batch", "groups of keys that are written and read atomically", 5, NULL, batch_step,
      batch_finish, 0},
-    {"txn", "transactions with conditions, additions and fences", 8, versioned_prepare, txn_step,
+    {"txn", "transactions with conditions, additions and fences", 8, versioned_prepare, txn_load_step,
      versioned_finish, 1},
     {"watch", "writes and expiries, followed by several watchers", 10, versioned_prepare,
-     watch_step, versioned_finish, 5},
-    {"lock", "locks, leases, and writes behind their fences", 4, versioned_prepare, lock_step,
+     watch_load_step, versioned_finish, 5},
+    {"lock", "locks, leases, and writes behind their fences", 4, versioned_prepare, lock_load_step,
      versioned_finish, 2},
 };
 
