@@ -42,7 +42,10 @@ static void merge(struct judge *j, struct change *c, const struct change *other)
         c->record = other->record;
     c->value = c->value ? c->value : other->value;
     c->lease = c->lease_known ? c->lease : other->lease;
-    c->until = c->until > other->until ? c->until : other->until;
+    if (other->until > c->until) {
+        c->until = other->until;
+        c->until_record = other->until_record;
+    }
     c->lease_known |= other->lease_known;
     c->owned |= other->owned;
     c->maybe &= other->maybe;

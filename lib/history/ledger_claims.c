@@ -22,7 +22,8 @@ void claim_add(struct judge *j, struct claim c)
                                   .until = c.at,
                                   .key = c.key,
                                   .value = c.value,
-                                  .record = c.record});
+                                  .record = c.record,
+                                  .until_record = c.record});
 }
 
 static void collect_conditions(struct judge *j, uint32_t record, enum ledger_part part, uint64_t at)
@@ -215,8 +216,8 @@ static void check_claim(struct judge *j, const struct claim *claim)
     bool overwritten = claim->op == ITEM_HAS_VERSION && claim->version > 0;
     bool proven =
         holds == ANSWER_NO && (overwritten || change_lasts(j, claim->key, c, claim->at, false));
-    const uint32_t proof[] = {claim->record, change_record(c),
-                              lease ? lease->record : HISTORY_NO_ID,
+    uint32_t seen_again = c && c->until >= claim->at ? c->until_record : HISTORY_NO_ID;
+    const uint32_t proof[] = {claim->record, change_record(c), lease ? lease->record : seen_again,
                               lease ? first_seen(j, claim->at).record : HISTORY_NO_ID};
     claim_text(j, claim, c, text);
     if (proven)

@@ -112,7 +112,7 @@ struct change {
     uint64_t version, lease;
     uint64_t until;      /* the key is known to have been unchanged up to this version */
     uint32_t key, value; /* the value is 0 if it is not known */
-    uint32_t record;
+    uint32_t record, until_record;
     bool deleted, expired, lease_known;
     bool maybe; /* a delete that may have found no key, and then is not an event */
     bool owned; /* the transaction that has this version made it */

@@ -68,6 +68,37 @@ nothing_left() {
     nothing_left
 }
 
+@test "run: locks and watches across the upgrade and a killed node; a history that was tampered with is found" {
+    run check run --time 6s --seed 21 --faults kill --workload lock --upgrade --rate 300 --report "$PWD/report"
+    assert_success
+    assert_line --regexp '^upgrade +the cluster was in data format 3 from '
+    assert_line --regexp '^history +consistent: [0-9]+ records; transactions [1-9][0-9]*, locks [1-9].* events [1-9]'
+    run check history --json - report/history.jsonl
+    assert_success
+    jq -e '.format == "versioned" and .result == "consistent" and .complete' <<<"$output"
+    jq -c 'if .record == "events" and .reply.initial != true then .reply.events = [] else . end' \
+        report/history.jsonl >deaf.jsonl
+    run check history deaf.jsonl
+    assert_failure 9
+    assert_line --regexp '^an event was missed: watcher "[0-9.]+" was told to continue at '
+    assert_line --regexp '^    line [0-9]+ +watch of "'
+    run check history --html page.html deaf.jsonl
+    assert_failure 2
+    assert_output --partial '--html does not apply to versioned records'
+    nothing_left
+}
+
+# bats test_tags=long
+@test "run: transactions and watches under partitions and pauses" {
+    local workload
+    for workload in txn watch; do
+        run check run --time 8s --seed 22 --faults partition,pause,kill --workload "$workload"
+        assert_success
+        assert_line --regexp '^history +consistent: .* events [1-9]'
+    done
+    nothing_left
+}
+
 @test "run: partitions and a lossy network, appends" {
     run paced_run --time 6s --seed 12 --faults partition+lossy,transfer --workload append
     assert_success
@@ -334,6 +365,12 @@ between() {
 --protocol grpc --workload batch|batch workload cannot be used
 --protocol grpc --endpoints http://a|cannot be used with --endpoints
 --protocol grpc --node-program /bin/true|/bin/true does not
+--protocol grpc --workload lock|lock workload cannot be used
+--workload txn --data-format 2|txn workload needs data format 3
+--workload txn --node-program /bin/true|/bin/true does not
+--upgrade --data-format 3|--upgrade cannot be used
+--upgrade --endpoints http://a|cannot be used with --endpoints
+--data-format 4|data-format
 1|unexpected argument "1"
 END
     nothing_left

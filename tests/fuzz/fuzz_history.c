@@ -1,5 +1,6 @@
 /* Recorded histories, as files of strangers: refused with their line, or a history that can be
  * judged and shown; the same in pieces of any size. The first byte chooses the format. */
+#include "lib/history/ledger.h"
 #include "lib/history/parse.h"
 #include "lib/history/proof.h"
 #include "tests/fuzz/fuzz.h"
@@ -60,6 +61,21 @@ static void judge(struct history *h)
     buf_release(&text);
 }
 
+static void judge_versioned(const struct history *h)
+{
+    struct ledger_report report;
+    struct buf text;
+    buf_init(&text, TEXT_MAX);
+    for (uint32_t i = 0; i < h->event_count && i < SHOWN; i++)
+        FUZZ_CHECK(ledger_record_text(h, i, &text) == 0);
+    ledger_judge(h, &(struct history_limits){0}, &report);
+    bool passed = report.verdict == VERDICT_LINEARIZABLE;
+    FUZZ_CHECK(passed == (report.proof_count == 0) && passed == (report.why[0] == '\0'));
+    for (uint32_t i = 0; i < report.proof_count; i++)
+        FUZZ_CHECK(report.proof[i] < h->event_count);
+    buf_release(&text);
+}
+
 static void fuzz_format(enum history_format format, struct slice text)
 {
     struct history whole, pieces;
@@ -70,6 +86,8 @@ static void fuzz_format(enum history_format format, struct slice text)
     if (code != 0) {
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
         FUZZ_CHECK(strncmp(err.text, "x:", 2) == 0 && strcmp(err.text, again.text) == 0);
+    } else if (whole.ledger) {
+        judge_versioned(&whole);
     } else {
         judge(&whole);
     }

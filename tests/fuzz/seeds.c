@@ -321,6 +321,34 @@ static void file_seeds(void)
     seed_text(
         'a', "[\n{\n\"process\":1.0,\"type\":\"invoke\",\"op\":\"batch\",\"ops\":"
              "[{\"op\":\"delete\",\"key_base64\":\"YQ==\"}]},\n{\"process\":1,\"type\":\"fail\"}]");
+    seed_text(
+        'a',
+        "{\"record\":\"about\",\"complete\":true,\"drift_percent\":1}\n"
+        "{\"record\":\"lock\",\"outcome\":\"ok\",\"request\":{\"key\":\"L\",\"value\":\"h\","
+        "\"ttl\":\"1s\"},\"reply\":{\"version\":5,\"lease\":\"5\"},\"sent\":1,\"received\":2}\n"
+        "{\"record\":\"renew\",\"outcome\":\"ok\",\"request\":{\"lease\":\"5\"},\"reply\":{\"ttl_"
+        "ms\":1000},\"sent\":3}\n"
+        "{\"record\":\"add\",\"outcome\":\"info\",\"request\":{\"key\":\"n\",\"by\":-1,\"fence\":[{"
+        "\"key\":\"L\",\"version\":5}]}}\n"
+        "{\"record\":\"revoke\",\"outcome\":\"info\",\"request\":{\"lease\":5}}\n"
+        "{\"record\":\"watch\",\"watcher\":\"w\",\"request\":{\"prefix\":\"\",\"from\":6}}\n"
+        "{\"record\":\"events\",\"watcher\":\"w\",\"reply\":{\"events\":[{\"version\":6,\"op\":"
+        "\"put\",\"key\":\"n\",\"value\":\"-1\"},{\"version\":7,\"op\":\"delete\",\"key\":\"L\","
+        "\"expired\":true,\"before\":{\"version\":5}}],\"next\":8}}\n");
+    seed_text('a',
+              "{\"record\":\"txn\",\"outcome\":\"ok\",\"request\":{\"if\":[{\"key\":\"a\","
+              "\"present\":true}],\"then\":[{\"op\":\"delete\",\"key\":\"a\"}],\"else\":[{\"op\":"
+              "\"put\",\"key\":\"a\",\"value\":\"1\"},{\"op\":\"get\",\"key\":\"a\"}]},\"reply\":{"
+              "\"succeeded\":false,\"version\":3,\"results\":[{\"op\":\"put\",\"key\":\"a\"},{"
+              "\"op\":\"get\",\"key\":\"a\",\"found\":true,\"version\":3}]}}\n"
+              "{\"record\":\"delete\",\"outcome\":\"fail\",\"request\":{\"key\":\"a\",\"if\":[{"
+              "\"key\":\"a\",\"value\":\"2\"},{\"key\":\"b\",\"absent\":true}]},\"reply\":{"
+              "\"error\":{\"code\":\"x\",\"found\":[{\"key\":\"a\",\"version\":3,\"held\":false},{"
+              "\"key\":\"b\",\"version\":0}]}}}\n"
+              "{\"record\":\"watch\",\"watcher\":\"w\",\"request\":{\"start\":\"a\",\"end\":\"c\","
+              "\"from\":0}}\n"
+              "{\"record\":\"events\",\"watcher\":\"w\",\"reply\":{\"initial\":true,\"events\":[{"
+              "\"version\":3,\"op\":\"put\",\"key_base64\":\"YQ==\"}],\"index\":4,\"next\":5}}\n");
     seed_text('l', "INFO  jepsen.util - 0\t:invoke\t:cas\t[7 [3 -1]]\n"
                    "INFO  jepsen.util - :nemesis\t:info\t:start\tnil\n"
                    "INFO  jepsen.util - 0\t:fail\t:cas\t[7 [3 -1]]\t:timeout\n");

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Every fault, and pairs of them, on three and on five nodes, with the workloads in turn:
+# Every fault, and pairs of them, on three and on five nodes, with the workloads in turn; every fault with each of the
+# workloads txn, watch and lock; and a few runs in data format 2 and across the upgrade:
 # faults.sh CHECK TIME FIRST_SEED [RESULTS [OPTION]...], CHECK being raftkv-check, TIME as in --time, further options of
 # raftkv-check run. A line each, and in RESULTS (a file) a JSON object each. What is violated is kept; exit status 9,
 # or 10 if something else than that went wrong.
@@ -16,25 +17,44 @@ else
 fi
 faults+=(kill+partition pause+partition lossy+membership transfer+partition slow+kill-all)
 workloads=(register append set bank scan batch)
+versioned=(txn watch lock)
 
 result=$(mktemp)
 trap 'rm -f "$result"' EXIT
 violated=0 inconclusive=0 number=0
+extra=("$@")
+
+# one NODES FAULT WORKLOAD [OPTION]...
+one() {
+    local nodes=$1 fault=$2 workload=$3 status=0 out
+    shift 3
+    : >"$result"
+    out=$("$check" run --nodes "$nodes" --faults "$fault" --workload "$workload" --time "$time" \
+        --seed "$seed" --json "$result" "$@" "${extra[@]}" 2>&1) || status=$?
+    printf '%-18s %s nodes, %-8s seed %s%s: %s\n' "$fault" "$nodes" "$workload" "$seed" "${*:+ $*}" \
+        "$(jq -r '"\(.operations) operations, available \(.availability) %, \(.result)"' "$result")"
+    [ "$status" -eq 0 ] || echo "$out"
+    [ "$status" -ne 9 ] || violated=1
+    [ "$status" -eq 0 ] || [ "$status" -eq 9 ] || inconclusive=1
+    [ -z "$results" ] || cat "$result" >>"$results"
+    seed=$((seed + 1))
+}
+
 for nodes in 3 5; do
     for fault in "${faults[@]}"; do
-        workload=${workloads[number++ % ${#workloads[@]}]}
-        status=0
-        : >"$result"
-        out=$("$check" run --nodes "$nodes" --faults "$fault" --workload "$workload" --time "$time" \
-            --seed "$seed" --json "$result" "$@" 2>&1) || status=$?
-        printf '%-18s %s nodes, %-8s seed %s: %s\n' "$fault" "$nodes" "$workload" "$seed" \
-            "$(jq -r '"\(.operations) operations, available \(.availability) %, \(.result)"' "$result")"
-        [ "$status" -eq 0 ] || echo "$out"
-        [ "$status" -ne 9 ] || violated=1
-        [ "$status" -eq 0 ] || [ "$status" -eq 9 ] || inconclusive=1
-        [ -z "$results" ] || cat "$result" >>"$results"
-        seed=$((seed + 1))
+        one "$nodes" "$fault" "${workloads[number++ % ${#workloads[@]}]}"
     done
+done
+for fault in "${faults[@]}"; do
+    for workload in "${versioned[@]}"; do
+        one $((number++ % 2 ? 5 : 3)) "$fault" "$workload"
+    done
+done
+for workload in "${workloads[@]}"; do
+    one 3 kill,partition "$workload" --data-format 2
+done
+for workload in "${workloads[@]}" "${versioned[@]}"; do
+    one 3 "${faults[number++ * 7 % ${#faults[@]}]}" "$workload" --upgrade
 done
 [ $violated -eq 0 ] || exit 9
 [ $inconclusive -eq 0 ] || exit 10
