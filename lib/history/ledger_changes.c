@@ -58,8 +58,8 @@ void changes_index(struct judge *j)
         qsort(j->changes, j->change_count, sizeof(*j->changes), change_order);
     for (uint32_t i = 0; i < j->change_count; i++) {
         const struct change *c = &j->changes[i];
-        struct change *last = count > 0 ? &j->changes[count - 1] : NULL;
-        if (last && last->version == c->version && last->key == c->key)
+        struct change *last = &j->changes[count > 0 ? count - 1 : 0];
+        if (count > 0 && last->version == c->version && last->key == c->key)
             merge(j, last, c);
         else
             j->changes[count++] = *c;
