@@ -53,11 +53,11 @@ offers() { # EXPECTED PROGRAM WORD…
 }
 
 @test "completion: commands, what follows them, options, their values; files only where they fit" {
-    offers leader ctl le
+    offers 'leader lease' ctl le
     offers 'scan status' ctl s
     offers --output ctl --out
-    offers '' ctl --if
-    offers '--if-absent --if-version' ctl put --if
+    offers '' ctl --if-
+    offers '--if-absent --if-version' ctl put --if-
     offers --keys-only ctl --timeout 1s scan --k
     offers --endpoints ctl put k --end
     offers 'add list promote remove replace' ctl member ''
@@ -68,12 +68,15 @@ offers() { # EXPECTED PROGRAM WORD…
     offers '' ctl get k --timeout ''
     offers '' ctl nonsense ''
     offers 'json text' ctl -o ''
-    offers leader ctl -ojson le
+    offers leader ctl -ojson lead
+    offers 'grant list renew revoke show' ctl lease ''
+    offers files ctl lock name -- ''
+    offers files ctl load ''
     offers --consistency=stale ctl --consistency=st
     offers 'disk-error disk-full disk-stall' ctl fault add disk
     offers 'delay_ms= file=' ctl fault add fsync-delay ''
     offers point=before-apply ctl fault add crash after=2 point=before-a
-    offers --data-dir node --data
+    offers '--data-dir --data-format' node --data
     offers --standby node --port 1 --sta
     offers --version node --v
     offers 'lease linearizable' node --read-mode l
