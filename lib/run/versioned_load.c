@@ -295,7 +295,8 @@ void watch_load_step(struct worker *w)
     struct name key = key_name(w, "k", draw(w, w->load->keys));
     struct request q = {0};
     uint32_t what = draw(w, 100);
-    if (what < 40) {
+    /* Format 2 has no events, so nothing would show whether an unanswered delete was applied. */
+    if (what < 40 || (what < 55 && w->load->in_format_2)) {
         call_put(w, key, (struct client_life){0}, NULL);
     } else if (what < 55) {
         call_delete(w, key, 0);

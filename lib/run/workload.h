@@ -64,7 +64,7 @@ struct load {
     /* The first watcher's position, and the number of times that it had to begin anew. */
     uint64_t audited;
     uint32_t audits;
-    bool in_format_2; /* found by versioned_prepare */
+    atomic_bool in_format_2; /* set by versioned_prepare, and cleared once a watch works */
     struct worker *workers;
     uint32_t started;
 };
