@@ -283,9 +283,18 @@ static int trap_system_next(void *self, struct row *row, struct err *err)
 void base_trap_init(struct base_trap *t, const struct state_base *real)
 {
     *t = (struct base_trap){
-        .base =
-            {.self = t, .view = trap_view, .get = trap_get, .seek = trap_seek, .next = trap_next, .hide = trap_hide, .system = &t->system, .history = real->history},
-        .system = {.self = t, .get = trap_system_get, .seek = trap_system_seek, .next = trap_system_next},
+        .base = {.self = t,
+                 .view = trap_view,
+                 .get = trap_get,
+                 .seek = trap_seek,
+                 .next = trap_next,
+                 .hide = trap_hide,
+                 .system = &t->system,
+                 .history = real->history},
+        .system = {.self = t,
+                   .get = trap_system_get,
+                   .seek = trap_system_seek,
+                   .next = trap_system_next},
         .real = real,
     };
 }

@@ -264,9 +264,8 @@ struct rig_request *rig_write(struct rig *r, raft_id id, struct rig_write w)
     }
     q->replica.write = true;
     q->replica.deadline_us = r->now_us + (w.timeout_us ? w.timeout_us : RIG_TIMEOUT);
-    q->route =
-        replica_route_write(n->replica, command.key.len + command.value.len,
-                            command_need(&command), w.forwarded, &q->leader, &q->answer);
+    q->route = replica_route_write(n->replica, command.key.len + command.value.len,
+                                   command_need(&command), w.forwarded, &q->leader, &q->answer);
     if (q->route == REPLICA_HERE && replica_admits(n->replica, &command, &q->answer)) {
         replica_write_request(n->replica, &q->replica, &command, r->now_us);
     } else {

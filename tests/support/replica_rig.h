@@ -57,9 +57,9 @@ struct rig_request {
 
 struct rig_write {
     const struct command *command; /* if set, it replaces all that describes the write below */
-    const char *key, *value; /* value NULL: delete */
-    size_t value_bytes;      /* so many bytes instead of `value` */
-    uint16_t batch;          /* so many puts of two bytes instead */
+    const char *key, *value;       /* value NULL: delete */
+    size_t value_bytes;            /* so many bytes instead of `value` */
+    uint16_t batch;                /* so many puts of two bytes instead */
     const char *client;
     uint64_t seq;
     enum command_condition condition;
