@@ -97,6 +97,12 @@ bool health_poll(struct health_view *h, uint64_t now_us)
             found.of[found.count++].what = what;
         }
     }
+    /* A leader that is removing itself is not among the members. */
+    if (h->obstacle != REPLICA_NO_OBSTACLE && !raft_configuration_find(members(h), h->id) &&
+        found.count < RAFT_MEMBERS_MAX) {
+        found.of[found.count].id = h->id;
+        found.of[found.count++].what = PEER_BLOCKED;
+    }
     h->troubles = found;
     return true;
 }
@@ -158,7 +164,8 @@ static bool can_commit(const struct health_view *h)
             able += confirms;
         }
     }
-    return leader != 0 && able > voters / 2;
+    return leader != 0 && peer_trouble_of(&h->troubles, leader) != PEER_BLOCKED &&
+           able > voters / 2;
 }
 
 /* ---- fault tolerance ---- */

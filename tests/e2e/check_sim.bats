@@ -32,6 +32,11 @@ check() {
     assert_success
 }
 
+@test "sim: a leader that is removing itself does not call itself writable" {
+    run check sim --seed 7710
+    assert_success
+}
+
 @test "sim: a configuration counts once, and a fault only if it happens" {
     # The removal at the end: a joint configuration, and the one after it.
     run check sim --seed 3 --nodes 5 --faults none --without newcomers
