@@ -173,7 +173,10 @@ static void call_write(struct sim_node *n, struct sim_op *op, bool forwarded)
     enum command_need need = sim_need(r);
     enum replica_route route =
         replica_route_write(n->replica, bytes, need, forwarded, &leader, &op->answer);
-    if (r->kind != SIM_TXN || sim_model_upgraded(n->sim))
+    /* A healthy node refuses a transaction in format 2, and a write that was forwarded to it after
+     * it stopped leading. */
+    if ((r->kind != SIM_TXN || sim_model_upgraded(n->sim)) &&
+        (!forwarded || raft_state(replica_raft(n->replica)) == RAFT_LEADER))
         sim_health_asked(n);
     audit_route(n, bytes, need, forwarded, route, &op->answer);
     switch (route) {
