@@ -44,6 +44,7 @@ struct connection *connection_new(struct io_threads *threads, int fd, struct tls
     c->tls = tls;
     c->protocol = protocol;
     c->threads = threads;
+    c->accepted_us = loop_now_us(threads->home.loop);
     c->self = self;
     c->at =
         threads->count > 0 ? &threads->others[threads->next++ % threads->count] : &threads->home;
@@ -209,6 +210,22 @@ uint64_t connection_transferred(const struct connection *c)
     socklen_t len = sizeof(info);
     getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &len);
     return info.tcpi_bytes_received + info.tcpi_bytes_acked;
+}
+
+uint64_t connection_age_us(const struct connection *c)
+{
+    return loop_now_us(c->threads->home.loop) - c->accepted_us;
+}
+
+/* If the socket's half consumes the ClientHello before the peek, it has set the lane by then. */
+enum tls_lane connection_lane(const struct connection *c)
+{
+    uint8_t first[TLS_LANE_BYTES];
+    if (!c->tls || c->socket.lane != TLS_LANE_CLIENT)
+        return c->socket.lane;
+    ssize_t n = recv(c->fd, first, sizeof(first), MSG_PEEK);
+    enum tls_lane lane = tls_lane_of(slice_of(first, n > 0 ? (size_t)n : 0));
+    return lane != TLS_LANE_CLIENT ? lane : c->socket.lane;
 }
 
 bool connection_encrypted(const struct connection *c)

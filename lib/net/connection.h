@@ -13,6 +13,7 @@
 
 #include "lib/base/buf.h"
 #include "lib/net/io_threads.h"
+#include "lib/net/tls_lane.h"
 
 struct connection;
 struct tls;
@@ -57,6 +58,10 @@ size_t connection_unsent(const struct connection *c);
 bool connection_blocked(const struct connection *c);
 /* Returns the bytes that TCP has received, plus those that the client has acknowledged. */
 uint64_t connection_transferred(const struct connection *c);
+/* Returns the time since the connection was accepted. */
+uint64_t connection_age_us(const struct connection *c);
+/* Returns the lane that the client has named, even if the socket's thread has not looked yet. */
+enum tls_lane connection_lane(const struct connection *c);
 
 /* Moves the socket to the home loop, where its traffic does not queue behind that of clients. */
 void connection_bring_home(struct connection *c);

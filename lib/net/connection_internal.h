@@ -1,5 +1,5 @@
 /*
- * The private state of connections. A connection has two halves, which share no mutable state:
+ * The private state of connections. A connection has two halves, which share only its lane:
  *
  *   connection.c         the half that the protocol uses, on the home loop
  *   connection_socket.c  the half that has the socket and TLS, on the loop of some I/O thread
@@ -70,7 +70,7 @@ struct socket {
     size_t unreported; /* bytes that were sent since the last report */
     size_t window;
     enum socket_state state;
-    enum tls_lane lane;
+    _Atomic enum tls_lane lane;     /* set before any input is consumed; see connection_lane */
     bool due, queued;               /* it is in the loop's list of that name */
     bool ended;                     /* the client has ended its side */
     bool full;                      /* the socket accepts no output until it is writable */
@@ -85,6 +85,7 @@ struct connection {
     struct tls *tls;
     const struct connection_protocol *protocol;
     struct io_threads *threads;
+    uint64_t accepted_us;
     /* The socket's half sets these before its first report of input. */
     bool encrypted;
     struct tls_peer *peer;

@@ -73,14 +73,17 @@ static ssize_t plain_result(ssize_t n)
 }
 
 /* Returns 0 at the end of the stream. A read can also need to write, to answer a key update. */
-static ssize_t tls_result(struct socket *s, int n)
+static ssize_t tls_result(struct connection *c, int n)
 {
+    struct socket *s = &c->socket;
     int error = SSL_get_error(s->ssl, n);
     s->full |= error == SSL_ERROR_WANT_WRITE;
     if (error == SSL_ERROR_NONE)
         return n;
     if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE)
         return TRANSFER_LATER;
+    if (error == SSL_ERROR_SSL)
+        tls_stream_failed(c->tls, s->address);
     ERR_clear_error(); /* the queue is the thread's, and would mislead the next connection */
     return error == SSL_ERROR_ZERO_RETURN ? 0 : TRANSFER_FAILED;
 }
@@ -189,7 +192,7 @@ static ssize_t read_tls(struct connection *c, uint8_t *to, size_t size)
     ssize_t n;
     tls_records_renew(&s->records, loop_now_us(s->io->loop));
     do {
-        n = tls_result(s, SSL_read(s->ssl, to + len, (int)(size - len)));
+        n = tls_result(c, SSL_read(s->ssl, to + len, (int)(size - len)));
         if (s->records.exceeded) {
             tls_flooded(c->tls, s->address);
             return TRANSFER_FAILED;
@@ -240,7 +243,7 @@ static ssize_t write_some(struct connection *c)
     }
     if (s->ssl) {
         size_t size = pieces[0].iov_len < IO_READ_BYTES ? pieces[0].iov_len : IO_READ_BYTES;
-        ssize_t n = tls_result(s, SSL_write(s->ssl, pieces[0].iov_base, (int)size));
+        ssize_t n = tls_result(c, SSL_write(s->ssl, pieces[0].iov_base, (int)size));
         return n == 0 ? TRANSFER_FAILED : n;
     }
     ssize_t n =

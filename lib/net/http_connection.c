@@ -7,6 +7,9 @@ enum {
     BETWEEN_US = 1000000, /* a connection counts as idle after this time without a request */
     BODY_WINDOW_BYTES = 256 << 10, /* read ahead of the parser within a body, at most */
     DISCARD_WINDOW_BYTES = 64 << 10,
+    /* The overflow slots that each of the members' two lanes can keep. Together they are fewer than
+     * half, so that probes are still answered. */
+    LANE_SHARE = 24,
 };
 
 const char http_connections_full[] = "too many connections: try again later, or use another member";
@@ -201,12 +204,28 @@ static void show_out(struct http_connection *c)
     http_connection_close(c, false);
 }
 
+/* Returns whether a connection in an overflow slot gets more time, which a member needs for its
+ * handshake on a slow link. */
+static bool may_stay(const struct http_connection *c)
+{
+    const struct http_server *s = c->server;
+    const struct http_connection *other;
+    enum tls_lane lane = connection_lane(c->connection);
+    unsigned count = 0;
+    if (lane == TLS_LANE_CLIENT || connection_age_us(c->connection) >= s->phase_us[PHASE_HEAD])
+        return false;
+    for (other = TAILQ_FIRST(&s->phases[PHASE_DOOR]); other; other = TAILQ_NEXT(other, link))
+        if (connection_lane(other->connection) == lane && ++count > LANE_SHARE)
+            return false;
+    return true;
+}
+
 static void time_over(struct http_connection *c)
 {
     enum phase phase = c->phase;
-    if (phase == PHASE_DOOR) {
+    if (phase == PHASE_DOOR && !may_stay(c)) {
         show_out(c);
-    } else if ((phase == PHASE_BODY && moves_on(c)) ||
+    } else if (phase == PHASE_DOOR || (phase == PHASE_BODY && moves_on(c)) ||
                (phase == PHASE_REPLY && (moves_on(c) || reads_ahead(c)))) {
         http_connection_phase(c, phase);
     } else if (phase == PHASE_BODY) {
@@ -258,15 +277,27 @@ static bool push_out(struct http_server *s, enum phase idle)
 }
 
 /* Frees an overflow slot if all are taken. Connections that have already been refused go first,
- * and then the one that has been silent longest, since a member sends its request at once. */
+ * and then the one that has waited longest. Without TLS, a member sends its request at once. With
+ * TLS it needs a round trip first, so it is passed over unless its lane exceeds its share. */
 static void make_space_at_door(struct http_server *s)
 {
+    struct http_connection *c, *oldest[TLS_LANES] = {NULL};
+    unsigned count[TLS_LANES] = {0};
     if (s->taken[SLOT_DOOR] < LIMIT_HTTP_DOOR)
         return;
-    if (!TAILQ_EMPTY(&s->phases[PHASE_LEAVING]))
+    if (!TAILQ_EMPTY(&s->phases[PHASE_LEAVING])) {
         http_connection_close(TAILQ_FIRST(&s->phases[PHASE_LEAVING]), false);
-    else if (!TAILQ_EMPTY(&s->phases[PHASE_DOOR]))
-        show_out(TAILQ_FIRST(&s->phases[PHASE_DOOR]));
+        return;
+    }
+    for (c = TAILQ_FIRST(&s->phases[PHASE_DOOR]); c; c = TAILQ_NEXT(c, link)) {
+        enum tls_lane lane = connection_lane(c->connection);
+        struct http_connection *first = oldest[lane] ? oldest[lane] : c;
+        oldest[lane] = first;
+        if (lane == TLS_LANE_CLIENT || ++count[lane] > LANE_SHARE) {
+            show_out(first);
+            return;
+        }
+    }
 }
 
 bool http_connection_admit(struct http_connection *c, bool member)

@@ -320,7 +320,7 @@ static bool due_to_be_said(struct tls *t, int reason)
 }
 
 /* A client that merely disconnects leaves no error in the queue, and is not logged. */
-void tls_handshake_failed(struct tls *t, const char *address)
+static void log_failure(struct tls *t, const char *event, const char *address)
 {
     unsigned long error = ERR_peek_error();
     int reason = ERR_GET_REASON(error);
@@ -328,8 +328,18 @@ void tls_handshake_failed(struct tls *t, const char *address)
     char quoted[ERR_TEXT_BYTES];
     ERR_clear_error();
     if (error != 0 && due_to_be_said(t, reason))
-        log_warn("tls handshake failed", "from=%s what=%s", address,
+        log_warn(event, "from=%s what=%s", address,
                  log_quote(cause ? cause : "unknown error", quoted, sizeof(quoted)));
+}
+
+void tls_handshake_failed(struct tls *t, const char *address)
+{
+    log_failure(t, "tls handshake failed", address);
+}
+
+void tls_stream_failed(struct tls *t, const char *address)
+{
+    log_failure(t, "tls connection closed", address);
 }
 
 void tls_flooded(struct tls *t, const char *address)

@@ -45,6 +45,8 @@ struct ssl_st *tls_accept(struct tls *t, const char *protocol);
 /* Logs why a server's handshake with `address` has just failed, from this thread's OpenSSL error
  * queue, and clears the queue. Repeated failures are logged only now and then. */
 void tls_handshake_failed(struct tls *t, const char *address);
+/* Does the same for a read or write after the handshake. */
+void tls_stream_failed(struct tls *t, const char *address);
 /* Does the same for a client that has exceeded the limit of tls_records.h. */
 void tls_flooded(struct tls *t, const char *address);
 

@@ -52,7 +52,7 @@ struct tls {
     struct {
         int reason;
         uint64_t said_us;
-    } causes[TLS_CAUSES_KEPT]; /* the failures of handshakes that were logged last */
+    } causes[TLS_CAUSES_KEPT]; /* the failures of connections that were logged last */
 };
 
 /* ---- tls_peer.c ---- */

@@ -3,7 +3,7 @@
  *
  * A certificate arrives too late for that, so a node names its lane in a private extension of the
  * ClientHello, which other servers ignore (RFC 8446 §4.1.2). Anybody can send that extension. A lane
- * therefore grants nothing but a share of the time for handshakes.
+ * therefore grants nothing but a share of the time for handshakes and of the overflow slots.
  */
 #ifndef RAFTKV_NET_TLS_LANE_H
 #define RAFTKV_NET_TLS_LANE_H

@@ -1,6 +1,7 @@
 /* What a TLS client can make the server do: records without data, queued handshakes, and descriptors
  * that wait to be closed. The test runs the loop one iteration at a time, so nothing depends on speed. */
 #include <dirent.h>
+#include <errno.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -14,6 +15,7 @@
 #include "lib/net/net_internal.h"
 #include "lib/net/peer_transport.h"
 #include "lib/net/tls_internal.h"
+#include "lib/net/tls_lane.h"
 #include "lib/net/tls_records.h"
 #include "lib/run/directory.h"
 #include "tests/support/cases.h"
@@ -41,6 +43,12 @@ static void handle(void *unused, struct http_request *r)
     f.handled++;
     snprintf(f.path, sizeof(f.path), "%.*s", (int)r->path.len, (const char *)r->path.data);
     http_reply(r, &(struct http_reply){.status = 200});
+}
+
+static bool is_member(void *unused, const struct http_request *r)
+{
+    (void)unused;
+    return slice_compare(r->path, slice_str("/member")) == 0;
 }
 
 static void turn_ends(void *unused)
@@ -86,6 +94,7 @@ static void begin(unsigned threads, unsigned connections_max)
                                                 .header_timeout_ms = 600000,
                                                 .body_timeout_ms = 600000,
                                                 .idle_timeout_ms = 600000,
+                                                .member = is_member,
                                                 .handle = handle};
     REQUIRE(http_server_start(f.loop, &options, &f.server, NULL) == 0);
     loop_hook_add(f.loop, LOOP_LAST, turn_ends, NULL);
@@ -131,18 +140,23 @@ static void flush(SSL *ssl, int fd)
     CHECK_EQ(BIO_reset(SSL_get_wbio(ssl)), 1);
 }
 
-static int connect_client(SSL *ssl)
+static int shake_hands(SSL *ssl, int fd)
 {
-    int fd = dial(slice_str(""));
     while (SSL_do_handshake(ssl) != 1) {
         char input[4096];
         flush(ssl, fd);
         turn();
         ssize_t n = recv(fd, input, sizeof(input), MSG_DONTWAIT);
+        REQUIRE(n > 0 || (n < 0 && errno == EAGAIN));
         if (n > 0)
             BIO_write(SSL_get_rbio(ssl), input, (int)n);
     }
     return fd;
+}
+
+static int connect_client(SSL *ssl)
+{
+    return shake_hands(ssl, dial(slice_str("")));
 }
 
 /* Runs the loop until a request is handled or the connection is closed. Returns the iterations. */
@@ -216,6 +230,22 @@ static void fragments_of_a_handshake(void)
         turn();
     CHECK(http_say_bytes(fd, rest, sizeof(rest)));
     CHECK(settle() < 1000);
+    close(fd);
+    end();
+}
+
+static void failed_reads_are_logged(void)
+{
+    static const uint8_t forged[5 + 32] = {23, 3, 3, 0, 32};
+    begin(0, 1);
+    SSL *ssl = client_new();
+    int fd = connect_client(ssl);
+    flush(ssl, fd);
+    CHECK(http_say_bytes(fd, forged, sizeof(forged)));
+    settle();
+    CHECK(f.tls->causes[0].said_us != 0);
+    CHECK_EQ(f.tls->causes[0].reason, SSL_R_DECRYPTION_FAILED_OR_BAD_RECORD_MAC);
+    SSL_free(ssl);
     close(fd);
     end();
 }
@@ -298,11 +328,70 @@ static void closing_descriptors_are_bounded(void)
     end();
 }
 
+static void name_lane(enum tls_lane lane)
+{
+    SSL_CTX_free(f.clients);
+    f.clients = SSL_CTX_new(TLS_client_method());
+    REQUIRE(tls_lane_announce(f.clients, lane));
+}
+
+/* Runs the loop until a request is handled or the server has closed `fd`. */
+static void settle_for(int fd)
+{
+    while (f.handled == 0 && poll(&(struct pollfd){.fd = fd, .events = POLLRDHUP}, 1, 1) == 0)
+        turn();
+}
+
+/* A member's handshake stalls while the client slots are full and a crowd arrives. The mutex stops
+ * an I/O thread at the first connection, so that it cannot examine the member's. */
+static void members_keep_overflow_slots(void)
+{
+    static const char text[] = "GET /member HTTP/1.1\r\nHost: a\r\n\r\n";
+    static const struct {
+        enum tls_lane member, crowd;
+        unsigned threads;
+        bool outwaits; /* the crowd's time runs out before the member continues */
+    } rows[] = {{TLS_LANE_MEMBER, TLS_LANE_CLIENT, 0, true},
+                {TLS_LANE_CONSENSUS, TLS_LANE_CLIENT, 1, false},
+                {TLS_LANE_CONSENSUS, TLS_LANE_MEMBER, 0, false}};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        struct pollfd crowd[CROWD];
+        case_row("lane %d in a crowd of lane %d", rows[i].member, rows[i].crowd);
+        begin(rows[i].threads, 1);
+        name_lane(rows[i].member);
+        SSL *ssl = client_new();
+        int holder = dial(slice_str("\x16")), fd = dial(slice_str(""));
+        flush(ssl, fd);
+        name_lane(rows[i].crowd);
+        gather(crowd);
+        if (rows[i].threads > 0) {
+            pthread_mutex_lock(&f.tls->mutex);
+            for (int turns = 0; turns < CROWD; turns++)
+                turn();
+            pthread_mutex_unlock(&f.tls->mutex);
+        }
+        settle_for(crowd[rows[i].outwaits ? CROWD - 1 : CROWD - LIMIT_HTTP_DOOR].fd);
+        CHECK(http_server_connections(f.server) <= 1 + LIMIT_HTTP_DOOR);
+        shake_hands(ssl, fd);
+        CHECK(SSL_write(ssl, text, sizeof(text) - 1) > 0);
+        flush(ssl, fd);
+        settle_for(fd);
+        CHECK_EQ(f.handled, 1);
+        SSL_free(ssl);
+        close(fd);
+        close(holder);
+        disperse(crowd);
+        end();
+    }
+}
+
 static const struct test_case cases[] = {
     {"key_updates", key_updates},
     {"tiny_records_take_turns", tiny_records_take_turns},
     {"fragments_of_a_handshake", fragments_of_a_handshake},
+    {"failed_reads_are_logged", failed_reads_are_logged},
     {"members_pass_the_queue", members_pass_the_queue},
     {"closing_descriptors_are_bounded", closing_descriptors_are_bounded},
+    {"members_keep_overflow_slots", members_keep_overflow_slots},
 };
 CASES_MAIN(cases)
