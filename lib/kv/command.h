@@ -97,6 +97,8 @@ int command_decode(struct slice in, struct command *c, struct err *err);
 /* The weight of an entry is its size plus, for each row that it may write besides a lone key,
  * the size of that row in memory. A row can be twenty times as large as its encoded write. */
 enum { COMMAND_ROW_BYTES = 192, COMMAND_TICK_ROWS = 1024 };
+/* A range delete, a revocation or a tick also stops at this many bytes of keys. */
+enum { COMMAND_DELETED_BYTES = 1 << 20 };
 uint32_t command_weight(const struct entry *e);
 /* The writes of a batch are encoded consecutively, in strictly ascending order of keys. Each key
  * therefore appears once, and equal batches have equal bytes. */

@@ -120,11 +120,11 @@ struct row_list draft_scan(struct draft *d, enum table table, unsigned parts,
                            const struct state_scan *scan)
 {
     struct row_list list = {0};
-    struct state_scan unbounded = *scan;
-    unbounded.bytes_max = UINT64_MAX;
+    struct state_scan bounded = *scan;
+    if (bounded.bytes_max == 0)
+        bounded.bytes_max = COMMAND_DELETED_BYTES;
     if (d->code == 0)
-        d->code =
-            table_scan(d->state, table, parts, &unbounded, collect, &list, &list.more, d->err);
+        d->code = table_scan(d->state, table, parts, &bounded, collect, &list, &list.more, d->err);
     return list;
 }
 

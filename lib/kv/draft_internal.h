@@ -63,7 +63,8 @@ void draft_commit(struct draft *d);
 struct row draft_lookup(struct draft *d, const struct lookup *l);
 struct row draft_get(struct draft *d, enum table table, struct slice key, unsigned parts);
 
-/* Copies of the first rows of a range, which ignore the draft's own writes. */
+/* Copies of the first rows of a range, which ignore the draft's own writes. The default of
+ * `bytes_max` is COMMAND_DELETED_BYTES. */
 struct row_list {
     struct row *rows;
     struct entry **copies;

@@ -141,13 +141,20 @@ void lease_detach(struct draft *d, uint64_t id, struct slice key)
 
 /* ---- the end of a lease ---- */
 
-static struct row_list hints(struct draft *d, uint64_t id, struct slice after, uint32_t limit)
+/* What an entry may still delete. */
+struct budget {
+    uint32_t rows;
+    uint64_t bytes;
+};
+
+static struct row_list hints(struct draft *d, uint64_t id, struct slice after, struct budget limit)
 {
     struct system_bytes prefix, last;
     const struct state_scan scan = {
         .prefix = system_name(&prefix, SYSTEM_LEASE_KEY, id, nothing),
         .after = after.len > 0 ? system_name(&last, SYSTEM_LEASE_KEY, id, after) : nothing,
-        .limit = limit};
+        .limit = limit.rows,
+        .bytes_max = limit.bytes};
     return draft_scan(d, TABLE_SYSTEM, ROW_BARE, &scan);
 }
 
@@ -182,7 +189,8 @@ int lease_revoke(struct draft *d, uint64_t id, uint64_t *deleted, bool *more)
     uint64_t lease[LEASE_NUMBERS];
     if (!load_live(d, id, lease))
         return ERR_LEASE_UNKNOWN;
-    struct row_list keys = hints(d, id, nothing, d->state->options.txn_rows_max);
+    struct row_list keys = hints(
+        d, id, nothing, (struct budget){d->state->options.txn_rows_max, COMMAND_DELETED_BYTES});
     lease[LEASE_FLAGS] |= LEASE_REVOKED;
     *deleted = end(d, id, lease, &keys);
     *more = keys.more;
@@ -192,7 +200,7 @@ int lease_revoke(struct draft *d, uint64_t id, uint64_t *deleted, bool *more)
 
 /* Ends a lease that is due, and charges that to the tick's `*budget`. Returns false instead if the
  * lease must wait for the next tick, which keeps its keys together where that is possible. */
-static bool expire(struct draft *d, uint64_t id, bool first, uint32_t *budget)
+static bool expire(struct draft *d, uint64_t id, bool first, struct budget *budget)
 {
     uint64_t lease[LEASE_NUMBERS];
     if (!load(d, id, lease)) {
@@ -207,7 +215,12 @@ static bool expire(struct draft *d, uint64_t id, bool first, uint32_t *budget)
         end(d, id, lease, &keys);
         if (keys.more) /* its deadline may not have moved, and the tick is past that */
             d->header.due_ms = lease[LEASE_DEADLINE];
-        *budget -= keys.count > 0 ? keys.count : 1;
+        budget->rows -= keys.count > 0 ? keys.count : 1;
+        for (uint32_t i = 0; i < keys.count; i++)
+            budget->bytes -=
+                keys.rows[i].key.len < budget->bytes ? keys.rows[i].key.len : budget->bytes;
+        if (keys.more)
+            budget->rows = 0;
     }
     row_list_release(&keys);
     return fits;
@@ -218,17 +231,18 @@ void deadlines_expire(struct draft *d)
 {
     static const uint8_t kind = SYSTEM_DEADLINE;
     struct system_bytes from, to;
-    uint32_t budget = d->state->options.tick_rows_max, done = 0;
+    struct budget budget = {d->state->options.tick_rows_max, COMMAND_DELETED_BYTES};
+    uint32_t done = 0;
     if (d->header.due_ms > d->now_ms)
         return;
     struct state_scan scan = {.prefix = slice_of(&kind, 1),
                               .start =
                                   system_name(&from, SYSTEM_DEADLINE, d->header.due_ms, nothing),
                               .end = system_name(&to, SYSTEM_DEADLINE, d->now_ms + 1, nothing),
-                              .limit = budget};
+                              .limit = budget.rows};
     struct row_list due = draft_scan(d, TABLE_SYSTEM, ROW_BARE, &scan);
     d->header.due_ms = UINT64_MAX;
-    for (; done < due.count && budget > 0; done++) {
+    for (; done < due.count && budget.rows > 0 && budget.bytes > 0; done++) {
         struct slice name = due.rows[done].key;
         if (name.len != DEADLINE_BYTES) {
             system_broken(d, "a deadline has the wrong size");
@@ -237,7 +251,7 @@ void deadlines_expire(struct draft *d)
         uint64_t id = be64dec(name.data + NAME_BYTES + 1);
         if (name.data[NAME_BYTES] == SYSTEM_WAITER) {
             lock_leave(d, id);
-            budget--;
+            budget.rows--;
         } else if (!expire(d, id, done == 0, &budget)) {
             break;
         }
@@ -305,26 +319,20 @@ int state_leases(struct state *s, uint64_t after, uint32_t limit,
 }
 
 int state_lease_keys(struct state *s, uint64_t id, struct slice after, uint32_t limit,
-                     void (*emit)(void *, struct slice key), void *argument, bool *more,
+                     void (*emit)(void *, struct slice key), void *argument, struct buf *next,
                      struct err *err)
 {
     struct draft *d = draft_for_reading(s, err);
-    struct row_list list = {0};
-    uint32_t emitted = 0;
-    do { /* stale hints are left out, and do not count */
-        struct row_list before = list;
-        list = hints(d, id, after, limit - emitted);
-        row_list_release(&before);
-        for (uint32_t i = 0; i < list.count; i++) {
-            const struct row *hint = &list.rows[i];
-            after = slice_of(hint->key.data + NAME_BYTES, hint->key.len - NAME_BYTES);
-            if (hinted_key(d, id, hint).len > 0) {
-                emit(argument, after);
-                emitted++;
-            }
-        }
-    } while (list.more && emitted < limit && d->code == 0);
-    *more = list.more;
+    struct row_list list = hints(d, id, after, (struct budget){limit, COMMAND_DELETED_BYTES});
+    buf_clear(next);
+    for (uint32_t i = 0; i < list.count; i++) {
+        const struct row *hint = &list.rows[i];
+        struct slice key = hinted_key(d, id, hint);
+        if (key.len > 0)
+            emit(argument, key);
+        if (list.more && i + 1 == list.count)
+            buf_append(next, hint->key.data + NAME_BYTES, hint->key.len - NAME_BYTES);
+    }
     row_list_release(&list);
     return d->code;
 }

@@ -27,9 +27,11 @@ int state_lease(struct state *s, uint64_t id, struct lease *out, struct err *err
 int state_leases(struct state *s, uint64_t after, uint32_t limit,
                  void (*emit)(void *, const struct lease *), void *argument, bool *more,
                  struct err *err);
-/* Calls `emit` for up to `limit` keys of a lease that are above `after`, in order. */
+/* Calls `emit` for the keys of a lease that are above `after`, in order. It examines up to `limit`
+ * keys that have been attached, some of which may have left the lease since. `next` receives the key
+ * after which the list continues, and is empty at the end. */
 int state_lease_keys(struct state *s, uint64_t id, struct slice after, uint32_t limit,
-                     void (*emit)(void *, struct slice key), void *argument, bool *more,
+                     void (*emit)(void *, struct slice key), void *argument, struct buf *next,
                      struct err *err);
 
 struct lock_queue {

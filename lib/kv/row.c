@@ -68,6 +68,7 @@ static int walk_back(struct state *s, const struct lookup *l, kv_version version
     struct err detail;
     *row = (struct row){0};
     do {
+        s->steps_back++;
         int code = history->seek(history->self, version, l->key, &detail);
         if (code == 0)
             code = history->next(history->self, &e, &detail);

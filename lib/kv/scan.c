@@ -13,6 +13,8 @@
 #include "lib/kv/history.h"
 #include "lib/kv/state_internal.h"
 
+enum { SCAN_STEPS_BACK = 256 }; /* these take a few milliseconds */
+
 /* The keys from `low` (inclusive) to `high` (exclusive; empty means unbounded). */
 struct range {
     struct slice low, high;
@@ -270,7 +272,8 @@ static int merge_run(struct merge *m, const struct state_scan *scan,
             row.value = (struct slice){NULL, 0};
         if (row.version > 0 || scan->visited) {
             uint64_t size = row.key.len + row.value.len;
-            *more = rows == scan->limit || (bytes > 0 && bytes + size > scan->bytes_max);
+            *more = rows == scan->limit || (bytes > 0 && bytes + size > scan->bytes_max) ||
+                    (rows > 0 && scan->visited && m->state->steps_back > SCAN_STEPS_BACK);
             if (*more) {
                 MARK(PAGE_FULL);
                 return 0;

@@ -240,8 +240,8 @@ struct state_scan {
     uint64_t bytes_max; /* limit on keys and values; one row is always allowed */
     /* If not 0, the state as of this version is scanned, with the errors of state_get_at. */
     kv_version at;
-    /* May be NULL. Otherwise absent keys that the scan passes count against `limit` too, which
-     * bounds its time, and this receives the key after which the scan continues. */
+    /* May be NULL. Otherwise absent keys that the scan passes count against `limit` too, and it
+     * ends early if the past takes long to read. This receives the key after which it continues. */
     struct buf *visited;
 };
 /* Writes to `out`, which has prefix.len bytes, the first key after all keys that begin with

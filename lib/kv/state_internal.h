@@ -46,6 +46,7 @@ struct state {
 
     bool viewed;             /* the present operation has called the base's `view` */
     kv_version base_version; /* the version that the base then showed */
+    uint32_t steps_back;     /* the events that it has looked up to read the past */
 
     struct { /* read by state_limits on other threads */
         _Atomic uint64_t bytes, rows, applied, flushed;
@@ -76,6 +77,7 @@ void txn_apply(struct draft *d, const struct command *c, struct apply_result *re
 static inline void state_begin(struct state *s)
 {
     s->viewed = false;
+    s->steps_back = 0;
 }
 /* Must precede the first use of the base after state_begin. It sets `base_version`. */
 int state_view(struct state *s, struct err *err);

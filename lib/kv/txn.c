@@ -28,8 +28,8 @@ enum trait {
     HAS_TTL = 1 << 8,
 };
 
-/* `rows` estimates the rows that a step writes. A revocation may write more, but all revocations
- * together no more than there are keys with leases. */
+/* `rows` estimates the rows that a step writes. A revocation may write six times as much, but few
+ * leases have any keys at all, and its worst case would crowd out other writes. */
 static const struct {
     unsigned traits;
     uint32_t rows;
@@ -42,10 +42,11 @@ static const struct {
     [TXN_PUT] = {WRITES_KEY | NEEDS_KEY | HAS_VALUE | HAS_LEASE | HAS_TTL, 1},
     [TXN_DELETE] = {WRITES_KEY | NEEDS_KEY, 1},
     [TXN_ADD] = {WRITES_KEY | NEEDS_KEY | HAS_NUMBER | HAS_LEASE | HAS_TTL, 1},
-    [TXN_DELETE_RANGE] = {ALONE | HAS_BOUNDS | HAS_VALUE, TXN_RANGE_ROWS},
+    [TXN_DELETE_RANGE] = {ALONE | HAS_BOUNDS | HAS_VALUE,
+                          TXN_RANGE_ROWS + COMMAND_DELETED_BYTES / COMMAND_ROW_BYTES},
     [TXN_GRANT] = {ALONE | HAS_TTL, 0},
     [TXN_RENEW] = {ALONE | HAS_LEASE, 0},
-    [TXN_REVOKE] = {ALONE | HAS_LEASE, COMMAND_TICK_ROWS},
+    [TXN_REVOKE] = {ALONE | HAS_LEASE, TXN_RANGE_ROWS / 2},
 };
 enum { LEASE_ROWS = 3 };
 

@@ -199,6 +199,7 @@ struct replica {
      * cluster time of that proposal. If that was refused, the next attempt waits a while. */
     raft_index ticking;
     uint64_t ticked_ms;
+    uint64_t elected_ms; /* the cluster time at its election */
     bool tick_refused;
 
     /* Freshness, for stale reads with a bound. fresh_us is when this node requested the latest

@@ -4,8 +4,9 @@
  *
  *   - when a lease or a waiter may have reached its deadline;
  *   - when the history has grown too old or too large, or disk space is short;
- *   - when leases exist and the log has been idle for a tenth of the time to the next deadline. An
- *     election loses the time since the last entry, and this bounds how much later leases then end.
+ *   - when leases exist and the log has been idle for a tenth of the time to the next deadline, or
+ *     of the time that this leader has been in office. An election loses the time since the last
+ *     entry, and this bounds how much later leases then end, however often leaders change.
  *
  * Only one tick is in the log unapplied, because the state that it leaves decides about the next.
  */
@@ -63,6 +64,7 @@ void replica_ticks_begin(struct replica *replica)
 {
     replica->ticking = replica->ticked_ms = 0;
     replica->tick_refused = false;
+    replica->elected_ms = replica->cluster_time_ms;
     replica->may_upgrade = raft_last_index(replica->raft) - 1; /* the last one is its no-op */
 }
 
@@ -92,8 +94,10 @@ static uint64_t due_ms(const struct replica *replica)
     if (h->due_ms <= replica->ticked_ms && !replica->tick_refused)
         return 0; /* the last tick left work behind */
     uint64_t last_ms = later(replica->cluster_time_ms, replica->ticked_ms);
-    if (h->due_ms > last_ms)
-        due = sooner(due, last_ms + later(pause_ms, (h->due_ms - last_ms) / IDLE_SHARE));
+    if (h->due_ms > last_ms) {
+        uint64_t span_ms = sooner(h->due_ms - last_ms, last_ms - replica->elected_ms);
+        due = sooner(due, last_ms + later(pause_ms, span_ms / IDLE_SHARE));
+    }
     return sooner(due, later(h->due_ms, replica->ticked_ms + short_ms));
 }
 

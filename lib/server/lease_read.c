@@ -78,14 +78,15 @@ static int show_lease(struct lease_query *query, struct state *state, struct err
 {
     const struct slice after = slice_of(query->after_key.after.data, query->after_key.after.len);
     struct lease lease;
-    bool more = false;
+    struct buf next;
     int code = state_lease(state, query->id, &lease, err);
     if (code == ERR_LEASE_UNKNOWN)
         return err_set(err, code, "lease %" PRIu64 " does not exist, or has ended", query->id);
     if (code != 0)
         return code;
     take_lease(query, &lease);
-    code = state_lease_keys(state, query->id, after, query->limit, take_key, query, &more, err);
+    buf_init(&next, LIMIT_KEY_BYTES);
+    code = state_lease_keys(state, query->id, after, query->limit, take_key, query, &next, err);
     size_t at = 0, count = query->page.key_count;
     for (size_t i = 0; code == 0 && i < count; i++) {
         struct api_lease_key *k = &query->keys[i];
@@ -96,10 +97,12 @@ static int show_lease(struct lease_query *query, struct state *state, struct err
             code = state_lock_queue(state, k->key, &queue, err);
         k->waiters = queue.length;
     }
-    if (code != 0 || count == 0 || !(more || query->full))
-        return code;
-    return scan_cursor_encode(&(struct state_scan){0}, query->restored, query->keys[count - 1].key,
-                              &query->cursor);
+    struct slice last =
+        query->full && count > 0 ? query->keys[count - 1].key : slice_of(next.data, next.len);
+    if (code == 0 && last.len > 0)
+        code = scan_cursor_encode(&(struct state_scan){0}, query->restored, last, &query->cursor);
+    buf_release(&next);
+    return code;
 }
 
 static int evaluate(struct kv_read *r, struct state *state, struct err *err)

@@ -12,6 +12,7 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
@@ -36,11 +37,13 @@ struct waiter {
     TAILQ_ENTRY(waiter) link, ready_link;
     enum waiter_phase phase;
     bool in_flight;
-    bool own_session; /* the client has none, so the node made one up */
-    bool queued;      /* it may have a place in the queue */
-    bool in_doubt;    /* an attempt whose outcome is unknown may take the lock */
-    raft_index turn;  /* the last entry that has announced its turn */
-    uint64_t due_us;  /* when the next attempt starts */
+    bool own_session;  /* the client has none, so the node made one up */
+    bool queued;       /* it may have a place in the queue */
+    bool in_doubt;     /* an attempt whose outcome is unknown may take the lock */
+    raft_index turn;   /* the last entry that has announced its turn */
+    raft_index joined; /* the first entry that is known to have it in the queue; 0: none */
+    uint64_t key_hash;
+    uint64_t due_us; /* when the next attempt starts */
     uint64_t heard_us, wait_end_us, deadline_us;
 
     /* WAITER_CONFIRMS: the replayed result, and the renewal that checks its lease. */
@@ -207,6 +210,7 @@ static void attempt_failed(struct locks *l, struct waiter *w, const struct api_e
 static void keep_waiting(struct locks *l, struct waiter *w, const struct api_response *response)
 {
     w->queued = true;
+    w->joined = w->joined ? w->joined : response->written->index;
     w->due_us = least(w->heard_us + place_kept_us() / LOCK_KEEPS, w->wait_end_us);
     if (w->turn > response->written->index) /* the turn has overtaken the leader's reply */
         attempt(l, w);
@@ -216,7 +220,8 @@ static void keep_waiting(struct locks *l, struct waiter *w, const struct api_res
 
 /* ---- a replayed success ---- */
 
-/* The lock may have been granted long ago. Only a renewal shows that its lease still runs. */
+/* The lock may have been granted long ago. Only a renewal behind its fence shows that it is still
+ * held. */
 static void confirm(struct locks *l, struct waiter *w, const struct api_response *response)
 {
     struct slice rest = response->results;
@@ -232,6 +237,8 @@ static void confirm(struct locks *l, struct waiter *w, const struct api_response
     buf_init(&w->results, response->results.len);
     buf_append(&w->results, response->results.data, response->results.len);
     buf_init(&w->renewal_steps, TXN_BYTES_MAX);
+    txn_step_append(&w->renewal_steps, &(struct txn_step){TXN_FENCE, TXN_VERSION, put.row.key,
+                                                          .number = w->granted.version});
     txn_step_append(&w->renewal_steps,
                     &(struct txn_step){TXN_THEN, TXN_RENEW, .lease = put.row.lease});
     w->renewal = (struct command){.op = COMMAND_TXN,
@@ -246,6 +253,7 @@ static void start_again(struct locks *l, struct waiter *w, kv_version seen)
     buf_release(&w->renewal_steps);
     w->phase = WAITER_WAITS;
     w->in_doubt = w->queued = false;
+    w->joined = 0;
     take_session(w, seen);
     attempt(l, w);
 }
@@ -264,7 +272,8 @@ static void confirmed(struct locks *l, struct waiter *w, const struct api_respon
     } else {
         api_error_set(&e, ERR_LEASE_UNKNOWN, OUTCOME_UNKNOWN,
                       "an earlier attempt took the lock with version %" PRIu64
-                      ", but its lease has ended; try again with a new sequence number",
+                      ", but its lease has ended or its key has changed; try again with a new "
+                      "sequence number",
                       w->granted.version);
         answer(l, w, &(struct api_response){.error = &e, .index = response->index});
     }
@@ -337,20 +346,53 @@ static void note_turn(struct locks *l, uint64_t id, raft_index index)
     struct waiter *w;
     TAILQ_FOREACH(w, &l->all, link)
     {
-        if (id == APPLY_TURN_MANY || id == w->txn.command.waiter) {
+        if (id == w->txn.command.waiter) {
             w->turn = index;
             make_ready(l, w);
         }
     }
 }
 
+static int by_place(const void *one, const void *other)
+{
+    const struct waiter *a = *(struct waiter *const *)one, *b = *(struct waiter *const *)other;
+    if (a->key_hash != b->key_hash)
+        return a->key_hash < b->key_hash ? -1 : 1;
+    return a->joined < b->joined ? -1 : a->joined > b->joined;
+}
+
+/* An entry that frees several locks does not name their waiters. Only this node's first waiter of each
+ * key tries, and those whose place is not known yet. If that guess is wrong, the right one finds out
+ * when it next keeps its place. */
+static void note_turns(struct locks *l, raft_index index)
+{
+    struct waiter **all = mem_alloc(l->count * sizeof(struct waiter *)), *w;
+    size_t count = 0;
+    TAILQ_FOREACH(w, &l->all, link)
+    all[count++] = w;
+    qsort(all, count, sizeof(struct waiter *), by_place);
+    for (size_t i = 0; i < count; i++) {
+        if (i == 0 || all[i - 1]->key_hash != all[i]->key_hash || all[i - 1]->joined == 0) {
+            all[i]->turn = index;
+            make_ready(l, all[i]);
+        }
+    }
+    mem_free(all);
+}
+
 void locks_applied(struct locks *l, const struct replica_applied_entry *results, size_t count)
 {
+    raft_index many = 0;
     if (l->count == 0)
         return;
-    for (size_t i = 0; i < count; i++)
-        if (results[i].result.turn != 0)
+    for (size_t i = 0; i < count; i++) {
+        if (results[i].result.turn == APPLY_TURN_MANY)
+            many = results[i].result.index;
+        else if (results[i].result.turn != 0)
             note_turn(l, results[i].result.turn, results[i].result.index);
+    }
+    if (many > 0)
+        note_turns(l, many);
     start_ready(l);
 }
 
@@ -418,6 +460,7 @@ void lock_serve(struct server *s, struct api_call *call)
     w->heard_us = clock_now_us();
     w->wait_end_us = w->heard_us + q->wait_ms * 1000;
     w->deadline_us = w->wait_end_us + q->timeout_ms * 1000;
+    w->key_hash = hash64(q->key.data, q->key.len, 0);
     w->own_session = q->session.seq == 0;
     take_session(w, s->site->applied(s->site));
     sweep_by(l, w->heard_us + LOCK_SWEEP_MAX_US);

@@ -268,10 +268,16 @@ static int read_lease(struct sim *s, struct state *state, kv_version at, const s
     struct lease one;
     uint32_t keys = 0;
     int code = state_lease(state, listed->id, &one, NULL);
-    bool more = true;
-    for (uint32_t page = 0; code == 0 && more && page < SIM_KEYS_MAX; page++)
-        code = state_lease_keys(state, listed->id, sim_key(x.last_key), SIM_LEASE_PAGE, list_key,
-                                &x, &more, NULL);
+    uint8_t after[LIMIT_KEY_BYTES];
+    struct buf next;
+    buf_init(&next, LIMIT_KEY_BYTES);
+    for (uint32_t page = 0; code == 0 && (page == 0 || next.len > 0) && page < SIM_KEYS_MAX;
+         page++) {
+        memcpy(after, next.data, next.len);
+        code = state_lease_keys(state, listed->id, slice_of(after, next.len), SIM_LEASE_PAGE,
+                                list_key, &x, &next, NULL);
+    }
+    buf_release(&next);
     for (uint32_t key = 0; key < SIM_KEYS_MAX; key++)
         keys |= (uint32_t)(sim_model_version(s, key, at).lease == listed->id) << key;
     if (code == 0 &&

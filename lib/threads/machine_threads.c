@@ -13,11 +13,9 @@
 #include "lib/threads/machine_internal.h"
 
 enum {
-    /* A slice of reads ends after MACHINE_SLICE_READS reads or MACHINE_SLICE_US. The clock is
-     * checked after every MACHINE_SLICE_LOOK reads. */
+    /* A slice of reads ends after MACHINE_SLICE_READS reads or MACHINE_SLICE_US. */
     MACHINE_SLICE_READS = 64,
     MACHINE_SLICE_US = 5000,
-    MACHINE_SLICE_LOOK = 8,
     MACHINE_SPACE_MS = 50, /* the interval between retries while the disk is full */
     /* At shutdown, applying stops after this long, and the next start replays the rest. */
     MACHINE_LAST_APPLIES_US = 1000000,
@@ -202,7 +200,7 @@ static void run_slice(struct machine *m, struct work_list *finished)
     uint64_t end_us = STAILQ_EMPTY(&m->reads) ? 0 : clock_now_us() + MACHINE_SLICE_US;
     for (unsigned n = 1; !STAILQ_EMPTY(&m->reads) && n <= MACHINE_SLICE_READS; n++) {
         run_first(m, &m->reads, finished);
-        if (n % MACHINE_SLICE_LOOK == 0 && clock_now_us() >= end_us)
+        if (clock_now_us() >= end_us)
             break;
     }
 }

@@ -146,7 +146,7 @@ is_absent() { # NODE KEY
     holds '.version > $v' --argjson v "$version"
 }
 
-@test "a retry gets the lock that its first attempt took, unless that lease has ended" {
+@test "a retry gets the lock that its first attempt took, unless it has been lost since" {
     local session=(-H 'RaftKV-Client: again' -H 'RaftKV-Seq: 1') first
     lock "$LEADER" retried 'ttl=1m&wait=1m' "${session[@]}"
     first=$http_body
@@ -156,6 +156,30 @@ is_absent() { # NODE KEY
     http DELETE "$LEADER" "/leases/$(the .lease)"
     lock "$FOLLOWER" retried 'ttl=1m&wait=1m' "${session[@]}"
     refused 404 lease_unknown unknown
+
+    # The lease outlives a key that is taken away.
+    json_post "$LEADER" /leases '{"ttl":"1h"}'
+    local query
+    query="lease=$(the .lease)&wait=1m" session=(-H 'RaftKV-Client: robbed' -H 'RaftKV-Seq: 1')
+    lock "$LEADER" retried "$query" "${session[@]}"
+    replied 200
+    http DELETE "$LEADER" /kv/retried
+    lock "$FOLLOWER" retried "$query" "${session[@]}"
+    refused 404 lease_unknown unknown
+}
+
+@test "a write that frees several locks passes each on" {
+    take "$LEADER" both/a
+    take "$LEADER" both/b
+    waiter a1 "$FOLLOWER" both/a 1
+    waiter a2 "$FOLLOWER" both/a 2
+    waiter b1 "$FOLLOWER" both/b 1
+    http DELETE "$LEADER" '/kv?prefix=both/'
+    answer_of b1
+    holds '.key == "both/b"'
+    answer_of a1
+    holds '.key == "both/a"'
+    hand_over both/a a2
 }
 
 @test "waiters keep their places when the leader stops, also its own client if that comes back elsewhere" {

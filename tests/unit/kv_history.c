@@ -197,9 +197,32 @@ static void one_round(uint64_t seed)
     mem_free(w);
 }
 
+/* Each key of this scan takes 60 steps back. */
+static void deep_scan_is_sliced(void)
+{
+    struct state_options options = kv_rig_options();
+    struct kv_rig rig;
+    struct buf visited, rows;
+    bool more = false;
+    kv_rig_init(&rig, &options);
+    kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE});
+    for (int i = 0; i < 61 * 26; i++)
+        kv_rig_apply(&rig, make_put((char[]){(char)('a' + i % 26), 0}, "v"));
+    kv_rig_flush(&rig);
+    buf_init(&visited, LIMIT_KEY_BYTES);
+    buf_init(&rows, TEXT_BYTES);
+    const struct state_scan scan = {.limit = 100, .bytes_max = 1000, .at = 27, .visited = &visited};
+    must(state_scan(rig.state, &scan, add_row, &rows, &more, NULL) == 0 && more);
+    is_str((const char *)visited.data, "d", "a scan of the deep past pauses early");
+    buf_release(&visited);
+    buf_release(&rows);
+    kv_rig_release(&rig);
+}
+
 int main(void)
 {
     for (uint64_t round = 0; round < ROUNDS; round++)
         one_round(test_seed() + round);
+    deep_scan_is_sliced();
     return done();
 }

@@ -283,6 +283,37 @@ static void many_results(void)
     kv_rig_release(&rig);
 }
 
+/* 600 keys of 4 KiB, with one lease, are deleted 1 MiB at a time. */
+static void long_keys(const char *text, uint64_t want)
+{
+    struct state_options options = kv_rig_options();
+    static uint8_t key[LIMIT_KEY_BYTES];
+    struct command_text t;
+    struct state_limits before, after;
+    struct kv_rig rig;
+    kv_rig_init(&rig, &options);
+    kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE});
+    command_text_parse(&t, "grant ttl=1000");
+    kv_rig_apply(&rig, t.command);
+    buf_clear(&t.steps);
+    for (int i = 0; i < 600; i++) {
+        memcpy(key, &i, sizeof(i));
+        txn_step_append(&t.steps,
+                        &(struct txn_step){TXN_THEN, TXN_PUT, {key, sizeof(key)}, .lease = 2});
+    }
+    t.command.steps = slice_of(t.steps.data, t.steps.len);
+    kv_rig_apply(&rig, t.command);
+    command_text_release(&t);
+    kv_rig_flush(&rig);
+    state_limits(rig.state, &before);
+    command_text_parse(&t, text);
+    kv_rig_apply(&rig, t.command);
+    state_limits(rig.state, &after);
+    is_u64((after.overlay_bytes - before.overlay_bytes) >> 20, want, "%s: its MiB of rows", text);
+    command_text_release(&t);
+    kv_rig_release(&rig);
+}
+
 int main(void)
 {
     static const struct {
@@ -301,5 +332,8 @@ int main(void)
     }
     malformed_transactions();
     many_results();
+    long_keys("range - -", 2); /* each key is also removed from its lease */
+    long_keys("revoke lease=2", 2);
+    long_keys("at=5000 tick", 2);
     return done();
 }

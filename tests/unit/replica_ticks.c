@@ -67,7 +67,7 @@ static void lease_ends_on_time(void)
     rig_run(r, SECOND / 4);
     CHECK_EQ(header_of(r, 1)->leases, 0);
     raft_index last = raft_last_index(rig_core(r, 1));
-    CHECK(last < 4 + 20);
+    CHECK(last < 4 + 25);
     rig_run(r, 20 * SECOND);
     CHECK_EQ(raft_last_index(rig_core(r, 1)), last); /* without leases the log is idle */
     rig_free(r);
@@ -83,6 +83,19 @@ static void election_keeps_the_time(void)
     while (header_of(r, 2)->leases > 0 && r->now_us < granted_us + 20 * SECOND)
         rig_run(r, SECOND / 10);
     CHECK(r->now_us >= granted_us + 10 * SECOND && r->now_us < granted_us + 13 * SECOND);
+    rig_free(r);
+}
+
+static void short_terms_add_up(void)
+{
+    struct rig *r = upgraded(rig_options());
+    run(r, 1, "grant ttl=60000");
+    for (raft_id term = 0; term < 20; term++) {
+        rig_run(r, 4 * SECOND + SECOND / 2);
+        REQUIRE(replica_transfer(rig_replica(r, rig_leader(r)), 0, r->now_us, NULL) == 0);
+        rig_settle(r);
+    }
+    CHECK_EQ(header_of(r, 1)->leases, 0);
     rig_free(r);
 }
 
@@ -124,6 +137,7 @@ static const struct test_case cases[] = {
     {"format 2 admits only what the last release can read", formats},
     {"a lease ends just after its TTL, with few ticks", lease_ends_on_time},
     {"an election neither resets nor ends a lease", election_keeps_the_time},
+    {"a lease ends even if no term lasts a tenth of its TTL", short_terms_add_up},
     {"the history is trimmed by age, and when disk space is short", history_is_trimmed},
     {"a renewal passes backpressure, the limit on pending writes and a full buffer",
      renewal_passes_overload},
