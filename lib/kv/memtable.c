@@ -5,6 +5,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/growth.h"
 #include "lib/kv/memtable_internal.h"
 
 _Static_assert(offsetof(struct memrow, link) == 0, "the link is the first field of a row");
@@ -182,6 +183,10 @@ void memtable_write(struct memtable *m, struct hash_index overlays[TABLES],
     to->deleted = w->deleted;
     to->expired = w->expired;
     m->bytes += memrow_bytes(w->entry);
+    if (to->event)
+        m->overflow_bytes += growth_of_key(w->row.key.len, w->row.value.len, w->deleted);
+    else if (w->table == TABLE_SYSTEM && !w->deleted)
+        m->overflow_bytes += growth_of_system_row(w->row.key.len, w->row.value.len);
 }
 
 void memtable_note_session(struct memtable *m, const struct session *session, bool gone, bool fresh,

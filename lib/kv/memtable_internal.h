@@ -86,7 +86,8 @@ struct memtable {
     struct digest sessions_digest;
     struct shared_membership *membership;
     uint64_t bytes;
-    uint32_t row_count; /* in both tables */
+    uint64_t overflow_bytes; /* see growth.h */
+    uint32_t row_count;      /* in both tables */
     bool keeps_history;
     struct memrows rows[TABLES];
     struct session_record *sessions;

@@ -40,6 +40,8 @@ static void publish(struct state *s)
                           memory_order_relaxed);
     atomic_store_explicit(&s->published.rows, s->frozen_rows + active->row_count,
                           memory_order_relaxed);
+    atomic_store_explicit(&s->published.overflow, s->frozen_overflow + active->overflow_bytes,
+                          memory_order_relaxed);
     atomic_store_explicit(&s->published.frozen, s->frozen, memory_order_relaxed);
     atomic_store_explicit(&s->published.rows_most,
                           s->frozen_rows_most > active->row_count ? s->frozen_rows_most
@@ -58,7 +60,7 @@ static void load(struct state *s, const struct state_image *image)
     s->membership = shared_membership_new(&image->membership);
     s->flushed = image->applied;
     s->frozen = 0;
-    s->frozen_bytes = s->frozen_rows = s->frozen_rows_most = 0;
+    s->frozen_bytes = s->frozen_overflow = s->frozen_rows = s->frozen_rows_most = 0;
     hash_index_init(&s->overlay[TABLE_KEYS],
                     (size_t)s->options.memtable_rows_max * OVERLAY_TABLES_EXPECTED);
     hash_index_init(&s->overlay[TABLE_SYSTEM], s->options.memtable_rows_max);
@@ -137,6 +139,7 @@ static void freeze(struct state *s)
     m->header = s->header;
     s->frozen++;
     s->frozen_bytes += m->bytes;
+    s->frozen_overflow += m->overflow_bytes;
     s->frozen_rows += m->row_count;
     if (s->frozen_rows_most < m->row_count)
         s->frozen_rows_most = m->row_count;
@@ -212,6 +215,7 @@ void state_flushed(struct state *s, const struct memtable *m)
     s->flushed = oldest->last;
     s->frozen--;
     s->frozen_bytes -= oldest->bytes;
+    s->frozen_overflow -= oldest->overflow_bytes;
     s->frozen_rows -= oldest->row_count;
     s->frozen_rows_most = 0;
     const struct memtable *t = state_active(s);
@@ -312,6 +316,7 @@ void state_limits(const struct state *s, struct state_limits *out)
     *out = (struct state_limits){
         .overlay_bytes = atomic_load_explicit(&s->published.bytes, memory_order_relaxed),
         .overlay_rows = atomic_load_explicit(&s->published.rows, memory_order_relaxed),
+        .overflow_bytes = atomic_load_explicit(&s->published.overflow, memory_order_relaxed),
         .frozen = atomic_load_explicit(&s->published.frozen, memory_order_relaxed),
         .memtable_rows = atomic_load_explicit(&s->published.rows_most, memory_order_relaxed),
         .applied = atomic_load_explicit(&s->published.applied, memory_order_relaxed),

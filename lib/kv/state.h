@@ -273,6 +273,7 @@ void state_reset(struct state *s, const struct state_image *image);
 
 struct state_limits {
     uint64_t overlay_bytes, overlay_rows; /* in all memtables */
+    uint64_t overflow_bytes;              /* what their long keys add to kv.db; see growth.h */
     uint32_t frozen;
     uint32_t memtable_rows; /* the rows in the largest memtable */
     raft_index applied, flushed;

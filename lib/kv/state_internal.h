@@ -34,7 +34,7 @@ struct state {
     struct memtable_queue tables; /* newest first: the active one, then the frozen ones */
     uint64_t table_number;        /* the active memtable's number; increases even across resets */
     uint32_t frozen;
-    uint64_t frozen_bytes, frozen_rows;
+    uint64_t frozen_bytes, frozen_rows, frozen_overflow;
     uint32_t frozen_rows_most; /* the rows in the largest frozen memtable */
     raft_index flushed;
     raft_index ends[STATE_ENDS_MAX]; /* see state_end_at; a ring */
@@ -49,7 +49,7 @@ struct state {
     uint32_t steps_back;     /* the events that it has looked up to read the past */
 
     struct { /* read by state_limits on other threads */
-        _Atomic uint64_t bytes, rows, applied, flushed;
+        _Atomic uint64_t bytes, rows, overflow, applied, flushed;
         _Atomic uint32_t frozen, rows_most;
     } published;
 };

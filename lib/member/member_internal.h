@@ -143,6 +143,7 @@ struct member {
      * which may be a link to another disk. */
     uint64_t disk_free, least_free;
     uint64_t space_polled; /* replica_written() at the last space_poll() */
+    uint64_t space_added;  /* about how much the entries applied since then add to kv.db */
     /* One past the index of the last flush that space.c requested. */
     raft_index flush_asked;
     struct ballast ballast;
@@ -345,6 +346,9 @@ void space_start(struct member *me); /* called before the stores are opened */
 /* Sizes the memtables; first called before log replay. */
 void space_memtables(struct member *me);
 void space_poll(struct member *me, uint64_t now_us); /* measures the free space */
+/* Polls after many rows, or long keys. It must be called before the replica learns that the entries
+ * are applied, because the replica then stops charging for them. */
+void space_applied(struct member *me, const struct machine_apply *a, uint64_t now_us);
 void space_turn(struct member *me, uint64_t now_us); /* polls after every few MiB of writes */
 /* Polls before a tick of the replica if raft.db is out of space, so that the
  * replica does not mistake a full disk for a hung one. */

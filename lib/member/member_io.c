@@ -43,6 +43,7 @@ static void applied(struct work *w)
         uint64_t now_us = clock_now_us();
         replica_overlay(me->replica, a->overlay_bytes, now_us);
         replica_header_changed(me->replica, &a->header);
+        space_applied(me, a, now_us);
         replica_applied(me->replica, a->results, a->count, now_us);
         me->clients.applied(me->clients.self, a->results, a->count);
     }

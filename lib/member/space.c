@@ -14,6 +14,7 @@
 
 enum {
     SPACE_POLL_BYTES = 4 << 20, /* bytes written between two measurements */
+    SPACE_POLL_ADDED = 1 << 20, /* the same for events and overflow pages */
     SPACE_PAGE = 4096,
     SPACE_FORMER_BYTES = 450, /* the largest former row in an event */
     SPACE_EVENT_BYTES = LIMIT_KEY_BYTES + SPACE_FORMER_BYTES, /* the rest of an event, at most */
@@ -23,6 +24,7 @@ enum {
     SPACE_DELETES = MEMBER_DISK_RESERVE / 2, /* the part of the reserve that deletes may use */
     /* With this many bytes of free pages in kv.db, all writes may use that part. */
     SPACE_KV_FREE = 16 << 20,
+    SPACE_KV_REUSED = 8 << 20, /* the most bytes of those pages that count as space for deletes */
     /* The trailing log may take a quarter of the free space plus the log's size. */
     SPACE_LOG_SHARE = 4,
     /* With less space for writes, the log's unused space is released sooner. */
@@ -45,13 +47,14 @@ static uint64_t above(uint64_t a, uint64_t b)
  * Without that space the WAL could never be checkpointed, nor the log compacted.
  *
  * With a history, each row also becomes an event, which repeats its key, a small value and the row
- * that it replaces, and which may change a page of the landmarks. */
+ * that it replaces, and which may change a page of the landmarks. Long keys take overflow pages
+ * besides. Only pages that exist can be changed; the new ones are counted as growth. */
 static uint64_t flush_needs(const struct machine_stats *m, bool history)
 {
     uint64_t grown = m->overlay_bytes, pages = (uint64_t)m->memtable_rows * SPACE_PAGE;
     if (history) {
         grown += min_u64(m->overlay_bytes, m->overlay_rows * SPACE_EVENT_BYTES) +
-                 m->overlay_rows * SPACE_FORMER_BYTES;
+                 m->overlay_rows * SPACE_FORMER_BYTES + m->overflow_bytes;
         pages *= 2;
     }
     uint64_t wal = grown + min_u64(pages, m->kv_bytes);
@@ -148,7 +151,11 @@ void space_poll(struct member *me, uint64_t now_us)
     disk_stats(me->disk, &d);
     enum peer_space before = replica_space(me->replica);
     me->space_polled = replica_written(me->replica);
-    needed = flush_needs(&m, state_upgraded(replica_header(me->replica)));
+    me->space_added = 0;
+    replica_state_bytes(me->replica, above(m.kv_bytes + m.kv_owed_bytes, m.kv_free_bytes) +
+                                         m.overlay_bytes + m.overflow_bytes);
+    bool history = state_upgraded(replica_header(me->replica));
+    needed = flush_needs(&m, history);
     /* Free pages in the databases lower the reserve. The log has some if its file system cannot
      * punch holes. Only the log can reuse those, so they count only in part, and deletes keep their
      * share. */
@@ -158,9 +165,11 @@ void space_poll(struct member *me, uint64_t now_us)
         reserve -= min_u64(d.log.free_bytes, SPACE_DELETES / 2);
     ballast_keep(me, above(me->least_free, reserve), d.full, d.full || m.flush_failing);
     reserve += ballast_to_come(&me->ballast);
-    deletes = above(me->disk_free, needed + SPACE_DELETES);
+    /* The events of deletes enlarge kv.db, and the next ones reuse those pages after a trim. */
+    uint64_t reused = history ? min_u64(m.kv_free_bytes, SPACE_KV_REUSED) : 0;
+    deletes = above(me->disk_free + reused, needed + SPACE_DELETES);
     space = me->space_gone ? 0 : above(me->disk_free, needed + reserve);
-    deletes = min_u64(deletes, above(log_free + d.log.free_bytes, SPACE_DELETES));
+    deletes = min_u64(deletes, above(log_free + d.log.free_bytes + reused, SPACE_DELETES));
     space = min_u64(space, above(log_free + d.log.free_bytes, reserve));
     if (d.full || m.flush_failing) /* a failing write overrides the file system's figure */
         deletes = 0;
@@ -179,6 +188,14 @@ void space_poll(struct member *me, uint64_t now_us)
 void space_turn(struct member *me, uint64_t now_us)
 {
     if (replica_written(me->replica) - me->space_polled >= SPACE_POLL_BYTES)
+        space_poll(me, now_us);
+}
+
+void space_applied(struct member *me, const struct machine_apply *a, uint64_t now_us)
+{
+    if (state_upgraded(&a->header))
+        me->space_added += a->added_rows * SPACE_FORMER_BYTES + a->added_overflow_bytes;
+    if (me->space_added >= SPACE_POLL_ADDED)
         space_poll(me, now_us);
 }
 

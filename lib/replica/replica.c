@@ -295,6 +295,7 @@ void replica_applied(struct replica *replica, const struct replica_applied_entry
         replica->applied++;
         replica->handed_bytes -= results[i].bytes;
         note_cluster_time(replica, results[i].cluster_time_ms, now_us);
+        replica_charges_settle(replica);
         replica_resolve(replica, &results[i]);
     }
     replica->apply_since_us = now_us;

@@ -256,7 +256,8 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes,
 /* Checks a command for which replica_route_write returned REPLICA_HERE against the format of the
  * state. In format 2 it clears `has_since`, and refuses a transaction with ERR_UPGRADE_PENDING.
  * While the format is not settled, it refuses both with a retryable error. Returns false and fills
- * in `a` if the command is refused. */
+ * in `a` if the command is refused. In format 3 it refuses a command with ERR_DISK_FULL if the rows
+ * that it may write do not fit on the disk. */
 bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a);
 /* Submits a write that these two functions have accepted in the same loop
  * iteration. The replica holds the request until io->answer. It fills in the times of `command`. */
@@ -335,6 +336,8 @@ void replica_flush_pending(struct replica *replica, bool pending, uint64_t now_u
  * successor in this call.
  */
 void replica_disk_space(struct replica *replica, uint64_t space, uint64_t deletes, uint64_t now_us);
+/* Reports the size of the state, which limits what range deletes and revocations may write. */
+void replica_state_bytes(struct replica *replica, uint64_t bytes);
 /* Returns the disk space that this member reports to its peers. */
 enum peer_space replica_space(const struct replica *replica);
 /* Records the disk space that a peer has reported. */

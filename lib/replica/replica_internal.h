@@ -16,6 +16,7 @@
 #define RAFTKV_REPLICA_REPLICA_INTERNAL_H
 
 #include "lib/base/mark.h"
+#include "lib/kv/growth.h"
 #include "lib/replica/log_cache.h"
 #include "lib/replica/log_marks.h"
 #include "lib/replica/replica.h"
@@ -120,6 +121,16 @@ TAILQ_HEAD(replica_read_batches, replica_read_batch);
 
 enum replica_install { INSTALL_NONE, INSTALL_DRAINING, INSTALL_SWITCHING };
 
+enum {
+    REPLICA_COPIES = 3, /* an entry is written to the log, to the WAL of kv.db and to kv.db */
+    REPLICA_DELETES = 8 << 20, /* the part of the space for deletes that nothing else may use */
+};
+
+struct replica_charge {
+    struct growth growth;
+    raft_index until; /* the last entry that is charged; 0 if there is none */
+};
+
 struct replica {
     struct replica_options options;
     struct replica_io io;
@@ -179,6 +190,8 @@ struct replica {
     /* Leader: the memory footprint of this term's writes that were answered but are not applied
      * yet. */
     uint64_t answered_footprint;
+    struct replica_charge charges[2]; /* the older and the newer group; see charges.c */
+    uint64_t state_bytes;
     /* Leader: the commit index at the last step, and since when entries have been waiting for it
      * to advance. */
     raft_index commit_seen;
@@ -334,6 +347,13 @@ raft_index replica_sending_floor(const struct replica *replica);
 
 /* space.c */
 bool replica_has_space(const struct replica *replica, size_t bytes, bool deletes);
+struct growth replica_growth(const struct replica *replica, const struct command *command);
+void replica_charge(struct replica *replica, struct growth growth, raft_index index);
+void replica_charges_settle(struct replica *replica); /* drops the charges of applied entries */
+/* Returns the bytes that are charged for the entries that are not applied yet, and for `more`. */
+uint64_t replica_charged(const struct replica *replica, struct growth more);
+/* Returns true if a leader has the space for a command, including all charges. */
+bool replica_affords(const struct replica *replica, const struct command *command);
 /* Returns true if this leader cannot commit its no-op because the other members lack the disk
  * space for the entries before it. */
 bool replica_tail_is_stuck(const struct replica *replica, uint64_t now_us);

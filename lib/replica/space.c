@@ -16,8 +16,6 @@
 #include "lib/replica/replica_internal.h"
 
 enum {
-    REPLICA_COPIES = 3, /* an entry is written to the log, to the WAL of kv.db and to kv.db */
-    REPLICA_DELETES = 8 << 20, /* the part of the space for deletes that nothing else may use */
     /* A member without space counts as starved after accepting nothing for this many election
      * timeouts. */
     REPLICA_STARVED_TIMEOUTS = 10,
@@ -100,19 +98,30 @@ static bool only_deletes(const struct entry *e)
            command_need(&command) != COMMAND_ADDS;
 }
 
+static struct growth entry_growth(const struct replica *replica, const struct entry *e)
+{
+    struct command command;
+    if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &command, NULL) != 0)
+        return (struct growth){0};
+    return replica_growth(replica, &command);
+}
+
 /* Returns true if there is space for entry `e`. `ahead` is the size of the earlier entries that
  * are not applied yet. A put may use part of the space for deletes: the leader accepted it when
  * there seemed to be space, and refusing it would block the later deletes that free some.
  * Entries that the leader creates itself are small and always accepted. */
-static bool has_place(const struct replica *replica, const struct entry *e, uint64_t ahead)
+static bool has_place(const struct replica *replica, const struct entry *e, struct growth growth,
+                      uint64_t ahead)
 {
+    ahead += replica_charged(replica, (struct growth){0});
     if (e->kind != RAFT_NORMAL || (replica->space > 0 && ahead <= replica->space / REPLICA_COPIES))
         return true;
     if (replica->delete_space > 0 && ahead <= replica->delete_space / REPLICA_COPIES &&
         only_deletes(e))
         return true;
     return replica->delete_space > REPLICA_DELETES &&
-           ahead + e->size <= (replica->delete_space - REPLICA_DELETES) / REPLICA_COPIES;
+           ahead + e->size + growth.overflow_bytes <=
+               (replica->delete_space - REPLICA_DELETES) / REPLICA_COPIES;
 }
 
 /* Returns the size of the log after `index`. One step is subtracted, because the nearest mark
@@ -166,7 +175,8 @@ bool replica_space_take(struct replica *replica, struct peer_message *m)
         if (e->index <= raft_snapshot_index(replica->raft) ||
             raft_term_at(replica->raft, e->index) == e->term)
             continue; /* the log already has it */
-        if (!has_place(replica, e, ahead)) {
+        struct growth growth = entry_growth(replica, e);
+        if (!has_place(replica, e, growth, ahead)) {
             if (!must_come_first(replica, &m->message, e) || unwritten >= replica->space)
                 break;
             if (e->index > raft_last_index(replica->raft) &&
@@ -174,6 +184,7 @@ bool replica_space_take(struct replica *replica, struct peer_message *m)
                 break;
             MARK(TAIL_TAKEN);
         }
+        replica_charge(replica, growth, e->index);
         ahead += e->size;
         unwritten += e->size;
     }
@@ -299,6 +310,7 @@ static raft_id best_with_space(const struct replica *replica, enum peer_space sp
 void replica_disk_space(struct replica *replica, uint64_t space, uint64_t deletes, uint64_t now_us)
 {
     replica->now_us = now_us;
+    replica_charges_settle(replica);
     replica->space = space;
     replica->delete_space = deletes > space ? deletes : space;
     if ((space > 0 && !replica_disk_unfit(replica, now_us)) || now_us < replica->low_due_us ||

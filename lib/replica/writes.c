@@ -103,6 +103,10 @@ bool replica_format_settled(const struct replica *replica)
 
 bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a)
 {
+    if (!replica_affords(replica, command)) {
+        refuse(replica, a, ERR_DISK_FULL, "the leader's disk is nearly full");
+        return false;
+    }
     if (state_upgraded(&replica->header) || (command->op != COMMAND_TXN && !command->has_since))
         return true;
     if (!replica_format_settled(replica)) {
@@ -159,6 +163,8 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
         TAILQ_INSERT_TAIL(&replica->write_batch, r, link);
     }
     replica->write_batch_count++;
+    replica_charge(replica, replica_growth(replica, command),
+                   raft_last_index(replica->raft) + replica->write_batch_count);
 }
 
 /* The writes were never proposed, so their outcome is not_applied. */

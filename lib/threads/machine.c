@@ -217,6 +217,7 @@ void machine_stats(struct machine *m, struct machine_stats *out)
     out->applied = m->limits.applied;
     out->overlay_bytes = m->limits.overlay_bytes;
     out->overlay_rows = m->limits.overlay_rows;
+    out->overflow_bytes = m->limits.overflow_bytes;
     out->frozen = m->limits.frozen;
     out->memtable_rows = m->limits.memtable_rows;
     out->sessions = m->sessions;

@@ -46,6 +46,7 @@ struct machine_apply {
     struct replica_applied_entry *results;
     struct state_header header; /* after the last entry */
     uint64_t overlay_bytes;
+    uint64_t added_rows, added_overflow_bytes; /* what these entries added to the write buffer */
     uint32_t frozen; /* memtables that wait for the flusher or are being flushed */
     uint64_t posted_us, took_us;
 };
@@ -85,7 +86,7 @@ struct machine_digest { /* the digest of a state */
 
 struct machine_stats {
     raft_index applied, flushed, checkpointed;
-    uint64_t overlay_bytes, overlay_rows, sessions, keys;
+    uint64_t overlay_bytes, overlay_rows, overflow_bytes, sessions, keys;
     uint32_t frozen, memtable_rows; /* memtable_rows is that of the largest memtable */
     struct machine_digest digest;   /* the digest of the state at `flushed` */
     uint64_t kv_bytes, wal_bytes, kv_free_bytes, kv_wal_space, kv_owed_bytes;

@@ -93,8 +93,9 @@ static bool leaves_the_rest(struct machine *m)
 static void run_apply(struct machine *m, struct machine_apply *a)
 {
     uint64_t start_us = clock_now_us();
-    struct state_limits limits;
+    struct state_limits before, limits;
     struct err err = {0};
+    state_limits(m->state, &before);
     fault_point(m->options.faults, API_FAULT_BEFORE_APPLY);
     state_memtable_rows(m->state, __atomic_load_n(&m->rows_max, __ATOMIC_RELAXED));
     a->results = mem_calloc(a->count, sizeof(*a->results));
@@ -121,6 +122,8 @@ static void run_apply(struct machine *m, struct machine_apply *a)
     a->entries = NULL;
     state_limits(m->state, &limits);
     a->overlay_bytes = limits.overlay_bytes;
+    a->added_rows = limits.overlay_rows - before.overlay_rows;
+    a->added_overflow_bytes = limits.overflow_bytes - before.overflow_bytes;
     a->frozen = limits.frozen;
     a->took_us = clock_now_us() - start_us;
 }

@@ -205,6 +205,63 @@ put_done() { # NODE
     replied 200
 }
 
+long_keys() { # FIRST: sends a batch of 500 keys of 1 KiB, each of which takes a page of its own
+    jq -nc --argjson at "$1" '{ops: [range(500) | {op: "put", key: ("k\($at + .)" + "x" * 1018), value: "v"}]}' \
+        >"$BATS_TEST_TMPDIR/batch"
+    http POST node1 /batch -H 'Content-Type: application/json' --data-binary "@$BATS_TEST_TMPDIR/batch"
+}
+
+all_flushed() {
+    [ "$(metric_of node1 raftkv_overlay_rows)" = 0 ]
+}
+
+@test "long keys are refused while their flush still fits, and the node starts again" {
+    local at=10000
+    small_disk 160
+    start_node node1 --data-dir "$small/data"
+    wait_ready
+    while long_keys "$at" && [ "$http_status" = 200 ]; do
+        at=$((at + 500))
+    done
+    refused 507 disk_full not_applied
+    [ "$at" -ge 12000 ]
+    wait_until "$E2E_WAIT_SECONDS" all_flushed
+    [ "$(free_mib)" -ge 64 ]
+    run -1 grep 'flush failed' "$(log_of node1)"
+    kill_node node1
+    restart_node node1
+    deletes() { http DELETE node1 '/kv?prefix=k100' && [ "$http_status" = 200 ]; }
+    wait_until "$E2E_WAIT_SECONDS" deletes
+    holds '.deleted == 100'
+}
+
+@test "range deletes of long keys, many at once, empty a full disk" {
+    local at lease
+    small_disk 500
+    start_node node1 --data-dir "$small/data"
+    wait_ready
+    http PUT node1 '/kv/held?ttl=1h' -d 1
+    lease=$(the .lease)
+    for ((at = 10000; at < 18000; at += 500)); do
+        long_keys "$at"
+        replied 200
+    done
+    checkpoint node1
+    no_wal() { [ ! -s "$small/data/kv.1.db-wal" ]; }
+    wait_until "$E2E_WAIT_SECONDS" no_wal
+    fallocate -l "$(($(free_mib) - 45))M" "$small/others"
+    wait_until "$E2E_WAIT_SECONDS" refused_for_room node1
+    emptied() {
+        curl -s -Z --parallel-immediate -X DELETE "$(url_of node1)/kv?prefix=k1[0-7]" >/dev/null 2>&1
+        http GET node1 '/kv?prefix=k&keys_only&limit=1' && jq -e '.items == []' <<<"$http_body" >/dev/null
+    }
+    wait_until "$E2E_WAIT_SECONDS" emptied
+    wait_until "$E2E_WAIT_SECONDS" put_done node1
+    http POST node1 "/leases/$lease/renew"
+    replied 200
+    run -1 grep 'flush failed' "$(log_of node1)"
+}
+
 @test "a follower with a smaller disk than the others comes back when clients have deleted enough" {
     local name list='' lead keys
     small_disk 200

@@ -1,0 +1,67 @@
+/* Estimates of the overflow pages that rows take in a state file. */
+#include "lib/kv/growth.h"
+
+#include "lib/kv/txn.h"
+
+/* The numbers are rounded towards more pages. */
+enum {
+    GROWTH_PAGE = 4096,
+    GROWTH_PAGE_HOLDS = 4040,  /* the contents of an overflow page, or of a block of events */
+    GROWTH_LOCAL_MAX = 990,    /* a longer record overflows */
+    GROWTH_LOCAL_MIN = 480,    /* the part of such a record that stays in the tree */
+    GROWTH_INLINE_BYTES = 400, /* a longer value is not stored with its key */
+    GROWTH_ROW_FIELDS = 72,    /* the other columns of a key's row */
+    GROWTH_INDEX_FIELDS = 24,  /* those of any other record */
+    GROWTH_EVENT_FIELDS = 512, /* the rest of an event, including the former row */
+    GROWTH_SYSTEM_FIELDS = 48, /* what a system row adds to a key that it contains */
+    GROWTH_WAITER_ROWS = 2,    /* the system rows of a waiter that contain the key */
+};
+
+static uint64_t overflow(size_t record_bytes)
+{
+    if (record_bytes <= GROWTH_LOCAL_MAX)
+        return 0;
+    return ((record_bytes - GROWTH_LOCAL_MIN) / GROWTH_PAGE_HOLDS + 1) * GROWTH_PAGE;
+}
+
+/* The key is stored in its row, possibly in a landmark, and in the index of blocks if its event is
+ * the first of a block. */
+uint64_t growth_of_key(size_t key_len, size_t value_len, bool deleted)
+{
+    size_t row = key_len + (value_len <= GROWTH_INLINE_BYTES ? value_len : 0);
+    uint64_t own = deleted ? 0 : overflow(row + GROWTH_ROW_FIELDS);
+    uint64_t indexed = overflow(key_len + GROWTH_INDEX_FIELDS);
+    if (indexed == 0)
+        return own;
+    uint64_t in_block = GROWTH_PAGE_HOLDS / (row + GROWTH_EVENT_FIELDS);
+    return own + indexed + indexed / (in_block > 0 ? in_block : 1);
+}
+
+uint64_t growth_of_system_row(size_t key_len, size_t value_len)
+{
+    return overflow(key_len + value_len + GROWTH_INDEX_FIELDS);
+}
+
+/* Both branches of a transaction are counted. */
+struct growth growth_of_command(const struct command *c)
+{
+    struct growth g = {0};
+    struct command_write w;
+    struct txn_step s;
+    struct slice writes = c->writes, steps = c->steps;
+    if (c->op == COMMAND_PUT || c->op == COMMAND_DELETE)
+        g.overflow_bytes = growth_of_key(c->key.len, c->value.len, c->op == COMMAND_DELETE);
+    while (c->op == COMMAND_BATCH && command_write_next(&writes, &w))
+        g.overflow_bytes += growth_of_key(w.key.len, w.value.len, w.op == COMMAND_DELETE);
+    while (c->op == COMMAND_TXN && txn_step_next(&steps, &s)) {
+        g.sweeps += s.kind == TXN_DELETE_RANGE || s.kind == TXN_REVOKE;
+        if (s.kind != TXN_PUT && s.kind != TXN_ADD && s.kind != TXN_DELETE)
+            continue;
+        uint64_t system_rows = s.lease > 0 || s.ttl_ms > 0;
+        if (c->queue == QUEUE_WAIT)
+            system_rows += GROWTH_WAITER_ROWS;
+        g.overflow_bytes += growth_of_key(s.key.len, s.value.len, s.kind == TXN_DELETE) +
+                            system_rows * growth_of_system_row(s.key.len, GROWTH_SYSTEM_FIELDS);
+    }
+    return g;
+}

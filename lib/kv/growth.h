@@ -1,0 +1,23 @@
+/*
+ * Estimates of the space that rows take in a state file of format 3, beyond their own bytes.
+ *
+ * SQLite keeps at most a quarter of a page of a record in an index tree, and puts the rest on
+ * overflow pages that belong to that record alone (https://www.sqlite.org/fileformat2.html). A key
+ * of 1 KiB therefore takes a whole page in each table that holds it. Short keys have no overflow.
+ */
+#ifndef RAFTKV_KV_GROWTH_H
+#define RAFTKV_KV_GROWTH_H
+
+#include "lib/kv/state.h"
+
+/* Return the most bytes of overflow pages that the write of a key, or of a system row, adds. */
+uint64_t growth_of_key(size_t key_len, size_t value_len, bool deleted);
+uint64_t growth_of_system_row(size_t key_len, size_t value_len);
+
+struct growth {
+    uint64_t overflow_bytes; /* for the keys that the commands name */
+    uint64_t sweeps; /* range deletes and revocations, which delete keys that they do not name */
+};
+struct growth growth_of_command(const struct command *c);
+
+#endif

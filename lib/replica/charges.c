@@ -1,0 +1,76 @@
+/*
+ * Charges for the disk space that accepted entries may take beyond their own size (kv/growth.h).
+ * An entry is charged until it is applied. From then on, the reported space accounts for its rows.
+ *
+ * Charges are kept in two groups, so that nothing is stored for each entry. New ones are added to
+ * the newer group, which takes the place of the older one when all entries of that are applied.
+ */
+#include "lib/replica/replica_internal.h"
+
+enum {
+    /* The charge for a range delete or a revocation. Like the size of an entry, it is multiplied
+     * by REPLICA_COPIES, and then covers the flush of 1 MiB of keys. */
+    CHARGE_SWEEP = 9 << 20,
+    CHARGE_IDLE_BYTES = 1 << 20, /* a smaller write buffer holds no large delete */
+};
+
+struct growth replica_growth(const struct replica *replica, const struct command *command)
+{
+    return state_upgraded(&replica->header) ? growth_of_command(command) : (struct growth){0};
+}
+
+void replica_charge(struct replica *replica, struct growth growth, raft_index index)
+{
+    struct replica_charge *c = &replica->charges[replica->charges[0].until > 0];
+    if (growth.overflow_bytes == 0 && growth.sweeps == 0)
+        return;
+    c->growth.overflow_bytes += growth.overflow_bytes;
+    c->growth.sweeps += growth.sweeps;
+    c->until = index > c->until ? index : c->until;
+}
+
+/* The log may end before `until`, if entries were refused or replaced. */
+void replica_charges_settle(struct replica *replica)
+{
+    bool idle =
+        replica->applied >= raft_last_index(replica->raft) && replica->write_batch_count == 0;
+    while (replica->charges[0].until > 0 &&
+           (idle || replica->charges[0].until <= replica->applied)) {
+        replica->charges[0] = replica->charges[1];
+        replica->charges[1] = (struct replica_charge){0};
+    }
+}
+
+void replica_state_bytes(struct replica *replica, uint64_t bytes)
+{
+    replica->state_bytes = bytes;
+}
+
+/* However many sweeps are pending, they cannot delete more than the whole state. That takes a
+ * landmark and an event for each row, and keeps the charge low where the state is small. */
+uint64_t replica_charged(const struct replica *replica, struct growth more)
+{
+    const struct growth *a = &replica->charges[0].growth, *b = &replica->charges[1].growth;
+    uint64_t swept = (a->sweeps + b->sweeps + more.sweeps) * CHARGE_SWEEP;
+    uint64_t most = 2 * replica->state_bytes;
+    return a->overflow_bytes + b->overflow_bytes + more.overflow_bytes +
+           (swept < most ? swept : most);
+}
+
+/* A delete that does not fit is still admitted if no other large write is under way, because it
+ * could otherwise be refused for ever. Its flush borrows the WAL's space from the rest of the
+ * reserve. REPLICA_DELETES covers what kv.db grows by, so that a tick can follow and free that. */
+bool replica_affords(const struct replica *replica, const struct command *command)
+{
+    struct growth growth = replica_growth(replica, command);
+    uint64_t charged = replica_charged(replica, growth);
+    if (charged == 0)
+        return true;
+    enum command_need need = command_need(command);
+    uint64_t bytes = replica_backlog(replica) + command_encoded_bytes(command);
+    if (need == COMMAND_RENEWS ||
+        replica_has_space(replica, bytes + charged, need == COMMAND_FREES))
+        return true;
+    return need == COMMAND_FREES && replica->charges[0].until == 0 && charged <= CHARGE_SWEEP &&
+           replica->overlay_bytes < CHARGE_IDLE_BYTES && replica->delete_space >= REPLICA_DELETES;
+}
