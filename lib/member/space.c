@@ -27,6 +27,7 @@ enum {
     SPACE_KV_REUSED = 8 << 20, /* the most bytes of those pages that count as space for deletes */
     /* The trailing log may take a quarter of the free space plus the log's size. */
     SPACE_LOG_SHARE = 4,
+    SPACE_TIGHT = 48 << 20, /* with less space for writes, a single one may not fit */
     /* With less space for writes, the log's unused space is released sooner. */
     SPACE_SCARCE = 1 << 30,
 };
@@ -179,7 +180,8 @@ void space_poll(struct member *me, uint64_t now_us)
     /* The log retained for a snapshot's receiver may take half of the space that was free. */
     replica_log_space(me->replica, above(me->least_free, MEMBER_DISK_RESERVE));
     bound_log(me, me->least_free, d.log.file_bytes, now_us);
-    if (replica_space(me->replica) != PEER_SPACE && m.overlay_rows > 0)
+    bool tight = history && space < SPACE_TIGHT && needed > space;
+    if ((tight || replica_space(me->replica) != PEER_SPACE) && m.overlay_rows > 0)
         ask_flush(me); /* the flush releases the space that is reserved for it */
     say_small(me);
     say_changes(me, before);

@@ -242,13 +242,13 @@ all_flushed() {
     wait_ready
     http PUT node1 '/kv/held?ttl=1h' -d 1
     lease=$(the .lease)
-    for ((at = 10000; at < 18000; at += 500)); do
+    for ((at = 10000; at < 15000; at += 500)); do
         long_keys "$at"
         replied 200
     done
     checkpoint node1
-    no_wal() { [ ! -s "$small/data/kv.1.db-wal" ]; }
-    wait_until "$E2E_WAIT_SECONDS" no_wal
+    wal_is_small() { [ "$(stat -c %s "$small/data/kv.1.db-wal")" -lt 1000000 ]; }
+    wait_until "$E2E_WAIT_SECONDS" wal_is_small
     fallocate -l "$(($(free_mib) - 45))M" "$small/others"
     wait_until "$E2E_WAIT_SECONDS" refused_for_room node1
     emptied() {

@@ -58,6 +58,28 @@ static void formats(void)
     rig_free(r);
 }
 
+static void sweeps_are_charged(void)
+{
+    struct rig *r = upgraded(rig_options());
+    char renew[40], revoke[40];
+    snprintf(renew, sizeof(renew), "renew lease=%llu",
+             (unsigned long long)run(r, 1, "grant ttl=20000").version);
+    snprintf(revoke, sizeof(revoke), "revoke lease=%llu",
+             (unsigned long long)run(r, 1, "grant ttl=20000").version);
+    replica_state_bytes(rig_replica(r, 1), 1 << 30);
+    replica_disk_space(rig_replica(r, 1), 0, 7 << 20, r->now_us);
+    CHECK_EQ(submit(r, 1, revoke)->answer.code, ERR_DISK_FULL);
+    replica_disk_space(rig_replica(r, 1), 0, 8 << 20, r->now_us);
+    CHECK_EQ(submit(r, 1, revoke)->answers, 0); /* it does not fit, but is alone */
+    CHECK_EQ(submit(r, 1, revoke)->answer.code, ERR_DISK_FULL);
+    CHECK_EQ(run(r, 1, renew).status, 0);
+    CHECK_EQ(submit(r, 1, revoke)->answers, 0); /* the first one is applied */
+    replica_state_bytes(rig_replica(r, 1), 1 << 20);
+    CHECK_EQ(submit(r, 1, revoke)->answers, 0); /* a small state has little to delete */
+    rig_settle(r);
+    rig_free(r);
+}
+
 static void lease_ends_on_time(void)
 {
     struct rig *r = upgraded(rig_options());
@@ -134,6 +156,7 @@ static void renewal_passes_overload(void)
 }
 
 static const struct test_case cases[] = {
+    {"pending revocations are charged disk space, but renewals pass", sweeps_are_charged},
     {"format 2 admits only what the last release can read", formats},
     {"a lease ends just after its TTL, with few ticks", lease_ends_on_time},
     {"an election neither resets nor ends a lease", election_keeps_the_time},
