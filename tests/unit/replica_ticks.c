@@ -1,4 +1,6 @@
 /* When a leader proposes ticks, what it admits in each format, and how renewals pass overload. */
+#include <stdio.h>
+
 #include "tests/support/command_text.h"
 #include "tests/support/replica_rig.h"
 
@@ -67,9 +69,9 @@ static void sweeps_are_charged(void)
     snprintf(revoke, sizeof(revoke), "revoke lease=%llu",
              (unsigned long long)run(r, 1, "grant ttl=20000").version);
     replica_state_bytes(rig_replica(r, 1), 1 << 30);
-    replica_disk_space(rig_replica(r, 1), 0, 7 << 20, r->now_us);
+    replica_disk_space(rig_replica(r, 1), 1, 7 << 20, r->now_us);
     CHECK_EQ(submit(r, 1, revoke)->answer.code, ERR_DISK_FULL);
-    replica_disk_space(rig_replica(r, 1), 0, 8 << 20, r->now_us);
+    replica_disk_space(rig_replica(r, 1), 1, 8 << 20, r->now_us);
     CHECK_EQ(submit(r, 1, revoke)->answers, 0); /* it does not fit, but is alone */
     CHECK_EQ(submit(r, 1, revoke)->answer.code, ERR_DISK_FULL);
     CHECK_EQ(run(r, 1, renew).status, 0);
