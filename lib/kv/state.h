@@ -160,7 +160,7 @@ struct state_options {
     uint64_t waiter_ms; /* a waiter that is not heard from for this long loses its place */
     /* A group of events is closed after this time or at this size. */
     uint64_t group_ms, group_bytes;
-    uint64_t history_min_ms; /* events are kept at least this long, whatever their size */
+    uint64_t history_min_ms; /* events are kept this long, unless they are far too large */
 };
 
 /* The options that nodes use. All nodes must apply an entry in the same way, so the options from

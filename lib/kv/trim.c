@@ -9,6 +9,9 @@
 enum { GROUP_MS, GROUP_BYTES, GROUP_NUMBERS };
 enum {
     GROUP_NAME_BYTES = 1 + 8,
+    /* Events that are younger than history_min_ms may exceed the size of the history by this much,
+     * which is more than the largest value. */
+    HISTORY_EXCESS_BYTES = 24 << 20,
     EVENT_BYTES = 48,
     /* A value up to this size is stored again when it becomes the former row of an event. */
     EVENT_COPIED_BYTES = 400,
@@ -60,7 +63,10 @@ uint64_t state_trim_due_ms(const struct state_header *h, uint64_t keep_ms, uint6
     if (h->history_bytes == h->floor_bytes)
         return UINT64_MAX;
     uint64_t ended_ms = has_closed_groups(h) ? h->oldest_ms : h->open_last_ms;
-    bool too_large = h->history_bytes - h->floor_bytes > keep_bytes;
+    uint64_t bytes = h->history_bytes - h->floor_bytes;
+    bool too_large = bytes > keep_bytes;
+    if (too_large && bytes - keep_bytes > HISTORY_EXCESS_BYTES)
+        return 0;
     uint64_t kept_ms = too_large || keep_ms < min_ms ? min_ms : keep_ms;
     return kept_ms < UINT64_MAX - ended_ms ? ended_ms + kept_ms : UINT64_MAX;
 }

@@ -14,7 +14,8 @@
 
 enum {
     IDLE_SHARE = 10,
-    /* Ticks for deadlines are this many times as frequent at most as the others, so that one of
+    HISTORY_SHARE = 8, /* the history takes at most this part of the space that writes could use */
+    /* Ticks for deadlines, or for a history that is far too large, are this many times as frequent at most as the others, so that one of
      * them ends many leases. */
     DEADLINE_TICKS = 100,
 };
@@ -68,14 +69,17 @@ void replica_ticks_begin(struct replica *replica)
     replica->may_upgrade = raft_last_index(replica->raft) - 1; /* the last one is its no-op */
 }
 
-/* A deleted value takes disk space until it leaves the history. */
+/* A value that was replaced or deleted takes disk space until it leaves the history. That must not
+ * cause writes to be refused. */
 static uint64_t history_bytes(const struct replica *replica)
 {
     bool short_of_space = replica_space(replica) != PEER_SPACE;
     for (uint32_t i = 0; i < replica->peer_count; i++)
         short_of_space |= replica->peers[i].space != PEER_SPACE &&
                           replica_address(replica, replica->peers[i].id) != NULL;
-    return short_of_space ? 0 : replica->options.history_bytes;
+    uint64_t bytes = replica->header.history_bytes - replica->header.floor_bytes;
+    uint64_t share = replica->space / HISTORY_SHARE + bytes / HISTORY_SHARE;
+    return short_of_space ? 0 : sooner(replica->options.history_bytes, share);
 }
 
 /* Returns the cluster time at which the next tick is due, or UINT64_MAX. */
@@ -88,7 +92,7 @@ static uint64_t due_ms(const struct replica *replica)
         return UINT64_MAX;
     uint64_t pause_ms = later(o->history_min_ms, 1), short_ms = later(pause_ms / DEADLINE_TICKS, 1);
     uint64_t due = state_trim_due_ms(h, o->history_ms, history_bytes(replica), o->history_min_ms);
-    due = later(due, replica->ticked_ms + pause_ms);
+    due = later(due, replica->ticked_ms + (due == 0 ? short_ms : pause_ms));
     if (h->leases + h->waiters == 0)
         return due;
     if (h->due_ms <= replica->ticked_ms && !replica->tick_refused)
