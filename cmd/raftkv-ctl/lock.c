@@ -63,6 +63,8 @@ static const struct opt lock_options[] = {
 struct hold {
     struct ctl *c; /* its client belongs to the renewing thread while that runs */
     struct slice key;
+    const char *shown;
+    sigset_t interrupts; /* blocked until CMD starts, so that they leave no lock behind */
     uint64_t version, lease;
     char cluster[HEX128_BYTES];
     _Atomic uint64_t renewed_us;
@@ -184,6 +186,34 @@ static void *keep_watching(void *hold)
 
 /* ---- taking and releasing ---- */
 
+static const int interrupts[] = {SIGHUP, SIGINT, SIGTERM};
+
+/* A signal that was ignored or blocked when this process started does not interrupt it. */
+static void block_interrupts(struct hold *h)
+{
+    sigset_t blocked;
+    sigprocmask(SIG_BLOCK, NULL, &blocked);
+    sigemptyset(&h->interrupts);
+    for (size_t i = 0; i < sizeof(interrupts) / sizeof(interrupts[0]); i++) {
+        struct sigaction action;
+        sigaction(interrupts[i], NULL, &action);
+        if (action.sa_handler != SIG_IGN && !sigismember(&blocked, interrupts[i]))
+            sigaddset(&h->interrupts, interrupts[i]);
+    }
+    sigprocmask(SIG_BLOCK, &h->interrupts, NULL);
+}
+
+static bool is_interrupted(void *hold)
+{
+    const struct hold *h = hold;
+    sigset_t pending;
+    sigpending(&pending);
+    for (size_t i = 0; i < sizeof(interrupts) / sizeof(interrupts[0]); i++)
+        if (sigismember(&pending, interrupts[i]) && sigismember(&h->interrupts, interrupts[i]))
+            return true;
+    return false;
+}
+
 static int not_acquired(struct hold *h, int code, struct err *err, const char *shown)
 {
     struct ctl *c = h->c;
@@ -209,9 +239,16 @@ static int acquire(struct hold *h, struct err *err)
     char host[256] = "", holder[HOLDER_BYTES];
     gethostname(host, sizeof(host) - 1);
     snprintf(holder, sizeof(holder), "%s:%d", host, (int)getpid());
-    int code =
-        client_lock(c->client, h->key, slice_str(lock_value ? lock_value : holder),
-                    (struct client_life){.ttl_ms = lock_ttl_ms}, lock_wait_ms, &c->reply, err);
+    struct slice value = slice_str(lock_value ? lock_value : holder);
+    struct client_life life = {.ttl_ms = lock_ttl_ms};
+    client_set_stop(c->client, is_interrupted, h);
+    int code = client_lock(c->client, h->key, value, life, lock_wait_ms, &c->reply, err);
+    client_set_stop(c->client, NULL, NULL);
+    if (code == ERR_UNKNOWN && is_interrupted(h)) {
+        code = client_lock_settle(c->client, h->key, value, life, &c->reply, err);
+        if (code != 0 && code != ERR_PRECONDITION_FAILED && code != ERR_LEASE_UNKNOWN)
+            code = ERR_UNKNOWN;
+    }
     if (code != 0)
         return code;
     h->version = c->reply.version;
@@ -250,6 +287,18 @@ static int release(struct hold *h, uint32_t timeout_ms, struct err *err)
     client_set_stop(c->client, NULL, NULL);
     client_set_timeout(c->client, timeout_ms);
     return client_delete(c->client, h->key, CONDITION_VERSION, h->version, &c->reply, err);
+}
+
+/* Leaves no lock behind after an interrupt. `code` is the result of acquire. */
+static void withdraw(struct hold *h, int code, struct err *err)
+{
+    if (code == ERR_UNKNOWN)
+        not_acquired(h, code, err, h->shown);
+    if (code != 0)
+        return;
+    code = release(h, (uint32_t)h->c->timeout_ms, err);
+    if (code != 0 && code != ERR_PRECONDITION_FAILED)
+        ctl_note("lock %s: not released, so it ends with its TTL: %s", h->shown, err->text);
 }
 
 /* ---- running CMD ---- */
@@ -341,10 +390,14 @@ static int run_lock(struct ctl *c, int argc, const char *const *argv)
     if (argc < 2 || child_own_operands(argc, argv) != 1)
         return command_usage(c->command, "expected NAME, then --, and then the command to run");
     shown_key(argv[0], shown);
-    int code = acquire(&h, &err);
-    if (code != 0)
+    h.shown = shown;
+    block_interrupts(&h);
+    int acquired = acquire(&h, &err), code = acquired ? acquired : prepare(&h, &err);
+    if (is_interrupted(&h))
+        withdraw(&h, acquired, &err);
+    sigprocmask(SIG_UNBLOCK, &h.interrupts, NULL); /* an interrupt ends the process here */
+    if (acquired != 0)
         return not_acquired(&h, code, &err, shown);
-    code = prepare(&h, &err);
     code = code ? code : job_start(&job, argv + 1, kill_time_us(h.renewed_us), &err);
     if (code == 0)
         return run_held(&h, &job, shown);

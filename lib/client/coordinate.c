@@ -6,7 +6,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
-#include "lib/client/call_internal.h"
+#include "lib/client/trial_internal.h"
 
 enum { WAIT_MAX_MS = 10 * 60 * 1000, PATH_BYTES = 48 };
 
@@ -152,6 +152,16 @@ int client_lock(struct client *c, struct slice key, struct slice value, struct c
             return err_set(err, code, "%s", why.text);
         left_ms = wait_ms - passed_ms;
     }
+}
+
+int client_lock_settle(struct client *c, struct slice key, struct slice value,
+                       struct client_life life, struct client_reply *reply, struct err *err)
+{
+    struct call call = {.condition = CONDITION_ABSENT, .waits = true};
+    ASSERT(c->seq > 0);
+    c->seq--;
+    c->session_broken = false;
+    return put_leased(c, &call, key, value, life, reply, err);
 }
 
 /* ---- leases ---- */

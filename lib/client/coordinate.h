@@ -59,5 +59,11 @@ int client_leases(struct client *c, uint64_t lease, const char *cursor, struct c
  */
 int client_lock(struct client *c, struct slice key, struct slice value, struct client_life life,
                 uint64_t wait_ms, struct client_reply *reply, struct err *err);
+/* Call it directly after a client_lock whose outcome is unknown, with the same arguments. Repeats
+ * that request in its session without waiting, so that no earlier attempt can take the lock later.
+ * After a success the caller holds the lock, and after ERR_PRECONDITION_FAILED or ERR_LEASE_UNKNOWN
+ * it does not. After any other error the outcome is still unknown. */
+int client_lock_settle(struct client *c, struct slice key, struct slice value,
+                       struct client_life life, struct client_reply *reply, struct err *err);
 
 #endif

@@ -7,6 +7,9 @@
  *       |------the client has gone--> QUEUE_LEAVE
  *       '------granted--> the lock; if the result was replayed, its lease is renewed first
  *
+ * If the node made the session up, nobody can ask again for a lock whose client has gone, so the node
+ * releases it.
+ *
  * The command always has a session, so at most one attempt takes the lock. A stopping node leaves its
  * waiters in the queue, because their clients may come back through another node.
  */
@@ -30,10 +33,10 @@ enum {
     LOCK_SWEEP_MAX_US = 100000, /* a client that has gone is noticed within this time */
 };
 
-enum waiter_phase { WAITER_WAITS, WAITER_CONFIRMS, WAITER_LEAVES };
+enum waiter_phase { WAITER_WAITS, WAITER_CONFIRMS, WAITER_LEAVES, WAITER_RELEASES };
 
 struct waiter {
-    struct txn_call txn; /* must be the first field; it has no outer call while the waiter leaves */
+    struct txn_call txn; /* must be the first field; it has no outer call once it is answered */
     TAILQ_ENTRY(waiter) link, ready_link;
     enum waiter_phase phase;
     bool in_flight;
@@ -46,10 +49,11 @@ struct waiter {
     uint64_t due_us; /* when the next attempt starts */
     uint64_t heard_us, wait_end_us, deadline_us;
 
-    /* WAITER_CONFIRMS: the replayed result, and the renewal that checks its lease. */
+    /* The grant, and the command behind its fence: the renewal that checks a replayed result
+     * (WAITER_CONFIRMS), or the delete (WAITER_RELEASES). */
     struct apply_result granted;
-    struct buf results, renewal_steps;
-    struct command renewal;
+    struct buf results, fenced_steps;
+    struct command fenced;
 };
 
 TAILQ_HEAD(waiter_list, waiter);
@@ -93,7 +97,7 @@ static void waiter_free(struct locks *l, struct waiter *w)
     l->bytes -= w->txn.steps.len;
     buf_release(&w->txn.steps);
     buf_release(&w->results);
-    buf_release(&w->renewal_steps);
+    buf_release(&w->fenced_steps);
     mem_free(w);
 }
 
@@ -158,31 +162,76 @@ static bool client_gone(const struct waiter *w)
     return w->txn.inner.call.responder->gone(&w->txn.inner.call);
 }
 
+static struct slice key_of(const struct waiter *w)
+{
+    struct slice rest = w->txn.command.steps, key = {NULL, 0};
+    for (struct txn_step step; txn_step_next(&rest, &step);)
+        key = step.key; /* the last step is the put */
+    return key;
+}
+
+/* The next attempts run `step` if the key still has the version of the grant. */
+static void fence_by_grant(struct waiter *w, const struct txn_step *step)
+{
+    buf_release(&w->fenced_steps);
+    buf_init(&w->fenced_steps, TXN_BYTES_MAX);
+    txn_step_append(&w->fenced_steps, &(struct txn_step){TXN_FENCE, TXN_VERSION, key_of(w),
+                                                         .number = w->granted.version});
+    txn_step_append(&w->fenced_steps, step);
+    w->fenced = (struct command){.op = COMMAND_TXN,
+                                 .steps = slice_of(w->fenced_steps.data, w->fenced_steps.len)};
+    w->txn.inner.call.request.session = (struct api_session){.seq = 0};
+}
+
+static void begin_release(struct waiter *w)
+{
+    w->phase = WAITER_RELEASES;
+    fence_by_grant(w, &(struct txn_step){TXN_THEN, TXN_DELETE, .key = key_of(w)});
+}
+
+/* Answers with an error, and prepares the command that gives up the place or the lock. Returns false
+ * if none is needed, and the waiter has been freed. */
+static bool dismiss(struct locks *l, struct waiter *w, int code, const char *why)
+{
+    struct api_error e;
+    bool granted = w->phase == WAITER_CONFIRMS;
+    api_error_set(&e, code, OUTCOME_NOT_APPLIED, "%s", why);
+    report_failure(w, &e);
+    /* A twin is the same client's retry on a new connection, which needs the place. */
+    if (granted ? !w->own_session : !w->queued || has_twin(l, w)) {
+        waiter_free(l, w);
+        return false;
+    }
+    w->in_doubt &= w->own_session; /* a client's own retry settles its attempts */
+    w->deadline_us = clock_now_us() + place_kept_us() + (uint64_t)API_TIMEOUT_DEFAULT_MS * 1000;
+    if (granted) {
+        begin_release(w);
+        return true;
+    }
+    w->phase = WAITER_LEAVES;
+    w->txn.command.queue = QUEUE_LEAVE;
+    if (!w->in_doubt) /* otherwise the session replays the grant, or prevents a late one */
+        w->txn.inner.call.request.session = (struct api_session){.seq = 0};
+    return true;
+}
+
 /* Starts the next attempt, which may end, and free the waiter, before this returns. */
 static void attempt(struct locks *l, struct waiter *w)
 {
     struct api_request *q = &w->txn.inner.call.request;
     uint64_t now_us = clock_now_us();
-    if (client_gone(w)) {
-        struct api_error e;
-        api_error_set(&e, ERR_TIMEOUT, OUTCOME_NOT_APPLIED, "the client has closed the connection");
-        report_failure(w, &e);
-        /* A twin is the same client's retry on a new connection, which needs the place. */
-        if (!w->queued || w->phase == WAITER_CONFIRMS || has_twin(l, w)) {
-            waiter_free(l, w);
-            return;
-        }
-        w->phase = WAITER_LEAVES;
-        q->timeout_ms = API_TIMEOUT_DEFAULT_MS;
-        q->session = (struct api_session){.seq = 0};
-        w->txn.command.queue = QUEUE_LEAVE;
-    } else {
+    if (client_gone(w) && !dismiss(l, w, ERR_TIMEOUT, "the client has closed the connection"))
+        return;
+    if (w->txn.inner.outer) {
         uint64_t left_us = w->deadline_us > now_us ? w->deadline_us - now_us : 0;
         q->timeout_ms = least(w->txn.inner.outer->request.timeout_ms, left_us / 1000 + 1);
         w->txn.command.queue = now_us < w->wait_end_us ? QUEUE_WAIT : QUEUE_LAST;
+    } else {
+        q->timeout_ms = API_TIMEOUT_DEFAULT_MS;
     }
+    bool granted = w->phase == WAITER_CONFIRMS || w->phase == WAITER_RELEASES;
     q->received_us = now_us;
-    q->command.command = w->phase == WAITER_CONFIRMS ? &w->renewal : &w->txn.command;
+    q->command.command = granted ? &w->fenced : &w->txn.command;
     w->in_flight = true;
     kv_write(l->server, &w->txn.inner.call);
 }
@@ -236,21 +285,14 @@ static void confirm(struct locks *l, struct waiter *w, const struct api_response
     w->granted = *response->written;
     buf_init(&w->results, response->results.len);
     buf_append(&w->results, response->results.data, response->results.len);
-    buf_init(&w->renewal_steps, TXN_BYTES_MAX);
-    txn_step_append(&w->renewal_steps, &(struct txn_step){TXN_FENCE, TXN_VERSION, put.row.key,
-                                                          .number = w->granted.version});
-    txn_step_append(&w->renewal_steps,
-                    &(struct txn_step){TXN_THEN, TXN_RENEW, .lease = put.row.lease});
-    w->renewal = (struct command){.op = COMMAND_TXN,
-                                  .steps = slice_of(w->renewal_steps.data, w->renewal_steps.len)};
-    w->txn.inner.call.request.session = (struct api_session){.seq = 0};
+    fence_by_grant(w, &(struct txn_step){TXN_THEN, TXN_RENEW, .lease = put.row.lease});
     attempt(l, w);
 }
 
 static void start_again(struct locks *l, struct waiter *w, kv_version seen)
 {
     buf_release(&w->results);
-    buf_release(&w->renewal_steps);
+    buf_release(&w->fenced_steps);
     w->phase = WAITER_WAITS;
     w->in_doubt = w->queued = false;
     w->joined = 0;
@@ -287,7 +329,13 @@ static void applied(struct locks *l, struct waiter *w, struct api_response *resp
     const struct apply_result *result = response->written;
     bool forgotten = result->status == ERR_SESSION_UNKNOWN;
     w->heard_us = clock_now_us();
-    if (w->phase == WAITER_CONFIRMS) {
+    if (result->status == 0 && w->own_session && client_gone(w)) {
+        if (w->phase == WAITER_WAITS)
+            w->granted = *result;
+        w->phase = WAITER_CONFIRMS;
+        w->in_doubt = true;
+        attempt(l, w); /* which dismisses the client, and releases the lock */
+    } else if (w->phase == WAITER_CONFIRMS) {
         confirmed(l, w, response);
     } else if (result->status == 0 && result->replayed) {
         confirm(l, w, response);
@@ -306,14 +354,30 @@ static void applied(struct locks *l, struct waiter *w, struct api_response *resp
     }
 }
 
+/* A place soon expires by itself, so only a command that may have a lock to free is repeated. */
+static void cleanup_ended(struct locks *l, struct waiter *w, const struct api_response *response)
+{
+    w->due_us = clock_now_us() + LOCK_RETRY_US;
+    if (response->error && w->in_doubt && !l->stopped && w->due_us < w->deadline_us) {
+        sweep_by(l, w->due_us);
+    } else if (w->phase == WAITER_LEAVES && !response->error && !response->redirect &&
+               response->written->status == 0) {
+        w->granted = *response->written;
+        begin_release(w);
+        attempt(l, w);
+    } else {
+        waiter_free(l, w);
+    }
+}
+
 static void attempt_ended(void *server, struct api_call *inner, struct api_response *response)
 {
     struct locks *l = ((struct server *)server)->locks;
     struct waiter *w = (struct waiter *)inner;
     w->in_flight = false;
     inner->request.redirect = false;
-    if (w->phase == WAITER_LEAVES) /* if that has failed, the place expires */
-        waiter_free(l, w);
+    if (!w->txn.inner.outer)
+        cleanup_ended(l, w, response);
     else if (response->redirect)
         answer(l, w, response);
     else if (response->error)

@@ -215,6 +215,17 @@ is_absent() { # NODE KEY
     passes_at_once || passes_at_once || passes_at_once
 }
 
+@test "a lock that is granted after its client has gone is released" {
+    unset E2E_DIR
+    three_nodes --election-timeout 2s
+    local name
+    for name in $(followers); do pause_node "$name"; done
+    run -28 curl -sS -m 0.3 -X PUT -H 'If-None-Match: *' -d ghost "$(url_of "$LEADER")/kv/left?ttl=1h&wait=1m"
+    for name in $(running_nodes); do resume_node "$name"; done
+    lock "$LEADER" left 'ttl=1m&wait=5s'
+    replied 200
+}
+
 @test "waiters cannot take all connections of a node" {
     unset E2E_DIR
     start_cluster 1 --max-connections 16

@@ -199,6 +199,23 @@ setup_file() {
     run -1 raftkv-ctl get signalled
 }
 
+@test "a signal during the wait leaves no lock behind, even if the grant crosses it" {
+    local lease
+    lease=$(raftkv-ctl lease grant 1h)
+    raftkv-ctl put --lease "$lease" crossed holder
+    in_background out raftkv-ctl lock crossed --ttl 1h -- touch ran
+    has_waiter() { [ "$(ask node1 "/leases/$lease" | jq '.keys[0].waiters')" = 1 ]; }
+    await has_waiter
+    kill -STOP "$job"
+    raftkv-ctl delete crossed
+    await raftkv-ctl get crossed
+    kill -TERM "$job"
+    kill -CONT "$job"
+    ends_with 143
+    [ ! -e ran ]
+    run -1 raftkv-ctl get crossed
+}
+
 @test "an overwritten lock stops its command long before a renewal, and is left alone" {
     hold stolen --ttl 1h
     raftkv-ctl put stolen thief
