@@ -115,6 +115,7 @@ void deadlines_expire(struct draft *d); /* the work of a tick */
 int lease_grant(struct draft *d, uint64_t ttl_ms, struct slice owner, uint64_t *id);
 int lease_renew(struct draft *d, uint64_t id, uint64_t *ttl_ms);
 int lease_revoke(struct draft *d, uint64_t id, uint64_t *deleted, bool *more);
+bool lease_is_live(struct draft *d, uint64_t id);
 int lease_attach(struct draft *d, uint64_t id, struct slice key);
 void lease_detach(struct draft *d, uint64_t id, struct slice key);
 

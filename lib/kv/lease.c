@@ -114,6 +114,12 @@ int lease_renew(struct draft *d, uint64_t id, uint64_t *ttl_ms)
     return 0;
 }
 
+bool lease_is_live(struct draft *d, uint64_t id)
+{
+    uint64_t lease[LEASE_NUMBERS];
+    return load_live(d, id, lease);
+}
+
 int lease_attach(struct draft *d, uint64_t id, struct slice key)
 {
     uint64_t lease[LEASE_NUMBERS];

@@ -195,6 +195,16 @@ static int check_conditions(struct run *r, const struct command *c, struct verdi
 
 /* ---- the whole transaction ---- */
 
+/* A waiter whose lease has ended could never take the lock, so it is refused at once. */
+static int check_leases(struct run *r, struct slice steps)
+{
+    struct txn_step s;
+    for (r->position = 0; txn_step_next(&steps, &s); r->position++)
+        if (s.kind == TXN_PUT && s.lease != 0 && !lease_is_live(r->draft, s.lease))
+            return ERR_LEASE_UNKNOWN;
+    return 0;
+}
+
 static int run_steps(struct run *r, const struct command *c, struct apply_result *result)
 {
     struct slice rest = c->steps;
@@ -204,6 +214,8 @@ static int run_steps(struct run *r, const struct command *c, struct apply_result
     if (status != 0)
         return status;
     if (v.held[TXN_FENCE] && !v.held[TXN_IF] && c->queue == QUEUE_WAIT) {
+        if ((status = check_leases(r, c->steps)) != 0)
+            return status;
         r->position = v.position;
         status = lock_wait(r->draft, v.key, c->waiter);
         return status != 0 ? status : ERR_AGAIN;

@@ -206,7 +206,10 @@ void sim_model_txn(struct sim *s, const struct command *c, const struct sim_txn 
         MARK(WAITER_BEHIND);
     if (decide(&x, behind || c->queue == QUEUE_LEAVE))
         run_atomically(&x);
-    if (c->queue == QUEUE_WAIT && out->status == ERR_PRECONDITION_FAILED)
+    bool waits = c->queue == QUEUE_WAIT && out->status == ERR_PRECONDITION_FAILED;
+    if (waits && last->lease > 0 && !sim_model_lease(s, last->lease))
+        waits = refuse(&x, last, ERR_LEASE_UNKNOWN);
+    if (waits)
         refuse(&x, last - 1, sim_model_wait(s, last->key, c->waiter) ? ERR_AGAIN : ERR_TOO_LARGE);
     else if (queues)
         sim_model_leave(s, last->key, c->waiter);

@@ -139,6 +139,16 @@ is_absent() { # NODE KEY
     queue_is 0
 }
 
+@test "a waiter is refused when its lease does not exist or ends" {
+    take "$LEADER" unleased
+    lock "$FOLLOWER" unleased 'lease=99999999&wait=8s'
+    refused 404 lease_unknown not_applied
+    http PUT "$LEADER" '/kv/brief?ttl=1s' -d x
+    lock "$FOLLOWER" unleased "lease=$(the .lease)&wait=8s"
+    refused 404 lease_unknown not_applied
+    queue_is 0
+}
+
 @test "a lock passes on when its holder's lease ends" {
     lock "$LEADER" orphan 'ttl=1s&wait=0s'
     version=$(the .version)
