@@ -64,6 +64,7 @@ struct hold {
     struct ctl *c; /* its client belongs to the renewing thread while that runs */
     struct slice key;
     const char *shown;
+    bool refusal_noted;
     sigset_t interrupts; /* blocked until CMD starts, so that they leave no lock behind */
     uint64_t version, lease;
     char cluster[HEX128_BYTES];
@@ -214,6 +215,17 @@ static bool is_interrupted(void *hold)
     return false;
 }
 
+/* The client polls this between its attempts, which is when a refusal can be seen. */
+static bool tend_wait(void *hold)
+{
+    struct hold *h = hold;
+    if (h->c->reply.status == err_http_status(ERR_OVERLOADED) && !h->refusal_noted) {
+        h->refusal_noted = true;
+        ctl_note("lock %s: a node is overloaded or has too many waiters; trying again", h->shown);
+    }
+    return is_interrupted(h);
+}
+
 static int not_acquired(struct hold *h, int code, struct err *err, const char *shown)
 {
     struct ctl *c = h->c;
@@ -241,7 +253,7 @@ static int acquire(struct hold *h, struct err *err)
     snprintf(holder, sizeof(holder), "%s:%d", host, (int)getpid());
     struct slice value = slice_str(lock_value ? lock_value : holder);
     struct client_life life = {.ttl_ms = lock_ttl_ms};
-    client_set_stop(c->client, is_interrupted, h);
+    client_set_stop(c->client, tend_wait, h);
     int code = client_lock(c->client, h->key, value, life, lock_wait_ms, &c->reply, err);
     client_set_stop(c->client, NULL, NULL);
     if (code == ERR_UNKNOWN && is_interrupted(h)) {

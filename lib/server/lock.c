@@ -27,7 +27,8 @@ enum {
     LOCK_CONNECTIONS_SHARE = 2, /* waiters leave half of the connections to holders and others */
     LOCK_SPARE_SHARE = 16,      /* together with the watches, they leave this part free */
     LOCK_BYTES_MAX = 64 << 20,
-    LOCK_KEEPS = 3, /* a waiter is heard from this often within state_options.waiter_ms */
+    LOCK_EXTRAS_MAX = 256, /* requests beyond these limits, which may try but not wait */
+    LOCK_KEEPS = 3,        /* a waiter is heard from this often within state_options.waiter_ms */
     LOCK_RETRY_US = 50000,
     LOCK_SWEEP_MIN_US = 10000,
     LOCK_SWEEP_MAX_US = 100000, /* a client that has gone is noticed within this time */
@@ -40,6 +41,7 @@ struct waiter {
     TAILQ_ENTRY(waiter) link, ready_link;
     enum waiter_phase phase;
     bool in_flight;
+    bool extra;        /* there was no room for it to wait */
     bool own_session;  /* the client has none, so the node made one up */
     bool queued;       /* it may have a place in the queue */
     bool in_doubt;     /* an attempt whose outcome is unknown may take the lock */
@@ -65,10 +67,13 @@ struct locks {
      * traversed meanwhile. */
     struct waiter_list ready;
     uint64_t count, bytes;
+    uint64_t extras; /* included in `count` */
     struct loop_timer *timer;
     uint64_t timer_us;
     bool stopped;
 };
+
+static const char no_room[] = "this node has too many requests that wait for locks or changes";
 
 static uint64_t least(uint64_t a, uint64_t b)
 {
@@ -94,6 +99,7 @@ static void waiter_free(struct locks *l, struct waiter *w)
 {
     TAILQ_REMOVE(&l->all, w, link);
     l->count--;
+    l->extras -= w->extra;
     l->bytes -= w->txn.steps.len;
     buf_release(&w->txn.steps);
     buf_release(&w->results);
@@ -349,6 +355,11 @@ static void applied(struct locks *l, struct waiter *w, struct api_response *resp
         answer(l, w, response);
     } else if (l->stopped) {
         fail(l, w, ERR_SHUTTING_DOWN, "this node is shutting down");
+    } else if (w->extra) {
+        /* It has joined and now leaves, because a session would replay a failed QUEUE_LAST. */
+        w->queued = true;
+        if (dismiss(l, w, ERR_OVERLOADED, no_room))
+            attempt(l, w);
     } else {
         keep_waiting(l, w, response);
     }
@@ -500,8 +511,9 @@ static bool too_many(const struct locks *l)
 {
     const struct server *s = l->server;
     uint64_t connections = s->options.connections_max;
-    return l->count > locks_waiting_max(l) || l->bytes > LOCK_BYTES_MAX ||
-           l->count + watches_stats(s->watches).open > connections - connections / LOCK_SPARE_SHARE;
+    uint64_t waiting = locks_waiting(l);
+    return waiting > locks_waiting_max(l) || l->bytes > LOCK_BYTES_MAX ||
+           waiting + watches_stats(s->watches).open > connections - connections / LOCK_SPARE_SHARE;
 }
 
 void lock_serve(struct server *s, struct api_call *call)
@@ -516,14 +528,15 @@ void lock_serve(struct server *s, struct api_call *call)
     TAILQ_INSERT_TAIL(&l->all, w, link);
     l->count++;
     l->bytes += w->txn.steps.len;
-    if (too_many(l)) {
-        fail(l, w, ERR_OVERLOADED,
-             "this node has too many requests that wait for locks or changes");
+    w->extra = too_many(l);
+    l->extras += w->extra;
+    if (l->extras > LOCK_EXTRAS_MAX) {
+        fail(l, w, ERR_OVERLOADED, no_room);
         return;
     }
     w->heard_us = clock_now_us();
     w->wait_end_us = w->heard_us + q->wait_ms * 1000;
-    w->deadline_us = w->wait_end_us + q->timeout_ms * 1000;
+    w->deadline_us = (w->extra ? w->heard_us : w->wait_end_us) + q->timeout_ms * 1000;
     w->key_hash = hash64(q->key.data, q->key.len, 0);
     w->own_session = q->session.seq == 0;
     take_session(w, s->site->applied(s->site));
@@ -546,7 +559,7 @@ struct locks *locks_new(struct server *s)
 
 uint64_t locks_waiting(const struct locks *l)
 {
-    return l->count;
+    return l->count - l->extras;
 }
 
 void locks_stop(struct locks *l)

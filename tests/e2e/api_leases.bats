@@ -248,4 +248,17 @@ is_absent() { # NODE KEY
     refused 429 overloaded not_applied
     http POST node1 "/leases/$lease/renew"
     replied 200
+
+    local session=(-H 'RaftKV-Client: extra' -H 'RaftKV-Seq: 1')
+    lock node1 vacant 'ttl=1m&wait=1m'
+    replied 200
+    lock node1 vacant 'ttl=1m&wait=0s'
+    refused 412 precondition_failed not_applied
+    lock node1 vacant 'ttl=1m&wait=1m' "${session[@]}"
+    refused 429 overloaded not_applied
+    http DELETE node1 /kv/vacant
+    lock node1 vacant 'ttl=1m&wait=1m' "${session[@]}"
+    replied 200
+    run ctl lock vacant --wait 1s --timeout 1s -- true
+    [ "$(grep -c 'too many waiters; trying again' <<<"$output")" = 1 ]
 }
