@@ -27,8 +27,9 @@ enum {
     LOCK_CONNECTIONS_SHARE = 2, /* waiters leave half of the connections to holders and others */
     LOCK_SPARE_SHARE = 16,      /* together with the watches, they leave this part free */
     LOCK_BYTES_MAX = 64 << 20,
-    LOCK_EXTRAS_MAX = 256, /* requests beyond these limits, which may try but not wait */
-    LOCK_KEEPS = 3,        /* a waiter is heard from this often within state_options.waiter_ms */
+    LOCK_VALUE_BYTES_MAX = 64 << 10, /* each attempt writes the value to the log */
+    LOCK_EXTRAS_MAX = 256,           /* requests beyond these limits, which may try but not wait */
+    LOCK_KEEPS = 3, /* a waiter is heard from this often within state_options.waiter_ms */
     LOCK_RETRY_US = 50000,
     LOCK_SWEEP_MIN_US = 10000,
     LOCK_SWEEP_MAX_US = 100000, /* a client that has gone is noticed within this time */
@@ -516,10 +517,26 @@ static bool too_many(const struct locks *l)
            waiting + watches_stats(s->watches).open > connections - connections / LOCK_SPARE_SHARE;
 }
 
+static void refuse_value(struct server *s, struct api_call *call)
+{
+    struct api_error e;
+    api_error_set(&e, ERR_TOO_LARGE, OUTCOME_NOT_APPLIED,
+                  "the value has %zu bytes, but the limit for a request with wait is %d",
+                  call->request.value.len, LOCK_VALUE_BYTES_MAX);
+    e.has_limit = true;
+    e.limit = LOCK_VALUE_BYTES_MAX;
+    e.actual = call->request.value.len;
+    server_fail_here(s, call, &e);
+}
+
 void lock_serve(struct server *s, struct api_call *call)
 {
     const struct api_request *q = &call->request;
     struct locks *l = s->locks;
+    if (q->value.len > LOCK_VALUE_BYTES_MAX) {
+        refuse_value(s, call);
+        return;
+    }
     struct waiter *w = mem_zalloc(sizeof(*w));
     if (txn_call_init(&w->txn, s, call, attempt_ended) != 0) {
         mem_free(w);

@@ -149,6 +149,14 @@ is_absent() { # NODE KEY
     queue_is 0
 }
 
+@test "the value of a request that may wait is at most 64 KiB" {
+    http PUT "$FOLLOWER" '/kv/large?ttl=1m&wait=1m' -H 'If-None-Match: *' -d "$(printf '%65537s' x)"
+    refused 413 too_large not_applied
+    holds '.error | .limit == 65536 and .actual == 65537'
+    http PUT "$FOLLOWER" '/kv/large?ttl=1m&wait=1m' -H 'If-None-Match: *' -d "$(printf '%65536s' x)"
+    replied 200
+}
+
 @test "a lock passes on when its holder's lease ends" {
     lock "$LEADER" orphan 'ttl=1s&wait=0s'
     version=$(the .version)
