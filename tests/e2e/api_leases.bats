@@ -188,15 +188,16 @@ is_absent() { # NODE KEY
 
 @test "a write that frees several locks passes each on" {
     take "$LEADER" both/a
-    take "$LEADER" both/b
     waiter a1 "$FOLLOWER" both/a 1
     waiter a2 "$FOLLOWER" both/a 2
+    take "$LEADER" both/b
     waiter b1 "$FOLLOWER" both/b 1
     http DELETE "$LEADER" '/kv?prefix=both/'
     answer_of b1
     holds '.key == "both/b"'
     answer_of a1
     holds '.key == "both/a"'
+    version=$(the .version)
     hand_over both/a a2
 }
 
