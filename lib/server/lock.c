@@ -7,6 +7,9 @@
  *       |------the client has gone--> QUEUE_LEAVE
  *       '------granted--> the lock; if the result was replayed, its lease is renewed first
  *
+ * If the node made the session up, nobody can ask again for a lock whose client has gone, so the node
+ * releases it.
+ *
  * The command always has a session, so at most one attempt takes the lock. A stopping node leaves its
  * waiters in the queue, because their clients may come back through another node.
  */
@@ -24,19 +27,22 @@ enum {
     LOCK_CONNECTIONS_SHARE = 2, /* waiters leave half of the connections to holders and others */
     LOCK_SPARE_SHARE = 16,      /* together with the watches, they leave this part free */
     LOCK_BYTES_MAX = 64 << 20,
+    LOCK_VALUE_BYTES_MAX = 64 << 10, /* each attempt writes the value to the log */
+    LOCK_EXTRAS_MAX = 256,           /* requests beyond these limits, which may try but not wait */
     LOCK_KEEPS = 3, /* a waiter is heard from this often within state_options.waiter_ms */
     LOCK_RETRY_US = 50000,
     LOCK_SWEEP_MIN_US = 10000,
     LOCK_SWEEP_MAX_US = 100000, /* a client that has gone is noticed within this time */
 };
 
-enum waiter_phase { WAITER_WAITS, WAITER_CONFIRMS, WAITER_LEAVES };
+enum waiter_phase { WAITER_WAITS, WAITER_CONFIRMS, WAITER_LEAVES, WAITER_RELEASES };
 
 struct waiter {
-    struct txn_call txn; /* must be the first field; it has no outer call while the waiter leaves */
+    struct txn_call txn; /* must be the first field; it has no outer call once it is answered */
     TAILQ_ENTRY(waiter) link, ready_link;
     enum waiter_phase phase;
     bool in_flight;
+    bool extra;        /* there was no room for it to wait */
     bool own_session;  /* the client has none, so the node made one up */
     bool queued;       /* it may have a place in the queue */
     bool in_doubt;     /* an attempt whose outcome is unknown may take the lock */
@@ -46,10 +52,11 @@ struct waiter {
     uint64_t due_us; /* when the next attempt starts */
     uint64_t heard_us, wait_end_us, deadline_us;
 
-    /* WAITER_CONFIRMS: the replayed result, and the renewal that checks its lease. */
+    /* The grant, and the command behind its fence: the renewal that checks a replayed result
+     * (WAITER_CONFIRMS), or the delete (WAITER_RELEASES). */
     struct apply_result granted;
-    struct buf results, renewal_steps;
-    struct command renewal;
+    struct buf results, fenced_steps;
+    struct command fenced;
 };
 
 TAILQ_HEAD(waiter_list, waiter);
@@ -61,10 +68,13 @@ struct locks {
      * traversed meanwhile. */
     struct waiter_list ready;
     uint64_t count, bytes;
+    uint64_t extras; /* included in `count` */
     struct loop_timer *timer;
     uint64_t timer_us;
     bool stopped;
 };
+
+static const char no_room[] = "this node has too many requests that wait for locks or changes";
 
 static uint64_t least(uint64_t a, uint64_t b)
 {
@@ -90,10 +100,11 @@ static void waiter_free(struct locks *l, struct waiter *w)
 {
     TAILQ_REMOVE(&l->all, w, link);
     l->count--;
+    l->extras -= w->extra;
     l->bytes -= w->txn.steps.len;
     buf_release(&w->txn.steps);
     buf_release(&w->results);
-    buf_release(&w->renewal_steps);
+    buf_release(&w->fenced_steps);
     mem_free(w);
 }
 
@@ -158,31 +169,76 @@ static bool client_gone(const struct waiter *w)
     return w->txn.inner.call.responder->gone(&w->txn.inner.call);
 }
 
+static struct slice key_of(const struct waiter *w)
+{
+    struct slice rest = w->txn.command.steps, key = {NULL, 0};
+    for (struct txn_step step; txn_step_next(&rest, &step);)
+        key = step.key; /* the last step is the put */
+    return key;
+}
+
+/* The next attempts run `step` if the key still has the version of the grant. */
+static void fence_by_grant(struct waiter *w, const struct txn_step *step)
+{
+    buf_release(&w->fenced_steps);
+    buf_init(&w->fenced_steps, TXN_BYTES_MAX);
+    txn_step_append(&w->fenced_steps, &(struct txn_step){TXN_FENCE, TXN_VERSION, key_of(w),
+                                                         .number = w->granted.version});
+    txn_step_append(&w->fenced_steps, step);
+    w->fenced = (struct command){.op = COMMAND_TXN,
+                                 .steps = slice_of(w->fenced_steps.data, w->fenced_steps.len)};
+    w->txn.inner.call.request.session = (struct api_session){.seq = 0};
+}
+
+static void begin_release(struct waiter *w)
+{
+    w->phase = WAITER_RELEASES;
+    fence_by_grant(w, &(struct txn_step){TXN_THEN, TXN_DELETE, .key = key_of(w)});
+}
+
+/* Answers with an error, and prepares the command that gives up the place or the lock. Returns false
+ * if none is needed, and the waiter has been freed. */
+static bool dismiss(struct locks *l, struct waiter *w, int code, const char *why)
+{
+    struct api_error e;
+    bool granted = w->phase == WAITER_CONFIRMS;
+    api_error_set(&e, code, OUTCOME_NOT_APPLIED, "%s", why);
+    report_failure(w, &e);
+    /* A twin is the same client's retry on a new connection, which needs the place. */
+    if (granted ? !w->own_session : !w->queued || has_twin(l, w)) {
+        waiter_free(l, w);
+        return false;
+    }
+    w->in_doubt &= w->own_session; /* a client's own retry settles its attempts */
+    w->deadline_us = clock_now_us() + place_kept_us() + (uint64_t)API_TIMEOUT_DEFAULT_MS * 1000;
+    if (granted) {
+        begin_release(w);
+        return true;
+    }
+    w->phase = WAITER_LEAVES;
+    w->txn.command.queue = QUEUE_LEAVE;
+    if (!w->in_doubt) /* otherwise the session replays the grant, or prevents a late one */
+        w->txn.inner.call.request.session = (struct api_session){.seq = 0};
+    return true;
+}
+
 /* Starts the next attempt, which may end, and free the waiter, before this returns. */
 static void attempt(struct locks *l, struct waiter *w)
 {
     struct api_request *q = &w->txn.inner.call.request;
     uint64_t now_us = clock_now_us();
-    if (client_gone(w)) {
-        struct api_error e;
-        api_error_set(&e, ERR_TIMEOUT, OUTCOME_NOT_APPLIED, "the client has closed the connection");
-        report_failure(w, &e);
-        /* A twin is the same client's retry on a new connection, which needs the place. */
-        if (!w->queued || w->phase == WAITER_CONFIRMS || has_twin(l, w)) {
-            waiter_free(l, w);
-            return;
-        }
-        w->phase = WAITER_LEAVES;
-        q->timeout_ms = API_TIMEOUT_DEFAULT_MS;
-        q->session = (struct api_session){.seq = 0};
-        w->txn.command.queue = QUEUE_LEAVE;
-    } else {
+    if (client_gone(w) && !dismiss(l, w, ERR_TIMEOUT, "the client has closed the connection"))
+        return;
+    if (w->txn.inner.outer) {
         uint64_t left_us = w->deadline_us > now_us ? w->deadline_us - now_us : 0;
         q->timeout_ms = least(w->txn.inner.outer->request.timeout_ms, left_us / 1000 + 1);
         w->txn.command.queue = now_us < w->wait_end_us ? QUEUE_WAIT : QUEUE_LAST;
+    } else {
+        q->timeout_ms = API_TIMEOUT_DEFAULT_MS;
     }
+    bool granted = w->phase == WAITER_CONFIRMS || w->phase == WAITER_RELEASES;
     q->received_us = now_us;
-    q->command.command = w->phase == WAITER_CONFIRMS ? &w->renewal : &w->txn.command;
+    q->command.command = granted ? &w->fenced : &w->txn.command;
     w->in_flight = true;
     kv_write(l->server, &w->txn.inner.call);
 }
@@ -236,21 +292,14 @@ static void confirm(struct locks *l, struct waiter *w, const struct api_response
     w->granted = *response->written;
     buf_init(&w->results, response->results.len);
     buf_append(&w->results, response->results.data, response->results.len);
-    buf_init(&w->renewal_steps, TXN_BYTES_MAX);
-    txn_step_append(&w->renewal_steps, &(struct txn_step){TXN_FENCE, TXN_VERSION, put.row.key,
-                                                          .number = w->granted.version});
-    txn_step_append(&w->renewal_steps,
-                    &(struct txn_step){TXN_THEN, TXN_RENEW, .lease = put.row.lease});
-    w->renewal = (struct command){.op = COMMAND_TXN,
-                                  .steps = slice_of(w->renewal_steps.data, w->renewal_steps.len)};
-    w->txn.inner.call.request.session = (struct api_session){.seq = 0};
+    fence_by_grant(w, &(struct txn_step){TXN_THEN, TXN_RENEW, .lease = put.row.lease});
     attempt(l, w);
 }
 
 static void start_again(struct locks *l, struct waiter *w, kv_version seen)
 {
     buf_release(&w->results);
-    buf_release(&w->renewal_steps);
+    buf_release(&w->fenced_steps);
     w->phase = WAITER_WAITS;
     w->in_doubt = w->queued = false;
     w->joined = 0;
@@ -287,7 +336,13 @@ static void applied(struct locks *l, struct waiter *w, struct api_response *resp
     const struct apply_result *result = response->written;
     bool forgotten = result->status == ERR_SESSION_UNKNOWN;
     w->heard_us = clock_now_us();
-    if (w->phase == WAITER_CONFIRMS) {
+    if (result->status == 0 && w->own_session && client_gone(w)) {
+        if (w->phase == WAITER_WAITS)
+            w->granted = *result;
+        w->phase = WAITER_CONFIRMS;
+        w->in_doubt = true;
+        attempt(l, w); /* which dismisses the client, and releases the lock */
+    } else if (w->phase == WAITER_CONFIRMS) {
         confirmed(l, w, response);
     } else if (result->status == 0 && result->replayed) {
         confirm(l, w, response);
@@ -301,8 +356,29 @@ static void applied(struct locks *l, struct waiter *w, struct api_response *resp
         answer(l, w, response);
     } else if (l->stopped) {
         fail(l, w, ERR_SHUTTING_DOWN, "this node is shutting down");
+    } else if (w->extra) {
+        /* It has joined and now leaves, because a session would replay a failed QUEUE_LAST. */
+        w->queued = true;
+        if (dismiss(l, w, ERR_OVERLOADED, no_room))
+            attempt(l, w);
     } else {
         keep_waiting(l, w, response);
+    }
+}
+
+/* A place soon expires by itself, so only a command that may have a lock to free is repeated. */
+static void cleanup_ended(struct locks *l, struct waiter *w, const struct api_response *response)
+{
+    w->due_us = clock_now_us() + LOCK_RETRY_US;
+    if (response->error && w->in_doubt && !l->stopped && w->due_us < w->deadline_us) {
+        sweep_by(l, w->due_us);
+    } else if (w->phase == WAITER_LEAVES && !response->error && !response->redirect &&
+               response->written->status == 0) {
+        w->granted = *response->written;
+        begin_release(w);
+        attempt(l, w);
+    } else {
+        waiter_free(l, w);
     }
 }
 
@@ -312,8 +388,8 @@ static void attempt_ended(void *server, struct api_call *inner, struct api_respo
     struct waiter *w = (struct waiter *)inner;
     w->in_flight = false;
     inner->request.redirect = false;
-    if (w->phase == WAITER_LEAVES) /* if that has failed, the place expires */
-        waiter_free(l, w);
+    if (!w->txn.inner.outer)
+        cleanup_ended(l, w, response);
     else if (response->redirect)
         answer(l, w, response);
     else if (response->error)
@@ -436,14 +512,31 @@ static bool too_many(const struct locks *l)
 {
     const struct server *s = l->server;
     uint64_t connections = s->options.connections_max;
-    return l->count > locks_waiting_max(l) || l->bytes > LOCK_BYTES_MAX ||
-           l->count + watches_stats(s->watches).open > connections - connections / LOCK_SPARE_SHARE;
+    uint64_t waiting = locks_waiting(l);
+    return waiting > locks_waiting_max(l) || l->bytes > LOCK_BYTES_MAX ||
+           waiting + watches_stats(s->watches).open > connections - connections / LOCK_SPARE_SHARE;
+}
+
+static void refuse_value(struct server *s, struct api_call *call)
+{
+    struct api_error e;
+    api_error_set(&e, ERR_TOO_LARGE, OUTCOME_NOT_APPLIED,
+                  "the value has %zu bytes, but the limit for a request with wait is %d",
+                  call->request.value.len, LOCK_VALUE_BYTES_MAX);
+    e.has_limit = true;
+    e.limit = LOCK_VALUE_BYTES_MAX;
+    e.actual = call->request.value.len;
+    server_fail_here(s, call, &e);
 }
 
 void lock_serve(struct server *s, struct api_call *call)
 {
     const struct api_request *q = &call->request;
     struct locks *l = s->locks;
+    if (q->value.len > LOCK_VALUE_BYTES_MAX) {
+        refuse_value(s, call);
+        return;
+    }
     struct waiter *w = mem_zalloc(sizeof(*w));
     if (txn_call_init(&w->txn, s, call, attempt_ended) != 0) {
         mem_free(w);
@@ -452,14 +545,15 @@ void lock_serve(struct server *s, struct api_call *call)
     TAILQ_INSERT_TAIL(&l->all, w, link);
     l->count++;
     l->bytes += w->txn.steps.len;
-    if (too_many(l)) {
-        fail(l, w, ERR_OVERLOADED,
-             "this node has too many requests that wait for locks or changes");
+    w->extra = too_many(l);
+    l->extras += w->extra;
+    if (l->extras > LOCK_EXTRAS_MAX) {
+        fail(l, w, ERR_OVERLOADED, no_room);
         return;
     }
     w->heard_us = clock_now_us();
     w->wait_end_us = w->heard_us + q->wait_ms * 1000;
-    w->deadline_us = w->wait_end_us + q->timeout_ms * 1000;
+    w->deadline_us = (w->extra ? w->heard_us : w->wait_end_us) + q->timeout_ms * 1000;
     w->key_hash = hash64(q->key.data, q->key.len, 0);
     w->own_session = q->session.seq == 0;
     take_session(w, s->site->applied(s->site));
@@ -482,7 +576,7 @@ struct locks *locks_new(struct server *s)
 
 uint64_t locks_waiting(const struct locks *l)
 {
-    return l->count;
+    return l->count - l->extras;
 }
 
 void locks_stop(struct locks *l)

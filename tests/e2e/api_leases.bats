@@ -139,6 +139,24 @@ is_absent() { # NODE KEY
     queue_is 0
 }
 
+@test "a waiter is refused when its lease does not exist or ends" {
+    take "$LEADER" unleased
+    lock "$FOLLOWER" unleased 'lease=99999999&wait=8s'
+    refused 404 lease_unknown not_applied
+    http PUT "$LEADER" '/kv/brief?ttl=1s' -d x
+    lock "$FOLLOWER" unleased "lease=$(the .lease)&wait=8s"
+    refused 404 lease_unknown not_applied
+    queue_is 0
+}
+
+@test "the value of a request that may wait is at most 64 KiB" {
+    http PUT "$FOLLOWER" '/kv/large?ttl=1m&wait=1m' -H 'If-None-Match: *' -d "$(printf '%65537s' x)"
+    refused 413 too_large not_applied
+    holds '.error | .limit == 65536 and .actual == 65537'
+    http PUT "$FOLLOWER" '/kv/large?ttl=1m&wait=1m' -H 'If-None-Match: *' -d "$(printf '%65536s' x)"
+    replied 200
+}
+
 @test "a lock passes on when its holder's lease ends" {
     lock "$LEADER" orphan 'ttl=1s&wait=0s'
     version=$(the .version)
@@ -170,15 +188,16 @@ is_absent() { # NODE KEY
 
 @test "a write that frees several locks passes each on" {
     take "$LEADER" both/a
-    take "$LEADER" both/b
     waiter a1 "$FOLLOWER" both/a 1
     waiter a2 "$FOLLOWER" both/a 2
+    take "$LEADER" both/b
     waiter b1 "$FOLLOWER" both/b 1
     http DELETE "$LEADER" '/kv?prefix=both/'
     answer_of b1
     holds '.key == "both/b"'
     answer_of a1
     holds '.key == "both/a"'
+    version=$(the .version)
     hand_over both/a a2
 }
 
@@ -215,6 +234,17 @@ is_absent() { # NODE KEY
     passes_at_once || passes_at_once || passes_at_once
 }
 
+@test "a lock that is granted after its client has gone is released" {
+    unset E2E_DIR
+    three_nodes --election-timeout 2s
+    local name
+    for name in $(followers); do pause_node "$name"; done
+    run -28 curl -sS -m 0.3 -X PUT -H 'If-None-Match: *' -d ghost "$(url_of "$LEADER")/kv/left?ttl=1h&wait=1m"
+    for name in $(running_nodes); do resume_node "$name"; done
+    lock "$LEADER" left 'ttl=1m&wait=5s'
+    replied 200
+}
+
 @test "waiters cannot take all connections of a node" {
     unset E2E_DIR
     start_cluster 1 --max-connections 16
@@ -227,4 +257,17 @@ is_absent() { # NODE KEY
     refused 429 overloaded not_applied
     http POST node1 "/leases/$lease/renew"
     replied 200
+
+    local session=(-H 'RaftKV-Client: extra' -H 'RaftKV-Seq: 1')
+    lock node1 vacant 'ttl=1m&wait=1m'
+    replied 200
+    lock node1 vacant 'ttl=1m&wait=0s'
+    refused 412 precondition_failed not_applied
+    lock node1 vacant 'ttl=1m&wait=1m' "${session[@]}"
+    refused 429 overloaded not_applied
+    http DELETE node1 /kv/vacant
+    lock node1 vacant 'ttl=1m&wait=1m' "${session[@]}"
+    replied 200
+    run ctl lock vacant --wait 1s --timeout 1s -- true
+    [ "$(grep -c 'too many waiters; trying again' <<<"$output")" = 1 ]
 }
