@@ -95,7 +95,7 @@ static const char footer[] =
     "--tls-ca, and so on.\n\n"
     "Exit codes: 0 success, 1 not found, 2 usage error, 3 condition failed, 4 unavailable and not\n"
     "applied, 5 outcome unknown, 6 not authorised, 7 limit exceeded, 8 too stale,\n"
-    "9 no longer in the history, 70 internal error.\n";
+    "9 older than the history, 70 internal error.\n";
 
 static const char *const meant[] = {
     "set",   "put",  "del",    "delete", "rm",     "delete",  "remove",      "delete", "ls",

@@ -38,7 +38,8 @@ static int run_txn(struct ctl *c, int argc, const char *const *argv)
     else
         print_results(&txn);
     if (txn.results_gone)
-        ctl_note("txn: the transaction was applied, but its results are no longer in the history");
+        ctl_note("txn: the transaction was applied, but its results are not available; the node "
+                 "was too busy to return them, or they have left the history");
     reply_txn_release(&txn);
     return EXIT_DONE;
 }

@@ -234,10 +234,9 @@ static int failed(struct follower *f, int code, const struct err *err)
     }
     int status = ctl_failed(f->c, code, err, NULL);
     if (code == ERR_COMPACTED)
-        ctl_note(
-            "watch: events were missed; %sstart again with --from 0, which reports the present "
-            "state first",
-            watch_cursor_file ? "remove the cursor file and " : "");
+        ctl_note("watch: any events before the history cannot be reported; %sstart again with "
+                 "--from 0, which reports the present state first",
+                 watch_cursor_file ? "remove the cursor file and " : "");
     return status;
 }
 

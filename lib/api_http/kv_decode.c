@@ -150,7 +150,9 @@ static int decode_wait(struct api_request *q, const struct query_parameter *p, s
     bool good = strlen((const char *)text.data) == text.len &&
                 opt_parse_duration((const char *)text.data, &q->wait_ms) == 0;
     q->op = API_LOCK;
-    return parameter_flaw(p, good ? NULL : "must be a duration up to 10m, such as 30s", err);
+    const char *flaw =
+        "must be a whole number with one unit (ms, s, m or h) up to 10m, such as 90s";
+    return parameter_flaw(p, good ? NULL : flaw, err);
 }
 
 /* Besides `ttl` and `lease`, a PUT has `wait`, and a POST has `add`. */
@@ -234,6 +236,14 @@ int decode_delete(struct http_exchange *x, struct slice argument, struct err *er
     return code ? code : decode_write_headers(x, err);
 }
 
+/* An empty object is accepted, because some clients cannot send a POST without a body. */
+static int check_add_body(const struct http_request *r, struct err *err)
+{
+    if (api_empty_request_decode(r->body, err) == 0)
+        return 0;
+    return err_set(err, ERR_BAD_REQUEST, "an addition takes no body; give the amount as ?add=N");
+}
+
 int decode_put(struct http_exchange *x, struct slice argument, struct err *err)
 {
     int code = decode_key(x, argument, err);
@@ -241,7 +251,7 @@ int decode_put(struct http_exchange *x, struct slice argument, struct err *err)
     code = code ? code : decode_conditions(x, err);
     code = code ? code : decode_write_headers(x, err);
     if (x->call.request.op == API_ADD)
-        return code ? code : api_empty_request_decode(x->http->body, err);
+        return code ? code : check_add_body(x->http, err);
     x->call.request.value = x->http->body;
     return code ? code : check_whole(x->http, err);
 }

@@ -1,6 +1,7 @@
 /*
  * Two checks keep foreign web pages away. The Host header must name this node, which defeats DNS
  * rebinding. The Origin header, if there is one, must be that of a page which this node served.
+ * A write that the browser marks as cross-site is refused even without an Origin.
  *
  * A reverse proxy may replace the Host header or drop its port, so that it no longer equals the
  * Origin of our own page. Such a request is accepted if the Origin's host is a name of this node
@@ -86,6 +87,13 @@ static bool origin_allowed(const struct http_api *api, const struct http_request
     return strcasecmp(authority, host) == 0 || (is_same_origin(r) && host_allowed(api, authority));
 }
 
+static bool is_cross_site_write(const struct http_request *r)
+{
+    const char *site = http_request_header(r, "Sec-Fetch-Site", NULL);
+    return r->method != HTTP_GET && r->method != HTTP_HEAD && site &&
+           strcmp(site, "cross-site") == 0;
+}
+
 int origin_check(const struct http_api *api, const struct http_request *r, struct err *err)
 {
     unsigned origins;
@@ -102,6 +110,10 @@ int origin_check(const struct http_api *api, const struct http_request *r, struc
                            ? "if a proxy serves the node under that name, add it to --allowed-hosts"
                            : "pages of other origins may not use the API, and a proxy must pass on "
                              "the Host header with its port");
+    }
+    if (is_cross_site_write(r)) {
+        return err_set(err, ERR_FORBIDDEN,
+                       "Sec-Fetch-Site is cross-site; pages of other sites may not use the API");
     }
     return 0;
 }

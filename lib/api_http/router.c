@@ -200,16 +200,20 @@ static void refuse_unrouted(struct http_api *api, struct http_request *r)
     struct reply reply = {.status = 0};
     struct api_error error;
     struct slice argument;
+    const char *addition = "";
     struct buf allow;
     buf_init(&allow, 64);
-    for (const struct router_entry *e = api->entries; e < api->entries + api->entry_count; e++)
+    for (const struct router_entry *e = api->entries; e < api->entries + api->entry_count; e++) {
         if (entry_matches(e, r, &argument))
             buf_printf(&allow, "%s%s", allow.len > 0 ? ", " : "", names[e->route.method]);
+        else if (path_matches(e->route.path, r->path, &argument))
+            addition = ", and POST with ?add=N";
+    }
     if (allow.len > 0) {
         api_error_set(&error, ERR_METHOD_NOT_ALLOWED, refused_outcome(r),
-                      "%s is not allowed for %.*s; the allowed methods are %s",
+                      "%s is not allowed for %.*s; the allowed methods are %s%s",
                       method_name(r->method), shown, (const char *)r->path.data,
-                      (const char *)allow.data);
+                      (const char *)allow.data, addition);
         reply_header(&reply, "Allow", (const char *)allow.data);
     } else {
         api_error_set(&error, ERR_NOT_FOUND, refused_outcome(r), "no such path: %.*s", shown,

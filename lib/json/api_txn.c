@@ -30,7 +30,7 @@ const char *api_ttl_parse(struct slice text, uint64_t *ttl_ms)
 {
     char word[WORD_BYTES];
     if (opt_parse_duration(word_of(text, word), ttl_ms) != 0 || *ttl_ms == 0)
-        return "must be a duration from 1s to 720h, such as 15s";
+        return "must be a whole number with one unit (ms, s, m or h) from 1s to 720h, such as 90m";
     return NULL;
 }
 
@@ -92,6 +92,8 @@ static const struct shape {
     {"get", TXN_GET, 0, 0},
 };
 
+enum { WHERE_BYTES = 64 };
+
 struct parser {
     struct api_txn *txn;
     size_t capacity;
@@ -121,6 +123,19 @@ static bool fail(struct parser *p, const char *fmt, ...)
 static bool field_fails(struct parser *p, const char *name, const char *what)
 {
     return fail(p, "%s[%zu]: field '%s' %s", part_names[p->step.part], p->number, name, what);
+}
+
+/* Reports a syntax error. The reader counts columns from the start of the text, but a transaction often
+ * comes from a file of several lines, so its position is replaced. */
+static bool syntax_fails(struct parser *p, const struct json_text *t, const char *where)
+{
+    const char *what = strchr(t->why, ':');
+    size_t line = 1, column = 1;
+    for (const uint8_t *c = t->start; c < t->at; c++) {
+        line += *c == '\n';
+        column = *c == '\n' ? 1 : column + 1;
+    }
+    return fail(p, "%s: line %zu, column %zu%s", where, line, column, what ? what : "");
 }
 
 /* Slices point into the buffer, so it is allocated once, with space for the whole body. Decoding base64
@@ -175,6 +190,18 @@ static struct slice take_digits(struct json_text *t)
     return slice_of(from + quotes, (size_t)(t->at - from) - 2 * quotes);
 }
 
+static const char *take_version(struct json_text *t, uint64_t *version)
+{
+    const uint8_t *from = t->at;
+    char word[WORD_BYTES];
+    if (json_text_u64(t, API_NUMBER_MAX, version))
+        return NULL;
+    t->at = from;
+    if (opt_parse_uint(word_of(take_digits(t), word), version) != 0 || *version > API_NUMBER_MAX)
+        return "must be a version, or 0";
+    return NULL;
+}
+
 static const char *take_op(struct parser *p, struct json_text *t)
 {
     struct slice word;
@@ -196,9 +223,7 @@ static const char *take_field(struct parser *p, struct json_text *t, enum field 
     case F_OP: return take_op(p, t);
     case F_KEY:
     case F_KEY_BASE64: return take_bytes(p, t, field == F_KEY_BASE64, &step->key);
-    case F_VERSION:
-        step->kind = TXN_VERSION;
-        return json_text_u64(t, API_NUMBER_MAX, &step->number) ? NULL : "must be a version, or 0";
+    case F_VERSION: step->kind = TXN_VERSION; return take_version(t, &step->number);
     case F_ABSENT:
     case F_PRESENT:
         if (!json_text_bool(t, &yes))
@@ -233,8 +258,10 @@ static bool step_member(void *parser, struct json_text *t, struct slice name)
     p->seen |= 1U << plain;
     const char *flaw = take_field(p, t, field);
     if (flaw == t->why) {
-        return fail(p, "%s[%zu]: field '%s': %s", part_names[p->step.part], p->number,
-                    field_names[field], flaw);
+        char where[WHERE_BYTES];
+        snprintf(where, sizeof(where), "%s[%zu]: field '%s'", part_names[p->step.part], p->number,
+                 field_names[field]);
+        return syntax_fails(p, t, where);
     }
     return !flaw || field_fails(p, field_names[field], flaw);
 }
@@ -302,8 +329,11 @@ static bool root_member(void *parser, struct json_text *t, struct slice name)
     p->has_part[part] = true;
     p->step = (struct txn_step){.part = part, .kind = TXN_NOTHING};
     p->number = 0;
-    if (!json_text_array(t, element, p))
-        return !p->failed && fail(p, "field '%s': bad JSON: %s", part_names[part], t->why);
+    if (!json_text_array(t, element, p)) {
+        char where[WHERE_BYTES];
+        snprintf(where, sizeof(where), "field '%s': bad JSON", part_names[part]);
+        return !p->failed && syntax_fails(p, t, where);
+    }
     if (part == TXN_ELSE && p->number == 0)
         keep_step(p);
     return true;
@@ -319,7 +349,7 @@ int api_txn_decode(struct slice body, struct api_txn *txn, struct err *err)
     buf_init(&scratch, body.len + 8);
     json_text_init(&t, body.data ? body : slice_str(""), &scratch);
     if (!(json_text_object(&t, root_member, &p) && json_text_end(&t)) && !p.failed)
-        fail(&p, "bad JSON: %s", t.why);
+        syntax_fails(&p, &t, "bad JSON");
     buf_release(&scratch);
     return p.failed ? ERR_BAD_REQUEST : 0;
 }

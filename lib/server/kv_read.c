@@ -189,11 +189,26 @@ void kv_read_turn(struct server *s)
     s->cache_hit_bytes = 0;
 }
 
+/* Explains the timeout of a read that was waiting for the version that `at` names. */
+static void describe_future(const struct kv_read *r, struct api_error *e)
+{
+    const struct server *s = r->request.server;
+    const struct replica *replica = member_replica(s->member);
+    kv_version version = replica ? replica_applied_index(replica) + shift_of(s) : r->seen;
+    if (version < r->seen) {
+        snprintf(e->message, sizeof(e->message),
+                 "version %llu does not exist yet on this node, which is at version %llu",
+                 (unsigned long long)r->seen, (unsigned long long)version);
+    }
+}
+
 void kv_read_refused(struct kv_read *r, const struct replica_answer *a)
 {
     struct api_error e;
     if (r->request.call) {
         error_from_answer(&e, a);
+        if (e.code == ERR_TIMEOUT && r->rest == READ_WAITS)
+            describe_future(r, &e);
         server_fail_here(r->request.server, r->request.call, &e);
     }
     read_free(r);

@@ -147,7 +147,7 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
     if (code != ERR_COMPACTED)
         return code;
     return err_set(err, code,
-                   "version %" PRIu64 " is no longer in the history, which begins at %" PRIu64,
+                   "version %" PRIu64 " is older than the history, which begins at %" PRIu64,
                    r->seen, header->floor);
 }
 

@@ -6,7 +6,7 @@
 #include "lib/base/mem.h"
 #include "lib/server/server_internal.h"
 
-enum { WHERE_BYTES = TXN_NAME_BYTES + 2 };
+enum { WHERE_BYTES = TXN_NAME_BYTES + 2, QUOTED_KEY_BYTES = 80 };
 
 /* ---- refusals ---- */
 
@@ -34,21 +34,37 @@ static struct txn_step step_at(const struct api_request *q, struct slice steps, 
     return step;
 }
 
+/* Quotes the beginning of a key in printable ASCII. */
+static void quote_key(struct slice key, char out[QUOTED_KEY_BYTES])
+{
+    size_t len = 0, i = 0;
+    out[len++] = '\'';
+    for (; i < key.len && len + sizeof("\\xff'...") <= QUOTED_KEY_BYTES; i++) {
+        uint8_t c = key.data[i];
+        if (c >= ' ' && c <= '~' && c != '\'' && c != '\\')
+            out[len++] = (char)c;
+        else
+            len += (size_t)snprintf(out + len, QUOTED_KEY_BYTES - len, "\\x%02x", c);
+    }
+    snprintf(out + len, QUOTED_KEY_BYTES - len, "'%s", i < key.len ? "..." : "");
+}
+
 static void describe_miss(const struct api_request *q, struct slice steps, uint32_t position,
                           const struct api_found *found, struct api_error *e)
 {
-    char where[WHERE_BYTES], actual[48] = "is absent";
+    char where[WHERE_BYTES], key[QUOTED_KEY_BYTES], actual[48] = "is absent";
     const struct txn_step step = step_at(q, steps, position, where);
+    quote_key(found->key, key);
     if (found->version != 0)
         snprintf(actual, sizeof(actual), "has version %" PRIu64, found->version);
     if (found->fence) {
         snprintf(e->message, sizeof(e->message),
                  "nothing was written: fence[%" PRIu32 "] expects version %" PRIu64
-                 ", but its key %s",
-                 position, step.number, actual);
+                 ", but its key %s %s",
+                 position, step.number, key, actual);
     } else if (q->op == API_TXN) {
-        snprintf(e->message, sizeof(e->message), "%sthe condition does not hold: the key %s%s",
-                 where, actual,
+        snprintf(e->message, sizeof(e->message), "%sthe condition does not hold: the key %s %s%s",
+                 where, key, actual,
                  step.kind == TXN_VALUE && found->version != 0 ? " and another value" : "");
     } else {
         describe_failed_condition(q, found->version, e);

@@ -7,7 +7,8 @@
 
 enum {
     HOLD_US = 1000000,   /* a watcher may keep an event this long, unless memory is short */
-    LAG_BYTES = 1 << 20, /* after that time, a shared feed keeps no more than this for it */
+    STALL_US = 100000,   /* or until its client has taken nothing for this long, if others wait */
+    LAG_BYTES = 1 << 20, /* after HOLD_US, a shared feed keeps no more than this for it */
 };
 
 void watch_cursor_set(struct watch_cursor *c, kv_version version, struct slice key)
@@ -233,11 +234,13 @@ void watcher_fall_behind(struct watcher *w)
 
 bool watcher_holds_too_much(const struct watcher *w, uint64_t now_us)
 {
-    if (!w->head || now_us < w->head->since_us + HOLD_US)
+    if (!w->head)
         return false;
+    bool overdue = now_us >= w->head->since_us + HOLD_US;
     if (w->feed->shared)
-        return w->feed->appended - w->head->offset > LAG_BYTES;
-    return !TAILQ_EMPTY(&w->watches->large);
+        return overdue && w->feed->appended - w->head->offset > LAG_BYTES;
+    bool stalled = w->paused && now_us >= w->delivered_us + STALL_US;
+    return (overdue || stalled) && !TAILQ_EMPTY(&w->watches->large);
 }
 
 /* The largest event is exempt, because it may exceed the limit by itself. */
@@ -303,6 +306,7 @@ void watcher_deliver(struct watcher *w, uint64_t now_us)
         watcher_end(w, NULL);
         return;
     }
+    w->delivered_us = now_us;
     w->paused = demand == API_WATCH_PAUSE;
     if (w->paused || (w->feed->shared && !w->head))
         watcher_move(w, NULL);

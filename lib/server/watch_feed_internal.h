@@ -107,7 +107,7 @@ struct watcher {
     struct watchers *list; /* the list that `link` is in, or NULL */
     uint64_t round;        /* the first read index that was requested after it arrived */
     kv_version began;      /* the node's version when it was accepted */
-    uint64_t deadline_us, progress_us;
+    uint64_t deadline_us, progress_us, delivered_us;
     enum api_watch_flush why; /* for the next flush */
     bool paused;
     bool refused; /* the front end may have taken a part of the next event */

@@ -172,6 +172,7 @@ END
             http "$method" "$node" "$path"
             refused 405 method_not_allowed
             [ "$(http_header Allow)" = "$allow" ] || fail_with "$path: $(http_header Allow)"
+            [ "$path" != /kv/a ] || allow+=', and POST with ?add=N'
             [ "$(the .error.message)" = "$method is not allowed for $path; the allowed methods are $allow" ]
         done <<'END'
 POST /kv/a GET, HEAD, PUT, DELETE

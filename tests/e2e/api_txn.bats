@@ -176,8 +176,11 @@ END
     refused 404 not_found
     http GET "$FOLLOWER" '/kv/past/104999?at=0'
     refused 410 compacted
-    http GET "$FOLLOWER" '/kv/past/104999?at=99999999&timeout=50ms'
+    holds '.error.message | startswith("version 0 is older than the history")'
+    http GET "$FOLLOWER" '/kv/past/104999?at=99999999&timeout=500ms&consistency=stale'
     refused 504 timeout
+    holds '.error.message | capture("^version 99999999 does not exist yet .* at version (?<v>[0-9]+)$").v
+        | tonumber > $at' --argjson at "$at"
 }
 
 @test "a range delete stops at 10,000 keys, and stays within its prefix and bounds" {
@@ -220,6 +223,18 @@ END
     holds '.error.version == $v' --argjson v "$token"
 }
 
+@test "a version may be a string, and a failed condition or fence names its key as text" {
+    put "$LEADER" named x
+    txn "$FOLLOWER" '{"if":[{"key":"named","version":"'"$version"'"}]}'
+    holds '.succeeded'
+    txn "$FOLLOWER" '{"if":[{"key":"named","version":"1"}]}'
+    holds '.error.message | endswith($text)' --arg text "the key 'named' has version $version"
+    http PUT "$FOLLOWER" /kv/named -d y -H 'RaftKV-If: a%00%1B%FF%27=1'
+    holds '.error.message | endswith($text)' --arg text "its key 'a\\x00\\x1b\\xff\\x27' is absent"
+    http PUT "$FOLLOWER" /kv/named -d y -H "RaftKV-If: $(printf '%%0A%.0s' {1..500})=1"
+    holds '.error.message | endswith($text)' --arg text "\\x0a'... is absent"
+}
+
 @test "a bad request is refused with a message that names the field" {
     local json='Content-Type: application/json' table=$BATS_TEST_TMPDIR/table
     cat >"$table" <<END
@@ -233,6 +248,13 @@ END
 400 add=x	POST	/kv/a?add=x
 400 add=9223372036854775808	POST	/kv/a?add=9223372036854775808
 405 POST is not allowed	POST	/kv/a
+405 POST with ?add=N	POST	/kv/a
+400 takes no body	POST	/kv/a?add=1	5
+400 field 'version'	POST	/txn	{"if":[{"key":"a","version":"9007199254740993"}]}	$json
+400 field 'version'	POST	/txn	{"if":[{"key":"a","version":""}]}	$json
+400 one unit (ms, s, m or h)	PUT	/kv/a?ttl=30d
+400 one unit (ms, s, m or h)	PUT	/kv/a?ttl=1s&wait=1.5s	x	If-None-Match: *
+400 one unit (ms, s, m or h)	GET	/watch?key=a&wait=1m30s
 400 'prefix'	DELETE	/kv
 400 'prefix'	DELETE	/kv?start=
 400 at=	GET	/kv/a?at=yesterday

@@ -623,3 +623,19 @@ assert_unknown() {
         assert_complaint "$scripted_url"
     done
 }
+
+@test "a syntax error in a transaction is reported with its line and column" {
+    run --separate-stderr ctl txn - <<<$'{"then": [\n  {"op": "get", "key": "a"},\n  {"op" "get"}]}'
+    assert_failure
+    assert_complaint 'line 3, column 9: '
+}
+
+@test "results that are gone, and a position before the history, are explained without guessing" {
+    scripted_server reply 200 '{"succeeded":true,"version":7,"results_gone":true}'
+    run --separate-stderr "$RAFTKV_BIN/raftkv-ctl" --endpoints "$scripted_url" txn - <<<'{"then":[{"op":"get","key":"a"}]}'
+    assert_success
+    assert_complaint 'too busy to return them, or they have left the history'
+    run --separate-stderr ctl watch a --from 1
+    assert_equal "$status" 9
+    [[ $stderr == *'any events before the history cannot be reported'* ]] || fail_with "stderr: $stderr"
+}

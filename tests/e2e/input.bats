@@ -116,6 +116,15 @@ END
     replied 403
 }
 
+@test "HTTP: a cross-site write is refused without an Origin too" {
+    http POST node1 '/kv/crossed?add=1' -H 'Sec-Fetch-Site: cross-site'
+    refused 403 forbidden not_applied
+    http GET node1 /kv/crossed -H 'Sec-Fetch-Site: cross-site'
+    replied 404
+    http POST node1 '/kv/crossed?add=1' -H 'Sec-Fetch-Site: same-origin'
+    replied 200
+}
+
 @test "gRPC: raftkv-cluster pins the cluster, and a session in metadata is refused" {
     grpc_input metadata
 }

@@ -34,6 +34,7 @@ static void accepted(void)
         const char *value;
     } table[] = {
         {IF(",\"version\":7"), TXN_VERSION, .number = 7},
+        {IF(",\"version\":\"7\""), TXN_VERSION, .number = 7},
         {IF(",\"present\":false"), TXN_VERSION, .number = 0},
         {IF(",\"absent\":false"), TXN_PRESENT, .number = 0},
         {IF(",\"value\":\"\\u0041\\n\""), TXN_VALUE, .value = "A\n"},
