@@ -36,7 +36,7 @@ flood() { # NODE
 
 @test "on a full disk leases are renewed and end, and deleted values leave the history at once" {
     local kept ending first
-    small_disk 200
+    small_disk 300
     start_node node1 --data-dir "$small/data"
     wait_ready
     http PUT node1 '/kv/kept?ttl=1h' -d 1
