@@ -120,15 +120,24 @@ put_done() { # NODE
 
 # ---- small disks
 
-@test "one large key written over and over never fills a small disk" {
-    small_disk 300
-    start_node node1 --data-dir "$small/data"
+never_fills() { # MIB WRITES [FLAG…]
+    small_disk "$1"
+    start_node node1 --data-dir "$small/data" "${@:3}"
     wait_ready
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 1048576 \
-        -c 1 -n 500 -o json >"$BATS_TEST_TMPDIR/result"
+        -c 1 -n "$2" -o json >"$BATS_TEST_TMPDIR/result"
     jq -e '.operations.all | .errors == 0 and .unknown == 0' "$BATS_TEST_TMPDIR/result" ||
         fail_with "$(jq -c .operations.all "$BATS_TEST_TMPDIR/result")"
     [ "$(free_mib)" -gt 100 ]
+}
+
+@test "one large key written over and over never fills a small disk" {
+    never_fills 300 500 --data-format 2
+}
+
+# Every value now passes through the write buffer, for which the disk must have space twice.
+@test "nor does its history" {
+    never_fills 500 550 --write-buffer 32MiB --history-size 10GiB
 }
 
 @test "a backup that nobody fetches leaves room for what was written meanwhile" {
