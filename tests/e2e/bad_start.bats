@@ -415,7 +415,7 @@ flip() { # FILE OFFSET…: one bit of each of these bytes
     mapfile -t at < <(grep -abo a-value-to-be-found "$dir/raft.db" | cut -d: -f1)
     [ ${#at[@]} -gt 0 ]
     flip "$dir/raft.db" "${at[@]}"
-    damaged raft.db 3
+    damaged raft.db 4
     flip "$dir/raft.db" "${at[@]}"
     restart_node node1
     wait_ready node1

@@ -1,10 +1,12 @@
 """Runs raftkv-ctl lock in an interactive shell. raftkv-ctl is in PATH, and RAFTKV_ENDPOINTS is set."""
 import os
+import signal
 
 import pexpect
 
 ASK = """raftkv-ctl lock terminal -- sh -c 'echo as""ks; read -r word </dev/tty; echo "got $word"'"""
 
+signal.signal(signal.SIGINT, signal.SIG_DFL)  # a run in the background ignores it, and the shell would inherit that
 os.environ.update(PS1="ready:", TERM="dumb", HISTFILE="")
 with pexpect.spawn("bash --norc", encoding="utf-8", dimensions=(24, 500)) as shell:
     def start(line):
