@@ -57,6 +57,19 @@ uint64_t replica_charged(const struct replica *replica, struct growth more)
            (swept < most ? swept : most);
 }
 
+/* Most sweeps delete little, so their charges must not make other writes fail. Several may therefore
+ * take only half of the space. */
+bool replica_sweeps_crowd(const struct replica *replica, const struct command *command)
+{
+    struct growth growth = replica_growth(replica, command);
+    if (growth.sweeps == 0 || replica->charges[0].until == 0)
+        return false;
+    uint64_t charged = replica_charged(replica, growth);
+    return charged > replica_charged(replica, (struct growth){0}) &&
+           replica_has_space(replica, CHARGE_SWEEP, true) &&
+           !replica_has_space(replica, 2 * charged, true);
+}
+
 /* A delete that does not fit is still admitted if no other large write is under way, because it
  * could otherwise be refused for ever. Its flush borrows the WAL's space from the rest of the
  * reserve. REPLICA_DELETES covers what kv.db grows by, so that a tick can follow and free that. */

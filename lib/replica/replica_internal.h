@@ -354,6 +354,7 @@ void replica_charges_settle(struct replica *replica); /* drops the charges of ap
 uint64_t replica_charged(const struct replica *replica, struct growth more);
 /* Returns true if a leader has the space for a command, including all charges. */
 bool replica_affords(const struct replica *replica, const struct command *command);
+bool replica_sweeps_crowd(const struct replica *replica, const struct command *command);
 /* Returns true if this leader cannot commit its no-op because the other members lack the disk
  * space for the entries before it. */
 bool replica_tail_is_stuck(const struct replica *replica, uint64_t now_us);

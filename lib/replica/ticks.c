@@ -6,7 +6,7 @@
  *   - when the history has grown too old or too large, or disk space is short;
  *   - when leases exist and the log has been idle for a tenth of the time to the next deadline, or
  *     of the time that this leader has been in office. An election loses the time since the last
- *     entry, and this bounds how much later leases then end, however often leaders change.
+ *     entry, and this bounds how much later leases then end, unless terms last under a second.
  *
  * Only one tick is in the log unapplied, because the state that it leaves decides about the next.
  */
@@ -69,8 +69,8 @@ void replica_ticks_begin(struct replica *replica)
     replica->may_upgrade = raft_last_index(replica->raft) - 1; /* the last one is its no-op */
 }
 
-/* A value that was replaced or deleted takes disk space until it leaves the history. That must not
- * cause writes to be refused. */
+/* A value that was replaced or deleted takes disk space until it leaves the history. The history
+ * therefore gives way to new writes. */
 static uint64_t history_bytes(const struct replica *replica)
 {
     bool short_of_space = replica_space(replica) != PEER_SPACE;

@@ -103,6 +103,10 @@ bool replica_format_settled(const struct replica *replica)
 
 bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a)
 {
+    if (replica_sweeps_crowd(replica, command)) {
+        refuse(replica, a, ERR_OVERLOADED, "too many range deletes and revocations are pending");
+        return false;
+    }
     if (!replica_affords(replica, command)) {
         refuse(replica, a, ERR_DISK_FULL, "the leader's disk is nearly full");
         return false;

@@ -82,6 +82,20 @@ static void sweeps_are_charged(void)
     rig_free(r);
 }
 
+static void sweeps_leave_space(void)
+{
+    struct rig *r = upgraded(rig_options());
+    const struct rig_request *q;
+    replica_state_bytes(rig_replica(r, 1), 1 << 30);
+    replica_disk_space(rig_replica(r, 1), 600 << 20, 632 << 20, r->now_us);
+    while ((q = submit(r, 1, "revoke lease=9"))->answers == 0)
+        ;
+    CHECK(q->answer.code == ERR_OVERLOADED && q->answer.retryable);
+    CHECK_EQ(run(r, 1, "set a 1").status, 0);
+    CHECK_EQ(run(r, 1, "revoke lease=9").status, ERR_LEASE_UNKNOWN);
+    rig_free(r);
+}
+
 static void lease_ends_on_time(void)
 {
     struct rig *r = upgraded(rig_options());
@@ -159,6 +173,7 @@ static void renewal_passes_overload(void)
 
 static const struct test_case cases[] = {
     {"pending revocations are charged disk space, but renewals pass", sweeps_are_charged},
+    {"many revocations at once are overload, and other writes pass", sweeps_leave_space},
     {"format 2 admits only what the last release can read", formats},
     {"a lease ends just after its TTL, with few ticks", lease_ends_on_time},
     {"an election neither resets nor ends a lease", election_keeps_the_time},
