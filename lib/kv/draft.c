@@ -85,8 +85,10 @@ struct row draft_get(struct draft *d, enum table table, struct slice key, unsign
 {
     const struct draft_row *own =
         d->count > 0 && d->code == 0 ? find(d, table, key, hash_index_hash(&d->index, key)) : NULL;
+    if (own && own->write.deleted)
+        return (struct row){0};
     if (own)
-        return own->write.deleted ? (struct row){0} : own->write.row;
+        return own->write.row;
     return draft_lookup(d,
                         &(struct lookup){table, key, state_newest(d->state, table, key), 0, parts});
 }

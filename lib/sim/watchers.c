@@ -77,9 +77,9 @@ static bool take(void *self, const struct event *e)
     const struct sim_change *want = w->next < h->count ? &h->changes[w->next] : NULL;
     if (!want || w->paused || got.version < want->version || got.version < w->at.version)
         blame(w, &got, "sends a watcher an event that is not due");
-    if (got.version != want->version || got.key != want->key)
+    else if (got.version != want->version || got.key != want->key)
         blame(w, want, "does not send a watcher its next event");
-    if (!event_is(w, e, want))
+    else if (!event_is(w, e, want))
         blame(w, want, "sends a watcher a wrong event or former row");
     w->next++;
     w->sim->result->watched++;

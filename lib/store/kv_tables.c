@@ -85,9 +85,11 @@ static void follow_all(struct kv_flush *f)
 {
     struct row before = f->former.row;
     for (const struct memtable_change *c = f->first; f->keeps_history && c <= f->last; c++) {
-        struct row row = c->deleted ? (struct row){0} : *c->row;
-        if (!c->deleted)
+        struct row row = {0};
+        if (!c->deleted) {
+            row = *c->row;
             row_follow(&row, before.version ? &before : NULL);
+        }
         before = row;
     }
     f->newest.row.created = f->keeps_history ? before.created : 0;

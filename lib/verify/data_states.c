@@ -106,7 +106,8 @@ static uint64_t items_compare(const struct state_pair *p, const char *table,
         ASSERT(x || y);
         i += x != NULL;
         j += y != NULL;
-        if ((x && y && x->content == y->content) || is_changed(p, x ? x->name : y->name) ||
+        const struct data_item *either = x ? x : y;
+        if ((x && y && x->content == y->content) || is_changed(p, either->name) ||
             (!y && may_be_deleted(deletes, x)))
             continue;
         if (differing++ < ITEMS_TOLD_MAX)

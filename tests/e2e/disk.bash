@@ -37,12 +37,15 @@ one_disk() {
     wait_ready
 }
 
+has_checkpoint() { # NODE INDEX
+    [ "$(metric_of "$1" raftkv_checkpointed_index)" -ge "$2" ]
+}
+
 # Now, not in four seconds: the log is cut as far as it may be.
 checkpoint() { # NODE
     local index
     index=$(last_index "$1")
     curl -sf -o /dev/null "$(url_of "$1")/node?digest_at=$index"
-    has_checkpoint() { [ "$(metric_of "$1" raftkv_checkpointed_index)" -ge "$2" ]; }
     wait_until "$E2E_WAIT_SECONDS" has_checkpoint "$1" "$index"
 }
 

@@ -120,24 +120,25 @@ put_done() { # NODE
 
 # ---- small disks
 
-never_fills() { # MIB WRITES [FLAG…]
+never_fills() { # MIB WRITES ERRORS_ALLOWED [FLAG…]
     small_disk "$1"
-    start_node node1 --data-dir "$small/data" "${@:3}"
+    start_node node1 --data-dir "$small/data" "${@:4}"
     wait_ready
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 1048576 \
         -c 1 -n "$2" -o json >"$BATS_TEST_TMPDIR/result"
-    jq -e '.operations.all | .errors == 0 and .unknown == 0' "$BATS_TEST_TMPDIR/result" ||
+    jq -e --arg allowed "$3" '.operations.all | .errors == (.error_kinds[$allowed] // 0) and .unknown == 0' "$BATS_TEST_TMPDIR/result" ||
         fail_with "$(jq -c .operations.all "$BATS_TEST_TMPDIR/result")"
     [ "$(free_mib)" -gt 100 ]
 }
 
 @test "one large key written over and over never fills a small disk" {
-    never_fills 300 500 --data-format 2
+    never_fills 300 500 none --data-format 2
 }
 
-# Every value now passes through the write buffer, for which the disk must have space twice.
+# Every value now passes through the write buffer, for which the disk must have space twice. A small
+# buffer may be full now and then.
 @test "nor does its history" {
-    never_fills 500 550 --write-buffer 32MiB --history-size 10GiB
+    never_fills 500 550 overloaded --write-buffer 32MiB --history-size 10GiB
 }
 
 @test "a backup that nobody fetches leaves room for what was written meanwhile" {
@@ -363,7 +364,7 @@ overwrite() { # FLAG…: of raftkv-bench
 @test "where the log's room cannot be given back, it is not taken for the state's" {
     local free
     small_disk 700
-    start_node node1 --data-dir "$small/data"
+    start_node node1 --data-dir "$small/data" --data-format 2 # a trimmed history would leave free pages in kv.db
     wait_ready
     strace -o /dev/null -e trace=fallocate -e inject=fallocate:error=EOPNOTSUPP \
         -p "$(disk_thread_of node1)" 2>/dev/null 3>&- 4>&- &

@@ -92,7 +92,7 @@ paste_manual() { # ENTRY N WORD=TEXT…
     local late
     start_cluster 3 --enable-faults --election-timeout 3s
     late=$(followers | head -n 1)
-    begin_load -c 64
+    begin_load -c 64 -r 2000 # doctor reports a lag of 1,000 entries, which must build up during one sync
     await_acks 50
     post "$late" /faults '{"kind":"fsync-delay","file":"raft.db","delay_ms":1500}'
     replied 200

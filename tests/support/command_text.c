@@ -118,8 +118,9 @@ void describe_row(struct buf *out, const struct row *row)
 
 void describe_event(struct buf *out, const struct event *event)
 {
+    const struct row key_only = {.key = event->row.key};
     buf_append_str(out, event->expired ? "!" : event->deleted ? "-" : "+");
-    describe_row(out, event->deleted ? &(struct row){.key = event->row.key} : &event->row);
+    describe_row(out, event->deleted ? &key_only : &event->row);
 }
 
 void describe_results(struct buf *out, struct slice results)

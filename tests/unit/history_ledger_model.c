@@ -51,7 +51,7 @@ static void write_key(struct model *m, unsigned key, bool deletes, int64_t value
 {
     if (!m->applies || (deletes && m->rows[key].version == 0))
         return;
-    m->rows[key] = deletes ? (struct row){0} : (struct row){m->version, value};
+    m->rows[key] = (struct row){deletes ? 0 : m->version, deletes ? 0 : value};
     if (m->variant == EVENT_LOST && m->answered && !deletes && !m->lost) {
         m->lost = true;
         return;
