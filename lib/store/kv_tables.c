@@ -305,8 +305,13 @@ static int event_note(struct kv_flush *f, const struct memtable_change *c,
     struct digest term = kv_event_digest_of(&e, digest, f->former_digest);
     f->head->events_ever = digest_add(f->head->events_ever, term);
     f->head->digest = digest_add(f->head->digest, term);
-    f->former = c->deleted ? (struct kv_stored){0} : *now;
-    f->former_digest = c->deleted ? (struct digest){0} : digest;
+    if (c->deleted) {
+        f->former = (struct kv_stored){0};
+        f->former_digest = (struct digest){0};
+    } else {
+        f->former = *now;
+        f->former_digest = digest;
+    }
     const struct event plain = kv_event_plain(&e);
     return event_is_landmark(&plain) ? kv_tables_run(f->tables, SQL_LANDMARK_PUT, c->row, err) : 0;
 }

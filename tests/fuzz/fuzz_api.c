@@ -40,8 +40,10 @@ static void check_items(const struct api_item *a, const struct api_item *b)
 
 static struct row row_of(const struct api_item *i)
 {
-    return (struct row){slice_of_buf(&i->key), slice_of_buf(&i->value), i->version,
-                        i->timestamp_ms};
+    return (struct row){.key = slice_of_buf(&i->key),
+                        .value = slice_of_buf(&i->value),
+                        .version = i->version,
+                        .timestamp_ms = i->timestamp_ms};
 }
 
 static void fuzz_item(struct slice body)
