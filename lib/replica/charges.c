@@ -70,7 +70,7 @@ bool replica_sweeps_crowd(const struct replica *replica, const struct command *c
            !replica_has_space(replica, 2 * charged, true);
 }
 
-/* A delete that does not fit is still admitted if no other large write is under way, because it
+/* A delete that does not fit is still admitted if no other large write is pending, because it
  * could otherwise be refused for ever. Its flush borrows the WAL's space from the rest of the
  * reserve. REPLICA_DELETES covers what kv.db grows by, so that a tick can follow and free that. */
 bool replica_affords(const struct replica *replica, const struct command *command)

@@ -1,6 +1,6 @@
 /*
  * The watchers of a run; see versioned.h. They alternate between streams and long polls, change
- * nodes often, and always resume at their position. All but the first one sometimes begin anew,
+ * nodes often, and always resume at their position. All but the first one sometimes start a new watch,
  * with other keys and from the present, the past or the initial state.
  */
 #include <inttypes.h>

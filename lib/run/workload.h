@@ -61,7 +61,7 @@ struct load {
     char why[LOAD_WHY_BYTES]; /* the first violation of the workload's invariant, or "" */
     /* the first invalid refusal, timestamp or scan order, or "" */
     char told_wrongly[LOAD_WHY_BYTES];
-    /* The first watcher's position, and the number of times that it had to begin anew. */
+    /* The first watcher's position, and the number of times that it had to restart. */
     uint64_t audited;
     uint32_t audits;
     atomic_bool in_format_2; /* set by versioned_prepare, and cleared once a watch works */

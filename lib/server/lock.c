@@ -42,7 +42,7 @@ struct waiter {
     TAILQ_ENTRY(waiter) link, ready_link;
     enum waiter_phase phase;
     bool in_flight;
-    bool extra;        /* there was no room for it to wait */
+    bool extra;        /* the node is at its limit of waiters, so it gets one attempt */
     bool own_session;  /* the client has none, so the node made one up */
     bool queued;       /* it may have a place in the queue */
     bool in_doubt;     /* an attempt whose outcome is unknown may take the lock */

@@ -17,7 +17,7 @@
  *                        it holds too much, or the live position has left the history
  *
  * All reading is done by one pass at a time. A pass reads on from the live position for all shared
- * feeds, and then a slice for some private ones. While it is under way, the loop leaves the tree and
+ * feeds, and then a slice for some private ones. While a pass runs, the loop leaves the tree and
  * the passes' fields of the feeds alone, so no lock is needed.
  */
 #ifndef RAFTKV_SERVER_WATCH_FEED_INTERNAL_H
