@@ -19,11 +19,14 @@ enum api_op {
     API_SCAN,
     API_BATCH,
     API_COUNT,        /* the arguments of a scan, without cursor, limits and digest */
+    API_RANGE,        /* `range`, and the consistency of `read` */
     API_TXN,          /* with `read`, if it only reads */
     API_ADD,          /* key, addend, condition, and a lease or a TTL */
     API_DELETE_RANGE, /* prefix, start and end of `scan` */
     API_LOCK,         /* a put with CONDITION_ABSENT, a lease or a TTL, and wait_ms */
-    API_LEASE_GRANT,  /* ttl_ms */
+    API_COMPACT,      /* version; see TXN_COMPACT */
+    API_ADVANCE,      /* version; see TXN_ADVANCE */
+    API_LEASE_GRANT,  /* ttl_ms, and lease if the client chooses the id */
     API_LEASE_RENEW,  /* lease */
     API_LEASE_REVOKE, /* lease */
     API_LEASE_LIST,   /* `read`, and cursor and limit of `scan` */
@@ -128,6 +131,9 @@ struct api_request {
     struct api_caller caller;
     bool redirect; /* name the leader instead of forwarding the request to it */
     bool timings;  /* report the duration of each stage */
+    /* A value may have API_ETCD_BYTES whatever --max-value-size says, and a TTL may be as long as
+     * LEASE_TTL_CEILING_MS. */
+    bool etcd_limits;
     struct api_session session;
     struct api_read_options read;
     struct slice key, value;
@@ -147,7 +153,12 @@ struct api_request {
         struct {
             const struct txn_step *steps;
             size_t count;
+            /* Instead of `steps`: any transaction, already encoded. If txn_check refuses it, the
+             * call ends with that function's error. */
+            struct slice encoded;
         } txn;
+        struct range_query range;
+        kv_version version;
         struct {
             const struct command *command; /* its session is replaced by `session` */
             enum api_op counted_as;        /* in the metrics */

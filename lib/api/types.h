@@ -16,6 +16,7 @@ enum {
     API_TIMEOUT_MAX_MS = 60000,
     API_LOCK_WAIT_MAX_MS = 600000,
     API_PAGE_BYTES = 1 << 20,   /* of the keys and values in one page of a scan */
+    API_ETCD_BYTES = 3 << 19,   /* of a request in etcd's API */
     API_REPORT_BYTES = 4 << 20, /* the largest status, health report or debug view */
 };
 /* The largest log index or sequence number: JSON represents integers exactly up to this. */

@@ -36,10 +36,12 @@
     X(TIMEOUT, "timeout", 504, 5)                         /* a write may still be applied */       \
     X(DISK_FULL, "disk_full", 507, 7)                     /* free space below the reserve */       \
     X(UPGRADE_PENDING, "upgrade_pending", 409, 4)         /* the cluster is still in format 2 */   \
-    X(COMPACTED, "compacted", 410, 9)         /* the version is older than the history */          \
-    X(LEASE_UNKNOWN, "lease_unknown", 404, 1) /* no such lease, or it has ended */                 \
-    X(NOT_A_NUMBER, "not_a_number", 409, 3)   /* an addition to a value that is no integer */      \
-    X(OVERFLOW, "overflow", 409, 3)           /* the sum does not fit into 64 bits */              \
+    X(COMPACTED, "compacted", 410, 9)           /* the version is older than the history */        \
+    X(LEASE_UNKNOWN, "lease_unknown", 404, 1)   /* no such lease, or it has ended */               \
+    X(NOT_A_NUMBER, "not_a_number", 409, 3)     /* an addition to a value that is no integer */    \
+    X(OVERFLOW, "overflow", 409, 3)             /* the sum does not fit into 64 bits */            \
+    X(LEASE_EXISTS, "lease_exists", 409, 4)     /* the id that a grant asks for is taken */        \
+    X(FUTURE_VERSION, "future_version", 400, 2) /* the cluster has not reached that version */     \
     /* The remaining codes are internal, and never appear in the API. */                           \
     X(USAGE, "usage", 400, 2)             /* invalid command line */                               \
     X(IO, "io", 500, 70)                  /* a system call failed */                               \

@@ -10,7 +10,7 @@ static const size_t fields[] = {
     FIELD(format),        FIELD(shift),       FIELD(floor),        FIELD(forgotten),
     FIELD(last_lease),    FIELD(leases),      FIELD(waiters),      FIELD(due_ms),
     FIELD(history_bytes), FIELD(floor_bytes), FIELD(open_version), FIELD(open_ms),
-    FIELD(open_last_ms),  FIELD(open_bytes),  FIELD(oldest_ms),
+    FIELD(open_last_ms),  FIELD(open_bytes),  FIELD(oldest_ms),    FIELD(compacted),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 

@@ -16,8 +16,11 @@ struct event {
     struct row row;
     bool deleted;
     bool expired; /* the key was deleted because its lease ran out */
-    struct row
-        former; /* the row that was replaced or deleted; its version is 0 if there was none */
+    /* The number of operations of its transaction that had changed keys before this one. Sorting the
+     * events of a version by it gives the order of the operations. It is 0 for all other entries. */
+    uint16_t step;
+    /* The row that was replaced or deleted. Its version is 0 if there was none. */
+    struct row former;
 };
 
 /* Completes a row of a memtable, which was written without looking at the row that it replaces.

@@ -10,8 +10,9 @@
 
 #include "lib/kv/state.h"
 
-#define LEASE_TTL_MIN_MS UINT64_C(1000) /* the range that the API accepts */
-#define LEASE_TTL_MAX_MS (UINT64_C(30) * 24 * 3600 * 1000)
+#define LEASE_TTL_MIN_MS     UINT64_C(1000) /* the range that the API accepts */
+#define LEASE_TTL_MAX_MS     (UINT64_C(30) * 24 * 3600 * 1000)
+#define LEASE_TTL_CEILING_MS UINT64_C(9000000000000) /* the most that etcd's API accepts */
 
 struct lease {
     uint64_t id;

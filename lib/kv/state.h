@@ -62,15 +62,24 @@ struct state_header {
     kv_version open_version;             /* the last event of the open group; 0 if it is empty */
     uint64_t open_ms, open_last_ms;      /* the cluster times of its first and its last event */
     uint64_t open_bytes;                 /* history_bytes before it */
-    uint64_t oldest_ms; /* when the oldest closed group ended; only if open_bytes > floor_bytes */
+    uint64_t oldest_ms;   /* when the oldest closed group ended; only if open_bytes > floor_bytes */
+    kv_version compacted; /* the argument of the last TXN_COMPACT; see state_compacted */
 };
 
-enum { STATE_HEADER_BYTES = 15 * 8 };
+enum { STATE_HEADER_BYTES = 16 * 8 };
 void state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES]);
 int state_header_decode(struct slice in, struct state_header *h, struct err *err);
 static inline bool state_upgraded(const struct state_header *h)
 {
     return h->format >= STATE_FORMAT_3;
+}
+/* Returns the revision of compaction that clients of etcd see: the lowest version that they may read
+ * or watch from. If it is the floor itself, that version has no events, so a watch from it can begin
+ * at the next one. */
+static inline kv_version state_compacted(const struct state_header *h)
+{
+    kv_version whole = h->floor + (h->floor_bytes > 0);
+    return h->compacted > whole ? h->compacted : whole;
 }
 /* Returns the cluster time from which a tick that keeps this much history would trim some, or
  * UINT64_MAX. `min_ms` is state_options.history_min_ms. */
@@ -153,7 +162,7 @@ struct state_options {
     uint32_t index_stride;
     uint32_t sessions_max;   /* default 100,000 */
     uint64_t session_ttl_ms; /* in cluster time; default 24 h */
-    uint32_t txn_rows_max;   /* the keys that a range delete or a revocation deletes at once */
+    uint32_t txn_rows_max;   /* the keys that the ranges of an entry delete, and that they read */
     uint64_t txn_bytes_max;  /* the values that a transaction reads; one is always allowed */
     uint32_t tick_rows_max;  /* the leases, waiters and keys that one tick ends */
     uint32_t leases_max, waiters_max;
@@ -287,6 +296,7 @@ struct memtable_change {
     const struct row *row;
     bool deleted;      /* if true, row->value is empty and row->version is that of the delete */
     bool expired;      /* as in struct event */
+    uint16_t step;     /* as in struct event */
     uint32_t position; /* if the memtable keeps history: its place in the order of events, from 0 */
 };
 /* Returns the state's header as of the memtable's last index. */

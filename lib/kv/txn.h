@@ -9,11 +9,14 @@
  * transaction is refused with ERR_PRECONDITION_FAILED. Otherwise the operations of TXN_THEN run if
  * all conditions hold, and those of TXN_ELSE if not. A failed condition without an else branch is
  * a refusal too. A transaction that is refused changes nothing.
+ *
+ * An operation may be a nested transaction. Its conditions too see the state before the outermost
+ * one, it has no fences, and a failed condition never refuses it.
  */
 #ifndef RAFTKV_KV_TXN_H
 #define RAFTKV_KV_TXN_H
 
-#include "lib/kv/state.h"
+#include "lib/kv/range.h"
 
 enum txn_part { TXN_FENCE, TXN_IF, TXN_THEN, TXN_ELSE, TXN_PARTS };
 
@@ -23,23 +26,45 @@ enum txn_kind {
     TXN_VERSION = 1, /* key, number: the key has this version; 0 means that it is absent */
     TXN_PRESENT,     /* key */
     TXN_VALUE,       /* key, value: the key exists and has this value */
+    /* key, end, field, relation, and value or number (an int64_t): the relation holds between the
+     * field and the operand, for each key of the span. If the span has no key, the numeric fields
+     * count as 0, and a comparison of the value does not hold. */
+    TXN_COMPARE,
     /* The branch has no operations. It must be the only step of TXN_ELSE. */
     TXN_NOTHING,
-    /* Operations. A branch may write each key only once. */
+    /* Operations. If two of them can both run, they must not write the same key, unless both delete
+     * it and one of them is a TXN_CLEAR. */
     TXN_GET, /* key; it sees the operations before it */
     /* key, value, and at most one of lease and ttl_ms. With ttl_ms the key gets a lease of its own,
      * which also ends when the key, while it has that lease, is deleted or gets another one. It stops
-     * being the key's own once a second key is attached to it. */
+     * being the key's own once a second key is attached to it. It may have any flags. */
     TXN_PUT,
     TXN_DELETE, /* key */
     TXN_ADD,    /* key, number (an int64_t), and lease or ttl_ms as for a put */
+    TXN_RANGE,  /* see txn_range_append; unless it has `at`, it sees the operations before it */
+    TXN_CLEAR,  /* key, end, the flag TXN_FORMER: deletes all keys of the span */
+    TXN_NESTED, /* value: the encoded steps of a transaction, which may be none */
     /* Each of the following must be the only step of its transaction, apart from fences. */
     TXN_DELETE_RANGE, /* from key up to, but not including, value; empty means unbounded */
-    TXN_GRANT,        /* ttl_ms */
+    TXN_GRANT,        /* ttl_ms; lease, if the client chooses the id */
     TXN_RENEW,        /* lease */
     TXN_REVOKE,       /* lease */
+    /* number: clients of etcd can no longer read or watch older versions. It removes no history. */
+    TXN_COMPACT,
+    /* number: this entry gets that version, unless its own is higher, and the history begins there.
+     * It is refused once any key has been written in format 3. */
+    TXN_ADVANCE,
     TXN_KINDS
 };
+
+enum txn_flag {
+    TXN_FORMER = 1 << 0, /* the result has the rows that were replaced or deleted */
+    /* A put with one of these needs the key to exist, and must not give that part itself. */
+    TXN_KEEP_VALUE = 1 << 1,
+    TXN_KEEP_LEASE = 1 << 2,
+};
+
+enum txn_relation { TXN_EQUAL, TXN_GREATER, TXN_LESS, TXN_UNEQUAL, TXN_RELATIONS };
 
 struct txn_step {
     enum txn_part part;
@@ -48,27 +73,47 @@ struct txn_step {
     uint64_t number;
     uint64_t lease;
     uint64_t ttl_ms;
+    struct slice end;     /* with `key`, as in struct span */
+    unsigned flags;       /* enum txn_flag */
+    enum row_field field; /* any but FIELD_KEY in a comparison */
+    enum txn_relation relation;
 };
 
 enum {
     TXN_FENCES_MAX = 16,
-    TXN_STEPS_MAX = LIMIT_BATCH_WRITES,                     /* in each of the other parts */
+    TXN_STEPS_MAX =
+        LIMIT_BATCH_WRITES, /* in each of the other parts, with all that is nested in it */
+    TXN_DEPTH_MAX = 32,     /* of nested transactions */
     TXN_BYTES_MAX = LIMIT_VALUE_BYTES_CEILING + (60 << 10), /* of the encoded steps */
     /* The encoded results: the values that a transaction may read, and the key of each step. */
     TXN_RESULTS_BYTES_MAX = 2 * TXN_BYTES_MAX + (1 << 20),
 };
 
 /* Appends a step to `out`. Steps must be appended in the order of their parts. Returns
- * ERR_TOO_LARGE if the buffer's limit is exceeded, or if the key is longer than LIMIT_KEY_BYTES. */
+ * ERR_TOO_LARGE if the buffer's limit is exceeded, or if the key or `end` is longer than
+ * SPAN_BOUND_BYTES. */
 int txn_step_append(struct buf *out, const struct txn_step *step);
-/* Checks encoded steps from any source. Returns ERR_BAD_REQUEST with a message that names the step
- * as the API does, such as "then[2]: ...". All functions below require checked steps. */
+/* The same for a step of the kind TXN_RANGE. txn_range_of returns the query of such a step. */
+int txn_range_append(struct buf *out, enum txn_part part, const struct range_query *query);
+struct range_query txn_range_of(const struct txn_step *step);
+/* Checks encoded steps from any source, and describes a flaw by naming the step as the API does, such
+ * as "then[2]: ...". Returns ERR_CONFLICT if a key is written twice, ERR_TOO_LARGE if there are too
+ * many steps or levels, and otherwise ERR_BAD_REQUEST. All functions below require checked steps. */
 int txn_check(struct slice steps, struct err *err);
-/* Decodes the next step and advances `*rest`. Returns false at the end. */
+/* Decodes the next step of one level and advances `*rest`. Returns false at the end. */
 bool txn_step_next(struct slice *rest, struct txn_step *step);
+
+/* Visits the steps of all levels and branches, each TXN_NESTED before those in it. Initialise it as
+ * {.rest = {steps}}. It is also safe for steps that were not checked. */
+struct txn_walk {
+    struct slice rest[TXN_DEPTH_MAX + 1];
+    uint32_t depth;
+};
+bool txn_walk_next(struct txn_walk *walk, struct txn_step *step);
+
 bool txn_only_reads(struct slice steps);
-/* Returns step number `position`, counted from 0 over all parts, and writes its name in the API,
- * such as "then[2]". */
+/* Returns step number `position` of the outermost level, counted from 0 over all parts, and writes its
+ * name in the API, such as "then[2]". */
 enum { TXN_NAME_BYTES = 24 };
 struct txn_step txn_step_at(struct slice steps, uint32_t position, char name[TXN_NAME_BYTES]);
 
@@ -78,12 +123,21 @@ struct txn_step txn_step_at(struct slice steps, uint32_t position, char name[TXN
  * The apply_result of a transaction has one of these statuses, besides those of sessions:
  *
  *   0                        `existed` says whether the conditions held. There is one result for
- *                            each operation of the branch that ran.
+ *                            each operation of the branch that ran. That of a TXN_NESTED is
+ *                            followed by those of its own branch that ran.
  *   ERR_PRECONDITION_FAILED  There is one result for each fence and condition.
- *   ERR_LEASE_UNKNOWN, ERR_NOT_A_NUMBER, ERR_OVERFLOW, ERR_TOO_LARGE (a get or TXN_VALUE would
- *   read more than state_options.txn_bytes_max; any other step would exceed the number of leases
- *   or waiters)
- *                            There are no results, and txn_refused_step names the cause.
+ *
+ * With the following ones there are no results, and txn_refused_step names the step of the outermost
+ * level that is the cause, or contains it:
+ *
+ *   ERR_LEASE_UNKNOWN, ERR_LEASE_EXISTS, ERR_NOT_A_NUMBER, ERR_OVERFLOW
+ *   ERR_NOT_FOUND            A put is to keep a part of a key that does not exist.
+ *   ERR_COMPACTED            A range is below state_compacted, a compaction is not above the last
+ *                            one, or TXN_ADVANCE comes too late.
+ *   ERR_FUTURE_VERSION       A range or a compaction names a version that does not exist yet.
+ *   ERR_TOO_LARGE            The transaction would read or delete more than state_options.txn_rows_max
+ *                            keys in spans, read more than txn_bytes_max, delete more than
+ *                            COMMAND_DELETED_BYTES of keys, or exceed the number of leases or waiters.
  *
  * In each case `version` is the version of the entry.
  */
@@ -91,21 +145,24 @@ struct txn_result {
     enum txn_part part;
     enum txn_kind kind;
     /* Fence or condition: it held. Get or delete: the key existed. Range delete: the range has more
-     * keys. Revoke: the lease has more keys, which later ticks delete. */
+     * keys. Revoke: the lease has more keys, which later ticks delete. Range: its limit has cut it.
+     * Nested transaction: its conditions held. */
     bool flag;
-    /* Range delete or revoke: the number of keys deleted. Grant or renew: the TTL in ms. */
+    /* Range delete, clear or revoke: the number of keys deleted. Grant or renew: the TTL in ms. Range:
+     * the number of keys in its span. */
     uint64_t number;
+    struct slice rows; /* for row_next: those of a range, or the former ones with TXN_FORMER */
     /* The key is set for each step that has one.
      *   fence, condition  version: the one that was found; 0 if the key was absent
      *   get, add          the whole row
-     *   put               version, timestamp_ms and lease
+     *   put               version, timestamp_ms and, unless it keeps it, lease
      *   delete            version and timestamp_ms
      *   calls on a lease  lease */
     struct row row;
 };
 
 uint32_t txn_refused_step(const struct apply_result *result); /* a position, for txn_step_at */
-/* Returns true if txn_results must read the state. That is the case for gets, and for more
+/* Returns true if txn_results must read the state. That is the case for gets, ranges and former rows, and for more
  * numbers than an apply_result can hold. */
 bool txn_results_need_state(struct slice steps, const struct apply_result *result);
 /* Appends the encoded results of a transaction that was applied. `s` may be NULL, and any thread
@@ -120,5 +177,7 @@ int txn_read(struct state *s, struct slice steps, struct apply_result *result, s
 /* Decodes the next result and advances `*rest`. The input may be untrusted: this returns false at
  * the end and at a malformed result, and only in the former case is `*rest` empty. */
 bool txn_result_next(struct slice *rest, struct txn_result *result);
+/* Returns whether untrusted results are well formed, and are those that the steps call for. */
+bool txn_results_fit(struct slice steps, const struct apply_result *result, struct slice results);
 
 #endif
