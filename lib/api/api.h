@@ -154,7 +154,7 @@ struct api_request {
             const struct txn_step *steps;
             size_t count;
             /* Instead of `steps`: any transaction, already encoded. If txn_check refuses it, the
-             * call ends with that function's error. */
+             * call ends with that function's error. It must stay valid until the call ends. */
             struct slice encoded;
         } txn;
         struct range_query range;

@@ -38,25 +38,6 @@ int command_reply_encode(const struct api_response *response, struct buf *out)
     return code ? code : buf_append(out, response->results.data, response->results.len);
 }
 
-/* Returns whether there is one result for each step that ran, or that was compared. */
-static bool results_fit(struct slice results, struct slice steps, const struct apply_result *r)
-{
-    enum txn_part branch = r->existed ? TXN_THEN : TXN_ELSE;
-    struct txn_result result;
-    struct txn_step step;
-    if (r->status != 0 && r->status != ERR_PRECONDITION_FAILED)
-        return results.len == 0;
-    while (txn_step_next(&steps, &step)) {
-        bool has_result = r->status == 0 ? step.part == branch : step.part < TXN_THEN;
-        if (!has_result || step.kind == TXN_NOTHING)
-            continue;
-        if (!txn_result_next(&results, &result) || result.part != step.part ||
-            result.kind != step.kind)
-            return false;
-    }
-    return results.len == 0;
-}
-
 int command_reply_decode(struct slice in, struct slice steps, struct apply_result *storage,
                          struct api_response *response)
 {
@@ -77,5 +58,5 @@ int command_reply_decode(struct slice in, struct slice steps, struct apply_resul
         return ERR_CORRUPT;
     if (response->results_gone)
         return response->results.len == 0 ? 0 : ERR_CORRUPT;
-    return results_fit(response->results, steps, storage) ? 0 : ERR_CORRUPT;
+    return txn_results_fit(steps, storage, response->results) ? 0 : ERR_CORRUPT;
 }

@@ -10,6 +10,7 @@ enum { WHERE_BYTES = 32 };
 
 struct builder {
     uint64_t value_bytes_max;
+    bool etcd_limits;
     struct buf *out; /* NULL: the steps are only checked */
     struct api_error *error;
     bool named; /* the client wrote the steps itself, so errors name them */
@@ -23,22 +24,24 @@ static int bad(struct builder *b, const char *where, const char *what)
 
 /* ---- one step ---- */
 
-static const char *const part_names[TXN_PARTS] = {"fence", "if", "then", "else"};
-
 /* Returns the beginning of a message about the next step of a part. */
 static const char *where_of(const struct builder *b, enum txn_part part, char out[WHERE_BYTES])
 {
     if (!b->named && part != TXN_FENCE)
         return "";
-    snprintf(out, WHERE_BYTES, "%s[%" PRIu32 "]: ", part_names[part], b->counts[part]);
+    snprintf(out, WHERE_BYTES, "%s[%" PRIu32 "]: ", txn_part_names[part], b->counts[part]);
     return out;
 }
 
-static const char *flaw_of(const struct txn_step *step)
+static const char *flaw_of(const struct builder *b, const struct txn_step *step)
 {
-    bool has_key = step->kind != TXN_NOTHING && step->kind < TXN_DELETE_RANGE;
+    bool has_key = step->kind != TXN_NOTHING && step->kind < TXN_NESTED;
     if (has_key && step->key.len == 0)
         return "the key is empty";
+    if (step->kind == TXN_GRANT && step->lease > API_LEASE_MAX)
+        return "the id of a lease must be positive";
+    if (b->etcd_limits) /* there, an id that no lease can have is merely not found */
+        return NULL;
     if (step->lease != 0 && step->ttl_ms != 0)
         return "'ttl' and 'lease' cannot be combined";
     if (step->lease > API_LEASE_MAX ||
@@ -54,16 +57,18 @@ static const char *flaw_of(const struct txn_step *step)
 
 static int add(struct builder *b, const struct txn_step *step)
 {
-    const char *flaw = flaw_of(step);
+    const char *flaw = flaw_of(b, step);
     char where[WHERE_BYTES];
     if (flaw)
         return bad(b, where_of(b, step->part, where), flaw);
-    if (step->key.len > LIMIT_KEY_BYTES) {
+    bool has_span = step->kind == TXN_COMPARE || step->kind == TXN_RANGE || step->kind == TXN_CLEAR;
+    bool has_value = step->kind == TXN_PUT || step->kind == TXN_VALUE || step->kind == TXN_COMPARE;
+    if (!has_span && step->key.len > LIMIT_KEY_BYTES) {
         return api_error_too_large(b->error, OUTCOME_NOT_APPLIED, LIMIT_KEY_BYTES, step->key.len,
                                    "%sa key may have at most %d bytes",
                                    where_of(b, step->part, where), LIMIT_KEY_BYTES);
     }
-    if (step->kind != TXN_DELETE_RANGE && step->value.len > b->value_bytes_max) {
+    if (has_value && step->value.len > b->value_bytes_max) {
         return api_error_too_large(b->error, OUTCOME_NOT_APPLIED, b->value_bytes_max,
                                    step->value.len, "%sthe value is too large",
                                    where_of(b, step->part, where));
@@ -174,7 +179,7 @@ static int check_totals(struct builder *b, const struct txn_step *steps, size_t 
     for (enum txn_part part = TXN_IF; part < TXN_PARTS; part++) {
         if (counts[part] > TXN_STEPS_MAX) {
             return api_error_too_large(b->error, OUTCOME_NOT_APPLIED, TXN_STEPS_MAX, counts[part],
-                                       "'%s' may have at most %d elements", part_names[part],
+                                       "'%s' may have at most %d elements", txn_part_names[part],
                                        TXN_STEPS_MAX);
         }
     }
@@ -196,6 +201,12 @@ static int add_txn(struct builder *b, const struct txn_step *steps, size_t count
     return code;
 }
 
+static int add_alone(struct builder *b, struct txn_step step)
+{
+    step.part = TXN_THEN;
+    return add(b, &step);
+}
+
 static int add_request(struct builder *b, const struct api_request *q)
 {
     switch (q->op) {
@@ -206,11 +217,17 @@ static int add_request(struct builder *b, const struct api_request *q)
     case API_BATCH: return add_batch(b, q->batch.writes);
     case API_DELETE_RANGE: return add_range(b, &q->scan);
     case API_TXN: return add_txn(b, q->txn.steps, q->txn.count);
+    case API_COMPACT:
+        return add_alone(b, (struct txn_step){.kind = TXN_COMPACT, .number = q->version});
+    case API_ADVANCE:
+        return add_alone(b, (struct txn_step){.kind = TXN_ADVANCE, .number = q->version});
     case API_LEASE_GRANT:
-        return add(b, &(struct txn_step){TXN_THEN, TXN_GRANT, .ttl_ms = q->ttl_ms});
-    case API_LEASE_RENEW: return add(b, &(struct txn_step){TXN_THEN, TXN_RENEW, .lease = q->lease});
+        return add_alone(
+            b, (struct txn_step){.kind = TXN_GRANT, .lease = q->lease, .ttl_ms = q->ttl_ms});
+    case API_LEASE_RENEW:
+        return add_alone(b, (struct txn_step){.kind = TXN_RENEW, .lease = q->lease});
     case API_LEASE_REVOKE:
-        return add(b, &(struct txn_step){TXN_THEN, TXN_REVOKE, .lease = q->lease});
+        return add_alone(b, (struct txn_step){.kind = TXN_REVOKE, .lease = q->lease});
     default: return bad(b, "", "this request is not a transaction");
     }
 }
@@ -218,22 +235,26 @@ static int add_request(struct builder *b, const struct api_request *q)
 int api_steps_build(const struct api_request *q, uint64_t value_bytes_max, struct buf *steps,
                     struct api_error *e)
 {
-    struct builder b = {.value_bytes_max = value_bytes_max, .out = steps, .error = e};
+    struct builder b = {value_bytes_max, q->etcd_limits, steps, e, .named = false};
     struct err err;
     buf_init(steps, TXN_BYTES_MAX);
     int code = add_fences(&b, q);
     code = code ? code : add_request(&b, q);
     if (code == 0 && txn_check(slice_of(steps->data, steps->len), &err) != 0)
-        code = api_error_from(e, &err, OUTCOME_NOT_APPLIED);
+        code = bad(&b, "", err.text);
     return code;
 }
 
-int api_steps_check(struct slice steps, uint64_t value_bytes_max, struct api_error *e)
+int api_steps_check(const struct api_request *q, struct slice steps, uint64_t value_bytes_max,
+                    struct api_error *e)
 {
-    struct builder b = {.value_bytes_max = value_bytes_max, .error = e};
+    struct builder b = {value_bytes_max, q->etcd_limits, NULL, e, .named = false};
     struct txn_step step;
+    struct err err;
     int code = 0;
-    while (code == 0 && txn_step_next(&steps, &step))
+    for (struct txn_walk walk = {.rest = {steps}}; code == 0 && txn_walk_next(&walk, &step);)
         code = add(&b, &step);
+    if (code == 0 && q->op != API_COMMAND && txn_check(steps, &err) != 0)
+        code = api_error_from(e, &err, OUTCOME_NOT_APPLIED);
     return code;
 }

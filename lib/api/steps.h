@@ -14,7 +14,9 @@ static inline bool api_needs_steps(const struct api_request *q)
  * e->code. */
 int api_steps_build(const struct api_request *q, uint64_t value_bytes_max, struct buf *steps,
                     struct api_error *e);
-/* Applies the limits of the API to steps that another member has built, and that pass txn_check. */
-int api_steps_check(struct slice steps, uint64_t value_bytes_max, struct api_error *e);
+/* Applies the limits of the API and txn_check to the encoded steps of API_TXN or API_COMMAND. Those of
+ * the latter have passed txn_check when they were decoded. */
+int api_steps_check(const struct api_request *q, struct slice steps, uint64_t value_bytes_max,
+                    struct api_error *e);
 
 #endif

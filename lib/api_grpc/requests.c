@@ -247,7 +247,8 @@ static int take_operation(struct slice message, struct txn_step *step, struct er
         return err_set(err, ERR_BAD_REQUEST, "by is allowed only with ADD");
     if ((m.ttl_ms != 0 || m.lease != 0) && m.op != PROTO_PUT && m.op != PROTO_ADD)
         return err_set(err, ERR_BAD_REQUEST, "ttl_ms and lease are allowed only with PUT and ADD");
-    *step = (struct txn_step){step->part, kinds[m.op], m.key, m.value, m.by, m.lease, m.ttl_ms};
+    *step = (struct txn_step){step->part, kinds[m.op],       m.key, m.value, m.by,
+                              m.lease,    .ttl_ms = m.ttl_ms};
     return 0;
 }
 

@@ -18,6 +18,9 @@ static const char binary[] = "application/octet-stream";
 
 int decode_command(struct http_exchange *x, struct slice argument, struct err *err)
 {
+    enum { C_ETCD_LIMITS = P_WRITE_COUNT, C_COUNT };
+    struct query_parameter p[C_COUNT] = {
+        WRITE_PARAMETERS, [C_ETCD_LIMITS] = {.name = "etcd_limits"}};
     struct api_request *q = &x->call.request;
     struct command *c = x->arguments = mem_zalloc(sizeof(*c));
     (void)argument;
@@ -29,7 +32,10 @@ int decode_command(struct http_exchange *x, struct slice argument, struct err *e
         return err_set(err, ERR_BAD_REQUEST, "the command must be a transaction without a session");
     if (command_need(c) == COMMAND_RENEWS)
         q->command.counted_as = API_LEASE_RENEW;
-    int code = decode_write_parameters(x, err);
+    int code = query_parse(x->http->query, p, C_COUNT, err);
+    code = code ? code : decode_common(q, p, err);
+    code = code ? code : query_flag(&p[C_ETCD_LIMITS], &q->etcd_limits, err);
+    query_release(p, C_COUNT);
     return code ? code : decode_write_headers(x, err);
 }
 

@@ -181,8 +181,9 @@ static void put_target(const struct server_attempt *attempt, const struct operat
     }
     if (route->method == HTTP_GET)
         return;
-    buf_printf(url, "?timeout=%ums%s%s", attempt->leader_timeout_ms, q->timings ? "&timings" : "",
-               !for_keys && q->change.force ? "&force" : "");
+    buf_printf(url, "?timeout=%ums%s%s%s", attempt->leader_timeout_ms, q->timings ? "&timings" : "",
+               !for_keys && q->change.force ? "&force" : "",
+               q->op == API_COMMAND && q->etcd_limits ? "&etcd_limits" : "");
 }
 
 static void put_body(const struct api_request *q, struct buf *body)

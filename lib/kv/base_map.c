@@ -68,7 +68,7 @@ struct base_map {
     struct session *image_sessions;
 };
 
-static int row_compare(const struct map_row *a, const struct map_row *b)
+static int map_row_compare(const struct map_row *a, const struct map_row *b)
 {
     return slice_compare(a->row.key, b->row.key);
 }
@@ -78,7 +78,7 @@ static int session_compare(const struct map_session *a, const struct map_session
     return strcmp(a->session.client, b->session.client);
 }
 
-RB_GENERATE_INTERNAL(map_rows, map_row, node, row_compare, static __attribute__((unused)))
+RB_GENERATE_INTERNAL(map_rows, map_row, node, map_row_compare, static __attribute__((unused)))
 RB_GENERATE_INTERNAL(map_sessions, map_session, node, session_compare,
                      static __attribute__((unused)))
 
@@ -225,7 +225,11 @@ static void write_changes(struct map_table *t, struct memtable_change *changes, 
                           struct map_history *history)
 {
     for (uint32_t i = 0; i < count; i++) {
-        struct event e = {*changes[i].row, changes[i].deleted, changes[i].expired, {.version = 0}};
+        struct event e = {*changes[i].row,
+                          changes[i].deleted,
+                          changes[i].expired,
+                          changes[i].step,
+                          {.version = 0}};
         if (history) {
             const struct map_row *former = find_row(t, e.row.key);
             if (former)

@@ -22,10 +22,10 @@ void command_changes(const struct entry *e, command_change_visitor *visit, void 
             visit(argument, &(struct command_change){COMMAND_CHANGES_KEY, w.key});
         break;
     case COMMAND_TXN:
-        while (txn_step_next(&c.steps, &step)) {
+        for (struct txn_walk walk = {.rest = {c.steps}}; txn_walk_next(&walk, &step);) {
             if (txn_step_writes_key(&step))
                 visit(argument, &(struct command_change){COMMAND_CHANGES_KEY, step.key});
-            if (step.kind == TXN_DELETE_RANGE)
+            if (txn_step_deletes_range(&step))
                 visit(argument, &any);
         }
         break;
@@ -39,13 +39,15 @@ enum command_need command_need(const struct command *c)
 {
     struct command_write w;
     struct txn_step step;
-    struct slice writes = c->writes, steps = c->steps;
+    struct slice writes = c->writes;
     if (c->op == COMMAND_PUT || c->op == COMMAND_UPGRADE)
         return COMMAND_ADDS;
     while (c->op == COMMAND_BATCH && command_write_next(&writes, &w))
         if (w.op != COMMAND_DELETE)
             return COMMAND_ADDS;
-    while (c->op == COMMAND_TXN && c->queue != QUEUE_LEAVE && txn_step_next(&steps, &step)) {
+    if (c->op != COMMAND_TXN || c->queue == QUEUE_LEAVE)
+        return COMMAND_FREES;
+    for (struct txn_walk walk = {.rest = {c->steps}}; txn_walk_next(&walk, &step);) {
         if (step.kind == TXN_RENEW)
             return COMMAND_RENEWS;
         if (step.kind == TXN_PUT || step.kind == TXN_ADD || step.kind == TXN_GRANT)

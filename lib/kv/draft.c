@@ -34,7 +34,8 @@ void draft_discard(struct draft *d)
         entry_unref(d->rows[i]->write.entry);
         mem_free(d->rows[i]);
     }
-    d->count = 0;
+    d->count = d->put_count = d->step = 0;
+    d->step_changes = false;
     d->header = d->state->header;
     d->turn = d->event_bytes = 0;
 }
@@ -104,7 +105,7 @@ struct entry *row_copy(struct row *row)
     return own;
 }
 
-static int collect(void *argument, const struct row *row)
+int row_list_add(void *argument, const struct row *row)
 {
     struct row_list *list = argument;
     if (list->count == list->space) {
@@ -126,7 +127,8 @@ struct row_list draft_scan(struct draft *d, enum table table, unsigned parts,
     if (bounded.bytes_max == 0)
         bounded.bytes_max = COMMAND_DELETED_BYTES;
     if (d->code == 0)
-        d->code = table_scan(d->state, table, parts, &bounded, collect, &list, &list.more, d->err);
+        d->code =
+            table_scan(d->state, table, parts, &bounded, row_list_add, &list, &list.more, d->err);
     return list;
 }
 
@@ -138,13 +140,30 @@ void row_list_release(struct row_list *list)
     mem_free(list->copies);
 }
 
+int draft_visit_puts(const struct draft *d, struct span span, range_emitter *emit, void *argument)
+{
+    int status = 0;
+    for (uint32_t i = 0; i < d->put_count && status == 0; i++)
+        if (span_has(span, d->puts[i]->write.row.key))
+            status = emit(argument, &d->puts[i]->write.row);
+    return status;
+}
+
 /* ---- writing ---- */
+
+void draft_next_step(struct draft *d)
+{
+    d->step += d->step_changes;
+    d->step_changes = false;
+}
 
 static void stage(struct draft *d, struct memwrite w)
 {
     uint64_t hash = hash_index_hash(&d->index, w.row.key);
     struct draft_row *r = find(d, w.table, w.row.key, hash);
     w.row.version = d->version;
+    w.step = d->step;
+    d->step_changes |= w.table == TABLE_KEYS;
     w.entry = row_copy(&w.row); /* first, because the row may point into the one that it replaces */
     if (r) {
         ASSERT(w.table == TABLE_SYSTEM); /* a version has one event for each key */
@@ -159,6 +178,10 @@ static void stage(struct draft *d, struct memwrite w)
     r = d->rows[d->count++] = mem_alloc(sizeof(*r));
     *r = (struct draft_row){.link.hash = hash, .write = w};
     hash_index_insert(&d->index, &r->link);
+    if (w.table == TABLE_KEYS && !w.deleted) {
+        ASSERT(d->put_count < LIMIT_BATCH_WRITES);
+        d->puts[d->put_count++] = r;
+    }
 }
 
 void draft_put(struct draft *d, enum table table, struct slice key, struct slice value,

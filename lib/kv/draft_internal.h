@@ -19,6 +19,7 @@
 #define RAFTKV_KV_DRAFT_INTERNAL_H
 
 #include "lib/kv/memtable_internal.h"
+#include "lib/kv/range.h"
 
 enum system_kind {
     SYSTEM_LEASE = 'l',
@@ -39,12 +40,16 @@ struct draft {
     struct state_header header;
     uint64_t turn; /* as in apply_result */
     uint64_t event_bytes;
+    uint16_t step;     /* as in struct event */
+    bool step_changes; /* the present operation has changed a key */
     int code;
     struct err *err;
 
     struct hash_index index;
     struct draft_row **rows;
     size_t count, space;
+    uint32_t put_count;
+    struct draft_row *puts[LIMIT_BATCH_WRITES]; /* those rows that put a key */
 };
 
 /* ---- draft.c ---- */
@@ -73,10 +78,15 @@ struct row_list {
 };
 struct row_list draft_scan(struct draft *d, enum table table, unsigned parts,
                            const struct state_scan *scan);
+int row_list_add(void *list, const struct row *row); /* returns 0 */
 void row_list_release(struct row_list *list);
 /* Copies a row's key and value into a new entry, and makes the row point there. */
 struct entry *row_copy(struct row *row);
 
+/* Calls `emit` for the keys of a span that the draft has put, and returns its first result that is not 0. */
+int draft_visit_puts(const struct draft *d, struct span span, range_emitter *emit, void *argument);
+
+void draft_next_step(struct draft *d); /* begins an operation of a transaction */
 /* These copy their arguments. */
 void draft_put(struct draft *d, enum table table, struct slice key, struct slice value,
                uint64_t lease);
@@ -111,7 +121,8 @@ void deadline_move(struct draft *d, enum system_kind kind, uint64_t id, uint64_t
                    uint64_t to_ms);
 void deadlines_expire(struct draft *d); /* the work of a tick */
 
-/* With `owner` the lease is that key's own, and the key is attached to it. */
+/* `*id` is the id that the client has chosen, or 0. With `owner` the lease is that key's own, and the key
+ * is attached to it. */
 int lease_grant(struct draft *d, uint64_t ttl_ms, struct slice owner, uint64_t *id);
 int lease_renew(struct draft *d, uint64_t id, uint64_t *ttl_ms);
 int lease_revoke(struct draft *d, uint64_t id, uint64_t *deleted, bool *more);

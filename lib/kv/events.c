@@ -69,7 +69,7 @@ static int read_base(struct walk *w, struct err *err)
  * would invalidate the former row. */
 static int deliver_memrow(struct walk *w, struct memrow *r, unsigned parts, struct err *err)
 {
-    struct event e = {.row = r->row, .deleted = r->deleted, .expired = r->expired};
+    struct event e = {.row = r->row, .deleted = r->deleted, .expired = r->expired, .step = r->step};
     struct lookup l = {.key = r->row.key, .newest = r, .at = r->row.version, .parts = ROW_COUNTS};
     int code = 0;
     if ((parts & EVENT_ROW) && !r->deleted)

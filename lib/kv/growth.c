@@ -1,7 +1,7 @@
 /* Estimates of the overflow pages that rows take in a state file. */
 #include "lib/kv/growth.h"
 
-#include "lib/kv/txn.h"
+#include "lib/kv/txn_internal.h"
 
 /* The numbers are rounded towards more pages. */
 enum {
@@ -14,6 +14,7 @@ enum {
     GROWTH_INDEX_FIELDS = 24,  /* those of any other record */
     GROWTH_EVENT_FIELDS = 512, /* the rest of an event, including the former row */
     GROWTH_SYSTEM_FIELDS = 48, /* what a system row adds to a key that it contains */
+    GROWTH_KEPT_VALUES = 4,    /* no transaction may read more values of that size */
     GROWTH_WAITER_ROWS = 2,    /* the system rows of a waiter that contain the key */
 };
 
@@ -48,20 +49,27 @@ struct growth growth_of_command(const struct command *c)
     struct growth g = {0};
     struct command_write w;
     struct txn_step s;
-    struct slice writes = c->writes, steps = c->steps;
+    unsigned kept = 0;
+    struct slice writes = c->writes;
     if (c->op == COMMAND_PUT || c->op == COMMAND_DELETE)
         g.overflow_bytes = growth_of_key(c->key.len, c->value.len, c->op == COMMAND_DELETE);
     while (c->op == COMMAND_BATCH && command_write_next(&writes, &w))
         g.overflow_bytes += growth_of_key(w.key.len, w.value.len, w.op == COMMAND_DELETE);
-    while (c->op == COMMAND_TXN && txn_step_next(&steps, &s)) {
-        g.sweeps += s.kind == TXN_DELETE_RANGE || s.kind == TXN_REVOKE;
-        if (s.kind != TXN_PUT && s.kind != TXN_ADD && s.kind != TXN_DELETE)
+    if (c->op != COMMAND_TXN)
+        return g;
+    for (struct txn_walk walk = {.rest = {c->steps}}; txn_walk_next(&walk, &s);) {
+        if (txn_step_deletes_range(&s) || s.kind == TXN_REVOKE)
+            g.sweeps = 1; /* all ranges of an entry share one bound */
+        if (!txn_step_writes_key(&s))
             continue;
-        uint64_t system_rows = s.lease > 0 || s.ttl_ms > 0;
+        if ((s.flags & TXN_KEEP_VALUE) && kept++ < GROWTH_KEPT_VALUES)
+            g.overflow_bytes += TXN_KEPT_BYTES;
+        uint64_t system_rows = s.lease > 0 || s.ttl_ms > 0 || (s.flags & TXN_KEEP_LEASE);
         if (c->queue == QUEUE_WAIT)
             system_rows += GROWTH_WAITER_ROWS;
-        g.overflow_bytes += growth_of_key(s.key.len, s.value.len, s.kind == TXN_DELETE) +
-                            system_rows * growth_of_system_row(s.key.len, GROWTH_SYSTEM_FIELDS);
+        g.overflow_bytes +=
+            growth_of_key(s.key.len, s.value.len, s.kind == TXN_DELETE || s.kind == TXN_CLEAR) +
+            system_rows * growth_of_system_row(s.key.len, GROWTH_SYSTEM_FIELDS);
     }
     return g;
 }

@@ -95,9 +95,15 @@ int lease_grant(struct draft *d, uint64_t ttl_ms, struct slice owner, uint64_t *
     struct state_header *h = &d->header;
     uint64_t lease[LEASE_NUMBERS] = {0, ttl_ms, owner.len > 0 ? LEASE_OWN : 0};
     struct system_bytes name;
+    uint64_t taken[LEASE_NUMBERS];
+    if (*id != 0 && load(d, *id, taken))
+        return ERR_LEASE_EXISTS;
     if (h->leases >= d->state->options.leases_max)
         return ERR_TOO_LARGE;
-    *id = h->last_lease = h->last_lease < d->version ? d->version : h->last_lease + 1;
+    while (*id == 0) {
+        h->last_lease = h->last_lease < d->version ? d->version : h->last_lease + 1;
+        *id = load(d, h->last_lease, taken) ? 0 : h->last_lease;
+    }
     store(d, *id, lease, deadline_after(d, ttl_ms));
     if (owner.len > 0)
         draft_put(d, TABLE_SYSTEM, system_name(&name, SYSTEM_LEASE_KEY, *id, owner), nothing, 0);

@@ -182,6 +182,7 @@ void memtable_write(struct memtable *m, struct hash_index overlays[TABLES],
     to->entry = w->entry;
     to->deleted = w->deleted;
     to->expired = w->expired;
+    to->step = w->step;
     m->bytes += memrow_bytes(w->entry);
     if (to->event)
         m->overflow_bytes += growth_of_key(w->row.key.len, w->row.value.len, w->deleted);
@@ -431,7 +432,8 @@ static struct memtable_change *changes_of(const struct memrows *rows, struct pau
                                  .version = at->row.version,
                                  .timestamp_ms = at->row.timestamp_ms,
                                  .lease = at->row.lease};
-        changes[i] = (struct memtable_change){&copies[i], at->deleted, at->expired, at->position};
+        changes[i] =
+            (struct memtable_change){&copies[i], at->deleted, at->expired, at->step, at->position};
     }
     mem_free(places);
     return changes;

@@ -32,7 +32,8 @@ struct memrow {
     struct entry *entry; /* a reference to the entry that the key and value point into */
     struct row row;
     uint32_t position; /* among the rows of its table in its memtable */
-    bool deleted, expired;
+    uint16_t step;     /* as in struct event */
+    bool deleted : 1, expired : 1;
     bool event; /* it is part of the history, so a later write does not overwrite it */
 };
 
@@ -113,6 +114,7 @@ struct memwrite {
     struct entry *entry;   /* the key and value point into it */
     struct row row;
     bool deleted, expired;
+    uint16_t step;
 };
 /* Writes a row into the active memtable. */
 void memtable_write(struct memtable *m, struct hash_index overlays[TABLES],

@@ -54,7 +54,7 @@ struct state_header {
     uint64_t shift;       /* the difference between versions and log indexes */
     kv_version floor;     /* the oldest version that can be read; all later events are kept */
     kv_version forgotten; /* no session that was removed had been used after this version */
-    uint64_t last_lease;  /* the highest id that was given to a lease */
+    uint64_t last_lease;  /* the highest id that the cluster has chosen for a lease */
     uint64_t leases, waiters;
     uint64_t due_ms; /* while there are any, none of them ends before this cluster time */
     /* The history is trimmed in groups of events. The newest group is open. */

@@ -3,7 +3,8 @@
  *
  *   state.c    the life cycle of the state and of its memtables
  *   apply.c    entries, sessions, and lone puts and deletes; batch.c has batches
- *   txn_run.c  transactions, which work on a draft (draft.c); txn_result.c has their results
+ *   txn_run.c  transactions, which work on a draft (draft.c); txn_condition.c has what they
+ *              read, and txn_result.c rebuilds their results with the help of txn_view.c
  *   lease.c    leases, and the deadlines that they share with the waiters of lock.c
  *   trim.c     the groups in which the history is trimmed
  *   row.c      one key, now or in the past; scan.c reads ranges, and events.c the history

@@ -1,91 +1,106 @@
 /*
- * The encoding of a transaction's steps, and the rules that they must obey.
+ * The encoding of a transaction's steps, and what can be said about them without a state.
  *
- *     step = part u8, kind u8, key_len u16, value_len u32, number u64, lease u64, ttl_ms u64,
- *            key, value
+ *     step  = part u8, kind u8, flags u8, field * 4 + relation u8, key_len u16, end_len u16,
+ *             value_len u32, number u64, lease u64, ttl_ms u64, key, end, value
+ *
+ * The number of a TXN_RANGE is its version, and its value has the other options:
+ *
+ *     range = limit u64, min_version u64, max_version u64, min_created u64, max_created u64,
+ *             order u8, switches u8
  *
  * Integers are little endian.
  */
 #include <stdio.h>
-#include <stdlib.h>
 
-#include "lib/base/check.h"
-#include "lib/kv/lease.h"
 #include "lib/kv/txn_internal.h"
 #include "lib/kv/wire_internal.h"
 
-enum { STEP_BYTES = 1 + 1 + 2 + 4 + 3 * 8 };
+enum { STEP_BYTES = 4 + 2 + 2 + 4 + 3 * 8, RANGE_NUMBERS = 5, RANGE_BYTES = RANGE_NUMBERS * 8 + 2 };
+enum { RANGE_DESCENDING = 1, RANGE_KEYS_ONLY = 2, RANGE_COUNT_ONLY = 4, RANGE_SWITCHES = 7 };
 
-enum trait {
-    CONDITION = 1 << 0,
-    WRITES_KEY = 1 << 1,
-    ALONE = 1 << 2,
-    NEEDS_KEY = 1 << 3,
-    HAS_BOUNDS = 1 << 4,
-    HAS_VALUE = 1 << 5,
-    HAS_NUMBER = 1 << 6,
-    HAS_LEASE = 1 << 7,
-    HAS_TTL = 1 << 8,
+const struct txn_traits txn_traits[TXN_KINDS] = {
+    [TXN_VERSION] = {CONDITION | NEEDS_KEY | HAS_NUMBER},
+    [TXN_PRESENT] = {CONDITION | NEEDS_KEY},
+    [TXN_VALUE] = {CONDITION | NEEDS_KEY | HAS_VALUE},
+    [TXN_COMPARE] = {CONDITION | NEEDS_KEY | HAS_SPAN | HAS_VALUE | HAS_NUMBER},
+    [TXN_NOTHING] = {0},
+    [TXN_GET] = {NEEDS_KEY},
+    [TXN_PUT] = {WRITES | NEEDS_KEY | HAS_VALUE | HAS_LEASE | HAS_TTL,
+                 TXN_FORMER | TXN_KEEP_VALUE | TXN_KEEP_LEASE},
+    [TXN_DELETE] = {WRITES | NEEDS_KEY},
+    [TXN_ADD] = {WRITES | NEEDS_KEY | HAS_NUMBER | HAS_LEASE | HAS_TTL},
+    [TXN_RANGE] = {NEEDS_KEY | HAS_SPAN | HAS_VALUE | HAS_NUMBER},
+    [TXN_CLEAR] = {WRITES | NEEDS_KEY | HAS_SPAN, TXN_FORMER},
+    [TXN_NESTED] = {HAS_VALUE},
+    [TXN_DELETE_RANGE] = {ALONE | HAS_BOUNDS | HAS_VALUE},
+    [TXN_GRANT] = {ALONE | HAS_TTL | HAS_LEASE},
+    [TXN_RENEW] = {ALONE | HAS_LEASE},
+    [TXN_REVOKE] = {ALONE | HAS_LEASE},
+    [TXN_COMPACT] = {ALONE | HAS_NUMBER},
+    [TXN_ADVANCE] = {ALONE | HAS_NUMBER},
 };
 
-/* `rows` estimates the rows that a step writes. A revocation may write six times as much, but few
- * leases have any keys at all, and its worst case would crowd out other writes. */
-static const struct {
-    unsigned traits;
-    uint32_t rows;
-} kinds[TXN_KINDS] = {
-    [TXN_VERSION] = {CONDITION | NEEDS_KEY | HAS_NUMBER, 0},
-    [TXN_PRESENT] = {CONDITION | NEEDS_KEY, 0},
-    [TXN_VALUE] = {CONDITION | NEEDS_KEY | HAS_VALUE, 0},
-    [TXN_NOTHING] = {0, 0},
-    [TXN_GET] = {NEEDS_KEY, 0},
-    [TXN_PUT] = {WRITES_KEY | NEEDS_KEY | HAS_VALUE | HAS_LEASE | HAS_TTL, 1},
-    [TXN_DELETE] = {WRITES_KEY | NEEDS_KEY, 1},
-    [TXN_ADD] = {WRITES_KEY | NEEDS_KEY | HAS_NUMBER | HAS_LEASE | HAS_TTL, 1},
-    [TXN_DELETE_RANGE] = {ALONE | HAS_BOUNDS | HAS_VALUE,
-                          TXN_RANGE_ROWS + COMMAND_DELETED_BYTES / COMMAND_ROW_BYTES},
-    [TXN_GRANT] = {ALONE | HAS_TTL, 0},
-    [TXN_RENEW] = {ALONE | HAS_LEASE, 0},
-    [TXN_REVOKE] = {ALONE | HAS_LEASE, TXN_RANGE_ROWS / 2},
-};
-enum { LEASE_ROWS = 3 };
+const char *const txn_part_names[TXN_PARTS] = {"fence", "if", "then", "else"};
 
-static const char *const part_names[TXN_PARTS] = {"fence", "if", "then", "else"};
+/* ---- steps ---- */
 
 int txn_step_append(struct buf *out, const struct txn_step *step)
 {
-    uint8_t head[STEP_BYTES] = {(uint8_t)step->part, (uint8_t)step->kind};
-    if (step->key.len > LIMIT_KEY_BYTES || step->value.len > TXN_BYTES_MAX)
+    uint8_t head[STEP_BYTES] = {(uint8_t)step->part, (uint8_t)step->kind, (uint8_t)step->flags,
+                                (uint8_t)(step->field * TXN_RELATIONS + step->relation)};
+    if (step->key.len > SPAN_BOUND_BYTES || step->end.len > SPAN_BOUND_BYTES ||
+        step->value.len > TXN_BYTES_MAX)
         return ERR_TOO_LARGE;
-    int code = buf_reserve(out, sizeof(head) + step->key.len + step->value.len);
+    int code = buf_reserve(out, sizeof(head) + step->key.len + step->end.len + step->value.len);
     if (code != 0)
         return code;
-    le16enc(head + 2, (uint16_t)step->key.len);
-    le32enc(head + 4, (uint32_t)step->value.len);
-    le64enc(head + 8, step->number);
-    le64enc(head + 16, step->lease);
-    le64enc(head + 24, step->ttl_ms);
+    le16enc(head + 4, (uint16_t)step->key.len);
+    le16enc(head + 6, (uint16_t)step->end.len);
+    le32enc(head + 8, (uint32_t)step->value.len);
+    le64enc(head + 12, step->number);
+    le64enc(head + 20, step->lease);
+    le64enc(head + 28, step->ttl_ms);
     buf_append(out, head, sizeof(head));
     buf_append(out, step->key.data, step->key.len);
+    buf_append(out, step->end.data, step->end.len);
     return buf_append(out, step->value.data, step->value.len);
 }
 
 /* This is also safe for bytes that were not checked: it stops at a malformed step. */
 bool txn_step_next(struct slice *rest, struct txn_step *step)
 {
-    struct reader r = reader_of(*rest);
-    uint8_t part = reader_u8(&r), kind = reader_u8(&r);
-    size_t key_len = reader_u16(&r), value_len = reader_u32(&r);
-    step->number = reader_u64(&r);
-    step->lease = reader_u64(&r);
-    step->ttl_ms = reader_u64(&r);
-    step->key = reader_bytes(&r, key_len);
-    step->value = reader_bytes(&r, value_len);
-    if (r.failed || part >= TXN_PARTS || kind == 0 || kind >= TXN_KINDS)
+    if (rest->len < STEP_BYTES)
         return false;
-    step->part = (enum txn_part)part;
-    step->kind = (enum txn_kind)kind;
+    const uint8_t *head = rest->data;
+    struct reader r = reader_of(slice_of(head + STEP_BYTES, rest->len - STEP_BYTES));
+    step->key = reader_bytes(&r, le16dec(head + 4));
+    step->end = reader_bytes(&r, le16dec(head + 6));
+    step->value = reader_bytes(&r, le32dec(head + 8));
+    if (r.failed || head[0] >= TXN_PARTS || head[1] == 0 || head[1] >= TXN_KINDS ||
+        head[3] >= ROW_FIELDS * TXN_RELATIONS)
+        return false;
+    step->part = (enum txn_part)head[0];
+    step->kind = (enum txn_kind)head[1];
+    step->flags = head[2];
+    step->field = (enum row_field)(head[3] / TXN_RELATIONS);
+    step->relation = (enum txn_relation)(head[3] % TXN_RELATIONS);
+    step->number = le64dec(head + 12);
+    step->lease = le64dec(head + 20);
+    step->ttl_ms = le64dec(head + 28);
     *rest = slice_of(r.at, r.left);
+    return true;
+}
+
+bool txn_walk_next(struct txn_walk *walk, struct txn_step *step)
+{
+    while (!txn_step_next(&walk->rest[walk->depth], step)) {
+        if (walk->depth == 0)
+            return false;
+        walk->depth--;
+    }
+    if (step->kind == TXN_NESTED && walk->depth < TXN_DEPTH_MAX)
+        walk->rest[++walk->depth] = step->value;
     return true;
 }
 
@@ -97,133 +112,86 @@ struct txn_step txn_step_at(struct slice steps, uint32_t position, char name[TXN
         step = next;
         counts[step.part]++;
     }
-    snprintf(name, TXN_NAME_BYTES, "%s[%u]", part_names[step.part],
+    snprintf(name, TXN_NAME_BYTES, "%s[%u]", txn_part_names[step.part],
              counts[step.part] > 0 ? counts[step.part] - 1 : 0);
     return step;
 }
 
-/* ---- the rules ---- */
+/* ---- the options of a range ---- */
 
-static const char *step_flaw(const struct txn_step *s)
+int txn_range_append(struct buf *out, enum txn_part part, const struct range_query *q)
 {
-    unsigned traits = kinds[s->kind].traits;
-    if (!(traits & CONDITION) != (s->part >= TXN_THEN))
-        return traits & CONDITION ? "an operation is expected" : "a condition is expected";
-    if ((traits & NEEDS_KEY) && s->key.len == 0)
-        return "the key is empty";
-    if (s->key.len > LIMIT_KEY_BYTES || ((traits & HAS_BOUNDS) && s->value.len > LIMIT_KEY_BYTES))
-        return "the key is too long";
-    if (s->value.len > LIMIT_VALUE_BYTES_CEILING)
-        return "the value is too long";
-    if ((s->key.len > 0 && !(traits & (NEEDS_KEY | HAS_BOUNDS))) ||
-        (s->value.len > 0 && !(traits & HAS_VALUE)) || (s->number != 0 && !(traits & HAS_NUMBER)) ||
-        (s->lease != 0 && !(traits & HAS_LEASE)) || (s->ttl_ms != 0 && !(traits & HAS_TTL)))
-        return "it has a field that does not belong to its kind";
-    if (s->lease != 0 && s->ttl_ms != 0)
-        return "a key can have a ttl or a lease, but not both";
-    if (s->ttl_ms > LEASE_TTL_MAX_MS || (s->kind == TXN_GRANT && s->ttl_ms == 0))
-        return "the ttl is out of range";
-    return NULL;
+    const uint64_t numbers[RANGE_NUMBERS] = {q->limit, (uint64_t)q->min_version,
+                                             (uint64_t)q->max_version, (uint64_t)q->min_created,
+                                             (uint64_t)q->max_created};
+    uint8_t options[RANGE_BYTES];
+    for (size_t i = 0; i < RANGE_NUMBERS; i++)
+        le64enc(options + 8 * i, numbers[i]);
+    options[RANGE_BYTES - 2] = (uint8_t)q->order;
+    options[RANGE_BYTES - 1] =
+        (uint8_t)((q->descending ? RANGE_DESCENDING : 0) | (q->keys_only ? RANGE_KEYS_ONLY : 0) |
+                  (q->count_only ? RANGE_COUNT_ONLY : 0));
+    return txn_step_append(out, &(struct txn_step){part, TXN_RANGE, .key = q->span.key,
+                                                   .value = slice_of(options, sizeof(options)),
+                                                   .number = q->at, .end = q->span.end});
 }
 
-struct written {
-    struct slice key;
-    uint32_t position; /* in its branch */
-};
-
-static int by_key(const void *one, const void *other)
+bool txn_range_valid(struct slice options)
 {
-    const struct written *a = one, *b = other;
-    int order = slice_compare(a->key, b->key);
-    return order != 0 ? order : a->position < b->position ? -1 : 1;
+    return options.len == RANGE_BYTES && options.data[RANGE_BYTES - 2] < ROW_FIELDS &&
+           options.data[RANGE_BYTES - 1] <= RANGE_SWITCHES;
 }
 
-static int check_repeats(enum txn_part part, struct written *keys, uint32_t count, struct err *err)
+struct range_query txn_range_of(const struct txn_step *step)
 {
-    if (count > 1)
-        qsort(keys, count, sizeof(*keys), by_key);
-    for (uint32_t i = 1; i < count; i++) {
-        if (slice_compare(keys[i - 1].key, keys[i].key) == 0) {
-            return err_set(err, ERR_BAD_REQUEST,
-                           "%s[%u]: the key is also written by %s[%u]; a transaction may write a "
-                           "key only once",
-                           part_names[part], keys[i].position, part_names[part],
-                           keys[i - 1].position);
-        }
-    }
-    return 0;
-}
-
-/* Checks the steps of one part at the beginning of `*rest`, and advances past them. */
-static int check_part(struct slice *rest, enum txn_part part, uint32_t *count, bool *alone,
-                      struct err *err)
-{
-    struct written keys[TXN_STEPS_MAX];
-    struct txn_step s;
-    uint32_t written = 0, most = part == TXN_FENCE ? TXN_FENCES_MAX : TXN_STEPS_MAX;
-    bool nothing = false;
-    for (struct slice next = *rest; txn_step_next(&next, &s) && s.part == part; *rest = next) {
-        const char *flaw = step_flaw(&s);
-        nothing |= s.kind == TXN_NOTHING;
-        if (!flaw && nothing && (part != TXN_ELSE || *count > 0))
-            flaw = "only an empty else branch may be marked as empty";
-        if (flaw)
-            return err_set(err, ERR_BAD_REQUEST, "%s[%u]: %s", part_names[part], *count, flaw);
-        if (*count == most)
-            return err_set(err, ERR_BAD_REQUEST, "%s: more than %u items", part_names[part], most);
-        if (kinds[s.kind].traits & WRITES_KEY)
-            keys[written++] = (struct written){s.key, *count};
-        *alone |= (kinds[s.kind].traits & ALONE) != 0;
-        ++*count;
-    }
-    return check_repeats(part, keys, written, err);
-}
-
-int txn_check(struct slice steps, struct err *err)
-{
-    uint32_t counts[TXN_PARTS] = {0};
-    bool alone = false;
-    if (steps.len > TXN_BYTES_MAX)
-        return err_set(err, ERR_BAD_REQUEST, "the transaction has more than %d bytes",
-                       TXN_BYTES_MAX);
-    if (steps.len == 0)
-        return err_set(err, ERR_BAD_REQUEST, "the transaction has no conditions and no operations");
-    for (enum txn_part part = 0; part < TXN_PARTS; part++) {
-        int code = check_part(&steps, part, &counts[part], &alone, err);
-        if (code != 0)
-            return code;
-    }
-    if (steps.len > 0)
-        return err_set(err, ERR_BAD_REQUEST, "a step of the transaction is malformed or misplaced");
-    if (alone && (counts[TXN_THEN] != 1 || counts[TXN_IF] + counts[TXN_ELSE] > 0)) {
-        return err_set(err, ERR_BAD_REQUEST,
-                       "a range delete or a call on a lease cannot be combined with other steps");
-    }
-    return 0;
+    struct reader r = reader_of(step->value);
+    struct range_query q = {.span = txn_span_of(step), .at = step->number};
+    q.limit = reader_u64(&r);
+    q.min_version = (int64_t)reader_u64(&r);
+    q.max_version = (int64_t)reader_u64(&r);
+    q.min_created = (int64_t)reader_u64(&r);
+    q.max_created = (int64_t)reader_u64(&r);
+    q.order = (enum row_field)reader_u8(&r);
+    uint8_t switches = reader_u8(&r);
+    q.descending = switches & RANGE_DESCENDING;
+    q.keys_only = switches & RANGE_KEYS_ONLY;
+    q.count_only = switches & RANGE_COUNT_ONLY;
+    return q;
 }
 
 /* ---- what a transaction does ---- */
 
-bool txn_step_writes_key(const struct txn_step *step)
-{
-    return kinds[step->kind].traits & WRITES_KEY;
-}
-
 bool txn_only_reads(struct slice steps)
 {
     struct txn_step s;
-    while (txn_step_next(&steps, &s))
-        if (kinds[s.kind].traits & (WRITES_KEY | ALONE))
+    for (struct txn_walk walk = {.rest = {steps}}; txn_walk_next(&walk, &s);)
+        if (txn_traits[s.kind].has & (WRITES | ALONE))
             return false;
     return true;
 }
 
+/* Estimates the rows that a step writes. A revocation may write six times as much, but few leases have
+ * any keys at all, and its worst case would crowd out other writes. A value that is kept is copied, and
+ * counts as the rows that take as much memory. */
+static uint32_t rows_of(const struct txn_step *s)
+{
+    enum { LEASE_ROWS = 3 };
+    bool leased = s->lease != 0 || s->ttl_ms != 0 || (s->flags & TXN_KEEP_LEASE);
+    uint32_t rows = (uint32_t)(leased * LEASE_ROWS + txn_step_writes_key(s));
+    if (s->kind == TXN_REVOKE)
+        return rows + TXN_RANGE_ROWS / 2;
+    if (txn_step_deletes_range(s))
+        return rows + TXN_RANGE_ROWS + COMMAND_DELETED_BYTES / COMMAND_ROW_BYTES;
+    return rows + (s->flags & TXN_KEEP_VALUE ? TXN_KEPT_BYTES / COMMAND_ROW_BYTES : 0);
+}
+
 uint32_t txn_rows(struct slice steps)
 {
+    struct txn_walk walk = {.rest = {steps}};
     struct txn_step s;
     uint32_t rows = 0;
-    for (int i = 0; i < TXN_FENCES_MAX + 3 * TXN_STEPS_MAX && txn_step_next(&steps, &s); i++)
-        rows += kinds[s.kind].rows + (s.lease != 0 || s.ttl_ms != 0 ? LEASE_ROWS : 0);
+    for (int i = 0; i < TXN_FENCES_MAX + 3 * TXN_STEPS_MAX && txn_walk_next(&walk, &s); i++)
+        rows += rows_of(&s);
     return rows < 2 * TXN_RANGE_ROWS ? rows : 2 * TXN_RANGE_ROWS;
 }
 

@@ -52,7 +52,7 @@ enum txn_kind {
     /* number: clients of etcd can no longer read or watch older versions. It removes no history. */
     TXN_COMPACT,
     /* number: this entry gets that version, unless its own is higher, and the history begins there.
-     * It is refused once any key has been written in format 3. */
+     * It is refused if a key exists, or if one has ever been written in format 3. */
     TXN_ADVANCE,
     TXN_KINDS
 };
@@ -78,6 +78,13 @@ struct txn_step {
     enum row_field field; /* any but FIELD_KEY in a comparison */
     enum txn_relation relation;
 };
+
+static inline struct span txn_span_of(const struct txn_step *step)
+{
+    return (struct span){step->key, step->end};
+}
+
+extern const char *const txn_part_names[TXN_PARTS]; /* as in the API */
 
 enum {
     TXN_FENCES_MAX = 16,
@@ -120,6 +127,12 @@ struct txn_step txn_step_at(struct slice steps, uint32_t position, char name[TXN
 /*
  * ---- results ----
  *
+ * What a transaction reads is bounded. It is charged the values that its gets and comparisons see, and
+ * those that it keeps or returns as former ones. A range is charged all rows of its span that existed
+ * before the transaction, and those that earlier operations have put there, whatever its limit and
+ * filters are; their values count unless it does not need them. A row also costs its key, and counts
+ * as a row, if its span has an `end`. The first row that costs any bytes always fits.
+ *
  * The apply_result of a transaction has one of these statuses, besides those of sessions:
  *
  *   0                        `existed` says whether the conditions held. There is one result for
@@ -155,7 +168,7 @@ struct txn_result {
     /* The key is set for each step that has one.
      *   fence, condition  version: the one that was found; 0 if the key was absent
      *   get, add          the whole row
-     *   put               version, timestamp_ms and, unless it keeps it, lease
+     *   put               version, timestamp_ms and lease
      *   delete            version and timestamp_ms
      *   calls on a lease  lease */
     struct row row;

@@ -7,22 +7,43 @@
 #include "lib/kv/state_internal.h"
 #include "lib/kv/txn_internal.h"
 
+/* Reads are answered later, from the history. Their size is checked here, so that a transaction whose
+ * answer would be too large is refused before it has changed anything. */
 struct run {
     struct draft *draft;
     struct txn_numbers numbers;
-    uint32_t position;   /* of the step that is running */
-    uint64_t read_bytes; /* of the values that the transaction has read */
+    uint32_t position; /* of the step of the outermost level that is running */
+    struct txn_budget read;
+    uint64_t cleared_rows, cleared_bytes; /* the keys that its spans with an end have passed */
 };
 
-/* Gets are answered later, from the history. Their size is checked here, so that a transaction
- * whose answer would be too large is refused before it has changed anything. */
-static int count_read(struct run *r, const struct row *row)
+/* ---- reads ---- */
+
+struct charge {
+    struct txn_budget *budget;
+    struct span span;
+    bool values;
+};
+
+static int charge_row(void *charge, const struct row *row)
 {
-    bool first = r->read_bytes == 0;
-    r->read_bytes += row->value.len;
-    bool fits =
-        first || row->value.len == 0 || r->read_bytes <= r->draft->state->options.txn_bytes_max;
-    return fits ? 0 : ERR_TOO_LARGE;
+    const struct charge *c = charge;
+    struct row charged = *row;
+    charged.value.len = c->values ? row->value.len : 0;
+    return txn_charge(c->budget, c->span, &charged);
+}
+
+static int run_range(struct run *r, const struct txn_step *s)
+{
+    struct draft *d = r->draft;
+    const struct range_query q = txn_range_of(s);
+    struct charge c = {&r->read, q.span, !q.count_only && (!q.keys_only || q.order == FIELD_VALUE)};
+    if (q.at > state_version(d->state))
+        return ERR_FUTURE_VERSION;
+    if (q.at > 0 && q.at < state_compacted(&d->header))
+        return ERR_COMPACTED;
+    int status = txn_visit(d, q.span, q.at, c.values ? ROW_VALUE : ROW_BARE, charge_row, &c);
+    return status != 0 || q.at > 0 ? status : draft_visit_puts(d, q.span, charge_row, &c);
 }
 
 /* ---- operations ---- */
@@ -77,6 +98,34 @@ static int write_key(struct draft *d, const struct txn_step *s, struct slice val
     return status;
 }
 
+static int run_put(struct run *r, const struct txn_step *s)
+{
+    struct draft *d = r->draft;
+    struct txn_step put = *s;
+    struct entry *kept = NULL;
+    uint64_t lease;
+    if (s->flags != 0) {
+        bool with_value = s->flags & (TXN_FORMER | TXN_KEEP_VALUE);
+        struct row former = draft_get(d, TABLE_KEYS, s->key, with_value ? ROW_VALUE : ROW_BARE);
+        if (former.version == 0 && (s->flags & (TXN_KEEP_VALUE | TXN_KEEP_LEASE)))
+            return ERR_NOT_FOUND;
+        if (with_value && txn_charge(&r->read, txn_span_of(s), &former) != 0)
+            return ERR_TOO_LARGE;
+        if (s->flags & TXN_KEEP_LEASE)
+            put.lease = former.lease;
+        if (s->flags & TXN_KEEP_VALUE) {
+            kept = row_copy(&former); /* later reads would invalidate it */
+            put.value = former.value;
+        }
+    }
+    int status = write_key(d, &put, put.value, &lease);
+    if (txn_put_learns_lease(s))
+        txn_numbers_add(&r->numbers, lease);
+    if (kept)
+        entry_unref(kept);
+    return status;
+}
+
 static int run_add(struct run *r, const struct txn_step *s)
 {
     struct row former = draft_get(r->draft, TABLE_KEYS, s->key, ROW_VALUE | ROW_COUNTS);
@@ -115,6 +164,79 @@ static void run_delete_range(struct run *r, const struct txn_step *s)
     row_list_release(&keys);
 }
 
+/* Deletes a key unless it is absent or an earlier step has deleted it, and counts it in `*deleted`. */
+static int clear_key(struct run *r, const struct txn_step *s, struct slice key, uint64_t *deleted)
+{
+    bool former = s->flags & TXN_FORMER;
+    struct row row = draft_get(r->draft, TABLE_KEYS, key, former ? ROW_VALUE : ROW_BARE);
+    if (row.version == 0)
+        return 0;
+    if (former && txn_charge(&r->read, txn_span_of(s), &row) != 0)
+        return ERR_TOO_LARGE;
+    delete_key(r->draft, key, row.lease);
+    ++*deleted;
+    return 0;
+}
+
+static int clear_span(struct run *r, const struct txn_step *s, uint64_t *deleted)
+{
+    uint32_t rows_max = r->draft->state->options.txn_rows_max;
+    struct state_scan scan = span_scan(txn_span_of(s));
+    scan.limit = rows_max - (uint32_t)r->cleared_rows + 1;
+    struct row_list keys = draft_scan(r->draft, TABLE_KEYS, ROW_BARE, &scan);
+    r->cleared_rows += keys.count;
+    for (uint32_t i = 0; i < keys.count; i++)
+        r->cleared_bytes += keys.rows[i].key.len;
+    int status = keys.more || r->cleared_rows > rows_max || r->cleared_bytes > COMMAND_DELETED_BYTES
+                     ? ERR_TOO_LARGE
+                     : 0;
+    for (uint32_t i = 0; i < keys.count && status == 0; i++)
+        status = clear_key(r, s, keys.rows[i].key, deleted);
+    row_list_release(&keys);
+    return status;
+}
+
+/* ---- the history ---- */
+
+static int run_compact(struct draft *d, kv_version version)
+{
+    if (version <= d->header.compacted)
+        return ERR_COMPACTED;
+    if (version >= d->version)
+        return ERR_FUTURE_VERSION;
+    d->header.compacted = version;
+    return 0;
+}
+
+/* Readers compute the version that the base shows from the present shift. That is only correct
+ * because no key and no event is older than the last change of the shift. */
+static int run_advance(struct draft *d, kv_version version)
+{
+    struct row_list keys = draft_scan(d, TABLE_KEYS, ROW_BARE, &(struct state_scan){.limit = 1});
+    bool unused = keys.count == 0 && d->header.history_bytes == 0;
+    row_list_release(&keys);
+    if (!unused)
+        return ERR_COMPACTED;
+    if (version > d->version) {
+        d->header.shift += version - d->version;
+        d->version = version;
+    }
+    d->header.floor = d->version;
+    return 0;
+}
+
+/* ---- operations ---- */
+
+static int run_branch(struct run *r, struct slice steps, bool held, bool outermost);
+
+static int run_nested(struct run *r, struct slice steps)
+{
+    bool held;
+    int status = txn_test_nested(r->draft, steps, 0, &r->read, &held);
+    txn_numbers_give_up(&r->numbers);
+    return status != 0 ? status : run_branch(r, steps, held, false);
+}
+
 /* Returns 0, or the status that refuses the transaction. */
 static int run_operation(struct run *r, const struct txn_step *s)
 {
@@ -124,21 +246,27 @@ static int run_operation(struct run *r, const struct txn_step *s)
     bool more = false;
     int status = 0;
     switch (s->kind) {
-    case TXN_GET: row = draft_get(d, TABLE_KEYS, s->key, ROW_VALUE); return count_read(r, &row);
+    case TXN_GET:
+        row = draft_get(d, TABLE_KEYS, s->key, ROW_VALUE);
+        return txn_charge(&r->read, txn_span_of(s), &row);
+    case TXN_PUT: return run_put(r, s);
     case TXN_ADD: return run_add(r, s);
+    case TXN_RANGE: return run_range(r, s);
+    case TXN_NESTED: return run_nested(r, s->value);
+    case TXN_COMPACT: return run_compact(d, s->number);
+    case TXN_ADVANCE: return run_advance(d, s->number);
     case TXN_DELETE_RANGE: run_delete_range(r, s); return 0;
-    case TXN_PUT:
-        status = write_key(d, s, s->value, &number);
-        if (s->ttl_ms == 0)
-            return status;
-        break;
     case TXN_DELETE:
-        row = draft_get(d, TABLE_KEYS, s->key, ROW_BARE);
-        number = row.version > 0;
-        if (row.version > 0)
-            delete_key(d, s->key, row.lease);
+    case TXN_CLEAR:
+        if (s->end.len > 0)
+            status = clear_span(r, s, &number);
+        else if (s->key.len <= LIMIT_KEY_BYTES)
+            status = clear_key(r, s, s->key, &number);
         break;
-    case TXN_GRANT: status = lease_grant(d, s->ttl_ms, (struct slice){NULL, 0}, &number); break;
+    case TXN_GRANT:
+        number = s->lease;
+        status = lease_grant(d, s->ttl_ms, (struct slice){NULL, 0}, &number);
+        break;
     case TXN_RENEW: status = lease_renew(d, s->lease, &number); break;
     case TXN_REVOKE:
         status = lease_revoke(d, s->lease, &number, &more);
@@ -151,16 +279,22 @@ static int run_operation(struct run *r, const struct txn_step *s)
     return status;
 }
 
-/* ---- conditions ---- */
-
-bool txn_holds(const struct txn_step *condition, const struct row *row)
+static int run_branch(struct run *r, struct slice steps, bool held, bool outermost)
 {
-    switch (condition->kind) {
-    case TXN_VERSION: return row->version == condition->number;
-    case TXN_VALUE: return row->version > 0 && slice_compare(row->value, condition->value) == 0;
-    default: return row->version > 0;
+    struct txn_step s;
+    int status = 0;
+    for (uint32_t position = 0; status == 0 && txn_step_next(&steps, &s); position++) {
+        if (s.part != (held ? TXN_THEN : TXN_ELSE))
+            continue;
+        if (outermost)
+            r->position = position;
+        draft_next_step(r->draft);
+        status = run_operation(r, &s);
     }
+    return status;
 }
+
+/* ---- conditions ---- */
 
 struct verdict {
     bool held[TXN_THEN]; /* all fences, and all conditions */
@@ -178,14 +312,13 @@ static int check_conditions(struct run *r, const struct command *c, struct verdi
         v->has_else |= s.part == TXN_ELSE;
         if (s.part >= TXN_THEN)
             continue;
-        bool by_value = s.kind == TXN_VALUE;
-        struct row row = draft_get(r->draft, TABLE_KEYS, s.key, by_value ? ROW_VALUE : ROW_BARE);
-        if (by_value && count_read(r, &row) != 0)
+        struct txn_finding found;
+        if (txn_test(r->draft, &s, 0, &r->read, &found) != 0)
             return ERR_TOO_LARGE;
-        bool held = txn_holds(&s, &row);
+        bool held = found.held;
         if (s.part == TXN_IF && c->queue != QUEUE_NONE)
             held = held && c->queue != QUEUE_LEAVE && lock_is_next(r->draft, s.key, c->waiter);
-        txn_numbers_add(&r->numbers, 2 * row.version + held);
+        txn_numbers_add(&r->numbers, 2 * found.version + held);
         v->held[s.part] &= held;
         v->key = s.key;
         v->position = r->position;
@@ -207,8 +340,6 @@ static int check_leases(struct run *r, struct slice steps)
 
 static int run_steps(struct run *r, const struct command *c, struct apply_result *result)
 {
-    struct slice rest = c->steps;
-    struct txn_step s;
     struct verdict v;
     int status = check_conditions(r, c, &v);
     if (status != 0)
@@ -223,20 +354,18 @@ static int run_steps(struct run *r, const struct command *c, struct apply_result
     if (!v.held[TXN_FENCE] || (!v.held[TXN_IF] && !v.has_else))
         return ERR_PRECONDITION_FAILED;
     r->numbers = txn_numbers_begin(result);
-    for (r->position = 0; txn_step_next(&rest, &s); r->position++)
-        if (s.part == (v.held[TXN_IF] ? TXN_THEN : TXN_ELSE) &&
-            (status = run_operation(r, &s)) != 0)
-            return status;
-    result->existed = v.held[TXN_IF];
-    return 0;
+    status = run_branch(r, c->steps, v.held[TXN_IF], true);
+    result->existed = status == 0 && v.held[TXN_IF];
+    return status;
 }
 
 void txn_apply(struct draft *d, const struct command *c, struct apply_result *result)
 {
-    struct run r = {.draft = d, .numbers = txn_numbers_begin(result)};
-    result->version = d->version;
-    result->timestamp_ms = d->wall_ms;
+    struct run r = {
+        .draft = d, .numbers = txn_numbers_begin(result), .read.options = &d->state->options};
     result->status = run_steps(&r, c, result);
+    result->version = d->version; /* which TXN_ADVANCE changes */
+    result->timestamp_ms = d->wall_ms;
     if (result->status == ERR_AGAIN)
         return;
     if (result->status != 0)
@@ -257,5 +386,5 @@ int txn_read(struct state *s, struct slice steps, struct apply_result *result, s
     ASSERT(txn_only_reads(steps));
     *result = (struct apply_result){.index = s->applied};
     txn_apply(d, &c, result);
-    return d->code != 0 ? d->code : txn_results_at(s, steps, result, d->version, out, err);
+    return d->code != 0 ? d->code : txn_results_at(d, steps, result, d->version, out, err);
 }

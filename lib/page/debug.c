@@ -50,13 +50,17 @@ static struct summary txn_summary(const struct command *c)
         [TXN_DELETE] = "delete",
         [TXN_ADD] = "add",
         [TXN_DELETE_RANGE] = "delete_range",
+        [TXN_RANGE] = "range",
+        [TXN_CLEAR] = "delete",
+        [TXN_COMPACT] = "compact",
+        [TXN_ADVANCE] = "advance",
         [TXN_GRANT] = "grant",
         [TXN_RENEW] = "renew",
         [TXN_REVOKE] = "revoke",
     };
     struct summary s = {0};
     struct txn_step step;
-    for (struct slice rest = c->steps; txn_step_next(&rest, &step);) {
+    for (struct txn_walk walk = {.rest = {c->steps}}; txn_walk_next(&walk, &step);) {
         if (!names[step.kind])
             continue;
         if (s.op)

@@ -141,6 +141,14 @@ static struct entry *command_entry(const struct command *command)
     return e;
 }
 
+/* Returns whether no entry of the log can change the shift any more (TXN_ADVANCE), so that a put's
+ * version is known before the put is applied. */
+static bool shift_settled(const struct replica *replica)
+{
+    return state_upgraded(&replica->header) ? replica->header.history_bytes > 0
+                                            : replica_format_settled(replica);
+}
+
 void replica_write_request(struct replica *replica, struct replica_request *r,
                            struct command *command, uint64_t now_us)
 {
@@ -149,7 +157,7 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
     command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
     r->entry = command_entry(command);
     r->plain = command->op == COMMAND_PUT && command->condition == CONDITION_NONE &&
-               command->client.len == 0;
+               command->client.len == 0 && shift_settled(replica);
     r->wall_ms = command->wall_ms;
     r->state = REPLICA_BATCHED;
     replica->pending_writes++;

@@ -59,7 +59,8 @@ static void send_to_leader(struct server *s, struct api_call *call, raft_id id)
 
 void kv_write(struct server *s, struct api_call *call)
 {
-    if (api_needs_steps(&call->request)) {
+    /* Only a forwarded transaction tells the leader that etcd's limits apply. */
+    if (api_needs_steps(&call->request) || call->request.value.len > s->options.value_bytes_max) {
         txn_serve(s, call);
         return;
     }

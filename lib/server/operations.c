@@ -19,6 +19,8 @@ const struct operation operations[API_OPS] = {
     [API_TXN] = {"txn", WRITE, ROUTE_HERE, 0, true, txn_serve, NULL},
     [API_ADD] = {"add", WRITE, ROUTE_HERE, LIMITS_KEY, true, txn_serve, NULL},
     [API_DELETE_RANGE] = {"delete_range", WRITE, ROUTE_HERE, 0, true, txn_serve, NULL},
+    [API_COMPACT] = {"compact", API_WRITES, ROUTE_HERE, .serve = txn_serve},
+    [API_ADVANCE] = {"advance", API_WRITES, ROUTE_HERE, .serve = txn_serve},
     /* It is not measured, because its duration depends on the holder. */
     [API_LOCK] = {"lock", WRITE, ROUTE_HERE, LIMITS_KEY | LIMITS_VALUE, false, lock_serve, NULL},
     [API_LEASE_GRANT] = {"lease_grant", WRITE, ROUTE_HERE, 0, true, txn_serve, NULL},

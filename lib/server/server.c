@@ -134,11 +134,18 @@ void inner_call_init(struct inner_call *inner, struct server *s, struct api_call
                                                 .timeout_ms = q->timeout_ms,
                                                 .caller.member = q->caller.member,
                                                 .redirect = q->redirect,
-                                                .timings = q->timings},
+                                                .timings = q->timings,
+                                                .etcd_limits = q->etcd_limits},
                                     .responder = &responder,
                                     .refused_outcome = outer->refused_outcome,
                                     .finish = ended,
                                     .server = s};
+}
+
+uint64_t value_limit(const struct server *s, const struct api_request *q)
+{
+    uint64_t most = s->options.value_bytes_max;
+    return q->etcd_limits && most < API_ETCD_BYTES ? API_ETCD_BYTES : most;
 }
 
 static int check_limits(const struct server *s, const struct api_call *call, struct api_error *e)
@@ -152,8 +159,8 @@ static int check_limits(const struct server *s, const struct api_call *call, str
         return api_error_too_large(e, outcome, LIMIT_KEY_BYTES, q->key.len,
                                    "a key may have at most %d bytes", LIMIT_KEY_BYTES);
     }
-    if ((limits & LIMITS_VALUE) && q->value.len > s->options.value_bytes_max) {
-        return api_error_too_large(e, outcome, s->options.value_bytes_max, q->value.len,
+    if ((limits & LIMITS_VALUE) && q->value.len > value_limit(s, q)) {
+        return api_error_too_large(e, outcome, value_limit(s, q), q->value.len,
                                    "the value is too large");
     }
     return 0;

@@ -190,7 +190,8 @@ void server_redirect(struct server *s, struct api_call *call, const struct membe
 void error_from_answer(struct api_error *e, const struct replica_answer *a);
 /* Serves the call on the leader if it answers in time, and otherwise here. */
 void server_route_to_best(struct server *s, struct api_call *call);
-/* The inner call inherits the timeout, and the wish for a redirect or timings. */
+uint64_t value_limit(const struct server *s, const struct api_request *q);
+/* The inner call inherits the timeout, the limits, and the wish for a redirect or timings. */
 void inner_call_init(struct inner_call *inner, struct server *s, struct api_call *outer,
                      enum api_op op, api_finisher *ended);
 

@@ -11,13 +11,16 @@ int txn_call_init(struct txn_call *t, struct server *s, struct api_call *call, a
 {
     const struct api_request *q = &call->request;
     struct api_error e;
-    if (api_steps_build(q, s->options.value_bytes_max, &t->steps, &e) != 0) {
+    struct slice steps = q->op == API_TXN ? q->txn.encoded : (struct slice){0};
+    t->steps = (struct buf){0};
+    if (steps.data ? api_steps_check(q, steps, value_limit(s, q), &e) != 0
+                   : api_steps_build(q, value_limit(s, q), &t->steps, &e) != 0) {
         buf_release(&t->steps);
         server_fail_here(s, call, &e);
         return e.code;
     }
-    t->command =
-        (struct command){.op = COMMAND_TXN, .steps = slice_of(t->steps.data, t->steps.len)};
+    t->command = (struct command){
+        .op = COMMAND_TXN, .steps = steps.data ? steps : slice_of(t->steps.data, t->steps.len)};
     inner_call_init(&t->inner, s, call, API_COMMAND, ended);
     t->inner.call.request.session = q->session;
     t->inner.call.request.command.command = &t->command;
@@ -65,8 +68,9 @@ void txn_serve(struct server *s, struct api_call *call)
 
 void txn_serve_forwarded(struct server *s, struct api_call *call)
 {
+    const struct api_request *q = &call->request;
     struct api_error e;
-    if (api_steps_check(call->request.command.command->steps, s->options.value_bytes_max, &e) != 0)
+    if (api_steps_check(q, q->command.command->steps, value_limit(s, q), &e) != 0)
         server_fail_here(s, call, &e);
     else
         kv_write(s, call);

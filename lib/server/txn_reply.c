@@ -29,7 +29,7 @@ static struct txn_step step_at(const struct api_request *q, struct slice steps, 
     if (position >= count_steps(steps)) /* the position may come from another member */
         return (struct txn_step){0};
     const struct txn_step step = txn_step_at(steps, position, name);
-    if (q->op == API_TXN)
+    if (q->op == API_TXN && !q->txn.encoded.data)
         snprintf(where, WHERE_BYTES, "%s: ", name);
     return step;
 }
@@ -102,24 +102,48 @@ static struct api_found *describe_misses(const struct api_request *q, struct sli
     return list;
 }
 
-static void describe_step(const struct api_request *q, struct slice steps,
+static const char *excess_of(const struct txn_step *step)
+{
+    if (step->kind == TXN_GET || step->kind == TXN_VALUE)
+        return "the values that the transaction reads are too large in total";
+    if (step->kind == TXN_CLEAR || step->kind == TXN_NESTED) {
+        return "one write may delete at most 10,000 keys with 1 MiB of names, and read at most "
+               "10,000 keys or 4 MiB; 'raftkv-ctl delete --prefix' deletes more in several steps";
+    }
+    if (step->kind == TXN_COMPARE || step->kind == TXN_RANGE || step->flags != 0)
+        return "a transaction may read at most 10,000 keys or 4 MiB";
+    return "the cluster has reached its limit on leases or on waiters for locks";
+}
+
+/* Returns false if the status is not that of a step. */
+static bool describe_step(const struct api_request *q, struct slice steps,
                           const struct apply_result *result, struct api_error *e)
 {
     char where[WHERE_BYTES];
     const struct txn_step step = step_at(q, steps, txn_refused_step(result), where);
-    const char *what = "the cluster has reached its limit on leases or on waiters for locks";
-    if (result->status == ERR_LEASE_UNKNOWN) {
+    const char *what;
+    switch (result->status) {
+    case ERR_LEASE_UNKNOWN:
         snprintf(e->message, sizeof(e->message), "%slease %" PRIu64 " does not exist, or has ended",
                  where, step.lease);
-        return;
+        return true;
+    case ERR_LEASE_EXISTS: what = "a lease with this id exists already"; break;
+    case ERR_NOT_A_NUMBER: what = "the key's value is not a decimal 64-bit integer"; break;
+    case ERR_OVERFLOW: what = "the sum does not fit into a signed 64-bit integer"; break;
+    case ERR_NOT_FOUND: what = "no such key"; break;
+    case ERR_FUTURE_VERSION: what = "the cluster has not reached that version"; break;
+    case ERR_TOO_LARGE: what = excess_of(&step); break;
+    case ERR_COMPACTED:
+        what = "that version has been compacted";
+        if (step.kind == TXN_ADVANCE) {
+            e->code = ERR_CONFLICT;
+            what = "the version can be advanced only before the first key is written";
+        }
+        break;
+    default: return false;
     }
-    if (result->status == ERR_NOT_A_NUMBER)
-        what = "the key's value is not a decimal 64-bit integer";
-    else if (result->status == ERR_OVERFLOW)
-        what = "the sum does not fit into a signed 64-bit integer";
-    else if (step.kind == TXN_GET || step.kind == TXN_VALUE)
-        what = "the values that the transaction reads are too large in total";
     snprintf(e->message, sizeof(e->message), "%s%s", where, what);
+    return true;
 }
 
 static void refuse(struct api_call *call, struct slice steps, const struct api_response *applied)
@@ -128,16 +152,10 @@ static void refuse(struct api_call *call, struct slice steps, const struct api_r
     struct api_response response = *applied;
     struct api_error e = {.code = result->status, .outcome = OUTCOME_NOT_APPLIED};
     struct api_found *found = NULL;
-    switch (result->status) {
-    case ERR_PRECONDITION_FAILED:
+    if (result->status == ERR_PRECONDITION_FAILED)
         found = describe_misses(&call->request, steps, applied, &e);
-        break;
-    case ERR_LEASE_UNKNOWN:
-    case ERR_NOT_A_NUMBER:
-    case ERR_OVERFLOW:
-    case ERR_TOO_LARGE: describe_step(&call->request, steps, result, &e); break;
-    default: describe_refusal(&call->request, result, &e); break;
-    }
+    else if (!describe_step(&call->request, steps, result, &e))
+        describe_refusal(&call->request, result, &e);
     response.error = &e;
     api_finish(call, &response);
     mem_free(found);

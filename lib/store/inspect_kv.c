@@ -283,6 +283,10 @@ static bool status_is_possible(int status, uint64_t format)
     case ERR_LEASE_UNKNOWN:
     case ERR_NOT_A_NUMBER:
     case ERR_OVERFLOW:
+    case ERR_NOT_FOUND:
+    case ERR_COMPACTED:
+    case ERR_LEASE_EXISTS:
+    case ERR_FUTURE_VERSION:
     case ERR_TOO_LARGE: return format == STATE_FORMAT_3;
     default: return false;
     }

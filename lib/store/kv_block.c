@@ -5,12 +5,15 @@
 
 #include "lib/base/check.h"
 
-enum { DELETED = 1, EXPIRED = 2, HAS_FORMER = 4, OUT_OF_LINE = KV_INLINE_BYTES + 1 };
+enum { DELETED = 1, EXPIRED = 2, HAS_FORMER = 4, HAS_STEP = 8, OUT_OF_LINE = KV_INLINE_BYTES + 1 };
 
 struct event kv_event_plain(const struct kv_event *e)
 {
-    return (struct event){
-        .row = e->now.row, .deleted = e->deleted, .expired = e->expired, .former = e->former.row};
+    return (struct event){.row = e->now.row,
+                          .deleted = e->deleted,
+                          .expired = e->expired,
+                          .step = e->step,
+                          .former = e->former.row};
 }
 
 void kv_hash_encode(struct digest hash, uint8_t out[KV_HASH_BYTES])
@@ -82,7 +85,9 @@ size_t kv_body_encode(const struct kv_event *e, uint8_t out[KV_BODY_BYTES_MAX])
     uint8_t *at = out;
     ASSERT(former->version < row->version && (e->deleted || !e->expired));
     *at++ = (uint8_t)((e->deleted ? DELETED : 0) | (e->expired ? EXPIRED : 0) |
-                      (former->version ? HAS_FORMER : 0));
+                      (former->version ? HAS_FORMER : 0) | (e->step ? HAS_STEP : 0));
+    if (e->step)
+        at = put_number(at, e->step);
     if (!e->deleted)
         at = put_fields(at, &e->now);
     if (former->version) {
@@ -215,7 +220,12 @@ static void take_body(struct input *in, struct kv_event *e)
     uint64_t flags = take_number(in);
     e->deleted = flags & DELETED;
     e->expired = flags & EXPIRED;
-    need(in, flags <= (DELETED | EXPIRED | HAS_FORMER) && (e->deleted || !e->expired));
+    need(in, flags <= (DELETED | EXPIRED | HAS_FORMER | HAS_STEP) && (e->deleted || !e->expired));
+    if (flags & HAS_STEP) {
+        uint64_t step = take_number(in);
+        need(in, step > 0 && step <= UINT16_MAX);
+        e->step = (uint16_t)step;
+    }
     if (!e->deleted)
         take_fields(in, &e->now);
     if (!(flags & HAS_FORMER))

@@ -6,7 +6,8 @@
  *
  *   head:   the increase of the version; the difference of the timestamps; the length of the prefix
  *           that the key shares with the one before; the length of the rest; the rest
- *   body:   one byte of flags (1: deleted, 2: expired, 4: there is a former row); the new row's
+ *   body:   one byte of flags (1: deleted, 2: expired, 4: there is a former row, 8: its step is
+ *           not 0); that step; the new row's
  *           `fields` unless it was deleted; the `former` row if there is one
  *   former: how far its version and its timestamp lie before those of the event; its `fields`
  *   fields: version - created; writes; lease; then either the value's length and the value, or
@@ -37,6 +38,7 @@ struct kv_stored {
 struct kv_event {
     struct kv_stored now, former;
     bool deleted, expired;
+    uint16_t step;
 };
 
 struct event kv_event_plain(const struct kv_event *e); /* large values are left empty */

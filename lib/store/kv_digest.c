@@ -49,7 +49,8 @@ struct digest kv_system_digest(const struct row *row)
 
 struct digest kv_event_digest_of(const struct kv_event *e, struct digest now, struct digest former)
 {
-    uint64_t words[] = {now.hi, now.lo, former.hi, former.lo, e->deleted + 2U * e->expired};
+    uint64_t words[] = {now.hi, now.lo, former.hi, former.lo,
+                        e->deleted + 2U * e->expired + 4U * e->step};
     return words_digest(words, sizeof(words) / sizeof(words[0]), SEED_EVENT);
 }
 
@@ -66,7 +67,8 @@ struct digest kv_event_digest(const struct event *event)
     const struct kv_event e = {.now.row = event->row,
                                .former.row = event->former,
                                .deleted = event->deleted,
-                               .expired = event->expired};
+                               .expired = event->expired,
+                               .step = event->step};
     return kv_stored_event_digest(&e);
 }
 

@@ -296,8 +296,11 @@ static int key_flush(struct kv_flush *f, const struct memtable_change *first,
 static int event_note(struct kv_flush *f, const struct memtable_change *c,
                       const struct kv_stored *now, struct digest digest, struct err *err)
 {
-    const struct kv_event e = {
-        .now = *now, .former = f->former, .deleted = c->deleted, .expired = c->expired};
+    const struct kv_event e = {.now = *now,
+                               .former = f->former,
+                               .deleted = c->deleted,
+                               .expired = c->expired,
+                               .step = c->step};
     size_t len = kv_body_encode(&e, f->bodies + f->bodies_len);
     f->pending[c->position] =
         (struct pending){c->row->key, c->row->version, c->row->timestamp_ms, f->bodies_len, len};

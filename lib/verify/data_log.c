@@ -40,7 +40,7 @@ uint64_t data_client_name(struct slice client)
     return hash64(client.data, client.len, 1);
 }
 
-/* Returns the hash of what an addition determines of its row. */
+/* Returns the hash of what an addition, or a put that keeps the value, determines of its row. */
 static uint64_t add_hash(struct slice key, uint64_t timestamp_ms)
 {
     return hash64(key.data, key.len, timestamp_ms);
@@ -96,14 +96,28 @@ static void step_note(struct data_directory *d, struct data_line *line, const st
                       uint64_t wall_ms)
 {
     switch (step->kind) {
-    case TXN_PUT: row_note(d, line, put_hash(step->key, step->value, wall_ms)); break;
-    case TXN_ADD: row_note(d, line, add_hash(step->key, wall_ms)); break;
-    case TXN_DELETE: break;
+    case TXN_PUT:
+    case TXN_ADD:
+        row_note(d, line,
+                 step->kind == TXN_ADD || (step->flags & TXN_KEEP_VALUE)
+                     ? add_hash(step->key, wall_ms)
+                     : put_hash(step->key, step->value, wall_ms));
+        break;
+    case TXN_DELETE:
+    case TXN_CLEAR:
+        if (step->end.len > 0)
+            line->deletes = DATA_DELETES_ANY;
+        break;
     case TXN_DELETE_RANGE: line->deletes = DATA_DELETES_ANY; return;
     case TXN_REVOKE: line->deletes = DATA_DELETES_LEASED; return;
     case TXN_VERSION:
     case TXN_PRESENT:
     case TXN_VALUE:
+    case TXN_COMPARE:
+    case TXN_RANGE:
+    case TXN_NESTED:
+    case TXN_COMPACT:
+    case TXN_ADVANCE:
     case TXN_NOTHING:
     case TXN_GET:
     case TXN_GRANT:
@@ -125,7 +139,7 @@ static void command_note(struct data_directory *d, struct data_line *line, const
             write_note(d, line, &w, c->wall_ms);
         break;
     case COMMAND_TXN:
-        for (struct slice rest = c->steps; txn_step_next(&rest, &step);)
+        for (struct txn_walk walk = {.rest = {c->steps}}; txn_walk_next(&walk, &step);)
             step_note(d, line, &step, c->wall_ms);
         break;
     case COMMAND_EXPIRE_SESSIONS:

@@ -187,6 +187,11 @@ static int event_compare(struct comparison *c, const struct event_walk *w,
         key_differs(c, key,
                     "the event of version %" PRIu64 " is %s, but replaying the log gives %s",
                     version, event_kind(found), event_kind(built));
+    else if (found->step != built->step)
+        key_differs(c, key,
+                    "the event of version %" PRIu64
+                    " is of step %u, but replaying the log gives %u",
+                    version, found->step, built->step);
     else if (rows_differ(c, found->row, built->row, &how))
         key_differs(c, key, "the event of version %" PRIu64 ": %s", version, how.text);
     else if (rows_differ(c, found->former, built->former, &how))
