@@ -163,22 +163,17 @@ static void keep_only(struct range_selection *s, size_t count)
     }
 }
 
-static void sort_and_cut(struct range_selection *s)
-{
-    if (s->kept_count > 1)
-        qsort_r(s->kept, s->kept_count, sizeof(*s->kept), by_query, &s->query);
-    if (s->query.limit > 0)
-        keep_only(s, s->query.limit);
-}
-
-/* With a limit, at most twice that many rows are kept. */
+/* The rows are kept in a binary heap, so that the answer can be emitted in parts. With a limit, the
+ * heap is sorted and cut whenever it has twice that many rows; a sorted array is a heap too. */
 static int keep(struct range_selection *s, const struct row *row)
 {
     struct range_kept k = {*row, NULL};
     if (!range_needs_values(s))
         k.row.value = (struct slice){NULL, 0};
-    if (s->query.limit > 0 && s->kept_count / 2 >= s->query.limit)
-        sort_and_cut(s);
+    if (s->query.limit > 0 && s->kept_count / 2 >= s->query.limit) {
+        qsort_r(s->kept, s->kept_count, sizeof(*s->kept), by_query, &s->query);
+        keep_only(s, s->query.limit);
+    }
     if (s->kept_bytes + kept_bytes(&k.row) > s->bytes_max)
         return ERR_TOO_LARGE;
     if (s->kept_count == s->kept_space) {
@@ -186,7 +181,10 @@ static int keep(struct range_selection *s, const struct row *row)
         s->kept = mem_realloc(s->kept, s->kept_space * sizeof(*s->kept));
     }
     k.copy = row_copy(&k.row);
-    s->kept[s->kept_count++] = k;
+    size_t at = s->kept_count++;
+    for (; at > 0 && by_query(&k, &s->kept[(at - 1) / 2], &s->query) < 0; at = (at - 1) / 2)
+        s->kept[at] = s->kept[(at - 1) / 2];
+    s->kept[at] = k;
     s->kept_bytes += kept_bytes(&k.row);
     return 0;
 }
@@ -205,13 +203,32 @@ int range_add(void *selection, const struct row *row)
     return range_more(s) ? 0 : emit_row(s, *row);
 }
 
+/* Moves the first row of the heap to its end, and restores the heap before it. */
+static void extract_first(struct range_selection *s)
+{
+    struct range_kept *heap = s->kept;
+    size_t count = s->kept_count - 1, at = 0;
+    const struct range_kept moved = heap[count];
+    heap[count] = heap[0];
+    for (size_t child = 1; child < count; at = child, child = 2 * at + 1) {
+        child += child + 1 < count && by_query(&heap[child + 1], &heap[child], &s->query) < 0;
+        if (by_query(&heap[child], &moved, &s->query) >= 0)
+            break;
+        heap[at] = heap[child];
+    }
+    heap[at] = moved;
+}
+
 int range_finish(struct range_selection *s)
 {
     int code = 0;
-    sort_and_cut(s);
-    for (size_t i = 0; i < s->kept_count && code == 0; i++)
-        code = emit_row(s, s->kept[i].row);
-    keep_only(s, 0);
+    while (code == 0 && s->kept_count > 0 &&
+           (s->query.limit == 0 || s->finished < s->query.limit)) {
+        extract_first(s);
+        s->finished++;
+        code = emit_row(s, s->kept[s->kept_count - 1].row);
+        keep_only(s, s->kept_count - 1);
+    }
     return code;
 }
 

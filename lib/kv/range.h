@@ -62,6 +62,7 @@ struct range_selection {
     struct range_kept *kept;
     size_t kept_count, kept_space;
     uint64_t kept_bytes, bytes_max;
+    uint64_t finished; /* the rows that range_finish has emitted */
 };
 
 /* `bytes_max` limits the memory that sorting takes. */
@@ -72,7 +73,9 @@ bool range_needs_values(const struct range_selection *s);
 /* Takes the next row; `selection` is a struct range_selection. It emits the row at once if the answer
  * is in ascending order of keys. Returns 0, ERR_TOO_LARGE, or the error of `emit`. */
 int range_add(void *selection, const struct row *row);
-int range_finish(struct range_selection *s);      /* emits the rows that were kept for sorting */
+/* Emits the rows that were kept for sorting. If `emit` returns nonzero, that row counts as emitted, and
+ * another call continues after it. */
+int range_finish(struct range_selection *s);
 bool range_more(const struct range_selection *s); /* the limit has cut the answer */
 void range_release(struct range_selection *s);
 
