@@ -49,8 +49,9 @@ static void apply_lone(struct draft *d, struct entry *e, const struct command *c
 
 /* ---- sessions ---- */
 
-static void remember(struct draft *d, const struct command *c, struct live_session *known,
-                     uint64_t fingerprint, const struct apply_result *result)
+static void remember(struct draft *d, const struct command *c, struct slice session,
+                     struct live_session *known, uint64_t fingerprint,
+                     const struct apply_result *result)
 {
     struct session next = {
         .seq = c->seq,
@@ -62,7 +63,7 @@ static void remember(struct draft *d, const struct command *c, struct live_sessi
         .used_ms = d->now_ms,
         .used_index = result->index,
     };
-    memcpy(next.client, c->client.data, c->client.len);
+    memcpy(next.client, session.data, session.len);
     memcpy(next.batch_existed, result->batch_existed, sizeof(next.batch_existed));
     sessions_put(&d->state->sessions, state_active(d->state), known, &next);
 }
@@ -99,9 +100,15 @@ static void apply_write(struct draft *d, struct entry *e, const struct command *
 {
     struct live_session *known = NULL;
     uint64_t fingerprint = 0;
-    if (c->client.len > 0) {
+    char space[COMMAND_CLIENT_BYTES + 1];
+    const struct slice session = command_session(c, space);
+    /* A write that is not allowed gets no stored result, and leaves none. */
+    result->status = auth_admit(d, c);
+    if (result->status != 0 || d->code != 0)
+        return;
+    if (session.len > 0) {
         fingerprint = command_fingerprint(c);
-        known = sessions_find(&d->state->sessions, c->client);
+        known = sessions_find(&d->state->sessions, session);
         int verdict = judge(d, c, known, fingerprint);
         if (verdict == SESSION_REPLAY)
             replay(d, known, result);
@@ -116,8 +123,8 @@ static void apply_write(struct draft *d, struct entry *e, const struct command *
         batch_apply(d, c, result);
     else
         apply_lone(d, e, c, result);
-    if (d->code == 0 && c->client.len > 0)
-        remember(d, c, known, fingerprint, result);
+    if (d->code == 0 && session.len > 0)
+        remember(d, c, session, known, fingerprint, result);
 }
 
 /* ---- commands ---- */

@@ -13,7 +13,7 @@
  *     tick       = keep_ms u64, keep_bytes u64
  *     upgrade    = nothing
  *
- * The format is 1, or 2 if `since u64` follows at the very end.
+ * The format is 1, plus 1 if `since u64` follows, plus 2 if `user u64, credential u64` follow after that.
  *
  * Integers are little endian. Every command has exactly one encoding, so two commands are equal
  * if and only if their bytes are.
@@ -29,7 +29,9 @@
 
 enum {
     COMMAND_FORMAT = 1,
-    COMMAND_FORMAT_SINCE = 2,
+    WITH_SINCE = 1,
+    WITH_IDENTITY = 2,
+    IDENTITY_BYTES = 8 + 8,
     COMMON_BYTES = 1 + 1 + 8 + 8,
     WRITE_BYTES = 1 + 1 + 2 + 4,
     BATCH_BYTES = 1 + 2,
@@ -50,7 +52,8 @@ _Static_assert(COMMON_BYTES + BATCH_BYTES + 8 + COMMAND_CLIENT_BYTES +
                        LIMIT_BATCH_WRITES * BATCHED_BYTES + LIMIT_BATCH_BYTES <=
                    LIMIT_ENTRY_BYTES,
                "a batch fits into an entry");
-_Static_assert(COMMON_BYTES + TXN_BYTES + 3 * 8 + COMMAND_CLIENT_BYTES + TXN_BYTES_MAX <=
+_Static_assert(COMMON_BYTES + TXN_BYTES + 3 * 8 + IDENTITY_BYTES + COMMAND_CLIENT_BYTES +
+                       TXN_BYTES_MAX <=
                    LIMIT_ENTRY_BYTES,
                "a transaction fits into an entry");
 
@@ -154,6 +157,10 @@ const char *command_flaw(const struct command *c)
 {
     if (c->has_since && c->seq != 1)
         return "only the first write of a session has a starting version";
+    if (c->who.user == 0
+            ? c->who.credential != 0
+            : c->op == COMMAND_EXPIRE_SESSIONS || c->op == COMMAND_UPGRADE || c->op == COMMAND_TICK)
+        return "only the write of a user has an identity";
     switch (c->op) {
     case COMMAND_UPGRADE:
     case COMMAND_TICK: return NULL;
@@ -174,7 +181,8 @@ const char *command_flaw(const struct command *c)
 
 size_t command_encoded_bytes(const struct command *c)
 {
-    size_t bytes = COMMON_BYTES + (c->has_since ? sizeof(c->since) : 0);
+    size_t bytes =
+        COMMON_BYTES + (c->has_since ? sizeof(c->since) : 0) + (c->who.user ? IDENTITY_BYTES : 0);
     if (c->op == COMMAND_UPGRADE || c->op == COMMAND_TICK)
         return bytes + (c->op == COMMAND_TICK ? TICK_BYTES : 0);
     if (c->op == COMMAND_EXPIRE_SESSIONS) {
@@ -258,7 +266,8 @@ void command_encode(const struct command *c, uint8_t *out)
 {
     ASSERT(command_flaw(c) == NULL);
     uint8_t *const begin = out;
-    *out++ = c->has_since ? COMMAND_FORMAT_SINCE : COMMAND_FORMAT;
+    *out++ = (uint8_t)(COMMAND_FORMAT + (c->has_since ? WITH_SINCE : 0) +
+                       (c->who.user ? WITH_IDENTITY : 0));
     *out++ = (uint8_t)c->op;
     out = put_u64(out, c->wall_ms);
     out = put_u64(out, c->cluster_time_ms);
@@ -273,6 +282,8 @@ void command_encode(const struct command *c, uint8_t *out)
     }
     if (c->has_since)
         out = put_u64(out, c->since);
+    if (c->who.user)
+        out = put_u64(put_u64(out, c->who.user), c->who.credential);
     ASSERT((size_t)(out - begin) == command_encoded_bytes(c));
 }
 
@@ -360,7 +371,12 @@ static void decode_fields(struct reader *r, struct command *c)
 {
     /* Do not clear the whole struct: `expire` takes a kilobyte and writes do not use it. */
     memset(c, 0, offsetof(struct command, expire));
-    c->has_since = reader_u8(r) == COMMAND_FORMAT_SINCE;
+    unsigned with = reader_u8(r) - (unsigned)COMMAND_FORMAT;
+    if ((with & WITH_IDENTITY) && r->left >= IDENTITY_BYTES) {
+        r->left -= IDENTITY_BYTES;
+        c->who = (struct identity){le64dec(r->at + r->left), le64dec(r->at + r->left + 8)};
+    }
+    c->has_since = with & WITH_SINCE;
     if (c->has_since && r->left >= sizeof(c->since)) {
         r->left -= sizeof(c->since);
         c->since = le64dec(r->at + r->left);
@@ -386,11 +402,12 @@ int command_decode(struct slice in, struct command *c, struct err *err)
     struct reader r = reader_of(in);
     uint8_t format = in.len > 0 ? in.data[0] : 0;
     decode_fields(&r, c);
-    if (format != COMMAND_FORMAT && format != COMMAND_FORMAT_SINCE)
+    if (format < COMMAND_FORMAT || format > COMMAND_FORMAT + WITH_SINCE + WITH_IDENTITY)
         return err_set(err, ERR_CORRUPT, "command: unknown format %u", format);
     if (r.failed)
         return err_set(err, ERR_CORRUPT, "command: truncated at %zu bytes", in.len);
-    const char *flaw = command_flaw(c);
+    bool unnamed = ((format - COMMAND_FORMAT) & WITH_IDENTITY) && c->who.user == 0;
+    const char *flaw = unnamed ? "its identity has no user" : command_flaw(c);
     if (flaw)
         return err_set(err, ERR_CORRUPT, "command: %s", flaw);
     if (r.left > 0)

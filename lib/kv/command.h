@@ -56,6 +56,13 @@ enum command_condition {
 
 enum { COMMAND_CLIENT_BYTES = 64, COMMAND_EXPIRE_MAX = 64 };
 
+/* Who has sent a request; see auth.h. */
+struct identity {
+    uint64_t user; /* 0: anonymous */
+    uint64_t
+        credential; /* the token or the version of the password that proves it; 0: a certificate */
+};
+
 /* One put or delete in a batch. */
 struct command_write {
     enum command_op op; /* COMMAND_PUT or COMMAND_DELETE */
@@ -74,6 +81,7 @@ struct command {
      * session is opened if one that was used after that version has been forgotten. */
     bool has_since;
     kv_version since;
+    struct identity who; /* format 3: the sender of a client's write */
     struct slice key;
     struct slice value; /* COMMAND_PUT */
     enum command_condition condition;
@@ -136,6 +144,10 @@ enum command_need command_need(const struct command *c);
 /* Returns a hash that identifies a request, for exactly-once retries. It covers the operation,
  * key, value and condition, or all writes or steps, but not the times, the session or the queue. */
 uint64_t command_fingerprint(const struct command *c);
+
+/* Returns the name under which the command's session is stored, which is empty if it has none. Each user
+ * has names of their own, so that nobody can obtain or disturb the results of another. */
+struct slice command_session(const struct command *c, char space[COMMAND_CLIENT_BYTES + 1]);
 
 /* Returns true if `id` is valid for `client` and `expire`: 1 to 64 printable ASCII characters.
  * Callers must check every id that they receive from outside. */

@@ -1,5 +1,7 @@
 /* What can be said about a command without applying it. */
 #include <bsd/sys/endian.h>
+#include <inttypes.h>
+#include <stdio.h>
 
 #include "lib/base/hash.h"
 #include "lib/kv/txn_internal.h"
@@ -22,6 +24,8 @@ void command_changes(const struct entry *e, command_change_visitor *visit, void 
             visit(argument, &(struct command_change){COMMAND_CHANGES_KEY, w.key});
         break;
     case COMMAND_TXN:
+        if (auth_command_changes_rights(&c)) /* a read must see this before it is answered */
+            visit(argument, &any);
         for (struct txn_walk walk = {.rest = {c.steps}}; txn_walk_next(&walk, &step);) {
             if (txn_step_writes_key(&step))
                 visit(argument, &(struct command_change){COMMAND_CHANGES_KEY, step.key});
@@ -54,6 +58,16 @@ enum command_need command_need(const struct command *c)
             return COMMAND_ADDS;
     }
     return COMMAND_FREES;
+}
+
+struct slice command_session(const struct command *c, char space[COMMAND_CLIENT_BYTES + 1])
+{
+    char hash[HEX128_BYTES];
+    if (c->client.len == 0 || c->who.user <= AUTH_MEMBER)
+        return c->client;
+    snprintf(space, COMMAND_CLIENT_BYTES + 1, "%" PRIu64 ":%s", c->who.user,
+             hex128(digest_bytes(c->client.data, c->client.len, 0), hash));
+    return slice_str(space);
 }
 
 /* Fingerprints are stored in sessions, on disk and in snapshots, so the value for a given

@@ -47,6 +47,7 @@ struct draft *draft_begin(struct state *s, kv_version version, struct err *err)
     d->version = version;
     d->now_ms = s->cluster_time_ms;
     d->wall_ms = 0;
+    d->who = (struct identity){0};
     d->code = 0;
     d->err = err;
     return d;
@@ -229,6 +230,8 @@ static void write_table(struct draft *d, enum table table)
             w->hash = hash_index_hash(overlay, w->row.key);
             w->newest = overlay_find(overlay, w->row.key, w->hash);
             draft_write_through(d, w);
+            if (table == TABLE_SYSTEM && w->row.key.data[0] == SYSTEM_AUTH)
+                state_auth_write(d->state, w);
         }
     }
 }
@@ -249,7 +252,7 @@ void draft_commit(struct draft *d)
 
 /* ---- system rows ---- */
 
-static struct slice with_tail(struct system_bytes *b, struct slice tail)
+struct slice system_append(struct system_bytes *b, struct slice tail)
 {
     ASSERT(b->len + tail.len <= sizeof(b->data));
     if (tail.len > 0)
@@ -264,7 +267,7 @@ struct slice system_name(struct system_bytes *b, enum system_kind kind, uint64_t
     b->data[0] = (uint8_t)kind;
     be64enc(b->data + 1, number);
     b->len = kind == SYSTEM_QUEUE ? 1 : 1 + sizeof(number);
-    return with_tail(b, tail);
+    return system_append(b, tail);
 }
 
 void system_put(struct draft *d, struct slice name, const uint64_t *numbers, size_t count,
@@ -274,7 +277,7 @@ void system_put(struct draft *d, struct slice name, const uint64_t *numbers, siz
     for (size_t i = 0; i < count; i++)
         le64enc(value.data + i * sizeof(*numbers), numbers[i]);
     value.len = count * sizeof(*numbers);
-    draft_put(d, TABLE_SYSTEM, name, with_tail(&value, tail), 0);
+    draft_put(d, TABLE_SYSTEM, name, system_append(&value, tail), 0);
 }
 
 void system_broken(struct draft *d, const char *what)

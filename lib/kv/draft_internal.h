@@ -8,18 +8,19 @@
  * The system table has these rows. Numbers in keys are big endian, so that they sort.
  *
  *   key                     value
- *   'l' lease               deadline, TTL, flags
+ *   'l' lease               deadline, TTL, flags, owner
  *   'k' lease key           (empty) the key was attached to the lease; see lease.c
  *   'w' waiter              deadline, previous waiter, next waiter, key
  *   'q' key                 first waiter, last waiter, length
  *   'd' deadline 'l'|'w' id (empty) the leases and waiters in the order of their deadlines
+ *   'a' ...                 users, roles and tokens; see auth_internal.h
  *   'g' version             the cluster time and history_bytes at the end of a group of events
  */
 #ifndef RAFTKV_KV_DRAFT_INTERNAL_H
 #define RAFTKV_KV_DRAFT_INTERNAL_H
 
+#include "lib/kv/auth.h"
 #include "lib/kv/memtable_internal.h"
-#include "lib/kv/range.h"
 
 enum system_kind {
     SYSTEM_LEASE = 'l',
@@ -28,6 +29,7 @@ enum system_kind {
     SYSTEM_QUEUE = 'q',
     SYSTEM_DEADLINE = 'd',
     SYSTEM_GROUP = 'g',
+    SYSTEM_AUTH = 'a',
 };
 
 struct draft_row;
@@ -37,6 +39,7 @@ struct draft {
     struct state *state;
     kv_version version; /* that of the entry */
     uint64_t now_ms, wall_ms;
+    struct identity who; /* the sender of the write */
     struct state_header header;
     uint64_t turn; /* as in apply_result */
     uint64_t event_bytes;
@@ -104,6 +107,7 @@ struct system_bytes {
 /* Sets `b` to the kind, the number (except for a queue) and the tail, and returns it as a slice. */
 struct slice system_name(struct system_bytes *b, enum system_kind kind, uint64_t number,
                          struct slice tail);
+struct slice system_append(struct system_bytes *b, struct slice tail); /* returns all of `b` */
 /* A value is `count` numbers and a tail. Reading returns false if the row is absent. */
 void system_put(struct draft *d, struct slice name, const uint64_t *numbers, size_t count,
                 struct slice tail);
@@ -126,9 +130,21 @@ void deadlines_expire(struct draft *d); /* the work of a tick */
 int lease_grant(struct draft *d, uint64_t ttl_ms, struct slice owner, uint64_t *id);
 int lease_renew(struct draft *d, uint64_t id, uint64_t *ttl_ms);
 int lease_revoke(struct draft *d, uint64_t id, uint64_t *deleted, bool *more);
+/* Returns false if there is no such lease. `*owner` is a user, or 0. */
+bool lease_owner(struct draft *d, uint64_t id, uint64_t *owner);
+/* Finds the lease's first key that is not below `from`, and returns false if there is none. */
+bool lease_first_key(struct draft *d, uint64_t id, struct slice from, struct system_bytes *key);
 bool lease_is_live(struct draft *d, uint64_t id);
 int lease_attach(struct draft *d, uint64_t id, struct slice key);
 void lease_detach(struct draft *d, uint64_t id, struct slice key);
+
+/* ---- auth_state.c, auth_run.c ---- */
+
+const struct auth *draft_auth(struct draft *d); /* as of the state before the entry */
+/* Returns 0 if the sender may make this write, and otherwise the status that refuses it. */
+int auth_admit(struct draft *d, const struct command *c);
+uint64_t auth_lease_owner(struct draft *d); /* for a lease that the sender is granted */
+enum auth_refusal auth_run(struct draft *d, const struct auth_change *c); /* returns 0 on success */
 
 /* ---- lock.c ---- */
 

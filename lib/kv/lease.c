@@ -11,7 +11,7 @@
 #include "lib/kv/state_internal.h"
 #include "lib/kv/wire_internal.h"
 
-enum { LEASE_DEADLINE, LEASE_TTL, LEASE_FLAGS, LEASE_NUMBERS };
+enum { LEASE_DEADLINE, LEASE_TTL, LEASE_FLAGS, LEASE_OWNER, LEASE_NUMBERS };
 enum {
     LEASE_OWN = 1 << 0, /* it was made for its only key, and ends with it */
     /* It has ended, but had too many keys for one entry. Ticks delete the rest. */
@@ -93,7 +93,7 @@ static void store(struct draft *d, uint64_t id, uint64_t lease[LEASE_NUMBERS], u
 int lease_grant(struct draft *d, uint64_t ttl_ms, struct slice owner, uint64_t *id)
 {
     struct state_header *h = &d->header;
-    uint64_t lease[LEASE_NUMBERS] = {0, ttl_ms, owner.len > 0 ? LEASE_OWN : 0};
+    uint64_t lease[LEASE_NUMBERS] = {0, ttl_ms, owner.len > 0 ? LEASE_OWN : 0, auth_lease_owner(d)};
     struct system_bytes name;
     uint64_t taken[LEASE_NUMBERS];
     if (*id != 0 && load(d, *id, taken))
@@ -124,6 +124,14 @@ bool lease_is_live(struct draft *d, uint64_t id)
 {
     uint64_t lease[LEASE_NUMBERS];
     return load_live(d, id, lease);
+}
+
+bool lease_owner(struct draft *d, uint64_t id, uint64_t *owner)
+{
+    uint64_t lease[LEASE_NUMBERS];
+    bool live = load_live(d, id, lease);
+    *owner = lease[LEASE_OWNER];
+    return live;
 }
 
 int lease_attach(struct draft *d, uint64_t id, struct slice key)
@@ -175,6 +183,26 @@ static struct slice hinted_key(struct draft *d, uint64_t id, const struct row *h
 {
     struct slice key = slice_of(hint->key.data + NAME_BYTES, hint->key.len - NAME_BYTES);
     return key.len > 0 && draft_get(d, TABLE_KEYS, key, ROW_BARE).lease == id ? key : nothing;
+}
+
+bool lease_first_key(struct draft *d, uint64_t id, struct slice from, struct system_bytes *key)
+{
+    struct system_bytes prefix, start, last = {0};
+    struct state_scan scan = {.prefix = system_name(&prefix, SYSTEM_LEASE_KEY, id, nothing),
+                              .start = system_name(&start, SYSTEM_LEASE_KEY, id, from),
+                              .limit = 1};
+    bool more = true;
+    for (key->len = 0; key->len == 0 && more; scan.limit += scan.limit < 1024 ? scan.limit : 0) {
+        struct row_list list = draft_scan(d, TABLE_SYSTEM, ROW_BARE, &scan);
+        for (uint32_t i = 0; i < list.count && key->len == 0; i++)
+            system_append(key, hinted_key(d, id, &list.rows[i]));
+        last.len = 0;
+        if (list.count > 0)
+            scan.after = system_append(&last, list.rows[list.count - 1].key);
+        more = list.more;
+        row_list_release(&list);
+    }
+    return key->len > 0;
 }
 
 /* Deletes the listed keys, and the lease too unless it has more. Returns the number of keys. */

@@ -57,6 +57,7 @@ static void load(struct state *s, const struct state_image *image)
     s->applied_term = image->applied_term;
     s->cluster_time_ms = image->cluster_time_ms;
     s->header = image->header;
+    s->auth.loaded = false;
     s->membership = shared_membership_new(&image->membership);
     s->flushed = image->applied;
     s->frozen = 0;
@@ -98,6 +99,8 @@ struct state *state_new(const struct state_options *options, const struct state_
     s->options = *options;
     s->base = base;
     draft_init(&s->draft, s);
+    s->auth.copy = auth_new();
+    buf_init(&s->auth.changes, STATE_AUTH_BYTES_MAX);
     load(s, image);
     return s;
 }
@@ -108,6 +111,8 @@ void state_free(struct state *s)
         return;
     unload(s);
     draft_release(&s->draft);
+    auth_free(s->auth.copy);
+    buf_release(&s->auth.changes);
     mem_free(s);
 }
 

@@ -179,8 +179,8 @@ extern const struct state_options state_options_default;
 struct apply_result {
     raft_index index;
     /* 0, ERR_PRECONDITION_FAILED, ERR_SEQ_OLD, ERR_SEQ_REUSED, ERR_SESSION_UNKNOWN, a status
-     * of a transaction (txn.h), ERR_AGAIN (QUEUE_WAIT), ERR_UPGRADE_PENDING, or an error from the
-     * base. */
+     * of a transaction (txn.h), ERR_AGAIN (QUEUE_WAIT), ERR_UPGRADE_PENDING,
+     * ERR_UNAUTHENTICATED, ERR_FORBIDDEN, or an error from the base. */
     int status;
     bool replayed; /* this is the stored answer to an earlier attempt */
     bool existed;  /* delete: the key existed; transaction: the conditions held */

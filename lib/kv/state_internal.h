@@ -6,6 +6,7 @@
  *   txn_run.c  transactions, which work on a draft (draft.c); txn_condition.c has what they
  *              read, and txn_result.c rebuilds their results with the help of txn_view.c
  *   lease.c    leases, and the deadlines that they share with the waiters of lock.c
+ *   auth*.c    users, roles and tokens, and the check of each write
  *   trim.c     the groups in which the history is trimmed
  *   row.c      one key, now or in the past; scan.c reads ranges, and events.c the history
  */
@@ -43,6 +44,12 @@ struct state {
     struct memtable *retired;          /* a flushed memtable that each apply shrinks; may be NULL */
     struct hash_index overlay[TABLES]; /* the newest row of each key in the memtables */
     struct session_table sessions;
+    struct {
+        struct auth *copy;
+        bool loaded;
+        bool followed;      /* state_auth_changes has been called */
+        struct buf changes; /* the rows that it will return next */
+    } auth;
     struct draft draft; /* the changes of the entry that is being applied */
 
     bool viewed;             /* the present operation has called the base's `view` */
@@ -71,6 +78,11 @@ int apply_entry(struct state *s, struct entry *e, struct apply_result *result, s
 void batch_apply(struct draft *d, const struct command *c, struct apply_result *result);
 /* Puts the changes of a transaction into the draft. */
 void txn_apply(struct draft *d, const struct command *c, struct apply_result *result);
+
+/* ---- auth_state.c ---- */
+
+#define STATE_AUTH_BYTES_MAX (SIZE_MAX / 2)
+void state_auth_write(struct state *s, const struct memwrite *w); /* a row has been committed */
 
 /* ---- row.c ---- */
 

@@ -39,6 +39,7 @@ const struct txn_traits txn_traits[TXN_KINDS] = {
     [TXN_REVOKE] = {ALONE | HAS_LEASE},
     [TXN_COMPACT] = {ALONE | HAS_NUMBER},
     [TXN_ADVANCE] = {ALONE | HAS_NUMBER},
+    [TXN_AUTH] = {ALONE | HAS_VALUE},
 };
 
 const char *const txn_part_names[TXN_PARTS] = {"fence", "if", "then", "else"};
@@ -178,6 +179,8 @@ static uint32_t rows_of(const struct txn_step *s)
     enum { LEASE_ROWS = 3 };
     bool leased = s->lease != 0 || s->ttl_ms != 0 || (s->flags & TXN_KEEP_LEASE);
     uint32_t rows = (uint32_t)(leased * LEASE_ROWS + txn_step_writes_key(s));
+    if (s->kind == TXN_AUTH)
+        return AUTH_ROLE_RIGHTS_MAX;
     if (s->kind == TXN_REVOKE)
         return rows + TXN_RANGE_ROWS / 2;
     if (txn_step_deletes_range(s))

@@ -54,6 +54,7 @@ enum txn_kind {
     /* number: this entry gets that version, unless its own is higher, and the history begins there.
      * It is refused if a key exists, or if one has ever been written in format 3. */
     TXN_ADVANCE,
+    TXN_AUTH, /* see auth_change_append; it cannot have fences either */
     TXN_KINDS
 };
 
@@ -133,7 +134,8 @@ struct txn_step txn_step_at(struct slice steps, uint32_t position, char name[TXN
  * filters are; their values count unless it does not need them. A row also costs its key, and counts
  * as a row, if its span has an `end`. The first row that costs any bytes always fits.
  *
- * The apply_result of a transaction has one of these statuses, besides those of sessions:
+ * The apply_result of a transaction has one of these statuses, besides those of sessions and
+ * of the checks in auth.h:
  *
  *   0                        `existed` says whether the conditions held. There is one result for
  *                            each operation of the branch that ran. That of a TXN_NESTED is

@@ -25,7 +25,7 @@ struct part_check {
     enum txn_part part;
     uint16_t position; /* of its present step */
     uint16_t steps;    /* at all levels */
-    bool alone;
+    bool alone, fenced;
     struct err *err;
 
     /* The steps that write one key fill `writes` from the front, and TXN_CLEAR from the back. */
@@ -60,6 +60,7 @@ static bool has_foreign_field(const struct txn_step *s)
 static const char *step_flaw(const struct txn_step *s)
 {
     unsigned has = txn_traits[s->kind].has;
+    struct auth_change change;
     if (!(has & CONDITION) != (s->part >= TXN_THEN))
         return has & CONDITION ? "an operation is expected" : "a condition is expected";
     if ((has & NEEDS_KEY) && s->key.len == 0)
@@ -80,6 +81,8 @@ static const char *step_flaw(const struct txn_step *s)
         return "the options of the range are malformed";
     if (s->kind == TXN_ADVANCE && s->number > ADVANCE_MAX)
         return "the version must be at most 2^52";
+    if (s->kind == TXN_AUTH && !auth_change_decode(s->value, &change))
+        return "the change to users or roles is malformed";
     return NULL;
 }
 
@@ -97,6 +100,9 @@ static int check_step(struct part_check *c, const struct txn_step *s, uint16_t s
         flaw = "only an empty else branch may be marked as empty";
     if (!flaw && depth > 0 && (s->part == TXN_FENCE || (has & ALONE)))
         flaw = "a step of this kind cannot be nested";
+    if (!flaw && s->kind == TXN_AUTH && c->fenced)
+        flaw = "a change to users or roles cannot have fences";
+    c->fenced |= s->part == TXN_FENCE;
     if (flaw)
         return refuse(c, ERR_BAD_REQUEST, flaw);
     if (c->steps++ == most)
@@ -219,7 +225,7 @@ int txn_check(struct slice steps, struct err *err)
 {
     struct part_check c; /* its arrays are large, and are filled as needed */
     uint32_t counts[TXN_PARTS];
-    c.alone = false;
+    c.alone = c.fenced = false;
     c.err = err;
     if (steps.len > TXN_BYTES_MAX)
         return err_set(err, ERR_TOO_LARGE, "the transaction has more than %d bytes", TXN_BYTES_MAX);

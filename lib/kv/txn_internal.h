@@ -2,6 +2,7 @@
 #ifndef RAFTKV_KV_TXN_INTERNAL_H
 #define RAFTKV_KV_TXN_INTERNAL_H
 
+#include "lib/kv/auth.h"
 #include "lib/kv/txn.h"
 
 enum { TXN_RANGE_ROWS = 10000, TXN_NUMBER_BYTES = 24 /* an int64_t as text */ };
@@ -42,6 +43,11 @@ static inline bool txn_step_deletes_range(const struct txn_step *s)
 bool txn_range_valid(struct slice options); /* the value of a TXN_RANGE */
 uint32_t txn_rows(struct slice steps);      /* for command_weight; the steps need not be checked */
 bool txn_is_lock(struct slice steps); /* they have the form that enum command_queue requires */
+
+/* ---- auth_change.c ---- */
+
+/* Decodes the value of a TXN_AUTH, and returns whether it is a valid change. */
+bool auth_change_decode(struct slice value, struct auth_change *c);
 
 /* ---- txn_condition.c; these ignore the draft's own writes, and `at` 0 is the present ---- */
 
@@ -93,6 +99,7 @@ struct slice txn_number_text(uint64_t number, char out[TXN_NUMBER_BYTES]);
  * varints:
  *
  *   refusal by a step     its position
+ *   refused TXN_AUTH      the reason
  *   failed condition      for each fence and condition: the version found * 2 + whether it held
  *   grant                 the lease; the same for a put that has a TTL or keeps its lease
  *   clear                 the number of keys

@@ -166,7 +166,8 @@ static void from_numbers(struct builder *b, const struct txn_step *s)
     case TXN_GET:
     case TXN_RANGE:
     case TXN_COMPACT:
-    case TXN_ADVANCE: break;
+    case TXN_ADVANCE:
+    case TXN_AUTH: break;
     case TXN_PUT: r->row.lease = txn_put_learns_lease(s) ? next_number(numbers) : s->lease; break;
     case TXN_DELETE: r->flag = next_number(numbers) != 0; break;
     case TXN_ADD:

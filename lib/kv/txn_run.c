@@ -46,7 +46,7 @@ static int run_range(struct run *r, const struct txn_step *s)
     return status != 0 || q.at > 0 ? status : draft_visit_puts(d, q.span, charge_row, &c);
 }
 
-/* ---- operations ---- */
+/* ---- writes ---- */
 
 static bool is_space(uint8_t c)
 {
@@ -227,6 +227,15 @@ static int run_advance(struct draft *d, kv_version version)
 
 /* ---- operations ---- */
 
+static int run_auth(struct run *r, const struct txn_step *s)
+{
+    struct auth_change change;
+    auth_change_decode(s->value, &change);
+    enum auth_refusal refusal = auth_run(r->draft, &change);
+    txn_numbers_add(&r->numbers, refusal);
+    return refusal != 0 ? ERR_PRECONDITION_FAILED : 0;
+}
+
 static int run_branch(struct run *r, struct slice steps, bool held, bool outermost);
 
 static int run_nested(struct run *r, struct slice steps)
@@ -253,6 +262,7 @@ static int run_operation(struct run *r, const struct txn_step *s)
     case TXN_ADD: return run_add(r, s);
     case TXN_RANGE: return run_range(r, s);
     case TXN_NESTED: return run_nested(r, s->value);
+    case TXN_AUTH: return run_auth(r, s);
     case TXN_COMPACT: return run_compact(d, s->number);
     case TXN_ADVANCE: return run_advance(d, s->number);
     case TXN_DELETE_RANGE: run_delete_range(r, s); return 0;

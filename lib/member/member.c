@@ -140,6 +140,7 @@ struct member *member_new(struct loop *loop, const struct member_options *option
     me->options = *options;
     me->loop = loop;
     me->site = (struct api_site){.name = options->name, .term = "0", .applied = site_applied};
+    me->auth = auth_new();
     me->started_us = clock_now_us();
     me->disk_free = UINT64_MAX;
     me->tick = loop_timer_new(loop, tick_due, me);
@@ -220,6 +221,7 @@ void member_free(struct member *me)
     loop_timer_free(me->tick);
     loop_timer_free(me->second);
     faults_free(me->faults);
+    auth_free(me->auth);
     mem_free(me);
 }
 
@@ -248,6 +250,11 @@ raft_id member_id(const struct member *me)
 struct api_site *member_site(struct member *me)
 {
     return &me->site;
+}
+
+const struct auth *member_auth(const struct member *me)
+{
+    return me->auth;
 }
 
 struct replica *member_replica(const struct member *me)

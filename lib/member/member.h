@@ -61,6 +61,8 @@ struct member_clients {
     void (*applying)(void *self, struct entry *const *entries, size_t count);
     /* Reports entries that the state machine has applied, after the replica has seen them. */
     void (*applied)(void *self, const struct replica_applied_entry *results, size_t count);
+    /* Somebody may have lost a right. It precedes everything that follows from later entries. */
+    void (*rights_changed)(void *self);
     /* The state machine restarts from the state at `index`, at startup or after a snapshot. */
     void (*state_replaced)(void *self, raft_index index);
     /* Takes back a call that must be forwarded to a new leader. */
@@ -117,6 +119,8 @@ const struct member_options *member_options(const struct member *me);
 raft_id member_id(const struct member *me);
 struct api_site *member_site(struct member *me);
 struct replica *member_replica(const struct member *me); /* NULL while there is no cluster */
+/* The users and roles as of the applied index. They remain while the node stops. */
+const struct auth *member_auth(const struct member *me);
 struct machine *member_machine(const struct member *me);
 struct disk *member_disk(const struct member *me);
 /* NULL unless faults are enabled */

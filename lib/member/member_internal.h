@@ -107,6 +107,7 @@ struct member {
     struct disk *disk;
     struct machine *machine;
     struct replica *replica; /* NULL until there is a cluster */
+    struct auth *auth;       /* as of the last entry that the state machine has reported */
     struct snapshots *snapshots;
     struct forming *forming;
     struct joining joining;

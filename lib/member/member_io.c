@@ -39,6 +39,8 @@ static void applied(struct work *w)
     struct machine_apply *a = (struct machine_apply *)w;
     struct member *me = a->owner;
     hist_record(&me->stats.apply, a->took_us);
+    if (auth_update(me->auth, slice_of(a->auth.data, a->auth.len)))
+        me->clients.rights_changed(me->clients.self);
     if (me->replica) {
         uint64_t now_us = clock_now_us();
         replica_overlay(me->replica, a->overlay_bytes, now_us);

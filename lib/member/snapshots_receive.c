@@ -372,6 +372,8 @@ static void opened(void *argument)
     log_info("snapshot installed", "index=%llu term=%llu kept_tail=%s",
              (unsigned long long)s->install.cut.index, (unsigned long long)s->install.cut.term,
              s->install.kept_tail ? "yes" : "no");
+    machine_start_auth(me->machine, me->auth);
+    me->clients.rights_changed(me->clients.self);
     me->clients.state_replaced(me->clients.self, s->install.cut.index);
     if (me->replica) {
         replica_header_changed(me->replica, machine_start_header(me->machine));

@@ -133,6 +133,7 @@ void member_enter_cluster(struct member *me, struct digest cluster_id,
         .applied = machine_start_applied(me->machine),
         .cluster_time_ms = machine_start_cluster_time_ms(me->machine),
         .header = *machine_start_header(me->machine),
+        .auth = me->auth,
     };
     struct err err = {0};
     if (first) {
@@ -187,6 +188,7 @@ static int start_member(struct member *me, const struct log_store_state *s, stru
         .applied = machine_start_applied(me->machine),
         .cluster_time_ms = machine_start_cluster_time_ms(me->machine),
         .header = *machine_start_header(me->machine),
+        .auth = me->auth,
     };
     int code = check_stores(me, s, err);
     if (code == 0)
@@ -289,6 +291,8 @@ int member_open(struct member *me, struct err *err)
 {
     int code = done_queue_new(me->loop, &me->done, err);
     code = code ? code : start_stores(me, &me->stored, err);
+    if (code == 0)
+        machine_start_auth(me->machine, me->auth);
     code = code ? code : start_transport(me, err);
     return code ? code : snapshots_start(me, err);
 }

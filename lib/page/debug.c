@@ -54,6 +54,7 @@ static struct summary txn_summary(const struct command *c)
         [TXN_CLEAR] = "delete",
         [TXN_COMPACT] = "compact",
         [TXN_ADVANCE] = "advance",
+        [TXN_AUTH] = "auth",
         [TXN_GRANT] = "grant",
         [TXN_RENEW] = "renew",
         [TXN_REVOKE] = "revoke",

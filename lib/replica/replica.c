@@ -484,6 +484,7 @@ int replica_new(const struct replica_options *options, const struct replica_io *
     replica->handed = replica->applied = replica->checkpointed = start->applied;
     replica->cluster_time_ms = replica->cluster_base_ms = start->cluster_time_ms;
     replica->header = start->header;
+    replica->auth = start->auth;
     replica->cluster_base_us = start->now_us;
     log_cache_init(&replica->cache, start->last_index + 1);
     log_marks_init(&replica->marks, start->marks, start->mark_count,

@@ -20,7 +20,8 @@
  * one thread.
  *
  * In these files, "overlay" is the write buffer: the memtables, which hold what is applied but
- * not yet flushed to kv.db. A "plain put" is one without a condition or a session.
+ * not yet flushed to kv.db. A "plain put" is one without a condition or a session, that is
+ * proposed while no entry that may change the rules of applying it is pending.
  */
 #ifndef RAFTKV_REPLICA_REPLICA_H
 #define RAFTKV_REPLICA_REPLICA_H
@@ -32,6 +33,7 @@
 #include <sys/queue.h>
 
 #include "lib/base/err.h"
+#include "lib/kv/auth.h"
 #include "lib/kv/command.h"
 #include "lib/kv/entry.h"
 #include "lib/kv/state.h"
@@ -223,6 +225,9 @@ struct replica_start {
     raft_index applied; /* the state machine's applied index, which is durable in kv.db */
     uint64_t cluster_time_ms;
     struct state_header header; /* as of `applied` */
+    /* The caller updates this before each call of replica_applied or replica_installed. It may be NULL
+     * only if the log never enables authentication. */
+    const struct auth *auth;
 };
 
 struct replica;
@@ -254,8 +259,8 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes,
                                        enum command_need need, bool forwarded, raft_id *leader,
                                        struct replica_answer *a);
 /* Checks a command for which replica_route_write returned REPLICA_HERE against the format of the
- * state. In format 2 it clears `has_since`, and refuses a transaction with ERR_UPGRADE_PENDING.
- * While the format is not settled, it refuses both with a retryable error. Returns false and fills
+ * state. It refuses a write to which its sender has no right. In format 2 it clears `has_since` and `who`, and refuses a transaction with ERR_UPGRADE_PENDING.
+ * While the format is not settled, it refuses all three with a retryable error. Returns false and fills
  * in `a` if the command is refused. In format 3 it refuses a command with ERR_DISK_FULL if the rows
  * that it may write do not fit on the disk. */
 bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a);

@@ -205,9 +205,10 @@ struct replica {
     raft_index expiring;
 
     struct state_header header; /* as of `applied` */
-    /* Leader: the last entry that may be an upgrade, and whether one waits in `write_batch`. */
-    raft_index may_upgrade;
-    bool upgrade_batched;
+    const struct auth *auth;    /* as of `applied`; may be NULL */
+    /* Leader: the last entry that may change the format, the shift or anybody's rights, and whether one waits in `write_batch`. */
+    raft_index may_change_rules;
+    bool rules_batched;
     /* Leader: the last tick that it proposed, which must be applied before the next one, and the
      * cluster time of that proposal. If that was refused, the next attempt waits a while. */
     raft_index ticking;

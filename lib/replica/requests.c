@@ -108,7 +108,7 @@ static void turn_while_switching(struct replica *replica)
     struct replica_request *r;
     replica_writes_refuse(replica, &replica->write_batch, ERR_NO_LEADER);
     replica->write_batch_count = replica->urgent_count = 0;
-    replica->upgrade_batched = false;
+    replica->rules_batched = false;
     for (int i = 0; i < READ_LISTS; i++) {
         TAILQ_FOREACH(r, &replica->read_lists[i], link)
         {

@@ -66,7 +66,7 @@ void replica_ticks_begin(struct replica *replica)
     replica->ticking = replica->ticked_ms = 0;
     replica->tick_refused = false;
     replica->elected_ms = replica->cluster_time_ms;
-    replica->may_upgrade = raft_last_index(replica->raft) - 1; /* the last one is its no-op */
+    replica->may_change_rules = raft_last_index(replica->raft) - 1; /* the last one is its no-op */
 }
 
 /* A value that was replaced or deleted takes disk space until it leaves the history. The history

@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/kv/txn.h"
 #include "lib/replica/replica_internal.h"
 
 enum {
@@ -94,15 +95,36 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes,
     return REPLICA_HERE;
 }
 
+/* Returns whether this node leads, and a write that it proposes now will be applied in the format, with
+ * the shift and under the rights that it knows. */
+static bool rules_settled(const struct replica *replica)
+{
+    return raft_state(replica->raft) == RAFT_LEADER && !replica->rules_batched &&
+           replica->applied >= replica->may_change_rules;
+}
+
 bool replica_format_settled(const struct replica *replica)
 {
-    return state_upgraded(&replica->header) ||
-           (raft_state(replica->raft) == RAFT_LEADER && !replica->upgrade_batched &&
-            replica->applied >= replica->may_upgrade);
+    return state_upgraded(&replica->header) || rules_settled(replica);
+}
+
+/* Applying the write checks it again. While the rules are not settled, that check alone decides. */
+static bool has_right(struct replica *replica, const struct command *command,
+                      struct replica_answer *a)
+{
+    int code =
+        replica->auth && rules_settled(replica) ? auth_check_command(replica->auth, command) : 0;
+    if (code == 0)
+        return true;
+    refuse(replica, a, code, "the sender has no right to this write");
+    a->retryable = false;
+    return false;
 }
 
 bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a)
 {
+    if (!has_right(replica, command, a))
+        return false;
     if (replica_sweeps_crowd(replica, command)) {
         refuse(replica, a, ERR_OVERLOADED, "too many range deletes and revocations are pending");
         return false;
@@ -111,13 +133,15 @@ bool replica_admits(struct replica *replica, struct command *command, struct rep
         refuse(replica, a, ERR_DISK_FULL, "the leader's disk is nearly full");
         return false;
     }
-    if (state_upgraded(&replica->header) || (command->op != COMMAND_TXN && !command->has_since))
+    if (state_upgraded(&replica->header) ||
+        (command->op != COMMAND_TXN && !command->has_since && command->who.user == 0))
         return true;
     if (!replica_format_settled(replica)) {
         refuse(replica, a, ERR_NO_LEADER, "the leader has not applied its whole log yet");
         return false;
     }
     command->has_since = false;
+    command->who = (struct identity){0};
     if (command->op != COMMAND_TXN)
         return true;
     refuse(replica, a, ERR_UPGRADE_PENDING, STATE_UPGRADE_ADVICE);
@@ -141,12 +165,14 @@ static struct entry *command_entry(const struct command *command)
     return e;
 }
 
-/* Returns whether no entry of the log can change the shift any more (TXN_ADVANCE), so that a put's
- * version is known before the put is applied. */
-static bool shift_settled(const struct replica *replica)
+static bool changes_rules(const struct command *command)
 {
-    return state_upgraded(&replica->header) ? replica->header.history_bytes > 0
-                                            : replica_format_settled(replica);
+    struct txn_step step;
+    struct slice steps = command->steps;
+    while (command->op == COMMAND_TXN && txn_step_next(&steps, &step) && step.part <= TXN_THEN)
+        if (step.part == TXN_THEN)
+            return step.kind == TXN_ADVANCE || step.kind == TXN_AUTH;
+    return command->op == COMMAND_UPGRADE;
 }
 
 void replica_write_request(struct replica *replica, struct replica_request *r,
@@ -157,7 +183,7 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
     command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
     r->entry = command_entry(command);
     r->plain = command->op == COMMAND_PUT && command->condition == CONDITION_NONE &&
-               command->client.len == 0 && shift_settled(replica);
+               command->client.len == 0 && rules_settled(replica);
     r->wall_ms = command->wall_ms;
     r->state = REPLICA_BATCHED;
     replica->pending_writes++;
@@ -166,7 +192,7 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
     r->halfway_us = now_us / 2 + r->deadline_us / 2;
     if (replica->write_batch_count == 0 || r->halfway_us < replica->release_us)
         replica->release_us = r->halfway_us;
-    replica->upgrade_batched |= command->op == COMMAND_UPGRADE;
+    replica->rules_batched |= changes_rules(command);
     /* An upgrade must not overtake the writes whose `since` has been cleared. */
     if (command_need(command) == COMMAND_RENEWS) {
         TAILQ_INSERT_HEAD(&replica->write_batch, r, link);
@@ -215,14 +241,14 @@ static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_
     }
     replica->write_batch_count -= n;
     replica->urgent_count -= n < replica->urgent_count ? n : replica->urgent_count;
-    if (replica->upgrade_batched)
-        replica->may_upgrade = raft_last_index(replica->raft) + n;
-    replica->upgrade_batched &= replica->write_batch_count > 0;
+    if (replica->rules_batched)
+        replica->may_change_rules = raft_last_index(replica->raft) + n;
+    replica->rules_batched &= replica->write_batch_count > 0;
     event.propose.count = n;
     int code = replica_step(replica, &event, entries, n);
     if (code != 0) {
-        if (replica->may_upgrade > raft_last_index(replica->raft))
-            replica->may_upgrade = raft_last_index(replica->raft);
+        if (replica->may_change_rules > raft_last_index(replica->raft))
+            replica->may_change_rules = raft_last_index(replica->raft);
         replica_writes_refuse(replica, &batch, code);
         return 0;
     }

@@ -26,6 +26,7 @@ static void apply_done(struct work *w)
         machine_flush_hurry(m);
     a->done(w);
     mem_free(a->apply.results);
+    buf_release(&a->apply.auth);
     mem_free(a);
 }
 
@@ -164,6 +165,9 @@ int machine_start(const struct machine_options *options, struct machine **out, s
     kv_reader_base(m->reader, &m->base);
     m->state = state_new(&options->state, &m->base, &m->image.image);
     machine_sessions_forget(m);
+    code = machine_auth_changes(m, &m->start_auth, err);
+    if (code != 0)
+        goto out;
     state_limits(m->state, &m->limits);
     m->checkpointed = m->image.image.applied;
     m->digest = m->image.digest;
@@ -203,6 +207,18 @@ uint64_t machine_start_cluster_time_ms(const struct machine *m)
 const struct state_header *machine_start_header(const struct machine *m)
 {
     return &m->image.image.header;
+}
+
+int machine_auth_changes(struct machine *m, struct buf *out, struct err *err)
+{
+    buf_init(out, SIZE_MAX / 2);
+    return state_auth_changes(m->state, out, err);
+}
+
+void machine_start_auth(struct machine *m, struct auth *auth)
+{
+    auth_update(auth, slice_of(m->start_auth.data, m->start_auth.len));
+    buf_release(&m->start_auth);
 }
 
 struct kv_restored machine_restored(const struct machine *m)
@@ -293,6 +309,7 @@ void machine_stop(struct machine *m)
     if (m->pace)
         loop_timer_free(m->pace);
     machine_sessions_forget(m);
+    buf_release(&m->start_auth);
     pthread_mutex_destroy(&m->mutex);
     mem_free(m);
 }

@@ -45,6 +45,7 @@ struct machine_apply {
     size_t count;
     struct replica_applied_entry *results;
     struct state_header header; /* after the last entry */
+    struct buf auth;            /* what they changed; see state_auth_changes */
     uint64_t overlay_bytes;
     uint64_t added_rows, added_overflow_bytes; /* what these entries added to the write buffer */
     uint32_t frozen; /* memtables that wait for the flusher or are being flushed */
@@ -121,7 +122,10 @@ int machine_start(const struct machine_options *options, struct machine **out, s
 raft_index machine_start_applied(const struct machine *m);
 uint64_t machine_start_cluster_time_ms(const struct machine *m);
 const struct state_header *machine_start_header(
-    const struct machine *m);                                 /* and after machine_open */
+    const struct machine *m); /* and after machine_open */
+/* Gives `auth` the users and roles of the state that machine_start or machine_open has loaded. Call it
+ * once after each. */
+void machine_start_auth(struct machine *m, struct auth *auth);
 struct kv_restored machine_restored(const struct machine *m); /* also valid after machine_open */
 
 /* Sets the cluster id, which the flusher writes to kv.db. Call it once. */

@@ -81,6 +81,7 @@ struct machine {
     /* The image that was read from kv.db at the start or at the last switch. The flusher passes
      * it to the state machine thread. */
     struct kv_image image;
+    struct buf start_auth; /* for machine_start_auth */
     uint64_t generation;
 
     /* Owned by the event loop. */
@@ -121,6 +122,8 @@ struct machine {
 /* machine_threads.c */
 /* Frees the image's sessions, which the state has copied. */
 void machine_sessions_forget(struct machine *m);
+int machine_auth_changes(struct machine *m, struct buf *out,
+                         struct err *err); /* initialises `out` */
 /* The `batch` functions of the two workers. `self` is the machine. */
 bool machine_state_batch(void *self, struct work_list *list);
 bool machine_flusher_batch(void *self, struct work_list *list);

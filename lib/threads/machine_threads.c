@@ -117,6 +117,8 @@ static void run_apply(struct machine *m, struct machine_apply *a)
     }
     a->count = applied;
     a->header = *state_header(m->state);
+    if (machine_auth_changes(m, &a->auth, &err) != 0)
+        m->options.fatal(m->options.argument, &err);
     fault_point(m->options.faults, API_FAULT_AFTER_APPLY);
     mem_free(a->entries);
     a->entries = NULL;
@@ -131,6 +133,7 @@ static void run_apply(struct machine *m, struct machine_apply *a)
 static void run_machine_work(struct machine *m, struct work *w)
 {
     struct state_limits limits;
+    struct err err;
     switch ((enum machine_kind)w->kind) {
     case MACHINE_APPLY: run_apply(m, (struct machine_apply *)w); break;
     case MACHINE_READ: {
@@ -185,6 +188,8 @@ static void run_machine_work(struct machine *m, struct work *w)
             state_reset(m->state, &m->image.image);
             m->sessions_digest = state_sessions_digest(m->state);
             machine_sessions_forget(m);
+            if (machine_auth_changes(m, &m->start_auth, &err) != 0)
+                m->options.fatal(m->options.argument, &err);
         }
         break;
     }

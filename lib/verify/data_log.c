@@ -118,6 +118,7 @@ static void step_note(struct data_directory *d, struct data_line *line, const st
     case TXN_NESTED:
     case TXN_COMPACT:
     case TXN_ADVANCE:
+    case TXN_AUTH:
     case TXN_NOTHING:
     case TXN_GET:
     case TXN_GRANT:
@@ -131,6 +132,7 @@ static void command_note(struct data_directory *d, struct data_line *line, const
 {
     struct command_write w = {.op = c->op, .key = c->key, .value = c->value};
     struct txn_step step;
+    char session[COMMAND_CLIENT_BYTES + 1];
     switch (c->op) {
     case COMMAND_PUT:
     case COMMAND_DELETE: write_note(d, line, &w, c->wall_ms); break;
@@ -150,7 +152,7 @@ static void command_note(struct data_directory *d, struct data_line *line, const
     case COMMAND_UPGRADE: return;
     }
     if (c->client.len > 0)
-        name_note(d, line, data_client_name(c->client));
+        name_note(d, line, data_client_name(command_session(c, session)));
     if (c->wall_ms > d->written_ms)
         d->written_ms = c->wall_ms;
 }
