@@ -46,7 +46,7 @@ static int run_range(struct run *r, const struct txn_step *s)
     return status != 0 || q.at > 0 ? status : draft_visit_puts(d, q.span, charge_row, &c);
 }
 
-/* ---- operations ---- */
+/* ---- writes ---- */
 
 static bool is_space(uint8_t c)
 {
