@@ -6,16 +6,39 @@
 #ifndef RAFTKV_API_ETCD_EXCHANGE_INTERNAL_H
 #define RAFTKV_API_ETCD_EXCHANGE_INTERNAL_H
 
+#include <bsd/sys/queue.h>
+
 #include "lib/net/grpc_server.h"
 #include "lib/net/protobuf.h"
 #include "lib/server/server.h"
 
 struct etcd_exchange;
+struct http_api;
+
+enum {
+    /* As in etcd, a message may exceed the limit on writes by 512 KiB. A write of such a size gets
+     * etcd's own error from its handler. */
+    ETCD_MESSAGE_BYTES = 2 << 20,
+    ETCD_METHODS_MAX = 64,
+};
 
 /* What all calls of a port share. */
 struct etcd_api {
     struct loop *loop;
     struct server *server;
+    const struct http_api *http; /* for origin_check */
+
+    /* The remaining fields belong to exchange.c and listen.c. */
+    struct shared_port *port;
+    struct grpc_server *grpc;
+    struct http_server *gateway;
+    LIST_HEAD(, etcd_exchange) lasting; /* the calls that are not ETCD_UNARY, until they are left */
+    struct loop_timer *leader_timer;
+    uint64_t election_timeout_us;
+    uint64_t leader_seen_us;
+    bool quiet; /* the node is stopping */
+    /* The calls that have ended. The last row in use counts those of unknown methods. */
+    uint64_t calls[ETCD_METHODS_MAX][GRPC_STATUSES];
 };
 
 /* ---- methods (methods.c) ---- */
@@ -37,7 +60,17 @@ struct etcd_method {
      * otherwise only until this returns. */
     void (*serve)(struct etcd_exchange *x, struct slice request);
     const char *instead; /* if `serve` is NULL: the rest of the message of Unimplemented */
+    unsigned access;     /* for server_gate */
 };
+
+extern const struct etcd_method etcd_methods[];
+extern const size_t etcd_method_count;
+/* These return NULL if there is no such method. */
+const struct etcd_method *etcd_method_named(const char *name);
+const struct etcd_method *etcd_method_at(struct slice path);
+/* Writes the message of Unimplemented for a method without `serve`, or for NULL. */
+enum { ETCD_UNIMPLEMENTED_BYTES = 256 };
+void etcd_unimplemented(const struct etcd_method *method, char out[ETCD_UNIMPLEMENTED_BYTES]);
 
 /* ---- exchanges (exchange.c) ---- */
 
@@ -55,8 +88,11 @@ struct etcd_follower {
 
 /* What grpc.c and gateway.c provide. The functions of the same names below describe them. */
 struct etcd_transport {
+    /* Tells the client, unless it is gone, and frees the exchange. `response` may be NULL. */
     void (*end)(struct etcd_exchange *x, enum grpc_status status, const char *text,
                 struct buf *response);
+    /* Tells the client of an error now. The exchange stays, and only `end` is called afterwards. */
+    void (*cut)(struct etcd_exchange *x, enum grpc_status status, const char *text);
     void (*send)(struct etcd_exchange *x, struct buf *response);
     size_t (*buffered)(const struct etcd_exchange *x);
     void (*hold)(struct etcd_exchange *x, bool held);
@@ -75,11 +111,20 @@ struct etcd_exchange {
     /* Unless the call is ETCD_UNARY, `serve` sets this or ends the exchange. */
     const struct etcd_follower *follower;
     void *handler; /* for the handler's use */
+
+    /* These belong to exchange.c. */
+    LIST_ENTRY(etcd_exchange) link;
+    bool listed, left;
 };
 
-/* A transport calls this once it has filled in the exchange. It applies the checks that all methods
- * share, and calls `serve`. */
+/* A transport calls this once it has zeroed and filled in the exchange, and the client has passed
+ * server_gate. It applies the checks that all methods share, and calls `serve`. */
 void etcd_dispatch(struct etcd_exchange *x, struct slice request);
+/* A transport calls this when the client of a call that is not ETCD_UNARY has gone. It calls the
+ * follower's `left` unless that has been done, so the exchange may be freed when it returns. */
+void etcd_left(struct etcd_exchange *x);
+/* Counts a call that a transport has refused without an exchange. `method` may be NULL. */
+void etcd_count(struct etcd_api *api, const struct etcd_method *method, enum grpc_status status);
 
 /* These end the exchange and free it. `response` is released. A stream ends without one. */
 void etcd_reply(struct etcd_exchange *x, struct buf *response);
@@ -99,6 +144,18 @@ void etcd_call_init(struct api_call *call, const struct etcd_exchange *x, enum a
 /* Appends the ResponseHeader, which is field 1 of every response. */
 int etcd_header(const struct etcd_api *api, kv_version revision, struct buf *out);
 uint64_t etcd_member_id(raft_id id); /* never 0 for a member */
+
+/* The timer's callback, which ends the streams that require a leader if there is none. */
+void etcd_check_leader(void *api);
+/* Ends all calls that are not ETCD_UNARY, and refuses further ones. */
+void etcd_quiesce(struct etcd_api *api);
+
+/* ---- transports ---- */
+
+struct http_server_options;
+/* These set the callbacks and `self` of the two servers that share the port. */
+void etcd_grpc_callbacks(struct etcd_api *api, struct grpc_server_options *options);
+void etcd_gateway_callbacks(struct etcd_api *api, struct http_server_options *options);
 
 /* ---- errors (errors.c) ---- */
 

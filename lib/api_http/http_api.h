@@ -32,6 +32,9 @@ int http_api_listen(struct http_api *api, struct err *err);
 struct http_server *http_api_listener(const struct http_api *api); /* NULL until it listens */
 /* Returns the link that forwards requests to the leader as HTTP requests, through `client`. */
 struct server_link http_api_link(struct http_api *api, struct http_client *client);
+/* Returns ERR_FORBIDDEN if the sender may be a foreign web page. Call this before a reply
+ * reveals anything. */
+int origin_check(const struct http_api *api, const struct http_request *r, struct err *err);
 /* Stops accepting connections, and ends the requests that are being relayed. */
 void http_api_quiesce(struct http_api *api);
 /* Closes all connections. The server must have ended its calls. */

@@ -81,11 +81,6 @@ struct http_api {
     unsigned relays;                  /* the number of relayed requests in flight */
 };
 
-/* ---- origin.c ---- */
-/* Returns ERR_FORBIDDEN if the sender may be a foreign web page. Call this before a reply
- * reveals anything. */
-int origin_check(const struct http_api *api, const struct http_request *r, struct err *err);
-
 /* ---- routes.c ---- */
 extern const struct operation_route operation_routes[];
 extern const size_t operation_route_count;

@@ -33,6 +33,7 @@ struct tls_peer;
 /* https://grpc.github.io/grpc/core/md_doc_statuscodes.html */
 enum grpc_status {
     GRPC_OK = 0,
+    GRPC_CANCELLED = 1,
     GRPC_UNKNOWN = 2,
     GRPC_INVALID_ARGUMENT = 3,
     GRPC_DEADLINE_EXCEEDED = 4,
@@ -47,6 +48,7 @@ enum grpc_status {
     GRPC_UNAVAILABLE = 14,
     GRPC_UNAUTHENTICATED = 16,
 };
+enum { GRPC_STATUSES = GRPC_UNAUTHENTICATED + 1 };
 
 struct grpc_call {
     const char *method;    /* "/package.Service/Method" */
