@@ -27,6 +27,7 @@ struct tls;
 struct member_options {
     const char *name;
     const char *advertise; /* the URL at which other nodes reach this one */
+    const char *etcd_url;  /* the URL of its etcd port; NULL if it has none */
     const char *data_dir;
     /* How the member starts if the data directory belongs to no cluster yet. At most one of
      * `cluster`, `join` and `standby` is set; with none, the node bootstraps a single-node
