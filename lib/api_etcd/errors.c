@@ -1,0 +1,95 @@
+/* etcd's errors, and the translation of the server's errors into them. */
+#include "lib/api_etcd/errors_internal.h"
+
+const struct etcd_error_form etcd_errors[ETCD_ERRORS] = {
+    [ETCD_EMPTY_KEY] = {GRPC_INVALID_ARGUMENT, "etcdserver: key is not provided"},
+    [ETCD_KEY_NOT_FOUND] = {GRPC_INVALID_ARGUMENT, "etcdserver: key not found"},
+    [ETCD_VALUE_PROVIDED] = {GRPC_INVALID_ARGUMENT, "etcdserver: value is provided"},
+    [ETCD_LEASE_PROVIDED] = {GRPC_INVALID_ARGUMENT, "etcdserver: lease is provided"},
+    [ETCD_TOO_MANY_OPS] = {GRPC_INVALID_ARGUMENT, "etcdserver: too many operations in txn request"},
+    [ETCD_DUPLICATE_KEY] = {GRPC_INVALID_ARGUMENT,
+                            "etcdserver: duplicate key given in txn request"},
+    [ETCD_INVALID_SORT] = {GRPC_INVALID_ARGUMENT, "etcdserver: invalid sort option"},
+    [ETCD_REQUEST_TOO_LARGE] = {GRPC_INVALID_ARGUMENT, "etcdserver: request is too large"},
+    [ETCD_COMPACTED] = {GRPC_OUT_OF_RANGE,
+                        "etcdserver: mvcc: required revision has been compacted"},
+    [ETCD_FUTURE_REVISION] = {GRPC_OUT_OF_RANGE,
+                              "etcdserver: mvcc: required revision is a future revision"},
+    [ETCD_NO_SPACE] = {GRPC_RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded"},
+    [ETCD_LEASE_NOT_FOUND] = {GRPC_NOT_FOUND, "etcdserver: requested lease not found"},
+    [ETCD_LEASE_EXISTS] = {GRPC_FAILED_PRECONDITION, "etcdserver: lease already exists"},
+    [ETCD_TTL_TOO_LARGE] = {GRPC_OUT_OF_RANGE, "etcdserver: too large lease TTL"},
+    [ETCD_MEMBER_NOT_FOUND] = {GRPC_NOT_FOUND, "etcdserver: member not found"},
+    [ETCD_BAD_TRANSFEREE] = {GRPC_FAILED_PRECONDITION, "etcdserver: bad leader transferee"},
+    [ETCD_TOO_MANY_REQUESTS] = {GRPC_RESOURCE_EXHAUSTED, "etcdserver: too many requests"},
+    [ETCD_NO_LEADER] = {GRPC_UNAVAILABLE, "etcdserver: no leader"},
+    [ETCD_NOT_LEADER] = {GRPC_FAILED_PRECONDITION, "etcdserver: not leader"},
+    [ETCD_STOPPED] = {GRPC_UNAVAILABLE, "etcdserver: server stopped"},
+    [ETCD_TIMED_OUT] = {GRPC_UNAVAILABLE, "etcdserver: request timed out"},
+};
+
+/* The server's errors that etcd has too. */
+static const struct {
+    int code;
+    enum etcd_error error;
+} shared[] = {
+    {ERR_NOT_FOUND, ETCD_KEY_NOT_FOUND},
+    {ERR_COMPACTED, ETCD_COMPACTED},
+    {ERR_FUTURE_VERSION, ETCD_FUTURE_REVISION},
+    {ERR_DISK_FULL, ETCD_NO_SPACE},
+    {ERR_LEASE_UNKNOWN, ETCD_LEASE_NOT_FOUND},
+    {ERR_LEASE_EXISTS, ETCD_LEASE_EXISTS},
+    {ERR_OVERLOADED, ETCD_TOO_MANY_REQUESTS},
+    {ERR_NO_LEADER, ETCD_NO_LEADER},
+    {ERR_SHUTTING_DOWN, ETCD_STOPPED},
+    {ERR_TIMEOUT, ETCD_TIMED_OUT},
+    {ERR_UNKNOWN, ETCD_TIMED_OUT},
+};
+
+/* The others keep their own message. With Unavailable, a client tries another member. */
+static const struct {
+    int code;
+    enum grpc_status status;
+} own[] = {
+    {ERR_BAD_REQUEST, GRPC_INVALID_ARGUMENT},
+    {ERR_TOO_LARGE, GRPC_INVALID_ARGUMENT},
+    {ERR_UNAUTHENTICATED, GRPC_UNAUTHENTICATED},
+    {ERR_FORBIDDEN, GRPC_PERMISSION_DENIED},
+    {ERR_CONFLICT, GRPC_FAILED_PRECONDITION},
+    {ERR_PRECONDITION_FAILED, GRPC_FAILED_PRECONDITION},
+    {ERR_WRONG_CLUSTER, GRPC_FAILED_PRECONDITION},
+    {ERR_UPGRADE_PENDING, GRPC_FAILED_PRECONDITION},
+    {ERR_TOO_STALE, GRPC_UNAVAILABLE},
+    {ERR_REMOVED, GRPC_UNAVAILABLE},
+    {ERR_UNREACHABLE, GRPC_UNAVAILABLE},
+    {ERR_AGAIN, GRPC_UNAVAILABLE},
+};
+
+enum grpc_status etcd_status_of(const struct api_error *e, const char **text)
+{
+    /* Any other text could make a client believe that its write was not applied. */
+    int code = e->outcome == OUTCOME_UNKNOWN ? ERR_UNKNOWN : e->code;
+    for (size_t i = 0; i < sizeof(shared) / sizeof(shared[0]); i++) {
+        if (shared[i].code == code) {
+            *text = etcd_errors[shared[i].error].text;
+            return etcd_errors[shared[i].error].status;
+        }
+    }
+    *text = e->message;
+    for (size_t i = 0; i < sizeof(own) / sizeof(own[0]); i++)
+        if (own[i].code == code)
+            return own[i].status;
+    return GRPC_INTERNAL;
+}
+
+void etcd_fail_error(struct etcd_exchange *x, const struct api_error *e)
+{
+    const char *text;
+    enum grpc_status status = etcd_status_of(e, &text);
+    etcd_fail(x, status, text);
+}
+
+void etcd_refuse(struct etcd_exchange *x, enum etcd_error error)
+{
+    etcd_fail(x, etcd_errors[error].status, etcd_errors[error].text);
+}
