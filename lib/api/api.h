@@ -209,6 +209,12 @@ struct api_response {
         struct buf *page;                    /* scan; encoded by the call's row encoder */
         const struct apply_result *written;  /* all writes of keys and leases */
         uint64_t count;
+        /* For a range of the past, `index` is the present version. */
+        struct {
+            struct buf *rows; /* each encoded by page_row of the call's row encoder */
+            uint64_t count;   /* of all keys in the span */
+            bool more;        /* the limit has cut the rows */
+        } range;
         const struct api_leases *leases; /* list, show */
         uint64_t cluster_time_ms;        /* clock; 0: not known */
         const struct api_status *status; /* status, members, changes, leadership transfer */

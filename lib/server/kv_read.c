@@ -233,6 +233,23 @@ enum replica_read_mode kv_read_mode(const struct server *s, const struct api_req
     return modes[q->read.consistency ? q->read.consistency : s->options.read_mode];
 }
 
+enum api_consistency server_strong_consistency(const struct server *s)
+{
+    return s->options.read_mode == API_READ_LEASE ? API_READ_LEASE : API_LINEARIZABLE;
+}
+
+enum api_consistency server_consistency_at(const struct server *s, enum api_consistency wanted,
+                                           kv_version at)
+{
+    return at > s->site->applied(s->site) ? server_strong_consistency(s) : wanted;
+}
+
+bool server_upgraded(const struct server *s)
+{
+    const struct replica *replica = member_replica(s->member);
+    return replica && state_upgraded(replica_header(replica));
+}
+
 static bool scans(const struct api_request *q)
 {
     return q->op == API_SCAN || q->op == API_COUNT;

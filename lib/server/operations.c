@@ -16,6 +16,7 @@ const struct operation operations[API_OPS] = {
     [API_SCAN] = {"scan", API_READS, ROUTE_HERE, 0, true, kv_scan, NULL},
     [API_BATCH] = {"batch", WRITE, ROUTE_HERE, 0, true, kv_write, NULL},
     [API_COUNT] = {"count", API_READS, ROUTE_HERE, 0, true, kv_scan, NULL},
+    [API_RANGE] = {"range", API_READS, ROUTE_HERE, 0, true, range_read, NULL},
     [API_TXN] = {"txn", WRITE, ROUTE_HERE, 0, true, txn_serve, NULL},
     [API_ADD] = {"add", WRITE, ROUTE_HERE, LIMITS_KEY, true, txn_serve, NULL},
     [API_DELETE_RANGE] = {"delete_range", WRITE, ROUTE_HERE, 0, true, txn_serve, NULL},

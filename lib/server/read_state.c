@@ -9,11 +9,7 @@
 #include "lib/server/server_internal.h"
 #include "lib/store/kv_store.h"
 
-enum {
-    READ_SLICE_ROWS =
-        2048, /* a long read lets other work run after it has visited this many keys */
-    PAGE_IS_FULL = 1,
-};
+enum { PAGE_IS_FULL = 1 };
 
 int read_get(struct kv_read *r, struct state *state, struct err *err)
 {

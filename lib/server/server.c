@@ -357,6 +357,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     s->site = member_site(member);
     s->cache = read_cache_new(options->read_cache_bytes);
     STAILQ_INIT(&s->cache_hits);
+    s->ranges = ranges_new();
     for (int op = 0; op < API_OPS; op++)
         s->meters[op] = operations[op].measured ? mem_zalloc(sizeof(*s->meters[op])) : NULL;
     watchdog_start(s);
@@ -396,6 +397,7 @@ void server_free(struct server *s)
     watches_free(s->watches);
     locks_free(s->locks);
     read_cache_free(s->cache);
+    ranges_free(s->ranges);
     for (int op = 0; op < API_OPS; op++)
         mem_free(s->meters[op]);
     mem_free(s);

@@ -33,6 +33,9 @@ void server_gate_refused(struct server *s, const struct server_visitor *v, const
 
 /* ---- requests ---- */
 
+/* The most bytes of encoded rows in the response to API_RANGE. */
+enum { SERVER_RANGE_BYTES = 1 << 30 };
+
 /* Submits a call. The server owns it until it calls the responder's `done`. */
 void server_submit(struct server *s, struct api_call *call);
 /* Submits a call whose request could not be decoded; only its operation, caller and time of
@@ -54,6 +57,14 @@ int server_upgrade_pending(struct err *err);
 struct api_site *server_site(struct server *s);
 uint64_t server_value_bytes_max(const struct server *s);
 bool server_stopping(const struct server *s);
+bool server_upgraded(const struct server *s); /* this node's state is in format 3 */
+/* Returns the consistency for a read that must be linearizable: the node's default, unless that is
+ * API_STALE. */
+enum api_consistency server_strong_consistency(const struct server *s);
+/* Returns the consistency for a read as of version `at`. If this node has not reached that version, only
+ * a linearizable read can tell whether it exists. */
+enum api_consistency server_consistency_at(const struct server *s, enum api_consistency wanted,
+                                           kv_version at);
 /* Returns this node's URL as recorded in the Raft log, or NULL. It may differ from the
  * advertised one. */
 const char *server_logged_url(const struct server *s);

@@ -10,6 +10,7 @@
  *   lock.c        requests that wait for a lock
  *   lease_read.c  the list of leases, and the keys of one
  *   kv_read.c     the path of a read; get, scan and count; scan.c checks a scan's arguments
+ *   range_read.c  ranges with the options of etcd's API
  *   read_state.c  the part of a read that runs on the state machine thread
  *   watchdog.c    reads that the state machine does not answer in time
  *   watch*.c      watches; see watch_internal.h
@@ -95,6 +96,9 @@ struct read_kind {
     bool needs_upgrade;           /* it requires format 3 */
 };
 
+/* A long read lets other work run after it has visited this many keys. */
+enum { READ_SLICE_ROWS = 2048 };
+
 #define READ_TOO_LONG "the read timed out: its range is too large for this timeout"
 
 enum read_rest {
@@ -158,6 +162,7 @@ struct server {
     int (*cached_form)(const struct row *row, struct buf *out);
     struct work_list cache_hits; /* reads of this loop iteration that the cache has answered */
     size_t cache_hit_bytes;
+    struct ranges *ranges;
 
     TAILQ_HEAD(, kv_read) reads; /* reads that the state machine has not answered yet */
     uint64_t reads_since_us;     /* no read has been answered since this time */
@@ -246,6 +251,11 @@ void kv_read_refused(struct kv_read *r, const struct replica_answer *a);
 /* Ends the call while the state machine still has the read. */
 void kv_read_abandon(struct kv_read *r, int code, const char *why);
 void kv_read_turn(struct server *s); /* ends the reads that the cache has answered */
+
+/* ---- range_read.c ---- */
+struct ranges *ranges_new(void);
+void ranges_free(struct ranges *all);
+void range_read(struct server *s, struct api_call *call);
 
 /* ---- scan.c ---- */
 /* If the cursor has a version, this sets `at` in the request. */

@@ -1,0 +1,223 @@
+/*
+ * Put, DeleteRange, Txn and Compact. A plain put and a plain delete of one key are the server's own
+ * operations of those names, which cost least. All other writes of keys are transactions.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "lib/api_etcd/handlers_internal.h"
+#include "lib/api_etcd/kv_internal.h"
+#include "lib/base/mem.h"
+
+/* With its header and numbers, a response is less than twice as large as the results. */
+enum { RESPONSE_BYTES = 2 * TXN_RESULTS_BYTES_MAX };
+
+struct write_call;
+/* Appends what follows the header of the response. Returns an error if that is not known. */
+typedef int body_writer(const struct write_call *c, const struct api_response *response,
+                        struct buf *out);
+
+struct write_call {
+    struct api_call call; /* must be the first field */
+    struct etcd_exchange *exchange;
+    body_writer *body; /* NULL if the response has only a header */
+    struct buf steps;
+};
+
+static struct slice steps_of(const struct write_call *c)
+{
+    return slice_of(c->steps.data, c->steps.len);
+}
+
+/* ---- responses ---- */
+
+static int deleted_body(const struct write_call *c, const struct api_response *response,
+                        struct buf *out)
+{
+    (void)c;
+    return etcd_op_response(
+        &(struct txn_result){.kind = TXN_CLEAR, .number = response->written->existed}, out);
+}
+
+static int op_body(const struct write_call *c, const struct api_response *response, struct buf *out)
+{
+    (void)c;
+    return response->first ? etcd_op_response(response->first, out) : ERR_COMPACTED;
+}
+
+static int txn_body(const struct write_call *c, const struct api_response *response,
+                    struct buf *out)
+{
+    if (response->results_gone)
+        return ERR_COMPACTED;
+    return etcd_txn_response(steps_of(c), response->written, response->results, out);
+}
+
+/* The status is not Unavailable, because some clients repeat a call that ends with that. */
+static void fail_applied(const struct write_call *c, const struct apply_result *written)
+{
+    char text[ERR_TEXT_BYTES];
+    const char *branch = written->existed ? " with its success branch" : " with its failure branch";
+    snprintf(text, sizeof(text),
+             "the write was applied at revision %" PRIu64 "%s, but its response is lost",
+             written->version, c->body == txn_body ? branch : "");
+    etcd_fail(c->exchange, GRPC_UNKNOWN, text);
+}
+
+static void reply(const struct write_call *c, const struct api_response *response)
+{
+    struct buf out;
+    buf_init(&out, RESPONSE_BYTES);
+    etcd_header(c->exchange->api, response->written->version, &out);
+    if (!c->body || c->body(c, response, &out) == 0) {
+        etcd_reply(c->exchange, &out);
+        return;
+    }
+    buf_release(&out);
+    fail_applied(c, response->written);
+}
+
+static bool deletes_range(struct slice steps)
+{
+    struct txn_walk walk = {.rest = {steps}};
+    struct txn_step step;
+    while (txn_walk_next(&walk, &step))
+        if (step.kind == TXN_CLEAR && step.end.len > 0)
+            return true;
+    return false;
+}
+
+static void fail(const struct write_call *c, const struct api_error *e)
+{
+    struct err err;
+    bool refused = e->outcome != OUTCOME_UNKNOWN;
+    if (refused && e->code == ERR_CONFLICT) {
+        etcd_refuse(c->exchange, ETCD_DUPLICATE_KEY);
+    } else if (refused && e->code == ERR_TOO_LARGE && deletes_range(steps_of(c))) {
+        err_set(&err, e->code,
+                "nothing was changed: %s; 'raftkv-ctl delete --prefix' deletes any number of keys",
+                e->message);
+        etcd_fail(c->exchange, GRPC_INVALID_ARGUMENT, err.text);
+    } else {
+        etcd_fail_error(c->exchange, e);
+    }
+}
+
+static bool done(struct api_call *call, const struct api_response *response)
+{
+    struct write_call *c = (struct write_call *)call;
+    if (response->error)
+        fail(c, response->error);
+    else
+        reply(c, response);
+    buf_release(&c->steps);
+    mem_free(c);
+    return true;
+}
+
+static bool gone(const struct api_call *call)
+{
+    return etcd_gone(((const struct write_call *)call)->exchange);
+}
+
+/* ---- requests ---- */
+
+static struct write_call *call_new(struct etcd_exchange *x, enum api_op op, body_writer *body)
+{
+    static const struct api_responder responder = {.done = done, .gone = gone};
+    struct write_call *c = mem_alloc(sizeof(*c));
+    etcd_call_init(&c->call, x, op, &responder);
+    c->exchange = x;
+    c->body = body;
+    buf_init(&c->steps, ETCD_MESSAGE_BYTES);
+    return c;
+}
+
+/* Ends the exchange unless `code`, the result of the translation, is 0 and the write may have this size. */
+static bool accepted(struct etcd_exchange *x, int code, const struct err *err, size_t bytes)
+{
+    if (code != 0)
+        etcd_fail(x, GRPC_INVALID_ARGUMENT, err->text);
+    else if (bytes > API_ETCD_BYTES)
+        etcd_refuse(x, ETCD_REQUEST_TOO_LARGE);
+    return code == 0 && bytes <= API_ETCD_BYTES;
+}
+
+/* A plain write would also succeed in format 2, and it reaches the leader in a form that has the limits
+ * of RaftKV's own API. */
+static bool is_plain(const struct server *server, const struct txn_step *step)
+{
+    return step->flags == 0 && step->lease == 0 && step->end.len == 0 &&
+           step->key.len <= LIMIT_KEY_BYTES && step->value.len <= server_value_bytes_max(server) &&
+           server_upgraded(server);
+}
+
+static void submit_step(struct etcd_exchange *x, const struct txn_step *step)
+{
+    bool put = step->kind == TXN_PUT;
+    struct write_call *c;
+    if (is_plain(x->api->server, step)) {
+        c = call_new(x, put ? API_PUT : API_DELETE, put ? NULL : deleted_body);
+        c->call.request.key = step->key;
+        c->call.request.value = step->value;
+    } else {
+        c = call_new(x, API_TXN, put && !(step->flags & TXN_FORMER) ? NULL : op_body);
+        txn_step_append(&c->steps, step);
+        c->call.request.txn.encoded = steps_of(c);
+    }
+    server_submit(x->api->server, &c->call);
+}
+
+void etcd_put(struct etcd_exchange *x, struct slice request)
+{
+    struct txn_step step;
+    struct err err;
+    if (accepted(x, etcd_put_step(request, &step, &err), &err, request.len))
+        submit_step(x, &step);
+}
+
+void etcd_delete_range(struct etcd_exchange *x, struct slice request)
+{
+    struct txn_step step;
+    struct err err;
+    if (accepted(x, etcd_delete_step(request, &step, &err), &err, request.len))
+        submit_step(x, &step);
+}
+
+void etcd_txn(struct etcd_exchange *x, struct slice request)
+{
+    struct server *server = x->api->server;
+    struct etcd_txn_steps t;
+    struct err err;
+    int code = etcd_txn_steps(request, &t, &err);
+    bool reads = code == 0 && txn_only_reads(slice_of(t.steps.data, t.steps.len));
+    if (!accepted(x, code, &err, reads ? 0 : request.len)) {
+        buf_release(&t.steps);
+        return;
+    }
+    struct write_call *c = call_new(x, API_TXN, txn_body);
+    c->steps = t.steps;
+    c->call.request.txn.encoded = steps_of(c);
+    if (reads) {
+        c->call.request.read.consistency = t.serializable
+                                               ? server_consistency_at(server, API_STALE, t.newest)
+                                               : server_strong_consistency(server);
+    }
+    server_submit(server, &c->call);
+}
+
+/* Compaction frees nothing, so `physical` has nothing to wait for. */
+void etcd_compact(struct etcd_exchange *x, struct slice request)
+{
+    struct etcd_compaction_request r = {0};
+    struct err err;
+    if (!accepted(x, protobuf_decode(request, &etcd_compaction_request_message, &r, &err), &err, 0))
+        return;
+    if (r.revision <= 0) {
+        etcd_refuse(x, ETCD_COMPACTED);
+        return;
+    }
+    struct write_call *c = call_new(x, API_COMPACT, NULL);
+    c->call.request.version = (kv_version)r.revision;
+    server_submit(x->api->server, &c->call);
+}

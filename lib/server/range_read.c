@@ -1,0 +1,309 @@
+/*
+ * API_RANGE: a read of a span with filters, an order, a limit and an exact count. It fixes its version
+ * when it starts, and then runs in slices on the state machine thread, so that applies do not wait.
+ *
+ * A client that pages through a span asks for the count of the remainder with every page, which would
+ * take quadratic time. The count of a span at a version never changes, so each page leaves a bookmark
+ * with the count that the next one needs, and only the first page visits all keys.
+ */
+#include <stdatomic.h>
+#include <string.h>
+
+#include "lib/base/mem.h"
+#include "lib/kv/history.h"
+#include "lib/server/server_internal.h"
+
+enum {
+    RANGES_BYTES = SERVER_RANGE_BYTES / 2 * 3, /* held by all ranges that are in progress */
+    BOOKMARKS = 64,
+    PAUSE = 1, /* stops a scan, or the emission of sorted rows */
+};
+
+struct bookmark {
+    kv_version version; /* 0: unused */
+    struct buf key, end;
+    uint64_t count;
+};
+
+/* What all ranges of a server share. Only the state machine thread uses the bookmarks. */
+struct ranges {
+    _Atomic uint64_t bytes;
+    struct bookmark bookmarks[BOOKMARKS];
+    unsigned replaced_next;
+};
+
+struct range {
+    struct ranges *all;
+    struct range_query query; /* its span points into `bounds` */
+
+    /* The progress, which is written on the state machine thread. */
+    struct kv_read *read;
+    struct range_selection selection;
+    kv_version present;
+    bool reverse;     /* of the scan */
+    bool with_values; /* the present scan reads them */
+    bool scanned;     /* no further row is needed */
+    bool count_known; /* from a bookmark */
+    uint64_t count;
+    uint64_t emitted;
+    uint64_t slice_rows, slice_began; /* the rows emitted in this slice; the body's length before */
+    uint64_t charged;                 /* its share of all->bytes */
+    struct buf visited;               /* the next slice begins after this key */
+    /* Once a page is full: the key at which the next one begins, and the number of keys before it. */
+    struct buf next_key;
+    uint64_t passed;
+
+    uint8_t bounds[];
+};
+
+static struct slice contents(const struct buf *b)
+{
+    return slice_of(b->data, b->len);
+}
+
+/* ---- bookmarks ---- */
+
+struct ranges *ranges_new(void)
+{
+    struct ranges *all = mem_zalloc(sizeof(*all));
+    for (unsigned i = 0; i < BOOKMARKS; i++) {
+        buf_init(&all->bookmarks[i].key, SPAN_BOUND_BYTES);
+        buf_init(&all->bookmarks[i].end, SPAN_BOUND_BYTES);
+    }
+    return all;
+}
+
+void ranges_free(struct ranges *all)
+{
+    for (unsigned i = 0; i < BOOKMARKS; i++) {
+        buf_release(&all->bookmarks[i].key);
+        buf_release(&all->bookmarks[i].end);
+    }
+    mem_free(all);
+}
+
+static struct bookmark *bookmark_find(struct ranges *all, struct span span, kv_version version)
+{
+    for (unsigned i = 0; i < BOOKMARKS; i++) {
+        struct bookmark *b = &all->bookmarks[i];
+        if (b->version == version && slice_compare(contents(&b->key), span.key) == 0 &&
+            slice_compare(contents(&b->end), span.end) == 0)
+            return b;
+    }
+    return NULL;
+}
+
+/* The bookmark replaces that of the previous page, so one client uses only one. */
+static void bookmark_leave(const struct range *g, kv_version version)
+{
+    struct bookmark *b = bookmark_find(g->all, g->query.span, version);
+    if (!b)
+        b = &g->all->bookmarks[g->all->replaced_next++ % BOOKMARKS];
+    b->version = version;
+    b->count = g->count - g->passed;
+    buf_clear(&b->key);
+    buf_append(&b->key, g->next_key.data, g->next_key.len);
+    buf_clear(&b->end);
+    buf_append(&b->end, g->query.span.end.data, g->query.span.end.len);
+}
+
+/* ---- the evaluation ---- */
+
+static bool is_sorted(const struct range *g)
+{
+    return g->query.order != FIELD_KEY;
+}
+
+static int emit(void *range, const struct row *row)
+{
+    struct range *g = range;
+    struct kv_read *r = g->read;
+    int code = r->encoder->page_row(&r->body, row, g->query.keys_only, g->emitted++ == 0);
+    if (code != 0)
+        return code;
+    if (is_sorted(g)) {
+        bool full =
+            ++g->slice_rows == READ_SLICE_ROWS || r->body.len - g->slice_began >= API_PAGE_BYTES;
+        return full ? PAUSE : 0;
+    }
+    if (g->emitted == g->query.limit && !g->reverse) {
+        g->passed = g->selection.count;
+        buf_append(&g->next_key, row->key.data, row->key.len);
+        buf_append_byte(&g->next_key, 0);
+    }
+    return 0;
+}
+
+static bool needs_rows(const struct range *g)
+{
+    return !g->count_known ||
+           (!g->query.count_only && (is_sorted(g) || !range_more(&g->selection)));
+}
+
+static int take(void *range, const struct row *row)
+{
+    struct range *g = range;
+    if (!needs_rows(g) || g->with_values != range_needs_values(&g->selection))
+        return PAUSE;
+    return range_add(&g->selection, row);
+}
+
+static int scan_slice(struct range *g, struct state *state, struct err *err)
+{
+    struct state_scan scan = span_scan(g->query.span);
+    struct buf visited;
+    bool more = false;
+    buf_init(&visited, LIMIT_KEY_BYTES);
+    buf_append(&visited, g->visited.data, g->visited.len);
+    g->with_values = range_needs_values(&g->selection);
+    scan.after = contents(&g->visited);
+    scan.reverse = g->reverse;
+    scan.keys_only = !g->with_values;
+    scan.limit = READ_SLICE_ROWS;
+    scan.bytes_max = API_PAGE_BYTES;
+    scan.at = g->read->seen;
+    scan.visited = &visited;
+    int code = state_scan(state, &scan, take, g, &more, err);
+    buf_release(&g->visited);
+    g->visited = visited;
+    g->scanned = !more || !needs_rows(g);
+    return code;
+}
+
+static int read_key(struct range *g, struct state *state, struct err *err)
+{
+    struct row row;
+    g->scanned = true;
+    if (g->query.span.key.len > LIMIT_KEY_BYTES)
+        return 0;
+    int code = state_get_at(state, g->query.span.key, g->read->seen, &row, err);
+    if (code == 0)
+        return range_add(&g->selection, &row);
+    return code == ERR_NOT_FOUND ? 0 : code;
+}
+
+static int begin(struct range *g, struct kv_read *r, const struct state *state, struct err *err)
+{
+    struct range_query selected = g->query;
+    g->present = state_version(state);
+    r->seen = g->query.at ? g->query.at : g->present;
+    if (r->seen > g->present) {
+        return err_set(err, ERR_FUTURE_VERSION, "version %llu does not exist yet",
+                       (unsigned long long)r->seen);
+    }
+    if (g->query.at && g->query.at < state_compacted(state_header(state)))
+        return ERR_COMPACTED;
+    /* A scan in reverse yields a descending order of keys without sorting. */
+    g->reverse = !is_sorted(g) && g->query.descending;
+    selected.descending &= !g->reverse;
+    range_release(&g->selection);
+    range_begin(&g->selection, &selected, SERVER_RANGE_BYTES, emit, g);
+    const struct bookmark *b = bookmark_find(g->all, g->query.span, r->seen);
+    g->count_known = b != NULL;
+    g->count = b ? b->count : 0;
+    g->read = r;
+    g->scanned = false;
+    g->emitted = 0;
+    buf_clear(&g->visited);
+    buf_clear(&g->next_key);
+    r->body.max = SERVER_RANGE_BYTES;
+    return 0;
+}
+
+/* Does the work of one slice. Returns 0 if the answer is complete, PAUSE, or an error. */
+static int advance(struct range *g, struct state *state, struct err *err)
+{
+    int code = 0;
+    if (!g->scanned && g->query.span.end.len == 0) {
+        code = read_key(g, state, err);
+    } else if (!g->scanned) {
+        code = scan_slice(g, state, err);
+        if (code == PAUSE && !g->scanned) /* only keys are needed from here on */
+            code = scan_slice(g, state, err);
+    }
+    if (code < 0)
+        return code;
+    g->slice_rows = 0;
+    g->slice_began = g->read->body.len;
+    return g->scanned ? range_finish(&g->selection) : PAUSE;
+}
+
+/* Returns false if the ranges in progress hold too much memory. The one that notices it gives up, which
+ * lets the others continue. */
+static bool charge(struct range *g, uint64_t bytes)
+{
+    uint64_t change = bytes - g->charged; /* modulo 2^64 */
+    g->charged = bytes;
+    return atomic_fetch_add(&g->all->bytes, change) + change <= RANGES_BYTES;
+}
+
+static int evaluate(struct kv_read *r, struct state *state, struct err *err)
+{
+    struct range *g = r->query;
+    int code = r->continued ? 0 : begin(g, r, state, err);
+    if (code == 0)
+        code = advance(g, state, err);
+    if (code == ERR_TOO_LARGE) {
+        return err_set(err, code,
+                       "the keys and values of the range exceed %d MiB; read it in pages with a "
+                       "limit",
+                       SERVER_RANGE_BYTES >> 20);
+    }
+    if (code == PAUSE && !charge(g, r->body.len + g->selection.kept_bytes))
+        return err_set(err, ERR_OVERLOADED, "too many large ranges are being read at once");
+    if (code == PAUSE)
+        r->rest = READ_CONTINUES;
+    if (code != 0)
+        return code == PAUSE ? 0 : code;
+    if (!g->count_known)
+        g->count = g->selection.count;
+    /* Counting a short remainder again costs less than displacing another client's bookmark. */
+    if (g->next_key.len > 0 && g->count - g->passed > READ_SLICE_ROWS / 8)
+        bookmark_leave(g, r->seen);
+    return 0;
+}
+
+/* ---- the call ---- */
+
+static void respond(struct kv_read *r, struct api_response *response)
+{
+    const struct range *g = r->query;
+    response->index = g->present;
+    response->range.rows = &r->body;
+    response->range.count = g->count;
+    response->range.more = range_more(&g->selection);
+}
+
+static void release(void *range)
+{
+    struct range *g = range;
+    if (g->charged > 0)
+        charge(g, 0);
+    range_release(&g->selection);
+    buf_release(&g->visited);
+    buf_release(&g->next_key);
+    mem_free(g);
+}
+
+static struct slice copy_to(uint8_t *space, struct slice bytes)
+{
+    if (bytes.len > 0)
+        memcpy(space, bytes.data, bytes.len);
+    return slice_of(space, bytes.len);
+}
+
+void range_read(struct server *s, struct api_call *call)
+{
+    static const struct read_kind kind = {evaluate, respond, release, .needs_upgrade = true};
+    struct api_request *q = &call->request;
+    const struct span span = span_of(q->range.span.key, q->range.span.end);
+    struct range *g = mem_zalloc(sizeof(*g) + span.key.len + span.end.len);
+    g->all = s->ranges;
+    g->query = q->range;
+    g->query.span.key = copy_to(g->bounds, span.key);
+    g->query.span.end = copy_to(g->bounds + span.key.len, span.end);
+    buf_init(&g->visited, LIMIT_KEY_BYTES);
+    buf_init(&g->next_key, SPAN_BOUND_BYTES);
+    q->read.consistency = server_consistency_at(s, q->read.consistency, q->range.at);
+    kv_read_submit(s, call, &kind, g);
+}
