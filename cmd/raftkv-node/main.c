@@ -43,9 +43,10 @@ static struct settings {
     /* Names the source of --advertise in messages, because a container image may set the
      * environment variable without the user knowing. */
     const char *advertise_source;
-    uint64_t port, grpc_port, election_timeout_ms, heartbeat_interval_ms, stop_timeout_ms,
-        value_bytes_max, trailing_entries, connections_max, io_threads, read_cache_bytes,
-        write_buffer_bytes, history_ms, history_bytes, data_format;
+    const char *etcd_advertise;
+    uint64_t port, grpc_port, etcd_port, election_timeout_ms, heartbeat_interval_ms,
+        stop_timeout_ms, value_bytes_max, trailing_entries, connections_max, io_threads,
+        read_cache_bytes, write_buffer_bytes, history_ms, history_bytes, data_format;
     struct tls_files tls;
     const char *tls_member_names;
     bool standby, enable_faults, version, tls_transition, open_health;
@@ -102,12 +103,25 @@ static const struct opt options[] = {
      .help = "TCP port to listen on for gRPC clients",
      .min = 1,
      .max = 65535},
+    {.name = "etcd-port",
+     .type = OPT_UINT,
+     .value = &set.etcd_port,
+     .argument = "N",
+     .help = "TCP port to listen on for clients of etcd's v3 API",
+     .min = 1,
+     .max = 65535},
     {.name = "advertise",
      .type = OPT_STRING,
      .value = &set.advertise,
      .argument = "URL",
      .help = "URL at which others reach this node; required if --host is a wildcard",
      .fallback = URL_PREFIX "HOST:PORT"},
+    {.name = "etcd-advertise",
+     .type = OPT_STRING,
+     .value = &set.etcd_advertise,
+     .argument = "URL",
+     .help = "URL at which clients of etcd's API reach this node",
+     .fallback = "the advertised host with --etcd-port"},
     {.name = "data-dir",
      .type = OPT_STRING,
      .value = &set.data_dir,
@@ -547,6 +561,32 @@ static int name_and_place(struct node_options *o, struct err *err)
     return 0;
 }
 
+static int place_etcd_port(struct node_options *o, struct err *err)
+{
+    static char url[LIMIT_URL_BYTES + 1];
+    char host[LIMIT_URL_BYTES + 1], usual[2 * LIMIT_URL_BYTES];
+    const char *text = set.etcd_advertise;
+    struct err detail = {0};
+    if (set.etcd_port == 0)
+        return text ? err_set(err, ERR_USAGE, "--etcd-advertise requires --etcd-port") : 0;
+    if (set.etcd_port == set.port || set.etcd_port == set.grpc_port)
+        return err_set(err, ERR_USAGE, "--etcd-port must differ from --port and --grpc-port");
+    if (!text && url_host(set.advertise, host)) {
+        text = (url_is_tls(set.advertise) ? url_format_tls : url_format)(
+            host, (unsigned)set.etcd_port, usual, sizeof(usual));
+    }
+    if (url_complete(text ? text : "", (unsigned)set.etcd_port, url, &detail) != 0)
+        return err_set(err, ERR_USAGE, "--etcd-advertise: %s", detail.text);
+    if (url_of_wildcard(url))
+        return err_set(err, ERR_USAGE,
+                       "--etcd-advertise %s: clients cannot connect to a wildcard address; use an "
+                       "address or name of this machine",
+                       url);
+    o->etcd_port = (uint16_t)set.etcd_port;
+    o->member.etcd_url = url;
+    return 0;
+}
+
 static int make_options(struct node_options *o, struct err *err)
 {
     url_default_tls(tls_only());
@@ -574,6 +614,7 @@ static int make_options(struct node_options *o, struct err *err)
                                                      : io_threads_usual(o->tls.cert != NULL);
     o->grpc_port = (uint16_t)set.grpc_port;
     o->member.faults = set.enable_faults;
+    code = code ? code : place_etcd_port(o, err);
     code = code ? code : parse_cluster(o, err);
     code = code ? code
                 : parse_list("join", set.join, o->member.join, MEMBER_JOIN_MAX,

@@ -67,6 +67,8 @@ int tls_options_check(const struct node_options *o, struct err *err)
     const struct member_options *m = &o->member;
     int code = check_needs(o, err);
     code = code ? code : check_scheme(o, "--advertise", m->advertise, err);
+    if (code == 0 && m->etcd_url)
+        code = check_scheme(o, "--etcd-advertise", m->etcd_url, err);
     for (uint32_t i = 0; code == 0 && i < m->cluster_count; i++)
         code = check_scheme(o, "--cluster", m->cluster[i].url, err);
     for (uint32_t i = 0; code == 0 && i < m->join_count; i++)

@@ -22,6 +22,8 @@ enum {
     ETCD_METHODS_MAX = 64,
 };
 
+LIST_HEAD(etcd_exchanges, etcd_exchange);
+
 /* What all calls of a port share. */
 struct etcd_api {
     struct loop *loop;
@@ -32,11 +34,13 @@ struct etcd_api {
     struct shared_port *port;
     struct grpc_server *grpc;
     struct http_server *gateway;
-    LIST_HEAD(, etcd_exchange) lasting; /* the calls that are not ETCD_UNARY, until they are left */
+    /* The calls that are not ETCD_UNARY, until they are left. Streams that require a leader are in
+     * `led`, and the timer runs while there are any. */
+    struct etcd_exchanges led, lasting;
     struct loop_timer *leader_timer;
     uint64_t election_timeout_us;
-    uint64_t leader_seen_us;
-    bool quiet; /* the node is stopping */
+    uint64_t leaderless_us; /* when the timer first found no leader; 0: there is one */
+    bool quiet;             /* the node is stopping */
     /* The calls that have ended. The last row in use counts those of unknown methods. */
     uint64_t calls[ETCD_METHODS_MAX][GRPC_STATUSES];
 };

@@ -42,6 +42,7 @@ struct connection *connection_new(struct io_threads *threads, int fd, struct tls
     struct connection *c = mem_zalloc(sizeof(*c));
     c->fd = fd;
     c->tls = tls;
+    c->alpn = protocol->name;
     c->protocol = protocol;
     c->threads = threads;
     c->accepted_us = loop_now_us(threads->home.loop);
@@ -53,6 +54,12 @@ struct connection *connection_new(struct io_threads *threads, int fd, struct tls
     STAILQ_INIT(&c->socket.out);
     command(c, IO_ATTACH, 0);
     return c;
+}
+
+void connection_pass(struct connection *c, const struct connection_protocol *protocol, void *self)
+{
+    c->protocol = protocol;
+    c->self = self;
 }
 
 void connection_close(struct connection *c, bool reset)

@@ -20,7 +20,7 @@ struct tls;
 struct tls_peer;
 
 struct connection_protocol {
-    const char *name; /* for ALPN */
+    const char *name; /* for ALPN; see tls_accept */
     /* Bytes have arrived. They are valid only during the call. */
     void (*input)(void *self, struct slice bytes);
     /* The client has ended its side, or the connection is broken and can send nothing either. */
@@ -34,6 +34,8 @@ struct connection_protocol {
  * read until connection_window allows it. */
 struct connection *connection_new(struct io_threads *threads, int fd, struct tls *tls,
                                   const struct connection_protocol *protocol, void *self);
+/* Passes the connection to another protocol, which gets all further callbacks. */
+void connection_pass(struct connection *c, const struct connection_protocol *protocol, void *self);
 /* Closes and frees the connection; no callback follows. Output that the socket does not accept at
  * once is lost. With `reset`, so is the output in the kernel's buffers. */
 void connection_close(struct connection *c, bool reset);

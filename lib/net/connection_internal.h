@@ -83,13 +83,14 @@ struct connection {
     /* These never change. */
     int fd;
     struct tls *tls;
-    const struct connection_protocol *protocol;
+    const char *alpn;
     struct io_threads *threads;
     uint64_t accepted_us;
     /* The socket's half sets these before its first report of input. */
     bool encrypted;
     struct tls_peer *peer;
     /* The protocol's half. */
+    const struct connection_protocol *protocol;
     void *self;
     struct io_loop *at;       /* where the socket is; NULL while it moves */
     struct io_messages held;  /* commands that wait for the end of the move */

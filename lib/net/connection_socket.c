@@ -118,7 +118,7 @@ static void decide_protocol(struct connection *c)
         make_due(c);
         return;
     }
-    s->ssl = tls_accept(c->tls, c->protocol->name);
+    s->ssl = tls_accept(c->tls, c->alpn);
     if (!s->ssl || SSL_set_fd(s->ssl, c->fd) != 1) {
         ERR_clear_error();
         fail(c);

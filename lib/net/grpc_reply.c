@@ -12,6 +12,16 @@
 #include "lib/base/mem.h"
 #include "lib/net/grpc_server_internal.h"
 
+const char *grpc_status_name(enum grpc_status status)
+{
+    static const char *const names[GRPC_STATUSES] = {
+        "OK",       "Canceled",       "Unknown",          "InvalidArgument",   "DeadlineExceeded",
+        "NotFound", "AlreadyExists",  "PermissionDenied", "ResourceExhausted", "FailedPrecondition",
+        "Aborted",  "OutOfRange",     "Unimplemented",    "Internal",          "Unavailable",
+        "DataLoss", "Unauthenticated"};
+    return names[status];
+}
+
 static void count_space(struct grpc_stream *s, size_t bytes)
 {
     s->server->answer_bytes += bytes;
@@ -34,6 +44,8 @@ static void stream_free(struct grpc_stream *s)
     s->server->answer_bytes -= s->out_counted;
     buf_release(&s->in);
     buf_release(&s->out);
+    for (size_t i = 0; i < GRPC_METADATA_MAX; i++)
+        mem_free(s->call.metadata[i]);
     mem_free(s->end);
     mem_free(s);
     server->pending--;
@@ -45,15 +57,21 @@ void grpc_stream_leave(struct grpc_stream *s)
     TAILQ_REMOVE(&s->connection->streams, s, link);
     if (s->deferred_bytes > 0)
         TAILQ_REMOVE(&s->connection->deferred, s, deferred_link);
+    if (s->released)
+        TAILQ_REMOVE(&s->connection->released, s, released_link);
     s->connection->answer_bytes -= s->out_counted;
     s->connection->lasting -= s->lasting;
     s->server->lasting -= s->lasting;
     s->connection = NULL;
     s->call.peer = NULL;
-    if (!s->handed || s->answered)
+    if (s->cut)
+        return;
+    if (!s->handed || s->answered) {
         stream_free(s);
-    else if (s->flow)
+    } else if (s->flow) {
+        loop_again(s->server->loop); /* for the hooks that dispatch what the callback causes */
         s->flow->gone(&s->call);
+    }
 }
 
 static nghttp2_nv header(const char *name, const char *value)
@@ -103,8 +121,13 @@ static ssize_t on_out(nghttp2_session *session, int32_t id, uint8_t *to, size_t 
 {
     struct grpc_stream *s = source->ptr;
     (void)user;
+    size_t led = s->lead_left < space ? s->lead_left : space;
+    memcpy(to, s->lead + PREFIX_BYTES - s->lead_left, led);
+    s->lead_left -= led;
+    to += led;
+    space -= led;
     size_t left = s->out.len - s->out_at, len = left < space ? left : space;
-    if (len == 0 && !s->answered)
+    if (led + len == 0 && !s->answered)
         return NGHTTP2_ERR_DEFERRED;
     if (len > 0) {
         memcpy(to, s->out.data + s->out_at, len);
@@ -122,7 +145,7 @@ static ssize_t on_out(nghttp2_session *session, int32_t id, uint8_t *to, size_t 
         s->out_at = 0;
         s->flow->drained(&s->call);
     }
-    return (ssize_t)len;
+    return (ssize_t)(led + len);
 }
 
 /* Submits the headers, followed by the contents of `out` as flow control allows. */
@@ -150,27 +173,43 @@ static void go_on(struct grpc_stream *s)
     grpc_mark(s->connection);
 }
 
+static void write_prefix(size_t bytes, uint8_t out[PREFIX_BYTES])
+{
+    uint32_t len = htonl((uint32_t)bytes);
+    out[0] = 0;
+    memcpy(out + 1, &len, sizeof(len));
+}
+
 /* `reserved` is the part of the message for which space is made at once. */
 static void put_prefix(struct grpc_stream *s, size_t bytes, size_t reserved)
 {
-    uint32_t len = htonl((uint32_t)bytes);
-    uint8_t prefix[PREFIX_BYTES] = {0};
-    memcpy(prefix + 1, &len, sizeof(len));
+    uint8_t prefix[PREFIX_BYTES];
+    write_prefix(bytes, prefix);
     if (s->out_at == s->out.len) {
         buf_clear(&s->out);
         s->out_at = 0;
     }
-    s->out.max = s->out.len + PREFIX_BYTES + bytes;
+    s->out.max = s->out.len + PREFIX_BYTES + reserved;
     if (s->flow) /* a tight limit would make the buffer grow by single messages */
-        s->out.max = FLOW_BYTES;
+        s->out.max = s->out.max > FLOW_BYTES ? 2 * s->out.max : FLOW_BYTES;
     ASSERT(buf_reserve(&s->out, PREFIX_BYTES + reserved) == 0);
     buf_append(&s->out, prefix, sizeof(prefix));
 }
 
-static void put_message(struct grpc_stream *s, const struct buf *body)
+/* A large message is not copied if nothing waits before it; `body` is then left empty. */
+static void put_message(struct grpc_stream *s, struct buf *body)
 {
-    put_prefix(s, body->len, body->len);
-    buf_append(&s->out, body->data, body->len);
+    if (body->len >= UNCOPIED_BYTES && s->out_at == s->out.len) {
+        write_prefix(body->len, s->lead);
+        s->lead_left = PREFIX_BYTES;
+        buf_release(&s->out);
+        s->out = *body;
+        s->out_at = 0;
+        buf_init(body, body->max);
+    } else {
+        put_prefix(s, body->len, body->len);
+        buf_append(&s->out, body->data, body->len);
+    }
     count_out(s);
 }
 
@@ -282,12 +321,15 @@ void grpc_resume(struct grpc_connection *c)
 void grpc_reply(struct grpc_call *call, const struct grpc_answer *answer)
 {
     struct grpc_stream *s = (struct grpc_stream *)call;
-    ASSERT(s->handed && !s->answered);
+    bool gone = grpc_gone(call);
+    ASSERT(s->handed && (!s->answered || s->cut));
     s->answered = true;
-    if (!s->connection) { /* the client has disconnected or cancelled the call */
+    s->cut = false;
+    if (gone) {
         if (answer->body)
             buf_release(answer->body);
-        stream_free(s);
+        if (!s->connection)
+            stream_free(s);
         return;
     }
     count_out(s); /* ends the reservation of a call that was deferred */
@@ -311,21 +353,37 @@ void grpc_reply(struct grpc_call *call, const struct grpc_answer *answer)
     go_on(s);
 }
 
+void grpc_cut(struct grpc_call *call, enum grpc_status status, const char *message)
+{
+    if (grpc_gone(call))
+        return;
+    grpc_reply(call, &(struct grpc_answer){.status = status, .message = message});
+    ((struct grpc_stream *)call)->cut = true;
+}
+
+void grpc_queue(struct grpc_call *call, struct buf *body)
+{
+    if (!grpc_gone(call)) {
+        put_message((struct grpc_stream *)call, body);
+        go_on((struct grpc_stream *)call);
+    }
+    buf_release(body);
+}
+
 bool grpc_send(struct grpc_call *call, struct buf *body)
 {
-    struct grpc_stream *s = (struct grpc_stream *)call;
+    const struct grpc_stream *s = (struct grpc_stream *)call;
     bool fits = s->out_at == s->out.len;
-    if (s->connection && fits) {
-        put_message(s, body);
-        go_on(s);
-    }
+    if (fits)
+        grpc_queue(call, body);
     buf_release(body);
     return fits;
 }
 
 bool grpc_gone(const struct grpc_call *call)
 {
-    return !((const struct grpc_stream *)call)->connection;
+    const struct grpc_stream *s = (const struct grpc_stream *)call;
+    return !s->connection || s->cut;
 }
 
 void grpc_follow(struct grpc_call *call, const struct grpc_flow *flow)
@@ -342,7 +400,7 @@ void grpc_write_begin(struct grpc_call *call, size_t bytes)
 void grpc_write(struct grpc_call *call, struct slice bytes)
 {
     struct grpc_stream *s = (struct grpc_stream *)call;
-    if (!s->connection)
+    if (grpc_gone(call))
         return;
     ASSERT(buf_append(&s->out, bytes.data, bytes.len) == 0);
     count_out(s);
@@ -378,6 +436,8 @@ void grpc_refuse(struct grpc_stream *s, enum grpc_status status, const char *why
         return;
     s->refused = s->handed = true;
     drop_request(s);
+    if (s->server->options.refused)
+        s->server->options.refused(s->server->options.self, s->method, status);
     const struct grpc_trailer trailers[] = {{"raftkv-error", err_name(refusal_code(status))},
                                             {"raftkv-outcome", "not_applied"}};
     grpc_reply(&s->call,
@@ -385,7 +445,7 @@ void grpc_refuse(struct grpc_stream *s, enum grpc_status status, const char *why
                    .status = status, .message = why, .trailers = trailers, .trailer_count = 2});
 }
 
-bool grpc_keep(struct grpc_call *call)
+bool grpc_keep_with_request(struct grpc_call *call)
 {
     struct grpc_stream *s = (struct grpc_stream *)call;
     struct grpc_connection *c = s->connection;
@@ -393,9 +453,16 @@ bool grpc_keep(struct grpc_call *call)
         grpc_refuse(s, GRPC_UNAVAILABLE, "too many streams are open");
         return false;
     }
-    drop_request(s);
     s->lasting = true;
     c->lasting++;
     s->server->lasting++;
+    return true;
+}
+
+bool grpc_keep(struct grpc_call *call)
+{
+    if (!grpc_keep_with_request(call))
+        return false;
+    drop_request((struct grpc_stream *)call);
     return true;
 }

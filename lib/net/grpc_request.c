@@ -7,10 +7,32 @@
 #include "lib/base/mem.h"
 #include "lib/net/grpc_server_internal.h"
 
-static void count_in(struct grpc_stream *s)
+const char grpc_too_much[] = "this node is receiving too much request data; try again later",
+           grpc_compressed[] = "compressed messages are not supported",
+           grpc_request_late[] = "timed out waiting for the rest of the request";
+
+bool grpc_count_in(struct grpc_stream *s)
 {
-    s->server->body_bytes += s->in.len - s->in_counted;
+    s->server->body_bytes += s->in.len;
+    s->server->body_bytes -= s->in_counted;
     s->in_counted = s->in.len;
+    return s->in.len < SMALL_BYTES || s->server->body_bytes <= BODIES_BYTES;
+}
+
+uint32_t grpc_prefix_length(const uint8_t *prefix)
+{
+    uint32_t len;
+    memcpy(&len, prefix + 1, sizeof(len));
+    return ntohl(len);
+}
+
+/* This is the wording of gRPC's Go library, which some clients of etcd look for. */
+const char *grpc_too_large(const struct grpc_stream *s, const uint8_t *prefix,
+                           char out[TOO_LARGE_BYTES])
+{
+    snprintf(out, TOO_LARGE_BYTES, "grpc: received message larger than max (%u vs. %zu)",
+             grpc_prefix_length(prefix), s->server->options.message_max);
+    return out;
 }
 
 static struct grpc_stream *stream_of(nghttp2_session *session, int32_t id)
@@ -96,6 +118,19 @@ static bool names_session(const uint8_t *name, size_t len)
     return is_name(name, len, "raftkv-client") || is_name(name, len, "raftkv-seq");
 }
 
+static void keep_metadata(struct grpc_stream *s, struct slice name, struct slice value)
+{
+    const char *const *names = s->server->options.metadata;
+    for (size_t i = 0; i < GRPC_METADATA_MAX && names[i]; i++) {
+        if (s->call.metadata[i] || !is_name(name.data, name.len, names[i]))
+            continue;
+        if (value.len > GRPC_METADATA_BYTES)
+            grpc_refuse(s, GRPC_RESOURCE_EXHAUSTED, "a value of the metadata is too long");
+        else
+            s->call.metadata[i] = mem_strdup((const char *)value.data);
+    }
+}
+
 /* nghttp2 ends both the name and the value with a NUL. */
 static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
                      size_t name_len, const uint8_t *value, size_t value_len, uint8_t flags,
@@ -104,7 +139,7 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     struct grpc_stream *s = stream_of(session, frame->hd.stream_id);
     (void)flags;
     (void)user;
-    if (!s || s->refused)
+    if (!s || s->handed)
         return 0;
     s->headers += name_len + value_len + 32;
     if (s->headers > HEADERS_BYTES) {
@@ -135,27 +170,42 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
         s->call.timeout_us = timeout_of((const char *)value, value_len);
         if (s->call.timeout_us == 0)
             grpc_refuse(s, GRPC_INVALID_ARGUMENT, "grpc-timeout is not a valid duration");
+    } else {
+        keep_metadata(s, slice_of(name, name_len), slice_of(value, value_len));
     }
     return 0;
 }
 
+static void gather(struct grpc_stream *s, struct slice bytes)
+{
+    char text[TOO_LARGE_BYTES];
+    if (buf_append(&s->in, bytes.data, bytes.len) != 0) {
+        bool announced = s->in.len >= PREFIX_BYTES &&
+                         grpc_prefix_length(s->in.data) > s->server->options.message_max;
+        grpc_refuse(s, GRPC_RESOURCE_EXHAUSTED,
+                    announced ? grpc_too_large(s, s->in.data, text) : "the message is too large");
+        return;
+    }
+    grpc_pace(s, s->in.len);
+    if (!grpc_count_in(s))
+        grpc_refuse(s, GRPC_UNAVAILABLE, grpc_too_much);
+}
+
+/* The connection's window is always renewed, so that a held call does not hold up the others. */
 static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *data,
                    size_t len, void *user)
 {
     struct grpc_stream *s = stream_of(session, id);
     (void)flags;
     (void)user;
-    if (!s || s->refused || s->handed)
-        return 0;
-    if (buf_append(&s->in, data, len) != 0) {
-        grpc_refuse(s, GRPC_RESOURCE_EXHAUSTED, "the message is too large");
+    nghttp2_session_consume_connection(session, len);
+    if (s && s->duplex && !s->answered) {
+        grpc_duplex_data(s, slice_of(data, len));
         return 0;
     }
-    count_in(s);
-    grpc_pace(s, s->in.len);
-    if (s->in.len >= SMALL_BYTES && s->server->body_bytes > BODIES_BYTES)
-        grpc_refuse(s, GRPC_UNAVAILABLE,
-                    "this node is receiving too much request data; try again later");
+    nghttp2_session_consume_stream(session, id, len);
+    if (s && !s->handed)
+        gather(s, slice_of(data, len));
     return 0;
 }
 
@@ -163,30 +213,37 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
  * such as one for reflection, does not end its request until it gets a response. */
 static void headers_ended(struct grpc_stream *s)
 {
+    const struct grpc_server_options *o = &s->server->options;
     s->foreign = !s->post || !s->grpc;
-    if (s->foreign)
+    if (s->foreign && o->shared)
+        grpc_refuse(
+            s, GRPC_UNIMPLEMENTED,
+            "over HTTP/2, this port accepts only gRPC with protobuf messages; use HTTP/1.1");
+    else if (s->foreign)
         grpc_refuse(s, GRPC_UNIMPLEMENTED,
                     "this port accepts only gRPC with protobuf messages (POST, application/grpc)");
-    else if (!s->server->options.has(s->method))
+    else if (o->has && !o->has(s->method))
         grpc_refuse(s, GRPC_UNIMPLEMENTED, "there is no such method");
+    else if (!s->refused && o->streams && o->streams(s->method))
+        grpc_duplex_begin(s);
 }
 
-/* Every method of this server takes exactly one request message. */
+/* Unless its requests are streamed, a call has exactly one. */
 static void request_ended(struct grpc_stream *s)
 {
-    uint32_t len;
     s->ended = true;
-    if (s->refused)
+    if (s->duplex)
+        grpc_duplex_deliver(s);
+    if (s->handed)
         return;
     if (s->in.len < PREFIX_BYTES) {
         grpc_refuse(s, GRPC_INVALID_ARGUMENT, "the request has no message");
         return;
     }
-    memcpy(&len, s->in.data + 1, sizeof(len));
     s->encoded |= s->in.data[0] != 0;
     if (s->in.data[0] != 0)
-        grpc_refuse(s, GRPC_UNIMPLEMENTED, "compressed messages are not supported");
-    else if (ntohl(len) != s->in.len - PREFIX_BYTES)
+        grpc_refuse(s, GRPC_UNIMPLEMENTED, grpc_compressed);
+    else if (grpc_prefix_length(s->in.data) != s->in.len - PREFIX_BYTES)
         grpc_refuse(s, GRPC_INVALID_ARGUMENT, "the request must have exactly one complete message");
     if (s->refused)
         return;
@@ -220,7 +277,7 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
     if (frame->hd.type != NGHTTP2_DATA && frame->hd.type != NGHTTP2_HEADERS)
         return 0;
     struct grpc_stream *s = stream_of(session, frame->hd.stream_id);
-    if (s && frame->hd.type == NGHTTP2_HEADERS)
+    if (s && frame->hd.type == NGHTTP2_HEADERS && frame->headers.cat == NGHTTP2_HCAT_REQUEST)
         headers_ended(s);
     if (s && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
         request_ended(s);
@@ -251,8 +308,9 @@ static int on_close(nghttp2_session *session, int32_t id, uint32_t code, void *u
     nghttp2_session_set_stream_user_data(session, id, NULL);
     /* Count streams that end abnormally instead of RST_STREAM frames. Some clients reset every
      * call after it has ended, and nghttp2 itself resets a stream after a client's protocol
-     * error. */
-    if (code != NGHTTP2_NO_ERROR || !s->told)
+     * error. A stream that has lasted a while is normally ended by a reset, and is no flood. */
+    bool lasted = s->lasting && loop_now_us(c->server->loop) > s->call.received_us + LOOK_US;
+    if ((code != NGHTTP2_NO_ERROR || !s->told) && !lasted)
         count_reset(c);
     grpc_used(c);
     grpc_stream_leave(s);

@@ -101,6 +101,7 @@ static void flush_all(void *server)
     struct grpc_server *s = server;
     struct grpc_connection *c;
     while ((c = TAILQ_FIRST(&s->dirty)) != NULL) {
+        grpc_duplex_release(c);
         TAILQ_REMOVE(&s->dirty, c, dirty_link);
         c->dirty = false;
         if (c->told_us == 0)
@@ -158,10 +159,12 @@ static void end_late(struct grpc_connection *c, uint64_t now_us)
     struct grpc_stream *s;
     TAILQ_FOREACH(s, &c->streams, link)
     {
+        if (s->duplex)
+            grpc_duplex_look(s, now_us);
         if (now_us <= s->due_us)
             continue;
-        if (!s->ended && !s->refused)
-            grpc_refuse(s, GRPC_DEADLINE_EXCEEDED, "timed out waiting for the rest of the request");
+        if (!s->ended && !s->handed)
+            grpc_refuse(s, GRPC_DEADLINE_EXCEEDED, grpc_request_late);
         else if (s->answered && client_waits(c, s, now_us))
             nghttp2_submit_rst_stream(c->session, NGHTTP2_FLAG_NONE, s->id, NGHTTP2_CANCEL);
         else
@@ -186,7 +189,7 @@ static void look(void *server)
         if (takes_nothing || (!c->spoken && now_us > c->used_us + QUIET_US) ||
             (c->told_us != 0 && now_us > c->told_us + CLOSE_US))
             c->broken = true;
-        else if (idle && now_us > c->used_us + IDLE_US)
+        else if (idle && !s->options.keep_idle && now_us > c->used_us + IDLE_US)
             nghttp2_session_terminate_session(c->session, NGHTTP2_NO_ERROR);
         else
             continue;
@@ -198,7 +201,7 @@ static void look(void *server)
 static bool open_session(struct grpc_connection *c)
 {
     const nghttp2_settings_entry settings[] = {
-        {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, STREAMS_MAX},
+        {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, c->server->options.calls_max},
         {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, STREAM_WINDOW},
         {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, HEADERS_BYTES}};
     return nghttp2_session_server_new2(&c->session, c->server->callbacks, c, c->server->option) ==
@@ -209,23 +212,42 @@ static bool open_session(struct grpc_connection *c)
                                                  CONNECTION_WINDOW) == 0;
 }
 
-static void take_connection(struct grpc_server *s, int fd)
+static const struct connection_protocol protocol = {
+    .name = "h2", .input = on_input, .ended = on_ended, .sent = on_sent};
+
+/* The caller must give the result its `connection`. */
+static struct grpc_connection *connection_begin(struct grpc_server *s)
 {
-    static const struct connection_protocol protocol = {
-        .name = "h2", .input = on_input, .ended = on_ended, .sent = on_sent};
     struct grpc_connection *c = mem_zalloc(sizeof(*c));
     c->server = s;
-    c->connection = connection_new(s->options.threads, fd, s->options.tls, &protocol, c);
     c->moved_us = c->took_us = c->used_us = loop_now_us(s->loop);
     TAILQ_INIT(&c->streams);
     TAILQ_INIT(&c->deferred);
+    TAILQ_INIT(&c->released);
     TAILQ_INSERT_TAIL(&s->connections, c, link);
     s->connection_count++;
-    if (!open_session(c)) {
+    return c;
+}
+
+static void take_connection(struct grpc_server *s, int fd)
+{
+    struct grpc_connection *c = connection_begin(s);
+    c->connection = connection_new(s->options.threads, fd, s->options.tls, &protocol, c);
+    if (open_session(c))
+        grpc_mark(c);
+    else
         connection_free(c);
-        return;
-    }
-    grpc_mark(c);
+}
+
+void grpc_server_adopt(struct grpc_server *s, struct connection *connection, struct slice first)
+{
+    struct grpc_connection *c = connection_begin(s);
+    c->connection = connection;
+    connection_pass(connection, &protocol, c);
+    if (open_session(c))
+        on_input(c, first);
+    else
+        connection_free(c);
 }
 
 /* Returns the connection that has been idle longest, or NULL. Connections with calls in progress
@@ -241,13 +263,9 @@ static struct grpc_connection *longest_idle(struct grpc_server *s)
     return c && TAILQ_EMPTY(&c->streams) ? c : NULL;
 }
 
-/* Returns whether a new connection can be admitted. At the limit, the connection that has been
- * idle longest is closed for it. GOAWAY tells that client that any call which it has just begun
- * was not executed. */
-static bool make_place(struct grpc_server *s)
+/* GOAWAY tells the client that any call which it has just begun was not executed. */
+bool grpc_server_evict(struct grpc_server *s)
 {
-    if (s->connection_count < s->options.connections_max)
-        return true;
     struct grpc_connection *c = longest_idle(s);
     if (!c || loop_now_us(s->loop) < c->used_us + SPARE_US)
         return false;
@@ -260,8 +278,9 @@ static bool make_place(struct grpc_server *s)
 /* A rejected connection is closed before any call is executed, so its client can try another node. */
 static void on_accepted(void *server, int fd)
 {
-    if (make_place(server))
-        take_connection(server, fd);
+    struct grpc_server *s = server;
+    if (s->connection_count < s->options.connections_max || grpc_server_evict(s))
+        take_connection(s, fd);
     else
         close(fd);
 }
@@ -276,8 +295,9 @@ static int start_listening(struct grpc_server *s, struct err *err)
     if (s->own_threads)
         s->options.threads = s->own_threads;
     options.threads = s->options.threads;
-    code = code ? code : listener_new(s->loop, &options, &s->listener, err);
-    if (code == 0)
+    if (code == 0 && !s->options.shared)
+        code = listener_new(s->loop, &options, &s->listener, err);
+    if (s->listener)
         s->port = listener_port(s->listener);
     return code;
 }
@@ -293,6 +313,7 @@ static bool set_up(struct grpc_server *s)
     /* Otherwise each connection keeps its last STREAMS_MAX closed streams for HTTP/2 priorities,
      * which gRPC does not use. */
     nghttp2_option_set_no_closed_streams(s->option, 1);
+    nghttp2_option_set_no_auto_window_update(s->option, 1); /* for grpc_hold */
     return true;
 }
 
@@ -302,6 +323,8 @@ int grpc_server_start(struct loop *l, const struct grpc_server_options *options,
     struct grpc_server *s = mem_zalloc(sizeof(*s));
     s->loop = l;
     s->options = *options;
+    if (s->options.calls_max == 0)
+        s->options.calls_max = STREAMS_MAX;
     buf_init(&s->frames, OUT_BYTES + (64 << 10)); /* with space for one more frame */
     TAILQ_INIT(&s->connections);
     TAILQ_INIT(&s->dirty);

@@ -4,7 +4,8 @@
  *
  * Use it only on the loop's thread. A call is passed to the handler when its request is
  * complete, and ends with grpc_reply. For a streaming call, the handler first calls grpc_keep
- * and then sends messages with grpc_send. grpc_gone reports that the client has disconnected or
+ * and then sends messages with grpc_send. A call with streamed requests is passed to the handler
+ * as soon as its headers have arrived, and its messages follow through struct grpc_flow. grpc_gone reports that the client has disconnected or
  * cancelled the call; replies to such a call are discarded.
  *
  * A handler must check with grpc_fits before it gives a write a large response. If there is no memory for one while the client is still
@@ -26,6 +27,7 @@
 #include "lib/base/err.h"
 #include "lib/net/loop.h"
 
+struct connection;
 struct io_threads;
 struct tls;
 struct tls_peer;
@@ -50,12 +52,18 @@ enum grpc_status {
 };
 enum { GRPC_STATUSES = GRPC_UNAUTHENTICATED + 1 };
 
+const char *grpc_status_name(enum grpc_status status); /* such as "NotFound" */
+
+enum { GRPC_METADATA_MAX = 4, GRPC_METADATA_BYTES = 2048 };
+
 struct grpc_call {
-    const char *method;    /* "/package.Service/Method" */
-    struct slice message;  /* the request; valid until grpc_reply or grpc_keep */
-    uint64_t received_us;  /* CLOCK_BOOTTIME */
-    uint64_t timeout_us;   /* the client's grpc-timeout; 0: none */
-    const char *cluster;   /* the metadata raftkv-cluster, possibly truncated; NULL: none */
+    const char *method;   /* "/package.Service/Method" */
+    struct slice message; /* the request; valid until grpc_reply or grpc_keep */
+    uint64_t received_us; /* CLOCK_BOOTTIME */
+    uint64_t timeout_us;  /* the client's grpc-timeout; 0: none */
+    const char *cluster;  /* the metadata raftkv-cluster, possibly truncated; NULL: none */
+    /* The first value of each name in the server's option `metadata`, or NULL. */
+    char *metadata[GRPC_METADATA_MAX];
     bool encrypted;        /* the call arrived over TLS */
     struct tls_peer *peer; /* the client's certificate, or NULL; valid inside `handle` only */
     void *user;            /* for the handler's use */
@@ -83,19 +91,31 @@ bool grpc_fits(const struct grpc_call *call, size_t bytes);
 /* Keeps a streaming call open for as long as its client wants. If too many are open, refuses the
  * call and returns false. */
 bool grpc_keep(struct grpc_call *call);
+/* Does the same, but the request stays valid until grpc_reply. */
+bool grpc_keep_with_request(struct grpc_call *call);
+/* Ends a kept call for its client, after the messages that are queued. From then on grpc_gone is true
+ * and no callback is made. The handler must still call grpc_reply, whose answer is discarded. */
+void grpc_cut(struct grpc_call *call, enum grpc_status status, const char *message);
 /* Sends one message of a stream, and releases `body`. Returns false, without sending, if the
  * previous message is still waiting for the client. */
 bool grpc_send(struct grpc_call *call, struct buf *body);
 bool grpc_gone(const struct grpc_call *call);
 
-/* For a kept call whose handler limits the output by itself. Neither function is called after
- * grpc_reply. */
+/* For a kept call whose handler limits the output by itself. No function is called after
+ * grpc_reply, or from within a function of this header. */
 struct grpc_flow {
     /* All output has been passed to the connection. This must not write or reply. */
     void (*drained)(struct grpc_call *call);
     void (*gone)(struct grpc_call *call); /* grpc_gone has become true; this may reply */
+    /* Only for streamed requests. The message is valid until the function returns. Both may reply. */
+    void (*message)(struct grpc_call *call, struct slice message);
+    void (*half_closed)(struct grpc_call *call); /* all messages have been delivered */
 };
 void grpc_follow(struct grpc_call *call, const struct grpc_flow *flow);
+/* While a call is held, no request is delivered, and the client gets no flow control credit. */
+void grpc_hold(struct grpc_call *call, bool held);
+/* Queues a message of any size, and releases `body`. */
+void grpc_queue(struct grpc_call *call, struct buf *body);
 /* Begins a message of a stream, whose bytes then follow in any number of writes. */
 void grpc_write_begin(struct grpc_call *call, size_t bytes);
 void grpc_write(struct grpc_call *call, struct slice bytes);
@@ -107,16 +127,29 @@ struct grpc_server_options {
     struct tls *tls;
     const char *host; /* numeric address */
     uint16_t port;    /* 0: any free one */
+    bool shared;      /* it does not listen, but gets its connections from a shared_port */
+    bool keep_idle;   /* a connection without calls is closed only to admit another */
     unsigned connections_max;
-    size_t message_max;              /* the largest request message, in bytes */
-    bool (*has)(const char *method); /* calls to other methods are refused */
+    unsigned calls_max;                      /* on one connection; 0: 1,000 */
+    size_t message_max;                      /* the largest request message, in bytes */
+    const char *metadata[GRPC_METADATA_MAX]; /* names in lower case; see struct grpc_call */
+    bool (*has)(const char *method); /* calls to other methods are refused; NULL: it has all */
+    /* Returns whether `handle` gets a call as soon as its headers have arrived. It must then either
+     * reply, or call grpc_keep and grpc_follow to get the requests. May be NULL. */
+    bool (*streams)(const char *method);
     void (*handle)(void *self, struct grpc_call *call);
+    /* Reports a call that the server has refused by itself. May be NULL. */
+    void (*refused)(void *self, const char *method, enum grpc_status status);
     void *self;
 };
 
 struct grpc_server;
 int grpc_server_start(struct loop *l, const struct grpc_server_options *options,
                       struct grpc_server **out, struct err *err);
+/* For shared_port: takes over a connection on which `first` has arrived. */
+void grpc_server_adopt(struct grpc_server *s, struct connection *connection, struct slice first);
+/* Closes the connection that has been idle longest. Returns false if none can be spared. */
+bool grpc_server_evict(struct grpc_server *s);
 uint16_t grpc_server_port(const struct grpc_server *s);
 /* Stops accepting connections, and sends GOAWAY on the open ones. Calls that have begun are
  * still answered. */

@@ -4,6 +4,7 @@
  *
  *   grpc_server.c   the server's life cycle, and the output and timeouts of connections
  *   grpc_request.c  incoming frames, until a call is passed to the handler
+ *   grpc_duplex.c   streamed requests, after that
  *   grpc_reply.c    responses, until the client has received them
  */
 #ifndef RAFTKV_NET_GRPC_SERVER_INTERNAL_H
@@ -18,7 +19,7 @@
 #include "lib/net/net_internal.h"
 
 enum {
-    STREAMS_MAX = 1000,       /* concurrent calls on one connection */
+    STREAMS_MAX = 1000,       /* concurrent calls on one connection, by default */
     HEADERS_BYTES = 16 << 10, /* the headers of one call */
     PREFIX_BYTES = 5,         /* before each message: a compression flag and the length */
     STREAM_WINDOW = 1 << 20,  /* HTTP/2 flow control: what a client may send without waiting */
@@ -30,6 +31,7 @@ enum {
     SMALL_BYTES = 1024,
     OUT_BYTES = 256 << 10,       /* frames that are queued for a socket at a time */
     FLOW_BYTES = 1 << 20,        /* output that a handler may write before it waits for `drained` */
+    UNCOPIED_BYTES = 64 << 10,   /* a message of this size is sent from the handler's buffer */
     FRAMES_MAX = 2000,           /* frames other than DATA that may be queued for a full socket */
     IN_BYTES = 128 << 10,        /* read ahead of the parser, at most */
     CALLS_MAX = 100000,          /* concurrent calls on all connections */
@@ -59,7 +61,7 @@ struct grpc_server {
     struct loop *loop;
     struct grpc_server_options options;
     struct io_threads *own_threads; /* if the options name none */
-    struct listener *listener;      /* NULL: no longer accepting */
+    struct listener *listener;      /* NULL: no longer accepting, or the port is shared */
     uint16_t port;
     struct buf frames; /* gathers the output of one connection at a time */
     struct loop_timer *look;
@@ -82,6 +84,7 @@ struct grpc_connection {
     nghttp2_session *session;
     struct grpc_streams streams;
     struct grpc_streams deferred; /* reads among `streams` that wait for memory for a response */
+    struct grpc_streams released; /* those that are no longer held, and may have requests waiting */
     /* when output last progressed by LIMIT_HTTP_PACE_BYTES, or none was waiting */
     uint64_t moved_us;
     size_t moved;           /* bytes sent since moved_us */
@@ -120,6 +123,16 @@ struct grpc_stream {
     struct buf in, out; /* the request so far, and the messages to send */
     size_t out_at;      /* the offset of the first unsent byte in `out` */
     size_t out_counted, in_counted;
+    /* The prefix of a large message whose buffer has become `out`. It is sent before `out`. */
+    uint8_t lead[PREFIX_BYTES];
+    size_t lead_left;
+    bool cut; /* it is answered, but the handler still holds the call */
+    /* Streamed requests. */
+    bool duplex, held, released, end_delivered;
+    TAILQ_ENTRY(grpc_stream) released_link;
+    size_t in_at;                 /* the offset of the first undelivered byte in `in` */
+    size_t withheld;              /* bytes for which the client has not got new credit */
+    uint64_t in_due_us;           /* the deadline for progress of an incomplete message */
     const struct grpc_flow *flow; /* may be NULL */
     struct grpc_end *end;         /* set by the reply; NULL: status 0 without other trailers */
 };
@@ -144,6 +157,23 @@ void grpc_frames(nghttp2_session_callbacks *callbacks);
 /* Sends GOAWAY. Calls that have begun are answered. Later calls are not executed, so the client
  * may repeat them. */
 void grpc_leave(struct grpc_connection *c, uint32_t why);
+
+/* Counts the stream's buffered input. Returns false if all buffered requests exceed their limit. */
+bool grpc_count_in(struct grpc_stream *s);
+uint32_t grpc_prefix_length(const uint8_t *prefix);
+enum { TOO_LARGE_BYTES = 96 };
+const char *grpc_too_large(const struct grpc_stream *s, const uint8_t *prefix,
+                           char out[TOO_LARGE_BYTES]); /* returns `out` */
+extern const char grpc_too_much[], grpc_compressed[], grpc_request_late[];
+
+/* ---- grpc_duplex.c ---- */
+void grpc_duplex_begin(struct grpc_stream *s);
+void grpc_duplex_data(struct grpc_stream *s, struct slice bytes);
+/* Delivers the complete messages, and then the end of the requests, until the call is held. */
+void grpc_duplex_deliver(struct grpc_stream *s);
+void grpc_duplex_release(struct grpc_connection *c); /* does so for the list `released` */
+/* Ends the call if a message has stopped arriving. */
+void grpc_duplex_look(struct grpc_stream *s, uint64_t now_us);
 
 /* ---- grpc_reply.c ---- */
 /* Ends a call with an error of the server's own, which says that the call had no effect. */

@@ -315,11 +315,19 @@ bool http_connection_admit(struct http_connection *c, bool member)
     return c->slot != SLOT_DOOR;
 }
 
-void http_connection_accepted(void *server, int fd)
+bool http_server_evict(struct http_server *s)
 {
-    static const struct connection_protocol protocol = {
-        .name = "http/1.1", .input = on_input, .ended = on_ended, .sent = on_sent};
-    struct http_server *s = server;
+    return push_out(s, PHASE_IDLE);
+}
+
+/* ---- new connections ---- */
+
+static const struct connection_protocol protocol = {
+    .name = "http/1.1", .input = on_input, .ended = on_ended, .sent = on_sent};
+
+/* The caller must give the result its `connection`. */
+static struct http_connection *connection_begin(struct http_server *s)
+{
     enum slot slot = SLOT_CLIENT;
     if (s->taken[SLOT_CLIENT] >= s->options.connections_max && !push_out(s, PHASE_IDLE)) {
         slot = SLOT_DOOR;
@@ -333,7 +341,22 @@ void http_connection_accepted(void *server, int fd)
     TAILQ_INSERT_TAIL(&s->phases[PHASE_BUSY], c, link);
     s->connections++;
     s->taken[slot]++;
-    c->connection = connection_new(s->options.threads, fd, s->options.tls, &protocol, c);
     http_connection_phase(c, slot == SLOT_DOOR ? PHASE_DOOR : PHASE_HEAD);
+    return c;
+}
+
+void http_connection_accepted(void *server, int fd)
+{
+    struct http_server *s = server;
+    struct http_connection *c = connection_begin(s);
+    c->connection = connection_new(s->options.threads, fd, s->options.tls, &protocol, c);
     connection_window(c->connection, window_of(c));
+}
+
+void http_server_adopt(struct http_server *s, struct connection *connection, struct slice first)
+{
+    struct http_connection *c = connection_begin(s);
+    c->connection = connection;
+    connection_pass(connection, &protocol, c);
+    on_input(c, first);
 }

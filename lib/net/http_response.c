@@ -215,7 +215,7 @@ bool http_reply(struct http_request *request, const struct http_reply *reply)
         return false;
     }
     take_from_handler(r);
-    r->head.close |= reply->close || !s->listener;
+    r->head.close |= reply->close || s->quiet;
     if (r->connection) {
         queue_reply(r, reply);
         finish(r);

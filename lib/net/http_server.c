@@ -76,12 +76,13 @@ int http_server_start(struct loop *l, const struct http_server_options *options,
     if (s->own_threads)
         s->options.threads = s->own_threads;
     listener.threads = s->options.threads;
-    code = code ? code : listener_new(l, &listener, &s->listener, err);
+    if (code == 0 && !options->shared)
+        code = listener_new(l, &listener, &s->listener, err);
     if (code != 0) {
         http_server_stop(s);
         return code;
     }
-    s->port = listener_port(s->listener);
+    s->port = s->listener ? listener_port(s->listener) : 0;
     *out = s;
     return 0;
 }
@@ -95,6 +96,7 @@ void http_server_quiesce(struct http_server *s)
 {
     listener_free(s->listener);
     s->listener = NULL;
+    s->quiet = true;
 }
 
 unsigned http_server_pending(const struct http_server *s)

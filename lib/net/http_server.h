@@ -25,6 +25,7 @@
 #include "lib/base/err.h"
 #include "lib/net/loop.h"
 
+struct connection;
 struct io_threads;
 struct tls;
 struct tls_peer;
@@ -120,6 +121,7 @@ struct http_server_options {
     struct tls *tls;
     const char *host; /* numeric address */
     uint16_t port;    /* 0: any free one */
+    bool shared;      /* it does not listen, but gets its connections from a shared_port */
     /* The limit on the bytes of incomplete bodies, which applies to clients and to members
      * separately. 0 selects LIMIT_HTTP_BODIES_BYTES. */
     size_t bodies_max;
@@ -160,6 +162,10 @@ struct http_server;
 int http_server_start(struct loop *l, const struct http_server_options *options,
                       struct http_server **out,
                       struct err *err); /* ERR_IO names the address and the cause */
+/* For shared_port: takes over a connection on which `first` has arrived. */
+void http_server_adopt(struct http_server *s, struct connection *connection, struct slice first);
+/* Closes the connection that has been idle longest. Returns false if none can be spared. */
+bool http_server_evict(struct http_server *s);
 uint16_t http_server_port(const struct http_server *s);
 /* Stops accepting connections. Open ones are still served, with "Connection: close" in each
  * reply. */

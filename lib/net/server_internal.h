@@ -105,7 +105,8 @@ struct http_server {
     struct loop *loop;
     struct http_server_options options;
     struct io_threads *own_threads; /* if the options name none */
-    struct listener *listener;      /* NULL: no longer accepting */
+    struct listener *listener;      /* NULL: no longer accepting, or the port is shared */
+    bool quiet;                     /* each reply ends its connection */
     uint16_t port;
     struct loop_timer *timer;
     uint64_t timer_us; /* UINT64_MAX: off */

@@ -36,26 +36,37 @@ static bool configure(SSL_CTX *context, const struct tls_set *set)
             SSL_CTX_use_cert_and_key(context, set->certificate, set->key, set->chain, 1) == 1);
 }
 
+/* Returns the protocol's name within the client's list, or NULL. */
+static const unsigned char *find_protocol(struct slice offered, struct slice wanted)
+{
+    const unsigned char *list = offered.data;
+    for (size_t at = 0; at < offered.len && list[at] < offered.len - at; at += 1U + list[at])
+        if (slice_compare(slice_of(list + at + 1, list[at]), wanted) == 0)
+            return list + at + 1;
+    return NULL;
+}
+
 /* A client that offers only other protocols is refused, as RFC 7301 §3.2 requires. One that
  * offers HTTP/1.0 is served without a selection. */
 static int select_protocol(SSL *ssl, const unsigned char **out, unsigned char *out_len,
                            const unsigned char *offered, unsigned len, void *unused)
 {
-    struct slice wanted = slice_str(SSL_get_app_data(ssl));
-    int otherwise = SSL_TLSEXT_ERR_ALERT_FATAL;
+    const char *ours = SSL_get_app_data(ssl);
     (void)unused;
-    for (unsigned at = 0; at < len && offered[at] < len - at; at += 1U + offered[at]) {
-        struct slice one = slice_of(offered + at + 1, offered[at]);
-        if (slice_compare(one, wanted) == 0) {
-            *out = one.data;
-            *out_len = offered[at];
+    for (const char *name = ours; *name; name += *name == ',') {
+        size_t name_len = strcspn(name, ",");
+        const unsigned char *found =
+            find_protocol(slice_of(offered, len), slice_of(name, name_len));
+        if (found) {
+            *out = found;
+            *out_len = (unsigned char)name_len;
             return SSL_TLSEXT_ERR_OK;
         }
-        if (slice_compare(one, slice_str("http/1.0")) == 0 &&
-            slice_compare(wanted, slice_str("http/1.1")) == 0)
-            otherwise = SSL_TLSEXT_ERR_NOACK;
+        name += name_len;
     }
-    return otherwise;
+    if (strstr(ours, "http/1.1") && find_protocol(slice_of(offered, len), slice_str("http/1.0")))
+        return SSL_TLSEXT_ERR_NOACK;
+    return SSL_TLSEXT_ERR_ALERT_FATAL;
 }
 
 /* The chain is judged by tls_peer_new. OpenSSL still checks that the client has the private key. */
@@ -262,12 +273,12 @@ uint64_t tls_reloaded_us(const struct tls *t)
 
 /* ---- as a server ---- */
 
-struct ssl_st *tls_accept(struct tls *t, const char *protocol)
+struct ssl_st *tls_accept(struct tls *t, const char *protocols)
 {
     struct tls_set *set = tls_current(t);
     SSL *ssl = set->server ? SSL_new(set->server) : NULL; /* it keeps the context alive */
     tls_set_release(set);
-    if (!ssl || SSL_set_app_data(ssl, (void *)(uintptr_t)protocol) != 1) {
+    if (!ssl || SSL_set_app_data(ssl, (void *)(uintptr_t)protocols) != 1) {
         SSL_free(ssl);
         ERR_clear_error();
         return NULL;

@@ -38,10 +38,10 @@ struct tls_files {
 int tls_new(const struct tls_files *files, struct tls **out, struct err *err);
 void tls_free(struct tls *t); /* `t` may be NULL */
 
-/* Creates the server's side of a connection, without a socket. `protocol` is the one protocol that
- * ALPN may select: "http/1.1" or "h2". The caller frees the result with SSL_free. Returns NULL if
- * OpenSSL fails. */
-struct ssl_st *tls_accept(struct tls *t, const char *protocol);
+/* Creates the server's side of a connection, without a socket. `protocols` lists those that ALPN may
+ * select, in order of preference, such as "h2" or "http/1.1,h2". The caller frees the result with
+ * SSL_free. Returns NULL if OpenSSL fails. */
+struct ssl_st *tls_accept(struct tls *t, const char *protocols);
 /* Logs why a server's handshake with `address` has just failed, from this thread's OpenSSL error
  * queue, and clears the queue. Repeated failures are logged only now and then. */
 void tls_handshake_failed(struct tls *t, const char *address);

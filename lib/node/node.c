@@ -6,6 +6,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "lib/api_etcd/etcd_api.h"
 #include "lib/api_grpc/grpc_api.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
@@ -34,6 +35,7 @@ struct node {
     struct live_page *page;
     struct http_api *http;
     struct grpc_server *grpc; /* NULL without a gRPC port */
+    struct etcd_api *etcd;    /* NULL without an etcd port */
     struct loop_timer *stop_timer, *systemd_timer;
     uint64_t stop_deadline_us;
 };
@@ -47,13 +49,16 @@ static void stop_poll(void *argument)
     const struct node *n = argument;
     const struct http_server *http = http_api_listener(n->http);
     bool answering = http_server_pending(http) > 0 || http_server_sending(http) ||
-                     (n->grpc && grpc_server_pending(n->grpc) > 0);
+                     (n->grpc && grpc_server_pending(n->grpc) > 0) ||
+                     (n->etcd && etcd_api_answering(n->etcd));
     if ((!member_transferring(n->member) && !answering) || clock_now_us() >= n->stop_deadline_us)
         loop_stop(n->loop);
 }
 
 static void quiesce_streams(const struct node *n)
 {
+    if (n->etcd)
+        etcd_api_quiesce(n->etcd);
     server_quiesce(n->server);
     if (n->grpc)
         grpc_server_quiesce(n->grpc);
@@ -134,12 +139,14 @@ static void node_stop(struct node *n)
     server_stop(n->server);
     http_api_free(n->http);
     grpc_server_stop(n->grpc);
+    etcd_api_stop(n->etcd);
     io_threads_free(n->threads);
     page_free(n->page);
     struct worker *limit = limit_stop(n);
     member_close(n->member);
     worker_stop(limit);
     server_free(n->server);
+    etcd_api_free(n->etcd);
     member_free(n->member);
     loop_timer_free(n->systemd_timer);
     loop_timer_free(n->stop_timer);
@@ -178,9 +185,16 @@ static void listener_stats(void *self, struct server_listener_stats *out)
     *out = (struct server_listener_stats){
         .http_connections = http_server_connections(http),
         .grpc_connections = n->grpc ? grpc_server_connections(n->grpc) : 0,
+        .etcd_connections = n->etcd ? etcd_api_connections(n->etcd) : 0,
         .requests_pending = http_server_pending(http),
         .requests_refused = http_server_refused(http),
     };
+}
+
+static bool etcd_calls(void *self, size_t *at, struct server_etcd_calls *out)
+{
+    const struct node *n = self;
+    return n->etcd && etcd_api_calls(n->etcd, at, out);
 }
 
 /* ---- start ---- */
@@ -203,8 +217,8 @@ static void raise_descriptors(struct node *n)
     kept = limit.rlim_cur > 1024 ? (limit.rlim_cur - 1024) / 8 : 0;
     kept = others + (kept < LIMIT_PEER_CONNECTIONS ? kept : LIMIT_PEER_CONNECTIONS);
     most = limit.rlim_cur > 2 * kept ? limit.rlim_cur - kept : limit.rlim_cur / 2;
-    if (n->options.grpc_port != 0)
-        most /= 2; /* the limit applies to each of the two ports */
+    /* The limit applies to each port. */
+    most /= 1U + (n->options.grpc_port != 0) + (n->options.etcd_port != 0);
     if (most < n->options.server.connections_max) {
         n->options.server.connections_max = most;
         log_warn("fewer connections",
@@ -243,6 +257,7 @@ static int start_listeners(struct node *n, struct err *err)
 {
     const struct server_host host = {.link = http_api_link(n->http, member_http_client(n->member)),
                                      .listener_stats = listener_stats,
+                                     .etcd_calls = etcd_calls,
                                      .self = n};
     const struct grpc_api_options grpc = {.tls = n->certificates.tls,
                                           .threads = n->threads,
@@ -250,10 +265,20 @@ static int start_listeners(struct node *n, struct err *err)
                                           .port = n->options.grpc_port,
                                           .connections_max =
                                               (unsigned)n->options.server.connections_max};
+    const struct etcd_api_options etcd = {.tls = grpc.tls,
+                                          .threads = n->threads,
+                                          .host = grpc.host,
+                                          .port = n->options.etcd_port,
+                                          .connections_max = grpc.connections_max,
+                                          .election_timeout_ms =
+                                              n->options.member.election_timeout_ms,
+                                          .http = n->http};
     server_start(n->server, &host);
     int code = http_api_listen(n->http, err);
     if (code == 0 && grpc.port != 0)
         code = grpc_api_listen(n->loop, n->server, &grpc, &n->grpc, err);
+    if (code == 0 && etcd.port != 0)
+        code = etcd_api_listen(n->loop, n->server, &etcd, &n->etcd, err);
     return code;
 }
 

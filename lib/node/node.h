@@ -17,6 +17,7 @@ struct node_options {
     const char *host;
     uint16_t port;
     uint16_t grpc_port;                            /* 0 if gRPC is disabled */
+    uint16_t etcd_port;                            /* 0 if etcd's API is disabled */
     const char *allowed_hosts[HTTP_API_HOSTS_MAX]; /* further names accepted in a Host header */
     uint32_t allowed_host_count;
     uint64_t stop_timeout_ms;

@@ -271,6 +271,8 @@ static void network(const struct server *s, const struct member_stats *member, s
     const struct metric table[] = {
         {"raftkv_connections", "gauge", "open HTTP connections", listeners.http_connections},
         {"raftkv_grpc_connections", "gauge", "open gRPC connections", listeners.grpc_connections},
+        {"raftkv_etcd_connections", "gauge", "open connections on the etcd port",
+         listeners.etcd_connections},
         {"raftkv_connections_limit", "gauge",
          "connections on each port above which new ones are refused",
          (double)s->options.connections_max},
@@ -302,6 +304,20 @@ static void network(const struct server *s, const struct member_stats *member, s
          (double)(clock_now_us() - member_started_us(s->member)) / 1e6},
     };
     metrics_add(out, table, sizeof(table) / sizeof(table[0]));
+}
+
+static void etcd_calls(const struct server *s, struct samples *out)
+{
+    struct metric m = {"raftkv_etcd_calls_total", "counter",
+                       "calls on the etcd port that have ended, by method and gRPC status", NAN};
+    struct server_etcd_calls calls;
+    add(out, &m);
+    for (size_t at = 0; s->host.etcd_calls(s->host.self, &at, &calls);) {
+        m.value = (double)calls.count;
+        struct api_sample *sample = add(out, &m);
+        label(sample, "method", calls.method);
+        label(sample, "code", calls.status);
+    }
 }
 
 static void certificates(const struct server *s, struct samples *out)
@@ -381,6 +397,7 @@ void report_metrics(struct server *s, struct api_call *call)
     metrics_coordination(s, out);
     storage(s, member, out);
     network(s, member, out);
+    etcd_calls(s, out);
     certificates(s, out);
     health(s, member, out);
     process(out);

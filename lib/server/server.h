@@ -51,6 +51,14 @@ int server_upgrade_pending(struct err *err);
 
 /* ---- facts about the node ---- */
 
+struct server_identity {
+    uint64_t cluster; /* the first half of the cluster's id; 0 while the node belongs to none */
+    raft_id member;
+    raft_term term;
+    bool has_leader;
+};
+
+void server_identity(struct server *s, struct server_identity *out); /* cheap */
 struct api_site *server_site(struct server *s);
 uint64_t server_value_bytes_max(const struct server *s);
 bool server_stopping(const struct server *s);
@@ -99,8 +107,15 @@ struct server_link {
 /* ---- life cycle ---- */
 
 struct server_listener_stats {
-    unsigned http_connections, grpc_connections, requests_pending;
+    unsigned http_connections, grpc_connections, etcd_connections, requests_pending;
     uint64_t requests_refused;
+};
+
+/* The number of calls of one method of etcd's API that have ended with one status. */
+enum { SERVER_ETCD_CALLS_MAX = 1100 };
+struct server_etcd_calls {
+    const char *method, *status;
+    uint64_t count;
 };
 
 struct server_options {
@@ -116,6 +131,8 @@ struct server_options {
 struct server_host {
     struct server_link link;
     void (*listener_stats)(void *self, struct server_listener_stats *out);
+    /* Iterates over the counts that are not 0. `*at` is 0 at first. Returns false at the end. */
+    bool (*etcd_calls)(void *self, size_t *at, struct server_etcd_calls *out);
     void *self;
 };
 

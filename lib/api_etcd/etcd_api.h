@@ -1,0 +1,36 @@
+/* The front end for etcd's v3 API: gRPC and its JSON gateway on one port. Loop thread only. */
+#ifndef RAFTKV_API_ETCD_ETCD_API_H
+#define RAFTKV_API_ETCD_ETCD_API_H
+
+#include "lib/server/server.h"
+
+struct etcd_api;
+struct http_api;
+struct io_threads;
+struct tls;
+
+struct etcd_api_options {
+    struct tls *tls; /* NULL: none */
+    struct io_threads *threads;
+    const char *host;
+    uint16_t port;
+    unsigned connections_max;
+    uint64_t election_timeout_ms;
+    const struct http_api *http; /* its rules for Host and Origin apply to the gateway too */
+};
+
+int etcd_api_listen(struct loop *loop, struct server *server,
+                    const struct etcd_api_options *options, struct etcd_api **out, struct err *err);
+unsigned etcd_api_connections(const struct etcd_api *api);
+/* See `etcd_calls` in struct server_host. */
+bool etcd_api_calls(const struct etcd_api *api, size_t *at, struct server_etcd_calls *out);
+
+/* Stops accepting connections, and ends all streams and waits. Other calls are still answered. */
+void etcd_api_quiesce(struct etcd_api *api);
+bool etcd_api_answering(const struct etcd_api *api); /* responses remain to be sent */
+/* Closes all connections. `api` may be NULL, here and below. */
+void etcd_api_stop(struct etcd_api *api);
+/* The server must have ended all calls. */
+void etcd_api_free(struct etcd_api *api);
+
+#endif

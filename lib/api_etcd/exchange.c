@@ -1,0 +1,212 @@
+/* What all calls of etcd's API share, whichever transport has brought them. */
+#include <string.h>
+
+#include "lib/api_etcd/errors_internal.h"
+#include "lib/api_etcd/etcd_api.h"
+#include "lib/net/etcd_proto.h"
+
+enum {
+    LEADERLESS_TIMEOUTS = 3, /* election timeouts without a leader that a stream outlasts */
+    LEADER_CHECKS = 4,       /* in each election timeout */
+    ANSWER_MS = 100, /* at most this much of a deadline is reserved for delivering the response */
+};
+
+_Static_assert(ETCD_METHODS_MAX *GRPC_STATUSES <= SERVER_ETCD_CALLS_MAX, "all counts are reported");
+
+/* ---- counts ---- */
+
+void etcd_count(struct etcd_api *api, const struct etcd_method *method, enum grpc_status status)
+{
+    api->calls[method ? (size_t)(method - etcd_methods) : etcd_method_count][status]++;
+}
+
+bool etcd_api_calls(const struct etcd_api *api, size_t *at, struct server_etcd_calls *out)
+{
+    while (*at < (etcd_method_count + 1) * GRPC_STATUSES) {
+        size_t row = *at / GRPC_STATUSES, status = *at % GRPC_STATUSES;
+        ++*at;
+        if (api->calls[row][status] == 0)
+            continue;
+        /* The label leaves out the package: "KV/Range". */
+        out->method =
+            row < etcd_method_count ? strrchr(etcd_methods[row].name, '.') + 1 : "unknown";
+        out->status = grpc_status_name((enum grpc_status)status);
+        out->count = api->calls[row][status];
+        return true;
+    }
+    return false;
+}
+
+/* ---- the end of an exchange ---- */
+
+/* A call is counted when it ends for its client, which may be before its handler ends it. */
+static void retire(struct etcd_exchange *x, enum grpc_status status)
+{
+    if (x->listed)
+        LIST_REMOVE(x, link);
+    x->listed = false;
+    if (!x->left)
+        etcd_count(x->api, x->method, status);
+}
+
+void etcd_reply(struct etcd_exchange *x, struct buf *response)
+{
+    retire(x, GRPC_OK);
+    x->transport->end(x, GRPC_OK, NULL, response);
+}
+
+void etcd_fail(struct etcd_exchange *x, enum grpc_status status, const char *text)
+{
+    retire(x, status);
+    x->transport->end(x, status, text, NULL);
+}
+
+static void leave(struct etcd_exchange *x, enum grpc_status status)
+{
+    retire(x, status);
+    x->left = true;
+    x->follower->left(x);
+}
+
+void etcd_left(struct etcd_exchange *x)
+{
+    if (!x->left)
+        leave(x, GRPC_CANCELLED);
+}
+
+/* A handler that is left may end other exchanges, which then drop out of the list. */
+static void cut_all(struct etcd_exchanges *list, enum etcd_error error)
+{
+    struct etcd_exchange *x;
+    while ((x = LIST_FIRST(list)) != NULL) {
+        x->transport->cut(x, etcd_errors[error].status, etcd_errors[error].text);
+        leave(x, etcd_errors[error].status);
+    }
+}
+
+void etcd_quiesce(struct etcd_api *api)
+{
+    api->quiet = true;
+    cut_all(&api->led, ETCD_STOPPED);
+    cut_all(&api->lasting, ETCD_STOPPED);
+    etcd_tasks_stop(api);
+}
+
+/* ---- streams that require a leader ---- */
+
+static bool has_leader(const struct etcd_api *api)
+{
+    struct server_identity self;
+    server_identity(api->server, &self);
+    return self.has_leader;
+}
+
+void etcd_check_leader(void *self)
+{
+    struct etcd_api *api = self;
+    uint64_t now_us = loop_now_us(api->loop);
+    if (has_leader(api))
+        api->leaderless_us = 0;
+    else if (api->leaderless_us == 0)
+        api->leaderless_us = now_us;
+    else if (now_us - api->leaderless_us >= LEADERLESS_TIMEOUTS * api->election_timeout_us)
+        cut_all(&api->led, ETCD_NO_LEADER);
+    if (!LIST_EMPTY(&api->led))
+        loop_timer_at(api->leader_timer, now_us + api->election_timeout_us / LEADER_CHECKS);
+}
+
+/* As in etcd, a wait for a lock outlasts the leader. Its key has been written, so the error "no
+ * leader" would wrongly suggest that the call had no effect. */
+static void enlist(struct etcd_exchange *x)
+{
+    struct etcd_api *api = x->api;
+    bool led = x->needs_leader && x->method->shape != ETCD_WAITS;
+    struct etcd_exchanges *list = led ? &api->led : &api->lasting;
+    bool first = LIST_EMPTY(list);
+    LIST_INSERT_HEAD(list, x, link);
+    x->listed = true;
+    if (led && first)
+        etcd_check_leader(api);
+}
+
+/* ---- calls ---- */
+
+void etcd_dispatch(struct etcd_exchange *x, struct slice request)
+{
+    const struct etcd_method *m = x->method;
+    char text[ETCD_UNIMPLEMENTED_BYTES];
+    if (!m || !m->serve) {
+        etcd_unimplemented(m, text);
+        etcd_fail(x, GRPC_UNIMPLEMENTED, text);
+    } else if (x->needs_leader && !has_leader(x->api)) {
+        etcd_refuse(x, ETCD_NO_LEADER);
+    } else if (m->shape != ETCD_UNARY && x->api->quiet) {
+        etcd_refuse(x, ETCD_STOPPED);
+    } else {
+        if (m->shape != ETCD_UNARY)
+            enlist(x);
+        m->serve(x, request);
+    }
+}
+
+void etcd_send(struct etcd_exchange *x, struct buf *response)
+{
+    if (x->left)
+        buf_release(response);
+    else
+        x->transport->send(x, response);
+}
+
+size_t etcd_buffered(const struct etcd_exchange *x)
+{
+    return x->left ? 0 : x->transport->buffered(x);
+}
+
+void etcd_hold(struct etcd_exchange *x, bool held)
+{
+    if (!x->left)
+        x->transport->hold(x, held);
+}
+
+bool etcd_gone(const struct etcd_exchange *x)
+{
+    return x->left || x->transport->gone(x);
+}
+
+/* The server's deadline is slightly earlier than the client's, so that the client gets an answer. */
+static uint64_t timeout_within(uint64_t deadline_ms)
+{
+    uint64_t ms = deadline_ms - (deadline_ms / 20 < ANSWER_MS ? deadline_ms / 20 : ANSWER_MS);
+    return ms < API_TIMEOUT_MAX_MS ? ms : API_TIMEOUT_MAX_MS;
+}
+
+void etcd_call_init(struct api_call *call, const struct etcd_exchange *x, enum api_op op,
+                    const struct api_responder *responder)
+{
+    bool unary = x->method->shape == ETCD_UNARY;
+    *call = (struct api_call){
+        .request = {.op = op,
+                    .received_us = unary ? x->received_us : loop_now_us(x->api->loop),
+                    .timeout_ms = unary ? timeout_within(x->timeout_ms) : 0,
+                    .caller = x->caller,
+                    .etcd_limits = true},
+        .responder = responder};
+}
+
+/* ---- headers ---- */
+
+uint64_t etcd_member_id(raft_id id)
+{
+    return id;
+}
+
+int etcd_header(const struct etcd_api *api, kv_version revision, struct buf *out)
+{
+    struct server_identity self;
+    server_identity(api->server, &self);
+    const struct etcd_response_header header = {.cluster_id = self.cluster,
+                                                .member_id = etcd_member_id(self.member),
+                                                .revision = (int64_t)revision,
+                                                .raft_term = self.term};
+    return protobuf_put(1, &etcd_response_header_message, &header, out);
+}

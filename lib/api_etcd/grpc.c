@@ -1,0 +1,166 @@
+/* The transport of etcd's API over gRPC. */
+#include <string.h>
+
+#include "lib/api_etcd/errors_internal.h"
+#include "lib/base/mem.h"
+
+enum { METADATA_HAS_LEADER }; /* positions in the gRPC server's option `metadata` */
+
+struct etcd_grpc {
+    struct etcd_exchange x; /* must be the first field */
+    struct grpc_call *call;
+};
+
+static struct grpc_call *call_of(const struct etcd_exchange *x)
+{
+    return ((const struct etcd_grpc *)x)->call;
+}
+
+/* ---- output ---- */
+
+static void end_call(struct etcd_exchange *x, enum grpc_status status, const char *text,
+                     struct buf *response)
+{
+    struct grpc_answer answer = {.status = status, .message = text, .body = response};
+    struct grpc_call *call = call_of(x);
+    /* The gRPC server would repeat or refuse the call, but the write has been applied. */
+    if (response && (x->method->access & API_WRITES) && !grpc_fits(call, response->len)) {
+        buf_release(response);
+        answer = (struct grpc_answer){.status = etcd_errors[ETCD_TIMED_OUT].status,
+                                      .message = etcd_errors[ETCD_TIMED_OUT].text};
+    } else if (response && !x->left) {
+        server_site(x->api->server)->bytes_out += response->len;
+    }
+    grpc_reply(call, &answer);
+    mem_free(x);
+}
+
+static void cut_call(struct etcd_exchange *x, enum grpc_status status, const char *text)
+{
+    grpc_cut(call_of(x), status, text);
+}
+
+static void send_message(struct etcd_exchange *x, struct buf *response)
+{
+    server_site(x->api->server)->bytes_out += response->len;
+    grpc_queue(call_of(x), response);
+}
+
+static size_t buffered(const struct etcd_exchange *x)
+{
+    return grpc_buffered(call_of(x));
+}
+
+static void hold(struct etcd_exchange *x, bool held)
+{
+    grpc_hold(call_of(x), held);
+}
+
+static bool gone(const struct etcd_exchange *x)
+{
+    return grpc_gone(call_of(x));
+}
+
+/* ---- events of a call that is not unary ---- */
+
+static void on_drained(struct grpc_call *call)
+{
+    struct etcd_exchange *x = call->user;
+    if (x->follower->drained)
+        x->follower->drained(x);
+}
+
+static void on_gone(struct grpc_call *call)
+{
+    etcd_left(call->user);
+}
+
+static void on_message(struct grpc_call *call, struct slice message)
+{
+    struct etcd_exchange *x = call->user;
+    server_site(x->api->server)->bytes_in += message.len;
+    if (x->follower->request)
+        x->follower->request(x, message);
+}
+
+static void on_half_closed(struct grpc_call *call)
+{
+    struct etcd_exchange *x = call->user;
+    if (x->follower->half_closed)
+        x->follower->half_closed(x);
+}
+
+/* ---- new calls ---- */
+
+/* Refuses a call that the node's TLS settings do not let in, and then returns true. */
+static bool turned_away(struct etcd_api *api, struct grpc_call *call, const struct etcd_method *m)
+{
+    const struct server_visitor visitor = {
+        .encrypted = call->encrypted, .peer = call->peer, .access = m ? m->access : 0};
+    struct grpc_answer answer = {.body = NULL};
+    struct api_error e;
+    struct err err;
+    if (server_gate(api->server, &visitor, &err) == 0)
+        return false;
+    server_gate_refused(api->server, &visitor, &err);
+    api_error_from(&e, &err, OUTCOME_NONE);
+    answer.status = etcd_status_of(&e, &answer.message);
+    etcd_count(api, m, answer.status);
+    grpc_reply(call, &answer);
+    return true;
+}
+
+static void handle(void *self, struct grpc_call *call)
+{
+    static const struct etcd_transport transport = {.end = end_call,
+                                                    .cut = cut_call,
+                                                    .send = send_message,
+                                                    .buffered = buffered,
+                                                    .hold = hold,
+                                                    .gone = gone};
+    static const struct grpc_flow flow = {.drained = on_drained,
+                                          .gone = on_gone,
+                                          .message = on_message,
+                                          .half_closed = on_half_closed};
+    struct etcd_api *api = self;
+    const struct etcd_method *m = etcd_method_named(call->method);
+    const char *has_leader = call->metadata[METADATA_HAS_LEADER];
+    bool lasts = m && m->shape != ETCD_UNARY;
+    if (turned_away(api, call, m) || (lasts && !grpc_keep_with_request(call)))
+        return;
+    struct etcd_grpc *g = mem_alloc(sizeof(*g));
+    *g = (struct etcd_grpc){.x = {.api = api,
+                                  .method = m,
+                                  .transport = &transport,
+                                  .received_us = call->received_us,
+                                  .timeout_ms = (call->timeout_us + 999) / 1000,
+                                  .needs_leader = has_leader && strcmp(has_leader, "true") == 0,
+                                  .caller.cluster = call->cluster},
+                            .call = call};
+    call->user = &g->x;
+    if (lasts)
+        grpc_follow(call, &flow);
+    server_site(api->server)->bytes_in += call->message.len;
+    etcd_dispatch(&g->x, call->message);
+}
+
+/* A method that is not served is refused at once, since its client may not end its request. */
+static bool streams(const char *name)
+{
+    const struct etcd_method *m = etcd_method_named(name);
+    return !m || !m->serve || m->shape == ETCD_DUPLEX;
+}
+
+static void refused(void *api, const char *name, enum grpc_status status)
+{
+    etcd_count(api, etcd_method_named(name), status);
+}
+
+void etcd_grpc_callbacks(struct etcd_api *api, struct grpc_server_options *options)
+{
+    options->metadata[METADATA_HAS_LEADER] = "hasleader";
+    options->streams = streams;
+    options->handle = handle;
+    options->refused = refused;
+    options->self = api;
+}

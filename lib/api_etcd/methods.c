@@ -1,0 +1,134 @@
+/* The methods of etcd's services, and what to use instead of those that are not served. */
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/api_etcd/handlers_internal.h"
+#include "lib/net/etcd_proto.h"
+
+#define KV          "/etcdserverpb.KV/"
+#define LEASE       "/etcdserverpb.Lease/"
+#define CLUSTER     "/etcdserverpb.Cluster/"
+#define MAINTENANCE "/etcdserverpb.Maintenance/"
+#define AUTH        "/etcdserverpb.Auth/"
+#define LOCK        "/v3lockpb.Lock/"
+#define ELECTION    "/v3electionpb.Election/"
+#define HEALTH      "/grpc.health.v1.Health/"
+
+#define SERVED(messages, how, handler, flags)                                                      \
+    .request = &etcd_##messages##_request_message,                                                 \
+    .response = &etcd_##messages##_response_message, .shape = ETCD_##how, .serve = etcd_##handler, \
+    .access = API_##flags
+
+static const char no_users[] =
+    "RaftKV has no users or roles; to admit only known clients, start the "
+    "nodes with --tls-client-ca",
+                  compare_states[] = "members compare their states by themselves, and raftkv-ctl "
+                                     "doctor reports a difference";
+
+/* The table is searched from its beginning, so the most frequent methods come first. */
+const struct etcd_method etcd_methods[] = {
+    {KV "Range", {"kv/range"}, SERVED(range, UNARY, range, READS)},
+    {KV "Txn", {"kv/txn"}, SERVED(txn, UNARY, txn, WRITES)},
+    {KV "Put", {"kv/put"}, SERVED(put, UNARY, put, WRITES)},
+    {KV "DeleteRange", {"kv/deleterange"}, SERVED(delete_range, UNARY, delete_range, WRITES)},
+    {KV "Compact", {"kv/compaction"}, SERVED(compaction, UNARY, compact, WRITES)},
+    {"/etcdserverpb.Watch/Watch", {"watch"}, SERVED(watch, DUPLEX, watch, READS)},
+    {LEASE "LeaseGrant", {"lease/grant"}, SERVED(lease_grant, UNARY, lease_grant, WRITES)},
+    {LEASE "LeaseRevoke",
+     {"lease/revoke", "kv/lease/revoke"},
+     SERVED(lease_revoke, UNARY, lease_revoke, WRITES)},
+    {LEASE "LeaseKeepAlive",
+     {"lease/keepalive"},
+     SERVED(lease_keep_alive, DUPLEX, lease_keep_alive, WRITES)},
+    {LEASE "LeaseTimeToLive",
+     {"lease/timetolive", "kv/lease/timetolive"},
+     SERVED(lease_time_to_live, UNARY, lease_time_to_live, READS)},
+    {LEASE "LeaseLeases",
+     {"lease/leases", "kv/lease/leases"},
+     SERVED(lease_leases, UNARY, lease_leases, READS)},
+    {CLUSTER "MemberList", {"cluster/member/list"}, SERVED(member_list, UNARY, member_list, READS)},
+    {MAINTENANCE "Status", {"maintenance/status"}, SERVED(status, UNARY, status, READS)},
+    {MAINTENANCE "Alarm", {"maintenance/alarm"}, SERVED(alarm, UNARY, alarm, READS)},
+    {MAINTENANCE "MoveLeader",
+     {"maintenance/transfer-leadership"},
+     SERVED(move_leader, UNARY, move_leader, WRITES)},
+    {LOCK "Lock", {"lock/lock"}, SERVED(lock, WAITS, lock, WRITES)},
+    {LOCK "Unlock", {"lock/unlock"}, SERVED(unlock, UNARY, unlock, WRITES)},
+    {ELECTION "Campaign", {"election/campaign"}, SERVED(campaign, WAITS, campaign, WRITES)},
+    {ELECTION "Proclaim", {"election/proclaim"}, SERVED(proclaim, UNARY, proclaim, WRITES)},
+    {ELECTION "Leader", {"election/leader"}, SERVED(leader, UNARY, leader, READS)},
+    {ELECTION "Observe", {"election/observe"}, SERVED(leader, STREAMS, observe, READS)},
+    {ELECTION "Resign", {"election/resign"}, SERVED(resign, UNARY, resign, WRITES)},
+    {HEALTH "Check", .serve = etcd_health_check, .access = API_OPEN_HEALTH},
+    {HEALTH "Watch", .shape = ETCD_STREAMS, .serve = etcd_health_watch, .access = API_OPEN_HEALTH},
+
+    {KV "RangeStream", .instead = "use Range with a limit, or raftkv-ctl scan"},
+    {CLUSTER "MemberAdd", {"cluster/member/add"}, .instead = "use raftkv-ctl member add"},
+    {CLUSTER "MemberRemove", {"cluster/member/remove"}, .instead = "use raftkv-ctl member remove"},
+    {CLUSTER "MemberPromote",
+     {"cluster/member/promote"},
+     .instead = "use raftkv-ctl member promote"},
+    {CLUSTER "MemberUpdate",
+     {"cluster/member/update"},
+     .instead = "restart the member with raftkv-node --advertise and its new URL"},
+    {MAINTENANCE "Snapshot", {"maintenance/snapshot"}, .instead = "use raftkv-ctl backup"},
+    {MAINTENANCE "Defragment",
+     {"maintenance/defragment"},
+     .instead =
+         "a node reuses free space by itself, and raftkv-ctl node shows the size of its files"},
+    {MAINTENANCE "Hash", {"maintenance/hash"}, .instead = compare_states},
+    {MAINTENANCE "HashKV", {"maintenance/hashkv"}, .instead = compare_states},
+    {MAINTENANCE "Downgrade",
+     {"maintenance/downgrade"},
+     .instead = "the data format cannot be lowered; use raftkv-ctl dump and raftkv-ctl load"},
+    {AUTH "Authenticate", {"auth/authenticate"}, .instead = no_users},
+    {AUTH "AuthEnable", {"auth/enable"}, .instead = no_users},
+    {AUTH "AuthDisable", {"auth/disable"}, .instead = no_users},
+    {AUTH "AuthStatus", {"auth/status"}, .instead = no_users},
+    {AUTH "UserAdd", {"auth/user/add"}, .instead = no_users},
+    {AUTH "UserGet", {"auth/user/get"}, .instead = no_users},
+    {AUTH "UserList", {"auth/user/list"}, .instead = no_users},
+    {AUTH "UserDelete", {"auth/user/delete"}, .instead = no_users},
+    {AUTH "UserChangePassword", {"auth/user/changepw"}, .instead = no_users},
+    {AUTH "UserGrantRole", {"auth/user/grant"}, .instead = no_users},
+    {AUTH "UserRevokeRole", {"auth/user/revoke"}, .instead = no_users},
+    {AUTH "RoleAdd", {"auth/role/add"}, .instead = no_users},
+    {AUTH "RoleGet", {"auth/role/get"}, .instead = no_users},
+    {AUTH "RoleList", {"auth/role/list"}, .instead = no_users},
+    {AUTH "RoleDelete", {"auth/role/delete"}, .instead = no_users},
+    {AUTH "RoleGrantPermission", {"auth/role/grant"}, .instead = no_users},
+    {AUTH "RoleRevokePermission", {"auth/role/revoke"}, .instead = no_users},
+};
+
+const size_t etcd_method_count = sizeof(etcd_methods) / sizeof(etcd_methods[0]);
+_Static_assert(sizeof(etcd_methods) / sizeof(etcd_methods[0]) < ETCD_METHODS_MAX,
+               "each method has a row of counts, and unknown ones share another");
+
+const struct etcd_method *etcd_method_named(const char *name)
+{
+    for (const struct etcd_method *m = etcd_methods; m < etcd_methods + etcd_method_count; m++)
+        if (strcmp(m->name, name) == 0)
+            return m;
+    return NULL;
+}
+
+const struct etcd_method *etcd_method_at(struct slice path)
+{
+    for (const struct etcd_method *m = etcd_methods; m < etcd_methods + etcd_method_count; m++)
+        for (size_t i = 0; i < 2 && m->paths[i]; i++)
+            if (slice_compare(slice_str(m->paths[i]), path) == 0)
+                return m;
+    return NULL;
+}
+
+void etcd_unimplemented(const struct etcd_method *method, char out[ETCD_UNIMPLEMENTED_BYTES])
+{
+    if (method) {
+        snprintf(out, ETCD_UNIMPLEMENTED_BYTES, "%s is not supported: %s",
+                 strrchr(method->name, '/') + 1, method->instead);
+    } else {
+        snprintf(out, ETCD_UNIMPLEMENTED_BYTES,
+                 "there is no such method on the etcd port; raftkv-etcd(7) lists the methods, and "
+                 "raftkv-ctl --help the commands that manage a cluster");
+    }
+}

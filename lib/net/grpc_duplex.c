@@ -1,0 +1,126 @@
+/*
+ * Streamed requests. Messages are delivered as they become complete. While the handler holds the call
+ * they stay in the stream's buffer and the client gets no new credit, so the undelivered input is at
+ * most one message and one flow control window.
+ */
+#include "lib/base/check.h"
+#include "lib/base/limits.h"
+#include "lib/net/grpc_server_internal.h"
+
+void grpc_duplex_begin(struct grpc_stream *s)
+{
+    s->duplex = s->handed = true;
+    /* Delivered input is dropped when it makes up half of the buffer. */
+    s->in.max = 2 * (s->in.max + STREAM_WINDOW);
+    s->server->options.handle(s->server->options.self, &s->call);
+    ASSERT(s->answered || s->flow);
+}
+
+static void fail(struct grpc_stream *s, enum grpc_status status, const char *why)
+{
+    grpc_cut(&s->call, status, why);
+    loop_again(s->server->loop); /* for the hooks that dispatch what the callback causes */
+    s->flow->gone(&s->call);
+}
+
+static void renew_deadline(struct grpc_stream *s)
+{
+    s->in_due_us = loop_now_us(s->server->loop) + QUIET_US;
+}
+
+/* Delivers the next message, or ends the call because of it. Returns false if it is incomplete. */
+static bool deliver_one(struct grpc_stream *s)
+{
+    char text[TOO_LARGE_BYTES];
+    size_t left = s->in.len - s->in_at;
+    if (left < PREFIX_BYTES)
+        return false;
+    const uint8_t *prefix = s->in.data + s->in_at;
+    size_t len = grpc_prefix_length(prefix);
+    if (prefix[0] != 0) {
+        s->encoded = true;
+        fail(s, GRPC_UNIMPLEMENTED, grpc_compressed);
+    } else if (len > s->server->options.message_max) {
+        fail(s, GRPC_RESOURCE_EXHAUSTED, grpc_too_large(s, prefix, text));
+    } else if (len > left - PREFIX_BYTES) {
+        return false;
+    } else {
+        s->in_at += PREFIX_BYTES + len;
+        renew_deadline(s);
+        s->flow->message(&s->call, slice_of(prefix + PREFIX_BYTES, len));
+    }
+    return true;
+}
+
+static void drop_delivered(struct grpc_stream *s)
+{
+    if (s->answered || s->in_at == s->in.len)
+        buf_release(&s->in); /* an idle stream keeps no buffer */
+    else if (s->in_at >= s->in.len / 2)
+        buf_consume(&s->in, s->in_at);
+    else
+        return;
+    s->in_at = 0;
+    grpc_count_in(s);
+}
+
+void grpc_duplex_deliver(struct grpc_stream *s)
+{
+    while (!s->answered && !s->held && deliver_one(s))
+        continue;
+    drop_delivered(s);
+    if (s->answered || s->held)
+        return;
+    if (!s->ended) {
+        nghttp2_session_consume_stream(s->connection->session, s->id, s->withheld);
+        s->withheld = 0;
+    } else if (s->in.len > 0) {
+        fail(s, GRPC_INVALID_ARGUMENT, "the last message of the request is incomplete");
+    } else if (!s->end_delivered) {
+        s->end_delivered = true;
+        s->flow->half_closed(&s->call);
+    }
+}
+
+void grpc_duplex_data(struct grpc_stream *s, struct slice bytes)
+{
+    size_t before = s->in.len;
+    if (before == 0 ||
+        before / LIMIT_HTTP_PACE_BYTES != (before + bytes.len) / LIMIT_HTTP_PACE_BYTES)
+        renew_deadline(s);
+    s->withheld += bytes.len;
+    if (buf_append(&s->in, bytes.data, bytes.len) != 0 || !grpc_count_in(s))
+        fail(s, GRPC_UNAVAILABLE, grpc_too_much);
+    grpc_duplex_deliver(s);
+}
+
+void grpc_hold(struct grpc_call *call, bool held)
+{
+    struct grpc_stream *s = (struct grpc_stream *)call;
+    bool releases = s->held && !held && !s->released && !grpc_gone(call);
+    s->held = held;
+    if (!releases)
+        return;
+    s->released = true;
+    renew_deadline(s);
+    TAILQ_INSERT_TAIL(&s->connection->released, s, released_link);
+    grpc_mark(s->connection);
+}
+
+void grpc_duplex_release(struct grpc_connection *c)
+{
+    struct grpc_stream *s;
+    while ((s = TAILQ_FIRST(&c->released)) != NULL) {
+        TAILQ_REMOVE(&c->released, s, released_link);
+        s->released = false;
+        if (s->in.len > 0 || s->ended)
+            loop_again(c->server->loop); /* for the hooks that dispatch what the callbacks cause */
+        grpc_duplex_deliver(s);
+    }
+}
+
+void grpc_duplex_look(struct grpc_stream *s, uint64_t now_us)
+{
+    if (!s->answered && !s->held && s->in.len > 0 && now_us > s->in_due_us)
+        fail(s, GRPC_DEADLINE_EXCEEDED, grpc_request_late);
+}

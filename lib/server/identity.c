@@ -1,0 +1,14 @@
+/* The numbers by which a response identifies the node that has sent it. */
+#include "lib/base/hash.h"
+#include "lib/server/server_internal.h"
+
+void server_identity(struct server *s, struct server_identity *out)
+{
+    const struct replica *replica = member_replica(s->member);
+    *out = (struct server_identity){.member = member_id(s->member)};
+    if (!replica)
+        return;
+    hex64_parse(s->site->cluster, HEX64_BYTES - 1, &out->cluster);
+    out->term = raft_term_current(replica_raft(replica));
+    out->has_leader = raft_leader(replica_raft(replica)) != 0 && !replica_removed(replica);
+}
