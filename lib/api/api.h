@@ -37,6 +37,7 @@ enum api_op {
     API_UPGRADE,
     API_STATUS,
     API_MEMBERS,
+    API_ROSTER, /* the members as this node knows them, with their etcd URLs, in `status` */
     API_NODE,
     API_LEADER,
     API_READY,

@@ -91,6 +91,8 @@ struct api_member {
     uint64_t match;
     int64_t last_contact_ms; /* -1: unknown, which is null in JSON */
     bool reachable;
+    const char
+        *etcd_url; /* only for API_ROSTER; borrowed, and NULL if it has none or it is unknown */
 };
 struct api_change {    /* the membership change in progress; `kind` is NULL if there is none */
     const char *kind;  /* "add", "promote", "remove", "replace" */
@@ -110,6 +112,13 @@ struct api_status {
     uint64_t format; /* of the data; 0: a node of an earlier release */
 };
 
+/* A member that needs an operator. */
+struct api_alarm {
+    raft_id id;
+    bool full;     /* its disk has no space for writes */
+    bool diverged; /* its state differs from that of a majority */
+};
+
 struct api_node {
     char name[LIMIT_NAME_BYTES + 1];
     raft_id id;
@@ -126,6 +135,12 @@ struct api_node {
     bool has_sessions_digest; /* false: a node of an earlier release */
     struct digest sessions_digest;
     uint64_t log_bytes, kv_bytes, wal_bytes, disk_free, log_entries, keys;
+    /* The remaining fields are not sent in JSON. */
+    uint64_t kv_free_bytes; /* the unused part of kv_bytes */
+    raft_id leader_id;      /* 0: none is known */
+    bool learner;
+    uint32_t alarm_count;
+    struct api_alarm alarms[RAFT_MEMBERS_MAX];
 };
 
 struct api_leader {

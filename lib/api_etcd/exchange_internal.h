@@ -15,6 +15,10 @@
 struct etcd_exchange;
 struct http_api;
 
+/* The release of etcd whose behaviour clients may expect. */
+#define ETCD_SERVER_VERSION  "3.5.13"
+#define ETCD_CLUSTER_VERSION "3.5.0"
+
 enum {
     /* As in etcd, a message may exceed the limit on writes by 512 KiB. A write of such a size gets
      * etcd's own error from its handler. */
@@ -26,7 +30,8 @@ enum {
 struct etcd_api {
     struct loop *loop;
     struct server *server;
-    const struct http_api *http; /* for origin_check */
+    const struct http_api *http;   /* for origin_check */
+    LIST_HEAD(, etcd_task) paused; /* belongs to task.c */
 
     /* The remaining fields belong to exchange.c and listen.c. */
     struct shared_port *port;
@@ -149,6 +154,8 @@ uint64_t etcd_member_id(raft_id id); /* never 0 for a member */
 void etcd_check_leader(void *api);
 /* Ends all calls that are not ETCD_UNARY, and refuses further ones. */
 void etcd_quiesce(struct etcd_api *api);
+/* Ends the tasks (task.c) that are between two steps. `quiet` must be set. */
+void etcd_tasks_stop(struct etcd_api *api);
 
 /* ---- transports ---- */
 

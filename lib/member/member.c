@@ -120,6 +120,7 @@ static void second_passed(void *argument)
     joining_poll(me, now_us);
     presence_poll(me, now_us);
     addresses_poll(me, now_us);
+    roster_poll(me, now_us);
     names_poll(me);
     peer_transport_look_up(me->transport);
 }
@@ -144,6 +145,7 @@ struct member *member_new(struct loop *loop, const struct member_options *option
     me->disk_free = UINT64_MAX;
     me->tick = loop_timer_new(loop, tick_due, me);
     me->second = loop_timer_new(loop, second_passed, me);
+    me->roster = roster_new(me);
     if (options->faults) {
         me->faults = faults_new(member_peer_at, me);
         log_warn("faults enabled",
@@ -185,6 +187,7 @@ void member_leave(struct member *me)
     if (me->faults)
         faults_clear(me->faults); /* a stalled disk would otherwise block the stop forever */
     forming_stop(me);
+    roster_stop(me);
     replica_free(me->replica);
     me->replica = NULL;
     snapshots_leave(me);
@@ -219,6 +222,7 @@ void member_free(struct member *me)
         data_dir_close(me->dir);
     loop_timer_free(me->tick);
     loop_timer_free(me->second);
+    roster_free(me->roster);
     faults_free(me->faults);
     mem_free(me);
 }

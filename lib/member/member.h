@@ -179,6 +179,7 @@ void member_transfer(struct member *me, struct api_call *call);
 void member_upgrade(struct member *me, struct api_call *call);
 
 void member_report_status(struct member *me, struct api_call *call);
+void member_report_roster(struct member *me, struct api_call *call);
 void member_report_leader(struct member *me, struct api_call *call);
 
 void member_backup_read(struct member *me, struct api_call *call);

@@ -9,6 +9,7 @@
  *   joining.c        asking to be added to a running cluster
  *   restored.c       the first start of a restored directory
  *   addresses.c      the current addresses of members
+ *   roster.c         the URLs of the members' etcd ports
  *   names.c          the names that members' certificates must have
  *   presence.c       reporting members that are down or impaired
  *   refusals.c       rejected appends, rolled-back disks and foreign clusters
@@ -125,6 +126,7 @@ struct member {
     /* If this node's disk was rolled back, the last index it had acknowledged. */
     raft_index older_here;
     struct discovery discovery; /* where the members can be reached now; see addresses.c */
+    struct roster *roster;
     /* Members that only other members' answers have named so far; see names.c. */
     struct member_address hearsay[RAFT_MEMBERS_MAX];
     uint32_t hearsay_count;
@@ -301,6 +303,15 @@ bool addresses_told(struct member *me, struct http_request *r);
 /* Returns true, and records the address, if the node that answered with `h` at `url` is a member
  * that advertises that URL. */
 bool addresses_moved(struct member *me, const struct hello *h, const char *url);
+
+/* ---- roster.c ---- */
+struct roster *roster_new(struct member *me);
+/* Also called when the membership or the leader has changed. */
+void roster_poll(struct member *me, uint64_t now_us);
+/* The reply refers to `text`, which the caller releases after it has sent the reply. */
+void roster_hello_header(const struct member *me, struct reply *reply, struct buf *text);
+void roster_stop(struct member *me); /* answers the calls that are waiting */
+void roster_free(struct roster *r);
 
 /* ---- names.c ---- */
 /* Called at startup, with `m` NULL, and whenever the membership has changed. */

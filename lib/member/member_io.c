@@ -152,6 +152,7 @@ void member_io_membership(void *self, const struct membership *latest)
     struct member *me = self;
     note_leader(me);
     addresses_membership(me, latest);
+    roster_poll(me, clock_now_us());
     say_configuration(me, latest);
 }
 
@@ -223,6 +224,7 @@ void member_io_state_changed(void *self)
     if (raft_state(raft) != RAFT_LEADER)
         refusals_forget(me);
     addresses_state(me);
+    roster_poll(me, clock_now_us());
     say_state(me, leader);
 }
 

@@ -196,15 +196,17 @@ void member_hello(struct member *me, struct hello *h)
 void reply_hello(struct member *me, struct http_request *r, const struct http_header *extra)
 {
     struct hello h;
-    struct buf body;
+    struct buf body, etcd_urls;
     struct reply reply = {.status = 200, .body = &body};
     if (extra)
         reply.extra[reply.extra_count++] = *extra;
     upgrade_hello_headers(me, &reply);
+    roster_hello_header(me, &reply, &etcd_urls);
     member_hello(me, &h);
     buf_init(&body, PEER_REPLY_MAX);
     hello_encode(&h, &body);
     reply_send(&me->site, r, &reply);
+    buf_release(&etcd_urls);
 }
 
 static void serve_hello(void *member, struct http_request *r, struct slice none)

@@ -174,6 +174,26 @@ static void digest_wanted(struct member *me, raft_index index, struct api_node *
     }
 }
 
+/* This node knows its own condition. That of the others is what a leader has last reported, which
+ * counts only while there is one. */
+static void describe_members(const struct member *me, struct api_node *out)
+{
+    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
+    for (uint32_t i = 0; i < c->count; i++) {
+        raft_id id = c->members[i].id;
+        enum peer_trouble what =
+            out->leader_id != 0 ? peer_trouble_of(&me->presence.health.troubles, id) : PEER_WELL;
+        struct api_alarm alarm = {id, what == PEER_FULL, what == PEER_DIFFERS};
+        if (id == me->id) {
+            alarm.full = replica_space(me->replica) != PEER_SPACE;
+            alarm.diverged = replica_diverged(me->replica);
+            out->learner = !(c->members[i].flags & (RAFT_VOTER | RAFT_VOTER_OLD));
+        }
+        if (alarm.full || alarm.diverged)
+            out->alarms[out->alarm_count++] = alarm;
+    }
+}
+
 void member_describe(struct member *me, raft_index digest_at, struct api_node *described)
 {
     struct machine_stats machine;
@@ -195,6 +215,8 @@ void member_describe(struct member *me, raft_index digest_at, struct api_node *d
         out.snapshot = raft_snapshot_index(raft);
         out.first = raft_first_index(raft);
         out.log_entries = out.last + 1 - out.first;
+        out.leader_id = raft_leader(raft);
+        describe_members(me, &out);
     }
     out.digest_index = machine.flushed;
     out.digest = machine.digest.rows;
@@ -204,6 +226,7 @@ void member_describe(struct member *me, raft_index digest_at, struct api_node *d
         digest_wanted(me, digest_at, &out);
     out.log_bytes = disk.log.file_bytes;
     out.kv_bytes = machine.kv_bytes;
+    out.kv_free_bytes = machine.kv_free_bytes;
     out.wal_bytes = disk.log.wal_bytes + machine.wal_bytes;
     out.disk_free = me->disk_free == UINT64_MAX ? 0 : me->disk_free;
     out.keys = machine.keys;

@@ -33,6 +33,7 @@ const struct operation operations[API_OPS] = {
     [API_UPGRADE] = {"upgrade", API_WRITES, ROUTE_LEADER, .serve_member = member_upgrade},
     [API_STATUS] = {"status", REPORT, ROUTE_BEST, .serve_member = member_report_status},
     [API_MEMBERS] = {"members", REPORT, ROUTE_BEST, .serve_member = member_report_status},
+    [API_ROSTER] = {"roster", API_READS, ROUTE_HERE, .serve_member = member_report_roster},
     [API_NODE] = {"node", REPORT, ROUTE_HERE, .serve = report_node},
     [API_LEADER] = {"leader", REPORT, ROUTE_HERE, .serve_member = member_report_leader},
     [API_READY] = {"ready", REPORT | API_OPEN_HEALTH, ROUTE_HERE, .serve = report_ready},

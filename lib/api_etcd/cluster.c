@@ -1,0 +1,202 @@
+/* The calls of etcd's Cluster and Maintenance services that have a counterpart here. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/api_etcd/handlers_internal.h"
+#include "lib/api_etcd/task_internal.h"
+
+static bool is_learner(const struct api_member *m)
+{
+    return strcmp(m->role, "learner") == 0;
+}
+
+/* ---- MemberList ---- */
+
+static void members_known(struct etcd_task *t, const struct api_response *response)
+{
+    for (uint32_t i = 0; !response->error && i < response->status->member_count; i++) {
+        const struct api_member *m = &response->status->members[i];
+        const struct etcd_member member = {
+            .id = etcd_member_id(m->id), .name = slice_str(m->name), .is_learner = is_learner(m)};
+        size_t mark;
+        protobuf_open(ETCD_MEMBER_LIST_MEMBERS, &mark, &t->reply);
+        protobuf_encode(&etcd_member_message, &member, &t->reply);
+        protobuf_nest(ETCD_MEMBER_PEER_URLS, slice_str(m->url), &t->reply);
+        if (m->etcd_url)
+            protobuf_nest(ETCD_MEMBER_CLIENT_URLS, slice_str(m->etcd_url), &t->reply);
+        protobuf_close(mark, &t->reply);
+    }
+    etcd_task_acknowledge(t, response);
+}
+
+static void list_members(struct etcd_task *t)
+{
+    etcd_task_prepare(t, API_ROSTER);
+    etcd_task_submit(t, members_known);
+}
+
+static void caught_up(struct etcd_task *t, const struct api_response *response)
+{
+    if (response->error && response->error->code != ERR_NOT_FOUND)
+        etcd_task_fail_error(t, response->error);
+    else
+        etcd_task_continue(t, list_members);
+}
+
+void etcd_member_list(struct etcd_exchange *x, struct slice request)
+{
+    static const struct api_row_encoder bare = {0};
+    struct etcd_member_list_request r = {0};
+    if (!etcd_decoded(x, request, &etcd_member_list_request_message, &r))
+        return;
+    struct etcd_task *t = etcd_task_new(x, sizeof(*t));
+    if (!r.linearizable) {
+        list_members(t);
+        return;
+    }
+    /* After any linearizable read, this node has every change of the members that was committed. */
+    struct api_request *q = etcd_task_prepare(t, API_GET);
+    q->key = slice_of("", 1);
+    q->read.consistency = API_LINEARIZABLE;
+    t->call.rows = &bare;
+    etcd_task_submit(t, caught_up);
+}
+
+/* ---- Status and Alarm ---- */
+
+enum { ALARMS_MAX = 2 * RAFT_MEMBERS_MAX };
+
+static size_t alarms_of(const struct api_node *node, struct etcd_alarm_member out[ALARMS_MAX])
+{
+    size_t count = 0;
+    for (uint32_t i = 0; i < node->alarm_count; i++) {
+        uint64_t id = etcd_member_id(node->alarms[i].id);
+        if (node->alarms[i].full)
+            out[count++] = (struct etcd_alarm_member){id, ETCD_ALARM_NOSPACE};
+        if (node->alarms[i].diverged)
+            out[count++] = (struct etcd_alarm_member){id, ETCD_ALARM_CORRUPT};
+    }
+    return count;
+}
+
+static void append_status(const struct api_node *node, struct buf *out)
+{
+    uint64_t unused = node->kv_free_bytes < node->kv_bytes ? node->kv_free_bytes : 0;
+    const struct etcd_status_response r = {
+        .version = slice_str(ETCD_SERVER_VERSION),
+        .storage_version = slice_str(ETCD_CLUSTER_VERSION),
+        .db_size = (int64_t)node->kv_bytes,
+        .db_size_in_use = (int64_t)(node->kv_bytes - unused),
+        .db_size_quota = (int64_t)(node->kv_bytes + node->disk_free),
+        .leader = node->leader_id ? etcd_member_id(node->leader_id) : 0,
+        .raft_index = node->commit,
+        .raft_term = node->term,
+        .raft_applied_index = node->applied,
+        .is_learner = node->learner};
+    struct etcd_alarm_member alarms[ALARMS_MAX];
+    size_t count = alarms_of(node, alarms);
+    protobuf_encode(&etcd_status_response_message, &r, out);
+    if (node->leader_id == 0)
+        protobuf_nest(ETCD_STATUS_ERRORS, slice_str(etcd_errors[ETCD_NO_LEADER].text), out);
+    for (size_t i = 0; i < count; i++) {
+        char text[64];
+        snprintf(text, sizeof(text), "memberID:%" PRIu64 " alarm:%s ", alarms[i].member_id,
+                 alarms[i].alarm == ETCD_ALARM_NOSPACE ? "NOSPACE" : "CORRUPT");
+        protobuf_nest(ETCD_STATUS_ERRORS, slice_str(text), out);
+    }
+}
+
+static void status_known(struct etcd_task *t, const struct api_response *response)
+{
+    if (!response->error)
+        append_status(response->node, &t->reply);
+    etcd_task_acknowledge(t, response);
+}
+
+void etcd_status(struct etcd_exchange *x, struct slice request)
+{
+    struct etcd_task *t = etcd_task_new(x, sizeof(*t));
+    (void)request;
+    etcd_task_prepare(t, API_NODE);
+    etcd_task_submit(t, status_known);
+}
+
+struct alarm_query {
+    struct etcd_task task;
+    int64_t type; /* ETCD_ALARM_NONE: all */
+};
+
+static void alarms_known(struct etcd_task *t, const struct api_response *response)
+{
+    int64_t type = ((struct alarm_query *)t)->type;
+    struct etcd_alarm_member alarms[ALARMS_MAX];
+    size_t count = response->error ? 0 : alarms_of(response->node, alarms);
+    for (size_t i = 0; i < count; i++)
+        if (type == ETCD_ALARM_NONE || type == alarms[i].alarm)
+            protobuf_put(ETCD_ALARM_ALARMS, &etcd_alarm_member_message, &alarms[i], &t->reply);
+    etcd_task_acknowledge(t, response);
+}
+
+void etcd_alarm(struct etcd_exchange *x, struct slice request)
+{
+    struct etcd_alarm_request r = {0};
+    if (!etcd_decoded(x, request, &etcd_alarm_request_message, &r))
+        return;
+    if (r.action != ETCD_ALARM_GET) {
+        etcd_fail(x, GRPC_UNIMPLEMENTED,
+                  "RaftKV raises and clears alarms itself. NOSPACE ends when disk space is freed, "
+                  "and CORRUPT after raftkv-ctl member replace; raftkv-ctl doctor has the details");
+        return;
+    }
+    struct alarm_query *query = etcd_task_new(x, sizeof(*query));
+    query->type = r.alarm;
+    etcd_task_prepare(&query->task, API_NODE);
+    etcd_task_submit(&query->task, alarms_known);
+}
+
+/* ---- MoveLeader ---- */
+
+struct move {
+    struct etcd_task task;
+    uint64_t target;
+    char name[LIMIT_NAME_BYTES + 1]; /* the target's */
+};
+
+static void transfer(struct etcd_task *t)
+{
+    etcd_task_prepare(t, API_LEADER_TRANSFER)->change.member = slice_str(((struct move *)t)->name);
+    etcd_task_submit(t, etcd_task_acknowledge);
+}
+
+static void candidates_known(struct etcd_task *t, const struct api_response *response)
+{
+    struct move *move = (struct move *)t;
+    const struct api_status *status = response->status;
+    if (response->error) {
+        etcd_task_fail_error(t, response->error);
+        return;
+    }
+    for (uint32_t i = 0; i < status->member_count; i++) {
+        const struct api_member *m = &status->members[i];
+        if (etcd_member_id(m->id) == move->target && !is_learner(m))
+            memcpy(move->name, m->name, sizeof(move->name));
+    }
+    if (strcmp(status->leader, server_site(t->x->api->server)->name) != 0)
+        etcd_task_refuse(t, ETCD_NOT_LEADER);
+    else if (move->name[0] == '\0')
+        etcd_task_refuse(t, ETCD_BAD_TRANSFEREE);
+    else
+        etcd_task_continue(t, transfer);
+}
+
+void etcd_move_leader(struct etcd_exchange *x, struct slice request)
+{
+    struct etcd_move_leader_request r = {0};
+    if (!etcd_decoded(x, request, &etcd_move_leader_request_message, &r))
+        return;
+    struct move *move = etcd_task_new(x, sizeof(*move));
+    move->target = r.target_id;
+    etcd_task_prepare(&move->task, API_ROSTER);
+    etcd_task_submit(&move->task, candidates_known);
+}

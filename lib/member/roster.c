@@ -1,0 +1,222 @@
+/*
+ * The URLs of the members' etcd ports. They are not in the log, because a member of an earlier release
+ * could not read them there. Instead, each answer to a hello lists in a header the URLs that the node
+ * knows, and a node that has an etcd port asks the others.
+ *
+ * What a member says of itself always counts, and is kept while that member is down. What it says of
+ * another one counts only until that one has answered, which helps a node that starts in its absence.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/member/member_internal.h"
+#include "lib/net/url_list.h"
+
+#define ETCD_HEADER "RaftKV-Etcd"
+
+enum {
+    ROSTER_ASK_MS = 2000,
+    ROSTER_REFRESH_US = 5000000,
+    ROSTER_PATIENCE_US = 250000, /* a call waits for a question only while that is this young */
+    ROSTER_CALLS_MAX = 256,      /* any further call is answered without waiting */
+};
+
+struct roster_entry {
+    raft_id id;
+    char url[LIMIT_URL_BYTES + 1]; /* "": none */
+    uint64_t asked_us;             /* when the question in flight was sent; 0: there is none */
+    uint64_t heard_us;             /* when the member last answered; 0: never */
+};
+
+struct roster {
+    struct roster_entry entries[RAFT_MEMBERS_MAX];
+    struct api_call *calls[ROSTER_CALLS_MAX];
+    size_t call_count;
+    struct loop_timer *patience; /* runs while calls wait */
+    bool stopped;
+};
+
+struct roster_question {
+    struct member *member;
+    raft_id id;
+};
+
+/* ---- entries ---- */
+
+static const struct raft_configuration *members(const struct member *me)
+{
+    return raft_configuration_latest(replica_raft(me->replica));
+}
+
+/* Returns NULL unless `id` is another member. A new member takes the entry of a former one. */
+static struct roster_entry *entry_of(const struct member *me, raft_id id)
+{
+    struct roster_entry *unused = NULL;
+    if (id == me->id || !raft_configuration_find(members(me), id))
+        return NULL;
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
+        struct roster_entry *e = &me->roster->entries[i];
+        if (e->id == id)
+            return e;
+        if (!raft_configuration_find(members(me), e->id))
+            unused = e;
+    }
+    if (unused)
+        *unused = (struct roster_entry){.id = id};
+    return unused;
+}
+
+void roster_hello_header(const struct member *me, struct reply *reply, struct buf *text)
+{
+    buf_init(text, (size_t)(RAFT_MEMBERS_MAX + 1) * URL_LIST_ITEM_BYTES);
+    if (me->options.etcd_url)
+        url_list_append(text, me->id, me->options.etcd_url);
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
+        const struct roster_entry *e = &me->roster->entries[i];
+        if (e->url[0])
+            url_list_append(text, e->id, e->url);
+    }
+    if (text->len > 0)
+        reply_header(reply, ETCD_HEADER, (const char *)text->data);
+}
+
+/* `list` is NULL if the member knows no URL, or runs an earlier release. */
+static void take_list(const struct member *me, struct roster_entry *from, const char *list)
+{
+    char url[LIMIT_URL_BYTES + 1];
+    raft_id id;
+    from->heard_us = clock_now_us();
+    from->url[0] = '\0';
+    while (list && url_list_next(&list, &id, url)) {
+        struct roster_entry *e = entry_of(me, id);
+        if (e && (e == from || e->heard_us == 0))
+            snprintf(e->url, sizeof(e->url), "%s", url);
+    }
+}
+
+/* ---- calls ---- */
+
+static void report(struct member *me, struct api_call *call)
+{
+    struct api_status status;
+    member_status(me, &status);
+    for (uint32_t i = 0; i < status.member_count; i++) {
+        struct api_member *m = &status.members[i];
+        const struct roster_entry *e = entry_of(me, m->id);
+        if (m->id == me->id)
+            m->etcd_url = me->options.etcd_url;
+        else if (e && e->url[0])
+            m->etcd_url = e->url;
+    }
+    api_finish(call, &(struct api_response){.status = &status});
+}
+
+static void report_all(void *member)
+{
+    struct member *me = member;
+    struct roster *r = me->roster;
+    loop_timer_at(r->patience, UINT64_MAX);
+    while (r->call_count > 0)
+        report(me, r->calls[--r->call_count]);
+}
+
+static bool answers_expected(const struct roster *r, uint64_t now_us)
+{
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
+        if (r->entries[i].asked_us != 0 && now_us < r->entries[i].asked_us + ROSTER_PATIENCE_US)
+            return true;
+    return false;
+}
+
+/* ---- questions ---- */
+
+static void answered(void *argument, const struct http_result *result)
+{
+    struct roster_question *q = argument;
+    struct member *me = q->member;
+    struct roster_entry *e = me->roster->stopped ? NULL : entry_of(me, q->id);
+    struct hello h;
+    mem_free(q);
+    if (!e)
+        return;
+    e->asked_us = 0;
+    if (result->code == 0 && result->status == 200 && hello_decode(result->body, &h, NULL) == 0 &&
+        h.id == e->id)
+        take_list(me, e, http_result_header(result, ETCD_HEADER));
+    if (!answers_expected(me->roster, clock_now_us()))
+        report_all(me);
+}
+
+/* Asks the members that have not answered within `age_us`. */
+static void ask(struct member *me, uint64_t age_us, uint64_t now_us)
+{
+    char url[LIMIT_URL_BYTES + 16];
+    const struct http_call hello = {.method = HTTP_GET,
+                                    .url = url,
+                                    .timeout_ms = ROSTER_ASK_MS,
+                                    .reply_max = LIMIT_PEER_HELLO_BYTES,
+                                    .idempotent = true};
+    if (!me->options.etcd_url || !me->replica || me->roster->stopped ||
+        replica_removed(me->replica))
+        return;
+    for (uint32_t i = 0; i < members(me)->count; i++) {
+        raft_id id = members(me)->members[i].id;
+        const struct member_address *address = member_address_of(me, id);
+        struct roster_entry *e = entry_of(me, id);
+        if (!e || !address || e->asked_us != 0 ||
+            (e->heard_us != 0 && now_us < e->heard_us + age_us))
+            continue;
+        struct roster_question *q = mem_alloc(sizeof(*q));
+        *q = (struct roster_question){me, id};
+        e->asked_us = now_us;
+        snprintf(url, sizeof(url), "%s/raft/hello", address->url);
+        http_client_call(me->client, &hello, answered, q);
+    }
+}
+
+void roster_poll(struct member *me, uint64_t now_us)
+{
+    ask(me, ROSTER_REFRESH_US, now_us);
+}
+
+/* Clients replace their endpoints by this list, so each call asks the members again. */
+void member_report_roster(struct member *me, struct api_call *call)
+{
+    struct roster *r = me->roster;
+    uint64_t now_us = clock_now_us();
+    if (replica_removed(me->replica)) {
+        api_refuse(call, ERR_REMOVED, "this node was removed from the cluster");
+        return;
+    }
+    ask(me, 0, now_us);
+    if (r->stopped || r->call_count == ROSTER_CALLS_MAX || !answers_expected(r, now_us)) {
+        report(me, call);
+        return;
+    }
+    if (r->call_count == 0)
+        loop_timer_at(r->patience, now_us + ROSTER_PATIENCE_US);
+    r->calls[r->call_count++] = call;
+}
+
+/* ---- life cycle ---- */
+
+struct roster *roster_new(struct member *me)
+{
+    struct roster *r = mem_zalloc(sizeof(*r));
+    r->patience = loop_timer_new(me->loop, report_all, me);
+    return r;
+}
+
+void roster_stop(struct member *me)
+{
+    me->roster->stopped = true;
+    report_all(me);
+}
+
+void roster_free(struct roster *r)
+{
+    loop_timer_free(r->patience);
+    mem_free(r);
+}

@@ -1,0 +1,27 @@
+#include "lib/net/url_list.h"
+
+#include <string.h>
+
+int url_list_append(struct buf *list, uint64_t id, const char *url)
+{
+    char digits[HEX64_BYTES];
+    return buf_printf(list, "%s%s=%s", list->len > 0 ? "," : "", hex64(id, digits), url);
+}
+
+bool url_list_next(const char **rest, uint64_t *id, char url[LIMIT_URL_BYTES + 1])
+{
+    const size_t digits = HEX64_BYTES - 1;
+    while (**rest != '\0') {
+        const char *item = *rest;
+        size_t len = strcspn(item, ",");
+        *rest += len + (item[len] == ',');
+        if (len <= digits || len >= URL_LIST_ITEM_BYTES || item[digits] != '=' ||
+            hex64_parse(item, digits, id) != 0)
+            continue;
+        memcpy(url, item + digits + 1, len - digits - 1);
+        url[len - digits - 1] = '\0';
+        if (url_valid(url, NULL))
+            return true;
+    }
+    return false;
+}
