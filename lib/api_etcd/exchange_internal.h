@@ -15,6 +15,10 @@
 struct etcd_exchange;
 struct http_api;
 
+/* The release of etcd whose behaviour clients may expect. */
+#define ETCD_SERVER_VERSION  "3.5.13"
+#define ETCD_CLUSTER_VERSION "3.5.0"
+
 enum {
     /* As in etcd, a message may exceed the limit on writes by 512 KiB. A write of such a size gets
      * etcd's own error from its handler. */
@@ -22,21 +26,26 @@ enum {
     ETCD_METHODS_MAX = 64,
 };
 
+LIST_HEAD(etcd_exchanges, etcd_exchange);
+
 /* What all calls of a port share. */
 struct etcd_api {
     struct loop *loop;
     struct server *server;
-    const struct http_api *http; /* for origin_check */
+    const struct http_api *http;   /* for origin_check */
+    LIST_HEAD(, etcd_task) paused; /* belongs to task.c */
 
     /* The remaining fields belong to exchange.c and listen.c. */
     struct shared_port *port;
     struct grpc_server *grpc;
     struct http_server *gateway;
-    LIST_HEAD(, etcd_exchange) lasting; /* the calls that are not ETCD_UNARY, until they are left */
+    /* The calls that are not ETCD_UNARY, until they are left. Streams that require a leader are in
+     * `led`, and the timer runs while there are any. */
+    struct etcd_exchanges led, lasting;
     struct loop_timer *leader_timer;
     uint64_t election_timeout_us;
-    uint64_t leader_seen_us;
-    bool quiet; /* the node is stopping */
+    uint64_t leaderless_us; /* when the timer first found no leader; 0: there is one */
+    bool quiet;             /* the node is stopping */
     /* The calls that have ended. The last row in use counts those of unknown methods. */
     uint64_t calls[ETCD_METHODS_MAX][GRPC_STATUSES];
 };
@@ -149,6 +158,8 @@ uint64_t etcd_member_id(raft_id id); /* never 0 for a member */
 void etcd_check_leader(void *api);
 /* Ends all calls that are not ETCD_UNARY, and refuses further ones. */
 void etcd_quiesce(struct etcd_api *api);
+/* Ends the tasks (task.c) that are between two steps. `quiet` must be set. */
+void etcd_tasks_stop(struct etcd_api *api);
 
 /* ---- transports ---- */
 
