@@ -39,6 +39,7 @@ typedef int api_watch_encoder(const struct event *event, unsigned parts, struct 
 struct api_watch_event {
     kv_version version;
     uint64_t timestamp_ms;
+    uint16_t step; /* as in struct event */
     bool deleted;
     bool initial; /* a row of the present state, with its own version; these come in key order */
     struct slice encoded;
@@ -63,7 +64,7 @@ enum api_watch_demand {
     API_WATCH_END,
 };
 
-/* These run on the loop's thread, and must not submit, resume or cancel a watch. */
+/* These run on the loop's thread, and must not submit or cancel a watch. They may resume others. */
 struct api_watch_sink {
     /* Offers the next event. If it returns false, the run of events ends, and the same bytes are
      * offered again in a later run, so a front end may take a large event in pieces. */
@@ -72,6 +73,10 @@ struct api_watch_sink {
      * buffer. A run may end within a version. A version is complete once an event of another one is
      * offered, or `position.next` is above it. The initial state ends with a run. */
     enum api_watch_demand (*flush)(struct api_call *call, enum api_watch_flush why);
+    /* Answers server_watch_confirm, also while the watch is paused. `version` is at least that of any
+     * read or write that had ended on any node before the request, and no watch of this node has been
+     * offered a later event. It is called again as the node reads on, until it returns true. */
+    bool (*confirmed)(struct api_call *call, kv_version version);
 };
 
 struct api_watch {
@@ -83,6 +88,13 @@ struct api_watch {
     /* The watch ends after this time, but not before it has caught up with the version at which it
      * was accepted. API_WATCH_FOREVER means no limit. */
     uint64_t wait_ms;
+    /* The watch follows the rules of etcd's API. Its bounds may have SPAN_BOUND_BYTES, and it cannot begin
+     * below state_compacted, which ERR_COMPACTED reports as `oldest`. If it has one key, it continues
+     * from below the floor where the key's row shows that nothing is lost. It shares its connection
+     * with others, and so has a limit of its own. It waits for a leader until the call's timeout. */
+    bool etcd;
+    bool
+        patient; /* with `etcd`: the watch waits for a leader, and stays open without one, for ever */
     api_watch_encoder *encoder;
     const struct api_watch_sink *sink;
 

@@ -513,8 +513,9 @@ static bool too_many(const struct locks *l)
     const struct server *s = l->server;
     uint64_t connections = s->options.connections_max;
     uint64_t waiting = locks_waiting(l);
+    const struct watch_stats watches = watches_stats(s->watches);
     return waiting > locks_waiting_max(l) || l->bytes > LOCK_BYTES_MAX ||
-           waiting + watches_stats(s->watches).open > connections - connections / LOCK_SPARE_SHARE;
+           waiting + watches.open - watches.etcd > connections - connections / LOCK_SPARE_SHARE;
 }
 
 static void refuse_value(struct server *s, struct api_call *call)

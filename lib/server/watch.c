@@ -23,8 +23,10 @@ void watcher_end(struct watcher *w, const struct api_error *e)
     struct api_call *call = w->call;
     watcher_detach(w);
     watcher_move(w, NULL);
+    watch_probe_forget(w);
     TAILQ_REMOVE(&ws->all, w, all_link);
     ws->open--;
+    ws->etcd_open -= call->request.watch->etcd;
     buf_release(&w->at.key);
     mem_free(w);
     call->request.watch->watcher = NULL;
@@ -42,7 +44,8 @@ static void end_with(struct watcher *w, int code, const char *why)
 
 static void end_compacted(struct watcher *w)
 {
-    kv_version oldest = w->watches->pass.floor + 1;
+    const struct watch_pass *p = &w->watches->pass;
+    kv_version oldest = w->call->request.watch->etcd ? p->compacted : p->floor + 1;
     const struct kv_restored *restored = member_restored(w->watches->server->member);
     struct api_error e;
     api_error_set(&e, ERR_COMPACTED, OUTCOME_NONE,
@@ -79,81 +82,14 @@ static void end_if_unfit(struct watches *ws)
 
 /* ---- the beginning ---- */
 
-static int check_arguments(const struct api_watch *q, struct err *err)
-{
-    const struct {
-        const char *name;
-        struct slice value;
-    } bounds[] = {{"key", q->key}, {"prefix", q->prefix}, {"start", q->start}, {"end", q->end}};
-    for (size_t i = 0; i < sizeof(bounds) / sizeof(bounds[0]); i++) {
-        if (bounds[i].value.len > LIMIT_KEY_BYTES) {
-            return err_set(err, ERR_BAD_REQUEST, "%s: a key may have at most %d bytes",
-                           bounds[i].name, LIMIT_KEY_BYTES);
-        }
-        if (i > 0 && q->key.data && bounds[i].value.data)
-            return err_set(err, ERR_BAD_REQUEST, "key cannot be combined with %s", bounds[i].name);
-    }
-    if (q->key.data && q->key.len == 0)
-        return err_set(err, ERR_BAD_REQUEST, "key: must not be empty");
-    if (q->begin == API_WATCH_VERSION && (q->from == 0 || q->from > API_NUMBER_MAX))
-        return err_set(err, ERR_BAD_REQUEST, "from=%" PRIu64 ": is not a version", q->from);
-    if (q->wait_ms != API_WATCH_FOREVER && q->wait_ms > API_WATCH_WAIT_MAX_MS)
-        return err_set(err, ERR_BAD_REQUEST, "wait: must be at most 10m");
-    return 0;
-}
-
-/* The selection may point into `space`. */
-static int select_keys(const struct api_watch *q, uint8_t space[LIMIT_KEY_BYTES + 1],
-                       struct watch_selection *s, struct err *err)
-{
-    *s = (struct watch_selection){.low = slice_str(""), .high = slice_str("")};
-    s->encoder = q->encoder;
-    s->parts =
-        EVENT_KEY | EVENT_ROW | (q->values ? EVENT_VALUE : 0) | (q->before ? EVENT_FORMER : 0);
-    if (q->key.len > 0) {
-        memcpy(space, q->key.data, q->key.len);
-        space[q->key.len] = 0;
-        s->low = q->key;
-        s->high = slice_of(space, q->key.len + 1);
-    } else if (q->prefix.len > 0) {
-        s->low = q->prefix;
-        s->high = slice_of(space, prefix_end(q->prefix, space).len);
-    }
-    if (q->start.len > 0 && slice_compare(q->start, s->low) > 0)
-        s->low = q->start;
-    if (q->end.len > 0 && (s->high.len == 0 || slice_compare(q->end, s->high) < 0))
-        s->high = q->end;
-    if (!watch_selects(s, s->low)) {
-        return err_set(err, ERR_BAD_REQUEST, "no key can lie between start and end%s",
-                       q->prefix.len > 0 ? " and have the prefix" : "");
-    }
-    return 0;
-}
-
-/* An eighth of the connections is left for other requests, such as the renewals of leases. */
-static int check_space(const struct watches *ws, struct err *err)
-{
-    uint64_t most = ws->server->options.connections_max * 7 / 8;
-    if (ws->stopped)
-        return err_set(err, ERR_SHUTTING_DOWN, "this node is shutting down");
-    if (ws->open + locks_waiting(ws->server->locks) < most)
-        return 0;
-    return err_set(err, ERR_OVERLOADED,
-                   "this node has %" PRIu64 " watches and requests for locks, the most that its "
-                   "--max-connections allows; try again later, or use another member",
-                   most);
-}
-
 void watch_serve(struct server *s, struct api_call *call)
 {
     struct watches *ws = s->watches;
     uint64_t now_us = loop_now_us(s->loop);
-    uint8_t space[LIMIT_KEY_BYTES + 1];
+    uint8_t space[WATCH_BOUND_BYTES];
     struct watch_selection selection;
     struct err err;
-    if (check_arguments(call->request.watch, &err) != 0 ||
-        select_keys(call->request.watch, space, &selection, &err) != 0 ||
-        check_space(ws, &err) != 0) {
+    if (watch_admit(ws, call->request.watch, space, &selection, &err) != 0) {
         api_refuse_err(call, &err);
         return;
     }
@@ -162,14 +98,27 @@ void watch_serve(struct server *s, struct api_call *call)
     w->watches = ws;
     w->call = call;
     w->round = ws->asked + 1;
-    w->deadline_us = now_us + call->request.timeout_ms * 1000;
+    w->deadline_us =
+        call->request.watch->patient ? UINT64_MAX : now_us + call->request.timeout_ms * 1000;
     buf_init(&w->at.key, LIMIT_KEY_BYTES);
     watcher_attach(w, &selection);
     watcher_move(w, &ws->starting);
     TAILQ_INSERT_TAIL(&ws->all, w, all_link);
+    ws->etcd_open += call->request.watch->etcd;
     if (ws->open++ == 0)
         loop_timer_at(ws->sweep, now_us + SWEEP_US);
     ws->probe_wanted = true;
+}
+
+/* Returns whether the row of the watcher's key can show what it has missed below the floor. A position
+ * from before a restore belongs to another history, about which the row says nothing. */
+static bool may_bridge(const struct watcher *w)
+{
+    struct member *member = w->watches->server->member;
+    const struct replica *replica = member_replica(member);
+    raft_index begins = member_restored(member)->begins;
+    return w->call->request.watch->etcd && watch_selects_one_key(&w->feed->selection) && replica &&
+           (begins == 0 || w->at.version > begins + replica_header(replica)->shift);
 }
 
 static void begin(struct watcher *w, uint64_t now_us)
@@ -188,7 +137,10 @@ static void begin(struct watcher *w, uint64_t now_us)
     w->deadline_us = q->wait_ms == API_WATCH_FOREVER ? UINT64_MAX : now_us + q->wait_ms * 1000;
     w->progress_us = now_us + API_WATCH_PROGRESS_MS * UINT64_C(1000);
     w->why = API_WATCH_BEGIN;
-    if (w->at.version <= p->floor)
+    bool refused = q->etcd && w->at.version < p->compacted_by_request;
+    if (q->etcd && w->at.version == p->floor && p->compacted == p->floor)
+        w->at.version++;
+    if (refused || (w->at.version <= p->floor && !may_bridge(w)))
         end_compacted(w);
     else
         watcher_wake(w);
@@ -274,11 +226,7 @@ static void passed(struct work *work)
     publish_live(ws, !p->work.skipped, now_us);
     publish_slices(ws, now_us);
     watch_feeds_shed(ws, now_us);
-    if (p->round > ws->served) {
-        ws->served = p->round;
-        ws->served_us = now_us;
-        ws->doubt_us = 0;
-    }
+    watch_probe_passed(ws, now_us);
     while ((w = TAILQ_FIRST(&ws->starting)) != NULL && w->round <= ws->served)
         begin(w, now_us);
 }
@@ -308,6 +256,7 @@ static void choose_slices(struct watches *ws)
         watch_cursor_set(&f->end, w->at.version, slice_of(w->at.key.data, w->at.key.len));
         f->end.initial = w->at.initial;
         f->needs_space = false;
+        f->bridges = may_bridge(w);
         f->reading = true;
         p->slices[p->slice_count++] = f;
     }
@@ -361,10 +310,13 @@ void watches_turn(struct watches *ws, uint64_t now_us)
 static void sweep_watcher(struct watcher *w, uint64_t now_us)
 {
     const struct watches *ws = w->watches;
+    bool patient = w->call->request.watch->patient;
     if (w->list == &ws->starting) {
         if (now_us >= w->deadline_us)
             end_with(w, ERR_TIMEOUT, "this node could not confirm in time that it is up to date");
-    } else if (watch_probe_overdue(ws, now_us)) {
+        else if (patient && w->call->responder->gone(w->call))
+            watcher_end(w, NULL);
+    } else if (!patient && watch_probe_overdue(ws, now_us)) {
         end_with(w, ERR_NO_LEADER,
                  "this node cannot confirm with a leader that it is up to date; use another node");
     } else if (w->why != API_WATCH_BEGIN && w->call->responder->gone(w->call)) {
@@ -418,6 +370,12 @@ size_t server_watch_share(const struct api_watch *watch)
     return share_bytes(watch->watcher->watches);
 }
 
+kv_version server_watch_floor(const struct server *s)
+{
+    const struct replica *replica = member_replica(s->member);
+    return replica ? replica_header(replica)->floor : 0;
+}
+
 /* ---- life cycle ---- */
 
 static void woken(void *watches)
@@ -438,6 +396,7 @@ struct watches *watches_new(struct server *s)
     TAILQ_INIT(&ws->ready);
     TAILQ_INIT(&ws->behind);
     TAILQ_INIT(&ws->large);
+    TAILQ_INIT(&ws->confirming);
     return ws;
 }
 
@@ -459,6 +418,7 @@ struct watch_stats watches_stats(const struct watches *ws)
 {
     return (struct watch_stats){.open = ws->open,
                                 .behind = ws->open - ws->sharing,
+                                .etcd = ws->etcd_open,
                                 .events = ws->events,
                                 .compacted = ws->compacted};
 }

@@ -6,12 +6,21 @@
 
 #include "lib/api/watch.h"
 
+struct server;
+
 /* Continues after API_WATCH_PAUSE, at the end of the loop iteration. It is harmless otherwise. */
 void server_watch_resume(struct api_watch *watch);
 /* Ends the call without an error, before it returns. */
 void server_watch_cancel(struct api_watch *watch);
+/* Brings `position` up to date. A watch gets no flush for changes that do not concern it. */
+void server_watch_refresh(struct api_watch *watch);
+/* Asks for a read index, after which the sink's `confirmed` is called. The watch must have begun. A
+ * further request replaces this one. */
+void server_watch_confirm(struct api_watch *watch);
 /* Returns how many bytes the front end should take in one run, and queue for the client before it
  * pauses. This shrinks as more watches are open, which bounds the sum of their buffers. */
 size_t server_watch_share(const struct api_watch *watch);
+/* Returns the version up to which the history has been trimmed. It needs no watch. */
+kv_version server_watch_floor(const struct server *s);
 
 #endif

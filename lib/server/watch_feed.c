@@ -130,6 +130,12 @@ static void show_position(const struct watcher *w)
         .index = w->at.initial ? w->at.version - 1 : w->watches->version};
 }
 
+void server_watch_refresh(struct api_watch *watch)
+{
+    catch_up(watch->watcher);
+    show_position(watch->watcher);
+}
+
 /* ---- membership of feeds ---- */
 
 static struct watch_feed *feed_new(const struct watch_selection *s)

@@ -2,6 +2,7 @@
  * The private state of the watches:
  *
  *   watch.c        their beginning and end, and the scheduling of passes
+ *   watch_admit.c  the checks of their arguments and of their number
  *   watch_probe.c  the read index that they share
  *   watch_feed.c   the delivery of events, and the memory that undelivered ones take
  *   watch_pass.c   the reads on the state machine thread
@@ -82,6 +83,7 @@ struct watch_feed {
     kv_version touched_version; /* that of its latest event */
     struct watch_cursor end;    /* private: where its slice begins, and afterwards where it ends */
     bool needs_space;           /* private: the slice has stopped before a large event */
+    bool bridges;               /* private: the slice may begin below the floor */
     int code;
 
     /* These belong to the loop. */
@@ -103,13 +105,13 @@ struct watcher {
     struct watch_feed *feed;
     struct watch_link *head; /* the next event to offer; NULL: none is queued */
     struct watch_cursor at;  /* the version is 0 while it is starting */
-    TAILQ_ENTRY(watcher) all_link, idle_link, link;
+    TAILQ_ENTRY(watcher) all_link, idle_link, confirm_link, link;
     struct watchers *list; /* the list that `link` is in, or NULL */
-    uint64_t round;        /* the first read index that was requested after it arrived */
+    uint64_t round;        /* the first read index after its arrival, or its request for one */
     kv_version began;      /* the node's version when it was accepted */
     uint64_t deadline_us, progress_us, delivered_us;
     enum api_watch_flush why; /* for the next flush */
-    bool paused;
+    bool paused, confirming;
     bool refused; /* the front end may have taken a part of the next event */
 };
 
@@ -131,6 +133,7 @@ struct watch_pass {
     int live_code;
     struct err err;
     kv_version version, floor;
+    kv_version compacted, compacted_by_request; /* state_compacted, and the last TXN_COMPACT */
     bool upgraded;
 };
 
@@ -144,11 +147,12 @@ struct watches {
     bool stopped;
 
     struct watchers all;
-    struct watchers starting; /* waiting for a read index, in the order of arrival */
-    struct watchers ready;    /* due for a delivery */
-    struct watchers behind;   /* due for a slice, or to join a shared feed */
-    struct watchers large;    /* the same, once there is space for a large event */
-    uint64_t open, sharing, events, compacted;
+    struct watchers starting;   /* waiting for a read index, in the order of arrival */
+    struct watchers ready;      /* due for a delivery */
+    struct watchers behind;     /* due for a slice, or to join a shared feed */
+    struct watchers large;      /* the same, once there is space for a large event */
+    struct watchers confirming; /* see server_watch_confirm */
+    uint64_t open, etcd_open, sharing, events, compacted;
 
     struct watch_pass pass;
     bool passing;
@@ -176,11 +180,20 @@ struct watches {
 /* ---- watch.c ---- */
 void watcher_end(struct watcher *w, const struct api_error *e); /* `e` may be NULL; frees `w` */
 
+/* ---- watch_admit.c ---- */
+enum { WATCH_BOUND_BYTES = SPAN_BOUND_BYTES + 1 };
+/* Checks a request, and returns its selection, which may point into `space`. */
+int watch_admit(const struct watches *ws, const struct api_watch *q,
+                uint8_t space[WATCH_BOUND_BYTES], struct watch_selection *selection,
+                struct err *err);
+
 /* ---- watch_probe.c ---- */
 void watch_probe_turn(struct watches *ws, struct replica *replica, uint64_t now_us);
 void watch_probe_tick(struct watches *ws, uint64_t now_us); /* regularly, while a watch is open */
 /* Returns whether the node has gone too long without a confirmation that it is up to date. */
 bool watch_probe_overdue(const struct watches *ws, uint64_t now_us);
+void watch_probe_passed(struct watches *ws, uint64_t now_us); /* after each pass */
+void watch_probe_forget(struct watcher *w); /* withdraws its request for a confirmation */
 
 /* ---- watch_feed.c ---- */
 void watch_cursor_set(struct watch_cursor *c, kv_version version, struct slice key);
@@ -208,6 +221,7 @@ void watch_pass_evaluate(struct replica_request *handle, struct state *state);
 
 /* ---- watch_index.c ---- */
 bool watch_selects(const struct watch_selection *s, struct slice key);
+bool watch_selects_one_key(const struct watch_selection *s);
 struct watch_feed *watch_index_find(struct watch_feed *tree, const struct watch_selection *s);
 /* These return the new root. A feed that is inserted must have a random priority. */
 struct watch_feed *watch_index_insert(struct watch_feed *tree, struct watch_feed *f);

@@ -3,6 +3,8 @@
  * node knows the highest upper bound below it. The priorities are random, so clients cannot choose
  * ranges that make it deep.
  */
+#include <string.h>
+
 #include "lib/server/watch_feed_internal.h"
 
 static bool below(struct slice key, struct slice high)
@@ -13,6 +15,14 @@ static bool below(struct slice key, struct slice high)
 bool watch_selects(const struct watch_selection *s, struct slice key)
 {
     return slice_compare(key, s->low) >= 0 && below(key, s->high);
+}
+
+/* Only one key lies between K and K followed by a zero byte. */
+bool watch_selects_one_key(const struct watch_selection *s)
+{
+    return s->high.len == s->low.len + 1 && s->high.data[s->low.len] == 0 &&
+           memcmp(s->low.data, s->high.data, s->low.len) == 0 && s->low.len > 0 &&
+           s->low.len <= LIMIT_KEY_BYTES;
 }
 
 static int compare_numbers(uintptr_t a, uintptr_t b)

@@ -26,6 +26,7 @@ void watches_stop(struct watches *w);
 
 struct watch_stats {
     uint64_t open, behind; /* watches now, and those of them that are not up to date */
+    uint64_t etcd;         /* those of the open ones that have no connection of their own */
     uint64_t events;       /* delivered since the start */
     uint64_t compacted;    /* watches that ended because their position left the history */
 };

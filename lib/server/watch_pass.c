@@ -68,6 +68,7 @@ static struct watch_note *note_new(struct reading *r, const struct watch_selecti
     n->key = slice_of(n->text, key_len);
     n->event = (struct api_watch_event){.version = e->row.version,
                                         .timestamp_ms = e->row.timestamp_ms,
+                                        .step = e->step,
                                         .deleted = e->deleted,
                                         .initial = initial,
                                         .encoded = slice_of(n->text + key_len, len - key_len)};
@@ -199,11 +200,24 @@ static int take_row(void *reading, const struct row *row)
     return slice_add(reading, &(struct event){.row = *row}) ? 0 : ERR_AGAIN;
 }
 
-/* Only one key lies between K and K followed by a zero byte. That bound may be too long for a scan. */
-static bool is_one_key(const struct watch_selection *s)
+/* Moves the position of a single key past the floor. The key's row at the floor is its last change up
+ * to there. If that is before the position, nothing was missed. If it is at the position, it is the
+ * only event that was missed, although its former row is gone. */
+static int bridge(struct reading *r)
 {
-    return s->high.len == s->low.len + 1 && s->high.data[s->low.len] == 0 &&
-           memcmp(s->low.data, s->high.data, s->low.len) == 0 && s->low.len > 0;
+    struct watch_feed *f = r->feed;
+    struct row row;
+    int code = state_get_at(r->state, f->selection.low, r->pass->floor, &row, &r->pass->err);
+    if (code != 0)
+        return code == ERR_NOT_FOUND ? ERR_COMPACTED : code;
+    bool owed = row.version == f->end.version &&
+                slice_compare(f->selection.low, slice_of(f->end.key.data, f->end.key.len)) > 0;
+    bool needs_former = (f->selection.parts & EVENT_FORMER) && row.created != row.version;
+    if (row.version > f->end.version || (owed && needs_former))
+        return ERR_COMPACTED;
+    if (!owed || take_row(r, &row) == 0)
+        watch_cursor_set(&f->end, r->pass->floor + 1, slice_str(""));
+    return 0;
 }
 
 /* Reads a page of the initial state. */
@@ -226,7 +240,7 @@ static int read_state(struct reading *r)
                                     .bytes_max = r->pass->slice_bytes / 2,
                                     .at = f->end.version - 1,
                                     .visited = &visited};
-    if (is_one_key(s)) {
+    if (watch_selects_one_key(s)) { /* its upper bound may be too long for a scan */
         code = state_get_at(r->state, s->low, scan.at, &row, &r->pass->err);
         code = code == 0 ? take_row(r, &row) : code == ERR_NOT_FOUND ? 0 : code;
     } else {
@@ -256,7 +270,9 @@ static void read_slices(struct reading *r)
         r->code = 0;
         r->taken = 0;
         r->bytes_max = r->bytes + p->slice_bytes;
-        int code = f->end.initial ? read_state(r) : read_history(r);
+        int code = f->end.initial                             ? read_state(r)
+                   : f->bridges && f->end.version <= p->floor ? bridge(r)
+                                                              : read_history(r);
         f->code = r->code ? r->code : code;
         check_fatal(p, f->code);
     }
@@ -268,6 +284,8 @@ void watch_pass_evaluate(struct replica_request *handle, struct state *state)
     struct reading r = {.pass = p, .state = state, .bytes_max = PASS_BYTES};
     p->version = state_version(state);
     p->floor = state_header(state)->floor;
+    p->compacted = state_compacted(state_header(state));
+    p->compacted_by_request = state_header(state)->compacted;
     p->upgraded = state_upgraded(state_header(state));
     r.until_us = clock_now_us() + PASS_US;
     p->live_code = p->tree ? read_live(&r) : 0;

@@ -1,10 +1,11 @@
 /*
- * The read index that all watches share. One is in flight at a time, and it has three uses:
+ * The read index that all watches share. One is in flight at a time, and it has four uses:
  *
  * - A watch begins with the first pass after a read index that was requested after its arrival.
  * - While any watch is open, one is requested every election timeout. A pass after it proves that the
  *   node has contact with a leader and applies entries, so that a silent stream really means that
  *   nothing has changed.
+ * - A front end can ask for one, to learn a version that is not behind any other node's reads.
  * - Its reply carries the commit index, which a follower would otherwise learn only from the next
  *   append or heartbeat.
  */
@@ -35,18 +36,20 @@ bool watches_read_ready(struct watches *ws, const struct replica_request *r)
     return true;
 }
 
-/* After a timeout, the next sweep asks again for the watchers that still have time. */
+/* The next sweep asks again for the watchers that remain. */
 bool watches_read_refused(struct watches *ws, const struct replica_request *r,
                           const struct replica_answer *a)
 {
     struct api_error e;
-    struct watcher *w;
     if (r != &ws->request)
         return false;
     ws->probe = PROBE_IDLE;
     error_from_answer(&e, a);
-    while (a->code != ERR_TIMEOUT && (w = TAILQ_FIRST(&ws->starting)) && w->round <= ws->asked)
-        watcher_end(w, &e);
+    for (struct watcher *w = TAILQ_FIRST(&ws->starting), *next; w; w = next) {
+        next = TAILQ_NEXT(w, link);
+        if (a->code != ERR_TIMEOUT && w->round <= ws->asked && !w->call->request.watch->etcd)
+            watcher_end(w, &e);
+    }
     return true;
 }
 
@@ -95,5 +98,40 @@ void watch_probe_tick(struct watches *ws, uint64_t now_us)
 {
     if (ws->doubt_us == 0 && now_us >= ws->served_us + election_timeout_us(ws))
         ws->doubt_us = now_us;
-    ws->probe_wanted |= ws->doubt_us != 0 && ws->probe == PROBE_IDLE;
+    bool awaited = !TAILQ_EMPTY(&ws->starting) || !TAILQ_EMPTY(&ws->confirming);
+    ws->probe_wanted |= (ws->doubt_us != 0 || awaited) && ws->probe == PROBE_IDLE;
+}
+
+void watch_probe_forget(struct watcher *w)
+{
+    if (w->confirming)
+        TAILQ_REMOVE(&w->watches->confirming, w, confirm_link);
+    w->confirming = false;
+}
+
+void server_watch_confirm(struct api_watch *watch)
+{
+    struct watcher *w = watch->watcher;
+    struct watches *ws = w->watches;
+    watch_probe_forget(w);
+    w->confirming = true;
+    w->round = ws->asked + 1;
+    TAILQ_INSERT_TAIL(&ws->confirming, w, confirm_link);
+    ws->probe_wanted = true;
+    loop_wake_send(ws->wake);
+}
+
+void watch_probe_passed(struct watches *ws, uint64_t now_us)
+{
+    if (ws->pass.round > ws->served) {
+        ws->served = ws->pass.round;
+        ws->served_us = now_us;
+        ws->doubt_us = 0;
+    }
+    for (struct watcher *w = TAILQ_FIRST(&ws->confirming), *next; w && w->round <= ws->served;
+         w = next) {
+        next = TAILQ_NEXT(w, confirm_link);
+        if (w->call->request.watch->sink->confirmed(w->call, ws->version))
+            watch_probe_forget(w);
+    }
 }
