@@ -73,10 +73,6 @@ struct api_watch_sink {
      * buffer. A run may end within a version. A version is complete once an event of another one is
      * offered, or `position.next` is above it. The initial state ends with a run. */
     enum api_watch_demand (*flush)(struct api_call *call, enum api_watch_flush why);
-    /* Answers server_watch_confirm, also while the watch is paused. `version` is at least that of any
-     * read or write that had ended on any node before the request, and no watch of this node has been
-     * offered a later event. It is called again as the node reads on, until it returns true. */
-    bool (*confirmed)(struct api_call *call, kv_version version);
 };
 
 struct api_watch {

@@ -140,17 +140,6 @@ static void tell_progress(struct etcd_stream *s, kv_version revision)
     etcd_stream_tell(s, revision, (struct etcd_watch_response){.watch_id = ETCD_WATCH_ID_NONE});
 }
 
-static void request_progress(struct etcd_stream *s)
-{
-    s->confirmer = s->count > 0 ? s->watchers[0] : NULL;
-    if (s->confirmer)
-        server_watch_confirm(&s->confirmer->watch);
-    else
-        tell_progress(s, applied(s));
-    set_task(s, s->confirmer ? ETCD_STREAM_CONFIRMING : ETCD_STREAM_IDLE);
-    etcd_stream_resume(s);
-}
-
 /* Clients resume every watch of the stream from the reply, so it must be neither ahead of any watch nor
  * behind it. There is no such revision while a watch begins in the future, and the request is then
  * dropped, as it is by etcd. */
@@ -187,6 +176,17 @@ static bool confirmed(struct api_call *call, kv_version version)
     }
     check_progress(s);
     return s->confirmer == NULL;
+}
+
+static void request_progress(struct etcd_stream *s)
+{
+    s->confirmer = s->count > 0 ? s->watchers[0] : NULL;
+    if (s->confirmer)
+        server_watch_confirm(&s->confirmer->watch, confirmed);
+    else
+        tell_progress(s, applied(s));
+    set_task(s, s->confirmer ? ETCD_STREAM_CONFIRMING : ETCD_STREAM_IDLE);
+    etcd_stream_resume(s);
 }
 
 /* ---- the server's calls ---- */
@@ -329,7 +329,7 @@ static void select_keys(struct api_watch *watch, struct span span)
 static void create(struct etcd_stream *s, const struct etcd_watch_create_request *q)
 {
     static const struct api_responder responder = {.done = done, .gone = gone};
-    static const struct api_watch_sink sink = {etcd_events_take, flush, confirmed};
+    static const struct api_watch_sink sink = {etcd_events_take, flush};
     kv_version from = (kv_version)q->start_revision;
     struct etcd_watcher *w = mem_zalloc(sizeof(*w));
     while (q->watch_id == 0 && find(s, s->next_id))

@@ -110,8 +110,9 @@ struct watcher {
     uint64_t round;        /* the first read index after its arrival, or its request for one */
     kv_version began;      /* the node's version when it was accepted */
     uint64_t deadline_us, progress_us, delivered_us;
-    enum api_watch_flush why; /* for the next flush */
-    bool paused, confirming;
+    enum api_watch_flush why;          /* for the next flush */
+    server_watch_confirmed *confirmed; /* NULL unless it is in the list `confirming` */
+    bool paused;
     bool refused; /* the front end may have taken a part of the next event */
 };
 

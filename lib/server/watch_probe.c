@@ -104,17 +104,17 @@ void watch_probe_tick(struct watches *ws, uint64_t now_us)
 
 void watch_probe_forget(struct watcher *w)
 {
-    if (w->confirming)
+    if (w->confirmed)
         TAILQ_REMOVE(&w->watches->confirming, w, confirm_link);
-    w->confirming = false;
+    w->confirmed = NULL;
 }
 
-void server_watch_confirm(struct api_watch *watch)
+void server_watch_confirm(struct api_watch *watch, server_watch_confirmed *confirmed)
 {
     struct watcher *w = watch->watcher;
     struct watches *ws = w->watches;
     watch_probe_forget(w);
-    w->confirming = true;
+    w->confirmed = confirmed;
     w->round = ws->asked + 1;
     TAILQ_INSERT_TAIL(&ws->confirming, w, confirm_link);
     ws->probe_wanted = true;
@@ -131,7 +131,7 @@ void watch_probe_passed(struct watches *ws, uint64_t now_us)
     for (struct watcher *w = TAILQ_FIRST(&ws->confirming), *next; w && w->round <= ws->served;
          w = next) {
         next = TAILQ_NEXT(w, confirm_link);
-        if (w->call->request.watch->sink->confirmed(w->call, ws->version))
+        if (w->confirmed(w->call, ws->version))
             watch_probe_forget(w);
     }
 }
