@@ -167,7 +167,7 @@ void grpc_serve_watch(struct server *server, struct grpc_call *call,
 {
     static const struct api_responder responder = {.done = done, .gone = gone};
     static const struct api_watch_sink sink = {take_event, flush};
-    static const struct grpc_flow flow = {stream_drained, stream_gone};
+    static const struct grpc_flow flow = {.drained = stream_drained, .gone = stream_gone};
     struct grpc_watch *g = mem_zalloc(sizeof(*g));
     struct buf message; /* a copy, because grpc_keep frees the request */
     struct api_error e;
