@@ -144,7 +144,6 @@ static void submit(struct renewal *r)
     static const struct api_responder responder = {.done = renewed, .gone = abandoned};
     struct keeper *k = r->keeper;
     etcd_call_init(&r->call, k->x, API_LEASE_RENEW, &responder);
-    r->call.request.received_us = clock_now_us();
     r->call.request.lease = (uint64_t)r->response.id;
     r->state = RENEWAL_IN_FLIGHT;
     k->in_flight++;

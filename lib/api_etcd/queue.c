@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "lib/api_etcd/handlers_internal.h"
-#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 
 enum { NAME_BYTES = LIMIT_KEY_BYTES - HEX64_BYTES }; /* leaves space for "/" and 16 digits */
@@ -69,6 +68,5 @@ void etcd_queue_watch_init(struct api_request *q, struct api_watch *watch,
                                 .wait_ms = API_WATCH_FOREVER,
                                 .encoder = encode_event,
                                 .sink = sink};
-    q->received_us = clock_now_us();
     q->watch = watch;
 }

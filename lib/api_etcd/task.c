@@ -62,8 +62,6 @@ struct api_request *etcd_task_prepare(struct etcd_task *t, enum api_op op)
 {
     static const struct api_responder responder = {.done = done, .gone = gone};
     etcd_call_init(&t->call, t->x, op, &responder);
-    if (t->x->method->shape != ETCD_UNARY)
-        t->call.request.received_us = clock_now_us();
     return &t->call.request;
 }
 

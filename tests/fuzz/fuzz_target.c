@@ -3,6 +3,7 @@
 #include "lib/base/mem.h"
 #include "lib/net/http_client.h"
 #include "lib/net/http_server.h"
+#include "lib/net/url_list.h"
 #include "tests/fuzz/fuzz.h"
 
 static void fuzz_decode(struct slice raw, bool plus_is_space)
@@ -60,6 +61,10 @@ static void fuzz_url(struct slice raw)
         FUZZ_CHECK(strlen(url) <= LIMIT_URL_BYTES && !strpbrk(url, " \"\r\n\\<>@?#"));
     else
         fuzz_check_error(ERR_BAD_REQUEST, ERR_BAD_REQUEST, &err);
+    char item[LIMIT_URL_BYTES + 1];
+    uint64_t id;
+    for (const char *rest = url; url_list_next(&rest, &id, item);)
+        FUZZ_CHECK(url_valid(item, NULL) && strstr(url, item) && !strpbrk(item, ",="));
     mem_free(url);
 }
 

@@ -190,6 +190,7 @@ static void target_seeds(void)
     seed_text('q', "prefix=a%2fb&limit=10&reverse&start=&a%20b=x&a=%");
     seed_text('u', "http://127.0.0.1:5001");
     seed_text('u', "http://[::1]:65535");
+    seed_text('u', "00000000000000a1=http://a:1,00000000000000b2=https://[::1]:2");
 }
 
 /* The first byte is the size of the pieces in which the rest arrives. */

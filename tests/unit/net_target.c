@@ -5,6 +5,7 @@
 #include "lib/base/prng.h"
 #include "lib/net/http_client.h"
 #include "lib/net/http_server.h"
+#include "lib/net/url_list.h"
 #include "tests/unit/tap.h"
 
 static void decodes(const char *raw, bool plus, const char *want, size_t want_len, const char *what)
@@ -181,6 +182,32 @@ static void test_url(void)
     ok(!url_valid(longer, NULL), "one byte too long");
 }
 
+static void test_url_list(void)
+{
+#define ITEM "00000000000000a1=http://a:1"
+    static const struct {
+        const char *text, *valid;
+    } cases[] = {
+        {"", ""},
+        {ITEM ",ffffffffffffffff=https://[::1]:2", ITEM ",ffffffffffffffff=https://[::1]:2"},
+        {",," ITEM ",", ITEM},
+        {"a1=http://a:1,000000000000000g=http://a:1," ITEM, ITEM},
+        {"00000000000000a1=,00000000000000a1," ITEM "/path," ITEM "\"", ""},
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        const char *rest = cases[i].text;
+        char url[LIMIT_URL_BYTES + 1];
+        uint64_t id;
+        struct buf list;
+        buf_init(&list, 1024);
+        while (url_list_next(&rest, &id, url))
+            url_list_append(&list, id, url);
+        ok(slice_compare(slice_of(list.data, list.len), slice_str(cases[i].valid)) == 0,
+           "the list '%s' yields its valid items", cases[i].text);
+        buf_release(&list);
+    }
+}
+
 int main(void)
 {
     test_decode();
@@ -188,5 +215,6 @@ int main(void)
     test_encode();
     test_query();
     test_url();
+    test_url_list();
     return done();
 }
