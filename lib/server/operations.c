@@ -16,9 +16,12 @@ const struct operation operations[API_OPS] = {
     [API_SCAN] = {"scan", API_READS, ROUTE_HERE, 0, true, kv_scan, NULL},
     [API_BATCH] = {"batch", WRITE, ROUTE_HERE, 0, true, kv_write, NULL},
     [API_COUNT] = {"count", API_READS, ROUTE_HERE, 0, true, kv_scan, NULL},
+    [API_RANGE] = {"range", API_READS, ROUTE_HERE, 0, true, range_read, NULL},
     [API_TXN] = {"txn", WRITE, ROUTE_HERE, 0, true, txn_serve, NULL},
     [API_ADD] = {"add", WRITE, ROUTE_HERE, LIMITS_KEY, true, txn_serve, NULL},
     [API_DELETE_RANGE] = {"delete_range", WRITE, ROUTE_HERE, 0, true, txn_serve, NULL},
+    [API_COMPACT] = {"compact", API_WRITES, ROUTE_HERE, .serve = txn_serve},
+    [API_ADVANCE] = {"advance", API_WRITES, ROUTE_HERE, .serve = txn_serve},
     /* It is not measured, because its duration depends on the holder. */
     [API_LOCK] = {"lock", WRITE, ROUTE_HERE, LIMITS_KEY | LIMITS_VALUE, false, lock_serve, NULL},
     [API_LEASE_GRANT] = {"lease_grant", WRITE, ROUTE_HERE, 0, true, txn_serve, NULL},

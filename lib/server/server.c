@@ -134,11 +134,18 @@ void inner_call_init(struct inner_call *inner, struct server *s, struct api_call
                                                 .timeout_ms = q->timeout_ms,
                                                 .caller.member = q->caller.member,
                                                 .redirect = q->redirect,
-                                                .timings = q->timings},
+                                                .timings = q->timings,
+                                                .etcd_limits = q->etcd_limits},
                                     .responder = &responder,
                                     .refused_outcome = outer->refused_outcome,
                                     .finish = ended,
                                     .server = s};
+}
+
+uint64_t value_limit(const struct server *s, const struct api_request *q)
+{
+    uint64_t most = s->options.value_bytes_max;
+    return q->etcd_limits && most < API_ETCD_BYTES ? API_ETCD_BYTES : most;
 }
 
 static int check_limits(const struct server *s, const struct api_call *call, struct api_error *e)
@@ -152,8 +159,8 @@ static int check_limits(const struct server *s, const struct api_call *call, str
         return api_error_too_large(e, outcome, LIMIT_KEY_BYTES, q->key.len,
                                    "a key may have at most %d bytes", LIMIT_KEY_BYTES);
     }
-    if ((limits & LIMITS_VALUE) && q->value.len > s->options.value_bytes_max) {
-        return api_error_too_large(e, outcome, s->options.value_bytes_max, q->value.len,
+    if ((limits & LIMITS_VALUE) && q->value.len > value_limit(s, q)) {
+        return api_error_too_large(e, outcome, value_limit(s, q), q->value.len,
                                    "the value is too large");
     }
     return 0;
@@ -357,6 +364,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     s->site = member_site(member);
     s->cache = read_cache_new(options->read_cache_bytes);
     STAILQ_INIT(&s->cache_hits);
+    s->ranges = ranges_new();
     for (int op = 0; op < API_OPS; op++)
         s->meters[op] = operations[op].measured ? mem_zalloc(sizeof(*s->meters[op])) : NULL;
     watchdog_start(s);
@@ -396,6 +404,7 @@ void server_free(struct server *s)
     watches_free(s->watches);
     locks_free(s->locks);
     read_cache_free(s->cache);
+    ranges_free(s->ranges);
     for (int op = 0; op < API_OPS; op++)
         mem_free(s->meters[op]);
     mem_free(s);
