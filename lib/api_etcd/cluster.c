@@ -58,7 +58,7 @@ void etcd_member_list(struct etcd_exchange *x, struct slice request)
     /* After any linearizable read, this node has every change of the members that was committed. */
     struct api_request *q = etcd_task_prepare(t, API_GET);
     q->key = slice_of("", 1);
-    q->read.consistency = API_LINEARIZABLE;
+    q->read.consistency = server_strong_consistency(x->api->server);
     t->call.rows = &bare;
     etcd_task_submit(t, caught_up);
 }

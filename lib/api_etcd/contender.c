@@ -188,7 +188,7 @@ static void confirm(struct contender *c)
 {
     struct api_request *q = etcd_task_prepare(&c->task, API_LEASE_SHOW);
     q->lease = c->lease;
-    q->read.consistency = API_LINEARIZABLE;
+    q->read.consistency = server_strong_consistency(c->task.x->api->server);
     q->scan.limit = 1;
     etcd_task_submit(&c->task, confirmed);
 }

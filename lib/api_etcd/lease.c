@@ -122,7 +122,7 @@ static void read_page(struct etcd_task *t)
     const struct listing *l = (struct listing *)t;
     struct api_request *q = etcd_task_prepare(t, l->of.id ? API_LEASE_SHOW : API_LEASE_LIST);
     q->lease = (uint64_t)l->of.id;
-    q->read.consistency = API_LINEARIZABLE;
+    q->read.consistency = server_strong_consistency(t->x->api->server);
     q->scan.limit = l->of.id == 0 || l->of.keys ? 0 : 1;
     q->scan.cursor = slice_of(l->cursor.data, l->cursor.len);
     etcd_task_submit(t, page_read);

@@ -70,7 +70,7 @@ struct api_request *etcd_task_prepare_txn(struct etcd_task *t)
     struct api_request *q = etcd_task_prepare(t, API_TXN);
     q->txn.encoded = slice_of(t->steps.data, t->steps.len);
     if (txn_only_reads(q->txn.encoded))
-        q->read.consistency = API_LINEARIZABLE;
+        q->read.consistency = server_strong_consistency(t->x->api->server);
     return q;
 }
 
