@@ -56,6 +56,18 @@ struct protobuf_field {
     bool oneof;
 };
 
+static inline bool protobuf_is_repeated(const struct protobuf_field *f)
+{
+    return f->kind == PROTOBUF_ENUM_SET || f->kind >= PROTOBUF_REPEATED;
+}
+
+/* Returns whether a value that is 0 or empty differs from no value. */
+static inline bool protobuf_keeps_default(const struct protobuf_field *f)
+{
+    return f->oneof || f->kind == PROTOBUF_OPTIONAL || f->kind == PROTOBUF_NESTED ||
+           protobuf_is_repeated(f);
+}
+
 /* Describes a message. `fields` must be sorted by field number. */
 struct protobuf_message {
     const struct protobuf_field *fields;

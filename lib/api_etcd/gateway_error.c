@@ -1,0 +1,71 @@
+/*
+ * The forms of the gateway's errors. etcd 3.6 has changed the names of their fields, and clients
+ * exist for both forms, so each error has the fields of both.
+ */
+#include <string.h>
+
+#include "lib/api_etcd/gateway_internal.h"
+#include "lib/api_etcd/transcode.h"
+
+enum {
+    TEXT_BYTES = 1024,                     /* a longer text is cut */
+    LINE_BYTES = 2 * 6 * TEXT_BYTES + 256, /* it occurs twice, and an escape has six bytes */
+};
+
+struct http_status {
+    int code;
+    const char *phrase;
+};
+
+/* The mapping of grpc-gateway 1, which etcd 3.5 uses. */
+static struct http_status http_status_of(enum grpc_status status)
+{
+    static const struct http_status statuses[GRPC_STATUSES] = {
+        [GRPC_CANCELLED] = {408, "Request Timeout"},
+        [GRPC_INVALID_ARGUMENT] = {400, "Bad Request"},
+        [GRPC_DEADLINE_EXCEEDED] = {504, "Gateway Timeout"},
+        [GRPC_NOT_FOUND] = {404, "Not Found"},
+        [GRPC_PERMISSION_DENIED] = {403, "Forbidden"},
+        [GRPC_RESOURCE_EXHAUSTED] = {429, "Too Many Requests"},
+        [GRPC_FAILED_PRECONDITION] = {412, "Precondition Failed"},
+        [GRPC_ABORTED] = {409, "Conflict"},
+        [GRPC_OUT_OF_RANGE] = {400, "Bad Request"},
+        [GRPC_UNIMPLEMENTED] = {501, "Not Implemented"},
+        [GRPC_UNAVAILABLE] = {503, "Service Unavailable"},
+        [GRPC_UNAUTHENTICATED] = {401, "Unauthorized"},
+    };
+    static const struct http_status other = {500, "Internal Server Error"};
+    return statuses[status].code ? statuses[status] : other;
+}
+
+void gateway_error_line(const struct gateway_error *e, struct buf *out)
+{
+    struct slice text = e->text ? slice_of(e->text, strnlen(e->text, TEXT_BYTES)) : slice_str("");
+    struct http_status http = http_status_of(e->status);
+    buf_init(out, LINE_BYTES);
+    if (e->of_stream) {
+        buf_printf(out, "{\"error\":{\"grpc_code\":%d,\"http_code\":%d,\"http_status\":\"%s\"",
+                   (int)e->status, http.code, http.phrase);
+    } else {
+        buf_append_str(out, "{\"error\":");
+        transcode_quote(text, out);
+    }
+    buf_printf(out, ",\"code\":%d,\"message\":", (int)e->status);
+    transcode_quote(text, out);
+    buf_append_str(out, e->of_stream ? "}}\n" : "}");
+}
+
+void gateway_error_reply(struct http_request *r, const struct gateway_error *e)
+{
+    const struct http_header allow = {"Allow", e->allow};
+    struct buf body;
+    gateway_error_line(e, &body);
+    http_reply(r, &(struct http_reply){.status = e->http_status ? e->http_status
+                                                                : http_status_of(e->status).code,
+                                       .headers = &allow,
+                                       .header_count = e->allow != NULL,
+                                       .body = body.data,
+                                       .body_len = body.len,
+                                       .close = e->close});
+    buf_release(&body);
+}

@@ -1,0 +1,357 @@
+/*
+ * The gateway's transport of an exchange.
+ *
+ * The whole body is translated before the method is called, so a bad request has no effect. A stream's
+ * headers are sent with its first message, so an error before that has its own HTTP status. Each
+ * message is one line in one chunk, because some clients parse each chunk by itself.
+ */
+#include <string.h>
+
+#include "lib/api_etcd/errors_internal.h"
+#include "lib/api_etcd/gateway_internal.h"
+#include "lib/api_etcd/transcode.h"
+#include "lib/base/mem.h"
+#include "lib/net/etcd_proto.h"
+
+enum {
+    /* Until a stream has begun, the HTTP server does not report that its client has gone. */
+    LOOK_EVERY_US = 200000,
+    QUEUED = 1, /* the field of `requests` that holds the requests of a duplex call */
+};
+
+struct gateway_exchange {
+    struct etcd_exchange x;
+    struct http_request *http; /* NULL once it has been answered or lost */
+    struct loop_timer *timer;  /* NULL in a unary call */
+    struct buf requests;
+    struct slice undelivered; /* of a duplex call */
+    size_t buffered;          /* bytes written since the connection last had no backlog */
+    bool streaming;           /* the response has begun */
+    bool single;              /* the stream has only one message, which is sent as a plain body */
+    bool lost;                /* nothing more can reach the client */
+    bool held, half_closed;
+    /* While this file is calling the handler, ending the exchange does not free it. */
+    bool calling, ended;
+};
+
+static struct gateway_exchange *gateway_of(struct etcd_exchange *x)
+{
+    return (struct gateway_exchange *)x;
+}
+
+static bool has_stream(const struct gateway_exchange *g)
+{
+    return g->x.method->shape == ETCD_STREAMS || g->x.method->shape == ETCD_DUPLEX;
+}
+
+static void exchange_free(struct gateway_exchange *g)
+{
+    if (g->timer)
+        loop_timer_free(g->timer);
+    buf_release(&g->requests);
+    mem_free(g);
+}
+
+/* ---- responses ---- */
+
+static struct http_request *take_http(struct gateway_exchange *g)
+{
+    struct http_request *r = g->http;
+    g->http = NULL;
+    return r;
+}
+
+/* Tells the client of an error, unless it has been answered or lost. */
+static void fail(struct gateway_exchange *g, enum grpc_status status, const char *text)
+{
+    const struct gateway_error e = {.status = status, .text = text, .of_stream = has_stream(g)};
+    struct http_request *r = take_http(g);
+    g->lost = true;
+    if (r && g->streaming) {
+        struct buf line;
+        gateway_error_line(&e, &line);
+        http_stream_close(r, slice_of(line.data, line.len), true);
+        buf_release(&line);
+    } else if (r) {
+        gateway_error_reply(r, &e);
+    }
+}
+
+/* Fails a call that may have been served. The outcome of a write must then be reported as unknown. */
+static void fail_served(struct gateway_exchange *g, enum grpc_status status, const char *text)
+{
+    const struct etcd_error_form *unknown = &etcd_errors[ETCD_TIMED_OUT];
+    if (g->x.method->access & API_WRITES)
+        fail(g, unknown->status, unknown->text);
+    else
+        fail(g, status, text);
+}
+
+/* Initialises `out`. If the response cannot be translated, fails the call and returns false. */
+static bool translate(struct gateway_exchange *g, const struct buf *response, struct buf *out)
+{
+    struct slice message = response ? slice_of(response->data, response->len) : slice_str("");
+    struct err err;
+    buf_init(out, GATEWAY_RESPONSE_BYTES);
+    (void)buf_reserve(out, message.len + message.len / 2 + 256); /* only an estimate */
+    buf_append_str(out, has_stream(g) ? "{\"result\":" : "");
+    int code = transcode_to_json(message, g->x.method->response, out, &err);
+    if (code == 0 && buf_append_str(out, has_stream(g) ? "}\n" : "") != 0)
+        code = err_set(&err, ERR_TOO_LARGE, "the response is too large for JSON");
+    if (code != 0)
+        fail_served(g, code == ERR_TOO_LARGE ? GRPC_RESOURCE_EXHAUSTED : GRPC_INTERNAL, err.text);
+    return code == 0;
+}
+
+static void reply(struct gateway_exchange *g, const struct buf *response)
+{
+    const struct etcd_error_form *full = &etcd_errors[ETCD_TOO_MANY_REQUESTS];
+    struct buf body;
+    if (translate(g, response, &body) && !http_reply_fits(g->http, body.len))
+        fail_served(g, full->status, full->text);
+    if (g->http) {
+        struct http_reply whole = {.status = 200, .body_take = true};
+        whole.body = buf_take(&body, &whole.body_len);
+        http_reply(take_http(g), &whole);
+    }
+    buf_release(&body);
+}
+
+static void stream_ready(void *exchange)
+{
+    struct gateway_exchange *g = exchange;
+    g->buffered = 0;
+    if (!g->x.left && g->x.follower && g->x.follower->drained)
+        g->x.follower->drained(&g->x);
+}
+
+static void stream_gone(void *exchange)
+{
+    struct gateway_exchange *g = exchange;
+    g->http = NULL;
+    g->lost = true;
+    etcd_left(&g->x);
+}
+
+/* Returns whether the stream is open. */
+static bool stream_begin(struct gateway_exchange *g)
+{
+    static const struct http_reply head = {.status = 200, .content_type = "application/json"};
+    const struct http_stream stream = {.ready = stream_ready, .gone = stream_gone, .self = g};
+    if (g->http && !g->streaming) {
+        g->streaming = http_stream_begin(g->http, &head, &stream);
+        g->lost = !g->streaming;
+        if (g->lost)
+            g->http = NULL;
+    }
+    return g->http != NULL;
+}
+
+static void stream_write(struct gateway_exchange *g, const struct buf *response)
+{
+    struct buf line;
+    if (translate(g, response, &line) && stream_begin(g)) {
+        http_stream_queue(g->http, slice_of(line.data, line.len));
+        /* The count stays above 0 until `drained` has been called. */
+        if (g->buffered > 0 || http_stream_blocked(g->http))
+            g->buffered += line.len;
+    }
+    buf_release(&line);
+}
+
+/* ---- the transport ---- */
+
+static void transport_end(struct etcd_exchange *x, enum grpc_status status, const char *text,
+                          struct buf *response)
+{
+    struct gateway_exchange *g = gateway_of(x);
+    if (status != GRPC_OK)
+        fail(g, status, text);
+    else if (g->http && !has_stream(g))
+        reply(g, response);
+    else if (stream_begin(g))
+        http_stream_end(take_http(g));
+    if (response)
+        buf_release(response);
+    g->ended = true;
+    if (!g->calling)
+        exchange_free(g);
+}
+
+static void transport_cut(struct etcd_exchange *x, enum grpc_status status, const char *text)
+{
+    fail(gateway_of(x), status, text);
+}
+
+static void transport_send(struct etcd_exchange *x, struct buf *response)
+{
+    struct gateway_exchange *g = gateway_of(x);
+    if (g->http && g->single)
+        reply(g, response);
+    else if (g->http)
+        stream_write(g, response);
+    buf_release(response);
+    if (g->lost)
+        loop_timer_at(g->timer, 0);
+}
+
+static size_t transport_buffered(const struct etcd_exchange *x)
+{
+    return ((const struct gateway_exchange *)x)->buffered;
+}
+
+static void transport_hold(struct etcd_exchange *x, bool held)
+{
+    struct gateway_exchange *g = gateway_of(x);
+    if (g->held && !held && !g->half_closed)
+        loop_timer_at(g->timer, 0);
+    g->held = held;
+}
+
+/* A client that has closed its side may still await a reply, but it is not waited for at length. */
+static bool transport_gone(const struct etcd_exchange *x)
+{
+    const struct gateway_exchange *g = (const struct gateway_exchange *)x;
+    if (!g->http || g->streaming)
+        return g->lost;
+    return x->method->shape == ETCD_UNARY || g->single ? http_request_gone(g->http)
+                                                       : http_request_ended(g->http);
+}
+
+static const struct etcd_transport transport = {.end = transport_end,
+                                                .cut = transport_cut,
+                                                .send = transport_send,
+                                                .buffered = transport_buffered,
+                                                .hold = transport_hold,
+                                                .gone = transport_gone,
+                                                .json = true};
+
+/* ---- requests ---- */
+
+static void deliver(struct gateway_exchange *g)
+{
+    struct etcd_exchange *x = &g->x;
+    while (!g->ended && !x->left && !g->lost && !g->held && !g->half_closed) {
+        struct slice request;
+        g->half_closed = !protobuf_next(&g->undelivered, QUEUED, &request);
+        if (!g->half_closed && x->follower->request)
+            x->follower->request(x, request);
+        if (g->half_closed && x->follower->half_closed)
+            x->follower->half_closed(x);
+    }
+}
+
+/* Continues a call that is not unary. This is also the timer's callback. */
+static void attend(void *exchange)
+{
+    struct gateway_exchange *g = exchange;
+    g->calling = true;
+    if (g->x.method->shape == ETCD_DUPLEX)
+        deliver(g);
+    if (!g->ended && !g->x.left && transport_gone(&g->x)) {
+        fail(g, GRPC_CANCELLED, "context canceled");
+        etcd_left(&g->x);
+    }
+    g->calling = false;
+    if (g->ended) {
+        exchange_free(g);
+        return;
+    }
+    if (g->x.method->shape != ETCD_DUPLEX || g->half_closed)
+        buf_release(&g->requests);
+    if (g->http && !g->streaming)
+        loop_timer_at(g->timer, loop_now_us(g->x.api->loop) + LOOK_EVERY_US);
+}
+
+static int read_several(struct gateway_exchange *g, struct slice body, struct err *err)
+{
+    unsigned count = 0;
+    for (; !transcode_at_end(body); count++) {
+        size_t mark;
+        if (count == GATEWAY_REQUESTS_MAX)
+            return err_set(err, ERR_BAD_REQUEST, "the body has more than %d requests",
+                           GATEWAY_REQUESTS_MAX);
+        if (protobuf_open(QUEUED, &mark, &g->requests) != 0)
+            return ERR_TOO_LARGE;
+        int code = transcode_from_json(&body, g->x.method->request, &g->requests, err);
+        if (code != 0)
+            return code;
+        protobuf_close(mark, &g->requests);
+    }
+    g->undelivered = slice_of(g->requests.data, g->requests.len);
+    /* A stream would end the connection, and clients renew their leases every few seconds. */
+    g->single = count == 1 && g->x.method->request == &etcd_lease_keep_alive_request_message;
+    return 0;
+}
+
+/* An empty body stands for a message without fields. */
+static int read_one(struct gateway_exchange *g, struct slice body, struct err *err)
+{
+    if (transcode_at_end(body))
+        return 0;
+    int code = transcode_from_json(&body, g->x.method->request, &g->requests, err);
+    if (code == 0 && !transcode_at_end(body))
+        return err_set(err, ERR_BAD_REQUEST, "invalid JSON: unexpected text after the object");
+    return code;
+}
+
+/* Refuses the request and returns false if its body is not acceptable. */
+static bool read_body(struct gateway_exchange *g)
+{
+    const struct etcd_method *method = g->x.method;
+    struct err err;
+    int code = 0;
+    buf_init(&g->requests, ETCD_MESSAGE_BYTES);
+    if (method->serve && method->shape == ETCD_DUPLEX)
+        code = read_several(g, g->http->body, &err);
+    else if (method->serve)
+        code = read_one(g, g->http->body, &err);
+    if (code == 0)
+        return true;
+    struct gateway_error e = {.status = GRPC_INVALID_ARGUMENT, .text = err.text};
+    if (code == ERR_TOO_LARGE) {
+        e.status = GRPC_RESOURCE_EXHAUSTED;
+        err_set(&err, code, "grpc: received message larger than max (%d)", ETCD_MESSAGE_BYTES);
+    }
+    etcd_count(g->x.api, method, e.status);
+    gateway_error_reply(g->http, &e);
+    return false;
+}
+
+void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct http_request *r)
+{
+    const char *leader = http_request_header(r, "Grpc-Metadata-Hasleader", NULL);
+    struct gateway_exchange *g = mem_zalloc(sizeof(*g));
+    g->x = (struct etcd_exchange){.api = api,
+                                  .method = method,
+                                  .transport = &transport,
+                                  .received_us = r->received_us,
+                                  .needs_leader = leader && strcmp(leader, "true") == 0};
+    g->http = r;
+    r->user = g;
+    if (!read_body(g)) {
+        exchange_free(g);
+        return;
+    }
+    struct slice request = slice_of(g->requests.data, g->requests.len);
+    if (method->shape == ETCD_DUPLEX || request.len == 0)
+        request = slice_str("");
+    if (method->shape == ETCD_UNARY) {
+        etcd_dispatch(&g->x, request);
+        return;
+    }
+    http_request_drop_body(r);
+    g->timer = loop_timer_new(api->loop, attend, g);
+    g->calling = true;
+    etcd_dispatch(&g->x, request);
+    attend(g);
+}
+
+void gateway_abandon(struct http_request *r)
+{
+    const struct etcd_error_form *stopped = &etcd_errors[ETCD_STOPPED];
+    struct gateway_exchange *g = r->user;
+    fail_served(g, stopped->status, stopped->text);
+    if (g->x.method->shape != ETCD_UNARY)
+        etcd_left(&g->x);
+}

@@ -1,0 +1,42 @@
+/*
+ * etcd's JSON gateway, which serves the same methods as gRPC over HTTP/1.1.
+ *
+ *   gateway.c           finds the route of a request and checks its headers; the probes
+ *   gateway_exchange.c  the transport of an exchange
+ *   gateway_error.c     the forms of errors
+ */
+#ifndef RAFTKV_API_ETCD_GATEWAY_INTERNAL_H
+#define RAFTKV_API_ETCD_GATEWAY_INTERNAL_H
+
+#include "lib/api_etcd/exchange_internal.h"
+#include "lib/net/http_server.h"
+
+enum {
+    GATEWAY_BODY_BYTES = 2 * ETCD_MESSAGE_BYTES, /* allows for base64 and the names of fields */
+    GATEWAY_REQUESTS_MAX = 1024,                 /* in the body of a duplex call */
+    GATEWAY_RESPONSE_BYTES = 1 << 30,            /* of JSON for one message */
+};
+
+/* ---- gateway_exchange.c ---- */
+
+/* Translates the body of a request that has passed all checks, and calls the method. */
+void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct http_request *r);
+/* Answers a request that was passed to gateway_call and is still waiting when the server stops. */
+void gateway_abandon(struct http_request *r);
+
+/* ---- gateway_error.c ---- */
+
+struct gateway_error {
+    enum grpc_status status;
+    const char *text;
+    int http_status;   /* 0: the one that corresponds to `status` */
+    bool of_stream;    /* it has the form of the last line of a stream */
+    bool close;        /* the connection ends */
+    const char *allow; /* the header Allow, or NULL */
+};
+
+/* Initialises `out` with the body or line that reports the error. */
+void gateway_error_line(const struct gateway_error *e, struct buf *out);
+void gateway_error_reply(struct http_request *r, const struct gateway_error *e);
+
+#endif

@@ -1,0 +1,202 @@
+/* Translates Protocol Buffers into JSON; see transcode.h. */
+#include <string.h>
+
+#include "lib/api_etcd/transcode.h"
+#include "lib/base/check.h"
+#include "lib/base/hash.h"
+#include "lib/json/api.h"
+
+/* After the first error nothing more is written. */
+struct writer {
+    struct buf *out;
+    struct err *err;
+    unsigned depth;
+    int code;
+};
+
+/* What a message holds of one field. The fields of a message may come in any order, and the elements
+ * of a repeated field need not be adjacent. */
+struct found {
+    struct protobuf_value last; /* its `field` is NULL if there is none */
+    struct slice span;          /* from the first occurrence to the end of the last */
+};
+
+int transcode_quote(struct slice text, struct buf *out)
+{
+    int code = json_quote(text, out);
+    if (code != ERR_BAD_REQUEST)
+        return code;
+    struct buf ascii;
+    buf_init(&ascii, text.len);
+    for (size_t i = 0; i < text.len; i++)
+        buf_append_byte(&ascii, text.data[i] < 0x80 ? text.data[i] : '?');
+    code = json_quote(slice_of(ascii.data, ascii.len), out);
+    buf_release(&ascii);
+    return code;
+}
+
+static void put(struct writer *w, const char *text)
+{
+    if (w->code == 0)
+        w->code = buf_append_str(w->out, text);
+}
+
+/* Puts a comma before all but the first member of an object or array. */
+static void separate(struct writer *w)
+{
+    if (w->code == 0 && !strchr("{[", w->out->data[w->out->len - 1]))
+        put(w, ",");
+}
+
+static void put_integer(struct writer *w, uint64_t value, bool has_sign, const char *quote)
+{
+    char digits[DECIMAL_BYTES];
+    bool negative = has_sign && value > INT64_MAX;
+    decimal(negative ? 0 - value : value, digits);
+    put(w, quote);
+    if (negative)
+        put(w, "-");
+    put(w, digits);
+    put(w, quote);
+}
+
+/* A value without a name is written as a number. */
+static void put_enum(struct writer *w, const char *const *values, uint64_t value)
+{
+    for (uint32_t i = 0; values[i] && w->code == 0; i++) {
+        if (i == (uint32_t)value) {
+            w->code = transcode_quote(slice_str(values[i]), w->out);
+            return;
+        }
+    }
+    put_integer(w, (uint64_t)(int64_t)(int32_t)value, true, "");
+}
+
+static void put_base64(struct writer *w, struct slice bytes)
+{
+    size_t len = base64_encoded_len(bytes.len);
+    put(w, "\"");
+    if (w->code == 0)
+        w->code = buf_reserve(w->out, len + 1);
+    if (w->code != 0)
+        return;
+    base64_encode((char *)w->out->data + w->out->len, bytes.data, bytes.len);
+    w->out->len += len;
+    put(w, "\"");
+}
+
+static void put_message(struct writer *w, struct slice in, const struct protobuf_message *m);
+
+static void put_value(struct writer *w, const struct protobuf_value *v)
+{
+    const struct protobuf_field *f = v->field;
+    if (w->code != 0)
+        return;
+    switch (f->kind) {
+    case PROTOBUF_UINT:
+    case PROTOBUF_OPTIONAL:
+    case PROTOBUF_INT: put_integer(w, v->number, f->kind == PROTOBUF_INT, "\""); break;
+    case PROTOBUF_ENUM:
+    case PROTOBUF_ENUM_SET: put_enum(w, f->values, v->number); break;
+    case PROTOBUF_BOOL: put(w, v->number ? "true" : "false"); break;
+    case PROTOBUF_BYTES:
+    case PROTOBUF_REPEATED_BYTES: put_base64(w, v->bytes); break;
+    case PROTOBUF_STRING:
+    case PROTOBUF_REPEATED_STRING: w->code = transcode_quote(v->bytes, w->out); break;
+    case PROTOBUF_NESTED:
+    case PROTOBUF_REPEATED: put_message(w, v->bytes, f->message); break;
+    }
+}
+
+static void put_elements(struct writer *w, struct slice span, const struct protobuf_message *m,
+                         const struct protobuf_field *f)
+{
+    put(w, "[");
+    while (span.len > 0 && w->code == 0) {
+        struct protobuf_value v;
+        w->code = protobuf_take(&span, m, &v, w->err);
+        if (v.field != f)
+            continue;
+        bool packed = f->kind == PROTOBUF_ENUM_SET && v.bytes.data;
+        for (bool first = true; packed ? protobuf_take_varint(&v.bytes, &v.number) : first;
+             first = false) {
+            separate(w);
+            put_value(w, &v);
+        }
+    }
+    put(w, "]");
+}
+
+/* The number of a value with bytes is their length. */
+static bool is_default(const struct protobuf_value *v)
+{
+    const struct protobuf_field *f = v->field;
+    if (protobuf_keeps_default(f))
+        return false;
+    return f->kind == PROTOBUF_ENUM ? (uint32_t)v->number == 0 : v->number == 0;
+}
+
+static int find_fields(struct slice in, const struct protobuf_message *m, struct found *found,
+                       struct err *err)
+{
+    struct found *chosen = NULL;
+    for (size_t i = 0; i < m->field_count; i++)
+        found[i] = (struct found){.span = {0}};
+    while (in.len > 0) {
+        const uint8_t *from = in.data;
+        struct protobuf_value v;
+        int code = protobuf_take(&in, m, &v, err);
+        if (code != 0)
+            return code;
+        if (!v.field || (v.field->kind == PROTOBUF_ENUM_SET && v.bytes.data && v.bytes.len == 0))
+            continue;
+        struct found *f = &found[v.field - m->fields];
+        if (v.field->oneof) {
+            if (chosen)
+                chosen->last.field = NULL;
+            chosen = f;
+        }
+        from = f->span.data ? f->span.data : from;
+        *f = (struct found){v, slice_of(from, (size_t)(in.data - from))};
+    }
+    return 0;
+}
+
+static void put_message(struct writer *w, struct slice in, const struct protobuf_message *m)
+{
+    struct found found[TRANSCODE_FIELDS_MAX];
+    ASSERT(m->field_count <= TRANSCODE_FIELDS_MAX);
+    if (w->depth == TRANSCODE_DEPTH_MAX) {
+        w->code = err_set(w->err, ERR_BAD_REQUEST, "messages are nested deeper than %d",
+                          TRANSCODE_DEPTH_MAX);
+        return;
+    }
+    w->code = find_fields(in, m, found, w->err);
+    w->depth++;
+    put(w, "{");
+    for (size_t i = 0; i < m->field_count && w->code == 0; i++) {
+        const struct protobuf_field *f = found[i].last.field;
+        if (!f || is_default(&found[i].last))
+            continue;
+        separate(w);
+        put(w, "\"");
+        put(w, f->name);
+        put(w, "\":");
+        if (protobuf_is_repeated(f))
+            put_elements(w, found[i].span, m, f);
+        else
+            put_value(w, &found[i].last);
+    }
+    put(w, "}");
+    w->depth--;
+}
+
+int transcode_to_json(struct slice message, const struct protobuf_message *m, struct buf *out,
+                      struct err *err)
+{
+    struct writer w = {.out = out, .err = err};
+    put_message(&w, message, m);
+    if (w.code == ERR_TOO_LARGE)
+        return err_set(err, w.code, "the message is larger than %zu bytes in JSON", out->max);
+    return w.code;
+}
