@@ -33,6 +33,9 @@ void server_gate_refused(struct server *s, const struct server_visitor *v, const
 
 /* ---- requests ---- */
 
+/* The most bytes of encoded rows in the response to API_RANGE. */
+enum { SERVER_RANGE_BYTES = 1 << 30 };
+
 /* Submits a call. The server owns it until it calls the responder's `done`. */
 void server_submit(struct server *s, struct api_call *call);
 /* Submits a call whose request could not be decoded; only its operation, caller and time of
@@ -51,9 +54,25 @@ int server_upgrade_pending(struct err *err);
 
 /* ---- facts about the node ---- */
 
+struct server_identity {
+    uint64_t cluster; /* the first half of the cluster's id; 0 while the node belongs to none */
+    raft_id member;
+    raft_term term;
+    bool has_leader;
+};
+
+void server_identity(struct server *s, struct server_identity *out); /* cheap */
 struct api_site *server_site(struct server *s);
 uint64_t server_value_bytes_max(const struct server *s);
 bool server_stopping(const struct server *s);
+bool server_upgraded(const struct server *s); /* this node's state is in format 3 */
+/* Returns the consistency for a read that must be linearizable: the node's default, unless that is
+ * API_STALE. */
+enum api_consistency server_strong_consistency(const struct server *s);
+/* Returns the consistency for a read as of version `at`. If this node has not reached that version, only
+ * a linearizable read can tell whether it exists. */
+enum api_consistency server_consistency_at(const struct server *s, enum api_consistency wanted,
+                                           kv_version at);
 /* Returns this node's URL as recorded in the Raft log, or NULL. It may differ from the
  * advertised one. */
 const char *server_logged_url(const struct server *s);
@@ -99,8 +118,15 @@ struct server_link {
 /* ---- life cycle ---- */
 
 struct server_listener_stats {
-    unsigned http_connections, grpc_connections, requests_pending;
+    unsigned http_connections, grpc_connections, etcd_connections, requests_pending;
     uint64_t requests_refused;
+};
+
+/* The number of calls of one method of etcd's API that have ended with one status. */
+enum { SERVER_ETCD_CALLS_MAX = 1100 };
+struct server_etcd_calls {
+    const char *method, *status;
+    uint64_t count;
 };
 
 struct server_options {
@@ -116,6 +142,8 @@ struct server_options {
 struct server_host {
     struct server_link link;
     void (*listener_stats)(void *self, struct server_listener_stats *out);
+    /* Iterates over the counts that are not 0. `*at` is 0 at first. Returns false at the end. */
+    bool (*etcd_calls)(void *self, size_t *at, struct server_etcd_calls *out);
     void *self;
 };
 
