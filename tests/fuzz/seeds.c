@@ -6,12 +6,14 @@
 #include <sys/stat.h>
 
 #include "lib/api/command_reply.h"
+#include "lib/api_etcd/transcode.h"
 #include "lib/base/buf.h"
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
 #include "lib/json/peer.h"
 #include "lib/kv/command.h"
 #include "lib/kv/entry.h"
+#include "lib/net/etcd_proto.h"
 #include "tests/fuzz/grpc_call.h"
 #include "tests/support/command_text.h"
 
@@ -388,6 +390,29 @@ static void grpc_seeds(void)
     seed('\x08', "\x96\1\x10\0\x18\1\x22\2\0\xff\x2a\1x", 13);
 }
 
+/* Each message is a seed in both of its forms. */
+static void etcd_message_seeds(struct buf *b)
+{
+    static const struct {
+        const struct protobuf_message *message; /* in the order of the fuzzer's table */
+        const char *json;
+    } seeds[] = {
+        {&etcd_txn_request_message,
+         "{\"compare\":[{\"target\":\"MOD\",\"modRevision\":0}],\"success\":[{\"request_txn\":"
+         "{\"failure\":[{\"request_put\":{\"key\":\"YQ==\",\"lease\":\"-7\"}}]}}]}"},
+        {&etcd_watch_request_message,
+         "{\"create_request\":{\"key\":\"-_8\",\"filters\":[\"NOPUT\",1],\"prev_kv\":true}}"},
+        {&etcd_compare_message, "{\"result\":3,\"value\":\"YW\\nJj\",\"key\":null,\"x\":[{}]}"},
+    };
+    begin("fuzz_etcd_messages");
+    for (size_t i = 0; i < sizeof(seeds) / sizeof(seeds[0]); i++) {
+        struct slice text = slice_str(seeds[i].json);
+        seed_text((char)(0x80 | i), seeds[i].json);
+        failed |= transcode_from_json(&text, seeds[i].message, b, NULL) != 0;
+        seed_buf((char)i, b);
+    }
+}
+
 int main(int argc, char **argv)
 {
     if (argc != 2) {
@@ -408,6 +433,7 @@ int main(int argc, char **argv)
     wal_seeds();
     file_seeds();
     grpc_seeds();
+    etcd_message_seeds(&b);
     buf_release(&b);
     return failed;
 }

@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "lib/base/prng.h"
-#include "lib/net/protobuf.h"
+#include "lib/net/etcd_proto.h"
 #include "tests/unit/tap.h"
 
 struct sample {
@@ -143,6 +143,56 @@ static void test_repeated(void)
     ok(!protobuf_next(&rest, 7, &one), "none in nothing");
 }
 
+static void test_oneof(void)
+{
+    struct etcd_compare c = {0};
+    struct buf out;
+    buf_init(&out, 100);
+    must(protobuf_decode(slice_of("\x3a\1v\x30\7\x20\0", 7), &etcd_compare_message, &c, NULL) == 0);
+    ok(c.which == 4 && !c.value.data && c.mod_revision == 0, "a oneof keeps only its last member");
+    c.lease = 9;
+    c.result = -1;
+    must(protobuf_put(2, &etcd_compare_message, &c, &out) == 0);
+    is_mem(out.data, out.len, "\x12\x0d\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\1\x20\0", 15,
+           "only that member is written, although it is 0; a negative enum has ten bytes");
+    buf_release(&out);
+}
+
+static void test_enum_set(void)
+{
+    const struct protobuf_message *m = &etcd_watch_create_request_message;
+    struct etcd_watch_create_request w = {0};
+    struct buf out;
+    buf_init(&out, 100);
+    must(protobuf_decode(slice_of("\x2a\2\3\x40\x28\0", 6), m, &w, NULL) == 0);
+    is_u64(w.filters, 9, "packed and unpacked enums form a set, without those above 63");
+    must(protobuf_encode(m, &w, &out) == 0);
+    is_mem(out.data, out.len, "\x2a\2\0\3", 4, "which is written packed");
+    is_i64(protobuf_decode(slice_of("\x2a\1\x80", 3), m, &w, NULL), ERR_BAD_REQUEST,
+           "a truncated element");
+    buf_release(&out);
+}
+
+static void test_open_and_close(void)
+{
+    static const size_t sizes[][2] = {{0, 2}, {127, 2}, {128, 3}, {16383, 3}, {16384, 6}};
+    for (size_t i = 0; i < sizeof(sizes) / sizeof(sizes[0]); i++) {
+        struct slice inner = {0};
+        struct buf out;
+        size_t mark, len = sizes[i][0];
+        buf_init(&out, 1 << 16);
+        must(protobuf_open(3, &mark, &out) == 0);
+        for (size_t k = 1; k <= len; k++)
+            buf_append_byte(&out, k == 1 || k == len ? 'x' : '.');
+        protobuf_close(mark, &out);
+        struct slice rest = slice_of(out.data, out.len);
+        ok(out.len == len + sizes[i][1] && protobuf_next(&rest, 3, &inner) && inner.len == len &&
+               (len == 0 || (inner.data[0] == 'x' && inner.data[len - 1] == 'x')),
+           "a message of %zu bytes that is nested in place", len);
+        buf_release(&out);
+    }
+}
+
 int main(void)
 {
     test_repeated();
@@ -150,5 +200,8 @@ int main(void)
     test_foreign();
     test_group_depth();
     test_round_trips();
+    test_oneof();
+    test_enum_set();
+    test_open_and_close();
     return done();
 }
