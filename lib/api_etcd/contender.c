@@ -233,7 +233,7 @@ static bool sentry_gone(const struct api_call *call)
 static void watch(struct contender *c)
 {
     static const struct api_responder responder = {.done = sentry_done, .gone = sentry_gone};
-    static const struct api_watch_sink sink = {sentry_event, sentry_flush};
+    static const struct api_watch_sink sink = {.event = sentry_event, .flush = sentry_flush};
     for (size_t i = 0; i < 2; i++) {
         struct sentry *s = &c->sentries[i];
         *s = (struct sentry){.contender = c, .open = true};

@@ -190,7 +190,7 @@ static void watch_ended(struct etcd_task *t, const struct api_response *response
 
 static void watch_queue(struct etcd_task *t)
 {
-    static const struct api_watch_sink sink = {take_event, flush};
+    static const struct api_watch_sink sink = {.event = take_event, .flush = flush};
     struct observer *o = (struct observer *)t;
     etcd_queue_watch_init(etcd_task_prepare(t, API_WATCH), &o->watch, &sink, o->from);
     o->watch.prefix = o->queue.keys.key;
