@@ -8,8 +8,8 @@
  *                         watch                                     withdraw
  *
  * A contender watches only its own key and the one before it, so a release wakes one contender. A stage
- * is repeated after a passing failure. If the node stops or stays cut off, the key remains, so that a
- * call with the same lease at another node keeps its place.
+ * is repeated after a passing failure. If the node stops, or the failures last, the key remains, so that
+ * a call with the same lease at another node keeps its place.
  */
 #include <inttypes.h>
 #include <stdio.h>

@@ -166,10 +166,8 @@ static bool take_event(struct api_call *call, const struct api_watch_event *even
 
 static enum api_watch_demand flush(struct api_call *call, enum api_watch_flush why)
 {
-    struct observer *o = (struct observer *)call;
+    const struct observer *o = (struct observer *)call;
     (void)why;
-    if (o->watch.position.next > o->from)
-        o->from = o->watch.position.next;
     return o->deposed ? API_WATCH_END : o->full ? API_WATCH_PAUSE : API_WATCH_MORE;
 }
 
@@ -178,8 +176,8 @@ static void watch_ended(struct etcd_task *t, const struct api_response *response
     struct observer *o = (struct observer *)t;
     const struct api_error *e = response->error;
     o->watching = false;
-    if (o->watch.position.next != 0) /* the watch had begun, so a failure is the first in a row */
-        t->failing_us = 0;
+    if (o->watch.position.next > o->from)
+        o->from = o->watch.position.next;
     if (o->leaving)
         etcd_task_refuse(t, ETCD_STOPPED);
     else if (!e || o->deposed || e->code == ERR_COMPACTED)

@@ -66,6 +66,8 @@ void etcd_queue_watch_init(struct api_request *q, struct api_watch *watch,
     *watch = (struct api_watch){.begin = API_WATCH_VERSION,
                                 .from = from,
                                 .wait_ms = API_WATCH_FOREVER,
+                                .etcd = true,
+                                .patient = true,
                                 .encoder = encode_event,
                                 .sink = sink};
     q->watch = watch;

@@ -28,8 +28,8 @@ void etcd_queue_release(struct etcd_queue *q);
 /* Takes the next result, which must be that of a range, and returns whether it has a row. */
 bool etcd_queue_next_row(struct slice *results, struct row *row);
 
-/* Prepares a watch without a time limit for the changes from version `from` on. The caller selects the
- * keys. An event is encoded as a LeaderResponse without a header. */
+/* Prepares a watch of the changes from version `from` on, which outlasts the leader. The caller selects
+ * the keys. An event is encoded as a LeaderResponse without a header. */
 void etcd_queue_watch_init(struct api_request *q, struct api_watch *watch,
                            const struct api_watch_sink *sink, kv_version from);
 
