@@ -1,4 +1,4 @@
-"""The checks of etcd_kv.bats: etcd_kv.py CHECK NODE…, where a node is ETCD_ADDRESS=HTTP_URL and the leader comes first."""
+"""The checks of etcd_kv.bats: etcd_kv.py CHECK NODE…, each ETCD_ADDRESS=HTTP_URL, the leader first."""
 import concurrent.futures
 import contextlib
 import json
@@ -103,7 +103,8 @@ def limits(leader, follower, _):
     large = b"v" * (3 * MIB // 2 - 100)  # It exceeds --max-value-size.
     for node in leader, follower:
         node.Put(key=b"large", value=large)
-        assert node.Txn(success=[put(b"large", value=large, prev_kv=True)]).responses[0].response_put.prev_kv.value == large
+        (result,) = node.Txn(success=[put(b"large", value=large, prev_kv=True)]).responses
+        assert result.response_put.prev_kv.value == large
         refused(Code.INVALID_ARGUMENT, "request is too large", node.Put, key=b"large", value=large + b"v" * 100)
     assert follower.DeleteRange(key=b"large", prev_kv=True).prev_kvs[0].value == large
 
@@ -196,8 +197,8 @@ def format_2(*nodes):
     nodes[0].http("PUT", "/kv/old", b"1")
     for node in nodes:
         for call, fields in ((node.Range, {"key": b"old"}), (node.Range, prefix(b"old")), (node.Put, {"key": b"old"}),
-                             (node.DeleteRange, {"key": b"old"}), (node.Txn, {}), (node.Txn, {"success": [put(b"old")]}),
-                             (node.Compact, {"revision": 1})):
+                             (node.DeleteRange, {"key": b"old"}), (node.Compact, {"revision": 1}),
+                             (node.Txn, {}), (node.Txn, {"success": [put(b"old")]})):
             refused(Code.FAILED_PRECONDITION, "raftkv-ctl upgrade", call, **fields)
     nodes[0].http("POST", "/upgrade", b"{}")
     (kv,) = nodes[-1].Range(key=b"old").kvs

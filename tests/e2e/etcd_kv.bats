@@ -1,0 +1,50 @@
+# etcd's KV service, where a comparison with etcd cannot judge it. The checks are in etcd_kv.py.
+# shellcheck disable=SC2030,SC2031
+load helper
+load etcd
+
+setup_file() {
+    export E2E_DIR=$BATS_FILE_TMPDIR
+    start_etcd_cluster 3 --read-mode stale --enable-faults
+}
+
+check() { # CHECK
+    local name nodes=()
+    for name in $(wait_leader) $(followers); do
+        nodes+=("$(etcd_address_of "$name")=$(url_of "$name")")
+    done
+    /usr/bin/python3 -B "$REPO/tests/e2e/etcd_kv.py" "$1" "${nodes[@]}"
+}
+
+@test "both APIs show the same keys and versions, and only etcd's heeds a compaction" {
+    check both_apis
+}
+
+@test "etcd's limits hold on the leader and on a follower, and bad requests are named" {
+    check limits
+}
+
+@test "a long range is complete, sorted and counted on every page, and too long a delete changes nothing" {
+    check many_keys
+}
+
+@test "a follower that is cut off serves only serializable reads of revisions that it has" {
+    check cut_off
+}
+
+@test "without a quorum, a write that may yet be applied times out, and a later one finds no leader" {
+    check no_quorum
+}
+
+@test "in format 2 every call asks for the upgrade" {
+    unset E2E_DIR
+    start_etcd_cluster 2 --data-format 2
+    check format_2
+}
+
+# bats test_tags=long
+@test "a range above 1 GiB is refused, and so are several large ones at once" {
+    unset E2E_DIR
+    start_etcd_cluster 1 --history-size 1MiB
+    check huge
+}
