@@ -77,39 +77,16 @@ static void reply(const struct write_call *c, const struct api_response *respons
     fail_applied(c, response->written);
 }
 
-static bool deletes_range(struct slice steps)
-{
-    struct txn_walk walk = {.rest = {steps}};
-    struct txn_step step;
-    while (txn_walk_next(&walk, &step))
-        if (step.kind == TXN_CLEAR && step.end.len > 0)
-            return true;
-    return false;
-}
-
-static void fail(const struct write_call *c, const struct api_error *e)
-{
-    struct err err;
-    bool refused = e->outcome != OUTCOME_UNKNOWN;
-    if (refused && e->code == ERR_CONFLICT) {
-        etcd_refuse(c->exchange, ETCD_DUPLICATE_KEY);
-    } else if (refused && e->code == ERR_TOO_LARGE && deletes_range(steps_of(c))) {
-        err_set(&err, e->code,
-                "nothing was changed: %s; 'raftkv-ctl delete --prefix' deletes any number of keys",
-                e->message);
-        etcd_fail(c->exchange, GRPC_INVALID_ARGUMENT, err.text);
-    } else {
-        etcd_fail_error(c->exchange, e);
-    }
-}
-
 static bool done(struct api_call *call, const struct api_response *response)
 {
     struct write_call *c = (struct write_call *)call;
-    if (response->error)
-        fail(c, response->error);
-    else
+    const struct api_error *e = response->error;
+    if (!e)
         reply(c, response);
+    else if (e->code == ERR_CONFLICT && e->outcome != OUTCOME_UNKNOWN) /* from txn_check */
+        etcd_refuse(c->exchange, ETCD_DUPLICATE_KEY);
+    else
+        etcd_fail_error(c->exchange, e);
     buf_release(&c->steps);
     mem_free(c);
     return true;
@@ -143,13 +120,11 @@ static bool accepted(struct etcd_exchange *x, int code, const struct err *err, s
     return code == 0 && bytes <= API_ETCD_BYTES;
 }
 
-/* A plain write would also succeed in format 2, and it reaches the leader in a form that has the limits
- * of RaftKV's own API. */
+/* A plain write would also succeed in format 2. */
 static bool is_plain(const struct server *server, const struct txn_step *step)
 {
     return step->flags == 0 && step->lease == 0 && step->end.len == 0 &&
-           step->key.len <= LIMIT_KEY_BYTES && step->value.len <= server_value_bytes_max(server) &&
-           server_upgraded(server);
+           step->key.len <= LIMIT_KEY_BYTES && server_upgraded(server);
 }
 
 static void submit_step(struct etcd_exchange *x, const struct txn_step *step)
