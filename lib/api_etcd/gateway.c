@@ -162,12 +162,12 @@ static bool refused(struct etcd_api *api, struct http_request *r, struct route r
 {
     const struct server_visitor visitor = visitor_of(r, route);
     struct err err;
-    struct gateway_error e = {.status = GRPC_PERMISSION_DENIED, .text = err.text};
-    int code = server_gate(api->server, &visitor, &err);
-    if (code != 0) {
+    struct api_error error;
+    struct gateway_error e = {.text = err.text};
+    if (server_gate(api->server, &visitor, &err) != 0) {
         server_gate_refused(api->server, &visitor, &err);
-        if (code == ERR_UNAUTHENTICATED)
-            e.status = GRPC_UNAUTHENTICATED;
+        api_error_from(&error, &err, OUTCOME_NONE);
+        e.status = etcd_status_of(&error, &e.text);
         e.close = true; /* so that the next connection can bring a renewed certificate */
     } else if (origin_check(api->http, r, &err) != 0) {
         e.status = GRPC_PERMISSION_DENIED;
