@@ -123,12 +123,12 @@ has_keys() { # KEY RANGE_END COUNT
 }
 
 @test "a watch that is not read for a while still gets every event in order" {
-    local fd request='{"create_request":{"key":"cw=="}}' i
+    local fd request='{"create_request":{"key":"cw=="}}'
     exec {fd}<>"/dev/tcp/127.0.0.1/$(etcd_port_of node1)"
     printf 'POST /v3/watch HTTP/1.0\r\nContent-Length: %d\r\n\r\n%s' "${#request}" "$request" >&"$fd"
     timeout 10 grep -qm1 created <&"$fd"
     printf '{"key":"cw==","value":"%s"}' "$(head -c 900000 /dev/zero | base64 -w0)" >body
-    for i in {1..16}; do call kv/put @body; done
+    for _ in {1..16}; do call kv/put @body; done
     call kv/deleterange '{"key":"cw=="}'
     timeout 30 sed /DELETE/q <&"$fd" >lines
     exec {fd}<&-
