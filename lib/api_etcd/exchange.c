@@ -61,6 +61,13 @@ void etcd_fail(struct etcd_exchange *x, enum grpc_status status, const char *tex
     x->transport->end(x, status, text, NULL);
 }
 
+void etcd_abort(struct etcd_exchange *x)
+{
+    if (!x->left)
+        x->transport->abort(x);
+    etcd_fail(x, GRPC_INTERNAL, "the client does not read its stream");
+}
+
 static void leave(struct etcd_exchange *x, enum grpc_status status)
 {
     retire(x, status);

@@ -35,6 +35,8 @@ struct etcd_api {
     const struct http_api *http;   /* for origin_check */
     LIST_HEAD(, etcd_task) paused; /* belongs to task.c */
 
+    struct etcd_watches *watches; /* what the Watch streams share; NULL while there is none */
+
     /* The remaining fields belong to exchange.c and listen.c. */
     struct shared_port *port;
     struct grpc_server *grpc;
@@ -102,6 +104,7 @@ struct etcd_transport {
                 struct buf *response);
     /* Tells the client of an error now. The exchange stays, and only `end` is called afterwards. */
     void (*cut)(struct etcd_exchange *x, enum grpc_status status, const char *text);
+    void (*abort)(struct etcd_exchange *x); /* the same, but it discards the queued output */
     void (*send)(struct etcd_exchange *x, struct buf *response);
     size_t (*buffered)(const struct etcd_exchange *x);
     void (*hold)(struct etcd_exchange *x, bool held);
@@ -138,6 +141,8 @@ void etcd_count(struct etcd_api *api, const struct etcd_method *method, enum grp
 /* These end the exchange and free it. `response` is released. A stream ends without one. */
 void etcd_reply(struct etcd_exchange *x, struct buf *response);
 void etcd_fail(struct etcd_exchange *x, enum grpc_status status, const char *text);
+/* Ends a stream whose client has stalled, and discards the output that it has not read. */
+void etcd_abort(struct etcd_exchange *x);
 /* Queues a message of a stream and releases it. The handler bounds its output with etcd_buffered. */
 void etcd_send(struct etcd_exchange *x, struct buf *response);
 size_t etcd_buffered(const struct etcd_exchange *x);

@@ -183,6 +183,13 @@ static void transport_cut(struct etcd_exchange *x, enum grpc_status status, cons
     fail(gateway_of(x), status, text);
 }
 
+static void transport_abort(struct etcd_exchange *x)
+{
+    struct gateway_exchange *g = gateway_of(x);
+    if (g->http && g->streaming)
+        http_stream_abort(take_http(g));
+}
+
 static void transport_send(struct etcd_exchange *x, struct buf *response)
 {
     struct gateway_exchange *g = gateway_of(x);
@@ -220,6 +227,7 @@ static bool transport_gone(const struct etcd_exchange *x)
 
 static const struct etcd_transport transport = {.end = transport_end,
                                                 .cut = transport_cut,
+                                                .abort = transport_abort,
                                                 .send = transport_send,
                                                 .buffered = transport_buffered,
                                                 .hold = transport_hold,

@@ -40,6 +40,11 @@ static void cut_call(struct etcd_exchange *x, enum grpc_status status, const cha
     grpc_cut(call_of(x), status, text);
 }
 
+static void abort_call(struct etcd_exchange *x)
+{
+    grpc_abort(call_of(x));
+}
+
 static void send_message(struct etcd_exchange *x, struct buf *response)
 {
     server_site(x->api->server)->bytes_out += response->len;
@@ -114,6 +119,7 @@ static void handle(void *self, struct grpc_call *call)
 {
     static const struct etcd_transport transport = {.end = end_call,
                                                     .cut = cut_call,
+                                                    .abort = abort_call,
                                                     .send = send_message,
                                                     .buffered = buffered,
                                                     .hold = hold,

@@ -71,7 +71,6 @@ unsigned etcd_api_connections(const struct etcd_api *api)
            http_server_connections(api->gateway);
 }
 
-/* GOAWAY is queued before the streams end, so that clients do not reopen them on this node. */
 void etcd_api_quiesce(struct etcd_api *api)
 {
     shared_port_free(api->port);

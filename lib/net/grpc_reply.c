@@ -361,6 +361,19 @@ void grpc_cut(struct grpc_call *call, enum grpc_status status, const char *messa
     ((struct grpc_stream *)call)->cut = true;
 }
 
+/* Clients take this code for a failure of the server, and open a new stream. */
+void grpc_abort(struct grpc_call *call)
+{
+    struct grpc_stream *s = (struct grpc_stream *)call;
+    if (grpc_gone(call))
+        return;
+    buf_release(&s->out);
+    s->out_at = s->lead_left = 0;
+    nghttp2_submit_rst_stream(s->connection->session, NGHTTP2_FLAG_NONE, s->id,
+                              NGHTTP2_INTERNAL_ERROR);
+    grpc_cut(call, GRPC_INTERNAL, NULL);
+}
+
 void grpc_queue(struct grpc_call *call, struct buf *body)
 {
     if (!grpc_gone(call)) {

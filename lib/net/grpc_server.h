@@ -96,6 +96,8 @@ bool grpc_keep_with_request(struct grpc_call *call);
 /* Ends a kept call for its client, after the messages that are queued. From then on grpc_gone is true
  * and no callback is made. The handler must still call grpc_reply, whose answer is discarded. */
 void grpc_cut(struct grpc_call *call, enum grpc_status status, const char *message);
+/* Does the same by resetting the stream, and discards the queued messages. */
+void grpc_abort(struct grpc_call *call);
 /* Sends one message of a stream, and releases `body`. Returns false, without sending, if the
  * previous message is still waiting for the client. */
 bool grpc_send(struct grpc_call *call, struct buf *body);

@@ -136,8 +136,8 @@ static void on_input(void *connection, struct slice bytes)
         c->discarded += bytes.len;
     else
         request_input(c, bytes);
-    if (c->discarded > LIMIT_HTTP_DRAIN_BYTES)
-        http_connection_close(c, false);
+    if (c->aborted || c->discarded > LIMIT_HTTP_DRAIN_BYTES)
+        http_connection_close(c, c->aborted);
     else if (c->ended)
         after_end(c);
     else

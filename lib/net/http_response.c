@@ -48,6 +48,7 @@ static const char *reason_of(int status)
         {429, "Too Many Requests"},
         {431, "Request Header Fields Too Large"},
         {500, "Internal Server Error"},
+        {501, "Not Implemented"},
         {503, "Service Unavailable"},
         {504, "Gateway Timeout"},
         {505, "HTTP Version Not Supported"},
@@ -280,6 +281,13 @@ bool http_stream_write(struct http_request *request, struct slice data)
     return true;
 }
 
+void http_stream_queue(struct http_request *request, struct slice data)
+{
+    const struct request *r = (const struct request *)request;
+    ASSERT(r->state == REQUEST_STREAMED);
+    queue_chunk(r, data);
+}
+
 bool http_stream_blocked(const struct http_request *request)
 {
     return connection_blocked(((const struct request *)request)->connection->connection);
@@ -293,6 +301,15 @@ void http_stream_close(struct http_request *request, struct slice last, bool who
     if (whole && !r->head.old)
         connection_write(r->connection->connection, "0\r\n\r\n", 5);
     finish(r);
+}
+
+/* The caller may be a callback of this connection, which is therefore closed in the next iteration. */
+void http_stream_abort(struct http_request *request)
+{
+    struct http_connection *c = ((struct request *)request)->connection;
+    c->aborted = true;
+    http_stream_close(request, slice_str(""), false);
+    http_connection_ready(c);
 }
 
 void http_stream_end(struct http_request *request)

@@ -104,6 +104,8 @@ bool http_stream_begin(struct http_request *r, const struct http_reply *reply,
 /* Queues a copy of `data`. Returns false, without queueing it, while LIMIT_HTTP_STREAM_BYTES are
  * waiting for the client. */
 bool http_stream_write(struct http_request *r, struct slice data);
+/* Queues `data` as one chunk, however much is waiting, for a handler that limits its own output. */
+void http_stream_queue(struct http_request *r, struct slice data);
 /* Returns whether more than a few KiB may be waiting. If so, `ready` or `gone` will follow. If not, a
  * write is accepted. */
 bool http_stream_blocked(const struct http_request *r);
@@ -111,6 +113,8 @@ void http_stream_end(struct http_request *r); /* frees the request */
 /* Like http_stream_end, but first queues `last`, however much is waiting. Unless `whole` is set, the
  * final chunk is omitted, which tells the client that the body is incomplete. */
 void http_stream_close(struct http_request *r, struct slice last, bool whole);
+/* Resets the connection, which discards the waiting output, and frees the request. */
+void http_stream_abort(struct http_request *r);
 
 /* ---- the server ---- */
 

@@ -71,6 +71,7 @@ struct http_connection {
     enum slot slot;
     bool ended;   /* the client has ended its side */
     bool closing; /* the last response has been queued, or begun */
+    bool aborted; /* it is to be reset */
     bool ready;
     bool parsing; /* request_input is running */
 };

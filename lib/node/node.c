@@ -57,9 +57,9 @@ static void stop_poll(void *argument)
 
 static void quiesce_streams(const struct node *n)
 {
+    server_quiesce(n->server); /* first, so that each watch reports its progress before it ends */
     if (n->etcd)
         etcd_api_quiesce(n->etcd);
-    server_quiesce(n->server);
     if (n->grpc)
         grpc_server_quiesce(n->grpc);
 }

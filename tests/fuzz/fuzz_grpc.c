@@ -1,7 +1,7 @@
 /*
  * The gRPC server, as a client that sends anything sees it. The first byte chooses: 1, the
- * connection begins as HTTP/2 wants it; 2, calls are answered when their client has gone. No
- * connection and no call may be left.
+ * connection begins as HTTP/2 wants it; 2, calls are answered when their client has gone; 4, their
+ * requests are streamed. No connection and no call may be left.
  */
 #include <arpa/inet.h>
 #include <netinet/in.h>
@@ -14,14 +14,15 @@
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/grpc_call.h"
 
-enum { HELD_MAX = 1000 };
+enum { HELD_MAX = 1000, MESSAGE_MAX = 32 };
 
 static struct loop *loop;
 static struct loop_wake *again;
 static struct grpc_server *server;
 static struct grpc_call *held[HELD_MAX];
 static size_t held_count;
-static bool holds, came, handled;
+static bool holds, streamed, came, handled;
+static unsigned delivered;
 
 static void answer(struct grpc_call *call)
 {
@@ -41,10 +42,75 @@ static bool has(const char *method)
     return !strchr(method, '?');
 }
 
+/* ---- streamed requests ---- */
+
+static bool streams(const char *method)
+{
+    (void)method;
+    return streamed;
+}
+
+/* `user` is set while the call is held. */
+static void hold(struct grpc_call *call, bool on)
+{
+    call->user = on ? call : NULL;
+    grpc_hold(call, on);
+}
+
+static void on_drained(struct grpc_call *call)
+{
+    FUZZ_CHECK(!grpc_gone(call) && grpc_buffered(call) == 0);
+    hold(call, false);
+}
+
+static void on_gone(struct grpc_call *call)
+{
+    FUZZ_CHECK(grpc_gone(call));
+    if (holds && held_count < HELD_MAX)
+        held[held_count++] = call;
+    else
+        answer(call);
+}
+
+/* Each message is echoed, and its first byte chooses what else happens. */
+static void on_message(struct grpc_call *call, struct slice message)
+{
+    struct buf body;
+    FUZZ_CHECK(!call->user && !grpc_gone(call) && message.len <= MESSAGE_MAX);
+    delivered++;
+    buf_init(&body, message.len);
+    buf_append(&body, message.data, message.len);
+    grpc_queue(call, &body);
+    switch (message.len > 0 ? message.data[0] : 0) {
+    case 'h': hold(call, true); break;
+    case 'r': answer(call); break;
+    case 'c':
+        grpc_cut(call, GRPC_UNAVAILABLE, call->metadata[0]);
+        on_gone(call);
+        break;
+    default: break;
+    }
+}
+
+static void on_half_closed(struct grpc_call *call)
+{
+    FUZZ_CHECK(!call->user && !grpc_gone(call));
+    if (!holds)
+        answer(call);
+}
+
+/* ---- the server ---- */
+
 static void handle(void *self, struct grpc_call *call)
 {
+    static const struct grpc_flow flow = {on_drained, on_gone, on_message, on_half_closed};
     (void)self;
     handled = true;
+    if (streamed) {
+        if (grpc_keep(call))
+            grpc_follow(call, &flow);
+        return;
+    }
     if (call->message.len % 3 == 2) {
         struct buf empty;
         if (!grpc_keep(call))
@@ -78,7 +144,9 @@ static void start(void)
 {
     struct grpc_server_options options = {.host = "127.0.0.1",
                                           .connections_max = 10,
-                                          .message_max = 32,
+                                          .message_max = MESSAGE_MAX,
+                                          .metadata = {"m"},
+                                          .streams = streams,
                                           .has = has,
                                           .handle = handle};
     FUZZ_CHECK(loop_new(&loop, NULL) == 0);
@@ -102,6 +170,7 @@ static void visit(const uint8_t *data, size_t size)
     int fd = socket(AF_INET, SOCK_STREAM, 0);
     FUZZ_CHECK(fd >= 0 && connect(fd, (struct sockaddr *)&to, sizeof(to)) == 0);
     holds = choice & 2;
+    streamed = choice & 4;
     came = false;
     if (choice & 1)
         say(fd, beginning, sizeof(beginning) - 1);
@@ -117,10 +186,13 @@ static void visit(const uint8_t *data, size_t size)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (!loop) {
-        static const uint8_t seed[] = "\1" GRPC_CALL("\6", "\1", "x");
+        static const uint8_t seed[] = "\1" GRPC_CALL("\6", "\1", "x"),
+                             stream[] = "\5" GRPC_STREAM("x");
         start();
         visit(seed, sizeof(seed) - 1);
         FUZZ_CHECK(handled); /* else nothing behind nghttp2 is tested */
+        visit(stream, sizeof(stream) - 1);
+        FUZZ_CHECK(delivered > 0);
     }
     visit(data, size);
     return 0;

@@ -8,5 +8,11 @@
     "grpc"
 #define GRPC_CALL(frame_len, message_len, message)                                                 \
     GRPC_HEADERS_FRAME "\0\0" frame_len "\0\1\0\0\0\1\0\0\0\0" message_len message
+/* Three messages of one byte in two frames, after one header of metadata. The first makes the fuzzer's
+ * handler hold the call. */
+#define GRPC_STREAM(last)                                                                          \
+    "\0\0\x25\1\4\0\0\0\1\x83\x86\1\1n\4\4/S/C\0\1m\3yes\x0f\x10\20application/grpc"               \
+    "\0\0\x09\0\0\0\0\0\1\0\0\0\0\1h\0\0\0"                                                        \
+    "\0\0\x09\0\1\0\0\0\1\0\1x\0\0\0\0\1" last
 
 #endif

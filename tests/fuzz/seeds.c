@@ -380,7 +380,13 @@ static void file_seeds(void)
 static void grpc_seeds(void)
 {
     static const char once[] = GRPC_CALL("\6", "\1", "x"), kept[] = GRPC_CALL("\7", "\2", "hi");
+    static const char streams[][sizeof(GRPC_STREAM("x"))] = {GRPC_STREAM("x"), GRPC_STREAM("r"),
+                                                             GRPC_STREAM("c")};
     begin("fuzz_grpc");
+    for (size_t i = 0; i < sizeof(streams) / sizeof(streams[0]); i++) {
+        seed('\5', streams[i], sizeof(streams[i]) - 1);
+        seed('\7', streams[i], sizeof(streams[i]) - 1);
+    }
     seed('\1', once, sizeof(once) - 1);
     seed('\1', kept, sizeof(kept) - 1);
     seed('\3', kept, sizeof(kept) - 1);

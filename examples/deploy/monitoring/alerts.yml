@@ -68,7 +68,10 @@ groups:
         annotations:
           summary: "Requests at {{ $labels.instance }} keep timing out."
       - alert: RaftKVManyConnections
-        expr: raftkv_connections > 0.9 * raftkv_connections_limit or raftkv_grpc_connections > 0.9 * raftkv_connections_limit
+        expr: >-
+          raftkv_connections > 0.9 * raftkv_connections_limit
+          or raftkv_grpc_connections > 0.9 * raftkv_connections_limit
+          or raftkv_etcd_connections > 0.9 * raftkv_connections_limit
         for: 5m
         labels: {severity: warning}
         annotations:
