@@ -121,13 +121,6 @@ static struct server_visitor visitor_of(const struct http_request *r, struct rou
                                                            : 0};
 }
 
-/* Returns whether the node's TLS settings let the request in. */
-static bool let_in(const struct etcd_api *api, const struct http_request *r, struct route route)
-{
-    const struct server_visitor visitor = visitor_of(r, route);
-    return server_gate(api->server, &visitor, NULL) == 0;
-}
-
 /* ---- the checks of every request ---- */
 
 static bool is_type(const char *header, const char *type)
@@ -195,18 +188,14 @@ static bool refused(struct etcd_api *api, struct http_request *r, struct route r
 
 /* ---- the HTTP server's callbacks ---- */
 
-static bool is_probe(void *api, const struct http_request *head)
-{
-    struct route route = route_of(head);
-    return route.probe && !http_request_writes(head) && let_in(api, head, route);
-}
-
 /* If this returns 0, listener_refuses gives the reason. */
-static size_t body_max(void *api, const struct http_request *head, struct http_reply *refusal)
+static size_t body_max(void *self, const struct http_request *head, struct http_reply *refusal)
 {
+    const struct etcd_api *api = self;
     struct route route = route_of(head);
+    const struct server_visitor visitor = visitor_of(head, route);
     (void)refusal;
-    return route.method && let_in(api, head, route) ? GATEWAY_BODY_BYTES : 0;
+    return route.method && server_gate(api->server, &visitor, NULL) == 0 ? GATEWAY_BODY_BYTES : 0;
 }
 
 static void handle(void *api, struct http_request *r)
@@ -242,7 +231,6 @@ static void listener_refuses(void *api, struct http_request *r, int status, cons
 
 void etcd_gateway_callbacks(struct etcd_api *api, struct http_server_options *options)
 {
-    options->probe = is_probe;
     options->body_max = body_max;
     options->handle = handle;
     options->refusal = listener_refuses;
