@@ -86,7 +86,8 @@ void etcd_fail_error(struct etcd_exchange *x, const struct api_error *e)
 {
     const char *text;
     enum grpc_status status = etcd_status_of(e, &text);
-    etcd_fail(x, status, text);
+    if (!etcd_postpone(x, e))
+        etcd_fail(x, status, text);
 }
 
 void etcd_refuse(struct etcd_exchange *x, enum etcd_error error)

@@ -3,11 +3,14 @@
 
 #include "lib/api_etcd/errors_internal.h"
 #include "lib/api_etcd/etcd_api.h"
+#include "lib/base/clock.h"
 #include "lib/net/etcd_proto.h"
 
 enum {
     LEADERLESS_TIMEOUTS = 3, /* election timeouts without a leader that a stream outlasts */
     LEADER_CHECKS = 4,       /* in each election timeout */
+    PAUSE_MIN_US = 10000,    /* before a postponed call is served again */
+    PAUSE_MAX_US = 100000,
     ANSWER_MS = 100, /* at most this much of a deadline is reserved for delivering the response */
 };
 
@@ -39,12 +42,19 @@ bool etcd_api_calls(const struct etcd_api *api, size_t *at, struct server_etcd_c
 
 /* ---- the end of an exchange ---- */
 
-/* A call is counted when it ends for its client, which may be before its handler ends it. */
-static void retire(struct etcd_exchange *x, enum grpc_status status)
+static void unlist(struct etcd_exchange *x)
 {
     if (x->listed)
         LIST_REMOVE(x, link);
     x->listed = false;
+    loop_timer_free(x->again);
+    x->again = NULL;
+}
+
+/* A call is counted when it ends for its client, which may be before its handler ends it. */
+static void retire(struct etcd_exchange *x, enum grpc_status status)
+{
+    unlist(x);
     if (!x->left)
         etcd_count(x->api, x->method, status);
 }
@@ -96,6 +106,8 @@ void etcd_quiesce(struct etcd_api *api)
     api->quiet = true;
     cut_all(&api->led, ETCD_STOPPED);
     cut_all(&api->lasting, ETCD_STOPPED);
+    while (!LIST_EMPTY(&api->postponed))
+        etcd_refuse(LIST_FIRST(&api->postponed), ETCD_STOPPED);
     etcd_tasks_stop(api);
 }
 
@@ -152,6 +164,8 @@ void etcd_dispatch(struct etcd_exchange *x, struct slice request)
     } else {
         if (m->shape != ETCD_UNARY)
             enlist(x);
+        else
+            x->request = request;
         m->serve(x, request);
     }
 }
@@ -198,6 +212,40 @@ void etcd_call_init(struct api_call *call, const struct etcd_exchange *x, enum a
                     .caller = x->caller,
                     .etcd_limits = true},
         .responder = responder};
+}
+
+/* ---- unary calls that find no leader ---- */
+
+static void serve_again(void *exchange)
+{
+    struct etcd_exchange *x = exchange;
+    unlist(x);
+    if (etcd_gone(x))
+        etcd_fail(x, GRPC_CANCELLED, "context canceled");
+    else
+        etcd_dispatch(x, x->request);
+}
+
+/* etcd keeps a call waiting during an election, and so its clients do not repeat a write that has
+ * failed. The last attempt leaves time for an answer, so that it does not end as a timeout. */
+bool etcd_postpone(struct etcd_exchange *x, const struct api_error *e)
+{
+    struct etcd_api *api = x->api;
+    bool passes = e->code == ERR_NO_LEADER || e->code == ERR_SHUTTING_DOWN; /* the leader's stop */
+    if (!passes || e->outcome == OUTCOME_UNKNOWN || x->method->shape != ETCD_UNARY || api->quiet)
+        return false;
+    uint64_t patience_ms = timeout_within(x->timeout_ms);
+    if (patience_ms == 0 || patience_ms > API_TIMEOUT_DEFAULT_MS)
+        patience_ms = API_TIMEOUT_DEFAULT_MS;
+    uint64_t now_us = clock_now_us(), pause_us = PAUSE_MIN_US + (now_us - x->received_us) / 8;
+    uint64_t when_us = now_us + (pause_us < PAUSE_MAX_US ? pause_us : PAUSE_MAX_US);
+    if (when_us + ANSWER_MS * UINT64_C(1000) > x->received_us + patience_ms * 1000)
+        return false;
+    x->again = loop_timer_new(api->loop, serve_again, x);
+    loop_timer_at(x->again, when_us);
+    LIST_INSERT_HEAD(&api->postponed, x, link);
+    x->listed = true;
+    return true;
 }
 
 /* ---- headers ---- */

@@ -44,6 +44,7 @@ struct etcd_api {
     /* The calls that are not ETCD_UNARY, until they are left. Streams that require a leader are in
      * `led`, and the timer runs while there are any. */
     struct etcd_exchanges led, lasting;
+    struct etcd_exchanges postponed; /* unary calls that wait for a leader */
     struct loop_timer *leader_timer;
     uint64_t election_timeout_us;
     uint64_t leaderless_us; /* when the timer first found no leader; 0: there is one */
@@ -127,6 +128,8 @@ struct etcd_exchange {
     /* These belong to exchange.c. */
     LIST_ENTRY(etcd_exchange) link;
     bool listed, left;
+    struct slice request;     /* of a unary call */
+    struct loop_timer *again; /* while it is postponed */
 };
 
 /* A transport calls this once it has zeroed and filled in the exchange, and the client has passed
@@ -159,6 +162,9 @@ void etcd_call_init(struct api_call *call, const struct etcd_exchange *x, enum a
 int etcd_header(const struct etcd_api *api, kv_version revision, struct buf *out);
 uint64_t etcd_member_id(raft_id id); /* never 0 for a member */
 
+/* If a unary call has failed without effect for want of a leader, arranges for it to be served again
+ * and returns true. Its handler must then let go of the exchange as if it had ended. */
+bool etcd_postpone(struct etcd_exchange *x, const struct api_error *e);
 /* The timer's callback, which ends the streams that require a leader if there is none. */
 void etcd_check_leader(void *api);
 /* Ends all calls that are not ETCD_UNARY, and refuses further ones. */
@@ -178,6 +184,7 @@ void etcd_gateway_callbacks(struct etcd_api *api, struct http_server_options *op
 /* Returns etcd's status for an error of the server, and sets `*text` to etcd's text for it or, if etcd
  * has no such error, to the error's own message. */
 enum grpc_status etcd_status_of(const struct api_error *e, const char **text);
+/* Ends the exchange for its handler. See also etcd_postpone. */
 void etcd_fail_error(struct etcd_exchange *x, const struct api_error *e);
 
 #endif

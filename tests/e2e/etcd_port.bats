@@ -73,11 +73,11 @@ refused() { # MESSAGE FLAG…
 
 @test "at the limit, a new connection replaces a silent or idle one of either protocol, but no stream" {
     own_nodes
-    start_etcd_cluster 1 --max-connections 3
+    start_etcd_cluster 1 --max-connections 16
     check limit
 }
 
-@test "hasleader refuses calls and ends streams while there is no leader" {
+@test "without a leader, calls wait for one, unless they have the metadata hasleader" {
     own_nodes
     start_etcd_cluster 2 --election-timeout 300ms
     check leaderless "$(pid_of node2)" 0.3

@@ -121,7 +121,8 @@ def identity(node_url):
     with urllib.request.urlopen(node_url + "/node", timeout=WAIT) as reply:
         node = json.load(reply)
     header = put(b"identity").header
-    assert (f"{header.cluster_id:016x}", f"{header.member_id:016x}") == (node["cluster"][:16], node["id"]), header
+    assert f"{header.cluster_id:016x}" == reply.headers["RaftKV-Cluster"][:16]
+    assert f"{header.member_id:016x}" == node["id"]
     assert header.raft_term == node["term"] > 0
 
 
@@ -215,8 +216,8 @@ def garbage():
 def trickle():
     """Each byte is read on its own, because a round trip on another connection follows it."""
     other = Frames()
-    clients = [(connect(), PREFACE + frame(SETTINGS)), (connect(), VERSION),
-               (connect(), b"POST /v3/kv/range HTTP/1.0\r\nContent-Length: 14\r\n\r\n" + b'{"key":"YQ=="}')]
+    post = b'POST /v3/kv/range HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 14\r\n\r\n{"key":"YQ=="}'
+    clients = [(connect(), text) for text in (PREFACE + frame(SETTINGS), VERSION, post)]
     for client, text in clients:
         for byte in text:
             client.sendall(bytes([byte]))
@@ -225,7 +226,7 @@ def trickle():
     for _ in range(200):  # gRPC's own servers would take offence at the third
         h2.ping()
     for client, _ in clients[1:]:
-        assert client.recv(12).endswith(b" 200")
+        assert (reply := client.recv(4096)).startswith(b"HTTP/1.1 200"), reply
 
 
 def admitted():
@@ -244,8 +245,8 @@ def busy():
 
 
 def limit():
-    """The node admits three connections."""
-    kept = [busy(), busy()]
+    """The node admits 16 connections."""
+    kept = [busy() for _ in range(15)]
     for idle in connect, admitted, lambda: Frames().client:
         spare, deadline = idle(), time.monotonic() + WAIT
         while True:
@@ -273,10 +274,15 @@ def leaderless(other_pid, election_timeout):
     assert refusal(next, needy) == no_leader
     assert time.monotonic() - began >= 3 * float(election_timeout)
     assert refusal(watch, b"k", LEADER) == refusal(call, "KV/Range", stale, LEADER) == no_leader
+    # Without the metadata, a write waits for a leader as long as its deadline allows.
+    write, request = channel.unary_unary("/etcdserverpb.KV/Put", encoded), pb.PutRequest(key=b"k")
+    waiting = write.future(request, timeout=WAIT)
+    assert refusal(write.future(request, timeout=1).result) == no_leader
     call("KV/Range", stale)
+    assert not waiting.done()
     os.kill(int(other_pid), signal.SIGCONT)
-    put(b"k")
-    assert next(patient).events
+    assert next(patient).events[0].kv.mod_revision == pb.PutResponse.FromString(waiting.result()).header.revision
+    assert pb.RangeResponse.FromString(call("KV/Range", pb.RangeRequest(key=b"k"))).kvs[0].version == 1
 
 
 def stop(pid):
@@ -289,11 +295,13 @@ def stop(pid):
     renewals = duplex("Lease/LeaseKeepAlive", iter(queue.Queue().get, None))
     status = channel.unary_stream("/grpc.health.v1.Health/Watch")(b"", timeout=WAIT)
     next(status)
-    open_streams = [renewals, status, watch(b"k"), watch(b"k", LEADER)]
+    watches = [watch(b"k"), watch(b"k", LEADER)]
     silent = connect()
     os.kill(int(pid), signal.SIGTERM)
-    for ended in [refusal(waiter.result)] + [refusal(next, stream) for stream in open_streams]:
+    for ended in refusal(waiter.result), refusal(list, renewals), refusal(list, status):
         assert ended == ("UNAVAILABLE", "etcdserver: server stopped"), ended
+    for stream in watches:
+        assert refusal(list, stream) == ("UNAVAILABLE", "this node is shutting down")
     assert rest_of(silent) == b""
 
 
