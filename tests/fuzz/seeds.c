@@ -6,12 +6,14 @@
 #include <sys/stat.h>
 
 #include "lib/api/command_reply.h"
+#include "lib/api_etcd/transcode.h"
 #include "lib/base/buf.h"
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
 #include "lib/json/peer.h"
 #include "lib/kv/command.h"
 #include "lib/kv/entry.h"
+#include "lib/net/etcd_proto.h"
 #include "tests/fuzz/grpc_call.h"
 #include "tests/support/command_text.h"
 
@@ -190,6 +192,7 @@ static void target_seeds(void)
     seed_text('q', "prefix=a%2fb&limit=10&reverse&start=&a%20b=x&a=%");
     seed_text('u', "http://127.0.0.1:5001");
     seed_text('u', "http://[::1]:65535");
+    seed_text('u', "00000000000000a1=http://a:1,00000000000000b2=https://[::1]:2");
 }
 
 /* The first byte is the size of the pieces in which the rest arrives. */
@@ -377,15 +380,53 @@ static void file_seeds(void)
 static void grpc_seeds(void)
 {
     static const char once[] = GRPC_CALL("\6", "\1", "x"), kept[] = GRPC_CALL("\7", "\2", "hi");
+    static const char streams[][sizeof(GRPC_STREAM("x"))] = {GRPC_STREAM("x"), GRPC_STREAM("r"),
+                                                             GRPC_STREAM("c")};
     begin("fuzz_grpc");
+    for (size_t i = 0; i < sizeof(streams) / sizeof(streams[0]); i++) {
+        seed('\5', streams[i], sizeof(streams[i]) - 1);
+        seed('\7', streams[i], sizeof(streams[i]) - 1);
+    }
     seed('\1', once, sizeof(once) - 1);
     seed('\1', kept, sizeof(kept) - 1);
     seed('\3', kept, sizeof(kept) - 1);
     begin("fuzz_grpc_requests");
     seed('\0', "\x0a\1k\x12\1v\x20\1\x2a\1c\x30\1\x38\xe8\7\x48\1\x70\1\x7a\5\x0a\1f\x10\7", 27);
     seed('\4', "\x0a\5\x0a\1k\x10\7\x12\x08\x08\1\x12\1k\x1a\1v\x1a\5\x08\4\x12\1k", 24);
+    begin("fuzz_etcd_kv");
+    seed('\0',
+         "\12\7\20\2\32\1a\60\0\22\12\22\10\12\1a\22\1v\40\1\22\12\22\10\12\1b\22\1v\40\1\32\16\12"
+         "\14\12\1a\22\1z\30\1\50\2\60\3",
+         49);
+    seed('\0',
+         "\22\44\42\42\12\10\20\3\32\1a\72\1v\22\12\32\10\12\1a\22\1c\30\1\32\12\22\10\12\1a\22\1v"
+         "\40\1\22\16\12\14\12\1a\22\1z\30\1\50\2\60\3",
+         54);
     begin("fuzz_protobuf");
     seed('\x08', "\x96\1\x10\0\x18\1\x22\2\0\xff\x2a\1x", 13);
+}
+
+/* Each message is a seed in both of its forms. */
+static void etcd_message_seeds(struct buf *b)
+{
+    static const struct {
+        const struct protobuf_message *message; /* in the order of the fuzzer's table */
+        const char *json;
+    } seeds[] = {
+        {&etcd_txn_request_message,
+         "{\"compare\":[{\"target\":\"MOD\",\"modRevision\":0}],\"success\":[{\"request_txn\":"
+         "{\"failure\":[{\"request_put\":{\"key\":\"YQ==\",\"lease\":\"-7\"}}]}}]}"},
+        {&etcd_watch_request_message,
+         "{\"create_request\":{\"key\":\"-_8\",\"filters\":[\"NOPUT\",1],\"prev_kv\":true}}"},
+        {&etcd_compare_message, "{\"result\":3,\"value\":\"YW\\nJj\",\"key\":null,\"x\":[{}]}"},
+    };
+    begin("fuzz_etcd_messages");
+    for (size_t i = 0; i < sizeof(seeds) / sizeof(seeds[0]); i++) {
+        struct slice text = slice_str(seeds[i].json);
+        seed_text((char)(0x80 | i), seeds[i].json);
+        failed |= transcode_from_json(&text, seeds[i].message, b, NULL) != 0;
+        seed_buf((char)i, b);
+    }
 }
 
 int main(int argc, char **argv)
@@ -408,6 +449,7 @@ int main(int argc, char **argv)
     wal_seeds();
     file_seeds();
     grpc_seeds();
+    etcd_message_seeds(&b);
     buf_release(&b);
     return failed;
 }
