@@ -8,6 +8,7 @@
 #ifndef RAFTKV_API_API_H
 #define RAFTKV_API_API_H
 
+#include "lib/api/caller.h"
 #include "lib/api/types.h"
 #include "lib/kv/txn.h"
 
@@ -34,6 +35,10 @@ enum api_op {
     API_COMMAND,      /* between members: a transaction in the form of the log */
     API_CLOCK,        /* between members: the leader's cluster time */
     API_WATCH,
+    /* It only authorizes its caller for `needs`, on behalf of a route that is not an operation. */
+    API_ADMIT,
+    API_AUTH_READ,   /* auth_read; it is linearizable */
+    API_AUTH_CHANGE, /* auth_change; a login has the user's password as its credentials */
     API_UPGRADE,
     API_STATUS,
     API_MEMBERS,
@@ -71,11 +76,6 @@ enum api_access {
 };
 
 /* ---- requests ---- */
-
-struct api_caller {
-    const char *cluster; /* the cluster that the caller expects; NULL: any */
-    bool member;         /* another member sent the request, so it is not forwarded again */
-};
 
 /* Makes a write idempotent. Sequence number 0 means that the write has no session. */
 struct api_session {
@@ -119,12 +119,20 @@ struct api_change_request {
     bool force;
 };
 
+enum api_auth_subject {
+    API_AUTH_STATUS, /* whether authentication is enabled, and who the caller is */
+    API_AUTH_USERS,
+    API_AUTH_USER, /* `name` */
+    API_AUTH_ROLES,
+    API_AUTH_ROLE,   /* `name` */
+    API_AUTH_TOKENS, /* those of the user `name`, or all if that is empty */
+};
+
 struct api_fault;
 struct api_watch;
 
-/* The memory that a write points to must stay valid until the write is answered, because it may
- * be forwarded. For any other request, it must stay valid until the request is answered or
- * server_submit() returns. */
+/* The memory that a request points to must stay valid until it is answered, because it may be forwarded,
+ * or may wait for the check of its credentials. Only the keys of a watch are an exception. */
 struct api_request {
     enum api_op op;
     uint64_t received_us;
@@ -160,6 +168,17 @@ struct api_request {
         } txn;
         struct range_query range;
         kv_version version;
+        unsigned needs; /* for API_ADMIT: 0, AUTH_MONITOR or AUTH_ADMIN */
+        struct {
+            enum api_auth_subject subject;
+            struct slice name;
+        } auth_read;
+        /* The server makes the change's secret: it hashes the password, or creates a token. */
+        struct {
+            struct auth_change change;
+            struct slice password; /* data is NULL if the user is to have none */
+            bool with_admin;       /* AUTH_ENABLE: create the user admin and a token */
+        } auth_change;
         struct {
             const struct command *command; /* its session is replaced by `session` */
             enum api_op counted_as;        /* in the metrics */
@@ -216,6 +235,13 @@ struct api_response {
             uint64_t count;   /* of all keys in the span */
             bool more;        /* the limit has cut the rows */
         } range;
+        /* API_ADMIT, API_AUTH_READ. The user or role that the request names exists. The front end must show
+         * only the request's subject, and never a hash. */
+        const struct auth *auth;
+        struct {
+            kv_version version; /* the id of what it has created */
+            const char *token;  /* NULL unless it has created one */
+        } auth_change;
         const struct api_leases *leases; /* list, show */
         uint64_t cluster_time_ms;        /* clock; 0: not known */
         const struct api_status *status; /* status, members, changes, leadership transfer */
@@ -258,6 +284,7 @@ struct api_row_encoder {
 };
 
 struct api_call;
+struct inner_call;
 
 struct api_responder {
     /* Ends the call. It is called exactly once, possibly from within server_submit(). Returns
@@ -272,6 +299,19 @@ struct api_responder {
 
 typedef void api_finisher(void *server, struct api_call *call, struct api_response *response);
 
+/* The progress of a call's authorization, which belongs to lib/server/guard.c. */
+struct api_guard {
+    bool asked, current; /* the node has tried to catch up with the leader, and has succeeded */
+    bool passed;         /* the call is being served */
+    bool reads;          /* no entry of the log will check it */
+    bool verified;       /* `verdict` is that on the password, for `password_version` */
+    int verdict;
+    kv_version password_version;
+    uint64_t changes;        /* the number of changes to rights before it passed */
+    void *copies;            /* of the keys of a watch */
+    struct inner_call *wait; /* while it waits for the leader or for its password */
+};
+
 /* A front end embeds this in its own record of a request, which it frees in `done`. */
 struct api_call {
     struct api_request request;
@@ -282,6 +322,7 @@ struct api_call {
     enum outcome refused_outcome; /* the outcome to report if the call is refused without effect */
     api_finisher *finish;
     void *server;
+    struct api_guard guard;
 };
 
 /* ---- for handlers: each of these ends the call ---- */

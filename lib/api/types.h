@@ -49,7 +49,8 @@ struct api_error {
     /* For precondition_failed of a transaction or a fence. It is borrowed, and is not decoded. */
     const struct api_found *found;
     size_t found_count;
-    bool results_gone; /* what was found is no longer known */
+    bool results_gone;     /* what was found is no longer known */
+    unsigned auth_refusal; /* enum auth_refusal, for API_AUTH_READ and API_AUTH_CHANGE; 0: none */
 };
 
 /* Fills `e` from `err`, marks it retryable if its code is a transient one, and returns the code. */

@@ -97,6 +97,7 @@ struct api_watch {
     /* Set by the server. The position is current in `flush` and in `done`. */
     struct api_watch_position position;
     struct watcher *watcher;
+    struct api_call *waiting; /* instead of `watcher`, while its caller is being checked */
 };
 
 #endif

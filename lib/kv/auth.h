@@ -113,11 +113,8 @@ int auth_check_span(const struct auth *a, struct identity who, unsigned access, 
 /* The same for the keys that the prefix and bounds of a scan select. */
 int auth_check_scan(const struct auth *a, struct identity who, unsigned access,
                     const struct state_scan *scan);
-/* Checks all steps of all branches, except for the keys of leases. `*refused` may be NULL, and otherwise
- * receives the step that is not allowed. */
-struct txn_step;
-int auth_check_steps(const struct auth *a, struct identity who, struct slice steps,
-                     struct txn_step *refused);
+/* Checks all steps of all branches, except for the keys of leases. They need not be checked. */
+int auth_check_steps(const struct auth *a, struct identity who, struct slice steps);
 /* Checks any command for its own identity, except for the keys of leases. */
 int auth_check_command(const struct auth *a, const struct command *c);
 
@@ -167,6 +164,8 @@ struct auth_change {
 
 /* Returns NULL if the change is valid, and otherwise a description of the problem. */
 const char *auth_change_flaw(const struct auth_change *c);
+/* Decides as auth_check_steps does for the transaction of a change. */
+int auth_check_change(const struct auth *a, struct identity who, const struct auth_change *c);
 /* Appends the transaction that makes a valid change. The version in its result is the id of the user,
  * role or token that it has created. */
 int auth_change_append(struct buf *steps, const struct auth_change *c);

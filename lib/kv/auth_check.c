@@ -179,14 +179,11 @@ int auth_check_scan(const struct auth *a, struct identity who, unsigned access,
 
 /* ---- transactions ---- */
 
-static bool may_change(const struct auth *a, const struct powers *p, struct identity who,
-                       const struct txn_step *s)
+int auth_check_change(const struct auth *a, struct identity who, const struct auth_change *c)
 {
-    struct auth_change c;
-    if (!auth_change_decode(s->value, &c))
-        return false;
-    const struct auth_token *t = c.action == AUTH_TOKEN_REVOKE ? auth_token(a, c.number) : NULL;
-    return c.action == AUTH_LOGIN || (t && t->user == who.user) || has_any(p, AUTH_ADMIN);
+    const struct auth_token *t = c->action == AUTH_TOKEN_REVOKE ? auth_token(a, c->number) : NULL;
+    bool own = c->action == AUTH_LOGIN || (t && t->user == who.user);
+    return auth_check(a, who, own ? 0 : AUTH_ADMIN);
 }
 
 /* A step that returns or tests what it finds needs the right to read it. There is no default, so the
@@ -194,6 +191,7 @@ static bool may_change(const struct auth *a, const struct powers *p, struct iden
 static bool may_run(const struct auth *a, const struct powers *p, struct identity who,
                     const struct txn_step *s)
 {
+    struct auth_change change;
     switch (s->kind) {
     case TXN_VERSION:
     case TXN_PRESENT:
@@ -214,26 +212,22 @@ static bool may_run(const struct auth *a, const struct powers *p, struct identit
     case TXN_NESTED: return true;
     case TXN_COMPACT:
     case TXN_ADVANCE: return has_any(p, AUTH_ADMIN);
-    case TXN_AUTH: return may_change(a, p, who, s);
+    case TXN_AUTH:
+        return auth_change_decode(s->value, &change) && auth_check_change(a, who, &change) == 0;
     case TXN_KINDS: break;
     }
     return false;
 }
 
-int auth_check_steps(const struct auth *a, struct identity who, struct slice steps,
-                     struct txn_step *refused)
+int auth_check_steps(const struct auth *a, struct identity who, struct slice steps)
 {
     const struct powers *p = powers_for(a, who);
     struct txn_step s;
     if (!p || (p->access & AUTH_ADMIN))
         return p ? 0 : ERR_UNAUTHENTICATED;
-    for (struct txn_walk walk = {.rest = {steps}}; txn_walk_next(&walk, &s);) {
-        if (may_run(a, p, who, &s))
-            continue;
-        if (refused)
-            *refused = s;
-        return ERR_FORBIDDEN;
-    }
+    for (struct txn_walk walk = {.rest = {steps}}; txn_walk_next(&walk, &s);)
+        if (!may_run(a, p, who, &s))
+            return ERR_FORBIDDEN;
     return 0;
 }
 
@@ -259,7 +253,7 @@ int auth_check_command(const struct auth *a, const struct command *c)
                                AUTH_WRITE | (c->condition != CONDITION_NONE ? AUTH_READ : 0U),
                                (struct span){.key = c->key});
     case COMMAND_BATCH: return check_batch(a, c);
-    case COMMAND_TXN: return auth_check_steps(a, c->who, c->steps, NULL);
+    case COMMAND_TXN: return auth_check_steps(a, c->who, c->steps);
     case COMMAND_EXPIRE_SESSIONS:
     case COMMAND_UPGRADE:
     case COMMAND_TICK: return 0; /* only the leader makes these */

@@ -126,6 +126,7 @@ struct machine *member_machine(const struct member *me);
 struct disk *member_disk(const struct member *me);
 /* NULL unless faults are enabled */
 struct faults *member_faults(const struct member *me);
+bool member_paused(const struct member *me);                     /* by an injected fault */
 struct http_client *member_http_client(const struct member *me); /* for calls to peers */
 /* The restore that created this cluster, if any. */
 const struct kv_restored *member_restored(const struct member *me);

@@ -173,7 +173,6 @@ struct member {
 /* ---- member.c ---- */
 /* Stops the event loop, after which member_failure() returns the error. */
 void member_give_up(struct member *me, const struct err *err);
-bool member_paused(const struct member *me); /* by an injected fault */
 /* Returns whether this node has TLS, and neither accepts nor makes connections without it. */
 bool member_tls_only(const struct member *me);
 void member_wake(struct member *me); /* sets the timer to the replica's next wake time */

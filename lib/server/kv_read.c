@@ -336,6 +336,24 @@ void kv_read_submit(struct server *s, struct api_call *call, const struct read_k
     replica_read_request(member_replica(s->member), request, now_us);
 }
 
+static int read_nothing(struct kv_read *r, struct state *state, struct err *err)
+{
+    (void)r, (void)state, (void)err;
+    return 0;
+}
+
+static void respond_nothing(struct kv_read *r, struct api_response *response)
+{
+    (void)r, (void)response;
+}
+
+void kv_read_barrier(struct server *s, struct api_call *call)
+{
+    static const struct read_kind barrier = {read_nothing, respond_nothing, NULL, false};
+    call->request.read = (struct api_read_options){.consistency = server_strong_consistency(s)};
+    kv_read_submit(s, call, &barrier, NULL);
+}
+
 /* ---- get, scan and count ---- */
 
 static void respond_item(struct kv_read *r, struct api_response *response)

@@ -7,11 +7,12 @@
 #include "lib/base/mem.h"
 #include "lib/server/server_internal.h"
 
-static struct command command_of(const struct api_request *q)
+struct command command_of(const struct api_request *q)
 {
     struct command c = q->op == API_COMMAND ? *q->command.command : (struct command){0};
     c.client = slice_str(q->session.client);
     c.seq = q->session.seq;
+    c.who = q->caller.who;
     c.has_since = q->session.has_since && c.seq == 1;
     c.since = c.has_since ? q->session.since : 0;
     if (q->op == API_COMMAND)
@@ -123,6 +124,14 @@ void describe_refusal(const struct api_request *q, const struct apply_result *re
         snprintf(e->message, sizeof(e->message),
                  "this client has already used a higher sequence number, so the outcome of this "
                  "one is no longer known");
+        break;
+    case ERR_UNAUTHENTICATED:
+        snprintf(e->message, sizeof(e->message), "the credentials are no longer valid");
+        break;
+    case ERR_FORBIDDEN:
+        snprintf(e->message, sizeof(e->message),
+                 "the user has no right to this write, or to a lease that it names; using a lease "
+                 "needs the right to write all of its keys");
         break;
     case ERR_UPGRADE_PENDING:
         server_upgrade_pending(&err);

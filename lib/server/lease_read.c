@@ -20,6 +20,7 @@ enum { LEASES_DEFAULT_ROWS = 1000 };
 struct lease_query {
     struct inner_call clock; /* must be the first field */
     uint64_t id;             /* 0: list the leases */
+    struct identity who;
     uint32_t limit;
     uint64_t after_id;
     struct scan_cursor after_key;
@@ -71,6 +72,14 @@ static int list_leases(struct lease_query *query, struct state *state, struct er
     int code = state_leases(state, query->after_id, query->limit, take_lease, query, &more, err);
     if (code == 0 && more && query->page.count > 0)
         buf_printf(&query->cursor, "%" PRIu64, query->leases[query->page.count - 1].id);
+    size_t shown = 0;
+    for (size_t i = 0; code == 0 && i < query->page.count; i++) {
+        code = state_check_lease(state, query->who, AUTH_READ, query->leases[i].id, err);
+        if (code == 0)
+            query->leases[shown++] = query->leases[i];
+        code = code == ERR_FORBIDDEN ? 0 : code;
+    }
+    query->page.count = shown;
     return code;
 }
 
@@ -79,7 +88,8 @@ static int show_lease(struct lease_query *query, struct state *state, struct err
     const struct slice after = slice_of(query->after_key.after.data, query->after_key.after.len);
     struct lease lease;
     struct buf next;
-    int code = state_lease(state, query->id, &lease, err);
+    int code = state_check_lease(state, query->who, AUTH_READ, query->id, err);
+    code = code ? code : state_lease(state, query->id, &lease, err);
     if (code == ERR_LEASE_UNKNOWN)
         return err_set(err, code, "lease %" PRIu64 " does not exist, or has ended", query->id);
     if (code != 0)
@@ -176,6 +186,7 @@ void lease_read(struct server *s, struct api_call *call)
     struct lease_query *query = mem_zalloc(sizeof(*query));
     struct err err;
     buf_init(&query->cursor, LIMIT_CURSOR_BYTES);
+    query->who = call->request.caller.who;
     query->restored = member_restored(s->member)->begins;
     if (take_arguments(query, &call->request, &err) != 0) {
         query_free(query);

@@ -149,7 +149,10 @@ static void take_session(struct waiter *w, kv_version seen)
         snprintf(session->client, sizeof(session->client), "lock-%s", hex64(random_id(), id));
     }
     const struct slice client = slice_str(session->client);
-    w->txn.command.waiter = hash64(client.data, client.len, session->seq) % INT64_MAX + 1;
+    w->txn.command.waiter = hash64(client.data, client.len,
+                                   session->seq ^ w->txn.inner.call.request.caller.who.user << 24) %
+                                INT64_MAX +
+                            1;
 }
 
 static bool has_twin(const struct locks *l, const struct waiter *w)

@@ -3,6 +3,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/server/passwords_internal.h"
 #include "lib/server/server_internal.h"
 
 /* ---- the end of a call ---- */
@@ -21,6 +22,9 @@ static void finish(void *server, struct api_call *call, struct api_response *res
     struct api_response explained;
     struct api_error error;
     bool failed = response->error && response->error->code != ERR_NOT_FOUND;
+    if (guard_takes_back(s, call, response))
+        return;
+    void *copies = call->guard.copies;
     if (response->index == 0)
         response->index = s->site->applied(s->site);
     if (failed && member_explain(s->member, response->error, &error)) {
@@ -29,6 +33,7 @@ static void finish(void *server, struct api_call *call, struct api_response *res
         response = &explained;
     }
     failed |= !call->responder->done(call, response);
+    mem_free(copies);
     if (meters) {
         hist_record(&meters->client, clock_now_us() - received_us);
         meters->errors += failed;
@@ -111,6 +116,7 @@ static bool begin(struct server *s, struct api_call *call)
     call->refused_outcome = refused_outcome(access);
     call->finish = finish;
     call->server = s;
+    call->guard = (struct api_guard){0};
     if (server_admit(s, access, &call->request.caller, &e) == 0)
         return true;
     api_finish_error(call, &e);
@@ -129,17 +135,18 @@ void inner_call_init(struct inner_call *inner, struct server *s, struct api_call
     static const struct api_responder responder = {.gone = outer_gone};
     const struct api_request *q = &outer->request;
     inner->outer = outer;
-    inner->call = (struct api_call){.request = {.op = op,
-                                                .received_us = q->received_us,
-                                                .timeout_ms = q->timeout_ms,
-                                                .caller.member = q->caller.member,
-                                                .redirect = q->redirect,
-                                                .timings = q->timings,
-                                                .etcd_limits = q->etcd_limits},
-                                    .responder = &responder,
-                                    .refused_outcome = outer->refused_outcome,
-                                    .finish = ended,
-                                    .server = s};
+    inner->call =
+        (struct api_call){.request = {.op = op,
+                                      .received_us = q->received_us,
+                                      .timeout_ms = q->timeout_ms,
+                                      .caller = {.member = q->caller.member, .who = q->caller.who},
+                                      .redirect = q->redirect,
+                                      .timings = q->timings,
+                                      .etcd_limits = q->etcd_limits},
+                          .responder = &responder,
+                          .refused_outcome = outer->refused_outcome,
+                          .finish = ended,
+                          .server = s};
 }
 
 uint64_t value_limit(const struct server *s, const struct api_request *q)
@@ -219,13 +226,18 @@ void server_route_to_best(struct server *s, struct api_call *call)
 
 void server_submit(struct server *s, struct api_call *call)
 {
-    enum operation_route route = operations[call->request.op].route;
-    const struct replica *replica = member_replica(s->member);
-    struct api_error e;
     if (!begin(s, call))
         return;
     if (call->request.timeout_ms == 0)
         call->request.timeout_ms = API_TIMEOUT_DEFAULT_MS;
+    guard_begin(s, call);
+}
+
+void server_route(struct server *s, struct api_call *call)
+{
+    enum operation_route route = operations[call->request.op].route;
+    const struct replica *replica = member_replica(s->member);
+    struct api_error e;
     if (check_limits(s, call, &e) != 0)
         server_fail_here(s, call, &e);
     else if (route == ROUTE_HERE)
@@ -319,6 +331,13 @@ static void applied(void *server, const struct replica_applied_entry *results, s
     watches_applied(s->watches);
 }
 
+static void rights_changed(void *server)
+{
+    struct server *s = server;
+    s->rights_changes++;
+    watches_check_rights(s->watches);
+}
+
 static void state_replaced(void *server, raft_index index)
 {
     const struct server *s = server;
@@ -354,6 +373,7 @@ struct server *server_new(struct loop *loop, struct member *member,
                                            .answer = answered,
                                            .applying = applying,
                                            .applied = applied,
+                                           .rights_changed = rights_changed,
                                            .state_replaced = state_replaced,
                                            .forward = forward,
                                            .reads_hang = reads_hang,
@@ -370,6 +390,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     watchdog_start(s);
     s->watches = watches_new(s);
     s->locks = locks_new(s);
+    s->passwords = passwords_new(s);
     forward_start(s);
     reports_start(s);
     member_attach(member, &clients);
@@ -391,6 +412,7 @@ void server_turn(struct server *s, uint64_t now_us)
 void server_stop(struct server *s)
 {
     server_quiesce(s);
+    passwords_stop(s->passwords);
     kv_read_turn(s);
     forward_stop(s);
     watchdog_stop(s);
@@ -398,6 +420,7 @@ void server_stop(struct server *s)
 
 void server_free(struct server *s)
 {
+    passwords_free(s->passwords);
     loop_timer_free(s->watchdog);
     loop_timer_free(s->forward_timer);
     loop_timer_free(s->ready_timer);

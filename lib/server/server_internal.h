@@ -4,6 +4,8 @@
  *   operations.c  the table of operations
  *   server.c      admission, routing, the end of each call, and the life cycle
  *   gate.c        whom TLS lets in, and the state of this node's certificates
+ *   guard.c       the identity of a caller; authorize.c decides what it may do
+ *   auth_call.c   the calls that read and change users, roles and tokens; passwords.c hashes
  *   kv_write.c    the path of a write to the log
  *   txn_call.c    writes that are transactions; txn_reply.c translates their results
  *   txn_read.c    transactions that only read, and the results of those that write
@@ -171,6 +173,8 @@ struct server {
 
     struct watches *watches;
     struct locks *locks;
+    struct passwords *passwords;
+    uint64_t rights_changes;
 
     struct forwarder *forwarder;
     struct loop_timer *forward_timer;
@@ -200,7 +204,25 @@ uint64_t value_limit(const struct server *s, const struct api_request *q);
 void inner_call_init(struct inner_call *inner, struct server *s, struct api_call *outer,
                      enum api_op op, api_finisher *ended);
 
+void server_route(struct server *s, struct api_call *call); /* serves a call that is authorized */
+
+/* ---- guard.c ---- */
+void guard_begin(struct server *s,
+                 struct api_call *call); /* calls server_route, or ends the call */
+/* Sees the response before the client does. If it returns true, the call goes on instead. */
+bool guard_takes_back(struct server *s, struct api_call *call, const struct api_response *response);
+/* Returns 0 if a call that has been authorized would still be. */
+int guard_check_again(const struct server *s, const struct api_call *call, struct err *err);
+void guard_cancel(struct api_call *call);                  /* ends a watch that is `waiting` */
+void guard_admit(struct server *s, struct api_call *call); /* serves API_ADMIT */
+
+/* ---- auth_call.c ---- */
+void auth_read_serve(struct server *s, struct api_call *call);
+void auth_change_serve(struct server *s, struct api_call *call);
+
 /* ---- kv_write.c ---- */
+struct command command_of(
+    const struct api_request *q); /* for the operations that kv_write serves */
 /* Serves a put, delete or batch, or API_COMMAND. The response to the latter has no error once its entry
  * is applied, whatever written->status says. */
 void kv_write(struct server *s, struct api_call *call);
@@ -243,6 +265,8 @@ void lease_clock(struct server *s, struct api_call *call);
 /* Takes ownership of `query`. */
 void kv_read_submit(struct server *s, struct api_call *call, const struct read_kind *kind,
                     void *query);
+/* Ends the call without a result, once this node has applied all that was committed before. */
+void kv_read_barrier(struct server *s, struct api_call *call);
 void kv_read_reject(struct server *s, struct api_call *call, const struct err *err);
 enum replica_read_mode kv_read_mode(const struct server *s, const struct api_request *q);
 void kv_get(struct server *s, struct api_call *call);

@@ -55,6 +55,7 @@ void txn_serve(struct server *s, struct api_call *call)
     if (txn_call_init(t, s, call, ended) != 0) {
         mem_free(t);
     } else if (txn_only_reads(t->command.steps)) {
+        call->guard.reads = true;
         t->inner.call.request.read = call->request.read;
         txn_read_submit(s, &t->inner.call);
     } else if (has_read_options(&call->request.read)) {

@@ -8,6 +8,7 @@
 
 enum {
     SWEEP_US = 100000,
+    SWEEPS_PER_CHECK = 10,
     TURN_DELIVERIES = 128, /* in one loop iteration; each may cost a system call at its end */
     TURN_US = 1000,
     SHARES_BYTES = 8 << 20,
@@ -77,6 +78,31 @@ static void end_if_unfit(struct watches *ws)
         end_all(ws, ERR_NO_LEADER,
                 "this node's state differs from that of a majority, so it serves no watches; use "
                 "another node");
+    }
+}
+
+struct state_scan watcher_keys(const struct watcher *w)
+{
+    return (struct state_scan){.start = w->feed->selection.low, .end = w->feed->selection.high};
+}
+
+/* Ending one watch can end others of its stream, so the refused ones are first moved to a list. */
+void watches_check_rights(struct watches *ws)
+{
+    struct watchers refused = TAILQ_HEAD_INITIALIZER(refused);
+    struct watcher *w;
+    struct err err;
+    if (!auth_enabled(member_auth(ws->server->member)))
+        return;
+    TAILQ_FOREACH(w, &ws->all, all_link)
+    {
+        if (guard_check_again(ws->server, w->call, NULL) != 0)
+            watcher_move(w, &refused);
+    }
+    while ((w = TAILQ_FIRST(&refused)) != NULL) {
+        err_set(&err, ERR_UNAUTHENTICATED, "the token has expired");
+        guard_check_again(ws->server, w->call, &err);
+        end_with(w, err.code, err.text);
     }
 }
 
@@ -337,6 +363,8 @@ static void sweep(void *watches)
     struct watches *ws = watches;
     uint64_t now_us = clock_now_us();
     end_if_unfit(ws);
+    if (ws->sweeps++ % SWEEPS_PER_CHECK == 0) /* for tokens that expire */
+        watches_check_rights(ws);
     for (struct watcher *w = TAILQ_FIRST(&ws->all), *next; w; w = next) {
         next = TAILQ_NEXT(w, all_link);
         sweep_watcher(w, now_us);
@@ -353,7 +381,7 @@ static void sweep(void *watches)
 void server_watch_resume(struct api_watch *watch)
 {
     struct watcher *w = watch->watcher;
-    if (!w->paused)
+    if (!w || !w->paused)
         return;
     w->paused = false;
     watcher_wake(w);
@@ -362,7 +390,10 @@ void server_watch_resume(struct api_watch *watch)
 
 void server_watch_cancel(struct api_watch *watch)
 {
-    watcher_end(watch->watcher, NULL);
+    if (watch->waiting)
+        guard_cancel(watch->waiting);
+    else
+        watcher_end(watch->watcher, NULL);
 }
 
 size_t server_watch_share(const struct api_watch *watch)

@@ -146,6 +146,7 @@ struct watches {
     struct loop_wake *wake;
     struct prng prng;
     bool stopped;
+    uint64_t sweeps;
 
     struct watchers all;
     struct watchers starting;   /* waiting for a read index, in the order of arrival */

@@ -21,6 +21,11 @@ bool watches_read_refused(struct watches *w, const struct replica_request *r,
 /* Reports that the state has advanced, by entries or by a snapshot. */
 void watches_applied(struct watches *w);
 void watches_turn(struct watches *w, uint64_t now_us); /* at the end of each loop iteration */
+/* Ends the watches whose users have lost the right to them. */
+void watches_check_rights(struct watches *w);
+struct watcher;
+struct state_scan watcher_keys(
+    const struct watcher *w); /* the bounds of the keys that it selects */
 /* Ends all watches, and refuses new ones, because the node is stopping. May be called again. */
 void watches_stop(struct watches *w);
 

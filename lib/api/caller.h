@@ -1,0 +1,46 @@
+/* Who has sent a request: what a front end has found out, and what the server concludes from it. */
+#ifndef RAFTKV_API_CALLER_H
+#define RAFTKV_API_CALLER_H
+
+#include "lib/kv/auth.h"
+
+enum { API_PASSWORD_BYTES = 255 };
+
+enum api_proof {
+    API_NO_PROOF,
+    API_TOKEN,              /* `token`, and the token's hash in `secret` */
+    API_PASSWORD,           /* `name`, and the password in `secret` */
+    API_CERTIFICATE,        /* `name` is the common name of a valid client certificate */
+    API_MEMBER_CERTIFICATE, /* on a request that is not forwarded; it is the user AUTH_MEMBER */
+    API_ASSERTED,           /* a member has forwarded the request, and `who` is its sender */
+    API_MALFORMED,          /* credentials were sent, but they cannot be anybody's */
+};
+
+/* It has no pointers, so a stream can keep a copy for its later calls. */
+struct api_credentials {
+    enum api_proof proof;
+    uint64_t token;
+    uint8_t secret_len;
+    char name[AUTH_NAME_BYTES + 1];
+    uint8_t secret[API_PASSWORD_BYTES];
+};
+
+/* Parses the value of an Authorization header: "Bearer TOKEN" or "Basic ...", in any letter case. With
+ * `bare`, a token without a scheme is accepted too, as etcd's clients send it. */
+void api_credentials_parse(struct slice authorization, bool bare, struct api_credentials *out);
+void api_credentials_password(struct slice user, struct slice password,
+                              struct api_credentials *out);
+
+enum api_protocol { API_BY_HTTP, API_BY_GRPC, API_BY_ETCD_GRPC, API_BY_ETCD_JSON, API_PROTOCOLS };
+
+struct api_caller {
+    const char *cluster; /* the cluster that the caller expects; NULL: any */
+    bool member;         /* another member sent the request, so it is not forwarded again */
+    enum api_protocol protocol;
+    uint8_t address[16]; /* of the connection's other end: IPv6, or IPv4 mapped to it */
+    /* A token or password takes precedence over a certificate; see server_visitor_credentials. */
+    struct api_credentials credentials;
+    struct identity who; /* set by the server, unless the proof is API_ASSERTED */
+};
+
+#endif

@@ -1,0 +1,34 @@
+/*
+ * Hashes and verifies passwords on a thread of their own, and limits the rate of failed attempts. A
+ * password that has been verified is remembered by a keyed hash, so that a client which sends it with
+ * every request pays only once. All functions and callbacks run on the loop's thread.
+ */
+#ifndef RAFTKV_SERVER_PASSWORDS_INTERNAL_H
+#define RAFTKV_SERVER_PASSWORDS_INTERNAL_H
+
+#include "lib/api/caller.h"
+
+struct passwords;
+struct server;
+
+struct passwords *passwords_new(struct server *s);
+/* Ends all pending work with ERR_SHUTTING_DOWN, and refuses more. May be called again. */
+void passwords_stop(struct passwords *p);
+void passwords_free(struct passwords *p);
+
+/* `hash` is the encoded result of passwords_hash, and otherwise NULL. */
+typedef void passwords_done(void *argument, int code, const char *hash);
+
+/*
+ * Verifies the caller's password. `user` is NULL if there is no user of that name; that takes as long
+ * as a wrong password. The result is 0, ERR_UNAUTHENTICATED, ERR_OVERLOADED (too many failures, or too
+ * much work waiting) or ERR_SHUTTING_DOWN. It is either returned, or this returns ERR_AGAIN and passes
+ * it to `done` later. The arguments are copied.
+ */
+int passwords_verify(struct passwords *p, const struct api_caller *caller,
+                     const struct auth_user *user, passwords_done *done, void *argument);
+/* Hashes a new password. It returns ERR_AGAIN, or one of the last two errors above. */
+int passwords_hash(struct passwords *p, struct slice password, passwords_done *done,
+                   void *argument);
+
+#endif
