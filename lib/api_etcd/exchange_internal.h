@@ -6,16 +6,51 @@
 #ifndef RAFTKV_API_ETCD_EXCHANGE_INTERNAL_H
 #define RAFTKV_API_ETCD_EXCHANGE_INTERNAL_H
 
+#include <bsd/sys/queue.h>
+
 #include "lib/net/grpc_server.h"
 #include "lib/net/protobuf.h"
 #include "lib/server/server.h"
 
 struct etcd_exchange;
+struct http_api;
+
+/* The release of etcd whose behaviour clients may expect. */
+#define ETCD_SERVER_VERSION  "3.5.13"
+#define ETCD_CLUSTER_VERSION "3.5.0"
+
+enum {
+    /* As in etcd, a message may exceed the limit on writes by 512 KiB. A write of such a size gets
+     * etcd's own error from its handler. */
+    ETCD_MESSAGE_BYTES = 2 << 20,
+    ETCD_METHODS_MAX = 64,
+};
+
+LIST_HEAD(etcd_exchanges, etcd_exchange);
 
 /* What all calls of a port share. */
 struct etcd_api {
     struct loop *loop;
     struct server *server;
+    const struct http_api *http;   /* for origin_check */
+    LIST_HEAD(, etcd_task) paused; /* belongs to task.c */
+
+    struct etcd_watches *watches; /* what the Watch streams share; NULL while there is none */
+
+    /* The remaining fields belong to exchange.c and listen.c. */
+    struct shared_port *port;
+    struct grpc_server *grpc;
+    struct http_server *gateway;
+    /* The calls that are not ETCD_UNARY, until they are left. Streams that require a leader are in
+     * `led`, and the timer runs while there are any. */
+    struct etcd_exchanges led, lasting;
+    struct etcd_exchanges postponed; /* unary calls that wait for a leader */
+    struct loop_timer *leader_timer;
+    uint64_t election_timeout_us;
+    uint64_t leaderless_us; /* when the timer first found no leader; 0: there is one */
+    bool quiet;             /* the node is stopping */
+    /* The calls that have ended. The last row in use counts those of unknown methods. */
+    uint64_t calls[ETCD_METHODS_MAX][GRPC_STATUSES];
 };
 
 /* ---- methods (methods.c) ---- */
@@ -37,7 +72,17 @@ struct etcd_method {
      * otherwise only until this returns. */
     void (*serve)(struct etcd_exchange *x, struct slice request);
     const char *instead; /* if `serve` is NULL: the rest of the message of Unimplemented */
+    unsigned access;     /* for server_gate */
 };
+
+extern const struct etcd_method etcd_methods[];
+extern const size_t etcd_method_count;
+/* These return NULL if there is no such method. */
+const struct etcd_method *etcd_method_named(const char *name);
+const struct etcd_method *etcd_method_at(struct slice path);
+/* Writes the message of Unimplemented for a method without `serve`, or for NULL. */
+enum { ETCD_UNIMPLEMENTED_BYTES = 256 };
+void etcd_unimplemented(const struct etcd_method *method, char out[ETCD_UNIMPLEMENTED_BYTES]);
 
 /* ---- exchanges (exchange.c) ---- */
 
@@ -55,8 +100,12 @@ struct etcd_follower {
 
 /* What grpc.c and gateway.c provide. The functions of the same names below describe them. */
 struct etcd_transport {
+    /* Tells the client, unless it is gone, and frees the exchange. `response` may be NULL. */
     void (*end)(struct etcd_exchange *x, enum grpc_status status, const char *text,
                 struct buf *response);
+    /* Tells the client of an error now. The exchange stays, and only `end` is called afterwards. */
+    void (*cut)(struct etcd_exchange *x, enum grpc_status status, const char *text);
+    void (*abort)(struct etcd_exchange *x); /* the same, but it discards the queued output */
     void (*send)(struct etcd_exchange *x, struct buf *response);
     size_t (*buffered)(const struct etcd_exchange *x);
     void (*hold)(struct etcd_exchange *x, bool held);
@@ -75,15 +124,28 @@ struct etcd_exchange {
     /* Unless the call is ETCD_UNARY, `serve` sets this or ends the exchange. */
     const struct etcd_follower *follower;
     void *handler; /* for the handler's use */
+
+    /* These belong to exchange.c. */
+    LIST_ENTRY(etcd_exchange) link;
+    bool listed, left;
+    struct slice request;     /* of a unary call */
+    struct loop_timer *again; /* while it is postponed */
 };
 
-/* A transport calls this once it has filled in the exchange. It applies the checks that all methods
- * share, and calls `serve`. */
+/* A transport calls this once it has zeroed and filled in the exchange, and the client has passed
+ * server_gate. It applies the checks that all methods share, and calls `serve`. */
 void etcd_dispatch(struct etcd_exchange *x, struct slice request);
+/* A transport calls this when the client of a call that is not ETCD_UNARY has gone. It calls the
+ * follower's `left` unless that has been done, so the exchange may be freed when it returns. */
+void etcd_left(struct etcd_exchange *x);
+/* Counts a call that a transport has refused without an exchange. `method` may be NULL. */
+void etcd_count(struct etcd_api *api, const struct etcd_method *method, enum grpc_status status);
 
 /* These end the exchange and free it. `response` is released. A stream ends without one. */
 void etcd_reply(struct etcd_exchange *x, struct buf *response);
 void etcd_fail(struct etcd_exchange *x, enum grpc_status status, const char *text);
+/* Ends a stream whose client has stalled, and discards the output that it has not read. */
+void etcd_abort(struct etcd_exchange *x);
 /* Queues a message of a stream and releases it. The handler bounds its output with etcd_buffered. */
 void etcd_send(struct etcd_exchange *x, struct buf *response);
 size_t etcd_buffered(const struct etcd_exchange *x);
@@ -100,11 +162,29 @@ void etcd_call_init(struct api_call *call, const struct etcd_exchange *x, enum a
 int etcd_header(const struct etcd_api *api, kv_version revision, struct buf *out);
 uint64_t etcd_member_id(raft_id id); /* never 0 for a member */
 
+/* If a unary call has failed without effect for want of a leader, arranges for it to be served again
+ * and returns true. Its handler must then let go of the exchange as if it had ended. */
+bool etcd_postpone(struct etcd_exchange *x, const struct api_error *e);
+/* The timer's callback, which ends the streams that require a leader if there is none. */
+void etcd_check_leader(void *api);
+/* Ends all calls that are not ETCD_UNARY, and refuses further ones. */
+void etcd_quiesce(struct etcd_api *api);
+/* Ends the tasks (task.c) that are between two steps. `quiet` must be set. */
+void etcd_tasks_stop(struct etcd_api *api);
+
+/* ---- transports ---- */
+
+struct http_server_options;
+/* These set the callbacks and `self` of the two servers that share the port. */
+void etcd_grpc_callbacks(struct etcd_api *api, struct grpc_server_options *options);
+void etcd_gateway_callbacks(struct etcd_api *api, struct http_server_options *options);
+
 /* ---- errors (errors.c) ---- */
 
 /* Returns etcd's status for an error of the server, and sets `*text` to etcd's text for it or, if etcd
  * has no such error, to the error's own message. */
 enum grpc_status etcd_status_of(const struct api_error *e, const char **text);
+/* Ends the exchange for its handler. See also etcd_postpone. */
 void etcd_fail_error(struct etcd_exchange *x, const struct api_error *e);
 
 #endif

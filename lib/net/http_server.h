@@ -25,6 +25,7 @@
 #include "lib/base/err.h"
 #include "lib/net/loop.h"
 
+struct connection;
 struct io_threads;
 struct tls;
 struct tls_peer;
@@ -103,6 +104,8 @@ bool http_stream_begin(struct http_request *r, const struct http_reply *reply,
 /* Queues a copy of `data`. Returns false, without queueing it, while LIMIT_HTTP_STREAM_BYTES are
  * waiting for the client. */
 bool http_stream_write(struct http_request *r, struct slice data);
+/* Queues `data` as one chunk, however much is waiting, for a handler that limits its own output. */
+void http_stream_queue(struct http_request *r, struct slice data);
 /* Returns whether more than a few KiB may be waiting. If so, `ready` or `gone` will follow. If not, a
  * write is accepted. */
 bool http_stream_blocked(const struct http_request *r);
@@ -110,6 +113,8 @@ void http_stream_end(struct http_request *r); /* frees the request */
 /* Like http_stream_end, but first queues `last`, however much is waiting. Unless `whole` is set, the
  * final chunk is omitted, which tells the client that the body is incomplete. */
 void http_stream_close(struct http_request *r, struct slice last, bool whole);
+/* Resets the connection, which discards the waiting output, and frees the request. */
+void http_stream_abort(struct http_request *r);
 
 /* ---- the server ---- */
 
@@ -120,6 +125,7 @@ struct http_server_options {
     struct tls *tls;
     const char *host; /* numeric address */
     uint16_t port;    /* 0: any free one */
+    bool shared;      /* it does not listen, but gets its connections from a shared_port */
     /* The limit on the bytes of incomplete bodies, which applies to clients and to members
      * separately. 0 selects LIMIT_HTTP_BODIES_BYTES. */
     size_t bodies_max;
@@ -160,6 +166,10 @@ struct http_server;
 int http_server_start(struct loop *l, const struct http_server_options *options,
                       struct http_server **out,
                       struct err *err); /* ERR_IO names the address and the cause */
+/* For shared_port: takes over a connection on which `first` has arrived. */
+void http_server_adopt(struct http_server *s, struct connection *connection, struct slice first);
+/* Closes the connection that has been idle longest. Returns false if none can be spared. */
+bool http_server_evict(struct http_server *s);
 uint16_t http_server_port(const struct http_server *s);
 /* Stops accepting connections. Open ones are still served, with "Connection: close" in each
  * reply. */
