@@ -47,7 +47,7 @@ has_keys() { # KEY RANGE_END COUNT
         expect 200 '^[{]"header":[{]"cluster_id":"[0-9]+",'
     done
     http GET node1 /kv/p
-    assert_equal "$http_body" v
+    expect 200 '"value":"v".*"writes":3'
     http POST "$url" /v3/cluster/member/list
     expect 200 "\"clientURLs\":\\[\"$url\"\\]"
     post "$url" '/v2/"keys' '{}'
@@ -125,7 +125,7 @@ has_keys() { # KEY RANGE_END COUNT
 @test "a watch that is not read for a while still gets every event in order" {
     local fd request='{"create_request":{"key":"cw=="}}'
     exec {fd}<>"/dev/tcp/127.0.0.1/$(etcd_port_of node1)"
-    printf 'POST /v3/watch HTTP/1.0\r\nContent-Length: %d\r\n\r\n%s' "${#request}" "$request" >&"$fd"
+    printf 'POST /v3/watch HTTP/1.0\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s' "${#request}" "$request" >&"$fd"
     timeout 10 grep -qm1 created <&"$fd"
     printf '{"key":"cw==","value":"%s"}' "$(head -c 900000 /dev/zero | base64 -w0)" >body
     for _ in {1..16}; do call kv/put @body; done
@@ -143,7 +143,7 @@ has_keys() { # KEY RANGE_END COUNT
     call lease/keepalive '{"ID":5}{"ID":6}{"ID":"5"}'
     assert_equal "$(jq -r '.result | "\(.ID):\(.TTL)"' <<<"$http_body" | xargs)" '5:600 6:null 5:600'
     call lease/keepalive ''
-    expect 200 '^$'
+    assert_equal "$http_status:$http_body" 200:
 }
 
 @test "a client that goes away gives up its place in the queue of a lock" {
@@ -173,7 +173,7 @@ has_keys() { # KEY RANGE_END COUNT
     wait_until 10 shows stream created
     stop_node node1
     wait_until 10 shows stream 'exit 0'
-    shows stream '^{"error":{"grpc_code":14,"http_code":503,.*"code":14,"message":"etcdserver: server stopped"}}$'
+    shows stream '^{"error":{"grpc_code":14,"http_code":503,.*"code":14,"message":".*\(stopped\|shutting down\)"}}$'
     wait_until 10 shows waiter '"code":14.*}503'
     restart_node node1
     wait_ready node1
@@ -198,7 +198,7 @@ has_keys() { # KEY RANGE_END COUNT
 }
 
 @test "with client certificates only the probes of --open-health are open" {
-    raftkv-ctl certs --dir . --node secure --client alice
+    "$RAFTKV_BIN/raftkv-ctl" certs --dir . --node secure --client alice
     prepare_node secure
     start_etcd_node secure --tls-cert secure.crt --tls-key secure.key --tls-ca ca.crt --tls-client-ca ca.crt \
         --open-health

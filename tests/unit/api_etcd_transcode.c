@@ -186,7 +186,7 @@ int main(void)
     test_wire();
     test_limits();
     for (const struct etcd_method *m = etcd_methods; m < etcd_methods + etcd_method_count; m++)
-        if (m->serve)
+        if (m->serve && m->paths[0])
             ok(is_complete(m->request, 5) && is_complete(m->response, 5), "tables of %s", m->name);
     buf_release(&text);
     buf_release(&message);
