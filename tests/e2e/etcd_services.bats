@@ -135,10 +135,10 @@ lists_all() { # NODE
     stop_node "$second"
     wait_until "$E2E_WAIT_SECONDS" says "$lead" maintenance/status \
         '.leader == null and .errors == ["etcdserver: no leader"]'
-    restart_node "$second" --etcd-advertise https://etcd.invalid:1
+    restart_node "$second" --etcd-advertise http://etcd.invalid:1
     wait_ready
     lists "$second" "$first" "$(etcd_url_of "$first")"
-    lists "$lead" "$second" https://etcd.invalid:1
+    lists "$lead" "$second" http://etcd.invalid:1
     sed -zi '/^--etcd-port$/,+1d' "$(node_dir "$first" command)"
     restart_node "$first"
     wait_ready
