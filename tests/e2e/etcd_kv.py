@@ -40,8 +40,8 @@ class Node:
             self.Txn(success=[put(key, value=value(key)) for key in keys[at:at + 128]])
 
     @contextlib.contextmanager
-    def fault(self, **fault):
-        self.http("POST", "/faults", json.dumps(fault).encode())
+    def silent_to(self, peer):
+        self.http("POST", "/faults", json.dumps({"kind": "drop", "peer": peer}).encode())
         try:
             yield
         finally:
@@ -171,7 +171,7 @@ def cut_off(leader, follower, _):
     """The nodes run with --read-mode stale."""
     leader.Put(key=b"cut", value=b"old")
     assert follower.Range(key=b"cut").kvs[0].value == b"old"
-    with follower.fault(kind="drop", peer="*"):
+    with follower.silent_to("*"), leader.silent_to(json.loads(follower.http("GET", "/node"))["name"]):
         new = leader.Put(key=b"cut", value=b"new").header.revision
         assert follower.Range(key=b"cut", serializable=True).kvs[0].value == b"old"
         stale = follower.Txn(success=[get(b"cut", serializable=True)])
@@ -187,10 +187,17 @@ def cut_off(leader, follower, _):
     refused(Code.OUT_OF_RANGE, "future revision", follower.Range, key=b"cut", serializable=True, revision=new + 10**6)
 
 
-def no_quorum(leader, *_):
-    with leader.fault(kind="drop", peer="*"):
-        assert error_of(leader.Put, key=b"lost", timeout=2) == (Code.UNAVAILABLE, "etcdserver: request timed out")
-        eventually(lambda: error_of(leader.Put, key=b"lost", timeout=2) == (Code.UNAVAILABLE, "etcdserver: no leader"))
+def no_quorum(leader, one, other):
+    def first_error():
+        while (found := error_of(leader.Put, key=b"lost", timeout=2))[0] == Code.OK:
+            pass
+        return found
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        writer = pool.submit(first_error)
+        eventually(lambda: leader.Range(key=b"lost").count)
+        with one.silent_to("*"), other.silent_to("*"), leader.silent_to("*"):
+            assert writer.result() == (Code.UNAVAILABLE, "etcdserver: request timed out"), writer.result()
+            eventually(lambda: first_error() == (Code.UNAVAILABLE, "etcdserver: no leader"))
 
 
 def format_2(*nodes):
