@@ -202,17 +202,18 @@ has_keys() { # KEY RANGE_END COUNT
     prepare_node secure
     start_etcd_node secure --tls-cert secure.crt --tls-key secure.key --tls-ca ca.crt --tls-client-ca ca.crt \
         --open-health
-    url=https://$(etcd_address_of secure)
-    wait_until 10 http GET "$url" /livez --cacert ca.crt --http1.1 2>/dev/null
-    expect 200 '^ok$'
-    http POST "$url" /v3/kv/range -d '{"key":"YQ=="}' --cacert ca.crt --http1.1
-    expect 401 'no certificate.*"code":16'
-    http GET "$url" /version --cacert ca.crt --http1.1
-    expect 401 'no certificate'
-    http POST "$(etcd_url_of secure)" /v3/kv/range -d '{"key":"YQ=="}'
+    url=$(etcd_url_of secure)
+    wait_until 10 http POST "$url" /v3/kv/range -d '{"key":"YQ=="}' 2>/dev/null
     expect 400 'use https://'
     # curl offers HTTP/2 as well.
-    http POST "$url" /v3/kv/range -d '{"key":"YQ=="}' --cacert ca.crt --cert alice.crt --key alice.key
-    expect 200 '"header"'
+    local get=(curl -sS --max-time 60 --cacert ca.crt -w ' %{http_code}') base=${url/http/https}
+    run -0 "${get[@]}" "$base/livez"
+    assert_output $'ok\n 200'
+    run -0 "${get[@]}" "$base/version"
+    assert_output --regexp 'no certificate.* 401$'
+    run -0 "${get[@]}" "$base/v3/kv/range" -d '{"key":"YQ=="}'
+    assert_output --regexp 'no certificate.*"code":16.* 401$'
+    run -0 "${get[@]}" "$base/v3/kv/range" -d '{"key":"YQ=="}' --cert alice.crt --key alice.key
+    assert_output --regexp '"header".* 200$'
     stop_node secure
 }
