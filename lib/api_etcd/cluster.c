@@ -131,11 +131,15 @@ static void alarms_known(struct etcd_task *t, const struct api_response *respons
 {
     int64_t type = ((struct alarm_query *)t)->type;
     struct etcd_alarm_member alarms[ALARMS_MAX];
-    size_t count = response->error ? 0 : alarms_of(response->node, alarms);
+    if (response->error) {
+        etcd_task_fail_error(t, response->error);
+        return;
+    }
+    size_t count = alarms_of(response->node, alarms);
     for (size_t i = 0; i < count; i++)
         if (type == ETCD_ALARM_NONE || type == alarms[i].alarm)
             protobuf_put(ETCD_ALARM_ALARMS, &etcd_alarm_member_message, &alarms[i], &t->reply);
-    etcd_task_acknowledge(t, response);
+    etcd_task_reply_bare(t); /* as etcd 3.4 does */
 }
 
 void etcd_alarm(struct etcd_exchange *x, struct slice request)

@@ -156,9 +156,14 @@ void etcd_tasks_stop(struct etcd_api *api)
 void etcd_task_reply(struct etcd_task *t, kv_version revision)
 {
     if (etcd_header(t->x->api, revision, &t->reply) == 0)
-        etcd_reply(t->x, &t->reply);
+        etcd_task_reply_bare(t);
     else
-        etcd_fail(t->x, GRPC_RESOURCE_EXHAUSTED, "the response is larger than 64 MiB");
+        etcd_task_fail(t, GRPC_RESOURCE_EXHAUSTED, "the response is larger than 64 MiB");
+}
+
+void etcd_task_reply_bare(struct etcd_task *t)
+{
+    etcd_reply(t->x, &t->reply);
     task_free(t);
 }
 

@@ -171,7 +171,7 @@ def lock_exclusion(*endpoints):
 
 
 def lock_recipe(first, second, _other):
-    """etcdctl takes a lock with clientv3's recipe, and holds it here until cat's input ends."""
+    """etcdctl takes a lock with clientv3's recipe, and holds it here until the input of cat ends."""
     holder = contend(first, "mixed")
     holds(holder)
     with subprocess.Popen(["etcdctl", "--endpoints", second, "lock", "mixed", "--", "sh", "-c", "echo held; cat"],
