@@ -10,25 +10,30 @@
 #include "lib/api_etcd/errors_internal.h"
 #include "lib/api_etcd/gateway_internal.h"
 #include "lib/api_etcd/transcode.h"
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/net/etcd_proto.h"
 
 enum {
     /* Until a stream has begun, the HTTP server does not report that its client has gone. */
     LOOK_EVERY_US = 200000,
+    STEP_PAUSE_US = 500,
     QUEUED = 1, /* the field of `requests` that holds the requests of a duplex call */
 };
 
 struct gateway_exchange {
     struct etcd_exchange x;
     struct http_request *http; /* NULL once it has been answered or lost */
-    struct loop_timer *timer;  /* NULL in a unary call */
+    struct loop_timer *timer;  /* in a unary call, only for a large response */
     struct buf requests;
     struct slice undelivered; /* of a duplex call */
     size_t buffered;          /* bytes written since the connection last had no backlog */
-    bool streaming;           /* the response has begun */
-    bool single;              /* the stream has only one message, which is sent as a plain body */
-    bool lost;                /* nothing more can reach the client */
+    /* A large response, while it is being translated. The handler has then ended the exchange. */
+    struct buf large, json;
+    struct transcode_steps steps;
+    bool streaming; /* the response has begun */
+    bool single;    /* the stream has only one message, which is sent as a plain body */
+    bool lost;      /* nothing more can reach the client */
     bool held, half_closed;
     /* While this file is calling the handler, ending the exchange does not free it. */
     bool calling, ended;
@@ -48,6 +53,10 @@ static void exchange_free(struct gateway_exchange *g)
 {
     if (g->timer)
         loop_timer_free(g->timer);
+    g->x.api->translating_bytes -= g->large.len;
+    buf_release(&g->large);
+    buf_release(&g->json);
+    buf_release(&g->steps.others);
     buf_release(&g->requests);
     mem_free(g);
 }
@@ -87,6 +96,17 @@ static void fail_served(struct gateway_exchange *g, enum grpc_status status, con
         fail(g, status, text);
 }
 
+static void fail_translation(struct gateway_exchange *g, const struct err *err)
+{
+    fail_served(g, err->code == ERR_TOO_LARGE ? GRPC_RESOURCE_EXHAUSTED : GRPC_INTERNAL, err->text);
+}
+
+static void fail_overloaded(struct gateway_exchange *g)
+{
+    const struct etcd_error_form *full = &etcd_errors[ETCD_TOO_MANY_REQUESTS];
+    fail_served(g, full->status, full->text);
+}
+
 /* Initialises `out`. If the response cannot be translated, fails the call and returns false. */
 static bool translate(struct gateway_exchange *g, const struct buf *response, struct buf *out)
 {
@@ -99,23 +119,77 @@ static bool translate(struct gateway_exchange *g, const struct buf *response, st
     if (code == 0 && buf_append_str(out, has_stream(g) ? "}\n" : "") != 0)
         code = err_set(&err, ERR_TOO_LARGE, "the response is too large for JSON");
     if (code != 0)
-        fail_served(g, code == ERR_TOO_LARGE ? GRPC_RESOURCE_EXHAUSTED : GRPC_INTERNAL, err.text);
+        fail_translation(g, &err);
     return code == 0;
+}
+
+static void reply_json(struct gateway_exchange *g, struct buf *json)
+{
+    struct http_reply whole = {.status = 200, .body_take = true};
+    if (!http_reply_fits(g->http, json->len)) {
+        fail_overloaded(g);
+        return;
+    }
+    whole.body = buf_take(json, &whole.body_len);
+    http_reply(take_http(g), &whole);
 }
 
 static void reply(struct gateway_exchange *g, const struct buf *response)
 {
-    const struct etcd_error_form *full = &etcd_errors[ETCD_TOO_MANY_REQUESTS];
-    struct buf body;
-    if (translate(g, response, &body) && !http_reply_fits(g->http, body.len))
-        fail_served(g, full->status, full->text);
-    if (g->http) {
-        struct http_reply whole = {.status = 200, .body_take = true};
-        whole.body = buf_take(&body, &whole.body_len);
-        http_reply(take_http(g), &whole);
-    }
-    buf_release(&body);
+    struct buf json;
+    if (translate(g, response, &json))
+        reply_json(g, &json);
+    buf_release(&json);
 }
+
+/* ---- large responses ---- */
+
+static bool is_large(const struct gateway_exchange *g, const struct buf *response)
+{
+    return g->x.method->response == &etcd_range_response_message && response &&
+           response->len > GATEWAY_STEP_BYTES;
+}
+
+static void take_step(void *exchange)
+{
+    struct gateway_exchange *g = exchange;
+    struct err err;
+    if (http_request_gone(g->http))
+        fail(g, GRPC_CANCELLED, "context canceled");
+    else if (transcode_step(&g->steps, GATEWAY_STEP_BYTES, &g->json, &err) != 0)
+        fail_translation(g, &err);
+    else if (g->steps.rest.len == 0)
+        reply_json(g, &g->json);
+    if (g->http)
+        loop_timer_at(g->timer, clock_now_us() + STEP_PAUSE_US);
+    else
+        exchange_free(g);
+}
+
+/* Takes the contents of `response`, unless the call fails. */
+static void reply_in_steps(struct gateway_exchange *g, struct buf *response)
+{
+    const struct protobuf_message *m = &etcd_range_response_message;
+    struct etcd_api *api = g->x.api;
+    size_t len = response->len;
+    if (api->translating_bytes > 0 && api->translating_bytes + len > GATEWAY_TRANSLATING_BYTES) {
+        fail_overloaded(g);
+        return;
+    }
+    api->translating_bytes += len;
+    g->large = *response;
+    buf_init(response, 0);
+    g->steps = (struct transcode_steps){
+        .message = m, .bulk = &m->fields[ETCD_RANGE_KVS - 1], .rest = slice_of(g->large.data, len)};
+    buf_init(&g->steps.others, len);
+    buf_init(&g->json, GATEWAY_RESPONSE_BYTES);
+    /* Growing would copy it in one turn. Pages that stay unused cost nothing. */
+    buf_reserve(&g->json, len < GATEWAY_RESPONSE_BYTES / 4 ? 4 * len : GATEWAY_RESPONSE_BYTES);
+    g->timer = loop_timer_new(api->loop, take_step, g);
+    loop_timer_at(g->timer, 0);
+}
+
+/* ---- streams ---- */
 
 static void stream_ready(void *exchange)
 {
@@ -167,6 +241,8 @@ static void transport_end(struct etcd_exchange *x, enum grpc_status status, cons
     struct gateway_exchange *g = gateway_of(x);
     if (status != GRPC_OK)
         fail(g, status, text);
+    else if (g->http && is_large(g, response))
+        reply_in_steps(g, response);
     else if (g->http && !has_stream(g))
         reply(g, response);
     else if (stream_begin(g))
@@ -174,7 +250,7 @@ static void transport_end(struct etcd_exchange *x, enum grpc_status status, cons
     if (response)
         buf_release(response);
     g->ended = true;
-    if (!g->calling)
+    if (!g->calling && g->large.len == 0)
         exchange_free(g);
 }
 
@@ -360,6 +436,8 @@ void gateway_abandon(struct http_request *r)
     const struct etcd_error_form *stopped = &etcd_errors[ETCD_STOPPED];
     struct gateway_exchange *g = r->user;
     fail_served(g, stopped->status, stopped->text);
-    if (g->x.method->shape != ETCD_UNARY)
+    if (g->ended)
+        exchange_free(g);
+    else if (g->x.method->shape != ETCD_UNARY)
         etcd_left(&g->x);
 }

@@ -15,6 +15,10 @@ enum {
     GATEWAY_BODY_BYTES = 2 * ETCD_MESSAGE_BYTES, /* allows for base64 and the names of fields */
     GATEWAY_REQUESTS_MAX = 1024,                 /* in the body of a duplex call */
     GATEWAY_RESPONSE_BYTES = 1 << 30,            /* of JSON for one message */
+    /* A larger response to Range is translated over several turns of the loop, this much in each, so
+     * that it does not delay heartbeats. */
+    GATEWAY_STEP_BYTES = 1 << 20,
+    GATEWAY_TRANSLATING_BYTES = 256 << 20, /* of all such responses, unless there is only one */
 };
 
 /* ---- gateway_exchange.c ---- */

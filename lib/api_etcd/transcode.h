@@ -29,6 +29,19 @@ int transcode_from_json(struct slice *text, const struct protobuf_message *m, st
  * are left out, unless they are members of a oneof. */
 int transcode_to_json(struct slice message, const struct protobuf_message *m, struct buf *out,
                       struct err *err);
+
+/* Translates a large message in steps. Its field `bulk`, a repeated message, is written first. */
+struct transcode_steps {
+    const struct protobuf_message *message;
+    const struct protobuf_field *bulk;
+    struct slice rest; /* initially the whole message */
+    struct buf others; /* the other fields so far; the caller initialises and releases it */
+    bool begun;        /* an element has been written */
+};
+/* Consumes about `bytes` of `rest`. The JSON is complete once `rest` is empty, and this must not be
+ * called again. */
+int transcode_step(struct transcode_steps *s, size_t bytes, struct buf *out, struct err *err);
+
 /* Appends a JSON string. If `text` is not UTF-8, all of its bytes above 127 become '?'. */
 int transcode_quote(struct slice text, struct buf *out);
 

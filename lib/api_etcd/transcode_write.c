@@ -85,7 +85,15 @@ static void put_base64(struct writer *w, struct slice bytes)
     put(w, "\"");
 }
 
-static void put_message(struct writer *w, struct slice in, const struct protobuf_message *m);
+static void put_name(struct writer *w, const struct protobuf_field *f)
+{
+    separate(w);
+    put(w, "\"");
+    put(w, f->name);
+    put(w, "\":");
+}
+
+static void put_members(struct writer *w, struct slice in, const struct protobuf_message *m);
 
 static void put_value(struct writer *w, const struct protobuf_value *v)
 {
@@ -104,7 +112,10 @@ static void put_value(struct writer *w, const struct protobuf_value *v)
     case PROTOBUF_STRING:
     case PROTOBUF_REPEATED_STRING: w->code = transcode_quote(v->bytes, w->out); break;
     case PROTOBUF_NESTED:
-    case PROTOBUF_REPEATED: put_message(w, v->bytes, f->message); break;
+    case PROTOBUF_REPEATED:
+        put(w, "{");
+        put_members(w, v->bytes, f->message);
+        break;
     }
 }
 
@@ -162,10 +173,13 @@ static int find_fields(struct slice in, const struct protobuf_message *m, struct
     return 0;
 }
 
-static void put_message(struct writer *w, struct slice in, const struct protobuf_message *m)
+/* Writes the members of an object that has been opened, and closes it. */
+static void put_members(struct writer *w, struct slice in, const struct protobuf_message *m)
 {
     struct found found[TRANSCODE_FIELDS_MAX];
     ASSERT(m->field_count <= TRANSCODE_FIELDS_MAX);
+    if (w->code != 0)
+        return;
     if (w->depth == TRANSCODE_DEPTH_MAX) {
         w->code = err_set(w->err, ERR_BAD_REQUEST, "messages are nested deeper than %d",
                           TRANSCODE_DEPTH_MAX);
@@ -173,15 +187,11 @@ static void put_message(struct writer *w, struct slice in, const struct protobuf
     }
     w->code = find_fields(in, m, found, w->err);
     w->depth++;
-    put(w, "{");
     for (size_t i = 0; i < m->field_count && w->code == 0; i++) {
         const struct protobuf_field *f = found[i].last.field;
         if (!f || is_default(&found[i].last))
             continue;
-        separate(w);
-        put(w, "\"");
-        put(w, f->name);
-        put(w, "\":");
+        put_name(w, f);
         if (protobuf_is_repeated(f))
             put_elements(w, found[i].span, m, f);
         else
@@ -191,12 +201,47 @@ static void put_message(struct writer *w, struct slice in, const struct protobuf
     w->depth--;
 }
 
+static int result_of(const struct writer *w)
+{
+    if (w->code == ERR_TOO_LARGE)
+        return err_set(w->err, w->code, "the message is larger than %zu bytes in JSON",
+                       w->out->max);
+    return w->code;
+}
+
 int transcode_to_json(struct slice message, const struct protobuf_message *m, struct buf *out,
                       struct err *err)
 {
     struct writer w = {.out = out, .err = err};
-    put_message(&w, message, m);
-    if (w.code == ERR_TOO_LARGE)
-        return err_set(err, w.code, "the message is larger than %zu bytes in JSON", out->max);
-    return w.code;
+    put(&w, "{");
+    put_members(&w, message, m);
+    return result_of(&w);
+}
+
+int transcode_step(struct transcode_steps *s, size_t bytes, struct buf *out, struct err *err)
+{
+    struct writer w = {.out = out, .err = err, .depth = 1};
+    size_t until = s->rest.len > bytes ? s->rest.len - bytes : 0;
+    while (s->rest.len > until && w.code == 0) {
+        const uint8_t *from = s->rest.data;
+        struct protobuf_value v;
+        w.code = protobuf_take(&s->rest, s->message, &v, err);
+        if (w.code == 0 && v.field != s->bulk)
+            w.code = buf_append(&s->others, from, (size_t)(s->rest.data - from));
+        if (v.field != s->bulk)
+            continue;
+        put(&w, s->begun ? "," : "{");
+        if (!s->begun) {
+            put_name(&w, s->bulk);
+            put(&w, "[");
+        }
+        s->begun = true;
+        put_value(&w, &v);
+    }
+    if (s->rest.len == 0) {
+        w.depth = 0;
+        put(&w, s->begun ? "]" : "{");
+        put_members(&w, slice_of(s->others.data, s->others.len), s->message);
+    }
+    return result_of(&w);
 }

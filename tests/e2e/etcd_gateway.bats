@@ -104,6 +104,19 @@ has_keys() { # KEY RANGE_END COUNT
     done
 }
 
+@test "a range of several megabytes arrives whole" {
+    local key value
+    value=$(head -c 900000 /dev/urandom | base64 -w0)
+    for key in cjE= cjI= cjM= cjQ=; do
+        printf '{"key":"%s","value":"%s"}' "$key" "$value" >body
+        call kv/put @body
+    done
+    curl -sS --max-time 60 "$url/v3/kv/range" -d '{"key":"cg==","range_end":"cw==","limit":3}' >reply
+    assert_equal "$(jq -c '[.kvs[].key, .more, .count, .header.revision > "0"]' reply)" \
+        '["cjE=","cjI=","cjM=",true,"4",true]'
+    cmp <(jq -r '.kvs[].value' reply) <(printf '%s\n' "$value" "$value" "$value")
+}
+
 @test "a body may create several watches, and each response is one line in one chunk" {
     follow raw watch '{"create_request":{"key":"dw=="}}
         {"createRequest":{"key":"dw==","watchId":9,"filters":["NOPUT"]}}' --raw

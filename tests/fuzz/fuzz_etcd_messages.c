@@ -54,10 +54,28 @@ static bool is_exact(const struct protobuf_message *m)
     return true;
 }
 
+/* Translates in steps if the message has a field for that. The order of the members then differs. */
+static void translate_in_steps(struct slice in, const struct protobuf_message *m, struct buf *json)
+{
+    struct transcode_steps s = {.message = m, .rest = in};
+    for (size_t i = 0; i < m->field_count; i++)
+        if (m->fields[i].kind == PROTOBUF_REPEATED)
+            s.bulk = &m->fields[i];
+    if (!s.bulk) {
+        FUZZ_CHECK(transcode_to_json(in, m, json, NULL) == 0);
+        return;
+    }
+    buf_init(&s.others, in.len);
+    do
+        FUZZ_CHECK(transcode_step(&s, 1 + in.len % 8, json, NULL) == 0);
+    while (s.rest.len > 0);
+    buf_release(&s.others);
+}
+
 static void check_message(struct slice in, const struct protobuf_message *m, bool must_be_good)
 {
-    struct buf json, again, message, once, twice;
-    struct buf *all[] = {&json, &again, &message, &once, &twice};
+    struct buf json, stepped, again, message, once, twice;
+    struct buf *all[] = {&json, &stepped, &again, &message, &once, &twice};
     struct err err = {0};
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
         buf_init(all[i], OUTPUT_BYTES);
@@ -71,7 +89,8 @@ static void check_message(struct slice in, const struct protobuf_message *m, boo
         FUZZ_CHECK(!must_be_good);
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
     } else {
-        struct slice text = all_of(&json);
+        translate_in_steps(in, m, &stepped);
+        struct slice text = all_of(&stepped);
         FUZZ_CHECK(decodes && !memchr(json.data, '\n', json.len));
         FUZZ_CHECK(transcode_from_json(&text, m, &message, &err) == 0 && text.len == 0);
         FUZZ_CHECK(transcode_to_json(all_of(&message), m, &again, &err) == 0);

@@ -138,6 +138,30 @@ static void test_wire(void)
         is_str(shown(cases[i].in, cases[i].m), cases[i].out, "%s", cases[i].name);
 }
 
+static void test_steps(void)
+{
+    static const struct {
+        struct slice in;
+        const char *out;
+    } cases[] = {
+        {BYTES("\x0a\0\x12\2\x10\1\x18\1\x12\0\x20\2"),
+         "{'kvs':[{'create_revision':'1'},{}],'header':{},'more':true,'count':'2'}"},
+        {BYTES("\x12\0"), "{'kvs':[{}]}"},
+        {BYTES("\x18\1\x20\2"), "{'more':true,'count':'2'}"},
+    };
+    const struct protobuf_message *m = &etcd_range_response_message;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        struct transcode_steps s = {.message = m, .bulk = &m->fields[1], .rest = cases[i].in};
+        buf_init(&s.others, 100);
+        buf_clear(&json);
+        while (s.rest.len > 0)
+            must(transcode_step(&s, 1, &json, &err) == 0);
+        swap_quotes(&json, '"', '\'');
+        is_str((const char *)json.data, cases[i].out, "in steps: %s", cases[i].out);
+        buf_release(&s.others);
+    }
+}
+
 static const char *nested_txn(int levels, size_t value_groups)
 {
     for (int i = 1; i < levels; i++)
@@ -184,6 +208,7 @@ int main(void)
     test_spellings();
     test_errors();
     test_wire();
+    test_steps();
     test_limits();
     for (const struct etcd_method *m = etcd_methods; m < etcd_methods + etcd_method_count; m++)
         if (m->serve && m->paths[0])
