@@ -7,7 +7,11 @@
 #include "lib/api_etcd/transcode.h"
 #include "lib/api_http/http_api.h"
 
-enum { CHECKS_BYTES = 16 << 10, PATH_SHOWN = 100 };
+enum {
+    CHECKS_BYTES = 16 << 10,
+    PATH_SHOWN = 100,
+    PROBE_BODY_BYTES = 1024, /* it is ignored; Patroni sends one with GET /version */
+};
 
 /* ---- probes ---- */
 
@@ -195,7 +199,9 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
     struct route route = route_of(head);
     const struct server_visitor visitor = visitor_of(head, route);
     (void)refusal;
-    return route.method && server_gate(api->server, &visitor, NULL) == 0 ? GATEWAY_BODY_BYTES : 0;
+    if (server_gate(api->server, &visitor, NULL) != 0)
+        return 0;
+    return route.method ? GATEWAY_BODY_BYTES : route.probe ? PROBE_BODY_BYTES : 0;
 }
 
 static void handle(void *api, struct http_request *r)

@@ -171,7 +171,7 @@ has_keys() { # KEY RANGE_END COUNT
 }
 
 @test "the probes answer, and a stopping node tells its streams and waiters why they end" {
-    http GET "$url" /version
+    http GET "$url" /version -H 'Content-Type: application/json' -d '{}' # as Patroni does
     expect 200 '^[{]"etcdserver":"3[.]5[.][0-9]+","etcdcluster":"3[.]5[.]0"[}]$'
     http GET "$url" /health
     expect 200 '^[{]"health":"true","reason":""[}]$'
