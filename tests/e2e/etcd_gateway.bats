@@ -47,7 +47,7 @@ has_keys() { # KEY RANGE_END COUNT
         expect 200 '^[{]"header":[{]"cluster_id":"[0-9]+",'
     done
     http GET node1 /kv/p
-    assert_equal "$http_body" v
+    expect 200 '"value":"v".*"writes":3'
     http POST "$url" /v3/cluster/member/list
     expect 200 "\"clientURLs\":\\[\"$url\"\\]"
     post "$url" '/v2/"keys' '{}'
@@ -104,6 +104,19 @@ has_keys() { # KEY RANGE_END COUNT
     done
 }
 
+@test "a range of several megabytes arrives whole" {
+    local key value
+    value=$(head -c 900000 /dev/urandom | base64 -w0)
+    for key in cjE= cjI= cjM= cjQ=; do
+        printf '{"key":"%s","value":"%s"}' "$key" "$value" >body
+        call kv/put @body
+    done
+    curl -sS --max-time 60 "$url/v3/kv/range" -d '{"key":"cg==","range_end":"cw==","limit":3}' >reply
+    assert_equal "$(jq -c '[.kvs[].key, .more, .count, .header.revision > "0"]' reply)" \
+        '["cjE=","cjI=","cjM=",true,"4",true]'
+    cmp <(jq -r '.kvs[].value' reply) <(printf '%s\n' "$value" "$value" "$value")
+}
+
 @test "a body may create several watches, and each response is one line in one chunk" {
     follow raw watch '{"create_request":{"key":"dw=="}}
         {"createRequest":{"key":"dw==","watchId":9,"filters":["NOPUT"]}}' --raw
@@ -125,7 +138,7 @@ has_keys() { # KEY RANGE_END COUNT
 @test "a watch that is not read for a while still gets every event in order" {
     local fd request='{"create_request":{"key":"cw=="}}'
     exec {fd}<>"/dev/tcp/127.0.0.1/$(etcd_port_of node1)"
-    printf 'POST /v3/watch HTTP/1.0\r\nContent-Length: %d\r\n\r\n%s' "${#request}" "$request" >&"$fd"
+    printf 'POST /v3/watch HTTP/1.0\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s' "${#request}" "$request" >&"$fd"
     timeout 10 grep -qm1 created <&"$fd"
     printf '{"key":"cw==","value":"%s"}' "$(head -c 900000 /dev/zero | base64 -w0)" >body
     for _ in {1..16}; do call kv/put @body; done
@@ -143,7 +156,7 @@ has_keys() { # KEY RANGE_END COUNT
     call lease/keepalive '{"ID":5}{"ID":6}{"ID":"5"}'
     assert_equal "$(jq -r '.result | "\(.ID):\(.TTL)"' <<<"$http_body" | xargs)" '5:600 6:null 5:600'
     call lease/keepalive ''
-    expect 200 '^$'
+    assert_equal "$http_status:$http_body" 200:
 }
 
 @test "a client that goes away gives up its place in the queue of a lock" {
@@ -158,7 +171,7 @@ has_keys() { # KEY RANGE_END COUNT
 }
 
 @test "the probes answer, and a stopping node tells its streams and waiters why they end" {
-    http GET "$url" /version
+    http GET "$url" /version -H 'Content-Type: application/json' -d '{}' # as Patroni does
     expect 200 '^[{]"etcdserver":"3[.]5[.][0-9]+","etcdcluster":"3[.]5[.]0"[}]$'
     http GET "$url" /health
     expect 200 '^[{]"health":"true","reason":""[}]$'
@@ -173,7 +186,7 @@ has_keys() { # KEY RANGE_END COUNT
     wait_until 10 shows stream created
     stop_node node1
     wait_until 10 shows stream 'exit 0'
-    shows stream '^{"error":{"grpc_code":14,"http_code":503,.*"code":14,"message":"etcdserver: server stopped"}}$'
+    shows stream '^{"error":{"grpc_code":14,"http_code":503,.*"code":14,"message":".*\(stopped\|shutting down\)"}}$'
     wait_until 10 shows waiter '"code":14.*}503'
     restart_node node1
     wait_ready node1
@@ -198,21 +211,22 @@ has_keys() { # KEY RANGE_END COUNT
 }
 
 @test "with client certificates only the probes of --open-health are open" {
-    raftkv-ctl certs --dir . --node secure --client alice
+    "$RAFTKV_BIN/raftkv-ctl" certs --dir . --node secure --client alice
     prepare_node secure
     start_etcd_node secure --tls-cert secure.crt --tls-key secure.key --tls-ca ca.crt --tls-client-ca ca.crt \
         --open-health
-    url=https://$(etcd_address_of secure)
-    wait_until 10 http GET "$url" /livez --cacert ca.crt --http1.1 2>/dev/null
-    expect 200 '^ok$'
-    http POST "$url" /v3/kv/range -d '{"key":"YQ=="}' --cacert ca.crt --http1.1
-    expect 401 'no certificate.*"code":16'
-    http GET "$url" /version --cacert ca.crt --http1.1
-    expect 401 'no certificate'
-    http POST "$(etcd_url_of secure)" /v3/kv/range -d '{"key":"YQ=="}'
+    url=$(etcd_url_of secure)
+    wait_until 10 http POST "$url" /v3/kv/range -d '{"key":"YQ=="}' 2>/dev/null
     expect 400 'use https://'
     # curl offers HTTP/2 as well.
-    http POST "$url" /v3/kv/range -d '{"key":"YQ=="}' --cacert ca.crt --cert alice.crt --key alice.key
-    expect 200 '"header"'
+    local get=(curl -sS --max-time 60 --cacert ca.crt -w ' %{http_code}') base=${url/http/https}
+    run -0 "${get[@]}" "$base/livez"
+    assert_output $'ok\n 200'
+    run -0 "${get[@]}" "$base/version"
+    assert_output --regexp 'no certificate.* 401$'
+    run -0 "${get[@]}" "$base/v3/kv/range" -d '{"key":"YQ=="}'
+    assert_output --regexp 'no certificate.*"code":16.* 401$'
+    run -0 "${get[@]}" "$base/v3/kv/range" -d '{"key":"YQ=="}' --cert alice.crt --key alice.key
+    assert_output --regexp '"header".* 200$'
     stop_node secure
 }

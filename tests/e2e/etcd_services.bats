@@ -98,11 +98,11 @@ lists_all() { # NODE
         ".alarms == [{memberID: \"$id\", alarm: \"NOSPACE\"}]"
     says "$first" maintenance/status ".errors == [\"memberID:$id alarm:NOSPACE \"]"
     v3 "$first" maintenance/alarm '{"alarm":"CORRUPT"}'
-    holds '.header and .alarms == null'
+    holds '. == {}'
     v3 "$first" maintenance/alarm '{"action":"DEACTIVATE"}'
     holds '.code == 12 and (.message | contains("raftkv-ctl"))'
     http DELETE "$first" /faults
-    wait_until "$E2E_WAIT_SECONDS" says "$second" maintenance/alarm '.header and .alarms == null'
+    wait_until "$E2E_WAIT_SECONDS" says "$second" maintenance/alarm '. == {}'
 }
 
 @test "the leader moves its leadership, and only to a voter" {
@@ -135,10 +135,10 @@ lists_all() { # NODE
     stop_node "$second"
     wait_until "$E2E_WAIT_SECONDS" says "$lead" maintenance/status \
         '.leader == null and .errors == ["etcdserver: no leader"]'
-    restart_node "$second" --etcd-advertise https://etcd.invalid:1
+    restart_node "$second" --etcd-advertise http://etcd.invalid:1
     wait_ready
     lists "$second" "$first" "$(etcd_url_of "$first")"
-    lists "$lead" "$second" https://etcd.invalid:1
+    lists "$lead" "$second" http://etcd.invalid:1
     sed -zi '/^--etcd-port$/,+1d' "$(node_dir "$first" command)"
     restart_node "$first"
     wait_ready
