@@ -42,6 +42,14 @@ CURLcode curl_tls_prepare(CURL *easy, void *context, void *tls)
     return good ? CURLE_OK : CURLE_SSL_CERTPROBLEM;
 }
 
+CURLcode curl_tls_prepare_http2(CURL *easy, void *context, void *tls)
+{
+    static const unsigned char offer[] = {2, 'h', '2'};
+    return SSL_CTX_set_alpn_protos(context, offer, sizeof(offer)) == 0
+               ? curl_tls_prepare(easy, context, tls)
+               : CURLE_OUT_OF_MEMORY;
+}
+
 /* ---- failures ---- */
 
 static const char wrong_authority[] =

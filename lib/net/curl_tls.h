@@ -13,6 +13,8 @@
  * no TLS files. The server's certificate must have the URL's host as a subject alternative name.
  * libcurl alone would also accept the common name, by which clients are identified. */
 CURLcode curl_tls_prepare(CURL *easy, void *context, void *tls);
+/* The same, but ALPN offers only HTTP/2, as gRPC clients do. A port that also serves HTTP/1.1 may prefer that. */
+CURLcode curl_tls_prepare_http2(CURL *easy, void *context, void *tls);
 
 enum curl_tls_failure {
     CURL_TLS_NONE,

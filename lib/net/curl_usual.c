@@ -173,7 +173,11 @@ void curl_usual_renew(CURL *easy)
 void curl_usual_http2(CURL *easy, const char *url)
 {
     if (url_is_tls(url)) {
-        SET(CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_2_0); /* negotiated by ALPN */
+        /* libcurl 8.10 and later offer only HTTP/2 by themselves if it is known to be spoken. */
+        bool offers = curl_version_info(CURLVERSION_NOW)->version_num >= 0x080a00;
+        SET(CURLOPT_HTTP_VERSION,
+            offers ? (long)CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE : (long)CURL_HTTP_VERSION_2_0);
+        SET(CURLOPT_SSL_CTX_FUNCTION, curl_tls_prepare_http2);
         return;
     }
     bool reuses = curl_version_info(CURLVERSION_NOW)->version_num >= VERSION_REUSING_HTTP2;

@@ -139,13 +139,17 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     struct grpc_stream *s = stream_of(session, frame->hd.stream_id);
     (void)flags;
     (void)user;
-    if (!s || s->handed)
+    if (!s || s->refused || frame->headers.cat != NGHTTP2_HCAT_REQUEST) /* gRPC sends no trailers */
         return 0;
     s->headers += name_len + value_len + 32;
     if (s->headers > HEADERS_BYTES) {
         grpc_refuse(s, GRPC_RESOURCE_EXHAUSTED, "too many headers");
+    } else if (!nghttp2_check_header_value(value, value_len)) {
+        grpc_refuse(s, GRPC_INVALID_ARGUMENT, "a header contains a control character");
     } else if (is_name(name, name_len, ":path")) {
-        if (value_len < sizeof(s->method))
+        if (s->method[0])
+            grpc_refuse(s, GRPC_INVALID_ARGUMENT, ":path is given more than once");
+        else if (value_len < sizeof(s->method))
             memcpy(s->method, value, value_len);
     } else if (is_name(name, name_len, ":method")) {
         s->post = is_name(value, value_len, "POST");

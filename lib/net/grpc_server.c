@@ -314,6 +314,9 @@ static bool set_up(struct grpc_server *s)
      * which gRPC does not use. */
     nghttp2_option_set_no_closed_streams(s->option, 1);
     nghttp2_option_set_no_auto_window_update(s->option, 1); /* for grpc_hold */
+    /* nghttp2's checks of headers can only be disabled together. grpc_request.c repeats those that
+     * matter to it. */
+    nghttp2_option_set_no_http_messaging(s->option, s->options.any_authority);
     return true;
 }
 

@@ -37,6 +37,7 @@ refused() { # MESSAGE FLAG…
 
 @test "one port serves gRPC and JSON, and counts both" {
     etcd_ctl del none
+    etcd_ctl_with "$(etcd_url_of node1)" endpoint status # sends that URL as :authority
     post "$(etcd_url_of node1)" /v3/kv/deleterange '{"key":"bm9uZQ=="}'
     assert_equal "$http_status" 200
     post "$(etcd_url_of node1)" /v3/kv/deleterange '{}'

@@ -86,9 +86,9 @@ def frame(kind, flags=0, stream=0, payload=b""):
     return struct.pack(">IBI", len(payload) << 8 | kind, flags, stream) + payload
 
 
-def headers(stream, method):
+def headers(stream, method, *more):
     fields = [(":method", "POST"), (":scheme", "http"), (":authority", "n"), (":path", "/etcdserverpb." + method),
-              ("content-type", "application/grpc")]
+              ("content-type", "application/grpc"), *more]
     return frame(HEADERS, 4, stream, b"".join(b"\0%c%b%c%b" % (len(n), n.encode(), len(v), v.encode())
                                               for n, v in fields))
 
@@ -208,6 +208,11 @@ def garbage():
     for wrong in b"\1\0\0\0\0", b"\0\0\0\0\2x", b"\0\0\0\0\1\xff":  # compressed, incomplete, undecodable
         h2 = Frames()
         h2.send(headers(1, "Watch/Watch") + frame(DATA, 1, 1, wrong))
+        while h2.next()[:3] != (HEADERS, 5, 1):
+            pass
+    for wrong in headers(1, "Watch/Watch\0"), headers(1, "Watch/Watch", (":path", "/etcdserverpb.KV/Range")):
+        h2 = Frames()
+        h2.send(wrong)
         while h2.next()[:3] != (HEADERS, 5, 1):
             pass
     put(b"after garbage")
