@@ -1,5 +1,6 @@
 /* Validates the requests of the KV service, and translates them into queries and steps. */
-#include "lib/api_etcd/kv_internal.h"
+#include "lib/api_etcd/errors_internal.h"
+#include "lib/api_etcd/kv_messages.h"
 
 /* A step is larger than the operation that it encodes, but txn_check admits only a few thousand. */
 enum { STEPS_BYTES = ETCD_MESSAGE_BYTES + (1 << 20) };

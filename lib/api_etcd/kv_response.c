@@ -1,6 +1,6 @@
 /* Translates rows and the results of transactions into the responses of the KV service. */
 #include "lib/api_etcd/handlers_internal.h"
-#include "lib/api_etcd/kv_internal.h"
+#include "lib/api_etcd/kv_messages.h"
 
 int etcd_key_value(uint32_t number, const struct row *row, struct buf *out)
 {

@@ -1,6 +1,6 @@
 /* Range. A plain read of one key is a get, so that the read cache can answer it. */
 #include "lib/api_etcd/handlers_internal.h"
-#include "lib/api_etcd/kv_internal.h"
+#include "lib/api_etcd/kv_messages.h"
 #include "lib/base/mem.h"
 
 enum { ENVELOPE_BYTES = 128 }; /* holds a response's header and numbers */

@@ -5,8 +5,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "lib/api_etcd/errors_internal.h"
 #include "lib/api_etcd/handlers_internal.h"
-#include "lib/api_etcd/kv_internal.h"
+#include "lib/api_etcd/kv_messages.h"
 #include "lib/base/mem.h"
 
 /* With its header and numbers, a response is less than twice as large as the results. */

@@ -1,6 +1,6 @@
 /* The requests of etcd's KV service. A Txn is translated, and applied twice, so that it meets its own
  * keys. Each response must answer the operations of the branch that it names. */
-#include "lib/api_etcd/kv_internal.h"
+#include "lib/api_etcd/kv_messages.h"
 #include "lib/kv/base_map.h"
 #include "tests/fuzz/fuzz.h"
 

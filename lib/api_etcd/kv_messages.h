@@ -2,10 +2,10 @@
  * The translation between the messages of etcd's KV service and RaftKV's queries, steps and results.
  * It does no I/O. kv_request.c has the requests, and kv_response.c the responses.
  */
-#ifndef RAFTKV_API_ETCD_KV_INTERNAL_H
-#define RAFTKV_API_ETCD_KV_INTERNAL_H
+#ifndef RAFTKV_API_ETCD_KV_MESSAGES_H
+#define RAFTKV_API_ETCD_KV_MESSAGES_H
 
-#include "lib/api_etcd/errors_internal.h"
+#include "lib/api/api.h"
 #include "lib/net/etcd_proto.h"
 
 enum { ETCD_TXN_OPS_MAX = 128 };
