@@ -15,6 +15,7 @@
 
 enum {
     RANGES_BYTES = SERVER_RANGE_BYTES / 2 * 3, /* held by all ranges that are in progress */
+    LARGE_BYTES = SERVER_RANGE_BYTES / 128,
     BOOKMARKS = 64,
     PAUSE = 1, /* stops a scan, or the emission of sorted rows */
 };
@@ -210,10 +211,20 @@ static int begin(struct range *g, struct kv_read *r, const struct state *state, 
     return 0;
 }
 
+/* Applies wait while a growing buffer is copied, so a large one grows eightfold. The pages that it does
+ * not use cost no memory. */
+static void make_room(struct buf *body)
+{
+    size_t left = body->max - body->len;
+    if (body->len >= LARGE_BYTES && body->cap - body->len < body->len / 4)
+        buf_reserve(body, 7 * body->len < left ? 7 * body->len : left);
+}
+
 /* Does the work of one slice. Returns 0 if the answer is complete, PAUSE, or an error. */
 static int advance(struct range *g, struct state *state, struct err *err)
 {
     int code = 0;
+    make_room(&g->read->body);
     if (!g->scanned && g->query.span.end.len == 0) {
         code = read_key(g, state, err);
     } else if (!g->scanned) {
