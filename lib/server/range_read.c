@@ -254,14 +254,19 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
     int code = r->continued ? 0 : begin(g, r, state, err);
     if (code == 0)
         code = advance(g, state, err);
+    if (code == PAUSE && !charge(g, r->body.len + g->selection.kept_bytes))
+        code = err_set(err, ERR_OVERLOADED, "too many large ranges are being read at once");
+    if (code < 0) { /* The other ranges run before this call ends, and need its memory. */
+        buf_release(&r->body);
+        range_release(&g->selection);
+        charge(g, 0);
+    }
     if (code == ERR_TOO_LARGE) {
         return err_set(err, code,
                        "the keys and values of the range exceed %d MiB; read it in pages with a "
                        "limit",
                        SERVER_RANGE_BYTES >> 20);
     }
-    if (code == PAUSE && !charge(g, r->body.len + g->selection.kept_bytes))
-        return err_set(err, ERR_OVERLOADED, "too many large ranges are being read at once");
     if (code == PAUSE)
         r->rest = READ_CONTINUES;
     if (code != 0)
