@@ -180,12 +180,15 @@ static bool confirmed(struct api_call *call, kv_version version)
 
 static void request_progress(struct etcd_stream *s)
 {
-    s->confirmer = s->count > 0 ? s->watchers[0] : NULL;
-    if (s->confirmer)
-        server_watch_confirm(&s->confirmer->watch, confirmed);
-    else
+    if (s->count == 0) {
+        s->confirmer = NULL;
         tell_progress(s, applied(s));
-    set_task(s, s->confirmer ? ETCD_STREAM_CONFIRMING : ETCD_STREAM_IDLE);
+        set_task(s, ETCD_STREAM_IDLE);
+        return;
+    }
+    s->confirmer = s->watchers[0];
+    server_watch_confirm(&s->confirmer->watch, confirmed);
+    set_task(s, ETCD_STREAM_CONFIRMING);
     etcd_stream_resume(s);
 }
 
