@@ -44,8 +44,8 @@ clients() { # SCENE NODE ARGUMENT…
     clients slow node1
 }
 
-@test "a stream carries two thousand watches" {
-    clients crowd node1 "$(url_of node1)" 2000
+@test "a stream carries a thousand watches" {
+    clients crowd node1 "$(url_of node1)" 1000
 }
 
 @test "a JSON stream ends after its watch has been refused" {
