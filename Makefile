@@ -109,7 +109,7 @@ sources := $(lib_sources) $(cmd_sources) $(support_sources) $(unit_sources) $(to
 programs := $(sort $(notdir $(patsubst %/,%,$(dir $(cmd_sources)))))
 # Those that take longest first, so that nobody waits for one alone in the end.
 e2e_files := $(wildcard $(patsubst %,tests/e2e/%.bats,faults disk snapshots members cluster backup space check_run \
-	examples api_limits bench check_replicas check_data live bad_http forward ctl trouble upgrade))
+	etcd_accept examples api_limits bench check_replicas check_data live bad_http forward ctl trouble upgrade))
 e2e_files += $(filter-out $(e2e_files),$(sort $(wildcard tests/e2e/*.bats)))
 shell_files := $(sort $(wildcard cmd/*.sh tests/*.sh tests/*/*.sh tests/*/*.bash \
 	tests/*/*.bats cmd/*/*.bash debian/*rm debian/*inst examples/*.sh examples/*/*.sh .ci/run))
@@ -254,6 +254,7 @@ test-all:
 		memory 'RAFTKV_BIN=$(BUILD)/bin tests/measure/catch_up.sh' \
 		join '$(submake) tools && RAFTKV_BIN=$(BUILD)/bin SIZE=4000000000 tests/measure/join.sh 1' \
 		run 'tests/run/faults.sh $(BUILD)/bin/raftkv-check 8s 1' \
+		etcd 'RAFTKV_BIN=$(abspath $(BUILD))/bin tests/etcd/all.sh' \
 		museum '$(MAKE) --no-print-directory museum' \
 		debian13 'tests/compat/debian13.sh $(BUILD)' \
 		package 'tests/deploy/package.sh $(BUILD)' \
@@ -309,7 +310,7 @@ help:
 	@echo 'make deps         install with apt-get what builds and tests need; before demo, all or install what those do'
 	@echo 'make demo         the tour on three nodes'
 	@echo 'make test         lint, unit tests (address and undefined sanitizers), end-to-end tests'
-	@echo 'make test-all     the long version: a clang build, each sanitizer, the Debian package, soak'
+	@echo 'make test-all     the long version: a clang build, each sanitizer, Kubernetes and Patroni, the Debian package, soak'
 	@echo 'make sim          the simulator for SIM_TIME=60s, in a profile-guided build of its own'
 	@echo 'make bench        raftkv-bench on one node and three, BENCH_TIME=10s each; figures in $(BUILD)/bench'
 	@echo 'make bench-peers  the same work on this node, etcd and Redis, in turn (ROUNDS=5); skipped without them'

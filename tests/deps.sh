@@ -13,6 +13,7 @@ packages=(
     clang libclang-rt-dev bats bats-assert bats-support gojq perl sqlite3 wrk git util-linux
     chromium chromium-driver python3-selenium eslint node-typescript
     protobuf-compiler-grpc python3-grpcio python3-h11 openssl python3-protobuf nghttp2-client
+    etcd-client python3-etcd3
     shellcheck cppcheck flake8 clang-format clang-tidy strace procps iproute2
     bash-completion zsh fish python3-pexpect systemd
     lintian mmdebstrap buildah systemd-container python3-kubernetes python3-yaml
@@ -38,6 +39,8 @@ unpack() { # DIRECTORY FILE_IN_IT PACKAGE…
 fetch_servers() {
     unpack proxies usr/sbin/varnishd haproxy nginx-light varnish || echo "deps: no proxies: tests with them are skipped" >&2
     unpack prometheus usr/bin/prometheus prometheus || echo "deps: no Prometheus: tests with it are skipped" >&2
+    command -v etcd >/dev/null || unpack etcd usr/bin/etcd etcd-server ||
+        echo "deps: no etcd: the differential test will fail" >&2
 }
 
 missing=()

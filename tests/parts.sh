@@ -7,19 +7,20 @@ set -u -o pipefail
 
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-names=() beside=()
+names=() beside=() width=10
 
 run() { # NAME COMMAND...: leaves its row of the table
     local began=$SECONDS state=ok totals
     echo "=== $1"
     "${@:2}" 2>&1 | tee "$dir/$1.output" || state=FAILED
     totals=$(grep -E '^(Files=|Result:)' "$dir/$1.output" | sed 's/, *[0-9]* wallclock.*//' | paste -sd' ' -)
-    printf '%-10s %-7s %4d s  %s\n' "$1" $state $((SECONDS - began)) "$totals" >"$dir/$1.row"
+    printf '%-7s %4d s  %s\n' $state $((SECONDS - began)) "$totals" >"$dir/$1.row"
 }
 
 while [ $# -ge 2 ]; do
     name=${1%&}
     names+=("$name")
+    [ ${#name} -le "$width" ] || width=${#name}
     if [ "$name" = "$1" ]; then
         run "$name" bash -c "$2"
     else
@@ -33,14 +34,14 @@ cat /dev/null "${beside[@]}"
 
 failed=0
 for name in "${names[@]}"; do
-    grep -q "^$name  *ok " "$dir/$name.row" || failed=1
+    grep -q '^ok ' "$dir/$name.row" || failed=1
 done
 
 table() {
     for name in "${names[@]}"; do
-        cat "$dir/$name.row"
+        printf '%-*s %s\n' "$width" "$name" "$(<"$dir/$name.row")"
     done
-    printf '%-10s %-7s %4d s\n' total "$([ $failed = 0 ] && echo ok || echo FAILED)" $SECONDS
+    printf '%-*s %-7s %4d s\n' "$width" total "$([ $failed = 0 ] && echo ok || echo FAILED)" $SECONDS
 }
 
 echo "=== parts"

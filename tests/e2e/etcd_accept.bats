@@ -1,0 +1,25 @@
+#!/usr/bin/env bats
+# The quick part of tests/etcd: the differential test against a real etcd, and etcdctl. tests/etcd/all.sh runs the rest.
+load helper
+
+passes() { # COUNT_OF_MEMBERS TEST [ARGUMENT…]
+    run "$REPO/tests/etcd/run.sh" --members "$@" 3>&- 4>&-
+    assert_success
+    assert_line --regexp '^[1-9][0-9]* of [1-9][0-9]*$'
+}
+
+@test "one member answers as etcd does" {
+    passes 1 differential.py --seed 1 --seeds 2
+}
+
+@test "three members answer as etcd does" {
+    passes 3 differential.py --seed 3 --seeds 2
+}
+
+@test "etcdctl works with one member" {
+    passes 1 etcdctl.sh
+}
+
+@test "etcdctl works with three members" {
+    passes 3 etcdctl.sh
+}
