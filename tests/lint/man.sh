@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Man pages against --help, which comes from the option tables: every option of a program (and of its
 # subcommands) stands in its page with the same help words, and a page names no option that nobody
-# has, but for curl's. Each page names all others at its end, and man shows it without a warning.
+# has, but for curl's and those that it lists in a comment "Options of other programs:". Each page
+# names all others at its end, and man shows it without a warning.
 # man.sh PROGRAM_FILE...
 set -u
 cd "$(dirname "$0")/../.." || exit 70
@@ -68,7 +69,9 @@ for program in "$@"; do
 done
 for page in man/*.[17]; do
     [ -f "$page" ] || continue
+    foreign=$(sed -n 's/^\.\\" Options of other programs://p' "$page" | tr '\n' ' ')
     while read -r option; do
+        [[ $foreign != *" $option "* ]] || continue
         grep -qxF -e "$option" "$known" || complain "$page names $option, which no program has"
     done < <(plain <(grep -v 'curl ' "$page") | grep -oE -- '(^| |,|\()--[a-z][a-z0-9-]*' | grep -oE -- '--.*' | sort -u)
     text=$(plain "$page")
