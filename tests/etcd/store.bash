@@ -24,7 +24,7 @@ need() {
 within() {
     local until=$((SECONDS + $1))
     while [ $SECONDS -lt $until ]; do
-        "${@:2}" >/dev/null 2>&1 && return
+        "${@:2}" >/dev/null 2>&1 && return 0 # In a trap, a bare return would give the status from before it.
         sleep 0.3
     done
     "${@:2}" || { echo "not within $1 s: ${*:2}" && false; }
