@@ -12,6 +12,18 @@ from side import Side
 from stream import Stream
 
 
+def as_in_3_4(path: str, reply: Json) -> Json:
+    """Undoes what later releases of etcd have changed in a reply, so that any of them can be the reference."""
+    body = reply.get("body", reply)
+    if path == "maintenance/alarm":
+        body.pop("header", None)
+    if "body" in reply and "code" in body:
+        body.setdefault("error", body["message"])  # Patroni reads it
+        if body["code"] == 9:  # FailedPrecondition
+            reply["status"] = 412
+    return reply
+
+
 class Watch(NamedTuple):
     request: Json
     start: int
@@ -61,9 +73,7 @@ class Pair:
             require("kv/" not in path or revision_of(store) >= self.revs.top,
                     f"the header's revision fell from {self.revs.top} to {revision_of(store)}")
             self.revs.learn(revision_of(etcd), revision_of(store))
-        if send is not Side.call and "code" in etcd["body"]:  # etcd 3.6 dropped "error", which Patroni reads
-            etcd["body"].setdefault("error", etcd["body"]["message"])
-        self.same(etcd, store)
+        self.same(as_in_3_4(path, etcd), store)
         if path == "kv/compaction" and revision_of(etcd):
             self.revs.compacted, self.revs.compacted_store = (int(r["revision"]) for r in requests)
         return etcd
