@@ -21,7 +21,7 @@ carries_on() {
 }
 
 # Events must flow during the partition, so a watch on the member that is cut off has to move to another.
-endures() { within 60 has_seen acknowledged $(($(seen acknowledged) + 100)) && carries_on; }
+endures() { within 90 has_seen acknowledged $(($(seen acknowledged) + 100)) && carries_on; }
 
 begin() { # [OPTION_OF_LEDGER]
     api /api/v1/namespaces -d '{"metadata":{"name":"'"$round"'"}}' || return

@@ -26,7 +26,7 @@ from typing import Any
 
 Json = dict[str, Any]
 STEPS = {"ADDED": 1, "MODIFIED": 2, "DELETED": 3}
-WRITERS = 6
+WRITERS = 12
 BROKEN = OSError, http.client.HTTPException
 faults: list[str] = []
 
@@ -61,7 +61,7 @@ class Client:
     def call(self, method: str, name: str = "", body: Json | None = None) -> Json | None:
         """The reply, or None if the outcome is unknown. No request of this program deserves a refusal."""
         try:
-            reply = self.open(method, f"{name and '/' + name}?timeout=3s", body)
+            reply = self.open(method, f"{name and '/' + name}?timeout=2s", body)
             status, text = reply.status, reply.read()
         except BROKEN as error:
             self.connection.close()
@@ -96,7 +96,7 @@ class Writer(threading.Thread):
                 return
             versions.append(0 if method == "DELETE" else version_of(reply))
             say(f"acknowledged {method} {name} {versions[-1]}")
-            time.sleep(0.1)
+            time.sleep(0.2)
 
 
 class Watcher(threading.Thread):
