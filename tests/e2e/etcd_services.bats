@@ -20,7 +20,7 @@ roles() {
     read -r first second <<<"$(running_nodes | grep -vx "$lead" | tr '\n' ' ')"
 }
 
-play() { # SCENE [PID]
+play() { # SCENE [ARGUMENT]
     /usr/bin/python3 -B "$REPO/tests/e2e/etcd_services.py" "$1" "$(etcd_address_of "$lead")" \
         "$(etcd_address_of "$first")" "$(etcd_address_of "$second")" "${@:2}"
 }
@@ -61,9 +61,9 @@ lists_all() { # NODE
     done
 }
 
-@test "lists of leases and keys span pages, and one stream renews them all in order" {
+@test "one stream renews many leases in order, and the keys of a lease span pages" {
     roles
-    play many_leases
+    play many_leases 200
 }
 
 @test "odd TTLs, ids and names get etcd's answers, and a lock without a lease gets one" {
@@ -171,8 +171,17 @@ lists_all() { # NODE
     "$RAFTKV_TEST_TOOLS/kv-sql" "$(data_dir_of "$first")/kv.1.db" "UPDATE kv SET value=x'58'"
     restart_node "$first"
     wait_ready
+    put "$(leader)" k 2
     # Nodes compare themselves where the log's index is a multiple of 65,536.
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(endpoints)" -w get --preload 66000 --time 1s >/dev/null
     wait_until "$E2E_WAIT_SECONDS" says "$second" maintenance/alarm \
         ".alarms == [{memberID: \"$(etcd_id_of "$first")\", alarm: \"CORRUPT\"}]"
+}
+
+# bats test_tags=long
+@test "the list of leases spans pages" {
+    own_nodes
+    start_etcd_cluster 3
+    roles
+    play many_leases 1100
 }

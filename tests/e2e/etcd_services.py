@@ -1,8 +1,8 @@
 """Clients of etcd's Lease, Lock and Election services.
 
-Usage: etcd_services.py SCENE HOST:PORT... [PID]
+Usage: etcd_services.py SCENE HOST:PORT... [ARGUMENT]
 
-The first endpoint is the leader's. A scene that needs an election kills the process PID.
+The first endpoint is the leader's. A scene with a fault is given the process that it signals.
 """
 import base64
 import concurrent.futures
@@ -100,9 +100,9 @@ def lease_stub(endpoint):
 
 # ---- leases
 
-def many_leases(_leader, follower, _other):
+def many_leases(_leader, follower, _other, count):
     rpc, stub = lease_stub(follower)
-    ids = range(10**6, 10**6 + 1100)  # more than a page
+    ids = range(10**6, 10**6 + int(count))
     for at in range(0, len(ids), 100):
         for future in [stub.LeaseGrant.future(rpc.LeaseGrantRequest(ID=i, TTL=i), WAIT) for i in ids[at:at + 100]]:
             future.result()
@@ -110,7 +110,7 @@ def many_leases(_leader, follower, _other):
     asked = [0, -1, *ids, 999, ids[0]]
     replies = stub.LeaseKeepAlive((rpc.LeaseKeepAliveRequest(ID=i) for i in asked), WAIT)
     assert [(r.ID, r.TTL) for r in replies] == [(i, i if i in ids else 0) for i in asked]
-    names = [f"attached{i:04}" for i in range(1100)]
+    names = [f"attached{i:04}" for i in range(1100)]  # more than a page
     attach(follower, ids[0], names)
     assert [text_of(k) for k in call(follower, "lease/timetolive", ID=ids[0], keys=True)["keys"]] == names
 
