@@ -63,6 +63,13 @@
     X(WATCHER_MOVES, "a watcher continues on another node within a version")                       \
     X(RESULTS_FROM_HISTORY, "the results of a retried transaction are read from the history")      \
     X(RESULTS_GONE, "the history no longer has those results")                                     \
+    X(TXN_UNDONE, "a transaction is refused after one of its operations has written a key")        \
+    X(COMPARE_AFTER_WRITE, "a nested comparison covers a key that its transaction has written")    \
+    X(RANGE_AFTER_WRITE, "a range read covers a key that its transaction has written")             \
+    X(CLEARED_TWICE, "a transaction clears a span in which it has already deleted a key")          \
+    X(SORTED_AND_CUT, "the limit cuts a range read that is not in the order of keys")              \
+    X(ADVANCED, "the version is advanced in a running cluster")                                    \
+    X(LEASE_ID_SKIPPED, "the next id for a lease has been chosen by a client")                     \
     X(LEASE_IN_STEPS, "a lease has more keys than one entry may delete")                           \
     X(LEASE_DETACHED, "a lease ends after a plain put has taken a key from it")                    \
     X(WAITER_EXPIRES, "a waiter that is not heard from loses its place")                           \

@@ -185,7 +185,7 @@ static void restore(struct sim *s)
     SIM_MUST(n,
              !state_upgraded(&image.header) ||
                  (image.header.floor == state_version(state) &&
-                  image.header.forgotten >= b->index + s->plan.shift &&
+                  image.header.forgotten >= sim_model_version_of(s, b->index) &&
                   sim_model_read_leases(s, state, b->index) == 0),
              "restores a backup with its former history or sessions, or without its leases");
     if (prng_chance(&s->backups, 1, 16)) {

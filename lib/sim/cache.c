@@ -23,7 +23,7 @@ static uint32_t body_of(const struct sim_op *op, struct sim_version version)
 /* The response changes with the upgrade, because rows gain fields. */
 static struct sim_version row_at(const struct sim *s, uint32_t key, raft_index index)
 {
-    struct sim_version row = sim_model_version(s, key, index + s->plan.shift);
+    struct sim_version row = sim_model_version(s, key, sim_model_version_of(s, index));
     if (row.version > 0 && !state_upgraded(&s->model.after[index].header))
         row.created = row.writes = 0;
     return row;

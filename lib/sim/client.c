@@ -437,8 +437,9 @@ static void answered(struct sim *s, struct sim_op *op)
     if (s->setup.trace)
         note_answer(s, op, r);
     if (op->answer.code == 0)
-        c->seen = sim_max(c->seen, s->plan.shift + (op->replica.write ? op->answer.result.index
-                                                                      : op->evaluated_at));
+        c->seen =
+            sim_max(c->seen, sim_model_version_of(s, op->replica.write ? op->answer.result.index
+                                                                       : op->evaluated_at));
     if (op->answer.code != 0) {
         again(s, c, op->answer.outcome != OUTCOME_NOT_APPLIED);
     } else if (op->replica.write) {

@@ -86,11 +86,17 @@ struct sim_version sim_model_version(const struct sim *s, uint32_t key, kv_versi
     return i > 0 ? v->items[i - 1] : (struct sim_version){0};
 }
 
+kv_version sim_model_version_of(const struct sim *s, raft_index index)
+{
+    return index + (index > 0 ? s->model.after[index].header.shift : s->plan.shift);
+}
+
 static struct sim_version version_add(struct sim *s, uint32_t key, struct sim_version next)
 {
     struct sim_versions *v = &s->model.keys[key];
     next.version = s->model.entry.version;
     next.timestamp_ms = s->model.entry.wall_ms;
+    next.step = s->model.entry.step;
     s->model.entry.changed |= 1u << key;
     v->items = sim_space(v->items, &v->space, v->count + 1, sizeof(v->items[0]));
     return v->items[v->count++] = next;
@@ -322,14 +328,16 @@ static void apply_command(struct sim *s, const struct entry *e, struct sim_expec
         sim_violated(s, "entry %" PRIu64 " is a tick in format 2, or keeps the wrong history",
                      e->index);
     m->now.keep_bytes = c.keep_bytes;
-    if (c.op == COMMAND_TICK)
+    if (c.op == COMMAND_TICK) {
         sim_model_tick(s);
-    else if (c.op == COMMAND_EXPIRE_SESSIONS)
+        sim_model_trim(s, c.keep_bytes);
+    } else if (c.op == COMMAND_EXPIRE_SESSIONS) {
         expire(s, &c);
-    else if (c.client.len > 0)
+    } else if (c.client.len > 0) {
         apply_in_session(s, e, &c, out);
-    else
+    } else {
         apply_write(s, &c, e->index, record_of(s, e, &c, 0), out);
+    }
     m->now.time_ms = now_ms;
 }
 
@@ -349,7 +357,7 @@ void sim_model_apply(struct sim *s, const struct entry *e)
     ASSERT(e->index == m->applied + 1);
     m->results = sim_space(m->results, &m->results_space, e->index + 1, sizeof(m->results[0]));
     struct sim_expected out = {.term = e->term, .crc = e->crc};
-    m->entry = (struct sim_moment){.index = e->index, .version = e->index + s->plan.shift};
+    m->entry = (struct sim_moment){.index = e->index, .version = e->index + m->now.header.shift};
     m->now.is_tick = false;
     if (e->kind == RAFT_NORMAL)
         apply_command(s, e, &out);
@@ -486,6 +494,7 @@ void sim_model_free(struct sim *s)
         mem_free(m->records[i].txn);
     mem_free(m->outcomes.items);
     mem_free(m->history.changes);
+    mem_free(m->history.groups);
     mem_free(m->results);
     mem_free(m->sessions);
     mem_free(m->records);

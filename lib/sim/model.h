@@ -16,11 +16,7 @@ struct sim;
 struct sim_node;
 struct sim_op;
 
-enum {
-    SIM_KEYS_MAX = 24,
-    SIM_NO_KEY = SIM_KEYS_MAX,
-    SIM_VALUE_BYTES = 1024, /* maximum size of a value */
-};
+enum { SIM_VALUE_BYTES = 1024 }; /* maximum size of a value */
 
 enum sim_op_kind {
     SIM_PUT,
@@ -104,6 +100,7 @@ struct sim_expected { /* the expected result of an entry */
     uint64_t turn;
     bool is_txn;
     uint32_t refused_step;
+    kv_version oldest;                     /* the oldest version that its results show */
     uint32_t first_outcome, outcome_count; /* in sim_model.outcomes */
 };
 
@@ -135,6 +132,7 @@ struct sim_after { /* the state after an entry, except for the rows */
 
 struct sim_model {
     raft_index applied;
+    raft_index advanced;          /* the last entry that has changed the shift */
     struct sim_after now, *after; /* by index */
     size_t after_space;
     uint32_t members;                  /* set of members */
@@ -175,6 +173,7 @@ void sim_model_answered(const struct sim_node *n, const struct sim_op *op,
                         const struct apply_result *r);
 uint32_t sim_model_session_of(struct sim *s, struct slice client);
 struct sim_version sim_model_version(const struct sim *s, uint32_t key, kv_version at);
+kv_version sim_model_version_of(const struct sim *s, raft_index index); /* of an applied entry */
 /* These change a key in the entry that is being applied. The latter returns whether it existed. */
 struct sim_version sim_model_put(struct sim *s, uint32_t key, struct sim_value value,
                                  uint64_t lease);

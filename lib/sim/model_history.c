@@ -1,9 +1,9 @@
 /*
  * The model of the history and of the state's header.
  *
- * The model keeps every event, and computes most of the header. It does not repeat how events are
- * grouped for trimming. Instead, the first node that applies an entry shows where the floor went.
- * That must be allowed by the age and size of the events, and all other nodes must agree.
+ * The model keeps every event, and computes most of the header. The floor decides whether a
+ * transaction may read the past, so the grouping of events for trimming is part of the format, and is
+ * repeated here. That no event is trimmed too early is checked apart from the groups.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -14,16 +14,65 @@ enum {
     SIM_LATE_MS = 20, /* the time for a tick to be noticed, proposed and applied */
     SIM_LEFTOVERS_US = 20000000,
     SIM_TRIMS = 6,
+    SIM_EVENT_BYTES = 48,   /* what an event counts besides its key and value */
+    SIM_COPIED_BYTES = 400, /* a value up to this size counts twice */
 };
+
+static uint64_t event_bytes(const struct sim *s, uint32_t key)
+{
+    uint8_t text[SIM_VALUE_BYTES];
+    size_t len = sim_value_text(s, sim_model_version(s, key, UINT64_MAX).value, text).len;
+    return SIM_EVENT_BYTES + sim_key(key).len + (len <= SIM_COPIED_BYTES ? 2 * len : len);
+}
+
+static void group_add(struct sim *s, uint64_t bytes)
+{
+    struct sim_history *h = &s->model.history;
+    const struct sim_moment *now = &s->model.entry;
+    h->groups = sim_space(h->groups, &h->group_space, h->group_count + 1, sizeof(*h->groups));
+    struct sim_group *g = h->group_count > h->trimmed ? &h->groups[h->group_count - 1] : NULL;
+    if (g)
+        g->closed |= now->time_ms - g->first_ms >= s->plan.bounds.group_ms;
+    if (!g || g->closed) {
+        g = &h->groups[h->group_count++];
+        *g = (struct sim_group){.first_ms = now->time_ms};
+    }
+    g->last = now->version;
+    g->last_ms = now->time_ms;
+    g->bytes += bytes;
+    g->closed = g->bytes >= s->plan.bounds.group_bytes;
+    s->model.now.header.history_bytes += bytes;
+}
 
 void sim_model_history_settle(struct sim *s)
 {
     struct sim_history *h = &s->model.history;
     const struct sim_moment *now = &s->model.entry;
+    uint64_t bytes = 0;
     for (uint32_t left = now->changed; left != 0; left &= left - 1) {
+        uint32_t key = (uint32_t)__builtin_ctz(left);
         h->changes = sim_space(h->changes, &h->space, h->count + 1, sizeof(*h->changes));
-        h->changes[h->count++] =
-            (struct sim_change){now->version, (uint32_t)__builtin_ctz(left), now->time_ms};
+        h->changes[h->count++] = (struct sim_change){now->version, key, now->time_ms};
+        bytes += event_bytes(s, key);
+    }
+    if (bytes > 0)
+        group_add(s, bytes);
+}
+
+void sim_model_trim(struct sim *s, uint64_t keep_bytes)
+{
+    struct sim_history *h = &s->model.history;
+    struct state_header *header = &s->model.now.header;
+    const struct state_options *b = &s->plan.bounds;
+    for (uint32_t i = 0; h->trimmed < h->group_count; i++, h->trimmed++) {
+        const struct sim_group *g = &h->groups[h->trimmed];
+        uint64_t age_ms = s->model.entry.time_ms - g->last_ms;
+        bool too_large = header->history_bytes - header->floor_bytes > keep_bytes;
+        if ((g->closed && i == b->tick_rows_max) || age_ms < b->history_min_ms ||
+            (age_ms < s->plan.history_ms && !too_large))
+            return;
+        header->floor = g->last;
+        header->floor_bytes += g->bytes;
     }
 }
 
@@ -43,15 +92,9 @@ static void check_trimming(const struct sim_node *n, const struct state_header *
     const struct sim *s = n->sim;
     const struct sim_after *now = &s->model.after[index];
     const struct state_header *before = &s->model.history.header;
-    kv_version floor = sim_max(before->floor, now->header.floor), version = index + s->plan.shift;
-    const struct sim_change *last = last_change(&s->model.history, version);
-    SIM_MUST(n, (h->history_bytes > before->history_bytes) == (last && last->version == version),
-             "miscounts the size of its history");
-    if (h->floor == floor)
+    if (!now->is_tick || h->floor == before->floor)
         return;
-    SIM_MUST(n, now->is_tick && h->floor > floor && h->floor <= version,
-             "moves its floor without a tick, backwards, or into the future");
-    last = last_change(&s->model.history, h->floor);
+    const struct sim_change *last = last_change(&s->model.history, h->floor);
     uint64_t age_ms = last ? now->time_ms - last->time_ms : UINT64_MAX;
     SIM_MUST(n,
              age_ms >= s->plan.bounds.history_min_ms &&
@@ -68,6 +111,10 @@ void sim_model_header(const struct sim_node *n, const struct state_header *h, ra
     SIM_MUST(n, h->format == w->format && h->shift == w->shift, "has the wrong format or shift");
     if (!state_upgraded(w))
         return;
+    SIM_MUST(n, h->history_bytes == w->history_bytes, "miscounts the size of its history");
+    SIM_MUST(
+        n, h->floor == w->floor && h->floor_bytes == w->floor_bytes && h->compacted == w->compacted,
+        "has a floor or a compaction that does not follow from the log");
     SIM_MUST(n, h->forgotten == w->forgotten, "misjudges which sessions it has forgotten");
     SIM_MUST(n,
              h->leases == w->leases && h->waiters == w->waiters && h->last_lease == w->last_lease,

@@ -40,16 +40,30 @@ void sim_model_renew(struct sim *s, struct sim_lease *l)
     l->safe_us = sim_max(l->safe_us, s->model.entry.asked_us + 1000 * l->ttl_ms);
 }
 
-struct sim_lease *sim_model_grant(struct sim *s, uint64_t ttl_ms)
+static uint64_t next_id(struct sim *s)
 {
     struct sim_leases *all = &s->model.leases;
+    for (all->last = sim_max(all->last + 1, s->model.entry.version); lease_of(s, all->last);
+         all->last++)
+        MARK(LEASE_ID_SKIPPED);
+    return all->last;
+}
+
+int sim_model_grant(struct sim *s, uint64_t id, uint64_t ttl_ms, struct sim_lease **out)
+{
+    struct sim_leases *all = &s->model.leases;
+    if (lease_of(s, id))
+        return ERR_LEASE_EXISTS;
     if (all->count == s->plan.bounds.leases_max)
-        return NULL;
+        return ERR_TOO_LARGE;
+    id = id > 0 ? id : next_id(s);
     struct sim_lease *l = &all->items[all->count++];
-    all->last = sim_max(all->last + 1, s->model.entry.version);
-    *l = (struct sim_lease){.id = all->last, .ttl_ms = ttl_ms};
+    for (; l > all->items && l[-1].id > id; l--)
+        *l = l[-1];
+    *l = (struct sim_lease){.id = id, .ttl_ms = ttl_ms};
     sim_model_renew(s, l);
-    return l;
+    *out = l;
+    return 0;
 }
 
 void sim_model_attach(struct sim_lease *l, uint32_t key)
@@ -297,7 +311,7 @@ int sim_model_read_leases(struct sim *s, struct state *state, raft_index index)
                             list_lease, &x, &more, NULL);
     for (uint32_t i = 0; code == 0 && i < sim_min(x.count, SIM_LEASES_MAX); i++) {
         sum += sum_of(x.leases[i].id, x.leases[i].ttl_ms, x.leases[i].deadline_ms);
-        code = read_lease(s, state, index + s->plan.shift, &x.leases[i]);
+        code = read_lease(s, state, sim_model_version_of(s, index), &x.leases[i]);
     }
     for (uint32_t key = 0; code == 0 && key < SIM_KEYS_MAX; key++) {
         struct lock_queue q;

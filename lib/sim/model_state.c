@@ -77,7 +77,7 @@ int sim_model_get(struct sim_node *n, uint32_t key, kv_version at)
                       : state_get(n->state, sim_key(key), &row, NULL);
     if (is_refused(s, n->state, at, code))
         return 0;
-    at = at > 0 ? at : state_applied(n->state) + s->plan.shift;
+    at = at > 0 ? at : sim_model_version_of(s, state_applied(n->state));
     struct sim_version want = sim_model_version(s, key, at);
     if (code == 0 ? !row_is(s, n->state, &row, key, at, false)
                   : code != ERR_IO && want.value.record > 0)
@@ -172,7 +172,7 @@ int sim_model_scan(struct sim *s, struct state *state, raft_index index, const s
 {
     struct page page = {.sim = s,
                         .state = state,
-                        .at = at > 0 ? at : index + s->plan.shift,
+                        .at = at > 0 ? at : sim_model_version_of(s, index),
                         .keys_only = q->keys_only};
     const struct state_scan scan = {.prefix = sim_key(q->prefix),
                                     .start = sim_key(q->start),

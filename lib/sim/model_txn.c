@@ -1,7 +1,4 @@
 /* The model of transactions: what they decide, what they write, and which results they have. */
-#include <inttypes.h>
-
-#include "lib/base/check.h"
 #include "lib/sim/sim_internal.h"
 
 /* ---- deciding ---- */
@@ -9,15 +6,17 @@
 struct run { /* one evaluation of a transaction */
     struct sim *sim;
     const struct sim_txn *txn;
-    kv_version at; /* the state that it sees */
+    struct sim_view before;      /* what its conditions see */
+    struct sim_view now;         /* what its next operation sees */
+    struct state_header *header; /* that of the state before it, which it may change */
     struct sim_expected *out;
-    uint64_t bytes; /* of the values that it has read */
+    uint64_t bytes;         /* of the values that it has read */
+    uint32_t read, deleted; /* the keys in spans */
 };
 
 static struct sim_version find(const struct run *x, uint32_t key)
 {
-    struct sim_version v = sim_model_version(x->sim, key, x->at);
-    return v.value.record > 0 ? v : (struct sim_version){0};
+    return sim_view_find(x->sim, x->now, key);
 }
 
 static struct sim_outcome *outcome_add(struct run *x, const struct sim_step *step)
@@ -39,7 +38,10 @@ static bool refuse(struct run *x, const struct sim_step *step, int status)
 {
     outcomes_drop(x);
     x->out->status = status;
-    x->out->refused_step = (uint32_t)(step - x->txn->steps);
+    x->out->refused_step = 0;
+    for (const struct sim_step *top = x->txn->steps; sim_step_after(top) <= step;
+         top = sim_step_after(top))
+        x->out->refused_step++;
     x->out->existed = false;
     return false;
 }
@@ -52,14 +54,35 @@ static bool may_read(struct run *x, struct sim_value value)
     return len == 0 || len == x->bytes || x->bytes <= x->sim->plan.bounds.txn_bytes_max;
 }
 
-static bool step_holds(const struct run *x, const struct sim_step *step, struct sim_version found)
+static bool may_scan(struct run *x, const struct sim_rows *rows, bool with_values)
 {
+    x->read += rows->count;
+    for (uint32_t i = 0; with_values && i < rows->count; i++)
+        if (!may_read(x, sim_view_find(x->sim, rows->view, rows->keys[i]).value))
+            return false;
+    return x->read <= x->sim->plan.bounds.txn_rows_max;
+}
+
+/* Evaluates a fence or a condition. Returns false if it would read too much. */
+static bool judge(struct run *x, struct sim_outcome *o)
+{
+    const struct sim_step *step = o->step;
+    const struct sim_version found = sim_view_find(x->sim, x->before, step->key);
     uint8_t text[SIM_VALUE_BYTES];
-    if (step->kind == TXN_VERSION)
-        return found.version == step->number;
-    return found.version > 0 &&
-           (step->kind == TXN_PRESENT ||
-            sim_value_is(x->sim, sim_value_text(x->sim, step->value, text), found.value));
+    if (step->kind == TXN_COMPARE) {
+        const struct sim_rows rows = sim_view_rows(x->sim, x->before, sim_span_keys(step));
+        if (x->now.own & sim_span_keys(step))
+            MARK(COMPARE_AFTER_WRITE);
+        o->flag = sim_rows_compare(x->sim, &rows, step);
+        return may_scan(x, &rows, step->field == FIELD_VALUE);
+    }
+    o->row.version = found.version;
+    o->flag = step->kind == TXN_VERSION ? found.version == step->number : found.version > 0;
+    if (step->kind != TXN_VALUE)
+        return true;
+    o->flag =
+        o->flag && sim_value_is(x->sim, sim_value_text(x->sim, step->value, text), found.value);
+    return may_read(x, found.value);
 }
 
 /* Evaluates the fences and conditions. Returns false if the transaction is refused, and otherwise
@@ -67,27 +90,25 @@ static bool step_holds(const struct run *x, const struct sim_step *step, struct 
 static bool decide(struct run *x, bool behind)
 {
     const struct sim_txn *t = x->txn;
-    bool held[] = {[TXN_FENCE] = true, [TXN_IF] = true};
-    for (const struct sim_step *step = t->steps; step->part < TXN_THEN; step++) {
+    bool held[] = {[TXN_FENCE] = true, [TXN_IF] = true}, has_else = false;
+    for (const struct sim_step *step = t->steps; step < t->steps + t->count;
+         step = sim_step_after(step)) {
+        has_else |= step->part == TXN_ELSE;
+        if (step->part >= TXN_THEN)
+            continue;
         struct sim_outcome *o = outcome_add(x, step);
-        o->row.version = find(x, step->key).version;
-        if (step->kind == TXN_VALUE && !may_read(x, find(x, step->key).value))
+        if (!judge(x, o))
             return refuse(x, step, ERR_TOO_LARGE);
-        o->flag = step_holds(x, step, find(x, step->key)) && !(behind && step->part == TXN_IF);
+        o->flag &= !(behind && step->part == TXN_IF);
         held[step->part] &= o->flag;
     }
-    if (!held[TXN_FENCE] || (!held[TXN_IF] && t->steps[t->count - 1].part != TXN_ELSE)) {
+    if (!held[TXN_FENCE] || (!held[TXN_IF] && !has_else)) {
         x->out->status = ERR_PRECONDITION_FAILED;
         return false;
     }
     outcomes_drop(x);
     x->out->existed = held[TXN_IF];
     return true;
-}
-
-static bool runs(const struct run *x, const struct sim_step *step)
-{
-    return step->part == (x->out->existed ? TXN_THEN : TXN_ELSE) && step->kind != TXN_NOTHING;
 }
 
 /* ---- operations; each returns 0 or the status that refuses the transaction ---- */
@@ -106,17 +127,63 @@ static int write_key(struct run *x, struct sim_outcome *o)
         if (__builtin_add_overflow(old.value.number, (int64_t)step->number, &value.number))
             return ERR_OVERFLOW;
     }
+    if (step->flags & (TXN_KEEP_VALUE | TXN_KEEP_LEASE) && old.version == 0)
+        return ERR_NOT_FOUND;
+    if (step->flags & TXN_FORMER)
+        o->rows = sim_view_rows(s, x->now, 1u << step->key);
+    if (step->flags & (TXN_FORMER | TXN_KEEP_VALUE) && !may_read(x, old.value))
+        return ERR_TOO_LARGE;
     if (step->lease > 0 || step->ttl_ms > 0) {
         if (old.lease != step->lease)
             sim_model_detach(s, old.lease, step->key);
-        l = step->lease > 0 ? sim_model_lease(s, step->lease) : sim_model_grant(s, step->ttl_ms);
+        l = sim_model_lease(s, step->lease);
+        int status = step->lease > 0 ? ERR_LEASE_UNKNOWN : sim_model_grant(s, 0, step->ttl_ms, &l);
         if (!l)
-            return step->lease > 0 ? ERR_LEASE_UNKNOWN : ERR_TOO_LARGE;
+            return status;
         l->own |= step->ttl_ms > 0;
         sim_model_attach(l, step->key);
     }
-    o->row = sim_model_put(s, step->key, value, l ? l->id : 0);
+    uint64_t lease = l ? l->id : 0;
+    o->row = sim_model_put(s, step->key, step->flags & TXN_KEEP_VALUE ? old.value : value,
+                           step->flags & TXN_KEEP_LEASE ? old.lease : lease);
+    o->row.lease = lease;
     return 0;
+}
+
+static int read_range(struct run *x, struct sim_outcome *o)
+{
+    const struct range_query *q = &o->step->query;
+    const struct sim_view past = {.at = q->at};
+    if (q->at > x->before.at)
+        return ERR_FUTURE_VERSION;
+    if (q->at > 0 && q->at < state_compacted(x->header))
+        return ERR_COMPACTED;
+    if (q->at > 0)
+        x->out->oldest = sim_min(x->out->oldest, q->at);
+    else if (x->now.own & sim_span_keys(o->step))
+        MARK(RANGE_AFTER_WRITE);
+    o->rows = sim_view_rows(x->sim, q->at > 0 ? past : x->now, sim_span_keys(o->step));
+    o->number = o->rows.count;
+    if (!may_scan(x, &o->rows, !q->count_only && (!q->keys_only || q->order == FIELD_VALUE)))
+        return ERR_TOO_LARGE;
+    o->flag = sim_rows_select(x->sim, &o->rows, q);
+    return 0;
+}
+
+static int clear(struct run *x, struct sim_outcome *o)
+{
+    const struct sim_rows rows = sim_view_rows(x->sim, x->now, sim_span_keys(o->step));
+    if (x->now.own & sim_span_keys(o->step))
+        MARK(CLEARED_TWICE);
+    o->number = rows.count;
+    if (o->step->flags & TXN_FORMER)
+        o->rows = rows;
+    for (uint32_t i = 0; i < rows.count; i++)
+        sim_model_delete(x->sim, rows.keys[i], false);
+    x->deleted += rows.count;
+    return x->deleted <= x->sim->plan.bounds.txn_rows_max && may_scan(x, &o->rows, true)
+               ? 0
+               : ERR_TOO_LARGE;
 }
 
 static void delete_range(struct run *x, struct sim_outcome *o)
@@ -132,16 +199,59 @@ static void delete_range(struct run *x, struct sim_outcome *o)
 static int call_lease(struct run *x, struct sim_outcome *o)
 {
     const struct sim_step *step = o->step;
-    struct sim_lease *l = step->kind == TXN_GRANT ? sim_model_grant(x->sim, step->ttl_ms)
-                                                  : sim_model_lease(x->sim, step->lease);
+    struct sim_lease *l = NULL;
+    int status = ERR_LEASE_UNKNOWN;
+    if (step->kind == TXN_GRANT)
+        status = sim_model_grant(x->sim, step->lease, step->ttl_ms, &l);
+    else
+        l = sim_model_lease(x->sim, step->lease);
     if (!l)
-        return step->kind == TXN_GRANT ? ERR_TOO_LARGE : ERR_LEASE_UNKNOWN;
+        return status;
     o->row.lease = l->id;
     o->number = l->ttl_ms;
     if (step->kind == TXN_RENEW)
         sim_model_renew(x->sim, l);
     else if (step->kind == TXN_REVOKE)
         o->number = sim_model_revoke(x->sim, l, &o->flag);
+    return 0;
+}
+
+static int compact(struct run *x, kv_version version)
+{
+    if (version <= x->header->compacted)
+        return ERR_COMPACTED;
+    if (version > x->before.at)
+        return ERR_FUTURE_VERSION;
+    x->header->compacted = version;
+    return 0;
+}
+
+static int advance(struct run *x, kv_version version)
+{
+    struct sim_model *m = &x->sim->model;
+    if (m->history.count > 0)
+        return ERR_COMPACTED;
+    if (version > m->entry.version) {
+        MARK(ADVANCED);
+        m->advanced = m->entry.index;
+        m->entry.version = x->out->version = version;
+        x->header->shift = version - m->entry.index;
+    }
+    x->header->floor = m->entry.version;
+    return 0;
+}
+
+/* The conditions of a nested transaction are the steps that follow it first. */
+static int decide_nested(struct run *x, struct sim_outcome *o)
+{
+    o->flag = true;
+    for (const struct sim_step *c = o->step + 1; c < sim_step_after(o->step) && c->part == TXN_IF;
+         c++) {
+        struct sim_outcome condition = {.step = c};
+        if (!judge(x, &condition))
+            return ERR_TOO_LARGE;
+        o->flag &= condition.flag;
+    }
     return 0;
 }
 
@@ -156,24 +266,51 @@ static int operate(struct run *x, struct sim_outcome *o)
     case TXN_ADD: return write_key(x, o);
     case TXN_DELETE:
         o->flag = sim_model_delete(x->sim, o->step->key, false);
-        o->row = (struct sim_version){.version = x->at, .timestamp_ms = x->out->timestamp_ms};
+        o->row =
+            (struct sim_version){.version = x->out->version, .timestamp_ms = x->out->timestamp_ms};
         return 0;
     case TXN_DELETE_RANGE: delete_range(x, o); return 0;
+    case TXN_RANGE: return read_range(x, o);
+    case TXN_CLEAR: return clear(x, o);
+    case TXN_NESTED: return decide_nested(x, o);
+    case TXN_COMPACT: return compact(x, o->step->number);
+    case TXN_ADVANCE: return advance(x, o->step->number);
     default: return call_lease(x, o);
     }
 }
 
 /* ---- the whole transaction ---- */
 
-static bool run_branch(struct run *x)
+static void note_changes(struct run *x)
 {
-    const struct sim_step *end = x->txn->steps + x->txn->count;
-    for (const struct sim_step *step = x->txn->steps; step < end; step++) {
-        int status = runs(x, step) ? operate(x, outcome_add(x, step)) : 0;
+    struct sim_moment *entry = &x->sim->model.entry;
+    bool writes = x->before.at < x->out->version;
+    if (writes && entry->changed != x->now.own) {
+        x->now.own = entry->changed;
+        entry->step++;
+    }
+}
+
+static bool run_level(struct run *x, const struct sim_step *step, const struct sim_step *end,
+                      bool held)
+{
+    for (; step < end; step = sim_step_after(step)) {
+        if (step->part != (held ? TXN_THEN : TXN_ELSE) || step->kind == TXN_NOTHING)
+            continue;
+        struct sim_outcome *o = outcome_add(x, step);
+        int status = operate(x, o);
         if (status != 0)
             return refuse(x, step, status);
+        note_changes(x);
+        if (!run_level(x, step + 1, sim_step_after(step), o->flag))
+            return false;
     }
     return true;
+}
+
+static bool run_branch(struct run *x)
+{
+    return run_level(x, x->txn->steps, x->txn->steps + x->txn->count, x->out->existed);
 }
 
 /* A transaction that is refused halfway is undone. */
@@ -183,22 +320,27 @@ static void run_atomically(struct run *x)
     const struct sim_leases before = m->leases;
     if (run_branch(x))
         return;
+    if (m->entry.changed != 0)
+        MARK(TXN_UNDONE);
     m->leases = before;
     for (; m->entry.changed != 0; m->entry.changed &= m->entry.changed - 1)
         m->keys[__builtin_ctz(m->entry.changed)].count--;
 }
 
-static struct run run_begin(struct sim *s, const struct sim_txn *t, struct sim_expected *out)
+static struct run run_begin(struct sim *s, const struct sim_txn *t, struct sim_expected *out,
+                            kv_version before, struct state_header *header)
 {
     out->is_txn = true;
     out->first_outcome = (uint32_t)s->model.outcomes.count;
-    return (struct run){.sim = s, .txn = t, .at = out->version, .out = out};
+    out->oldest = before;
+    return (struct run){
+        .sim = s, .txn = t, .before.at = before, .now.at = before, .header = header, .out = out};
 }
 
 void sim_model_txn(struct sim *s, const struct command *c, const struct sim_txn *t,
                    struct sim_expected *out)
 {
-    struct run x = run_begin(s, t, out);
+    struct run x = run_begin(s, t, out, out->version - 1, &s->model.now.header);
     const struct sim_step *last = &t->steps[t->count - 1];
     bool queues = c->queue != QUEUE_NONE;
     bool behind = queues && !sim_model_is_first(s, last->key, c->waiter);
@@ -215,100 +357,13 @@ void sim_model_txn(struct sim *s, const struct command *c, const struct sim_txn 
         sim_model_leave(s, last->key, c->waiter);
 }
 
-/* ---- comparing results ---- */
-
-static bool row_is(const struct sim *s, const struct row *row, const struct sim_outcome *want)
+void sim_model_txn_read(struct sim *s, const struct sim_txn *t, raft_index index,
+                        struct sim_expected *out)
 {
-    switch (want->step->kind) {
-    case TXN_GET:
-    case TXN_ADD:
-        return want->row.version == 0
-                   ? row->version == 0 && row->value.len == 0
-                   : sim_row_is(s, row, &want->row, SIM_ROW_VALUE | SIM_ROW_COUNTS);
-    case TXN_PUT:
-    case TXN_DELETE:
-        return row->version == want->row.version && row->lease == want->row.lease &&
-               row->timestamp_ms == want->row.timestamp_ms;
-    case TXN_DELETE_RANGE: return true;
-    case TXN_GRANT:
-    case TXN_RENEW:
-    case TXN_REVOKE: return row->lease == want->row.lease;
-    default: return row->version == want->row.version;
-    }
-}
-
-static bool outcome_is(const struct sim *s, const struct txn_result *got,
-                       const struct sim_outcome *want)
-{
-    const struct sim_step *step = want->step;
-    return got->part == step->part && got->kind == step->kind && got->flag == want->flag &&
-           got->number == want->number && slice_compare(got->row.key, sim_key(step->key)) == 0 &&
-           row_is(s, &got->row, want);
-}
-
-static void compare(const struct sim_node *n, const struct apply_result *r,
-                    const struct buf *results, const struct sim_expected *want)
-{
-    struct sim *s = n->sim;
-    struct slice rest = slice_of(results->data, results->len);
-    struct txn_result got;
-    SIM_MUST(n,
-             r->status == 0 || r->status == ERR_PRECONDITION_FAILED ||
-                 txn_refused_step(r) == want->refused_step,
-             "names the wrong step of a transaction that it refuses");
-    for (uint32_t i = 0; i < want->outcome_count; i++)
-        if (!txn_result_next(&rest, &got) ||
-            !outcome_is(s, &got, &s->model.outcomes.items[want->first_outcome + i]))
-            sim_violated(
-                s, "n%" PRIu64 " gets result %u of the transaction at version %" PRIu64 " wrong%s",
-                n->id, i, r->version, r->replayed ? " (replayed)" : "");
-    SIM_MUST(n, rest.len == 0, "reports too many results of a transaction");
-}
-
-int sim_model_txn_results(struct sim_node *n, const struct entry *e, const struct apply_result *r)
-{
-    struct command c;
-    struct buf results;
-    if (r->status == ERR_AGAIN)
-        return 0;
-    ASSERT(command_decode(slice_of(e->data, e->size), &c, NULL) == 0);
-    bool needs = txn_results_need_state(c.steps, r);
-    bool gone = needs && r->version <= state_header(n->state)->floor;
-    buf_init(&results, TXN_RESULTS_BYTES_MAX);
-    int code = txn_results(needs ? n->state : NULL, c.steps, r, &results, NULL);
-    if (code == 0)
-        compare(n, r, &results, &n->sim->model.results[e->index]);
-    buf_release(&results);
-    if (code == 0 && needs && r->replayed)
-        MARK(RESULTS_FROM_HISTORY);
-    if (code != ERR_COMPACTED || !gone)
-        return code;
-    MARK(RESULTS_GONE);
-    return 0;
-}
-
-int sim_model_look(struct sim_node *n, const struct sim_txn *t)
-{
-    struct sim *s = n->sim;
-    struct sim_expected want = {.version = state_applied(n->state) + s->plan.shift};
-    struct apply_result r = {0};
-    struct buf steps, results;
-    struct run x = run_begin(s, t, &want);
+    struct state_header header =
+        index > 0 ? s->model.after[index].header : sim_first_header(&s->plan);
+    out->version = sim_model_version_of(s, index);
+    struct run x = run_begin(s, t, out, out->version, &header);
     if (decide(&x, false))
         run_branch(&x);
-    buf_init(&steps, TXN_BYTES_MAX);
-    buf_init(&results, TXN_RESULTS_BYTES_MAX);
-    sim_txn_encode(s, t, &steps);
-    SIM_MUST(n, txn_only_reads(slice_of(steps.data, steps.len)), "takes a read for a write");
-    int code = txn_read(n->state, slice_of(steps.data, steps.len), &r, &results, NULL);
-    SIM_MUST(n,
-             code != 0 || (r.status == want.status && r.existed == want.existed &&
-                           r.version == want.version),
-             "decides a transaction that only reads wrongly");
-    if (code == 0)
-        compare(n, &r, &results, &want);
-    outcomes_drop(&x);
-    buf_release(&steps);
-    buf_release(&results);
-    return code;
 }

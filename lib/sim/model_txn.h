@@ -1,7 +1,9 @@
 /*
  * The model's part for format 3.
  *
- * - model_txn.c: transactions and their results
+ * - model_txn.c: what transactions decide and write
+ * - model_spans.c: comparisons and range reads
+ * - model_results.c: compares the results of transactions with the model's
  * - model_leases.c: leases, the queues of locks, and ticks
  * - model_history.c: events, the state's header, and trimming
  */
@@ -13,6 +15,8 @@
 struct sim_node;
 struct sim_expected;
 
+enum { SIM_KEYS_MAX = 24, SIM_NO_KEY = SIM_KEYS_MAX };
+
 /* A key as it is from `version` on. */
 struct sim_version {
     kv_version version;     /* 0: it was never written */
@@ -21,6 +25,7 @@ struct sim_version {
     kv_version created;
     uint64_t writes, lease;
     bool expired;
+    uint16_t step; /* as in struct event */
 };
 
 /* The entry that the model is applying. */
@@ -30,15 +35,28 @@ struct sim_moment {
     uint64_t time_ms, wall_ms;
     uint64_t asked_us, written_us; /* when its request reached the leader, and it reached a disk */
     uint32_t changed;              /* the set of keys that it has changed so far */
+    uint16_t step;                 /* the number of its operations that have done so */
 };
 
 /* ---- transactions ---- */
+
+/* The state as of version `at`, in which the keys of the set `own` are those of the next version. */
+struct sim_view {
+    kv_version at;
+    uint32_t own;
+};
+
+struct sim_rows {
+    struct sim_view view;
+    uint8_t count, keys[SIM_KEYS_MAX];
+};
 
 struct sim_outcome { /* the expected result of one step */
     const struct sim_step *step;
     bool flag;
     uint64_t number;
     struct sim_version row;
+    struct sim_rows rows;
 };
 
 struct sim_outcomes {
@@ -48,6 +66,19 @@ struct sim_outcomes {
 
 void sim_model_txn(struct sim *s, const struct command *c, const struct sim_txn *t,
                    struct sim_expected *out);
+/* Evaluates a transaction that only reads, after an applied entry. The caller drops its outcomes. */
+void sim_model_txn_read(struct sim *s, const struct sim_txn *t, raft_index index,
+                        struct sim_expected *out);
+
+uint32_t sim_span_keys(const struct sim_step *step); /* the set of all keys in its span */
+struct sim_version sim_view_find(const struct sim *s, struct sim_view view,
+                                 uint32_t key); /* or zeroes */
+struct sim_rows sim_view_rows(const struct sim *s, struct sim_view view, uint32_t keys);
+bool sim_rows_compare(const struct sim *s, const struct sim_rows *rows,
+                      const struct sim_step *step);
+/* Reduces the rows of a span to the answer of a range read. Returns whether the limit has cut it. */
+bool sim_rows_select(const struct sim *s, struct sim_rows *rows, const struct range_query *q);
+
 /* These compute results with the state machine, check them, and return its code. */
 int sim_model_txn_results(struct sim_node *n, const struct entry *e, const struct apply_result *r);
 int sim_model_look(struct sim_node *n, const struct sim_txn *t);
@@ -77,8 +108,9 @@ struct sim_leases {
     struct sim_waiter waiters[SIM_WAITERS_MAX]; /* in order of arrival */
 };
 
-struct sim_lease *sim_model_lease(struct sim *s, uint64_t id);     /* NULL if it has ended */
-struct sim_lease *sim_model_grant(struct sim *s, uint64_t ttl_ms); /* NULL if there are too many */
+struct sim_lease *sim_model_lease(struct sim *s, uint64_t id); /* NULL if it has ended */
+/* `id` is 0 unless the client has chosen it. Returns 0, or the status that refuses the lease. */
+int sim_model_grant(struct sim *s, uint64_t id, uint64_t ttl_ms, struct sim_lease **out);
 void sim_model_renew(struct sim *s, struct sim_lease *l);
 /* Returns the number of keys that it deleted, and sets *more if some are left for ticks. */
 uint32_t sim_model_revoke(struct sim *s, struct sim_lease *l, bool *more);
@@ -103,14 +135,23 @@ struct sim_change { /* an event */
     uint64_t time_ms;
 };
 
+struct sim_group { /* of events that are trimmed together */
+    kv_version last;
+    uint64_t first_ms, last_ms, bytes;
+    bool closed;
+};
+
 struct sim_history {
     struct sim_change *changes;
     size_t count, space;
+    struct sim_group *groups;
+    size_t group_count, group_space, trimmed;
     raft_index checked;         /* the last entry that some node has applied */
     struct state_header header; /* that node's header afterwards */
     kv_version floor_before;    /* the floor when the wait for the next trimming began */
 };
 
+void sim_model_trim(struct sim *s, uint64_t keep_bytes);
 void sim_model_history_settle(struct sim *s); /* ends an entry */
 void sim_model_header(const struct sim_node *n, const struct state_header *h, raft_index index);
 /* In the calm phase, checks that leases and waiters end and the history is trimmed on time. */

@@ -246,7 +246,7 @@ static void draw_serving(struct sim_plan *p, struct prng *g)
 
 static void draw_bounds(struct state_options *b, struct prng *g)
 {
-    b->txn_rows_max = (uint32_t)ONE_OF(g, 1, 3, 100);
+    b->txn_rows_max = (uint32_t)ONE_OF(g, 1, 3, 8, 100);
     b->txn_bytes_max = ONE_OF(g, 30, 700, 1 << 20);
     b->tick_rows_max = (uint32_t)ONE_OF(g, 1, 2, 5, 100);
     b->leases_max = (uint32_t)ONE_OF(g, 3, 10, SIM_LEASES_MAX);
@@ -285,6 +285,10 @@ static void draw_format(struct sim_plan *p, struct prng *g, const struct sim_set
     p->history_ms = ONE_OF(g, 200, 1500, 3600000);
     p->history_bytes = ONE_OF(g, 1000, 20000, 1 << 30);
     draw_bounds(&p->bounds, g);
+    uint64_t advance_us =
+        (p->shift > 0 ? SIM_START_US : upgrade_us) + prng_below(g, p->chaos_us / 2);
+    p->advance_us = draw_later_trait(p, g, setup, SIM_WITH_ADVANCE, 1) ? advance_us : 0;
+    p->advance_elections = 1 + prng_below(g, 4);
 }
 
 struct state_header sim_first_header(const struct sim_plan *p)

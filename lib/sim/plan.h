@@ -49,7 +49,9 @@ struct sim_plan {
     uint64_t value_scale;   /* the number of bytes that each byte of a value represents */
     uint64_t line_bytes_ms; /* link bandwidth in bytes per millisecond; 0: unlimited */
     uint64_t upgrade_us;    /* when clients begin to ask for the upgrade; UINT64_MAX: never */
-    uint64_t shift;
+    uint64_t shift;         /* at the beginning */
+    /* Clients advance the version until this time, or until there have been so many elections. */
+    uint64_t advance_us, advance_elections;
     uint32_t txn_share, lockers, watchers;
     uint64_t ttl_ms; /* the longest TTL */
     uint64_t history_ms, history_bytes;

@@ -120,14 +120,17 @@ void sim_request_draw(struct sim *s, struct sim_client *c, struct sim_record *r,
     r->key = (uint32_t)prng_below(&s->client, s->plan.keys);
     if (c->number == SIM_PROBE) {
         draw_probe(c, r);
+    } else if (!sim_is_locker(s, c->number) && asks_for_upgrade(s)) {
+        r->kind = SIM_UPGRADE;
+    } else if (sim_draw_advance(s, r)) {
+        if (sim_has(s, SIM_WITH_SESSIONS) && sim_chance(&s->client, s->plan.session_share))
+            join_session(s, c, r);
     } else if (sim_is_locker(s, c->number)) {
         sim_locker_draw(s, r);
         if (sim_locker_has_session(s) &&
             (r->kind == SIM_DELETE ||
              (sim_need(r) != COMMAND_RENEWS && sim_chance(&s->client, s->plan.session_share))))
             join_session(s, c, r);
-    } else if (asks_for_upgrade(s)) {
-        r->kind = SIM_UPGRADE;
     } else if (reads && sim_has(s, SIM_WITH_READS) && !s->only_writes) {
         draw_read(s, r);
     } else {

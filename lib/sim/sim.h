@@ -124,7 +124,8 @@ enum sim_fault_kind {
     X(TRANSACTIONS, "transactions", "clients send transactions, additions and range deletes")      \
     X(LEASES, "leases", "clients use leases")                                                      \
     X(LOCKS, "locks", "clients wait for locks")                                                    \
-    X(HISTORY, "history", "clients watch and read the past")
+    X(HISTORY, "history", "clients watch and read the past")                                       \
+    X(ADVANCE, "advance", "the version is advanced before the first key is written")
 
 enum sim_trait {
 #define SIM_TRAIT_ENUM_(id, word, sentence) SIM_WITH_##id,

@@ -47,7 +47,7 @@ static bool event_is(const struct sim_watcher *w, const struct event *e, const s
     const struct sim_version row = sim_model_version(s, c->key, c->version);
     const struct sim_version former = sim_model_version(s, c->key, c->version - 1);
     unsigned counts = w->parts & EVENT_ROW ? SIM_ROW_COUNTS : 0;
-    if (e->deleted != (row.value.record == 0) || e->expired != row.expired ||
+    if (e->deleted != (row.value.record == 0) || e->expired != row.expired || e->step != row.step ||
         e->row.timestamp_ms != row.timestamp_ms)
         return false;
     if (!e->deleted &&
