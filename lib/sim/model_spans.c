@@ -3,9 +3,9 @@
 
 uint32_t sim_span_keys(const struct sim_step *step)
 {
-    uint32_t end = step->end == SIM_NO_KEY ? step->key + 1
-                   : step->end == 0        ? SIM_KEYS_MAX
-                                           : step->end;
+    if (!sim_step_has_span(step) || step->end == SIM_NO_KEY)
+        return 1u << step->key;
+    uint32_t end = step->end == 0 ? SIM_KEYS_MAX : step->end;
     return end > step->key ? (1u << end) - (1u << step->key) : 0;
 }
 

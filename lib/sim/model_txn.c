@@ -10,8 +10,9 @@ struct run { /* one evaluation of a transaction */
     struct sim_view now;         /* what its next operation sees */
     struct state_header *header; /* that of the state before it, which it may change */
     struct sim_expected *out;
-    uint64_t bytes;         /* of the values that it has read */
-    uint32_t read, deleted; /* the keys in spans */
+    uint64_t bytes;         /* that it has read */
+    uint32_t costly;        /* the rows that have added to those */
+    uint32_t read, cleared; /* the keys in spans that have an end */
 };
 
 static struct sim_version find(const struct run *x, uint32_t key)
@@ -46,43 +47,47 @@ static bool refuse(struct run *x, const struct sim_step *step, int status)
     return false;
 }
 
-static bool may_read(struct run *x, struct sim_value value)
+/* Charges the transaction for these keys of the step's span. Returns false if that exceeds a bound. */
+static bool may_read(struct run *x, const struct sim_step *step, struct sim_view view,
+                     uint32_t keys, bool with_values)
 {
+    const struct sim_rows rows = sim_view_rows(x->sim, view, keys);
+    const struct state_options *bounds = &x->sim->plan.bounds;
+    bool has_end = sim_step_has_span(step) && step->end != SIM_NO_KEY;
     uint8_t text[SIM_VALUE_BYTES];
-    size_t len = sim_value_text(x->sim, value, text).len;
-    x->bytes += len;
-    return len == 0 || len == x->bytes || x->bytes <= x->sim->plan.bounds.txn_bytes_max;
-}
-
-static bool may_scan(struct run *x, const struct sim_rows *rows, bool with_values)
-{
-    x->read += rows->count;
-    for (uint32_t i = 0; with_values && i < rows->count; i++)
-        if (!may_read(x, sim_view_find(x->sim, rows->view, rows->keys[i]).value))
-            return false;
-    return x->read <= x->sim->plan.bounds.txn_rows_max;
+    for (uint32_t i = 0; i < rows.count; i++) {
+        struct sim_value value = sim_view_find(x->sim, view, rows.keys[i]).value;
+        size_t bytes = (with_values ? sim_value_text(x->sim, value, text).len : 0) +
+                       (has_end ? sim_key(rows.keys[i]).len : 0);
+        x->bytes += bytes;
+        x->costly += bytes > 0;
+        x->read += has_end;
+    }
+    return (x->costly <= 1 || x->bytes <= bounds->txn_bytes_max) && x->read <= bounds->txn_rows_max;
 }
 
 /* Evaluates a fence or a condition. Returns false if it would read too much. */
 static bool judge(struct run *x, struct sim_outcome *o)
 {
     const struct sim_step *step = o->step;
-    const struct sim_version found = sim_view_find(x->sim, x->before, step->key);
+    const uint32_t keys = sim_span_keys(step);
+    const struct sim_rows rows = sim_view_rows(x->sim, x->before, keys);
+    const struct sim_version last =
+        sim_view_find(x->sim, x->before, rows.count > 0 ? rows.keys[rows.count - 1] : step->key);
     uint8_t text[SIM_VALUE_BYTES];
-    if (step->kind == TXN_COMPARE) {
-        const struct sim_rows rows = sim_view_rows(x->sim, x->before, sim_span_keys(step));
-        if (x->now.own & sim_span_keys(step))
-            MARK(COMPARE_AFTER_WRITE);
+    o->row.version = rows.count > 0 ? last.version : 0;
+    if (x->now.own & keys)
+        MARK(COMPARE_AFTER_WRITE);
+    if (step->kind == TXN_COMPARE)
         o->flag = sim_rows_compare(x->sim, &rows, step);
-        return may_scan(x, &rows, step->field == FIELD_VALUE);
-    }
-    o->row.version = found.version;
-    o->flag = step->kind == TXN_VERSION ? found.version == step->number : found.version > 0;
-    if (step->kind != TXN_VALUE)
-        return true;
-    o->flag =
-        o->flag && sim_value_is(x->sim, sim_value_text(x->sim, step->value, text), found.value);
-    return may_read(x, found.value);
+    else if (step->kind == TXN_VERSION)
+        o->flag = last.version == step->number;
+    else
+        o->flag = last.version > 0 &&
+                  (step->kind == TXN_PRESENT ||
+                   sim_value_is(x->sim, sim_value_text(x->sim, step->value, text), last.value));
+    return may_read(x, step, x->before, keys,
+                    step->kind == TXN_VALUE || step->field == FIELD_VALUE);
 }
 
 /* Evaluates the fences and conditions. Returns false if the transaction is refused, and otherwise
@@ -131,59 +136,63 @@ static int write_key(struct run *x, struct sim_outcome *o)
         return ERR_NOT_FOUND;
     if (step->flags & TXN_FORMER)
         o->rows = sim_view_rows(s, x->now, 1u << step->key);
-    if (step->flags & (TXN_FORMER | TXN_KEEP_VALUE) && !may_read(x, old.value))
+    if (!may_read(x, step, x->now, 1u << step->key, step->flags & (TXN_FORMER | TXN_KEEP_VALUE)))
         return ERR_TOO_LARGE;
-    if (step->lease > 0 || step->ttl_ms > 0) {
-        if (old.lease != step->lease)
+    uint64_t lease = step->flags & TXN_KEEP_LEASE ? old.lease : step->lease;
+    if (lease > 0 || step->ttl_ms > 0) {
+        if (old.lease != lease)
             sim_model_detach(s, old.lease, step->key);
-        l = sim_model_lease(s, step->lease);
-        int status = step->lease > 0 ? ERR_LEASE_UNKNOWN : sim_model_grant(s, 0, step->ttl_ms, &l);
+        l = sim_model_lease(s, lease);
+        int status = lease > 0 ? ERR_LEASE_UNKNOWN : sim_model_grant(s, 0, step->ttl_ms, &l);
         if (!l)
             return status;
         l->own |= step->ttl_ms > 0;
         sim_model_attach(l, step->key);
     }
-    uint64_t lease = l ? l->id : 0;
     o->row = sim_model_put(s, step->key, step->flags & TXN_KEEP_VALUE ? old.value : value,
-                           step->flags & TXN_KEEP_LEASE ? old.lease : lease);
-    o->row.lease = lease;
+                           l ? l->id : 0);
     return 0;
 }
 
 static int read_range(struct run *x, struct sim_outcome *o)
 {
     const struct range_query *q = &o->step->query;
-    const struct sim_view past = {.at = q->at};
+    const uint32_t keys = sim_span_keys(o->step), own = q->at > 0 ? 0 : x->now.own & keys;
+    const struct sim_view past = {.at = q->at > 0 ? q->at : x->before.at};
+    bool with_values = !q->count_only && (!q->keys_only || q->order == FIELD_VALUE);
     if (q->at > x->before.at)
         return ERR_FUTURE_VERSION;
     if (q->at > 0 && q->at < state_compacted(x->header))
         return ERR_COMPACTED;
-    if (q->at > 0)
-        x->out->oldest = sim_min(x->out->oldest, q->at);
-    else if (x->now.own & sim_span_keys(o->step))
-        MARK(RANGE_AFTER_WRITE);
-    o->rows = sim_view_rows(x->sim, q->at > 0 ? past : x->now, sim_span_keys(o->step));
-    o->number = o->rows.count;
-    if (!may_scan(x, &o->rows, !q->count_only && (!q->keys_only || q->order == FIELD_VALUE)))
+    if (!may_read(x, o->step, past, keys, with_values) ||
+        !may_read(x, o->step, x->now, own, with_values))
         return ERR_TOO_LARGE;
+    if (own != 0)
+        MARK(RANGE_AFTER_WRITE);
+    x->out->oldest = sim_min(x->out->oldest, past.at);
+    o->rows = sim_view_rows(x->sim, (struct sim_view){past.at, own}, keys);
+    o->number = o->rows.count;
     o->flag = sim_rows_select(x->sim, &o->rows, q);
     return 0;
 }
 
 static int clear(struct run *x, struct sim_outcome *o)
 {
-    const struct sim_rows rows = sim_view_rows(x->sim, x->now, sim_span_keys(o->step));
-    if (x->now.own & sim_span_keys(o->step))
+    const uint32_t keys = sim_span_keys(o->step);
+    const struct sim_rows rows = sim_view_rows(x->sim, x->now, keys);
+    bool former = o->step->flags & TXN_FORMER;
+    if (o->step->end != SIM_NO_KEY)
+        x->cleared += sim_view_rows(x->sim, x->before, keys).count;
+    if (x->cleared > x->sim->plan.bounds.txn_rows_max ||
+        (former && !may_read(x, o->step, x->now, keys, true)))
+        return ERR_TOO_LARGE;
+    if (x->now.own & keys)
         MARK(CLEARED_TWICE);
-    o->number = rows.count;
-    if (o->step->flags & TXN_FORMER)
-        o->rows = rows;
     for (uint32_t i = 0; i < rows.count; i++)
-        sim_model_delete(x->sim, rows.keys[i], false);
-    x->deleted += rows.count;
-    return x->deleted <= x->sim->plan.bounds.txn_rows_max && may_scan(x, &o->rows, true)
-               ? 0
-               : ERR_TOO_LARGE;
+        o->number += sim_model_delete(x->sim, rows.keys[i], false);
+    if (former)
+        o->rows = rows;
+    return 0;
 }
 
 static void delete_range(struct run *x, struct sim_outcome *o)
@@ -229,7 +238,7 @@ static int compact(struct run *x, kv_version version)
 static int advance(struct run *x, kv_version version)
 {
     struct sim_model *m = &x->sim->model;
-    if (m->history.count > 0)
+    if (m->history.count > 0 || sim_view_rows(x->sim, x->before, UINT32_MAX).count > 0)
         return ERR_COMPACTED;
     if (version > m->entry.version) {
         MARK(ADVANCED);
@@ -261,7 +270,7 @@ static int operate(struct run *x, struct sim_outcome *o)
     case TXN_GET:
         o->row = find(x, o->step->key);
         o->flag = o->row.version > 0;
-        return may_read(x, o->row.value) ? 0 : ERR_TOO_LARGE;
+        return may_read(x, o->step, x->now, 1u << o->step->key, true) ? 0 : ERR_TOO_LARGE;
     case TXN_PUT:
     case TXN_ADD: return write_key(x, o);
     case TXN_DELETE:

@@ -285,9 +285,10 @@ static void draw_format(struct sim_plan *p, struct prng *g, const struct sim_set
     p->history_ms = ONE_OF(g, 200, 1500, 3600000);
     p->history_bytes = ONE_OF(g, 1000, 20000, 1 << 30);
     draw_bounds(&p->bounds, g);
-    uint64_t advance_us =
-        (p->shift > 0 ? SIM_START_US : upgrade_us) + prng_below(g, p->chaos_us / 2);
-    p->advance_us = draw_later_trait(p, g, setup, SIM_WITH_ADVANCE, 1) ? advance_us : 0;
+    if (draw_later_trait(p, g, setup, SIM_WITH_ADVANCE, 1)) {
+        p->advance_us = SIM_START_US + prng_below(g, p->chaos_us / 2);
+        p->upgrade_us = SIM_START_US;
+    }
     p->advance_elections = 1 + prng_below(g, 4);
 }
 

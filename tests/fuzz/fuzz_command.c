@@ -22,20 +22,17 @@ static void fuzz_txn(const struct command *c)
     struct base_map *map = base_map_new();
     struct state_image image;
     struct apply_result result;
-    struct txn_result one;
     struct buf results;
     options.memtable_rows_max = 16;
     base_map_image(map, &image);
     struct state *s = state_new(&options, base_map_base(map), &image);
     apply(s, &(struct command){.op = COMMAND_UPGRADE}, &result);
     apply(s, c, &result);
+    apply(s, &(struct command){.op = COMMAND_PUT, .key = slice_str("d")}, &result);
     apply(s, c, &result);
     buf_init(&results, TXN_RESULTS_BYTES_MAX);
     FUZZ_CHECK(txn_results(s, c->steps, &result, &results, NULL) == 0);
-    struct slice rest = slice_of(results.data, results.len);
-    while (txn_result_next(&rest, &one))
-        ;
-    FUZZ_CHECK(rest.len == 0);
+    FUZZ_CHECK(txn_results_fit(c->steps, &result, slice_of(results.data, results.len)));
     buf_release(&results);
     state_free(s);
     base_map_free(map);

@@ -246,8 +246,16 @@ static void command_seeds(struct buf *b)
     static const char *const texts[] = {
         "tick 1000 1000",
         "client=c seq=1 since=1 if value a 1; add n 1; get n; else put a 1 ttl=5; else delete b",
-        "wait=1 fence version f 0; if version k 0; put k v ttl=1000", "range a b",
-        "revoke lease=2"};
+        "wait=1 fence version f 0; if version k 0; put k v ttl=1000",
+        "range a b",
+        "revoke lease=2",
+        "grant ttl=1000 lease=5",
+        "compact 1",
+        "advance 100",
+        "if compare a.. VALUE not 1; put a 1 former; else clear a..c former; else put d keep_value "
+        "keep_lease",
+        "put a 1; {if compare a WRITES is 0; read a..z VALUE descending limit=1 min=1; else read a "
+        "of=2}; clear b.."};
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
         struct command_text t;
         command_text_parse(&t, texts[i]);

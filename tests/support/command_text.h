@@ -7,6 +7,13 @@
  *
  *   version KEY N   present KEY   value KEY V   nothing   get KEY   put KEY V   delete KEY
  *   add KEY N       range START END ("-" is unbounded)    grant     renew       revoke
+ *   compact V       advance V     clear SPAN    read SPAN (a TXN_RANGE)
+ *   compare SPAN FIELD RELATION OPERAND         { STEPS } (a nested transaction)
+ *
+ * A span is "KEY", "KEY..END" or "KEY..". The fields are KEY, WRITES, CREATED, VERSION, VALUE and
+ * LEASE, and the relations are "is", "above", "below" and "not". The flags are "former", "keep_value"
+ * and "keep_lease". A read may have a field as its order, "descending", "keys", "count", of=V (the
+ * version), limit=N, min=V, max=V, min_created=V and max_created=V.
  *
  * These words may stand anywhere: ttl=MS and lease=ID for the step; at=MS (the cluster time),
  * client=NAME, seq=N, since=V, and wait=ID, last=ID or leave=ID for the command.
@@ -28,7 +35,8 @@ void command_text_release(struct command_text *t);
 
 /* Appends "key=value@version", then "/created#writes" and "~lease" if they are set. */
 void describe_row(struct buf *out, const struct row *row);
-/* Appends "+row" for a put, and "-key" for a delete, or "!key" if it has expired. */
+/* Appends "+row" for a put, and "-key" for a delete, or "!key" if it has expired; then ":step", unless
+ * that is 0. */
 void describe_event(struct buf *out, const struct event *event);
 /* Appends each result after a space. */
 void describe_results(struct buf *out, struct slice results);

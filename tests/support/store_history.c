@@ -143,7 +143,7 @@ static const char *events_differ(const struct history_base *a, const struct hist
         if (left != right || (left == 0 && mark_x != mark_y))
             return "a landmark";
         if (!store_same_row(&x.row, &y.row) || !store_same_row(&x.former, &y.former) ||
-            x.deleted != y.deleted || x.expired != y.expired)
+            x.deleted != y.deleted || x.expired != y.expired || x.step != y.step)
             return "an event";
     }
     return NULL;

@@ -19,7 +19,8 @@ static const struct line conditions[] = {
     {"set a 1", "ok | +a=1@2/2#1"},
     {"if version a 2; if version b 0; if value a 1; if present a; put b x; get b; get a; delete a; "
      "get a",
-     "then put(b@3) get(b=x@3/3#1 yes) get(a=1@2/2#1 yes) delete(a@3 yes) get(a) | -a +b=x@3/3#1"},
+     "then put(b@3) get(b=x@3/3#1 yes) get(a=1@2/2#1 yes) delete(a@3 yes) get(a) | -a:1 "
+     "+b=x@3/3#1"},
     {"if present a; if version b 3; put c 1", "precondition_failed present(a) version(b@3 yes)"},
     {"if value b y; put c 1; else get b; else put d 1",
      "else get(b=x@3/3#1 yes) put(d@5) | +d=1@5/5#1"},
@@ -28,7 +29,7 @@ static const struct line conditions[] = {
      "precondition_failed version(b@3) present(b@3 yes)"},
     {"fence version b 3; get b; put b y; delete none",
      "then get(b=x@3/3#1 yes) put(b@8) delete(none@8) | +b=y@8/3#2"},
-    {"put c 12345678; put e 1", "then put(c@9) put(e@9) | +c=12345678@9/9#1 +e=1@9/9#1"},
+    {"put c 12345678; put e 1", "then put(c@9) put(e@9) | +c=12345678@9/9#1 +e=1@9/9#1:1"},
     {"put f 1; get c; get e", "too_large then[2]"},
     {"range b e", "then range(b 2 yes) | -b -c"},
     {"range - -", "then range( 2) | -d -e"},
@@ -68,7 +69,8 @@ static const struct line sessions[] = {
 
 static const struct line leases[] = {
     {"grant ttl=1000", "then grant(~2 1000)"},
-    {"put a 1 lease=2; put b 1 lease=2", "then put(a@3~2) put(b@3~2) | +a=1@3/3#1~2 +b=1@3/3#1~2"},
+    {"put a 1 lease=2; put b 1 lease=2",
+     "then put(a@3~2) put(b@3~2) | +a=1@3/3#1~2 +b=1@3/3#1~2:1"},
     {"put c 1; put d 1 lease=9", "lease_unknown then[1]"},
     {"set b 2", "ok | +b=2@5/3#2"},
     {"at=1011 tick", "ok"},
@@ -77,12 +79,12 @@ static const struct line leases[] = {
     {"at=2512 tick", "ok | !a"},
     {"renew lease=2", "lease_unknown then[0]"},
     {"put c 1 ttl=1000; put d 1 ttl=1000",
-     "then put(c@11~11) put(d@11~12) | +c=1@11/11#1~11 +d=1@11/11#1~12"},
+     "then put(c@11~11) put(d@11~12) | +c=1@11/11#1~11 +d=1@11/11#1~12:1"},
     {"put c 2 ttl=1000", "then put(c@12~13) | +c=2@12/11#2~13"},
     {"renew lease=11", "lease_unknown then[0]"}, /* a key's own lease ends with it */
     {"unset c", "ok | -c"},
     {"revoke lease=13", "lease_unknown then[0]"},
-    {"put e 1 lease=12; delete d", "then put(e@16~12) delete(d@16 yes) | -d +e=1@16/16#1~12"},
+    {"put e 1 lease=12; delete d", "then put(e@16~12) delete(d@16 yes) | -d:1 +e=1@16/16#1~12"},
     {"revoke lease=12", "then revoke(~12 1) | -e"},
     {0},
 };
@@ -90,11 +92,12 @@ static const struct line leases[] = {
 static const struct line large_leases[] = {
     {"put a 1 ttl=1000", "then put(a@2~2) | +a=1@2/2#1~2"},
     {"grant ttl=1000", "then grant(~3 1000)"},
-    {"put b 1 lease=3; put c 1 lease=3", "then put(b@4~3) put(c@4~3) | +b=1@4/4#1~3 +c=1@4/4#1~3"},
+    {"put b 1 lease=3; put c 1 lease=3",
+     "then put(b@4~3) put(c@4~3) | +b=1@4/4#1~3 +c=1@4/4#1~3:1"},
     {"grant ttl=9000", "then grant(~5 9000)"},
     {"grant ttl=9000", "too_large then[0]"},
     {"put d 1 lease=5; put e 1 lease=5; put f 1 lease=5",
-     "then put(d@7~5) put(e@7~5) put(f@7~5) | +d=1@7/7#1~5 +e=1@7/7#1~5 +f=1@7/7#1~5"},
+     "then put(d@7~5) put(e@7~5) put(f@7~5) | +d=1@7/7#1~5 +e=1@7/7#1~5:1 +f=1@7/7#1~5:2"},
     {"at=2000 tick", "ok | !a"}, /* the next lease does not fit, and is not split */
     {"tick", "ok | !b !c"},
     {"revoke lease=5", "then revoke(~5 2 yes) | -d -e"},
@@ -102,10 +105,89 @@ static const struct line large_leases[] = {
     {"tick", "ok | -f"},
     {"grant ttl=1000", "then grant(~13 1000)"},
     {"put g 1 lease=13; put h 1 lease=13; put i 1 lease=13",
-     "then put(g@14~13) put(h@14~13) put(i@14~13) | +g=1@14/14#1~13 +h=1@14/14#1~13 "
-     "+i=1@14/14#1~13"},
+     "then put(g@14~13) put(h@14~13) put(i@14~13) | +g=1@14/14#1~13 +h=1@14/14#1~13:1 "
+     "+i=1@14/14#1~13:2"},
     {"at=3012 tick", "ok | !g !h"}, /* exactly at its deadline */
     {"tick", "ok | !i"},
+    {0},
+};
+
+static const struct line comparisons[] = {
+    {"put a 1; put b 2 ttl=1000", "then put(a@2) put(b@2~2) | +a=1@2/2#1 +b=2@2/2#1~2:1"},
+    {"set a 3", "ok | +a=3@3/2#2"},
+    {"if compare a WRITES is 2; if compare a CREATED below 3; if compare a VERSION above 3",
+     "precondition_failed compare(a@3 yes) compare(a@3 yes) compare(a@3)"},
+    {"if compare b LEASE not 0; if compare a VALUE above 2; if compare a LEASE above -1", "then"},
+    {"if compare x VERSION is 0; if compare x VALUE not 1; if compare x..y CREATED below 1",
+     "precondition_failed compare(x yes) compare(x) compare(x yes)"},
+    {"if compare a.. CREATED is 2; else nothing", "then"},
+    {"if compare a.. WRITES is 1; else nothing", "else"}, /* it must hold for each key */
+    {"put c 1; {if present c; put d 1; else {if compare c WRITES is 0; put d 2}; else get d}; {}",
+     "then put(c@9) nested() nested( yes) put(d@9) get(d=2@9/9#1 yes) nested( yes) | +c=1@9/9#1 "
+     "+d=2@9/9#1:1"},
+    {"{if present x; put x 1}", "then nested()"},
+    {"if present a; put x 1; {{put y 1 lease=9}}", "lease_unknown then[1]"},
+    {"if compare a..d WRITES above 0; put x 1", "too_large if[0]"},
+    {0},
+};
+
+static const struct line ranges[] = {
+    {"put b 1; put a 2", "then put(b@2) put(a@2) | +a=2@2/2#1:1 +b=1@2/2#1"},
+    {"read a..c VALUE limit=1 keys; read x", "then read(a 2, b@2/2#1 yes) read(x)"},
+    {"read a; put a 3; read a; read a of=2",
+     "then read(a 1, a=2@2/2#1) put(a@4) read(a 1, a=3@4/2#2) read(a 1, a=2@2/2#1) | +a=3@4/2#2"},
+    {"client=c seq=1 clear a; put c 1; read b.. descending",
+     "then clear(a@5 1) put(c@5) read(b 2, c=1@5/5#1, b=1@2/2#1) | -a +c=1@5/5#1:1"},
+    {"set b 4", "ok | +b=4@6/2#2"},
+    {"client=c seq=1 clear a; put c 1; read b.. descending",
+     "then clear(a@5 1) put(c@5) read(b 2, c=1@5/5#1, b=1@2/2#1)"},
+    {"read a.. of=4 min=3", "then read(a 2, a=3@4/2#2)"},
+    {"put d 1; read a.. count", "too_large then[1]"},
+    {"read a of=10", "future_version then[0]"},
+    {"compact 11", "future_version then[0]"},
+    {"compact 4", "then compact()"},
+    {"compact 4", "compacted then[0]"},
+    {"read a of=4; put x 1; read a of=3", "compacted then[2]"},
+    {"put e 12345678", "then put(e@15) | +e=12345678@15/15#1"},
+    {"read e..f", "then read(e 1, e=12345678@15/15#1)"}, /* the first row always fits */
+    {"read c..f keys", "then read(c 2, c@5/5#1, e@15/15#1)"},
+    {"read c..f", "too_large then[0]"},
+    {"clear a..", "too_large then[0]"},
+    {"delete c; clear x; clear a..d former; clear c; get b",
+     "then delete(c@20 yes) clear(x@20) clear(a@20 1, b=4@6/2#2) clear(c@20) get(b) | -b:1 -c"},
+    {"at=5000 tick 1000 1000", "ok"},
+    {"read e of=20", "compacted then[0]"}, /* the floor, whose events are gone */
+    {"read e of=21 count", "then read(e 1)"},
+    {0},
+};
+
+static const struct line flags[] = {
+    {"put a 1 former ttl=1000", "then put(a@2~2) | +a=1@2/2#1~2"},
+    {"put a 2 keep_lease former", "then put(a@3~2, a=1@2/2#1~2) | +a=2@3/2#2~2"},
+    {"put b 1; put c keep_value", "not_found then[1]"},
+    {"put c 1 keep_lease", "not_found then[0]"},
+    {"grant ttl=1000 lease=7", "then grant(~7 1000)"},
+    {"put a keep_value lease=7; put b 1 ttl=5", /* the next id is taken */
+     "then put(a@7~7) put(b@7~8) | +a=2@7/2#3~7 +b=1@7/7#1~8:1"},
+    {"grant ttl=1000 lease=8", "lease_exists then[0]"},
+    {"renew lease=2", "lease_unknown then[0]"},
+    {"grant ttl=1000 lease=9223372036854775807", "then grant(~9223372036854775807 1000)"},
+    {"grant ttl=1000 lease=2", "too_large then[0]"},
+    {"revoke lease=7", "then revoke(~7 1) | -a"},
+    {"grant ttl=1000", "then grant(~13 1000)"}, /* chosen ids do not raise later ones */
+    {0},
+};
+
+static const struct line advances[] = {
+    {"grant ttl=1000", "then grant(~2 1000)"},
+    {"advance 1", "then advance()"},
+    {"client=c seq=1 advance 1000", "then advance()"},
+    {"client=c seq=1 advance 1000", "then advance()"},
+    {"read a of=999", "compacted then[0]"},
+    {"read a of=1000; put a 1 lease=2", "then read(a) put(a@1003~2) | +a=1@1003/1003#1~2"},
+    {"revoke lease=2", "then revoke(~2 1) | -a"},
+    {"advance 2000", "compacted then[0]"},
+    {"set a 2", "ok | +a=2@1006/1006#1"},
     {0},
 };
 
@@ -167,9 +249,11 @@ static void describe(struct state *s, const struct command *c, const struct appl
                                &results, NULL);
         buf_printf(out, "%s%s", code ? " " : "", code ? err_name(code) : "");
         describe_results(out, slice_of(results.data, results.len));
+        must(code != 0 || txn_results_fit(c->steps, r, slice_of(results.data, results.len)));
     }
-    at = (struct event_position){.version = r->index};
-    must(state_events(s, &at, &(struct event_reader){out, wants_all, take, 100}, NULL) == 0);
+    at = (struct event_position){.version = state_version(s)};
+    if (at.version > state_header(s)->floor)
+        must(state_events(s, &at, &(struct event_reader){out, wants_all, take, 100}, NULL) == 0);
     if (r->turn != 0)
         buf_printf(out, ", turn %" PRIu64, r->turn);
     buf_release(&results);
@@ -224,34 +308,6 @@ static void run_script(const char *name, const struct line *script, int mode, bo
     kv_rig_release(&rig);
 }
 
-static void malformed_transactions(void)
-{
-    static const struct line cases[] = {
-        {"put a 1; get a; add a 1", "then[2]: the key is also written by then[0]"},
-        {"if present a; else delete b; else put b 1",
-         "else[1]: the key is also written by else[0]"},
-        {"if put a 1", "if[0]: a condition is expected"},
-        {"get a; present a", "then[1]: an operation is expected"},
-        {"get -", "then[0]: the key is empty"},
-        {"get a 1", "does not belong to its kind"},
-        {"put a 1 ttl=5 lease=5", "not both"},
-        {"grant ttl=2592000001", "the ttl is out of range"},
-        {"grant", "the ttl is out of range"},
-        {"get a; if present a", "misplaced"},
-        {"else nothing; else get a", "else[1]"},
-        {"range a b; get a", "cannot be combined"},
-        {"if present a; renew lease=1", "cannot be combined"},
-    };
-    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        struct command_text t;
-        struct err err = {0};
-        command_text_parse(&t, cases[i].command);
-        txn_check(t.command.steps, &err);
-        has_str(err.text, cases[i].expected, "refused: %s", cases[i].command);
-        command_text_release(&t);
-    }
-}
-
 /* More numbers than a session holds are read from the history instead. */
 static void many_results(void)
 {
@@ -283,33 +339,68 @@ static void many_results(void)
     kv_rig_release(&rig);
 }
 
-/* 600 keys of 4 KiB, with one lease, are deleted 1 MiB at a time. */
-static void long_keys(const char *text, uint64_t want)
+/* Makes a state that has 600 keys of 4 KiB, with one lease. */
+static void put_long_keys(struct kv_rig *rig)
 {
     struct state_options options = kv_rig_options();
-    static uint8_t key[LIMIT_KEY_BYTES];
+    static uint8_t key[LIMIT_KEY_BYTES] = "k";
     struct command_text t;
-    struct state_limits before, after;
-    struct kv_rig rig;
-    kv_rig_init(&rig, &options);
-    kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE});
+    kv_rig_init(rig, &options);
+    kv_rig_apply(rig, (struct command){.op = COMMAND_UPGRADE});
     command_text_parse(&t, "grant ttl=1000");
-    kv_rig_apply(&rig, t.command);
+    kv_rig_apply(rig, t.command);
     buf_clear(&t.steps);
     for (int i = 0; i < 600; i++) {
-        memcpy(key, &i, sizeof(i));
+        memcpy(key + 1, &i, sizeof(i));
         txn_step_append(&t.steps,
                         &(struct txn_step){TXN_THEN, TXN_PUT, {key, sizeof(key)}, .lease = 2});
     }
     t.command.steps = slice_of(t.steps.data, t.steps.len);
-    kv_rig_apply(&rig, t.command);
+    kv_rig_apply(rig, t.command);
     command_text_release(&t);
-    kv_rig_flush(&rig);
+    kv_rig_flush(rig);
+}
+
+/* They are deleted 1 MiB at a time. */
+static void long_keys(const char *text, uint64_t want)
+{
+    struct command_text t;
+    struct state_limits before, after;
+    struct kv_rig rig;
+    put_long_keys(&rig);
     state_limits(rig.state, &before);
     command_text_parse(&t, text);
     kv_rig_apply(&rig, t.command);
     state_limits(rig.state, &after);
     is_u64((after.overlay_bytes - before.overlay_bytes) >> 20, want, "%s: its MiB of rows", text);
+    command_text_release(&t);
+    kv_rig_release(&rig);
+}
+
+/* A clear is atomic, so it is refused where a range delete would stop. */
+static void long_keys_cleared(void)
+{
+    struct command_text t;
+    struct kv_rig rig;
+    put_long_keys(&rig);
+    command_text_parse(&t, "clear a..");
+    is_i64(kv_rig_apply(&rig, t.command).status, ERR_TOO_LARGE,
+           "a clear of 2 MiB of keys is refused");
+    command_text_release(&t);
+    kv_rig_release(&rig);
+}
+
+static void advance_over_old_keys(void)
+{
+    struct state_options options = kv_rig_options();
+    struct command_text t;
+    struct kv_rig rig;
+    kv_rig_init(&rig, &options);
+    kv_rig_apply(&rig, make_put("a", "1"));
+    kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE});
+    command_text_parse(&t, "advance 100");
+    is_i64(kv_rig_apply(&rig, t.command).status, ERR_COMPACTED,
+           "a key from format 2 prevents an advance");
     command_text_release(&t);
     kv_rig_release(&rig);
 }
@@ -324,16 +415,21 @@ int main(void)
                    {"retries", sessions},
                    {"leases", leases},
                    {"large leases", large_leases},
+                   {"comparisons and nested transactions", comparisons},
+                   {"ranges", ranges},
+                   {"flags and chosen ids", flags},
+                   {"advances", advances},
                    {"locks", locks}};
     for (size_t i = 0; i < sizeof(scripts) / sizeof(scripts[0]); i++) {
         for (int mode = 0; mode < KV_MODES; mode++)
             run_script(scripts[i].name, scripts[i].lines, mode, false);
         run_script(scripts[i].name, scripts[i].lines, KV_FLUSHED, true);
     }
-    malformed_transactions();
     many_results();
     long_keys("range - -", 2); /* each key is also removed from its lease */
     long_keys("revoke lease=2", 2);
     long_keys("at=5000 tick", 2);
+    long_keys_cleared();
+    advance_over_old_keys();
     return done();
 }

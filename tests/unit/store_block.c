@@ -33,7 +33,11 @@ static const struct {
     {"a prefix that could be longer", BYTES(CREATE "\1\0\1\1b\1"), -1},
     {"a key twice at one version", BYTES(CREATE "\0\0\2\0\1"), -1},
     {"keys out of order", BYTES(CREATE "\0\0\1\1a\1"), -1},
-    {"an unknown flag", BYTES("\5\6\0\1k\11"), -1},
+    {"an unknown flag", BYTES("\5\6\0\1k\21"), -1},
+    {"a delete at step 65535", BYTES("\5\6\0\1k\11\xff\xff\3"), 1},
+    {"a put at step 2", BYTES(CREATE "\0\0\2\1c\10\2\0\1\0\0"), 2},
+    {"step 0 written out", BYTES("\5\6\0\1k\11\0"), -1},
+    {"step 65536", BYTES("\5\6\0\1k\11\x80\x80\4"), -1},
     {"a put that expired", BYTES("\5\6\0\1k\2\0\1\0\0"), -1},
     {"no writes", BYTES("\5\6\0\1k\0\0\0\0\0"), -1},
     {"a creation at version 0", BYTES("\5\6\0\1k\0\5\1\0\0"), -1},
@@ -70,6 +74,8 @@ static void test_digests(void)
     rewritten.writes = 2;
     leased.lease = 9;
     const struct event event = {.row = rewritten, .former = {.key = old.key, .version = 4}};
+    struct event later = event;
+    later.step = 1;
     const struct {
         const char *name;
         struct digest digest;
@@ -82,6 +88,7 @@ static void test_digests(void)
         {"a row with a lease", kv_row_digest(&leased), "31a090d7d8bcde8eae7ae1c608aeab06"},
         {"a system row", kv_system_digest(&old), "a2eb24508609c8fd8f9d7a46314a344d"},
         {"an event", kv_event_digest(&event), "1cb42e29937f319747baafb2938b7573"},
+        {"that event at a later step", kv_event_digest(&later), "STEPDIGEST"},
     };
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
         is_str(hex128(all[i].digest, hex), all[i].hex, "the digest of %s", all[i].name);

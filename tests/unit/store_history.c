@@ -26,7 +26,7 @@ struct run {
 };
 
 static struct {
-    uint64_t events, large, expired, landmarks, past_reads, ahead, tidied;
+    uint64_t events, large, expired, stepped, landmarks, past_reads, ahead, tidied;
 } seen;
 
 static void expect(struct run *r, bool holds, const char *what)
@@ -50,6 +50,7 @@ static bool add_event(void *sum, const struct event *e)
     seen.events++;
     seen.large += e->former.value.len > KV_INLINE_BYTES;
     seen.expired += e->expired;
+    seen.stepped += e->step > 0;
     seen.landmarks += event_is_landmark(e) && !e->deleted;
     return true;
 }
@@ -190,12 +191,12 @@ int main(void)
     uint64_t first = test_seed(), count = seeds ? strtoull(seeds, NULL, 10) : SEEDS;
     for (uint64_t seed = first; seed < first + count; seed++)
         ok(run_seed(seed), "seed %" PRIu64, seed);
-    ok(seen.large > 100 && seen.expired > 10 && seen.landmarks > 4 && seen.past_reads > 50 &&
-           seen.ahead > 20 && seen.tidied > 0,
+    ok(seen.large > 100 && seen.expired > 10 && seen.stepped > 100 && seen.landmarks > 4 &&
+           seen.past_reads > 50 && seen.ahead > 20 && seen.tidied > 0,
        "%" PRIu64 " events: %" PRIu64 " replaced a large value, %" PRIu64 " expired, %" PRIu64
-       " puts were landmarks; %" PRIu64 " reads of the past, %" PRIu64
+       " had a step, %" PRIu64 " puts were landmarks; %" PRIu64 " reads of the past, %" PRIu64
        " with the file ahead; %" PRIu64 " steps of tidying",
-       seen.events, seen.large, seen.expired, seen.landmarks, seen.past_reads, seen.ahead,
-       seen.tidied);
+       seen.events, seen.large, seen.expired, seen.stepped, seen.landmarks, seen.past_reads,
+       seen.ahead, seen.tidied);
     return done();
 }
