@@ -83,6 +83,13 @@ void audit_admission(const struct sim_node *n, const struct sim_record *r,
     bool upgraded = n->sim->plan.shift > 0 ||
                     (l->applied > 0 && state_upgraded(&n->sim->model.after[l->applied].header));
     bool unsettled = l->writes > 0 || l->applied < raft_last_index(replica_raft(n->replica));
+    if (refusal->code == ERR_DISK_FULL) {
+        SIM_MUST(n,
+                 n->sim->plan.keeps_values && l->space < UINT64_MAX &&
+                     (unsettled || r->kind == SIM_TXN) && refusal->outcome == OUTCOME_NOT_APPLIED,
+                 "reserves disk space for kept values without a reason");
+        return;
+    }
     SIM_MUST(n,
              !upgraded && refusal->outcome == OUTCOME_NOT_APPLIED &&
                  (refusal->retryable ? unsettled && (r->kind == SIM_TXN || r->has_since)

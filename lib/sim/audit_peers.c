@@ -202,9 +202,9 @@ static void check_refusal(const struct sim_node *n, const struct peer_message *m
     const struct entry *e = m->message.entry_count > 0 ? m->entries[0] : NULL;
     bool no_space = e && e->kind == RAFT_NORMAL && raft_term_at(r, e->index) != e->term &&
                     n->ledger.delete_space < UINT64_MAX;
-    if (no_space &&
-        /* the ledger does not count unapplied entries against the space */
-        n->options.trailing_bytes == UINT64_MAX)
+    /* The ledger does not count unapplied entries against the space, nor the values that they keep. */
+    bool keeps = n->sim->plan.keeps_values && n->ledger.applied < raft_last_index(r);
+    if (no_space && n->options.trailing_bytes == UINT64_MAX && !keeps)
         no_space = (only_deletes(e) ? n->ledger.delete_space : n->ledger.space) == 0;
     SIM_MUST(n,
              n->installing || no_space || (e && audit_log_hangs(n)) ||

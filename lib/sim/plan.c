@@ -289,6 +289,7 @@ static void draw_format(struct sim_plan *p, struct prng *g, const struct sim_set
         p->advance_us = SIM_START_US + prng_below(g, p->chaos_us / 2);
         p->upgrade_us = SIM_START_US;
     }
+    p->keeps_values = prng_chance(g, 1, 2) && p->traits >> SIM_WITH_TRANSACTIONS & 1;
     p->advance_elections = 1 + prng_below(g, 4);
 }
 

@@ -52,6 +52,7 @@ struct sim_plan {
     uint64_t shift;         /* at the beginning */
     /* Clients advance the version until this time, or until there have been so many elections. */
     uint64_t advance_us, advance_elections;
+    bool keeps_values; /* puts may keep a value, for which members reserve disk space */
     uint32_t txn_share, lockers, watchers;
     uint64_t ttl_ms; /* the longest TTL */
     uint64_t history_ms, history_bytes;

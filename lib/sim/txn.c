@@ -271,6 +271,8 @@ static void add_flagged_put(struct draft *d, enum txn_part part)
     bool keeps = sim_model_version(d->sim, step->key, UINT64_MAX).value.record > 0 ||
                  prng_chance(d->g, 1, 8);
     step->flags = (unsigned)prng_below(d->g, 8) & (keeps ? ~0u : TXN_FORMER);
+    if (!d->sim->plan.keeps_values)
+        step->flags &= ~(unsigned)TXN_KEEP_VALUE;
     if (step->flags & TXN_KEEP_VALUE)
         step->value = (struct sim_value){0};
     if (step->flags & TXN_KEEP_LEASE)

@@ -88,7 +88,7 @@ static void test_digests(void)
         {"a row with a lease", kv_row_digest(&leased), "31a090d7d8bcde8eae7ae1c608aeab06"},
         {"a system row", kv_system_digest(&old), "a2eb24508609c8fd8f9d7a46314a344d"},
         {"an event", kv_event_digest(&event), "1cb42e29937f319747baafb2938b7573"},
-        {"that event at a later step", kv_event_digest(&later), "STEPDIGEST"},
+        {"that event at a later step", kv_event_digest(&later), "223601cbc80d89fbfac136a4e4a32684"},
     };
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
         is_str(hex128(all[i].digest, hex), all[i].hex, "the digest of %s", all[i].name);
