@@ -94,6 +94,8 @@ struct draft {
     struct writes {
         uint32_t put, deleted, cleared;
     } written;
+    uint32_t first,
+        keys;   /* if `keys` is not 0, it uses only so many keys, so that its steps meet */
     bool reads; /* it must not write */
 };
 
@@ -107,7 +109,7 @@ static struct sim_step *add_step(struct draft *d, enum txn_part part, enum txn_k
 
 static uint32_t any_key(struct draft *d)
 {
-    return (uint32_t)prng_below(d->g, d->sim->plan.keys);
+    return d->first + (uint32_t)prng_below(d->g, d->keys > 0 ? d->keys : d->sim->plan.keys);
 }
 
 static int64_t any_number(struct draft *d)
@@ -360,6 +362,8 @@ static void large(struct draft *d)
 
 static void nested(struct draft *d)
 {
+    d->keys = (uint32_t)sim_min(d->sim->plan.keys, 2 + prng_below(d->g, 5));
+    d->first = (uint32_t)prng_below(d->g, d->sim->plan.keys - d->keys + 1);
     if (d->sim->plan.value_scale > 1)
         add_any(d, TXN_THEN, SIM_DEPTH_MAX);
     else
@@ -403,7 +407,7 @@ static void grant(struct draft *d)
 /* The id may be taken, or one that is about to be given out. */
 static void chosen_grant(struct draft *d)
 {
-    const uint64_t ids[] = {sim_draw_lease(d->sim), present(d->sim) + 2 + prng_below(d->g, 8),
+    const uint64_t ids[] = {sim_draw_lease(d->sim), present(d->sim) + 2 + prng_below(d->g, 12),
                             d->sim->model.leases.last + 1, INT64_MAX};
     grant(d);
     d->steps[d->count - 1].lease = ids[prng_below(d->g, sizeof(ids) / sizeof(ids[0]))];
@@ -428,13 +432,13 @@ static const struct shape {
     {addition, SIM_WITH_TRANSACTIONS, 3},   {range, SIM_WITH_TRANSACTIONS, 2},
     {leased_put, SIM_WITH_LEASES, 7},       {grant, SIM_WITH_LEASES, 2},
     {renewal, SIM_WITH_LEASES, 4},          {revocation, SIM_WITH_LEASES, 1},
-    {chosen_grant, SIM_WITH_LEASES, 2},     {nested, SIM_WITH_TRANSACTIONS, 14},
+    {chosen_grant, SIM_WITH_LEASES, 2},     {nested, SIM_WITH_TRANSACTIONS, 24},
     {compaction, SIM_WITH_TRANSACTIONS, 1}, {advance, SIM_WITH_ADVANCE, 1},
 };
 
 static const struct shape *any_shape(struct prng *g)
 {
-    enum { WEIGHTS = 50 };
+    enum { WEIGHTS = 60 };
     const struct shape *shape = shapes;
     for (uint64_t left = prng_below(g, WEIGHTS); left >= shape->weight; shape++)
         left -= shape->weight;
@@ -466,7 +470,11 @@ void sim_draw_txn(struct sim *s, struct sim_record *r)
         return;
     while (d.count < 2 && prng_chance(d.g, 1, 6))
         add_condition(&d, TXN_FENCE, prng_chance(d.g, 1, 4));
-    shape->draw(&d);
+    if (sim_model_lease(s,
+                        present(s) + 1 + prng_below(d.g, 2))) /* its id may be the next version */
+        grant(&d);
+    else
+        shape->draw(&d);
     if (only_reads(&d))
         return;
     if (d.count > 3 || s->plan.value_scale > 1)
