@@ -142,10 +142,33 @@ static void test_selections(void)
     buf_release(&out);
 }
 
+static int emit_and_pause(void *out, const struct row *row)
+{
+    emit(out, row);
+    return 1;
+}
+
+static void test_pauses(void)
+{
+    struct range_selection s;
+    struct buf out;
+    buf_init(&out, 100);
+    range_begin(&s, &(struct range_query){.order = FIELD_VERSION, .limit = 3}, UINT64_MAX,
+                emit_and_pause, &out);
+    for (size_t i = 0; i < ROWS; i++)
+        must(range_add(&s, &rows[i]) == 0);
+    while (range_finish(&s) != 0)
+        must(buf_append_str(&out, ",") == 0);
+    is_str((const char *)out.data, "bx,dx,cy,", "sorted rows can be emitted one at a time");
+    range_release(&s);
+    buf_release(&out);
+}
+
 int main(void)
 {
     test_spans();
     test_lists();
     test_selections();
+    test_pauses();
     return done();
 }
