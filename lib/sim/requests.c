@@ -123,7 +123,8 @@ void sim_request_draw(struct sim *s, struct sim_client *c, struct sim_record *r,
     } else if (!sim_is_locker(s, c->number) && asks_for_upgrade(s)) {
         r->kind = SIM_UPGRADE;
     } else if (sim_draw_advance(s, r)) {
-        if (sim_has(s, SIM_WITH_SESSIONS) && sim_chance(&s->client, s->plan.session_share))
+        if (r->txn && sim_has(s, SIM_WITH_SESSIONS) &&
+            sim_chance(&s->client, s->plan.session_share))
             join_session(s, c, r);
     } else if (sim_is_locker(s, c->number)) {
         sim_locker_draw(s, r);

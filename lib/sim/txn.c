@@ -482,16 +482,23 @@ void sim_draw_txn(struct sim *s, struct sim_record *r)
     sim_txn_set(s, r, d.steps, d.count);
 }
 
-/* An advance is refused once a key has been written, so for a while clients write none. An election
- * may end that time, so that a new leader gets puts while it has advances to apply. */
+/* An advance is refused once a key has been written, so for a while clients write none. Then plain puts
+ * race with the last advances. An election may begin that race, so that a new leader gets puts while
+ * it has advances to apply. */
 bool sim_draw_advance(struct sim *s, struct sim_record *r)
 {
     static void (*const on_leases[])(struct draft *) = {grant, chosen_grant, renewal, revocation};
     const struct sim_plan *p = &s->plan;
     struct draft d = {.sim = s, .g = &s->txns};
-    if (s->now_us >= p->advance_us || s->model.history.count > 0 ||
-        (s->model.advanced > 0 && s->result->elections >= p->advance_elections))
+    bool races = s->now_us >= p->advance_us ||
+                 (s->model.advanced > 0 && s->result->elections >= p->advance_elections);
+    if (!sim_has(s, SIM_WITH_ADVANCE) || s->model.history.count > 0 || s->calm || s->only_writes)
         return false;
+    if (races && prng_chance(d.g, 1, 3)) {
+        r->kind = SIM_PUT;
+        r->value_bytes = sizeof(uint64_t);
+        return true;
+    }
     if (sim_has(s, SIM_WITH_LEASES) && prng_chance(d.g, 1, 3))
         on_leases[prng_below(d.g, sizeof(on_leases) / sizeof(on_leases[0]))](&d);
     else
