@@ -20,6 +20,7 @@ struct world {
     struct prng prng;
     const struct memtable *ahead;        /* the base has it, but the state has not been told */
     struct row rows[VERSIONS + 1][KEYS]; /* the state at each version; version 0: absent */
+    uint16_t steps[VERSIONS + 1][KEYS];
     char values[VERSIONS + 1][8];
     struct buf got, wanted;
     unsigned differences;
@@ -58,6 +59,7 @@ static void write_something(struct world *w, kv_version v)
         snprintf(text, sizeof(text), "put %s %s; delete %s", keys[key + 1], w->values[v],
                  keys[key]);
         model_put(w, v, key + 1);
+        w->steps[v][key] = 1;
         w->rows[v][key].version = 0;
     } else {
         snprintf(text, sizeof(text), "tick 30000 100000");
@@ -149,7 +151,8 @@ static void check_events(struct world *w, kv_version from)
         must(state_events(w->rig.state, &at, &reader, NULL) == 0);
     for (kv_version v = from; v <= w->rig.index; v++) {
         for (int i = 0; i < KEYS; i++) {
-            struct event e = {w->rows[v][i], w->rows[v][i].version == 0, false, w->rows[v - 1][i]};
+            struct event e = {w->rows[v][i], w->rows[v][i].version == 0, .step = w->steps[v][i],
+                              .former = w->rows[v - 1][i]};
             if (e.row.version != e.former.version && keys[i][0] != 'c')
                 take(&w->wanted, &e);
         }
