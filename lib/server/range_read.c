@@ -15,6 +15,7 @@
 
 enum {
     RANGES_BYTES = SERVER_RANGE_BYTES / 2 * 3, /* held by all ranges that are in progress */
+    LARGE_BYTES = SERVER_RANGE_BYTES / 128,
     BOOKMARKS = 64,
     PAUSE = 1, /* stops a scan, or the emission of sorted rows */
 };
@@ -210,10 +211,20 @@ static int begin(struct range *g, struct kv_read *r, const struct state *state, 
     return 0;
 }
 
+/* Applies wait while a growing buffer is copied, so a large one grows eightfold. The pages that it does
+ * not use cost no memory. */
+static void make_room(struct buf *body)
+{
+    size_t left = body->max - body->len;
+    if (body->len >= LARGE_BYTES && body->cap - body->len < body->len / 4)
+        buf_reserve(body, 7 * body->len < left ? 7 * body->len : left);
+}
+
 /* Does the work of one slice. Returns 0 if the answer is complete, PAUSE, or an error. */
 static int advance(struct range *g, struct state *state, struct err *err)
 {
     int code = 0;
+    make_room(&g->read->body);
     if (!g->scanned && g->query.span.end.len == 0) {
         code = read_key(g, state, err);
     } else if (!g->scanned) {
@@ -243,14 +254,19 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
     int code = r->continued ? 0 : begin(g, r, state, err);
     if (code == 0)
         code = advance(g, state, err);
+    if (code == PAUSE && !charge(g, r->body.len + g->selection.kept_bytes))
+        code = err_set(err, ERR_OVERLOADED, "too many large ranges are being read at once");
+    if (code < 0) { /* The other ranges run before this call ends, and need its memory. */
+        buf_release(&r->body);
+        range_release(&g->selection);
+        charge(g, 0);
+    }
     if (code == ERR_TOO_LARGE) {
         return err_set(err, code,
                        "the keys and values of the range exceed %d MiB; read it in pages with a "
                        "limit",
                        SERVER_RANGE_BYTES >> 20);
     }
-    if (code == PAUSE && !charge(g, r->body.len + g->selection.kept_bytes))
-        return err_set(err, ERR_OVERLOADED, "too many large ranges are being read at once");
     if (code == PAUSE)
         r->rest = READ_CONTINUES;
     if (code != 0)
