@@ -36,6 +36,24 @@ static void command(struct connection *c, enum io_kind kind, size_t len)
     post(c, io_message_new(c, kind, len, 0));
 }
 
+static void find_address(int fd, uint8_t out[16])
+{
+    union {
+        struct sockaddr any;
+        struct sockaddr_in v4;
+        struct sockaddr_in6 v6;
+    } a = {.v6 = {0}};
+    socklen_t len = sizeof(a);
+    if (getpeername(fd, &a.any, &len) != 0)
+        return;
+    if (a.any.sa_family == AF_INET6) {
+        memcpy(out, &a.v6.sin6_addr, 16);
+    } else if (a.any.sa_family == AF_INET) {
+        out[10] = out[11] = 0xff;
+        memcpy(out + 12, &a.v4.sin_addr, 4);
+    }
+}
+
 struct connection *connection_new(struct io_threads *threads, int fd, struct tls *tls,
                                   const struct connection_protocol *protocol, void *self)
 {
@@ -46,6 +64,7 @@ struct connection *connection_new(struct io_threads *threads, int fd, struct tls
     c->protocol = protocol;
     c->threads = threads;
     c->accepted_us = loop_now_us(threads->home.loop);
+    find_address(fd, c->address);
     c->self = self;
     c->at =
         threads->count > 0 ? &threads->others[threads->next++ % threads->count] : &threads->home;
@@ -233,6 +252,11 @@ enum tls_lane connection_lane(const struct connection *c)
     ssize_t n = recv(c->fd, first, sizeof(first), MSG_PEEK);
     enum tls_lane lane = tls_lane_of(slice_of(first, n > 0 ? (size_t)n : 0));
     return lane != TLS_LANE_CLIENT ? lane : c->socket.lane;
+}
+
+void connection_address(const struct connection *c, uint8_t out[16])
+{
+    memcpy(out, c->address, sizeof(c->address));
 }
 
 bool connection_encrypted(const struct connection *c)

@@ -65,6 +65,9 @@ uint64_t connection_age_us(const struct connection *c);
 /* Returns the lane that the client has named, even if the socket's thread has not looked yet. */
 enum tls_lane connection_lane(const struct connection *c);
 
+/* Copies the client's address: IPv6, or IPv4 mapped to it. It is zero if the socket has none. */
+void connection_address(const struct connection *c, uint8_t out[16]);
+
 /* Moves the socket to the home loop, where its traffic does not queue behind that of clients. */
 void connection_bring_home(struct connection *c);
 

@@ -86,6 +86,7 @@ struct connection {
     const char *alpn;
     struct io_threads *threads;
     uint64_t accepted_us;
+    uint8_t address[16]; /* the client's; after a reset the socket would not tell it */
     /* The socket's half sets these before its first report of input. */
     bool encrypted;
     struct tls_peer *peer;

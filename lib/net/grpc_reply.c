@@ -46,6 +46,8 @@ static void stream_free(struct grpc_stream *s)
     buf_release(&s->out);
     for (size_t i = 0; i < GRPC_METADATA_MAX; i++)
         mem_free(s->call.metadata[i]);
+    mem_free(s->call.authorization);
+    mem_free(s->call.token);
     mem_free(s->end);
     mem_free(s);
     server->pending--;

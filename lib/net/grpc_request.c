@@ -60,6 +60,7 @@ static int on_begin(nghttp2_session *session, const nghttp2_frame *frame, void *
     s->call.received_us = loop_now_us(c->server->loop);
     s->call.encrypted = connection_encrypted(c->connection);
     s->call.peer = connection_peer(c->connection);
+    connection_address(c->connection, s->call.address);
     s->due_us = s->call.received_us + QUIET_US;
     buf_init(&s->in, PREFIX_BYTES + c->server->options.message_max);
     buf_init(&s->out, 0);
@@ -131,6 +132,16 @@ static void keep_metadata(struct grpc_stream *s, struct slice name, struct slice
     }
 }
 
+static void keep_credentials(struct grpc_stream *s, char **kept, struct slice value)
+{
+    if (value.len > GRPC_METADATA_BYTES)
+        grpc_refuse(s, GRPC_RESOURCE_EXHAUSTED, "a value of the metadata is too long");
+    else if (*kept)
+        explicit_bzero(*kept, strlen(*kept));
+    else
+        *kept = mem_strdup((const char *)value.data);
+}
+
 /* nghttp2 ends both the name and the value with a NUL. */
 static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
                      size_t name_len, const uint8_t *value, size_t value_len, uint8_t flags,
@@ -162,6 +173,10 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
             grpc_refuse(s, GRPC_INVALID_ARGUMENT, "raftkv-cluster is given more than once");
         snprintf(s->cluster, sizeof(s->cluster), "%s", (const char *)value);
         s->call.cluster = s->cluster;
+    } else if (is_name(name, name_len, "authorization")) {
+        keep_credentials(s, &s->call.authorization, slice_of(value, value_len));
+    } else if (is_name(name, name_len, "token")) {
+        keep_credentials(s, &s->call.token, slice_of(value, value_len));
     } else if (names_session(name, name_len)) {
         grpc_refuse(
             s, GRPC_INVALID_ARGUMENT,

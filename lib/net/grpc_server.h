@@ -64,6 +64,9 @@ struct grpc_call {
     const char *cluster;  /* the metadata raftkv-cluster, possibly truncated; NULL: none */
     /* The first value of each name in the server's option `metadata`, or NULL. */
     char *metadata[GRPC_METADATA_MAX];
+    /* The metadata of these names, or NULL. One that is repeated is "", which proves nothing. */
+    char *authorization, *token;
+    uint8_t address[16];   /* the client's: IPv6, or IPv4 mapped to it */
     bool encrypted;        /* the call arrived over TLS */
     struct tls_peer *peer; /* the client's certificate, or NULL; valid inside `handle` only */
     void *user;            /* for the handler's use */

@@ -27,6 +27,7 @@ struct request *request_new(struct http_server *s, struct http_connection *c, si
         c->request = r;
         r->pub.encrypted = connection_encrypted(c->connection);
         r->pub.peer = connection_peer(c->connection);
+        connection_address(c->connection, r->pub.address);
     }
     return r;
 }
@@ -266,6 +267,14 @@ void http_request_drop_body(struct http_request *request)
 {
     buf_release(&((struct request *)request)->body);
     request->body = (struct slice){0};
+}
+
+void http_request_hold_body(struct http_request *request, bool held)
+{
+    struct request *r = (struct request *)request;
+    body_forget(r);
+    r->body_counted = held ? r->body.len : 0;
+    r->server->body_bytes[r->member] += r->body_counted;
 }
 
 bool http_request_handed(const struct http_request *request)

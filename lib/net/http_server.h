@@ -25,6 +25,7 @@
 #include "lib/base/err.h"
 #include "lib/net/loop.h"
 
+struct api_caller;
 struct connection;
 struct io_threads;
 struct tls;
@@ -39,6 +40,9 @@ struct http_request {
     struct slice body;
     bool encrypted;        /* the request arrived over TLS */
     struct tls_peer *peer; /* the client's certificate, or NULL; valid inside callbacks only */
+    uint8_t address[16];   /* the client's: IPv6, or IPv4 mapped to it */
+    /* The router sets this for the handler of a struct http_route, until that returns. */
+    const struct api_caller *caller;
     uint64_t received_us;  /* when the request line arrived (CLOCK_BOOTTIME) */
     void *user;            /* for the handler's use, until it replies */
 };
@@ -60,6 +64,8 @@ bool http_request_gone(const struct http_request *r);
 bool http_request_ended(const struct http_request *r);
 /* Frees the body early, for a handler that has decoded it and may take long to reply. */
 void http_request_drop_body(struct http_request *r);
+/* While a body is held, it counts towards `bodies_max` as if it were incomplete. */
+void http_request_hold_body(struct http_request *r, bool held);
 /* For use in the `refusal` callback: returns whether the request had been passed to `handle`. */
 bool http_request_handed(const struct http_request *r);
 
