@@ -3,6 +3,7 @@
  *
  *   router.c        matching a route, and the checks that every request passes
  *   origin.c        the checks of Host and Origin, against foreign web pages
+ *   admission.c     who has sent a request, and whether the route allows it
  *   routes.c        the table of operations' routes, and the path of a call through it
  *   decode.c        the sessions, fences and parameters that requests share; see also fence.h
  *   kv_decode.c     requests for keys: conditions and parameters
@@ -12,6 +13,7 @@
  *   forwarded.c     the routes that only followers use
  *   admin_decode.c  requests about the cluster and the node
  *   admin_encode.c  their responses
+ *   auth_routes.c   users, roles and tokens
  *   prometheus.c    the text of /metrics
  *   link.c          the other direction: requests that are forwarded to the leader
  *   relay.c         /node and /backup of another member
@@ -64,7 +66,7 @@ struct router_entry {
     const struct http_routes *mount;
 };
 
-enum { ROUTER_ENTRIES_MAX = 80, ROUTER_MOUNTS_MAX = 4 };
+enum { ROUTER_ENTRIES_MAX = 96, ROUTER_MOUNTS_MAX = 4 };
 
 struct http_api {
     struct http_api_options options;
@@ -80,6 +82,15 @@ struct http_api {
     struct http_client *relay_client; /* NULL until it is first used */
     unsigned relays;                  /* the number of relayed requests in flight */
 };
+
+/* ---- admission.c ---- */
+/* Fills in the caller's protocol, address and credentials. The request must have passed the gate. */
+int admission_identify(const struct http_api *api, const struct http_request *r,
+                       const struct server_visitor *visitor, bool forwarded,
+                       struct api_caller *caller, struct err *err);
+/* Refuses the request or passes it to its handler, now or later. */
+void admission_begin(struct http_api *api, struct http_request *r, const struct router_entry *e,
+                     struct slice argument, const struct api_caller *caller);
 
 /* ---- routes.c ---- */
 extern const struct operation_route operation_routes[];
@@ -120,6 +131,15 @@ http_encoder encode_status, encode_members, encode_node, encode_leader, encode_r
 /* Appends the buckets, sum and count of one series. `labels` has no braces, and may be empty. */
 void prometheus_histogram(struct buf *out, const char *name, const char *labels,
                           const struct hist *h);
+
+/* ---- auth_routes.c ---- */
+struct auth_route {
+    struct operation_route route; /* must be the first field */
+    enum api_auth_subject subject;
+    enum auth_action action;
+};
+extern const struct auth_route auth_routes[];
+extern const size_t auth_route_count;
 
 /* ---- relay.c ---- */
 void relay_node(void *api, struct http_request *r, struct slice member);

@@ -14,7 +14,7 @@
 enum {
     LINK_BYTES_MAX = 64 << 20, /* for the body of a request or a reply */
     LINK_URL_BYTES = LIMIT_URL_BYTES + 3 * LIMIT_KEY_BYTES + LIMIT_QUERY_BYTES + 64,
-    LINK_HEADERS = 7,
+    LINK_HEADERS = 8,
 };
 
 /* ---- the reply ---- */
@@ -145,9 +145,11 @@ static void call_ended(void *argument, const struct http_result *result)
     struct decoded decoded;
     attempt->pending = NULL;
     /* The leader has closed a connection that was made with a certificate which is no longer valid.
-     * It has not acted on the request, and the next connection has the current certificate. */
+     * It has not acted on the request, and the next connection has the current certificate. A
+     * refusal of the user differs from this by its challenge. */
     if (ended.replied && result->status == err_http_status(ERR_UNAUTHENTICATED) &&
-        http_result_header(result, "RaftKV-Node")) {
+        http_result_header(result, "RaftKV-Node") &&
+        !http_result_header(result, "WWW-Authenticate")) {
         attempt->ended(attempt, &(struct server_attempt_result){.sent = attempt->may_resend});
         return;
     }
@@ -209,6 +211,7 @@ struct request_headers {
     struct http_header list[LINK_HEADERS];
     size_t count;
     char sender[HEX64_BYTES], etag[DECIMAL_BYTES + 2], seq[DECIMAL_BYTES], since[DECIMAL_BYTES];
+    char user[ROUTE_USER_BYTES];
 };
 
 static void add_header(struct request_headers *h, const char *name, const char *value)
@@ -223,6 +226,8 @@ static void put_headers(const struct http_api *api, const struct server_attempt 
     bool conditional = q->op == API_PUT || q->op == API_DELETE;
     add_header(h, "RaftKV-Forwarded", hex64(attempt->sender, h->sender));
     add_header(h, "RaftKV-Cluster", api->site->cluster);
+    if (route_user(q->caller.who, h->user))
+        add_header(h, "RaftKV-User", h->user);
     if (route->method == HTTP_POST)
         add_header(h, "Content-Type",
                    q->op == API_COMMAND ? "application/octet-stream" : "application/json");

@@ -5,7 +5,8 @@
  * pieces from one member.
  *
  * The member gets an ordinary request, so it may run an earlier release, and nothing is relayed
- * twice. The requests have connections of their own, and never delay Raft's messages.
+ * twice. It is marked as forwarded, so that it has the rights of the client, and not those of this
+ * node's certificate. The requests have connections of their own, and never delay Raft's messages.
  */
 #include <string.h>
 
@@ -60,6 +61,9 @@ static void answered(void *relayed, const struct http_result *result)
                result->status == err_http_status(ERR_WRONG_CLUSTER)) {
         http_result_misdirected(result);
         fail(p, false, "another server answers at its address");
+    } else if (result->status == err_http_status(ERR_UNAUTHENTICATED) &&
+               !http_result_header(result, "WWW-Authenticate")) {
+        fail(p, false, "it does not accept this node's certificate");
     } else {
         pass_back(p, result);
     }
@@ -86,6 +90,8 @@ static void pass_on(struct http_api *api, struct http_request *r, const struct m
                     const char *path, uint32_t timeout_ms)
 {
     struct relayed *p = mem_alloc(sizeof(*p));
+    char sender[HEX64_BYTES], user[ROUTE_USER_BYTES];
+    struct server_identity self;
     struct buf url;
     *p = (struct relayed){.api = api, .request = r};
     memcpy(p->name, to->name, sizeof(p->name));
@@ -93,11 +99,14 @@ static void pass_on(struct http_api *api, struct http_request *r, const struct m
     buf_printf(&url, "%s%s", to->url, path);
     if (r->query.len > 0)
         buf_printf(&url, "?%.*s", (int)r->query.len, (const char *)r->query.data);
-    const struct http_header cluster = {"RaftKV-Cluster", api->site->cluster};
+    server_identity(api->server, &self);
+    const struct http_header headers[] = {{"RaftKV-Cluster", api->site->cluster},
+                                          {"RaftKV-Forwarded", hex64(self.member, sender)},
+                                          {"RaftKV-User", route_user(r->caller->who, user)}};
     const struct http_call call = {.method = http_request_writes(r) ? r->method : HTTP_GET,
                                    .url = (const char *)url.data,
-                                   .headers = &cluster,
-                                   .header_count = 1,
+                                   .headers = headers,
+                                   .header_count = headers[2].value ? 3 : 2,
                                    .timeout_ms = timeout_ms,
                                    .reply_max = RELAY_REPLY_BYTES,
                                    .idempotent = true};
@@ -117,7 +126,7 @@ static void relay(struct http_api *api, struct http_request *r, struct slice mem
         (!self && admit(api, &err) != 0))
         reply_failure(api->site, r, err.code, "%s", err.text);
     else if (self)
-        exchange_begin(api, route_of(op), r, slice_str(""), &(struct api_caller){.cluster = NULL});
+        exchange_begin(api, route_of(op), r, slice_str(""), r->caller);
     else
         pass_on(api, r, &to, route_of(op)->path, timeout_ms);
 }

@@ -95,8 +95,6 @@ static struct server_visitor visitor_of(const struct http_request *r, const stru
 static bool let_in(const struct http_api *api, const struct http_request *r,
                    const struct router_entry *e)
 {
-    if (!api->options.tls)
-        return true;
     const struct server_visitor visitor = visitor_of(r, e);
     return server_gate(api->server, &visitor, NULL) == 0;
 }
@@ -170,14 +168,13 @@ static bool turned_away(struct http_api *api, struct http_request *r, const stru
 {
     struct api_error error;
     struct err err;
-    if (!api->options.tls)
-        return false;
     const struct server_visitor visitor = visitor_of(r, e);
     if (server_gate(api->server, &visitor, &err) == 0)
         return false;
     server_gate_refused(api->server, &visitor, &err);
     api_error_from(&error, &err, refused_outcome(r));
-    reply_send_error(api->site, r, &(struct reply){.close = true}, &error);
+    reply_send_error(api->site, r, &(struct reply){.close = true, .to_member = visitor.as_member},
+                     &error);
     return true;
 }
 
@@ -341,17 +338,14 @@ static int check_headers(const struct http_request *r, const struct http_route *
 static void dispatch(struct http_api *api, struct http_request *r, const struct router_entry *e,
                      struct slice argument)
 {
+    const struct server_visitor visitor = visitor_of(r, e);
     struct api_caller caller;
-    struct api_error error;
     struct err err;
-    if (check_headers(r, &e->route, &caller, &err) != 0)
+    if (check_headers(r, &e->route, &caller, &err) != 0 ||
+        admission_identify(api, r, &visitor, forwarded(r), &caller, &err) != 0)
         refuse(api, r, e, &err);
-    else if (e->operation)
-        exchange_begin(api, e->operation, r, argument, &caller);
-    else if (server_admit(api->server, e->route.access, &caller, &error) != 0)
-        reply_error(api->site, r, &error);
     else
-        e->route.handle(e->mount->self, r, argument);
+        admission_begin(api, r, e, argument, &caller);
 }
 
 static void handle(void *self, struct http_request *r)
@@ -391,6 +385,14 @@ static void add_entry(struct http_api *api, const struct router_entry *e)
     api->entries[api->entry_count++] = *e;
 }
 
+/* The need applies only to a large body; see admission.c. */
+static void add_operation(struct http_api *api, const struct operation_route *o)
+{
+    const struct http_route route = {o->method, o->path,   o->body, server_access(o->op),
+                                     NULL,      ROUTE_USER};
+    add_entry(api, &(struct router_entry){.route = route, .operation = o});
+}
+
 void http_api_mount(struct http_api *api, const struct http_routes *routes)
 {
     ASSERT(api->mount_count < ROUTER_MOUNTS_MAX);
@@ -407,22 +409,21 @@ struct http_api *http_api_new(struct loop *loop, struct server *server,
      * has a responder of its own. */
     static const struct http_route own[] = {
         {HTTP_GET, "/livez", BODY_NONE, API_BEFORE_CLUSTER | API_WHILE_PAUSED | API_OPEN_HEALTH,
-         serve_livez},
-        {HTTP_GET, "/watch", BODY_NONE, API_READS, serve_watch},
-        {HTTP_GET, "/members/{id}/node", BODY_NONE, API_READS, relay_node},
-        {HTTP_GET, "/members/{id}/backup", BODY_NONE, API_READS, relay_backup},
-        {HTTP_DELETE, "/members/{id}/backup", BODY_NONE, API_WRITES, relay_backup},
+         serve_livez, ROUTE_OPEN},
+        {HTTP_GET, "/watch", BODY_NONE, API_READS, serve_watch, ROUTE_USER},
+        {HTTP_GET, "/members/{id}/node", BODY_NONE, API_READS, relay_node, ROUTE_MONITOR},
+        {HTTP_GET, "/members/{id}/backup", BODY_NONE, API_READS, relay_backup, ROUTE_ADMIN},
+        {HTTP_DELETE, "/members/{id}/backup", BODY_NONE, API_WRITES, relay_backup, ROUTE_ADMIN},
     };
     struct http_api *api = mem_zalloc(sizeof(*api));
     api->options = *options;
     api->loop = loop;
     api->server = server;
     api->site = server_site(server);
-    for (size_t i = 0; i < operation_route_count; i++) {
-        const struct operation_route *o = &operation_routes[i];
-        const struct http_route route = {o->method, o->path, o->body, server_access(o->op), NULL};
-        add_entry(api, &(struct router_entry){.route = route, .operation = o});
-    }
+    for (size_t i = 0; i < operation_route_count; i++)
+        add_operation(api, &operation_routes[i]);
+    for (size_t i = 0; i < auth_route_count; i++)
+        add_operation(api, &auth_routes[i].route);
     http_api_mount(api, &(struct http_routes){
                             .table = own, .count = sizeof(own) / sizeof(own[0]), .self = api});
     return api;

@@ -101,7 +101,10 @@ static void encode_success(const struct http_exchange *x, const struct api_respo
 
 static bool send_response(const struct http_exchange *x, const struct api_response *response)
 {
-    struct reply reply = {.index = response->index, .replayed = response->replayed};
+    struct reply reply = {.index = response->index,
+                          .replayed = response->replayed,
+                          .no_store =
+                              x->route->op == API_AUTH_READ || x->route->op == API_AUTH_CHANGE};
     struct buf header = {0}, body = {0};
     bool delivered;
     if (response->redirect) {

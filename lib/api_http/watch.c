@@ -359,6 +359,7 @@ void serve_watch(void *self, struct http_request *r, struct slice none)
     h->call.responder = &responder;
     h->call.request.op = API_WATCH;
     h->call.request.received_us = r->received_us;
+    h->call.request.caller = *r->caller;
     h->call.request.watch = &h->watch;
     if (decode(h, p, &err) == 0) {
         server_submit(api->server, &h->call);

@@ -236,9 +236,11 @@ static void message_too_large(void *member, const char *why)
 void member_routes(struct member *me, struct http_routes *out)
 {
     static const struct http_route routes[] = {
-        {HTTP_POST, "/raft/message", BODY_PEER, API_WRITES | API_BEFORE_CLUSTER, serve_message},
-        {HTTP_GET, "/raft/hello", BODY_NONE, API_BEFORE_CLUSTER, serve_hello},
-        {HTTP_POST, "/raft/snapshot", BODY_CHUNK, API_WRITES | API_BEFORE_CLUSTER, serve_snapshot},
+        {HTTP_POST, "/raft/message", BODY_PEER, API_WRITES | API_BEFORE_CLUSTER, serve_message,
+         ROUTE_MEMBER},
+        {HTTP_GET, "/raft/hello", BODY_NONE, API_BEFORE_CLUSTER, serve_hello, ROUTE_MEMBER},
+        {HTTP_POST, "/raft/snapshot", BODY_CHUNK, API_WRITES | API_BEFORE_CLUSTER, serve_snapshot,
+         ROUTE_MEMBER},
     };
     *out = (struct http_routes){.table = routes,
                                 .count = sizeof(routes) / sizeof(routes[0]),

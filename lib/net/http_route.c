@@ -21,10 +21,20 @@ struct slice route_member(struct slice argument, char decoded[LIMIT_NAME_BYTES +
     return argument;
 }
 
+const char *route_user(struct identity who, char out[ROUTE_USER_BYTES])
+{
+    if (who.user == 0)
+        return NULL;
+    size_t len = decimal(who.user, out);
+    out[len] = ':';
+    decimal(who.credential, out + len + 1);
+    return out;
+}
+
 /* ---- replies ---- */
 
 enum {
-    REPLY_HEADERS = 9 + 4,                    /* the common headers, and reply.extra */
+    REPLY_HEADERS = 10 + 4,                   /* the common headers, and reply.extra */
     ERROR_BODY_BYTES = 8 * LIMIT_BATCH_BYTES, /* it may list the keys of a transaction, escaped */
 };
 
@@ -42,8 +52,11 @@ static size_t put_headers(const struct api_site *site, const struct reply *reply
     headers[k++] = (struct http_header){"X-Content-Type-Options", "nosniff"};
     /* A cache must always revalidate. The JSON and the raw form of a value share an ETag, so a cache
      * could revalidate one and serve it as the other: such replies are not stored at all. */
-    headers[k++] =
-        (struct http_header){"Cache-Control", reply->by_accept ? "no-store" : "no-cache"};
+    bool stored = !reply->by_accept && !reply->no_store;
+    headers[k++] = (struct http_header){"Cache-Control", stored ? "no-cache" : "no-store"};
+    /* A challenge for Basic would make a browser open its dialog. */
+    if (reply->status == 401 && !reply->to_member)
+        headers[k++] = (struct http_header){"WWW-Authenticate", "Bearer"};
     if (site->leader[0])
         headers[k++] = (struct http_header){"RaftKV-Leader", site->leader};
     if (site->cluster[0])

@@ -22,6 +22,17 @@ enum route_body {
     BODY_COMMAND
 };
 
+/* Who may use a route. The last three are allowed to anybody while authentication is disabled. */
+enum route_need {
+    ROUTE_DENIED, /* nobody; this is what a row gets that states no need */
+    ROUTE_OPEN,
+    ROUTE_MEMBER,
+    ROUTE_USER,
+    ROUTE_MONITOR,
+    ROUTE_ADMIN,
+    ROUTE_NEEDS
+};
+
 struct http_route {
     enum http_method method; /* GET includes HEAD */
     const char *path;        /* "{id}" matches one segment, and a final "*" the rest of the path */
@@ -29,6 +40,7 @@ struct http_route {
     unsigned access; /* enum api_access */
     /* `argument` is the part of the path that "{id}" or "*" matched, still percent-encoded. */
     void (*handle)(void *self, struct http_request *r, struct slice argument);
+    enum route_need need;
 };
 
 struct http_routes {
@@ -44,6 +56,11 @@ struct http_routes {
  * returned unchanged, so that it matches no member and can be quoted in the error. */
 struct slice route_member(struct slice argument, char decoded[LIMIT_NAME_BYTES + 1]);
 
+/* Writes the value of RaftKV-User, by which a forwarded request names its sender, and returns `out`.
+ * Returns NULL if the sender is anonymous. */
+enum { ROUTE_USER_BYTES = 2 * DECIMAL_BYTES };
+const char *route_user(struct identity who, char out[ROUTE_USER_BYTES]);
+
 /* ---- replies ---- */
 
 struct reply {
@@ -54,6 +71,8 @@ struct reply {
     uint64_t etag;            /* 0: none */
     bool replayed;
     bool by_accept; /* another Accept header would have selected another body */
+    bool no_store;  /* no cache may keep it */
+    bool to_member; /* a 401 concerns the certificate of a member, so it has no challenge */
     struct http_header extra[4];
     size_t extra_count;
     bool close;

@@ -43,8 +43,8 @@ struct http_request {
     uint8_t address[16];   /* the client's: IPv6, or IPv4 mapped to it */
     /* The router sets this for the handler of a struct http_route, until that returns. */
     const struct api_caller *caller;
-    uint64_t received_us;  /* when the request line arrived (CLOCK_BOOTTIME) */
-    void *user;            /* for the handler's use, until it replies */
+    uint64_t received_us; /* when the request line arrived (CLOCK_BOOTTIME) */
+    void *user;           /* for the handler's use, until it replies */
 };
 
 static inline bool http_request_writes(const struct http_request *r)

@@ -68,19 +68,23 @@ enum {
 };
 
 static const struct http_route routes[] = {
-    {HTTP_GET, "/", BODY_NONE, OBSERVE, serve_page},
-    {HTTP_GET, "/debug/raft", BODY_NONE, OBSERVE, serve_debug_raft},
-    {HTTP_GET, "/debug/log", BODY_NONE, OBSERVE, serve_debug_log},
-    {HTTP_GET, "/debug/trace", BODY_NONE, OBSERVE, serve_debug_trace},
-    {HTTP_GET, "/debug/cluster", BODY_NONE, OBSERVE, serve_survey_raft},
-    {HTTP_GET, "/debug/cluster/trace", BODY_NONE, OBSERVE, serve_survey_trace},
-    {HTTP_GET, "/debug/members/{id}/kv", BODY_NONE, RELAY, serve_survey_relay},
-    {HTTP_PUT, "/debug/members/{id}/debug/kv", BODY_VALUE, RELAY | API_WRITES, serve_survey_relay},
-    {HTTP_DELETE, "/debug/members/{id}/debug/kv", BODY_NONE, RELAY | API_WRITES,
-     serve_survey_relay},
-    {HTTP_POST, "/debug/members/{id}/batch", BODY_BATCH, RELAY | API_WRITES, serve_survey_relay},
-    {HTTP_POST, "/debug/members/{id}/faults", BODY_SMALL, RELAY | API_WRITES, serve_survey_relay},
-    {HTTP_DELETE, "/debug/members/{id}/faults", BODY_NONE, RELAY | API_WRITES, serve_survey_relay},
+    {HTTP_GET, "/", BODY_NONE, OBSERVE, serve_page, ROUTE_OPEN},
+    {HTTP_GET, "/debug/raft", BODY_NONE, OBSERVE, serve_debug_raft, ROUTE_ADMIN},
+    {HTTP_GET, "/debug/log", BODY_NONE, OBSERVE, serve_debug_log, ROUTE_ADMIN},
+    {HTTP_GET, "/debug/trace", BODY_NONE, OBSERVE, serve_debug_trace, ROUTE_ADMIN},
+    {HTTP_GET, "/debug/cluster", BODY_NONE, OBSERVE, serve_survey_raft, ROUTE_ADMIN},
+    {HTTP_GET, "/debug/cluster/trace", BODY_NONE, OBSERVE, serve_survey_trace, ROUTE_ADMIN},
+    {HTTP_GET, "/debug/members/{id}/kv", BODY_NONE, RELAY, serve_survey_relay, ROUTE_ADMIN},
+    {HTTP_PUT, "/debug/members/{id}/debug/kv", BODY_VALUE, RELAY | API_WRITES, serve_survey_relay,
+     ROUTE_ADMIN},
+    {HTTP_DELETE, "/debug/members/{id}/debug/kv", BODY_NONE, RELAY | API_WRITES, serve_survey_relay,
+     ROUTE_ADMIN},
+    {HTTP_POST, "/debug/members/{id}/batch", BODY_BATCH, RELAY | API_WRITES, serve_survey_relay,
+     ROUTE_ADMIN},
+    {HTTP_POST, "/debug/members/{id}/faults", BODY_SMALL, RELAY | API_WRITES, serve_survey_relay,
+     ROUTE_ADMIN},
+    {HTTP_DELETE, "/debug/members/{id}/faults", BODY_NONE, RELAY | API_WRITES, serve_survey_relay,
+     ROUTE_ADMIN},
 };
 
 void page_routes(struct live_page *page, struct http_routes *out)

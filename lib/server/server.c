@@ -275,6 +275,11 @@ uint64_t server_value_bytes_max(const struct server *s)
     return s->options.value_bytes_max;
 }
 
+bool server_auth_enabled(const struct server *s)
+{
+    return auth_enabled(member_auth(s->member));
+}
+
 bool server_stopping(const struct server *s)
 {
     return member_stopping(s->member);

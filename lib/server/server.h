@@ -64,6 +64,7 @@ struct server_identity {
 void server_identity(struct server *s, struct server_identity *out); /* cheap */
 struct api_site *server_site(struct server *s);
 uint64_t server_value_bytes_max(const struct server *s);
+bool server_auth_enabled(const struct server *s); /* as far as this node knows */
 bool server_stopping(const struct server *s);
 bool server_upgraded(const struct server *s); /* this node's state is in format 3 */
 /* Returns the consistency for a read that must be linearizable: the node's default, unless that is

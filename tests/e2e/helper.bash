@@ -401,7 +401,7 @@ ctl() {
 
 base_of() {
     case $1 in
-    http://*) echo "$1" ;;
+    http://* | https://*) echo "$1" ;;
     *) url_of "$1" ;;
     esac
 }

@@ -2,6 +2,7 @@
  * chooses. */
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
+#include "lib/json/api_auth.h"
 #include "lib/json/walk.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -281,11 +282,49 @@ static void fuzz_batch(struct slice body)
     buf_release(&writes);
 }
 
+/* A right that is accepted is valid, and its encoding means the same. */
+static void check_right(const struct auth_change *c)
+{
+    struct api_auth_request again;
+    struct auth_change named = *c;
+    struct buf text;
+    named.role = slice_str("role");
+    FUZZ_CHECK(auth_change_flaw(&named) == NULL);
+    buf_init(&text, TEXT_MAX);
+    FUZZ_CHECK(api_right_encode(&(struct auth_right){c->span, c->access}, &text) == 0);
+    FUZZ_CHECK(api_auth_request_decode(c->action, slice_of_buf(&text), &again, NULL) == 0);
+    FUZZ_CHECK(again.change.access == c->access &&
+               slice_compare(again.change.span.key, c->span.key) == 0 &&
+               slice_compare(again.change.span.end, c->span.end) == 0);
+    buf_release(&text);
+}
+
+/* The seeds have the password "hunter2", which no error may quote. */
+static void fuzz_auth(struct slice body)
+{
+    for (enum auth_action action = AUTH_ENABLE; action < AUTH_ACTIONS; action++) {
+        bool secret =
+            action == AUTH_USER_ADD || action == AUTH_USER_PASSWORD || action == AUTH_LOGIN;
+        struct api_auth_request q;
+        struct err err = {0};
+        int code = api_auth_request_decode(action, body, &q, &err);
+        if (code != 0) {
+            fuzz_check_error(code, ERR_BAD_REQUEST, &err);
+            FUZZ_CHECK(!secret || !strstr(err.text, "hunter"));
+        } else if (action == AUTH_ROLE_GRANT) {
+            check_right(&q.change);
+        } else if (q.password.data) {
+            FUZZ_CHECK(secret && q.password.len > 0 && q.password.len <= API_PASSWORD_BYTES);
+        }
+    }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     uint8_t choice = fuzz_choose(&data, &size);
     struct slice body = slice_of(data, size);
     switch (choice) {
+    case 'u': fuzz_auth(body); break;
     case 'e': fuzz_error(body); break;
     case 'i': fuzz_item(body); break;
     case 'p': fuzz_page(body); break;

@@ -148,6 +148,13 @@ static void api_seeds(struct buf *b)
     seed_buf('s', b);
     seed_text('m', "{\"name\":\"n\",\"url\":\"http://h:1\",\"auto_promote\":true}");
     seed_text('r', "{\"name\":\"n\",\"url\":\"http://h:1\"}");
+    seed_text('u', "{\"name\":\"n\",\"password\":\"hunter2\"}");
+    seed_text('u', "{\"user\":\"n\",\"password\":\"hunter2\"}");
+    seed_text('u', "{\"password\":null}");
+    seed_text('u', "{\"user\":\"n\",\"ttl\":\"24h\"}");
+    seed_text('u', "{\"access\":\"read\",\"prefix_base64\":\"Yf8=\"}");
+    seed_text('u', "{\"access\":\"write\",\"key\":\"\\u0000\"}");
+    seed_text('u', "{\"access\":\"readwrite\",\"start\":\"\",\"end\":\"b\"}");
     seed_text('r', "{\"to\":\"n2\"}");
     seed_text('a', "{\"a\":1,\"b\":\"x\",\"c\":true,\"d\":0.5,\"e\":{\"f\":[null,-1e3]}}");
     struct state_scan scan = {
