@@ -30,10 +30,11 @@ static void group_add(struct sim *s, uint64_t bytes)
     struct sim_history *h = &s->model.history;
     const struct sim_moment *now = &s->model.entry;
     h->groups = sim_space(h->groups, &h->group_space, h->group_count + 1, sizeof(*h->groups));
-    struct sim_group *g = h->group_count > h->trimmed ? &h->groups[h->group_count - 1] : NULL;
-    if (g)
+    bool any = h->group_count > h->trimmed;
+    struct sim_group *g = &h->groups[h->group_count - any];
+    if (any)
         g->closed |= now->time_ms - g->first_ms >= s->plan.bounds.group_ms;
-    if (!g || g->closed) {
+    if (!any || g->closed) {
         g = &h->groups[h->group_count++];
         *g = (struct sim_group){.first_ms = now->time_ms};
     }

@@ -20,9 +20,9 @@ struct sim_version sim_view_find(const struct sim *s, struct sim_view view, uint
 struct sim_rows sim_view_rows(const struct sim *s, struct sim_view view, uint32_t keys)
 {
     struct sim_rows rows = {.view = view};
-    for (uint8_t key = 0; key < SIM_KEYS_MAX; key++)
+    for (uint32_t key = 0; key < SIM_KEYS_MAX; key++)
         if (keys >> key & 1 && sim_view_find(s, view, key).version > 0)
-            rows.keys[rows.count++] = key;
+            rows.keys[rows.count++] = (uint8_t)key;
     return rows;
 }
 
