@@ -58,7 +58,7 @@ sanitizer := $(sanitize_$(VARIANT))
 OUT := $(if $(filter release,$(VARIANT)),$(BUILD),$(BUILD)/$(VARIANT))
 
 # --- flags
-modules := libcurl jansson libnghttp2 libuv sqlite3 libbsd libxxhash nettle libsystemd zlib openssl
+modules := libcurl jansson libnghttp2 libuv sqlite3 libbsd libxxhash nettle libsystemd zlib openssl libargon2
 WARNINGS := -Wall -Wextra -Werror -Wconversion -Wshadow -Wstrict-prototypes -Wmissing-prototypes \
 	-Wvla -Wformat=2 -Wno-format-zero-length -Wcast-qual
 CFLAGS ?= -O2 -g

@@ -6,7 +6,7 @@ set -eu
 packages=(
     build-essential gcc make pkg-config binutils
     libjansson-dev libssl-dev libnghttp2-dev libuv1-dev libcurl4-openssl-dev libsqlite3-dev
-    libbsd-dev libxxhash-dev nettle-dev libisal-dev libjemalloc-dev libsystemd-dev zlib1g-dev
+    libbsd-dev libxxhash-dev nettle-dev libisal-dev libjemalloc-dev libsystemd-dev zlib1g-dev libargon2-dev
     curl jq
 )
 [ "${1:-}" != all ] || packages+=(

@@ -4,7 +4,7 @@
 
 #include "lib/kv/auth.h"
 
-enum { API_PASSWORD_BYTES = 255 };
+enum { API_PASSWORD_BYTES = 255, API_LOGIN_TTL_MS = 24 * 3600 * 1000 };
 
 enum api_proof {
     API_NO_PROOF,

@@ -183,6 +183,13 @@ void member_replace(struct member *me, struct api_call *call);
 void member_transfer(struct member *me, struct api_call *call);
 void member_upgrade(struct member *me, struct api_call *call);
 
+/* Asks all members whether they use TLS as authentication requires. `done` is called once, now or later;
+ * its `obstacle` is NULL if they all do. */
+typedef void member_checked(void *argument, const struct err *obstacle);
+void member_check_tls(struct member *me, uint64_t timeout_ms, member_checked *done, void *argument);
+/* Returns what this node's options lack for authentication, such as "runs without TLS", or NULL. */
+const char *member_tls_flaw(const struct member *me);
+
 void member_report_status(struct member *me, struct api_call *call);
 void member_report_roster(struct member *me, struct api_call *call);
 void member_report_leader(struct member *me, struct api_call *call);

@@ -18,6 +18,7 @@
  *   changes.c        membership changes and leadership transfers
  *   change_guard.c   refusing changes that would leave no majority
  *   upgrade.c        the switch to data format 3
+ *   secured.c        the TLS that authentication requires of members
  *   snapshots*.c     taking, sending, receiving and installing snapshots
  *   backup.c         holding the state for a backup
  *   space.c          disk space accounting
@@ -199,7 +200,15 @@ void member_peer_failed(void *member, const struct peer_asked *asked, int code,
 void changes_turn(struct member *me, uint64_t now_us);
 void changes_stop(struct member *me); /* answers the requests that are still waiting */
 
+/* ---- secured.c ---- */
+void secured_hello_header(const struct member *me, struct reply *reply);
+/* While authentication is enabled, this refuses a node whose answer to a hello shows too little TLS. */
+int secured_judge_newcomer(const struct member *me, const struct http_result *hello,
+                           const char *url, struct err *err);
+
 /* ---- upgrade.c ---- */
+/* Returns whether a change of members is in progress, or has replaced the configuration `since`. */
+bool upgrade_members_changed(const struct member *me, raft_index since);
 void upgrade_hello_headers(const struct member *me, struct reply *reply);
 /* These two judge a node by its answer to a hello. The first says whether it would found a cluster
  * in format 3, and the second refuses a node that could not read this cluster's log. */

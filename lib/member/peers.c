@@ -201,6 +201,7 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
     if (extra)
         reply.extra[reply.extra_count++] = *extra;
     upgrade_hello_headers(me, &reply);
+    secured_hello_header(me, &reply);
     roster_hello_header(me, &reply, &etcd_urls);
     member_hello(me, &h);
     buf_init(&body, PEER_REPLY_MAX);

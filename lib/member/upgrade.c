@@ -125,12 +125,13 @@ bool upgrade_answered(struct member *me, struct replica_request *r, const struct
 
 /* ---- asking the members ---- */
 
-static bool members_change(const struct member *me)
+bool upgrade_members_changed(const struct member *me, raft_index since)
 {
     const struct raft *raft = replica_raft(me->replica);
     const struct raft_configuration *latest = raft_configuration_latest(raft);
     return me->held_changes || latest->joint ||
-           latest->index != raft_configuration_committed(raft)->index;
+           latest->index != raft_configuration_committed(raft)->index ||
+           replica_membership(me->replica)->configuration.index != since;
 }
 
 static void decide(struct upgrade *u)
@@ -139,9 +140,7 @@ static void decide(struct upgrade *u)
     struct api_error e;
     if (!me->replica) {
         err_set(&u->obstacle, ERR_SHUTTING_DOWN, "this node is shutting down");
-    } else if (u->obstacle.code == 0 &&
-               (members_change(me) ||
-                replica_membership(me->replica)->configuration.index != u->configuration)) {
+    } else if (u->obstacle.code == 0 && upgrade_members_changed(me, u->configuration)) {
         err_set(&u->obstacle, ERR_CONFLICT,
                 "not upgraded: the members are being changed; try again when that has ended");
     }

@@ -16,6 +16,7 @@ struct tls_peer {
     bool named;               /* the certificate has the name of a member */
     unsigned authorities_version, names_version; /* what these results are based on */
     int64_t until_s;                             /* when the chain must be verified again */
+    char *common_name;                           /* may be NULL */
 };
 
 /* ---- chains ---- */
@@ -151,6 +152,28 @@ int tls_verify_server(X509_STORE_CTX *context, void *tls)
 
 /* ---- peers ---- */
 
+static char *common_name_of(const X509 *certificate)
+{
+    const X509_NAME *subject = X509_get_subject_name(certificate);
+    int at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
+    unsigned char *text = NULL;
+    char *name = NULL;
+    if (at < 0 || X509_NAME_get_index_by_NID(subject, NID_commonName, at) >= 0)
+        return NULL;
+    int len =
+        ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
+    if (len > 0 && !memchr(text, 0, (size_t)len))
+        name = memcpy(mem_zalloc((size_t)len + 1), text, (size_t)len);
+    OPENSSL_free(text);
+    ERR_clear_error();
+    return name;
+}
+
+const char *tls_peer_common_name(const struct tls_peer *p)
+{
+    return p->common_name ? p->common_name : "";
+}
+
 struct tls_peer *tls_peer_new(struct tls *t, struct ssl_st *ssl)
 {
     X509 *certificate = SSL_get1_peer_certificate(ssl);
@@ -160,6 +183,7 @@ struct tls_peer *tls_peer_new(struct tls *t, struct ssl_st *ssl)
     struct tls_peer *p = mem_zalloc(sizeof(*p));
     p->certificate = certificate;
     p->chain = chain ? X509_chain_up_ref(chain) : NULL;
+    p->common_name = common_name_of(certificate);
     judge_chain(t, p);
     return p;
 }
@@ -170,6 +194,7 @@ void tls_peer_free(struct tls_peer *p)
         return;
     X509_free(p->certificate);
     sk_X509_pop_free(p->chain, X509_free);
+    mem_free(p->common_name);
     mem_free(p);
 }
 

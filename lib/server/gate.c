@@ -1,14 +1,16 @@
 /*
- * The rules by which a node with TLS lets a request in, for every protocol, and its reports on its
- * own certificates. A request is refused unless a rule admits it:
+ * The rules by which a node lets a request in, for every protocol, and its reports on its own
+ * certificates. A request is refused unless a rule admits it:
  *
  *     the request                          is admitted if
- *     arrived without TLS                  --tls-transition is set
+ *     claims to be a member's, without TLS authentication is disabled, and the next rule admits it
+ *     arrived without TLS                  the node has no TLS, or --tls-transition is set
  *     is one that only members send        it has a member's certificate
  *     is a probe, with --open-health       always
  *     is any other, with --tls-client-ca   it has a client's or a member's certificate
  *     is any other                         always
  */
+#include <string.h>
 #include <time.h>
 
 #include "lib/base/clock.h"
@@ -84,6 +86,13 @@ static int refuse_certificate(const struct server *s, const struct tls_peer *pee
 int server_gate(const struct server *s, const struct server_visitor *v, struct err *err)
 {
     const struct member_options *o = member_options(s->member);
+    if (v->as_member && !v->encrypted && (!o->tls || o->tls_transition) &&
+        auth_enabled(member_auth(s->member))) {
+        return err_set(err, ERR_FORBIDDEN,
+                       "authentication is enabled, so %s accepts a member's request only over TLS "
+                       "and with a member's certificate",
+                       s->site->name);
+    }
     if (!o->tls || (!v->encrypted && o->tls_transition))
         return 0;
     if (!v->encrypted) {
@@ -113,6 +122,57 @@ void server_gate_refused(struct server *s, const struct server_visitor *v, const
     log_warn("not a member", "what=%s", log_quote(why->text, quoted, sizeof(quoted)));
 }
 
+/* ---- credentials ---- */
+
+/* This does not depend on whether users exist, because this node may be about to learn of the first. */
+void server_visitor_credentials(const struct server *s, const struct server_visitor *v,
+                                struct slice authorization, bool bare, struct api_credentials *out)
+{
+    out->proof = API_NO_PROOF;
+    if (authorization.len > 0) {
+        api_credentials_parse(authorization, bare, out);
+        return;
+    }
+    if (!v->peer || v->as_member)
+        return;
+    struct tls *tls = member_options(s->member)->tls;
+    if (tls_peer_member(tls, v->peer) == TLS_ACCEPTED) {
+        out->proof = API_MEMBER_CERTIFICATE;
+    } else if (tls_peer_client(tls, v->peer) == TLS_ACCEPTED) {
+        const struct slice name = slice_str(tls_peer_common_name(v->peer));
+        if (auth_name_valid(name)) {
+            out->proof = API_CERTIFICATE;
+            memcpy(out->name, name.data, name.len + 1);
+        }
+    }
+}
+
+/* ---- authentication with too little TLS ---- */
+
+#define UNSECURED "authentication is enabled, but this node %s"
+
+static const char *unsecured(const struct server *s)
+{
+    return auth_enabled(member_auth(s->member)) ? member_tls_flaw(s->member) : NULL;
+}
+
+static const char *consequence(const struct server *s)
+{
+    const struct member_options *o = member_options(s->member);
+    return o->tls && !o->tls_transition
+               ? "it refuses other members"
+               : "it refuses members that connect without TLS, and passwords and tokens can be "
+                 "read on the network";
+}
+
+void gate_turn(struct server *s)
+{
+    const char *flaw = unsecured(s);
+    if (flaw && !s->gate_unsecured)
+        log_warn("not secured", "what=\"" UNSECURED "; %s\"", flaw, consequence(s));
+    s->gate_unsecured = flaw != NULL;
+}
+
 /* ---- this node's certificates ---- */
 
 bool gate_expires_soon(const struct tls_validity *v)
@@ -129,6 +189,8 @@ void gate_describe(const struct server *s, struct buf *checks)
     struct tls_status status;
     char when[TLS_TIME_BYTES];
     int64_t now_s = time(NULL);
+    if (unsecured(s))
+        buf_printf(checks, "[!]tls " UNSECURED "; %s\n", unsecured(s), consequence(s));
     if (!o->tls)
         return;
     tls_status(o->tls, &status);

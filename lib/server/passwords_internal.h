@@ -8,10 +8,15 @@
 
 #include "lib/api/caller.h"
 
-struct passwords;
-struct server;
+enum {
+    PASSWORDS_QUEUED_MAX = 64,    /* different passwords, of strangers and of others each */
+    PASSWORDS_WAITING_MAX = 16384 /* calls; those with the same password share one verification */
+};
 
-struct passwords *passwords_new(struct server *s);
+struct loop;
+struct passwords;
+
+struct passwords *passwords_new(struct loop *loop);
 /* Ends all pending work with ERR_SHUTTING_DOWN, and refuses more. May be called again. */
 void passwords_stop(struct passwords *p);
 void passwords_free(struct passwords *p);
@@ -30,5 +35,15 @@ int passwords_verify(struct passwords *p, const struct api_caller *caller,
 /* Hashes a new password. It returns ERR_AGAIN, or one of the last two errors above. */
 int passwords_hash(struct passwords *p, struct slice password, passwords_done *done,
                    void *argument);
+
+struct passwords_stats {
+    uint64_t hashed;     /* runs of Argon2id */
+    uint64_t remembered; /* right passwords that needed none */
+    uint64_t failed;     /* wrong passwords and unknown names */
+    uint64_t limited;    /* attempts that were refused because too many had failed */
+    uint64_t overloaded; /* calls that were refused because too many were waiting */
+    uint64_t waiting;    /* calls that are waiting now */
+};
+const struct passwords_stats *passwords_stats(const struct passwords *p);
 
 #endif

@@ -390,7 +390,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     watchdog_start(s);
     s->watches = watches_new(s);
     s->locks = locks_new(s);
-    s->passwords = passwords_new(s);
+    s->passwords = passwords_new(loop);
     forward_start(s);
     reports_start(s);
     member_attach(member, &clients);
@@ -407,6 +407,7 @@ void server_turn(struct server *s, uint64_t now_us)
     kv_read_turn(s);
     watches_turn(s->watches, now_us);
     forward_turn(s, now_us);
+    gate_turn(s);
 }
 
 void server_stop(struct server *s)

@@ -26,10 +26,18 @@ struct server_visitor {
 };
 
 /* Returns 0 if the TLS settings let the request in, and otherwise the error for its sender. A front
- * end must call it before it acts on a request. It has no effects, and is cheap. */
+ * end must call it before it acts on a request, even if the node has no TLS. It has no effects, and is cheap. */
 int server_gate(const struct server *s, const struct server_visitor *v, struct err *err);
 /* Counts a request that was refused for that reason, and logs it if it claimed to be a member's. */
 void server_gate_refused(struct server *s, const struct server_visitor *v, const struct err *why);
+/*
+ * Finds the credentials of a request that server_gate has let in: `authorization` unless that is empty,
+ * otherwise a member's certificate, otherwise the common name of a valid client certificate. `bare` is as
+ * in api_credentials_parse. The certificate of a request that is `as_member` does not count, because its
+ * sender acts for somebody else. Only the fields that out->proof uses are set.
+ */
+void server_visitor_credentials(const struct server *s, const struct server_visitor *v,
+                                struct slice authorization, bool bare, struct api_credentials *out);
 
 /* ---- requests ---- */
 

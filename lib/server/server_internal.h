@@ -5,7 +5,8 @@
  *   server.c      admission, routing, the end of each call, and the life cycle
  *   gate.c        whom TLS lets in, and the state of this node's certificates
  *   guard.c       the identity of a caller; authorize.c decides what it may do
- *   auth_call.c   the calls that read and change users, roles and tokens; passwords.c hashes
+ *   auth_call.c   the calls that read and change users, roles and tokens
+ *   passwords.c   hashing and verifying passwords; login_limit.c limits the wrong ones
  *   kv_write.c    the path of a write to the log
  *   txn_call.c    writes that are transactions; txn_reply.c translates their results
  *   txn_read.c    transactions that only read, and the results of those that write
@@ -182,6 +183,7 @@ struct server {
     TAILQ_HEAD(, ready_watch) ready_watches;
     struct loop_timer *ready_timer;
     uint64_t gate_refusals, gate_said_us;
+    bool gate_unsecured; /* the log has said that authentication lacks its TLS */
 
     struct stages stages;
     struct operation_meters *meters[API_OPS]; /* NULL if the operation is not measured */
@@ -309,6 +311,7 @@ void forward_stop(struct server *s); /* called after the link has ended all atte
 
 /* ---- gate.c ---- */
 struct tls_validity;
+void gate_turn(struct server *s); /* warns once if authentication lacks the TLS that it requires */
 /* Returns whether at most 30 days are left, and at most a third of the certificate's lifetime. */
 bool gate_expires_soon(const struct tls_validity *v);
 /* Appends a "[!]tls" line for each problem. None of them makes the node unready. */

@@ -8,7 +8,7 @@ top=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 build=$(cd "${1:-$top/build}" && pwd)
 room=$build/debian13 root=$build/debian13/root
 libraries=(libsqlite3-0 libssl3t64 libcurl4t64 libuv1t64 libjansson4 libbsd0 libxxhash0 libnettle8t64 libisal2
-    libjemalloc2 libsystemd0)
+    libjemalloc2 libsystemd0 libargon2-1)
 
 # apt-get with lists, cache and packages of its own: this machine's stay as they are.
 fetch() {
@@ -40,7 +40,7 @@ loader=$(find "$root" -name 'ld-linux-*.so.*' | head -n 1)
 path=$(find "$root" -name '*.so*' -printf '%h\n' | sort -u | paste -sd:)
 
 failed=0
-for test in "$build"/san/tests/unit/{store_*,node_*,net_client,net_loop,net_peer,client_*,verify_*}; do
+for test in "$build"/san/tests/unit/{store_*,node_*,net_client,net_loop,net_peer,client_*,server_passwords,verify_*}; do
     case $test in *.*) continue ;; esac
     if out=$(timeout 600 "$loader" --library-path "$path" "$test" 2>&1); then
         echo "ok      ${test##*/}"
