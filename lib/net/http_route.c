@@ -24,7 +24,7 @@ struct slice route_member(struct slice argument, char decoded[LIMIT_NAME_BYTES +
 /* ---- replies ---- */
 
 enum {
-    REPLY_HEADERS = 9 + 4,                    /* the common headers, and reply.extra */
+    REPLY_HEADERS = 9 + 5,                    /* the common headers, and reply.extra */
     ERROR_BODY_BYTES = 8 * LIMIT_BATCH_BYTES, /* it may list the keys of a transaction, escaped */
 };
 

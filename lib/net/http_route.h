@@ -54,7 +54,7 @@ struct reply {
     uint64_t etag;            /* 0: none */
     bool replayed;
     bool by_accept; /* another Accept header would have selected another body */
-    struct http_header extra[4];
+    struct http_header extra[5];
     size_t extra_count;
     bool close;
 };
