@@ -86,16 +86,26 @@ void guard_cancel(struct api_call *call)
     api_finish(call, &(struct api_response){0});
 }
 
+/* A wait that the end of the node has cut short must not lead to the replica, which is being freed. */
+static void resume(struct api_call *call, int code)
+{
+    if (code == ERR_SHUTTING_DOWN)
+        api_refuse(call, ERR_SHUTTING_DOWN, "this node is shutting down");
+    else
+        attempt(call->server, call);
+}
+
 /* ---- catching up with the leader ---- */
 
 static void caught_up(void *server, struct api_call *inner, struct api_response *response)
 {
-    bool current = response->error == NULL;
+    int code = response->error ? response->error->code : 0;
     struct api_call *call = wait_end((struct inner_call *)inner);
+    (void)server;
     if (!call)
         return;
-    call->guard.current = current;
-    attempt(server, call);
+    call->guard.current = code == 0;
+    resume(call, code);
 }
 
 /* Returns false if the call has had its turn, or if there is nobody to ask. */
@@ -140,7 +150,7 @@ static void verified(void *argument, int code, const char *hash)
     if (!call)
         return;
     call->guard.verdict = code;
-    attempt(call->server, call);
+    resume(call, code);
 }
 
 /* The verdict is kept for as long as the user's password is the one that it was reached for. */
