@@ -184,6 +184,14 @@ static void txn_seeds(struct buf *b)
     buf_release(&condition);
 }
 
+static void credential_seeds(void)
+{
+    begin("fuzz_credentials");
+    seed_text('h', "Basic YWxpY2U6b3Blbjpz");
+    seed_text('h', "bearer  rkv_18446744073709551615_0123456789012345678901234567890123456789_-A");
+    seed_text('b', "rkv_7_0123456789012345678901234567890123456789abc");
+}
+
 static void target_seeds(void)
 {
     begin("fuzz_target");
@@ -449,6 +457,7 @@ int main(int argc, char **argv)
     peer_seeds(&b);
     api_seeds(&b);
     txn_seeds(&b);
+    credential_seeds();
     target_seeds();
     reply_seeds();
     http_seeds();
