@@ -211,7 +211,7 @@ const struct state_header *machine_start_header(const struct machine *m)
 
 int machine_auth_changes(struct machine *m, struct buf *out, struct err *err)
 {
-    buf_init(out, SIZE_MAX / 2);
+    buf_init(out, SIZE_MAX / 8);
     return state_auth_changes(m->state, out, err);
 }
 
