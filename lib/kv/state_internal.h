@@ -81,7 +81,7 @@ void txn_apply(struct draft *d, const struct command *c, struct apply_result *re
 
 /* ---- auth_state.c ---- */
 
-#define STATE_AUTH_BYTES_MAX (SIZE_MAX / 2)
+#define STATE_AUTH_BYTES_MAX (SIZE_MAX / 8)
 void state_auth_write(struct state *s, const struct memwrite *w); /* a row has been committed */
 
 /* ---- row.c ---- */
