@@ -15,7 +15,8 @@
 #   secure_ctl TOKEN|- ARGUMENT…      raftkv-ctl with all nodes as endpoints
 #   secure_url_of NAME, secure_endpoints, grpc_address_of NAME; etcd.bash has etcd_address_of NAME
 #
-# $CERTS is the directory with ca.crt, node.crt and node.key. Any client certificate is optional.
+# $CERTS is the directory with ca.crt, node.crt and node.key. A client certificate names a user only on
+# a node with --tls-client-ca "$CERTS/ca.crt".
 # shellcheck disable=SC2154 # set by helper.bash
 
 CERTS=$BATS_FILE_TMPDIR/certs

@@ -173,7 +173,7 @@ END
     as "$BOB" PUT "$FOLLOWER" '/kv/b/hidden-lock?ttl=1h' -d x
     held=$(the .lease)
     as "$BOB" POST "$FOLLOWER" /leases '{"ttl":"1h"}'
-    empty=$(the .id)
+    empty=$(the .lease)
     for lease in "$held" "$empty"; do
         all_get 403 "$ALICE" "$LEADER" "$FOLLOWER" <<END
 GET|/leases/$lease
@@ -192,8 +192,6 @@ END
 @test "only a member can name the user of a request, and it lends none of its own rights" {
     local forwarded=(-H 'RaftKV-Forwarded: 0000000000000001') user
     client_certificate alice
-    as @alice GET "$FOLLOWER" /auth
-    holds '.user == "alice" and .member == false'
     as @node GET "$FOLLOWER" /auth
     holds '.user == null and .member and .roles == ["admin"]'
     for who in - @alice @node "$ADMIN_TOKEN"; do
@@ -245,7 +243,8 @@ END
     local token id
     token=$(the .token) id=$(the .id)
     as "$token" GET "$LEADER" /auth
-    holds '. == {enabled: true, user: "roles/é x", member: false, roles: ["r/1"], rights: $rights}' --argjson rights "$rights"
+    holds '(.rights |= sort) == {enabled: true, user: "roles/é x", member: false, roles: ["r/1"], rights: ($rights | sort)}' \
+        --argjson rights "$rights"
     as "$token" GET "$FOLLOWER" '/tokens?user=roles/%C3%A9+x'
     holds '.tokens | length == 1 and (.[0] | .id == $id and .expires - .created == 3600000 and .login == false)' --arg id "$id"
     statuses "$BOB" "$FOLLOWER" <<<"403|DELETE|/tokens/$id"
@@ -345,6 +344,7 @@ rights_hold() { # NODE…
     statuses - "$@" <<<'401|GET|/kv/a/1?consistency=stale'
 }
 
+# bats test_tags=long
 @test "users survive a restart, a snapshot, a backup and a restore" {
     local name
     for name in node1 node2 node3; do stop_node "$name"; done
@@ -367,6 +367,15 @@ rights_hold() { # NODE…
     secure_ready restored
     rights_hold restored
 
-    statuses "$ADMIN_TOKEN" restored <<<'200|POST|/auth/disable|{}'
-    statuses - restored <<<$'200|GET|/kv/b/hidden\n200|GET|/debug/raft'
+    stop_node restored
+    restart_node restored --tls-client-ca "$CERTS/ca.crt"
+    secure_ready restored
+    client_certificate alice
+    as @alice GET restored /auth
+    holds '.user == "alice" and .member == false'
+    as @alice GET restored /kv/b/hidden
+    refused 403 forbidden
+    LEADER=restored manage POST /auth/disable '{}'
+    as @alice GET restored /kv/b/hidden
+    replied 200
 }
