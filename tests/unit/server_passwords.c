@@ -126,19 +126,24 @@ struct result {
     unsigned order;
 };
 
+static const struct result *awaited;
+
 static void ended(void *argument, int code, const char *hash)
 {
     static unsigned order;
     *(struct result *)argument = (struct result){code, ++order};
     if (hash)
         snprintf(alice.password, sizeof(alice.password), "%s", hash);
-    loop_stop(loop);
+    if (argument == awaited)
+        loop_stop(loop);
 }
 
 static int await(const struct result *r)
 {
-    while (r->code == ERR_AGAIN)
+    awaited = r;
+    if (r->code == ERR_AGAIN)
         loop_run(loop);
+    awaited = NULL;
     return r->code;
 }
 
