@@ -1,21 +1,19 @@
 /*
- * raftkv-bench without a command: parses the options of a measurement, shows its progress, and
- * writes its reports (see lib/bench/bench.h).
+ * raftkv-bench without a command: parses the options of a measurement, and runs it (see
+ * lib/bench/bench.h).
  */
 #include <errno.h>
 #include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "cmd/raftkv-bench/command.h"
+#include "cmd/raftkv-bench/outputs.h"
 #include "lib/base/limits.h"
 #include "lib/base/prng.h"
-#include "lib/base/text_file.h"
 #include "lib/bench/report.h"
-#include "lib/bench/text.h"
 #include "lib/client/tls_options.h"
 #include "lib/net/url.h"
 
@@ -35,13 +33,13 @@ static const char *const output_words[] = {"text", "json", NULL};
 static const char *const workload_words[] = {
     "put", "get", "delete", "scan", "conditional", "mixed", "a",    "b", "c",
     "d",   "e",   "f",      "txn",  "counter",     "watch", "lock", NULL};
-static const char *const store_words[] = {"raftkv", "etcd", NULL};
+static const char *const protocol_words[] = {"http", "etcd", NULL};
 
 static const char *endpoints_text, *program_text, *ratio_text, *prefix_text, *keys_file;
 static const char *value_text = "100", *seed_text, *slo_text, *history_path;
 static const char *csv_path, *hdr_path, *html_path;
 static int consistency_word = -1, order_word = -1, target_word, arrivals_word, output_word;
-static int workload_word = 5, store_word;
+static int workload_word = 5, protocol_word;
 static uint64_t local, keys_count, preload, clients = 64, connections, threads = 1, rate, watchers;
 static uint64_t ramp_ms, warmup_ms, time_ms, count, timeout_ms = 5000, scan_max = SCAN_DEFAULT;
 
@@ -79,13 +77,13 @@ static const struct opt options[] = {
         .fallback = "all",
     },
     {
-        .name = "store",
+        .name = "protocol",
         .type = OPT_WORD,
-        .value = &store_word,
-        .argument = "raftkv|etcd",
-        .help = "what the endpoints run; etcd takes the workloads put, txn, watch and lock",
-        .words = store_words,
-        .fallback = "raftkv",
+        .value = &protocol_word,
+        .argument = "http|etcd",
+        .help = "RaftKV's HTTP API, or etcd's gRPC API on an etcd port or a real etcd",
+        .words = protocol_words,
+        .fallback = "http",
     },
     {
         .name = "workload",
@@ -338,6 +336,7 @@ static const struct opt options[] = {
 };
 
 static struct slo_set slo;
+static struct outputs outputs;
 static char program_path[PATH_BYTES], prefix[KEYS_PREFIX_BYTES];
 
 /* ---- options ---- */
@@ -409,25 +408,24 @@ static int parse_coordination(struct bench_options *o)
     return 0;
 }
 
-static int parse_store(struct bench_options *o)
+static int parse_protocol(struct bench_options *o)
 {
-    const struct bench_workload *w = &o->workload;
-    const char *unfit = history_path     ? "--history"
-                        : o->leader_only ? "--target leader"
-                        : connections    ? "--connections"
+    bool lease_reads = o->consistency && strcmp(o->consistency, "lease") == 0;
+    const char *unfit = o->workload.ratio[BENCH_ADD] ? "workload counter: it has no additions"
+                        : lease_reads                ? "--consistency lease: it has no lease reads"
+                        : o->leader_only ? "--target leader: its responses name no leader"
+                        : connections    ? "--connections: each client has its own connection"
                                          : NULL;
-    o->etcd = store_word == 1;
+    o->etcd = protocol_word == 1;
     if (!o->etcd)
         return 0;
-    if (!endpoints_text || strstr(endpoints_text, "https://"))
-        return command_usage(&load_command, "--store etcd needs --endpoints, without TLS");
     if (unfit)
-        return command_usage(&load_command, "--store etcd cannot be used with %s", unfit);
-    if (strcmp(w->name, "put") == 0 || (bench_workload_coordinates(w) && w->ratio[BENCH_ADD] == 0))
-        return 0;
-    return command_usage(&load_command,
-                         "--store etcd takes the workloads put, txn, watch and lock, not %s",
-                         w->name);
+        return command_usage(&load_command, "--protocol etcd cannot be used with %s", unfit);
+    if (!local && !endpoints_text)
+        return command_usage(&load_command, "--protocol etcd needs --endpoints or --local");
+    if (!o->consistency)
+        o->consistency = "linearizable";
+    return 0;
 }
 
 static int parse_keys(struct bench_options *o)
@@ -521,50 +519,20 @@ static int parse_tls(struct bench_options *o)
     return code == 0 ? 0 : command_usage(&load_command, "%s", err.text);
 }
 
-/* Checks that a report file can be written, so that a mistake is reported before the load runs. */
-static int check_file(const char *option, const char *path)
-{
-    if (path && text_file_is_pipe(path) && access(path, W_OK) == 0)
-        return 0; /* opening and closing the pipe would give its reader an end of file */
-    FILE *file = path ? fopen(path, "ae") : NULL;
-    if (path && !file)
-        return command_usage(&load_command, "--%s: %s: %s", option, path, strerror(errno));
-    if (file)
-        fclose(file);
-    return 0;
-}
-
-/* Must be called after check_file, which creates the report files. */
-static int check_files_differ(void)
-{
-    const char *const names[] = {"key-file", "history", "csv", "hdr", "html"};
-    const char *const paths[] = {keys_file, history_path, csv_path, hdr_path, html_path};
-    for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++)
-        for (size_t k = 0; k < i; k++)
-            if (paths[i] && paths[k] && text_file_same(paths[i], paths[k]))
-                return command_usage(&load_command, "--%s would overwrite the file of --%s",
-                                     names[i], names[k]);
-    return 0;
-}
-
 static int parse_output(void)
 {
     struct err err;
     if (slo_text && slo_parse(&slo, slo_text, &err) != 0)
         return command_usage(&load_command, "--slo: %s", err.text);
-    int status = check_file("csv", csv_path);
-    if (status == 0)
-        status = check_file("hdr", hdr_path);
-    if (status == 0)
-        status = check_file("html", html_path);
-    return status == 0 ? check_files_differ() : status;
+    outputs = (struct outputs){csv_path, hdr_path, html_path, keys_file, history_path, output_word};
+    return outputs_check(&outputs);
 }
 
 static int parse(struct bench_options *o)
 {
-    int (*const parts[])(struct bench_options *) = {parse_value, parse_workload, parse_coordination,
-                                                    parse_keys,  parse_load,     parse_cluster,
-                                                    parse_store, parse_tls};
+    int (*const parts[])(struct bench_options *) = {
+        parse_value, parse_workload, parse_coordination, parse_keys,
+        parse_load,  parse_cluster,  parse_protocol,     parse_tls};
     int status = parse_output();
     memset(o, 0, sizeof(*o));
     o->history = history_path;
@@ -573,117 +541,7 @@ static int parse(struct bench_options *o)
     return status;
 }
 
-/* ---- progress and reports ---- */
-
-static void show(void *argument, const struct bench_progress *p)
-{
-    char p99[TEXT_LATENCY_BYTES];
-    (void)argument;
-    text_latency((double)p->p99_us, p99, sizeof(p99));
-    fprintf(stderr,
-            "\r%s: %.0f s, %" PRIu64 " answered, %.0f/s, P99 %s, %" PRIu64 " errors, %" PRIu64
-            " unknown\x1b[K",
-            p->phase, p->elapsed_s, p->answered, p->answered_a_s, p99, p->failed, p->unknown);
-    fflush(stderr);
-}
-
-static int write_failed(const char *path)
-{
-    struct err err;
-    err_errno(&err, ERR_IO, errno, "%s", path);
-    return command_failed(&load_command, &err);
-}
-
-/* Opening a named pipe blocks until it has a reader, which may never come. SIGINT and SIGTERM,
- * which the load has blocked, are therefore unblocked first. */
-static FILE *open_report(const char *path)
-{
-    sigset_t none;
-    sigemptyset(&none);
-    if (text_file_is_pipe(path))
-        pthread_sigmask(SIG_SETMASK, &none, NULL);
-    return fopen(path, "we");
-}
-
-typedef void print(FILE *out, const struct bench_result *r);
-
-static int write_file(const char *path, print *what, const struct bench_result *r)
-{
-    FILE *file = path ? open_report(path) : NULL;
-    if (!path)
-        return EXIT_DONE;
-    if (!file)
-        return write_failed(path);
-    what(file, r);
-    bool broken = ferror(file);
-    return fclose(file) != 0 || broken ? write_failed(path) : EXIT_DONE;
-}
-
-static int write_hdr(const char *path, const struct bench_result *r, unsigned op)
-{
-    FILE *file = open_report(path);
-    if (!file)
-        return write_failed(path);
-    report_hdr(file, r, op);
-    bool broken = ferror(file);
-    return fclose(file) != 0 || broken ? write_failed(path) : EXIT_DONE;
-}
-
-/* Writes the histogram of all operations to FILE, and that of each operation to FILE.OP. */
-static int write_hdrs(const struct bench_result *r)
-{
-    char path[PATH_BYTES];
-    int status = hdr_path ? write_hdr(hdr_path, r, BENCH_STATS_ALL) : EXIT_DONE;
-    for (unsigned op = 0; hdr_path && status == EXIT_DONE && op < BENCH_OPS; op++) {
-        if (r->report->stats.ops[op].latency.count == 0)
-            continue;
-        if (snprintf(path, sizeof(path), "%s.%s", hdr_path, bench_stats_op_name(op)) >=
-            (int)sizeof(path))
-            errno = ENAMETOOLONG, status = write_failed(hdr_path);
-        else
-            status = write_hdr(path, r, op);
-    }
-    return status;
-}
-
-static int write_reports(const struct bench_result *r)
-{
-    int status = write_file(csv_path, report_csv, r);
-    if (status == EXIT_DONE)
-        status = write_file(html_path, report_html, r);
-    if (status == EXIT_DONE)
-        status = write_hdrs(r);
-    if (output_word)
-        report_json(stdout, r);
-    else
-        report_text(stdout, r);
-    return status;
-}
-
-static bool anything_answered(const struct bench_report *report)
-{
-    for (unsigned op = 0; op < BENCH_OPS; op++)
-        if (report->stats.ops[op].rated > 0 || report->stats.ops[op].latency.count > 0)
-            return true;
-    return false;
-}
-
-static int judge(const struct bench_report *report)
-{
-    enum slo_verdict verdict = slo_judge(&slo, &report->stats, report->measured_us);
-    if (verdict == SLO_VIOLATED)
-        return EXIT_VIOLATED;
-    if (report->why[0]) {
-        fprintf(stderr, "raftkv-bench: %s\n", report->why);
-        return EXIT_INCONCLUSIVE;
-    }
-    if (verdict == SLO_INCONCLUSIVE)
-        return EXIT_INCONCLUSIVE;
-    if (anything_answered(report))
-        return EXIT_DONE;
-    fprintf(stderr, "raftkv-bench: no request was answered during the measurement\n");
-    return EXIT_UNAVAILABLE;
-}
+/* ---- the measurement ---- */
 
 static int run_load(int operand_count, const char *const *operands)
 {
@@ -696,7 +554,7 @@ static int run_load(int operand_count, const char *const *operands)
     if (status != 0)
         return status;
     if (isatty(STDERR_FILENO))
-        o.show = show;
+        o.show = outputs_show;
     int code = bench_execute(&o, &report, &err);
     if (o.show)
         fprintf(stderr, "\r\x1b[K");
@@ -709,8 +567,8 @@ static int run_load(int operand_count, const char *const *operands)
     if (report.keys_note[0])
         fprintf(stderr, "raftkv-bench: %s\n", report.keys_note);
     struct bench_result result = {.options = &o, .report = &report, .slo = &slo};
-    int judged = judge(&report);
-    status = write_reports(&result);
+    int judged = outputs_judge(&slo, &report);
+    status = outputs_write(&outputs, &result);
     bench_report_release(&report);
     return status == EXIT_DONE ? judged : status;
 }

@@ -18,7 +18,8 @@ static const char *const consistency_words[] = {"linearizable", "lease", "stale"
 static const char *const workload_words[] = {"register", "append", "set",   "bank", "scan",
                                              "batch",    "txn",    "watch", "lock", NULL};
 
-static const char *const protocol_words[] = {"http", "grpc", NULL};
+static const char *const protocol_words[] = {"http", "grpc", "etcd",
+                                             NULL}; /* enum client_protocol */
 
 static const char *program_text, *endpoints_text, *seed_text, *report_dir, *json_path;
 static const char *faults_text; /* NULL: the default faults */
@@ -127,7 +128,7 @@ static const struct opt options[] = {
         .name = "protocol",
         .type = OPT_WORD,
         .value = &protocol_word,
-        .argument = "http|grpc",
+        .argument = "http|grpc|etcd",
         .help = "client protocol",
         .words = protocol_words,
         .fallback = "http",
@@ -190,7 +191,8 @@ static int check_faults(void)
 {
     for (unsigned i = 0; i < set_count; i++) {
         unsigned needs = fault_set_needs(&sets[i]);
-        if (endpoints_text && needs & (FAULT_OF_PROCESS | FAULT_OF_CLIENTS | FAULT_OF_NAMES))
+        if (endpoints_text && (protocol_word == CLIENT_ETCD ||
+                               needs & (FAULT_OF_PROCESS | FAULT_OF_CLIENTS | FAULT_OF_NAMES)))
             return command_usage(&run_command,
                                  "--faults: %s needs nodes that this command starts, so it cannot "
                                  "be used with --endpoints",
@@ -212,11 +214,16 @@ static int check_faults(void)
 
 static int check_protocol(const struct run_options *o)
 {
-    if (o->grpc && !program_has_option(program_path, "--grpc-port"))
+    const char *port = o->protocol == CLIENT_ETCD ? "--etcd-port" : "--grpc-port";
+    if (o->protocol == CLIENT_ETCD && o->format_2)
+        return command_usage(&run_command, "--protocol etcd needs data format 3 from the start");
+    if (o->protocol == CLIENT_ETCD && strcmp(o->consistency, "lease") == 0)
+        return command_usage(&run_command, "--consistency: etcd's API has no lease reads; use "
+                                           "linearizable, or stale for serializable reads");
+    if (o->protocol != CLIENT_HTTP && !endpoints_text && !program_has_option(program_path, port))
         return command_usage(&run_command,
-                             "--protocol grpc needs nodes that support --grpc-port, and "
-                             "%s does not",
-                             program_path);
+                             "--protocol %s needs nodes that support %s, and %s does not",
+                             protocol_words[o->protocol], port, program_path);
     return 0;
 }
 
@@ -273,7 +280,11 @@ static int check_report(void)
 static int parse(struct run_options *o)
 {
     struct err err;
-    const struct workload *workload = workload_find(workload_words[workload_word]);
+    enum client_protocol protocol = (enum client_protocol)protocol_word;
+    const struct workload *workload = workload_find(workload_words[workload_word], protocol);
+    if (!workload)
+        return command_usage(&run_command, "the %s workload cannot be used with --protocol %s",
+                             workload_words[workload_word], protocol_words[protocol]);
     *o = (struct run_options){.nodes = (uint32_t)nodes,
                               .program = program_path,
                               .endpoints = endpoints_text,
@@ -284,7 +295,7 @@ static int parse(struct run_options *o)
                               .keys = keys ? (uint32_t)keys : workload->keys,
                               .rate = (uint32_t)rate,
                               .consistency = consistency_words[consistency_word],
-                              .grpc = protocol_word == 1,
+                              .protocol = protocol,
                               .format_2 = upgrade || data_format == 2,
                               .upgrade = upgrade,
                               .report = report_dir};
@@ -292,12 +303,9 @@ static int parse(struct run_options *o)
     uint64_t seed = 1 + random_id() % SEED_MAX;
     if (seed_text && (opt_parse_uint(seed_text, &seed) != 0 || seed == 0))
         return command_usage(&run_command, "--seed: '%s' is not a positive number", seed_text);
-    if (o->grpc && endpoints_text)
+    if (protocol == CLIENT_GRPC && endpoints_text)
         return command_usage(&run_command, "--protocol grpc needs nodes that this command starts, "
                                            "so it cannot be used with --endpoints");
-    if (o->grpc && (strcmp(workload->name, "batch") == 0 || workload->watchers > 0))
-        return command_usage(&run_command, "the %s workload cannot be used with --protocol grpc",
-                             workload->name);
     if (endpoints_text && program_text)
         return command_usage(&run_command, "use either --endpoints or --node-program, not both");
     if (fault_sets_parse(faults_text ? faults_text : usual, sets, &set_count, &err) != 0)
@@ -374,7 +382,9 @@ static void print_beginning(const struct run_options *o)
     if (o->endpoints)
         printf("nodes at %s", o->endpoints);
     else
-        printf("%" PRIu32 " nodes%s", o->nodes, o->grpc ? " by gRPC" : "");
+        printf("%" PRIu32 " nodes", o->nodes);
+    if (o->protocol != CLIENT_HTTP)
+        printf(" by %s", o->protocol == CLIENT_ETCD ? "etcd's API" : "gRPC");
     printf(", %" PRIu32 " clients, %" PRIu32 " keys, faults:", o->clients, o->keys);
     for (unsigned i = 0; i < o->set_count; i++)
         printf(" %s", o->sets[i].name);

@@ -48,7 +48,7 @@ struct bench_options {
     const char *endpoints;    /* comma-separated URLs; NULL: start local nodes */
     uint32_t local;           /* number of local nodes */
     const char *node_program; /* path of raftkv-node, for local nodes */
-    bool etcd;                /* the endpoints are those of etcd */
+    bool etcd;                /* speak etcd's gRPC API instead of HTTP */
     bool leader_only;         /* send all requests to the leader instead of spreading them */
     const char *consistency;  /* read consistency; NULL: the node's default */
     struct bench_workload workload;

@@ -29,7 +29,7 @@ struct targets {
 };
 
 /* Fills `t` from the cluster's status. Returns ERR_UNREACHABLE or ERR_NO_LEADER if no node is
- * serving, and ERR_UNREACHABLE if the fleet was interrupted. The endpoints of etcd are taken as they are. */
+ * serving, and ERR_UNREACHABLE if the fleet was interrupted. */
 int targets_find(struct targets *t, const char *endpoints, const struct bench_options *o,
                  struct fleet *fleet, struct err *err);
 void targets_follow(struct targets *t, const char *leader); /* `leader` comes from a response */
@@ -64,8 +64,8 @@ struct phase {
     _Atomic unsigned threads_running;
     atomic_bool stop; /* start no more requests, and abandon those in flight */
     struct worker *workers;
-    const struct dialect
-        *dialect; /* for the operations of coordination.c; NULL: client.c has them all */
+    const struct dialect *dialect;
+    bool coordinates;         /* coordination.c performs the operations */
     struct bench_lock *locks; /* one for each key, in the workload lock */
     bool watched;
     uint32_t mark;                    /* in the stamps of this phase's values */
@@ -122,8 +122,24 @@ struct worker {
     struct bench_stats stats;
 };
 
-/* The requests of coordination.c and watchers.c. */
-enum step { STEP_PUT, STEP_TXN, STEP_ADD, STEP_GRANT, STEP_ACQUIRE, STEP_RELEASE };
+/* One request of an operation. */
+enum step {
+    STEP_GET,
+    STEP_SCAN,
+    STEP_PUT,
+    STEP_DELETE,
+    STEP_SWAP, /* a put on the condition that the key has the client's `version`; 0: absent */
+    STEP_TXN,
+    STEP_ADD,
+    STEP_GRANT,
+    STEP_ACQUIRE,
+    STEP_RELEASE
+};
+
+static inline bool step_writes(enum step step)
+{
+    return step != STEP_GET && step != STEP_SCAN;
+}
 
 struct bench_client {
     struct worker *worker;
@@ -134,19 +150,16 @@ struct bench_client {
     uint32_t number;
     /* The current operation. */
     enum bench_op op;
-    bool writing;      /* a conditional operation is in its put */
-    bool found;        /* the get found the key: the put requires `version`, not absence */
+    enum step step;
     uint64_t begun_us; /* start of the latency; the scheduled time in an open loop */
     bool again;        /* a refused preload write, to be retried after the pause */
     uint64_t key_number, version;
-    struct buf key, path, value, read;
+    struct buf key, path, body, value, read;
     uint64_t values;  /* values generated so far */
     uint32_t process; /* process number in the history */
     bool open;        /* the history has an invocation without a return */
     /* For coordination.c. There, `version` is that of the client's own key, or of its lock. */
-    enum step step;
     struct buf own_key; /* the key in a transaction's condition, or the key that etcd gave a lock */
-    struct buf body;
     uint64_t lease, granted_us;
 };
 
@@ -167,27 +180,32 @@ void worker_ended(struct worker *w, struct bench_client *c, struct bench_stats_e
 /* Counts an operation that no client performs, and that ends now. */
 void worker_count(struct worker *w, uint64_t begun_us, struct bench_stats_end *end);
 void bench_client_make_value(struct bench_client *c);
+void bench_client_send(struct bench_client *c, enum step step);
 /* Ends the client's operation, and moves the client to another node if it has failed. */
 void bench_client_end(struct bench_client *c, struct bench_stats_end *end);
 
-/* ---- transactions, counters, watches and locks ---- */
+/* ---- protocols ---- */
 
-/* How a store is asked for each step (dialect_raftkv.c and dialect_etcd.c). */
+/* How each step is requested (dialect_raftkv.c and dialect_etcd.c). */
 struct dialect {
     bool locks_need_lease; /* STEP_GRANT precedes STEP_ACQUIRE */
     /* Fills in the request for c->step, apart from its node. It may point to c->path and c->body. */
     void (*ask)(struct bench_client *c, struct channel_request *request);
-    /* Classifies the response, and keeps in the client what later steps need. */
+    /* Classifies the response, and keeps in the client what later steps of coordination.c need.
+     * `result` may point into the response. */
     void (*read)(struct bench_client *c, const struct channel_reply *reply,
-                 struct bench_stats_end *end);
+                 struct bench_stats_end *end, struct record_result *result);
     /* Fills in the request for a stream of the puts under the prefix. It may point to `space`. */
     void (*ask_watch)(struct slice prefix, struct buf *space, struct channel_request *request);
 };
 extern const struct dialect dialect_raftkv, dialect_etcd;
+
+/* ---- transactions, counters, watches and locks ---- */
+
 enum { LOCK_TTL_S = 15 };
 
 void coordination_begin(struct bench_client *c);
-void coordination_reply(struct bench_client *c, const struct channel_reply *reply);
+void coordination_go_on(struct bench_client *c, struct bench_stats_end *end);
 
 /* Returns when all of the thread's watches have begun, or one has failed to. */
 int watchers_start(struct worker *w, unsigned count, struct err *err);

@@ -24,6 +24,7 @@
 #include "lib/base/mem.h"
 #include "lib/net/curl_tls.h"
 #include "lib/net/curl_usual.h"
+#include "lib/net/url.h"
 
 enum {
     EVENTS = 256,          /* events per call to epoll */
@@ -180,16 +181,32 @@ static uint64_t number_in(const char *value)
     return strtoull(value, NULL, 10);
 }
 
-static void take_leader(struct channel_call *call, const char *value, size_t len)
+static struct slice trimmed(const char *value, size_t len)
 {
     while (len > 0 && *value == ' ')
         value++, len--;
     while (len > 0 && strchr("\r\n ", value[len - 1]))
         len--;
-    if (len > LIMIT_NAME_BYTES)
+    return slice_of(value, len);
+}
+
+static void take_leader(struct channel_call *call, struct slice name)
+{
+    if (name.len > LIMIT_NAME_BYTES)
         return;
-    memcpy(call->reply.leader, value, len);
-    call->reply.leader[len] = '\0';
+    memcpy(call->reply.leader, name.data, name.len);
+    call->reply.leader[name.len] = '\0';
+}
+
+static void take_grpc(struct channel_reply *r, const char *line, size_t len)
+{
+    if (len > 12 && strncasecmp(line, "grpc-status:", 12) == 0) {
+        r->grpc_status = (int)(number_in(line + 12) & INT32_MAX);
+    } else if (len > 13 && strncasecmp(line, "grpc-message:", 13) == 0) {
+        const struct slice text = trimmed(line + 13, len - 13);
+        snprintf(r->grpc_message, sizeof(r->grpc_message), "%.*s", (int)text.len,
+                 (const char *)text.data);
+    }
 }
 
 static size_t on_header(char *line, size_t size, size_t count, void *argument)
@@ -206,10 +223,10 @@ static size_t on_header(char *line, size_t size, size_t count, void *argument)
             call->reply.has_index = true;
             call->reply.index = number_in(line + 13);
         } else if (len > 14 && strncasecmp(line + 7, "Leader:", 7) == 0) {
-            take_leader(call, line + 14, len - 14);
+            take_leader(call, trimmed(line + 14, len - 14));
         }
-    } else if (len > 12 && strncasecmp(line, "grpc-status:", 12) == 0) {
-        call->reply.grpc_ok = number_in(line + 12) == 0;
+    } else if (call->channel->options.grpc) {
+        take_grpc(&call->reply, line, len);
     }
     return len;
 }
@@ -347,14 +364,15 @@ static void set_fresh(struct channel_call *call)
 
 /* libcurl before 8.0 cannot reuse a connection for a request that asks for HTTP/2 by prior knowledge
  * (https://github.com/curl/curl/issues/10634). Only a request that opens its connection asks for that,
- * and a call opens a new one after a failure. */
-static void set_http2(struct channel_call *call)
+ * and a call opens a new one after a failure. With TLS, ALPN chooses HTTP/2. */
+static void set_http2(struct channel_call *call, const char *node)
 {
-    call->fresh |= call->reply.code != 0 || call->reply.status != 200;
+    call->fresh |=
+        call->reply.code != 0 || call->reply.status != 200 || strcmp(call->node, node) != 0;
     curl_easy_setopt(call->easy, CURLOPT_FRESH_CONNECT, call->fresh ? 1L : 0L);
     curl_easy_setopt(call->easy, CURLOPT_HTTP_VERSION,
-                     call->fresh ? (long)CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE
-                                 : (long)CURL_HTTP_VERSION_2_0);
+                     call->fresh && !url_is_tls(node) ? (long)CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE
+                                                      : (long)CURL_HTTP_VERSION_2_0);
 }
 
 void channel_send(struct channel_call *call, const struct channel_request *request)
@@ -363,7 +381,7 @@ void channel_send(struct channel_call *call, const struct channel_request *reque
     CURL *e = call->easy;
     set_fresh(call);
     if (c->options.grpc)
-        set_http2(call);
+        set_http2(call, request->node);
     set_node(call, request->node);
     set_method(call, request->method);
     set_condition(call, request->condition);
@@ -375,6 +393,7 @@ void channel_send(struct channel_call *call, const struct channel_request *reque
     curl_easy_setopt(e, CURLOPT_REQUEST_TARGET, request->target);
     buf_clear(&call->body);
     memset(&call->reply, 0, sizeof(call->reply));
+    call->reply.grpc_status = -1;
     call->sendings = 0;
     CURLMcode code = curl_multi_add_handle(c->multi, e);
     ASSERT(code == CURLM_OK);

@@ -42,8 +42,9 @@ struct channel_reply {
     const char *tls_failure; /* the cause and cure of a failed TLS handshake, or NULL */
     int status;
     struct slice body;
-    bool from_node; /* the response has a RaftKV-Node header */
-    bool grpc_ok;   /* the response has grpc-status 0 */
+    bool from_node;         /* the response has a RaftKV-Node header */
+    int grpc_status;        /* -1 if the response has none */
+    char grpc_message[128]; /* its beginning */
     bool has_version, has_index;
     uint64_t version, index;
     char leader[LIMIT_NAME_BYTES + 1]; /* empty if the response names no leader */

@@ -28,7 +28,7 @@ static const struct {
 static const char *const settings[COMPARE_SETTINGS] = {
     "version",        "workload", "keys",        "key_order", "value_bytes[0]",
     "value_bytes[1]", "clients",  "connections", "threads",   "rate_wanted",
-    "consistency",    "store",    "watchers"};
+    "consistency",    "protocol", "watchers"};
 
 /* ---- reading ---- */
 

@@ -1,6 +1,6 @@
 /*
  * The operations of the workloads txn, counter, watch and lock, as steps that a dialect turns into the
- * requests of one store.
+ * requests of one protocol.
  *
  *     lock: [STEP_GRANT] -> STEP_ACQUIRE -> STEP_RELEASE
  */
@@ -12,20 +12,6 @@
 
 enum { LEASE_USED_US = LOCK_TTL_S * 1000000 / 3 }; /* a client then takes a new lease */
 
-static void send_step(struct bench_client *c, enum step step)
-{
-    const struct phase *p = c->worker->phase;
-    struct channel_request request = {.condition = NULL};
-    if (p->targets->leader_only)
-        c->target = atomic_load_explicit(&p->targets->leader, memory_order_relaxed);
-    c->step = step;
-    buf_clear(&c->path);
-    buf_clear(&c->body);
-    p->dialect->ask(c, &request);
-    request.node = p->targets->list[c->target].url;
-    channel_send(c->call, &request);
-}
-
 void coordination_begin(struct bench_client *c)
 {
     const struct phase *p = c->worker->phase;
@@ -36,12 +22,14 @@ void coordination_begin(struct bench_client *c)
         ASSERT(buf_printf(&c->own_key, "%sclient-%" PRIu32, p->options->keys.prefix, c->number) ==
                0);
     if (c->op != BENCH_LOCK)
-        send_step(c, c->op == BENCH_PUT ? STEP_PUT : c->op == BENCH_TXN ? STEP_TXN : STEP_ADD);
+        bench_client_send(c, c->op == BENCH_PUT   ? STEP_PUT
+                             : c->op == BENCH_TXN ? STEP_TXN
+                                                  : STEP_ADD);
     else if (p->dialect->locks_need_lease &&
              (c->lease == 0 || clock_now_us() > c->granted_us + LEASE_USED_US))
-        send_step(c, STEP_GRANT);
+        bench_client_send(c, STEP_GRANT);
     else
-        send_step(c, STEP_ACQUIRE);
+        bench_client_send(c, STEP_ACQUIRE);
 }
 
 static void release(struct bench_client *c)
@@ -52,20 +40,18 @@ static void release(struct bench_client *c)
         worker_count(c->worker, last_us,
                      &(struct bench_stats_end){.op = BENCH_HANDOVER, .begun = true});
     atomic_store(released_us, clock_now_us());
-    send_step(c, STEP_RELEASE);
+    bench_client_send(c, STEP_RELEASE);
 }
 
-void coordination_reply(struct bench_client *c, const struct channel_reply *reply)
+void coordination_go_on(struct bench_client *c, struct bench_stats_end *end)
 {
-    struct bench_stats_end end = {.op = c->op, .begun = true};
-    c->worker->phase->dialect->read(c, reply, &end);
-    bool good = end.code == 0 && !end.unmet;
+    bool good = end->code == 0 && !end->unmet;
     if (good && c->step == STEP_GRANT) {
         c->granted_us = clock_now_us();
-        send_step(c, STEP_ACQUIRE);
+        bench_client_send(c, STEP_ACQUIRE);
     } else if (good && c->step == STEP_ACQUIRE) {
         release(c);
     } else {
-        bench_client_end(c, &end);
+        bench_client_end(c, end);
     }
 }

@@ -1,47 +1,7 @@
-/*
- * The steps of coordination.c as calls of etcd's gRPC API. The field numbers are those of its files
- * rpc.proto, kv.proto and v3lock.proto.
- */
+/* The steps of a client as calls of etcd's gRPC API. */
 #include "lib/base/check.h"
 #include "lib/bench/bench_internal.h"
-#include "lib/kv/state.h"
-#include "lib/net/protobuf.h"
-
-enum {
-    FRAME_BYTES = 5, /* before each message: a compression flag and the length */
-    COMPARE_MOD_REVISION = 2,
-    TXN_COMPARE = 1,
-    TXN_SUCCESS = 2,
-    TXN_FAILURE = 3,
-    OP_RANGE = 1,
-    OP_PUT = 2,
-    WATCH_CREATE = 1,
-};
-
-/* Holds the fields of any of the messages below. */
-struct fields {
-    struct slice key, value, inner;
-    uint64_t number;
-    struct protobuf_optional revision;
-    bool succeeded;
-};
-
-#define MESSAGE(name, ...)                                                                         \
-    static const struct protobuf_field name##_fields[] = {__VA_ARGS__};                            \
-    static const struct protobuf_message name = PROTOBUF_MESSAGE(name##_fields)
-#define FIELD(number, kind, member) PROTOBUF_FIELD(number, kind, fields, member)
-
-/* PutRequest; RangeRequest and UnlockRequest (no value); WatchCreateRequest (the end of the range) */
-MESSAGE(pair, FIELD(1, BYTES, key), FIELD(2, BYTES, value));
-MESSAGE(compare, FIELD(2, UINT, number), FIELD(3, BYTES, key), FIELD(6, OPTIONAL, revision));
-MESSAGE(grant_request, FIELD(1, UINT, number));
-MESSAGE(grant_response, FIELD(2, UINT, number));
-MESSAGE(lock_request, FIELD(1, BYTES, key), FIELD(2, UINT, number));
-MESSAGE(lock_response, FIELD(2, BYTES, key));
-MESSAGE(txn_response, FIELD(1, BYTES, value), FIELD(2, BOOL, succeeded), FIELD(3, BYTES, inner));
-MESSAGE(response_op, FIELD(1, BYTES, inner));
-MESSAGE(range_response, FIELD(2, BYTES, inner));
-MESSAGE(revision, FIELD(3, UINT, number)); /* of a ResponseHeader; mod_revision of a KeyValue */
+#include "lib/client/etcd_rpc.h"
 
 static struct slice bytes_of(const struct buf *b)
 {
@@ -50,128 +10,149 @@ static struct slice bytes_of(const struct buf *b)
 
 /* ---- requests ---- */
 
-/* Appends a message as the field `outer`, and within that as the field `inner`, unless these are 0. */
-static void put(struct buf *out, uint32_t outer, uint32_t inner, const struct protobuf_message *m,
-                const struct fields *f)
+static void ask_range(struct bench_client *c, struct buf *out)
 {
-    struct buf within;
-    if (outer == 0) {
-        ASSERT(protobuf_encode(m, f, out) == 0);
-        return;
+    const struct bench_options *o = c->worker->phase->options;
+    struct etcd_range_request q = {.key = bytes_of(&c->key),
+                                   .serializable = etcd_rpc_serializable(o->consistency)};
+    if (c->step == STEP_SCAN) {
+        q.range_end = slice_of("", 1); /* no end */
+        q.limit = 1 + (int64_t)prng_below(&c->worker->prng, o->scan_max);
     }
-    buf_init(&within, out->max);
-    put(&within, inner, 0, m, f);
-    ASSERT(protobuf_nest(outer, bytes_of(&within), out) == 0);
-    buf_release(&within);
+    etcd_rpc_encode(&etcd_range_request_message, &q, out);
 }
 
-static void begin_frame(struct buf *body)
+static enum etcd_rpc ask_message(struct bench_client *c, struct buf *out)
 {
-    static const uint8_t frame[FRAME_BYTES];
-    ASSERT(buf_append(body, frame, sizeof(frame)) == 0);
+    const struct slice key = bytes_of(&c->key), own = bytes_of(&c->own_key),
+                       value = bytes_of(&c->value);
+    switch (c->step) {
+    case STEP_GET:
+    case STEP_SCAN: ask_range(c, out); return ETCD_RPC_RANGE;
+    case STEP_PUT:
+        etcd_rpc_encode(&etcd_put_request_message,
+                        &(struct etcd_put_request){.key = key, .value = value}, out);
+        return ETCD_RPC_PUT;
+    case STEP_DELETE:
+        etcd_rpc_encode(&etcd_delete_range_request_message,
+                        &(struct etcd_delete_range_request){.key = key}, out);
+        return ETCD_RPC_DELETE;
+    case STEP_SWAP: etcd_rpc_swap(key, c->version, value, out); return ETCD_RPC_TXN;
+    case STEP_TXN:
+        etcd_rpc_swap(own, c->version, value, out);
+        etcd_rpc_then_put(ETCD_TXN_SUCCESS, key, value, 0, out);
+        return ETCD_RPC_TXN;
+    case STEP_GRANT:
+        etcd_rpc_encode(&etcd_lease_grant_request_message,
+                        &(struct etcd_lease_grant_request){.ttl = LOCK_TTL_S}, out);
+        return ETCD_RPC_GRANT;
+    case STEP_ACQUIRE:
+        etcd_rpc_encode(&etcd_lock_request_message,
+                        &(struct etcd_lock_request){key, (int64_t)c->lease}, out);
+        return ETCD_RPC_LOCK;
+    case STEP_RELEASE:
+        etcd_rpc_encode(&etcd_unlock_request_message, &(struct etcd_unlock_request){own}, out);
+        return ETCD_RPC_UNLOCK;
+    case STEP_ADD: break;
+    }
+    ASSERT(false);
 }
 
-static void end_frame(struct buf *body, const char *method, struct channel_request *request)
+static void finish(enum etcd_rpc method, struct buf *body, struct channel_request *request)
 {
-    for (unsigned i = 0; i < 4; i++)
-        body->data[1 + i] = (uint8_t)((body->len - FRAME_BYTES) >> (24 - 8 * i));
-    *request =
-        (struct channel_request){.method = CHANNEL_POST, .target = method, .body = bytes_of(body)};
+    etcd_rpc_end(body);
+    *request = (struct channel_request){
+        .method = CHANNEL_POST, .target = etcd_rpc_path(method), .body = bytes_of(body)};
 }
 
 static void ask(struct bench_client *c, struct channel_request *request)
 {
-    static const char *const methods[] = {[STEP_PUT] = "/etcdserverpb.KV/Put",
-                                          [STEP_TXN] = "/etcdserverpb.KV/Txn",
-                                          [STEP_GRANT] = "/etcdserverpb.Lease/LeaseGrant",
-                                          [STEP_ACQUIRE] = "/v3lockpb.Lock/Lock",
-                                          [STEP_RELEASE] = "/v3lockpb.Lock/Unlock"};
-    const struct slice key = bytes_of(&c->key), own = bytes_of(&c->own_key),
-                       value = bytes_of(&c->value);
-    struct buf *out = &c->body;
-    begin_frame(out);
-    switch (c->step) {
-    case STEP_PUT: put(out, 0, 0, &pair, &(struct fields){.key = key, .value = value}); break;
-    case STEP_TXN:
-        put(out, TXN_COMPARE, 0, &compare,
-            &(struct fields){
-                .key = own, .number = COMPARE_MOD_REVISION, .revision = {c->version, true}});
-        put(out, TXN_SUCCESS, OP_PUT, &pair, &(struct fields){.key = own, .value = value});
-        put(out, TXN_SUCCESS, OP_PUT, &pair, &(struct fields){.key = key, .value = value});
-        put(out, TXN_FAILURE, OP_RANGE, &pair, &(struct fields){.key = own});
-        break;
-    case STEP_GRANT: put(out, 0, 0, &grant_request, &(struct fields){.number = LOCK_TTL_S}); break;
-    case STEP_ACQUIRE:
-        put(out, 0, 0, &lock_request, &(struct fields){.key = key, .number = c->lease});
-        break;
-    case STEP_RELEASE: put(out, 0, 0, &pair, &(struct fields){.key = own}); break;
-    case STEP_ADD: ASSERT(false);
-    }
-    end_frame(out, methods[c->step], request);
+    etcd_rpc_begin(&c->body);
+    finish(ask_message(c, &c->body), &c->body, request);
 }
 
-/* The range from "\0" to "\0" has all keys. */
 static void ask_watch(struct slice prefix, struct buf *space, struct channel_request *request)
 {
-    const struct slice zero = slice_of("", 1);
-    uint8_t bytes[KEYS_PREFIX_BYTES];
-    const struct slice end = prefix_end(prefix, bytes);
-    begin_frame(space);
-    put(space, WATCH_CREATE, 0, &pair,
-        &(struct fields){.key = prefix.len ? prefix : zero, .value = end.len ? end : zero});
-    end_frame(space, "/etcdserverpb.Watch/Watch", request);
+    struct etcd_watch_create_request q = {.start_revision = 0};
+    uint8_t end[KEYS_PREFIX_BYTES];
+    etcd_rpc_prefix(prefix, end, &q.key, &q.range_end);
+    etcd_rpc_begin(space);
+    ASSERT(protobuf_put(ETCD_WATCH_CREATE, &etcd_watch_create_request_message, &q, space) == 0);
+    finish(ETCD_RPC_WATCH, space, request);
 }
 
-/* ---- responses ---- */
+/* ---- responses; each function returns false if the message is not valid ---- */
 
-/* Replaces the contents of `f`. */
-static bool take(struct slice bytes, const struct protobuf_message *m, struct fields *f)
+static bool read_key(enum step step, const struct etcd_rpc_reply *told, struct bench_stats_end *end,
+                     struct record_result *result)
 {
-    *f = (struct fields){.number = 0};
-    return protobuf_decode(bytes, m, f, NULL) == 0;
-}
-
-static bool read_txn(struct bench_client *c, struct slice message, struct bench_stats_end *end)
-{
-    struct fields f;
-    if (!take(message, &txn_response, &f))
+    struct etcd_rpc_result r;
+    if (!etcd_rpc_result(step == STEP_DELETE ? ETCD_OP_DELETE_RANGE : ETCD_OP_RANGE, told->message,
+                         &r))
         return false;
-    end->unmet = !f.succeeded;
-    bool valid = f.succeeded
-                     ? take(f.value, &revision, &f)
-                     : take(f.inner, &response_op, &f) && take(f.inner, &range_response, &f) &&
-                           take(f.inner, &revision, &f);
-    c->version = f.number;
-    return valid;
+    end->absent = step == STEP_GET && !r.existed;
+    result->has_deleted = step == STEP_DELETE;
+    result->deleted = r.existed;
+    result->has_version = r.existed; /* a delete that finds no key has no revision */
+    result->version = step == STEP_DELETE ? result->index : (uint64_t)r.kv.mod_revision;
+    result->value = r.kv.value;
+    return true;
 }
 
-static bool read_message(struct bench_client *c, struct slice message, struct bench_stats_end *end)
+static bool read_lock(struct bench_client *c, struct slice message)
 {
-    struct fields f;
-    if (c->step == STEP_TXN)
-        return read_txn(c, message, end);
+    struct etcd_lease_grant_response lease = {.id = 0};
+    struct etcd_lock_response lock = {.key = {0}};
     if (c->step == STEP_GRANT) {
-        c->lease = take(message, &grant_response, &f) ? f.number : 0;
+        int code = protobuf_decode(message, &etcd_lease_grant_response_message, &lease, NULL);
+        c->lease = code == 0 ? (uint64_t)lease.id : 0;
         return c->lease != 0;
     }
-    if (c->step != STEP_ACQUIRE)
-        return true;
     buf_clear(&c->own_key);
-    return take(message, &lock_response, &f) && buf_append(&c->own_key, f.key.data, f.key.len) == 0;
+    return protobuf_decode(message, &etcd_lock_response_message, &lock, NULL) == 0 &&
+           buf_append(&c->own_key, lock.key.data, lock.key.len) == 0;
+}
+
+static bool read_message(struct bench_client *c, const struct etcd_rpc_reply *told,
+                         struct bench_stats_end *end, struct record_result *result)
+{
+    bool succeeded;
+    result->has_index = result->has_version = true;
+    result->index = result->version = (uint64_t)told->header.revision;
+    switch (c->step) {
+    case STEP_GET:
+    case STEP_SCAN:
+    case STEP_DELETE: return read_key(c->step, told, end, result);
+    case STEP_GRANT:
+    case STEP_ACQUIRE: return read_lock(c, told->message);
+    case STEP_SWAP:
+    case STEP_TXN:
+        if (!etcd_rpc_swapped(told, &succeeded, &result->version))
+            return false;
+        c->version = result->version;
+        end->unmet = !succeeded;
+        return true;
+    default: return true;
+    }
 }
 
 static void read_reply(struct bench_client *c, const struct channel_reply *reply,
-                       struct bench_stats_end *end)
+                       struct bench_stats_end *end, struct record_result *result)
 {
-    const struct slice body = reply->body;
-    if (reply->code != 0)
+    struct etcd_rpc_reply told;
+    struct api_error e = {.outcome = OUTCOME_UNKNOWN};
+    if (reply->code != 0) {
         end->code = reply->code;
-    else if (!reply->grpc_ok)
-        end->code = ERR_INTERNAL;
-    else if (body.len < FRAME_BYTES ||
-             !read_message(c, slice_of(body.data + FRAME_BYTES, body.len - FRAME_BYTES), end))
+    } else if (reply->grpc_status > 0) {
+        etcd_rpc_error(reply->grpc_status, reply->grpc_message, &e);
+        end->code = e.code;
+    } else if (reply->grpc_status < 0 || !etcd_rpc_open(reply->body, &told) ||
+               !read_message(c, &told, end, result)) {
         end->code = ERR_CORRUPT;
-    end->unknown = end->code != 0 && reply->sent;
+    }
+    /* Lock makes several requests, and its error describes only the last one. */
+    bool refused = e.outcome == OUTCOME_NOT_APPLIED && c->step != STEP_ACQUIRE;
+    end->unknown = end->code != 0 && step_writes(c->step) && reply->sent && !refused;
 }
 
 const struct dialect dialect_etcd = {true, ask, read_reply, ask_watch};

@@ -1,4 +1,4 @@
-/* The steps of coordination.c as requests of raftkv-txn(7) and raftkv-watch(7). */
+/* The steps of a client as requests of raftkv-http(7), raftkv-txn(7) and raftkv-watch(7). */
 #include <inttypes.h>
 #include <string.h>
 
@@ -39,12 +39,35 @@ static void ask_txn(struct bench_client *c, struct channel_request *request)
                                         .body = slice_of(c->body.data, c->body.len)};
 }
 
-static void ask(struct bench_client *c, struct channel_request *request)
+static void ask_read(struct bench_client *c, struct channel_request *request)
 {
-    if (c->step == STEP_TXN) {
-        ask_txn(c, request);
-        return;
-    }
+    const struct bench_options *o = c->worker->phase->options;
+    const struct slice key = slice_of(c->key.data, c->key.len);
+    struct buf *path = &c->path;
+    if (c->step == STEP_SCAN)
+        ASSERT(buf_printf(path, "/kv?limit=%" PRIu64 "&start=",
+                          1 + prng_below(&c->worker->prng, o->scan_max)) == 0 &&
+               target_encode(key, false, path) == 0);
+    else
+        ASSERT(buf_append_str(path, "/kv/") == 0 && target_encode(key, false, path) == 0 &&
+               buf_append_str(path, "?raw") == 0);
+    if (o->consistency)
+        ASSERT(buf_append_str(path, "&consistency=") == 0 &&
+               buf_append_str(path, o->consistency) == 0);
+    *request = (struct channel_request){.method = CHANNEL_GET, .target = (const char *)path->data};
+}
+
+/* Returns the header that requires the key to have `version`, or to be absent if that is 0. */
+static const char *condition_of(struct bench_client *c, uint64_t version)
+{
+    if (version == 0)
+        return "If-None-Match: *";
+    ASSERT(buf_printf(&c->body, "If-Match: \"%" PRIu64 "\"", version) == 0);
+    return (const char *)c->body.data;
+}
+
+static void ask_write(struct bench_client *c, struct channel_request *request)
+{
     *request = (struct channel_request){.method = CHANNEL_PUT,
                                         .body = slice_of(c->value.data, c->value.len)};
     ASSERT(buf_append_str(&c->path, "/kv/") == 0 &&
@@ -55,13 +78,18 @@ static void ask(struct bench_client *c, struct channel_request *request)
     } else if (c->step == STEP_ACQUIRE) {
         uint32_t wait_ms = c->worker->phase->options->timeout_ms / 5 * 4;
         ASSERT(buf_printf(&c->path, "?ttl=%ds&wait=%" PRIu32 "ms", LOCK_TTL_S, wait_ms) == 0);
-        request->condition = "If-None-Match: *";
-    } else if (c->step == STEP_RELEASE) {
-        ASSERT(buf_printf(&c->body, "If-Match: \"%" PRIu64 "\"", c->version) == 0);
-        *request = (struct channel_request){.method = CHANNEL_DELETE,
-                                            .condition = (const char *)c->body.data};
+        request->condition = condition_of(c, 0);
+    } else if (c->step == STEP_DELETE || c->step == STEP_RELEASE) {
+        *request = (struct channel_request){.method = CHANNEL_DELETE};
     }
+    if (c->step == STEP_SWAP || c->step == STEP_RELEASE)
+        request->condition = condition_of(c, c->version);
     request->target = (const char *)c->path.data;
+}
+
+static void ask(struct bench_client *c, struct channel_request *request)
+{
+    (c->step == STEP_TXN ? ask_txn : step_writes(c->step) ? ask_write : ask_read)(c, request);
 }
 
 struct txn_reply {
@@ -93,12 +121,31 @@ static bool txn_member(void *reply, struct json_text *t, struct slice name)
     return json_text_skip(t);
 }
 
+static void read_deleted(struct slice body, struct record_result *told)
+{
+    struct api_item item;
+    if (api_item_decode(body, &item, NULL) != 0)
+        return;
+    told->has_deleted = item.has_deleted;
+    told->deleted = item.deleted;
+    told->has_version = true;
+    told->version = item.version;
+    api_item_release(&item);
+}
+
 static void read_reply(struct bench_client *c, const struct channel_reply *reply,
-                       struct bench_stats_end *end)
+                       struct bench_stats_end *end, struct record_result *told)
 {
     struct txn_reply txn = {.succeeded = false};
     struct json_text t;
-    outcome_of(c->op, true, reply, end);
+    outcome_of(c->op, step_writes(c->step), reply, end);
+    *told = (struct record_result){.has_index = reply->has_index,
+                                   .index = reply->index,
+                                   .has_version = reply->has_version,
+                                   .version = reply->version,
+                                   .value = reply->body};
+    if (end->code == 0 && c->step == STEP_DELETE && c->worker->phase->recorder)
+        read_deleted(reply->body, told);
     if (end->code == 0 && c->step == STEP_ACQUIRE)
         c->version = reply->version;
     if (end->code != 0 || c->step != STEP_TXN)

@@ -43,7 +43,7 @@ static void put_options(FILE *out, const struct bench_options *o)
             o->ramp_ms, o->warmup_ms, o->timeout_ms, o->seed);
     fprintf(out, "\"local\":%" PRIu32 ",\"target\":\"%s\",", o->local,
             o->leader_only ? "leader" : "all");
-    fprintf(out, "\"store\":\"%s\",\"watchers\":%" PRIu32 ",", o->etcd ? "etcd" : "raftkv",
+    fprintf(out, "\"protocol\":\"%s\",\"watchers\":%" PRIu32 ",", o->etcd ? "etcd" : "http",
             o->watchers);
     put_text(out, "consistency", o->consistency ? o->consistency : "node");
 }

@@ -33,7 +33,7 @@ void report_load(FILE *out, const struct bench_options *o)
     if (o->watchers > 0)
         fprintf(out, ", %" PRIu32 " watcher%s", o->watchers, o->watchers > 1 ? "s" : "");
     if (o->etcd)
-        fputs("; etcd", out);
+        fputs("; etcd's API", out);
     if (o->local)
         fprintf(out, "; %" PRIu32 " local node%s", o->local, o->local > 1 ? "s" : "");
     fprintf(out, "; %s, read consistency %s; seed %" PRIu64,

@@ -69,7 +69,7 @@ static int find_targets(struct bench *b, struct err *err)
     buf_init(&urls, (size_t)FLEET_NODES_MAX * (LIMIT_URL_BYTES + 1));
     if (o->endpoints)
         return targets_find(&b->targets, o->endpoints, o, &b->fleet, err);
-    fleet_urls(&b->fleet, 0, false, &urls);
+    fleet_urls(&b->fleet, 0, true, &urls);
     int code = targets_find(&b->targets, (const char *)urls.data, o, &b->fleet, err);
     buf_release(&urls);
     return code;
@@ -99,7 +99,8 @@ static int begin(struct bench *b, struct err *err)
         b->dir[0] = '\0';
         return code;
     }
-    code = fleet_init(&b->fleet, o->node_program, b->dir, o->endpoints, err);
+    code = fleet_init(&b->fleet, o->node_program, b->dir, o->endpoints,
+                      o->etcd ? CLIENT_ETCD : CLIENT_HTTP, err);
     if (code == 0 && !o->endpoints)
         code = start_nodes(b, err);
     if (code == 0)
@@ -188,10 +189,8 @@ static int run_phase(struct bench *b, struct phase *p, struct phase_sum *sum, st
     p->recorder = b->recording ? &b->recorder : NULL;
     p->watched = p->workload->watched;
     p->mark = (uint32_t)random_id();
-    if (b->options->etcd)
-        p->dialect = &dialect_etcd;
-    else if (bench_workload_coordinates(p->workload))
-        p->dialect = &dialect_raftkv;
+    p->dialect = b->options->etcd ? &dialect_etcd : &dialect_raftkv;
+    p->coordinates = bench_workload_coordinates(p->workload);
     atomic_store(&b->keys.next, 0);
     int code = phase_start(p, err);
     if (code != 0)

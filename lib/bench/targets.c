@@ -7,7 +7,7 @@
 
 #include "lib/base/check.h"
 #include "lib/bench/bench_internal.h"
-#include "lib/client/client.h"
+#include "lib/client/etcd.h"
 #include "lib/json/api.h"
 
 enum { ASK_MS = 5000 };
@@ -49,21 +49,28 @@ static int ask(struct targets *t, struct client *c, struct err *err)
     return code;
 }
 
+static int ask_etcd(struct targets *t, struct client *c, struct err *err)
+{
+    uint64_t cluster;
+    take_endpoints(t, c);
+    return client_etcd_probe(c, &cluster, err);
+}
+
 int targets_find(struct targets *t, const char *endpoints, const struct bench_options *o,
                  struct fleet *fleet, struct err *err)
 {
-    struct client_options options = {
-        .endpoints = endpoints, .timeout_ms = ASK_MS, .stop = fleet_interrupted, .argument = fleet};
+    struct client_options options = {.endpoints = endpoints,
+                                     .protocol = fleet->protocol,
+                                     .timeout_ms = ASK_MS,
+                                     .stop = fleet_interrupted,
+                                     .argument = fleet};
     struct client *c;
     memset(t, 0, sizeof(*t));
     t->leader_only = o->leader_only;
     int code = client_new(&options, &c, err);
     if (code != 0)
         return code;
-    if (o->etcd)
-        take_endpoints(t, c);
-    else
-        code = ask(t, c, err);
+    code = o->etcd ? ask_etcd(t, c, err) : ask(t, c, err);
     client_free(c);
     if (code != 0 && fleet_interrupted(fleet))
         code = err_set(err, ERR_UNREACHABLE, "interrupted");

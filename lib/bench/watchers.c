@@ -13,6 +13,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/bench/bench_internal.h"
+#include "lib/client/etcd_rpc.h"
 #include "lib/json/api.h"
 
 enum {
@@ -75,7 +76,9 @@ static void on_end(void *owner, const struct channel_reply *reply)
     watcher->ended = ERR_UNKNOWN;
     if (watcher->begun)
         return;
-    if (api_error_decode(reply->body, &e, NULL) != 0)
+    if (reply->grpc_status > 0)
+        etcd_rpc_error(reply->grpc_status, reply->grpc_message, &e);
+    else if (api_error_decode(reply->body, &e, NULL) != 0)
         snprintf(e.message, sizeof(e.message), "%s",
                  reply->sent ? "there was no valid response"
                              : "cannot connect; check the endpoints, and ulimit -n");

@@ -5,6 +5,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/client/etcd_internal.h"
 #include "lib/client/grpc_internal.h"
 #include "lib/client/trial_internal.h"
 
@@ -120,7 +121,8 @@ static bool ask_livez(const struct client *c, struct wire *w, const struct wire_
 {
     static const char method[] = "/raftkv.v1.RaftKVService/GetNodeInfo", empty_message[5] = {0};
     char url[LIMIT_URL_BYTES + sizeof(method)];
-    snprintf(url, sizeof(url), "%s%s", c->endpoints[c->at].url, c->grpc ? method : "/livez");
+    bool grpc = c->protocol == CLIENT_GRPC;
+    snprintf(url, sizeof(url), "%s%s", c->endpoints[c->at].url, grpc ? method : "/livez");
     struct wire_request request = {.method = "GET",
                                    .url = url,
                                    .send_again = true,
@@ -130,10 +132,10 @@ static bool ask_livez(const struct client *c, struct wire *w, const struct wire_
                                    .stop = c->stop,
                                    .argument = c->argument,
                                    .name = like->name};
-    if (c->grpc)
+    if (grpc)
         make_grpc(&request, slice_of(empty_message, sizeof(empty_message)));
     wire_exchange(w, &request, wire);
-    if (c->grpc)
+    if (grpc)
         grpc_told_index(wire);
     return wire->exchange.end == EXCHANGE_REPLIED;
 }
@@ -207,18 +209,38 @@ static void fill_http(struct trial *t, struct wire_request *request)
     }
 }
 
+static void add_deadline(struct wire_request *request)
+{
+    char timeout[16];
+    snprintf(timeout, sizeof(timeout), "%" PRIu32 "m", node_timeout_ms(request));
+    add_header(request, "grpc-timeout", timeout);
+}
+
 static void fill_grpc(struct trial *t, struct wire_request *request)
 {
     struct client *c = t->c;
     bool session = call_has_session(t->call);
-    char timeout[16];
     const char *path =
         grpc_ask(t->call, c->consistency, session ? c->session : NULL, session ? c->seq : 0,
                  session && c->seq == 1 ? t->since : 0, &t->message);
     make_grpc(request, slice_of(t->message.data, t->message.len));
     ASSERT(buf_printf(&t->url, "%s%s", c->endpoints[c->at].url, path) == 0);
-    snprintf(timeout, sizeof(timeout), "%" PRIu32 "m", node_timeout_ms(request));
-    add_header(request, "grpc-timeout", timeout);
+    add_deadline(request);
+}
+
+/* With "hasleader", a member without a leader refuses a write instead of letting it time out. */
+static void fill_etcd(struct trial *t, struct wire_request *request)
+{
+    struct client *c = t->c;
+    bool stale = t->call->kind == CALL_READ && etcd_rpc_serializable(c->consistency);
+    const char *path = etcd_rpc_path(etcd_ask(t->call, stale, &t->message));
+    make_grpc(request, slice_of(t->message.data, t->message.len));
+    ASSERT(buf_printf(&t->url, "%s%s", c->endpoints[c->at].url, path) == 0);
+    request->stream = t->call->stream;
+    if (!request->stream)
+        add_deadline(request);
+    if (!stale)
+        add_header(request, "hasleader", "true");
 }
 
 static void fill_request(struct trial *t, struct wire_request *request)
@@ -230,8 +252,10 @@ static void fill_request(struct trial *t, struct wire_request *request)
     /* If libcurl resent a write, we would not learn that the first copy may have been applied. */
     request->send_again = t->call->kind == CALL_READ;
     buf_clear(&t->url);
-    if (c->grpc)
+    if (c->protocol == CLIENT_GRPC)
         fill_grpc(t, request);
+    else if (c->protocol == CLIENT_ETCD)
+        fill_etcd(t, request);
     else
         fill_http(t, request);
     request->url = (const char *)t->url.data;
@@ -272,8 +296,10 @@ void trial_attempt(struct trial *t, struct wire_reply *wire)
     wire_exchange(w, &request, wire);
     if (!t->call->pinned)
         note_index(t->c, wire);
-    if (request.grpc)
+    if (t->c->protocol == CLIENT_GRPC)
         grpc_told(t->call, wire, &t->message);
+    if (t->c->protocol == CLIENT_ETCD)
+        etcd_told(t->call, t->c->etcd_cluster, wire, &t->message);
     if (request.grpc && wire->exchange.from_node) /* gRPC replies do not name the node */
         snprintf(wire->node, sizeof(wire->node), "%s", t->c->endpoints[t->c->at].url);
 }

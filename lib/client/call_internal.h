@@ -6,6 +6,7 @@
 #include <stddef.h>
 
 #include "lib/client/client.h"
+#include "lib/client/etcd_rpc.h"
 
 enum call_kind {
     CALL_READ,   /* may be retried */
@@ -34,6 +35,7 @@ struct call {
      * does not use `target`. */
     struct slice key;
     const struct client_scan *scan;
+    enum etcd_rpc rpc; /* if set, `body` is a message for this method of etcd's API */
     /* Validates the body of a successful reply and fills in the fields of `reply`. May be NULL. */
     int (*accept)(const struct call *call, struct client_reply *reply, struct err *err);
     struct api_page *page; /* receives the decoded page of a scan */
@@ -69,7 +71,8 @@ int client_call_target(struct client *c, struct call *call, struct buf *target, 
 
 /* ---- format.c ---- */
 
-/* Executes a call, taking into account that a node may run an earlier release. */
+/* Executes a call, taking into account that a node may run an earlier release, and that
+ * etcd's API has no sessions. */
 int client_call(struct client *c, const struct call *call, struct client_reply *reply,
                 struct err *err);
 

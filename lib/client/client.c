@@ -28,12 +28,17 @@ enum {
 
 /* ---- construction ---- */
 
+uint16_t client_default_port(enum client_protocol protocol)
+{
+    return protocol == CLIENT_ETCD ? ETCD_RPC_PORT : URL_PORT;
+}
+
 static int add_endpoint(struct client *c, const char *text, size_t len, struct err *err)
 {
     char *item = mem_zalloc(len + 1), url[LIMIT_URL_BYTES + 1];
     struct err why;
     memcpy(item, text, len);
-    int code = url_complete(item, URL_PORT, url, &why);
+    int code = url_complete(item, client_default_port(c->protocol), url, &why);
     if (code != 0)
         code = err_set(err, ERR_USAGE, "endpoint \"%s\": %s", item, why.text);
     else
@@ -74,7 +79,8 @@ int client_new(const struct client_options *options, struct client **out, struct
     struct client *c = mem_zalloc(sizeof(*c));
     c->timeout_ms = options->timeout_ms;
     c->consistency = options->consistency ? mem_strdup(options->consistency) : NULL;
-    c->grpc = options->grpc;
+    c->protocol = options->protocol;
+    c->etcd_cluster = options->etcd_cluster;
     c->stop = options->stop;
     c->argument = options->argument;
     if (options->cluster) {
@@ -150,7 +156,7 @@ void client_set_stop(struct client *c, bool (*stop)(void *argument), void *argum
 int client_fence_add(struct client *c, struct slice key, uint64_t version, struct err *err)
 {
     size_t before = c->fences.len;
-    ASSERT(!c->grpc);
+    ASSERT(c->protocol == CLIENT_HTTP);
     int code = buf_append_str(&c->fences, "RaftKV-If: ");
     code = code ? code : target_encode(key, true, &c->fences);
     code = code ? code : buf_printf(&c->fences, "=%" PRIu64, version);

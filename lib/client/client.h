@@ -32,6 +32,10 @@
  * Transactions, leases and locks are declared in coordinate.h, and watches in watch.h. They need
  * format 3, as do fences and reads at a version, and fail with ERR_UPGRADE_PENDING without it.
  *
+ * etcd's API has no sessions, so with CLIENT_ETCD a write that may have been applied is never sent
+ * again. It supports put, get, unconditional delete, forward scans and watches of a prefix, and the
+ * calls of etcd.h.
+ *
  * A client must be used by one thread only. It prints nothing and generates no load; see cmd and
  * lib/bench for that.
  */
@@ -50,13 +54,22 @@
 
 struct client;
 
+enum client_protocol {
+    CLIENT_HTTP,
+    CLIENT_GRPC, /* supports only put, get, delete and scan */
+    CLIENT_ETCD,
+};
+/* The port of an endpoint that names none. */
+uint16_t client_default_port(enum client_protocol protocol);
+
 struct client_options {
     const char *endpoints;   /* comma-separated URLs; the scheme may be omitted (url.h) */
     uint32_t timeout_ms;     /* limit for each call, including retries; must be > 0 */
     const char *consistency; /* for gets and scans; NULL uses the node's default */
     const char *cluster;     /* id of the required cluster; NULL learns it from the first success */
     uint64_t seen;           /* a version of that cluster that the caller has seen; 0: none */
-    bool grpc; /* the endpoints are gRPC ports, which support only put, get, delete and scan */
+    enum client_protocol protocol;
+    uint64_t etcd_cluster; /* with CLIENT_ETCD, replies from other clusters are ignored; 0: any */
     /* Optional. Polled while a call waits; returning true ends the call as if it had timed out. */
     bool (*stop)(void *argument);
     void *argument;
@@ -141,8 +154,9 @@ int client_count(struct client *c, const struct client_range *range, uint64_t at
 struct client_scan { /* a slice whose data is NULL is not set */
     struct slice prefix, start, end;
     uint64_t at; /* as for client_get_at; the cursor keeps it, so all pages show one moment */
-    const char *cursor; /* NULL for the first page; otherwise it overrides all fields but `limit` */
-    uint32_t limit;     /* 0 uses the node's default */
+    /* NULL for the first page. Otherwise it overrides all fields but `limit`, except in etcd's API. */
+    const char *cursor;
+    uint32_t limit; /* 0 uses the node's default */
     bool reverse, keys_only;
 };
 /* Fetches one page, and leaves its JSON in the reply. If `page` is not NULL, also decodes it

@@ -7,17 +7,40 @@
 #include "lib/base/check.h"
 #include "lib/net/raftkv_proto.h"
 
-enum { FRAME_BYTES = 5 }; /* message prefix: compression flag and length */
+/* ---- frames ---- */
 
-/* https://grpc.io/docs/guides/status-codes/ */
-enum {
-    STATUS_OK = 0,
-    STATUS_INVALID_ARGUMENT = 3,
-    STATUS_PERMISSION_DENIED = 7,
-    STATUS_RESOURCE_EXHAUSTED = 8,
-    STATUS_UNAVAILABLE = 14,
-    STATUS_UNAUTHENTICATED = 16,
-};
+void grpc_frame_begin(struct buf *body)
+{
+    static const uint8_t prefix[FRAME_BYTES];
+    buf_clear(body);
+    ASSERT(buf_append(body, prefix, sizeof(prefix)) == 0);
+}
+
+void grpc_frame_end(struct buf *body)
+{
+    size_t len = body->len - FRAME_BYTES;
+    for (unsigned i = 0; i < 4; i++)
+        body->data[1 + i] = (uint8_t)(len >> (24 - 8 * i));
+}
+
+size_t grpc_frame_bytes(struct slice body)
+{
+    uint32_t len = 0;
+    if (body.len < FRAME_BYTES)
+        return 0;
+    for (unsigned i = 1; i < FRAME_BYTES; i++)
+        len = len << 8 | body.data[i];
+    return len <= body.len - FRAME_BYTES ? FRAME_BYTES + (size_t)len : 0;
+}
+
+bool grpc_frame_message(struct slice body, struct slice *message)
+{
+    size_t bytes = grpc_frame_bytes(body);
+    if (bytes == 0 || body.data[0] != 0)
+        return false;
+    *message = slice_of(body.data + FRAME_BYTES, bytes - FRAME_BYTES);
+    return true;
+}
 
 /* ---- requests ---- */
 
@@ -97,15 +120,11 @@ static const char *ask(const struct call *call, const char *consistency, struct 
 const char *grpc_ask(const struct call *call, const char *consistency, const char *session,
                      uint64_t seq, uint64_t since, struct buf *body)
 {
-    static const uint8_t frame[FRAME_BYTES];
-    buf_clear(body);
-    ASSERT(buf_append(body, frame, sizeof(frame)) == 0);
+    grpc_frame_begin(body);
     const char *method = ask(call, consistency, slice_str(session ? session : ""), seq, body);
     ASSERT(protobuf_encode(&proto_guards, &(struct proto_guards){.since = {since, since != 0}},
                            body) == 0);
-    size_t len = body->len - FRAME_BYTES;
-    for (unsigned i = 0; i < 4; i++)
-        body->data[1 + i] = (uint8_t)(len >> (24 - 8 * i));
+    grpc_frame_end(body);
     return method;
 }
 

@@ -19,7 +19,8 @@ struct client {
     size_t at; /* the endpoint to try next: the last one that answered, if any did */
     uint32_t timeout_ms;
     char *consistency;
-    bool grpc;
+    enum client_protocol protocol;
+    uint64_t etcd_cluster;
     bool (*stop)(void *argument);
     void *argument;
     char cluster[HEX128_BYTES]; /* "" until it is known */

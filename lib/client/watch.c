@@ -4,6 +4,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/client/etcd_internal.h"
 #include "lib/client/trial_internal.h"
 
 enum {
@@ -26,7 +27,7 @@ struct client_watch {
 struct client_watch *client_watch_new(struct client *c, const struct client_watch_options *options)
 {
     struct client_watch *w = mem_zalloc(sizeof(*w));
-    ASSERT(!c->grpc);
+    ASSERT(c->protocol != CLIENT_GRPC);
     w->c = c;
     w->options = *options;
     w->next = options->from;
@@ -93,19 +94,11 @@ static int accept_stream(const struct call *call, struct client_reply *reply, st
     return wire_stream(w->c->wire) ? 0 : err_set(err, ERR_BAD_REQUEST, "it is not a stream");
 }
 
-static int open_stream(struct client_watch *w, struct client_reply *reply, struct err *err)
+static int open_http(struct client_watch *w, struct call *call, struct client_reply *reply,
+                     struct err *err)
 {
     const struct client_watch_options *o = &w->options;
-    struct call call = {.kind = CALL_READ,
-                        .method = "GET",
-                        .format3 = true,
-                        .stream = true,
-                        .accept = accept_stream,
-                        .result = w};
     struct buf target;
-    uint64_t passed_ms = (clock_now_us() - w->opened_us) / 1000;
-    if (passed_ms < REOPEN_MS)
-        client_rest(w->c, REOPEN_MS - (uint32_t)passed_ms);
     target_init(&target, "/watch");
     int code = o->key.data ? target_parameter(&target, "key", o->key, err)
                            : target_range(&target, &o->range, err);
@@ -117,7 +110,35 @@ static int open_stream(struct client_watch *w, struct client_reply *reply, struc
         target_number(&target, "values", 0, "");
     if (o->before)
         target_number(&target, "before", 1, "");
-    code = client_call_target(w->c, &call, &target, code, reply, err);
+    return client_call_target(w->c, call, &target, code, reply, err);
+}
+
+static int open_etcd(struct client_watch *w, struct call *call, struct client_reply *reply,
+                     struct err *err)
+{
+    struct buf message;
+    buf_init(&message, LIMIT_CLIENT_REPLY_BYTES);
+    etcd_ask_watch(&w->options, w->next, &message);
+    call->target = "";
+    call->rpc = ETCD_RPC_WATCH;
+    call->body = slice_of(message.data, message.len);
+    int code = client_call(w->c, call, reply, err);
+    buf_release(&message);
+    return code;
+}
+
+static int open_stream(struct client_watch *w, struct client_reply *reply, struct err *err)
+{
+    struct call call = {.kind = CALL_READ,
+                        .method = "GET",
+                        .format3 = true,
+                        .stream = true,
+                        .accept = accept_stream,
+                        .result = w};
+    uint64_t passed_ms = (clock_now_us() - w->opened_us) / 1000;
+    if (passed_ms < REOPEN_MS)
+        client_rest(w->c, REOPEN_MS - (uint32_t)passed_ms);
+    int code = (w->c->protocol == CLIENT_ETCD ? open_etcd : open_http)(w, &call, reply, err);
     w->opened_us = clock_now_us();
     w->stream = code == 0 ? wire_stream(w->c->wire) : 0;
     return code;
@@ -143,8 +164,10 @@ static int read_line(struct client_watch *w, struct client_reply *reply,
                        LIMIT_CLIENT_REPLY_BYTES);
     if (code != 0)
         return ERR_AGAIN;
+    code = w->c->protocol == CLIENT_ETCD ? etcd_told_events(line, w->next, events, &why)
+                                         : reply_events_decode(line, events, &why);
     /* A node cuts the line that it is sending when it must end the stream. */
-    if (reply_events_decode(line, events, &why) != 0)
+    if (code != 0)
         return ++w->invalid < INVALID_MAX ? ERR_AGAIN : invalid_reply(reply, &why, err);
     if (!events->ended) {
         w->invalid = events->next == w->next ? w->invalid : 0;

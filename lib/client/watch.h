@@ -4,6 +4,9 @@
  *
  * A watch uses its client's connection. Other calls on that client are allowed, but each makes the
  * watch reconnect, so a busy program gives the watch a client of its own.
+ *
+ * With CLIENT_ETCD, `from` cannot be CLIENT_NOW, one call may return several versions, and no event is
+ * marked as expired.
  */
 #ifndef RAFTKV_CLIENT_WATCH_H
 #define RAFTKV_CLIENT_WATCH_H

@@ -15,6 +15,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/base/version.h"
+#include "lib/client/grpc_internal.h"
 #include "lib/net/curl_tls.h"
 #include "lib/net/curl_usual.h"
 #include "lib/net/url.h"
@@ -342,14 +343,20 @@ static CURLcode result_of(struct wire *w)
     return message ? message->data.result : CURLE_FAILED_INIT;
 }
 
-/* Returns whether the reply is a stream with a complete line, whose newline is then at `seen`. */
+/* Returns whether the reply is a stream with a complete line, whose newline is then at `seen`.
+ * In gRPC a line is a frame, which then ends at `seen`. */
 static bool has_line(struct wire *w)
 {
     struct stream *s = &w->stream;
     long status = 0;
-    if (!w->request->stream || s->seen == w->body.len)
+    if (!w->request->stream || s->read == w->body.len)
         return false;
     curl_easy_getinfo(w->curl, CURLINFO_RESPONSE_CODE, &status);
+    if (w->request->grpc) {
+        s->seen =
+            s->read + grpc_frame_bytes(slice_of(w->body.data + s->read, w->body.len - s->read));
+        return s->seen > s->read && status == 200;
+    }
     const uint8_t *end = memchr(w->body.data + s->seen, '\n', w->body.len - s->seen);
     s->seen = end ? (size_t)(end - w->body.data) : w->body.len;
     return end && status == 200;
@@ -545,7 +552,8 @@ int wire_stream_line(struct wire *w, uint32_t silence_ms, struct slice *line)
             return w->over_limit ? ERR_TOO_LARGE : ERR_UNREACHABLE;
     }
     *line = slice_of(w->body.data + s->read, s->seen - s->read);
-    s->read = ++s->seen;
+    s->seen += !s->request.grpc;
+    s->read = s->seen;
     return 0;
 }
 

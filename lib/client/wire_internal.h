@@ -94,9 +94,9 @@ void wire_exchange(struct wire *w, const struct wire_request *request, struct wi
 
 /* Identifies the open stream, or returns 0. The next exchange closes it. */
 uint64_t wire_stream(const struct wire *w);
-/* Waits for the next line of the stream, which is valid until the next call. Returns ERR_TOO_LARGE
- * if it exceeds the limit of a reply, and ERR_UNREACHABLE if the stream has ended, is silent for
- * `silence_ms`, or is stopped. */
+/* Waits for the next line of the stream, or in gRPC its next frame, which is valid until the next call.
+ * Returns ERR_TOO_LARGE if it exceeds the limit of a reply, and ERR_UNREACHABLE if the stream has
+ * ended, is silent for `silence_ms`, or is stopped. */
 int wire_stream_line(struct wire *w, uint32_t silence_ms, struct slice *line);
 void wire_stream_close(struct wire *w);
 

@@ -4,17 +4,19 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/client/client.h"
+#include "lib/client/etcd.h"
 
 enum { CALL_MS = 2000, FAULT_MS = 1000, PATH_BYTES = 256, BODY_BYTES = 1024 };
 
-static int open_client(struct fleet *c, struct client **client, struct err *err)
+static int open_client(struct fleet *c, enum client_protocol protocol, struct client **client,
+                       struct err *err)
 {
     struct buf urls;
     buf_init(&urls, (size_t)FLEET_NODES_MAX * (LIMIT_URL_BYTES + 1));
-    fleet_urls(c, 0, false, &urls);
+    fleet_urls(c, 0, protocol != CLIENT_HTTP, &urls);
     struct client_options options = {.endpoints = (const char *)urls.data,
                                      .timeout_ms = CALL_MS,
+                                     .protocol = protocol,
                                      .stop = fleet_interrupted,
                                      .argument = c,
                                      .cluster = c->cluster[0] ? c->cluster : NULL};
@@ -28,7 +30,7 @@ static int change(struct fleet *c, enum client_change what, const char *path, st
 {
     struct client *client;
     struct client_reply reply;
-    int code = open_client(c, &client, err);
+    int code = open_client(c, CLIENT_HTTP, &client, err);
     if (code != 0)
         return code;
     client_reply_init(&reply);
@@ -68,7 +70,7 @@ static int ask(struct fleet *c, const char *path, struct api_status *status, str
 {
     struct client *client;
     struct client_reply reply;
-    int code = open_client(c, &client, err);
+    int code = open_client(c, CLIENT_HTTP, &client, err);
     if (code != 0)
         return code;
     client_reply_init(&reply);
@@ -88,6 +90,17 @@ int admin_members(struct fleet *c, struct api_status *status, struct err *err)
 int admin_status(struct fleet *c, struct api_status *status, struct err *err)
 {
     return ask(c, "/status", status, err);
+}
+
+int admin_etcd_cluster(struct fleet *c, uint64_t *cluster, struct err *err)
+{
+    struct client *client;
+    int code = open_client(c, CLIENT_ETCD, &client, err);
+    if (code != 0)
+        return code;
+    code = client_etcd_probe(client, cluster, err);
+    client_free(client);
+    return code;
 }
 
 static int send_member(struct fleet *c, const char *path, const struct fleet_member *m,

@@ -22,5 +22,7 @@ int admin_replace(struct fleet *c, const char *old, const struct fleet_member *w
 /* Posts `json` to the node's /faults endpoint. If `json` is NULL, clears all faults of that
  * node. */
 int admin_fault(const struct fleet_member *m, const char *json, struct err *err);
+/* Reads a key through etcd's API, and returns the cluster's id there. */
+int admin_etcd_cluster(struct fleet *c, uint64_t *cluster, struct err *err);
 
 #endif

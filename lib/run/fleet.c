@@ -19,7 +19,6 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/client/client.h"
 #include "lib/net/url.h"
 
 enum {
@@ -46,7 +45,7 @@ static int add_endpoints(struct fleet *c, const char *list, struct err *err)
             .place = c->count, .state = MEMBER_RUNS, .votes = true, .pidfd = -1};
         snprintf(m->name, sizeof(m->name), "endpoint%u", c->count + 1);
         snprintf(item, sizeof(item), "%.*s", (int)len, from);
-        if (url_complete(item, URL_PORT, m->url, &why) != 0)
+        if (url_complete(item, client_default_port(c->protocol), m->url, &why) != 0)
             return err_set(err, ERR_USAGE, "--endpoints: %s", why.text);
         c->count++;
         from += len + (from[len] == ',');
@@ -55,13 +54,14 @@ static int add_endpoints(struct fleet *c, const char *list, struct err *err)
 }
 
 int fleet_init(struct fleet *c, const char *program, const char *dir, const char *endpoints,
-               struct err *err)
+               enum client_protocol protocol, struct err *err)
 {
     sigset_t set;
     memset(c, 0, sizeof(*c));
     pthread_mutex_init(&c->lock, NULL);
     c->program = endpoints ? NULL : program;
     c->dir = dir;
+    c->protocol = protocol;
     sigemptyset(&set);
     sigaddset(&set, SIGINT);
     sigaddset(&set, SIGTERM);
@@ -74,6 +74,11 @@ int fleet_init(struct fleet *c, const char *program, const char *dir, const char
     int code = add_endpoints(c, endpoints, err);
     c->first_count = c->count;
     return code;
+}
+
+bool fleet_is_foreign(const struct fleet *c)
+{
+    return !c->program && c->protocol == CLIENT_ETCD;
 }
 
 void fleet_release(struct fleet *c)
@@ -147,7 +152,7 @@ static void make_arguments(const struct fleet *c, const struct fleet_member *m, 
         add_argument(a, "%" PRIu32, c->connections);
     }
     if (m->grpc_port) {
-        add_argument(a, "--grpc-port");
+        add_argument(a, c->protocol == CLIENT_ETCD ? "--etcd-port" : "--grpc-port");
         add_argument(a, "%u", m->grpc_port);
     }
     if (c->faults)
@@ -248,8 +253,8 @@ static int make_member(struct fleet *c, bool joins, struct err *err)
     struct fleet_member *m = &c->members[c->count];
     *m = (struct fleet_member){.joins = joins, .votes = !joins, .pidfd = -1, .state = MEMBER_DOWN};
     m->port = free_port();
-    m->grpc_port = c->grpc ? free_port() : 0;
-    if (m->port == 0 || (c->grpc && m->grpc_port == 0))
+    m->grpc_port = c->protocol != CLIENT_HTTP ? free_port() : 0;
+    if (m->port == 0 || (c->protocol != CLIENT_HTTP && m->grpc_port == 0))
         return err_set(err, ERR_IO, "cannot find a free TCP port");
     snprintf(m->name, sizeof(m->name), "node%u", c->count + 1);
     url_format("127.0.0.1", m->port, m->url, sizeof(m->url));
@@ -480,7 +485,7 @@ bool fleet_await_alive(struct fleet *c, const struct fleet_member *m, uint32_t m
 bool fleet_await_ready(struct fleet *c, const struct fleet_member *m, uint32_t ms)
 {
     uint64_t until = clock_now_us() + (uint64_t)ms * 1000;
-    for (unsigned i = 0; i < c->count; i++) {
+    for (unsigned i = 0; i < c->count && !fleet_is_foreign(c); i++) {
         const struct fleet_member *one = &c->members[i];
         if ((m && m != one) || !fleet_member_answers(one))
             continue;
@@ -502,15 +507,16 @@ static unsigned list_members(struct fleet *c, const struct fleet_member **list)
     return count;
 }
 
-static void put_url(const struct fleet_member *m, bool grpc, struct buf *out)
+static void put_url(const struct fleet_member *m, bool clients, struct buf *out)
 {
     char url[sizeof(m->url)];
+    bool grpc = clients && m->grpc_port != 0;
     int code = buf_append_str(out, grpc ? url_format("127.0.0.1", m->grpc_port, url, sizeof(url))
                                         : m->url);
     ASSERT(code == 0);
 }
 
-void fleet_urls(struct fleet *c, unsigned first, bool grpc, struct buf *out)
+void fleet_urls(struct fleet *c, unsigned first, bool clients, struct buf *out)
 {
     const struct fleet_member *list[FLEET_NODES_MAX];
     pthread_mutex_lock(&c->lock);
@@ -518,18 +524,18 @@ void fleet_urls(struct fleet *c, unsigned first, bool grpc, struct buf *out)
     buf_clear(out);
     for (unsigned i = 0; i < count; i++) {
         ASSERT(buf_append_str(out, i ? "," : "") == 0);
-        put_url(list[(first + i) % count], grpc, out);
+        put_url(list[(first + i) % count], clients, out);
     }
     pthread_mutex_unlock(&c->lock);
 }
 
-void fleet_url(struct fleet *c, unsigned which, bool grpc, struct buf *out)
+void fleet_url(struct fleet *c, unsigned which, bool clients, struct buf *out)
 {
     const struct fleet_member *list[FLEET_NODES_MAX];
     pthread_mutex_lock(&c->lock);
     unsigned count = list_members(c, list);
     buf_clear(out);
     if (count > 0)
-        put_url(list[which % count], grpc, out);
+        put_url(list[which % count], clients, out);
     pthread_mutex_unlock(&c->lock);
 }

@@ -20,6 +20,7 @@
 #include "lib/base/err.h"
 #include "lib/base/hash.h"
 #include "lib/base/limits.h"
+#include "lib/client/client.h"
 #include "lib/run/proxy.h"
 
 enum {
@@ -38,8 +39,8 @@ struct fleet_member {
     char name[LIMIT_NAME_BYTES + 1];
     char url[LIMIT_URL_BYTES + 1];      /* for clients */
     char peer_url[LIMIT_URL_BYTES + 1]; /* advertised to peers; the proxy's port, if any */
-    uint16_t port, grpc_port;           /* grpc_port is 0 without gRPC */
-    unsigned place;                     /* index in the proxy and in `members` */
+    uint16_t port, grpc_port; /* the second is for the fleet's protocol, unless that is HTTP */
+    unsigned place;           /* index in the proxy and in `members` */
     enum member_state state;
     bool joins;   /* started with --standby */
     bool votes;   /* a voter, according to the last known configuration */
@@ -49,19 +50,20 @@ struct fleet_member {
 };
 
 struct fleet {
-    const char *program;       /* path of raftkv-node; NULL for an external cluster */
-    const char *dir;           /* directory for data and logs */
-    bool faults;               /* start nodes with --enable-faults */
-    struct proxy *proxy;       /* NULL: nodes connect to each other directly */
-    uint32_t trailing_entries; /* --trailing-entries; 0: the node's default */
-    uint32_t connections;      /* --max-connections; 0: the node's default */
-    bool names;                /* nodes address each other by host name */
-    bool format_2;             /* start the founders with --data-format 2 */
-    bool grpc;                 /* give each node a gRPC port */
+    const char *program;           /* path of raftkv-node; NULL for an external cluster */
+    const char *dir;               /* directory for data and logs */
+    bool faults;                   /* start nodes with --enable-faults */
+    struct proxy *proxy;           /* NULL: nodes connect to each other directly */
+    uint32_t trailing_entries;     /* --trailing-entries; 0: the node's default */
+    uint32_t connections;          /* --max-connections; 0: the node's default */
+    bool names;                    /* nodes address each other by host name */
+    bool format_2;                 /* start the founders with --data-format 2 */
+    enum client_protocol protocol; /* of the clients; each node gets a port for it */
     /* The cluster id, once it is known. Requests carry it, so that a node of another cluster
      * that later takes over one of the ports is not mistaken for a member. */
     char cluster[HEX128_BYTES];
-    pthread_mutex_t lock; /* protects count, and each member's name, url and state */
+    uint64_t etcd_cluster; /* its id in etcd's API, if that is the protocol */
+    pthread_mutex_t lock;  /* protects count, and each member's name, url and state */
     struct fleet_member members[FLEET_NODES_MAX];
     unsigned count, first_count;
     int signals;             /* signalfd; -1: none */
@@ -73,7 +75,9 @@ struct fleet {
 /* `endpoints` is the comma-separated list of URLs of an external cluster, or NULL. Blocks SIGINT
  * and SIGTERM in this thread and in the threads that it starts later; fleet_wait receives them. */
 int fleet_init(struct fleet *c, const char *program, const char *dir, const char *endpoints,
-               struct err *err);
+               enum client_protocol protocol, struct err *err);
+/* Returns true for an external cluster that is known only through etcd's API. */
+bool fleet_is_foreign(const struct fleet *c);
 /* Kills the nodes that are still running. */
 void fleet_release(struct fleet *c);
 /* Returns true if the option appears in the program's --help. */
@@ -103,17 +107,18 @@ bool fleet_interrupted(void *fleet);
 /* Waits for `ms`, and reaps the nodes that exit meanwhile. Returns false as soon as the run is
  * interrupted or has failed. */
 bool fleet_wait(struct fleet *c, uint32_t ms);
-/* Waits until /readyz returns 200 on `m`, or on all running nodes if `m` is NULL. */
+/* Waits until /readyz returns 200 on `m`, or on all running nodes if `m` is NULL. A foreign
+ * cluster is not asked. */
 bool fleet_await_ready(struct fleet *c, const struct fleet_member *m, uint32_t ms);
 
 /* Waits until /livez of the node answers, which shows that it is listening. */
 bool fleet_await_alive(struct fleet *c, const struct fleet_member *m, uint32_t ms);
 
 /* Writes the comma-separated URLs of the nodes that have not been removed, starting with number
- * `first` (modulo their count). With `grpc`, writes the URLs of their gRPC ports. */
-void fleet_urls(struct fleet *c, unsigned first, bool grpc, struct buf *out);
+ * `first` (modulo their count). With `clients`, they are those for the fleet's protocol. */
+void fleet_urls(struct fleet *c, unsigned first, bool clients, struct buf *out);
 /* Like fleet_urls, but writes only the URL of node number `which`. */
-void fleet_url(struct fleet *c, unsigned which, bool grpc, struct buf *out);
+void fleet_url(struct fleet *c, unsigned which, bool clients, struct buf *out);
 /* Formats a status from waitpid, as "signal 9 (Killed)" or "exit status 70". */
 void describe_status(int status, char *out, size_t bytes);
 

@@ -1,6 +1,7 @@
 /* Tracks the leader; see observer.h. */
 #include "lib/run/observer.h"
 
+#include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -43,7 +44,17 @@ struct answer {
     uint64_t term;
     bool leads, ready;
     char name[LIMIT_NAME_BYTES + 1];
+    uint64_t member, leader; /* the ids in etcd's status */
 };
+
+static uint64_t number_in(struct slice text)
+{
+    char digits[24] = "";
+    uint64_t number;
+    if (text.len < sizeof(digits))
+        memcpy(digits, text.data, text.len);
+    return opt_parse_uint(digits, &number) == 0 ? number : 0;
+}
 
 static bool text_is(struct slice text, const char *word)
 {
@@ -53,7 +64,6 @@ static bool text_is(struct slice text, const char *word)
 static int read_member(void *argument, const char *path, struct slice text)
 {
     struct answer *a = argument;
-    char number[24];
     if (strcmp(path, "name") == 0 && text.len < sizeof(a->name)) {
         memcpy(a->name, text.data, text.len);
         a->name[text.len] = '\0';
@@ -61,12 +71,23 @@ static int read_member(void *argument, const char *path, struct slice text)
         a->leads = text_is(text, "leader");
     } else if (strcmp(path, "ready") == 0) {
         a->ready = text_is(text, "true");
-    } else if (strcmp(path, "term") == 0 && text.len < sizeof(number)) {
-        memcpy(number, text.data, text.len);
-        number[text.len] = '\0';
-        if (opt_parse_uint(number, &a->term) != 0)
-            a->term = 0;
+    } else if (strcmp(path, "term") == 0) {
+        a->term = number_in(text);
     }
+    return 0;
+}
+
+static int read_etcd_member(void *argument, const char *path, struct slice text)
+{
+    struct answer *a = argument;
+    if (strcmp(path, "header.member_id") == 0)
+        a->member = number_in(text);
+    else if (strcmp(path, "leader") == 0)
+        a->leader = number_in(text);
+    else if (strcmp(path, "raftTerm") == 0)
+        a->term = number_in(text);
+    a->leads = a->ready = a->leader != 0 && a->leader == a->member;
+    snprintf(a->name, sizeof(a->name), "%" PRIx64, a->member);
     return 0;
 }
 
@@ -105,9 +126,10 @@ static void on_reply(void *argument, const struct http_result *result)
 {
     struct asked *asked = argument;
     struct answer a = {0};
+    bool foreign = fleet_is_foreign(asked->observer->fleet);
     asked->waits = false;
     if (result->code == 0 && result->status == 200 &&
-        json_walk(result->body, read_member, &a, NULL) == 0 && a.leads)
+        json_walk(result->body, foreign ? read_etcd_member : read_member, &a, NULL) == 0 && a.leads)
         note_leader(asked->observer, asked->place, &a);
     else
         note_no_leader(asked->observer, asked->place);
@@ -117,11 +139,18 @@ static void on_reply(void *argument, const struct http_result *result)
 
 static void ask(struct observer *o, unsigned place, const char *base)
 {
-    char url[LIMIT_URL_BYTES + 8];
+    static const struct http_header json = {"Content-Type", "application/json"};
+    char url[LIMIT_URL_BYTES + 32];
     struct asked *asked = &o->asked[place];
-    snprintf(url, sizeof(url), "%.*s/node", LIMIT_URL_BYTES, base);
-    struct http_call call = {.method = HTTP_GET,
+    bool foreign = fleet_is_foreign(o->fleet);
+    snprintf(url, sizeof(url), "%.*s%s", LIMIT_URL_BYTES, base,
+             foreign ? "/v3/maintenance/status" : "/node");
+    struct http_call call = {.method = foreign ? HTTP_POST : HTTP_GET,
                              .url = url,
+                             .headers = &json,
+                             .header_count = foreign ? 1 : 0,
+                             .body = foreign ? "{}" : NULL,
+                             .body_len = foreign ? 2 : 0,
                              .timeout_ms = TIMEOUT_MS,
                              .reply_max = REPLY_BYTES_MAX,
                              .idempotent = true};

@@ -73,7 +73,6 @@ static int start_nodes(struct run *r, struct err *err)
         needs |= fault_set_needs(&r->options->sets[i]);
     c->faults = needs & FAULT_OF_NODE;
     c->names = needs & FAULT_OF_NAMES;
-    c->grpc = r->options->grpc;
     c->format_2 = r->options->format_2;
     /* a limit that the fault can fill, but that is enough for the clients */
     if (needs & FAULT_OF_CLIENTS)
@@ -83,26 +82,35 @@ static int start_nodes(struct run *r, struct err *err)
     return code ? code : fleet_start(c, r->options->nodes, err);
 }
 
+static int identify_cluster(struct fleet *c, struct err *err)
+{
+    struct api_status status;
+    int code = admin_status(c, &status, err);
+    if (code == 0 && !status.has_cluster)
+        code = err_set(err, ERR_NO_LEADER, "the node is not part of a cluster yet");
+    if (code == 0)
+        hex128(status.cluster, c->cluster);
+    return code;
+}
+
 /* Waits until the cluster serves requests. With --endpoints, one serving endpoint is enough. */
 static bool await_cluster(struct run *r)
 {
     struct err err;
-    struct api_status status;
     if (r->fleet.program && !fleet_await_ready(&r->fleet, NULL, FORM_MS)) {
         if (!r->fleet.interrupted && !r->fleet.failed)
             run_judge(r->report, RUN_INCONCLUSIVE, "the nodes did not form a cluster within %d s",
                       FORM_MS / 1000);
         return false;
     }
-    int code = admin_status(&r->fleet, &status, &err);
-    if (code == 0 && !status.has_cluster)
-        code = err_set(&err, ERR_NO_LEADER, "the node is not part of a cluster yet");
+    int code = fleet_is_foreign(&r->fleet) ? 0 : identify_cluster(&r->fleet, &err);
+    if (code == 0 && r->fleet.protocol == CLIENT_ETCD)
+        code = admin_etcd_cluster(&r->fleet, &r->fleet.etcd_cluster, &err);
     if (code != 0) {
         run_judge(r->report, RUN_INCONCLUSIVE, "no %s is serving requests: %s",
                   r->fleet.program ? "node" : "endpoint", err.text);
         return false;
     }
-    hex128(status.cluster, r->fleet.cluster);
     return true;
 }
 
@@ -111,7 +119,7 @@ static int begin(struct run *r, struct err *err)
     const struct run_options *o = r->options;
     int code = make_directory(r, err);
     if (code == 0)
-        code = fleet_init(&r->fleet, o->program, r->dir, o->endpoints, err);
+        code = fleet_init(&r->fleet, o->program, r->dir, o->endpoints, o->protocol, err);
     if (code == 0 && !o->endpoints)
         code = start_nodes(r, err);
     if (code == 0)
@@ -302,7 +310,7 @@ int run_execute(const struct run_options *options, struct run_report *report, st
     int code = begin(r, err);
     if (code == 0) {
         whole = load_and_faults(r, err);
-        if (whole)
+        if (whole && !fleet_is_foreign(&r->fleet))
             run_compare(r);
         report->proxied = r->fleet.proxy != NULL;
         if (r->fleet.proxy)

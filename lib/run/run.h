@@ -41,11 +41,11 @@ struct run_options {
     unsigned set_count;
     uint64_t seed;
     uint32_t time_ms, clients, keys, rate;
-    const char *consistency; /* read consistency, such as "linearizable" */
-    bool grpc;               /* clients use gRPC; not with `endpoints` */
-    bool format_2;           /* the run's own nodes start in data format 2 */
-    bool upgrade;            /* and are switched to format 3 after a third of the time */
-    const char *report;      /* an existing, empty directory; NULL: use a temporary one */
+    const char *consistency;       /* read consistency, such as "linearizable" */
+    enum client_protocol protocol; /* CLIENT_GRPC cannot be used with `endpoints` */
+    bool format_2;                 /* the run's own nodes start in data format 2 */
+    bool upgrade;                  /* and are switched to format 3 after a third of the time */
+    const char *report;            /* an existing, empty directory; NULL: use a temporary one */
     /* Called five times per second; may be NULL. */
     void (*show)(void *argument, const struct run_progress *p);
     void *argument;

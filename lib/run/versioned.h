@@ -9,6 +9,7 @@
 #ifndef RAFTKV_RUN_VERSIONED_H
 #define RAFTKV_RUN_VERSIONED_H
 
+#include "lib/json/client_replies.h"
 #include "lib/run/workload.h"
 
 /* versioned_load.c */
@@ -17,6 +18,15 @@ void txn_load_step(struct worker *w);
 void watch_load_step(struct worker *w);
 void lock_load_step(struct worker *w);
 bool versioned_finish(struct worker *w);
+
+/* etcd_load.c */
+bool etcd_load_prepare(struct worker *w);
+void etcd_load_txn_step(struct worker *w);
+void etcd_load_watch_step(struct worker *w);
+void etcd_load_lock_step(struct worker *w);
+bool etcd_load_finish(struct worker *w);
+/* Marks the deletes that were caused by the end of a lease, which etcd's events do not say. */
+void etcd_load_mark_expired(const struct load *l, struct reply_events *line);
 
 /* versioned_watch.c */
 /* The loop of watcher number `which`. It returns when the load stops. */

@@ -2,6 +2,9 @@
  * The watchers of a run; see versioned.h. They alternate between streams and long polls, change
  * nodes often, and always resume at their position. All but the first one sometimes start a new watch,
  * with other keys and from the present, the past or the initial state.
+ *
+ * etcd's API has no long polls, and does not promise that a watch from the present begins after all
+ * acknowledged writes, so neither is used there.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -28,6 +31,7 @@ struct watcher {
     bool one_key, no_values, before;
     uint64_t next;     /* the position, or 0 or CLIENT_NOW until a reply has given one */
     uint64_t until_us; /* when the open stream is abandoned */
+    uint64_t goal;     /* after the load, the version that the watcher must pass; otherwise 0 */
 };
 
 /* ---- records ---- */
@@ -95,7 +99,8 @@ static bool stream_ends(void *watcher)
 {
     const struct watcher *t = watcher;
     const struct load *l = t->w->load;
-    return atomic_load(&l->stop) || clock_now_us() >= t->until_us || fleet_interrupted(l->fleet);
+    bool done = t->goal ? t->next > t->goal : atomic_load(&l->stop);
+    return done || clock_now_us() >= t->until_us || fleet_interrupted(l->fleet);
 }
 
 /* Returns 0 if the stream delivered anything and was then abandoned. */
@@ -116,6 +121,8 @@ static int stream(struct watcher *t)
         if (!any)
             record_watch(t, sent_us);
         any = true;
+        if (load_speaks_etcd(w->load))
+            etcd_load_mark_expired(w->load, &line);
         record_line(t, &line);
         t->next = line.next;
         reply_events_release(&line);
@@ -175,7 +182,7 @@ static void begin_anew(struct watcher *t)
     if (from == 0 && t->next != CLIENT_NOW && t->next > back)
         t->next -= back;
     else
-        t->next = from == 1 ? 0 : CLIENT_NOW;
+        t->next = from == 1 || load_speaks_etcd(l) ? 0 : CLIENT_NOW;
 }
 
 /* A watcher that has lost its position continues under a new name, as far back as it can. */
@@ -209,7 +216,8 @@ void watcher_run(struct worker *w, uint32_t which)
     while (!atomic_load(&w->load->stop)) {
         if (which > 0 && (t.lives == 0 || prng_chance(&w->prng, 1, 3)))
             begin_anew(&t);
-        after_call(&t, prng_chance(&w->prng, 1, 2) ? stream(&t) : long_poll(&t, POLL_MS));
+        bool streams = load_speaks_etcd(w->load) || prng_chance(&w->prng, 1, 2);
+        after_call(&t, streams ? stream(&t) : long_poll(&t, POLL_MS));
         client_turn(w->client);
         worker_rest((uint32_t)prng_below(&w->prng, PAUSE_MS));
     }
@@ -221,9 +229,10 @@ bool watcher_catch_up(struct worker *w, uint64_t version)
 {
     struct watcher t = first_watcher(w);
     bool advances = true;
+    t.goal = version;
     while (advances && t.next <= version) {
         uint64_t from = t.next;
-        after_call(&t, long_poll(&t, 0));
+        after_call(&t, load_speaks_etcd(w->load) ? stream(&t) : long_poll(&t, 0));
         advances = t.next > from;
     }
     keep_position(&t);

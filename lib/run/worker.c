@@ -8,6 +8,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/client/etcd.h"
 #include "lib/run/refusal.h"
 #include "lib/run/versioned.h"
 
@@ -28,16 +29,17 @@ static void renew_client(struct worker *w)
     struct client_options options = {.timeout_ms = CALL_TIMEOUT_MS,
                                      .consistency = l->consistency,
                                      .cluster = l->fleet->cluster,
-                                     .grpc = l->fleet->grpc,
+                                     .protocol = l->fleet->protocol,
+                                     .etcd_cluster = l->fleet->etcd_cluster,
                                      .stop = fleet_interrupted,
                                      .argument = l->fleet};
     unsigned first = (unsigned)prng_below(&w->prng, FLEET_NODES_MAX);
     client_free(w->client);
     w->client = NULL;
     if (w->number % ONE_NODE_OF == 1)
-        fleet_url(l->fleet, first, l->fleet->grpc, &w->urls);
+        fleet_url(l->fleet, first, true, &w->urls);
     else
-        fleet_urls(l->fleet, first, l->fleet->grpc, &w->urls);
+        fleet_urls(l->fleet, first, true, &w->urls);
     options.endpoints = (const char *)w->urls.data;
     ASSERT(client_new(&options, &w->client, NULL) == 0);
     w->failures = 0;
@@ -227,6 +229,30 @@ enum record_end worker_delete(struct worker *w, struct slice key)
     return end_call(w, &call, record_end_of(true, code, &w->reply), &result);
 }
 
+/* Sends the body of POST /batch as a Txn. It must have a put, so that it gets a revision of its own. */
+static int batch_as_txn(struct worker *w, struct slice body)
+{
+    struct buf writes, txn;
+    struct command_write write;
+    struct api_error e;
+    uint32_t count;
+    buf_init(&writes, VALUE_BYTES_MAX);
+    buf_init(&txn, VALUE_BYTES_MAX);
+    ASSERT(api_batch_decode(body, VALUE_BYTES_MAX, &writes, &count, &e) == 0);
+    for (struct slice rest = slice_of(writes.data, writes.len); command_write_next(&rest, &write);)
+        if (write.op == COMMAND_PUT)
+            etcd_rpc_then_put(ETCD_TXN_SUCCESS, write.key, write.value, 0, &txn);
+        else
+            etcd_rpc_then_delete(ETCD_TXN_SUCCESS, write.key, &txn);
+    int code = client_etcd_call(w->client, ETCD_RPC_TXN, true, slice_of(txn.data, txn.len),
+                                &w->reply, NULL);
+    w->reply.has_version = code == 0;
+    w->reply.version = w->reply.index;
+    buf_release(&writes);
+    buf_release(&txn);
+    return code;
+}
+
 enum record_end worker_batch(struct worker *w, struct slice ops)
 {
     struct record_call call = {.op = RECORD_BATCH, .key = ops};
@@ -236,7 +262,9 @@ enum record_end worker_batch(struct worker *w, struct slice ops)
     ASSERT(buf_append_str(&body, "{\"ops\":") == 0 && buf_append(&body, ops.data, ops.len) == 0 &&
            buf_append_byte(&body, '}') == 0);
     invoke(w, &call);
-    int code = client_batch(w->client, slice_of(body.data, body.len), &w->reply, NULL);
+    int code = load_speaks_etcd(w->load)
+                   ? batch_as_txn(w, slice_of(body.data, body.len))
+                   : client_batch(w->client, slice_of(body.data, body.len), &w->reply, NULL);
     buf_release(&body);
     struct api_batch_reply done;
     if (code == 0 &&

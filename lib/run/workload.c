@@ -264,6 +264,10 @@ static void write_bundle(struct worker *w, uint32_t group, const char *value)
                       : buf_printf(&ops, "%s{\"op\":\"delete\",\"key\":\"%s%d\"}", lead, prefix,
                                    i)) == 0);
     }
+    /* In etcd, deletes that find no key get no revision. This key is not part of the bundle. */
+    if (!value && load_speaks_etcd(w->load))
+        ASSERT(buf_printf(&ops, ",{\"op\":\"put\",\"key\":\"%.*s\",\"value\":\"deleted\"}",
+                          (int)strlen(prefix) - 1, prefix) == 0);
     ASSERT(buf_append_byte(&ops, ']') == 0);
     worker_batch(w, slice_of(ops.data, ops.len));
     buf_release(&ops);
@@ -372,15 +376,30 @@ static const struct workload workloads[] = {
      versioned_finish, 2},
 };
 
+/* These replace the workloads of the same names in etcd's API. */
+static const struct workload etcd_workloads[] = {
+    {"txn", "transactions with comparisons", 8, etcd_load_prepare, etcd_load_txn_step,
+     etcd_load_finish, 1},
+    {"watch", "writes and expiries, followed by several watchers", 10, etcd_load_prepare,
+     etcd_load_watch_step, etcd_load_finish, 5},
+    {"lock", "keys with leases as locks, and writes on their condition", 4, etcd_load_prepare,
+     etcd_load_lock_step, etcd_load_finish, 2},
+};
+
 const struct workload *workload_at(unsigned i)
 {
     return i < sizeof(workloads) / sizeof(workloads[0]) ? &workloads[i] : NULL;
 }
 
-const struct workload *workload_find(const char *name)
+const struct workload *workload_find(const char *name, enum client_protocol protocol)
 {
-    for (unsigned i = 0; workload_at(i); i++)
-        if (strcmp(workloads[i].name, name) == 0)
-            return &workloads[i];
+    for (size_t i = 0; i < sizeof(etcd_workloads) / sizeof(etcd_workloads[0]); i++)
+        if (protocol == CLIENT_ETCD && strcmp(etcd_workloads[i].name, name) == 0)
+            return &etcd_workloads[i];
+    for (unsigned i = 0; workload_at(i); i++) {
+        const struct workload *w = workload_at(i);
+        if (strcmp(w->name, name) == 0)
+            return protocol == CLIENT_GRPC && (w->watchers > 0 || w->step == batch_step) ? NULL : w;
+    }
     return NULL;
 }

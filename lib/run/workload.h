@@ -41,8 +41,9 @@ struct workload {
     uint32_t watchers;
 };
 
-const struct workload *workload_find(const char *name); /* NULL if there is no such workload */
-const struct workload *workload_at(unsigned i);         /* NULL after the last one */
+/* Returns NULL if there is no such workload, or if the protocol cannot express it. */
+const struct workload *workload_find(const char *name, enum client_protocol protocol);
+const struct workload *workload_at(unsigned i); /* NULL after the last one */
 
 /* The state that all workers share. */
 struct load {
@@ -68,6 +69,11 @@ struct load {
     struct worker *workers;
     uint32_t started;
 };
+
+static inline bool load_speaks_etcd(const struct load *l)
+{
+    return l->fleet->protocol == CLIENT_ETCD;
+}
 
 void load_init(struct load *l);
 void load_release(struct load *l);

@@ -302,7 +302,7 @@ static void all_that_is_lost_or_twice_is_counted(void)
 static void the_page_escapes_what_it_shows(void)
 {
     static struct run_event event = {.name = "kill", .text = "<script>\"&'", .to_us = 500000};
-    struct run_options o = {.workload = workload_find("set"), .seed = 4};
+    struct run_options o = {.workload = workload_find("set", CLIENT_HTTP), .seed = 4};
     struct run_report r = {.verdict = RUN_VIOLATED,
                            .why = "<b>bad</b>",
                            .events = &event,

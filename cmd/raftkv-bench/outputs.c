@@ -1,0 +1,165 @@
+/* The progress line, the verdict and the reports of a measurement; see outputs.h. */
+#include "cmd/raftkv-bench/outputs.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cmd/raftkv-bench/command.h"
+#include "lib/base/text_file.h"
+#include "lib/bench/text.h"
+
+enum { PATH_BYTES = 4096 };
+
+/* ---- before the load ---- */
+
+static int check_file(const char *option, const char *path)
+{
+    if (path && text_file_is_pipe(path) && access(path, W_OK) == 0)
+        return 0; /* opening and closing the pipe would give its reader an end of file */
+    FILE *file = path ? fopen(path, "ae") : NULL;
+    if (path && !file)
+        return command_usage(&load_command, "--%s: %s: %s", option, path, strerror(errno));
+    if (file)
+        fclose(file);
+    return 0;
+}
+
+/* Must be called after check_file, which creates the report files. */
+static int check_files_differ(const struct outputs *o)
+{
+    const char *const names[] = {"key-file", "history", "csv", "hdr", "html"};
+    const char *const paths[] = {o->key_file, o->history, o->csv, o->hdr, o->html};
+    for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++)
+        for (size_t k = 0; k < i; k++)
+            if (paths[i] && paths[k] && text_file_same(paths[i], paths[k]))
+                return command_usage(&load_command, "--%s would overwrite the file of --%s",
+                                     names[i], names[k]);
+    return 0;
+}
+
+int outputs_check(const struct outputs *o)
+{
+    int status = check_file("csv", o->csv);
+    if (status == 0)
+        status = check_file("hdr", o->hdr);
+    if (status == 0)
+        status = check_file("html", o->html);
+    return status == 0 ? check_files_differ(o) : status;
+}
+
+/* ---- progress and verdict ---- */
+
+void outputs_show(void *argument, const struct bench_progress *p)
+{
+    char p99[TEXT_LATENCY_BYTES];
+    (void)argument;
+    text_latency((double)p->p99_us, p99, sizeof(p99));
+    fprintf(stderr,
+            "\r%s: %.0f s, %" PRIu64 " answered, %.0f/s, P99 %s, %" PRIu64 " errors, %" PRIu64
+            " unknown\x1b[K",
+            p->phase, p->elapsed_s, p->answered, p->answered_a_s, p99, p->failed, p->unknown);
+    fflush(stderr);
+}
+
+static bool anything_answered(const struct bench_report *report)
+{
+    for (unsigned op = 0; op < BENCH_OPS; op++)
+        if (report->stats.ops[op].rated > 0 || report->stats.ops[op].latency.count > 0)
+            return true;
+    return false;
+}
+
+int outputs_judge(struct slo_set *slo, const struct bench_report *report)
+{
+    enum slo_verdict verdict = slo_judge(slo, &report->stats, report->measured_us);
+    if (verdict == SLO_VIOLATED)
+        return EXIT_VIOLATED;
+    if (report->why[0]) {
+        fprintf(stderr, "raftkv-bench: %s\n", report->why);
+        return EXIT_INCONCLUSIVE;
+    }
+    if (verdict == SLO_INCONCLUSIVE)
+        return EXIT_INCONCLUSIVE;
+    if (anything_answered(report))
+        return EXIT_DONE;
+    fprintf(stderr, "raftkv-bench: no request was answered during the measurement\n");
+    return EXIT_UNAVAILABLE;
+}
+
+/* ---- reports ---- */
+
+static int write_failed(const char *path)
+{
+    struct err err;
+    err_errno(&err, ERR_IO, errno, "%s", path);
+    return command_failed(&load_command, &err);
+}
+
+/* Opening a named pipe blocks until it has a reader, which may never come. SIGINT and SIGTERM,
+ * which the load has blocked, are therefore unblocked first. */
+static FILE *open_report(const char *path)
+{
+    sigset_t none;
+    sigemptyset(&none);
+    if (text_file_is_pipe(path))
+        pthread_sigmask(SIG_SETMASK, &none, NULL);
+    return fopen(path, "we");
+}
+
+typedef void print(FILE *out, const struct bench_result *r);
+
+static int write_file(const char *path, print *what, const struct bench_result *r)
+{
+    FILE *file = path ? open_report(path) : NULL;
+    if (!path)
+        return EXIT_DONE;
+    if (!file)
+        return write_failed(path);
+    what(file, r);
+    bool broken = ferror(file);
+    return fclose(file) != 0 || broken ? write_failed(path) : EXIT_DONE;
+}
+
+static int write_hdr(const char *path, const struct bench_result *r, unsigned op)
+{
+    FILE *file = open_report(path);
+    if (!file)
+        return write_failed(path);
+    report_hdr(file, r, op);
+    bool broken = ferror(file);
+    return fclose(file) != 0 || broken ? write_failed(path) : EXIT_DONE;
+}
+
+/* Writes the histogram of all operations to FILE, and that of each operation to FILE.OP. */
+static int write_hdrs(const char *hdr_path, const struct bench_result *r)
+{
+    char path[PATH_BYTES];
+    int status = hdr_path ? write_hdr(hdr_path, r, BENCH_STATS_ALL) : EXIT_DONE;
+    for (unsigned op = 0; hdr_path && status == EXIT_DONE && op < BENCH_OPS; op++) {
+        if (r->report->stats.ops[op].latency.count == 0)
+            continue;
+        if (snprintf(path, sizeof(path), "%s.%s", hdr_path, bench_stats_op_name(op)) >=
+            (int)sizeof(path))
+            errno = ENAMETOOLONG, status = write_failed(hdr_path);
+        else
+            status = write_hdr(path, r, op);
+    }
+    return status;
+}
+
+int outputs_write(const struct outputs *o, const struct bench_result *r)
+{
+    int status = write_file(o->csv, report_csv, r);
+    if (status == EXIT_DONE)
+        status = write_file(o->html, report_html, r);
+    if (status == EXIT_DONE)
+        status = write_hdrs(o->hdr, r);
+    if (o->json)
+        report_json(stdout, r);
+    else
+        report_text(stdout, r);
+    return status;
+}

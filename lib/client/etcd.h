@@ -1,0 +1,15 @@
+/* The calls that only a client with CLIENT_ETCD has. They follow the rules of client.h. */
+#ifndef RAFTKV_CLIENT_ETCD_H
+#define RAFTKV_CLIENT_ETCD_H
+
+#include "lib/client/client.h"
+#include "lib/client/etcd_rpc.h"
+
+/* Sends an encoded message, without a frame. After a success, the reply's body is the message of the
+ * response, and its index is the revision in the header. */
+int client_etcd_call(struct client *c, enum etcd_rpc method, bool writes, struct slice message,
+                     struct client_reply *reply, struct err *err);
+/* Reads a key, to see that the cluster serves requests, and returns the cluster's id. */
+int client_etcd_probe(struct client *c, uint64_t *cluster, struct err *err);
+
+#endif
