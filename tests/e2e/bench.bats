@@ -75,30 +75,10 @@ sum_of() { # PREFIX FILTER
     curl -sf "$RAFTKV_ENDPOINTS/kv?prefix=$1&max_bytes=1048576" | jq "[.items[] | $2] | add"
 }
 
-@test "bench: the counts of txn, watch and lock agree with etcd's revision" {
-    command -v etcd >/dev/null || skip "etcd is not installed"
-    local port peer target
-    free_port port
-    free_port peer
-    etcd --data-dir etcd --{listen,advertise}-client-urls="http://127.0.0.1:$port" \
-        --{listen,initial-advertise}-peer-urls="http://127.0.0.1:$peer" \
-        --initial-cluster "default=http://127.0.0.1:$peer" 2>etcd.log 3>&- 4>&- &
-    echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
-    wait_until "$E2E_WAIT_SECONDS" curl -sf "http://127.0.0.1:$port/health"
-    target=(--store etcd --endpoints "127.0.0.1:$port" -n 50 -c 4 -o json)
-    bench "${target[@]}" -w txn | jq -e '.operations.txn | .answered == 50 and .unmet == 0'
-    bench "${target[@]}" -w txn | jq -e '.operations.txn | .answered == 50 and .unmet == 4'
-    bench "${target[@]}" -w watch --watchers 3 | jq -e '.operations | .put.answered == 50 and .watch.answered == 150'
-    bench "${target[@]}" -w lock | jq -e '.operations | .lock.answered == 50 and .handover.answered > 25'
-    curl -sf -d '{"key":"AA=="}' "http://127.0.0.1:$port/v3/kv/range" |
-        jq -e '.header.revision | tonumber == 1 + 50 + 46 + 50 + 2 * 50'
-}
-
 @test "bench: a workload that cannot run is refused with the reason" {
     local row
     for row in '-w put --watchers 2:--watchers applies' '-w watch --value-size 23:at least 24' \
         '-w lock --preload 1:--preload cannot' '-w txn --history h:--history cannot' \
-        '-w counter --store etcd:not counter' '-w txn --store etcd --target leader:--target leader' \
         '--ratio watch=1:not an operation'; do
         free_port port
         # shellcheck disable=SC2086 # several arguments

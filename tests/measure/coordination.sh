@@ -92,7 +92,7 @@ measure_put() {
 }
 
 three_workloads() { # STORE BASE
-    local target=(--store "$1" --endpoints "$(three_urls "$2")" --warmup 500ms)
+    local target=(--protocol "${1/raftkv/http}" --endpoints "$(three_urls "$2")" --warmup 500ms)
     bench '.watch.p50_us / 1000' "${target[@]}" -w watch --watchers 3 -c 3 -r 200 >>"$dir/watch-$1"
     bench '.handover.p50_us / 1000' "${target[@]}" -w lock -c 6 >>"$dir/lock-$1"
     bench '.txn.rate' "${target[@]}" -w txn -c 64 --keys 100000 >>"$dir/txn-$1"
