@@ -8,8 +8,8 @@
  *                         watch                                     withdraw
  *
  * A contender watches only its own key and the one before it, so a release wakes one contender. A stage
- * is repeated after a passing failure. If the node stops or stays cut off, the key remains, so that a
- * call with the same lease at another node keeps its place.
+ * is repeated after a passing failure. If the node stops, or the failures last, the key remains, so that
+ * a call with the same lease at another node keeps its place.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -188,7 +188,7 @@ static void confirm(struct contender *c)
 {
     struct api_request *q = etcd_task_prepare(&c->task, API_LEASE_SHOW);
     q->lease = c->lease;
-    q->read.consistency = API_LINEARIZABLE;
+    q->read.consistency = server_strong_consistency(c->task.x->api->server);
     q->scan.limit = 1;
     etcd_task_submit(&c->task, confirmed);
 }
@@ -233,7 +233,7 @@ static bool sentry_gone(const struct api_call *call)
 static void watch(struct contender *c)
 {
     static const struct api_responder responder = {.done = sentry_done, .gone = sentry_gone};
-    static const struct api_watch_sink sink = {sentry_event, sentry_flush};
+    static const struct api_watch_sink sink = {.event = sentry_event, .flush = sentry_flush};
     for (size_t i = 0; i < 2; i++) {
         struct sentry *s = &c->sentries[i];
         *s = (struct sentry){.contender = c, .open = true};

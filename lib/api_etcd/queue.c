@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "lib/api_etcd/handlers_internal.h"
-#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 
 enum { NAME_BYTES = LIMIT_KEY_BYTES - HEX64_BYTES }; /* leaves space for "/" and 16 digits */
@@ -67,8 +66,9 @@ void etcd_queue_watch_init(struct api_request *q, struct api_watch *watch,
     *watch = (struct api_watch){.begin = API_WATCH_VERSION,
                                 .from = from,
                                 .wait_ms = API_WATCH_FOREVER,
+                                .etcd = true,
+                                .patient = true,
                                 .encoder = encode_event,
                                 .sink = sink};
-    q->received_us = clock_now_us();
     q->watch = watch;
 }

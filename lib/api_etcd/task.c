@@ -62,8 +62,6 @@ struct api_request *etcd_task_prepare(struct etcd_task *t, enum api_op op)
 {
     static const struct api_responder responder = {.done = done, .gone = gone};
     etcd_call_init(&t->call, t->x, op, &responder);
-    if (t->x->method->shape != ETCD_UNARY)
-        t->call.request.received_us = clock_now_us();
     return &t->call.request;
 }
 
@@ -72,7 +70,7 @@ struct api_request *etcd_task_prepare_txn(struct etcd_task *t)
     struct api_request *q = etcd_task_prepare(t, API_TXN);
     q->txn.encoded = slice_of(t->steps.data, t->steps.len);
     if (txn_only_reads(q->txn.encoded))
-        q->read.consistency = API_LINEARIZABLE;
+        q->read.consistency = server_strong_consistency(t->x->api->server);
     return q;
 }
 
