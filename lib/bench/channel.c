@@ -47,8 +47,10 @@ struct channel_call {
     char node[LIMIT_URL_BYTES + 1];
     char detail[CURL_ERROR_SIZE];
     unsigned sendings;
-    bool first; /* no request has been sent yet */
-    bool fresh; /* the handle is set to open a new connection */
+    bool first;     /* no request has been sent yet */
+    bool fresh;     /* the handle is set to open a new connection */
+    bool reuses;    /* the request can be sent only over an open connection; see set_http2 */
+    bool misplaced; /* libcurl found none, and the request was held back */
 };
 
 struct watch {
@@ -238,7 +240,11 @@ static int on_sending(void *argument, char *peer, char *local, int peer_port, in
     (void)local;
     (void)peer_port;
     (void)local_port;
-    return call->sendings++ > 0 ? CURL_PREREQFUNC_ABORT : CURL_PREREQFUNC_OK;
+    long opened = 0;
+    if (call->reuses && call->sendings == 0)
+        curl_easy_getinfo(call->easy, CURLINFO_NUM_CONNECTS, &opened);
+    call->misplaced = opened > 0;
+    return call->misplaced || call->sendings++ > 0 ? CURL_PREREQFUNC_ABORT : CURL_PREREQFUNC_OK;
 }
 
 static void set_constants(struct channel_call *call)
@@ -363,16 +369,31 @@ static void set_fresh(struct channel_call *call)
 }
 
 /* libcurl before 8.0 cannot reuse a connection for a request that asks for HTTP/2 by prior knowledge
- * (https://github.com/curl/curl/issues/10634). Only a request that opens its connection asks for that,
- * and a call opens a new one after a failure. With TLS, ALPN chooses HTTP/2. */
-static void set_http2(struct channel_call *call, const char *node)
+ * (https://github.com/curl/curl/issues/10634). Only a request that opens its connection asks for that.
+ * If any other finds no open connection, it would be sent as HTTP/1.1, so it begins again as a fresh one. */
+static void set_http2(struct channel_call *call)
 {
-    call->fresh |=
-        call->reply.code != 0 || call->reply.status != 200 || strcmp(call->node, node) != 0;
+    call->reuses = !call->fresh && !url_is_tls(call->node);
+    if (url_is_tls(call->node)) {
+        curl_usual_http2(call->easy, call->node);
+        return;
+    }
     curl_easy_setopt(call->easy, CURLOPT_FRESH_CONNECT, call->fresh ? 1L : 0L);
     curl_easy_setopt(call->easy, CURLOPT_HTTP_VERSION,
-                     call->fresh && !url_is_tls(node) ? (long)CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE
-                                                      : (long)CURL_HTTP_VERSION_2_0);
+                     call->fresh ? (long)CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE
+                                 : (long)CURL_HTTP_VERSION_2_0);
+}
+
+static void begin_again(struct channel_call *call)
+{
+    struct channel *c = call->channel;
+    curl_multi_remove_handle(c->multi, call->easy);
+    call->misplaced = false;
+    call->fresh = true;
+    set_http2(call);
+    CURLMcode code = curl_multi_add_handle(c->multi, call->easy);
+    ASSERT(code == CURLM_OK);
+    c->due_us = 0;
 }
 
 void channel_send(struct channel_call *call, const struct channel_request *request)
@@ -380,9 +401,9 @@ void channel_send(struct channel_call *call, const struct channel_request *reque
     struct channel *c = call->channel;
     CURL *e = call->easy;
     set_fresh(call);
-    if (c->options.grpc)
-        set_http2(call, request->node);
     set_node(call, request->node);
+    if (c->options.grpc)
+        set_http2(call);
     set_method(call, request->method);
     set_condition(call, request->condition);
     if (has_body(request->method)) {
@@ -432,9 +453,13 @@ static void hand_out(struct channel *c)
     while ((m = curl_multi_info_read(c->multi, &left))) {
         if (m->msg != CURLMSG_DONE)
             continue;
-        char *call;
-        curl_easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, &call);
-        finish((struct channel_call *)(void *)call, m->data.result);
+        char *self;
+        curl_easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, &self);
+        struct channel_call *call = (void *)self;
+        if (call->misplaced)
+            begin_again(call);
+        else
+            finish(call, m->data.result);
     }
 }
 

@@ -1,9 +1,9 @@
 """A gRPC proxy that passes etcd's API on to a store, and tells one kind of lie. Usage: etcd_liar.py ADDRESS LIE
 
-It prints its own address. Every seventh write, or reply with events, is affected:
+It prints its own address. The first two kinds affect the first write, and every seventh one after it:
   timeout    the write is applied, and answered with "request timed out"; this is no lie
   no-leader  the write is applied, and answered with "no leader"
-  lost       the reply with events is withheld
+  lost       the events of the first revision are withheld from all watchers
 A Put that arrives a second time is reported with the line "repeated".
 """
 import itertools
@@ -16,14 +16,23 @@ from etcd3.etcdrpc import rpc_pb2
 store = grpc.insecure_channel(sys.argv[1], options=[("grpc.enable_http_proxy", 0)])
 lie = sys.argv[2]
 ERRORS = {"timeout": "etcdserver: request timed out", "no-leader": "etcdserver: no leader"}
-turns = itertools.count(1)
+turns = itertools.count()
+withheld = {}
 puts = set()
 
 
-def writes(method, request):
+def wrote(method, reply):
     if method.endswith("/Txn"):
-        return any(op.HasField("request_put") for op in rpc_pb2.TxnRequest.FromString(request).success)
+        return any(op.HasField("response_put") for op in rpc_pb2.TxnResponse.FromString(reply).responses)
     return method.endswith("/Put")
+
+
+def without_first_revision(reply):
+    message = rpc_pb2.WatchResponse.FromString(reply)
+    for event in list(message.events):
+        if event.kv.mod_revision == withheld.setdefault("revision", event.kv.mod_revision):
+            message.events.remove(event)
+    return message.SerializeToString()
 
 
 def relay(method, requests, context):
@@ -36,11 +45,9 @@ def relay(method, requests, context):
     context.add_callback(call.cancel)
     try:
         for reply in call:
-            if lie in ERRORS and writes(method, request) and next(turns) % 7 == 0:
+            if lie in ERRORS and wrote(method, reply) and next(turns) % 7 == 0:
                 context.abort(grpc.StatusCode.UNAVAILABLE, ERRORS[lie])
-            has_events = method.endswith("/Watch") and rpc_pb2.WatchResponse.FromString(reply).events
-            if not (lie == "lost" and has_events and next(turns) % 7 == 0):
-                yield reply
+            yield without_first_revision(reply) if lie == "lost" and method.endswith("/Watch") else reply
     except grpc.RpcError as error:
         context.abort(error.code(), error.details())
 

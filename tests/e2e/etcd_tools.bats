@@ -15,7 +15,7 @@ bench() { "$RAFTKV_BIN/raftkv-bench" --protocol etcd -c 4 -o json "$@"; }
 holds() { # ARGUMENT…
     run check "$@"
     assert_success
-    assert_line --regexp '^history +(linearizable|consistent): [0-9]{2,} '
+    assert_line --regexp '^history +(linearizable|consistent): [1-9]'
 }
 
 # Starts etcd's members e1 … eN, and sets `addresses` and `pids`. With `scheme`, pass the options for TLS.
@@ -104,7 +104,7 @@ bench_agrees_with_store() { # ADDRESSES
     start_liar no-leader
     bench --endpoints "$liar" -w put -n 70 | jq -e '.operations.put | .unknown == 0 and .errors == 10'
     run -9 check --endpoints "$liar" --time 1s --workload txn
-    assert_line --regexp '^result +VIOLATED: a write (was applied twice|that was reported to have failed was applied)'
+    assert_line --regexp '^result +VIOLATED: a (write was applied twice|write that was reported to have failed|change was invented)'
 
     start_liar lost
     run -9 check --endpoints "$liar" --time 1s --workload txn

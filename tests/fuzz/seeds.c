@@ -214,6 +214,15 @@ static void reply_seeds(void)
         seed_text(texts[i][0], texts[i] + 1);
 }
 
+/* Responses of etcd's API, each beginning with its header: Range, Txn and Watch. */
+static void etcd_reply_seeds(void)
+{
+    begin("fuzz_etcd_replies");
+    seed_text(0x0a, "\x02\x18\x07\x12\x08\x0a\x01k\x18\x07\x2a\x01v\x18\x01");
+    seed_text(0x0a, "\x02\x18\x07\x1a\x09\x0a\x07\x12\x05\x0a\x01k\x18\x07");
+    seed_text(0x0a, "\x02\x18\x07\x5a\x0e\x12\x05\x0a\x01k\x18\x07\x1a\x05\x0a\x01k\x18\x06");
+}
+
 static void http_seeds(void)
 {
     begin("fuzz_http");
@@ -443,6 +452,7 @@ int main(int argc, char **argv)
     txn_seeds(&b);
     target_seeds();
     reply_seeds();
+    etcd_reply_seeds();
     http_seeds();
     command_seeds(&b);
     block_seeds();

@@ -69,19 +69,15 @@ bench() { # FILTER ARGUMENT...: prints a figure of the operations, all of which 
     jq -e ".operations | if .all.answered == .all.total then $1 else error(\"failures: \(.all)\") end" "$dir/bench"
 }
 
-cpu_ticks() {
-    printf '/proc/%s/stat\n' "${pids[@]}" | xargs cat | awk '{ sum += $14 + $15 } END { print sum }'
-}
-
 measure_put() {
     local round format before
     for ((round = 0; round < rounds; round++)); do
         for format in 2 3; do
             begin 3 $format
             METHOD=POST ORDER=order wrk -t1 -c4 -d1s -s "$dir/load.lua" "$url" >"$dir/wrk" # the keys exist then
-            before=$(cpu_ticks)
+            before=$(cpu_us)
             METHOD=PUT ORDER=random wrk -t1 -c64 -d"${seconds}s" -s "$dir/load.lua" "$url" >"$dir/wrk"
-            awk -v us=$((($(cpu_ticks) - before) * 1000000 / $(getconf CLK_TCK))) '
+            awk -v us=$(($(cpu_us) - before)) '
                 /Non-2xx/ { print >"/dev/stderr"; exit 1 } $2 == "requests" { print us / $1 }' "$dir/wrk" >>"$dir/put-$format"
             end
         done
@@ -98,24 +94,6 @@ three_workloads() { # STORE BASE
     bench '.txn.rate' "${target[@]}" -w txn -c 64 --keys 100000 >>"$dir/txn-$1"
 }
 
-start_etcd() {
-    local i list=''
-    for i in 1 2 3; do
-        require_port $((20 + i))
-        require_port $((30 + i))
-        list+=${list:+,}e$i=http://127.0.0.1:$((base + 30 + i))
-    done
-    for i in 1 2 3; do
-        etcd --name "e$i" --data-dir "$dir/etcd-$i" --log-level error --logger zap --initial-cluster "$list" \
-            --{listen,advertise}-client-urls="http://127.0.0.1:$((base + 20 + i))" \
-            --{listen,initial-advertise}-peer-urls="http://127.0.0.1:$((base + 30 + i))" >>"$dir/etcd.log" 2>&1 &
-        pids[i]=$!
-    done
-    for i in 1 2 3; do
-        await curl -sf --max-time 5 "http://127.0.0.1:$((base + 20 + i))/health"
-    done
-}
-
 measure_peers() {
     local round one name what relation target
     command -v etcd >/dev/null || echo "coordination: no comparison, because etcd is not installed (etcd-server)" >&2
@@ -124,7 +102,7 @@ measure_peers() {
         three_workloads raftkv "$base"
         end
         command -v etcd >/dev/null || continue
-        start_etcd
+        start_etcd 3
         three_workloads etcd $((base + 20))
         stop_nodes
         rm -rf "$dir"/etcd-?

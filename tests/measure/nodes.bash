@@ -3,7 +3,8 @@
 # up. Sourced with their arguments [SECONDS [DIRECTORY]]. RAFTKV_BIN: where the programs are;
 # RAFTKV_PORT: the nodes take the three ports after it. wrk -s "$dir/load.lua" takes METHOD (GET,
 # PUT, or POST for batches of 100 puts), ORDER (order or random) and QUERY ("", or with its ?) from
-# the environment; $url is the leader's. With grpc_base, nodes speak gRPC on the ports after that.
+# the environment; $url is the leader's. With grpc_base, nodes speak gRPC on the ports after that,
+# and with etcd_base, etcd's API.
 
 bin=$(cd "${RAFTKV_BIN:-build/bin}" && pwd)
 dir=$(mktemp -d "${2:-${TMPDIR:-/tmp}}/raftkv-load.XXXXXX")
@@ -64,7 +65,8 @@ await_leader() { # PORT: sets url
 
 start_node() { # I
     "$bin/raftkv-node" --node-id "n$1" --port $((base + $1)) --data-dir "$dir/$nodes-n$1" \
-        --cluster "$list" ${grpc_base:+--grpc-port $((grpc_base + $1))} "${node_options[@]}" 2>>"$dir/$nodes-n$1.log" &
+        --cluster "$list" ${grpc_base:+--grpc-port $((grpc_base + $1))} ${etcd_base:+--etcd-port $((etcd_base + $1))} \
+        "${node_options[@]}" 2>>"$dir/$nodes-n$1.log" &
     pids[$1]=$!
 }
 
@@ -81,12 +83,41 @@ start_nodes() { # NODES [FIRST]: numbered from there (1)
     nodes=$1 list=
     for ((i = first; i < first + nodes; i++)); do
         require_port $i
+        [ -z "${etcd_base:-}" ] || require_port $((etcd_base - base + i))
         list+=${list:+,}n$i=http://127.0.0.1:$((base + i))
     done
     for ((i = first; i < first + nodes; i++)); do
         start_node $i
     done
     await_leader $((base + first))
+}
+
+start_etcd() { # MEMBERS: a real etcd, with its clients' ports after base+20; stop_nodes stops it
+    local i tries members=''
+    for ((i = 1; i <= $1; i++)); do
+        require_port $((20 + i))
+        require_port $((30 + i))
+        members+=${members:+,}e$i=http://127.0.0.1:$((base + 30 + i))
+    done
+    for ((i = 1; i <= $1; i++)); do
+        etcd --name "e$i" --data-dir "$dir/etcd-$i" --log-level error --logger zap --initial-cluster "$members" \
+            --{listen,advertise}-client-urls="http://127.0.0.1:$((base + 20 + i))" \
+            --{listen,initial-advertise}-peer-urls="http://127.0.0.1:$((base + 30 + i))" >>"$dir/etcd.log" 2>&1 &
+        pids[i]=$!
+    done
+    for ((i = 1, tries = 0; i <= $1; tries++)); do
+        ((tries < 600)) || { echo "etcd did not start" >&2 && cat "$dir/etcd.log" >&2 && exit 1; }
+        if curl -sf --max-time 5 "http://127.0.0.1:$((base + 20 + i))/health" >"$dir/answer"; then
+            i=$((i + 1))
+        else
+            sleep 0.05
+        fi
+    done
+}
+
+cpu_us() { # of all nodes so far
+    printf '/proc/%s/stat\n' "${pids[@]}" | xargs cat |
+        awk -v ticks="$(getconf CLK_TCK)" '{ sum += $14 + $15 } END { printf "%.0f\n", sum * 1000000 / ticks }'
 }
 
 # As a preload, which repeats what a busy node refuses.
