@@ -282,9 +282,9 @@ static int parse(struct run_options *o)
     struct err err;
     enum client_protocol protocol = (enum client_protocol)protocol_word;
     const struct workload *workload = workload_find(workload_words[workload_word], protocol);
-    if (!workload)
-        return command_usage(&run_command, "the %s workload cannot be used with --protocol %s",
-                             workload_words[workload_word], protocol_words[protocol]);
+    bool expressible = workload != NULL;
+    if (!expressible)
+        workload = workload_find(workload_words[workload_word], CLIENT_HTTP);
     *o = (struct run_options){.nodes = (uint32_t)nodes,
                               .program = program_path,
                               .endpoints = endpoints_text,
@@ -306,6 +306,9 @@ static int parse(struct run_options *o)
     if (protocol == CLIENT_GRPC && endpoints_text)
         return command_usage(&run_command, "--protocol grpc needs nodes that this command starts, "
                                            "so it cannot be used with --endpoints");
+    if (!expressible)
+        return command_usage(&run_command, "the %s workload cannot be used with --protocol %s",
+                             workload->name, protocol_words[protocol]);
     if (endpoints_text && program_text)
         return command_usage(&run_command, "use either --endpoints or --node-program, not both");
     if (fault_sets_parse(faults_text ? faults_text : usual, sets, &set_count, &err) != 0)

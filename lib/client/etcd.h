@@ -4,6 +4,7 @@
 
 #include "lib/client/client.h"
 #include "lib/client/etcd_rpc.h"
+#include "lib/json/client_replies.h"
 
 /* Sends an encoded message, without a frame. After a success, the reply's body is the message of the
  * response, and its index is the revision in the header. */
@@ -11,5 +12,9 @@ int client_etcd_call(struct client *c, enum etcd_rpc method, bool writes, struct
                      struct client_reply *reply, struct err *err);
 /* Reads a key, to see that the cluster serves requests, and returns the cluster's id. */
 int client_etcd_probe(struct client *c, uint64_t *cluster, struct err *err);
+
+/* Decodes a framed response on a stream whose position is `next`, like reply_events_decode. */
+int etcd_told_events(struct slice frame, uint64_t next, struct reply_events *events,
+                     struct err *err);
 
 #endif

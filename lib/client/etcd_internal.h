@@ -6,6 +6,7 @@
 #define RAFTKV_CLIENT_ETCD_INTERNAL_H
 
 #include "lib/client/call_internal.h"
+#include "lib/client/etcd.h"
 #include "lib/client/watch.h"
 #include "lib/client/wire_internal.h"
 
@@ -20,8 +21,5 @@ void etcd_told(const struct call *call, uint64_t cluster, struct wire_reply *rep
 
 /* Writes the message that creates the watch. */
 void etcd_ask_watch(const struct client_watch_options *options, uint64_t from, struct buf *message);
-/* Decodes a framed response on a stream whose position is `next`, like reply_events_decode. */
-int etcd_told_events(struct slice frame, uint64_t next, struct reply_events *events,
-                     struct err *err);
 
 #endif

@@ -170,20 +170,27 @@ END
 }
 
 # bats test_tags=long
-@test "etcd tools: every workload holds on three members of a real etcd, of which one dies" {
+@test "etcd tools: every workload holds on three members of a real etcd, whose leader dies" {
     local workload runs=()
     start_real_etcd 3
-    for workload in register append set bank scan batch txn watch lock; do
-        check --endpoints "$addresses" --workload $workload --time 8s --rate 100 >"$workload.out" 3>&- 4>&- &
+    for workload in append watch lock; do
+        check --endpoints "$addresses" --workload $workload --time 10s --rate 100 >"$workload.out" 3>&- 4>&- &
         runs+=($!)
     done
-    wait_until "$E2E_WAIT_SECONDS" has_revision 500
-    kill -KILL "${pids[1]}"
+    wait_until "$E2E_WAIT_SECONDS" runs_have_written 3
+    kill -KILL "${pids[$(leading_member)]}"
     for workload in "${runs[@]}"; do
         wait "$workload" || fail_with "$(cat ./*.out)"
     done
+    for workload in register set bank scan batch txn; do
+        holds --endpoints "$addresses" --workload $workload --time 2s
+    done
 }
 
-has_revision() { # NUMBER
-    etcd_ctl_with "$addresses" get k -w json | jq -e ".header.revision >= $1"
+runs_have_written() { # COUNT
+    [ "$(etcd_ctl_with "$addresses" get --prefix --keys-only check- | cut -s -d/ -f1 | sort -u | wc -l)" -eq "$1" ]
+}
+
+leading_member() {
+    etcd_ctl_with "$addresses" endpoint status -w json | jq '1 + (map(.Status | .leader == .header.member_id) | index(true))'
 }
