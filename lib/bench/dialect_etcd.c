@@ -53,9 +53,9 @@ static enum etcd_rpc ask_message(struct bench_client *c, struct buf *out)
     case STEP_RELEASE:
         etcd_rpc_encode(&etcd_unlock_request_message, &(struct etcd_unlock_request){own}, out);
         return ETCD_RPC_UNLOCK;
-    case STEP_ADD: break;
+    case STEP_ADD: break; /* etcd's API has no additions */
     }
-    ASSERT(false);
+    return ETCD_RPC_NONE;
 }
 
 static void finish(enum etcd_rpc method, struct buf *body, struct channel_request *request)
