@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "lib/base/mem.h"
+#include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
 
 enum { EXIT_CANNOT_RUN = 126, EXIT_NO_SUCH_COMMAND = 127, EXIT_BY_SIGNAL = 128 };
@@ -38,6 +39,7 @@ void child_export(const struct ctl *c)
     export_file("RAFTKV_TLS_CA", tls_options_files.ca);
     export_file("RAFTKV_TLS_CERT", tls_options_files.cert);
     export_file("RAFTKV_TLS_KEY", tls_options_files.key);
+    auth_options_export();
     if (c->fences.len > 0)
         setenv("RAFTKV_IF", (const char *)c->fences.data, 1);
 }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
 #include "lib/net/url.h"
 
@@ -88,6 +89,7 @@ static const struct opt globals[] = {
         .help = "write only while KEY has this version (0: is absent); repeatable",
     },
     TLS_OPTIONS,
+    AUTH_OPTIONS,
 };
 
 static const char footer[] =
@@ -102,6 +104,15 @@ static const char *const meant[] = {
     "scan",  "list", "scan",   "keys",   "scan",   "members", "member list", "incr",   "add",
     "elect", "lock", "export", "dump",   "import", "load",    NULL};
 
+static int start_options(bool offline, struct err *err)
+{
+    static const char because[] = "this command contacts no node";
+    int code = offline ? tls_options_refuse(because, err) : tls_options_start(endpoints, err);
+    if (code != 0)
+        return code;
+    return offline ? auth_options_refuse(because, err) : auth_options_start(endpoints, err);
+}
+
 static int run(const struct program_command *command, int argc, const char *const *argv)
 {
     const struct ctl_command *of_ctl = (const struct ctl_command *)command;
@@ -113,8 +124,7 @@ static int run(const struct program_command *command, int argc, const char *cons
     struct client_options options = {.endpoints = endpoints,
                                      .timeout_ms = (uint32_t)timeout_ms,
                                      .consistency = consistency < 0 ? NULL : modes[consistency]};
-    int code = of_ctl->offline ? tls_options_refuse("this command contacts no node", &err)
-                               : tls_options_start(endpoints, &err);
+    int code = start_options(of_ctl->offline, &err);
     if (code == 0 && !of_ctl->offline)
         code = client_new(&options, &c.client, &err);
     buf_init(&c.fences, LIMIT_HTTP_HEAD_BYTES);
@@ -139,7 +149,8 @@ static void complete(struct completion *to, const char *what)
                         timeout_ms == TIMEOUT_DEFAULT_MS ? TIMEOUT_COMPLETE_MS : timeout_ms};
     struct client_options options = {
         .endpoints = endpoints, .timeout_ms = (uint32_t)c.timeout_ms, .consistency = "stale"};
-    if (tls_options_start(endpoints, &err) != 0 || client_new(&options, &c.client, &err) != 0)
+    if (tls_options_start(endpoints, &err) != 0 || auth_options_start_quietly(&err) != 0 ||
+        client_new(&options, &c.client, &err) != 0)
         return;
     client_reply_init(&c.reply);
     ctl_complete(&c, to, what);

@@ -438,6 +438,12 @@ static int take_long(struct parser *p, const char *arg, bool *help)
         }
         o = opt_find(p->set, name);
     }
+    if (!o && opt_find(p->set, "token-file") && len < sizeof(name) &&
+        (strcmp(name, "token") == 0 || strstr(name, "password")))
+        return err_set(p->err, ERR_USAGE,
+                       "unknown option '--%s': a secret cannot be an argument; use --token-file or "
+                       "--password-file",
+                       name);
     if (!o)
         return err_set(p->err, ERR_USAGE, "unknown option '%s' (see %s --help)", shown(arg, text),
                        p->set->program);

@@ -126,6 +126,7 @@ static bool ask_livez(const struct client *c, struct wire *w, const struct wire_
     struct wire_request request = {.method = "GET",
                                    .url = url,
                                    .send_again = true,
+                                   .authorization = c->authorization,
                                    .timeout_ms = like->timeout_ms,
                                    .connect_timeout_ms = like->connect_timeout_ms,
                                    .silence_ms = like->silence_ms,
@@ -248,6 +249,7 @@ static void fill_request(struct trial *t, struct wire_request *request)
     struct client *c = t->c;
     memset(request, 0, sizeof(*request));
     set_times(t, request);
+    request->authorization = c->authorization;
     request->name = t->call->pinned ? NULL : &c->endpoints[c->at].name;
     /* If libcurl resent a write, we would not learn that the first copy may have been applied. */
     request->send_again = t->call->kind == CALL_READ;

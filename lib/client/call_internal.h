@@ -76,6 +76,11 @@ int client_call_target(struct client *c, struct call *call, struct buf *target, 
 int client_call(struct client *c, const struct call *call, struct client_reply *reply,
                 struct err *err);
 
+/* ---- etcd_login.c ---- */
+
+int client_call_etcd(struct client *c, const struct call *call, uint64_t start_us,
+                     struct client_reply *reply, struct err *err);
+
 /* ---- client.c ---- */
 
 /* The retry loop. The call's time limit counts from `start_us`. */

@@ -49,6 +49,9 @@ static int add_endpoint(struct client *c, const char *text, size_t len, struct e
 
 static int add_endpoints(struct client *c, const char *list, struct err *err)
 {
+    if (strchr(list, '@')) /* the other messages would show the password */
+        return err_set(err, ERR_USAGE,
+                       "an endpoint cannot have a user name or a password; use --user instead");
     for (const char *from = list;; from++) {
         size_t len = strcspn(from, ",");
         if (len == 0)
@@ -73,6 +76,19 @@ static void session_renew(struct client *c)
     c->session_broken = false;
 }
 
+/* etcd's API takes a token without a scheme, and no password; see etcd_login.c. */
+static void set_credentials(struct client *c, const struct credentials *given)
+{
+    char value[CREDENTIALS_HEADER_BYTES];
+    c->credentials = *given;
+    if (!credentials_authorization(given, value))
+        return;
+    if (c->protocol != CLIENT_ETCD)
+        snprintf(c->authorization, sizeof(c->authorization), "Authorization: %s", value);
+    else if (!given->user[0])
+        snprintf(c->authorization, sizeof(c->authorization), ETCD_TOKEN_HEADER "%s", given->secret);
+}
+
 int client_new(const struct client_options *options, struct client **out, struct err *err)
 {
     ASSERT(options->timeout_ms > 0);
@@ -89,6 +105,7 @@ int client_new(const struct client_options *options, struct client **out, struct
         c->cluster_leads = true;
     }
     c->seen = options->seen;
+    set_credentials(c, options->credentials ? options->credentials : &credentials_usual);
     buf_init(&c->fences, LIMIT_HTTP_HEAD_BYTES);
     prng_seed(&c->prng, random_id());
     session_renew(c);
@@ -203,6 +220,11 @@ static bool is_write(const struct call *call)
     return call->kind != CALL_READ;
 }
 
+static bool is_denial(int code)
+{
+    return code == ERR_UNAUTHENTICATED || code == ERR_FORBIDDEN;
+}
+
 static void take_reply(struct trial *t, const struct wire_reply *wire)
 {
     struct client_reply *reply = t->reply;
@@ -313,6 +335,8 @@ static bool settled(struct trial *t)
         t->maybe_applied = true;
         t->unsettled = (struct failure){*v, t->reply->endpoint};
     }
+    if (v->answered && is_denial(v->code))
+        return true;
     switch (v->kind) {
     case VERDICT_DONE: return true;
     case VERDICT_REFUSED:
@@ -398,6 +422,11 @@ static int conclude(struct trial *t, struct err *err)
         return 0;
     if (t->maybe_applied && !(v->evaluated && t->call->kind != CALL_CHANGE)) {
         t->reply->outcome = OUTCOME_UNKNOWN;
+        if (is_denial(v->code) && !is_denial(t->unsettled.verdict.code))
+            return err_set(err, ERR_UNKNOWN,
+                           "outcome unknown, it may have been applied: %s (%s); a further attempt "
+                           "was refused: %s",
+                           t->unsettled.verdict.text, t->unsettled.endpoint, v->text);
         return err_set(err, ERR_UNKNOWN, "outcome unknown, it may have been applied: %s (%s)",
                        t->unsettled.verdict.text, t->unsettled.endpoint);
     }

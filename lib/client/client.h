@@ -36,6 +36,9 @@
  * again. It supports put, get, unconditional delete, forward scans and watches of a prefix, and the
  * calls of etcd.h.
  *
+ * Every request carries the client's credentials, and no redirect is followed. A call ends at once if
+ * it is refused with ERR_UNAUTHENTICATED or ERR_FORBIDDEN.
+ *
  * A client must be used by one thread only. It prints nothing and generates no load; see cmd and
  * lib/bench for that.
  */
@@ -53,6 +56,7 @@
 #include "lib/kv/command.h"
 
 struct client;
+struct credentials;
 
 enum client_protocol {
     CLIENT_HTTP,
@@ -69,6 +73,7 @@ struct client_options {
     const char *cluster;     /* id of the required cluster; NULL learns it from the first success */
     uint64_t seen;           /* a version of that cluster that the caller has seen; 0: none */
     enum client_protocol protocol;
+    const struct credentials *credentials; /* copied; NULL: credentials_usual */
     uint64_t etcd_cluster; /* with CLIENT_ETCD, replies from other clusters are ignored; 0: any */
     /* Optional. Polled while a call waits; returning true ends the call as if it had timed out. */
     bool (*stop)(void *argument);

@@ -12,6 +12,9 @@ int client_etcd_call(struct client *c, enum etcd_rpc method, bool writes, struct
                      struct client_reply *reply, struct err *err);
 /* Reads a key, to see that the cluster serves requests, and returns the cluster's id. */
 int client_etcd_probe(struct client *c, uint64_t *cluster, struct err *err);
+/* Returns the header "token: ..." that the client sends at present, or NULL. With a password, the first
+ * call of the client obtains it. */
+const char *client_etcd_authorization(const struct client *c);
 
 /* Decodes a framed response on a stream whose position is `next`, like reply_events_decode. */
 int etcd_told_events(struct slice frame, uint64_t next, struct reply_events *events,

@@ -21,6 +21,7 @@ const char *etcd_rpc_path(enum etcd_rpc method)
         [ETCD_RPC_REVOKE] = "/etcdserverpb.Lease/LeaseRevoke",
         [ETCD_RPC_LOCK] = "/v3lockpb.Lock/Lock",
         [ETCD_RPC_UNLOCK] = "/v3lockpb.Lock/Unlock",
+        [ETCD_RPC_AUTHENTICATE] = "/etcdserverpb.Auth/Authenticate",
     };
     ASSERT(method != ETCD_RPC_NONE);
     return paths[method];
@@ -188,6 +189,9 @@ static const struct error_row {
     {"etcdserver: mvcc: database space exceeded", 0, ERR_DISK_FULL, false, false},
     {"etcdserver: request timed out", 0, ERR_TIMEOUT, false, true},
     {"etcdserver: server stopped", 0, ERR_SHUTTING_DOWN, false, true},
+    {"etcdserver: user name is empty", 0, ERR_UNAUTHENTICATED, true, false},
+    {"etcdserver: authentication failed", 0, ERR_UNAUTHENTICATED, true, false},
+    {"etcdserver: revision of auth store is old", 0, ERR_UNAUTHENTICATED, true, false},
     {NULL, STATUS_INVALID_ARGUMENT, ERR_BAD_REQUEST, true, false},
     {NULL, STATUS_UNIMPLEMENTED, ERR_BAD_REQUEST, true, false},
     {NULL, STATUS_UNAUTHENTICATED, ERR_UNAUTHENTICATED, true, false},

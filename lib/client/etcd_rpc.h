@@ -11,6 +11,7 @@
 #include "lib/net/etcd_proto.h"
 
 enum { ETCD_RPC_PORT = 2379 };
+#define ETCD_TOKEN_HEADER "token: "
 
 enum etcd_rpc {
     ETCD_RPC_NONE,
@@ -24,6 +25,7 @@ enum etcd_rpc {
     ETCD_RPC_REVOKE,
     ETCD_RPC_LOCK,
     ETCD_RPC_UNLOCK,
+    ETCD_RPC_AUTHENTICATE,
 };
 const char *etcd_rpc_path(enum etcd_rpc method);
 

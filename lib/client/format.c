@@ -76,11 +76,8 @@ int client_call(struct client *c, const struct call *call, struct client_reply *
                 struct err *err)
 {
     uint64_t start_us = clock_now_us();
-    if (c->protocol == CLIENT_ETCD) {
-        struct call once = *call;
-        once.kind = call->kind == CALL_READ ? CALL_READ : CALL_CHANGE;
-        return client_retry(c, &once, start_us, reply, err);
-    }
+    if (c->protocol == CLIENT_ETCD)
+        return client_call_etcd(c, call, start_us, reply, err);
     if (c->fences.len > 0 && call_is_fenced(call) && !c->format3) {
         int code = require_format3(c, start_us, reply, err);
         if (code != 0) {

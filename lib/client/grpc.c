@@ -236,7 +236,8 @@ static void tell_error(const struct call *call, struct wire_reply *reply, struct
     const struct wire_grpc *g = &reply->grpc;
     bool repeated = g->status == STATUS_UNAVAILABLE;
     bool denied = g->status == STATUS_UNAUTHENTICATED || g->status == STATUS_PERMISSION_DENIED;
-    bool refused = denied || (repeated && g->error[0]) || strcmp(g->outcome, "not_applied") == 0;
+    bool refused = (denied && strcmp(g->outcome, "unknown") != 0) || (repeated && g->error[0]) ||
+                   strcmp(g->outcome, "not_applied") == 0;
     struct api_error e = {
         .code = error_code(g), .has_version = g->has_version, .version = g->version};
     e.retryable = repeated || e.code == ERR_TIMEOUT || e.code == ERR_DISK_FULL;

@@ -4,6 +4,7 @@
 
 #include "lib/base/prng.h"
 #include "lib/client/call_internal.h"
+#include "lib/client/credentials.h"
 #include "lib/client/wire_internal.h"
 
 struct endpoint {
@@ -33,6 +34,9 @@ struct client {
     uint64_t seen;       /* the last RaftKV-Index of the cluster; 0 if there was none */
     struct buf fences;   /* RaftKV-If headers, each terminated by a NUL */
     bool format3;        /* the cluster is known to use format 3 */
+    struct credentials credentials;
+    char authorization[CREDENTIALS_HEADER_BYTES + 16]; /* the header that carries them, or "" */
+    bool logged_in;                                    /* etcd's Authenticate has answered */
 };
 
 struct failure {

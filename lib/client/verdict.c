@@ -48,6 +48,11 @@ static void of_bare_status(const struct exchange *x, struct verdict *v)
         v->kind = VERDICT_REFUSED;
         v->code = ERR_BAD_REQUEST;
         break;
+    case 401:
+    case 403: /* a proxy demands credentials of its own */
+        v->kind = VERDICT_REFUSED;
+        v->code = x->status == 401 ? ERR_UNAUTHENTICATED : ERR_FORBIDDEN;
+        break;
     case 413:
     case 414:
     case 431: /* the request's headers did not fit into the parser's buffer */

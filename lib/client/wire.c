@@ -501,6 +501,8 @@ void wire_exchange(struct wire *w, const struct wire_request *request, struct wi
     struct curl_slist *headers = curl_usual_append(NULL, "Expect:");
     for (unsigned i = 0; i < request->header_count; i++)
         headers = curl_usual_append(headers, request->headers[i]);
+    if (request->authorization && request->authorization[0])
+        headers = curl_usual_append(headers, request->authorization);
     for (size_t at = 0; at < request->long_headers.len;) {
         const char *header = (const char *)request->long_headers.data + at;
         headers = curl_usual_append(headers, header);

@@ -46,6 +46,7 @@ struct wire_request {
     const char *url;                                   /* complete and percent-encoded */
     char headers[WIRE_HEADERS_MAX][WIRE_HEADER_BYTES]; /* "Name: value" */
     unsigned header_count;
+    const char *authorization; /* a further header, unless it is NULL or "" */
     struct slice long_headers; /* further headers of any length, each terminated by a NUL */
     struct slice body;         /* sent if data is not NULL */
     bool grpc;                 /* use HTTP/2 */

@@ -1,0 +1,174 @@
+/* The credentials of the client programs; see auth_options.h. */
+#include "lib/client/auth_options.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/stat.h>
+
+#include "lib/net/url.h"
+
+struct auth_options auth_options;
+
+static const struct opt options[] = {AUTH_OPTIONS};
+enum { TOKEN_FILE, USER, PASSWORD_FILE, OPTIONS };
+
+/* Fills in the options from their variables, and reports which of them the command line has given.
+ * Those differ from their variables, which a program may have applied already. */
+static void merge_variables(bool explicit[OPTIONS])
+{
+    for (size_t i = 0; i < OPTIONS; i++) {
+        const struct opt_set set = {
+            .env_prefix = "RAFTKV_", .options = &options[i], .option_count = 1};
+        const char **value = options[i].value, *given = *value;
+        bool seen = false;
+        opt_environment(&set, &seen, NULL); /* any text is a valid value */
+        explicit[i] = given && *given && (!seen || strcmp(given, *value) != 0);
+        if (given)
+            *value = *given ? given : NULL;
+    }
+}
+
+/* As for options, an empty variable is not set. */
+static const char *variable(const char *name)
+{
+    const char *text = getenv(name);
+    return text && text[strspn(text, "\r")] ? text : NULL;
+}
+
+static int read_secret(enum secret_kind kind, const char *path, const char *name, struct err *err)
+{
+    const char *text = variable(name);
+    if (path && strcmp(path, "-") == 0)
+        return err_set(err, ERR_USAGE,
+                       "credentials cannot come from standard input; set %s instead", name);
+    if (path)
+        return secret_from_file(kind, path, credentials_usual.secret, err);
+    return text ? secret_from_text(kind, slice_str(text), name, credentials_usual.secret, err) : 0;
+}
+
+static int read_login(bool prompt, struct err *err)
+{
+    struct credentials *c = &credentials_usual;
+    char question[AUTH_NAME_BYTES + 16];
+    if (strchr(auth_options.user, ':'))
+        return err_set(err, ERR_USAGE,
+                       "--user takes only a name, without a colon; give the password with "
+                       "--password-file or RAFTKV_PASSWORD");
+    if (!auth_name_valid(slice_str(auth_options.user)))
+        return err_set(err, ERR_USAGE,
+                       "--user: a name has at most %d bytes and no control characters",
+                       AUTH_NAME_BYTES);
+    snprintf(c->user, sizeof(c->user), "%s", auth_options.user);
+    int code = read_secret(SECRET_PASSWORD, auth_options.password_file, "RAFTKV_PASSWORD", err);
+    if (code != 0 || c->secret[0])
+        return code;
+    if (!prompt || !secret_can_prompt())
+        return err_set(
+            err, ERR_USAGE,
+            "the user '%s' needs a password; give --password-file, or set RAFTKV_PASSWORD",
+            c->user);
+    snprintf(question, sizeof(question), "Password of %.*s", AUTH_NAME_BYTES, c->user);
+    return secret_from_prompt(question, c->secret, err);
+}
+
+static int start(bool prompt, struct err *err)
+{
+    struct auth_options *o = &auth_options;
+    bool explicit[OPTIONS];
+    merge_variables(explicit);
+    bool as_user = explicit[USER] || explicit[PASSWORD_FILE];
+    if (explicit[TOKEN_FILE] && as_user)
+        return err_set(err, ERR_USAGE, "give either --token-file, or --user and its password");
+    if (explicit[PASSWORD_FILE] && !o->user)
+        return err_set(err, ERR_USAGE, "--password-file needs --user");
+    if (explicit[TOKEN_FILE] || !o->user) {
+        o->user = o->password_file = NULL;
+        return read_secret(SECRET_TOKEN, o->token_file, "RAFTKV_TOKEN", err);
+    }
+    if (!as_user && (o->token_file || variable("RAFTKV_TOKEN")))
+        return err_set(err, ERR_USAGE, "both RAFTKV_USER and %s are set; unset one of them",
+                       o->token_file ? "RAFTKV_TOKEN_FILE" : "RAFTKV_TOKEN");
+    o->token_file = NULL;
+    return read_login(prompt, err);
+}
+
+int auth_options_start(const char *endpoints, struct err *err)
+{
+    int code = start(true, err);
+    if (code == 0)
+        auth_options_warn(&credentials_usual, endpoints);
+    return code;
+}
+
+int auth_options_start_quietly(struct err *err)
+{
+    return start(false, err);
+}
+
+int auth_options_refuse(const char *because, struct err *err)
+{
+    bool explicit[OPTIONS];
+    merge_variables(explicit);
+    for (size_t i = 0; i < OPTIONS; i++)
+        if (explicit[i])
+            return err_set(err, ERR_USAGE, "--%s has no effect, because %s", options[i].name,
+                           because);
+    return 0;
+}
+
+static bool is_loopback(const char *host)
+{
+    struct in_addr v4;
+    struct in6_addr v6;
+    if (inet_pton(AF_INET, host, &v4) == 1)
+        return ntohl(v4.s_addr) >> 24 == IN_LOOPBACKNET;
+    if (inet_pton(AF_INET6, host, &v6) == 1)
+        return memcmp(&v6, &in6addr_loopback, sizeof(v6)) == 0;
+    return strcasecmp(host, "localhost") == 0;
+}
+
+void auth_options_warn(const struct credentials *credentials, const char *endpoints)
+{
+    static bool warned;
+    char item[LIMIT_URL_BYTES + 1], url[LIMIT_URL_BYTES + 1], host[LIMIT_URL_BYTES + 1];
+    for (const char *at = endpoints; credentials->secret[0] && !warned && at && *at;) {
+        size_t len = strcspn(at, ",");
+        snprintf(item, sizeof(item), "%.*s", (int)len, at);
+        at += len + (at[len] == ',');
+        warned = url_complete(item, URL_PORT, url, NULL) == 0 && !url_is_tls(url) &&
+                 url_host(url, host) && !is_loopback(host);
+        if (warned)
+            fprintf(
+                stderr, "%s: warning: the %s is sent unencrypted to %s; use " URL_PREFIX_TLS "\n",
+                program_invocation_short_name, credentials->user[0] ? "password" : "token", host);
+    }
+}
+
+/* A child can read a regular file again, from any directory. Any other secret is passed by its value. */
+void auth_options_export(void)
+{
+    static const char *const values[] = {"RAFTKV_TOKEN", "RAFTKV_PASSWORD"};
+    static const char *const files[] = {"RAFTKV_TOKEN_FILE", "RAFTKV_PASSWORD_FILE"};
+    const struct credentials *c = &credentials_usual;
+    enum secret_kind kind = c->user[0] ? SECRET_PASSWORD : SECRET_TOKEN;
+    const char *path = c->user[0] ? auth_options.password_file : auth_options.token_file;
+    char *absolute = path ? realpath(path, NULL) : NULL;
+    struct stat st;
+    for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++) {
+        unsetenv(values[i]);
+        unsetenv(files[i]);
+    }
+    if (c->user[0])
+        setenv("RAFTKV_USER", c->user, 1);
+    else
+        unsetenv("RAFTKV_USER");
+    if (absolute && stat(absolute, &st) == 0 && S_ISREG(st.st_mode))
+        setenv(files[kind], absolute, 1);
+    else if (c->secret[0])
+        setenv(values[kind], c->secret, 1);
+    free(absolute);
+}

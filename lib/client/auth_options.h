@@ -1,0 +1,47 @@
+/*
+ * The options --token-file, --user and --password-file of the programs that contact nodes. A program
+ * puts AUTH_OPTIONS into its table of options, and calls auth_options_start or auth_options_refuse
+ * after its counterpart in tls_options.h. No option takes a secret, because every user of a machine
+ * can read a command line.
+ */
+#ifndef RAFTKV_CLIENT_AUTH_OPTIONS_H
+#define RAFTKV_CLIENT_AUTH_OPTIONS_H
+
+#include "lib/base/opt.h"
+#include "lib/client/credentials.h"
+
+struct auth_options {
+    const char *token_file, *user, *password_file;
+};
+extern struct auth_options auth_options;
+
+#define AUTH_OPTION(option, field, what, text)                                                     \
+    {                                                                                              \
+        .name = (option), .type = OPT_STRING, .value = &auth_options.field, .argument = (what),    \
+        .help = (text),                                                                            \
+    }
+#define AUTH_OPTIONS                                                                               \
+    AUTH_OPTION("token-file", token_file, "FILE",                                                  \
+                "authenticate with the token in this file (default: RAFTKV_TOKEN)"),               \
+        AUTH_OPTION("user", user, "USER", "authenticate as this user, with a password"),           \
+        AUTH_OPTION("password-file", password_file, "FILE",                                        \
+                    "password of --user (default: RAFTKV_PASSWORD, or a prompt)")
+
+/* Sets credentials_usual from the options, from their variables, and from RAFTKV_TOKEN and
+ * RAFTKV_PASSWORD, and asks for a missing password on the terminal. Then calls auth_options_warn.
+ * Fails with ERR_USAGE if a secret is missing or invalid, or if options contradict each other. */
+int auth_options_start(const char *endpoints, struct err *err);
+/* The same without a prompt and without a warning, for shell completion. */
+int auth_options_start_quietly(struct err *err);
+/* For a command that needs no credentials: ignores the variables, but fails with ERR_USAGE if an option
+ * was given. `because` completes the message. */
+int auth_options_refuse(const char *because, struct err *err);
+
+/* Prints a warning, once in a process, if `credentials` would be sent to one of the comma-separated
+ * endpoints unencrypted, and that endpoint is not on the loopback interface. */
+void auth_options_warn(const struct credentials *credentials, const char *endpoints);
+
+/* Sets the environment so that a child process gets the same credentials. */
+void auth_options_export(void);
+
+#endif

@@ -1,0 +1,45 @@
+/*
+ * The token, or the user name and password, with which a client identifies itself. No message
+ * contains a secret.
+ */
+#ifndef RAFTKV_CLIENT_CREDENTIALS_H
+#define RAFTKV_CLIENT_CREDENTIALS_H
+
+#include "lib/api/caller.h"
+#include "lib/base/err.h"
+
+enum {
+    CREDENTIALS_SECRET_BYTES = 2048, /* a token of etcd can be a JWT */
+    CREDENTIALS_HEADER_BYTES = CREDENTIALS_SECRET_BYTES + 32,
+};
+#define CREDENTIALS_TOKEN_LEAD "rkv_"
+
+/* All zero means that there are none. */
+struct credentials {
+    char user[AUTH_NAME_BYTES + 1];            /* "" with a token */
+    char secret[CREDENTIALS_SECRET_BYTES + 1]; /* the token or the password */
+};
+
+/* Those of every client that is not given others. Set them before a client or a thread is created. */
+extern struct credentials credentials_usual;
+
+/* Writes the value of the Authorization header. Returns false if there are no credentials. */
+bool credentials_authorization(const struct credentials *c, char out[CREDENTIALS_HEADER_BYTES]);
+
+enum secret_kind { SECRET_TOKEN, SECRET_PASSWORD };
+
+/* These write a valid secret to `out`, or fail with ERR_USAGE. A final line end is not a part of it,
+ * nor is white space around a token. `source` names the origin of the text in a message. */
+int secret_from_text(enum secret_kind kind, struct slice text, const char *source,
+                     char out[CREDENTIALS_SECRET_BYTES + 1], struct err *err);
+/* The file may have any form that text_file.h describes, and "-" is standard input. */
+int secret_from_file(enum secret_kind kind, const char *path,
+                     char out[CREDENTIALS_SECRET_BYTES + 1], struct err *err);
+
+/* Returns whether a person can be asked: standard input or standard error is a terminal, and the
+ * process is in its foreground. */
+bool secret_can_prompt(void);
+/* Asks for a password on the terminal, which does not show it. */
+int secret_from_prompt(const char *prompt, char out[CREDENTIALS_SECRET_BYTES + 1], struct err *err);
+
+#endif
