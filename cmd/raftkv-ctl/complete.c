@@ -1,6 +1,6 @@
 /*
- * Shell completions specific to raftkv-ctl: keys, leases, members and faults. If a request fails,
- * nothing is offered and no error is printed.
+ * Shell completions specific to raftkv-ctl: keys, leases, members, users and faults. If a request
+ * fails, nothing is offered and no error is printed.
  */
 #include "lib/base/complete.h"
 
@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "lib/client/auth.h"
 #include "lib/client/coordinate.h"
 #include "lib/json/api_faults.h"
 
@@ -48,6 +49,41 @@ static void offer_leases(struct ctl *c, struct completion *to)
     for (size_t i = 0; i < page.count; i++)
         complete_offer(to, slice_of(id, decimal(page.leases[i].id, id)), NULL);
     reply_leases_release(&page);
+}
+
+static void offer_subjects(struct ctl *c, struct completion *to, enum reply_auth_kind kind)
+{
+    struct reply_auth all;
+    char id[DECIMAL_BYTES];
+    if (client_auth_read(c->client, kind, NULL, &c->reply, &all, NULL) != 0)
+        return;
+    for (size_t i = 0; i < all.count; i++) {
+        const struct reply_subject *s = &all.subjects[i];
+        complete_offer(to, s->id ? slice_of(id, decimal(s->id, id)) : slice_str(s->name), NULL);
+    }
+    reply_auth_release(&all);
+}
+
+static void offer_users(struct ctl *c, struct completion *to)
+{
+    offer_subjects(c, to, REPLY_USERS);
+}
+
+static void offer_roles(struct ctl *c, struct completion *to)
+{
+    offer_subjects(c, to, REPLY_ROLES);
+}
+
+static void offer_tokens(struct ctl *c, struct completion *to)
+{
+    offer_subjects(c, to, REPLY_TOKENS);
+}
+
+static void offer_accesses(struct ctl *c, struct completion *to)
+{
+    (void)c;
+    for (const char *const *word = ctl_accesses; *word; word++)
+        complete_offer(to, slice_str(*word), NULL);
 }
 
 static void offer_files(struct ctl *c, struct completion *to)
@@ -123,9 +159,13 @@ static const struct {
     {"KIND", &fault_command, offer_kinds},
     {"NAME=VALUE", &fault_command, offer_settings},
     {"ID", &fault_command, offer_faults},
+    {"ID", &token_command, offer_tokens},
     {"ID", NULL, offer_members},
     {"NAME", &lock_command, offer_keys},
     {"LEASE", NULL, offer_leases},
+    {"USER", NULL, offer_users},
+    {"ROLE", NULL, offer_roles},
+    {"ACCESS", NULL, offer_accesses},
     {"CMD", NULL, offer_files},
     {"KEY", NULL, offer_keys},
     {"PREFIX", NULL, offer_keys},

@@ -31,18 +31,24 @@ struct ctl {
 struct ctl_command {
     struct program_command command; /* must be the first field; its own `run` is unused */
     int (*run)(struct ctl *c, int argc, const char *const *argv);
-    bool offline; /* it contacts no node, and gets no client */
+    void (*prepare)(const char *const *argv); /* optional; precedes the use of global options */
+    bool offline;                             /* it contacts no node, and gets no client */
 };
 
 extern const struct ctl_command put_command, get_command, delete_command, batch_command,
     scan_command, member_command, leader_command, status_command, node_command, health_command,
     doctor_command, fault_command, backup_command, certs_command, txn_command, add_command,
-    lease_command, lock_command, watch_command, dump_command, load_command, upgrade_command;
+    lease_command, lock_command, watch_command, dump_command, load_command, upgrade_command,
+    auth_command, user_command, role_command, token_command;
 
 static inline struct slice ctl_body(const struct ctl *c)
 {
     return slice_of(c->reply.body.data, c->reply.body.len);
 }
+
+/* ---- auth.c ---- */
+
+extern const char *const ctl_accesses[]; /* ends with NULL */
 
 /* ---- complete.c ---- */
 

@@ -9,7 +9,11 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/client/auth.h"
+#include "lib/client/credentials.h"
+#include "lib/client/tls_options.h"
 #include "lib/json/walk.h"
+#include "lib/net/url.h"
 
 enum { TEXT_BYTES = 4096, FINDINGS_BYTES = 1 << 20 };
 
@@ -155,6 +159,9 @@ static int verify_progress(struct doctor *d, struct err *err)
 {
     const struct sighting *s = d->health.leader;
     int code = client_probe_write_at(s->client, s->at, &d->reply, err);
+    d->write_denied = code == ERR_FORBIDDEN;
+    if (d->write_denied)
+        return 0;
     if (code != 0) {
         struct err why = *err;
         err_set(err, code, "a trial write at the leader %s failed: %s", s->node.name,
@@ -163,7 +170,8 @@ static int verify_progress(struct doctor *d, struct err *err)
     return code;
 }
 
-/* Returns whether a probe write was committed. */
+/* Returns whether a probe write was committed or, if the user may not make it, whether the leader
+ * says that it is writable. */
 static bool examine_writes(struct doctor *d)
 {
     bool said = report_problems(d);
@@ -215,6 +223,41 @@ static void examine_change(struct doctor *d, bool commits)
                 "bring that node back, or cancel the change with: raftkv-ctl member remove %s",
                 hex64(m->id, id));
         doctor_find(d, "cluster", what.text, advice.text);
+    }
+}
+
+/* ---- authentication ---- */
+
+/* Without credentials, doctor has come this far only if authentication is disabled. */
+static bool authenticates(struct doctor *d)
+{
+    struct reply_auth caller;
+    if ((!credentials_usual.secret[0] && !tls_options_files.cert) ||
+        client_auth_read(d->c->client, REPLY_CALLER, NULL, &d->reply, &caller, NULL) != 0)
+        return false;
+    bool enabled = caller.subjects->enabled;
+    reply_auth_release(&caller);
+    return enabled;
+}
+
+static void examine_encryption(struct doctor *d)
+{
+    bool enabled = false;
+    for (uint32_t i = 0; i < d->status.member_count; i++) {
+        const struct api_member *m = &d->status.members[i];
+        struct err what;
+        if (url_is_tls(m->url))
+            continue;
+        enabled = enabled || authenticates(d);
+        if (!enabled)
+            return;
+        err_set(&what, 0,
+                "has no TLS at %s although authentication is enabled, so whoever can reach it or "
+                "read its traffic can bypass the users' rights",
+                m->url);
+        doctor_find(d, m->name, what.text,
+                    "restart it with --tls-cert, --tls-key, --tls-ca and an https address, and "
+                    "then replace the tokens and passwords that were sent to it");
     }
 }
 
@@ -282,28 +325,34 @@ static void examine_setup(struct doctor *d)
 static const char upgrade_note[] =
     "the cluster uses data format 2, which has no transactions, watches, leases or locks; once "
     "every member runs this release and none needs to go back, run: raftkv-ctl upgrade";
+static const char write_note[] =
+    "not checked: whether a write commits; the leader says so, but the trial needs the rights to "
+    "read and write the key raftkv-probe";
 
 static void examine(struct doctor *d)
 {
-    bool pending = d->status.member_count > 0 && d->status.format == 2;
     ask_leader(d);
     doctor_examine_members(d);
     doctor_examine_endpoints(d);
     examine_change(d, examine_writes(d));
+    examine_encryption(d);
     if (d->count == 0)
         examine_setup(d);
+    /* Format 2 has no users, so there is at most one note. */
+    bool pending = d->status.member_count > 0 && d->status.format == 2;
+    const char *note = pending ? upgrade_note : d->write_denied ? write_note : NULL;
     if (d->c->output == OUTPUT_JSON) {
         printf("{\"findings\":[%s]", d->found.data ? (const char *)d->found.data : "");
-        if (pending)
-            printf(",\"notes\":[\"%s\"]", upgrade_note);
+        if (note)
+            printf(",\"notes\":[\"%s\"]", note);
         printf("}\n");
         return;
     }
     if (d->count == 0)
         printf("nothing is wrong: leader %s, members %" PRIu32 ", of which %d may fail\n",
                d->status.leader, d->status.member_count, d->status.fault_tolerance);
-    if (pending)
-        printf("note: %s\n", upgrade_note);
+    if (note)
+        printf("note: %s\n", note);
 }
 
 static int run_doctor(struct ctl *c, int argc, const char *const *argv)
@@ -334,7 +383,8 @@ const struct ctl_command doctor_command = {
             .name = "doctor",
             .usage = "[options]",
             .summary = "diagnose problems in the cluster, and suggest fixes",
-            .footer = "The exit status is 0 if no problem is found, and 4 otherwise.\n",
+            .footer = "The exit status is 0 if no problem is found, 6 if access is denied, and 4 "
+                      "otherwise.\n",
             .operands_max = 0,
         },
     .run = run_doctor,

@@ -19,6 +19,7 @@ struct sighting {
     struct client *client; /* the URL is endpoint number `at` of this client */
     size_t at;
     bool answers;
+    bool denied;        /* the node answered 401 or 403, so nothing is known about it */
     bool relayed;       /* only /node could be read, relayed by the node at that endpoint */
     struct err trouble; /* why it did not answer, or why it gave no status */
     char sender[LIMIT_NAME_BYTES + 1]; /* RaftKV-Node of the first reply; "" accepts any node */
@@ -61,6 +62,7 @@ struct doctor {
     struct buf found; /* the findings as JSON */
     unsigned count;
     unsigned told[RAFT_MEMBERS_MAX]; /* for each member, the reported topics as a bit set */
+    bool write_denied;               /* the user may not make the trial write */
     bool leaderless_told, other_cluster_told;
 };
 
@@ -80,7 +82,8 @@ typedef int doctor_question(struct client *c, size_t endpoint, const char *path,
  * this URL. */
 int doctor_ask(struct doctor *d, const struct sighting *s, doctor_question *ask, const char *path,
                struct err *err);
-/* Queries every endpoint, chooses the cluster to examine, and queries each of its members. */
+/* Queries every endpoint, chooses the cluster to examine, and queries each of its members. Fails if
+ * no endpoint answers and one of them has denied access. */
 int doctor_survey(struct doctor *d, struct err *err);
 /* Returns where the member answers: at its own URL, or else at an endpoint. NULL if neither. */
 const struct sighting *doctor_locate(const struct doctor *d, uint32_t member);

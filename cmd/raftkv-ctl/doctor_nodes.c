@@ -11,6 +11,7 @@
 
 #include "cmd/raftkv-ctl/doctor.h"
 #include "lib/base/clock.h"
+#include "lib/client/auth_options.h"
 
 enum {
     BEHIND = 1000,     /* entries by which a follower may lag under load without a finding */
@@ -118,7 +119,9 @@ int doctor_ask(struct doctor *d, const struct sighting *s, doctor_question *ask,
 static void sight(struct doctor *d, struct client *client, size_t at, struct sighting *s)
 {
     *s = (struct sighting){.client = client, .at = at};
-    if (doctor_ask(d, s, client_fetch_from, "/node", &s->trouble) != 0)
+    int code = doctor_ask(d, s, client_fetch_from, "/node", &s->trouble);
+    s->denied = client_denied(code);
+    if (code != 0)
         return;
     memcpy(s->sender, d->reply.node, sizeof(s->sender));
     s->answers = api_node_decode(reply_body(d), &s->node, &s->trouble) == 0;
@@ -198,18 +201,32 @@ static void find_detour(struct doctor *d, uint32_t member)
     }
 }
 
+static int denial(const struct doctor *d, struct err *err)
+{
+    int code = 0;
+    for (size_t i = 0; i < d->endpoint_count; i++) {
+        const struct sighting *s = &d->endpoints[i];
+        if (s->answers)
+            return 0;
+        if (s->denied && code == 0)
+            code = err_set(err, s->trouble.code, "nothing could be checked: %s", s->trouble.text);
+    }
+    return code;
+}
+
 int doctor_survey(struct doctor *d, struct err *err)
 {
     const struct api_status *s = &d->status;
     struct buf urls;
     survey_endpoints(d);
     if (s->member_count == 0)
-        return 0;
+        return denial(d, err);
     buf_init(&urls, sizeof(s->members));
     for (uint32_t i = 0; i < s->member_count; i++)
         buf_printf(&urls, "%s%s", i ? "," : "", s->members[i].url);
     struct client_options options = {.endpoints = (const char *)urls.data,
                                      .timeout_ms = (uint32_t)d->c->timeout_ms};
+    auth_options_warn(&credentials_usual, options.endpoints);
     int code = client_new(&options, &d->member_client, err);
     buf_release(&urls);
     for (uint32_t i = 0; code == 0 && i < s->member_count; i++) {
@@ -355,12 +372,14 @@ static void report_tls(struct doctor *d, const char *name, const char *checks)
 
 /* ---- members ---- */
 
-/* A node that has failed or refused the TLS handshake is running, and `why` names the cure. */
-static const char *unless_tls(const char *why, const char *advice)
+/* A node that has failed the TLS handshake or denied access is running, and `why` names the cure. */
+static const char *unless_refused(const struct sighting *s, const char *why, const char *advice)
 {
-    return strstr(why, "certificate") || strstr(why, "TLS")
-               ? "correct the certificates or the TLS options; see TLS in raftkv-node(1)"
-               : advice;
+    if (strstr(why, "certificate") || strstr(why, "TLS"))
+        return "correct the certificates or the TLS options; see TLS in raftkv-node(1)";
+    return s->denied ? "this node runs, but could not be checked; if the others accept these "
+                       "credentials, it may be cut off from them or belong to another cluster"
+                     : advice;
 }
 
 static void report_silent(struct doctor *d, uint32_t member, const char *why)
@@ -376,7 +395,7 @@ static void report_silent(struct doctor *d, uint32_t member, const char *why)
         advice = "the cluster can reach this member, but this machine cannot; run doctor from a "
                  "machine that can reach its address";
     d->told[member] |= TOPIC_ABSENT;
-    doctor_find(d, m->name, why, unless_tls(why, advice));
+    doctor_find(d, m->name, why, unless_refused(&d->members[member], why, advice));
 }
 
 static void report_foreign(struct doctor *d, const char *about, const struct sighting *s,
@@ -537,13 +556,13 @@ void doctor_examine_endpoints(struct doctor *d)
         if (endpoint_at(d, url_of(s)) != s || report_clone(d, s) || is_covered(d, s))
             continue;
         if (!s->answers)
-            doctor_find(
-                d, url_of(s), s->trouble.text,
-                unless_tls(s->trouble.text,
-                           d->status.member_count > 0
-                               ? "no member has this address: correct the list of endpoints, or "
-                                 "start the node that should answer there"
-                               : "start it, or correct the list of endpoints"));
+            doctor_find(d, url_of(s), s->trouble.text,
+                        unless_refused(
+                            s, s->trouble.text,
+                            d->status.member_count > 0
+                                ? "no member has this address: correct the list of endpoints, or "
+                                  "start the node that should answer there"
+                                : "start it, or correct the list of endpoints"));
         else if (membership_is_unknown(d, s))
             report_without_status(d, s);
         else if (is_foreign(d, s))

@@ -69,8 +69,9 @@ struct hold {
     uint64_t version, lease;
     char cluster[HEX128_BYTES];
     _Atomic uint64_t renewed_us;
-    atomic_bool taken; /* the key is no longer ours */
-    atomic_bool over;  /* the threads must end */
+    atomic_bool taken;  /* the key is no longer ours */
+    atomic_bool denied; /* a renewal was refused for lack of credentials or rights */
+    atomic_bool over;   /* the threads must end */
     pthread_mutex_t mutex;
     pthread_cond_t ended;
     struct err trouble; /* why the last renewal failed; read it after the threads have ended */
@@ -125,6 +126,7 @@ static int renew(struct hold *h, struct err *err)
         h->renewed_us = h->c->reply.sent_us;
     if (code == ERR_LEASE_UNKNOWN || code == ERR_PRECONDITION_FAILED)
         h->taken = true;
+    h->denied = client_denied(code);
     return code;
 }
 
@@ -135,7 +137,7 @@ static void *keep_renewing(void *hold)
     struct err err;
     client_set_timeout(h->c->client,
                        (uint32_t)(third_ms < h->c->timeout_ms ? third_ms : h->c->timeout_ms));
-    while (!h->taken && sleep_until(h, at_us)) {
+    while (!h->taken && !h->denied && sleep_until(h, at_us)) {
         int code = renew(h, &err);
         if (code == 0 || !h->over)
             err_set(&h->trouble, code, "%s", code == 0 ? "" : err.text);
@@ -173,6 +175,8 @@ static void *keep_watching(void *hold)
             reply_events_release(&events);
         else
             at_us = clock_now_us() + WATCH_RETRY_US;
+        if (client_denied(code)) /* the next renewal decides */
+            break;
         if (code == ERR_COMPACTED) { /* the renewals cover the gap */
             client_watch_free(watch);
             wanted.from = CLIENT_NOW;
@@ -286,6 +290,8 @@ static int prepare(struct hold *h, struct err *err)
     if (renew(h, &why) == 0 && clock_now_us() < kill_time_us(h->renewed_us) - grace_us())
         return 0;
     c->reply.outcome = OUTCOME_NOT_APPLIED;
+    if (h->denied)
+        return err_set(err, why.code, "%s", why.text);
     return err_set(
         err, ERR_UNREACHABLE,
         "the lock was acquired, but could not be renewed in time, so the command was not "
@@ -326,7 +332,7 @@ static bool supervise(struct hold *h, struct job *job, const char *shown)
             kill_us = kill_time_us(h->renewed_us);
             job_kill_at(job, kill_us);
         }
-        held = !h->taken && clock_now_us() < kill_us - grace_us();
+        held = !h->taken && !h->denied && clock_now_us() < kill_us - grace_us();
         if (!held)
             break;
         job_wait(job, kill_us - grace_us());
@@ -341,8 +347,9 @@ static bool supervise(struct hold *h, struct job *job, const char *shown)
     if (!held) {
         job_signal(job, SIGTERM);
         ctl_note("lock %s: lost, because %s; stopping the command", shown,
-                 h->taken ? "the key was deleted or overwritten"
-                          : "it could not be renewed in time");
+                 h->taken    ? "the key was deleted or overwritten"
+                 : h->denied ? "the user may no longer renew it"
+                             : "it could not be renewed in time");
     }
     while (job_has_processes(job) && clock_now_us() < kill_us)
         job_wait(job, kill_us);

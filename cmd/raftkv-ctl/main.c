@@ -12,29 +12,15 @@
 enum { TIMEOUT_DEFAULT_MS = 5000, TIMEOUT_COMPLETE_MS = 500, TIMEOUT_MAX_MS = 60000 };
 
 static const struct program_command *const commands[] = {
-    &put_command.command,
-    &get_command.command,
-    &delete_command.command,
-    &batch_command.command,
-    &scan_command.command,
-    &txn_command.command,
-    &add_command.command,
-    &watch_command.command,
-    &lock_command.command,
-    &lease_command.command,
-    &dump_command.command,
-    &load_command.command,
-    &member_command.command,
-    &leader_command.command,
-    &status_command.command,
-    &node_command.command,
-    &health_command.command,
-    &doctor_command.command,
-    &backup_command.command,
-    &upgrade_command.command,
-    &certs_command.command,
-    &fault_command.command,
-    NULL,
+    &put_command.command,    &get_command.command,     &delete_command.command,
+    &batch_command.command,  &scan_command.command,    &txn_command.command,
+    &add_command.command,    &watch_command.command,   &lock_command.command,
+    &lease_command.command,  &dump_command.command,    &load_command.command,
+    &member_command.command, &leader_command.command,  &status_command.command,
+    &node_command.command,   &health_command.command,  &doctor_command.command,
+    &backup_command.command, &upgrade_command.command, &certs_command.command,
+    &auth_command.command,   &user_command.command,    &role_command.command,
+    &token_command.command,  &fault_command.command,   NULL,
 };
 
 static const char *const outputs[] = {"text", "json", NULL};
@@ -100,9 +86,11 @@ static const char footer[] =
     "9 older than the history, 70 internal error.\n";
 
 static const char *const meant[] = {
-    "set",   "put",  "del",    "delete", "rm",     "delete",  "remove",      "delete", "ls",
-    "scan",  "list", "scan",   "keys",   "scan",   "members", "member list", "incr",   "add",
-    "elect", "lock", "export", "dump",   "import", "load",    NULL};
+    "set",     "put",         "del",    "delete",      "rm",        "delete",        "remove",
+    "delete",  "ls",          "scan",   "list",        "scan",      "keys",          "scan",
+    "members", "member list", "incr",   "add",         "elect",     "lock",          "export",
+    "dump",    "import",      "load",   "users",       "user list", "roles",         "role list",
+    "tokens",  "token list",  "whoami", "auth status", "passwd",    "user password", NULL};
 
 static int start_options(bool offline, struct err *err)
 {
@@ -124,6 +112,8 @@ static int run(const struct program_command *command, int argc, const char *cons
     struct client_options options = {.endpoints = endpoints,
                                      .timeout_ms = (uint32_t)timeout_ms,
                                      .consistency = consistency < 0 ? NULL : modes[consistency]};
+    if (of_ctl->prepare)
+        of_ctl->prepare(argv);
     int code = start_options(of_ctl->offline, &err);
     if (code == 0 && !of_ctl->offline)
         code = client_new(&options, &c.client, &err);

@@ -9,6 +9,7 @@
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
+#include "lib/client/auth_options.h"
 
 /* Names the first fence or condition that did not hold, if the node has listed them. */
 static void describe_failed_condition(const struct ctl *c, struct err *err)
@@ -40,6 +41,7 @@ int ctl_failed(const struct ctl *c, int code, const struct err *err, const char 
     struct err told = *err;
     if (code == ERR_PRECONDITION_FAILED)
         describe_failed_condition(c, &told);
+    auth_options_advise(code, &told);
     fflush(stdout);
     fprintf(stderr, "raftkv-ctl: %s%s%s: %s\n", c->command->name, about ? " " : "",
             about ? about : "", told.text);

@@ -114,15 +114,13 @@ static void make_grpc(struct wire_request *request, struct slice message)
     add_header(request, "TE", "trailers");
 }
 
-/* Sends GET /livez, or GetNodeInfo, to the current endpoint, with the times and the address of `like`. A node
- * answers it at once in any state, with its RaftKV-Index. */
-static bool ask_livez(const struct client *c, struct wire *w, const struct wire_request *like,
-                      struct wire_reply *wire)
+static bool ask_path(const struct client *c, struct wire *w, const char *path,
+                     const struct wire_request *like, struct wire_reply *wire)
 {
-    static const char method[] = "/raftkv.v1.RaftKVService/GetNodeInfo", empty_message[5] = {0};
-    char url[LIMIT_URL_BYTES + sizeof(method)];
+    static const char empty_message[5] = {0};
+    char url[LIMIT_URL_BYTES + 64];
     bool grpc = c->protocol == CLIENT_GRPC;
-    snprintf(url, sizeof(url), "%s%s", c->endpoints[c->at].url, grpc ? method : "/livez");
+    snprintf(url, sizeof(url), "%s%s", c->endpoints[c->at].url, path);
     struct wire_request request = {.method = "GET",
                                    .url = url,
                                    .send_again = true,
@@ -139,6 +137,18 @@ static bool ask_livez(const struct client *c, struct wire *w, const struct wire_
     if (grpc)
         grpc_told_index(wire);
     return wire->exchange.end == EXCHANGE_REPLIED;
+}
+
+/* Sends GET /livez, or GetIndex, to the current endpoint, with the times and the address of `like`. A node
+ * answers it at once in any state and for any user, with its index. An earlier release has no GetIndex. */
+static bool ask_livez(const struct client *c, struct wire *w, const struct wire_request *like,
+                      struct wire_reply *wire)
+{
+    if (c->protocol != CLIENT_GRPC)
+        return ask_path(c, w, "/livez", like, wire);
+    return ask_path(c, w, "/raftkv.v1.RaftKVService/GetIndex", like, wire) &&
+           (wire->grpc.status != STATUS_UNIMPLEMENTED ||
+            ask_path(c, w, "/raftkv.v1.RaftKVService/GetNodeInfo", like, wire));
 }
 
 /* A request that waits gets no bytes, whether its node is alive or hung, and sending it again could

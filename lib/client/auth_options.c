@@ -148,6 +148,26 @@ void auth_options_warn(const struct credentials *credentials, const char *endpoi
     }
 }
 
+/* A node also answers 401 and 403 for reasons of TLS, Host and Origin, and then names the cure. */
+void auth_options_advise(int code, struct err *err)
+{
+    const struct credentials *c = &credentials_usual;
+    const struct err told = *err;
+    const char *advice = NULL;
+    if (code == ERR_FORBIDDEN && (strstr(told.text, "role") || strstr(told.text, "right")))
+        advice = "'raftkv-ctl auth status' shows your rights, and an administrator can grant more";
+    else if (code != ERR_UNAUTHENTICATED ||
+             (strstr(told.text, "certificate") && !strstr(told.text, "user")))
+        return;
+    else if (c->user[0])
+        advice = "check --user and its password";
+    else if (c->secret[0])
+        advice = "an administrator can make a new token with 'raftkv-ctl token create'";
+    else
+        advice = "use --token-file, RAFTKV_TOKEN or --user";
+    err_set(err, told.code, "%s; %s", told.text, advice);
+}
+
 /* A child can read a regular file again, from any directory. Any other secret is passed by its value. */
 void auth_options_export(void)
 {

@@ -41,6 +41,9 @@ int auth_options_refuse(const char *because, struct err *err);
  * endpoints unencrypted, and that endpoint is not on the loopback interface. */
 void auth_options_warn(const struct credentials *credentials, const char *endpoints);
 
+/* If `err` is a refusal of the credentials or for lack of a right, appends what the user can do. */
+void auth_options_advise(int code, struct err *err);
+
 /* Sets the environment so that a child process gets the same credentials. */
 void auth_options_export(void);
 

@@ -220,11 +220,6 @@ static bool is_write(const struct call *call)
     return call->kind != CALL_READ;
 }
 
-static bool is_denial(int code)
-{
-    return code == ERR_UNAUTHENTICATED || code == ERR_FORBIDDEN;
-}
-
 static void take_reply(struct trial *t, const struct wire_reply *wire)
 {
     struct client_reply *reply = t->reply;
@@ -335,7 +330,7 @@ static bool settled(struct trial *t)
         t->maybe_applied = true;
         t->unsettled = (struct failure){*v, t->reply->endpoint};
     }
-    if (v->answered && is_denial(v->code))
+    if (v->answered && client_denied(v->code))
         return true;
     switch (v->kind) {
     case VERDICT_DONE: return true;
@@ -422,7 +417,7 @@ static int conclude(struct trial *t, struct err *err)
         return 0;
     if (t->maybe_applied && !(v->evaluated && t->call->kind != CALL_CHANGE)) {
         t->reply->outcome = OUTCOME_UNKNOWN;
-        if (is_denial(v->code) && !is_denial(t->unsettled.verdict.code))
+        if (client_denied(v->code) && !client_denied(t->unsettled.verdict.code))
             return err_set(err, ERR_UNKNOWN,
                            "outcome unknown, it may have been applied: %s (%s); a further attempt "
                            "was refused: %s",

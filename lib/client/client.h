@@ -211,6 +211,11 @@ int client_change_at(struct client *c, size_t endpoint, enum client_change chang
 int client_probe_write_at(struct client *c, size_t endpoint, struct client_reply *reply,
                           struct err *err);
 
+static inline bool client_denied(int code)
+{
+    return code == ERR_UNAUTHENTICATED || code == ERR_FORBIDDEN;
+}
+
 /* Returns the exit status for a call's result. The status for an unknown outcome is used only
  * for a write that may have been applied, never for a read or for a write that certainly was
  * not. */

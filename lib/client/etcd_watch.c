@@ -62,6 +62,24 @@ static void order_by_key(struct reply_events *events)
     }
 }
 
+static bool mentions(struct slice text, const char *words)
+{
+    return text.len > 0 && memmem(text.data, text.len, words, strlen(words));
+}
+
+static void tell_end(const struct etcd_watch_response *r, struct api_error *e)
+{
+    if (mentions(r->cancel_reason, "permission denied"))
+        api_error_set(e, ERR_FORBIDDEN, OUTCOME_NONE, "the user has no right to watch these keys");
+    else if (mentions(r->cancel_reason, "invalid auth token") ||
+             mentions(r->cancel_reason, "user name is empty"))
+        api_error_set(e, ERR_UNAUTHENTICATED, OUTCOME_NONE, "the watch has no valid token");
+    else
+        api_error_set(e, r->compact_revision > 0 ? ERR_COMPACTED : ERR_NO_LEADER, OUTCOME_NONE,
+                      "the watch was canceled");
+    e->oldest = (uint64_t)r->compact_revision;
+}
+
 int etcd_told_events(struct slice frame, uint64_t next, struct reply_events *events,
                      struct err *err)
 {
@@ -74,9 +92,7 @@ int etcd_told_events(struct slice frame, uint64_t next, struct reply_events *eve
         return err_set(err, ERR_BAD_REQUEST, "it is not a WatchResponse");
     if (r.canceled) {
         events->ended = true;
-        api_error_set(&events->error, r.compact_revision > 0 ? ERR_COMPACTED : ERR_NO_LEADER,
-                      OUTCOME_NONE, "the watch was canceled");
-        events->error.oldest = (uint64_t)r.compact_revision;
+        tell_end(&r, &events->error);
         return 0;
     }
     if (r.events > LIMIT_CLIENT_REPLY_BYTES / sizeof(*events->events))

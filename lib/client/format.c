@@ -5,7 +5,9 @@
  */
 #include "lib/base/clock.h"
 #include "lib/client/trial_internal.h"
+#include "lib/json/client_auth.h"
 #include "lib/json/client_replies.h"
+#include "lib/net/url.h"
 
 static int earlier_release(const char *url, struct err *err)
 {
@@ -20,13 +22,37 @@ static int accept_format(const struct call *call, struct client_reply *reply, st
     return reply_format_decode(reply_body(reply), call->result, err);
 }
 
-static struct call format_call(uint64_t *format)
+static int accept_enabled(const struct call *call, struct client_reply *reply, struct err *err)
 {
-    return (struct call){.kind = CALL_READ,
-                         .method = "GET",
-                         .target = "/status",
-                         .accept = accept_format,
-                         .result = format};
+    struct reply_auth caller;
+    int code = reply_auth_decode(reply_body(reply), REPLY_CALLER, &caller, err);
+    if (code != 0)
+        return code;
+    *(uint64_t *)call->result = caller.subjects->enabled ? 3 : 0;
+    reply_auth_release(&caller);
+    return 0;
+}
+
+/* With authentication, /status needs the role monitor. But every user can see that authentication is
+ * enabled, and that implies format 3. With TLS, the client's certificate may be its credential. */
+static int ask_format(struct client *c, bool pinned, uint64_t start_us, uint64_t *format,
+                      struct client_reply *reply, struct err *err)
+{
+    struct call call = {.kind = CALL_READ,
+                        .method = "GET",
+                        .target = "/auth",
+                        .pinned = pinned,
+                        .accept = accept_enabled,
+                        .result = format};
+    *format = 0;
+    if (c->authorization[0] || url_is_tls(c->endpoints[c->at].url)) {
+        int code = client_retry(c, &call, start_us, reply, err);
+        if (*format > 0 || (code != 0 && code != ERR_NOT_FOUND && code != ERR_UPGRADE_PENDING))
+            return code;
+    }
+    call.target = "/status";
+    call.accept = accept_format;
+    return client_retry(c, &call, start_us, reply, err);
 }
 
 /* If the node that refused a request runs an earlier release, replaces the error by one that says
@@ -34,14 +60,13 @@ static struct call format_call(uint64_t *format)
 static int explain_release(struct client *c, const char *url, int code, struct err *err)
 {
     uint64_t format = 0;
-    struct call call = format_call(&format);
     struct client_reply reply;
     if (c->format3 ||
         (code != ERR_BAD_REQUEST && code != ERR_NOT_FOUND && code != ERR_METHOD_NOT_ALLOWED))
         return code;
-    call.pinned = true; /* the refusal has left the client at that endpoint */
     client_reply_init(&reply);
-    if (client_retry(c, &call, clock_now_us(), &reply, NULL) == 0 && format == 0)
+    /* The refusal has left the client at that endpoint. */
+    if (ask_format(c, true, clock_now_us(), &format, &reply, NULL) == 0 && format == 0)
         code = earlier_release(url, err);
     c->format3 = format >= 3;
     client_reply_release(&reply);
@@ -54,9 +79,8 @@ static int require_format3(struct client *c, uint64_t start_us, struct client_re
                            struct err *err)
 {
     uint64_t format = 0;
-    struct call call = format_call(&format);
     for (size_t asked = 1;; asked++) {
-        int code = client_retry(c, &call, start_us, reply, err);
+        int code = ask_format(c, false, start_us, &format, reply, err);
         if (code != 0)
             return code;
         c->format3 = format >= 3;

@@ -1,6 +1,8 @@
 /* A watch that resumes by itself; see watch.h. */
 #include "lib/client/watch.h"
 
+#include <string.h>
+
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
@@ -53,12 +55,28 @@ static int invalid_reply(const struct client_reply *reply, const struct err *why
     return err_set(err, ERR_INTERNAL, "invalid reply from %s: %s", reply->endpoint, why->text);
 }
 
-/* One key is read as the first key with that prefix, which gives a version even if it is absent. */
+/* One key is read with a scan, which gives a version even if the key is absent. The user may have the
+ * right to only this key, so the scan ends after it, unless it is too long for such a right. */
+static struct client_range range_of(const struct client_watch *w, uint8_t end[AUTH_BOUND_BYTES + 1])
+{
+    const struct slice key = w->options.key;
+    struct client_range range = {.prefix = key};
+    if (!key.data)
+        return w->options.range;
+    if (key.len <= AUTH_BOUND_BYTES && w->c->protocol == CLIENT_HTTP) {
+        memcpy(end, key.data, key.len);
+        end[key.len] = 0;
+        range.end = slice_of(end, key.len + 1);
+    }
+    return range;
+}
+
 static int read_state(struct client_watch *w, struct client_reply *reply,
                       struct reply_events *events, struct err *err)
 {
     const struct client_watch_options *o = &w->options;
-    struct client_range one_key = {.prefix = o->key}, range = o->key.data ? one_key : o->range;
+    uint8_t end[AUTH_BOUND_BYTES + 1];
+    const struct client_range range = range_of(w, end);
     struct client_scan scan = {.prefix = range.prefix,
                                .start = range.start,
                                .end = range.end,
@@ -149,6 +167,7 @@ static void leave_stream(struct client_watch *w)
     wire_stream_close(w->c->wire);
     w->stream = 0;
     w->c->cluster_leads = w->c->cluster[0] != '\0'; /* the position belongs to this cluster */
+    w->c->logged_in = false; /* etcd tells a watch with an expired token that it lacks the right */
     client_turn(w->c);
 }
 

@@ -7,14 +7,12 @@
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/json/api.h"
-#include "lib/json/json_internal.h"
+#include "lib/json/client_internal.h"
 
 const char *const reply_op_names[] = {
     [REPLY_PUT] = "put", [REPLY_DELETE] = "delete", [REPLY_ADD] = "add", [REPLY_GET] = "get"};
 
-typedef void object_reader(struct json_reader *r, void *out);
-
-static int decode(struct slice body, object_reader *read, void *out, struct err *err)
+int reply_decode(struct slice body, object_reader *read, void *out, struct err *err)
 {
     json_t *root = NULL;
     struct json_reader r;
@@ -38,9 +36,8 @@ static bool read_inner(struct json_reader *r, const char *name, object_reader *r
     return true;
 }
 
-/* Returns the objects of an array in new memory. After an error the last one is incomplete. */
-static void *read_list(struct json_reader *r, const char *name, bool required, object_reader *read,
-                       size_t size, size_t *count)
+void *reply_read_list(struct json_reader *r, const char *name, bool required, object_reader *read,
+                      size_t size, size_t *count)
 {
     const json_t *array = json_read_array(r, name, required);
     size_t total = array ? json_array_size(array) : 0;
@@ -102,7 +99,7 @@ void reply_item_release(struct reply_item *item)
 int reply_item_decode(struct slice body, struct reply_item *item, struct err *err)
 {
     *item = (struct reply_item){0};
-    int code = decode(body, read_item, item, err);
+    int code = reply_decode(body, read_item, item, err);
     if (code == 0 && item->version == 0)
         code = err_set(err, ERR_BAD_REQUEST, "field 'version' is missing");
     if (code != 0)
@@ -123,7 +120,7 @@ static void read_dump_line(struct json_reader *r, void *out)
 int dump_line_decode(struct slice line, struct reply_item *item, struct err *err)
 {
     *item = (struct reply_item){0};
-    int code = decode(line, read_dump_line, item, err);
+    int code = reply_decode(line, read_dump_line, item, err);
     if (code != 0)
         reply_item_release(item);
     return code;
@@ -174,7 +171,7 @@ static void read_count(struct json_reader *r, void *out)
 
 int reply_count_decode(struct slice body, uint64_t *count, struct err *err)
 {
-    return decode(body, read_count, count, err);
+    return reply_decode(body, read_count, count, err);
 }
 
 struct deleted {
@@ -194,7 +191,7 @@ int reply_deleted_decode(struct slice body, uint64_t *count, bool *more, uint64_
                          struct err *err)
 {
     struct deleted d = {0};
-    int code = decode(body, read_deleted, &d, err);
+    int code = reply_decode(body, read_deleted, &d, err);
     *count = d.count;
     *more = d.more;
     *version = d.version;
@@ -208,7 +205,7 @@ static void read_format(struct json_reader *r, void *out)
 
 int reply_format_decode(struct slice body, uint64_t *format, struct err *err)
 {
-    return decode(body, read_format, format, err);
+    return reply_decode(body, read_format, format, err);
 }
 
 /* ---- transactions ---- */
@@ -241,8 +238,8 @@ static void read_txn(struct json_reader *r, void *out)
     json_read_bool(r, "succeeded", true, &txn->succeeded);
     json_read_u64(r, "version", true, &txn->version);
     json_read_bool(r, "results_gone", false, &txn->results_gone);
-    txn->results = read_list(r, "results", !txn->results_gone, read_result, sizeof(*txn->results),
-                             &txn->count);
+    txn->results = reply_read_list(r, "results", !txn->results_gone, read_result,
+                                   sizeof(*txn->results), &txn->count);
 }
 
 void reply_txn_release(struct reply_txn *txn)
@@ -256,7 +253,7 @@ void reply_txn_release(struct reply_txn *txn)
 int reply_txn_decode(struct slice body, struct reply_txn *txn, struct err *err)
 {
     *txn = (struct reply_txn){0};
-    int code = decode(body, read_txn, txn, err);
+    int code = reply_decode(body, read_txn, txn, err);
     if (code != 0)
         reply_txn_release(txn);
     return code;
@@ -295,7 +292,8 @@ static void read_condition(struct json_reader *r, void *out)
 static void read_found(struct json_reader *r, void *out)
 {
     struct reply_found *f = out;
-    f->conditions = read_list(r, "found", false, read_condition, sizeof(*f->conditions), &f->count);
+    f->conditions =
+        reply_read_list(r, "found", false, read_condition, sizeof(*f->conditions), &f->count);
 }
 
 static void read_error_found(struct json_reader *r, void *out)
@@ -314,7 +312,7 @@ void reply_found_release(struct reply_found *found)
 int reply_found_decode(struct slice body, struct reply_found *found, struct err *err)
 {
     *found = (struct reply_found){0};
-    int code = decode(body, read_error_found, found, err);
+    int code = reply_decode(body, read_error_found, found, err);
     if (code != 0)
         reply_found_release(found);
     return code;
@@ -345,7 +343,7 @@ static void read_lease(struct json_reader *r, void *out)
 int reply_lease_decode(struct slice body, uint64_t *lease, uint64_t *ttl_ms, struct err *err)
 {
     struct reply_lease found = {0};
-    int code = decode(body, read_lease, &found, err);
+    int code = reply_decode(body, read_lease, &found, err);
     *lease = found.id;
     *ttl_ms = found.ttl_ms;
     return code;
@@ -362,12 +360,12 @@ static void read_leases(struct json_reader *r, void *out)
 {
     struct reply_leases *p = out;
     if (json_read(r, "leases", false)) {
-        p->leases = read_list(r, "leases", true, read_lease, sizeof(*p->leases), &p->count);
+        p->leases = reply_read_list(r, "leases", true, read_lease, sizeof(*p->leases), &p->count);
     } else {
         p->leases = mem_zalloc(sizeof(*p->leases));
         p->count = 1;
         read_lease(r, p->leases);
-        p->keys = read_list(r, "keys", true, read_lease_key, sizeof(*p->keys), &p->key_count);
+        p->keys = reply_read_list(r, "keys", true, read_lease_key, sizeof(*p->keys), &p->key_count);
     }
     p->next = read_cursor(r);
 }
@@ -385,7 +383,7 @@ void reply_leases_release(struct reply_leases *page)
 int reply_leases_decode(struct slice body, struct reply_leases *page, struct err *err)
 {
     *page = (struct reply_leases){0};
-    int code = decode(body, read_leases, page, err);
+    int code = reply_decode(body, read_leases, page, err);
     if (code != 0)
         reply_leases_release(page);
     return code;
@@ -407,7 +405,8 @@ static void read_events(struct json_reader *r, void *out)
     struct reply_events *line = out;
     uint64_t version, timestamp_ms;
     line->ended = json_read(r, "error", false) != NULL;
-    line->events = read_list(r, "events", false, read_event, sizeof(*line->events), &line->count);
+    line->events =
+        reply_read_list(r, "events", false, read_event, sizeof(*line->events), &line->count);
     json_read_u64(r, "version", line->count > 0, &version);
     json_read_u64(r, "timestamp", false, &timestamp_ms);
     json_read_u64(r, "next", !line->ended, &line->next);
@@ -431,7 +430,7 @@ void reply_events_release(struct reply_events *events)
 int reply_events_decode(struct slice line, struct reply_events *events, struct err *err)
 {
     *events = (struct reply_events){0};
-    int code = decode(line, read_events, events, err);
+    int code = reply_decode(line, read_events, events, err);
     if (code == 0 && events->ended)
         code = api_error_decode(line, &events->error, err);
     if (code != 0)
@@ -453,7 +452,7 @@ static void read_page(struct json_reader *r, void *out)
 {
     struct page *p = out;
     struct reply_events *e = p->events;
-    e->events = read_list(r, "items", true, read_row, sizeof(*e->events), &e->count);
+    e->events = reply_read_list(r, "items", true, read_row, sizeof(*e->events), &e->count);
     json_read_u64(r, "index", true, &e->index);
     p->cursor = read_cursor(r);
 }
@@ -463,7 +462,7 @@ int reply_page_decode(struct slice body, struct reply_events *events, char **cur
 {
     *events = (struct reply_events){.initial = true};
     struct page page = {events, NULL};
-    int code = decode(body, read_page, &page, err);
+    int code = reply_decode(body, read_page, &page, err);
     if (code != 0) {
         reply_events_release(events);
         mem_free(page.cursor);

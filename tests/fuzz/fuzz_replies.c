@@ -1,6 +1,7 @@
 /* What clients read in format 3: replies, lines of a watch, and lines of a dump. Every decoder gets
  * every input. */
 #include "lib/base/mem.h"
+#include "lib/json/client_auth.h"
 #include "lib/json/client_replies.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -37,7 +38,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct reply_found found;
     struct reply_leases leases;
     struct reply_events events;
-    char *cursor;
+    struct reply_auth auth;
+    char *cursor, token[REPLY_TOKEN_BYTES];
     int64_t number;
     if (accepted(dump_line_decode(text, &item, &err)))
         check_round_trip(&item);
@@ -53,6 +55,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         reply_events_release(&events);
         mem_free(cursor);
     }
+    for (enum reply_auth_kind kind = REPLY_CALLER; kind <= REPLY_TOKENS; kind++)
+        if (accepted(reply_auth_decode(text, kind, &auth, &err)))
+            reply_auth_release(&auth);
+    accepted(reply_token_decode(text, token, &err));
     request_txn_writes(text);
     reply_integer(text, &number);
     return 0;
