@@ -275,6 +275,11 @@ uint64_t server_value_bytes_max(const struct server *s)
     return s->options.value_bytes_max;
 }
 
+bool server_auth_enabled(const struct server *s)
+{
+    return auth_enabled(member_auth(s->member));
+}
+
 bool server_stopping(const struct server *s)
 {
     return member_stopping(s->member);
@@ -390,7 +395,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     watchdog_start(s);
     s->watches = watches_new(s);
     s->locks = locks_new(s);
-    s->passwords = passwords_new(s);
+    s->passwords = passwords_new(loop);
     forward_start(s);
     reports_start(s);
     member_attach(member, &clients);
@@ -407,6 +412,7 @@ void server_turn(struct server *s, uint64_t now_us)
     kv_read_turn(s);
     watches_turn(s->watches, now_us);
     forward_turn(s, now_us);
+    gate_turn(s);
 }
 
 void server_stop(struct server *s)

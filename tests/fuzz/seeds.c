@@ -148,6 +148,13 @@ static void api_seeds(struct buf *b)
     seed_buf('s', b);
     seed_text('m', "{\"name\":\"n\",\"url\":\"http://h:1\",\"auto_promote\":true}");
     seed_text('r', "{\"name\":\"n\",\"url\":\"http://h:1\"}");
+    seed_text('u', "{\"name\":\"n\",\"password\":\"hunter2\"}");
+    seed_text('u', "{\"user\":\"n\",\"password\":\"hunter2\"}");
+    seed_text('u', "{\"password\":null}");
+    seed_text('u', "{\"user\":\"n\",\"ttl\":\"24h\"}");
+    seed_text('u', "{\"access\":\"read\",\"prefix_base64\":\"Yf8=\"}");
+    seed_text('u', "{\"access\":\"write\",\"key\":\"\\u0000\"}");
+    seed_text('u', "{\"access\":\"readwrite\",\"start\":\"\",\"end\":\"b\"}");
     seed_text('r', "{\"to\":\"n2\"}");
     seed_text('a', "{\"a\":1,\"b\":\"x\",\"c\":true,\"d\":0.5,\"e\":{\"f\":[null,-1e3]}}");
     struct state_scan scan = {
@@ -182,6 +189,14 @@ static void txn_seeds(struct buf *b)
     seed_buf('r', b);
     buf_release(&results);
     buf_release(&condition);
+}
+
+static void credential_seeds(void)
+{
+    begin("fuzz_credentials");
+    seed_text('h', "Basic YWxpY2U6b3Blbjpz");
+    seed_text('h', "bearer  rkv_18446744073709551615_0123456789012345678901234567890123456789_-A");
+    seed_text('b', "rkv_7_0123456789012345678901234567890123456789abc");
 }
 
 static void target_seeds(void)
@@ -458,6 +473,7 @@ int main(int argc, char **argv)
     peer_seeds(&b);
     api_seeds(&b);
     txn_seeds(&b);
+    credential_seeds();
     target_seeds();
     reply_seeds();
     etcd_reply_seeds();
