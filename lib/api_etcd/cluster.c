@@ -38,7 +38,7 @@ static void list_members(struct etcd_task *t)
 
 static void caught_up(struct etcd_task *t, const struct api_response *response)
 {
-    if (response->error && response->error->code != ERR_NOT_FOUND)
+    if (response->error && response->error->code != ERR_UPGRADE_PENDING)
         etcd_task_fail_error(t, response->error);
     else
         etcd_task_continue(t, list_members);
@@ -46,7 +46,6 @@ static void caught_up(struct etcd_task *t, const struct api_response *response)
 
 void etcd_member_list(struct etcd_exchange *x, struct slice request)
 {
-    static const struct api_row_encoder bare = {0};
     struct etcd_member_list_request r = {0};
     if (!etcd_decoded(x, request, &etcd_member_list_request_message, &r))
         return;
@@ -55,11 +54,9 @@ void etcd_member_list(struct etcd_exchange *x, struct slice request)
         list_members(t);
         return;
     }
-    /* After any linearizable read, this node has every change of the members that was committed. */
-    struct api_request *q = etcd_task_prepare(t, API_GET);
-    q->key = slice_of("", 1);
-    q->read.consistency = server_strong_consistency(x->api->server);
-    t->call.rows = &bare;
+    /* After any linearizable read, this node has every change of the members that was committed. This
+     * one needs no right. */
+    etcd_task_prepare(t, API_AUTH_READ)->auth_read.subject = API_AUTH_STATUS;
     etcd_task_submit(t, caught_up);
 }
 
@@ -194,6 +191,21 @@ static void candidates_known(struct etcd_task *t, const struct api_response *res
         etcd_task_continue(t, transfer);
 }
 
+static void find_candidates(struct etcd_task *t)
+{
+    etcd_task_prepare(t, API_ROSTER);
+    etcd_task_submit(t, candidates_known);
+}
+
+static void admitted(struct etcd_task *t, const struct api_response *response)
+{
+    if (response->error)
+        etcd_task_fail_error(t, response->error);
+    else
+        etcd_task_continue(t, find_candidates);
+}
+
+/* The caller is checked first, because the refusals of candidates_known tell who leads. */
 void etcd_move_leader(struct etcd_exchange *x, struct slice request)
 {
     struct etcd_move_leader_request r = {0};
@@ -201,6 +213,6 @@ void etcd_move_leader(struct etcd_exchange *x, struct slice request)
         return;
     struct move *move = etcd_task_new(x, sizeof(*move));
     move->target = r.target_id;
-    etcd_task_prepare(&move->task, API_ROSTER);
-    etcd_task_submit(&move->task, candidates_known);
+    etcd_task_prepare(&move->task, API_ADMIT)->needs = AUTH_ADMIN;
+    etcd_task_submit(&move->task, admitted);
 }

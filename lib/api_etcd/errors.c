@@ -26,6 +26,22 @@ const struct etcd_error_form etcd_errors[ETCD_ERRORS] = {
     [ETCD_NOT_LEADER] = {GRPC_FAILED_PRECONDITION, "etcdserver: not leader"},
     [ETCD_STOPPED] = {GRPC_UNAVAILABLE, "etcdserver: server stopped"},
     [ETCD_TIMED_OUT] = {GRPC_UNAVAILABLE, "etcdserver: request timed out"},
+    [ETCD_USER_EMPTY] = {GRPC_INVALID_ARGUMENT, "etcdserver: user name is empty"},
+    [ETCD_INVALID_TOKEN] = {GRPC_UNAUTHENTICATED, "etcdserver: invalid auth token"},
+    [ETCD_AUTH_FAILED] = {GRPC_INVALID_ARGUMENT, "etcdserver: authentication failed, invalid user ID or password"},
+    [ETCD_PERMISSION_DENIED] = {GRPC_PERMISSION_DENIED, "etcdserver: permission denied"},
+    [ETCD_AUTH_NOT_ENABLED] = {GRPC_FAILED_PRECONDITION, "etcdserver: authentication is not enabled"},
+    [ETCD_NO_ROOT_USER] = {GRPC_FAILED_PRECONDITION, "etcdserver: root user does not exist"},
+    [ETCD_NO_ROOT_ROLE] = {GRPC_FAILED_PRECONDITION, "etcdserver: root user does not have root role"},
+    [ETCD_USER_EXISTS] = {GRPC_FAILED_PRECONDITION, "etcdserver: user name already exists"},
+    [ETCD_USER_NOT_FOUND] = {GRPC_FAILED_PRECONDITION, "etcdserver: user name not found"},
+    [ETCD_ROLE_EXISTS] = {GRPC_FAILED_PRECONDITION, "etcdserver: role name already exists"},
+    [ETCD_ROLE_NOT_FOUND] = {GRPC_FAILED_PRECONDITION, "etcdserver: role name not found"},
+    [ETCD_ROLE_EMPTY] = {GRPC_INVALID_ARGUMENT, "etcdserver: role name is empty"},
+    [ETCD_ROLE_NOT_GRANTED] = {GRPC_FAILED_PRECONDITION, "etcdserver: role is not granted to the user"},
+    [ETCD_PERMISSION_NOT_GIVEN] = {GRPC_INVALID_ARGUMENT, "etcdserver: permission not given"},
+    [ETCD_PERMISSION_NOT_GRANTED] = {GRPC_FAILED_PRECONDITION, "etcdserver: permission is not granted to the role"},
+    [ETCD_INVALID_AUTH_CHANGE] = {GRPC_INVALID_ARGUMENT, "etcdserver: invalid auth management"},
 };
 
 /* The server's errors that etcd has too. */
@@ -82,10 +98,59 @@ enum grpc_status etcd_status_of(const struct api_error *e, const char **text)
     return GRPC_INTERNAL;
 }
 
+static const struct {
+    enum auth_refusal refusal;
+    enum etcd_error error;
+} refusals[] = {
+    {AUTH_NO_USER, ETCD_USER_NOT_FOUND},
+    {AUTH_NO_ROLE, ETCD_ROLE_NOT_FOUND},
+    {AUTH_USER_EXISTS, ETCD_USER_EXISTS},
+    {AUTH_ROLE_EXISTS, ETCD_ROLE_EXISTS},
+    {AUTH_ROLE_NOT_GRANTED, ETCD_ROLE_NOT_GRANTED},
+    {AUTH_RIGHT_NOT_GRANTED, ETCD_PERMISSION_NOT_GRANTED},
+    {AUTH_BUILT_IN, ETCD_INVALID_AUTH_CHANGE},
+    {AUTH_NO_ADMIN, ETCD_NO_ROOT_ROLE},
+    {AUTH_PASSWORD_STALE, ETCD_AUTH_FAILED},
+};
+
+/* Clients log in again after the first and the last of these errors. */
+static enum etcd_error unproven(enum api_proof proof)
+{
+    switch (proof) {
+    case API_NO_PROOF: return ETCD_USER_EMPTY;
+    case API_PASSWORD: return ETCD_AUTH_FAILED;
+    case API_CERTIFICATE: return ETCD_PERMISSION_DENIED;
+    default: return ETCD_INVALID_TOKEN;
+    }
+}
+
+/* Returns ETCD_ERRORS unless the error concerns users and roles, and etcd has it too. */
+static enum etcd_error auth_error_of(const struct etcd_exchange *x, const struct api_error *e)
+{
+    if (e->outcome == OUTCOME_UNKNOWN)
+        return ETCD_ERRORS;
+    for (size_t i = 0; i < sizeof(refusals) / sizeof(refusals[0]); i++)
+        if (refusals[i].refusal == e->auth_refusal)
+            return refusals[i].error;
+    if (e->code == ERR_UNAUTHENTICATED)
+        return unproven(x->caller.credentials.proof);
+    return e->code == ERR_FORBIDDEN ? ETCD_PERMISSION_DENIED : ETCD_ERRORS;
+}
+
+enum grpc_status etcd_status_for(const struct etcd_exchange *x, const struct api_error *e,
+                                 const char **text)
+{
+    enum etcd_error error = auth_error_of(x, e);
+    if (error == ETCD_ERRORS)
+        return etcd_status_of(e, text);
+    *text = etcd_errors[error].text;
+    return etcd_errors[error].status;
+}
+
 void etcd_fail_error(struct etcd_exchange *x, const struct api_error *e)
 {
     const char *text;
-    enum grpc_status status = etcd_status_of(e, &text);
+    enum grpc_status status = etcd_status_for(x, e, &text);
     if (!etcd_postpone(x, e))
         etcd_fail(x, status, text);
 }

@@ -74,6 +74,7 @@ struct etcd_method {
     void (*serve)(struct etcd_exchange *x, struct slice request);
     const char *instead; /* if `serve` is NULL: the rest of the message of Unimplemented */
     unsigned access;     /* for server_gate */
+    unsigned variant;    /* tells apart the methods that share a handler */
 };
 
 extern const struct etcd_method etcd_methods[];
@@ -185,6 +186,9 @@ void etcd_gateway_callbacks(struct etcd_api *api, struct http_server_options *op
 /* Returns etcd's status for an error of the server, and sets `*text` to etcd's text for it or, if etcd
  * has no such error, to the error's own message. */
 enum grpc_status etcd_status_of(const struct api_error *e, const char **text);
+/* The same for an error of a call that was made for the exchange, which may concern its caller. */
+enum grpc_status etcd_status_for(const struct etcd_exchange *x, const struct api_error *e,
+                                 const char **text);
 /* Ends the exchange for its handler. See also etcd_postpone. */
 void etcd_fail_error(struct etcd_exchange *x, const struct api_error *e);
 

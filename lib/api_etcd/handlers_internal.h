@@ -13,6 +13,7 @@ etcd_handler etcd_lease_grant, etcd_lease_revoke, etcd_lease_keep_alive, etcd_le
 etcd_handler etcd_member_list, etcd_status, etcd_alarm, etcd_move_leader;
 etcd_handler etcd_lock, etcd_unlock;
 etcd_handler etcd_campaign, etcd_proclaim, etcd_leader, etcd_observe, etcd_resign;
+etcd_handler etcd_authenticate, etcd_auth_read, etcd_auth_change;
 etcd_handler etcd_health_check, etcd_health_watch;
 
 /* Appends a row as a KeyValue in field `number`. Any thread may call it. */

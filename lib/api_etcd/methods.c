@@ -19,11 +19,14 @@
     .response = &etcd_##messages##_response_message, .shape = ETCD_##how, .serve = etcd_##handler, \
     .access = API_##flags
 
-static const char no_users[] =
-    "RaftKV has no users or roles; to admit only known clients, start the "
-    "nodes with --tls-client-ca",
-                  compare_states[] = "members compare their states by themselves, and raftkv-ctl "
-                                     "doctor reports a difference";
+#define AUTH_CALL(in, out, handler, flags, what)                                                   \
+    .request = &etcd_##in##_request_message, .response = &etcd_##out##_response_message,           \
+    .serve = etcd_##handler, .access = API_##flags, .variant = (what)
+#define CHANGES(in, action)     AUTH_CALL(in, auth_empty, auth_change, WRITES, AUTH_##action)
+#define SHOWS(in, out, subject) AUTH_CALL(in, out, auth_read, READS, API_AUTH_##subject)
+
+static const char compare_states[] =
+    "members compare their states by themselves, and raftkv-ctl doctor reports a difference";
 
 /* The table is searched from its beginning, so the most frequent methods come first. */
 const struct etcd_method etcd_methods[] = {
@@ -59,6 +62,23 @@ const struct etcd_method etcd_methods[] = {
     {ELECTION "Leader", {"election/leader"}, SERVED(leader, UNARY, leader, READS)},
     {ELECTION "Observe", {"election/observe"}, SERVED(leader, STREAMS, observe, READS)},
     {ELECTION "Resign", {"election/resign"}, SERVED(resign, UNARY, resign, WRITES)},
+    {AUTH "Authenticate", {"auth/authenticate"}, AUTH_CALL(password, token, authenticate, WRITES, 0)},
+    {AUTH "AuthEnable", {"auth/enable"}, CHANGES(auth_empty, ENABLE)},
+    {AUTH "AuthDisable", {"auth/disable"}, CHANGES(auth_empty, DISABLE)},
+    {AUTH "AuthStatus", {"auth/status"}, SHOWS(auth_empty, auth_status, STATUS)},
+    {AUTH "UserAdd", {"auth/user/add"}, CHANGES(user_add, USER_ADD)},
+    {AUTH "UserGet", {"auth/user/get"}, SHOWS(user, roles, USER)},
+    {AUTH "UserList", {"auth/user/list"}, SHOWS(auth_empty, users, USERS)},
+    {AUTH "UserDelete", {"auth/user/delete"}, CHANGES(user, USER_REMOVE)},
+    {AUTH "UserChangePassword", {"auth/user/changepw"}, CHANGES(password, USER_PASSWORD)},
+    {AUTH "UserGrantRole", {"auth/user/grant"}, CHANGES(user_grant, USER_GRANT)},
+    {AUTH "UserRevokeRole", {"auth/user/revoke"}, CHANGES(user_revoke, USER_REVOKE)},
+    {AUTH "RoleAdd", {"auth/role/add"}, CHANGES(role_add, ROLE_ADD)},
+    {AUTH "RoleGet", {"auth/role/get"}, SHOWS(role, permissions, ROLE)},
+    {AUTH "RoleList", {"auth/role/list"}, SHOWS(auth_empty, roles, ROLES)},
+    {AUTH "RoleDelete", {"auth/role/delete"}, CHANGES(role, ROLE_REMOVE)},
+    {AUTH "RoleGrantPermission", {"auth/role/grant"}, CHANGES(role_grant, ROLE_SET)},
+    {AUTH "RoleRevokePermission", {"auth/role/revoke"}, CHANGES(role_revoke, ROLE_REVOKE)},
     {HEALTH "Check", .serve = etcd_health_check, .access = API_OPEN_HEALTH},
     {HEALTH "Watch", .shape = ETCD_STREAMS, .serve = etcd_health_watch, .access = API_OPEN_HEALTH},
 
@@ -81,23 +101,6 @@ const struct etcd_method etcd_methods[] = {
     {MAINTENANCE "Downgrade",
      {"maintenance/downgrade"},
      .instead = "the data format cannot be lowered; use raftkv-ctl dump and raftkv-ctl load"},
-    {AUTH "Authenticate", {"auth/authenticate"}, .instead = no_users},
-    {AUTH "AuthEnable", {"auth/enable"}, .instead = no_users},
-    {AUTH "AuthDisable", {"auth/disable"}, .instead = no_users},
-    {AUTH "AuthStatus", {"auth/status"}, .instead = no_users},
-    {AUTH "UserAdd", {"auth/user/add"}, .instead = no_users},
-    {AUTH "UserGet", {"auth/user/get"}, .instead = no_users},
-    {AUTH "UserList", {"auth/user/list"}, .instead = no_users},
-    {AUTH "UserDelete", {"auth/user/delete"}, .instead = no_users},
-    {AUTH "UserChangePassword", {"auth/user/changepw"}, .instead = no_users},
-    {AUTH "UserGrantRole", {"auth/user/grant"}, .instead = no_users},
-    {AUTH "UserRevokeRole", {"auth/user/revoke"}, .instead = no_users},
-    {AUTH "RoleAdd", {"auth/role/add"}, .instead = no_users},
-    {AUTH "RoleGet", {"auth/role/get"}, .instead = no_users},
-    {AUTH "RoleList", {"auth/role/list"}, .instead = no_users},
-    {AUTH "RoleDelete", {"auth/role/delete"}, .instead = no_users},
-    {AUTH "RoleGrantPermission", {"auth/role/grant"}, .instead = no_users},
-    {AUTH "RoleRevokePermission", {"auth/role/revoke"}, .instead = no_users},
 };
 
 const size_t etcd_method_count = sizeof(etcd_methods) / sizeof(etcd_methods[0]);

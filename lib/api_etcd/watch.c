@@ -3,8 +3,10 @@
  *
  * etcd's clients treat a cancelled watch as final, and resume all watches of a stream that has ended
  * with Unavailable. A watch is therefore cancelled only if no other member could continue it. Any other
- * failure ends the stream.
+ * failure ends the stream. That includes the end of a token, because clientv3 logs in again for each
+ * new stream, and etcd's own watches outlast their tokens.
  */
+#include <stdio.h>
 #include <string.h>
 
 #include "lib/api_etcd/errors_internal.h"
@@ -237,8 +239,7 @@ static void fail_stream(struct etcd_stream *s, const struct api_error *e)
 {
     for (size_t i = 0; i < s->count; i++)
         part_with(s->watchers[i]);
-    if (e->code == ERR_UPGRADE_PENDING || e->code == ERR_FORBIDDEN ||
-        (e->code == ERR_NO_LEADER && s->x->needs_leader))
+    if (e->code == ERR_UPGRADE_PENDING || (e->code == ERR_NO_LEADER && s->x->needs_leader))
         etcd_fail_error(s->x, e);
     else
         etcd_fail(s->x, GRPC_UNAVAILABLE, e->message);
@@ -266,6 +267,43 @@ static void tell_cancelled(struct etcd_watcher *w, const struct api_error *compa
         close_if_json(s);
 }
 
+/* The reply to a request that creates no watch. */
+static void tell_refused(struct etcd_stream *s, const char *why)
+{
+    etcd_stream_tell(s, applied(s),
+                     (struct etcd_watch_response){.watch_id = ETCD_WATCH_ID_NONE,
+                                                  .created = true,
+                                                  .canceled = true,
+                                                  .cancel_reason = slice_str(why)});
+    close_if_json(s);
+}
+
+/* Clients compare the reason with the form in which Go prints a status. */
+static void tell_denied(const struct etcd_watcher *w, const struct api_error *e)
+{
+    struct etcd_stream *s = w->stream;
+    const char *text;
+    char why[ERR_TEXT_BYTES];
+    const char *status = grpc_status_name(etcd_status_for(s->x, e, &text));
+    snprintf(why, sizeof(why), "rpc error: code = %s desc = %s", status, text);
+    if (w->created) {
+        etcd_stream_tell(s, applied(s),
+                         (struct etcd_watch_response){
+                             .watch_id = w->id, .canceled = true, .cancel_reason = slice_str(why)});
+        close_if_json(s);
+        return;
+    }
+    if (w->numbered)
+        s->next_id = w->id;
+    set_task(s, ETCD_STREAM_IDLE);
+    tell_refused(s, why);
+}
+
+static bool is_denied(const struct etcd_watcher *w, const struct api_error *e)
+{
+    return e->code == ERR_FORBIDDEN || (e->code == ERR_UNAUTHENTICATED && !w->created);
+}
+
 static bool done(struct api_call *call, const struct api_response *response)
 {
     struct etcd_watcher *w = (struct etcd_watcher *)call;
@@ -273,7 +311,9 @@ static bool done(struct api_call *call, const struct api_response *response)
     const struct api_error *e = response->error;
     if (s->x)
         etcd_events_flush(w);
-    if (s->x && e && e->code != ERR_COMPACTED)
+    if (s->x && e && is_denied(w, e))
+        tell_denied(w, e);
+    else if (s->x && e && e->code != ERR_COMPACTED)
         fail_stream(s, e);
     else if (s->x)
         tell_cancelled(w, e);
@@ -338,7 +378,8 @@ static void create(struct etcd_stream *s, const struct etcd_watch_create_request
     while (q->watch_id == 0 && find(s, s->next_id))
         s->next_id++;
     w->stream = s;
-    w->id = q->watch_id != 0 ? q->watch_id : s->next_id++;
+    w->numbered = q->watch_id == 0;
+    w->id = w->numbered ? s->next_id++ : q->watch_id;
     w->filters = q->filters;
     w->fragments = q->fragment;
     w->notifies = q->progress_notify;
@@ -374,12 +415,7 @@ static int serve_create(struct etcd_stream *s, struct slice message, struct err 
         create(s, &q);
         return 0;
     }
-    etcd_stream_tell(s, applied(s),
-                     (struct etcd_watch_response){.watch_id = ETCD_WATCH_ID_NONE,
-                                                  .created = true,
-                                                  .canceled = true,
-                                                  .cancel_reason = slice_str(why)});
-    close_if_json(s);
+    tell_refused(s, why);
     free_if_unused(s);
     return 0;
 }

@@ -34,6 +34,7 @@ struct etcd_watcher {
     int64_t id;
     uint64_t filters;
     bool fragments, notifies;
+    bool numbered;   /* the stream has chosen its id */
     bool created;    /* the reply to its request has been sent */
     kv_version told; /* the client knows that it has all events up to this revision */
     bool cancelled;  /* by the client */

@@ -204,6 +204,7 @@ void grpc_exchange_free(struct grpc_exchange *x)
 {
     mem_free(x->fences);
     mem_free(x->steps);
+    mem_free(x->bound);
     mem_free(x);
 }
 

@@ -5,6 +5,7 @@
  *   messages.c  the table of methods, and the responses of raftkv.proto
  *   requests.c  the requests of raftkv.proto
  *   watch.c     the stream of a watch
+ *   auth.c      the messages of AuthService
  *   health.c    the messages of grpc.health.v1
  *
  * UNAVAILABLE is used only for calls that had no effect, because client libraries retry such
@@ -25,6 +26,9 @@ extern const struct api_row_encoder grpc_rows;
 void grpc_answer_error(const struct grpc_exchange *x, const struct api_error *e);
 void grpc_serve_watch(struct server *server, struct grpc_call *call,
                       const struct grpc_method *method);
+
+grpc_decoder grpc_decode_login, grpc_decode_auth_read, grpc_decode_auth_change;
+grpc_encoder grpc_encode_auth_read, grpc_encode_auth_change;
 
 grpc_decoder grpc_decode_health_check, grpc_decode_health_watch;
 grpc_encoder grpc_encode_health;

@@ -231,6 +231,7 @@ static int encode_node(const struct grpc_exchange *x, const struct api_response 
 }
 
 #define RAFTKV "/raftkv.v1.RaftKVService/"
+#define AUTH "/raftkv.v1.AuthService/"
 #define HEALTH "/grpc.health.v1.Health/"
 
 static const struct grpc_method methods[] = {
@@ -249,6 +250,9 @@ static const struct grpc_method methods[] = {
     {RAFTKV "LeaseShow", API_LEASE_SHOW, grpc_decode_lease, encode_leases, 0, false},
     {RAFTKV "GetClusterStatus", API_STATUS, decode_nothing, encode_cluster, 0, false},
     {RAFTKV "GetNodeInfo", API_NODE, decode_nothing, encode_node, 0, false},
+    {AUTH "Login", API_AUTH_CHANGE, grpc_decode_login, grpc_encode_auth_change, 0, false},
+    {AUTH "Read", API_AUTH_READ, grpc_decode_auth_read, grpc_encode_auth_read, 0, false},
+    {AUTH "Change", API_AUTH_CHANGE, grpc_decode_auth_change, grpc_encode_auth_change, 0, false},
     {HEALTH "Check", API_READY, grpc_decode_health_check, grpc_encode_health, ERR_SHUTTING_DOWN,
      false},
     {HEALTH "Watch", API_READY_WATCH, grpc_decode_health_watch, grpc_encode_health, 0, true},

@@ -176,3 +176,38 @@ MESSAGE(leader_request, PLAIN(1, BYTES, leader_request, name));
 MESSAGE(leader_response, HEADER(leader_response), INNER(2, NESTED, leader_response, kv, key_value));
 MESSAGE(resign_request, INNER(1, NESTED, resign_request, leader, leader_key));
 MESSAGE(resign_response, HEADER(resign_response));
+
+/* ---- Auth ---- */
+
+static const char *const permission_types[] = {"READ", "WRITE", "READWRITE", NULL};
+
+MESSAGE(user_options, PLAIN(1, BOOL, user_options, no_password));
+MESSAGE(permission, ROW(1, ENUM, permission, type, .name = "permType", .values = permission_types),
+        PLAIN(2, BYTES, permission, key), PLAIN(3, BYTES, permission, range_end));
+const struct protobuf_message etcd_auth_empty_request_message = {NULL, 0};
+MESSAGE(password_request, NAMED(1, STRING, auth_request, user, "name"),
+        PLAIN(2, STRING, auth_request, password));
+MESSAGE(user_request, NAMED(1, STRING, auth_request, user, "name"));
+MESSAGE(user_add_request, NAMED(1, STRING, auth_request, user, "name"),
+        PLAIN(2, STRING, auth_request, password),
+        INNER(3, NESTED, auth_request, options, user_options));
+MESSAGE(user_grant_request, PLAIN(1, STRING, auth_request, user),
+        PLAIN(2, STRING, auth_request, role));
+MESSAGE(user_revoke_request, NAMED(1, STRING, auth_request, user, "name"),
+        PLAIN(2, STRING, auth_request, role));
+MESSAGE(role_request, PLAIN(1, STRING, auth_request, role));
+MESSAGE(role_add_request, NAMED(1, STRING, auth_request, role, "name"));
+MESSAGE(role_grant_request, NAMED(1, STRING, auth_request, role, "name"),
+        INNER(2, NESTED, auth_request, perm, permission));
+MESSAGE(role_revoke_request, PLAIN(1, STRING, auth_request, role),
+        PLAIN(2, BYTES, auth_request, key), PLAIN(3, BYTES, auth_request, range_end));
+MESSAGE(auth_empty_response, HEADER(auth_response));
+MESSAGE(auth_status_response, HEADER(auth_response), PLAIN(2, BOOL, auth_response, enabled),
+        NAMED(3, UINT, auth_response, revision, "authRevision"));
+MESSAGE(token_response, HEADER(auth_response), PLAIN(2, STRING, auth_response, token));
+MESSAGE(users_response, HEADER(auth_response),
+        NAMED(2, REPEATED_STRING, auth_response, list, "users"));
+MESSAGE(roles_response, HEADER(auth_response),
+        NAMED(2, REPEATED_STRING, auth_response, list, "roles"));
+MESSAGE(permissions_response, HEADER(auth_response),
+        ROW(2, REPEATED, auth_response, list, .name = "perm", .message = &etcd_permission_message));

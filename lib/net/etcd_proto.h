@@ -354,4 +354,37 @@ extern const struct protobuf_message etcd_lock_request_message, etcd_lock_respon
     etcd_proclaim_response_message, etcd_leader_request_message, etcd_leader_response_message,
     etcd_resign_request_message, etcd_resign_response_message;
 
+/* ---- Auth ---- */
+
+enum etcd_permission_type { ETCD_PERMIT_READ, ETCD_PERMIT_WRITE, ETCD_PERMIT_READWRITE };
+enum { ETCD_AUTH_LIST = 2 }; /* the users, roles or permissions of a response */
+
+/* All requests of the service share this struct, and all responses the next one. */
+struct etcd_auth_request {
+    struct slice user, role, password, key, range_end;
+    struct slice options; /* user_options */
+    struct slice perm;    /* permission */
+};
+struct etcd_auth_response {
+    struct slice header, token;
+    uint64_t list, revision;
+    bool enabled;
+};
+struct etcd_user_options {
+    bool no_password;
+};
+struct etcd_permission {
+    int64_t type; /* enum etcd_permission_type */
+    struct slice key, range_end;
+};
+
+extern const struct protobuf_message etcd_user_options_message, etcd_permission_message,
+    etcd_auth_empty_request_message, etcd_password_request_message, etcd_user_request_message,
+    etcd_user_add_request_message, etcd_user_grant_request_message,
+    etcd_user_revoke_request_message, etcd_role_request_message, etcd_role_add_request_message,
+    etcd_role_grant_request_message, etcd_role_revoke_request_message,
+    etcd_auth_empty_response_message, etcd_auth_status_response_message,
+    etcd_token_response_message, etcd_users_response_message, etcd_roles_response_message,
+    etcd_permissions_response_message;
+
 #endif

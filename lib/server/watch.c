@@ -86,24 +86,33 @@ struct state_scan watcher_keys(const struct watcher *w)
     return (struct state_scan){.start = w->feed->selection.low, .end = w->feed->selection.high};
 }
 
-/* Ending one watch can end others of its stream, so the refused ones are first moved to a list. */
-void watches_check_rights(struct watches *ws)
+/* Ending one watch can end others of its stream, so the refused ones are first moved to a list. Returns
+ * whether there were any. */
+static bool end_refused(struct watches *ws)
 {
     struct watchers refused = TAILQ_HEAD_INITIALIZER(refused);
     struct watcher *w;
     struct err err;
-    if (!auth_enabled(member_auth(ws->server->member)))
-        return;
     TAILQ_FOREACH(w, &ws->all, all_link)
     {
         if (guard_check_again(ws->server, w->call, NULL) != 0)
             watcher_move(w, &refused);
     }
+    bool any = !TAILQ_EMPTY(&refused);
     while ((w = TAILQ_FIRST(&refused)) != NULL) {
         err_set(&err, ERR_UNAUTHENTICATED, "the token has expired");
         guard_check_again(ws->server, w->call, &err);
         end_with(w, err.code, err.text);
     }
+    return any;
+}
+
+/* Ending one watch can also resume a refused one, which thereby leaves that list. */
+void watches_check_rights(struct watches *ws)
+{
+    bool again = auth_enabled(member_auth(ws->server->member));
+    while (again)
+        again = end_refused(ws);
 }
 
 /* ---- the beginning ---- */

@@ -12,6 +12,9 @@ struct server;
 void server_watch_resume(struct api_watch *watch);
 /* Ends the call without an error, before it returns. */
 void server_watch_cancel(struct api_watch *watch);
+
+/* The next three need a watch that has a `watcher`, as it does from its first flush until `done`. */
+
 /* Brings `position` up to date. A watch gets no flush for changes that do not concern it. */
 void server_watch_refresh(struct api_watch *watch);
 /* `version` is at least that of any read or write that had ended on any node before the request, and no
