@@ -49,6 +49,8 @@ static void logged_in(struct etcd_task *t, const struct api_response *response)
     }
     if (response->error && !server_auth_enabled(t->x->api->server))
         etcd_task_refuse(t, ETCD_AUTH_NOT_ENABLED);
+    else if (response->error && response->error->code == ERR_UNAUTHENTICATED)
+        etcd_task_refuse(t, ETCD_AUTH_FAILED);
     else
         etcd_task_acknowledge(t, response);
 }
@@ -136,7 +138,8 @@ static void list_permissions(const struct auth_role *role, struct buf *out)
     struct etcd_permission *list = mem_calloc(AUTH_ROLE_RIGHTS_MAX + 1, sizeof(*list));
     size_t count = 0;
     if (role->id == AUTH_ROLE_ADMIN) /* as etcd 3.5 shows it */
-        list[count++] = (struct etcd_permission){ETCD_PERMIT_READWRITE, .range_end = slice_of("", 1)};
+        list[count++] =
+            (struct etcd_permission){ETCD_PERMIT_READWRITE, .range_end = slice_of("", 1)};
     for (const struct auth_right *r = NULL;
          count <= AUTH_ROLE_RIGHTS_MAX && (r = auth_next_right(role, r)) != NULL;)
         list[count++] = (struct etcd_permission){(int64_t)r->access - 1, r->span.key, r->span.end};
@@ -165,8 +168,13 @@ static void show(const struct api_request *q, const struct auth *a, struct buf *
 
 static void was_read(struct etcd_task *t, const struct api_response *response)
 {
+    const struct api_request *q = &t->call.request;
+    if (response->error && response->error->code == ERR_BAD_REQUEST) { /* an impossible name */
+        etcd_task_refuse(t, q->auth_read.subject == API_AUTH_ROLE ? ETCD_ROLE_NOT_FOUND : ETCD_USER_NOT_FOUND);
+        return;
+    }
     if (!response->error)
-        show(&t->call.request, response->auth, &t->reply);
+        show(q, response->auth, &t->reply);
     etcd_task_acknowledge(t, response);
 }
 

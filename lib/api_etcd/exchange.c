@@ -150,6 +150,20 @@ static void enlist(struct etcd_exchange *x)
 
 /* ---- calls ---- */
 
+/* clientv3 sends an empty token while it logs in again, and must not then act as its certificate's user. */
+void etcd_identify(struct etcd_exchange *x, const struct server_visitor *visitor,
+                   const uint8_t address[16], const char *proof)
+{
+    struct api_caller *caller = &x->caller;
+    caller->protocol = x->transport->json ? API_BY_ETCD_JSON : API_BY_ETCD_GRPC;
+    memcpy(caller->address, address, sizeof(caller->address));
+    if (proof)
+        api_credentials_parse(slice_str(proof), true, &caller->credentials);
+    else
+        server_visitor_credentials(x->api->server, visitor, slice_str(""), true,
+                                   &caller->credentials);
+}
+
 void etcd_dispatch(struct etcd_exchange *x, struct slice request)
 {
     const struct etcd_method *m = x->method;

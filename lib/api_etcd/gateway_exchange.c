@@ -402,6 +402,18 @@ static bool read_body(struct gateway_exchange *g)
     return false;
 }
 
+/* A header that is repeated proves nothing. */
+static void identify(struct gateway_exchange *g)
+{
+    const struct http_request *r = g->http;
+    const struct server_visitor visitor = {.encrypted = r->encrypted, .peer = r->peer};
+    unsigned count = 0;
+    const char *proof = http_request_header(r, "Grpc-Metadata-Token", &count);
+    if (!proof)
+        proof = http_request_header(r, "Authorization", &count);
+    etcd_identify(&g->x, &visitor, r->address, count > 1 ? "" : proof);
+}
+
 void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct http_request *r)
 {
     const char *leader = http_request_header(r, "Grpc-Metadata-Hasleader", NULL);
@@ -417,6 +429,7 @@ void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct
         exchange_free(g);
         return;
     }
+    identify(g);
     struct slice request = slice_of(g->requests.data, g->requests.len);
     if (method->shape == ETCD_DUPLEX || request.len == 0)
         request = slice_str("");

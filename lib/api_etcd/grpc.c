@@ -97,11 +97,16 @@ static void on_half_closed(struct grpc_call *call)
 
 /* ---- new calls ---- */
 
+static struct server_visitor visitor_of(const struct grpc_call *call, const struct etcd_method *m)
+{
+    return (struct server_visitor){
+        .encrypted = call->encrypted, .peer = call->peer, .access = m ? m->access : 0};
+}
+
 /* Refuses a call that the node's TLS settings do not let in, and then returns true. */
 static bool turned_away(struct etcd_api *api, struct grpc_call *call, const struct etcd_method *m)
 {
-    const struct server_visitor visitor = {
-        .encrypted = call->encrypted, .peer = call->peer, .access = m ? m->access : 0};
+    const struct server_visitor visitor = visitor_of(call, m);
     struct grpc_answer answer = {.body = NULL};
     struct api_error e;
     struct err err;
@@ -143,6 +148,8 @@ static void handle(void *self, struct grpc_call *call)
                                   .needs_leader = has_leader && strcmp(has_leader, "true") == 0,
                                   .caller.cluster = call->cluster},
                             .call = call};
+    const struct server_visitor visitor = visitor_of(call, m);
+    etcd_identify(&g->x, &visitor, call->address, call->token ? call->token : call->authorization);
     call->user = &g->x;
     if (lasts)
         grpc_follow(call, &flow);

@@ -95,9 +95,9 @@ static int take_right(struct grpc_exchange *x, struct slice message, struct err 
 int grpc_decode_auth_change(struct grpc_exchange *x, struct slice message, struct err *err)
 {
     static const enum auth_action actions[] = {
-        AUTH_ENABLE,     AUTH_DISABLE,     AUTH_USER_ADD,  AUTH_USER_PASSWORD, AUTH_USER_REMOVE,
-        AUTH_USER_GRANT, AUTH_USER_REVOKE, AUTH_ROLE_ADD,  AUTH_ROLE_REMOVE,   AUTH_ROLE_GRANT,
-        AUTH_ROLE_REVOKE, AUTH_TOKEN_ADD,  AUTH_TOKEN_REVOKE};
+        AUTH_ENABLE,      AUTH_DISABLE,     AUTH_USER_ADD,    AUTH_USER_PASSWORD, AUTH_USER_REMOVE,
+        AUTH_USER_GRANT,  AUTH_USER_REVOKE, AUTH_ROLE_ADD,    AUTH_ROLE_REMOVE,   AUTH_ROLE_GRANT,
+        AUTH_ROLE_REVOKE, AUTH_TOKEN_ADD,   AUTH_TOKEN_REVOKE};
     struct api_request *q = &x->call.request;
     struct request m = {.kind = 0};
     int code = protobuf_decode(message, &change_request, &m, err);

@@ -200,6 +200,19 @@ void grpc_exchange_init(struct grpc_exchange *x, struct server *server, struct g
     q->caller.cluster = call->cluster;
 }
 
+void grpc_identify(struct grpc_exchange *x)
+{
+    const struct grpc_call *call = x->grpc;
+    const struct server_visitor visitor = {.encrypted = call->encrypted, .peer = call->peer};
+    struct api_caller *caller = &x->call.request.caller;
+    caller->protocol = API_BY_GRPC;
+    memcpy(caller->address, call->address, sizeof(caller->address));
+    if (call->authorization) /* it is empty if it was repeated, and is then malformed */
+        api_credentials_parse(slice_str(call->authorization), false, &caller->credentials);
+    else
+        server_visitor_credentials(x->server, &visitor, slice_str(""), false, &caller->credentials);
+}
+
 void grpc_exchange_free(struct grpc_exchange *x)
 {
     mem_free(x->fences);
@@ -238,6 +251,7 @@ static void handle(void *server, struct grpc_call *call)
     struct api_error e;
     struct err err;
     grpc_exchange_init(x, server, call, method);
+    grpc_identify(x);
     x->call.responder = &responder;
     if (x->method->decode(x, call->message, &err) != 0) {
         api_error_from(&e, &err, OUTCOME_NONE);

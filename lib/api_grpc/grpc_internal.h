@@ -23,6 +23,7 @@ grpc_decoder grpc_decode_put, grpc_decode_delete, grpc_decode_get, grpc_decode_s
 api_watch_encoder grpc_encode_event;
 extern const struct api_row_encoder grpc_rows;
 
+void grpc_identify(struct grpc_exchange *x); /* fills in the caller */
 void grpc_answer_error(const struct grpc_exchange *x, const struct api_error *e);
 void grpc_serve_watch(struct server *server, struct grpc_call *call,
                       const struct grpc_method *method);

@@ -230,8 +230,16 @@ static int encode_node(const struct grpc_exchange *x, const struct api_response 
     return protobuf_encode(&proto_node_info, &info, out);
 }
 
+static int encode_index(const struct grpc_exchange *x, const struct api_response *response,
+                        struct buf *out)
+{
+    (void)x;
+    return protobuf_encode(&proto_node_info, &(struct proto_node_info){.index = response->index},
+                           out);
+}
+
 #define RAFTKV "/raftkv.v1.RaftKVService/"
-#define AUTH "/raftkv.v1.AuthService/"
+#define AUTH   "/raftkv.v1.AuthService/"
 #define HEALTH "/grpc.health.v1.Health/"
 
 static const struct grpc_method methods[] = {
@@ -250,6 +258,7 @@ static const struct grpc_method methods[] = {
     {RAFTKV "LeaseShow", API_LEASE_SHOW, grpc_decode_lease, encode_leases, 0, false},
     {RAFTKV "GetClusterStatus", API_STATUS, decode_nothing, encode_cluster, 0, false},
     {RAFTKV "GetNodeInfo", API_NODE, decode_nothing, encode_node, 0, false},
+    {RAFTKV "GetIndex", API_READY, decode_nothing, encode_index, 0, false},
     {AUTH "Login", API_AUTH_CHANGE, grpc_decode_login, grpc_encode_auth_change, 0, false},
     {AUTH "Read", API_AUTH_READ, grpc_decode_auth_read, grpc_encode_auth_read, 0, false},
     {AUTH "Change", API_AUTH_CHANGE, grpc_decode_auth_change, grpc_encode_auth_change, 0, false},

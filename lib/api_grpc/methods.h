@@ -13,7 +13,7 @@ struct grpc_exchange {
     const struct grpc_method *method;
     struct api_fence *fences; /* the request points to these two */
     struct txn_step *steps;
-    uint8_t *bound; /* the end of a right to a prefix */
+    uint8_t *bound;       /* the end of a right to a prefix */
     bool only_reads;      /* a transaction that may be evaluated again */
     bool unknown_service; /* health: the call asks about a service that this node does not have */
     bool event_sent;

@@ -173,6 +173,7 @@ void grpc_serve_watch(struct server *server, struct grpc_call *call,
     struct api_error e;
     struct err err;
     grpc_exchange_init(&g->x, server, call, method);
+    grpc_identify(&g->x);
     g->x.call.responder = &responder;
     g->x.call.request.watch = &g->watch;
     g->watch.encoder = grpc_encode_event;

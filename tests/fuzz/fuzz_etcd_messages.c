@@ -23,6 +23,9 @@ static const struct protobuf_message *const messages[] = {
     &etcd_status_response_message,
     &etcd_alarm_request_message,
     &etcd_proclaim_request_message,
+    &etcd_user_add_request_message,
+    &etcd_role_grant_request_message,
+    &etcd_permissions_response_message,
 };
 
 static struct slice all_of(const struct buf *b)
