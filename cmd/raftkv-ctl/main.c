@@ -5,35 +5,22 @@
 #include <stdio.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
 #include "lib/net/url.h"
 
 enum { TIMEOUT_DEFAULT_MS = 5000, TIMEOUT_COMPLETE_MS = 500, TIMEOUT_MAX_MS = 60000 };
 
 static const struct program_command *const commands[] = {
-    &put_command.command,
-    &get_command.command,
-    &delete_command.command,
-    &batch_command.command,
-    &scan_command.command,
-    &txn_command.command,
-    &add_command.command,
-    &watch_command.command,
-    &lock_command.command,
-    &lease_command.command,
-    &dump_command.command,
-    &load_command.command,
-    &member_command.command,
-    &leader_command.command,
-    &status_command.command,
-    &node_command.command,
-    &health_command.command,
-    &doctor_command.command,
-    &backup_command.command,
-    &upgrade_command.command,
-    &certs_command.command,
-    &fault_command.command,
-    NULL,
+    &put_command.command,    &get_command.command,     &delete_command.command,
+    &batch_command.command,  &scan_command.command,    &txn_command.command,
+    &add_command.command,    &watch_command.command,   &lock_command.command,
+    &lease_command.command,  &dump_command.command,    &load_command.command,
+    &member_command.command, &leader_command.command,  &status_command.command,
+    &node_command.command,   &health_command.command,  &doctor_command.command,
+    &backup_command.command, &upgrade_command.command, &certs_command.command,
+    &auth_command.command,   &user_command.command,    &role_command.command,
+    &token_command.command,  &fault_command.command,   NULL,
 };
 
 static const char *const outputs[] = {"text", "json", NULL};
@@ -88,6 +75,7 @@ static const struct opt globals[] = {
         .help = "write only while KEY has this version (0: is absent); repeatable",
     },
     TLS_OPTIONS,
+    AUTH_OPTIONS,
 };
 
 static const char footer[] =
@@ -98,9 +86,20 @@ static const char footer[] =
     "9 older than the history, 70 internal error.\n";
 
 static const char *const meant[] = {
-    "set",   "put",  "del",    "delete", "rm",     "delete",  "remove",      "delete", "ls",
-    "scan",  "list", "scan",   "keys",   "scan",   "members", "member list", "incr",   "add",
-    "elect", "lock", "export", "dump",   "import", "load",    NULL};
+    "set",     "put",         "del",    "delete",      "rm",        "delete",        "remove",
+    "delete",  "ls",          "scan",   "list",        "scan",      "keys",          "scan",
+    "members", "member list", "incr",   "add",         "elect",     "lock",          "export",
+    "dump",    "import",      "load",   "users",       "user list", "roles",         "role list",
+    "tokens",  "token list",  "whoami", "auth status", "passwd",    "user password", NULL};
+
+static int start_options(bool offline, struct err *err)
+{
+    static const char because[] = "this command contacts no node";
+    int code = offline ? tls_options_refuse(because, err) : tls_options_start(endpoints, err);
+    if (code != 0)
+        return code;
+    return offline ? auth_options_refuse(because, err) : auth_options_start(endpoints, err);
+}
 
 static int run(const struct program_command *command, int argc, const char *const *argv)
 {
@@ -113,8 +112,9 @@ static int run(const struct program_command *command, int argc, const char *cons
     struct client_options options = {.endpoints = endpoints,
                                      .timeout_ms = (uint32_t)timeout_ms,
                                      .consistency = consistency < 0 ? NULL : modes[consistency]};
-    int code = of_ctl->offline ? tls_options_refuse("this command contacts no node", &err)
-                               : tls_options_start(endpoints, &err);
+    if (of_ctl->prepare)
+        of_ctl->prepare(argv);
+    int code = start_options(of_ctl->offline, &err);
     if (code == 0 && !of_ctl->offline)
         code = client_new(&options, &c.client, &err);
     buf_init(&c.fences, LIMIT_HTTP_HEAD_BYTES);
@@ -139,7 +139,8 @@ static void complete(struct completion *to, const char *what)
                         timeout_ms == TIMEOUT_DEFAULT_MS ? TIMEOUT_COMPLETE_MS : timeout_ms};
     struct client_options options = {
         .endpoints = endpoints, .timeout_ms = (uint32_t)c.timeout_ms, .consistency = "stale"};
-    if (tls_options_start(endpoints, &err) != 0 || client_new(&options, &c.client, &err) != 0)
+    if (tls_options_start(endpoints, &err) != 0 || auth_options_start_quietly(&err) != 0 ||
+        client_new(&options, &c.client, &err) != 0)
         return;
     client_reply_init(&c.reply);
     ctl_complete(&c, to, what);

@@ -229,6 +229,15 @@ static void reply_seeds(void)
         seed_text(texts[i][0], texts[i] + 1);
 }
 
+/* Responses of etcd's API, each beginning with its header: Range, Txn and Watch. */
+static void etcd_reply_seeds(void)
+{
+    begin("fuzz_etcd_replies");
+    seed_text(0x0a, "\x02\x18\x07\x12\x08\x0a\x01k\x18\x07\x2a\x01v\x18\x01");
+    seed_text(0x0a, "\x02\x18\x07\x1a\x09\x0a\x07\x12\x05\x0a\x01k\x18\x07");
+    seed_text(0x0a, "\x02\x18\x07\x5a\x0e\x12\x05\x0a\x01k\x18\x07\x1a\x05\x0a\x01k\x18\x06");
+}
+
 static void http_seeds(void)
 {
     begin("fuzz_http");
@@ -416,6 +425,8 @@ static void grpc_seeds(void)
     begin("fuzz_grpc_requests");
     seed('\0', "\x0a\1k\x12\1v\x20\1\x2a\1c\x30\1\x38\xe8\7\x48\1\x70\1\x7a\5\x0a\1f\x10\7", 27);
     seed('\4', "\x0a\5\x0a\1k\x10\7\x12\x08\x08\1\x12\1k\x1a\1v\x1a\5\x08\4\x12\1k", 24);
+    seed('\15', "\12\1u\22\1p", 6);
+    seed('\17', "\10\12\32\1r\52\7\10\3\22\1k\40\1", 14);
     begin("fuzz_etcd_kv");
     seed('\0',
          "\12\7\20\2\32\1a\60\0\22\12\22\10\12\1a\22\1v\40\1\22\12\22\10\12\1b\22\1v\40\1\32\16\12"
@@ -467,6 +478,7 @@ int main(int argc, char **argv)
     credential_seeds();
     target_seeds();
     reply_seeds();
+    etcd_reply_seeds();
     http_seeds();
     command_seeds(&b);
     block_seeds();
