@@ -357,7 +357,7 @@ rights_hold() { # NODE…
     wait_until "$E2E_WAIT_SECONDS" as - GET node4 /livez 2>/dev/null
     manage POST /members "{\"name\":\"node4\",\"url\":\"$(secure_url_of node4)\",\"auto_promote\":false}"
     secure_ready node4
-    grep -q snapshot "$(log_of node4)"
+    grep -q "snapshot installed" "$(log_of node4)"
     rights_hold node4
 
     secure_ctl "$ADMIN_TOKEN" backup "$BATS_TEST_TMPDIR/backup"
