@@ -166,7 +166,8 @@ struct txn_result {
     uint64_t number;
     struct slice rows; /* for row_next: those of a range, or the former ones with TXN_FORMER */
     /* The key is set for each step that has one.
-     *   fence, condition  version: the one that was found; 0 if the key was absent
+     *   fence, condition  version: the one that was found; 0 if the key was absent. For a span it is that of
+     *                     the last key.
      *   get, add          the whole row
      *   put               version, timestamp_ms and lease
      *   delete            version and timestamp_ms
