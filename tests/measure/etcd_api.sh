@@ -32,18 +32,23 @@ by_bench() {
 }
 
 by_h2load() {
-    local i loads=() bytes
-    bytes=$(h2load_call "$1" 1 -n1 | awk '$1 == "traffic:" { gsub(/[()]/, ""); print $(NF - 1) }')
+    local i loads=()
     for ((i = 1; i <= $2; i++)); do
-        h2load_call "$1" "$i" -c $(((64 + i - 1) / $2)) -D "$seconds" >"$dir/h2load-$i" &
+        h2load_call "$1" "$i" -n1 >"$dir/h2load-$i"
+    done
+    for ((i = 1; i <= $2; i++)); do
+        h2load_call "$1" "$i" -c $(((64 + i - 1) / $2)) -D "$seconds" >>"$dir/h2load-$i" &
         loads+=($!)
     done
     wait "${loads[@]}"
-    # A call that fails also has status 200, but no message.
-    seq -f "$dir/h2load-%g" "$2" | xargs cat | awk -v bytes="$bytes" -v seconds="$seconds" '
-        $1 == "requests:" { count += $8 } $1 == "traffic:" { gsub(/[()]/, ""); all += $(NF - 1) }
-        END { if (bytes == 0 || all < count * bytes) { print "etcd_api: calls failed" >"/dev/stderr"; exit 1 }
-            printf "{\"answered\":%d,\"rate\":%f}\n", count, count / seconds }'
+    # A call that fails also has status 200, but no message. No answer is shorter than the member's first one.
+    seq -f "$dir/h2load-%g" "$2" | xargs cat | awk -v seconds="$seconds" '
+        $1 == "requests:" { count = $8 }
+        $1 == "traffic:" { gsub(/[()]/, ""); bytes = $(NF - 1) + 0 }
+        $1 == "traffic:" && ++runs % 2 == 1 { first = bytes; next }
+        $1 == "traffic:" { answered += count; failed += first == 0 || bytes < count * first }
+        END { if (failed || !answered) { print "etcd_api: calls failed" >"/dev/stderr"; exit 1 }
+            printf "{\"answered\":%d,\"rate\":%f}\n", answered, answered / seconds }'
 }
 
 h2load_call() { # CALL NODE OPTION...
