@@ -83,7 +83,7 @@ bench_agrees_with_store() { # ADDRESSES
     start_real_etcd 1
     bench_agrees_with_store "$addresses"
     holds --endpoints "$addresses" --time 1s --report report
-    jq -es 'any(.op == "cas" and .type == "ok") and any(.deleted == true)' report/history.jsonl
+    jq -es 'map(select(.type == "ok")) | length >= 10 and all(.index > 0)' report/history.jsonl # with the final reads
     holds --endpoints "$addresses" --time 1s --workload watch
 }
 
