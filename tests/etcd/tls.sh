@@ -19,20 +19,18 @@ cluster() {
         ctl endpoint health --cluster
 }
 
-# kept_out OPTION...: a write with these options of etcdctl fails and changes nothing.
-kept_out() {
-    ! etcdctl --endpoints="$grpc" --dial-timeout=3s --command-timeout=3s "$@" put intruder x && is '' ctl get intruder
-}
+# kept_out PATTERN OPTION...: a write with these options of etcdctl fails for that reason, and changes nothing.
+kept_out() { refused "$1" etcdctl --endpoints="$grpc" --command-timeout=30s "${@:2}" put x x && is '' ctl get x; }
 
 foreign() {
     "$bin/raftkv-ctl" certs --dir "$room/foreign" --node n1 --client client &&
-        kept_out --cacert "$STORE/tls/ca.crt" --cert "$room/foreign/client.crt" --key "$room/foreign/client.key"
+        kept_out 'wrong authority' --cacert "$STORE/tls/ca.crt" --cert "$room/foreign/client.crt" --key "$room/foreign/client.key"
 }
 
 gateway() {
     local put=("$http/v3/kv/put" -H 'Content-Type: application/json' -d '{"key":"Zw==","value":"dg=="}')
-    ! curl -fsS --max-time 5 --cacert "$STORE/tls/ca.crt" "${put[@]}" && is '' ctl get g &&
-        ask "${put[@]}" && is v ctl get --print-value-only g && is 1 ctl del g &&
+    refused 'no certificate' curl -sS --fail-with-body --max-time 30 --cacert "$STORE/tls/ca.crt" "${put[@]}" &&
+        is '' ctl get g && ask "${put[@]}" && is v ctl get --print-value-only g && is 1 ctl del g &&
         ask --http1.1 "${put[@]}" && is v ctl get --print-value-only g
 }
 
@@ -47,8 +45,8 @@ objects() {
 
 check 'etcdctl put, get, watch' keys
 check 'the members are listed with https, and healthy' cluster
-check 'a client without TLS is refused' kept_out
-check 'a client without a certificate is refused' kept_out --cacert "$STORE/tls/ca.crt"
+check 'a client without TLS is refused' kept_out 'requires TLS'
+check 'a client without a certificate is refused' kept_out 'no certificate' --cacert "$STORE/tls/ca.crt"
 check 'a certificate of another authority is refused' foreign
 check 'the JSON gateway demands a certificate too' gateway
 check 'the API server gets ready' serve || exit
