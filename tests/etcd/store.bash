@@ -17,7 +17,7 @@ need() {
         echo "FAILED $program is not on PATH; see TESTS in raftkv-etcd(7)"
         missing=1
     done
-    [ -z "$missing" ] || { echo '0 of 1' && exit 69; }
+    [ -z "$missing" ] || exit 69
 }
 
 # within SECONDS COMMAND...: the command comes to succeed.
