@@ -37,7 +37,8 @@ struct ctl_command {
 extern const struct ctl_command put_command, get_command, delete_command, batch_command,
     scan_command, member_command, leader_command, status_command, node_command, health_command,
     doctor_command, fault_command, backup_command, certs_command, txn_command, add_command,
-    lease_command, lock_command, watch_command, dump_command, load_command, upgrade_command;
+    lease_command, lock_command, watch_command, dump_command, load_command, upgrade_command,
+    import_etcd_command;
 
 static inline struct slice ctl_body(const struct ctl *c)
 {

@@ -23,6 +23,7 @@ static const struct program_command *const commands[] = {
     &lease_command.command,
     &dump_command.command,
     &load_command.command,
+    &import_etcd_command.command,
     &member_command.command,
     &leader_command.command,
     &status_command.command,

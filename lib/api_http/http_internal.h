@@ -97,8 +97,8 @@ extern const struct api_row_encoder rows_as_json, rows_as_bytes, rows_as_digest;
 bool client_has_version(const struct http_exchange *x, uint64_t version);
 
 /* ---- txn_decode.c, txn_encode.c ---- */
-http_decoder decode_txn, decode_delete_range, decode_lease_write, decode_lease_read;
-http_encoder encode_txn, encode_add, encode_result, encode_leases;
+http_decoder decode_txn, decode_delete_range, decode_lease_write, decode_lease_read, decode_advance;
+http_encoder encode_txn, encode_add, encode_result, encode_leases, encode_advance;
 /* Returns the response for a client whose results do not fit among the unread replies. It may point to
  * `e`. */
 struct api_response txn_without_results(const struct api_request *q,

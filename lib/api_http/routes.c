@@ -28,6 +28,7 @@ const struct operation_route operation_routes[] = {
     {API_LEASE_REVOKE, HTTP_DELETE, "/leases/{id}", BODY_NONE, decode_lease_write, encode_result},
     {API_LEASE_LIST, HTTP_GET, "/leases", BODY_NONE, decode_lease_read, encode_leases},
     {API_LEASE_SHOW, HTTP_GET, "/leases/{id}", BODY_NONE, decode_lease_read, encode_leases},
+    {API_ADVANCE, HTTP_POST, "/advance", BODY_SMALL, decode_advance, encode_advance},
     {API_CLOCK, HTTP_GET, "/forward/clock", BODY_NONE, decode_nothing, encode_clock},
     {API_STATUS, HTTP_GET, "/status", BODY_NONE, decode_nothing, encode_status},
     {API_NODE, HTTP_GET, "/node", BODY_NONE, decode_node, encode_node},

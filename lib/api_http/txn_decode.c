@@ -39,6 +39,14 @@ int decode_delete_range(struct http_exchange *x, struct slice argument, struct e
     return code ? code : decode_write_headers(x, err);
 }
 
+int decode_advance(struct http_exchange *x, struct slice argument, struct err *err)
+{
+    (void)argument;
+    int code = decode_write_parameters(x, err);
+    code = code ? code : decode_write_headers(x, err);
+    return code ? code : api_advance_decode(x->http->body, &x->call.request.version, err);
+}
+
 /* ---- leases ---- */
 
 static int decode_lease_id(struct http_exchange *x, struct slice id, struct err *err)

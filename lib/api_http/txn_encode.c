@@ -48,6 +48,13 @@ void encode_result(const struct http_exchange *x, const struct api_response *res
     api_result_encode(response->first, response->written->version, reply->body);
 }
 
+void encode_advance(const struct http_exchange *x, const struct api_response *response,
+                    struct reply *reply)
+{
+    (void)x;
+    api_advanced_encode(response->written->version, reply->body);
+}
+
 void encode_leases(const struct http_exchange *x, const struct api_response *response,
                    struct reply *reply)
 {

@@ -19,6 +19,8 @@ const char *etcd_rpc_path(enum etcd_rpc method)
         [ETCD_RPC_GRANT] = "/etcdserverpb.Lease/LeaseGrant",
         [ETCD_RPC_RENEW] = "/etcdserverpb.Lease/LeaseKeepAlive",
         [ETCD_RPC_REVOKE] = "/etcdserverpb.Lease/LeaseRevoke",
+        [ETCD_RPC_TIME_TO_LIVE] = "/etcdserverpb.Lease/LeaseTimeToLive",
+        [ETCD_RPC_LEASES] = "/etcdserverpb.Lease/LeaseLeases",
         [ETCD_RPC_LOCK] = "/v3lockpb.Lock/Lock",
         [ETCD_RPC_UNLOCK] = "/v3lockpb.Lock/Unlock",
     };

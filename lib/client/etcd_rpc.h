@@ -22,6 +22,8 @@ enum etcd_rpc {
     ETCD_RPC_GRANT,
     ETCD_RPC_RENEW,
     ETCD_RPC_REVOKE,
+    ETCD_RPC_TIME_TO_LIVE,
+    ETCD_RPC_LEASES,
     ETCD_RPC_LOCK,
     ETCD_RPC_UNLOCK,
 };

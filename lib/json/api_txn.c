@@ -360,6 +360,20 @@ void api_txn_release(struct api_txn *txn)
     buf_release(&txn->bytes);
 }
 
+int api_advance_decode(struct slice body, kv_version *version, struct err *err)
+{
+    json_t *root = NULL;
+    int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
+    if (code < 0)
+        return code;
+    struct json_reader r;
+    json_reader_init(&r, root, err);
+    json_read_u64(&r, "version", true, version);
+    code = json_reader_end(&r, MEMBERS_EXACT);
+    json_decref(root);
+    return code;
+}
+
 int api_grant_decode(struct slice body, uint64_t *ttl_ms, struct err *err)
 {
     json_t *root = NULL;

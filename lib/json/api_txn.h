@@ -16,6 +16,8 @@ struct api_txn {
  * an error. */
 int api_txn_decode(struct slice body, struct api_txn *txn, struct err *err);
 void api_txn_release(struct api_txn *txn);
+/* Decodes {"version":N}. */
+int api_advance_decode(struct slice body, kv_version *version, struct err *err);
 /* Decodes {"ttl":"15s"}. */
 int api_grant_decode(struct slice body, uint64_t *ttl_ms, struct err *err);
 
@@ -32,6 +34,7 @@ int api_txn_reply_encode(const struct api_response *response, struct buf *out);
 int api_result_encode(const struct txn_result *result, kv_version version, struct buf *out);
 /* Encodes what is left of any other write's response when its results are gone. */
 int api_results_gone_encode(const struct apply_result *written, struct buf *out);
+int api_advanced_encode(kv_version version, struct buf *out);
 int api_count_encode(uint64_t count, kv_version index, struct buf *out);
 int api_lease_list_encode(const struct api_leases *page, kv_version index, struct buf *out);
 int api_lease_encode(const struct api_leases *page, kv_version index, struct buf *out);

@@ -1,0 +1,308 @@
+#!/usr/bin/env bats
+# raftkv-ctl import-etcd from a real etcd, and clusters whose version POST /advance has raised.
+# shellcheck disable=SC2016,SC2030,SC2031,SC2154
+load helper
+load api
+load etcd
+
+setup() {
+    PATH=$PATH:$REPO/build/etcd/usr/bin
+    cd "$BATS_TEST_TMPDIR" || return
+}
+
+# Sets `old`, its address, and `old_pid`. Started again, it has the same cluster id and no data.
+start_source() { # [FLAG…]
+    command -v etcd >/dev/null || skip "etcd is not installed"
+    [ -n "${old_port:-}" ] || { free_port old_port && free_port old_peer; }
+    old=127.0.0.1:$old_port
+    rm -rf old old.log
+    etcd --name old --data-dir old --initial-cluster "old=http://127.0.0.1:$old_peer" "$@" \
+        --{listen,advertise}-client-urls="${scheme:-http}://$old" \
+        --{listen,initial-advertise}-peer-urls="http://127.0.0.1:$old_peer" 2>old.log 3>&- 4>&- &
+    old_pid=$!
+    echo $! >>scripted.pids
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'serving .*client requests' old.log
+}
+
+in_format_3() { ask node1 /status | jq -e '.format == 3'; }
+start_target() { # N [FLAG…]
+    start_etcd_cluster "$@"
+    wait_until "$E2E_WAIT_SECONDS" in_format_3
+}
+
+at_source() { etcd_ctl_with "$old" "$@"; }
+grant() { at_source lease grant "$1" | cut -d' ' -f2; }
+import() { ctl import-etcd --to "$(etcd_address_of node1)" "$@"; }
+check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
+is_empty() { [ -z "$("$@")" ]; }
+
+fill() { # COUNT VALUE_BYTES [LEASE]: with a lease, each key has a revision of its own, in descending order
+    /usr/bin/python3 - "$old" "$@" <<'END'
+import base64, http.client, json, sys
+count, size, lease = int(sys.argv[2]), int(sys.argv[3]), int((sys.argv[4:] or ["0"])[0], 16)
+server, step = http.client.HTTPConnection(sys.argv[1]), 1 if lease else min(128, 1000000 // size + 1)
+for first in reversed(range(0, count, step)):
+    puts = [{"key": base64.b64encode(b"fill/%d/%x/\xff\0%d" % (size, lease, i)).decode(), "lease": str(lease),
+             "value": base64.b64encode(b"%*d" % (size, i)).decode()} for i in range(first, min(first + step, count))]
+    server.request("POST", "/v3/kv/txn", json.dumps({"success": [{"request_put": put} for put in puts]}))
+    assert json.load(server.getresponse())["succeeded"]
+END
+}
+
+# Keys and values, the order in which keys with leases were created, and the leases with their TTLs.
+contents() { # ADDRESS
+    local lease
+    etcd_ctl_with "$1" get '' --from-key -w json | jq -c --arg mark "$(printf raftkv-import-etcd | base64)" '
+        [.kvs[] | select(.key != $mark)] | (.[] | [.key, .value, .lease]),
+        (map(select(.lease)) | group_by(.create_revision)[] | map(.key))'
+    for lease in $(etcd_ctl_with "$1" lease list | sed 1d | sort); do
+        etcd_ctl_with "$1" lease timetolive "$lease" | cut -d, -f1
+    done
+}
+
+same_contents() {
+    contents "$old" >source.txt
+    contents "$(etcd_address_of node1)" >target.txt
+    test -s source.txt
+    cmp source.txt target.txt
+}
+
+@test "import: keys and leases arrive in order, old revisions are compacted, and a repetition copies differences" {
+    local first second revision
+    start_source
+    start_target 3
+    first=$(grant 600) second=$(grant 700)
+    grant 800
+    fill 300 10
+    fill 2 1400000
+    fill 20 5 "$first"
+    at_source put empty ''
+    at_source put lock/z holder --lease "$second"
+    at_source put lock/a waiter --lease "$first"
+    revision=$(at_source put lock/z still --lease "$second" -w json | jq .header.revision)
+
+    run -0 import "$old"
+    assert_line --partial "verified 325 keys and 3 leases of revision $revision; wrote 325 keys and deleted 0"
+    assert_line --partial 'the shortest has 600 s'
+    same_contents
+    etcd_ctl get '' --from-key --keys-only -w json | jq -e 'all(.kvs[]; .create_revision > 1e9)'
+    run ! etcd_ctl get empty --rev "$revision"
+    assert_output --partial 'has been compacted'
+    run ! etcd_ctl watch --prefix '' --rev $((revision + 1))
+    assert_output --partial 'has been compacted'
+    run -4 import "$old"
+    assert_output --partial 'use --repeat'
+    import --repeat "$old" -o json | jq -e '.written == 0 and .deleted == 0 and .source_changed == false'
+
+    at_source del empty
+    at_source put new 1
+    at_source put lock/a changed --lease "$first"
+    at_source del lock/z
+    at_source put lock/z behind --lease "$second"
+    import --repeat "$old" -o json | jq -e '.written == 3 and .deleted == 1'
+    same_contents
+    at_source lease revoke "$second"
+    import --repeat "$old"
+    same_contents
+    at_source get '' --from-key --keys-only --limit 1 -w json | jq -e ".header.revision == $revision + 6"
+}
+
+@test "import: a lease that has ended on the target is restored, and its key keeps its place" {
+    local brief
+    start_source
+    start_target 1
+    brief=$(grant 4)
+    ETCDCTL_API=3 etcdctl --endpoints "$old" lease keep-alive "$brief" >/dev/null 3>&- 4>&- &
+    echo $! >>scripted.pids
+    at_source put lock/z holder --lease "$brief"
+    at_source put lock/a waiter --lease "$(grant 600)"
+    import "$old"
+    wait_until "$E2E_WAIT_SECONDS" is_empty etcd_ctl get lock/z
+    import --repeat "$old" -o json | jq -e '.written == 2'
+    run -0 etcd_ctl get lock/ --prefix --sort-by CREATE --print-value-only
+    assert_output $'holder\nwaiter'
+}
+
+has_mark() { ctl get raftkv-import-etcd; }
+
+# Sets `importer`, which is stopped while it writes.
+begin_import() {
+    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" --timeout 60s import-etcd --to "$(etcd_address_of node1)" \
+        "$@" "$old" >import.log 2>&1 3>&- 4>&- &
+    importer=$!
+    echo $! >>scripted.pids
+    wait_until "$E2E_WAIT_SECONDS" has_mark
+    kill -STOP "$importer"
+}
+
+@test "import: a source that changes is reported, and an interrupted import is finished" {
+    local importer status=0
+    start_source
+    start_target 1 --enable-faults
+    fill 600 5 "$(grant 600)"
+    begin_import
+    at_source put late 1
+    kill -CONT "$importer"
+    wait "$importer" || status=$?
+    assert_equal "$status" 3
+    grep 'the source has changed' import.log
+
+    stop_node node1
+    rm -r "$(data_dir_of node1)"
+    restart_node node1
+    wait_until "$E2E_WAIT_SECONDS" in_format_3
+    begin_import
+    kill -KILL "$importer"
+    wait "$importer" || true
+    import --repeat "$old" -o json | jq -e '.written > 0 and .keys == 601'
+    same_contents
+}
+
+@test "import: slips are refused, and change nothing" {
+    local new long
+    start_source
+    start_target 1
+    new=$(etcd_address_of node1) long=$(printf 'k%.0s' {1..4097})
+    at_source put "$long" 1
+    at_source put a 1
+    head -c 1572700 /dev/zero | tr '\0' v | at_source put huge
+    run -7 import "$old"
+    assert_line --regexp 'the key "kkk.*" has more than 4096 bytes'
+    assert_line --partial 'the key "huge" and its value have more than'
+    ask node1 /kv | jq -e '.items == [] and .index < 1000'
+    at_source del "$long"
+    at_source del huge
+
+    run -2 ctl import-etcd "$old"
+    assert_output --partial -- '--to must name'
+    run -2 import "$new"
+    assert_output --partial 'the same cluster'
+    run -2 ctl import-etcd --repeat --to "$old" "$new"
+    assert_output --partial 'exchanged'
+    run ! "$RAFTKV_BIN/raftkv-ctl" --endpoints "$old" --timeout 500ms import-etcd --repeat --to "$old" "$new"
+    import "$old"
+    same_contents
+
+    kill -KILL "$old_pid"
+    wait "$old_pid" || true
+    start_source
+    run -4 import --repeat "$old"
+    assert_output --partial 'restored or replaced'
+    fill 8 1 "$(grant 600)"
+    ctl put mine 1
+    run -4 import --repeat "$old"
+    assert_output --partial 'the target is in use: its key "mine"'
+    kill -KILL "$old_pid"
+    wait "$old_pid" || true
+    start_source --initial-cluster-token other
+    run -4 import --repeat "$old"
+    assert_output --partial 'was imported from cluster'
+    ctl delete raftkv-import-etcd
+    run -4 import --repeat "$old"
+    assert_output --partial 'the target has keys'
+    run -0 ctl scan --keys-only
+    assert_output $'a\nmine'
+    ctl delete --all
+    run -4 import "$old"
+    assert_output --partial 'only before the first key is written'
+}
+
+@test "import: the source and the target have different authorities" {
+    local target source=(--source-ca s/ca.crt --source-cert s/me.crt --source-key s/me.key)
+    "$RAFTKV_BIN/raftkv-ctl" certs --dir s --node old=127.0.0.1 --client me
+    "$RAFTKV_BIN/raftkv-ctl" certs --dir t --node node1=127.0.0.1 --client me
+    scheme=https start_source --cert-file s/old.crt --key-file s/old.key --trusted-ca-file s/ca.crt --client-cert-auth
+    start_etcd_node node1 --tls-{,client-}ca="$PWD/t/ca.crt" --tls-cert "$PWD/t/node1.crt" --tls-key "$PWD/t/node1.key"
+    target=("$RAFTKV_BIN/raftkv-ctl" --endpoints "127.0.0.1:$(port_of node1)" --tls-ca t/ca.crt --tls-cert t/me.crt
+        --tls-key t/me.key)
+    wait_until "$E2E_WAIT_SECONDS" "${target[@]}" lease list
+    etcd_ctl_with "https://$old" --cacert s/ca.crt --cert s/me.crt --key s/me.key put k v
+    run ! "${target[@]}" import-etcd --to "$(etcd_address_of node1)" "https://$old"
+    assert_output --regexp 'the source: .*certificate'
+    "${target[@]}" import-etcd --to "$(etcd_address_of node1)" "${source[@]}" "$old"
+    run -0 "${target[@]}" get k
+    assert_output v
+}
+
+# bats test_tags=long
+@test "import: 100,000 keys, in little memory" {
+    start_source
+    start_target 3
+    fill 100000 1000
+    fill 3000 100 "$(grant 600)"
+    /usr/bin/python3 - "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" --timeout 30s import-etcd \
+        --to "$(etcd_address_of node1)" "$old" <<'END'
+import os, resource, subprocess, sys
+subprocess.run(sys.argv[1:], check=True)
+kib = resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss
+assert kib < 64 << 10 or "/san/" in os.environ["RAFTKV_BIN"], kib
+END
+    run -0 ctl scan --count fill/
+    assert_output 103000
+}
+
+serves_value() { [ "$(ask "$1" "/kv/$2?consistency=stale&min_index=$3" | jq -r .version)" = "$3" ]; }
+
+@test "advance: a cluster whose versions are not log indexes works" {
+    local body at node far=5000000000
+    start_target 3 --snapshot-entries 100
+    find_roles
+    for body in '{}' '{"version":"7"}' '{"version":-1}' '{"version":7,"x":1}' '{"version":4503599627370497}'; do
+        post "$FOLLOWER" /advance "$body"
+        refused 400 bad_request
+    done
+    post "$FOLLOWER" /advance "{\"version\":$far}"
+    holds ".version == $far"
+    put "$FOLLOWER" k first
+    at=$version
+    ((at > far))
+    post "$LEADER" /advance "{\"version\":$((2 * far))}"
+    refused 409 conflict not_applied
+    put "$LEADER" k second -H "If-Match: \"$at\""
+    for node in node1 node2 node3; do
+        serves_value "$node" k "$version"
+        http GET "$node" "/kv/k?at=$at"
+        holds '.value == "first"'
+        (($(http_header RaftKV-Index) >= at))
+        http GET "$node" "/kv/k?consistency=stale&min_index=$((far + 9999))&timeout=100ms"
+        refused 503 too_stale
+        http GET "$node" "/watch?from=$at&wait=0s"
+        holds "[.events[].version] == [$at, $version]"
+        http GET "$node" '/kv/k?at=3'
+        refused 410 compacted
+    done
+    ctl lock job -- sh -c '[ "$RAFTKV_LOCK_VERSION" -gt "$0" ]' "$far"
+    etcd_ctl lock other true
+    ctl doctor
+    ask "$LEADER" /status | jq -e "[.. | numbers | select(. >= $far and . < 2 * $far)] == []"
+    ask "$LEADER" /metrics | awk '/^raftkv_.*_index / { seen++; if ($2 > 1000) exit 1 } END { if (!seen) exit 1 }'
+
+    put_many "$LEADER" many 1 1500
+    put "$LEADER" k third
+    start_standby node4
+    ctl member add node4 "$(url_of node4)"
+    wait_until "$E2E_WAIT_SECONDS" serves_value node4 k "$version"
+    grep -i 'install.*snapshot\|snapshot.*install' "$(log_of node4)"
+    check replicas --endpoints "$(endpoints)" --rows
+    ctl backup b.db
+    check backup b.db
+    for node in node1 node2 node3 node4; do kill_node "$node"; done
+    for node in node1 node4; do
+        check data "$(data_dir_of "$node")"
+        check replay "$(data_dir_of "$node")"
+    done
+    for node in node1 node2 node3 node4; do restart_node "$node"; done
+    wait_ready
+    serves_value node1 k "$version"
+    at=$version
+    put node2 k fourth
+    ((version > at && version < at + 100))
+
+    prepare_node node5
+    "$RAFTKV_BIN/raftkv-node" restore --data-dir "$(data_dir_of node5)" b.db
+    start_node node5
+    wait_ready node5
+    serves_value node5 k "$at"
+    put node5 k restored
+    ((version > at))
+}
