@@ -53,7 +53,7 @@ async function readKey(key) {
 }
 
 /** @param {string} verb @param {number} version */
-const committed = (verb, version) => `${verb}: a majority has entry ${version} on disk.`;
+const committed = (verb, version) => `${verb}: a majority has version ${version} on disk.`;
 
 /** Writes the key, or deletes it if there is no value. The key must still have version `expected`, so that
  * the user never replaces a value unseen. On a conflict, the user may repeat the change against the new version.

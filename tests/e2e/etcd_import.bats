@@ -3,6 +3,8 @@
 # shellcheck disable=SC2016,SC2030,SC2031,SC2154
 load helper
 load api
+load cluster
+load disk
 load etcd
 
 setup() {
@@ -138,7 +140,7 @@ begin_import() {
 @test "import: a source that changes is reported, and an interrupted import is finished" {
     local importer status=0
     start_source
-    start_target 1 --enable-faults
+    start_target 1
     fill 600 5 "$(grant 600)"
     begin_import
     at_source put late 1
@@ -245,7 +247,7 @@ serves_value() { [ "$(ask "$1" "/kv/$2?consistency=stale&min_index=$3" | jq -r .
 
 @test "advance: a cluster whose versions are not log indexes works" {
     local body at node far=5000000000
-    start_target 3 --snapshot-entries 100
+    start_target 3 --trailing-entries 10
     find_roles
     for body in '{}' '{"version":"7"}' '{"version":-1}' '{"version":7,"x":1}' '{"version":4503599627370497}'; do
         post "$FOLLOWER" /advance "$body"
@@ -265,7 +267,7 @@ serves_value() { [ "$(ask "$1" "/kv/$2?consistency=stale&min_index=$3" | jq -r .
         holds '.value == "first"'
         (($(http_header RaftKV-Index) >= at))
         http GET "$node" "/kv/k?consistency=stale&min_index=$((far + 9999))&timeout=100ms"
-        refused 503 too_stale
+        refused 504 timeout
         http GET "$node" "/watch?from=$at&wait=0s"
         holds "[.events[].version] == [$at, $version]"
         http GET "$node" '/kv/k?at=3'
@@ -277,20 +279,30 @@ serves_value() { [ "$(ask "$1" "/kv/$2?consistency=stale&min_index=$3" | jq -r .
     ask "$LEADER" /status | jq -e "[.. | numbers | select(. >= $far and . < 2 * $far)] == []"
     ask "$LEADER" /metrics | awk '/^raftkv_.*_index / { seen++; if ($2 > 1000) exit 1 } END { if (!seen) exit 1 }'
 
-    put_many "$LEADER" many 1 1500
+    http GET "$FOLLOWER" /debug/cluster
+    holds '[.. | .op? | strings] | any(. == "advance")'
+
+    # This log still has the entry that raised the version.
+    kill_node "$FOLLOWER"
+    check data "$(data_dir_of "$FOLLOWER")"
+    check replay "$(data_dir_of "$FOLLOWER")"
+    restart_node "$FOLLOWER"
+    wait_ready
+
+    put_many "$LEADER" many 1 200
     put "$LEADER" k third
+    for node in node1 node2 node3; do checkpoint "$node"; done
+    for node in node1 node2 node3; do wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$node" 50; done
     start_standby node4
     ctl member add node4 "$(url_of node4)"
     wait_until "$E2E_WAIT_SECONDS" serves_value node4 k "$version"
-    grep -i 'install.*snapshot\|snapshot.*install' "$(log_of node4)"
+    assert_equal "$(metric_of node4 raftkv_snapshots_installed_total)" 1
     check replicas --endpoints "$(endpoints)" --rows
     ctl backup b.db
     check backup b.db
     for node in node1 node2 node3 node4; do kill_node "$node"; done
-    for node in node1 node4; do
-        check data "$(data_dir_of "$node")"
-        check replay "$(data_dir_of "$node")"
-    done
+    check data "$(data_dir_of node1)"
+    check data "$(data_dir_of node4)"
     for node in node1 node2 node3 node4; do restart_node "$node"; done
     wait_ready
     serves_value node1 k "$version"

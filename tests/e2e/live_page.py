@@ -282,7 +282,7 @@ def operator():
         browser.find_elements(By.CSS_SELECTOR, "#keys button")[i].send_keys(Keys.ENTER)
         sees("#outcome", f"^{len(odd[key])} bytes")
         press("Write")
-        version = int(sees("#outcome", r"Written: a majority has entry (\d+)")[1])
+        version = int(sees("#outcome", r"Written: a majority has version (\d+)")[1])
         assert json.loads(kv("GET", key))["version"] == version and kv("GET", key, query="?raw") == odd[key], key
     assert not texts("img") and "RaftKV" in browser.title
     picture("keys", 360)
@@ -408,7 +408,7 @@ def proxied():
     sees("#headline", "leads term")
     enter("#key", "proxied")
     press("Write")
-    version = sees("#outcome", r"Written: a majority has entry (\d{16})")[1]
+    version = sees("#outcome", r"Written: a majority has version (\d{16})")[1]
     for i in range(20):
         kv("PUT", f"row{i}", b"")
     sees("#logs .entry", "put row19", "title")

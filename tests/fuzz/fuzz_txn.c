@@ -41,6 +41,9 @@ static void fuzz_grant(struct slice body)
     struct err err;
     if (api_grant_decode(body, &q.ttl_ms, &err) == 0)
         build(&q);
+    q = (struct api_request){.op = API_ADVANCE}; /* its body has the same form */
+    if (api_advance_decode(body, &q.version, &err) == 0)
+        build(&q);
 }
 
 static void fuzz_fences(struct slice header)
