@@ -90,7 +90,7 @@ static int connect_both(struct import *im, const char *source)
 static int look_at_source(struct import *im, int64_t *revision, uint64_t *keys)
 {
     struct etcd_range_request q = import_all_keys();
-    struct etcd_range_response response;
+    struct etcd_range_response response = {.count = 0};
     q.count_only = true;
     int code = import_range(im, &im->source, &q, &response);
     *revision = (int64_t)im->c->reply.index;

@@ -75,7 +75,7 @@ static int decode_key(struct import *im, const struct import_side *side, struct 
 int import_first(struct import *im, struct import_side *side, struct etcd_range_request q,
                  struct etcd_key_value *kv)
 {
-    struct etcd_range_response response;
+    struct etcd_range_response response = {.count = 0};
     struct slice one;
     q.limit = 1;
     *kv = (struct etcd_key_value){.lease = 0};
@@ -90,7 +90,7 @@ int import_first(struct import *im, struct import_side *side, struct etcd_range_
 static int read_page(struct import *im, struct import_cursor *cursor)
 {
     struct etcd_range_request q = import_all_keys();
-    struct etcd_range_response response;
+    struct etcd_range_response response = {.count = 0};
     struct buf after;
     buf_init(&after, cursor->kv.key.len + 1);
     ASSERT(buf_append(&after, cursor->kv.key.data, cursor->kv.key.len) == 0 &&

@@ -19,7 +19,8 @@
 struct tls;
 
 /* Makes every later https connection of this process use the certificate and authorities of `tls`,
- * which must outlive those connections. Call it before any handle is created. Without it, no
+ * which must outlive those connections. It applies to the handles that are created or reset
+ * afterwards, so only a program with one thread may call it again. Without it, or with NULL, no
  * certificate is presented, and the system's authorities are trusted. */
 void curl_usual_tls(struct tls *tls);
 

@@ -76,7 +76,8 @@ same_contents() {
     first=$(grant 600) second=$(grant 700)
     grant 800
     fill 300 10
-    fill 2 1400000
+    fill 1 1400000
+    fill 1 200000
     fill 20 5 "$first"
     at_source put empty ''
     at_source put lock/z holder --lease "$second"
@@ -127,21 +128,23 @@ same_contents() {
 
 has_mark() { ctl get raftkv-import-etcd; }
 
-# Sets `importer`, which is stopped while it writes.
+# Sets `importer`, which is stopped while it writes. The slow disk leaves time for that.
 begin_import() {
+    ctl fault add fsync-delay delay_ms=100 file=raft.db
     "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" --timeout 60s import-etcd --to "$(etcd_address_of node1)" \
-        "$@" "$old" >import.log 2>&1 3>&- 4>&- &
+        "$old" >import.log 2>&1 3>&- 4>&- &
     importer=$!
     echo $! >>scripted.pids
     wait_until "$E2E_WAIT_SECONDS" has_mark
     kill -STOP "$importer"
+    ctl fault clear
 }
 
 @test "import: a source that changes is reported, and an interrupted import is finished" {
     local importer status=0
     start_source
-    start_target 1
-    fill 600 5 "$(grant 600)"
+    start_target 1 --enable-faults
+    fill 100 5 "$(grant 600)"
     begin_import
     at_source put late 1
     kill -CONT "$importer"
@@ -156,7 +159,7 @@ begin_import() {
     begin_import
     kill -KILL "$importer"
     wait "$importer" || true
-    import --repeat "$old" -o json | jq -e '.written > 0 and .keys == 601'
+    import --repeat "$old" -o json | jq -e '.written > 0 and .keys == 101'
     same_contents
 }
 
@@ -207,6 +210,15 @@ begin_import() {
     ctl delete --all
     run -4 import "$old"
     assert_output --partial 'only before the first key is written'
+}
+
+@test "import: a terminal shows the progress" {
+    start_source
+    start_target 1
+    at_source put k v
+    run -0 script -qec "${RAFTKV_BIN@Q}/raftkv-ctl --endpoints $(endpoints) import-etcd --to $(etcd_address_of node1) $old" \
+        /dev/null </dev/null
+    assert_output --regexp 'checking keys: 0 of 1.*verified 1 keys'
 }
 
 @test "import: the source and the target have different authorities" {

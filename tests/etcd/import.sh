@@ -9,8 +9,8 @@ need etcd
 new=$grpc old=127.0.0.1:$(free_port) peer=http://127.0.0.1:$(free_port)
 
 import() { "$bin/raftkv-ctl" --endpoints "$(peer_url 1)" --timeout 30s import-etcd --to "${new%%,*}" "$@" "$old"; }
-import_in_service() { import || [ $? = 3 ]; }
-serve_from() { grpc=$1 serve; }
+import_in_service() { import -o json || [ $? = 3 ]; }
+serve_from() { grpc=$1 serve --etcd-compaction-interval=0; }
 create() { api "$maps" -d '{"metadata":{"name":"'"$1"'"},"data":{"name":"'"$1"'"}}'; }
 populate() { api /api/v1/namespaces -d '{"metadata":{"name":"many"}}' && create early && create doomed; }
 change() { create late && api "$maps/doomed" -X DELETE; }
