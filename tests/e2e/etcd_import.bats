@@ -246,9 +246,11 @@ begin_import() {
     fill 3000 100 "$(grant 600)"
     /usr/bin/python3 - "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" --timeout 30s import-etcd \
         --to "$(etcd_address_of node1)" "$old" <<'END'
-import os, resource, subprocess, sys
+import os, resource, subprocess, sys, time
+began = time.monotonic()
 subprocess.run(sys.argv[1:], check=True)
 kib = resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss
+print(f"{time.monotonic() - began:.1f} s, {kib} KiB")
 assert kib < 64 << 10 or "/san/" in os.environ["RAFTKV_BIN"], kib
 END
     run -0 ctl scan --count fill/

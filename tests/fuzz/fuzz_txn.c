@@ -17,7 +17,8 @@ static void build(const struct api_request *q)
     int code = api_steps_build(q, LIMIT_VALUE_BYTES_DEFAULT, &steps, &e);
     const struct command c = {.op = COMMAND_TXN, .steps = slice_of(steps.data, steps.len)};
     if (code == 0)
-        FUZZ_CHECK(!command_flaw(&c) && !api_steps_check(c.steps, LIMIT_VALUE_BYTES_DEFAULT, &e));
+        FUZZ_CHECK(!command_flaw(&c) &&
+                   !api_steps_check(q, c.steps, LIMIT_VALUE_BYTES_DEFAULT, &e));
     else
         FUZZ_CHECK((code == ERR_BAD_REQUEST || code == ERR_TOO_LARGE) && e.message[0]);
     buf_release(&steps);
@@ -29,7 +30,8 @@ static void fuzz_request(struct slice body)
     struct err err = {0};
     int code = api_txn_decode(body, &txn, &err);
     if (code == 0)
-        build(&(struct api_request){.op = API_TXN, .txn = {txn.steps, txn.count}});
+        build(
+            &(struct api_request){.op = API_TXN, .txn = {.steps = txn.steps, .count = txn.count}});
     else
         FUZZ_CHECK(code == ERR_BAD_REQUEST && err.text[0]);
     api_txn_release(&txn);
