@@ -10,5 +10,5 @@ for count in 1 3; do
     done
     parts+=("tls-$count" "${here@Q}/run.sh --members $count --tls tls.sh")
 done
-parts+=(patroni-tls "${here@Q}/run.sh --members 3 --tls patroni.sh")
+parts+=(patroni-tls "${here@Q}/run.sh --members 3 --tls patroni.sh" import "${here@Q}/run.sh import.sh")
 exec "$here/../parts.sh" "${parts[@]}"
