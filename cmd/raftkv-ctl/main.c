@@ -12,15 +12,20 @@
 enum { TIMEOUT_DEFAULT_MS = 5000, TIMEOUT_COMPLETE_MS = 500, TIMEOUT_MAX_MS = 60000 };
 
 static const struct program_command *const commands[] = {
-    &put_command.command,    &get_command.command,     &delete_command.command,
-    &batch_command.command,  &scan_command.command,    &txn_command.command,
-    &add_command.command,    &watch_command.command,   &lock_command.command,
-    &lease_command.command,  &dump_command.command,    &load_command.command,
-    &member_command.command, &leader_command.command,  &status_command.command,
-    &node_command.command,   &health_command.command,  &doctor_command.command,
-    &backup_command.command, &upgrade_command.command, &certs_command.command,
-    &auth_command.command,   &user_command.command,    &role_command.command,
-    &token_command.command,  &fault_command.command,   NULL,
+    &put_command.command,         &get_command.command,
+    &delete_command.command,      &batch_command.command,
+    &scan_command.command,        &txn_command.command,
+    &add_command.command,         &watch_command.command,
+    &lock_command.command,        &lease_command.command,
+    &dump_command.command,        &load_command.command,
+    &import_etcd_command.command, &member_command.command,
+    &leader_command.command,      &status_command.command,
+    &node_command.command,        &health_command.command,
+    &doctor_command.command,      &backup_command.command,
+    &upgrade_command.command,     &certs_command.command,
+    &auth_command.command,        &user_command.command,
+    &role_command.command,        &token_command.command,
+    &fault_command.command,       NULL,
 };
 
 static const char *const outputs[] = {"text", "json", NULL};
