@@ -72,12 +72,10 @@ same_contents() {
 @test "import: keys and leases arrive in order, old revisions are compacted, and a repetition copies differences" {
     local first second revision
     start_source
-    start_target 3
+    start_target 1
     first=$(grant 600) second=$(grant 700)
     grant 800
     fill 300 10
-    fill 1 1400000
-    fill 1 200000
     fill 20 5 "$first"
     at_source put empty ''
     at_source put lock/z holder --lease "$second"
@@ -85,7 +83,7 @@ same_contents() {
     revision=$(at_source put lock/z still --lease "$second" -w json | jq .header.revision)
 
     run -0 import "$old"
-    assert_line --partial "verified 325 keys and 3 leases of revision $revision; wrote 325 keys and deleted 0"
+    assert_line --partial "verified 323 keys and 3 leases of revision $revision; wrote 323 keys and deleted 0"
     assert_line --partial 'the shortest has 600 s'
     same_contents
     etcd_ctl get '' --from-key --keys-only -w json | jq -e 'all(.kvs[]; .create_revision > 1e9)'
@@ -110,6 +108,7 @@ same_contents() {
     at_source get '' --from-key --keys-only --limit 1 -w json | jq -e ".header.revision == $revision + 6"
 }
 
+# bats test_tags=long
 @test "import: a lease that has ended on the target is restored, and its key keeps its place" {
     local brief
     start_source
@@ -140,10 +139,13 @@ begin_import() {
     ctl fault clear
 }
 
+# bats test_tags=long
 @test "import: a source that changes is reported, and an interrupted import is finished" {
     local importer status=0
     start_source
     start_target 1 --enable-faults
+    fill 1 1400000
+    fill 1 200000
     fill 100 5 "$(grant 600)"
     begin_import
     at_source put late 1
@@ -159,7 +161,7 @@ begin_import() {
     begin_import
     kill -KILL "$importer"
     wait "$importer" || true
-    import --repeat "$old" -o json | jq -e '.written > 0 and .keys == 101'
+    import --repeat "$old" -o json | jq -e '.written > 0 and .keys == 103'
     same_contents
 }
 
@@ -259,6 +261,7 @@ END
 
 serves_value() { [ "$(ask "$1" "/kv/$2?consistency=stale&min_index=$3" | jq -r .version)" = "$3" ]; }
 
+# bats test_tags=long
 @test "advance: a cluster whose versions are not log indexes works" {
     local body at node far=5000000000
     start_target 3 --trailing-entries 10
