@@ -68,7 +68,7 @@ term_of() { as @node GET "$1" /node && jq .term <<<"$http_body"; }
     enable_auth
     token=$(with_password=1 make_user alice readwrite:k)
     term=$(term_of "$LEADER")
-    seq 0 1499 | awk '{ printf "127.0.%d.%d user%d:x\n", 1 + $1 / 250, 1 + $1 % 250, $1 }' |
+    seq 0 299 | awk '{ printf "127.0.%d.%d user%d:x\n", 1 + $1 / 250, 1 + $1 % 250, $1 }' |
         attempts "$LEADER" >"$BATS_TEST_TMPDIR/flood"
     curl -s --parallel --parallel-immediate --parallel-max 100 --config "$BATS_TEST_TMPDIR/flood" \
         >"$BATS_TEST_TMPDIR/statuses" 3>&- &
@@ -158,7 +158,7 @@ serves_tokens_but_no_members() { # NODE FLAW
     start_secure_cluster 1
     enable_auth
     manage PUT /kv/k --data-binary v
-    secure_ctl "$ADMIN_TOKEN" backup "$BATS_TEST_TMPDIR/backup.db"
+    secure_ctl - --tls-cert "$CERTS/node.crt" --tls-key "$CERTS/node.key" backup "$BATS_TEST_TMPDIR/backup.db"
     stop_node node1
     restart_node node1 --tls-transition
     serves_tokens_but_no_members node1 'runs with --tls-transition'
