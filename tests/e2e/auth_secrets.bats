@@ -160,7 +160,7 @@ serves_tokens_but_no_members() { # NODE FLAW
     manage PUT /kv/k --data-binary v
     secure_ctl - --tls-cert "$CERTS/node.crt" --tls-key "$CERTS/node.key" backup "$BATS_TEST_TMPDIR/backup.db"
     stop_node node1
-    restart_node node1 --tls-transition
+    restart_node node1 --tls-transition --advertise "$(secure_url_of node1)"
     serves_tokens_but_no_members node1 'runs with --tls-transition'
     expect 200 @node GET node1 /raft/hello
 
