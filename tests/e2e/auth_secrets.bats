@@ -141,7 +141,7 @@ enabling_says() { answers 409 @node POST node1 /auth/enable '{}' && [[ $http_bod
 serves_tokens_but_no_members() { # NODE FLAW
     wait_ready "$1"
     http GET "$1" /kv/k -H "Authorization: Bearer $ADMIN_TOKEN"
-    assert_equal "$http_status $http_body" '200 v'
+    says '"value":"v"'
     http GET "$1" /kv/k
     assert_equal "$http_status" 401
     http GET "$1" /raft/hello
