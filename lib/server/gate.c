@@ -3,7 +3,7 @@
  * certificates. A request is refused unless a rule admits it:
  *
  *     the request                          is admitted if
- *     claims to be a member's, without TLS authentication is disabled, and the next rule admits it
+ *     is a member's, but has no TLS        authentication is disabled, and the next rule admits it
  *     arrived without TLS                  the node has no TLS, or --tls-transition is set
  *     is one that only members send        it has a member's certificate
  *     is a probe, with --open-health       always
