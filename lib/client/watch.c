@@ -1,9 +1,12 @@
 /* A watch that resumes by itself; see watch.h. */
 #include "lib/client/watch.h"
 
+#include <string.h>
+
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/client/etcd_internal.h"
 #include "lib/client/trial_internal.h"
 
 enum {
@@ -26,7 +29,7 @@ struct client_watch {
 struct client_watch *client_watch_new(struct client *c, const struct client_watch_options *options)
 {
     struct client_watch *w = mem_zalloc(sizeof(*w));
-    ASSERT(!c->grpc);
+    ASSERT(c->protocol != CLIENT_GRPC);
     w->c = c;
     w->options = *options;
     w->next = options->from;
@@ -52,12 +55,28 @@ static int invalid_reply(const struct client_reply *reply, const struct err *why
     return err_set(err, ERR_INTERNAL, "invalid reply from %s: %s", reply->endpoint, why->text);
 }
 
-/* One key is read as the first key with that prefix, which gives a version even if it is absent. */
+/* One key is read with a scan, which gives a version even if the key is absent. The user may have the
+ * right to only this key, so the scan ends after it, unless it is too long for such a right. */
+static struct client_range range_of(const struct client_watch *w, uint8_t end[AUTH_BOUND_BYTES + 1])
+{
+    const struct slice key = w->options.key;
+    struct client_range range = {.prefix = key};
+    if (!key.data)
+        return w->options.range;
+    if (key.len <= AUTH_BOUND_BYTES && w->c->protocol == CLIENT_HTTP) {
+        memcpy(end, key.data, key.len);
+        end[key.len] = 0;
+        range.end = slice_of(end, key.len + 1);
+    }
+    return range;
+}
+
 static int read_state(struct client_watch *w, struct client_reply *reply,
                       struct reply_events *events, struct err *err)
 {
     const struct client_watch_options *o = &w->options;
-    struct client_range one_key = {.prefix = o->key}, range = o->key.data ? one_key : o->range;
+    uint8_t end[AUTH_BOUND_BYTES + 1];
+    const struct client_range range = range_of(w, end);
     struct client_scan scan = {.prefix = range.prefix,
                                .start = range.start,
                                .end = range.end,
@@ -93,19 +112,11 @@ static int accept_stream(const struct call *call, struct client_reply *reply, st
     return wire_stream(w->c->wire) ? 0 : err_set(err, ERR_BAD_REQUEST, "it is not a stream");
 }
 
-static int open_stream(struct client_watch *w, struct client_reply *reply, struct err *err)
+static int open_http(struct client_watch *w, struct call *call, struct client_reply *reply,
+                     struct err *err)
 {
     const struct client_watch_options *o = &w->options;
-    struct call call = {.kind = CALL_READ,
-                        .method = "GET",
-                        .format3 = true,
-                        .stream = true,
-                        .accept = accept_stream,
-                        .result = w};
     struct buf target;
-    uint64_t passed_ms = (clock_now_us() - w->opened_us) / 1000;
-    if (passed_ms < REOPEN_MS)
-        client_rest(w->c, REOPEN_MS - (uint32_t)passed_ms);
     target_init(&target, "/watch");
     int code = o->key.data ? target_parameter(&target, "key", o->key, err)
                            : target_range(&target, &o->range, err);
@@ -117,7 +128,35 @@ static int open_stream(struct client_watch *w, struct client_reply *reply, struc
         target_number(&target, "values", 0, "");
     if (o->before)
         target_number(&target, "before", 1, "");
-    code = client_call_target(w->c, &call, &target, code, reply, err);
+    return client_call_target(w->c, call, &target, code, reply, err);
+}
+
+static int open_etcd(struct client_watch *w, struct call *call, struct client_reply *reply,
+                     struct err *err)
+{
+    struct buf message;
+    buf_init(&message, LIMIT_CLIENT_REPLY_BYTES);
+    etcd_ask_watch(&w->options, w->next, &message);
+    call->target = "";
+    call->rpc = ETCD_RPC_WATCH;
+    call->body = slice_of(message.data, message.len);
+    int code = client_call(w->c, call, reply, err);
+    buf_release(&message);
+    return code;
+}
+
+static int open_stream(struct client_watch *w, struct client_reply *reply, struct err *err)
+{
+    struct call call = {.kind = CALL_READ,
+                        .method = "GET",
+                        .format3 = true,
+                        .stream = true,
+                        .accept = accept_stream,
+                        .result = w};
+    uint64_t passed_ms = (clock_now_us() - w->opened_us) / 1000;
+    if (passed_ms < REOPEN_MS)
+        client_rest(w->c, REOPEN_MS - (uint32_t)passed_ms);
+    int code = (w->c->protocol == CLIENT_ETCD ? open_etcd : open_http)(w, &call, reply, err);
     w->opened_us = clock_now_us();
     w->stream = code == 0 ? wire_stream(w->c->wire) : 0;
     return code;
@@ -128,6 +167,7 @@ static void leave_stream(struct client_watch *w)
     wire_stream_close(w->c->wire);
     w->stream = 0;
     w->c->cluster_leads = w->c->cluster[0] != '\0'; /* the position belongs to this cluster */
+    w->c->logged_in = false; /* etcd tells a watch with an expired token that it lacks the right */
     client_turn(w->c);
 }
 
@@ -143,8 +183,10 @@ static int read_line(struct client_watch *w, struct client_reply *reply,
                        LIMIT_CLIENT_REPLY_BYTES);
     if (code != 0)
         return ERR_AGAIN;
+    code = w->c->protocol == CLIENT_ETCD ? etcd_told_events(line, w->next, events, &why)
+                                         : reply_events_decode(line, events, &why);
     /* A node cuts the line that it is sending when it must end the stream. */
-    if (reply_events_decode(line, events, &why) != 0)
+    if (code != 0)
         return ++w->invalid < INVALID_MAX ? ERR_AGAIN : invalid_reply(reply, &why, err);
     if (!events->ended) {
         w->invalid = events->next == w->next ? w->invalid : 0;
