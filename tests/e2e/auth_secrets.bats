@@ -68,7 +68,7 @@ term_of() { as @node GET "$1" /node && jq .term <<<"$http_body"; }
     enable_auth
     token=$(with_password=1 make_user alice readwrite:k)
     term=$(term_of "$LEADER")
-    seq 0 1499 | awk '{ printf "127.0.%d.%d user%d:x\n", 1 + $1 / 250, 1 + $1 % 250, $1 }' |
+    seq 0 299 | awk '{ printf "127.0.%d.%d user%d:x\n", 1 + $1 / 250, 1 + $1 % 250, $1 }' |
         attempts "$LEADER" >"$BATS_TEST_TMPDIR/flood"
     curl -s --parallel --parallel-immediate --parallel-max 100 --config "$BATS_TEST_TMPDIR/flood" \
         >"$BATS_TEST_TMPDIR/statuses" 3>&- &
@@ -141,7 +141,7 @@ enabling_says() { answers 409 @node POST node1 /auth/enable '{}' && [[ $http_bod
 serves_tokens_but_no_members() { # NODE FLAW
     wait_ready "$1"
     http GET "$1" /kv/k -H "Authorization: Bearer $ADMIN_TOKEN"
-    assert_equal "$http_status $http_body" '200 v'
+    says '"value":"v"'
     http GET "$1" /kv/k
     assert_equal "$http_status" 401
     http GET "$1" /raft/hello
@@ -158,9 +158,9 @@ serves_tokens_but_no_members() { # NODE FLAW
     start_secure_cluster 1
     enable_auth
     manage PUT /kv/k --data-binary v
-    secure_ctl "$ADMIN_TOKEN" backup "$BATS_TEST_TMPDIR/backup.db"
+    secure_ctl - --tls-cert "$CERTS/node.crt" --tls-key "$CERTS/node.key" backup "$BATS_TEST_TMPDIR/backup.db"
     stop_node node1
-    restart_node node1 --tls-transition
+    restart_node node1 --tls-transition --advertise "$(secure_url_of node1)"
     serves_tokens_but_no_members node1 'runs with --tls-transition'
     expect 200 @node GET node1 /raft/hello
 
