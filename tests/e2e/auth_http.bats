@@ -168,6 +168,7 @@ END
     holds '[.items[] | select(.key != "a/w") | .value] == ["first", "classified"]'
 }
 
+# bats test_tags=long
 @test "a lease belongs to those who may use its keys" {
     local held empty
     as "$BOB" PUT "$FOLLOWER" '/kv/b/hidden-lock?ttl=1h' -d x
@@ -211,6 +212,7 @@ END
     on_both "$ADMIN_TOKEN" <<<$'403|GET|/forward/clock\n401|GET|/raft/hello'
 }
 
+# bats test_tags=long
 @test "users, roles and tokens are managed through a follower" {
     local rights='[{"access":"read","prefix":""},{"access":"write","key_base64":"Yf8="},
         {"access":"readwrite","start":"c","end":"e"},{"access":"read","start":"x"},{"access":"read","prefix":"y/"}]'
