@@ -434,6 +434,8 @@ void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct
     if (method->shape == ETCD_DUPLEX || request.len == 0)
         request = slice_str("");
     if (method->shape == ETCD_UNARY) {
+        /* A stranger's call can wait for the check of its credentials, and keeps its body meanwhile. */
+        http_request_hold_body(r, server_auth_enabled(api->server));
         etcd_dispatch(&g->x, request);
         return;
     }

@@ -18,10 +18,10 @@ teardown() {
     end_test
 }
 
-own_node() {
+own_node() { # FLAG…
     unset E2E_DIR
-    start_secure_cluster 1
-    FOLLOWER=node1
+    start_secure_cluster 1 "$@"
+    LEADER=node1 FOLLOWER=node1
 }
 
 clients() { # SCENE
@@ -39,8 +39,7 @@ refused() { # TEXT COMMAND…
     assert_output --partial "$1"
 }
 
-@test "gRPC takes tokens, passwords and certificates, and a watch ends with its right" {
-    client_certificate ann
+@test "gRPC takes tokens and passwords, and a watch ends with its right" {
     clients credentials
 }
 
@@ -56,6 +55,7 @@ refused() { # TEXT COMMAND…
     clients services
 }
 
+# bats test_tags=long
 @test "etcd's Auth service answers as a real etcd does" {
     own_node
     PATH=$PATH:$REPO/build/etcd/usr/bin /usr/bin/python3 -B "$REPO/tests/etcd/auth_calls.py" \
@@ -119,16 +119,30 @@ refused() { # TEXT COMMAND…
     assert_equal "$(xargs <"$events")" 'PUT eve/a 1 PUT eve/b 2'
 }
 
-@test "the gateway takes certificates and Basic, refuses repeated credentials, and leaves the probes open" {
-    local url token path
-    url=https://$(etcd_address_of "$FOLLOWER")
+gateway_status() { # CURL_ARGUMENT…
+    curl -sS --cacert "$CERTS/ca.crt" "https://$(etcd_address_of "$FOLLOWER")/v3/kv/range" -d '{"key":"Zw=="}' \
+        -o /dev/null -w '%{http_code}' "$@"
+}
+
+@test "the gateway takes Basic, refuses repeated credentials, and leaves the probes open" {
+    local token
     token=$(with_password=1 make_user gil read:g)
+    assert_equal "$(gateway_status)" 400
+    assert_equal "$(gateway_status --user gil:gil-password)" 200
+    assert_equal "$(gateway_status -H "Grpc-Metadata-Token: $token")" 200
+    assert_equal "$(gateway_status -H "Authorization: $token" -H "Authorization: $token")" 401
+    curl -fsS --fail-early --cacert "$CERTS/ca.crt" "https://$(etcd_address_of "$FOLLOWER")"/{version,health,livez,readyz}
+}
+
+@test "a certificate names its user on both ports and in the gateway" {
+    local files=(--cert "$CERTS/gil.crt" --key "$CERTS/gil.key")
+    own_node --tls-client-ca "$CERTS/ca.crt"
     client_certificate gil
-    range() { curl -sS --cacert "$CERTS/ca.crt" "$url/v3/kv/range" -d '{"key":"Zw=="}' -o /dev/null -w '%{http_code}' "$@"; }
-    assert_equal "$(range)" 400
-    assert_equal "$(range --cert "$CERTS/gil.crt" --key "$CERTS/gil.key")" 200
-    assert_equal "$(range --user gil:gil-password)" 200
-    assert_equal "$(range -H "Grpc-Metadata-Token: $token")" 200
-    assert_equal "$(range -H "Authorization: $token" -H "Authorization: $token")" 401
-    for path in version health livez readyz; do curl -fsS --cacert "$CERTS/ca.crt" "$url/$path"; done
+    enable_auth
+    refused 'permission denied' nobody "${files[@]}" get g
+    make_user gil read:g
+    nobody "${files[@]}" get g
+    refused 'permission denied' nobody "${files[@]}" put g v
+    assert_equal "$(gateway_status "${files[@]}")" 200
+    clients common_name
 }

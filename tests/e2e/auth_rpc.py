@@ -86,12 +86,11 @@ def credentials():
     for who in (token, "ann:secret", login.token, call("ann:secret", "Login").token):
         call(who, "Put", key=b"a/k", value=b"v")
         assert status(who, "Put", key=b"b") == status(who, "GetNodeInfo") == "PERMISSION_DENIED"
-    assert call(None, "Get", connect(grpc_address, "ann"), key=b"a/k").value == b"v"
     assert call(None, "Read", connect(grpc_address, "node")).member
     call(token, "Change", action="TOKEN_REVOKE", token_id=login.token_id)
     for who in (None, "ann:wrong", "nonsense", token[:-2] + "__", login.token):
         assert status(who, "Get", key=b"a/k") == "UNAUTHENTICATED", who
-    assert status(token, "Get", connect(grpc_address, "ann"), proof(token), key=b"a/k") == "UNAUTHENTICATED"
+    assert status(token, "Get", connect(grpc_address, "node"), proof(token), key=b"a/k") == "UNAUTHENTICATED"
     assert status(None, "Login", user="ann", password="wrong") == "UNAUTHENTICATED"
     assert call(None, "GetIndex").index >= login.version
 
@@ -101,6 +100,12 @@ def credentials():
     assert next(m for m in watch if m.events).events[0].key == b"a/k"
     change("ROLE_REVOKE", role="ann", right=prefix(b"a/", "READ"))
     assert refusal(list, watch)[0] == "PERMISSION_DENIED"
+
+
+def common_name():
+    channel = connect(grpc_address, "gil")
+    assert not call(None, "Get", channel, key=b"g").found
+    assert status(None, "Put", channel, key=b"g") == "PERMISSION_DENIED"
 
 
 def management():

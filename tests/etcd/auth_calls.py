@@ -103,7 +103,7 @@ def script() -> Iterator[Step]:
                           ("user/revoke", {"name": "root", "role": "root"}), ("user/changepw", ann)):
         yield "root", "auth/" + path, request
     yield "ann", "kv/range", {"key": A}
-    yield "ann", "auth/authenticate", ann
+    yield "nobody", "auth/authenticate", ann
     yield "ann", "kv/range", {"key": A}
     yield "root", "auth/user/delete", {"name": "ann"}
     yield "ann", "kv/range", {"key": A}
@@ -126,13 +126,15 @@ def comparable(reply: Any) -> Any:
 class Client:
     def __init__(self, address: str, authority: str | None) -> None:
         options = [("grpc.enable_http_proxy", 0)]
-        self.address, self.tokens = address, {"stranger": "abc.7"}
-        self.tls = ssl.create_default_context(cafile=authority) if authority else None
+        self.tokens = {"stranger": "abc.7"}
         if authority:
             self.channel = grpc.secure_channel(
                 address, grpc.ssl_channel_credentials(pathlib.Path(authority).read_bytes()), options)
+            self.connection: http.client.HTTPConnection = http.client.HTTPSConnection(
+                address, timeout=PATIENCE, context=ssl.create_default_context(cafile=authority))
         else:
             self.channel = grpc.insecure_channel(address, options)
+            self.connection = http.client.HTTPConnection(address, timeout=PATIENCE)
 
     def by_grpc(self, token: str | None, path: str, request: Json) -> Json:
         method = METHODS[path]
@@ -156,12 +158,11 @@ class Client:
         return as_json(getattr(pb, stem + "Response").FromString(reply))
 
     def by_json(self, token: str | None, path: str, request: Json) -> Json:
-        connection = (http.client.HTTPSConnection(self.address, timeout=PATIENCE, context=self.tls) if self.tls
-                      else http.client.HTTPConnection(self.address, timeout=PATIENCE))
-        connection.request("POST", "/v3/" + path, json.dumps(request), {"Authorization": token} if token else {})
-        with connection.getresponse() as reply:
-            answer = {"status": reply.status, **json.loads(reply.readline())}
-        connection.close()
+        self.connection.request("POST", "/v3/" + path, json.dumps(request), {"Authorization": token} if token else {})
+        with self.connection.getresponse() as reply:
+            answer = {"status": reply.status, **json.loads(reply.readline() if path == "watch" else reply.read())}
+        if path == "watch":
+            self.connection.close()
         return answer
 
     def call(self, way: str, who: str, path: str, request: Json) -> Json:
@@ -176,9 +177,9 @@ class Client:
 def main(address: str, authority: str) -> int:
     os.environ["ETCD_BCRYPT_COST"] = "4"
     count = same = 0
-    with real_etcd() as reference:
-        etcd, store = Client(reference.url.netloc, None), Client(address, authority)
-        for way in ("by_grpc", "by_json"):
+    for way in ("by_grpc", "by_json"):
+        with real_etcd() as reference:
+            etcd, store = Client(reference.url.netloc, None), Client(address, authority)
             for step in script():
                 found = difference(etcd.call(way, *step), store.call(way, *step))
                 count, same = count + 1, same + (not found)
