@@ -135,11 +135,18 @@ static void notify(struct etcd_watcher *w)
     etcd_stream_tell(w->stream, revision, (struct etcd_watch_response){.watch_id = w->id});
 }
 
+/* clientv3 panics if a reply for all watches follows soon after a cancellation that it has not asked
+ * for. After such a cancellation, each remaining watch therefore gets a reply of its own. */
 static void tell_progress(struct etcd_stream *s, kv_version revision)
 {
-    for (size_t i = 0; i < s->count; i++)
-        s->watchers[i]->told = revision;
-    etcd_stream_tell(s, revision, (struct etcd_watch_response){.watch_id = ETCD_WATCH_ID_NONE});
+    for (size_t i = 0; i < s->count; i++) {
+        struct etcd_watcher *w = s->watchers[i];
+        w->told = revision;
+        if (s->revoked)
+            etcd_stream_tell(s, revision, (struct etcd_watch_response){.watch_id = w->id});
+    }
+    if (!s->revoked)
+        etcd_stream_tell(s, revision, (struct etcd_watch_response){.watch_id = ETCD_WATCH_ID_NONE});
 }
 
 /* Clients resume every watch of the stream from the reply, so it must be neither ahead of any watch nor
@@ -287,6 +294,7 @@ static void tell_denied(const struct etcd_watcher *w, const struct api_error *e)
     const char *status = grpc_status_name(etcd_status_for(s->x, e, &text));
     snprintf(why, sizeof(why), "rpc error: code = %s desc = %s", status, text);
     if (w->created) {
+        s->revoked = true;
         etcd_stream_tell(s, applied(s),
                          (struct etcd_watch_response){
                              .watch_id = w->id, .canceled = true, .cancel_reason = slice_str(why)});

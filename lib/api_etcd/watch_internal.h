@@ -66,6 +66,7 @@ struct etcd_stream {
     size_t count, space;
     int64_t next_id;
     bool held;
+    bool revoked; /* a watch has been cancelled because its user has lost the right */
     bool closing; /* etcd_stream_close is under way */
 
     enum etcd_stream_task task;

@@ -14,6 +14,7 @@ import raftkv_pb2 as pb
 
 PATIENCE = 60
 scene, certificates, grpc_address, etcd_address, admin = sys.argv[1:]
+PROGRESS_REQUEST = bytes([3 << 3 | 2, 0])  # python-etcd3 lacks this message
 DENIED = ("PERMISSION_DENIED", "etcdserver: permission denied")
 ANONYMOUS = ("INVALID_ARGUMENT", "etcdserver: user name is empty")
 CANCEL_REASON = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
@@ -159,7 +160,7 @@ def watches():
     made = make_user("cy", prefix(b"c"), prefix(b"d"))
     stream = Stream("cy:secret")  # each request waits, for the password or for the leader
     stream.ask(b"c", b"x", b"d")
-    stream.requests.put(bytes([3 << 3 | 2, 0]))  # a progress request
+    stream.requests.put(PROGRESS_REQUEST)
     assert [stream.read() for _ in range(4)] == [
         (0, True, False, "", []), (-1, True, True, CANCEL_REASON, []), (1, True, False, "", []),
         (-1, False, False, "", [])]
@@ -167,6 +168,8 @@ def watches():
     for key in (b"c", b"d"):
         call(admin, "Put", key=key)
     assert [stream.read(), stream.read()] == [(0, False, True, CANCEL_REASON, []), (1, False, False, "", [b"d"])]
+    stream.requests.put(PROGRESS_REQUEST)
+    assert stream.read() == (1, False, False, "", [])  # the ID -1 could now make clientv3 panic
 
     stream = Stream(made.token)
     stream.ask(b"d", b"dd")

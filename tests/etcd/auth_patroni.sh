@@ -6,7 +6,7 @@
 # shellcheck source=tests/etcd/patroni.bash
 . "$(dirname "$0")/patroni.bash"
 has_tls || { echo "FAILED $0 needs a store that run.sh --tls has started" && exit 64; }
-export PATRONI_ETCD3_USERNAME=patroni PATRONI_ETCD3_PASSWORD=elephant
+sed -i 's/^etcd3: {/&username: patroni, password: elephant, /' "$room"/{one,two}.yml
 
 # No user has the name of the certificate, so Patroni has no right without its password.
 secure() {
