@@ -28,12 +28,17 @@ enum {
 
 /* ---- construction ---- */
 
+uint16_t client_default_port(enum client_protocol protocol)
+{
+    return protocol == CLIENT_ETCD ? ETCD_RPC_PORT : URL_PORT;
+}
+
 static int add_endpoint(struct client *c, const char *text, size_t len, struct err *err)
 {
     char *item = mem_zalloc(len + 1), url[LIMIT_URL_BYTES + 1];
     struct err why;
     memcpy(item, text, len);
-    int code = url_complete(item, URL_PORT, url, &why);
+    int code = url_complete(item, client_default_port(c->protocol), url, &why);
     if (code != 0)
         code = err_set(err, ERR_USAGE, "endpoint \"%s\": %s", item, why.text);
     else
@@ -44,6 +49,9 @@ static int add_endpoint(struct client *c, const char *text, size_t len, struct e
 
 static int add_endpoints(struct client *c, const char *list, struct err *err)
 {
+    if (strchr(list, '@')) /* the other messages would show the password */
+        return err_set(err, ERR_USAGE,
+                       "an endpoint cannot have a user name or a password; use --user instead");
     for (const char *from = list;; from++) {
         size_t len = strcspn(from, ",");
         if (len == 0)
@@ -68,13 +76,27 @@ static void session_renew(struct client *c)
     c->session_broken = false;
 }
 
+/* etcd's API takes a token without a scheme, and no password; see etcd_login.c. */
+static void set_credentials(struct client *c, const struct credentials *given)
+{
+    char value[CREDENTIALS_HEADER_BYTES];
+    c->credentials = *given;
+    if (!credentials_authorization(given, value))
+        return;
+    if (c->protocol != CLIENT_ETCD)
+        snprintf(c->authorization, sizeof(c->authorization), "Authorization: %s", value);
+    else if (!given->user[0])
+        snprintf(c->authorization, sizeof(c->authorization), ETCD_TOKEN_HEADER "%s", given->secret);
+}
+
 int client_new(const struct client_options *options, struct client **out, struct err *err)
 {
     ASSERT(options->timeout_ms > 0);
     struct client *c = mem_zalloc(sizeof(*c));
     c->timeout_ms = options->timeout_ms;
     c->consistency = options->consistency ? mem_strdup(options->consistency) : NULL;
-    c->grpc = options->grpc;
+    c->protocol = options->protocol;
+    c->etcd_cluster = options->etcd_cluster;
     c->stop = options->stop;
     c->argument = options->argument;
     if (options->cluster) {
@@ -83,6 +105,7 @@ int client_new(const struct client_options *options, struct client **out, struct
         c->cluster_leads = true;
     }
     c->seen = options->seen;
+    set_credentials(c, options->credentials ? options->credentials : &credentials_usual);
     buf_init(&c->fences, LIMIT_HTTP_HEAD_BYTES);
     prng_seed(&c->prng, random_id());
     session_renew(c);
@@ -150,7 +173,7 @@ void client_set_stop(struct client *c, bool (*stop)(void *argument), void *argum
 int client_fence_add(struct client *c, struct slice key, uint64_t version, struct err *err)
 {
     size_t before = c->fences.len;
-    ASSERT(!c->grpc);
+    ASSERT(c->protocol == CLIENT_HTTP);
     int code = buf_append_str(&c->fences, "RaftKV-If: ");
     code = code ? code : target_encode(key, true, &c->fences);
     code = code ? code : buf_printf(&c->fences, "=%" PRIu64, version);
@@ -307,6 +330,8 @@ static bool settled(struct trial *t)
         t->maybe_applied = true;
         t->unsettled = (struct failure){*v, t->reply->endpoint};
     }
+    if (v->answered && client_denied(v->code))
+        return true;
     switch (v->kind) {
     case VERDICT_DONE: return true;
     case VERDICT_REFUSED:
@@ -392,6 +417,11 @@ static int conclude(struct trial *t, struct err *err)
         return 0;
     if (t->maybe_applied && !(v->evaluated && t->call->kind != CALL_CHANGE)) {
         t->reply->outcome = OUTCOME_UNKNOWN;
+        if (client_denied(v->code) && !client_denied(t->unsettled.verdict.code))
+            return err_set(err, ERR_UNKNOWN,
+                           "outcome unknown, it may have been applied: %s (%s); a further attempt "
+                           "was refused: %s",
+                           t->unsettled.verdict.text, t->unsettled.endpoint, v->text);
         return err_set(err, ERR_UNKNOWN, "outcome unknown, it may have been applied: %s (%s)",
                        t->unsettled.verdict.text, t->unsettled.endpoint);
     }

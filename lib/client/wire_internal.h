@@ -46,6 +46,7 @@ struct wire_request {
     const char *url;                                   /* complete and percent-encoded */
     char headers[WIRE_HEADERS_MAX][WIRE_HEADER_BYTES]; /* "Name: value" */
     unsigned header_count;
+    const char *authorization; /* a further header, unless it is NULL or "" */
     struct slice long_headers; /* further headers of any length, each terminated by a NUL */
     struct slice body;         /* sent if data is not NULL */
     bool grpc;                 /* use HTTP/2 */
@@ -94,9 +95,9 @@ void wire_exchange(struct wire *w, const struct wire_request *request, struct wi
 
 /* Identifies the open stream, or returns 0. The next exchange closes it. */
 uint64_t wire_stream(const struct wire *w);
-/* Waits for the next line of the stream, which is valid until the next call. Returns ERR_TOO_LARGE
- * if it exceeds the limit of a reply, and ERR_UNREACHABLE if the stream has ended, is silent for
- * `silence_ms`, or is stopped. */
+/* Waits for the next line of the stream, or in gRPC its next frame, which is valid until the next call.
+ * Returns ERR_TOO_LARGE if it exceeds the limit of a reply, and ERR_UNREACHABLE if the stream has
+ * ended, is silent for `silence_ms`, or is stopped. */
 int wire_stream_line(struct wire *w, uint32_t silence_ms, struct slice *line);
 void wire_stream_close(struct wire *w);
 
