@@ -1,6 +1,6 @@
 # Users and roles on the gRPC port and on etcd's. The clients are etcdctl, curl, and those in auth_rpc.py.
 # The tests share a cluster and call its follower, unless they call own_node.
-# shellcheck disable=SC2030,SC2031,SC2154 # bats' subshells; set by auth.bash
+# shellcheck disable=SC2030,SC2031,SC2034,SC2154 # bats' subshells; shared with auth.bash
 load helper
 load etcd
 load auth
