@@ -14,7 +14,7 @@ static void check_steps(const struct grpc_exchange *x)
     int code = api_steps_build(&x->call.request, 64, &steps, &e);
     const struct slice built = slice_of(steps.data, steps.len);
     if (code == 0) {
-        FUZZ_CHECK(api_steps_check(built, 64, &e) == 0);
+        FUZZ_CHECK(api_steps_check(&x->call.request, built, 64, &e) == 0);
         FUZZ_CHECK(x->only_reads == txn_only_reads(built));
     } else {
         FUZZ_CHECK((code == ERR_BAD_REQUEST || code == ERR_TOO_LARGE) && e.message[0]);
