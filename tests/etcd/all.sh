@@ -11,4 +11,7 @@ for count in 1 3; do
     parts+=("tls-$count" "${here@Q}/run.sh --members $count --tls tls.sh")
 done
 parts+=(patroni-tls "${here@Q}/run.sh --members 3 --tls patroni.sh" import "${here@Q}/run.sh import.sh")
+for test in auth_kubernetes.sh auth_patroni.sh; do
+    parts+=("${test%.*}" "${here@Q}/run.sh --members 3 --tls $test")
+done
 exec "$here/../parts.sh" "${parts[@]}"
