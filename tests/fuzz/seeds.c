@@ -223,6 +223,10 @@ static void reply_seeds(void)
         "{\"version\":7,\"events\":[{\"op\":\"delete\",\"key\":\"k\",\"before\":{\"key\":\"k\"}}],"
         "\"next\":8}",
         "{\"items\":[{\"key\":\"k\",\"value\":\"v\"}],\"next\":null,\"index\":7}",
+        "{\"enabled\":true,\"user\":\"u\",\"member\":false,\"roles\":[\"r\"],\"rights\":[{"
+        "\"access\":\"read\",\"start\":\"a\",\"end_base64\":\"/w==\"}]}",
+        "{\"tokens\":[{\"id\":\"9\",\"user\":\"u\",\"created\":1,\"expires\":null,\"login\":false}]"
+        ",\"token\":\"t\"}",
     };
     begin("fuzz_replies");
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++)

@@ -1,14 +1,16 @@
 /*
  * Makes calls with one client of lib/client, so that they share its connections.
  *
- * usage: client-calls http|grpc ENDPOINTS
+ * usage: client-calls http|grpc|etcd ENDPOINTS
  *
  * Each line of standard input is "put KEY VALUE" or "get KEY". The answer is a line with "ok" and the
- * value, or with the name of the error and its message. The TLS files come from RAFTKV_TLS_*.
+ * value, or with the name of the error and its message. The TLS files and the credentials come from the
+ * environment.
  */
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/client/auth_options.h"
 #include "lib/client/client.h"
 #include "lib/client/tls_options.h"
 
@@ -39,9 +41,14 @@ int main(int argc, char **argv)
     struct err err;
     if (argc != 3)
         return 2;
-    const struct client_options options = {
-        .endpoints = argv[2], .timeout_ms = 30000, .grpc = strcmp(argv[1], "grpc") == 0};
-    if (tls_options_start(options.endpoints, &err) != 0 || client_new(&options, &c, &err) != 0) {
+    const struct client_options options = {.endpoints = argv[2],
+                                           .timeout_ms = 30000,
+                                           .protocol = strcmp(argv[1], "grpc") == 0 ? CLIENT_GRPC
+                                                       : strcmp(argv[1], "etcd") == 0
+                                                           ? CLIENT_ETCD
+                                                           : CLIENT_HTTP};
+    if (tls_options_start(options.endpoints, &err) != 0 ||
+        auth_options_start(options.endpoints, &err) != 0 || client_new(&options, &c, &err) != 0) {
         fprintf(stderr, "client-calls: %s\n", err.text);
         return 2;
     }

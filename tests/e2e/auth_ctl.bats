@@ -1,0 +1,302 @@
+# raftkv-ctl and lib/client with authentication: credentials, the commands for users, and users with few rights.
+# shellcheck disable=SC2016,SC2030,SC2031,SC2154
+load helper
+load etcd
+load auth
+
+setup_file() {
+    export E2E_DIR=$BATS_FILE_TMPDIR PATH=$RAFTKV_BIN:$PATH
+    start_secure_cluster 3
+    find_secure_roles
+    ADMIN_TOKEN=$(secure_ctl - auth enable)
+    SHOP=$(with_password=1 make_user shop readwrite:shop/)
+    MONITOR=$(make_user watcher monitor)
+    export ADMIN_TOKEN SHOP MONITOR
+}
+
+setup() {
+    RAFTKV_ENDPOINTS=$(secure_endpoints)
+    export RAFTKV_ENDPOINTS RAFTKV_TLS_CA=$CERTS/ca.crt
+    cd "$BATS_TEST_TMPDIR" || return
+}
+
+admin() { RAFTKV_TOKEN=$ADMIN_TOKEN raftkv-ctl "$@"; }
+shop() { RAFTKV_TOKEN=$SHOP raftkv-ctl "$@"; }
+monitor() { RAFTKV_TOKEN=$MONITOR raftkv-ctl "$@"; }
+
+prints() { # OUTPUT COMMAND…
+    run --separate-stderr "${@:2}"
+    assert_equal "$status: $stderr" '0: '
+    assert_output "$1"
+}
+
+# The tests' secrets contain "hidden".
+fails() { # STATUS TEXT COMMAND…
+    run --separate-stderr "${@:3}" </dev/null
+    [[ $status == "$1" && $stderr == *"$2"* && $stderr != *hidden* && -z $output ]] ||
+        fail "${*:3}: status $status: $output$stderr"
+}
+
+who() { "$@" -o json auth status | jq -r .user; }
+
+@test "a secret comes from a file as editors save it, or from a variable" {
+    [[ $ADMIN_TOKEN =~ ^rkv_[0-9]+_[-_A-Za-z0-9]{43}$ ]]
+    printf '\xef\xbb\xbf%s\r\n' "$SHOP" >token
+    printf 'shop-password\r\n' | iconv -t UTF-16 >password
+    prints shop who raftkv-ctl --token-file token
+    prints shop who env RAFTKV_TOKEN="$SHOP"$'\r' raftkv-ctl
+    prints shop who env RAFTKV_USER=shop RAFTKV_PASSWORD=shop-password raftkv-ctl
+    # An option overrides the variables of the other kind.
+    prints shop who admin --user shop --password-file password
+    prints shop who env RAFTKV_USER=nobody raftkv-ctl --token-file token
+    prints $'user      shop\npassword  yes\nroles     shop' raftkv-ctl user show shop --user shop --password-file password
+}
+
+@test "credentials that cannot be right are refused without being shown" {
+    : >empty
+    printf 'hidden\nhidden\n' >two
+    printf 'hidden token' >spaced
+    printf 'hidden%0300d' 0 >long
+    fails 2 'empty: the token is empty' raftkv-ctl --token-file empty status
+    fails 2 'more than one line' raftkv-ctl --token-file two status
+    fails 2 'byte 7 cannot be a part of a token' raftkv-ctl --token-file spaced status
+    fails 2 'cannot open missing' raftkv-ctl --token-file missing status
+    fails 2 'standard input' raftkv-ctl --token-file - put shop/k -
+    fails 2 'looks like a token' raftkv-ctl --token-file rkv_1_hidden status
+    fails 2 'cannot be an argument' raftkv-ctl --token=rkv_1_hidden status
+    fails 2 'cannot be an argument' raftkv-ctl status --password=hidden
+    fails 2 'without a colon' raftkv-ctl --user shop:hidden status
+    fails 2 'use --user' raftkv-ctl --endpoints "https://shop:hidden@127.0.0.1:$(port_of node1)" status
+    fails 2 'more than 255 bytes' raftkv-ctl --user shop --password-file long status
+    fails 2 'needs a password' raftkv-ctl --user shop status
+    fails 2 'needs --user' raftkv-ctl --password-file two status
+    fails 2 'either' raftkv-ctl --user shop --token-file two status
+    fails 2 'both RAFTKV_USER and RAFTKV_TOKEN' env RAFTKV_USER=shop RAFTKV_TOKEN=hidden raftkv-ctl status
+    fails 2 'no effect' raftkv-ctl --user shop certs --dir d --client c
+}
+
+@test "a password is asked for on a terminal, which does not show it" {
+    with_password=1 make_user carol admin >/dev/null
+    /usr/bin/python3 "$BATS_TEST_DIRNAME/auth_ctl.py" prompts
+}
+
+@test "credentials follow no redirect, and plain HTTP to another machine causes a warning" {
+    /usr/bin/python3 "$BATS_TEST_DIRNAME/auth_ctl.py" redirect
+    # The subcommand is unknown, so none of these addresses is contacted.
+    fails 2 'warning: the token is sent unencrypted to kv.invalid' shop --endpoints localhost,http://kv.invalid lease x
+    fails 2 'unknown subcommand' shop --endpoints 'http://localhost,http://127.0.0.9,http://[::1],kv.invalid' lease x
+    refute_regex "$stderr" warning
+    fails 2 'unknown subcommand' raftkv-ctl --endpoints http://kv.invalid lease x
+    refute_regex "$stderr" warning
+}
+
+@test "a refusal ends a command at once, and says what to do" {
+    export RAFTKV_TIMEOUT=60s
+    local command began=$SECONDS
+    fails 6 'use --token-file, RAFTKV_TOKEN or --user' raftkv-ctl get shop/k
+    fails 6 'token create' env RAFTKV_TOKEN=rkv_1_hidden raftkv-ctl put shop/k v
+    fails 6 'check --user' env RAFTKV_PASSWORD=hidden raftkv-ctl --user shop get shop/k
+    for command in 'put k v' scan dump watch 'lock k -- true' '--if k=0 put shop/k v' status 'user list' 'backup b.db'; do
+        # shellcheck disable=SC2086
+        fails 6 'auth status' shop $command
+    done
+    fails 6 'role admin' monitor backup b.db
+    ((SECONDS - began < 30))
+}
+
+@test "a refusal does not settle an earlier attempt" {
+    local refusal='{"error":{"code":"forbidden","message":"no role","outcome":"not_applied","retryable":false}}'
+    scripted_server close 0 '' reply 403 "$refusal" reply 200 '{"key":"k","version":7}'
+    fails 5 'a further attempt was refused: no role' shop --endpoints "$scripted_url" put k v
+    scripted_server reply 403 "${refusal/not_applied/unknown}" reply 200 '{"key":"k","version":7}'
+    fails 5 'outcome unknown' shop --endpoints "$scripted_url" put k v
+    scripted_server stranger 401 'Log in at the proxy'
+    fails 6 'HTTP status 401' shop --endpoints "$scripted_url" put k v
+    scripted_server close 0 ''
+    fails 5 "member's certificate" raftkv-ctl --endpoints "$scripted_url" auth enable
+}
+
+@test "every command for keys works with the rights to one prefix" {
+    local version lease
+    version=$(shop put shop/a 1)
+    prints 1 shop get shop/a --at "$version"
+    prints 3 shop --if "shop/a=$version" add shop/n 3
+    shop txn - <<<'{"if":[{"key":"shop/b","absent":true}],"then":[{"op":"put","key":"shop/b","value":"2"}]}'
+    shop batch - <<<'{"op":"delete","key":"shop/n"}'
+    prints "$version"$'\tput\tshop/a\t1' shop watch shop/ --from "$version" --limit 1
+    shop dump shop/ >dumped
+    shop delete --prefix shop/
+    shop load dumped
+    prints $'shop/a\t1\nshop/b\t2' shop scan shop/
+    prints 2 shop scan --count shop/
+    lease=$(shop lease grant 60s)
+    shop put --lease "$lease" shop/c 3
+    shop lease renew "$lease"
+    shop lease show "$lease" | grep shop/c
+    shop lease list | grep "^$lease "
+    shop lease revoke "$lease"
+    fails 1 'lease' shop lease show "$lease"
+}
+
+@test "the command of a lock or watch inherits the credentials, however they were given" {
+    local inner='cd / && raftkv-ctl put shop/held yes >/dev/null && printenv RAFTKV_TOKEN_FILE'
+    echo "$SHOP" >token
+    prints "$(realpath token)" monitor --token-file token lock shop/lock -- sh -c "! printenv RAFTKV_TOKEN && $inner"
+    prints yes monitor --user shop --password-file <(echo shop-password) lock shop/lock -- raftkv-ctl get shop/held
+    prints yes monitor --token-file <(echo "$SHOP") watch --key shop/held --from 0 --limit 1 -- raftkv-ctl get shop/held
+}
+
+@test "a user with a certificate and the right to one key can fence and watch it" {
+    local version as_user=(raftkv-ctl --tls-cert "$CERTS/single.crt" --tls-key "$CERTS/single.key")
+    client_certificate single
+    make_user single read:unrelated/ >/dev/null
+    admin role grant single readwrite --key one
+    version=$("${as_user[@]}" --if one=0 put one 1)
+    prints "$version"$'\tput\tone\t1' "${as_user[@]}" watch --key one --from 0 --limit 1
+}
+
+@test "a revoked token ends a watch, and the command of a lock at its next renewal" {
+    local token id watcher
+    token=$(admin token create shop)
+    id=$(cut -d _ -f 2 <<<"$token")
+    RAFTKV_TOKEN=$token raftkv-ctl watch --key shop/last --from 0 >events 2>complaint 3>&- &
+    watcher=$!
+    export -f admin
+    RAFTKV_TOKEN=$token fails 5 'may no longer renew' raftkv-ctl lock shop/last --ttl 4s -- \
+        bash -c "until [ -s events ]; do sleep 0.02; done; admin token revoke $id >/dev/null; exec sleep 60"
+    wait "$watcher" && status=0 || status=$?
+    assert_equal "$status" 6
+}
+
+@test "the role monitor is enough to look at the cluster, and doctor says what it could not check" {
+    local command
+    for command in status leader health node 'member list'; do
+        # shellcheck disable=SC2086
+        monitor $command >/dev/null
+    done
+    wait_until "$E2E_WAIT_SECONDS" admin doctor
+    run admin doctor
+    refute_output --partial note
+    run monitor doctor
+    assert_success
+    assert_line --regexp '^note: not checked: whether a write commits'
+    monitor -o json doctor | jq -e '.findings == [] and (.notes | length) == 1'
+    fails 6 'nothing could be checked' shop doctor
+    admin backup b.db
+}
+
+@test "doctor reports a member without TLS if authentication is enabled" {
+    local node caller='{"enabled":true,"user":"u","member":false,"roles":[],"rights":[]}'
+    # One scripted reply serves as /node, /status and /auth of a cluster whose only member has a plain address.
+    scripted_server close 0 ''
+    node=$(jq -cs --arg url "$scripted_url" 'add | .members = [.members[0] | .url = $url | .name = "plain"]' \
+        <(monitor -o json --endpoints "$(secure_url_of node1)" node) <(monitor -o json status) - <<<"$caller")
+    scripted_server reply 200 "$node"
+    run monitor --endpoints "$scripted_url" --timeout 300ms doctor
+    assert_failure 4
+    assert_line --regexp '^plain: has no TLS at .* although authentication is enabled'
+}
+
+@test "users, roles and tokens are managed" {
+    local name='ann/é ?%' token
+    prints added admin user add "$name" --password-file - <<<'first one'
+    prints added admin role add ..
+    prints granted admin user grant "$name" ..
+    prints granted admin role grant .. read $'a\xff\n'
+    prints granted admin role grant .. write --key k
+    prints granted admin role grant .. readwrite --start m --end p
+    prints granted admin role grant .. read --start x
+    prints granted admin role grant .. write --all
+    run admin role show ..
+    assert_line 'write      all'
+    assert_line 'read       prefix "a\xff\n"'
+    assert_line 'write      key "k"'
+    assert_line 'readwrite  start "m", end "p"'
+    assert_line 'read       start "x"'
+    prints revoked admin role revoke .. write --all
+    admin role list | grep -E '^\.\. +4$'
+    admin user list | grep -F "$name" | grep -E ' yes +\.\.$'
+    RAFTKV_PASSWORD='first one' raftkv-ctl --user "$name" auth status | grep -Fx 'write      key "k"'
+    prints changed admin user password "$name" --no-password
+    admin -o json user show "$name" | jq -e '.password == false and .roles == [".."]'
+
+    token=$(admin token create "$name" --ttl 1h)
+    admin -o json token list "$name" | jq -e '.tokens | length == 1 and .[0].expires - .[0].created == 3600000'
+    RAFTKV_TOKEN=$token raftkv-ctl token list "$name" | grep -E "^$(cut -d _ -f 2 <<<"$token") .*Z  20.*Z  no$"
+    prints revoked admin user revoke "$name" ..
+    RAFTKV_TOKEN=$token fails 6 role raftkv-ctl put k v
+    prints removed admin role remove ..
+    prints removed admin user remove "$name"
+    RAFTKV_TOKEN=$token fails 6 token raftkv-ctl auth status
+}
+
+@test "mistakes in those commands are explained" {
+    fails 1 nobody admin user show nobody
+    fails 1 'root is called admin' admin user grant shop root
+    fails 4 exists admin role add shop
+    fails 2 "did you mean 'user grant USER ROLE'" admin user grant-role shop shop
+    fails 2 "did you mean 'role show ROLE'" admin role get shop
+    fails 2 "did you mean 'token revoke ID'" admin token delete 1
+    fails 2 'cannot be an argument' admin user add bob:hidden
+    fails 2 'too many arguments' admin user password shop hidden
+    fails 2 '--no-password' admin user password shop
+    fails 2 'ID is the number' admin token revoke rkv_1_hidden
+    fails 2 'use --all' admin role grant shop read ''
+    fails 2 'exactly one of' admin role grant shop read a --key b
+    fails 2 '--end needs --start' admin role grant shop read --end b
+    fails 2 'not one of read, write, readwrite' admin role grant shop all a
+    fails 2 '--ttl cannot be used with list' admin token list --ttl 1h
+    fails 2 'no control characters' admin role add $'a\nb'
+}
+
+@test "the shell completes users, roles, accesses and tokens" {
+    export RAFTKV_TIMEOUT=20s
+    prints $'words\nwatcher' admin __complete user grant wa
+    prints $'words\nmonitor' admin __complete user grant shop mo
+    prints $'words\nread\nreadwrite' admin __complete role grant shop r
+    admin __complete token revoke '' | grep -x "$(cut -d _ -f 2 <<<"$SHOP")"
+    prints words raftkv-ctl __complete --user shop user show ''
+}
+
+calls() { printf '%s\n' "${@:3}" | "$RAFTKV_TEST_TOOLS/client-calls" "$1" "$2" | cut -d ' ' -f 1 | paste -sd ' '; }
+
+@test "gRPC and etcd's API carry a token or a password" {
+    local protocol address
+    for protocol in grpc etcd; do
+        address=$("${protocol}_address_of" node1)
+        RAFTKV_TOKEN=$SHOP prints 'ok ok forbidden' calls $protocol "$address" 'put shop/p 1' 'get shop/p' 'put k 1'
+        RAFTKV_USER=shop RAFTKV_PASSWORD=shop-password prints 'ok forbidden' calls $protocol "$address" 'put shop/p 1' 'get k'
+        RAFTKV_USER=shop RAFTKV_PASSWORD=wrong prints unauthenticated calls $protocol "$address" 'put shop/p 1'
+        prints unauthenticated calls $protocol "$address" 'get shop/p'
+    done
+}
+
+# bats test_tags=long
+@test "a client logs in at a real etcd, and again when its token has ended" {
+    command -v etcd >/dev/null || skip "etcd is not installed"
+    local port peer answer
+    free_port port
+    free_port peer
+    etcd --data-dir e --initial-cluster "default=http://127.0.0.1:$peer" --bcrypt-cost 4 \
+        --{listen,advertise}-client-urls="http://127.0.0.1:$port" \
+        --{listen,initial-advertise}-peer-urls="http://127.0.0.1:$peer" 2>e.log 3>&- 4>&- &
+    echo $! >>scripted.pids
+    export ETCDCTL_ENDPOINTS=127.0.0.1:$port RAFTKV_USER=root RAFTKV_PASSWORD=secret
+    wait_until "$E2E_WAIT_SECONDS" etcdctl user add root:secret
+    coproc CALLS { "$RAFTKV_TEST_TOOLS/client-calls" etcd "http://127.0.0.1:$port" 3>&-; }
+    for step in 'user list' 'auth enable' '--user root:secret user passwd root --interactive=false'; do
+        # shellcheck disable=SC2086
+        etcdctl $step <<<secret
+        echo 'put k v' >&"${CALLS[1]}"
+        read -r answer <&"${CALLS[0]}"
+        assert_equal "$answer" 'ok v'
+    done
+}
+
+@test "authentication can be disabled, and enabled again" {
+    fails 6 'role admin' shop auth disable
+    prints disabled admin auth disable
+    raftkv-ctl put open 1
+    raftkv-ctl auth status | grep -x 'authentication  disabled'
+    prints admin who env RAFTKV_TOKEN="$(raftkv-ctl auth enable)" raftkv-ctl
+}
