@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
@@ -160,6 +161,9 @@ static int run_backup(struct ctl *c, int argc, const char *const *argv)
     if (code == 0 && keep > 0)
         code = backup_keep(&how, &result, keep, &err);
     mem_free(result.path);
+    /* The refusal concerns the first step, and would suggest that a lesser right is enough. */
+    if (code == ERR_FORBIDDEN && strstr(err.text, "role"))
+        err_set(&err, code, "a backup needs the role admin");
     return code ? ctl_failed(c, code, &err, NULL) : EXIT_DONE;
 }
 

@@ -75,6 +75,7 @@ who() { "$@" -o json auth status | jq -r .user; }
     fails 2 'no effect' raftkv-ctl --user shop certs --dir d --client c
 }
 
+# bats test_tags=long
 @test "a password is asked for on a terminal, which does not show it" {
     with_password=1 make_user carol admin >/dev/null
     /usr/bin/python3 "$BATS_TEST_DIRNAME/auth_ctl.py" prompts
@@ -106,9 +107,10 @@ who() { "$@" -o json auth status | jq -r .user; }
 
 @test "a refusal does not settle an earlier attempt" {
     local refusal='{"error":{"code":"forbidden","message":"no role","outcome":"not_applied","retryable":false}}'
-    scripted_server close 0 '' reply 403 "$refusal" reply 200 '{"key":"k","version":7}'
+    local livez=(reply 200 '{}')
+    scripted_server "${livez[@]}" close 0 '' reply 403 "$refusal" reply 200 '{"key":"k","version":7}'
     fails 5 'a further attempt was refused: no role' shop --endpoints "$scripted_url" put k v
-    scripted_server reply 403 "${refusal/not_applied/unknown}" reply 200 '{"key":"k","version":7}'
+    scripted_server "${livez[@]}" reply 403 "${refusal/not_applied/unknown}" reply 200 '{"key":"k","version":7}'
     fails 5 'outcome unknown' shop --endpoints "$scripted_url" put k v
     scripted_server stranger 401 'Log in at the proxy'
     fails 6 'HTTP status 401' shop --endpoints "$scripted_url" put k v
@@ -146,15 +148,23 @@ who() { "$@" -o json auth status | jq -r .user; }
     prints yes monitor --token-file <(echo "$SHOP") watch --key shop/held --from 0 --limit 1 -- raftkv-ctl get shop/held
 }
 
+# bats test_tags=long
 @test "a user with a certificate and the right to one key can fence and watch it" {
     local version as_user=(raftkv-ctl --tls-cert "$CERTS/single.crt" --tls-key "$CERTS/single.key")
+    local as_member=(raftkv-ctl --tls-cert "$CERTS/node.crt" --tls-key "$CERTS/node.key")
+    E2E_DIR=$BATS_TEST_TMPDIR
+    start_secure_cluster 1 --tls-client-ca "$CERTS/ca.crt"
+    RAFTKV_ENDPOINTS=$(secure_endpoints)
     client_certificate single
-    make_user single read:unrelated/ >/dev/null
-    admin role grant single readwrite --key one
+    LEADER=node1 make_user single read:unrelated/ >/dev/null
+    "${as_member[@]}" auth enable
+    "${as_member[@]}" role grant single readwrite --key one
+    "${as_member[@]}" auth status | grep -F "member's certificate"
     version=$("${as_user[@]}" --if one=0 put one 1)
     prints "$version"$'\tput\tone\t1' "${as_user[@]}" watch --key one --from 0 --limit 1
 }
 
+# bats test_tags=long
 @test "a revoked token ends a watch, and the command of a lock at its next renewal" {
     local token id watcher
     token=$(admin token create shop)
@@ -186,12 +196,12 @@ who() { "$@" -o json auth status | jq -r .user; }
 }
 
 @test "doctor reports a member without TLS if authentication is enabled" {
-    local node caller='{"enabled":true,"user":"u","member":false,"roles":[],"rights":[]}'
-    # One scripted reply serves as /node, /status and /auth of a cluster whose only member has a plain address.
+    local node members caller='{"enabled":true,"user":"u","member":false,"roles":[],"rights":[]}'
+    node=$(monitor -o json --endpoints "$(secure_url_of node1)" node)
     scripted_server close 0 ''
-    node=$(jq -cs --arg url "$scripted_url" 'add | .members = [.members[0] | .url = $url | .name = "plain"]' \
-        <(monitor -o json --endpoints "$(secure_url_of node1)" node) <(monitor -o json status) - <<<"$caller")
-    scripted_server reply 200 "$node"
+    members=$(monitor -o json status | jq -c --arg url "$scripted_url" '.members = [.members[0] | .url = $url | .name = "plain"]')
+    # The last reply is repeated, and serves for all later requests.
+    scripted_server reply 200 "$node" reply 200 "$members" reply 200 "$caller"
     run monitor --endpoints "$scripted_url" --timeout 300ms doctor
     assert_failure 4
     assert_line --regexp '^plain: has no TLS at .* although authentication is enabled'
@@ -249,6 +259,7 @@ who() { "$@" -o json auth status | jq -r .user; }
     fails 2 'no control characters' admin role add $'a\nb'
 }
 
+# bats test_tags=long
 @test "the shell completes users, roles, accesses and tokens" {
     export RAFTKV_TIMEOUT=20s
     prints $'words\nwatcher' admin __complete user grant wa
