@@ -16,6 +16,14 @@ enum {
     PROGRESS_US = 200 * 1000,
 };
 
+int import_told(struct import *im, struct import_side *side, int code)
+{
+    side->denied = client_denied(code);
+    if (code != 0)
+        err_prefix(&im->err, "the %s", side->name);
+    return code;
+}
+
 static int send_message(struct import *im, struct import_side *side, const struct import_call *call,
                         const struct buf *message)
 {
@@ -31,9 +39,7 @@ static int send_message(struct import *im, struct import_side *side, const struc
     if (code == 0 && call->tells &&
         protobuf_decode(ctl_body(im->c), call->tells, call->response, NULL) != 0)
         code = err_set(&im->err, ERR_INTERNAL, "its reply is malformed");
-    if (code != 0)
-        err_prefix(&im->err, "the %s", side->name);
-    return code;
+    return import_told(im, side, code);
 }
 
 int import_call(struct import *im, struct import_side *side, const struct import_call *call)

@@ -5,7 +5,7 @@ load etcd
 load auth
 
 setup_file() {
-    export E2E_DIR=$BATS_FILE_TMPDIR PATH=$RAFTKV_BIN:$PATH
+    export E2E_DIR=$BATS_FILE_TMPDIR PATH=$RAFTKV_BIN:$PATH:$REPO/build/etcd/usr/bin
     start_secure_cluster 3
     find_secure_roles
     ADMIN_TOKEN=$(secure_ctl - auth enable)
@@ -152,7 +152,7 @@ who() { "$@" -o json auth status | jq -r .user; }
 @test "a user with a certificate and the right to one key can fence and watch it" {
     local version as_user=(raftkv-ctl --tls-cert "$CERTS/single.crt" --tls-key "$CERTS/single.key")
     local as_member=(raftkv-ctl --tls-cert "$CERTS/node.crt" --tls-key "$CERTS/node.key")
-    E2E_DIR=$BATS_TEST_TMPDIR
+    unset E2E_DIR # this test has a cluster of its own
     start_secure_cluster 1 --tls-client-ca "$CERTS/ca.crt"
     RAFTKV_ENDPOINTS=$(secure_endpoints)
     client_certificate single
@@ -282,18 +282,47 @@ calls() { printf '%s\n' "${@:3}" | "$RAFTKV_TEST_TOOLS/client-calls" "$1" "$2" |
     done
 }
 
-# bats test_tags=long
-@test "a client logs in at a real etcd, and again when its token has ended" {
+start_real_etcd() { # sets `port`; the user root has the password "secret"
     command -v etcd >/dev/null || skip "etcd is not installed"
-    local port peer answer
+    local peer
     free_port port
     free_port peer
     etcd --data-dir e --initial-cluster "default=http://127.0.0.1:$peer" --bcrypt-cost 4 \
         --{listen,advertise}-client-urls="http://127.0.0.1:$port" \
         --{listen,initial-advertise}-peer-urls="http://127.0.0.1:$peer" 2>e.log 3>&- 4>&- &
     echo $! >>scripted.pids
-    export ETCDCTL_ENDPOINTS=127.0.0.1:$port RAFTKV_USER=root RAFTKV_PASSWORD=secret
+    export ETCDCTL_ENDPOINTS=127.0.0.1:$port
     wait_until "$E2E_WAIT_SECONDS" etcdctl user add root:secret
+}
+
+# bats test_tags=long
+@test "import-etcd has separate credentials for its source and its target" {
+    local port lease import
+    start_real_etcd
+    lease=$(etcdctl lease grant 600 | cut -d ' ' -f 2)
+    etcdctl put --lease "$lease" old value
+    etcdctl auth enable
+    unset E2E_DIR # this test has a cluster of its own
+    start_secure_cluster 1
+    RAFTKV_ENDPOINTS=$(secure_endpoints)
+    ADMIN_TOKEN=$(raftkv-ctl auth enable)
+    import=(import-etcd --to "$(etcd_address_of node1)" "127.0.0.1:$port")
+    fails 6 'the target: authentication is enabled' raftkv-ctl "${import[@]}"
+    # With the target's token, etcd would call that invalid.
+    fails 6 'the source: etcdserver: user name is empty' admin "${import[@]}"
+    RAFTKV_SOURCE_PASSWORD=hidden fails 6 'give --source-user' admin "${import[@]}" --source-user root
+    RAFTKV_PASSWORD=secret fails 2 'RAFTKV_SOURCE_PASSWORD' admin "${import[@]}" --source-user root
+    admin "${import[@]}" --source-user root --source-password-file <(echo secret)
+    prints value admin get old
+    admin user password admin --password-file - <<<another
+    RAFTKV_PASSWORD=another RAFTKV_SOURCE_PASSWORD=secret raftkv-ctl --user admin "${import[@]}" --source-user root --repeat
+}
+
+# bats test_tags=long
+@test "a client logs in at a real etcd, and again when its token has ended" {
+    local port step answer
+    start_real_etcd
+    export RAFTKV_USER=root RAFTKV_PASSWORD=secret
     coproc CALLS { "$RAFTKV_TEST_TOOLS/client-calls" etcd "http://127.0.0.1:$port" 3>&-; }
     for step in 'user list' 'auth enable' '--user root:secret user passwd root --interactive=false'; do
         # shellcheck disable=SC2086
