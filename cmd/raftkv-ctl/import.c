@@ -8,6 +8,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
+#include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
 #include "lib/net/curl_usual.h"
 #include "lib/net/url.h"
@@ -18,6 +19,9 @@ enum { MARGIN = 1000 * 1000 * 1000 };
 static const char *target_address;
 static bool repeat;
 static struct tls_files source_files;
+static struct auth_login source_login = {.lead = "source-",
+                                         .variable = "RAFTKV_SOURCE_PASSWORD",
+                                         .prompt = "Password of the source's user"};
 
 #define SOURCE_FILE(option, field, text)                                                           \
     {                                                                                              \
@@ -42,6 +46,20 @@ static const struct opt options[] = {
     SOURCE_FILE("source-ca", ca, "trust the authorities in this file for SOURCE"),
     SOURCE_FILE("source-cert", cert, "certificate to present to SOURCE"),
     SOURCE_FILE("source-key", key, "private key of that certificate"),
+    {
+        .name = "source-user",
+        .type = OPT_STRING,
+        .value = &source_login.user,
+        .argument = "NAME",
+        .help = "authenticate to SOURCE as this user",
+    },
+    {
+        .name = "source-password-file",
+        .type = OPT_STRING,
+        .value = &source_login.password_file,
+        .argument = "FILE",
+        .help = "that user's password (default: RAFTKV_SOURCE_PASSWORD, or a prompt)",
+    },
 };
 
 /* ---- the two clusters ---- */
@@ -50,11 +68,14 @@ static const struct opt options[] = {
 static int connect_side(struct import *im, struct import_side *side, const char *addresses,
                         const struct tls_files *files)
 {
-    struct client_options o = {
-        .endpoints = addresses, .timeout_ms = (uint32_t)im->c->timeout_ms, .protocol = CLIENT_ETCD};
+    struct client_options o = {.endpoints = addresses,
+                               .timeout_ms = (uint32_t)im->c->timeout_ms,
+                               .protocol = CLIENT_ETCD,
+                               .credentials = &side->credentials};
     struct client *first = NULL;
     int code = files->ca || files->cert ? tls_new(files, &side->tls, &im->err) : 0;
     url_default_tls(side->tls != NULL);
+    auth_options_warn(&side->credentials, addresses);
     curl_usual_tls(side->tls);
     code = code ? code : client_new(&o, &first, &im->err);
     code = code ? code : client_etcd_probe(first, &side->cluster, &im->err);
@@ -62,9 +83,7 @@ static int connect_side(struct import *im, struct import_side *side, const char 
     o.etcd_cluster = side->cluster;
     code = code ? code : client_new(&o, &side->client, &im->err);
     curl_usual_tls(im->target.tls);
-    if (code != 0)
-        err_prefix(&im->err, "the %s", side->name);
-    return code;
+    return import_told(im, side, code);
 }
 
 static int connect_both(struct import *im, const char *source)
@@ -262,9 +281,22 @@ static int check_usage(struct import *im, const char *source)
         flaw = "--source-cert and --source-key must be given together";
     else if ((source_files.ca || source_files.cert) && strstr(source, URL_PREFIX))
         flaw = "--source-ca and --source-cert have no effect on an address with " URL_PREFIX;
+    else if (source_login.password_file && !source_login.user)
+        flaw = "--source-password-file needs --source-user";
     else if (im->c->fences.len > 0)
         flaw = "an import cannot have fences (--if or RAFTKV_IF)";
     return flaw ? err_set(&im->err, ERR_USAGE, "%s", flaw) : 0;
+}
+
+/* The usual advice for a refusal concerns the credentials of the target. */
+static int failed(const struct import *im, int code)
+{
+    struct err told;
+    if (!im->source.denied)
+        return ctl_failed(im->c, code, &im->err, NULL);
+    err_set(&told, code, "%s; give --source-user or --source-cert for a user with etcd's role root",
+            im->err.text);
+    return command_failed(im->c->command, &told);
 }
 
 static int run_import(struct ctl *c, int argc, const char *const *argv)
@@ -272,17 +304,19 @@ static int run_import(struct ctl *c, int argc, const char *const *argv)
     (void)argc;
     struct import im = {.c = c,
                         .source.name = "source",
-                        .target.name = "target",
+                        .target = {.name = "target", .credentials = credentials_usual},
                         .terminal = isatty(STDERR_FILENO)};
     struct mark mark = {0};
     bool changed = false;
     buf_init(&im.txn, 2 * API_ETCD_BYTES);
     int code = check_usage(&im, argv[0]);
+    if (code == 0 && source_login.user)
+        code = auth_options_login(&source_login, &im.source.credentials, &im.err);
     code = code ? code : prepare(&im, argv[0], &mark);
     bool began = code == 0;
     code = code ? code : copy(&im, &mark, &changed);
     import_progress_end(&im);
-    int status = code == 0 ? report(&im, changed) : ctl_failed(c, code, &im.err, NULL);
+    int status = code == 0 ? report(&im, changed) : failed(&im, code);
     if (code != 0 && began)
         ctl_note("import-etcd: the target is incomplete; --repeat continues the import");
 
