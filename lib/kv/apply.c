@@ -117,6 +117,10 @@ static void apply_write(struct draft *d, struct entry *e, const struct command *
         if (verdict != SESSION_NEW_REQUEST)
             return;
     }
+    /* A retry is spared this, because its first attempt may have changed who can use the leases. */
+    result->status = auth_admit_leases(d, c);
+    if (result->status != 0 || d->code != 0)
+        return;
     if (c->op == COMMAND_TXN)
         txn_apply(d, c, result);
     else if (c->op == COMMAND_BATCH)

@@ -103,13 +103,17 @@ int state_check_lease(struct state *s, struct identity who, unsigned access, uin
 
 int auth_admit(struct draft *d, const struct command *c)
 {
-    const struct auth *a = draft_auth(d);
+    d->who = c->who;
+    return auth_check_command(draft_auth(d), c);
+}
+
+int auth_admit_leases(struct draft *d, const struct command *c)
+{
     struct txn_step s;
     uint64_t checked = 0;
-    int status = auth_check_command(a, c);
-    d->who = c->who;
-    if (!a->enabled || c->op != COMMAND_TXN)
-        return status;
+    int status = 0;
+    if (c->op != COMMAND_TXN || !draft_auth(d)->enabled)
+        return 0;
     for (struct txn_walk walk = {.rest = {c->steps}}; status == 0 && txn_walk_next(&walk, &s);) {
         if (s.lease != 0 && s.lease != checked && s.kind != TXN_GRANT)
             status = check_lease(d, c->who, AUTH_WRITE, checked = s.lease);

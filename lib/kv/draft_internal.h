@@ -141,8 +141,10 @@ void lease_detach(struct draft *d, uint64_t id, struct slice key);
 /* ---- auth_state.c, auth_run.c ---- */
 
 const struct auth *draft_auth(struct draft *d); /* as of the state before the entry */
-/* Returns 0 if the sender may make this write, and otherwise the status that refuses it. */
+/* These return 0 if the sender has the right to the keys of this write, or to the leases that it names,
+ * and otherwise the status that refuses it. */
 int auth_admit(struct draft *d, const struct command *c);
+int auth_admit_leases(struct draft *d, const struct command *c);
 uint64_t auth_lease_owner(struct draft *d); /* for a lease that the sender is granted */
 enum auth_refusal auth_run(struct draft *d, const struct auth_change *c); /* returns 0 on success */
 

@@ -311,6 +311,23 @@ END
     assert_equal "$http_body $(http_header RaftKV-Replayed)" "$first 1"
 }
 
+@test "a retry gets its stored reply although the first attempt has left a lease to its owner" {
+    local lease txn session=(-H 'RaftKV-Client: retried' -H 'RaftKV-Seq: 1') owner
+    owner=$(make_user owner readwrite:a/)
+    as "$owner" POST "$LEADER" /leases '{"ttl":"1h"}'
+    lease=$(the .lease)
+    as "$owner" PUT "$LEADER" "/kv/a/shared?lease=$lease" -d x
+    txn='{"if":[{"key":"a/shared","value":"x"}],"then":[{"op":"delete","key":"a/shared"}],
+        "else":[{"op":"put","key":"a/shared","value":"x","lease":"'$lease'"}]}'
+    as "$ALICE" POST "$FOLLOWER" /txn "$txn" "${session[@]}"
+    holds .succeeded
+    as "$ALICE" POST "$FOLLOWER" /txn "$txn" "${session[@]}"
+    assert_equal "$http_status $(http_header RaftKV-Replayed)" '200 1'
+    as "$ALICE" POST "$FOLLOWER" /txn "$txn"
+    refused 403 forbidden not_applied
+    manage DELETE "/leases/$lease"
+}
+
 @test "a revocation holds at once on a follower that lags, and ends its watches" {
     local token second watcher out=$BATS_TEST_TMPDIR/watch
     token=$(make_user carol readwrite:c/)
