@@ -89,13 +89,15 @@ static enum forward_responder responder_of(const struct server_attempt *attempt,
                                                            : FORWARD_BY_OTHER_MEMBER;
 }
 
-/* See forward_result.code. The state machine's refusal of a transaction is not an error yet. */
+/* See forward_result.code. The state machine's refusal of a transaction is not an error yet. A refusal
+ * for lack of a right is not stored in the session, so it says nothing about an earlier attempt. */
 static int code_of(const struct api_request *q, const struct api_response *response)
 {
     if (!response || response->error)
         return response ? response->error->code : 0;
     int status = q->op == API_COMMAND ? response->written->status : 0;
-    return replica_refusal_outcome(status) == OUTCOME_UNKNOWN ? status : 0;
+    return replica_refusal_outcome(status) == OUTCOME_UNKNOWN || guard_is_refusal(status) ? status
+                                                                                          : 0;
 }
 
 static void attempt_ended(struct server_attempt *attempt,

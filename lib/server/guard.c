@@ -31,7 +31,7 @@ static struct authority authority_of(const struct server *s)
                               member_restored(s->member)->begins};
 }
 
-static bool is_refusal(int code)
+bool guard_is_refusal(int code)
 {
     return code == ERR_UNAUTHENTICATED || code == ERR_FORBIDDEN;
 }
@@ -219,7 +219,7 @@ static void refuse(struct server *s, struct api_call *call, const struct err *er
 {
     const struct api_credentials *c = &call->request.caller.credentials;
     struct api_error e;
-    if (is_refusal(err->code) && catch_up(s, call))
+    if (guard_is_refusal(err->code) && catch_up(s, call))
         return;
     call->guard.asked = true;
     api_error_from(&e, err, call->refused_outcome);
@@ -297,7 +297,7 @@ bool guard_takes_back(struct server *s, struct api_call *call, const struct api_
         return true;
     }
     /* The node that has the client tries again, and not the leader to which it has forwarded. */
-    return e && is_refusal(e->code) && e->outcome != OUTCOME_UNKNOWN &&
+    return e && guard_is_refusal(e->code) && e->outcome != OUTCOME_UNKNOWN &&
            !call->request.caller.member && catch_up(s, call);
 }
 

@@ -345,6 +345,8 @@ static void applied(struct locks *l, struct waiter *w, struct api_response *resp
         w->phase = WAITER_CONFIRMS;
         w->in_doubt = true;
         attempt(l, w); /* which dismisses the client, and releases the lock */
+    } else if (guard_is_refusal(result->status) && w->in_doubt) {
+        fail(l, w, ERR_TIMEOUT, "the user has no right to the key or its lease");
     } else if (w->phase == WAITER_CONFIRMS) {
         confirmed(l, w, response);
     } else if (result->status == 0 && result->replayed) {

@@ -215,7 +215,8 @@ void guard_begin(struct server *s,
 bool guard_takes_back(struct server *s, struct api_call *call, const struct api_response *response);
 /* Returns 0 if a call that has been authorized would still be. */
 int guard_check_again(const struct server *s, const struct api_call *call, struct err *err);
-void guard_cancel(struct api_call *call);                  /* ends a watch that is `waiting` */
+void guard_cancel(struct api_call *call); /* ends a watch that is `waiting` */
+bool guard_is_refusal(int code);          /* for lack of an identity or of a right */
 void guard_admit(struct server *s, struct api_call *call); /* serves API_ADMIT */
 
 /* ---- auth_call.c ---- */
