@@ -38,9 +38,13 @@ static void applied(struct work *w)
 {
     struct machine_apply *a = (struct machine_apply *)w;
     struct member *me = a->owner;
+    kv_version rights = auth_version(me->auth);
     hist_record(&me->stats.apply, a->took_us);
     if (auth_update(me->auth, slice_of(a->auth.data, a->auth.len)))
         me->clients.rights_changed(me->clients.self);
+    /* After a crash, a node decides by the users in kv.db until it hears from a leader. */
+    if (auth_version(me->auth) != rights)
+        machine_flush_soon(me->machine, a->results[a->count - 1].result.index);
     if (me->replica) {
         uint64_t now_us = clock_now_us();
         replica_overlay(me->replica, a->overlay_bytes, now_us);

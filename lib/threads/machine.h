@@ -126,6 +126,8 @@ const struct state_header *machine_start_header(
 /* Gives `auth` the users and roles of the state that machine_start or machine_open has loaded. Call it
  * once after each. */
 void machine_start_auth(struct machine *m, struct auth *auth);
+/* Flushes the entries up to `index`, which have been applied, without waiting for `pace_ms`. */
+void machine_flush_soon(struct machine *m, raft_index index);
 struct kv_restored machine_restored(const struct machine *m); /* also valid after machine_open */
 
 /* Sets the cluster id, which the flusher writes to kv.db. Call it once. */

@@ -122,6 +122,12 @@ void machine_flush_start(struct machine *m)
         flush_send(m, m->machine, MACHINE_FREEZE, FLUSH_FREEZING);
 }
 
+void machine_flush_soon(struct machine *m, raft_index index)
+{
+    m->urgent = index;
+    machine_flush_start(m);
+}
+
 /* Runs the current flush at full speed, because the next memtable, a new generation or the
  * shutdown is waiting for it. */
 void machine_flush_hurry(struct machine *m)
@@ -188,12 +194,13 @@ static void flush_continue(struct machine *m)
 {
     uint64_t now_us = clock_now_us(), pace_us = (uint64_t)m->options.pace_ms * 1000;
     bool tidies = kv_writer_untidy(m->writer) && kv_writer_wal_bytes(m->writer) == 0;
+    bool more = m->more_frozen || m->stats.flushed < m->urgent;
     m->stage = FLUSH_IDLE;
     if (m->tidy_until_us == 0)
         m->tidy_until_us = now_us + pace_us;
-    if (m->closing || (!m->more_frozen && !tidies)) {
+    if (m->closing || (!more && !tidies)) {
         flush_end(m, m->tidy_until_us > now_us ? m->tidy_until_us - now_us : 0);
-    } else if (m->more_frozen || now_us > m->tidy_until_us) {
+    } else if (more || now_us > m->tidy_until_us) {
         machine_flush_start(m);
     } else {
         kv_writer_calm(m->writer, true);

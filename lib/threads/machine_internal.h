@@ -103,6 +103,7 @@ struct machine {
     uint64_t tidy_until_us; /* when the next flush is due; 0 until the first step of tidying */
     bool more_frozen;       /* another frozen memtable is waiting */
     raft_index awaited;     /* a caller waits for the flush that ends at this index */
+    raft_index urgent;      /* see machine_flush_soon */
     uint32_t rows_max;      /* the row limit of a memtable; atomic */
     bool closing, open, stopped;
     uint64_t stopped_us;

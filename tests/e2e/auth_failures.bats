@@ -24,3 +24,28 @@ load auth
     resume_node "$LEADER"
     refused 504 timeout unknown
 }
+
+has_flushed() { # NODE INDEX
+    as @node GET "$1" /metrics && [ "$(awk '$1 == "raftkv_flushed_index" { print $2 }' <<<"$http_body")" -ge "$2" ]
+}
+
+# Other entries are flushed every 4 s, which is too seldom for both of these changes.
+# bats test_tags=long
+@test "a node that crashes soon after a change of rights remembers it without a leader" {
+    local token name
+    start_secure_cluster 3
+    find_secure_roles
+    manage PUT /kv/a/1 -d classified
+    token=$(make_user alice read:a/)
+    enable_auth
+    wait_until 2 has_flushed "$FOLLOWER" "$(the .version)"
+    manage DELETE /users/alice/roles/alice
+    wait_until 2 has_flushed "$FOLLOWER" "$(the .version)"
+    for name in node1 node2 node3; do kill_node "$name"; done
+    restart_node "$FOLLOWER"
+    wait_until "$E2E_WAIT_SECONDS" as - GET "$FOLLOWER" /livez 2>/dev/null
+    as - GET "$FOLLOWER" '/kv/a/1?consistency=stale'
+    refused 401 unauthenticated
+    as "$token" GET "$FOLLOWER" '/kv/a/1?consistency=stale'
+    refused 403 forbidden
+}
