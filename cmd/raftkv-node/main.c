@@ -43,7 +43,7 @@ static struct settings {
     /* Names the source of --advertise in messages, because a container image may set the
      * environment variable without the user knowing. */
     const char *advertise_source;
-    const char *etcd_advertise;
+    const char *etcd_advertise, *audit_log;
     uint64_t port, grpc_port, etcd_port, election_timeout_ms, heartbeat_interval_ms,
         stop_timeout_ms, value_bytes_max, trailing_entries, connections_max, io_threads,
         read_cache_bytes, write_buffer_bytes, history_ms, history_bytes, data_format;
@@ -283,6 +283,11 @@ static const struct opt options[] = {
      .type = OPT_FLAG,
      .value = &set.open_health,
      .help = "serve /livez, /readyz and /metrics without a client certificate"},
+    {.name = "audit-log",
+     .type = OPT_STRING,
+     .value = &set.audit_log,
+     .argument = "FILE",
+     .help = "append a line of JSON to this file for each change and each refusal"},
     {.name = "enable-faults",
      .type = OPT_FLAG,
      .value = &set.enable_faults,
@@ -597,6 +602,7 @@ static int make_options(struct node_options *o, struct err *err)
     o->member.tls_transition = set.tls_transition;
     o->server.client_certificates = set.tls.client_ca != NULL;
     o->server.open_health = set.open_health;
+    o->audit_log = set.audit_log;
     o->member.standby = set.standby;
     o->member.election_timeout_ms = set.election_timeout_ms;
     o->member.heartbeat_interval_ms = set.heartbeat_interval_ms;

@@ -320,6 +320,7 @@ struct api_call {
 
     /* Set by the server, which sees each response before the responder does. */
     enum outcome refused_outcome; /* the outcome to report if the call is refused without effect */
+    bool decoded;                 /* the request has its arguments; see server_reject */
     api_finisher *finish;
     void *server;
     struct api_guard guard;

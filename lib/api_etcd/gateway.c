@@ -120,6 +120,9 @@ static struct server_visitor visitor_of(const struct http_request *r, struct rou
 {
     return (struct server_visitor){.encrypted = r->encrypted,
                                    .peer = r->peer,
+                                   .protocol = API_BY_ETCD_JSON,
+                                   .address = r->address,
+                                   .path = r->path,
                                    .access = route.method  ? route.method->access
                                              : route.probe ? route.probe->access
                                                            : 0};
@@ -167,6 +170,7 @@ static bool refused(struct etcd_api *api, struct http_request *r, struct route r
         e.status = etcd_status_of(&error, &e.text);
         e.close = true; /* so that the next connection can bring a renewed certificate */
     } else if (origin_check(api->http, r, &err) != 0) {
+        server_forbidden(api->server, &visitor, &err);
         e.status = GRPC_PERMISSION_DENIED;
     } else if (!route.method && !route.probe) {
         e.status = GRPC_NOT_FOUND;

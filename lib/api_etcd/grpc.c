@@ -99,8 +99,12 @@ static void on_half_closed(struct grpc_call *call)
 
 static struct server_visitor visitor_of(const struct grpc_call *call, const struct etcd_method *m)
 {
-    return (struct server_visitor){
-        .encrypted = call->encrypted, .peer = call->peer, .access = m ? m->access : 0};
+    return (struct server_visitor){.encrypted = call->encrypted,
+                                   .peer = call->peer,
+                                   .access = m ? m->access : 0,
+                                   .protocol = API_BY_ETCD_GRPC,
+                                   .address = call->address,
+                                   .path = slice_str(call->method)};
 }
 
 /* Refuses a call that the node's TLS settings do not let in, and then returns true. */

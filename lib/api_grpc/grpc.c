@@ -224,8 +224,12 @@ void grpc_exchange_free(struct grpc_exchange *x)
 /* Refuses a call that the node's TLS settings do not let in, and then returns true. */
 static bool turned_away(struct server *server, struct grpc_call *call, enum api_op op)
 {
-    const struct server_visitor visitor = {
-        .encrypted = call->encrypted, .peer = call->peer, .access = server_access(op)};
+    const struct server_visitor visitor = {.encrypted = call->encrypted,
+                                           .peer = call->peer,
+                                           .access = server_access(op),
+                                           .protocol = API_BY_GRPC,
+                                           .address = call->address,
+                                           .path = slice_str(call->method)};
     struct api_error e;
     struct err err;
     if (server_gate(server, &visitor, &err) == 0)

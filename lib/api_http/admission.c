@@ -127,6 +127,16 @@ static void ask(struct http_api *api, struct http_request *r, const struct route
     server_submit(api->server, &a->call);
 }
 
+static void forbid(struct http_api *api, struct http_request *r)
+{
+    const struct server_visitor visitor = {
+        .protocol = API_BY_HTTP, .address = r->address, .path = r->path};
+    struct err err;
+    err_set(&err, ERR_FORBIDDEN, "no rule allows this request");
+    server_forbidden(api->server, &visitor, &err);
+    reply_failure(api->site, r, err.code, "%s", err.text);
+}
+
 void admission_begin(struct http_api *api, struct http_request *r, const struct router_entry *e,
                      struct slice argument, const struct api_caller *caller)
 {
@@ -134,7 +144,7 @@ void admission_begin(struct http_api *api, struct http_request *r, const struct 
     bool asks = e->operation ? r->body.len > ADMISSION_LARGE_BODY && !caller->member
                              : need != ROUTE_OPEN && need != ROUTE_MEMBER;
     if (need == ROUTE_DENIED || (need == ROUTE_MEMBER && !caller->member))
-        reply_failure(api->site, r, ERR_FORBIDDEN, "no rule allows this request");
+        forbid(api, r);
     else if (asks && server_auth_enabled(api->server))
         ask(api, r, e, argument, caller);
     else

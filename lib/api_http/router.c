@@ -88,7 +88,10 @@ static struct server_visitor visitor_of(const struct http_request *r, const stru
     return (struct server_visitor){.encrypted = r->encrypted,
                                    .peer = r->peer,
                                    .as_member = has_peer_path(r) || forwarded(r),
-                                   .access = e ? e->route.access : 0};
+                                   .access = e ? e->route.access : 0,
+                                   .protocol = API_BY_HTTP,
+                                   .address = r->address,
+                                   .path = r->path};
 }
 
 /* Returns whether the node's TLS settings let the request in. */
@@ -158,6 +161,9 @@ static void count_refusal(const struct http_api *api, const struct http_request 
 static void refuse(struct http_api *api, struct http_request *r, const struct router_entry *e,
                    const struct err *err)
 {
+    const struct server_visitor visitor = visitor_of(r, e);
+    if (err->code == ERR_FORBIDDEN)
+        server_forbidden(api->server, &visitor, err);
     count_refusal(api, r, e);
     reply_err(api->site, r, err, refused_outcome(r));
 }

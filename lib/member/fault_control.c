@@ -94,3 +94,8 @@ void member_fault_clear(struct member *me, struct api_call *call)
     faults_clear(me->faults);
     member_fault_list(me, call);
 }
+
+void member_fault_text(const struct api_fault *fault, struct buf *out)
+{
+    api_fault_text(fault, out);
+}

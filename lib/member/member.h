@@ -201,5 +201,7 @@ void member_fault_list(struct member *me, struct api_call *call);
 void member_fault_add(struct member *me, struct api_call *call);
 void member_fault_remove(struct member *me, struct api_call *call);
 void member_fault_clear(struct member *me, struct api_call *call);
+void member_fault_text(const struct api_fault *fault,
+                       struct buf *out); /* appends its description */
 
 #endif

@@ -70,7 +70,7 @@ void certificates_warn(const struct certificates *c, const struct node_options *
     if (!is_loopback(o->host) && !o->tls.client_ca) {
         log_warn(
             "open to the network",
-            "host=%s what=\"clients are not authenticated, so whoever reaches this address can "
+            "host=%s what=\"unless authentication is enabled, whoever reaches this address can "
             "read and change all data; use a trusted network, or set %s--tls-client-ca\"",
             o->host, c->tls ? "" : "--tls-cert, --tls-key, --tls-ca and ");
     }

@@ -15,6 +15,7 @@
 #include "lib/node/certificates.h"
 #include "lib/node/systemd.h"
 #include "lib/page/page.h"
+#include "lib/server/audit_file.h"
 #include "lib/threads/work.h"
 
 enum {
@@ -80,17 +81,17 @@ static void stop_asked(void *argument, int signum)
     member_shutdown(n->member);
 }
 
-/* SIGHUP reloads the TLS files. There is nothing else to reopen or reload: the log goes to standard
- * error, and options are read only at startup. A closed terminal must not stop the node. */
+/* SIGHUP reopens the audit log and reloads the TLS files. The other log goes to standard error, and
+ * options are read only at startup. A closed terminal must not stop the node. */
 static void hung_up(void *argument, int signum)
 {
     struct node *n = argument;
-    if (n->certificates.tls) {
+    audit_file_reopen(n->options.server.audit);
+    if (n->certificates.tls)
         certificates_reload(&n->certificates);
-        return;
-    }
-    log_info("hangup", "signal=%d what=\"SIGHUP is ignored; use SIGTERM to stop this node\"",
-             signum);
+    else if (!n->options.server.audit)
+        log_info("hangup", "signal=%d what=\"SIGHUP is ignored; use SIGTERM to stop this node\"",
+                 signum);
 }
 
 static bool cut_short(void *node, struct work_list *none)
@@ -142,12 +143,14 @@ static void node_stop(struct node *n)
     etcd_api_stop(n->etcd);
     io_threads_free(n->threads);
     page_free(n->page);
+    audit_file_stop(n->options.server.audit);
     struct worker *limit = limit_stop(n);
     member_close(n->member);
     worker_stop(limit);
     server_free(n->server);
     etcd_api_free(n->etcd);
     member_free(n->member);
+    audit_file_free(n->options.server.audit);
     loop_timer_free(n->systemd_timer);
     loop_timer_free(n->stop_timer);
     loop_free(n->loop);
@@ -167,6 +170,7 @@ static void turn_ends(void *argument)
     if (member_stopping(n->member))
         stop_poll(n);
     member_turn_end(n->member);
+    audit_file_turn(n->options.server.audit);
 }
 
 /* This also runs while a fault pauses the node, because systemd's watchdog would otherwise kill
@@ -311,10 +315,14 @@ int node_run(const struct node_options *options, struct err *err)
     signal(SIGPIPE, SIG_IGN);
     raise_descriptors(&n);
     int code = certificates_start(&n.certificates, options, err);
+    if (code == 0 && options->audit_log)
+        code =
+            audit_file_open(options->audit_log, options->member.name, &n.options.server.audit, err);
     code = code ? code : loop_new(&n.loop, err);
     code = code ? code : io_threads_new(n.loop, options->io_threads, &n.threads, err);
     if (code != 0) {
         loop_free(n.loop);
+        audit_file_free(n.options.server.audit);
         certificates_stop(&n.certificates);
         return code;
     }

@@ -13,7 +13,8 @@
 struct node_options {
     struct member_options member;
     struct server_options server;
-    struct tls_files tls; /* `cert` is NULL without TLS */
+    struct tls_files tls;  /* `cert` is NULL without TLS */
+    const char *audit_log; /* its path, or NULL */
     const char *host;
     uint16_t port;
     uint16_t grpc_port;                            /* 0 if gRPC is disabled */

@@ -116,6 +116,7 @@ void server_gate_refused(struct server *s, const struct server_visitor *v, const
     char quoted[2 * ERR_TEXT_BYTES];
     uint64_t now_us = clock_now_us();
     s->gate_refusals++;
+    audit_visitor(s, v, why);
     if (!v->as_member || (s->gate_said_us != 0 && now_us - s->gate_said_us < GATE_AGAIN_US))
         return;
     s->gate_said_us = now_us;

@@ -46,6 +46,12 @@ void metrics_add(struct samples *out, const struct metric *table, size_t count)
             add(out, &table[i]);
 }
 
+void metrics_add_labelled(struct samples *out, const struct metric *m, const char *name,
+                          const char *value)
+{
+    label(add(out, m), name, value);
+}
+
 static void identity(const struct server *s, struct samples *out)
 {
     struct api_sample *info = add(
@@ -399,6 +405,7 @@ void report_metrics(struct server *s, struct api_call *call)
     network(s, member, out);
     etcd_calls(s, out);
     certificates(s, out);
+    metrics_security(s, out);
     health(s, member, out);
     process(out);
     api_finish(call, &(struct api_response){.metrics = {out->list, out->count}});

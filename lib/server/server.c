@@ -22,8 +22,11 @@ static void finish(void *server, struct api_call *call, struct api_response *res
     struct api_response explained;
     struct api_error error;
     bool failed = response->error && response->error->code != ERR_NOT_FOUND;
+    bool served = call->guard.passed;
     if (guard_takes_back(s, call, response))
         return;
+    if (failed || s->options.audit)
+        audit_call(s, call, response, served);
     void *copies = call->guard.copies;
     if (response->index == 0)
         response->index = s->site->applied(s->site);
@@ -226,6 +229,7 @@ void server_route_to_best(struct server *s, struct api_call *call)
 
 void server_submit(struct server *s, struct api_call *call)
 {
+    call->decoded = true;
     if (!begin(s, call))
         return;
     if (call->request.timeout_ms == 0)
@@ -238,6 +242,8 @@ void server_route(struct server *s, struct api_call *call)
     enum operation_route route = operations[call->request.op].route;
     const struct replica *replica = member_replica(s->member);
     struct api_error e;
+    if (s->options.audit)
+        audit_keep_name(s, &call->request.caller);
     if (check_limits(s, call, &e) != 0)
         server_fail_here(s, call, &e);
     else if (route == ROUTE_HERE)
@@ -255,6 +261,7 @@ void server_route(struct server *s, struct api_call *call)
 void server_reject(struct server *s, struct api_call *call, const struct api_error *e)
 {
     struct api_error refusal = *e;
+    call->decoded = false;
     if (!begin(s, call))
         return;
     if (operations[call->request.op].route == ROUTE_LEADER && turn_away(s, call))

@@ -10,6 +10,7 @@
 
 #include "lib/api/api.h"
 
+struct audit_file;
 struct loop;
 struct member;
 struct server;
@@ -23,6 +24,10 @@ struct server_visitor {
     struct tls_peer *peer;
     bool as_member;  /* the request is one that only members send */
     unsigned access; /* the enum api_access flags of what it asks for; 0 if that is unknown */
+    /* These are needed only for the record of a refusal. */
+    enum api_protocol protocol;
+    const uint8_t *address; /* as in struct api_caller */
+    struct slice path;      /* may be empty */
 };
 
 /* Returns 0 if the TLS settings let the request in, and otherwise the error for its sender. A front
@@ -30,6 +35,8 @@ struct server_visitor {
 int server_gate(const struct server *s, const struct server_visitor *v, struct err *err);
 /* Counts a request that was refused for that reason, and logs it if it claimed to be a member's. */
 void server_gate_refused(struct server *s, const struct server_visitor *v, const struct err *why);
+/* Counts and records a request that a front end forbids by a rule of its own. */
+void server_forbidden(struct server *s, const struct server_visitor *v, const struct err *why);
 /*
  * Finds the credentials of a request that server_gate has let in: `authorization` unless that is empty,
  * otherwise a member's certificate, otherwise the common name of a valid client certificate. `bare` is as
@@ -145,6 +152,7 @@ struct server_options {
     uint64_t connections_max;  /* limit for each port */
     bool client_certificates;  /* every client needs a certificate */
     bool open_health;          /* except for what is marked API_OPEN_HEALTH */
+    struct audit_file *audit;  /* NULL without an audit log */
 };
 
 /* What the server needs from the process that runs it. */

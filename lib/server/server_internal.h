@@ -5,6 +5,7 @@
  *   server.c      admission, routing, the end of each call, and the life cycle
  *   gate.c        whom TLS lets in, and the state of this node's certificates
  *   guard.c       the identity of a caller; authorize.c decides what it may do
+ *   audit*.c      the audit log
  *   auth_call.c   the calls that read and change users, roles and tokens
  *   passwords.c   hashing and verifying passwords; login_limit.c limits the wrong ones
  *   kv_write.c    the path of a write to the log
@@ -29,6 +30,7 @@
 #include "lib/member/member.h"
 #include "lib/net/loop.h"
 #include "lib/policy/read_cache.h"
+#include "lib/server/audit_file.h"
 #include "lib/server/server.h"
 #include "lib/server/stages_internal.h"
 #include "lib/server/watch_internal.h"
@@ -153,6 +155,8 @@ struct txn_call {
     struct buf steps;
 };
 
+enum refusal { REFUSAL_UNAUTHENTICATED, REFUSAL_FORBIDDEN, REFUSAL_LIMITED, REFUSALS };
+
 struct server {
     struct server_options options;
     struct server_host host;
@@ -176,6 +180,7 @@ struct server {
     struct locks *locks;
     struct passwords *passwords;
     uint64_t rights_changes;
+    uint64_t refusals[REFUSALS];
 
     struct forwarder *forwarder;
     struct loop_timer *forward_timer;
@@ -217,6 +222,14 @@ bool guard_takes_back(struct server *s, struct api_call *call, const struct api_
 int guard_check_again(const struct server *s, const struct api_call *call, struct err *err);
 void guard_cancel(struct api_call *call);                  /* ends a watch that is `waiting` */
 void guard_admit(struct server *s, struct api_call *call); /* serves API_ADMIT */
+
+/* ---- audit.c ---- */
+/* Copies the user's name into the credentials, because the user may be gone when the call ends. */
+void audit_keep_name(const struct server *s, struct api_caller *caller);
+/* Counts and records a call that ends. `served` says that it had been authorized. */
+void audit_call(struct server *s, const struct api_call *call, const struct api_response *response,
+                bool served);
+void audit_visitor(const struct server *s, const struct server_visitor *v, const struct err *why);
 
 /* ---- auth_call.c ---- */
 void auth_read_serve(struct server *s, struct api_call *call);

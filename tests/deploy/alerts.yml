@@ -172,3 +172,24 @@ tests:
         exp_alerts:
           - exp_labels: {job: raftkv, instance: a, severity: warning}
             exp_annotations: {summary: "a cannot use its changed TLS files; its log says why."}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_audit_failing{job="raftkv",instance="a"}', values: 0+0x49 1x10}
+      - {series: 'raftkv_audit_lines_dropped_total{job="raftkv",instance="a",event="change"}', values: 0+0x29 7x30}
+      - {series: 'raftkv_audit_lines_dropped_total{job="raftkv",instance="a",event="refusal"}', values: 0+100x60}
+      - {series: 'raftkv_auth_refusals_total{job="raftkv",instance="a",reason="forbidden"}', values: 0+30x29 900+600x30}
+    alert_rule_test:
+      - {alertname: RaftKVAuditLogIncomplete, eval_time: 29m}
+      - alertname: RaftKVAuditLogIncomplete
+        eval_time: 31m
+        exp_alerts: &incomplete
+          - exp_labels: {job: raftkv, instance: a, severity: warning}
+            exp_annotations: {summary: "a cannot write its audit log, or has left changes out of it."}
+      - {alertname: RaftKVAuditLogIncomplete, eval_time: 45m}
+      - {alertname: RaftKVAuditLogIncomplete, eval_time: 51m, exp_alerts: *incomplete}
+      - {alertname: RaftKVManyRefusals, eval_time: 39m}
+      - alertname: RaftKVManyRefusals
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: warning}
+            exp_annotations: {summary: "a keeps refusing clients; its audit log says whom and why."}

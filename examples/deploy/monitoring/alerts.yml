@@ -93,3 +93,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot use its changed TLS files; its log says why."
+      - alert: RaftKVAuditLogIncomplete
+        expr: >-
+          raftkv_audit_failing == 1
+          or sum without (event) (increase(raftkv_audit_lines_dropped_total{event="change"}[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit log, or has left changes out of it."
+      - alert: RaftKVManyRefusals
+        expr: sum without (reason) (rate(raftkv_auth_refusals_total[5m])) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing clients; its audit log says whom and why."
