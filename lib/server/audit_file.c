@@ -324,7 +324,7 @@ struct buf *audit_file_begin(struct audit_file *f, enum audit_class class)
 {
     f->line_ms = clock_wall_ms();
     if (f->stopped || !has_room(f, class)) {
-        count_drop(f, class, f->line_ms);
+        count_drop(f, (int)class, f->line_ms);
         return NULL;
     }
     buf_clear(&f->line);
@@ -341,7 +341,8 @@ void audit_file_end(struct audit_file *f, enum audit_class class)
                               f->line.len * UINT64_C(1000000) / REFUSALS_BYTES_PER_S;
     }
     f->queued[class] += f->line.len;
-    worker_post(f->worker, &line_new(class, f->line_ms, slice_of(f->line.data, f->line.len))->work);
+    worker_post(f->worker,
+                &line_new((int)class, f->line_ms, slice_of(f->line.data, f->line.len))->work);
 }
 
 struct audit_file_stats audit_file_stats(struct audit_file *f)

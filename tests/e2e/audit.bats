@@ -228,6 +228,7 @@ long_batch() {
     wait_until "$E2E_WAIT_SECONDS" metric_is raftkv_audit_failing 0
 }
 
+# bats test_tags=long
 @test "a line that is cut off by a full disk spoils no other" {
     cd "$BATS_TEST_TMPDIR"
     truncate -s 1G audit # beyond the size of every other file of the node
@@ -269,6 +270,7 @@ copy_has() { # CHANGES DROPPED
     grep -q 'audit incomplete' "$(log_of solo)"
 }
 
+# bats test_tags=long
 @test "a flood of refusals is limited, and displaces no change" {
     local path
     start_solo "$BATS_TEST_TMPDIR/audit"

@@ -12,7 +12,7 @@ split_page() { # PAGE SED_ARGUMENT…
 
 run_page() { # PAGE NUMBER: it has more commands than that
     local port free ports=() count i pattern
-    cd "$BATS_TEST_TMPDIR"
+    cd "$BATS_TEST_TMPDIR" || return
     for port in 5001 5002 5003 5004 5005 5006; do
         free_port free
         ports+=(-e "s/\b$port\b/$free/g")
