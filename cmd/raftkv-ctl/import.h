@@ -13,6 +13,7 @@
 #define RAFTKV_CMD_IMPORT_H
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "lib/client/credentials.h"
 #include "lib/client/etcd.h"
 
 /* This key of the target names the source. Every transaction of an import compares and rewrites it, so
@@ -29,7 +30,9 @@ enum {
 struct import_side {
     const char *name;
     struct client *client;
-    struct tls *tls; /* NULL: no certificate, and the system's authorities */
+    struct tls *tls;                /* NULL: no certificate, and the system's authorities */
+    struct credentials credentials; /* neither side gets those of the other */
+    bool denied; /* its last call was refused for lack of credentials or rights */
     uint64_t cluster;
 };
 
@@ -61,6 +64,9 @@ struct import {
 };
 
 /* ---- import_calls.c ---- */
+
+/* Notes the result of a call, names the side in the error, and returns `code`. */
+int import_told(struct import *im, struct import_side *side, int code);
 
 /* A request and the struct for its response, which must be zeroed and then points into the reply. */
 struct import_call {

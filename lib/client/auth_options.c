@@ -39,39 +39,39 @@ static const char *variable(const char *name)
     return text && text[strspn(text, "\r")] ? text : NULL;
 }
 
-static int read_secret(enum secret_kind kind, const char *path, const char *name, struct err *err)
+static int read_secret(enum secret_kind kind, const char *path, const char *name,
+                       struct credentials *c, struct err *err)
 {
     const char *text = variable(name);
     if (path && strcmp(path, "-") == 0)
         return err_set(err, ERR_USAGE,
                        "credentials cannot come from standard input; set %s instead", name);
     if (path)
-        return secret_from_file(kind, path, credentials_usual.secret, err);
-    return text ? secret_from_text(kind, slice_str(text), name, credentials_usual.secret, err) : 0;
+        return secret_from_file(kind, path, c->secret, err);
+    return text ? secret_from_text(kind, slice_str(text), name, c->secret, err) : 0;
 }
 
-static int read_login(bool prompt, struct err *err)
+int auth_options_login(const struct auth_login *l, struct credentials *c, struct err *err)
 {
-    struct credentials *c = &credentials_usual;
-    char question[AUTH_NAME_BYTES + 16];
-    if (strchr(auth_options.user, ':'))
+    char question[AUTH_NAME_BYTES + 32];
+    if (strchr(l->user, ':'))
         return err_set(err, ERR_USAGE,
-                       "--user takes only a name, without a colon; give the password with "
-                       "--password-file or RAFTKV_PASSWORD");
-    if (!auth_name_valid(slice_str(auth_options.user)))
+                       "--%suser takes only a name, without a colon; give the password with "
+                       "--%spassword-file or %s",
+                       l->lead, l->lead, l->variable);
+    if (!auth_name_valid(slice_str(l->user)))
         return err_set(err, ERR_USAGE,
-                       "--user: a name has at most %d bytes and no control characters",
+                       "--%suser: a name has 1 to %d bytes and no control characters", l->lead,
                        AUTH_NAME_BYTES);
-    snprintf(c->user, sizeof(c->user), "%s", auth_options.user);
-    int code = read_secret(SECRET_PASSWORD, auth_options.password_file, "RAFTKV_PASSWORD", err);
+    snprintf(c->user, sizeof(c->user), "%s", l->user);
+    int code = read_secret(SECRET_PASSWORD, l->password_file, l->variable, c, err);
     if (code != 0 || c->secret[0])
         return code;
-    if (!prompt || !secret_can_prompt())
-        return err_set(
-            err, ERR_USAGE,
-            "the user '%s' needs a password; give --password-file, or set RAFTKV_PASSWORD",
-            c->user);
-    snprintf(question, sizeof(question), "Password of %.*s", AUTH_NAME_BYTES, c->user);
+    if (!l->prompt || !secret_can_prompt())
+        return err_set(err, ERR_USAGE,
+                       "the user '%s' needs a password; give --%spassword-file, or set %s", l->user,
+                       l->lead, l->variable);
+    snprintf(question, sizeof(question), "%s %s", l->prompt, l->user);
     return secret_from_prompt(question, c->secret, err);
 }
 
@@ -87,13 +87,15 @@ static int start(bool prompt, struct err *err)
         return err_set(err, ERR_USAGE, "--password-file needs --user");
     if (explicit[TOKEN_FILE] || !o->user) {
         o->user = o->password_file = NULL;
-        return read_secret(SECRET_TOKEN, o->token_file, "RAFTKV_TOKEN", err);
+        return read_secret(SECRET_TOKEN, o->token_file, "RAFTKV_TOKEN", &credentials_usual, err);
     }
     if (!as_user && (o->token_file || variable("RAFTKV_TOKEN")))
         return err_set(err, ERR_USAGE, "both RAFTKV_USER and %s are set; unset one of them",
                        o->token_file ? "RAFTKV_TOKEN_FILE" : "RAFTKV_TOKEN");
     o->token_file = NULL;
-    return read_login(prompt, err);
+    const struct auth_login login = {o->user, o->password_file, "", "RAFTKV_PASSWORD",
+                                     prompt ? "Password of" : NULL};
+    return auth_options_login(&login, &credentials_usual, err);
 }
 
 int auth_options_start(const char *endpoints, struct err *err)
@@ -154,7 +156,8 @@ void auth_options_advise(int code, struct err *err)
     const struct credentials *c = &credentials_usual;
     const struct err told = *err;
     const char *advice = NULL;
-    if (code == ERR_FORBIDDEN && (strstr(told.text, "role") || strstr(told.text, "right")))
+    if (code == ERR_FORBIDDEN && (strstr(told.text, "role") || strstr(told.text, "right") ||
+                                  strstr(told.text, "permission")))
         advice = "'raftkv-ctl auth status' shows your rights, and an administrator can grant more";
     else if (code != ERR_UNAUTHENTICATED ||
              (strstr(told.text, "certificate") && !strstr(told.text, "user")))

@@ -37,6 +37,15 @@ int auth_options_start_quietly(struct err *err);
  * was given. `because` completes the message. */
 int auth_options_refuse(const char *because, struct err *err);
 
+/* Reads the name and password for a second cluster, by the rules of --user. */
+struct auth_login {
+    const char *user, *password_file;
+    const char *lead;     /* precedes "user" and "password-file" in the names of the options */
+    const char *variable; /* has the password if there is no file */
+    const char *prompt;   /* precedes the name in the question; NULL: nobody is asked */
+};
+int auth_options_login(const struct auth_login *login, struct credentials *out, struct err *err);
+
 /* Prints a warning, once in a process, if `credentials` would be sent to one of the comma-separated
  * endpoints unencrypted, and that endpoint is not on the loopback interface. */
 void auth_options_warn(const struct credentials *credentials, const char *endpoints);

@@ -14,6 +14,7 @@ import raftkv_pb2 as pb
 
 PATIENCE = 60
 scene, certificates, grpc_address, etcd_address, admin = sys.argv[1:]
+PROGRESS_REQUEST = bytes([3 << 3 | 2, 0])  # python-etcd3 lacks this message
 DENIED = ("PERMISSION_DENIED", "etcdserver: permission denied")
 ANONYMOUS = ("INVALID_ARGUMENT", "etcdserver: user name is empty")
 CANCEL_REASON = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
@@ -86,12 +87,11 @@ def credentials():
     for who in (token, "ann:secret", login.token, call("ann:secret", "Login").token):
         call(who, "Put", key=b"a/k", value=b"v")
         assert status(who, "Put", key=b"b") == status(who, "GetNodeInfo") == "PERMISSION_DENIED"
-    assert call(None, "Get", connect(grpc_address, "ann"), key=b"a/k").value == b"v"
     assert call(None, "Read", connect(grpc_address, "node")).member
     call(token, "Change", action="TOKEN_REVOKE", token_id=login.token_id)
     for who in (None, "ann:wrong", "nonsense", token[:-2] + "__", login.token):
         assert status(who, "Get", key=b"a/k") == "UNAUTHENTICATED", who
-    assert status(token, "Get", connect(grpc_address, "ann"), proof(token), key=b"a/k") == "UNAUTHENTICATED"
+    assert status(token, "Get", connect(grpc_address, "node"), proof(token), key=b"a/k") == "UNAUTHENTICATED"
     assert status(None, "Login", user="ann", password="wrong") == "UNAUTHENTICATED"
     assert call(None, "GetIndex").index >= login.version
 
@@ -101,6 +101,12 @@ def credentials():
     assert next(m for m in watch if m.events).events[0].key == b"a/k"
     change("ROLE_REVOKE", role="ann", right=prefix(b"a/", "READ"))
     assert refusal(list, watch)[0] == "PERMISSION_DENIED"
+
+
+def common_name():
+    channel = connect(grpc_address, "gil")
+    assert not call(None, "Get", channel, key=b"g").found
+    assert status(None, "Put", channel, key=b"g") == "PERMISSION_DENIED"
 
 
 def management():
@@ -154,7 +160,7 @@ def watches():
     made = make_user("cy", prefix(b"c"), prefix(b"d"))
     stream = Stream("cy:secret")  # each request waits, for the password or for the leader
     stream.ask(b"c", b"x", b"d")
-    stream.requests.put(bytes([3 << 3 | 2, 0]))  # a progress request
+    stream.requests.put(PROGRESS_REQUEST)
     assert [stream.read() for _ in range(4)] == [
         (0, True, False, "", []), (-1, True, True, CANCEL_REASON, []), (1, True, False, "", []),
         (-1, False, False, "", [])]
@@ -162,6 +168,8 @@ def watches():
     for key in (b"c", b"d"):
         call(admin, "Put", key=key)
     assert [stream.read(), stream.read()] == [(0, False, True, CANCEL_REASON, []), (1, False, False, "", [b"d"])]
+    stream.requests.put(PROGRESS_REQUEST)
+    assert stream.read() == (1, False, False, "", [])  # the ID -1 could now make clientv3 panic
 
     stream = Stream(made.token)
     stream.ask(b"d", b"dd")
