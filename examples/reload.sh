@@ -5,6 +5,7 @@
 #
 # The value is written to FILE.new, which then replaces FILE, so readers never see a partial file.
 # FILE keeps its permissions, and stays as it is if the key is deleted. raftkv-ctl must be in PATH.
+# With authentication, set RAFTKV_TOKEN_FILE to a file with the token of a user who may read KEY.
 set -eu
 
 if [ "${1:-}" = --help ]; then

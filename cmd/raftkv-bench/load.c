@@ -14,6 +14,7 @@
 #include "lib/base/limits.h"
 #include "lib/base/prng.h"
 #include "lib/bench/report.h"
+#include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
 #include "lib/net/url.h"
 
@@ -333,6 +334,7 @@ static const struct opt options[] = {
         .help = "record every request and response, for raftkv-check history",
     },
     TLS_OPTIONS,
+    AUTH_OPTIONS,
 };
 
 static struct slo_set slo;
@@ -511,11 +513,14 @@ static int parse_cluster(struct bench_options *o)
     return command_usage(&load_command, "--node-program: %s: %s", program_path, strerror(errno));
 }
 
-static int parse_tls(struct bench_options *o)
+static int parse_security(struct bench_options *o)
 {
     struct err err;
     int code = local ? tls_options_refuse("the nodes of --local use plain HTTP", &err)
                      : tls_options_start(o->endpoints, &err);
+    if (code == 0)
+        code = local ? auth_options_refuse("the nodes of --local have no users", &err)
+                     : auth_options_start(o->endpoints, &err);
     return code == 0 ? 0 : command_usage(&load_command, "%s", err.text);
 }
 
@@ -532,7 +537,7 @@ static int parse(struct bench_options *o)
 {
     int (*const parts[])(struct bench_options *) = {
         parse_value, parse_workload, parse_coordination, parse_keys,
-        parse_load,  parse_cluster,  parse_protocol,     parse_tls};
+        parse_load,  parse_cluster,  parse_protocol,     parse_security};
     int status = parse_output();
     memset(o, 0, sizeof(*o));
     o->history = history_path;
@@ -562,6 +567,7 @@ static int run_load(int operand_count, const char *const *operands)
         fprintf(stderr, "raftkv-bench: %s\n", report.tls_note);
     if (code != 0) {
         bench_report_release(&report);
+        auth_options_advise(code, &err);
         return command_failed(&load_command, &err);
     }
     if (report.keys_note[0])

@@ -7,6 +7,7 @@
 
 #include "cmd/raftkv-check/check.h"
 #include "cmd/raftkv-check/findings.h"
+#include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
 #include "lib/verify/replicas.h"
 
@@ -39,6 +40,7 @@ static const struct opt options[] = {
         .help = "compare all rows, even if the digests are equal",
     },
     TLS_OPTIONS,
+    AUTH_OPTIONS,
 };
 
 static int run(int operand_count, const char *const *operands)
@@ -52,7 +54,7 @@ static int run(int operand_count, const char *const *operands)
     if (!endpoints || !*endpoints)
         return command_usage(&replicas_command,
                              "--endpoints URL,URL,… is missing; give it or set RAFTKV_ENDPOINTS");
-    if (tls_options_start(endpoints, &err) != 0)
+    if (tls_options_start(endpoints, &err) != 0 || auth_options_start(endpoints, &err) != 0)
         return command_usage(&replicas_command, "%s", err.text);
     struct replicas_options how = {
         .endpoints = endpoints, .timeout_ms = (uint32_t)timeout_ms, .rows = rows};

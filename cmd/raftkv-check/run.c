@@ -9,6 +9,7 @@
 
 #include "cmd/raftkv-check/check.h"
 #include "lib/base/prng.h"
+#include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
 #include "lib/run/run.h"
 
@@ -164,6 +165,7 @@ static const struct opt options[] = {
         .help = "write the results as a JSON object; - means standard output",
     },
     TLS_OPTIONS,
+    AUTH_OPTIONS,
 };
 
 static struct fault_set sets[FAULT_SETS_MAX];
@@ -248,12 +250,16 @@ static int check_format(const struct run_options *o)
     return 0;
 }
 
-static int start_tls(void)
+static int start_security(void)
 {
     struct err err;
     int code = endpoints_text
                    ? tls_options_start(endpoints_text, &err)
                    : tls_options_refuse("without --endpoints, the nodes use plain HTTP", &err);
+    if (code == 0)
+        code = endpoints_text
+                   ? auth_options_start(endpoints_text, &err)
+                   : auth_options_refuse("without --endpoints, the nodes have no users", &err);
     return code == 0 ? 0 : command_usage(&run_command, "%s", err.text);
 }
 
@@ -317,7 +323,7 @@ static int parse(struct run_options *o)
     o->set_count = set_count;
     int status = endpoints_text ? 0 : find_program();
     if (status == 0)
-        status = start_tls();
+        status = start_security();
     if (status == 0)
         status = check_protocol(o);
     if (status == 0)

@@ -9,6 +9,7 @@
 #include "lib/base/hash.h"
 #include "lib/bench/bench.h"
 #include "lib/bench/channel_internal.h"
+#include "lib/client/credentials.h"
 #include "lib/run/fleet.h"
 #include "lib/run/record.h"
 
@@ -22,6 +23,7 @@ struct targets {
     /* The cluster id. Requests carry it, because a node of another cluster may take over an
      * endpoint. */
     char cluster[HEX128_BYTES];
+    char authorization[CREDENTIALS_HEADER_BYTES + 32]; /* the header of each request, or "" */
     bool leader_only;
     _Atomic unsigned leader; /* index of the last known leader, for leader_only */
     atomic_bool tls_failed;  /* the thread that sets it writes `tls_note` */
@@ -31,7 +33,7 @@ struct targets {
 /* Fills `t` from the cluster's status. Returns ERR_UNREACHABLE or ERR_NO_LEADER if no node is
  * serving, and ERR_UNREACHABLE if the fleet was interrupted. */
 int targets_find(struct targets *t, const char *endpoints, const struct bench_options *o,
-                 struct fleet *fleet, struct err *err);
+                 const struct keys *keys, struct fleet *fleet, struct err *err);
 void targets_follow(struct targets *t, const char *leader); /* `leader` comes from a response */
 /* Keeps the reason why a TLS handshake with a target failed, unless one is known already. */
 void targets_note_tls(struct targets *t, unsigned target, const char *why);

@@ -306,6 +306,8 @@ static struct curl_slist *usual_headers(const struct channel *c, bool body)
     struct curl_slist *list = curl_usual_append(NULL, "Accept:");
     if (c->cluster_line[0])
         list = curl_usual_append(list, c->cluster_line);
+    if (c->options.authorization && c->options.authorization[0])
+        list = curl_usual_append(list, c->options.authorization);
     if (body) {
         list = curl_usual_append(list, "Expect:");
         list = curl_usual_append(list, c->options.grpc ? "Content-Type: application/grpc"

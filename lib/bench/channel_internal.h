@@ -58,7 +58,8 @@ struct channel_options {
     bool grpc; /* the requests are gRPC calls, whose bodies the caller frames */
     /* The cluster id to send with each request; copied. None is sent if this is NULL or empty. */
     const char *cluster;
-    channel_done *done; /* called from channel_turn for every finished request */
+    const char *authorization; /* a whole header, or NULL or empty for none; borrowed */
+    channel_done *done;        /* called from channel_turn for every finished request */
 };
 
 int channel_new(const struct channel_options *options, struct channel **out, struct err *err);

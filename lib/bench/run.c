@@ -68,9 +68,9 @@ static int find_targets(struct bench *b, struct err *err)
     struct buf urls;
     buf_init(&urls, (size_t)FLEET_NODES_MAX * (LIMIT_URL_BYTES + 1));
     if (o->endpoints)
-        return targets_find(&b->targets, o->endpoints, o, &b->fleet, err);
+        return targets_find(&b->targets, o->endpoints, o, &b->keys, &b->fleet, err);
     fleet_urls(&b->fleet, 0, true, &urls);
-    int code = targets_find(&b->targets, (const char *)urls.data, o, &b->fleet, err);
+    int code = targets_find(&b->targets, (const char *)urls.data, o, &b->keys, &b->fleet, err);
     buf_release(&urls);
     return code;
 }

@@ -31,10 +31,23 @@ static void take_members(struct targets *t, const struct api_status *status)
     targets_follow(t, status->leader);
 }
 
+/* For a user who lacks the role monitor. */
+static int ask_as_user(struct targets *t, struct client *c, struct client_reply *reply,
+                       struct err *err)
+{
+    int code = client_read(c, "/leader", reply, err);
+    memcpy(t->cluster, reply->cluster, sizeof(t->cluster));
+    take_endpoints(t, c);
+    return code;
+}
+
 static int ask(struct targets *t, struct client *c, struct err *err)
 {
     struct client_reply reply;
     struct api_status status;
+    char value[CREDENTIALS_HEADER_BYTES];
+    if (credentials_authorization(&credentials_usual, value))
+        snprintf(t->authorization, sizeof(t->authorization), "Authorization: %s", value);
     client_reply_init(&reply);
     int code = client_status(c, "/status", CLIENT_LEADER, &reply, &status, err);
     if (code == 0 && !status.leader[0])
@@ -45,19 +58,28 @@ static int ask(struct targets *t, struct client *c, struct err *err)
         take_members(t, &status);
     else if (code == 0)
         take_endpoints(t, c);
+    else if (code == ERR_FORBIDDEN && !t->leader_only)
+        code = ask_as_user(t, c, &reply, err);
     client_reply_release(&reply);
     return code;
 }
 
-static int ask_etcd(struct targets *t, struct client *c, struct err *err)
+static int ask_etcd(struct targets *t, struct client *c, const struct keys *keys, struct err *err)
 {
     uint64_t cluster;
+    struct buf key;
     take_endpoints(t, c);
-    return client_etcd_probe(c, &cluster, err);
+    buf_init(&key, LIMIT_KEY_BYTES);
+    keys_text(keys, 0, &key);
+    int code = client_etcd_probe_key(c, slice_of(key.data, key.len), &cluster, err);
+    buf_release(&key);
+    const char *header = client_etcd_authorization(c);
+    snprintf(t->authorization, sizeof(t->authorization), "%s", header ? header : "");
+    return code;
 }
 
 int targets_find(struct targets *t, const char *endpoints, const struct bench_options *o,
-                 struct fleet *fleet, struct err *err)
+                 const struct keys *keys, struct fleet *fleet, struct err *err)
 {
     struct client_options options = {.endpoints = endpoints,
                                      .protocol = fleet->protocol,
@@ -70,7 +92,7 @@ int targets_find(struct targets *t, const char *endpoints, const struct bench_op
     int code = client_new(&options, &c, err);
     if (code != 0)
         return code;
-    code = o->etcd ? ask_etcd(t, c, err) : ask(t, c, err);
+    code = o->etcd ? ask_etcd(t, c, keys, err) : ask(t, c, err);
     client_free(c);
     if (code != 0 && fleet_interrupted(fleet))
         code = err_set(err, ERR_UNREACHABLE, "interrupted");

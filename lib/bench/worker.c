@@ -323,6 +323,7 @@ static int worker_start(struct worker *w, struct phase *p, unsigned number, uint
                                       .grpc = o->etcd,
                                       .timeout_ms = o->timeout_ms,
                                       .cluster = p->targets->cluster,
+                                      .authorization = p->targets->authorization,
                                       .done = bench_client_reply};
     w->phase = p;
     w->number = number;

@@ -228,7 +228,12 @@ int client_etcd_call(struct client *c, enum etcd_rpc method, bool writes, struct
 
 int client_etcd_probe(struct client *c, uint64_t *cluster, struct err *err)
 {
-    const struct etcd_range_request q = {.key = slice_str("health"), .count_only = true};
+    return client_etcd_probe_key(c, slice_str("health"), cluster, err);
+}
+
+int client_etcd_probe_key(struct client *c, struct slice key, uint64_t *cluster, struct err *err)
+{
+    const struct etcd_range_request q = {.key = key, .count_only = true};
     struct etcd_response_header header = {.cluster_id = 0};
     struct client_reply reply;
     struct buf message;

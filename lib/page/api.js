@@ -41,24 +41,28 @@ class Failure extends Error {
         super(method === 'GET' ? `The read failed: ${message}.` : outcome === 'not_applied' ? `Not done: ${message}.`
             : `${code === 'timeout' ? 'Timed out' : `No result (${message})`}; it may still take effect.`);
         this.code = code;
+        this.reason = message;
         this.version = version || 0;
     }
 }
 
+/** The header RaftKV-Page identifies the page behind a proxy (origin.c). */
+const pageHeaders = () => ({'RaftKV-Page': '1', ...session.token && {Authorization: `Bearer ${session.token}`}});
+
 /**
  * Sends a request and returns the JSON of its response, or throws a Failure. The body is sent as it is if it
- * is a Uint8Array, and as JSON otherwise. The header RaftKV-Page identifies the page behind a proxy (origin.c).
+ * is a Uint8Array, and as JSON otherwise.
  * @param {string} method @param {string} path @param {object} [body] @param {object} [headers]
  * @returns {Promise<any>}
  */
 async function call(method, path, body, headers, timeoutMs = 8000) {
     const abort = new AbortController(), timer = setTimeout(() => abort.abort(), timeoutMs);
     const json = body && !(body instanceof Uint8Array);
-    let error = {message: 'the node did not answer', outcome: 'unknown'};
+    let error = {message: 'the node did not answer', outcome: 'unknown', code: ''};
     try {
         const response = await fetch(API_ROOT + path, {method, signal: abort.signal, cache: 'no-store',
             body: body instanceof Uint8Array ? body : JSON.stringify(body),
-            headers: {'RaftKV-Page': '1', ...headers, ...json && {'Content-Type': 'application/json'}}});
+            headers: {...pageHeaders(), ...headers, ...json && {'Content-Type': 'application/json'}}});
         error.message = `HTTP status ${response.status}`;
         const answer = await response.json();
         if (response.ok)
@@ -69,6 +73,8 @@ async function call(method, path, body, headers, timeoutMs = 8000) {
     } finally {
         clearTimeout(timer);
     }
+    if (error.code === 'unauthenticated')
+        credentialsRefused(error.message);
     throw new Failure(method, error);
 }
 

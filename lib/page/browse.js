@@ -25,17 +25,18 @@ function rowOf(item, prefix) {
 async function fetchRows(prefix, start) {
     /** @type {Row[]} */
     const rows = [];
-    /** @param {Uint8Array} key */
-    const from = key => `prefix=${inQuery(prefix)}${key.length > 0 ? `&start=${inQuery(key)}` : ''}`;
-    for (let query = from(start); rows.length <= ROWS_A_PAGE;) {
-        const page = await call('GET', `${keyRoute()}kv?limit=${ROWS_A_PAGE + 1}&${query}`);
+    for (let queries = readableQueries(prefix, start); queries.length > 0 && rows.length <= ROWS_A_PAGE;) {
+        const page = await call('GET', `${keyRoute()}kv?limit=${ROWS_A_PAGE + 1}&${queries[0]}`);
         for (const row of /** @type {Item[]} */ (page.items).map(item => rowOf(item, prefix)))
             if (rows.length === 0 || !sameBytes(row.key, lastOf(rows).key))
                 rows.push(row);
+        const last = lastOf(rows);
         if (!page.next)
-            break;
-        const {key, item} = lastOf(rows);
-        query = item ? `cursor=${page.next}` : from(Uint8Array.from([...key.subarray(0, -1), SLASH + 1]));
+            queries.shift();
+        else if (last.item)
+            queries[0] = `cursor=${page.next}`;
+        else
+            queries = readableQueries(prefix, Uint8Array.from([...last.key.subarray(0, -1), SLASH + 1]));
     }
     return rows.slice(0, ROWS_A_PAGE + 1);
 }

@@ -16,7 +16,7 @@ const SILENCE_MS = 25000; // A node reports its progress every 10 s.
  */
 
 const follower = {
-    source: /** @type {EventSource | undefined} */ (undefined),
+    source: /** @type {AbortController | undefined} */ (undefined),
     subject: '', // The cluster and the prefix to which `next` and `changes` belong.
     next: 0, // The first version that has not arrived, or 0 to begin at the present.
     changes: /** @type {(Change | null)[]} */ ([]), // The newest comes first, and null stands for skipped ones.
@@ -26,14 +26,12 @@ const follower = {
     stale: false, // The key browser may be out of date.
 };
 
-const upgraded = () => selfNow().view.format >= 3;
-
-/** @param {number} from */
-const watchPath = from => `watch?prefix=${inQuery(browser.prefix)}&values=0&from=${from || 'now'}`;
+/* Only a cluster with data format 3 has users. */
+const upgraded = () => !may.admin || selfNow().view.format >= 3;
 
 function closeWatch(trouble = '', pauseMs = 0) {
     if (follower.source)
-        follower.source.close();
+        follower.source.abort();
     Object.assign(follower, {source: undefined, trouble, openAt: performance.now() + pauseMs});
 }
 
@@ -47,17 +45,8 @@ function skipChanges() {
 function watchFailed({code, message}) {
     if (code === 'compacted' || code === 'wrong_cluster')
         skipChanges();
-    closeWatch(message, REOPEN_MS);
-}
-
-/** An EventSource does not reveal why it was refused, so the same position is tried with a plain request. */
-async function explainRefusal() {
-    const {subject, next} = follower;
-    closeWatch(follower.trouble, Infinity);
-    const error = await call('GET', `${watchPath(next)}&wait=0s`)
-        .then(() => ({message: 'The stream could not be opened.'}), failure => failure);
-    if (!follower.source && follower.subject === subject && follower.next === next)
-        watchFailed(error);
+    // With fewer rights the page will be loaded again, or the user chooses another prefix.
+    closeWatch(message, code === 'forbidden' ? Infinity : REOPEN_MS);
 }
 
 /** Returns whether a change may alter the rows that the key browser shows.
@@ -94,17 +83,45 @@ function takeLine(data) {
     follower.changes = [...events.slice(-CHANGES_SHOWN).reverse(), ...follower.changes].slice(0, CHANGES_SHOWN);
     follower.next = next || follower.next;
     follower.trouble = '';
-    if (error)
+    if (error && error.code === 'unauthenticated')
+        credentialsRefused(error.message);
+    else if (error)
         watchFailed({...error, message: `The watch ended: ${error.message}.`});
 }
 
-/* The browser would reconnect by itself, but gives up for good at the first refusal, such as during an election. */
-function openWatch() {
-    const source = follower.source = new EventSource(API_ROOT + watchPath(follower.next));
+/** Passes each line to takeLine until the stream ends or is closed.
+ * @param {ReadableStream<Uint8Array>} body @param {AbortSignal} closed */
+async function readLines(body, closed) {
+    const reader = body.getReader(), decoder = new TextDecoder();
+    let rest = '';
+    for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+        const lines = (rest + decoder.decode(chunk.value, {stream: true})).split('\n');
+        rest = lines.pop() || '';
+        lines.forEach(line => line && !closed.aborted && takeLine(line));
+    }
+}
+
+/** An EventSource is not used, because it could carry a token only in its URL.
+ * @param {string} query */
+async function openWatch(query) {
+    const {signal} = follower.source = new AbortController();
+    let error = {code: '', message: 'The connection was lost.'};
     follower.heardAt = performance.now();
-    source.onmessage = ({data}) => takeLine(data);
-    source.onerror = () => source.readyState === EventSource.CLOSED ? explainRefusal()
-        : watchFailed({message: 'The connection was lost.'});
+    try {
+        const response = await fetch(`${API_ROOT}watch?${query}&values=0&from=${follower.next || 'now'}`,
+            {signal, cache: 'no-store', headers: {...pageHeaders(), Accept: 'application/x-ndjson'}});
+        if (response.ok && response.body) {
+            await readLines(response.body, signal);
+        } else {
+            error.message = `The watch was refused with HTTP status ${response.status}.`;
+            const {code, message} = (await response.json()).error;
+            error = {code, message: `The watch was refused: ${message}.`};
+        }
+    } catch {
+        // `error` describes how far the request got. A stream that is cut off may end inside a line.
+    }
+    if (!signal.aborted)
+        watchFailed(error);
 }
 
 async function refreshKeys() {
@@ -144,10 +161,16 @@ function followKeys() {
         closeWatch();
         return;
     }
+    const queries = readableQueries(browser.prefix);
+    if (queries.length !== 1) {
+        closeWatch(queries.length > 0 ? 'Your roles cover several ranges of keys here; open one of them.'
+            : 'Your roles allow reading no key here.');
+        return;
+    }
     if (follower.source && now - follower.heardAt > SILENCE_MS)
         closeWatch('The node has sent nothing for too long.');
     if (!follower.source && now >= follower.openAt)
-        openWatch();
+        openWatch(queries[0]);
     if (follower.stale && browser.pending === 0 && now >= follower.refreshAt)
         refreshKeys();
 }

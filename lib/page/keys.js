@@ -39,7 +39,9 @@ function openItem(item) {
 
 /** @param {Uint8Array} key @returns {Promise<Item | undefined>} */
 async function fetchKey(key, route = keyRoute()) {
-    const {items: [item]} = await call('GET', `${route}kv?limit=1&prefix=${inQuery(key)}`);
+    if (!covers(may.read, key))
+        throw new Error('Your roles do not allow reading this key.');
+    const {items: [item]} = await call('GET', `${route}kv?limit=1&${readableQueries(key)[0]}`);
     return item && bytesOf(item, 'key').length === key.length ? item : undefined;
 }
 
@@ -60,11 +62,16 @@ const committed = (verb, version) => `${verb}: a majority has version ${version}
  * @param {Uint8Array} key @param {Uint8Array | undefined} value @param {number | undefined} expected
  * @returns {Promise<Child | Child[]>} */
 async function changeKey(key, value, expected) {
-    if (!value && !expected) { // A delete cannot require that the key is absent, so an unseen key is read first.
+    const blind = !covers(may.read, key); // A condition needs the right to read.
+    if (!covers(may.write, key))
+        throw new Error('Your roles do not allow changing this key.');
+    if (blind && value && !confirm('You may not read this key. Replace whatever value it has?'))
+        return 'Not written.';
+    if (!value && !expected && !blind) { // A delete cannot require that the key is absent, so an unseen key is read first.
         const found = await fetchKey(key);
         return found ? conflict(key, value, expected, found.version) : 'There is no such key.';
     }
-    const condition = expected ? {'If-Match': `"${expected}"`} : {'If-None-Match': '*'};
+    const condition = blind ? {} : expected ? {'If-Match': `"${expected}"`} : {'If-None-Match': '*'};
     try {
         const answer = await call(value ? 'PUT' : 'DELETE', `${keyRoute()}debug/kv?key=${inQuery(key)}`, value, condition);
         known = {key, version: value ? answer.version : 0};

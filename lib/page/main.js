@@ -159,7 +159,7 @@ document.onkeydown = event => {
 
 document.onclick = ({target}) => {
     const pressed = target instanceof Element && target.closest('button');
-    if (pressed && pressed.dataset.do && recording.frames.length > 0)
+    if (pressed && pressed.dataset.do && (recording.frames.length > 0 || !may.admin))
         actions[pressed.dataset.do](pressed.dataset.with || '');
 };
 
@@ -180,7 +180,13 @@ async function catchUp(asking, tries = TRACE_TRIES) {
 
 async function poll() {
     /** @type {Survey | undefined} */
-    const survey = await call('GET', 'debug/cluster', undefined, undefined, GAP_MS).catch(() => undefined);
+    const survey = await call('GET', 'debug/cluster', undefined, undefined, GAP_MS).catch(error => {
+        if (error.code === 'forbidden' && session.secured) {
+            Object.assign(may, {admin: false, read: [], write: []});
+            session.identifyAt = 0;
+            showParts();
+        }
+    });
     unanswered = !survey;
     if (!survey)
         return;
@@ -195,21 +201,30 @@ async function poll() {
         catchUp(recording);
 }
 
+async function watchAsAdmin() {
+    if (!document.hidden) {
+        await poll();
+        if (session.state !== 'running' || !may.admin)
+            return;
+        render();
+    } else {
+        document.title = 'Not watching · RaftKV'; // Otherwise the lack of a warning would suggest that all is well.
+    }
+    if (recording.frames.length > 0) {
+        followKeys();
+        pollLeases();
+    }
+}
+
 async function watch() {
+    if (session.state !== 'running')
+        return;
     try {
-        if (!document.hidden) {
-            await poll();
-            render();
-        } else {
-            document.title = 'Not watching · RaftKV'; // Otherwise the lack of a warning would suggest that all is well.
-        }
-        if (recording.frames.length > 0) {
-            followKeys();
-            pollLeases();
-        }
+        checkSession();
+        await (may.admin ? watchAsAdmin() : watchAsUser());
     } finally {
         setTimeout(watch, POLL_MS);
     }
 }
 
-watch();
+resumeSession();

@@ -14,6 +14,7 @@ EMBED(live_css, "lib/page/live.css");
 EMBED(live_html, "lib/page/live.html");
 EMBED(dom_js, "lib/page/dom.js");
 EMBED(api_js, "lib/page/api.js");
+EMBED(session_js, "lib/page/session.js");
 EMBED(story_js, "lib/page/story.js");
 EMBED(recording_js, "lib/page/recording.js");
 EMBED(members_js, "lib/page/members.js");
@@ -24,11 +25,12 @@ EMBED(keys_js, "lib/page/keys.js");
 EMBED(follow_js, "lib/page/follow.js");
 EMBED(leases_js, "lib/page/leases.js");
 EMBED(faults_js, "lib/page/faults.js");
+EMBED(status_js, "lib/page/status.js");
 EMBED(main_js, "lib/page/main.js");
 
-static const char *const scripts[] = {dom_js,    api_js,    story_js,  recording_js, members_js,
-                                      logs_js,   curves_js, browse_js, keys_js,      follow_js,
-                                      leases_js, faults_js, main_js};
+static const char *const scripts[] = {dom_js,     api_js,    session_js, story_js,  recording_js,
+                                      members_js, logs_js,   curves_js,  browse_js, keys_js,
+                                      follow_js,  leases_js, faults_js,  status_js, main_js};
 
 /* The Content-Security-Policy. Whatever a key contains, the browser runs only our script, never
  * parses a string as markup, and connects only to this node. Other pages may not frame this one,
@@ -37,6 +39,14 @@ static const char *const scripts[] = {dom_js,    api_js,    story_js,  recording
     "default-src 'none'; script-src 'nonce-%s'; style-src 'nonce-%s'; connect-src 'self'; "        \
     "img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "                 \
     "require-trusted-types-for 'script'"
+
+/* Tells the script whether to ask for a login, so that it need not find out through a refusal. */
+static const char *auth_state(const struct live_page *page, const struct http_request *r)
+{
+    if (!server_auth_enabled(page->server))
+        return "disabled";
+    return r->caller->credentials.proof == API_NO_PROOF ? "anonymous" : "credentials";
+}
 
 static void serve_page(void *self, struct http_request *r, struct slice none)
 {
@@ -53,9 +63,9 @@ static void serve_page(void *self, struct http_request *r, struct slice none)
     snprintf(policy, sizeof(policy), POLICY, nonce, nonce);
     buf_init(&body, API_REPORT_BYTES);
     buf_printf(&body,
-               "<!DOCTYPE html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n"
+               "<!DOCTYPE html>\n<html lang=\"en\" data-auth=\"%s\">\n<meta charset=\"utf-8\">\n"
                "<style nonce=\"%s\">\n%s%s</style>\n%s<script nonce=\"%s\">\n'use strict';\n",
-               nonce, common_css, live_css, live_html, nonce);
+               auth_state(page, r), nonce, common_css, live_css, live_html, nonce);
     for (size_t i = 0; i < sizeof(scripts) / sizeof(scripts[0]); i++)
         buf_append_str(&body, scripts[i]);
     buf_append_str(&body, "</script>\n</html>\n");

@@ -6,6 +6,10 @@
  * Members are polled only while a page is open, and all open pages share one round of requests.
  * These requests use their own connections, which injected faults do not affect, so a member
  * that is cut off can still be watched and healed.
+ *
+ * The connections have this member's certificate, which counts as admin unless a request has an
+ * Authorization header. This node's knowledge of the users may be old, so it lends that right only
+ * to fetch views for an administrator, and the other member decides about everything else.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -27,6 +31,9 @@ enum {
     SURVEY_WAITERS = 256,
     SURVEY_RELAYS = 16,
 };
+
+/* A node ignores this header while authentication is disabled, and otherwise refuses it. */
+static const struct http_header anonymous = {"Authorization", "None"};
 
 enum { SUBJECT_RAFT, SUBJECT_TRACE, SUBJECTS };
 
@@ -214,11 +221,11 @@ static void ask(struct respondent *p)
     char url[LIMIT_URL_BYTES + 32];
     snprintf(url, sizeof(url), "%s%s", member_address_of(page->member, p->id)->url,
              p->round->subject->path);
+    const struct http_header headers[] = {{"RaftKV-Cluster", page->site->cluster}, anonymous};
     struct http_call call = {.method = HTTP_GET,
                              .url = url,
-                             .headers =
-                                 &(struct http_header){"RaftKV-Cluster", page->site->cluster},
-                             .header_count = 1,
+                             .headers = headers,
+                             .header_count = server_auth_enabled(page->server) ? 1 : 2,
                              .timeout_ms = SURVEY_TIMEOUT_MS,
                              .reply_max = SURVEY_VIEW_BYTES,
                              .idempotent = true};
@@ -343,7 +350,7 @@ static void relayed(void *request, const struct http_result *result)
 static void relay(struct live_page *page, struct http_request *r, const char *to, struct slice path)
 {
     static const char *const conditions[] = {"If-Match", "If-None-Match"};
-    struct http_header headers[4] = {{"RaftKV-Cluster", page->site->cluster},
+    struct http_header headers[5] = {{"RaftKV-Cluster", page->site->cluster},
                                      {"Content-Type", "application/json"}};
     size_t header_count = 2;
     struct buf url;
@@ -352,6 +359,11 @@ static void relay(struct live_page *page, struct http_request *r, const char *to
         if (value)
             headers[header_count++] = (struct http_header){conditions[i], value};
     }
+    const char *credentials = http_request_header(r, "Authorization", NULL);
+    if (credentials && server_auth_enabled(page->server))
+        headers[header_count++] = (struct http_header){"Authorization", credentials};
+    else if (r->caller->credentials.proof != API_MEMBER_CERTIFICATE)
+        headers[header_count++] = anonymous;
     buf_init(&url, LIMIT_URL_BYTES + path.len + 1 + r->query.len);
     buf_printf(&url, "%s%.*s", to, (int)path.len, (const char *)path.data);
     if (r->query.len > 0)
@@ -384,6 +396,9 @@ void serve_survey_relay(void *self, struct http_request *r, struct slice member)
         reply_failure(page->site, r, err.code, "%s", err.text);
     else if (http_request_header(r, "RaftKV-Client", NULL))
         reply_failure(page->site, r, ERR_BAD_REQUEST, "RaftKV-Client is not supported here");
+    else if (r->caller->credentials.proof == API_CERTIFICATE && server_auth_enabled(page->server))
+        reply_failure(page->site, r, ERR_FORBIDDEN,
+                      "a client certificate cannot be relayed; use a token, or ask that member");
     else if (page->survey->relays == SURVEY_RELAYS)
         reply_failure(page->site, r, ERR_OVERLOADED, "%d requests are already being relayed",
                       SURVEY_RELAYS);

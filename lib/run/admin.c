@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "lib/client/etcd.h"
+#include "lib/client/etcd_rpc.h"
 
 enum { CALL_MS = 2000, FAULT_MS = 1000, PATH_BYTES = 256, BODY_BYTES = 1024 };
 
@@ -99,6 +100,11 @@ int admin_etcd_cluster(struct fleet *c, uint64_t *cluster, struct err *err)
     if (code != 0)
         return code;
     code = client_etcd_probe(client, cluster, err);
+    const char *header = client_etcd_authorization(client);
+    pthread_mutex_lock(&c->lock);
+    snprintf(c->etcd_token, sizeof(c->etcd_token), "%s",
+             header ? header + strlen(ETCD_TOKEN_HEADER) : "");
+    pthread_mutex_unlock(&c->lock);
     client_free(client);
     return code;
 }

@@ -21,6 +21,7 @@
 #include "lib/base/hash.h"
 #include "lib/base/limits.h"
 #include "lib/client/client.h"
+#include "lib/client/credentials.h"
 #include "lib/run/proxy.h"
 
 enum {
@@ -63,7 +64,8 @@ struct fleet {
      * that later takes over one of the ports is not mistaken for a member. */
     char cluster[HEX128_BYTES];
     uint64_t etcd_cluster; /* its id in etcd's API, if that is the protocol */
-    pthread_mutex_t lock;  /* protects count, and each member's name, url and state */
+    char etcd_token[CREDENTIALS_SECRET_BYTES + 1]; /* for that API, or "" */
+    pthread_mutex_t lock; /* protects etcd_token, count, and each member's name, url and state */
     struct fleet_member members[FLEET_NODES_MAX];
     unsigned count, first_count;
     int signals;             /* signalfd; -1: none */

@@ -137,18 +137,35 @@ static void on_reply(void *argument, const struct http_result *result)
 
 /* ---- polling ---- */
 
+/* Writes the value of the Authorization header. Returns false if none is to be sent. */
+static bool authorization(struct fleet *c, char out[CREDENTIALS_HEADER_BYTES])
+{
+    if (!fleet_is_foreign(c))
+        return credentials_authorization(&credentials_usual, out);
+    pthread_mutex_lock(&c->lock);
+    snprintf(out, CREDENTIALS_HEADER_BYTES, "%s", c->etcd_token);
+    pthread_mutex_unlock(&c->lock);
+    return out[0] != '\0';
+}
+
 static void ask(struct observer *o, unsigned place, const char *base)
 {
-    static const struct http_header json = {"Content-Type", "application/json"};
+    char credentials[CREDENTIALS_HEADER_BYTES];
+    struct http_header headers[2];
+    size_t header_count = 0;
     char url[LIMIT_URL_BYTES + 32];
     struct asked *asked = &o->asked[place];
     bool foreign = fleet_is_foreign(o->fleet);
+    if (foreign)
+        headers[header_count++] = (struct http_header){"Content-Type", "application/json"};
+    if (authorization(o->fleet, credentials))
+        headers[header_count++] = (struct http_header){"Authorization", credentials};
     snprintf(url, sizeof(url), "%.*s%s", LIMIT_URL_BYTES, base,
              foreign ? "/v3/maintenance/status" : "/node");
     struct http_call call = {.method = foreign ? HTTP_POST : HTTP_GET,
                              .url = url,
-                             .headers = &json,
-                             .header_count = foreign ? 1 : 0,
+                             .headers = headers,
+                             .header_count = header_count,
                              .body = foreign ? "{}" : NULL,
                              .body_len = foreign ? 2 : 0,
                              .timeout_ms = TIMEOUT_MS,

@@ -142,6 +142,17 @@ static unsigned drift_percent(const struct run_options *o)
     return 0;
 }
 
+/* A cluster that refuses the user has not thereby violated a guarantee. */
+static bool is_shut_out(struct run *r)
+{
+    if (!r->load.shut_out)
+        return false;
+    run_judge(r->report, RUN_INCONCLUSIVE,
+              "the cluster refused requests; the credentials must stay valid, and allow reading "
+              "and writing the keys that begin with check-");
+    return true;
+}
+
 static bool load_and_faults(struct run *r, struct err *err)
 {
     if (!await_cluster(r))
@@ -150,7 +161,9 @@ static bool load_and_faults(struct run *r, struct err *err)
     if (r->options->workload->watchers > 0)
         recorder_about(&r->recorder, drift_percent(r->options));
     if (!load_prepare(&r->load, PREPARE_MS)) {
-        run_judge(r->report, RUN_INCONCLUSIVE, "the workload's initial keys could not be written");
+        if (!is_shut_out(r))
+            run_judge(r->report, RUN_INCONCLUSIVE,
+                      "the workload's initial keys could not be written");
         return false;
     }
     if (r->load.in_format_2 && !r->options->upgrade) {
@@ -170,6 +183,8 @@ static bool load_and_faults(struct run *r, struct err *err)
     run_backups_stop(r);
     load_stop(&r->load);
     bool whole = healed && load_finish(&r->load, FINISH_MS);
+    if (is_shut_out(r))
+        return false;
     if (healed && !whole && !r->fleet.interrupted)
         run_judge(r->report, RUN_VIOLATED, "the final state could not be read within %d s",
                   FINISH_MS / 1000);

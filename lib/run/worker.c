@@ -121,8 +121,16 @@ void worker_schedule(struct worker *w)
     w->due_us += every / 2 + prng_below(&w->prng, every + 1);
 }
 
+/* The nodes that a run starts have no users, so a refusal of theirs is no excuse. */
+static void note_refusal(struct worker *w)
+{
+    if (!w->load->fleet->program && (w->reply.status == 401 || w->reply.status == 403))
+        atomic_store(&w->load->shut_out, true);
+}
+
 void worker_go_on(struct worker *w, enum record_end end, bool unmet)
 {
+    note_refusal(w);
     if (end == RECORD_INFO) {
         w->process = recorder_process(w->load->recorder);
         renew_client(w);
@@ -409,8 +417,9 @@ static bool run_alone(struct load *l, bool (*what)(struct worker *), uint32_t ms
     uint64_t until = clock_now_us() + (uint64_t)ms * 1000;
     bool done = what == NULL;
     worker_init(w, l, l->clients * 3); /* a multiple of ONE_NODE_OF, so that it knows all nodes */
-    while (!done && clock_now_us() < until && !fleet_interrupted(l->fleet)) {
+    while (!done && !l->shut_out && clock_now_us() < until && !fleet_interrupted(l->fleet)) {
         done = what(w);
+        note_refusal(w);
         if (!done)
             renew_client(w);
     }

@@ -66,6 +66,7 @@ struct load {
     uint64_t audited;
     uint32_t audits;
     atomic_bool in_format_2; /* set by versioned_prepare, and cleared once a watch works */
+    atomic_bool shut_out;    /* a request was refused for its credentials, or for lack of a right */
     struct worker *workers;
     uint32_t started;
 };

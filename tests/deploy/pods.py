@@ -1,9 +1,11 @@
 """Checks a manifest against the types of Kubernetes' API, then runs its pods on the hosts of machines.bats as a kubelet
-would: each the first process in a read-only image, with a volume. pods.py MANIFEST IMAGE_DIRECTORY"""
+would: each the first process in a read-only image, with a volume. pods.py MANIFEST IMAGE_DIRECTORY [SECRET_DIRECTORY]
+With a secret, the pods use TLS, and authentication is enabled."""
 import atexit
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -25,7 +27,7 @@ def typed(value, kind):
     return model(**{names[field]: typed(item, model.openapi_types[names[field]]) for field, item in value.items()})
 
 
-manifest, root = sys.argv[1:]
+manifest, root, *secret = sys.argv[1:]
 image = json.loads(Path(f"{root}.json").read_text())
 service, headless, budget, members = (typed(d, "V1" + d["kind"]) for d in yaml.safe_load_all(Path(manifest).read_text()))
 pod = members.spec.template
@@ -35,6 +37,14 @@ assert (pod.metadata.labels == service.spec.selector == headless.spec.selector =
         == members.spec.selector.match_labels)
 assert members.spec.service_name == headless.metadata.name
 assert container.volume_mounts[0].name == members.spec.volume_claim_templates[0].metadata.name
+if secret:
+    [volume], mount = pod.spec.volumes, container.volume_mounts[1]
+    assert volume.name == mount.name
+    shutil.copytree(secret[0], root + mount.mount_path, dirs_exist_ok=True, ignore=shutil.ignore_patterns("ca.key"))
+    os.chmod(root + mount.mount_path, 0o755)
+    for path in Path(root + mount.mount_path).iterdir():
+        os.chown(path, 0, pod.spec.security_context.fs_group)
+        path.chmod(volume.secret.default_mode)
 
 
 def start(host, name, arguments):
@@ -57,14 +67,23 @@ def stop(process):
     assert process.wait(30) == 0
 
 
-def ask(host, path, *options, port=service.spec.ports[0].port):
+def ask(host, path, *options, port=service.spec.ports[0].port, scheme="http"):
     return subprocess.check_output(
         ["ip", "netns", "exec", "host3", "curl", "-fsS", "--retry", "60", "--retry-delay", "1", "--retry-all-errors",
-         *options, f"http://10.0.0.{host}:{port}{path}"], text=True)
+         *options, f"{scheme}://10.0.0.{host}:{port}{path}"], text=True)
 
 
 def probe(host, which):
-    ask(host, which.http_get.path, port=ports[which.http_get.port])
+    """A kubelet does not verify certificates."""
+    get = which.http_get
+    ask(host, get.path, "--insecure", port=ports[get.port], scheme=(get.scheme or "HTTP").lower())
+
+
+def ask_service(host, path, *options):
+    name, port = service.metadata.name, service.spec.ports[0].port
+    return subprocess.check_output(
+        ["ip", "netns", "exec", "host3", "curl", "-sS", "--cacert", f"{secret[0]}/ca.crt", "--resolve",
+         f"{name}:{port}:10.0.0.{host}", *options, f"https://{name}:{port}{path}"], text=True)
 
 
 def start_pods(hosts):
@@ -86,14 +105,33 @@ def start_pods(hosts):
     return processes
 
 
-Path("hosts").touch()
-alone = start(1, "alone", [])
-ask(1, "/kv/color", "-XPUT", "-dred")
-stop(alone)
+def run_open():
+    Path("hosts").touch()
+    alone = start(1, "alone", [])
+    ask(1, "/kv/color", "-XPUT", "-dred")
+    stop(alone)
 
-pods = start_pods([1, 2, 3])
-ask(1, "/kv/color", "-XPUT", "-dblue", f"-HHost: {service.metadata.name}")
-for one in pods:
-    stop(one)
-start_pods([2, 3, 1])  # each at the address that another had
-assert ask(3, "/kv/color?raw", f"-HHost: {service.metadata.name}.shop.svc.cluster.local") == "blue"
+    pods = start_pods([1, 2, 3])
+    ask(1, "/kv/color", "-XPUT", "-dblue", f"-HHost: {service.metadata.name}")
+    for one in pods:
+        stop(one)
+    start_pods([2, 3, 1])  # each at the address that another had
+    assert ask(3, "/kv/color?raw", f"-HHost: {service.metadata.name}.shop.svc.cluster.local") == "blue"
+
+
+def run_secured():
+    pods = start_pods([1, 2, 3])
+    enabled = json.loads(ask_service(1, "/auth/enable", "-HContent-Type: application/json", "-d{}"))
+    token = f"-HAuthorization: Bearer {enabled['token']}"
+    ask_service(2, "/kv/color", "-f", "-XPUT", "-dblue", token)
+    for one in pods:
+        stop(one)
+    start_pods([2, 3, 1])
+    assert ask_service(3, "/kv/color?raw", token) == "blue"
+    assert json.loads(ask_service(3, "/kv/color"))["error"]["code"] == "unauthenticated"
+
+
+if secret:
+    run_secured()
+else:
+    run_open()

@@ -20,6 +20,7 @@ def page(path):
         options.add_argument(argument)
     if os.geteuid() == 0:  # it refuses to start for root otherwise
         options.add_argument("--no-sandbox")
+    options.accept_insecure_certs = path.startswith("https://127.0.0.1:")  # the test's own authority
     options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
     browser = webdriver.Chrome(options=options, service=Service(shutil.which("chromedriver")))
     try:

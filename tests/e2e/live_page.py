@@ -362,7 +362,7 @@ def following():
     kv("PUT", "f/a", b"")
     find("#follow").click()
     sees("#changes td", r"^f/a\nwritten\n\d+\nf/<b>\nexpired")
-    js("follower.source.onerror()")
+    js("watchFailed({message: 'The connection was lost.'})")
     kv("DELETE", "f/a")
     sees("#changes td", r"^f/a\ndeleted\n\d+\nf/a\nwritten\n\d+\nf/<b>\nexpired")
 
@@ -421,6 +421,57 @@ def proxied():
     picture("restored", 1200)
     browser.execute_script("recording = new Recording(); $('editor').requestSubmit()")  # before any answer
     sees("#outcome", f"version {version}")
+
+
+def logins():
+    """Of ann, who has a password and several ranges of keys, of a monitor, and of an administrator."""
+    monitor, admin = sys.argv[3:]
+
+    def log_in(**fields):
+        until(lambda: texts("#login", "hidden") == [False])
+        for name, text in fields.items():
+            enter(f"#login-{name}", text)
+        press("Log in")
+
+    def shown():
+        return [name for name in ("ring", "status", "editor", "login") if find(f"#{name}").is_displayed()]
+
+    def log_out():
+        press("Log out")
+        sees("#login-note", "logged out")
+        assert shown() == ["login"] and "rkv_" not in browser.execute_script("return JSON.stringify(sessionStorage)")
+
+    log_in(user="ann", password="ann-password")
+    sees("#keys button", "^app/\nshared/$")
+    press("app/")
+    sees("#changes caption", "Waiting")
+    until(lambda: browser.execute_script("return follower.next"))
+    for key, verb, outcome in (("app/new", "Write", "Written"), ("app/new", "Read", "0 bytes"),
+                               ("other", "Read", "do not allow"), ("shared/a", "Write", "do not allow")):
+        enter("#key", key)
+        press(verb)
+        sees("#outcome", outcome)
+    sees("#changes td", "^app/new\nwritten")
+    browser.refresh()
+    sees("#keys button", "^app/\nshared/$")
+    assert shown() == ["editor"] and not browser.get_cookies()
+    assert browser.execute_script("return localStorage.length") == 0
+    log_out()
+
+    log_in(token=monitor)
+    sees("#status td", "node1\nvoter")
+    assert shown() == ["status"] and texts("#keys td") == []
+    log_out()
+
+    log_in(token=admin)
+    sees("#keys button", "^app/\nother\nshared/$")
+    assert shown() == ["ring", "editor"]
+    assert browser.get_log("browser") == []  # Not one request has failed.
+    browser.execute_script("call('DELETE', `tokens/${arguments[0]}`)", admin.split("_")[1])
+    sees("#login-note", "The login has ended: .*revoked")
+    assert shown() == ["login"] and texts("#keys td") == []
+    log_in(user="ann", password="wrong")
+    sees("#login-note", "password is wrong")
 
 
 with page(url) as browser:

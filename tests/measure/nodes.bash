@@ -4,7 +4,7 @@
 # RAFTKV_PORT: the nodes take the three ports after it. wrk -s "$dir/load.lua" takes METHOD (GET,
 # PUT, or POST for batches of 100 puts), ORDER (order or random) and QUERY ("", or with its ?) from
 # the environment; $url is the leader's. With grpc_base, nodes speak gRPC on the ports after that,
-# and with etcd_base, etcd's API.
+# and with etcd_base, etcd's API. With scheme=https, node_options must name certificates.
 
 bin=$(cd "${RAFTKV_BIN:-build/bin}" && pwd)
 dir=$(mktemp -d "${2:-${TMPDIR:-/tmp}}/raftkv-load.XXXXXX")
@@ -50,10 +50,10 @@ LUA
 await_leader() { # PORT: sets url
     local i name
     for ((i = 0; i < 200; i++)); do
-        name=$(curl -sf --max-time 1 "http://127.0.0.1:$1/status" | jq -r '.leader // empty') || name=
+        name=$(curl -sf --max-time 1 "${scheme:-http}://127.0.0.1:$1/status" | jq -r '.leader // empty') || name=
         if [ -n "$name" ]; then
             # shellcheck disable=SC2034 # for whoever sources this
-            url=http://127.0.0.1:$((base + ${name#n}))
+            url=${scheme:-http}://127.0.0.1:$((base + ${name#n}))
             return 0
         fi
         sleep 0.05
@@ -84,7 +84,7 @@ start_nodes() { # NODES [FIRST]: numbered from there (1)
     for ((i = first; i < first + nodes; i++)); do
         require_port $i
         [ -z "${etcd_base:-}" ] || require_port $((etcd_base - base + i))
-        list+=${list:+,}n$i=http://127.0.0.1:$((base + i))
+        list+=${list:+,}n$i=${scheme:-http}://127.0.0.1:$((base + i))
     done
     for ((i = first; i < first + nodes; i++)); do
         start_node $i

@@ -1,4 +1,5 @@
 # An example cluster of three members; see raftkv-service(7). Clients in the namespace use http://raftkv:5001.
+# The lines that begin with "#tls" add TLS, which authentication requires; that page shows how to enable them.
 apiVersion: v1
 kind: Service
 metadata:
@@ -72,16 +73,28 @@ spec:
               raftkv-2=http://raftkv-2.raftkv-members:5001
             - --allowed-hosts=raftkv, raftkv.$(NAMESPACE), raftkv.$(NAMESPACE).svc,
               raftkv.$(NAMESPACE).svc.cluster.local
+            #tls - --tls-cert=/run/raftkv-tls/node.crt
+            #tls - --tls-key=/run/raftkv-tls/node.key
+            #tls - --tls-ca=/run/raftkv-tls/ca.crt
           ports: [{name: http, containerPort: 5001}]
           startupProbe: # allow an hour, because startup may have to read all data
-            httpGet: {path: /livez, port: http}
+            httpGet:
+              path: /livez
+              port: http
+              #tls scheme: HTTPS
             periodSeconds: 2
             failureThreshold: 1800
           livenessProbe:
-            httpGet: {path: /livez, port: http}
+            httpGet:
+              path: /livez
+              port: http
+              #tls scheme: HTTPS
             timeoutSeconds: 5
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            httpGet:
+              path: /readyz
+              port: http
+              #tls scheme: HTTPS
             periodSeconds: 2
           resources:
             requests: {cpu: 250m, memory: 512Mi}
@@ -90,7 +103,10 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          volumeMounts: [{name: data, mountPath: /var/lib/raftkv}]
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/raftkv}
+            #tls - {name: tls, mountPath: /run/raftkv-tls, readOnly: true}
+      #tls volumes: [{name: tls, secret: {secretName: raftkv-tls, defaultMode: 0440}}]
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

@@ -6,8 +6,10 @@ rule_files:
 scrape_configs:
   - job_name: raftkv
     scrape_interval: 15s
-    # For nodes with TLS. They need cert_file and key_file only with --tls-client-ca and no --open-health.
+    # For nodes with TLS. With --tls-client-ca and no --open-health, add cert_file and key_file.
     # scheme: https
-    # tls_config: {ca_file: ca.crt, cert_file: prometheus.crt, key_file: prometheus.key}
+    # tls_config: {ca_file: ca.crt}
+    # With authentication: a file with the token of a user who has the role monitor.
+    # authorization: {credentials_file: prometheus.token}
     static_configs:
       - targets: ["127.0.0.1:5001", "127.0.0.1:5002", "127.0.0.1:5003"]

@@ -1,0 +1,221 @@
+/*
+ * Who uses the page, and what they may see. The node decides every request; the page uses the rights only to
+ * avoid requests that would be refused.
+ *
+ * When the session ends or the rights change, the page is loaded again, so that nothing of the former view remains.
+ */
+
+const IDENTIFY_MS = 2000;
+
+/**
+ * @typedef {{low: string, high: string}} KeyRange from `low` up to but excluding `high`, with a character for each byte
+ * @typedef {Record<string, string>} Right
+ * @typedef {{enabled: boolean, user: string | null, roles: string[], rights: Right[]}} Caller
+ */
+
+const ENDLESS = '\u0100'; // This follows every key.
+const ALL_KEYS = [{low: '', high: ENDLESS}];
+
+/* The page assumes every right until the node says otherwise, because it must also work without a leader. */
+const may = {admin: true, monitor: true, read: ALL_KEYS, write: ALL_KEYS};
+
+const session = {
+    state: 'login', // It is 'login', 'running' or 'ending'.
+    secured: document.documentElement.dataset.auth !== 'disabled',
+    token: '',
+    ours: false, // The page obtained the token with a password, and revokes it at the end.
+    caller: '', // The node's latest description of the user, as JSON.
+    identifyAt: 0,
+};
+
+/* ---- the tab's storage ---- */
+
+/** @param {{token?: string, ours?: boolean, note?: string}} state */
+function keepInTab(state) {
+    try {
+        sessionStorage.setItem(API_ROOT, JSON.stringify(state));
+    } catch {
+        // The browser allows no storage, so a login lasts only until the page is loaded again.
+    }
+}
+
+/** @returns {{token?: string, ours?: boolean, note?: string}} */
+function keptInTab() {
+    try {
+        return JSON.parse(sessionStorage.getItem(API_ROOT) || '{}');
+    } catch {
+        return {};
+    }
+}
+
+/* ---- rights ---- */
+
+/** @param {string} text with a character for each byte */
+const fromLatin1 = text => Uint8Array.from(text, c => c.charCodeAt(0));
+
+/** @param {string} prefix @returns {KeyRange} */
+function prefixRange(prefix) {
+    const stem = prefix.replace(/\xff+$/, '');
+    return {low: prefix, high: stem ? stem.slice(0, -1) + String.fromCharCode(stem.charCodeAt(stem.length - 1) + 1) : ENDLESS};
+}
+
+/** @param {Right} right @returns {KeyRange} */
+function rangeOf(right) {
+    const [prefix, key, start, end] = ['prefix', 'key', 'start', 'end'].map(name =>
+        name in right ? latin1(utf8(right[name])) : `${name}_base64` in right ? atob(right[`${name}_base64`]) : undefined);
+    return prefix !== undefined ? prefixRange(prefix)
+        : key !== undefined ? {low: key, high: `${key}\0`} : {low: start || '', high: end || ENDLESS};
+}
+
+/** Returns the ranges to which the rights give this access, in order, and joined where they touch.
+ * @param {Right[]} rights @param {string} access */
+function rangesWith(rights, access) {
+    /** @type {KeyRange[]} */
+    const joined = [];
+    for (const range of rights.filter(r => r.access.includes(access)).map(rangeOf).sort((a, b) => a.low < b.low ? -1 : 1)) {
+        if (joined.length === 0 || range.low > lastOf(joined).high)
+            joined.push(range);
+        else if (range.high > lastOf(joined).high)
+            lastOf(joined).high = range.high;
+    }
+    return joined;
+}
+
+/** @param {KeyRange[]} ranges @param {Uint8Array} key */
+const covers = (ranges, key) => ranges.some(({low, high}) => low <= latin1(key) && latin1(key) < high);
+
+/** Returns a query for each readable range among the keys that begin with `prefix` and do not precede `start`.
+ * @param {Uint8Array} prefix @param {Uint8Array} start */
+function readableQueries(prefix, start = new Uint8Array()) {
+    const whole = prefixRange(latin1(prefix));
+    return may.read.flatMap(({low, high}) => {
+        const from = lastOf([whole.low, latin1(start), low].sort());
+        return from >= high || from >= whole.high ? [] : `prefix=${inQuery(prefix)}${
+            from > whole.low ? `&start=${inQuery(fromLatin1(from))}` : ''}${
+            high < whole.high ? `&end=${inQuery(fromLatin1(high))}` : ''}`;
+    });
+}
+
+function showParts() {
+    const running = session.state === 'running';
+    const shown = {admin: may.admin, status: may.monitor && !may.admin, keys: may.read.length + may.write.length > 0};
+    for (const [name, allowed] of Object.entries(shown))
+        document.body.classList.toggle(`sees-${name}`, running && allowed);
+    $('login').hidden = session.state !== 'login';
+    $('logout').hidden = !running || !session.token;
+}
+
+/** @param {Caller} caller */
+function takeCaller(caller) {
+    if (session.caller === JSON.stringify(caller))
+        return;
+    if (session.state === 'running') {
+        session.state = 'ending';
+        location.reload();
+        return;
+    }
+    session.caller = JSON.stringify(caller);
+    may.admin = !caller.enabled || caller.roles.includes('admin');
+    may.monitor = may.admin || caller.roles.includes('monitor');
+    may.read = may.admin ? ALL_KEYS : rangesWith(caller.rights, 'read');
+    may.write = may.admin ? ALL_KEYS : rangesWith(caller.rights, 'write');
+    show('user', caller.user || '');
+}
+
+async function identify() {
+    session.identifyAt = Infinity;
+    try {
+        takeCaller(await call('GET', 'auth?timeout=1s'));
+    } finally {
+        session.identifyAt = performance.now() + IDENTIFY_MS;
+    }
+}
+
+/** Notices that the token has ended or that the rights have changed. Other failures change nothing. */
+function checkSession() {
+    if (session.secured && !document.hidden && performance.now() >= session.identifyAt)
+        identify().catch(() => undefined);
+}
+
+/* ---- logging in and out ---- */
+
+/** @param {string} note */
+function askForLogin(note) {
+    Object.assign(session, {state: 'login', token: '', ours: false});
+    keepInTab({});
+    showParts();
+    show('headline', 'This cluster requires a login.');
+    show('login-note', note);
+    $('login-user').focus();
+}
+
+/** @param {string} note */
+function endSession(note) {
+    session.state = 'ending';
+    showParts();
+    keepInTab({note});
+    location.reload();
+}
+
+/** Called for every request that was refused for lack of valid credentials.
+ * @param {string} message */
+function credentialsRefused(message) {
+    if (session.state === 'running')
+        endSession(session.token ? `The login has ended: ${message}.` : 'Authentication is required from now on.');
+}
+
+/** @param {string} token @param {boolean} ours */
+async function beginSession(token, ours) {
+    Object.assign(session, {token, ours});
+    const failure = session.secured && await identify().catch(error => error);
+    if (failure && failure.code === 'unauthenticated') {
+        askForLogin(`Not logged in: ${failure.reason}.`);
+        return;
+    }
+    if (token)
+        keepInTab({token, ours});
+    session.state = 'running';
+    showParts();
+    watch();
+}
+
+function resumeSession() {
+    const {token = '', ours = false, note = ''} = keptInTab();
+    if (session.secured && !token && (note || document.documentElement.dataset.auth === 'anonymous'))
+        askForLogin(note);
+    else
+        beginSession(session.secured ? token : '', ours);
+}
+
+async function logIn() {
+    const user = $('login-user').value, password = $('login-password').value, token = $('login-token').value.trim();
+    $('login-password').value = $('login-token').value = '';
+    if (token && !/^rkv_[\w-]+$/.test(token))
+        askForLogin('That is not a token. A token begins with rkv_, and has only letters, digits, - and _.');
+    else if (token)
+        await beginSession(token, false);
+    else if (!user || !password)
+        askForLogin('Enter a user and a password, or a token.');
+    else
+        await beginSession((await call('POST', 'auth/login', {user, password})).token, true);
+}
+
+$('login').onsubmit = async event => {
+    event.preventDefault();
+    $('login-button').disabled = true;
+    show('login-note');
+    await logIn().catch(error => askForLogin(`Not logged in: ${error.reason}.`));
+    $('login-button').disabled = false;
+};
+
+/* A token that the user has entered may be in use elsewhere, so it is only forgotten. */
+$('logout').onclick = async () => {
+    session.state = 'ending';
+    showParts();
+    closeWatch();
+    keepInTab({});
+    const failure = session.ours &&
+        await call('DELETE', `tokens/${session.token.split('_')[1]}`).then(() => undefined, error => error);
+    endSession(!failure || failure.code === 'unauthenticated' ? 'You have logged out.'
+        : `This tab has forgotten its token, but the token may be valid until it expires: ${failure.reason}.`);
+};
