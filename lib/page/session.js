@@ -174,7 +174,7 @@ async function beginSession(token, ours) {
     }
     if (token)
         keepInTab({token, ours});
-    session.state = 'running';
+    Object.assign(session, {state: 'running'});
     showParts();
     watch();
 }

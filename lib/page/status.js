@@ -20,7 +20,7 @@ function showStatus({leader, term, fault_tolerance: spare, members}) {
 async function pollStatus() {
     statusAt = Infinity;
     try {
-        showStatus(await call('GET', 'status?timeout=2s'));
+        showStatus(await call('GET', 'status'));
     } catch (error) {
         show('headline', el('span', {class: 'bad'}, /** @type {Error} */ (error).message));
         show('status');

@@ -142,8 +142,7 @@ static unsigned drift_percent(const struct run_options *o)
     return 0;
 }
 
-/* A cluster that refuses the user has not thereby violated a guarantee. */
-static bool is_shut_out(struct run *r)
+bool run_is_shut_out(struct run *r)
 {
     if (!r->load.shut_out)
         return false;
@@ -161,7 +160,7 @@ static bool load_and_faults(struct run *r, struct err *err)
     if (r->options->workload->watchers > 0)
         recorder_about(&r->recorder, drift_percent(r->options));
     if (!load_prepare(&r->load, PREPARE_MS)) {
-        if (!is_shut_out(r))
+        if (!run_is_shut_out(r))
             run_judge(r->report, RUN_INCONCLUSIVE,
                       "the workload's initial keys could not be written");
         return false;
@@ -183,7 +182,7 @@ static bool load_and_faults(struct run *r, struct err *err)
     run_backups_stop(r);
     load_stop(&r->load);
     bool whole = healed && load_finish(&r->load, FINISH_MS);
-    if (is_shut_out(r))
+    if (run_is_shut_out(r))
         return false;
     if (healed && !whole && !r->fleet.interrupted)
         run_judge(r->report, RUN_VIOLATED, "the final state could not be read within %d s",

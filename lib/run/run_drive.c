@@ -223,6 +223,8 @@ bool run_heal(struct run *r)
             r->report->recovery_us = now - from;
             break;
         }
+        if (run_is_shut_out(r))
+            return false;
         if (now > from + (uint64_t)PROGRESS_MS * 1000) {
             run_judge(r->report, RUN_VIOLATED,
                       "no client got an answer within %d s after all faults were removed",

@@ -47,4 +47,7 @@ void run_backups_judge(struct run *r, struct history *h);
 /* run_verdict.c: reads the history back from its file and checks it. */
 void run_judge_history(struct run *r);
 
+/* Returns true, and makes the run inconclusive, if the cluster has refused the user. */
+bool run_is_shut_out(struct run *r);
+
 #endif

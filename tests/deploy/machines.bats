@@ -159,6 +159,7 @@ has_color() {
 
 @test "the image: the pods with TLS and authentication" {
     cp "$REPO/examples/deploy/container/kubernetes.yaml" .
-    PATH=$RAFTKV_BIN:$PATH bash -ec "$(manual 'Kubernetes with authentication')"
+    ln -s "$ROOM/image/usr/bin/raftkv-ctl" .
+    PATH=$PWD:$PATH bash -ec "$(manual 'Kubernetes with authentication')"
     /usr/bin/python3 -B "$REPO/tests/deploy/pods.py" secure.yaml "$ROOM/image" tls 3>&-
 }

@@ -6,6 +6,7 @@ load auth
 
 setup_file() {
     local key
+    export E2E_DIR=$BATS_FILE_TMPDIR
     start_secure_cluster 3 --enable-faults
     find_secure_roles
     enable_auth
@@ -25,6 +26,7 @@ setup() {
 
 teardown() {
     [ -z "${helper_pid:-}" ] || { kill "$helper_pid" && wait "$helper_pid"; } || true
+    end_test
 }
 
 etcd_endpoints() { echo "https://$(etcd_address_of node1),https://$(etcd_address_of node2)"; }
@@ -96,7 +98,8 @@ check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
     RAFTKV_TOKEN=$CHECKER check "${run[@]}" --endpoints "$(secure_endpoints)" --report http
     RAFTKV_PASSWORD=checker-password check "${run[@]}" --user checker --protocol etcd --endpoints "$(etcd_endpoints)" \
         --report etcd
-    jq -se 'length == 2 and all(.leaders | length > 0)' {http,etcd}/result.json
+    grep -qE 'term [0-9]' http/report.html # the leader was observed
+    grep -qE 'term [0-9]' etcd/report.html
 }
 
 scraped() { curl -s "127.0.0.1:$port/api/v1/query" --data-urlencode 'query=sum(raftkv_voters_up) == 9' | grep -q '"result":\[{'; }
