@@ -170,7 +170,8 @@ static void was_read(struct etcd_task *t, const struct api_response *response)
 {
     const struct api_request *q = &t->call.request;
     if (response->error && response->error->code == ERR_BAD_REQUEST) { /* an impossible name */
-        etcd_task_refuse(t, q->auth_read.subject == API_AUTH_ROLE ? ETCD_ROLE_NOT_FOUND : ETCD_USER_NOT_FOUND);
+        etcd_task_refuse(t, q->auth_read.subject == API_AUTH_ROLE ? ETCD_ROLE_NOT_FOUND
+                                                                  : ETCD_USER_NOT_FOUND);
         return;
     }
     if (!response->error)

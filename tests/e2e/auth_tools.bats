@@ -29,7 +29,7 @@ teardown() {
     end_test
 }
 
-etcd_endpoints() { echo "https://$(etcd_address_of node1),https://$(etcd_address_of node2)"; }
+etcd_endpoints() { echo "https://$(etcd_address_of node1),https://$(etcd_address_of node2),https://$(etcd_address_of node3)"; }
 bench() { "$RAFTKV_BIN/raftkv-bench" -c 2 -n 20 --keys 5 -o json "$@"; }
 check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
 
@@ -98,8 +98,8 @@ check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
     RAFTKV_TOKEN=$CHECKER check "${run[@]}" --endpoints "$(secure_endpoints)" --report http
     RAFTKV_PASSWORD=checker-password check "${run[@]}" --user checker --protocol etcd --endpoints "$(etcd_endpoints)" \
         --report etcd
-    grep -qE 'term [0-9]' http/report.html # the leader was observed
-    grep -qE 'term [0-9]' etcd/report.html
+    grep -qE '[0-9a-f] leads' http/report.html # the leader was observed
+    grep -qE '[0-9a-f] leads' etcd/report.html
 }
 
 scraped() { curl -s "127.0.0.1:$port/api/v1/query" --data-urlencode 'query=sum(raftkv_voters_up) == 9' | grep -q '"result":\[{'; }

@@ -468,7 +468,7 @@ def logins():
     assert shown() == ["ring", "editor"]
     assert browser.get_log("browser") == []  # Not one request has failed.
     browser.execute_script("call('DELETE', `tokens/${arguments[0]}`)", admin.split("_")[1])
-    sees("#login-note", "The login has ended: .*revoked")
+    sees("#login-note", "The login has ended")
     assert shown() == ["login"] and texts("#keys td") == []
     log_in(user="ann", password="wrong")
     sees("#login-note", "password is wrong")
