@@ -3,8 +3,8 @@
 # authentication off and on in the same cluster, and the rounds take turns in which comes first. Prints the rate, and the
 # CPU time of all members for each request. Ratios are medians of the ratios of the rounds. Exits with 1 if the rate with
 # a token is below 0.95 of that without.
-# The 64 clients of raftkv-bench are spread over the members. There are 10,000 keys with values of 100 bytes.
-# Usage: tests/measure/auth.sh [SECONDS [DIRECTORY]]; ROUNDS (6); NODES ("1 3").
+# The clients of raftkv-bench are spread over the members. There are 10,000 keys with values of 100 bytes.
+# Usage: tests/measure/auth.sh [SECONDS [DIRECTORY]]; ROUNDS (6); NODES ("1 3"); CLIENTS (64).
 # RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh.
 set -eu -o pipefail
 export LC_ALL=C
@@ -20,7 +20,7 @@ export CURL_CA_BUNDLE=$dir/tls/ca.crt
 ctl() { "$bin/raftkv-ctl" --endpoints "$endpoints" "${node_options[@]}" "$@"; } # A member's certificate counts as admin.
 
 bench() {
-    "$bin/raftkv-bench" --endpoints "$endpoints" --tls-ca "$dir/tls/ca.crt" -c 64 -o json --keys 10000 --key-prefix app/ "$@"
+    "$bin/raftkv-bench" --endpoints "$endpoints" --tls-ca "$dir/tls/ca.crt" -c "${CLIENTS:-64}" -o json --keys 10000 --key-prefix app/ "$@"
 }
 
 make_user() {
