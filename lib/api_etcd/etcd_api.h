@@ -27,6 +27,8 @@ bool etcd_api_calls(const struct etcd_api *api, size_t *at, struct server_etcd_c
 
 /* Stops accepting connections, and ends all streams and waits. Other calls are still answered. */
 void etcd_api_quiesce(struct etcd_api *api);
+/* Call this in each turn of the loop. It quiesces the port once the node has been removed. */
+void etcd_api_turn(struct etcd_api *api);
 bool etcd_api_answering(const struct etcd_api *api); /* responses remain to be sent */
 /* Closes all connections. `api` may be NULL, here and below. */
 void etcd_api_stop(struct etcd_api *api);

@@ -81,6 +81,16 @@ void etcd_api_quiesce(struct etcd_api *api)
     etcd_quiesce(api);
 }
 
+/* etcd's Go client sends a share of its calls to every endpoint that accepts connections, and does
+ * not repeat a write that was refused. It avoids a removed etcd only because that process exits. */
+void etcd_api_turn(struct etcd_api *api)
+{
+    struct server_identity self;
+    server_identity(api->server, &self);
+    if (self.removed && !api->quiet)
+        etcd_api_quiesce(api);
+}
+
 bool etcd_api_answering(const struct etcd_api *api)
 {
     return grpc_server_pending(api->grpc) > 0 || http_server_pending(api->gateway) > 0 ||

@@ -164,6 +164,8 @@ static void turn_ends(void *argument)
     uint64_t now_us = clock_now_us();
     if (member_turn(n->member, now_us))
         server_turn(n->server, now_us);
+    if (n->etcd)
+        etcd_api_turn(n->etcd);
     if (member_stopping(n->member))
         stop_poll(n);
     member_turn_end(n->member);

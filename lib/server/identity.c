@@ -10,5 +10,6 @@ void server_identity(struct server *s, struct server_identity *out)
         return;
     hex64_parse(s->site->cluster, HEX64_BYTES - 1, &out->cluster);
     out->term = raft_term_current(replica_raft(replica));
-    out->has_leader = raft_leader(replica_raft(replica)) != 0 && !replica_removed(replica);
+    out->removed = replica_removed(replica);
+    out->has_leader = raft_leader(replica_raft(replica)) != 0 && !out->removed;
 }

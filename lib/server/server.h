@@ -58,7 +58,7 @@ struct server_identity {
     uint64_t cluster; /* the first half of the cluster's id; 0 while the node belongs to none */
     raft_id member;
     raft_term term;
-    bool has_leader;
+    bool has_leader, removed;
 };
 
 void server_identity(struct server *s, struct server_identity *out); /* cheap */
