@@ -582,6 +582,11 @@ static int place_etcd_port(struct node_options *o, struct err *err)
                        "--etcd-advertise %s: clients cannot connect to a wildcard address; use an "
                        "address or name of this machine",
                        url);
+    if (strcmp(url, o->member.advertise) == 0)
+        return err_set(err, ERR_USAGE,
+                       "--etcd-advertise %s is the URL of the node's main port; give that of its "
+                       "etcd port",
+                       url);
     o->etcd_port = (uint16_t)set.etcd_port;
     o->member.etcd_url = url;
     return 0;

@@ -29,16 +29,24 @@ static bool is_ready(const struct etcd_api *api, struct buf *checks)
     const struct api_caller anybody = {0};
     struct api_error e;
     buf_init(checks, CHECKS_BYTES);
-    if (server_admit(api->server, server_access(API_READY), &anybody, &e) == 0)
-        return server_ready(api->server, checks);
-    buf_printf(checks, "[-]node %s\n", e.message);
-    return false;
+    if (server_admit(api->server, server_access(API_READY), &anybody, &e) != 0) {
+        buf_printf(checks, "[-]node %s\n", e.message);
+        return false;
+    }
+    if (!server_ready(api->server, checks))
+        return false;
+    if (!server_upgraded(api->server))
+        buf_append_str(checks,
+                       "[-]format etcd's API needs data format 3; run raftkv-ctl upgrade\n");
+    return server_upgraded(api->server);
 }
 
+/* Returns the explanation of the first check that has failed, without the name of the check. */
 static struct slice first_failed(const struct buf *checks)
 {
     const char *line = checks->len ? strstr((const char *)checks->data, "[-]") : NULL;
-    return line ? slice_of(line + 3, strcspn(line + 3, "\n")) : slice_str("not ready");
+    const char *why = line ? strchr(line, ' ') : NULL;
+    return why ? slice_of(why + 1, strcspn(why + 1, "\n")) : slice_str("not ready");
 }
 
 /* With serializable=true it is a liveness probe, which must not depend on the other members. */
@@ -171,7 +179,8 @@ static bool refused(struct etcd_api *api, struct http_request *r, struct route r
     } else if (!route.method && !route.probe) {
         e.status = GRPC_NOT_FOUND;
         err_set(&err, ERR_NOT_FOUND,
-                "no such path: %.*s; this port serves version 3 of etcd's API, below /v3/",
+                "no such path: %.*s; this port serves version 3 of etcd's API, below /v3/, and "
+                "the node's main port has the live page and /metrics",
                 r->path.len < PATH_SHOWN ? (int)r->path.len : PATH_SHOWN,
                 r->path.len > 0 ? (const char *)r->path.data : "");
     } else if (route.method ? r->method != HTTP_POST : http_request_writes(r)) {

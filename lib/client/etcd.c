@@ -239,6 +239,8 @@ int client_etcd_probe(struct client *c, uint64_t *cluster, struct err *err)
     int code = client_etcd_call(c, ETCD_RPC_RANGE, false, slice_of(message.data, message.len),
                                 &reply, err);
     struct slice rest = reply_body(&reply);
+    if (code == ERR_UNREACHABLE)
+        err_prefix(err, "etcd's API does not answer (with RaftKV, use the node's --etcd-port)");
     if (code == 0 && protobuf_next(&rest, ETCD_HEADER, &bytes))
         code = protobuf_decode(bytes, &etcd_response_header_message, &header, err);
     *cluster = header.cluster_id;

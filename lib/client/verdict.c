@@ -40,8 +40,8 @@ static void of_silence(const struct exchange *x, struct verdict *v)
  * parser, or from another program. */
 static void of_bare_status(const struct exchange *x, struct verdict *v)
 {
-    snprintf(v->text, sizeof(v->text), "HTTP status %d without a RaftKV error in the body",
-             x->status);
+    snprintf(v->text, sizeof(v->text), "HTTP status %d without a RaftKV error in the body%s",
+             x->status, x->status == 404 ? "; is this the main port of a RaftKV node?" : "");
     switch (x->status) {
     case 400:
     case 411:

@@ -1,5 +1,5 @@
 # etcd's KV service, where a comparison with etcd cannot judge it. The checks are in etcd_kv.py.
-# shellcheck disable=SC2030,SC2031
+# shellcheck disable=SC2030,SC2031,SC2154
 load helper
 load etcd
 
@@ -39,7 +39,12 @@ check() { # CHECK
 @test "in format 2 every call asks for the upgrade" {
     unset E2E_DIR
     start_etcd_cluster 2 --data-format 2
+    http GET "$(etcd_url_of node1)" /health
+    assert_equal "$http_status $http_body" \
+        "503 {\"health\":\"false\",\"reason\":\"etcd's API needs data format 3; run raftkv-ctl upgrade\"}"
     check format_2
+    http GET "$(etcd_url_of node2)" /health
+    assert_equal "$http_status" 200
 }
 
 # bats test_tags=long

@@ -28,6 +28,7 @@ refused() { # MESSAGE FLAG…
     refused '--etcd-port must differ' --etcd-port "$port" --grpc-port "$port"
     RAFTKV_ETCD_ADVERTISE=a.example refused '--etcd-advertise requires --etcd-port'
     refused '--etcd-advertise: ' --etcd-port "$port" --etcd-advertise http://a.example/path
+    refused 'main port' --etcd-port "$port" --etcd-advertise "$(url_of node1)"
     refused 'wildcard address' --etcd-port "$port" --etcd-advertise 0.0.0.0
     refused 'https needs --tls-cert' --etcd-port "$port" --etcd-advertise https://a.example
     free_port other
@@ -140,4 +141,28 @@ presents() { # CERTIFICATE
 # bats test_tags=long
 @test "stalled connections and messages time out, and idle connections and watches stay" {
     check deadlines
+}
+
+@test "a tool that is given the wrong port says which one it needs" {
+    run -70 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(etcd_url_of node1)" status
+    assert_output --partial 'is this the main port'
+    run -4 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" --timeout 1s import-etcd \
+        --to "$(url_of node1)" "$(etcd_address_of node1)"
+    assert_output --partial "use the node's --etcd-port"
+}
+
+etcd_port_closed() { ! port_taken "$(etcd_port_of "$1")"; }
+
+@test "a removed member closes its etcd port, so that no client's writes fail there" {
+    local i gone
+    own_nodes
+    start_etcd_cluster 3
+    gone=$(leader)
+    ctl member remove "$gone"
+    wait_until 10 etcd_port_closed "$gone"
+    for ((i = 0; i < 10; i++)); do etcd_ctl put key "$i"; done
+    stop_node "$gone"
+    restart_node "$gone"
+    wait_until 10 http GET "$(url_of "$gone")" /status
+    wait_until 10 etcd_port_closed "$gone"
 }
