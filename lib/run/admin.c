@@ -7,6 +7,7 @@
 #include "lib/client/etcd.h"
 #include "lib/client/etcd_rpc.h"
 
+enum { LOGIN_MS = 10000 }; /* a busy node takes its time to verify a password */
 enum { CALL_MS = 2000, FAULT_MS = 1000, PATH_BYTES = 256, BODY_BYTES = 1024 };
 
 static int open_client(struct fleet *c, enum client_protocol protocol, struct client **client,
@@ -16,7 +17,7 @@ static int open_client(struct fleet *c, enum client_protocol protocol, struct cl
     buf_init(&urls, (size_t)FLEET_NODES_MAX * (LIMIT_URL_BYTES + 1));
     fleet_urls(c, 0, protocol != CLIENT_HTTP, &urls);
     struct client_options options = {.endpoints = (const char *)urls.data,
-                                     .timeout_ms = CALL_MS,
+                                     .timeout_ms = credentials_usual.user[0] ? LOGIN_MS : CALL_MS,
                                      .protocol = protocol,
                                      .stop = fleet_interrupted,
                                      .argument = c,

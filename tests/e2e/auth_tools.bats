@@ -94,7 +94,7 @@ check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
 
 # bats test_tags=long
 @test "raftkv-check judges a history with credentials" {
-    local run=(run --time 1s --rate 100)
+    local run=(run --time 2s --clients 3 --rate 100)
     RAFTKV_TOKEN=$CHECKER check "${run[@]}" --endpoints "$(secure_endpoints)" --report http
     RAFTKV_PASSWORD=checker-password check "${run[@]}" --user checker --protocol etcd --endpoints "$(etcd_endpoints)" \
         --report etcd
