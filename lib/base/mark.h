@@ -76,6 +76,11 @@
     X(WAITER_BEHIND, "a request for a free lock must wait, because another waiter is ahead")       \
     X(FENCED_OFF, "a client writes behind the fence of a lock that it has lost")                   \
     X(RENEWAL_PASSES, "a renewal is accepted while other writes are refused")                      \
+    X(PLAIN_PUT_DENIED, "a plain put is in the log behind the change that takes its right")        \
+    X(LEASE_KEY_DENIED, "a user names a lease that has a key which the user may not write")        \
+    X(RETRY_DENIED, "a write has been applied, and its retry is no longer allowed")                \
+    X(CLIENT_ID_SHARED, "two users have sessions with the same client id")                         \
+    X(USERS_INSTALLED, "a snapshot changes the users of a node")                                   \
     X(RESTORED, "a backup is restored")                                                            \
     X(DIVERGED, "a node whose state has diverged is quarantined")                                  \
     X(HEALED, "a snapshot repairs a node that had diverged")                                       \

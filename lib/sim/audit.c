@@ -35,13 +35,12 @@ static bool is_overloaded(const struct sim_node *n, enum command_need need, uint
 void audit_route(struct sim_node *n, size_t bytes, enum command_need need, bool forwarded,
                  enum replica_route route, const struct replica_answer *a)
 {
-    enum { COPIES = 3 }; /* copies of an entry on disk: log, WAL and kv.db */
     struct ledger *l = &n->ledger;
     const struct raft *r = replica_raft(n->replica);
     bool leads = raft_state(r) == RAFT_LEADER, deletes = need != COMMAND_ADDS;
     uint64_t backlog = route == REPLICA_REFUSE ? audit_backlog(n) : 0;
     bool full =
-        COPIES * (backlog + l->write_bytes + bytes) > (deletes ? l->delete_space : l->space);
+        AUDIT_COPIES * (backlog + l->write_bytes + bytes) > (deletes ? l->delete_space : l->space);
     const struct {
         int code;
         bool holds;
@@ -74,26 +73,29 @@ void audit_route(struct sim_node *n, size_t bytes, enum command_need need, bool 
 
 /* In format 2, a leader may put off what depends on the format only while it has writes that are
  * not applied, because one of them may be the upgrade. The model checks what it admits. */
-void audit_admission(const struct sim_node *n, const struct sim_record *r,
+void audit_admission(struct sim_node *n, const struct sim_record *r, const struct command *c,
                      const struct replica_answer *refusal)
 {
     const struct ledger *l = &n->ledger;
-    if (!refusal)
+    SIM_MUST(n, !refusal || refusal->outcome == OUTCOME_NOT_APPLIED,
+             "refuses a write with the wrong outcome");
+    if (!refusal || refusal->code == ERR_DISK_FULL) {
+        audit_charged_write(n, c, refusal != NULL);
         return;
+    }
+    if (sim_is_denial(refusal->code)) {
+        SIM_MUST(n, !refusal->retryable, "invites the retry of a write that is not allowed");
+        audit_denial(n, r, refusal->code);
+        return;
+    }
     bool upgraded = n->sim->plan.shift > 0 ||
                     (l->applied > 0 && state_upgraded(&n->sim->model.after[l->applied].header));
     bool unsettled = l->writes > 0 || l->applied < raft_last_index(replica_raft(n->replica));
-    if (refusal->code == ERR_DISK_FULL) {
-        SIM_MUST(n,
-                 n->sim->plan.keeps_values && l->space < UINT64_MAX &&
-                     (unsettled || r->kind == SIM_TXN) && refusal->outcome == OUTCOME_NOT_APPLIED,
-                 "reserves disk space for kept values without a reason");
-        return;
-    }
     SIM_MUST(n,
-             !upgraded && refusal->outcome == OUTCOME_NOT_APPLIED &&
-                 (refusal->retryable ? unsettled && (r->kind == SIM_TXN || r->has_since)
-                                     : refusal->code == ERR_UPGRADE_PENDING && r->kind == SIM_TXN),
+             !upgraded &&
+                 (refusal->retryable
+                      ? unsettled && (r->kind == SIM_TXN || r->has_since || r->who.user != 0)
+                      : refusal->code == ERR_UPGRADE_PENDING && r->kind == SIM_TXN),
              "refuses a write because of its format without a reason");
 }
 
@@ -252,6 +254,7 @@ void audit_applied(struct sim_node *n, const struct replica_applied_entry *resul
         audit_own_applied(n, &results[i]);
     }
     l->applied += count;
+    audit_charges_settle(n);
     l->has_leases = n->sim->model.after[l->applied].header.leases > 0;
     l->apply_us = sim_clock(n);
     l->time_ms = sim_max(l->time_ms, results[count - 1].cluster_time_ms);

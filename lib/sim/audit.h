@@ -5,6 +5,8 @@
  *
  * - audit.c: client requests, cluster time, the state machine, stalls and the disk
  * - audit_peers.c: appends in flight, refusals of peers' requests, and disk space
+ * - audit_charges.c: the disk space that is reserved for values that puts keep
+ * - audit_auth.c: users and their rights (auth.h)
  * - audit_log.c: log compaction, and which snapshots are accepted
  * - audit_health.c: memory use while nothing commits, and hung disks
  * - audit_digests.c: detection of diverged members
@@ -19,6 +21,13 @@ struct sim_node;
 struct sim_op;
 struct sim_record;
 struct sim_exchange;
+
+enum { AUDIT_COPIES = 3 }; /* copies of an entry on disk: log, WAL and kv.db */
+
+struct ledger_charge {
+    uint64_t bytes;
+    raft_index until; /* the last entry that has added to them */
+};
 
 struct ledger_peer {
     /* unanswered appends to this peer: all, and those of the newest stream */
@@ -61,6 +70,7 @@ struct ledger {
     bool truncated, members_changed;
 
     uint64_t space, delete_space, handed_over_us;
+    struct ledger_charge charge;
     /* the last term in which it was offered an inherited tail while short of space */
     raft_term tail_term;
     /* end of its abstention from elections after it gave up an inherited tail */
@@ -87,7 +97,7 @@ void audit_rest(struct sim_node *n); /* called between two calls into the replic
 void audit_route(struct sim_node *n, size_t bytes, enum command_need need, bool forwarded,
                  enum replica_route route, const struct replica_answer *a);
 /* `refusal` is NULL if replica_admits has admitted the write. */
-void audit_admission(const struct sim_node *n, const struct sim_record *r,
+void audit_admission(struct sim_node *n, const struct sim_record *r, const struct command *c,
                      const struct replica_answer *refusal);
 void audit_time(struct sim_node *n, const struct command *c); /* a leader has stamped a command */
 void audit_command(struct sim_node *n, struct sim_op *op, const struct command *c);
@@ -115,6 +125,15 @@ void audit_space(struct sim_node *n, uint64_t space, uint64_t deletes);
 /* Whether too many members lack disk space to form a majority. With `for_certain`, members whose
  * status is doubtful are assumed to have space; otherwise silent members are assumed to lack it. */
 bool audit_others_lack_space(const struct sim_node *n, bool deletes, bool for_certain);
+
+/* audit_charges.c */
+struct ledger_charge audit_charge_of_append(const struct sim_node *n, const struct peer_message *m);
+void audit_charge(struct ledger_charge *sum, struct ledger_charge more);
+void audit_charges_settle(struct sim_node *n);
+/* Whether the charges may leave no space for so many more bytes. */
+bool audit_charges_fill(const struct sim_node *n, uint64_t bytes, bool deletes);
+/* The leader has admitted the write, or has refused it for lack of space. */
+void audit_charged_write(struct sim_node *n, const struct command *c, bool refused);
 
 /* audit_log.c */
 void audit_cut(const struct sim_node *n, raft_index index);

@@ -94,18 +94,23 @@ static void ask_again(struct sim_node *n, struct state *state, const struct sess
     uint64_t record = s->model.after[session->used_index].record, other = record;
     struct sim_record same = s->model.records[record], altered = same, older = same;
     struct digest before = sessions_now(state);
+    bool guarded = sim_rules_at(s, s->backup.index)->enabled && same.who.user != AUTH_MEMBER;
     alter(&s->backups, &altered, &other);
-    SIM_MUST(n, apply(n, state, &altered, other).status == ERR_SEQ_REUSED,
+    int status = apply(n, state, &altered, other).status;
+    SIM_MUST(n, status == ERR_SEQ_REUSED || (guarded && sim_is_denial(status)),
              "treats a different write with the same sequence number as a retry");
     mem_free(altered.txn);
     older.seq--;
-    SIM_MUST(n, older.seq == 0 || apply(n, state, &older, record).status == ERR_SEQ_OLD,
+    status = older.seq == 0 ? ERR_SEQ_OLD : apply(n, state, &older, record).status;
+    SIM_MUST(n, status == ERR_SEQ_OLD || (guarded && sim_is_denial(status)),
              "accepts a write with a lower sequence number than its session has seen");
     SIM_MUST(n, digest_equal(before, sessions_now(state)),
              "changes a session through a write that it refuses");
     if (session->status == SESSION_WAITS) /* it has no response yet */
         return;
     struct apply_result again = apply(n, state, &same, record);
+    if (guarded && sim_is_denial(again.status) && !again.replayed)
+        return;
     SIM_MUST(n,
              again.replayed && again.status == session->status &&
                  again.version == session->version && again.existed == session->existed &&
@@ -128,6 +133,7 @@ static uint32_t write_many(struct state *state, enum command_op op, uint32_t cou
     }
     struct entry *e =
         entry_for(state, &(struct command){.op = COMMAND_BATCH,
+                                           .who.user = AUTH_MEMBER,
                                            .write_count = count,
                                            .writes = slice_of(writes.data, writes.len)});
     ASSERT(state_apply(state, e, &result, NULL) == 0);
@@ -188,6 +194,9 @@ static void restore(struct sim *s)
                   image.header.forgotten >= sim_model_version_of(s, b->index) &&
                   sim_model_read_leases(s, state, b->index) == 0),
              "restores a backup with its former history or sessions, or without its leases");
+    struct auth *users = auth_new();
+    audit_auth_load(n, users, state, b->index);
+    auth_free(users);
     if (prng_chance(&s->backups, 1, 16)) {
         base_map_image(b->copy, &image);
         state_reset(state, &image);

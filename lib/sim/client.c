@@ -146,7 +146,7 @@ static void write_here(struct sim_node *n, struct sim_op *op, const struct sim_r
     SIM_MUST(n, command_need(&made.command) == sim_need(r),
              "misjudges whether a write adds, frees or renews");
     bool admitted = replica_admits(n->replica, &made.command, &op->answer);
-    audit_admission(n, r, admitted ? NULL : &op->answer);
+    audit_admission(n, r, &made.command, admitted ? NULL : &op->answer);
     if (admitted) {
         op->held = true;
         replica_write_request(n->replica, &op->replica, &made.command, sim_clock(n));
@@ -383,6 +383,13 @@ static void waits(struct sim *s, struct sim_client *c, const struct sim_record *
     sim_client_wake(s, c, s->now_us + sim_locker_waits(s, r));
 }
 
+/* The refusal says nothing about earlier attempts, which may have been allowed. */
+static void denied(struct sim *s, struct sim_client *c)
+{
+    c->denied = true;
+    give_up(s, c, !c->doubt);
+}
+
 static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
 {
     const struct sim_record *r = &s->model.records[op->record];
@@ -440,7 +447,9 @@ static void answered(struct sim *s, struct sim_op *op)
         c->seen =
             sim_max(c->seen, sim_model_version_of(s, op->replica.write ? op->answer.result.index
                                                                        : op->evaluated_at));
-    if (op->answer.code != 0) {
+    if (sim_is_denial(op->answer.code != 0 ? op->answer.code : op->answer.result.status)) {
+        denied(s, c);
+    } else if (op->answer.code != 0) {
         again(s, c, op->answer.outcome != OUTCOME_NOT_APPLIED);
     } else if (op->replica.write) {
         written(s, c, op);

@@ -99,11 +99,11 @@ enum command_need sim_need(const struct sim_record *r)
 }
 
 /* Formats a client id such as "c17", writing backwards from the end of `out`. */
-static struct slice session_text(uint32_t session, char out[COMMAND_CLIENT_BYTES])
+struct slice sim_client_id(uint32_t name, char out[COMMAND_CLIENT_BYTES])
 {
     size_t at = COMMAND_CLIENT_BYTES;
-    for (; session > 0; session /= 10)
-        out[--at] = (char)('0' + session % 10);
+    for (; name > 0; name /= 10)
+        out[--at] = (char)('0' + name % 10);
     out[--at] = 'c';
     return slice_of(&out[at], COMMAND_CLIENT_BYTES - at);
 }
@@ -117,12 +117,14 @@ void sim_command_make(const struct sim *s, struct sim_command *out, const struct
                           .expected = r->expected,
                           .seq = r->seq,
                           .has_since = r->has_since,
-                          .since = r->since};
+                          .since = r->since,
+                          .who = r->who};
     if (r->session > 0)
-        c->client = session_text(r->session, out->client);
+        c->client = sim_client_id(s->model.sessions[r->session].name, out->client);
     buf_init(&out->writes, LIMIT_BATCH_BYTES);
     if (r->kind == SIM_UPGRADE) {
         c->op = COMMAND_UPGRADE;
+        c->who = (struct identity){0};
         return;
     }
     if (r->kind == SIM_TXN) {

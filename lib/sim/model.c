@@ -29,36 +29,51 @@ uint64_t sim_model_record(struct sim *s, const struct sim_record *r)
     return m->record_count;
 }
 
-uint32_t sim_model_session(struct sim *s)
+uint32_t sim_model_session(struct sim *s, uint64_t user)
 {
+    char id[COMMAND_CLIENT_BYTES], stored[COMMAND_CLIENT_BYTES + 1];
     struct sim_model *m = &s->model;
     size_t space = m->sessions_space;
     m->sessions = sim_space(m->sessions, &space, ++m->session_count + 1, sizeof(*m->sessions));
     m->sessions_space = (uint32_t)space;
+    struct sim_session *one = &m->sessions[m->session_count];
+    one->user = user > AUTH_MEMBER ? user : 0;
+    one->name = sim_draw_session_name(s, m->session_count, user);
+    const struct command c = {.client = sim_client_id(one->name, id), .who.user = user};
+    const struct slice text = command_session(&c, stored);
+    memcpy(one->stored, text.data, text.len);
     return m->session_count;
 }
 
-uint32_t sim_model_session_of(struct sim *s, struct slice client)
+uint32_t sim_model_session_of(struct sim *s, struct slice stored)
 {
     char text[COMMAND_CLIENT_BYTES + 1] = "";
-    memcpy(text, client.data, client.len);
+    memcpy(text, stored.data, stored.len);
     unsigned long number = text[0] == 'c' ? strtoul(text + 1, NULL, 10) : 0;
+    for (uint32_t i = s->model.session_count; number == 0 && i > 0; i--)
+        number = strcmp(s->model.sessions[i].stored, text) == 0 ? i : 0;
     if (number == 0 || number > s->model.session_count)
         sim_violated(s, "an entry names a client that does not exist: %s", text);
     return (uint32_t)number;
 }
 
 /* Finds the record from which a command was made. */
-static uint64_t record_of(struct sim *s, const struct entry *e, const struct command *c,
-                          uint32_t session)
+static uint64_t record_of(struct sim *s, const struct entry *e, const struct command *c)
 {
+    char id[COMMAND_CLIENT_BYTES];
     const struct sim_model *m = &s->model;
     uint64_t record = sim_check_known(s, e)->record;
     if (record == 0)
         sim_violated(s, "entry %" PRIu64 " contains a write that no client sent", e->index);
     const struct sim_record *r = &m->records[record];
     bool lone = c->op == COMMAND_PUT || c->op == COMMAND_DELETE;
-    if (session != r->session || c->seq != r->seq || c->condition != r->condition ||
+    struct slice client = {NULL, 0};
+    if (r->session > 0)
+        client = sim_client_id(m->sessions[r->session].name, id);
+    if (r->kind != SIM_UPGRADE &&
+        (c->who.user != r->who.user || c->who.credential != r->who.credential))
+        sim_violated(s, "entry %" PRIu64 " has another identity than its sender", e->index);
+    if (slice_compare(c->client, client) != 0 || c->seq != r->seq || c->condition != r->condition ||
         c->expected != r->expected || (lone && !sim_key_is(c->key, r->key)) ||
         (c->op == COMMAND_PUT && !sim_value_is(s, c->value, (struct sim_value){.record = record})))
         sim_violated(s, "an entry contains a different write than its client sent");
@@ -255,22 +270,21 @@ static void apply_anew(struct sim *s, const struct command *c, struct sim_sessio
     apply_write(s, c, now->index, record, out);
     if (!known->lives)
         make_space(s);
-    *known = (struct sim_session){.lives = true,
-                                  .reopened = known->reopened,
-                                  .seq = c->seq,
-                                  .record = record,
-                                  .used_ms = now->time_ms,
-                                  .used = now->index,
-                                  .result = *out};
+    known->lives = true;
+    known->pushed_out = false;
+    known->seq = c->seq;
+    known->record = record;
+    known->used_ms = now->time_ms;
+    known->used = now->index;
+    known->result = *out;
     if (out->status == ERR_AGAIN)
         known->result.status = SESSION_WAITS;
 }
 
 static void apply_in_session(struct sim *s, const struct entry *e, const struct command *c,
-                             struct sim_expected *out)
+                             uint64_t record, struct sim_expected *out)
 {
-    uint32_t number = sim_model_session_of(s, c->client);
-    uint64_t record = record_of(s, e, c, number);
+    uint32_t number = s->model.records[record].session;
     struct sim_session *known = &s->model.sessions[number];
     bool too_late = c->has_since && c->since < s->model.now.header.forgotten;
     s->model.now.record = record;
@@ -292,6 +306,20 @@ static void apply_in_session(struct sim *s, const struct entry *e, const struct 
         apply_anew(s, c, known, record, out);
     }
     s->model.now.sessions_sum += sim_session_sum(number, known);
+}
+
+/* A write that is not allowed changes nothing, not even its session. */
+static void apply_request(struct sim *s, const struct entry *e, const struct command *c,
+                          struct sim_expected *out)
+{
+    uint64_t record = record_of(s, e, c);
+    out->status = sim_model_admit(s, &s->model.records[record]);
+    if (out->status != 0)
+        out->is_txn = c->op == COMMAND_TXN;
+    else if (c->client.len > 0)
+        apply_in_session(s, e, c, record, out);
+    else
+        apply_write(s, c, e->index, record, out);
 }
 
 static void expire(struct sim *s, const struct command *c)
@@ -333,10 +361,8 @@ static void apply_command(struct sim *s, const struct entry *e, struct sim_expec
         sim_model_trim(s, c.keep_bytes);
     } else if (c.op == COMMAND_EXPIRE_SESSIONS) {
         expire(s, &c);
-    } else if (c.client.len > 0) {
-        apply_in_session(s, e, &c, out);
     } else {
-        apply_write(s, &c, e->index, record_of(s, e, &c, 0), out);
+        apply_request(s, e, &c, out);
     }
     m->now.time_ms = now_ms;
 }
@@ -495,6 +521,8 @@ void sim_model_free(struct sim *s)
     mem_free(m->outcomes.items);
     mem_free(m->history.changes);
     mem_free(m->history.groups);
+    mem_free(m->auth.rules);
+    mem_free(m->auth.tokens);
     mem_free(m->results);
     mem_free(m->sessions);
     mem_free(m->records);

@@ -4,6 +4,7 @@
  * - model.c: applies the log, and checks results and responses
  * - model_state.c: compares states, reads and files with the model
  * - model_txn.h: transactions, leases, locks and history
+ * - auth.h: users, roles and tokens
  */
 #ifndef RAFTKV_SIM_MODEL_H
 #define RAFTKV_SIM_MODEL_H
@@ -65,6 +66,7 @@ struct sim_command { /* a command with the memory that it points to; release `wr
 struct sim_record {
     enum sim_op_kind kind;
     uint32_t client, key;
+    struct identity who;
     uint32_t span;    /* SIM_BATCH: the number of consecutive keys, starting at `key` */
     uint32_t deletes; /* SIM_BATCH: bit i means that key + i is deleted */
     uint32_t session; /* 0: none */
@@ -110,6 +112,9 @@ struct sim_versions {
 };
 
 struct sim_session {
+    uint64_t user; /* 0 also stands for a member */
+    uint32_t name; /* its client id is c<name>, which other users may have too */
+    char stored[COMMAND_CLIENT_BYTES + 1]; /* what a state calls it */
     bool lives;
     /* it was evicted or had a short TTL, so one of its requests may still be in flight */
     bool pushed_out;
@@ -124,6 +129,7 @@ struct sim_after { /* the state after an entry, except for the rows */
     uint64_t time_ms, sessions_sum, members_sum;
     uint64_t record; /* the last write that had a session */
     uint32_t sessions;
+    uint32_t auth_changes;      /* so far */
     struct state_header header; /* the part that the model computes; see sim_model_header */
     uint64_t header_sum, leases_sum;
     bool is_tick;
@@ -144,6 +150,7 @@ struct sim_model {
     struct sim_outcomes outcomes;
     struct sim_leases leases;
     struct sim_history history;
+    struct sim_auth auth;
     struct sim_session *sessions; /* by number */
     uint32_t session_count, sessions_space;
     struct sim_record *records; /* by number */
@@ -158,6 +165,7 @@ uint32_t sim_key_number(struct slice text); /* SIM_NO_KEY if no client uses that
 struct slice sim_value_text(const struct sim *s, struct sim_value value,
                             uint8_t out[SIM_VALUE_BYTES]);
 bool sim_value_is(const struct sim *s, struct slice text, struct sim_value value);
+struct slice sim_client_id(uint32_t name, char out[COMMAND_CLIENT_BYTES]);
 enum command_need sim_need(const struct sim_record *r);
 void sim_command_make(const struct sim *s, struct sim_command *out, const struct sim_record *r,
                       uint64_t record);
@@ -167,11 +175,11 @@ void sim_model_apply(struct sim *s, const struct entry *e);
 void sim_model_result(struct sim_node *n, const struct entry *e, const struct apply_result *r);
 /* returns the record's number */
 uint64_t sim_model_record(struct sim *s, const struct sim_record *r);
-uint32_t sim_model_session(struct sim *s);
+uint32_t sim_model_session(struct sim *s, uint64_t user);
 void sim_model_told(struct sim *s, const struct sim_op *op, bool replayed);
 void sim_model_answered(const struct sim_node *n, const struct sim_op *op,
                         const struct apply_result *r);
-uint32_t sim_model_session_of(struct sim *s, struct slice client);
+uint32_t sim_model_session_of(struct sim *s, struct slice stored);
 struct sim_version sim_model_version(const struct sim *s, uint32_t key, kv_version at);
 kv_version sim_model_version_of(const struct sim *s, raft_index index); /* of an applied entry */
 /* These change a key in the entry that is being applied. The latter returns whether it existed. */

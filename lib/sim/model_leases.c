@@ -60,7 +60,7 @@ int sim_model_grant(struct sim *s, uint64_t id, uint64_t ttl_ms, struct sim_leas
     struct sim_lease *l = &all->items[all->count++];
     for (; l > all->items && l[-1].id > id; l--)
         *l = l[-1];
-    *l = (struct sim_lease){.id = id, .ttl_ms = ttl_ms};
+    *l = (struct sim_lease){.id = id, .ttl_ms = ttl_ms, .owner = s->model.entry.owner};
     sim_model_renew(s, l);
     *out = l;
     return 0;

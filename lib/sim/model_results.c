@@ -21,7 +21,8 @@ static bool row_is(const struct sim *s, const struct row *row, const struct sim_
     case TXN_CLEAR:
     case TXN_NESTED:
     case TXN_COMPACT:
-    case TXN_ADVANCE: return true;
+    case TXN_ADVANCE:
+    case TXN_AUTH: return true;
     case TXN_GRANT:
     case TXN_RENEW:
     case TXN_REVOKE: return row->lease == want->row.lease;
@@ -59,9 +60,9 @@ static void compare(const struct sim_node *n, struct slice steps, const struct a
     struct slice rest = slice_of(results->data, results->len);
     struct txn_result got;
     SIM_MUST(n,
-             r->status == 0 || r->status == ERR_PRECONDITION_FAILED ||
+             r->status == 0 || (r->status == ERR_PRECONDITION_FAILED && want->refused_step == 0) ||
                  txn_refused_step(r) == want->refused_step,
-             "names the wrong step of a transaction that it refuses");
+             "names the wrong step or reason for a transaction that it refuses");
     for (uint32_t i = 0; i < want->outcome_count; i++)
         if (!txn_result_next(&rest, &got) ||
             !outcome_is(s, &got, &s->model.outcomes.items[want->first_outcome + i]))

@@ -336,6 +336,17 @@ static void run_atomically(struct run *x)
         m->keys[__builtin_ctz(m->entry.changed)].count--;
 }
 
+/* The reason for a refusal takes the place of the step. */
+static void change_users(struct run *x, const struct sim_step *step)
+{
+    x->out->refused_step = sim_model_auth_change(x->sim, &step->change);
+    x->out->existed = x->out->refused_step == 0;
+    if (x->out->existed)
+        outcome_add(x, step);
+    else
+        x->out->status = ERR_PRECONDITION_FAILED;
+}
+
 static struct run run_begin(struct sim *s, const struct sim_txn *t, struct sim_expected *out,
                             kv_version before, struct state_header *header)
 {
@@ -351,6 +362,10 @@ void sim_model_txn(struct sim *s, const struct command *c, const struct sim_txn 
 {
     struct run x = run_begin(s, t, out, out->version - 1, &s->model.now.header);
     const struct sim_step *last = &t->steps[t->count - 1];
+    if (last->kind == TXN_AUTH) {
+        change_users(&x, last);
+        return;
+    }
     bool queues = c->queue != QUEUE_NONE;
     bool behind = queues && !sim_model_is_first(s, last->key, c->waiter);
     if (behind && find(&x, last->key).version == 0)

@@ -36,6 +36,8 @@ struct sim_moment {
     uint64_t asked_us, written_us; /* when its request reached the leader, and it reached a disk */
     uint32_t changed;              /* the set of keys that it has changed so far */
     uint16_t step;                 /* the number of its operations that have done so */
+    struct identity who;
+    uint64_t owner; /* of the leases that it grants */
 };
 
 /* ---- transactions ---- */
@@ -87,6 +89,7 @@ int sim_model_look(struct sim_node *n, const struct sim_txn *t);
 
 struct sim_lease {
     uint64_t id, ttl_ms, deadline_ms;
+    uint64_t owner;      /* a user, or 0 */
     uint64_t safe_us;    /* in true time, it must not run out before this */
     uint32_t keys;       /* the set of keys that were given it; a plain put may have taken some */
     bool own;            /* it ends with its only key */

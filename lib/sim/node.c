@@ -317,6 +317,7 @@ void sim_node_start(struct sim_node *n)
         .applied = state_applied(n->state),
         .cluster_time_ms = state_cluster_time_ms(n->state),
         .header = *state_header(n->state),
+        .auth = n->auth,
     };
     read_log(n, runs, marks, memberships, &start);
     if (start.applied < start.snapshot.index)

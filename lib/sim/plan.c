@@ -293,6 +293,22 @@ static void draw_format(struct sim_plan *p, struct prng *g, const struct sim_set
     p->advance_elections = 1 + prng_below(g, 4);
 }
 
+/* The first span has all keys. Each of the others begins at a key of its own, often where the one before
+ * it ends. */
+static void draw_users(struct sim_plan *p, struct prng *g, const struct sim_setup *setup)
+{
+    uint32_t key = 0, stride = 1 + p->keys / SIM_SPANS;
+    draw_later_trait(p, g, setup, SIM_WITH_USERS, 2);
+    p->auth_share = (uint32_t)ONE_OF(g, 20, 100, 250);
+    for (uint32_t i = 1; i < SIM_SPANS; i++) {
+        uint32_t next = key + 1 + (uint32_t)prng_below(g, sim_min(stride, 4));
+        p->spans[i].key = key;
+        p->spans[i].end =
+            (uint32_t)ONE_OF(g, SIM_NO_KEY, next, next, next, next + 2, key > 0 ? 0 : next);
+        key = next;
+    }
+}
+
 struct state_header sim_first_header(const struct sim_plan *p)
 {
     return (struct state_header){.format = p->shift > 0 ? STATE_FORMAT_3 : 0,
@@ -336,6 +352,7 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
     if (setup->clients > 0 && setup->clients < p->clients)
         p->clients = (uint32_t)setup->clients;
     draw_format(p, &g, setup);
+    draw_users(p, &g, setup);
 }
 
 /* ---- descriptions ---- */

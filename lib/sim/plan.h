@@ -3,6 +3,7 @@
 #define RAFTKV_SIM_PLAN_H
 
 #include "lib/kv/state.h"
+#include "lib/sim/auth.h"
 #include "lib/sim/sim.h"
 
 struct sim_fault {
@@ -57,6 +58,8 @@ struct sim_plan {
     uint64_t ttl_ms; /* the longest TTL */
     uint64_t history_ms, history_bytes;
     struct state_options bounds; /* only those from txn_rows_max on are set */
+    uint32_t auth_share;         /* of the requests, those that change users, roles or tokens */
+    struct sim_span spans[SIM_SPANS];
     uint32_t fault_count;
     struct sim_fault faults[SIM_FAULTS_MAX];
 };

@@ -32,8 +32,9 @@ static void draw_batch(struct sim *s, struct sim_record *r)
 
 static void join_session(struct sim *s, struct sim_client *c, struct sim_record *r)
 {
-    if (c->session == 0) {
-        c->session = sim_model_session(s);
+    uint64_t user = r->who.user > AUTH_MEMBER ? r->who.user : 0;
+    if (c->session == 0 || s->model.sessions[c->session].user != user) {
+        c->session = sim_model_session(s, user);
         c->seq = 0;
         c->known = false;
     }
@@ -118,11 +119,13 @@ static bool asks_for_upgrade(struct sim *s)
 void sim_request_draw(struct sim *s, struct sim_client *c, struct sim_record *r, bool reads)
 {
     r->key = (uint32_t)prng_below(&s->client, s->plan.keys);
+    sim_draw_identity(s, c, r);
     if (c->number == SIM_PROBE) {
         draw_probe(c, r);
     } else if (!sim_is_locker(s, c->number) && asks_for_upgrade(s)) {
         r->kind = SIM_UPGRADE;
-    } else if (sim_draw_advance(s, r)) {
+    } else if (sim_draw_advance(s, r) ||
+               (!sim_is_locker(s, c->number) && sim_draw_auth_change(s, r))) {
         if (r->txn && sim_has(s, SIM_WITH_SESSIONS) &&
             sim_chance(&s->client, s->plan.session_share))
             join_session(s, c, r);

@@ -17,6 +17,7 @@
  * - client.c: clients and their retries
  * - requests.c: what clients ask for
  * - txn.h, locks.h, watchers.h: the clients of format 3
+ * - auth.h: users, roles and tokens
  * - forward.c: the transport of the real forwarder
  * - cache.c: GETs through the real read cache
  * - keys.c: the keys, values and commands that clients write
@@ -77,7 +78,8 @@ enum {
     SIM_SNAPSHOT_TIMEOUT_US = 8000000,
     SIM_NEVER_US = 2000000000, /* longer than any phase of a run */
     SIM_ADMIN_JOBS = 64,
-    SIM_NUMBER_BITS = 28, /* bits for an event's number; the rest hold 19 hours of time */
+    SIM_AUTH_BYTES = 1 << 30, /* limit on the output of state_auth_changes */
+    SIM_NUMBER_BITS = 28,     /* bits for an event's number; the rest hold 19 hours of time */
     SIM_LEAF_BITS = 4,
     SIM_LEAVES = 1 << SIM_LEAF_BITS, /* all node ids are less than this */
 };
@@ -227,7 +229,9 @@ struct sim_op {
 
 struct sim_client {
     uint32_t number;
-    uint32_t session; /* the client id is c<session>; 0: none yet */
+    uint32_t session; /* its number in the model; 0: none yet */
+    struct identity who;
+    bool denied; /* its last write was not allowed */
     uint64_t seq;
     bool known;             /* a write of this session has been answered */
     uint64_t record;        /* the current request; 0: idle */
@@ -293,6 +297,7 @@ struct sim_work { /* a job for the state machine thread */
     uint64_t expired_ms;
     struct replica_applied_entry *results;
     struct state_header header; /* after the last of the results */
+    struct buf auth;            /* what they have changed in users, roles and tokens */
     char (*ids)[COMMAND_CLIENT_BYTES + 1];
 };
 
@@ -347,6 +352,7 @@ struct sim_node {
     struct base_map *map;
     raft_index synced_index;
     struct state *state;
+    struct auth *auth; /* it follows the state, as of the results that the replica has received */
     struct sim_base base;
     /* already in kv.db, but the state machine has not been told yet */
     const struct memtable *flushing;
@@ -459,7 +465,7 @@ struct sim {
     struct sim_queue queue;
 
     struct prng net, disk, state, client, fault, admin, clock, batches, options, returns, restarts,
-        limits, copies, errors, backups, rivals, moves, txns;
+        limits, copies, errors, backups, rivals, moves, txns, users;
     raft_id victim;       /* the node that the last fault hit */
     uint64_t faults_left; /* bit mask of the faults that have not begun yet */
 

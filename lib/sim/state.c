@@ -144,6 +144,9 @@ static void apply(struct sim_node *n, struct sim_work *w)
     mem_free(w->entries);
     w->entries = NULL;
     w->header = *state_header(n->state);
+    buf_init(&w->auth, SIM_AUTH_BYTES);
+    SIM_MUST(n, state_auth_changes(n->state, &w->auth, NULL) == 0,
+             "cannot read its users and roles");
 }
 
 static int read_state(struct sim_node *n, const struct sim_record *r, raft_index index)
@@ -227,10 +230,20 @@ void sim_state_evaluate(struct sim_node *n)
     results_soon(n);
 }
 
+static void follow_users(struct sim_node *n, struct sim_work *w)
+{
+    raft_index index = w->results[w->count - 1].result.index;
+    auth_update(n->auth, slice_of(w->auth.data, w->auth.len));
+    if (w->auth.len > 0 || sim_rules_at(n->sim, index) != sim_rules_at(n->sim, index - w->count))
+        audit_auth_copy(n, n->auth, index);
+    buf_release(&w->auth);
+}
+
 static void result(struct sim_node *n, struct sim_work *w)
 {
     struct sim *s = n->sim;
     if (w->results) {
+        follow_users(n, w);
         audit_applied(n, w->results, w->count);
         replica_header_changed(n->replica, &w->header);
         replica_applied(n->replica, w->results, w->count, sim_clock(n));
@@ -291,6 +304,10 @@ void sim_state_open(struct sim_node *n)
     n->backup_at = n->ledger.overlay_bytes = 0;
     sim_model_image(n, &image, state_sessions_digest(n->state));
     sim_model_state(n);
+    if (n->auth && auth_version(n->auth) != sim_rules_at(n->sim, image.applied)->version)
+        MARK(USERS_INSTALLED);
+    n->auth = n->auth ? n->auth : auth_new();
+    audit_auth_load(n, n->auth, n->state, image.applied);
 }
 
 static void flush_failed(struct sim_node *n)
@@ -427,6 +444,7 @@ static void works_drop(struct sim_node *n, struct sim_works *works)
         mem_free(w.entries);
         mem_free(w.results);
         mem_free(w.ids);
+        buf_release(&w.auth);
         if (w.op > 0)
             sim_client_lost(n, &n->sim->ops[w.op - 1]);
     }
@@ -439,6 +457,8 @@ void sim_state_crash(struct sim_node *n, bool power)
     sim_cache_close(n);
     state_free(n->state);
     n->state = NULL;
+    auth_free(n->auth);
+    n->auth = NULL;
     n->flush_failures = 0;
     if (power)
         base_map_return(n->map);

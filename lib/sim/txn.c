@@ -67,8 +67,12 @@ static void encode_step(const struct sim *s, const struct sim_step *x, struct bu
 
 void sim_txn_encode(const struct sim *s, const struct sim_txn *t, struct buf *out)
 {
-    for (const struct sim_step *x = t->steps; x < t->steps + t->count; x = sim_step_after(x))
-        encode_step(s, x, out);
+    for (const struct sim_step *x = t->steps; x < t->steps + t->count; x = sim_step_after(x)) {
+        if (x->kind == TXN_AUTH)
+            sim_auth_encode(s, &x->change, out);
+        else
+            encode_step(s, x, out);
+    }
 }
 
 enum command_need sim_txn_need(const struct sim_txn *t)

@@ -3,6 +3,7 @@
 #define RAFTKV_SIM_TXN_H
 
 #include "lib/kv/txn.h"
+#include "lib/sim/auth.h"
 
 struct sim;
 struct sim_record;
@@ -26,6 +27,7 @@ struct sim_step {
     enum txn_relation relation;
     uint32_t inner;           /* TXN_NESTED: the number of following steps that are inside it */
     struct range_query query; /* TXN_RANGE; its span is not set */
+    struct sim_auth_change change; /* TXN_AUTH */
 };
 
 enum { SIM_STEPS_MAX = 56 };
