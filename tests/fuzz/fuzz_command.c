@@ -1,6 +1,7 @@
 /* Log entries: commands, memberships, runs of entries. Their codecs are strict, so there is one run
  * of bytes for one meaning. The first byte chooses. */
 #include "lib/base/mem.h"
+#include "lib/kv/auth.h"
 #include "lib/kv/base_map.h"
 #include "lib/kv/txn.h"
 #include "tests/fuzz/fuzz.h"
@@ -15,11 +16,75 @@ static void apply(struct state *s, const struct command *c, struct apply_result 
     entry_unref(e);
 }
 
+static void change(struct state *s, struct auth_change c)
+{
+    struct apply_result result;
+    struct buf steps;
+    buf_init(&steps, TXN_BYTES_MAX);
+    FUZZ_CHECK(auth_change_append(&steps, &c) == 0);
+    apply(s, &(struct command){.op = COMMAND_TXN, .steps = {steps.data, steps.len}}, &result);
+    FUZZ_CHECK(result.status == 0);
+    buf_release(&steps);
+}
+
+/* The user "u" gets the id 2 and the token 6, and may use the keys from "a" up to "c". */
+static void secure(struct state *s)
+{
+    const struct slice u = slice_str("u"), r = slice_str("r"),
+                       hash = slice_str("0123456789abcdef0123456789abcdef");
+    const struct span keys = {slice_str("a"), slice_str("c")};
+    change(s, (struct auth_change){AUTH_USER_ADD, .user = u, .secret = hash});
+    change(s, (struct auth_change){AUTH_ROLE_ADD, .role = r});
+    change(s, (struct auth_change){AUTH_ROLE_SET, .role = r, .span = keys, AUTH_READ | AUTH_WRITE});
+    change(s, (struct auth_change){AUTH_USER_GRANT, .user = u, .role = r});
+    change(s, (struct auth_change){AUTH_TOKEN_ADD, .user = u, .secret = hash});
+    change(s, (struct auth_change){AUTH_ENABLE, .secret = hash});
+}
+
+static void follow(struct state *s, struct auth *copy)
+{
+    struct buf changes;
+    buf_init(&changes, 1 << 20);
+    FUZZ_CHECK(state_auth_changes(s, &changes, NULL) == 0);
+    auth_update(copy, slice_of(changes.data, changes.len));
+    buf_release(&changes);
+}
+
+/* A copy of the users decides as the state does, except that the state also knows the keys of leases.
+ * Only a command that admits to it changes rights. */
+static void apply_checked(struct state *s, struct auth *copy, const struct command *c,
+                          struct apply_result *result)
+{
+    follow(s, copy);
+    kv_version before = auth_version(copy);
+    int verdict = auth_check_command(copy, c);
+    apply(s, c, result);
+    follow(s, copy);
+    FUZZ_CHECK(verdict != 0 ? result->status == verdict : result->status != ERR_UNAUTHENTICATED);
+    FUZZ_CHECK((auth_version(copy) != before) ==
+               (auth_command_changes_rights(c) && result->status == 0 && !result->replayed));
+}
+
+/* The rows that a change has written can be loaded again. */
+static void reload(struct state *s, struct base_map *map, struct auth *copy)
+{
+    struct state_image image;
+    kv_version before = auth_version(copy);
+    state_freeze(s);
+    for (const struct memtable *m; (m = state_oldest_frozen(s)) != NULL; state_flushed(s, m))
+        base_map_flush(map, m);
+    base_map_image(map, &image);
+    state_reset(s, &image);
+    follow(s, copy);
+    FUZZ_CHECK(auth_version(copy) == before);
+}
+
 /* Any transaction that can be decoded can be applied, here twice, and has well-formed results. */
 static void fuzz_txn(const struct command *c)
 {
     struct state_options options = state_options_default;
     struct base_map *map = base_map_new();
+    struct auth *copy = auth_new();
     struct state_image image;
     struct apply_result result;
     struct buf results;
@@ -27,13 +92,18 @@ static void fuzz_txn(const struct command *c)
     base_map_image(map, &image);
     struct state *s = state_new(&options, base_map_base(map), &image);
     apply(s, &(struct command){.op = COMMAND_UPGRADE}, &result);
-    apply(s, c, &result);
-    apply(s, &(struct command){.op = COMMAND_PUT, .key = slice_str("d")}, &result);
-    apply(s, c, &result);
+    if (c->who.user != 0)
+        secure(s);
+    apply_checked(s, copy, c, &result);
+    apply(s, &(struct command){.op = COMMAND_PUT, .who.user = AUTH_MEMBER, .key = slice_str("d")},
+          &result);
+    apply_checked(s, copy, c, &result);
     buf_init(&results, TXN_RESULTS_BYTES_MAX);
     FUZZ_CHECK(txn_results(s, c->steps, &result, &results, NULL) == 0);
     FUZZ_CHECK(txn_results_fit(c->steps, &result, slice_of(results.data, results.len)));
     buf_release(&results);
+    reload(s, map, copy);
+    auth_free(copy);
     state_free(s);
     base_map_free(map);
 }

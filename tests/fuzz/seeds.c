@@ -246,6 +246,35 @@ static void command_seed(const struct command *c)
     seed('c', bytes, command_encoded_bytes(c));
 }
 
+/* fuzz_command has the user "u" with the id 2 and the token 6, and the role "r". */
+static void auth_seeds(struct buf *b)
+{
+    const struct slice u = slice_str("u"), r = slice_str("r"),
+                       hash = slice_str("0123456789abcdef0123456789abcdef");
+    const struct span keys = {slice_str("a"), slice_str("c")};
+    const struct auth_change changes[] = {
+        {AUTH_ENABLE, .secret = hash},
+        {AUTH_USER_PASSWORD, .user = u, .secret = r},
+        {AUTH_USER_REMOVE, .user = u},
+        {AUTH_USER_REVOKE, .user = u, .role = r},
+        {AUTH_ROLE_REMOVE, .role = r},
+        {AUTH_ROLE_GRANT, .role = r, .span = keys, AUTH_READ},
+        {AUTH_TOKEN_ADD, .user = u, .secret = hash, .number = 1000},
+        {AUTH_TOKEN_REVOKE, .number = 6},
+        {AUTH_LOGIN, .secret = hash},
+    };
+    for (size_t i = 0; i < sizeof(changes) / sizeof(changes[0]); i++) {
+        struct command c = {.op = COMMAND_TXN, .who.user = AUTH_MEMBER};
+        if (changes[i].action >= AUTH_TOKEN_REVOKE)
+            c.who = (struct identity){2, 2};
+        buf_clear(b);
+        failed |= auth_change_append(b, &changes[i]) != 0;
+        c.steps = slice_of(b->data, b->len);
+        command_seed(&c);
+    }
+    buf_clear(b);
+}
+
 static void command_seeds(struct buf *b)
 {
     begin("fuzz_command");
@@ -278,8 +307,12 @@ static void command_seeds(struct buf *b)
         struct command_text t;
         command_text_parse(&t, texts[i]);
         command_seed(&t.command);
+        t.command.who = (struct identity){2, 6};
+        if (t.command.op == COMMAND_TXN)
+            command_seed(&t.command);
         command_text_release(&t);
     }
+    auth_seeds(b);
     c = (struct command){.op = COMMAND_EXPIRE_SESSIONS, .expire_count = 2};
     c.expire[0] = slice_str("one");
     c.expire[1] = slice_str("two");
