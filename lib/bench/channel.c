@@ -24,6 +24,7 @@
 #include "lib/base/mem.h"
 #include "lib/net/curl_tls.h"
 #include "lib/net/curl_usual.h"
+#include "lib/net/url.h"
 
 enum {
     EVENTS = 256,          /* events per call to epoll */
@@ -46,8 +47,10 @@ struct channel_call {
     char node[LIMIT_URL_BYTES + 1];
     char detail[CURL_ERROR_SIZE];
     unsigned sendings;
-    bool first; /* no request has been sent yet */
-    bool fresh; /* the handle is set to open a new connection */
+    bool first;     /* no request has been sent yet */
+    bool fresh;     /* the handle is set to open a new connection */
+    bool reuses;    /* the request can be sent only over an open connection; see set_http2 */
+    bool misplaced; /* libcurl found none, and the request was held back */
 };
 
 struct watch {
@@ -180,16 +183,32 @@ static uint64_t number_in(const char *value)
     return strtoull(value, NULL, 10);
 }
 
-static void take_leader(struct channel_call *call, const char *value, size_t len)
+static struct slice trimmed(const char *value, size_t len)
 {
     while (len > 0 && *value == ' ')
         value++, len--;
     while (len > 0 && strchr("\r\n ", value[len - 1]))
         len--;
-    if (len > LIMIT_NAME_BYTES)
+    return slice_of(value, len);
+}
+
+static void take_leader(struct channel_call *call, struct slice name)
+{
+    if (name.len > LIMIT_NAME_BYTES)
         return;
-    memcpy(call->reply.leader, value, len);
-    call->reply.leader[len] = '\0';
+    memcpy(call->reply.leader, name.data, name.len);
+    call->reply.leader[name.len] = '\0';
+}
+
+static void take_grpc(struct channel_reply *r, const char *line, size_t len)
+{
+    if (len > 12 && strncasecmp(line, "grpc-status:", 12) == 0) {
+        r->grpc_status = (int)(number_in(line + 12) & INT32_MAX);
+    } else if (len > 13 && strncasecmp(line, "grpc-message:", 13) == 0) {
+        const struct slice text = trimmed(line + 13, len - 13);
+        snprintf(r->grpc_message, sizeof(r->grpc_message), "%.*s", (int)text.len,
+                 (const char *)text.data);
+    }
 }
 
 static size_t on_header(char *line, size_t size, size_t count, void *argument)
@@ -206,10 +225,10 @@ static size_t on_header(char *line, size_t size, size_t count, void *argument)
             call->reply.has_index = true;
             call->reply.index = number_in(line + 13);
         } else if (len > 14 && strncasecmp(line + 7, "Leader:", 7) == 0) {
-            take_leader(call, line + 14, len - 14);
+            take_leader(call, trimmed(line + 14, len - 14));
         }
-    } else if (len > 12 && strncasecmp(line, "grpc-status:", 12) == 0) {
-        call->reply.grpc_ok = number_in(line + 12) == 0;
+    } else if (call->channel->options.grpc) {
+        take_grpc(&call->reply, line, len);
     }
     return len;
 }
@@ -221,7 +240,11 @@ static int on_sending(void *argument, char *peer, char *local, int peer_port, in
     (void)local;
     (void)peer_port;
     (void)local_port;
-    return call->sendings++ > 0 ? CURL_PREREQFUNC_ABORT : CURL_PREREQFUNC_OK;
+    long opened = 0;
+    if (call->reuses && call->sendings == 0)
+        curl_easy_getinfo(call->easy, CURLINFO_NUM_CONNECTS, &opened);
+    call->misplaced = opened > 0;
+    return call->misplaced || call->sendings++ > 0 ? CURL_PREREQFUNC_ABORT : CURL_PREREQFUNC_OK;
 }
 
 static void set_constants(struct channel_call *call)
@@ -346,15 +369,31 @@ static void set_fresh(struct channel_call *call)
 }
 
 /* libcurl before 8.0 cannot reuse a connection for a request that asks for HTTP/2 by prior knowledge
- * (https://github.com/curl/curl/issues/10634). Only a request that opens its connection asks for that,
- * and a call opens a new one after a failure. */
+ * (https://github.com/curl/curl/issues/10634). Only a request that opens its connection asks for that.
+ * If any other finds no open connection, it would be sent as HTTP/1.1, so it begins again as a fresh one. */
 static void set_http2(struct channel_call *call)
 {
-    call->fresh |= call->reply.code != 0 || call->reply.status != 200;
+    call->reuses = !call->fresh && !url_is_tls(call->node);
+    if (url_is_tls(call->node)) {
+        curl_usual_http2(call->easy, call->node);
+        return;
+    }
     curl_easy_setopt(call->easy, CURLOPT_FRESH_CONNECT, call->fresh ? 1L : 0L);
     curl_easy_setopt(call->easy, CURLOPT_HTTP_VERSION,
                      call->fresh ? (long)CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE
                                  : (long)CURL_HTTP_VERSION_2_0);
+}
+
+static void begin_again(struct channel_call *call)
+{
+    struct channel *c = call->channel;
+    curl_multi_remove_handle(c->multi, call->easy);
+    call->misplaced = false;
+    call->fresh = true;
+    set_http2(call);
+    CURLMcode code = curl_multi_add_handle(c->multi, call->easy);
+    ASSERT(code == CURLM_OK);
+    c->due_us = 0;
 }
 
 void channel_send(struct channel_call *call, const struct channel_request *request)
@@ -362,9 +401,9 @@ void channel_send(struct channel_call *call, const struct channel_request *reque
     struct channel *c = call->channel;
     CURL *e = call->easy;
     set_fresh(call);
+    set_node(call, request->node);
     if (c->options.grpc)
         set_http2(call);
-    set_node(call, request->node);
     set_method(call, request->method);
     set_condition(call, request->condition);
     if (has_body(request->method)) {
@@ -375,6 +414,7 @@ void channel_send(struct channel_call *call, const struct channel_request *reque
     curl_easy_setopt(e, CURLOPT_REQUEST_TARGET, request->target);
     buf_clear(&call->body);
     memset(&call->reply, 0, sizeof(call->reply));
+    call->reply.grpc_status = -1;
     call->sendings = 0;
     CURLMcode code = curl_multi_add_handle(c->multi, e);
     ASSERT(code == CURLM_OK);
@@ -413,9 +453,13 @@ static void hand_out(struct channel *c)
     while ((m = curl_multi_info_read(c->multi, &left))) {
         if (m->msg != CURLMSG_DONE)
             continue;
-        char *call;
-        curl_easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, &call);
-        finish((struct channel_call *)(void *)call, m->data.result);
+        char *self;
+        curl_easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, &self);
+        struct channel_call *call = (void *)self;
+        if (call->misplaced)
+            begin_again(call);
+        else
+            finish(call, m->data.result);
     }
 }
 
