@@ -76,7 +76,7 @@ static uint64_t make(struct auth_change c)
 
 /* ---- a story, wherever the rows may lie ---- */
 
-enum { ANN = 3, ANN_TOKEN = 13, BOB = 14, ANN_LOGIN = 16 };
+enum { ANN = 3, ADMIN = 11, ANN_TOKEN = 13, BOB = 14, ANN_LOGIN = 16 };
 
 /* Each line is a change or, if it has a text, a write. The comments give the versions. */
 static const struct line {
@@ -95,69 +95,70 @@ static const struct line {
     {.change = {AUTH_USER_GRANT, USER("ann"), ROLE("r")}},
     {.change = {AUTH_ROLE_GRANT, ROLE("r"), .span = {TEXT("a"), TEXT("c")}, AUTH_WRITE}},
     {.change = {AUTH_ENABLE, .secret = HASH}}, /* 11 */
-    {{11, 11}, AUTH_IS_ENABLED, .change = {AUTH_ENABLE, .secret = HASH}},
-    {{11, 11}, .change = {AUTH_TOKEN_ADD, USER("ann"), .secret = HASH}}, /* 13 */
-    {{11, 11}, .change = {AUTH_USER_ADD, USER("bob")}},                  /* 14 */
+    {{ADMIN, ADMIN}, AUTH_IS_ENABLED, .change = {AUTH_ENABLE, .secret = HASH}},
+    {{ADMIN, ADMIN}, .change = {AUTH_TOKEN_ADD, USER("ann"), .secret = HASH}}, /* 13 */
+    {{ADMIN, ADMIN}, .change = {AUTH_USER_ADD, USER("bob")}},                  /* 14 */
     {{ANN, ANN_TOKEN}, AUTH_PASSWORD_STALE, .change = {AUTH_LOGIN, .secret = HASH}},
     {{ANN, ANN}, .change = {AUTH_LOGIN, .secret = HASH}}, /* 16 */
-    {{ANN}, .write = "grant ttl=9000"},                   /* 17 */
-    {{11}, .change = {AUTH_ROLE_ADD, ROLE("s")}},
-    {{11}, .change = {AUTH_ROLE_SET, ROLE("s"), .span = {TEXT("b"), TEXT("\0")}, READ_WRITE}},
-    {{11}, .change = {AUTH_USER_GRANT, USER("bob"), ROLE("s")}},
+    {{ANN, 0}, .write = "grant ttl=9000"},                /* 17 */
+    {{ADMIN, 0}, .change = {AUTH_ROLE_ADD, ROLE("s")}},
+    {{ADMIN, 0}, .change = {AUTH_ROLE_SET, ROLE("s"), .span = {TEXT("b"), TEXT("\0")}, READ_WRITE}},
+    {{ADMIN, 0}, .change = {AUTH_USER_GRANT, USER("bob"), ROLE("s")}},
     {{0}, ERR_UNAUTHENTICATED, .write = "set a 1"},
     {{BOB, ANN_TOKEN}, ERR_UNAUTHENTICATED, .write = "set b 1"},
-    {{ANN}, ERR_FORBIDDEN, .change = {AUTH_DISABLE}},
-    {{ANN}, ERR_FORBIDDEN, .write = "set c 1"},
-    {{ANN}, ERR_FORBIDDEN, .write = "add a 1"},
-    {{ANN}, ERR_FORBIDDEN, .write = "put a 1 former"},
-    {{ANN}, ERR_FORBIDDEN, .write = "fence version a 0; put a 1"},
-    {{BOB}, ERR_FORBIDDEN, .write = "if version b 0; put b 1; else get a"},
-    {{BOB}, ERR_FORBIDDEN, .write = "put b 1; {if present c; put d 1; else clear a..c}"},
-    {{BOB}, ERR_FORBIDDEN, .write = "range - c"},
-    {{BOB}, ERR_FORBIDDEN, .write = "compact 1"},
+    {{ANN, 0}, ERR_FORBIDDEN, .change = {AUTH_DISABLE}},
+    {{ANN, 0}, ERR_FORBIDDEN, .write = "set c 1"},
+    {{ANN, 0}, ERR_FORBIDDEN, .write = "add a 1"},
+    {{ANN, 0}, ERR_FORBIDDEN, .write = "put a 1 former"},
+    {{ANN, 0}, ERR_FORBIDDEN, .write = "fence version a 0; put a 1"},
+    {{BOB, 0}, ERR_FORBIDDEN, .write = "if version b 0; put b 1; else get a"},
+    {{BOB, 0}, ERR_FORBIDDEN, .write = "put z 1; {if present c; put d 1; else clear a..c}"},
+    {{BOB, 0}, ERR_FORBIDDEN, .write = "range - c"},
+    {{BOB, 0}, ERR_FORBIDDEN, .write = "compact 1"},
     /* A lease without keys is its owner's, and then belongs to all who may write its keys. */
-    {{BOB}, ERR_FORBIDDEN, .write = "renew lease=17"},
-    {{ANN}, .write = "put b 1 lease=17"},
-    {{BOB}, .write = "renew lease=17"},
-    {{ANN}, .write = "put a 1 lease=17"},
-    {{BOB}, ERR_FORBIDDEN, .write = "revoke lease=17"},
-    {{BOB}, ERR_FORBIDDEN, .write = "put c 1 lease=17"},
-    {{ANN}, .write = "set a 2"},
-    {{BOB}, .write = "put c 1 lease=17"},
-    {{ANN}, ERR_FORBIDDEN, .write = "revoke lease=17"},
+    {{BOB, 0}, ERR_FORBIDDEN, .write = "renew lease=17"},
+    {{ANN, 0}, .write = "put b 1 lease=17"},
+    {{BOB, 0}, .write = "renew lease=17"},
+    {{ANN, 0}, .write = "put a 1 lease=17"},
+    {{BOB, 0}, ERR_FORBIDDEN, .write = "revoke lease=17"},
+    {{BOB, 0}, ERR_FORBIDDEN, .write = "put c 1 lease=17"},
+    {{ANN, 0}, .write = "set a 2"},
+    {{BOB, 0}, .write = "put c 1 lease=17"},
+    {{ANN, 0}, ERR_FORBIDDEN, .write = "revoke lease=17"},
     /* Each user has sessions of their own, and a stored result needs the right too. */
-    {{ANN}, .write = "client=c seq=1 set a 3"},
-    {{BOB}, .write = "client=c seq=1 set b 4"},
-    {{ANN}, ERR_SEQ_REUSED, .write = "client=c seq=1 set b 4"},
-    {{11},
+    {{ANN, 0}, .write = "client=c seq=1 set a 3"},
+    {{BOB, 0}, .write = "client=c seq=1 set b 4"},
+    {{ANN, 0}, ERR_SEQ_REUSED, .write = "client=c seq=1 set b 4"},
+    {{ADMIN, 0},
      AUTH_RIGHT_NOT_GRANTED,
      .change = {AUTH_ROLE_REVOKE, ROLE("s"), .span = {TEXT("b")}, AUTH_READ}},
-    {{11}, .change = {AUTH_ROLE_REVOKE, ROLE("s"), .span = {TEXT("b"), TEXT("\0")}, AUTH_WRITE}},
-    {{BOB}, ERR_FORBIDDEN, .write = "client=c seq=1 set b 4"},
-    {{BOB}, .write = "get b"},
-    {{11}, AUTH_BUILT_IN, .change = {AUTH_ROLE_REMOVE, ROLE("admin")}},
-    {{11},
+    {{ADMIN, 0},
+     .change = {AUTH_ROLE_REVOKE, ROLE("s"), .span = {TEXT("b"), TEXT("\0")}, AUTH_WRITE}},
+    {{BOB, 0}, ERR_FORBIDDEN, .write = "client=c seq=1 set b 4"},
+    {{BOB, 0}, .write = "get b"},
+    {{ADMIN, 0}, AUTH_BUILT_IN, .change = {AUTH_ROLE_REMOVE, ROLE("admin")}},
+    {{ADMIN, 0},
      AUTH_BUILT_IN,
      .change = {AUTH_ROLE_SET, ROLE("monitor"), .span = {TEXT("a")}, AUTH_READ}},
-    {{11}, AUTH_ROLE_NOT_GRANTED, .change = {AUTH_USER_REVOKE, USER("bob"), ROLE("r")}},
+    {{ADMIN, 0}, AUTH_ROLE_NOT_GRANTED, .change = {AUTH_USER_REVOKE, USER("bob"), ROLE("r")}},
     /* A new password ends the logins, but not the other tokens. */
     {{ANN, ANN_LOGIN}, .write = "set a 5"},
-    {{11}, .change = {AUTH_USER_PASSWORD, USER("ann"), .secret = TEXT("another")}},
+    {{ADMIN, 0}, .change = {AUTH_USER_PASSWORD, USER("ann"), .secret = TEXT("another")}},
     {{ANN, ANN_LOGIN}, ERR_UNAUTHENTICATED, .write = "set a 6"},
     {{ANN, ANN}, ERR_UNAUTHENTICATED, .write = "set a 6"},
-    {{BOB}, ERR_FORBIDDEN, .change = {AUTH_TOKEN_REVOKE, .number = ANN_TOKEN}},
+    {{BOB, 0}, ERR_FORBIDDEN, .change = {AUTH_TOKEN_REVOKE, .number = ANN_TOKEN}},
     {{ANN, ANN_TOKEN}, .change = {AUTH_TOKEN_REVOKE, .number = ANN_TOKEN}},
     {{ANN, ANN_TOKEN}, ERR_UNAUTHENTICATED, .write = "set a 6"},
-    {{11}, AUTH_NO_TOKEN, .change = {AUTH_TOKEN_REVOKE, .number = ANN_TOKEN}},
+    {{ADMIN, 0}, AUTH_NO_TOKEN, .change = {AUTH_TOKEN_REVOKE, .number = ANN_TOKEN}},
     /* A role or user with a former name inherits nothing. */
-    {{11}, .change = {AUTH_ROLE_REMOVE, ROLE("r")}},
-    {{11}, .change = {AUTH_ROLE_ADD, ROLE("r")}},
-    {{11}, .change = {AUTH_ROLE_SET, ROLE("r"), .span = {TEXT("a")}, AUTH_WRITE}},
-    {{ANN}, ERR_FORBIDDEN, .write = "set a 6"},
-    {{11}, .change = {AUTH_USER_REMOVE, USER("bob")}},
-    {{11}, .change = {AUTH_USER_ADD, USER("bob")}},
-    {{BOB}, ERR_UNAUTHENTICATED, .write = "get b"},
-    {{11}, .change = {AUTH_DISABLE}},
+    {{ADMIN, 0}, .change = {AUTH_ROLE_REMOVE, ROLE("r")}},
+    {{ADMIN, 0}, .change = {AUTH_ROLE_ADD, ROLE("r")}},
+    {{ADMIN, 0}, .change = {AUTH_ROLE_SET, ROLE("r"), .span = {TEXT("a")}, AUTH_WRITE}},
+    {{ANN, 0}, ERR_FORBIDDEN, .write = "set a 6"},
+    {{ADMIN, 0}, .change = {AUTH_USER_REMOVE, USER("bob")}},
+    {{ADMIN, 0}, .change = {AUTH_USER_ADD, USER("bob")}},
+    {{BOB, 0}, ERR_UNAUTHENTICATED, .write = "get b"},
+    {{ADMIN, 0}, .change = {AUTH_DISABLE}},
     {{0}, .write = "if value a 5; if value b 4; if value c 1; put z 1"},
     {.change = {AUTH_ENABLE}},
     {{0}, ERR_UNAUTHENTICATED, .write = "set a 1"},
@@ -336,7 +337,7 @@ static struct slice any_bound(bool or_none)
     return keys[prng_below(&prng, prng_chance(&prng, 1, 2) ? sizeof(letters) : BOUNDS)];
 }
 
-static bool span_has(struct span span, struct slice key)
+static bool in_span(struct span span, struct slice key)
 {
     if (span.end.len == 0)
         return slice_compare(key, span.key) == 0;
@@ -344,7 +345,7 @@ static bool span_has(struct span span, struct slice key)
            (slice_compare(span.end, keys[0]) == 0 || slice_compare(key, span.end) < 0);
 }
 
-static bool scan_has(const struct state_scan *q, struct slice key)
+static bool in_scan(const struct state_scan *q, struct slice key)
 {
     return key.len >= q->prefix.len && memcmp(key.data, q->prefix.data, q->prefix.len) == 0 &&
            slice_compare(key, q->start) >= 0 && (q->end.len == 0 || slice_compare(key, q->end) < 0);
@@ -369,7 +370,7 @@ static void rights_make(unsigned allowed[KEYS])
             continue;
         make(c);
         for (size_t k = 0; k < KEYS; k++)
-            allowed[k] |= span_has(c.span, keys[k]) ? c.access : 0;
+            allowed[k] |= in_span(c.span, keys[k]) ? c.access : 0;
         left--;
     }
     follow();
@@ -395,7 +396,7 @@ static void test_coverage(void)
             unsigned access = 1 + (unsigned)prng_below(&prng, READ_WRITE);
             bool any = false, all = true;
             for (size_t k = 0; k < KEYS; k++) {
-                bool asked = i % 2 ? scan_has(&scan, keys[k]) : span_has(span, keys[k]);
+                bool asked = i % 2 ? in_scan(&scan, keys[k]) : in_span(span, keys[k]);
                 any |= asked;
                 all &= !asked || (allowed[k] & access) == access;
             }

@@ -20,7 +20,7 @@ static bool command_equal(const struct command *a, const struct command *b)
                  a->seq == b->seq && slice_equal(a->key, b->key) &&
                  slice_equal(a->value, b->value) && a->condition == b->condition &&
                  a->expected == b->expected && a->expire_count == b->expire_count &&
-                 a->write_count == b->write_count && slice_equal(a->writes, b->writes);
+                 a->who.user == b->who.user && a->who.credential == b->who.credential && a->write_count == b->write_count && slice_equal(a->writes, b->writes);
     for (uint32_t i = 0; equal && i < a->expire_count; i++)
         equal = slice_equal(a->expire[i], b->expire[i]);
     return equal;
