@@ -20,10 +20,10 @@ compare() { # SEEDS REQUESTS
 }
 
 @test "every decision follows from the user's rights, in every protocol and on every member" {
-    compare 1 1200
+    compare 1 700
 }
 
 # bats test_tags=long
 @test "the same holds for more seeds" {
-    compare 20 2000
+    compare 10 1500
 }

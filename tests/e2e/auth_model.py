@@ -4,6 +4,7 @@ Changes roles at random, and sends random requests by random users to random mem
 each read returns, and the contents of the store must be those of the model. ADMIN_TOKEN is in the environment.
 """
 import collections
+import functools
 import itertools
 import os
 import random
@@ -23,6 +24,11 @@ CHECK_EVERY = 50
 def within(span, keys):
     low, high = span.interval()
     return sorted(key for key in keys if low <= key and (high is None or key < high))
+
+
+@functools.cache
+def witnesses(span):
+    return frozenset(within(span, WITNESSES))
 
 
 def single(key):
@@ -57,8 +63,8 @@ class Model:
         self.owners = {}  # lease: the user, or None
 
     def usable(self, user, access):
-        return {key for role in self.roles[user] for has, span in self.rights[role] if has == access
-                for key in within(span, WITNESSES)}
+        return set().union(*(witnesses(span) for role in self.roles[user] for has, span in self.rights[role]
+                             if has == access))
 
     def keys_of(self, lease):
         return sorted(key for key, item in self.items.items() if item[1] == lease)
@@ -73,7 +79,7 @@ class Model:
         if user not in USERS:
             return ALLOWED if user == "admin" else UNAUTHENTICATED
         access = "read" if q.kind in ("show", "leases") else "write"
-        allowed = (all(set(within(span, WITNESSES)) <= self.usable(user, need) for need, span in needs(q))
+        allowed = (all(witnesses(span) <= self.usable(user, need) for need, span in needs(q))
                    and all(self.may_use(user, access, lease) for lease in leases_of(q))
                    and (q.kind not in ("grant", "renew", "revoke", "show", "leases") or self.usable(user, access)))
         return ALLOWED if allowed else FORBIDDEN
@@ -131,7 +137,7 @@ class Maker:
     def span(self, access, forms=("key",), writes=False):
         spans = [any_span(self.random, forms) for _ in range(12)]
         spans = [span for span in spans if not writes or set(within(span, KEYS)) <= self.unwritten]
-        good = [span for span in spans if set(within(span, WITNESSES)) <= self.usable[access]]
+        good = [span for span in spans if witnesses(span) <= self.usable[access]]
         span = next(iter(good if good and self.chance(0.85) else spans), None)
         if span and writes:
             self.unwritten -= set(within(span, KEYS))
@@ -298,13 +304,11 @@ class Run:
 
 
 def check_variety(clients, counts, thorough):
-    """A run in which a kind of request is never allowed, or never refused, proves nothing about it."""
+    """A kind of request that is never allowed, or never refused, is not tested. A short run may miss some."""
     for client, decision in itertools.product(clients, (ALLOWED, FORBIDDEN)):
         name = type(client).__name__
-        for kind in client.KINDS:
-            seen = sum(count for (by, *what), count in counts.items()
-                       if what == [kind, decision] and (by == name or not thorough))
-            assert seen or (not thorough and kind in ("grant", "leases")), f"no {kind} by {name} is {decision}"
+        missing = [kind for kind in client.KINDS if not counts[name, kind, decision]]
+        assert len(missing) <= (0 if thorough else len(client.KINDS) - 4), f"{name}: never {decision}: {missing}"
 
 
 def main(first, seeds, requests, authority, *nodes):

@@ -69,14 +69,17 @@ class Channel:
                                                [("grpc.enable_http_proxy", 0)])
 
     def first(self, path, metadata, request, reply_type):
-        """Returns the status, and the first reply or the text of the error. A unary call is a short stream."""
-        call = self.channel.stream_stream(path)(iter([request.SerializeToString()]), TIMEOUT, metadata)
+        """Returns the status, and the first reply or the text of the error."""
+        wire = request.SerializeToString()
         try:
-            return Code.OK, reply_type.FromString(next(call, b""))
+            if not path.endswith(("Watch", "KeepAlive")):
+                return Code.OK, reply_type.FromString(self.channel.unary_unary(path)(wire, TIMEOUT, metadata))
+            call = self.channel.unary_stream(path)(wire, TIMEOUT, metadata)
+            wire = next(call, b"")
+            call.cancel()
+            return Code.OK, reply_type.FromString(wire)
         except grpc.RpcError as error:
             return error.code(), error.details()
-        finally:
-            call.cancel()
 
 
 # ---- RaftKV's own API

@@ -20,7 +20,8 @@ static bool command_equal(const struct command *a, const struct command *b)
                  a->seq == b->seq && slice_equal(a->key, b->key) &&
                  slice_equal(a->value, b->value) && a->condition == b->condition &&
                  a->expected == b->expected && a->expire_count == b->expire_count &&
-                 a->who.user == b->who.user && a->who.credential == b->who.credential && a->write_count == b->write_count && slice_equal(a->writes, b->writes);
+                 a->who.user == b->who.user && a->who.credential == b->who.credential &&
+                 a->write_count == b->write_count && slice_equal(a->writes, b->writes);
     for (uint32_t i = 0; equal && i < a->expire_count; i++)
         equal = slice_equal(a->expire[i], b->expire[i]);
     return equal;
@@ -58,7 +59,10 @@ static struct command samples(size_t i, bool *last)
     buf_init(&space, sizeof(batch_bytes));
     space.data = batch_bytes;
     space.cap = sizeof(batch_bytes) - 1;
-    *last = i == 11;
+    struct command by_user = with_client(make_put("key", "value"), "c", 1);
+    by_user.who = (struct identity){7, UINT64_MAX};
+    by_user.has_since = i == 12;
+    *last = i == 13;
     switch (i) {
     case 0: return make_put("k", "v");
     case 1: return make_put("k", "");
@@ -71,6 +75,8 @@ static struct command samples(size_t i, bool *last)
     case 8: return make_expire(clients, 1, 5);
     case 9: return make_batch(&space, writes, 1);
     case 10: return with_client(make_batch(&space, writes, 3), "client", 3);
+    case 11:
+    case 12: return by_user;
     default: return make_expire(clients, 3, UINT64_MAX);
     }
 }
